@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/url"
 	"strings"
@@ -32,6 +33,8 @@ const (
 type Client struct {
 	Addr string      // host:port, with the prefix HTTPS for TLS
 	TLS  *tls.Config // nil for the default
+	// Dial opens connections; nil for the default.
+	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 	// Patience is how long to wait for a response, if that is longer than 10 seconds.
 	Patience time.Duration
 	// User and Password authenticate requests; they are empty for none.
@@ -196,6 +199,7 @@ func (c Client) do(req *http.Request) (*http.Response, error) {
 	}
 	client := &http.Client{Transport: &http.Transport{
 		DisableKeepAlives: true, ResponseHeaderTimeout: max(headerTimeout, c.Patience), TLSClientConfig: c.TLS,
+		DialContext: c.Dial,
 	}}
 	return client.Do(req)
 }

@@ -10,6 +10,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/url"
 	"strconv"
@@ -48,6 +49,8 @@ type ClientOptions struct {
 	Authorize func(*http.Request) error
 	// Unauthorized is the next step after the status 401 or 403.
 	Unauthorized string
+	// Dial opens connections; nil for the default.
+	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 	// Transport replaces the network; nil for none.
 	Transport http.RoundTripper
 }
@@ -59,6 +62,9 @@ func (o ClientOptions) Client() *Client {
 	}
 	t := http.DefaultTransport.(*http.Transport).Clone()
 	t.TLSClientConfig, t.MaxIdleConnsPerHost = o.TLS.Clone(), idleMax
+	if o.Dial != nil {
+		t.DialContext, t.Proxy = o.Dial, nil
+	}
 	return &Client{o: o, http: &http.Client{Transport: t, Timeout: o.Timeout}}
 }
 

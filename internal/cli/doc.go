@@ -23,5 +23,5 @@
 //
 // This package lists the commands in root.go, and has what concerns all of them: the version,
 // completion, manual pages, and the rights that each command needs. Its tests run whole command
-// lines. Start reading at root.go.
+// lines, most of them on fake time with package clitest. Start reading at root.go.
 package cli

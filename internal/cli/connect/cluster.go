@@ -57,7 +57,7 @@ func (c *ClusterFlags) Find(ctx context.Context) ([]Node, error) {
 	}
 	var found []Node
 	for _, addr := range c.http {
-		found = append(found, Node{ID: -1, Client: HTTPClient(addr, conf)})
+		found = append(found, c.node(-1, addr, conf))
 	}
 	if len(found) > 0 {
 		return c.loggedIn(found), nil
@@ -80,7 +80,7 @@ func (c *ClusterFlags) Find(ctx context.Context) ([]Node, error) {
 	for i, b := range meta.Brokers {
 		c.Reached[kafka.BrokerID(b.NodeID)] = addrs[i] != ""
 		if addrs[i] != "" && addrs[i] != httpOff {
-			found = append(found, Node{ID: b.NodeID, Client: HTTPClient(addrs[i], conf)})
+			found = append(found, c.node(b.NodeID, addrs[i], conf))
 		}
 	}
 	if len(found) == 0 {

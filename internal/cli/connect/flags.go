@@ -93,8 +93,7 @@ func (c *Flags) seeds() []string {
 	}
 	var live []string
 	for _, addr := range nearBootstrap {
-		if conn, err := net.DialTimeout("tcp", addr, time.Second); err == nil {
-			_ = conn.Close()
+		if c.accepts(addr) {
 			live = append(live, addr)
 		}
 	}

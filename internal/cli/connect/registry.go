@@ -91,6 +91,7 @@ func (c *Flags) OtherRegistry(what, address, env, ca string) (*serde.Client, err
 	}
 	return serde.ClientOptions{
 		URLs: []string{strings.TrimRight(u.String(), "/")}, TLS: conf, Timeout: c.Timeout, Patience: c.Timeout,
+		Dial:         c.sandbox().Dial,
 		Unauthorized: "set " + env + " to USER:PASSWORD or a token with that right",
 		Authorize: func(request *http.Request) error {
 			if user, password, ok := strings.Cut(credentials, ":"); ok {
@@ -186,7 +187,7 @@ func (r *RegistryFlags) registryNodes(ctx context.Context) (nodes []Node, cluste
 	addrs := addressesOf(ctx, client, meta.Brokers, schemasKey)
 	for i, addr := range addrs {
 		if addr != "" && addr != httpOff {
-			nodes = append(nodes, Node{ID: meta.Brokers[i].NodeID, Client: HTTPClient(addr, conf)})
+			nodes = append(nodes, r.node(meta.Brokers[i].NodeID, addr, conf))
 		}
 	}
 	if silent := slices.Index(addrs, ""); len(nodes) == 0 && silent >= 0 {
@@ -203,7 +204,7 @@ func (r *RegistryFlags) registryNodes(ctx context.Context) (nodes []Node, cluste
 // another registry on this machine, whose IDs would garble the records.
 func (r *RegistryFlags) reach(ctx context.Context, n Node, clusterID string) (*serde.Client, error) {
 	o := serde.ClientOptions{
-		URLs: []string{n.URL()}, TLS: n.TLS, Timeout: r.Timeout, Patience: r.Timeout, Authorize: n.Authorize,
+		URLs: []string{n.URL()}, TLS: n.TLS, Dial: n.Dial, Timeout: r.Timeout, Patience: r.Timeout, Authorize: n.Authorize,
 	}
 	if n.Unauthorized != "" {
 		o.Unauthorized = "the password or token is not sent unencrypted: " +

@@ -70,14 +70,14 @@ func (c *Flags) Options(flags *pflag.FlagSet) ([]kgo.Opt, error) {
 	if err := c.readCommandConfig(flags); err != nil {
 		return nil, err
 	}
-	var opts []kgo.Opt
+	var conf *tls.Config
 	if c.usesTLS() {
-		conf, err := c.tlsConfig()
-		if err != nil {
+		var err error
+		if conf, err = c.tlsConfig(); err != nil {
 			return nil, err
 		}
-		opts = append(opts, kgo.DialTLSConfig(conf))
 	}
+	opts := c.dialOptions(conf)
 	mechanism, err := c.Login()
 	if err != nil {
 		return nil, err

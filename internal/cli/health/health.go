@@ -18,6 +18,7 @@ import (
 	"chronik/internal/base/config"
 	"chronik/internal/cli/exit"
 	"chronik/internal/cli/input"
+	"chronik/internal/cli/process"
 )
 
 // defaultPort is the port of an address without one.
@@ -117,7 +118,8 @@ func ask(ctx context.Context, target string) (string, error) {
 	}
 	// As with the probes of Kubernetes: the certificate is for the node's name, not for loopback.
 	// The transport uses no proxy and follows no redirection.
-	transport := &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, DisableKeepAlives: true}
+	sandbox, _ := process.SandboxOf(ctx)
+	transport := &http.Transport{DialContext: sandbox.Dial, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, DisableKeepAlives: true}
 	response, err := transport.RoundTrip(request)
 	if err != nil {
 		return "", fmt.Errorf("no answer from %s: %w; if the node has another HTTP address, pass it as the argument", origin(request.URL), err)

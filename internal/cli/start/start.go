@@ -73,7 +73,7 @@ the value of ` + input.EnvNewPassword + `.`,
 			}
 			supervised, _ := cmd.Flags().GetBool("supervised")
 			deps := broker.Deps{Version: version, Release: release, FirstUser: firstUserOf(cmd, cfg)}
-			err = runNode(cfg, files, deps, supervised, output.Unchecked(cmd.OutOrStdout()), cmd.ErrOrStderr())
+			err = runNode(cmd.Context(), cfg, files, deps, supervised, output.Unchecked(cmd.OutOrStdout()), cmd.ErrOrStderr())
 			return withOwner(err, os.Geteuid())
 		},
 	}
@@ -84,38 +84,38 @@ the value of ` + input.EnvNewPassword + `.`,
 	return cmd
 }
 
-// runNode runs a node until a signal or a fatal error. files is nil without --secure. runNode
-// adds the parts of the operating system to deps.
-func runNode(cfg *config.Config, files *secure.Node, deps broker.Deps, supervised bool, stdout, stderr io.Writer) error {
-	tuneRuntime()
-	if cfg.ClusterAddr() != "" {
-		process.RelaxTimers()
-	}
+// runNode runs a node until a signal, the end of ctx or a fatal error. files is nil without
+// --secure. runNode adds the parts of the operating system to deps.
+func runNode(ctx context.Context, cfg *config.Config, files *secure.Node, deps broker.Deps, supervised bool, stdout, stderr io.Writer) error {
 	logger := newLogger(cfg, stderr)
 	if err := checkDirectory(cfg.DataDir); err != nil {
 		return exit.Usage(files.Undo(err))
 	}
 	warnIgnored(cfg, logger)
-	cfg = fitMemory(cfg, os.DirFS("/"), logger)
+	sandbox, shared := process.SandboxOf(ctx) // a node in a sandbox does not own the process
+	deps.FS, deps.Listen, deps.Dial = sandbox.FS, sandbox.Listen, sandbox.Dial
+	if !shared {
+		cfg = ownProcess(cfg, &deps, logger)
+	}
 	signals := make(chan os.Signal, 2)
 	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM)
 	defer signal.Stop(signals)
+	defer context.AfterFunc(ctx, func() { signals <- syscall.SIGTERM })()
 	// If standard output or error is closed, writes fail but the node keeps running.
 	gone := make(chan os.Signal, 1)
 	signal.Notify(gone, syscall.SIGPIPE)
 	defer signal.Stop(gone)
 	fatal := make(chan error, 1)
-	deps.FS, deps.OpenFiles, deps.Unmounted = vfs.OS{}, vfs.RaiseOpenFiles, vfs.Unmounted
 	deps.Clock, deps.Logger = clock.System{}, logger
 	deps.ResetFirstUser = files != nil && files.Changed
 	deps.Apply = apply.OnNode
 	deps.Fatal = func(err error) { fatal <- err }
 	node := broker.New(cfg, deps)
 
-	ctx, cancel := context.WithCancel(context.Background())
+	starting, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	started := make(chan error, 1)
-	go func() { started <- startNode(ctx, node, files) }()
+	go func() { started <- startNode(starting, node, files) }()
 	var stop os.Signal
 	serving := false
 	for stop == nil {
@@ -133,12 +133,10 @@ func runNode(cfg *config.Config, files *secure.Node, deps broker.Deps, supervise
 					logger.Error("the settings for clients were not written", "error", err)
 				}
 			}
-			announce(stdout, deps.Version, cfg, node) // scripts wait for this line
-			if files != nil {
-				addrs, _ := node.Serves()
-				files.Announce(stdout, addrs)
+			announce(stdout, deps.Version, cfg, node, files) // scripts wait for its first line
+			if !shared {
+				process.ReleaseProgram()
 			}
-			process.ReleaseProgram()
 		case err := <-fatal:
 			return fatalExit(err)
 		case stop = <-signals:
@@ -156,6 +154,17 @@ func runNode(cfg *config.Config, files *secure.Node, deps broker.Deps, supervise
 		return exit.With(exit.Cut, fmt.Errorf("%v while starting", stop))
 	}
 	return stopNode(cfg, node, logger, signals, fatal)
+}
+
+// ownProcess tunes the process for a node, gives deps the machine's disks, and returns the
+// configuration for the machine's memory.
+func ownProcess(cfg *config.Config, deps *broker.Deps, logger *slog.Logger) *config.Config {
+	tuneRuntime()
+	if cfg.ClusterAddr() != "" {
+		process.RelaxTimers()
+	}
+	deps.FS, deps.OpenFiles, deps.Unmounted = vfs.OS{}, vfs.RaiseOpenFiles, vfs.Unmounted
+	return fitMemory(cfg, os.DirFS("/"), logger)
 }
 
 // startNode starts the node. A start that fails before the directory has become secure leaves no
@@ -201,7 +210,7 @@ func checkDirectory(dir string) error {
 		"running Kafka cluster, for example with MirrorMaker", dir)
 }
 
-func announce(stdout io.Writer, version string, cfg *config.Config, node *broker.Broker) {
+func announce(stdout io.Writer, version string, cfg *config.Config, node *broker.Broker, files *secure.Node) {
 	addrs, http := node.Serves()
 	http = cmp.Or(http, "off")
 	_, _ = fmt.Fprintf(stdout, "chronik %s serves Kafka on %s (HTTP %s, data %s)\n", version, strings.Join(addrs, ", "), http, cfg.DataDir)
@@ -224,6 +233,9 @@ func announce(stdout io.Writer, version string, cfg *config.Config, node *broker
 	}
 	if url := node.ConsoleURL(); url != "" {
 		_, _ = fmt.Fprintf(stdout, "The console is at %s\n", url)
+	}
+	if files != nil {
+		files.Announce(stdout, addrs)
 	}
 }
 

@@ -1,0 +1,54 @@
+package connect
+
+import (
+	"context"
+	"crypto/tls"
+	"net"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"chronik/internal/cli/process"
+)
+
+// sandbox returns the sandbox of the command line. The flags may belong to a parent of the running
+// command, which has no context unless it is the root.
+func (c *Flags) sandbox() process.Sandbox {
+	s, _ := process.SandboxOf(c.cmd.Root().Context())
+	return s
+}
+
+// dialOptions returns the options with which a Kafka client connects; conf is nil without TLS.
+func (c *Flags) dialOptions(conf *tls.Config) []kgo.Opt {
+	switch s := c.sandbox(); {
+	case s.Dial != nil && conf != nil:
+		return []kgo.Opt{kgo.Dialer(s.DialTLS(conf))}
+	case s.Dial != nil:
+		return []kgo.Opt{kgo.Dialer(s.Dial)}
+	case conf != nil:
+		return []kgo.Opt{kgo.DialTLSConfig(conf)}
+	}
+	return nil
+}
+
+// accepts reports whether a connection to the address opens within a second.
+func (c *Flags) accepts(addr string) bool {
+	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+	defer cancel()
+	dial := c.sandbox().Dial
+	if dial == nil {
+		dial = new(net.Dialer).DialContext
+	}
+	conn, err := dial(ctx, "tcp", addr)
+	if err == nil {
+		_ = conn.Close()
+	}
+	return err == nil
+}
+
+// node returns a client of a node's HTTP address.
+func (c *Flags) node(id int32, addr string, conf *tls.Config) Node {
+	n := Node{ID: id, Client: HTTPClient(addr, conf)}
+	n.Dial = c.sandbox().Dial
+	return n
+}

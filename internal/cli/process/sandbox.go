@@ -1,0 +1,51 @@
+package process
+
+import (
+	"context"
+	"crypto/tls"
+	"net"
+
+	"chronik/internal/base/vfs"
+)
+
+// A Sandbox stands in for the machine of a command, so that a test can run commands and their nodes
+// in one process, on fake time. The command's context carries it. Only tests have one.
+type Sandbox struct {
+	Dial   func(ctx context.Context, network, address string) (net.Conn, error)
+	Listen func(network, address string) (net.Listener, error)
+	FS     vfs.FS // of nodes
+}
+
+type sandboxKey struct{}
+
+// WithSandbox returns a context whose commands run in s.
+func WithSandbox(ctx context.Context, s Sandbox) context.Context {
+	return context.WithValue(ctx, sandboxKey{}, s)
+}
+
+// SandboxOf returns the sandbox of a context. Without one, all fields of the result are nil, for
+// which clients and nodes use the machine. ctx may be nil, as that of a command that has not run.
+func SandboxOf(ctx context.Context) (s Sandbox, ok bool) {
+	if ctx != nil {
+		s, ok = ctx.Value(sandboxKey{}).(Sandbox)
+	}
+	return s, ok
+}
+
+// DialTLS returns a function that dials as [tls.Dialer] does, but in the sandbox.
+func (s Sandbox) DialTLS(conf *tls.Config) func(ctx context.Context, network, address string) (net.Conn, error) {
+	return func(ctx context.Context, network, address string) (net.Conn, error) {
+		conn, err := s.Dial(ctx, network, address)
+		if err != nil {
+			return nil, err
+		}
+		named := conf.Clone()
+		named.ServerName, _, _ = net.SplitHostPort(address) // Dial has accepted the address
+		secure := tls.Client(conn, named)
+		if err := secure.HandshakeContext(ctx); err != nil {
+			_ = conn.Close() // the handshake has the error
+			return nil, err
+		}
+		return secure, nil
+	}
+}

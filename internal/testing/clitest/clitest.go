@@ -1,0 +1,106 @@
+package clitest
+
+import (
+	"context"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"os/signal"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"chronik/internal/cli/process"
+	"chronik/internal/testing/sim/simnet"
+	"chronik/internal/testing/testkit"
+)
+
+// began is the time at which each test begins. A bubble begins in 2000, before the dates in the
+// examples of commands.
+var began = time.Date(2026, time.December, 1, 12, 0, 0, 0, time.UTC)
+
+// patience is the longest fake time that a test may take. The timers of a node never end, so
+// synctest does not notice that a test with a node is stuck.
+const patience = 20 * time.Minute
+
+// startSignals starts the goroutines of os/signal. If a command in a bubble started them, they
+// would belong to the bubble, and stop its time.
+var startSignals = sync.OnceFunc(func() {
+	signals := make(chan os.Signal, 1)
+	signal.Notify(signals, os.Interrupt)
+	signal.Stop(signals)
+})
+
+// Bubble runs a test on fake time, with a sandbox in its context.
+func Bubble(t *testing.T, test func(testing.TB)) {
+	t.Helper()
+	startSignals()
+	synctest.Test(t, func(t *testing.T) {
+		time.Sleep(time.Until(began))
+		stuck := time.AfterFunc(patience, func() { panic(t.Name() + " is stuck:\n" + testkit.Stacks()) })
+		network := simnet.Loopback()
+		t.Cleanup(func() {
+			stuck.Stop()
+			network.Kill()
+			time.Sleep(time.Minute) // closed clients have goroutines that wait for a timer
+		})
+		test(With(t, process.Sandbox{Dial: network.Dial, Listen: network.Listen, FS: disk{}}))
+	})
+}
+
+// With returns t with a sandbox in its context.
+func With(t testing.TB, s process.Sandbox) testing.TB {
+	return sandboxed{t, process.WithSandbox(t.Context(), s)}
+}
+
+type sandboxed struct {
+	testing.TB
+	ctx context.Context
+}
+
+func (s sandboxed) Context() context.Context { return s.ctx }
+
+// Sandbox returns the sandbox of a test. The test fails if it has none.
+func Sandbox(t testing.TB) process.Sandbox {
+	t.Helper()
+	s, ok := process.SandboxOf(t.Context())
+	if !ok {
+		t.Fatal("the test has no sandbox: run it with clitest.Bubble")
+	}
+	return s
+}
+
+// Listen opens a free port until the end of the test.
+func Listen(t testing.TB) net.Listener {
+	t.Helper()
+	l, err := Sandbox(t).Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = l.Close() })
+	return l
+}
+
+// Unstarted returns an HTTP server that is closed at the end of the test.
+func Unstarted(t testing.TB, h http.Handler) *httptest.Server {
+	t.Helper()
+	s := &httptest.Server{Listener: Listen(t), Config: &http.Server{Handler: h}}
+	t.Cleanup(s.Close)
+	return s
+}
+
+// Serve runs an HTTP server until the end of the test.
+func Serve(t testing.TB, h http.Handler) *httptest.Server {
+	t.Helper()
+	s := Unstarted(t, h)
+	s.Start()
+	return s
+}
+
+// Client returns an HTTP client that keeps no connections.
+func Client(t testing.TB) *http.Client {
+	t.Helper()
+	return &http.Client{Transport: &http.Transport{DialContext: Sandbox(t).Dial, DisableKeepAlives: true}}
+}

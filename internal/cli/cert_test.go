@@ -1,10 +1,7 @@
-//go:build integration
-
 package cli
 
 import (
 	"encoding/json"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -36,11 +33,11 @@ func TestCert(t *testing.T) {
 		{"cert show chronik-certs/node-1/node.key", 1, "no certificate"},
 		{"cert show chronik-certs/node-1/node.crt", 0, "node-1.chronik.internal, kafka1.example.com, 10.0.0.1"},
 	} {
-		if code, out, errs := run(strings.Fields(step.args)...); code != step.code || !strings.Contains(out+errs, step.want) {
+		if code, out, errs := run(t, strings.Fields(step.args)...); code != step.code || !strings.Contains(out+errs, step.want) {
 			t.Errorf("chronik %s: exit code %d, want %d with %q:\n%s%s", step.args, code, step.code, step.want, out, errs)
 		}
 	}
-	_, out, _ := run("cert", "show", "--json", "chronik-certs/client-alice/client.crt", "chronik-certs/ca.crt", "chronik-certs/node-7/node.crt")
+	_, out, _ := run(t, "cert", "show", "--json", "chronik-certs/client-alice/client.crt", "chronik-certs/ca.crt", "chronik-certs/node-7/node.crt")
 	var views []struct {
 		Subject, Issuer string
 		Names, Uses     []string
@@ -56,34 +53,5 @@ func TestCert(t *testing.T) {
 	}
 	if !slices.Equal(views[3].Names, []string{"localhost", "127.0.0.1", "::1", "spiffe://example.org/7"}) {
 		t.Errorf("names: %q", views[3].Names)
-	}
-}
-
-// OpenSSL accepts the certificates for their purpose only, and the keys.
-func TestCertsInOpenSSL(t *testing.T) {
-	if _, err := exec.LookPath("openssl"); err != nil {
-		t.Skip("openssl is not installed")
-	}
-	t.Chdir(t.TempDir())
-	for _, args := range []string{"cert cluster --nodes 1", "cert client alice"} {
-		if code, _, errs := run(strings.Fields(args)...); code != 0 {
-			t.Fatal(errs)
-		}
-	}
-	for _, c := range []struct {
-		args string
-		ok   bool
-	}{
-		{"verify -x509_strict -purpose sslserver -verify_hostname localhost -CAfile chronik-certs/ca.crt chronik-certs/node-1/node.crt", true},
-		{"verify -x509_strict -purpose sslclient -CAfile chronik-certs/ca.crt chronik-certs/node-1/node.crt", true},
-		{"verify -x509_strict -purpose sslclient -CAfile chronik-certs/ca.crt chronik-certs/client-alice/client.crt", true},
-		{"verify -x509_strict -purpose sslserver -CAfile chronik-certs/ca.crt chronik-certs/client-alice/client.crt", false},
-		{"verify -purpose sslserver -verify_hostname other -CAfile chronik-certs/ca.crt chronik-certs/node-1/node.crt", false},
-		{"pkey -noout -check -in chronik-certs/client-alice/client.pem", true},
-	} {
-		out, err := exec.Command("openssl", strings.Fields(c.args)...).CombinedOutput()
-		if (err == nil) != c.ok {
-			t.Errorf("openssl %s: %v\n%s", c.args, err, out)
-		}
 	}
 }

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"bytes"
 	"encoding/json"
 	"os"
 	"path/filepath"
@@ -10,14 +9,6 @@ import (
 
 	"github.com/spf13/cobra"
 )
-
-func run(args ...string) (code int, stdout, stderr string) { return runWith("", args...) }
-
-func runWith(stdin string, args ...string) (code int, stdout, stderr string) {
-	var out, errs bytes.Buffer
-	code = Main(args, strings.NewReader(stdin), &out, &errs)
-	return code, out.String(), errs.String()
-}
 
 func TestUsage(t *testing.T) {
 	bad := filepath.Join(t.TempDir(), "bad.toml")
@@ -64,7 +55,7 @@ func TestUsage(t *testing.T) {
 		{[]string{"topic", "list", "-b", ""}, 2, "--bootstrap is empty"},
 		{[]string{"start", "--log-level", "loud"}, 2, "--log-level: log.level: \"loud\" is not one of"},
 	} {
-		code, stdout, stderr := run(tc.args...)
+		code, stdout, stderr := run(t, tc.args...)
 		if code != tc.code || !strings.Contains(stdout+stderr, tc.want) {
 			t.Errorf("chronik %s: exit code %d, want %d with %q:\n%s%s", strings.Join(tc.args, " "), code, tc.code, tc.want, stdout, stderr)
 		}
@@ -76,7 +67,7 @@ func TestFlagsFitTheScreen(t *testing.T) {
 	var check func(c *cobra.Command)
 	check = func(c *cobra.Command) {
 		if c.Runnable() {
-			_, out, _ := run(append(strings.Fields(c.CommandPath())[1:], "--help")...)
+			_, out, _ := run(t, append(strings.Fields(c.CommandPath())[1:], "--help")...)
 			_, flags, _ := strings.Cut(out, "Flags:\n")
 			for line := range strings.Lines(flags) {
 				if len([]rune(line)) > helpColumns+1 {
@@ -115,14 +106,14 @@ func TestVersionNamesTheCommit(t *testing.T) {
 		{"d7faeae0123456789-dirty", " (d7faeae01234, modified), ", "d7faeae0123456789", true},
 	} {
 		builtFrom = tt.from
-		if _, out, _ := run("version"); !strings.HasPrefix(out, "chronik "+Version+tt.shown) {
+		if _, out, _ := run(t, "version"); !strings.HasPrefix(out, "chronik "+Version+tt.shown) {
 			t.Errorf("%s: %s", tt.from, out)
 		}
 		var got struct {
 			Version, Revision, Commit string
 			Modified                  bool
 		}
-		_, out, _ := run("version", "--json")
+		_, out, _ := run(t, "version", "--json")
 		if err := json.Unmarshal([]byte(out), &got); err != nil || got.Version != Version || got.Commit != tt.commit || got.Modified != tt.modified ||
 			!strings.HasPrefix(got.Revision, "d7faeae01234") {
 			t.Errorf("%s: %s, %v", tt.from, out, err)

@@ -1,5 +1,3 @@
-//go:build integration
-
 package cli
 
 import (
@@ -10,17 +8,18 @@ import (
 
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/exit"
+	"chronik/internal/testing/clitest"
 	"chronik/test/cert"
 )
 
 // secured starts a node that has a listener with TLS and SASL, and the user alice. It returns the
 // listener's address and a directory with the certificate and the file password.
-func secured(t *testing.T) (addr, dir string) {
+func secured(t testing.TB) (addr, dir string) {
 	t.Helper()
 	dir = t.TempDir()
 	certFile, keyFile, _ := cert.Write(t, dir, "x", 1)
 	t.Setenv("CHRONIK_SASL_JAAS_CONFIG", `org.apache.kafka.common.security.plain.PlainLoginModule required user_alice="the secret";`)
-	p := startProcess(t, "--data", filepath.Join(dir, "data"), "--kafka", "sasl+tls://127.0.0.1:0", "--tls-cert", certFile, "--tls-key", keyFile,
+	p := startNode(t, "--data", filepath.Join(dir, "data"), "--kafka", "sasl+tls://127.0.0.1:0", "--tls-cert", certFile, "--tls-key", keyFile,
 		"--set", "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,SCRAM-SHA-512")
 	line, err := p.stdout.ReadString('\n')
 	_, addr, found := strings.Cut(line, "sasl+tls://")
@@ -35,79 +34,58 @@ func secured(t *testing.T) (addr, dir string) {
 }
 
 func TestClientAuthentication(t *testing.T) {
-	addr, dir := secured(t)
-	ca, password := filepath.Join(dir, "cert.pem"), filepath.Join(dir, "password")
-	config := filepath.Join(dir, "client.properties")
-	if err := os.WriteFile(config, []byte("bootstrap.servers="+addr+"\nsecurity.protocol=SASL_SSL\nsasl.mechanism=SCRAM-SHA-512\nssl.truststore.type=PEM\n"+
-		"ssl.truststore.location="+ca+"\nrequest.timeout.ms=5000\n"+
-		"sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username=\"alice\" password=\"the secret\";\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	for _, args := range [][]string{
-		{"-b", addr, "--tls-ca", ca, "--user", "alice", "--password-file", password},
-		{"-b", addr, "--tls-ca", ca, "--user", "alice", "--password-file", password, "--sasl-mechanism", "plain"},
-		{"--command-config", config},
-		{"--command-config", config, "--sasl-mechanism", "SCRAM-SHA-256"},
-	} {
-		if code, _, stderr := run(append([]string{"topic", "list"}, args...)...); code != exit.OK {
-			t.Errorf("%q: exit code %d: %s", args, code, stderr)
+	clitest.Bubble(t, func(t testing.TB) {
+		addr, dir := secured(t)
+		ca, password := filepath.Join(dir, "cert.pem"), filepath.Join(dir, "password")
+		config := filepath.Join(dir, "client.properties")
+		if err := os.WriteFile(config, []byte("bootstrap.servers="+addr+"\nsecurity.protocol=SASL_SSL\nsasl.mechanism=SCRAM-SHA-512\nssl.truststore.type=PEM\n"+
+			"ssl.truststore.location="+ca+"\nrequest.timeout.ms=5000\n"+
+			"sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username=\"alice\" password=\"the secret\";\n"), 0o600); err != nil {
+			t.Fatal(err)
 		}
-	}
-	t.Setenv(connect.EnvUser, "alice")
-	t.Setenv(connect.EnvPassword, "the secret")
-	if code, _, stderr := run("topic", "list", "-b", addr, "--tls-ca", ca); code != exit.OK {
-		t.Errorf("from the environment: exit code %d: %s", code, stderr)
-	}
-	t.Setenv(connect.EnvPassword, "a wrong one")
-	for _, tc := range []struct {
-		args []string
-		code int
-		want string
-	}{
-		{[]string{"-b", addr, "--tls-ca", ca}, exit.Failure, "Check --user, the password"},
-		{[]string{"-b", addr, "--tls-ca", ca, "--sasl-mechanism", "OAUTHBEARER", "--token-file", password}, exit.Failure, "Check --user, the password"},
-		{[]string{"-b", addr, "--tls-ca", ca, "--sasl-mechanism", "GSSAPI"}, exit.Invalid, "want PLAIN, SCRAM-SHA-256"},
-		{[]string{"-b", addr, "--password-file", dir + "/none"}, exit.Invalid, "no such file"},
-	} {
-		code, _, stderr := run(append([]string{"topic", "list", "--timeout", "5s"}, tc.args...)...)
-		if code != tc.code || !strings.Contains(stderr, tc.want) || strings.Contains(stderr, "a wrong one") {
-			t.Errorf("%q: exit code %d: %s", tc.args, code, stderr)
+		for _, args := range [][]string{
+			{"-b", addr, "--tls-ca", ca, "--user", "alice", "--password-file", password},
+			{"-b", addr, "--tls-ca", ca, "--user", "alice", "--password-file", password, "--sasl-mechanism", "plain"},
+			{"--command-config", config},
+			{"--command-config", config, "--sasl-mechanism", "SCRAM-SHA-256"},
+		} {
+			if code, _, stderr := run(t, append([]string{"topic", "list"}, args...)...); code != exit.OK {
+				t.Errorf("%q: exit code %d: %s", args, code, stderr)
+			}
 		}
-	}
-	t.Setenv(connect.EnvUser, "")
-	t.Setenv(connect.EnvPassword, "")
-	for _, tc := range []struct {
-		args []string
-		want string
-	}{
-		{[]string{"--tls-ca", ca}, "--user and --password-file"}, {nil, "--tls"}, {[]string{"--user", "alice"}, "set --password-file or CHRONIK_PASSWORD"},
-		{[]string{"--sasl-mechanism", "PLAIN"}, "needs --user"},
-	} {
-		if code, _, stderr := run(append([]string{"topic", "list", "--timeout", "5s", "-b", addr}, tc.args...)...); code == exit.OK || !strings.Contains(stderr, tc.want) {
-			t.Errorf("%q: exit code %d: %s", tc.args, code, stderr)
+		t.Setenv(connect.EnvUser, "alice")
+		t.Setenv(connect.EnvPassword, "the secret")
+		if code, _, stderr := run(t, "topic", "list", "-b", addr, "--tls-ca", ca); code != exit.OK {
+			t.Errorf("from the environment: exit code %d: %s", code, stderr)
 		}
-	}
-}
-
-// TestBenchAuthentication checks that benchmarks use the flags for TLS and authentication, or
-// refuse them.
-func TestBenchAuthentication(t *testing.T) {
-	addr, dir := secured(t)
-	secure := []string{"-b", addr, "--tls-ca", filepath.Join(dir, "cert.pem"), "--user", "alice", "--password-file", filepath.Join(dir, "password")}
-	for _, tc := range []struct {
-		args string
-		code int
-	}{
-		{"produce --duration 100ms --warmup 0s", exit.OK},
-		{"transactions --duration 100ms --warmup 0s", exit.OK},
-		{"latency --duration 100ms --warmup 0s", exit.OK},
-		{"produce --driver raw", exit.Invalid},
-		{"produce --verify", exit.Invalid},
-		{"commit", exit.Invalid},
-		{"members", exit.Invalid},
-	} {
-		if code, _, stderr := run(append(append([]string{"bench"}, strings.Fields(tc.args)...), secure...)...); code != tc.code {
-			t.Errorf("bench %s: exit code %d: %s", tc.args, code, stderr)
+		t.Setenv(connect.EnvPassword, "a wrong one")
+		for _, tc := range []struct {
+			args []string
+			code int
+			want string
+		}{
+			{[]string{"-b", addr, "--tls-ca", ca}, exit.Failure, "Check --user, the password"},
+			{[]string{"-b", addr, "--tls-ca", ca, "--sasl-mechanism", "OAUTHBEARER", "--token-file", password}, exit.Failure, "Check --user, the password"},
+			{[]string{"-b", addr, "--tls-ca", ca, "--sasl-mechanism", "GSSAPI"}, exit.Invalid, "want PLAIN, SCRAM-SHA-256"},
+			{[]string{"-b", addr, "--password-file", dir + "/none"}, exit.Invalid, "no such file"},
+		} {
+			code, _, stderr := run(t, append([]string{"topic", "list", "--timeout", "5s"}, tc.args...)...)
+			if code != tc.code || !strings.Contains(stderr, tc.want) || strings.Contains(stderr, "a wrong one") {
+				t.Errorf("%q: exit code %d: %s", tc.args, code, stderr)
+			}
 		}
-	}
+		t.Setenv(connect.EnvUser, "")
+		t.Setenv(connect.EnvPassword, "")
+		for _, tc := range []struct {
+			args []string
+			want string
+		}{
+			{[]string{"--tls-ca", ca}, "--user and --password-file"}, {nil, "--tls"}, {[]string{"--user", "alice"}, "set --password-file or CHRONIK_PASSWORD"},
+			{[]string{"--sasl-mechanism", "PLAIN"}, "needs --user"},
+		} {
+			if code, _, stderr := run(t, append([]string{"topic", "list", "--timeout", "5s", "-b", addr}, tc.args...)...); code == exit.OK || !strings.Contains(stderr, tc.want) {
+				t.Errorf("%q: exit code %d: %s", tc.args, code, stderr)
+			}
+		}
+	})
 }

@@ -1,11 +1,8 @@
-//go:build integration
-
 package cli
 
 import (
 	"fmt"
 	"net/http"
-	"net/http/httptest"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -14,34 +11,29 @@ import (
 
 	"chronik/internal/cli/cluster"
 	"chronik/internal/cli/connect"
+	"chronik/internal/testing/clitest"
 )
 
 // nodeWithOrders starts a node with the topic orders, and returns its Kafka address.
-func nodeWithOrders(t *testing.T) string {
+func nodeWithOrders(t testing.TB) string {
 	t.Helper()
-	p := startProcess(t, "--data", t.TempDir())
-	line, err := p.stdout.ReadString('\n')
-	m := firstLine.FindStringSubmatch(line)
-	if err != nil || m == nil {
-		t.Fatalf("first line %q, %v\n%s", line, err, &p.stderr)
-	}
-	runSteps(t, m[1], []step{{args: "topic create orders -p 2"}})
-	return m[1]
+	addr, _, _ := node(t)
+	runSteps(t, addr, []step{{args: "topic create orders -p 2"}})
+	return addr
 }
 
 // planServer returns the address of an HTTP API that responds to every request with this status and
 // body.
-func planServer(t *testing.T, status int, body string) string {
-	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+func planServer(t testing.TB, status int, body string) string {
+	s := clitest.Serve(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.WriteHeader(status)
 		_, _ = fmt.Fprint(w, body)
 	}))
-	t.Cleanup(s.Close)
 	return s.Listener.Addr().String()
 }
 
 // connected returns a command with the flags --bootstrap and --http.
-func connected(t *testing.T, kafkaAddr, httpAddr string) (*cobra.Command, *connect.ClusterFlags) {
+func connected(t testing.TB, kafkaAddr, httpAddr string) (*cobra.Command, *connect.ClusterFlags) {
 	t.Helper()
 	cmd := &cobra.Command{}
 	cmd.SetContext(t.Context())
@@ -54,32 +46,35 @@ func connected(t *testing.T, kafkaAddr, httpAddr string) (*cobra.Command, *conne
 
 // TestResizeRestsOnItsPlan: a partition that has changed since the plan does not move.
 func TestResizeRestsOnItsPlan(t *testing.T) {
-	addr := nodeWithOrders(t)
-	for _, step := range [][2]string{
-		{`, "partition_epoch": 0`, ""},
-		{`, "partition_epoch": 7`, "orders/1 changed after the moves were planned, and did not move: run the command again"},
-		{``, ""}, // the plan of an older release; last, because it places the partition and raises its epoch
-	} {
-		epoch, want := step[0], step[1]
-		plan := `{"planned": [{"topic": "orders", "partition": 0, "to": [1], "partition_epoch": 0}, {"topic": "orders", "partition": 1, "to": [1]` + epoch + `}]}`
-		cmd, c := connected(t, addr, planServer(t, http.StatusOK, plan))
-		if err := cluster.Resize(cmd, c, "orders", 1, false); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
-			t.Errorf("%s: %v, want %q", plan, err, want)
+	clitest.Bubble(t, func(t testing.TB) {
+		addr := nodeWithOrders(t)
+		for _, step := range [][2]string{
+			{`, "partition_epoch": 0`, ""},
+			{`, "partition_epoch": 7`, "orders/1 changed after the moves were planned, and did not move: run the command again"},
+			{``, ""}, // the plan of an older release; last, because it places the partition and raises its epoch
+		} {
+			epoch, want := step[0], step[1]
+			plan := `{"planned": [{"topic": "orders", "partition": 0, "to": [1], "partition_epoch": 0}, {"topic": "orders", "partition": 1, "to": [1]` + epoch + `}]}`
+			cmd, c := connected(t, addr, planServer(t, http.StatusOK, plan))
+			if err := cluster.Resize(cmd, c, "orders", 1, false); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+				t.Errorf("%s: %v, want %q", plan, err, want)
+			}
 		}
-	}
+	})
 }
 
 // TestResizePlansAgain: an election between the plan and its start is no reason to fail.
 func TestResizePlansAgain(t *testing.T) {
-	var plans atomic.Int32
-	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		_, _ = fmt.Fprintf(w, `{"planned": [{"topic": "orders", "partition": 0, "to": [1], "partition_epoch": %d}]}`, 3-plans.Add(1))
-	}))
-	defer s.Close()
-	cmd, c := connected(t, nodeWithOrders(t), s.Listener.Addr().String())
-	if err := cluster.Resize(cmd, c, "orders", 1, false); err != nil || plans.Load() != 3 {
-		t.Errorf("%v after %d plans, want 3", err, plans.Load())
-	}
+	clitest.Bubble(t, func(t testing.TB) {
+		var plans atomic.Int32
+		s := clitest.Serve(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			_, _ = fmt.Fprintf(w, `{"planned": [{"topic": "orders", "partition": 0, "to": [1], "partition_epoch": %d}]}`, 3-plans.Add(1))
+		}))
+		cmd, c := connected(t, nodeWithOrders(t), s.Listener.Addr().String())
+		if err := cluster.Resize(cmd, c, "orders", 1, false); err != nil || plans.Load() != 3 {
+			t.Errorf("%v after %d plans, want 3", err, plans.Load())
+		}
+	})
 }
 
 const fullDiskPlan = `{"unmet": [{"topic": "orders", "goal": "disks", "broker": 1, "reason": "the disk of broker 1 would be more than 95 % full"}]}`
@@ -87,44 +82,50 @@ const fullDiskPlan = `{"unmet": [{"topic": "orders", "goal": "disks", "broker": 
 // TestMoveToFullDisk: a move does not start if its plan shows that a disk lacks space. A
 // cancellation needs no plan.
 func TestMoveToFullDisk(t *testing.T) {
-	addr := nodeWithOrders(t)
-	for _, tc := range []struct {
-		flag   string
-		status int
-		plan   string
-		code   int
-		want   string
-	}{
-		{"--to=1", http.StatusOK, `{}`, 0, "orders/0 moves to [1]"},
-		{"--to=1", http.StatusOK, fullDiskPlan, 1, "orders/0 cannot move: the disk of broker 1 would be more than 95 % full; choose other nodes, or free space"},
-		{"--to=1", http.StatusInternalServerError, `{"error": "no plan"}`, 0, "free disk space is not checked"},
-		{"--to=1", http.StatusOK, `{"level": 7}`, 0, "at level 7, the cluster may undo this move"},
-		{"--cancel", http.StatusInternalServerError, `{"error": "no plan"}`, 1, "no reassignment is in progress"},
-	} {
-		code, stdout, stderr := run("cluster", "move", "orders/0", tc.flag, "-b", addr, "--http", planServer(t, tc.status, tc.plan))
-		if code != tc.code || !strings.Contains(stdout+stderr, tc.want) || code != 0 && stdout != "" {
-			t.Errorf("%s with the plan %s: exit code %d, want %d with %q:\n%s%s", tc.flag, tc.plan, code, tc.code, tc.want, stdout, stderr)
+	clitest.Bubble(t, func(t testing.TB) {
+		addr := nodeWithOrders(t)
+		for _, tc := range []struct {
+			flag   string
+			status int
+			plan   string
+			code   int
+			want   string
+		}{
+			{"--to=1", http.StatusOK, `{}`, 0, "orders/0 moves to [1]"},
+			{"--to=1", http.StatusOK, fullDiskPlan, 1, "orders/0 cannot move: the disk of broker 1 would be more than 95 % full; choose other nodes, or free space"},
+			{"--to=1", http.StatusInternalServerError, `{"error": "no plan"}`, 0, "free disk space is not checked"},
+			{"--to=1", http.StatusOK, `{"level": 7}`, 0, "at level 7, the cluster may undo this move"},
+			{"--cancel", http.StatusInternalServerError, `{"error": "no plan"}`, 1, "no reassignment is in progress"},
+		} {
+			code, stdout, stderr := run(t, "cluster", "move", "orders/0", tc.flag, "-b", addr, "--http", planServer(t, tc.status, tc.plan))
+			if code != tc.code || !strings.Contains(stdout+stderr, tc.want) || code != 0 && stdout != "" {
+				t.Errorf("%s with the plan %s: exit code %d, want %d with %q:\n%s%s", tc.flag, tc.plan, code, tc.code, tc.want, stdout, stderr)
+			}
 		}
-	}
+	})
 }
 
 // TestDryRunOfRefusedMove: a dry run fails if the move would.
 func TestDryRunOfRefusedMove(t *testing.T) {
-	addr := nodeWithOrders(t)
-	for plan, want := range map[string]int{`{}`: 0, fullDiskPlan: 1} {
-		if code, stdout, stderr := run("cluster", "move", "orders/0", "--to=1", "--dry-run", "-b", addr, "--http", planServer(t, http.StatusOK, plan)); code != want {
-			t.Errorf("plan %s: exit code %d, want %d:\n%s%s", plan, code, want, stdout, stderr)
+	clitest.Bubble(t, func(t testing.TB) {
+		addr := nodeWithOrders(t)
+		for plan, want := range map[string]int{`{}`: 0, fullDiskPlan: 1} {
+			if code, stdout, stderr := run(t, "cluster", "move", "orders/0", "--to=1", "--dry-run", "-b", addr, "--http", planServer(t, http.StatusOK, plan)); code != want {
+				t.Errorf("plan %s: exit code %d, want %d:\n%s%s", plan, code, want, stdout, stderr)
+			}
 		}
-	}
+	})
 }
 
 // TestResizeAfterOtherChecks: no replica is removed by a command whose other changes are invalid.
 func TestResizeAfterOtherChecks(t *testing.T) {
-	addr := nodeWithOrders(t)
-	for invalid, want := range map[string]string{"--config=retention.ms=never": "retention.ms", "--partitions=1": "add partitions"} {
-		// One node cannot have two replicas, which would be the error if they came first.
-		if code, stdout, stderr := run("topic", "alter", "orders", "--replicas=2", invalid, "-b", addr); code != 1 || !strings.Contains(stderr, want) {
-			t.Errorf("%s: exit code %d, want 1 with %q:\n%s%s", invalid, code, want, stdout, stderr)
+	clitest.Bubble(t, func(t testing.TB) {
+		addr := nodeWithOrders(t)
+		for invalid, want := range map[string]string{"--config=retention.ms=never": "retention.ms", "--partitions=1": "add partitions"} {
+			// One node cannot have two replicas, which would be the error if they came first.
+			if code, stdout, stderr := run(t, "topic", "alter", "orders", "--replicas=2", invalid, "-b", addr); code != 1 || !strings.Contains(stderr, want) {
+				t.Errorf("%s: exit code %d, want 1 with %q:\n%s%s", invalid, code, want, stdout, stderr)
+			}
 		}
-	}
+	})
 }

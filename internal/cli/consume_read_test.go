@@ -1,5 +1,3 @@
-//go:build integration
-
 package cli
 
 import (
@@ -25,13 +23,14 @@ import (
 
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/exit"
+	"chronik/internal/testing/clitest"
 	"chronik/internal/testing/testkit"
 )
 
 // fakeCluster returns a cluster with the topic t, which has ten records in each of two partitions.
-func fakeCluster(t *testing.T) (c *kfake.Cluster, all string) {
+func fakeCluster(t testing.TB) (c *kfake.Cluster, all string) {
 	t.Helper()
-	c, err := kfake.NewCluster(kfake.NumBrokers(3), kfake.SeedTopics(2, "t"))
+	c, err := kfake.NewCluster(kfake.ListenFn(clitest.Sandbox(t).Listen), kfake.NumBrokers(3), kfake.SeedTopics(2, "t"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -40,13 +39,13 @@ func fakeCluster(t *testing.T) (c *kfake.Cluster, all string) {
 	return c, tenRecordsEach(t)
 }
 
-func tenRecordsEach(t *testing.T) (all string) {
+func tenRecordsEach(t testing.TB) (all string) {
 	t.Helper()
 	var in strings.Builder
 	for i := range 20 {
 		fmt.Fprintf(&in, `{"key":"k%d","value":"%d","partition":%d}`+"\n", i%2, i, i%2)
 	}
-	if code, out, errs := runWith(in.String(), "produce", "t", "--format", "json"); code != exit.OK {
+	if code, out, errs := runWith(t, in.String(), "produce", "t", "--format", "json"); code != exit.OK {
 		t.Fatal(out, errs)
 	}
 	for p := range 2 {
@@ -70,8 +69,8 @@ func beforeFetches(c *kfake.Cluster, f func()) {
 }
 
 // consumeSorted returns the output of consume for t, sorted by partition and offset.
-func consumeSorted(args ...string) (code int, out, errs string) {
-	code, out, errs = run(append([]string{"consume", "t", "--from", "start", "--format", `%p@%o\n`}, args...)...)
+func consumeSorted(t testing.TB, args ...string) (code int, out, errs string) {
+	code, out, errs = run(t, append([]string{"consume", "t", "--from", "start", "--format", `%p@%o\n`}, args...)...)
 	var parts [2]string
 	for line := range strings.Lines(out) {
 		parts[line[0]-'0'] += line
@@ -81,53 +80,63 @@ func consumeSorted(args ...string) (code int, out, errs string) {
 
 // A partition without a leader delays consume but loses no records.
 func TestConsumeWaitsForLeaders(t *testing.T) {
-	c, all := fakeCluster(t)
-	until := time.Now().Add(4 * time.Second)
-	c.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.Fetch}, Topic: "t", Partitions: []int32{1}, Err: kerr.NotLeaderForPartition, Count: -1,
-		When: func(kmsg.Request) bool { return time.Now().Before(until) }})
-	if code, out, errs := consumeSorted(); code != exit.OK || out != all || errs != "" {
-		t.Errorf("exit code %d, %s\n%s", code, errs, out)
-	}
+	clitest.Bubble(t, func(t testing.TB) {
+		c, all := fakeCluster(t)
+		until := time.Now().Add(4 * time.Second)
+		c.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.Fetch}, Topic: "t", Partitions: []int32{1}, Err: kerr.NotLeaderForPartition, Count: -1,
+			When: func(kmsg.Request) bool { return time.Now().Before(until) }})
+		if code, out, errs := consumeSorted(t); code != exit.OK || out != all || errs != "" {
+			t.Errorf("exit code %d, %s\n%s", code, errs, out)
+		}
+	})
 }
 
 // consume lists missing offsets.
 func TestConsumeListsMissingOffsets(t *testing.T) {
-	c, all := fakeCluster(t)
-	c.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.Fetch}, Topic: "t", Partitions: []int32{1}, Err: kerr.NotLeaderForPartition, Count: -1})
-	timeout := testkit.Stretch(2 * time.Second).Round(time.Second).String()
-	code, out, errs := consumeSorted("--timeout", timeout)
-	if code != exit.Failure || out != all[:len(all)/2] || !strings.Contains(errs, "no records received within --timeout "+timeout+"; missing offsets:\n  t/1: 0 to 9: NOT_LEADER") {
-		t.Errorf("exit code %d, %s\n%s", code, errs, out)
-	}
+	clitest.Bubble(t, func(t testing.TB) {
+		c, all := fakeCluster(t)
+		c.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.Fetch}, Topic: "t", Partitions: []int32{1}, Err: kerr.NotLeaderForPartition, Count: -1})
+		const timeout = "2s"
+		code, out, errs := consumeSorted(t, "--timeout", timeout)
+		if code != exit.Failure || out != all[:len(all)/2] || !strings.Contains(errs, "no records received within --timeout "+timeout+"; missing offsets:\n  t/1: 0 to 9: NOT_LEADER") {
+			t.Errorf("exit code %d, %s\n%s", code, errs, out)
+		}
+	})
 }
 
 // A topic that is deleted meanwhile is an error.
 func TestConsumeOfDeletedTopic(t *testing.T) {
-	c, _ := fakeCluster(t)
-	beforeFetches(c, func() { _ = c.DeleteTopic("t") })
-	code, _, errs := consumeSorted("--timeout", "3s")
-	if code != exit.Failure || !strings.Contains(errs, "UNKNOWN_TOPIC") {
-		t.Errorf("exit code %d, %s", code, errs)
-	}
+	clitest.Bubble(t, func(t testing.TB) {
+		c, _ := fakeCluster(t)
+		beforeFetches(c, func() { _ = c.DeleteTopic("t") })
+		code, _, errs := consumeSorted(t, "--timeout", "3s")
+		if code != exit.Failure || !strings.Contains(errs, "UNKNOWN_TOPIC") {
+			t.Errorf("exit code %d, %s", code, errs)
+		}
+	})
 }
 
 // consume ends at the last offsets even if they have no records: compacted, deleted, aborted or
 // transaction markers.
 func TestConsumeEndsInGaps(t *testing.T) {
 	t.Run("another broker", func(t *testing.T) {
-		c, all := fakeCluster(t)
-		consumeEndsInGaps(t, c.ListenAddrs(), all)
+		clitest.Bubble(t, func(t testing.TB) {
+			c, all := fakeCluster(t)
+			consumeEndsInGaps(t, c.ListenAddrs(), all)
+		})
 	})
 	t.Run("chronik", func(t *testing.T) {
-		addr, _, _ := node(t)
-		runSteps(t, addr, []step{{args: "topic create t -p 2", want: "created"}})
-		consumeEndsInGaps(t, []string{addr}, tenRecordsEach(t))
+		clitest.Bubble(t, func(t testing.TB) {
+			addr, _, _ := node(t)
+			runSteps(t, addr, []step{{args: "topic create t -p 2", want: "created"}})
+			consumeEndsInGaps(t, []string{addr}, tenRecordsEach(t))
+		})
 	})
 }
 
-func consumeEndsInGaps(t *testing.T, addrs []string, all string) {
+func consumeEndsInGaps(t testing.TB, addrs []string, all string) {
 	ctx := testkit.Context(t, time.Minute)
-	txn, err := kgo.NewClient(kgo.SeedBrokers(addrs...), kgo.TransactionalID("x"), kgo.DefaultProduceTopic("t"), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	txn, err := newClient(t, kgo.SeedBrokers(addrs...), kgo.TransactionalID("x"), kgo.DefaultProduceTopic("t"), kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -148,73 +157,77 @@ func consumeEndsInGaps(t *testing.T, addrs []string, all string) {
 		return stable["t"][0].Offset == 12 && stable["t"][1].Offset == 12
 	})
 	committed := strings.Replace(all, "1@0\n", "0@10\n1@0\n", 1)
-	if code, out, errs := consumeSorted("--timeout", "60s"); code != exit.OK || out != committed || errs != "" {
+	if code, out, errs := consumeSorted(t, "--timeout", "60s"); code != exit.OK || out != committed || errs != "" {
 		t.Errorf("transactions: exit code %d, %s\n%s", code, errs, out)
 	}
-	if code, out, errs := consumeSorted("--timeout", "60s", "--isolation", "uncommitted"); code != exit.OK || out != committed+"1@10\n" || errs != "" {
+	if code, out, errs := consumeSorted(t, "--timeout", "60s", "--isolation", "uncommitted"); code != exit.OK || out != committed+"1@10\n" || errs != "" {
 		t.Errorf("uncommitted: exit code %d, %s\n%s", code, errs, out)
 	}
 	if _, err := kadm.NewClient(txn).DeleteRecords(ctx, kadm.Offsets{"t": {0: {Topic: "t", At: 12}}}); err != nil {
 		t.Fatal(err)
 	}
-	if code, out, errs := consumeSorted("--timeout", "60s"); code != exit.OK || out != all[len(all)/2:] || errs != "" {
+	if code, out, errs := consumeSorted(t, "--timeout", "60s"); code != exit.OK || out != all[len(all)/2:] || errs != "" {
 		t.Errorf("deleted: exit code %d, %s\n%s", code, errs, out)
 	}
 }
 
 // Records that are deleted while consume reads are reported, but are not an error.
 func TestConsumeOfDeletedRecords(t *testing.T) {
-	c, all := fakeCluster(t)
-	beforeFetches(c, func() { _, _ = c.DeleteRecords("t", 0, 4), c.DeleteRecords("t", 1, 10) })
-	code, out, errs := consumeSorted("--timeout", "60s")
-	if _, left, _ := strings.Cut(all[:len(all)/2], "0@3\n"); code != exit.OK || out != left || !strings.Contains(errs, "t/0: offsets 0 to 3 were deleted before") ||
-		!strings.Contains(errs, "t/1: offsets 0 to 9 were deleted before") {
-		t.Errorf("exit code %d, %s\n%s", code, errs, out)
-	}
+	clitest.Bubble(t, func(t testing.TB) {
+		c, all := fakeCluster(t)
+		beforeFetches(c, func() { _, _ = c.DeleteRecords("t", 0, 4), c.DeleteRecords("t", 1, 10) })
+		code, out, errs := consumeSorted(t, "--timeout", "60s")
+		if _, left, _ := strings.Cut(all[:len(all)/2], "0@3\n"); code != exit.OK || out != left || !strings.Contains(errs, "t/0: offsets 0 to 3 were deleted before") ||
+			!strings.Contains(errs, "t/1: offsets 0 to 9 were deleted before") {
+			t.Errorf("exit code %d, %s\n%s", code, errs, out)
+		}
+	})
 }
 
 // With --follow, consume reports and waits for brokers that are down, also in a group. A deleted
 // topic is an error.
 func TestFollowWaits(t *testing.T) {
-	for _, args := range [][]string{{"--group", "g"}, {"--follow"}} {
-		c, all := fakeCluster(t)
-		var away atomic.Bool
-		c.ControlKey(-1, func(kmsg.Request) (kmsg.Response, error, bool) {
-			c.KeepControl()
-			return nil, errors.New("cut"), away.Load()
-		})
-		r, w := io.Pipe()
-		ended := make(chan string, 1)
-		warned := &firstWrite{done: make(chan struct{})}
-		go func() {
-			code := Main(append([]string{"consume", "t", "--from", "start", "--timeout", "1s", "--format", `%s\n`}, args...), strings.NewReader(""), w, warned)
-			_ = w.Close()
-			ended <- fmt.Sprint(code, warned.String())
-		}()
-		lines := bufio.NewScanner(r)
-		for range strings.Count(all, "\n") {
-			lines.Scan()
+	clitest.Bubble(t, func(t testing.TB) {
+		for _, args := range [][]string{{"--group", "g"}, {"--follow"}} {
+			c, all := fakeCluster(t)
+			var away atomic.Bool
+			c.ControlKey(-1, func(kmsg.Request) (kmsg.Response, error, bool) {
+				c.KeepControl()
+				return nil, errors.New("cut"), away.Load()
+			})
+			r, w := io.Pipe()
+			ended := make(chan string, 1)
+			warned := &firstWrite{done: make(chan struct{})}
+			go func() {
+				code := execute(t.Context(), append([]string{"consume", "t", "--from", "start", "--timeout", "1s", "--format", `%s\n`}, args...), strings.NewReader(""), w, warned)
+				_ = w.Close()
+				ended <- fmt.Sprint(code, warned.String())
+			}()
+			lines := bufio.NewScanner(r)
+			for range strings.Count(all, "\n") {
+				lines.Scan()
+			}
+			away.Store(true)
+			select {
+			case <-warned.done:
+			case <-testkit.Context(t, time.Minute).Done():
+				t.Fatalf("%v: nothing is reported while the brokers are down", args)
+			}
+			away.Store(false)
+			if code, _, errs := runWith(t, "more\n", "produce", "t"); code != exit.OK {
+				t.Fatal(errs)
+			}
+			for lines.Scan() && lines.Text() != "more" { // a group repeats uncommitted records
+			}
+			if err := c.DeleteTopic("t"); err != nil {
+				t.Fatal(err)
+			}
+			_, _ = io.Copy(io.Discard, r)
+			if said := <-ended; !strings.HasPrefix(said, "1chronik: waiting for the brokers: ") || !strings.Contains(said, "UNKNOWN_TOPIC") {
+				t.Errorf("%v: %s", args, said)
+			}
 		}
-		away.Store(true)
-		select {
-		case <-warned.done:
-		case <-testkit.Context(t, time.Minute).Done():
-			t.Fatalf("%v: nothing is reported while the brokers are down", args)
-		}
-		away.Store(false)
-		if code, _, errs := runWith("more\n", "produce", "t"); code != exit.OK {
-			t.Fatal(errs)
-		}
-		for lines.Scan() && lines.Text() != "more" { // a group repeats uncommitted records
-		}
-		if err := c.DeleteTopic("t"); err != nil {
-			t.Fatal(err)
-		}
-		_, _ = io.Copy(io.Discard, r)
-		if said := <-ended; !strings.HasPrefix(said, "1chronik: waiting for the brokers: ") || !strings.Contains(said, "UNKNOWN_TOPIC") {
-			t.Errorf("%v: %s", args, said)
-		}
-	}
+	})
 }
 
 // firstWrite is a buffer that reports its first write.
@@ -232,108 +245,112 @@ func (w *firstWrite) Write(b []byte) (int, error) {
 // If a partition cannot return the offset of a time yet, consume retries instead of starting at the
 // beginning.
 func TestConsumeFromTimeWithoutLeader(t *testing.T) {
-	c, _ := fakeCluster(t)
-	until := time.Now().Add(time.Second)
-	c.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.ListOffsets}, Topic: "t", Partitions: []int32{1}, Err: kerr.OffsetNotAvailable, Count: -1, When: func(req kmsg.Request) bool {
-		return req.(*kmsg.ListOffsetsRequest).Topics[0].Partitions[0].Timestamp >= 0 && time.Now().Before(until)
-	}})
-	if code, out, errs := run("consume", "t", "--from", "@4000000000000"); code != exit.OK || out != "" || errs != "" {
-		t.Errorf("exit code %d, %s\n%s", code, errs, out)
-	}
+	clitest.Bubble(t, func(t testing.TB) {
+		c, _ := fakeCluster(t)
+		until := time.Now().Add(time.Second)
+		c.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.ListOffsets}, Topic: "t", Partitions: []int32{1}, Err: kerr.OffsetNotAvailable, Count: -1, When: func(req kmsg.Request) bool {
+			return req.(*kmsg.ListOffsetsRequest).Topics[0].Partitions[0].Timestamp >= 0 && time.Now().Before(until)
+		}})
+		if code, out, errs := run(t, "consume", "t", "--from", "@4000000000000"); code != exit.OK || out != "" || errs != "" {
+			t.Errorf("exit code %d, %s\n%s", code, errs, out)
+		}
+	})
 }
 
 // With --follow, consume also reads partitions that are added.
 func TestFollowNewPartitions(t *testing.T) {
-	addr, _, _ := node(t)
-	runSteps(t, addr, []step{{args: "topic create t", want: "created"}})
-	r, w := io.Pipe()
-	ended := make(chan string, 1)
-	go func() {
-		var errs bytes.Buffer
-		code := Main([]string{"consume", "t", "--from", "end", "-n", "2"}, strings.NewReader(""), w, &errs)
-		ended <- fmt.Sprint(code, errs.String())
-	}()
-	time.Sleep(time.Second) // it has read the metadata by now; if not, the test proves nothing
-	runSteps(t, addr, []step{
-		{args: "topic alter t --partitions 3", want: "altered"},
-		{stdin: "two\n", args: "produce t -p 2", want: "="},
-		{stdin: "one\n", args: "produce t -p 1", want: "="},
+	clitest.Bubble(t, func(t testing.TB) {
+		addr, _, _ := node(t)
+		runSteps(t, addr, []step{{args: "topic create t", want: "created"}})
+		r, w := io.Pipe()
+		ended := make(chan string, 1)
+		go func() {
+			var errs bytes.Buffer
+			code := execute(t.Context(), []string{"consume", "t", "--from", "end", "-n", "2"}, strings.NewReader(""), w, &errs)
+			ended <- fmt.Sprint(code, errs.String())
+		}()
+		time.Sleep(time.Second) // it has read the metadata by now
+		runSteps(t, addr, []step{
+			{args: "topic alter t --partitions 3", want: "altered"},
+			{stdin: "two\n", args: "produce t -p 2", want: "="},
+			{stdin: "one\n", args: "produce t -p 1", want: "="},
+		})
+		lines := bufio.NewScanner(r)
+		got := map[string]bool{}
+		for len(got) < 2 && lines.Scan() {
+			got[lines.Text()] = true
+		}
+		if said := <-ended; said != "0" || !got["one"] || !got["two"] {
+			t.Errorf("%v, %s", got, said)
+		}
 	})
-	lines := bufio.NewScanner(r)
-	got := map[string]bool{}
-	for len(got) < 2 && lines.Scan() {
-		got[lines.Text()] = true
-	}
-	if said := <-ended; said != "0" || !got["one"] || !got["two"] {
-		t.Errorf("%v, %s", got, said)
-	}
 }
 
 // While the bucket does not respond, responses are empty. That is not the end of the records.
 func TestConsumeWaitsForBucket(t *testing.T) {
-	bucket := filepath.Join(t.TempDir(), "bucket")
-	if err := os.Mkdir(bucket, 0o750); err != nil {
-		t.Fatal(err)
-	}
-	p := startProcess(t, "--data", t.TempDir(), "--set", "bucket=file://"+bucket, "--set", "log.retention.check.interval.ms=100")
-	line, err := p.stdout.ReadString('\n')
-	m := firstLine.FindStringSubmatch(line)
-	if err != nil || m == nil {
-		t.Fatalf("first line %q, %v\n%s", line, err, &p.stderr)
-	}
-	runSteps(t, m[1], []step{
-		{args: "topic create orders -p 1 -c remote.storage.enable=true -c local.retention.ms=1"},
-		{stdin: "a\nb\n", args: "produce orders"},
-		{args: "tier flush orders"},
+	clitest.Bubble(t, func(t testing.TB) {
+		bucket := filepath.Join(t.TempDir(), "bucket")
+		if err := os.Mkdir(bucket, 0o750); err != nil {
+			t.Fatal(err)
+		}
+		p := startNode(t, "--data", t.TempDir(), "--set", "bucket=file://"+bucket, "--set", "log.retention.check.interval.ms=100")
+		addr := p.ready(t)
+		runSteps(t, addr, []step{
+			{args: "topic create orders -p 1 -c remote.storage.enable=true -c local.retention.ms=1"},
+			{stdin: "a\nb\n", args: "produce orders"},
+			{args: "tier flush orders"},
+		})
+		testkit.Eventually(t, "the records are only in the bucket", func() bool {
+			_, out, _ := run(t, "topic", "describe", "orders", "-b", addr)
+			return strings.Contains(out, "2 to 2")
+		})
+		if err := os.Rename(bucket, bucket+"-away"); err != nil {
+			t.Fatal(err)
+		}
+		runSteps(t, addr, []step{{args: "consume orders --from start --timeout 2s", code: 1, want: "orders/0: 0 to 1: the records are in remote storage"}})
+		if err := os.Rename(bucket+"-away", bucket); err != nil {
+			t.Fatal(err)
+		}
+		runSteps(t, addr, []step{{args: "consume orders --from start", want: "=a\nb\n"}})
 	})
-	testkit.Eventually(t, "the records are only in the bucket", func() bool {
-		_, out, _ := run("topic", "describe", "orders", "-b", m[1])
-		return strings.Contains(out, "2 to 2")
-	})
-	if err := os.Rename(bucket, bucket+"-away"); err != nil {
-		t.Fatal(err)
-	}
-	runSteps(t, m[1], []step{{args: "consume orders --from start --timeout 2s", code: 1, want: "orders/0: 0 to 1: the records are in remote storage"}})
-	if err := os.Rename(bucket+"-away", bucket); err != nil {
-		t.Fatal(err)
-	}
-	runSteps(t, m[1], []step{{args: "consume orders --from start", want: "=a\nb\n"}})
 }
 
 func TestSettingsAreUsedOrNamed(t *testing.T) {
-	c, _ := fakeCluster(t)
-	var wait atomic.Int32
-	c.ControlKey(int16(kmsg.Fetch), func(req kmsg.Request) (kmsg.Response, error, bool) {
-		if fetch := req.(*kmsg.FetchRequest); len(fetch.Topics) > 0 {
-			wait.Store(fetch.MaxWaitMillis)
+	clitest.Bubble(t, func(t testing.TB) {
+		c, _ := fakeCluster(t)
+		var wait atomic.Int32
+		c.ControlKey(int16(kmsg.Fetch), func(req kmsg.Request) (kmsg.Response, error, bool) {
+			if fetch := req.(*kmsg.FetchRequest); len(fetch.Topics) > 0 {
+				wait.Store(fetch.MaxWaitMillis)
+			}
+			return nil, nil, false
+		})
+		file := filepath.Join(t.TempDir(), "client.properties")
+		for _, tc := range []struct {
+			args, text string
+			code       int
+			wait       int32
+			said       string
+		}{
+			{"consume t --from start", "fetch.max.wait.ms=1\nsecurity.protocol=PLAINTEXT", exit.OK, 10, ""},
+			{"consume t --from start", "fetch.wait.max.ms=70\nacks=1\nsecret\nssl.x=y", exit.OK, 70, "ignored: acks, ssl.x"},
+			{"consume t --from start", "fetch.max.wait.ms=-1", exit.Invalid, 0,
+				"fetch.max.wait.ms=-1: want a number of milliseconds"},
+			{"topic list", "fetch.max.wait.ms=1", exit.OK, 0, "ignored: fetch.max.wait.ms"},
+		} {
+			if err := os.WriteFile(file, []byte(tc.text), 0o600); err != nil {
+				t.Fatal(err)
+			}
+			if tc.said != "" {
+				tc.said = "chronik: --command-config " + file + ": " + tc.said + "\n"
+			}
+			code, _, stderr := run(t, append(strings.Fields(tc.args), "--command-config", file)...)
+			stderr = strings.Join(slices.DeleteFunc(slices.Collect(strings.Lines(stderr)), func(line string) bool {
+				return !strings.Contains(line, "--command-config") // a slow machine has further notes
+			}), "")
+			if code != tc.code || stderr != tc.said || tc.wait > 0 && wait.Load() != tc.wait {
+				t.Errorf("%s with %q: exit code %d, fetches wait %d ms: %s", tc.args, tc.text, code, wait.Load(), stderr)
+			}
 		}
-		return nil, nil, false
 	})
-	file := filepath.Join(t.TempDir(), "client.properties")
-	for _, tc := range []struct {
-		args, text string
-		code       int
-		wait       int32
-		said       string
-	}{
-		{"consume t --from start", "fetch.max.wait.ms=1\nsecurity.protocol=PLAINTEXT", exit.OK, 10, ""},
-		{"consume t --from start", "fetch.wait.max.ms=70\nacks=1\nsecret\nssl.x=y", exit.OK, 70, "ignored: acks, ssl.x"},
-		{"consume t --from start", "fetch.max.wait.ms=-1", exit.Invalid, 0,
-			"fetch.max.wait.ms=-1: want a number of milliseconds"},
-		{"topic list", "fetch.max.wait.ms=1", exit.OK, 0, "ignored: fetch.max.wait.ms"},
-	} {
-		if err := os.WriteFile(file, []byte(tc.text), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		if tc.said != "" {
-			tc.said = "chronik: --command-config " + file + ": " + tc.said + "\n"
-		}
-		code, _, stderr := run(append(strings.Fields(tc.args), "--command-config", file)...)
-		stderr = strings.Join(slices.DeleteFunc(slices.Collect(strings.Lines(stderr)), func(line string) bool {
-			return !strings.Contains(line, "--command-config") // a slow machine has further notes
-		}), "")
-		if code != tc.code || stderr != tc.said || tc.wait > 0 && wait.Load() != tc.wait {
-			t.Errorf("%s with %q: exit code %d, fetches wait %d ms: %s", tc.args, tc.text, code, wait.Load(), stderr)
-		}
-	}
 }

@@ -1,10 +1,7 @@
-//go:build integration
-
 package cli
 
 import (
 	"net/http"
-	"net/http/httptest"
 	"regexp"
 	"strings"
 	"testing"
@@ -16,16 +13,17 @@ import (
 
 	"chronik/internal/cli/connect"
 	"chronik/internal/node/api"
+	"chronik/internal/testing/clitest"
 	"chronik/internal/testing/testkit"
 )
 
 // awaitWords repeats a command until it has the exit code, and output that matches the patterns
 // once each run of white space is one space.
-func awaitWords(t *testing.T, args string, code int, patterns ...string) {
+func awaitWords(t testing.TB, args string, code int, patterns ...string) {
 	t.Helper()
 	tries := 0
 	testkit.Eventually(t, args, func() bool {
-		got, stdout, stderr := run(strings.Fields(args)...)
+		got, stdout, stderr := run(t, strings.Fields(args)...)
 		last, ok := stdout+stderr, got == code
 		for _, pattern := range patterns {
 			ok = ok && regexp.MustCompile(pattern).MatchString(strings.Join(strings.Fields(last), " "))
@@ -38,100 +36,103 @@ func awaitWords(t *testing.T, args string, code int, patterns ...string) {
 }
 
 func TestShareGroupCommands(t *testing.T) {
-	addr, _, _ := node(t)
-	runSteps(t, addr, []step{
-		{args: "topic create jobs -p 1"},
-		{args: "produce jobs", stdin: "0\n1\n2\n3\n4\n"},
-		{args: "group reset-offsets plain --topic jobs --to 1"},
-		{args: "group lag", want: "LAG  BEHIND\n"},
-		{args: "group reset-offsets plain --share --to 1", code: 1, want: "not a share group"},
-		{args: "group reset-offsets q --share --topic jobs --to start"},
-	})
-	awaitWords(t, "group list --type share", 0, `COORDINATOR q share Empty share 1$`)
-	awaitWords(t, "group lag", 0, `WAITING LOCKED DELAYED ARCHIVING DEAD plain Empty 0 1 4 \S+s - - - - - q Empty 0 1 5 \S+s 5 0 0 0 0$`)
-	awaitWords(t, "explain q", 0, "5 records are waiting in jobs; start a share consumer")
+	clitest.Bubble(t, func(t testing.TB) {
+		addr, _, _ := node(t)
+		runSteps(t, addr, []step{
+			{args: "topic create jobs -p 1"},
+			{args: "produce jobs", stdin: "0\n1\n2\n3\n4\n"},
+			{args: "group reset-offsets plain --topic jobs --to 1"},
+			{args: "group lag", want: "LAG  BEHIND\n"},
+			{args: "group reset-offsets plain --share --to 1", code: 1, want: "not a share group"},
+			{args: "group reset-offsets q --share --topic jobs --to start"},
+		})
+		awaitWords(t, "group list --type share", 0, `COORDINATOR q share Empty share 1$`)
+		awaitWords(t, "group lag", 0, `WAITING LOCKED DELAYED ARCHIVING DEAD plain Empty 0 1 4 \S+s - - - - - q Empty 0 1 5 \S+s 5 0 0 0 0$`)
+		awaitWords(t, "explain q", 0, "5 records are waiting in jobs; start a share consumer")
 
-	member, err := kgo.NewClient(kgo.SeedBrokers(addr), kgo.ShareGroup("q"), kgo.ConsumeTopics("jobs"), kgo.ClientID("worker"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer member.Close()
-	records := member.PollFetches(testkit.Context(t, time.Minute)).Records()
-	if len(records) != 5 {
-		t.Fatalf("%d records", len(records))
-	}
-	member.MarkAcks(kgo.AckReject, records[0])
-	member.MarkAcks(kgo.AckAccept, records[3:]...)
-	awaitWords(t, "group describe q", 0, `share protocol, .* lag 2 .* worker .* jobs 0 1 5 2 \S+s 0 2 0 0 1 \S+$`)
-	awaitWords(t, "group lag q --partitions", 0, `q jobs 0 1 5 2 \S+s 0 2 0 0 1 \S+$`)
-	awaitWords(t, "group lag q --json", 0, `"locked": 2`, `"client": "worker"`)
-	awaitWords(t, "explain q", 0, `\(share protocol\), epoch`, `jobs/0 0 2 0 0 1 \S+s 1 1 "\S+" \(client "worker" on /127.0.0.1\)`)
-	refusing := httptest.NewServer(http.NotFoundHandler())
-	defer refusing.Close()
-	awaitWords(t, "group lag q --http "+refusing.Listener.Addr().String(), 1, `q Stable 1 1 2 \S+s \? \? \? \? \? `)
-	runSteps(t, addr, []step{
-		{args: "group reset-offsets q --to end", code: 1, want: "must have no members"},
-		{args: "group delete q", code: 1, want: "NON_EMPTY_GROUP"},
-		{args: "group delete q", code: 1, want: "`chronik group describe q` lists them"},
-	})
+		member, err := newClient(t, kgo.SeedBrokers(addr), kgo.ShareGroup("q"), kgo.ConsumeTopics("jobs"), kgo.ClientID("worker"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer member.Close()
+		records := member.PollFetches(testkit.Context(t, time.Minute)).Records()
+		if len(records) != 5 {
+			t.Fatalf("%d records", len(records))
+		}
+		member.MarkAcks(kgo.AckReject, records[0])
+		member.MarkAcks(kgo.AckAccept, records[3:]...)
+		awaitWords(t, "group describe q", 0, `share protocol, .* lag 2 .* worker .* jobs 0 1 5 2 \S+s 0 2 0 0 1 \S+$`)
+		awaitWords(t, "group lag q --partitions", 0, `q jobs 0 1 5 2 \S+s 0 2 0 0 1 \S+$`)
+		awaitWords(t, "group lag q --json", 0, `"locked": 2`, `"client": "worker"`)
+		awaitWords(t, "explain q", 0, `\(share protocol\), epoch`, `jobs/0 0 2 0 0 1 \S+s 1 1 "\S+" \(client "worker" on /127.0.0.1\)`)
+		refusing := clitest.Serve(t, http.NotFoundHandler())
+		awaitWords(t, "group lag q --http "+refusing.Listener.Addr().String(), 1, `q Stable 1 1 2 \S+s \? \? \? \? \? `)
+		runSteps(t, addr, []step{
+			{args: "group reset-offsets q --to end", code: 1, want: "must have no members"},
+			{args: "group delete q", code: 1, want: "NON_EMPTY_GROUP"},
+			{args: "group delete q", code: 1, want: "`chronik group describe q` lists them"},
+		})
 
-	member.Close()
-	awaitWords(t, "group reset-offsets q --to end --dry-run", 0, "jobs 0 1 5")
-	awaitWords(t, "group lag q", 0, `q Empty 0 1 2 \S+s 2 0 0 0 1$`)
-	awaitWords(t, "group reset-offsets q --to 2", 0, "jobs 0 1 2")
-	awaitWords(t, "group lag q", 0, `q Empty 0 1 3 \S+s 3 0 0 0`)
-	runSteps(t, addr, []step{{args: "group delete q", want: "=deleted q\n"}, {args: "group lag q", code: 1, want: "unknown group"}})
+		member.Close()
+		awaitWords(t, "group reset-offsets q --to end --dry-run", 0, "jobs 0 1 5")
+		awaitWords(t, "group lag q", 0, `q Empty 0 1 2 \S+s 2 0 0 0 1$`)
+		awaitWords(t, "group reset-offsets q --to 2", 0, "jobs 0 1 2")
+		awaitWords(t, "group lag q", 0, `q Empty 0 1 3 \S+s 3 0 0 0`)
+		runSteps(t, addr, []step{{args: "group delete q", want: "=deleted q\n"}, {args: "group lag q", code: 1, want: "unknown group"}})
+	})
 }
 
-func httpClientOf(t *testing.T, client *kgo.Client) api.Client {
+func httpClientOf(t testing.TB, client *kgo.Client) api.Client {
 	req := connect.ConfigsRequest(kmsg.ConfigResourceTypeBroker, []string{"1"}, "http")
 	resp, err := req.RequestWith(testkit.Context(t, time.Minute), client)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return api.Client{Addr: *resp.Resources[0].Configs[0].Value}
+	return api.Client{Addr: *resp.Resources[0].Configs[0].Value, Dial: clitest.Sandbox(t).Dial}
 }
 
 func TestStreamsGroupCommands(t *testing.T) {
-	addr, _, _ := node(t)
-	runSteps(t, addr, []step{{args: "topic create words -p 1"}, {args: "produce words", stdin: "a\nb\nc\n"}})
-	client, err := kgo.NewClient(kgo.SeedBrokers(addr), kgo.ClientID("counter"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer client.Close()
-	ctx := testkit.Context(t, time.Minute)
-	join := kmsg.NewPtrStreamsGroupHeartbeatRequest()
-	join.Group, join.MemberID, join.RebalanceTimeoutMillis, join.ProcessID = "app", "m", 60_000, new("p")
-	join.ActiveTasks, join.StandbyTasks, join.WarmupTasks = []kmsg.TaskIDs{}, []kmsg.TaskIDs{}, []kmsg.TaskIDs{}
-	join.Topology = &kmsg.StreamsGroupHeartbeatRequestTopology{Subtopologies: []kmsg.StreamsGroupHeartbeatRequestTopologySubtopology{
-		{SubtopologyID: "0", SourceTopics: []string{"more", "words"}},
-	}}
-	beat := func(req *kmsg.StreamsGroupHeartbeatRequest, tasks int) {
-		testkit.Eventually(t, "the heartbeat succeeds", func() bool {
-			kadm.NewClient(client).FindGroupCoordinators(ctx, "app")
-			resp, err := req.RequestWith(ctx, client.Broker(1))
-			if err != nil {
-				t.Fatal(err)
-			}
-			return resp.ErrorCode == 0 && len(resp.ActiveTasks) == tasks
-		})
-	}
-	beat(join, 0)
-	awaitWords(t, "explain app", 0, `NotReady \(streams protocol\), epoch`, `waits: .*more`)
-	runSteps(t, addr, []step{{args: "topic create more -p 2"}})
-	beat(join, 1)
-	awaitWords(t, "group describe app", 0, `1 members, streams protocol`, `m - counter \S+ \d+ 3 `, `more 1 0 0 0 m words 0 - 3 - m$`)
-	runSteps(t, addr, []step{{args: "group reset-offsets app --topic words --to 1", code: 1, want: "must have no members"}})
-	web := httpClientOf(t, client)
-	if _, err := web.Change(ctx, "PATCH", "/v1/offsets/app", api.OffsetsChange{To: "end"}); api.Status(err) != http.StatusConflict {
-		t.Errorf("reset over HTTP with a member: %v", err)
-	}
-	beat(&kmsg.StreamsGroupHeartbeatRequest{Group: "app", MemberID: "m", MemberEpoch: -1}, 0)
-	runSteps(t, addr, []step{{args: "group reset-offsets app --topic words --to 1"}, {args: "group list --type streams", want: "app"}})
-	awaitWords(t, "group lag", 0, `app Empty 0 3 2 \S+s$`)
-	if v, err := web.Change(ctx, "PATCH", "/v1/offsets/app", api.OffsetsChange{To: "end"}); err != nil || v.Reset.Skipped != 2 {
-		t.Errorf("reset over HTTP: %+v, %v", v.Reset, err)
-	}
-	runSteps(t, addr, []step{{args: "group delete app", want: "=deleted app\n"}})
+	clitest.Bubble(t, func(t testing.TB) {
+		addr, _, _ := node(t)
+		runSteps(t, addr, []step{{args: "topic create words -p 1"}, {args: "produce words", stdin: "a\nb\nc\n"}})
+		client, err := newClient(t, kgo.SeedBrokers(addr), kgo.ClientID("counter"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer client.Close()
+		ctx := testkit.Context(t, time.Minute)
+		join := kmsg.NewPtrStreamsGroupHeartbeatRequest()
+		join.Group, join.MemberID, join.RebalanceTimeoutMillis, join.ProcessID = "app", "m", 60_000, new("p")
+		join.ActiveTasks, join.StandbyTasks, join.WarmupTasks = []kmsg.TaskIDs{}, []kmsg.TaskIDs{}, []kmsg.TaskIDs{}
+		join.Topology = &kmsg.StreamsGroupHeartbeatRequestTopology{Subtopologies: []kmsg.StreamsGroupHeartbeatRequestTopologySubtopology{
+			{SubtopologyID: "0", SourceTopics: []string{"more", "words"}},
+		}}
+		beat := func(req *kmsg.StreamsGroupHeartbeatRequest, tasks int) {
+			testkit.Eventually(t, "the heartbeat succeeds", func() bool {
+				kadm.NewClient(client).FindGroupCoordinators(ctx, "app")
+				resp, err := req.RequestWith(ctx, client.Broker(1))
+				if err != nil {
+					t.Fatal(err)
+				}
+				return resp.ErrorCode == 0 && len(resp.ActiveTasks) == tasks
+			})
+		}
+		beat(join, 0)
+		awaitWords(t, "explain app", 0, `NotReady \(streams protocol\), epoch`, `waits: .*more`)
+		runSteps(t, addr, []step{{args: "topic create more -p 2"}})
+		beat(join, 1)
+		awaitWords(t, "group describe app", 0, `1 members, streams protocol`, `m - counter \S+ \d+ 3 `, `more 1 0 0 0 m words 0 - 3 - m$`)
+		runSteps(t, addr, []step{{args: "group reset-offsets app --topic words --to 1", code: 1, want: "must have no members"}})
+		web := httpClientOf(t, client)
+		if _, err := web.Change(ctx, "PATCH", "/v1/offsets/app", api.OffsetsChange{To: "end"}); api.Status(err) != http.StatusConflict {
+			t.Errorf("reset over HTTP with a member: %v", err)
+		}
+		beat(&kmsg.StreamsGroupHeartbeatRequest{Group: "app", MemberID: "m", MemberEpoch: -1}, 0)
+		runSteps(t, addr, []step{{args: "group reset-offsets app --topic words --to 1"}, {args: "group list --type streams", want: "app"}})
+		awaitWords(t, "group lag", 0, `app Empty 0 3 2 \S+s$`)
+		if v, err := web.Change(ctx, "PATCH", "/v1/offsets/app", api.OffsetsChange{To: "end"}); err != nil || v.Reset.Skipped != 2 {
+			t.Errorf("reset over HTTP: %+v, %v", v.Reset, err)
+		}
+		runSteps(t, addr, []step{{args: "group delete app", want: "=deleted app\n"}})
+	})
 }

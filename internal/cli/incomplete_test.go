@@ -1,10 +1,9 @@
-//go:build integration
-
 package cli
 
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -12,102 +11,108 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"chronik/internal/cli/fetch"
+	"chronik/internal/testing/clitest"
 )
 
 // If brokers cannot answer a part of a question, the error names it, the rest is printed, and the
 // exit code is 1.
 func TestIncompleteAnswers(t *testing.T) {
-	defer func(usual float64) { fetch.LeaderPatience = usual }(fetch.LeaderPatience)
-	fetch.LeaderPatience = 0.01 // 300 ms
-	c, _ := fakeCluster(t)
-	addrs := strings.Join(c.ListenAddrs(), ",")
-	ofPartition1 := func(key kmsg.Key, err *kerr.Error) kfake.Fault {
-		return kfake.Fault{Keys: []kmsg.Key{key}, Topic: "t", Partitions: []int32{1}, Err: err, Count: -1}
-	}
-	runSteps(t, addrs, []step{{args: "group reset-offsets g --topic t --to 4", want: "t      1          -     4\n"}})
+	clitest.Bubble(t, func(t testing.TB) {
+		c, _ := fakeCluster(t)
+		addrs := strings.Join(c.ListenAddrs(), ",")
+		ofPartition1 := func(key kmsg.Key, err *kerr.Error) kfake.Fault {
+			return kfake.Fault{Keys: []kmsg.Key{key}, Topic: "t", Partitions: []int32{1}, Err: err, Count: -1}
+		}
+		runSteps(t, addrs, []step{{args: "group reset-offsets g --topic t --to 4", want: "t      1          -     4\n"}})
 
-	fault := c.Fault(ofPartition1(kmsg.ListOffsets, kerr.LeaderNotAvailable))
-	runSteps(t, addrs, []step{
-		{args: "topic describe t", code: 1, want: "chronik: not all offsets are known: t/1: LEADER_NOT_AVAILABLE"},
-		{args: "topic describe t --json", code: 1, want: `"end_offset": 10`},
-		{args: "topic describe t --json", code: 1, want: `"end_offset": -1`},
-		{args: "group lag g", code: 1, want: "g      Empty  0        2           ?    ?\n"},
-		{args: "group lag g -p", code: 1, want: "g      t      0          4          10   6    "},
-		{args: "group describe g", code: 1, want: "not all offsets are known: t/1"},
-		{args: "group reset-offsets g --to start --timeout 2s", code: 1, want: "offsets of t/1: LEADER_NOT_AVAILABLE"},
-		{args: "consume t --from start --timeout 2s", code: 1, want: "offsets of t/1: LEADER_NOT_AVAILABLE"},
+		fault := c.Fault(ofPartition1(kmsg.ListOffsets, kerr.LeaderNotAvailable))
+		runSteps(t, addrs, []step{
+			{args: "topic describe t", code: 1, want: "chronik: not all offsets are known: t/1: LEADER_NOT_AVAILABLE"},
+			{args: "topic describe t --json", code: 1, want: `"end_offset": 10`},
+			{args: "topic describe t --json", code: 1, want: `"end_offset": -1`},
+			{args: "group lag g", code: 1, want: "g      Empty  0        2           ?    ?\n"},
+			{args: "group lag g -p", code: 1, want: "g      t      0          4          10   6    "},
+			{args: "group describe g", code: 1, want: "not all offsets are known: t/1"},
+			{args: "group reset-offsets g --to start --timeout 2s", code: 1, want: "offsets of t/1: LEADER_NOT_AVAILABLE"},
+			{args: "consume t --from start --timeout 2s", code: 1, want: "offsets of t/1: LEADER_NOT_AVAILABLE"},
+		})
+		fault.Remove()
+
+		fault = c.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.OffsetFetch}, Group: "g", Err: kerr.UnknownServerError, Count: -1})
+		runSteps(t, addrs, []step{{args: "group describe g", code: 1, want: "offsets of group g: UNKNOWN_SERVER_ERROR"}})
+		fault.Remove()
+
+		fault = c.Fault(ofPartition1(kmsg.DescribeProducers, kerr.UnknownServerError))
+		runSteps(t, addrs, []step{{args: "txn find-hanging", code: 1, want: "not checked: t/1: UNKNOWN_SERVER_ERROR"}})
+		fault.Remove()
 	})
-	fault.Remove()
-
-	fault = c.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.OffsetFetch}, Group: "g", Err: kerr.UnknownServerError, Count: -1})
-	runSteps(t, addrs, []step{{args: "group describe g", code: 1, want: "offsets of group g: UNKNOWN_SERVER_ERROR"}})
-	fault.Remove()
-
-	fault = c.Fault(ofPartition1(kmsg.DescribeProducers, kerr.UnknownServerError))
-	runSteps(t, addrs, []step{{args: "txn find-hanging", code: 1, want: "not checked: t/1: UNKNOWN_SERVER_ERROR"}})
-	fault.Remove()
 }
 
 // A change of offsets waits for leaders as long as --timeout allows, because it has nothing to show
 // without them.
 func TestResetWaitsForLeaders(t *testing.T) {
-	defer func(usual float64) { fetch.LeaderPatience = usual }(fetch.LeaderPatience)
-	fetch.LeaderPatience = 0.0001
-	c, _ := fakeCluster(t)
-	c.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.ListOffsets}, Topic: "t", Partitions: []int32{1}, Err: kerr.LeaderNotAvailable, Count: 8})
-	runSteps(t, strings.Join(c.ListenAddrs(), ","), []step{{args: "group reset-offsets g --topic t --to 4", want: "t      1          -     4\n"}})
+	clitest.Bubble(t, func(t testing.TB) {
+		c, _ := fakeCluster(t)
+		until := time.Now().Add(20 * time.Second) // a description waits for a third of the default of 30 s
+		c.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.ListOffsets}, Topic: "t", Partitions: []int32{1}, Err: kerr.LeaderNotAvailable, Count: -1,
+			When: func(kmsg.Request) bool { return time.Now().Before(until) }})
+		runSteps(t, strings.Join(c.ListenAddrs(), ","), []step{{args: "group reset-offsets g --topic t --to 4", want: "t      1          -     4\n"}})
+	})
 }
 
 // A transaction whose coordinator does not describe it is not reported as a hanging one, which
 // could be aborted.
 func TestFindHangingNeedsAllCoordinators(t *testing.T) {
-	c, _ := fakeCluster(t)
-	addrs := strings.Join(c.ListenAddrs(), ",")
-	client, err := kgo.NewClient(kgo.SeedBrokers(c.ListenAddrs()...), kgo.TransactionalID("x"), kgo.DefaultProduceTopic("t"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer client.Close()
-	if err := client.BeginTransaction(); err != nil {
-		t.Fatal(err)
-	}
-	if err := client.ProduceSync(t.Context(), kgo.StringRecord("one")).FirstErr(); err != nil {
-		t.Fatal(err)
-	}
-	const none = "=PARTITION  START OFFSET  PRODUCER ID  EPOCH  LAST RECORD\n"
-	runSteps(t, addrs, []step{{args: "txn find-hanging --older 0s", want: none}})
-	c.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.DescribeTransactions}, TxnID: "x", Err: kerr.UnknownServerError, Count: -1})
-	runSteps(t, addrs, []step{
-		{args: "txn find-hanging --older 0s", code: 1, want: "transactional ID x: UNKNOWN_SERVER_ERROR"},
-		{args: "txn find-hanging --older 0s", code: 1, want: "="},
-		{args: "txn describe x --json", code: 1, want: "=[]\n"},
+	clitest.Bubble(t, func(t testing.TB) {
+		c, _ := fakeCluster(t)
+		addrs := strings.Join(c.ListenAddrs(), ",")
+		client, err := newClient(t, kgo.SeedBrokers(c.ListenAddrs()...), kgo.TransactionalID("x"), kgo.DefaultProduceTopic("t"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer client.Close()
+		if err := client.BeginTransaction(); err != nil {
+			t.Fatal(err)
+		}
+		if err := client.ProduceSync(t.Context(), kgo.StringRecord("one")).FirstErr(); err != nil {
+			t.Fatal(err)
+		}
+		const none = "=PARTITION  START OFFSET  PRODUCER ID  EPOCH  LAST RECORD\n"
+		runSteps(t, addrs, []step{{args: "txn find-hanging --older 0s", want: none}})
+		c.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.DescribeTransactions}, TxnID: "x", Err: kerr.UnknownServerError, Count: -1})
+		runSteps(t, addrs, []step{
+			{args: "txn find-hanging --older 0s", code: 1, want: "transactional ID x: UNKNOWN_SERVER_ERROR"},
+			{args: "txn find-hanging --older 0s", code: 1, want: "="},
+			{args: "txn describe x --json", code: 1, want: "=[]\n"},
+		})
 	})
 }
 
 // A group whose committed offset was deleted continues at the first record that is left, although
 // it would start at the end without a commit.
 func TestGroupSkipsNoRecords(t *testing.T) {
-	addr, _, _ := node(t)
-	runSteps(t, addr, []step{
-		{args: "topic create t", want: "created"},
-		{stdin: "0\n1\n2\n3\n4\n5\n", args: "produce t", want: "="},
-		{args: "consume t -g g --from start -n 2", want: "=0\n1\n"},
-	})
-	client, err := kgo.NewClient(kgo.SeedBrokers(addr))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer client.Close()
-	if _, err := kadm.NewClient(client).DeleteRecords(t.Context(), kadm.Offsets{"t": {0: {Topic: "t", At: 4}}}); err != nil {
-		t.Fatal(err)
-	}
-	runSteps(t, addr, []step{
-		{args: "group lag g --json", want: `"lag": 2`}, // what is left, not 4
-		{args: "consume t -g g -n 1", want: "=4\n"},
-		{args: "consume t --from 1 -n 1", want: "4\nchronik: there is no offset 1: t/0 begins at 4\n"},
-		{args: "consume t --from 7", want: "chronik: there is no offset 7: t/0 ends at 6\n"},
-		{args: "consume t --from @1764576000", want: "4\n5\nchronik: --from @1764576000 is in January 1970; use milliseconds, not seconds\n"},
-		{args: "consume t --from @1h -n 1", want: "=4\n"},
+	clitest.Bubble(t, func(t testing.TB) {
+		addr, _, _ := node(t)
+		runSteps(t, addr, []step{
+			{args: "topic create t", want: "created"},
+			{stdin: "0\n1\n2\n3\n4\n5\n", args: "produce t", want: "="},
+			{args: "consume t -g g --from start -n 2", want: "=0\n1\n"},
+		})
+		client, err := newClient(t, kgo.SeedBrokers(addr))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer client.Close()
+		if _, err := kadm.NewClient(client).DeleteRecords(t.Context(), kadm.Offsets{"t": {0: {Topic: "t", At: 4}}}); err != nil {
+			t.Fatal(err)
+		}
+		runSteps(t, addr, []step{
+			{args: "group lag g --json", want: `"lag": 2`}, // what is left, not 4
+			{args: "consume t -g g -n 1", want: "=4\n"},
+			{args: "consume t --from 1 -n 1", want: "4\nchronik: there is no offset 1: t/0 begins at 4\n"},
+			{args: "consume t --from 7", want: "chronik: there is no offset 7: t/0 ends at 6\n"},
+			{args: "consume t --from @1764576000", want: "4\n5\nchronik: --from @1764576000 is in January 1970; use milliseconds, not seconds\n"},
+			{args: "consume t --from @1h -n 1", want: "=4\n"},
+		})
 	})
 }

@@ -1,5 +1,3 @@
-//go:build integration
-
 package cli
 
 import (
@@ -9,11 +7,13 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+
+	"chronik/internal/testing/clitest"
 )
 
-func exportOf(t *testing.T, registry string) string {
+func exportOf(t testing.TB, registry string) string {
 	t.Helper()
-	code, out, errs := run("schema", "export", "--registry", registry)
+	code, out, errs := run(t, "schema", "export", "--registry", registry)
 	if code != 0 {
 		t.Fatal(errs)
 	}
@@ -21,114 +21,126 @@ func exportOf(t *testing.T, registry string) string {
 }
 
 func TestSchemaDeletionByForce(t *testing.T) {
-	addr, _ := registryNode(t)
-	inSchemaFiles(t)
-	const order = `{"id":7,"item":"tea"}`
-	runSteps(t, addr, []step{
-		{stdin: order, args: "produce orders --schema v1.avsc"},
-		{args: "schema delete orders-value"},
-		{args: "schema delete orders-value --permanent", code: 1, want: "the records of topic orders"},
-		{args: "schema delete orders-value@1 --permanent", code: 1, want: "--force sets force=true"},
-		{args: "consume orders --from start", want: "=" + order + "\n"},
-		{args: "schema delete orders-value --permanent --force", want: "=deleted version 1 of orders-value permanently\n"},
-		{args: "consume orders --from start", want: "the value at orders/0@0 is printed as bytes"},
+	clitest.Bubble(t, func(t testing.TB) {
+		addr, _ := registryNode(t)
+		inSchemaFiles(t)
+		const order = `{"id":7,"item":"tea"}`
+		runSteps(t, addr, []step{
+			{stdin: order, args: "produce orders --schema v1.avsc"},
+			{args: "schema delete orders-value"},
+			{args: "schema delete orders-value --permanent", code: 1, want: "the records of topic orders"},
+			{args: "schema delete orders-value@1 --permanent", code: 1, want: "--force sets force=true"},
+			{args: "consume orders --from start", want: "=" + order + "\n"},
+			{args: "schema delete orders-value --permanent --force", want: "=deleted version 1 of orders-value permanently\n"},
+			{args: "consume orders --from start", want: "the value at orders/0@0 is printed as bytes"},
+		})
 	})
 }
 
 // A registry looks for a missing subject in other contexts, whose IDs mean nothing in this one.
 func TestSchemaOfAnotherContext(t *testing.T) {
-	addr, url := registryNode(t)
-	inSchemaFiles(t)
-	runSteps(t, addr, []step{
-		{args: "schema register other string.avsc"},
-		{args: "schema register :.staging:orders-value v1.avsc"},
-		{args: "schema register orders-value v1.avsc --registry " + url + "/contexts/.staging", want: "already"},
-		{args: "schema check orders-value v1.avsc", want: "=v1.avsc: valid as the first version of orders-value\n"},
-		{args: "schema register orders-value v1.avsc", want: "=registered orders-value@1 with the ID 2\n"},
+	clitest.Bubble(t, func(t testing.TB) {
+		addr, url := registryNode(t)
+		inSchemaFiles(t)
+		runSteps(t, addr, []step{
+			{args: "schema register other string.avsc"},
+			{args: "schema register :.staging:orders-value v1.avsc"},
+			{args: "schema register orders-value v1.avsc --registry " + url + "/contexts/.staging", want: "already"},
+			{args: "schema check orders-value v1.avsc", want: "=v1.avsc: valid as the first version of orders-value\n"},
+			{args: "schema register orders-value v1.avsc", want: "=registered orders-value@1 with the ID 2\n"},
+		})
 	})
 }
 
 func TestProduceRunsNoRules(t *testing.T) {
-	addr, url := registryNode(t)
-	inSchemaFiles(t)
-	for topic, rule := range map[string]string{
-		"secret":  `"kind": "TRANSFORM", "type": "ENCRYPT", "mode": "WRITEREAD"`,
-		"off":     `"kind": "TRANSFORM", "type": "ENCRYPT", "mode": "WRITEREAD", "disabled": true`,
-		"read":    `"kind": "TRANSFORM", "type": "CEL_FIELD", "mode": "READ"`,
-		"checked": `"kind": "CONDITION", "type": "CEL", "mode": "WRITE"`,
-	} {
-		putSetting(t, url+"/config/"+topic+"-value", `{"defaultRuleSet": {"domainRules": [{"name": "r", `+rule+`}]}}`)
-	}
-	const order, refusal = `{"id":7,"item":"tea"}`, `the rule "r" of type "ENCRYPT" changes records`
-	runSteps(t, addr, []step{
-		{stdin: order, args: "produce secret --schema v1.avsc", code: 1, want: refusal},
-		{stdin: order, args: "produce secret --schema secret-value", code: 1, want: refusal},
-		{stdin: order, args: "produce secret --schema 1", code: 1, want: refusal},
-		{stdin: order, args: "produce off --schema v1.avsc"},
-		{stdin: order, args: "produce read --schema v1.avsc"},
-		{stdin: order, args: "produce checked --schema v1.avsc", want: `the rule "r" of checked-value@1 is not checked`},
+	clitest.Bubble(t, func(t testing.TB) {
+		addr, url := registryNode(t)
+		inSchemaFiles(t)
+		for topic, rule := range map[string]string{
+			"secret":  `"kind": "TRANSFORM", "type": "ENCRYPT", "mode": "WRITEREAD"`,
+			"off":     `"kind": "TRANSFORM", "type": "ENCRYPT", "mode": "WRITEREAD", "disabled": true`,
+			"read":    `"kind": "TRANSFORM", "type": "CEL_FIELD", "mode": "READ"`,
+			"checked": `"kind": "CONDITION", "type": "CEL", "mode": "WRITE"`,
+		} {
+			putSetting(t, url+"/config/"+topic+"-value", `{"defaultRuleSet": {"domainRules": [{"name": "r", `+rule+`}]}}`)
+		}
+		const order, refusal = `{"id":7,"item":"tea"}`, `the rule "r" of type "ENCRYPT" changes records`
+		runSteps(t, addr, []step{
+			{stdin: order, args: "produce secret --schema v1.avsc", code: 1, want: refusal},
+			{stdin: order, args: "produce secret --schema secret-value", code: 1, want: refusal},
+			{stdin: order, args: "produce secret --schema 1", code: 1, want: refusal},
+			{stdin: order, args: "produce off --schema v1.avsc"},
+			{stdin: order, args: "produce read --schema v1.avsc"},
+			{stdin: order, args: "produce checked --schema v1.avsc", want: `the rule "r" of checked-value@1 is not checked`},
+		})
 	})
 }
 
 func TestSchemaImportWithRateLimit(t *testing.T) {
-	addr, url := registryNode(t)
-	inSchemaFiles(t)
-	var requests atomic.Int64
-	limited := proxyOf(t, url, func(*http.Request) int {
-		if requests.Add(1)%4 == 0 {
-			return http.StatusTooManyRequests
-		}
-		return 0
-	})
-	closed := proxyOf(t, url, func(*http.Request) int { return http.StatusTooManyRequests })
-	runSteps(t, addr, []step{
-		{args: "schema register orders-value v1.avsc"},
-		{args: "schema import " + limited, want: "1 of the versions were here already"},
-		{args: "schema import --timeout 200ms " + closed, code: 1, want: "read the source"},
+	clitest.Bubble(t, func(t testing.TB) {
+		addr, url := registryNode(t)
+		inSchemaFiles(t)
+		var requests atomic.Int64
+		limited := proxyOf(t, url, func(*http.Request) int {
+			if requests.Add(1)%4 == 0 {
+				return http.StatusTooManyRequests
+			}
+			return 0
+		})
+		closed := proxyOf(t, url, func(*http.Request) int { return http.StatusTooManyRequests })
+		runSteps(t, addr, []step{
+			{args: "schema register orders-value v1.avsc"},
+			{args: "schema import " + limited, want: "1 of the versions were here already"},
+			{args: "schema import --timeout 200ms " + closed, code: 1, want: "read the source"},
+		})
 	})
 }
 
 // A subject that has become an alias keeps its versions, and records keep their IDs.
 func TestSchemaImportWithAliases(t *testing.T) {
-	oldAddr, oldURL := registryNode(t)
-	addr, newURL := registryNode(t)
-	inSchemaFiles(t)
-	runSteps(t, oldAddr, []step{
-		{args: "schema register orders v1.avsc"},
-		{args: "schema register orders v2.avsc"},
-		{args: "schema delete orders@1"},
-		{args: "schema register orders-value string.avsc"},
+	clitest.Bubble(t, func(t testing.TB) {
+		oldAddr, oldURL := registryNode(t)
+		addr, newURL := registryNode(t)
+		inSchemaFiles(t)
+		runSteps(t, oldAddr, []step{
+			{args: "schema register orders v1.avsc"},
+			{args: "schema register orders v2.avsc"},
+			{args: "schema delete orders@1"},
+			{args: "schema register orders-value string.avsc"},
+		})
+		putSetting(t, oldURL+"/config/orders", `{"alias": "orders-value"}`)
+		runSteps(t, addr, []step{
+			{args: "schema import " + oldURL, want: "imported 3 versions, 1 deletion"},
+			{args: "schema import " + oldURL, want: "imported 0 versions, 0 deletions"},
+			{args: "schema get 2", want: `"note"`},
+		})
+		if got, want := exportOf(t, newURL), exportOf(t, oldURL); got != want {
+			t.Fatalf("the copy has\n%s\nwant\n%s", got, want)
+		}
+		putSetting(t, newURL+"/config/events", `{"alias": "absent"}`)
+		runSteps(t, oldAddr, []step{{args: "schema register events event.json"}})
+		runSteps(t, addr, []step{{args: "schema import " + oldURL, code: 1, want: "events is an alias here"}})
 	})
-	putSetting(t, oldURL+"/config/orders", `{"alias": "orders-value"}`)
-	runSteps(t, addr, []step{
-		{args: "schema import " + oldURL, want: "imported 3 versions, 1 deletion"},
-		{args: "schema import " + oldURL, want: "imported 0 versions, 0 deletions"},
-		{args: "schema get 2", want: `"note"`},
-	})
-	if got, want := exportOf(t, newURL), exportOf(t, oldURL); got != want {
-		t.Fatalf("the copy has\n%s\nwant\n%s", got, want)
-	}
-	putSetting(t, newURL+"/config/events", `{"alias": "absent"}`)
-	runSteps(t, oldAddr, []step{{args: "schema register events event.json"}})
-	runSteps(t, addr, []step{{args: "schema import " + oldURL, code: 1, want: "events is an alias here"}})
 }
 
 // Some registries let a live version refer to a deleted one.
 func TestSchemaImportWithDeletedReference(t *testing.T) {
-	addr, _ := registryNode(t)
-	version := func(subject string, id int, text, more string) string {
-		quoted, _ := json.Marshal(text)
-		return fmt.Sprintf(`{"subject": %q, "version": 1, "id": %d, "schemaType": "PROTOBUF", "schema": %s%s}`,
-			subject, id, quoted, more)
-	}
-	const deleted, refers = `, "deleted": true`, `, "references": [{"name": "money.proto", "subject": "money", "version": 1}]`
-	file := `{"exportFormat": 1, "versions": [` + strings.Join([]string{
-		version("gone", 2, payment, refers+deleted), version("live", 2, payment, refers),
-		version("money", 1, money, deleted), version("unused", 1, money, deleted),
-	}, ",") + "]}"
-	runSteps(t, addr, []step{
-		{stdin: file, args: "schema import -", want: "imported 4 versions, 3 deletions"},
-		{stdin: file, args: "schema import -", want: "imported 0 versions, 0 deletions"},
-		{args: "schema list", want: "=SUBJECT  VERSION  ID  TYPE\nlive     1        2   PROTOBUF\n"},
+	clitest.Bubble(t, func(t testing.TB) {
+		addr, _ := registryNode(t)
+		version := func(subject string, id int, text, more string) string {
+			quoted, _ := json.Marshal(text)
+			return fmt.Sprintf(`{"subject": %q, "version": 1, "id": %d, "schemaType": "PROTOBUF", "schema": %s%s}`,
+				subject, id, quoted, more)
+		}
+		const deleted, refers = `, "deleted": true`, `, "references": [{"name": "money.proto", "subject": "money", "version": 1}]`
+		file := `{"exportFormat": 1, "versions": [` + strings.Join([]string{
+			version("gone", 2, payment, refers+deleted), version("live", 2, payment, refers),
+			version("money", 1, money, deleted), version("unused", 1, money, deleted),
+		}, ",") + "]}"
+		runSteps(t, addr, []step{
+			{stdin: file, args: "schema import -", want: "imported 4 versions, 3 deletions"},
+			{stdin: file, args: "schema import -", want: "imported 0 versions, 0 deletions"},
+			{args: "schema list", want: "=SUBJECT  VERSION  ID  TYPE\nlive     1        2   PROTOBUF\n"},
+		})
 	})
 }

@@ -1,233 +1,198 @@
-//go:build integration
-
 package cli
 
 import (
 	"crypto/ed25519"
 	"encoding/base64"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/exit"
 	"chronik/internal/cli/secure"
+	"chronik/internal/testing/clitest"
 )
 
-// startSecure starts a node with --secure and returns the address of its listener.
-func startSecure(t *testing.T, dir string) (*process, string) {
-	t.Helper()
-	p := startProcess(t, "--secure", "--data", dir, "--set", "audit.log="+filepath.Join(filepath.Dir(dir), "audit.log"))
-	line, err := p.stdout.ReadString('\n')
-	_, addr, found := strings.Cut(line, "sasl+tls://")
-	if err != nil || !found {
-		t.Fatalf("first line %q, %v\n%s", line, err, &p.stderr)
-	}
-	addr, _, _ = strings.Cut(addr, " ")
-	return p, addr
-}
-
 func TestStartSecure(t *testing.T) {
-	dir := filepath.Join(t.TempDir(), "data")
-	settings := filepath.Join(dir, secure.Dir, "admin.properties")
-	var first []byte
-	for round := range 2 {
-		p, addr := startSecure(t, dir)
-		if code, _, stderr := run("topic", "list", "-b", addr); code != exit.Failure {
-			t.Errorf("round %d: without authentication: exit code %d: %s", round, code, stderr)
-		}
-		if code, _, stderr := run("topic", "list", "-b", addr, "--command-config", settings); code != exit.OK {
-			t.Errorf("round %d: as admin: exit code %d: %s", round, code, stderr)
-		}
-		if round == 0 {
-			t.Setenv("CHRONIK_NEW_PASSWORD", "of alice")
-			if code, _, stderr := run("user", "add", "User:carl", "-b", addr, "--command-config", settings); code != exit.Invalid {
-				t.Errorf("add User:carl: exit code %d: %s", code, stderr)
+	clitest.Bubble(t, func(t testing.TB) {
+		dir := filepath.Join(t.TempDir(), "data")
+		settings := filepath.Join(dir, secure.Dir, "admin.properties")
+		var first []byte
+		for round := range 2 {
+			p, addr := startSecure(t, dir)
+			if code, _, stderr := run(t, "topic", "list", "-b", addr); code != exit.Failure {
+				t.Errorf("round %d: without authentication: exit code %d: %s", round, code, stderr)
 			}
-			if code, _, stderr := run("user", "add", "alice", "-b", addr, "--command-config", settings); code != exit.OK {
-				t.Errorf("add alice: exit code %d: %s", code, stderr)
+			if code, _, stderr := run(t, "topic", "list", "-b", addr, "--command-config", settings); code != exit.OK {
+				t.Errorf("round %d: as admin: exit code %d: %s", round, code, stderr)
+			}
+			if round == 0 {
+				t.Setenv("CHRONIK_NEW_PASSWORD", "of alice")
+				if code, _, stderr := run(t, "user", "add", "User:carl", "-b", addr, "--command-config", settings); code != exit.Invalid {
+					t.Errorf("add User:carl: exit code %d: %s", code, stderr)
+				}
+				if code, _, stderr := run(t, "user", "add", "alice", "-b", addr, "--command-config", settings); code != exit.OK {
+					t.Errorf("add alice: exit code %d: %s", code, stderr)
+				}
+			}
+			t.Setenv(connect.EnvPassword, "of alice")
+			alice := []string{"-b", addr, "--tls-ca", filepath.Join(dir, secure.Dir, "ca.crt"), "--user", "alice"}
+			if code, _, stderr := run(t, append([]string{"topic", "create", "orders"}, alice...)...); code != exit.Failure || !strings.Contains(stderr, "AUTHORIZATION_FAILED") {
+				t.Errorf("round %d: alice creates a topic: exit code %d: %s", round, code, stderr)
+			}
+			t.Setenv(connect.EnvPassword, "wrong")
+			if code, _, stderr := run(t, append([]string{"topic", "list"}, alice...)...); code != exit.Failure {
+				t.Errorf("round %d: wrong password: exit code %d: %s", round, code, stderr)
+			}
+			t.Setenv(connect.EnvPassword, "")
+			p.stop(t)
+			text, err := os.ReadFile(settings)
+			if err != nil || round > 0 && string(text) != string(first) {
+				t.Errorf("the second start changed the settings: %v", err)
+			}
+			first = text
+		}
+
+		log, err := os.ReadFile(filepath.Join(filepath.Dir(dir), "audit.log"))
+		if err != nil || strings.Contains(string(log), "of alice") {
+			t.Errorf("the audit log has a password, or is missing: %v\n%s", err, log)
+		}
+		for _, want := range []string{
+			`"event":"change","principal":"User:admin","remote":"127.0.0.1","client_id":"chronik-cli","api":"AlterUserSCRAMCredentials","changes":["user alice: SCRAM-SHA-`,
+			`"event":"refusal","principal":"User:alice","remote":"127.0.0.1","client_id":"chronik-cli","api":"CreateTopics","right":"CREATE","resource":"topic orders","changes":["topic orders"],"errors":["TOPIC_AUTHORIZATION_FAILED"]`,
+			`"event":"failed_login","principal":"User:alice"`, `"mechanism":"SCRAM-SHA-256"`,
+		} {
+			if !strings.Contains(string(log), want) {
+				t.Errorf("the audit log lacks %s:\n%s", want, log)
 			}
 		}
-		t.Setenv(connect.EnvPassword, "of alice")
-		alice := []string{"-b", addr, "--tls-ca", filepath.Join(dir, secure.Dir, "ca.crt"), "--user", "alice"}
-		if code, _, stderr := run(append([]string{"topic", "create", "orders"}, alice...)...); code != exit.Failure || !strings.Contains(stderr, "AUTHORIZATION_FAILED") {
-			t.Errorf("round %d: alice creates a topic: exit code %d: %s", round, code, stderr)
-		}
-		t.Setenv(connect.EnvPassword, "wrong")
-		if code, _, stderr := run(append([]string{"topic", "list"}, alice...)...); code != exit.Failure {
-			t.Errorf("round %d: wrong password: exit code %d: %s", round, code, stderr)
-		}
-		t.Setenv(connect.EnvPassword, "")
-		if err := p.cmd.Process.Signal(syscall.SIGTERM); err != nil {
-			t.Fatal(err)
-		}
-		if code := p.wait(t); code != exit.OK {
-			t.Errorf("exit code %d: %s", code, &p.stderr)
-		}
-		text, err := os.ReadFile(settings)
-		if err != nil || round > 0 && string(text) != string(first) {
-			t.Errorf("the second start changed the settings: %v", err)
-		}
-		first = text
-	}
 
-	log, err := os.ReadFile(filepath.Join(filepath.Dir(dir), "audit.log"))
-	if err != nil || strings.Contains(string(log), "of alice") {
-		t.Errorf("the audit log has a password, or is missing: %v\n%s", err, log)
-	}
-	for _, want := range []string{
-		`"event":"change","principal":"User:admin","remote":"127.0.0.1","client_id":"chronik-cli","api":"AlterUserSCRAMCredentials","changes":["user alice: SCRAM-SHA-`,
-		`"event":"refusal","principal":"User:alice","remote":"127.0.0.1","client_id":"chronik-cli","api":"CreateTopics","right":"CREATE","resource":"topic orders","changes":["topic orders"],"errors":["TOPIC_AUTHORIZATION_FAILED"]`,
-		`"event":"failed_login","principal":"User:alice"`, `"mechanism":"SCRAM-SHA-256"`,
-	} {
-		if !strings.Contains(string(log), want) {
-			t.Errorf("the audit log lacks %s:\n%s", want, log)
+		p := startNode(t, "--secure", "--data", dir, "--set", "cluster.voters=1@127.0.0.1:1,2@127.0.0.1:2,3@127.0.0.1:3")
+		if code := p.wait(); code != exit.Invalid || !strings.Contains(p.stderr.String(), "chronik cert") {
+			t.Errorf("in a cluster: exit code %d: %s", code, &p.stderr)
 		}
-	}
-
-	p := startProcess(t, "--secure", "--data", dir, "--set", "cluster.voters=1@127.0.0.1:1,2@127.0.0.1:2,3@127.0.0.1:3")
-	if code := p.wait(t); code != exit.Invalid || !strings.Contains(p.stderr.String(), "chronik cert") {
-		t.Errorf("in a cluster: exit code %d: %s", code, &p.stderr)
-	}
-}
-
-// startUntilHints starts a node, and returns the address of its listener and its first line.
-func startUntilHints(t *testing.T, args ...string) (p *process, addr, line string) {
-	t.Helper()
-	p = startProcess(t, args...)
-	line, err := p.stdout.ReadString('\n')
-	if err != nil {
-		t.Fatalf("%v: %v\n%s", args, err, &p.stderr)
-	}
-	return p, regexp.MustCompile(`127\.0\.0\.1:\d+`).FindString(line), line
-}
-
-// stop ends a node, and returns the rest of its output.
-func (p *process) stop(t *testing.T) string {
-	t.Helper()
-	if err := p.cmd.Process.Signal(syscall.SIGTERM); err != nil {
-		t.Fatal(err)
-	}
-	rest, err := io.ReadAll(p.stdout)
-	if code := p.wait(t); code != exit.OK || err != nil {
-		t.Errorf("exit code %d, %v: %s", code, err, &p.stderr)
-	}
-	return string(rest)
+	})
 }
 
 func TestSecureWithoutTheFlag(t *testing.T) {
-	dir := filepath.Join(t.TempDir(), "data")
-	p, _, _ := startUntilHints(t, "--data", dir, "--secure")
-	hints := p.stop(t)
-	password, err := os.ReadFile(filepath.Join(dir, secure.Dir, "admin.password"))
-	if err != nil || strings.Contains(hints, strings.TrimSpace(string(password))) {
-		t.Errorf("the password is not in its file, or in output that is no terminal: %v\n%s", err, hints)
-	}
-	for _, want := range []string{"Java", "kcat -b 127.0.0.1:", "admin.kcat.conf", `"ssl.ca.location"`, "kgo.SASL("} {
-		if !strings.Contains(hints, want) {
-			t.Errorf("the settings for clients lack %s:\n%s", want, hints)
+	clitest.Bubble(t, func(t testing.TB) {
+		dir := filepath.Join(t.TempDir(), "data")
+		p, _, _ := startUntilHints(t, "--data", dir, "--secure")
+		hints := p.stop(t)
+		password, err := os.ReadFile(filepath.Join(dir, secure.Dir, "admin.password"))
+		if err != nil || strings.Contains(hints, strings.TrimSpace(string(password))) {
+			t.Errorf("the password is not in its file, or in output that is no terminal: %v\n%s", err, hints)
 		}
-	}
-	for _, name := range []string{"protected.acl", "protected.listeners"} { // as earlier releases leave it
-		if err := os.Remove(filepath.Join(dir, name)); err != nil {
-			t.Fatal(err)
+		for _, want := range []string{"Java", "kcat -b 127.0.0.1:", "admin.kcat.conf", `"ssl.ca.location"`, "kgo.SASL("} {
+			if !strings.Contains(hints, want) {
+				t.Errorf("the settings for clients lack %s:\n%s", want, hints)
+			}
 		}
-	}
-	for _, tc := range []struct {
-		args string
-		open bool
-	}{{"", false}, {"--set acl=true", false}, {"--kafka sasl+tls://127.0.0.1:0", false}, {"--secure=false", true}, {"", false}} {
-		p, addr, line := startUntilHints(t, append([]string{"--data", dir}, strings.Fields(tc.args)...)...)
-		if secure := strings.Contains(line, "on sasl+tls://"); secure == tc.open {
-			t.Errorf("with %q: %s", tc.args, line)
+		for _, name := range []string{"protected.acl", "protected.listeners"} { // as earlier releases leave it
+			if err := os.Remove(filepath.Join(dir, name)); err != nil {
+				t.Fatal(err)
+			}
 		}
-		if tc.open {
-			runSteps(t, addr, []step{{args: "topic create orders", want: "created orders"}})
+		for _, tc := range []struct {
+			args string
+			open bool
+		}{{"", false}, {"--set acl=true", false}, {"--kafka sasl+tls://127.0.0.1:0", false}, {"--secure=false", true}, {"", false}} {
+			p, addr, line := startUntilHints(t, append([]string{"--data", dir}, strings.Fields(tc.args)...)...)
+			if secure := strings.Contains(line, "on sasl+tls://"); secure == tc.open {
+				t.Errorf("with %q: %s", tc.args, line)
+			}
+			if tc.open {
+				runSteps(t, addr, []step{{args: "topic create orders", want: "created orders"}})
+			}
+			p.stop(t)
 		}
-		p.stop(t)
-	}
+	})
 }
 
 // A user who may only read a topic can search it, also where HTTP has TLS and needs a login for
 // all.
 func TestSearchWithReadRight(t *testing.T) {
-	dir := filepath.Join(t.TempDir(), "data")
-	p, addr, line := startUntilHints(t, "--data", dir, "--secure", "--http", "https://127.0.0.1:0", "--set", "http.reads.authorize=true")
-	defer p.stop(t)
-	t.Setenv(connect.EnvCommandConfig, filepath.Join(dir, secure.Dir, "admin.properties"))
-	t.Setenv(connect.EnvPassword, "of alice")
-	runSteps(t, addr, []step{
-		{stdin: "of alice\n", args: "user add alice"},
-		{args: "acl allow alice read orders"},
-		{stdin: "needle 1\n", args: "produce orders"},
-		{stdin: "needle 2\n", args: "produce payroll"},
-		{args: "search orders needle --user alice --format value", want: "needle 1\n"},
-		{args: "trace needle --user alice --format value", want: "1 record;"},
-		{args: "search payroll needle --user alice", code: 1, want: "User:alice lacks the right READ on topic payroll"},
-		{args: "cluster status --user alice", code: 1, want: "User:alice lacks the right DESCRIBE on the cluster"},
-		{args: "cluster status --check", want: "1 of 1 brokers live"},
-		{args: "explain orders/0 --http " + regexp.MustCompile(`https://[\d.:]+`).FindString(line), want: "orders/0"},
+	clitest.Bubble(t, func(t testing.TB) {
+		dir := filepath.Join(t.TempDir(), "data")
+		p, addr, line := startUntilHints(t, "--data", dir, "--secure", "--http", "https://127.0.0.1:0", "--set", "http.reads.authorize=true")
+		defer p.stop(t)
+		t.Setenv(connect.EnvCommandConfig, filepath.Join(dir, secure.Dir, "admin.properties"))
+		t.Setenv(connect.EnvPassword, "of alice")
+		runSteps(t, addr, []step{
+			{stdin: "of alice\n", args: "user add alice"},
+			{args: "acl allow alice read orders"},
+			{stdin: "needle 1\n", args: "produce orders"},
+			{stdin: "needle 2\n", args: "produce payroll"},
+			{args: "search orders needle --user alice --format value", want: "needle 1\n"},
+			{args: "trace needle --user alice --format value", want: "1 record;"},
+			{args: "search payroll needle --user alice", code: 1, want: "User:alice lacks the right READ on topic payroll"},
+			{args: "cluster status --user alice", code: 1, want: "User:alice lacks the right DESCRIBE on the cluster"},
+			{args: "cluster status --check", want: "1 of 1 brokers live"},
+			{args: "explain orders/0 --http " + regexp.MustCompile(`https://[\d.:]+`).FindString(line), want: "orders/0"},
+		})
 	})
 }
 
 // A user whose listener takes OAuth tokens searches with the same token.
 func TestSearchWithOAuthToken(t *testing.T) {
-	dir := t.TempDir()
-	write := func(name string, text []byte) string {
-		t.Helper()
-		if err := os.WriteFile(filepath.Join(dir, name), text, 0o600); err != nil {
-			t.Fatal(err)
+	clitest.Bubble(t, func(t testing.TB) {
+		dir := t.TempDir()
+		write := func(name string, text []byte) string {
+			t.Helper()
+			if err := os.WriteFile(filepath.Join(dir, name), text, 0o600); err != nil {
+				t.Fatal(err)
+			}
+			return filepath.Join(dir, name)
 		}
-		return filepath.Join(dir, name)
-	}
-	key := ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))
-	encode := base64.RawURLEncoding.EncodeToString
-	keys := write("keys", fmt.Appendf(nil, `{"keys": [{"kty": "OKP", "crv": "Ed25519", "kid": "k", "x": %q}]}`, encode(key.Public().(ed25519.PublicKey))))
-	token := func(user string, lifetime int64) string {
-		now := time.Now().Unix()
-		text := encode([]byte(`{"alg": "EdDSA", "kid": "k"}`)) + "." + encode(fmt.Appendf(nil, `{"sub": %q, "iat": %d, "exp": %d}`, user, now-7200, now+lifetime))
-		return write(fmt.Sprint(user, lifetime), []byte(text+"."+encode(ed25519.Sign(key, []byte(text)))))
-	}
-	p, addr, line := startUntilHints(t, "--data", filepath.Join(dir, "data"), "--secure", "--set", "super.users=User:root",
-		"--set", "sasl.enabled.mechanisms=OAUTHBEARER", "--set", "sasl.oauthbearer.jwks.endpoint.url=file://"+keys,
-		"--set", "sasl.oauthbearer.expected.issuer=*", "--set", "sasl.oauthbearer.expected.audience=*")
-	defer p.stop(t)
-	as := " --tls-ca " + filepath.Join(dir, "data", secure.Dir, "ca.crt") + " --token-file "
-	http := regexp.MustCompile(`HTTP ([\d.:]+)`).FindStringSubmatch(line)[1]
-	runSteps(t, addr, []step{
-		{args: "acl allow alice read orders" + as + token("root", 3600)},
-		{stdin: "needle\n", args: "produce orders" + as + token("root", 3600)},
-		{args: "search orders needle --format value" + as + token("alice", 3600), want: "needle\n"},
-		{args: "search orders needle" + as + token("bob", 3600), code: 1, want: "User:bob lacks the right READ"},
-		{args: "search orders needle --http " + http + as + token("alice", -3600), code: 1, want: "invalid token"},
+		key := ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))
+		encode := base64.RawURLEncoding.EncodeToString
+		keys := write("keys", fmt.Appendf(nil, `{"keys": [{"kty": "OKP", "crv": "Ed25519", "kid": "k", "x": %q}]}`, encode(key.Public().(ed25519.PublicKey))))
+		token := func(user string, lifetime int64) string {
+			now := time.Now().Unix()
+			text := encode([]byte(`{"alg": "EdDSA", "kid": "k"}`)) + "." + encode(fmt.Appendf(nil, `{"sub": %q, "iat": %d, "exp": %d}`, user, now-7200, now+lifetime))
+			return write(fmt.Sprint(user, lifetime), []byte(text+"."+encode(ed25519.Sign(key, []byte(text)))))
+		}
+		p, addr, line := startUntilHints(t, "--data", filepath.Join(dir, "data"), "--secure", "--set", "super.users=User:root",
+			"--set", "sasl.enabled.mechanisms=OAUTHBEARER", "--set", "sasl.oauthbearer.jwks.endpoint.url=file://"+keys,
+			"--set", "sasl.oauthbearer.expected.issuer=*", "--set", "sasl.oauthbearer.expected.audience=*")
+		defer p.stop(t)
+		as := " --tls-ca " + filepath.Join(dir, "data", secure.Dir, "ca.crt") + " --token-file "
+		http := regexp.MustCompile(`HTTP ([\d.:]+)`).FindStringSubmatch(line)[1]
+		runSteps(t, addr, []step{
+			{args: "acl allow alice read orders" + as + token("root", 3600)},
+			{stdin: "needle\n", args: "produce orders" + as + token("root", 3600)},
+			{args: "search orders needle --format value" + as + token("alice", 3600), want: "needle\n"},
+			{args: "search orders needle" + as + token("bob", 3600), code: 1, want: "User:bob lacks the right READ"},
+			{args: "search orders needle --http " + http + as + token("alice", -3600), code: 1, want: "invalid token"},
+		})
 	})
 }
 
 // A directory of --secure that is started otherwise says what holds, and no command that fails.
 func TestSecureNodeStartedOtherwise(t *testing.T) {
-	dir := filepath.Join(t.TempDir(), "data")
-	p, addr, _ := startUntilHints(t, "--data", dir, "--secure")
-	admin := " --command-config " + filepath.Join(dir, secure.Dir, "admin.properties")
-	runSteps(t, addr, []step{
-		{args: "acl allow admin read orders" + admin},
-		{stdin: "new\n", args: "user password admin --end-connections" + admin, want: "write it to admin.password"},
+	clitest.Bubble(t, func(t testing.TB) {
+		dir := filepath.Join(t.TempDir(), "data")
+		p, addr, _ := startUntilHints(t, "--data", dir, "--secure")
+		admin := " --command-config " + filepath.Join(dir, secure.Dir, "admin.properties")
+		runSteps(t, addr, []step{
+			{args: "acl allow admin read orders" + admin},
+			{stdin: "new\n", args: "user password admin --end-connections" + admin, want: "write it to admin.password"},
+		})
+		p.stop(t)
+		p, _, _ = startUntilHints(t, "--data", dir, "--kafka", "tcp://127.0.0.1:0")
+		if hints := p.stop(t); strings.Contains(hints, "produce greetings") {
+			t.Errorf("a hint for clients without rights:\n%s", hints)
+		}
+		var hints strings.Builder
+		if new(secure.Node).Announce(&hints, []string{"127.0.0.1:1"}); !strings.HasPrefix(hints.String(), "No listener is sasl+tls://") {
+			t.Errorf("without a listener for admin:\n%s", &hints)
+		}
+		p, addr, _ = startUntilHints(t, "--data", dir, "--secure=false")
+		defer p.stop(t)
+		runSteps(t, addr, []step{{args: "cluster status --check", want: "node 1 ignores the cluster's access rules"}})
 	})
-	p.stop(t)
-	p, _, _ = startUntilHints(t, "--data", dir, "--kafka", "tcp://127.0.0.1:0")
-	if hints := p.stop(t); strings.Contains(hints, "produce greetings") {
-		t.Errorf("a hint for clients without rights:\n%s", hints)
-	}
-	var hints strings.Builder
-	if new(secure.Node).Announce(&hints, []string{"127.0.0.1:1"}); !strings.HasPrefix(hints.String(), "No listener is sasl+tls://") {
-		t.Errorf("without a listener for admin:\n%s", &hints)
-	}
-	p, addr, _ = startUntilHints(t, "--data", dir, "--secure=false")
-	defer p.stop(t)
-	runSteps(t, addr, []step{{args: "cluster status --check", want: "node 1 ignores the cluster's access rules"}})
 }

@@ -1,5 +1,3 @@
-//go:build integration
-
 package cli
 
 import (
@@ -10,12 +8,13 @@ import (
 	"strings"
 	"testing"
 
+	"chronik/internal/testing/clitest"
 	"chronik/internal/testing/testkit"
 )
 
 // uploadedTopic starts a node with the topic orders, of which two records are in one object. It
 // returns the node's address and the object's file.
-func uploadedTopic(t *testing.T, bucket string) (addr, object string) {
+func uploadedTopic(t testing.TB, bucket string) (addr, object string) {
 	t.Helper()
 	_, addr = startWithBucket(t, bucket)
 	runSteps(t, addr, []step{
@@ -32,72 +31,76 @@ func uploadedTopic(t *testing.T, bucket string) (addr, object string) {
 }
 
 func TestTierVerify(t *testing.T) {
-	bucket := t.TempDir()
-	addr, object := uploadedTopic(t, bucket)
-	key := strings.TrimPrefix(object, bucket+"/")
-	content, err := os.ReadFile(object)
-	if err != nil {
-		t.Fatal(err)
-	}
-	replace := func(content []byte) {
-		if err := os.WriteFile(object, content, 0o600); err != nil {
+	clitest.Bubble(t, func(t testing.TB) {
+		bucket := t.TempDir()
+		addr, object := uploadedTopic(t, bucket)
+		key := strings.TrimPrefix(object, bucket+"/")
+		content, err := os.ReadFile(object)
+		if err != nil {
 			t.Fatal(err)
 		}
-	}
-	runSteps(t, addr, []step{{args: "tier verify --read", want: "=1 object with 146 B of records verified\n"}})
+		replace := func(content []byte) {
+			if err := os.WriteFile(object, content, 0o600); err != nil {
+				t.Fatal(err)
+			}
+		}
+		runSteps(t, addr, []step{{args: "tier verify --read", want: "=1 object with 146 B of records verified\n"}})
 
-	replace(bytes.Replace(content, []byte("first"), []byte("FIRST"), 1))
-	runSteps(t, addr, []step{
-		{args: "tier verify orders", want: "=1 object with 146 B of records verified\n"},
-		{args: "tier verify orders --read", code: 1, want: "\norders/0   damaged  " + key + "  "},
-		{args: "tier verify orders --read", code: 1, want: "chronik: 0 objects missing, 1 damaged\n"},
-	})
+		replace(bytes.Replace(content, []byte("first"), []byte("FIRST"), 1))
+		runSteps(t, addr, []step{
+			{args: "tier verify orders", want: "=1 object with 146 B of records verified\n"},
+			{args: "tier verify orders --read", code: 1, want: "\norders/0   damaged  " + key + "  "},
+			{args: "tier verify orders --read", code: 1, want: "chronik: 0 objects missing, 1 damaged\n"},
+		})
 
-	replace(content[:10])
-	runSteps(t, addr, []step{{args: "tier verify", code: 1, want: "damaged  " + key + "  it has 10 bytes instead of "}})
+		replace(content[:10])
+		runSteps(t, addr, []step{{args: "tier verify", code: 1, want: "damaged  " + key + "  it has 10 bytes instead of "}})
 
-	if err := os.Remove(object); err != nil {
-		t.Fatal(err)
-	}
-	runSteps(t, addr, []step{
-		{args: "tier verify", code: 1, want: "\norders/0   missing  " + key + "  offsets 0 to 1\n"},
-		{args: "tier verify", code: 1, want: "chronik: 1 object missing, 0 damaged\n"},
-		{args: "tier verify --json", code: 1, want: `"kind": "missing"`},
+		if err := os.Remove(object); err != nil {
+			t.Fatal(err)
+		}
+		runSteps(t, addr, []step{
+			{args: "tier verify", code: 1, want: "\norders/0   missing  " + key + "  offsets 0 to 1\n"},
+			{args: "tier verify", code: 1, want: "chronik: 1 object missing, 0 damaged\n"},
+			{args: "tier verify --json", code: 1, want: `"kind": "missing"`},
+		})
 	})
 }
 
 // TestDescribeStorage checks the sizes in the bucket and on the leader, and the reason why records
 // are not uploaded. A batch has 73 bytes.
 func TestDescribeStorage(t *testing.T) {
-	bucket := filepath.Join(t.TempDir(), "bucket")
-	if err := os.Mkdir(bucket, 0o700); err != nil {
-		t.Fatal(err)
-	}
-	addr, _ := uploadedTopic(t, bucket)
-	await := func(row string) {
-		t.Helper()
-		testkit.Eventually(t, "topic describe prints "+row, func() bool {
-			var out bytes.Buffer
-			Main([]string{"topic", "describe", "orders"}, nil, &out, &out)
-			return strings.Contains(regexp.MustCompile("  +").ReplaceAllString(out.String(), "|"), "PARTITION|IN THE BUCKET|SIZE|OBJECTS|ON THE LEADER|SIZE|NOT UPLOADED\n"+row)
-		})
-	}
-	move := func(from, to string) {
-		if err := os.Rename(from, to); err != nil {
+	clitest.Bubble(t, func(t testing.TB) {
+		bucket := filepath.Join(t.TempDir(), "bucket")
+		if err := os.Mkdir(bucket, 0o700); err != nil {
 			t.Fatal(err)
 		}
-	}
-	runSteps(t, addr, []step{{stdin: "third\n", args: "produce orders"}})
-	await("0|0 to 2|146 B|1|0 to 3|219 B|73 B: the active segment is not closed yet\n")
+		addr, _ := uploadedTopic(t, bucket)
+		await := func(row string) {
+			t.Helper()
+			testkit.Eventually(t, "topic describe prints "+row, func() bool {
+				var out bytes.Buffer
+				execute(t.Context(), []string{"topic", "describe", "orders"}, nil, &out, &out)
+				return strings.Contains(regexp.MustCompile("  +").ReplaceAllString(out.String(), "|"), "PARTITION|IN THE BUCKET|SIZE|OBJECTS|ON THE LEADER|SIZE|NOT UPLOADED\n"+row)
+			})
+		}
+		move := func(from, to string) {
+			if err := os.Rename(from, to); err != nil {
+				t.Fatal(err)
+			}
+		}
+		runSteps(t, addr, []step{{stdin: "third\n", args: "produce orders"}})
+		await("0|0 to 2|146 B|1|0 to 3|219 B|73 B: the active segment is not closed yet\n")
 
-	move(bucket, bucket+".away")
-	runSteps(t, addr, []step{{args: "tier flush orders --timeout 1s", code: 1}})
-	await("0|0 to 2|146 B|1|0 to 3|219 B|73 B: uploads have failed since ")
-	runSteps(t, addr, []step{
-		{args: "topic describe orders", want: "the directory does not exist"},
-		{args: "topic describe orders --json", want: `"failing": true`},
+		move(bucket, bucket+".away")
+		runSteps(t, addr, []step{{args: "tier flush orders --timeout 1s", code: 1}})
+		await("0|0 to 2|146 B|1|0 to 3|219 B|73 B: uploads have failed since ")
+		runSteps(t, addr, []step{
+			{args: "topic describe orders", want: "the directory does not exist"},
+			{args: "topic describe orders --json", want: `"failing": true`},
+		})
+
+		move(bucket+".away", bucket)
+		await("0|0 to 3|219 B|2|0 to 3|219 B|-\n")
 	})
-
-	move(bucket+".away", bucket)
-	await("0|0 to 3|219 B|2|0 to 3|219 B|-\n")
 }

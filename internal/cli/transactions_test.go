@@ -1,5 +1,3 @@
-//go:build integration
-
 package cli
 
 import (
@@ -11,26 +9,31 @@ import (
 	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"chronik/internal/testing/clitest"
 	"chronik/internal/testing/testkit"
 )
 
 // Commands count records, not the offsets of markers and aborted records.
 func TestCommandsCountRecords(t *testing.T) {
 	t.Run("another broker", func(t *testing.T) {
-		c, err := kfake.NewCluster(kfake.NumBrokers(1))
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer c.Close()
-		commandsCountRecords(t, c.ListenAddrs()[0])
+		clitest.Bubble(t, func(t testing.TB) {
+			c, err := kfake.NewCluster(kfake.ListenFn(clitest.Sandbox(t).Listen), kfake.NumBrokers(1))
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer c.Close()
+			commandsCountRecords(t, c.ListenAddrs()[0])
+		})
 	})
 	t.Run("chronik", func(t *testing.T) {
-		addr, _, _ := node(t)
-		commandsCountRecords(t, addr)
+		clitest.Bubble(t, func(t testing.TB) {
+			addr, _, _ := node(t)
+			commandsCountRecords(t, addr)
+		})
 	})
 }
 
-func commandsCountRecords(t *testing.T, addr string) {
+func commandsCountRecords(t testing.TB, addr string) {
 	runSteps(t, addr, []step{{args: "topic create t -p 1", want: "created"}})
 	ctx := testkit.Context(t, time.Minute)
 	must := func(err error) {
@@ -39,7 +42,7 @@ func commandsCountRecords(t *testing.T, addr string) {
 			t.Fatal(err)
 		}
 	}
-	client, err := kgo.NewClient(kgo.SeedBrokers(addr), kgo.TransactionalID("x"), kgo.DefaultProduceTopic("t"), kgo.ProducerBatchCompression(kgo.NoCompression()))
+	client, err := newClient(t, kgo.SeedBrokers(addr), kgo.TransactionalID("x"), kgo.DefaultProduceTopic("t"), kgo.ProducerBatchCompression(kgo.NoCompression()))
 	must(err)
 	defer client.Close()
 	begin := func(values string) {

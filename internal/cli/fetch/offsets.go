@@ -20,17 +20,17 @@ import (
 	"chronik/internal/node/api"
 )
 
-// LeaderPatience is the part of --timeout for which a description waits for partitions without a
+// leaderPatience is the part of --timeout for which a description waits for partitions without a
 // leader, before it shows the rest.
-var LeaderPatience = 1.0 / 3
+const leaderPatience = 1.0 / 3
 
-// WithPatience returns a context that ends after LeaderPatience.
+// WithPatience returns a context that ends after leaderPatience.
 func WithPatience(ctx context.Context) (context.Context, context.CancelFunc) {
 	end, ok := ctx.Deadline()
 	if !ok {
 		return context.WithCancel(ctx)
 	}
-	return context.WithTimeout(ctx, time.Duration(LeaderPatience*float64(time.Until(end))))
+	return context.WithTimeout(ctx, time.Duration(leaderPatience*float64(time.Until(end))))
 }
 
 // List lists offsets and retries while a partition returns a retriable error: it has no leader,

@@ -4,13 +4,13 @@ package cli
 
 import (
 	"bufio"
-	"bytes"
 	"errors"
 	"fmt"
 	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"sync"
 	"syscall"
@@ -92,20 +92,6 @@ func (d *devProcess) end() int {
 	case <-testkit.Context(d.t, time.Minute).Done():
 		d.t.Fatal("chronik dev has not exited")
 		return -1
-	}
-}
-
-// eventually runs a command until its output contains want.
-func eventually(t *testing.T, want string, args ...string) string {
-	t.Helper()
-	for limit := testkit.NewLimit(time.Minute); ; time.Sleep(100 * time.Millisecond) {
-		var out, errs bytes.Buffer
-		if code := Main(args, strings.NewReader(""), &out, &errs); code == exit.OK && strings.Contains(out.String(), want) {
-			return out.String()
-		}
-		if limit.Over() {
-			t.Fatalf("output of chronik %s never contained %q:\n%s%s", strings.Join(args, " "), want, &out, &errs)
-		}
 	}
 }
 
@@ -254,7 +240,7 @@ func TestDevSecure(t *testing.T) {
 	d.await("3 nodes ready", 1)
 	_, addr, _ := strings.Cut(kafkaAddr(t, dir, 2), "://")
 	settings := filepath.Join(dir, secure.Dir, "admin.properties")
-	if code, _, stderr := run("topic", "list", "-b", addr); code != exit.Failure {
+	if code, _, stderr := run(t, "topic", "list", "-b", addr); code != exit.Failure {
 		t.Errorf("without authentication: exit code %d: %s", code, stderr)
 	}
 	t.Setenv(connect.EnvCommandConfig, settings)
@@ -338,24 +324,39 @@ func TestDevRejects(t *testing.T) {
 		{"--ephemeral", exit.Invalid, "none of the others can be"},
 	} {
 		args := append([]string{"dev", "--data", t.TempDir(), "--cluster-port", "0", "--http-port", "0"}, strings.Fields(tc.args)...)
-		if code, out, errs := run(args...); code != tc.code || !strings.Contains(out+errs, tc.want) {
+		if code, out, errs := run(t, args...); code != tc.code || !strings.Contains(out+errs, tc.want) {
 			t.Errorf("%s: exit code %d, want %d with %q:\n%s%s", tc.args, code, tc.code, tc.want, out, errs)
 		}
 	}
 }
 
-// TestBenchFailover interrupts each of three nodes once and loses no record.
-func TestBenchFailover(t *testing.T) {
-	t.Setenv("CHRONIK_TEST_MAIN", "1")
-	code, out, errs := run("bench", "failover", "--count", "3", "--dir", t.TempDir())
-	if code != exit.OK || strings.Count(out, "all replicas in sync") != 3 || !strings.Contains(out, "acknowledged records, each at its offset") {
-		t.Errorf("exit code %d\n%s%s", code, out, errs)
-	}
-	if code, _, errs := run("bench", "failover", "--kill", "true"); code != exit.Failure || !strings.Contains(errs, "--kill and --restart require each other") {
-		t.Errorf("exit code %d, %s", code, errs)
-	}
-	code, out, errs = run("bench", "cold-start", "--count", "1", "--dir", t.TempDir())
-	if code != exit.OK || !strings.Contains(out, "1 cold starts of three nodes") {
-		t.Errorf("exit code %d\n%s%s", code, out, errs)
-	}
+func TestApplyFileOnThreeNodes(t *testing.T) {
+	dir, file := filepath.Join(t.TempDir(), "cluster"), filepath.Join(t.TempDir(), "state.yaml")
+	const schemas = `schemas: {s: {compatibility: NONE, versions: [{version: 1, id: 9, schema: '"int"'}, {schema: '"long"'}]}}` + "\n"
+	writeState(t, file, schemas+"topics: {a: {partitions: 3}, b: {replicas: 1}}")
+	d := startDev(t, "--data", dir, "--schemas-port", "0", "--set", "apply.file="+file)
+	d.await("3 nodes ready", 1)
+	addr := kafkaAddr(t, dir, 1)
+	settings, _ := os.ReadFile(filepath.Join(dir, "node-1", "node.toml"))
+	web := string(regexp.MustCompile(`"http" = "(.*)"`).FindSubmatch(settings)[1])
+	eventually(t, "a      3           3\nb      1           1\n", "topic", "list", "-b", addr)
+	eventually(t, "no changes", "apply", file, "--dry-run", "-b", addr)
+	eventually(t, "s        2        10", "schema", "list", "-b", addr)
+
+	writeState(t, file, "topics:\n  a: {partitons: 3}")
+	awaitHealth(onRealSockets(t), web, "state.yaml:2: topics.a.partitons", true)
+
+	writeState(t, file, "topics: {a: {config: {retention.ms: 1}}, b: {replicas: 3}, c: {}}")
+	awaitHealth(onRealSockets(t), web, "a node deletes nothing", true)
+	eventually(t, "b      1           3\nc      1           3\n", "topic", "list", "-b", addr)
+	runSteps(t, addr, []step{
+		{args: "apply --dry-run " + file, code: 5, want: "retention.ms: (not set) -> 1\n"},
+		{stdin: "topics: {d: {replicas: 1}}", args: "apply - --dry-run", code: 5, want: "replicas: 1; each partition is offline"},
+		{stdin: "topics: {c: {replicas: 2}}", args: "apply - --yes", want: "copies of its records are deleted"},
+	})
+	eventually(t, "c      1           2\n", "topic", "list", "-b", addr)
+
+	// A confirmation ends the problem.
+	runSteps(t, addr, []step{{stdin: "topics: {a: {config: {retention.ms: 1}}}", args: "apply - --yes", want: "applied"}})
+	awaitHealth(onRealSockets(t), web, "apply_file", false)
 }

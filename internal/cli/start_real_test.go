@@ -11,7 +11,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"sync"
 	"syscall"
@@ -20,17 +19,12 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"chronik/internal/base/vfs"
 	"chronik/internal/cli/exit"
+	sandbox "chronik/internal/cli/process"
+	"chronik/internal/testing/clitest"
 	"chronik/internal/testing/testkit"
 )
-
-// TestMain runs the command line if the tests started this binary as chronik.
-func TestMain(m *testing.M) {
-	if os.Getenv("CHRONIK_TEST_MAIN") == "1" {
-		os.Exit(Main(os.Args[1:], os.Stdin, os.Stdout, os.Stderr))
-	}
-	os.Exit(m.Run())
-}
 
 // process is a chronik process.
 type process struct {
@@ -84,8 +78,6 @@ func (p *process) wait(t *testing.T) int {
 		return -1
 	}
 }
-
-var firstLine = regexp.MustCompile(`^chronik \S+ serves Kafka on (127\.0\.0\.1:\d+) \(HTTP (127\.0\.0\.1:\d+), data (.*)\)\n$`)
 
 func TestStartAndStop(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "data")
@@ -238,4 +230,34 @@ func TestSecondSignal(t *testing.T) {
 		}
 	}
 	t.Errorf("the last exit code was %d\n%s", p.cmd.ProcessState.ExitCode(), &p.stderr)
+}
+
+// stop ends a node, and returns the rest of its output.
+func (p *process) stop(t *testing.T) string {
+	t.Helper()
+	if err := p.cmd.Process.Signal(syscall.SIGTERM); err != nil {
+		t.Fatal(err)
+	}
+	rest, err := io.ReadAll(p.stdout)
+	if code := p.wait(t); code != exit.OK || err != nil {
+		t.Errorf("exit code %d, %v: %s", code, err, &p.stderr)
+	}
+	return string(rest)
+}
+
+// startServing starts the process of a node, and returns the address of its listener and its first
+// line.
+func startServing(t *testing.T, args ...string) (p *process, addr, line string) {
+	t.Helper()
+	p = startProcess(t, args...)
+	line, err := p.stdout.ReadString('\n')
+	if err != nil {
+		t.Fatalf("%v: %v\n%s", args, err, &p.stderr)
+	}
+	return p, loopbackAddress.FindString(line), line
+}
+
+// onRealSockets lets a test start nodes and servers in this process that other processes can reach.
+func onRealSockets(t *testing.T) testing.TB {
+	return clitest.With(t, sandbox.Sandbox{Listen: net.Listen, FS: vfs.OS{}})
 }

@@ -39,17 +39,17 @@ func TestRefusedStartKeepsTheSecurity(t *testing.T) {
 			t.Fatalf("%v: the directory is no longer as it was; secured before: %t", args, secured)
 		}
 	}
-	p, _, _ := startUntilHints(t, "--data", dir)
+	p, _, _ := startServing(t, "--data", dir)
 	refuse("is in use by process", false)
 	p.stop(t)
 	refuse("address already in use", false, "--http", taken)
 	refuse("node.id", false, "--set", "node.id=2")
-	p, _, line := startUntilHints(t, "--data", dir)
+	p, _, line := startServing(t, "--data", dir)
 	if p.stop(t); strings.Contains(line, "sasl") {
 		t.Errorf("a plain start after the refused ones: %s", line)
 	}
 
-	p, _, _ = startUntilHints(t, "--data", dir, "--secure")
+	p, _, _ = startServing(t, "--data", dir, "--secure")
 	refuse("is in use by process", true)
 	p.stop(t)
 	refuse("address already in use", true, "--http", taken)
@@ -62,7 +62,7 @@ func TestRefusedStartKeepsTheSecurity(t *testing.T) {
 func TestRefusedDevWritesNothing(t *testing.T) {
 	dir := t.TempDir()
 	_, port, _ := strings.Cut(takenPort(t), ":")
-	code, _, stderr := run("dev", "--secure", "--nodes", "1", "--data", dir,
+	code, _, stderr := run(t, "dev", "--secure", "--nodes", "1", "--data", dir,
 		"--kafka-port", port, "--cluster-port", "0", "--http-port", "0")
 	if files, err := os.ReadDir(dir); code != exit.Failure || !strings.Contains(stderr, "is taken") || len(files) > 0 {
 		t.Errorf("exit code %d, files %v, %v: %s", code, files, err, stderr)
@@ -84,7 +84,7 @@ func TestInterruptedStartRemovesTheProcessFile(t *testing.T) {
 
 func TestCopyOfDirectoryIsNotRunning(t *testing.T) {
 	dir, copied := t.TempDir(), t.TempDir()
-	p, addr, _ := startUntilHints(t, "--data", dir)
+	p, addr, _ := startServing(t, "--data", dir)
 	defer p.stop(t)
 	for _, name := range []string{"lock", "node", "chronik.pid"} {
 		text, err := os.ReadFile(filepath.Join(dir, name))

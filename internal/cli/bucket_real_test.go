@@ -3,11 +3,9 @@
 package cli
 
 import (
-	"bytes"
 	"fmt"
 	"os"
 	"path/filepath"
-	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -15,34 +13,12 @@ import (
 	"chronik/internal/testing/testkit"
 )
 
-// startWithBucket starts a new node whose bucket is a directory, and returns its Kafka address.
-func startWithBucket(t *testing.T, bucket string, args ...string) (*process, string) {
-	t.Helper()
-	p := startProcess(t, append([]string{"--data", t.TempDir(), "--set", "bucket=file://" + bucket}, args...)...)
-	line, err := p.stdout.ReadString('\n')
-	m := firstLine.FindStringSubmatch(line)
-	if err != nil || m == nil {
-		t.Fatalf("first line %q, %v\n%s", line, err, &p.stderr)
-	}
-	return p, m[1]
-}
-
-// awaitOutput repeats a command until its output contains a text.
-func awaitOutput(t *testing.T, args, want string) {
-	t.Helper()
-	testkit.Eventually(t, args+" prints "+want, func() bool {
-		var out bytes.Buffer
-		Main(strings.Fields(args), nil, &out, &out)
-		return strings.Contains(out.String(), want)
-	})
-}
-
 // TestBucketCommands searches a topic, loses its cluster, and searches it again in a restored one,
 // which has the records only in the bucket.
 func TestBucketCommands(t *testing.T) {
 	const first, second, last = `{"customer":42,"error":"timeout"}`, `{"customer":7,"error":"timeout"}`, `{"customer":42}`
 	bucket := t.TempDir()
-	lost, addr := startWithBucket(t, bucket, "--set", "backup.interval.ms=1000")
+	lost, addr, _ := startServing(t, "--data", t.TempDir(), "--set", "bucket=file://"+bucket, "--set", "backup.interval.ms=1000")
 	runSteps(t, addr, []step{
 		{args: "topic create orders -p 1 -c remote.storage.enable=true -c chronik.search=true -c chronik.table=iceberg -c chronik.table.interval.ms=1000"},
 		{stdin: "4711|" + first + "\n4712|" + second + "\n", args: "produce orders -K |"},
@@ -72,7 +48,7 @@ func TestBucketCommands(t *testing.T) {
 	}
 	lost.signalUntilEnd(t, syscall.SIGKILL)
 
-	_, addr = startWithBucket(t, bucket)
+	_, addr, _ = startServing(t, "--data", t.TempDir(), "--set", "bucket=file://"+bucket)
 	runSteps(t, addr, []step{
 		{args: "restore s3://other", code: 1, want: "start them with --set bucket=s3://other"},
 		{args: "restore file://" + bucket + " --dry-run", want: "1 topic with 2 records"},

@@ -79,7 +79,7 @@ func TestDevEphemeralAwaitsApplyFile(t *testing.T) {
 
 func TestDevRemovesOnlyItsOwn(t *testing.T) {
 	dir := t.TempDir()
-	code, _, errs := run("dev", "--remove-at-end", dir)
+	code, _, errs := run(t, "dev", "--remove-at-end", dir)
 	if _, err := os.Stat(dir); err != nil || code == exit.OK {
 		t.Errorf("exit code %d, %s; %v", code, errs, err)
 	}

@@ -5,8 +5,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"testing"
-
-	"chronik/internal/testing/testkit"
+	"testing/synctest"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
@@ -29,23 +28,25 @@ func FuzzConnection(f *testing.F) {
 	for _, frame := range invalidFrames() {
 		f.Add(frame)
 	}
-	network := newPipes()
-	s := start(f, empty, func(o *Options) {
-		o.Listen = func(string, string) (net.Listener, error) { return network, nil }
-	})
-	f.Fuzz(func(t *testing.T, b []byte) {
+	f.Fuzz(func(t *testing.T, b []byte) { sendAndClose(t, b, empty, func(*Options) {}) })
+}
+
+// sendAndClose sends bytes to a new server, closes the connection, and checks that nothing of it is
+// left.
+func sendAndClose(t *testing.T, b []byte, f fake, change func(*Options)) {
+	synctest.Test(t, func(t *testing.T) {
+		network := newPipes()
+		s := start(t, f, func(o *Options) {
+			change(o)
+			o.Listen = func(string, string) (net.Listener, error) { return network, nil }
+		})
 		conn := network.dial()
-		done := make(chan struct{})
-		go func() {
-			defer close(done)
-			_, _ = io.Copy(io.Discard, conn)
-		}()
+		go func() { _, _ = io.Copy(io.Discard, conn) }()
 		_, _ = conn.Write(b)
 		_ = conn.Close()
-		<-done
-		testkit.Eventually(t, "all memory is released", func() bool {
-			st := s.Stats()
-			return st.ConnectionsOpen == 0 && st.RequestBytesHeld == 0 && st.DecodedBytesHeld == 0 && st.ResponseBytesHeld == 0
-		})
+		synctest.Wait()
+		if st := s.Stats(); st.ConnectionsOpen != 0 || st.RequestBytesHeld != 0 || st.DecodedBytesHeld != 0 || st.ResponseBytesHeld != 0 {
+			t.Errorf("resources not released: %+v", st)
+		}
 	})
 }

@@ -9,6 +9,7 @@ import (
 	"net"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -17,6 +18,7 @@ import (
 	"chronik/internal/base/clock"
 	"chronik/internal/base/wire"
 	"chronik/internal/node/kafkaapi"
+	"chronik/internal/testing/sim/simnet"
 	"chronik/internal/testing/testkit"
 )
 
@@ -56,16 +58,51 @@ func limitTo(connections int) func() ConnectionLimits {
 	return func() ConnectionLimits { return ConnectionLimits{Total: connections, PerIP: connections} }
 }
 
+// network connects servers and clients on 127.0.0.1.
+type network struct {
+	listen func(network, address string) (net.Listener, error)
+	dial   func(ctx context.Context, network, address string) (net.Conn, error)
+	// overflow is more bytes than a connection takes while its client does not read.
+	overflow int
+}
+
+func simulated() network {
+	p := simnet.Loopback()
+	return network{p.Listen, p.Dial, 1 << 20}
+}
+
+// sockets is the machine's network; nil without the build tag integration.
+var sockets *network
+
+// onEachNetwork runs a test on fake time and, with the tag integration, also on sockets. Only there
+// does the server read ahead, use sendfile, and respond without a write loop.
+func onEachNetwork(t *testing.T, test func(*testing.T, network)) {
+	t.Run("simulated", func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) { test(t, simulated()) })
+	})
+	if sockets != nil {
+		t.Run("sockets", func(t *testing.T) { test(t, *sockets) })
+	}
+}
+
 // server is a Server that runs.
 type server struct {
 	*Server
-	stop func()
+	network network
+	stop    func()
+}
+
+// start starts a server on a simulated network of its own.
+func start(t testing.TB, f fake, change func(*Options)) *server {
+	t.Helper()
+	return simulated().start(t, f, change)
 }
 
 // start starts a server that is closed after the test.
-func start(t testing.TB, f fake, change func(*Options)) *server {
+func (nw network) start(t testing.TB, f fake, change func(*Options)) *server {
 	t.Helper()
 	opts := testOptions(f)
+	opts.Listen = nw.listen
 	if change != nil {
 		change(&opts)
 	}
@@ -77,7 +114,12 @@ func start(t testing.TB, f fake, change func(*Options)) *server {
 	if clock, ok := opts.Clock.(*manualClock); ok {
 		testkit.Eventually(t, "the sweeper runs", clock.ticks)
 	}
-	return &server{s, stop}
+	return &server{s, nw, stop}
+}
+
+// connect opens a connection to one of the server's listeners.
+func (s *server) connect(listener int) (net.Conn, error) {
+	return s.network.dial(context.Background(), "tcp", s.Addrs()[listener].String())
 }
 
 // client is a connection to a server.
@@ -89,7 +131,7 @@ type client struct {
 
 func dial(t testing.TB, s *server) *client {
 	t.Helper()
-	conn, err := net.Dial("tcp", s.Addrs()[0].String())
+	conn, err := s.connect(0)
 	if err != nil {
 		t.Fatal(err)
 	}

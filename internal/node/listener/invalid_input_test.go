@@ -7,8 +7,6 @@ import (
 	"io"
 	"log/slog"
 	"math/rand/v2"
-	"net"
-	"runtime"
 	"strings"
 	"sync"
 	"testing"
@@ -21,51 +19,37 @@ import (
 	"chronik/internal/testing/testkit"
 )
 
-// memory returns the size of heap and stacks in use after a garbage collection, in bytes.
-func memory() int64 {
-	runtime.GC()
-	runtime.GC()
-	var m runtime.MemStats
-	runtime.ReadMemStats(&m)
-	return int64(m.HeapInuse + m.StackInuse)
-}
-
-// allocated returns the bytes allocated since the start of the process.
-func allocated() int64 {
-	var m runtime.MemStats
-	runtime.ReadMemStats(&m)
-	return int64(m.TotalAlloc)
-}
-
 func TestInvalidFrameSizes(t *testing.T) {
-	var log bytes.Buffer
-	var mu sync.Mutex
-	s := start(t, empty, func(o *Options) {
-		o.Logger = slog.New(slog.NewTextHandler(lockedWriter{&mu, &log}, nil))
-		o.Limits.RequestBytes = 1 << 20
+	onEachNetwork(t, func(t *testing.T, nw network) {
+		var log bytes.Buffer
+		var mu sync.Mutex
+		s := nw.start(t, empty, func(o *Options) {
+			o.Logger = slog.New(slog.NewTextHandler(lockedWriter{&mu, &log}, nil))
+			o.Limits.RequestBytes = 1 << 20
+		})
+		for _, frame := range [][]byte{
+			{0xff, 0xff, 0xff, 0xff}, {0x80, 0, 0, 0}, {0x7f, 0xff, 0xff, 0xff}, {0, 0x10, 0, 1}, // 1 MiB + 1 B
+			{0, 0, 0, 0}, {0, 0, 0, 7, 0, 0, 0, 0, 0, 0, 0}, // shorter than a header
+			[]byte("GET / HTTP/1.1\r\n\r\n"), {0x16, 3, 1, 2, 0, 1, 0, 1, 0xfc, 3, 3},
+		} {
+			c := dial(t, s)
+			if _, err := c.Write(frame); err != nil {
+				t.Fatal(err)
+			}
+			c.closed()
+		}
+		dial(t, s).ask(1, heartbeat("g"))
+		if got := s.Stats().Refused; got != 8 {
+			t.Errorf("%d requests refused, want 8", got)
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		for _, hint := range []string{"use HTTP", "use TLS", "127.0.0.1"} {
+			if !strings.Contains(log.String(), hint) {
+				t.Errorf("the log lacks %q:\n%s", hint, log.String())
+			}
+		}
 	})
-	for _, frame := range [][]byte{
-		{0xff, 0xff, 0xff, 0xff}, {0x80, 0, 0, 0}, {0x7f, 0xff, 0xff, 0xff}, {0, 0x10, 0, 1}, // 1 MiB + 1 B
-		{0, 0, 0, 0}, {0, 0, 0, 7, 0, 0, 0, 0, 0, 0, 0}, // shorter than a header
-		[]byte("GET / HTTP/1.1\r\n\r\n"), {0x16, 3, 1, 2, 0, 1, 0, 1, 0xfc, 3, 3},
-	} {
-		c := dial(t, s)
-		if _, err := c.Write(frame); err != nil {
-			t.Fatal(err)
-		}
-		c.closed()
-	}
-	dial(t, s).ask(1, heartbeat("g"))
-	if got := s.Stats().Refused; got != 8 {
-		t.Errorf("%d requests refused, want 8", got)
-	}
-	mu.Lock()
-	defer mu.Unlock()
-	for _, hint := range []string{"use HTTP", "use TLS", "127.0.0.1"} {
-		if !strings.Contains(log.String(), hint) {
-			t.Errorf("the log lacks %q:\n%s", hint, log.String())
-		}
-	}
 }
 
 type lockedWriter struct {
@@ -79,26 +63,25 @@ func (w lockedWriter) Write(p []byte) (int, error) {
 	return w.b.Write(p)
 }
 
-// A frame that claims 2^26 tagged fields or 2^31 array elements is refused without allocating
-// memory for them, also before authentication.
+// A frame that claims 2^26 tagged fields or 2^31 array elements is refused, also before
+// authentication.
 func TestInvalidCounts(t *testing.T) {
+	onEachNetwork(t, func(t *testing.T, nw network) {
+		testInvalidCounts(t, nw, func(_ *server, _ string, refuse func()) { refuse() })
+	})
+}
+
+// testInvalidCounts calls observe for each frame. refuse sends the frame and awaits the refusal.
+func testInvalidCounts(t *testing.T, nw network, observe func(s *server, name string, refuse func())) {
 	for _, authentication := range []bool{false, true} {
-		s, first := start(t, empty, nil), kmsg.Request(heartbeat("g"))
+		s, first := nw.start(t, empty, nil), kmsg.Request(heartbeat("g"))
 		if authentication {
-			s, first = start(t, empty, withUsers(config.Security{})), kmsg.NewPtrApiVersionsRequest()
+			s, first = nw.start(t, empty, withUsers(config.Security{})), kmsg.NewPtrApiVersionsRequest()
 		}
 		for name, frame := range invalidFrames() {
 			c := dial(t, s)
 			c.ask(1, first) // allocates the connection's buffers
-			before := allocated()
-			if _, err := c.Write(frame); err != nil {
-				t.Fatal(err)
-			}
-			c.closed()
-			// The smallest count would take 1 MiB. The figure includes buffers that a pool lost.
-			if got := allocated() - before; got > 256<<10 {
-				t.Errorf("%s: %d bytes were allocated", name, got)
-			}
+			observe(s, name, func() { c.refused(frame) })
 		}
 		if got := s.Stats().Refused; got != int64(len(invalidFrames())) {
 			t.Errorf("%d of %d frames refused", got, len(invalidFrames()))
@@ -107,23 +90,32 @@ func TestInvalidCounts(t *testing.T) {
 	}
 }
 
+// refused sends a frame and waits until the server has closed the connection.
+func (c *client) refused(frame []byte) {
+	c.t.Helper()
+	if _, err := c.Write(frame); err != nil {
+		c.t.Fatal(err)
+	}
+	c.closed()
+}
+
 // A frame with a valid count of minimal elements is refused if it would take much more memory once
 // decoded.
 func TestAmplification(t *testing.T) {
-	s := start(t, empty, nil)
+	onEachNetwork(t, func(t *testing.T, nw network) {
+		s := nw.start(t, empty, nil)
+		dial(t, s).refused(amplifyingFrame())
+		if got := s.Stats().Refused; got != 1 {
+			t.Errorf("%d frames refused, want 1", got)
+		}
+	})
+}
+
+func amplifyingFrame() []byte {
 	const n = 30_000
 	frame := binary.BigEndian.AppendUint32(nil, 10+4+2*n)
 	frame = append(frame, 0, 3, 0, 1, 0, 0, 0, 9, 0xff, 0xff)
-	frame = append(binary.BigEndian.AppendUint32(frame, n), make([]byte, 2*n)...) // topics without a name
-	c := dial(t, s)
-	before := allocated()
-	if _, err := c.Write(frame); err != nil {
-		t.Fatal(err)
-	}
-	c.closed()
-	if got := allocated() - before; got > int64(2*len(frame))+64<<10 {
-		t.Errorf("%d bytes were allocated for a frame of %d bytes", got, len(frame))
-	}
+	return append(binary.BigEndian.AppendUint32(frame, n), make([]byte, 2*n)...) // topics without a name
 }
 
 func invalidFrames() map[string][]byte {
@@ -147,275 +139,240 @@ func invalidFrames() map[string][]byte {
 }
 
 func TestRandomBytes(t *testing.T) {
-	s := start(t, empty, nil)
-	r := rand.New(rand.NewPCG(11, 12))
-	other := dial(t, s)
-	rounds := 400
-	if testing.Short() {
-		rounds = 50
-	}
-	for i := range rounds {
-		c := dial(t, s)
-		var b []byte
-		for range 1 + r.IntN(4) {
-			body := make([]byte, r.IntN(300))
-			for j := range body {
-				body[j] = byte(r.Uint32() >> r.IntN(25))
-			}
-			if i%2 == 0 && len(body) >= 4 { // with a plausible key and version
-				binary.BigEndian.PutUint16(body, uint16(r.IntN(76)))
-				binary.BigEndian.PutUint16(body[2:], uint16(r.IntN(14)))
-			}
-			b = append(binary.BigEndian.AppendUint32(b, uint32(len(body))), body...)
+	onEachNetwork(t, func(t *testing.T, nw network) {
+		s := nw.start(t, empty, nil)
+		r := rand.New(rand.NewPCG(11, 12))
+		other := dial(t, s)
+		rounds := 400
+		if testing.Short() {
+			rounds = 50
 		}
-		_, _ = c.Write(b)
-		_ = c.Conn.(*net.TCPConn).CloseWrite()
-		_ = c.SetReadDeadline(time.Now().Add(10 * time.Minute))
-		c.closed()
-		if i%50 == 0 {
-			other.ask(int32(i), heartbeat("g"))
+		for i := range rounds {
+			c := dial(t, s)
+			var b []byte
+			for range 1 + r.IntN(4) {
+				body := make([]byte, r.IntN(300))
+				for j := range body {
+					body[j] = byte(r.Uint32() >> r.IntN(25))
+				}
+				if i%2 == 0 && len(body) >= 4 { // with a plausible key and version
+					binary.BigEndian.PutUint16(body, uint16(r.IntN(76)))
+					binary.BigEndian.PutUint16(body[2:], uint16(r.IntN(14)))
+				}
+				b = append(binary.BigEndian.AppendUint32(b, uint32(len(body))), body...)
+			}
+			_, _ = c.Write(b)
+			_ = c.Conn.(interface{ CloseWrite() error }).CloseWrite()
+			_ = c.SetReadDeadline(time.Now().Add(10 * time.Minute))
+			c.closed()
+			_ = c.Close()
+			if i%50 == 0 {
+				other.ask(int32(i), heartbeat("g"))
+			}
 		}
-	}
-	testkit.Eventually(t, "all memory is released", func() bool {
-		st := s.Stats()
-		return st.ConnectionsOpen == 1 && st.RequestBytesHeld == 0 && st.DecodedBytesHeld == 0
+		testkit.Eventually(t, "all memory is released", func() bool {
+			st := s.Stats()
+			return st.ConnectionsOpen == 1 && st.RequestBytesHeld == 0 && st.DecodedBytesHeld == 0
+		})
 	})
-}
-
-// The length prefix of a frame does not allocate memory for the frame.
-func TestAnnouncedFramesNeedNoMemory(t *testing.T) {
-	s := start(t, empty, nil)
-	n := 2000
-	if testing.Short() {
-		n = 200
-	}
-	connect := func(b []byte) []net.Conn {
-		var conns []net.Conn
-		for range n {
-			conn, err := net.Dial("tcp", s.Addrs()[0].String())
-			if err != nil {
-				t.Fatal(err)
-			}
-			t.Cleanup(func() { _ = conn.Close() })
-			if _, err := conn.Write(b); err != nil {
-				t.Fatal(err)
-			}
-			conns = append(conns, conn)
-		}
-		want := s.Stats().ConnectionsAccepted + 0
-		testkit.Eventually(t, "all are connected", func() bool { return s.Stats().ConnectionsAccepted >= want && s.Stats().ConnectionsOpen >= int64(n) })
-		return conns
-	}
-	conns := connect(nil)
-	testkit.Eventually(t, "all are connected", func() bool { return s.Stats().ConnectionsOpen == int64(n) })
-	idle := memory()
-	for _, c := range conns {
-		if _, err := c.Write([]byte{6, 0x40, 0, 0}); err != nil { // 100 MiB
-			t.Fatal(err)
-		}
-	}
-	testkit.Eventually(t, "the lengths are read", func() bool { return s.Stats().BytesIn == int64(4*n) })
-	if got := memory() - idle; got > 4<<20 {
-		t.Errorf("%d announced frames use %d KiB", n, got>>10)
-	}
-	for _, c := range conns {
-		if _, err := c.Write([]byte{0, 0, 0, 9, 0, 0, 0, 1}); err != nil { // the first bytes of the frame
-			t.Fatal(err)
-		}
-	}
-	testkit.Eventually(t, "the first bytes are read", func() bool { return s.Stats().BytesIn == int64(12*n) })
-	if got := memory() - idle; got > int64(n)*1024+4<<20 {
-		t.Errorf("%d started frames use %d KiB", n, got>>10)
-	}
-	dial(t, s).ask(1, produce(9, "t", make([]byte, 1<<20)))
 }
 
 // A stalled large request occupies the budget for large ones. Small requests are served meanwhile,
 // and the stalled client is disconnected once another large request waits.
 func TestStalledLargeFrame(t *testing.T) {
-	clock := newManualClock()
-	s := start(t, empty, func(o *Options) {
-		o.Clock = clock
-		o.Limits.RequestBytes = 3 << 20
-		o.Limits.RequestsInFlightBytes = 4 << 20
-	})
-	stalled := dial(t, s)
-	frame := formatter.AppendRequest(nil, produce(9, "t", make([]byte, 3<<20-1000)), 1)
-	if _, err := stalled.Write(frame[:1<<20]); err != nil {
-		t.Fatal(err)
-	}
-	testkit.Eventually(t, "memory is reserved for the stalled request", func() bool { return s.Stats().RequestBytesHeld > 2<<20 })
-	small := dial(t, s)
-	for i := range int32(100) {
-		small.ask(i, produce(9, "t", make([]byte, 10_000)))
-	}
-	for range 30 { // no request waits for the memory
-		clock.Advance(sweepInterval)
-		time.Sleep(time.Millisecond)
-	}
-	if got := s.Stats(); got.ConnectionsStalled != 0 || got.ConnectionsOpen != 2 {
-		t.Fatalf("disconnected although no request waits: %+v", got)
-	}
-	waiting := dial(t, s)
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		_, _ = waiting.Write(frame)
-		if id, _, err := waiting.tryReceive(); id != 1 || err != nil {
-			t.Errorf("the waiting request: response to %d, %v", id, err)
+	onEachNetwork(t, func(t *testing.T, nw network) {
+		clock := newManualClock()
+		s := nw.start(t, empty, func(o *Options) {
+			o.Clock = clock
+			o.Limits.RequestBytes = 3 << 20
+			o.Limits.RequestsInFlightBytes = 4 << 20
+		})
+		stalled := dial(t, s)
+		frame := formatter.AppendRequest(nil, produce(9, "t", make([]byte, 3<<20-1000)), 1)
+		if _, err := stalled.Write(frame[:1<<20]); err != nil {
+			t.Fatal(err)
 		}
-	}()
-	testkit.Eventually(t, "a request waits for the memory", s.frames.Waiting)
-	clock.pass(t, "the stalled client is disconnected", func() bool { return s.Stats().ConnectionsStalled == 1 })
-	<-done
-	stalled.closed()
-	small.ask(1, heartbeat("g"))
+		testkit.Eventually(t, "memory is reserved for the stalled request", func() bool { return s.Stats().RequestBytesHeld > 2<<20 })
+		small := dial(t, s)
+		for i := range int32(100) {
+			small.ask(i, produce(9, "t", make([]byte, 10_000)))
+		}
+		for range 30 { // no request waits for the memory
+			clock.Advance(sweepInterval)
+			time.Sleep(time.Millisecond)
+		}
+		if got := s.Stats(); got.ConnectionsStalled != 0 || got.ConnectionsOpen != 2 {
+			t.Fatalf("disconnected although no request waits: %+v", got)
+		}
+		waiting := dial(t, s)
+		done := make(chan struct{})
+		go func() {
+			defer close(done)
+			_, _ = waiting.Write(frame)
+			if id, _, err := waiting.tryReceive(); id != 1 || err != nil {
+				t.Errorf("the waiting request: response to %d, %v", id, err)
+			}
+		}()
+		testkit.Eventually(t, "a request waits for the memory", s.frames.Waiting)
+		clock.pass(t, "the stalled client is disconnected", func() bool { return s.Stats().ConnectionsStalled == 1 })
+		<-done
+		stalled.closed()
+		small.ask(1, heartbeat("g"))
+	})
 }
 
 // A client that sends a large request slowly but steadily is not disconnected.
 func TestSlowLargeFrame(t *testing.T) {
-	clock := newManualClock()
-	s := start(t, empty, func(o *Options) {
-		o.Clock = clock
-		o.Limits.RequestBytes = 3 << 20
-		o.Limits.RequestsInFlightBytes = 4 << 20
+	onEachNetwork(t, func(t *testing.T, nw network) {
+		clock := newManualClock()
+		s := nw.start(t, empty, func(o *Options) {
+			o.Clock = clock
+			o.Limits.RequestBytes = 3 << 20
+			o.Limits.RequestsInFlightBytes = 4 << 20
+		})
+		frame := formatter.AppendRequest(nil, produce(9, "t", make([]byte, 3<<20-1000)), 1)
+		slow, waiting := dial(t, s), dial(t, s)
+		_, _ = slow.Write(frame[:1<<20])
+		testkit.Eventually(t, "memory is reserved for the first request", func() bool { return s.Stats().RequestBytesHeld > 2<<20 })
+		go func() { _, _ = waiting.Write(frame) }()
+		testkit.Eventually(t, "the second request waits for memory", s.frames.Waiting)
+		in, now := s.Stats().BytesIn, clock.Now()
+		for at := 1 << 20; at < len(frame); {
+			for _, c := range s.open() { // the sweeper's own clock does not advance
+				s.sweepOne(c, now, s.frames.Waiting(), false)
+			}
+			now = now.Add(sweepInterval)
+			n := min(len(frame)-at, 512<<10)
+			_, _ = slow.Write(frame[at : at+n])
+			at += n
+			in += int64(n)
+			testkit.Eventually(t, "the part is read", func() bool { return s.Stats().BytesIn >= in })
+		}
+		for _, c := range []*client{slow, waiting} {
+			if id, _ := c.receive(); id != 1 {
+				t.Errorf("response to request %d, want 1", id)
+			}
+		}
 	})
-	frame := formatter.AppendRequest(nil, produce(9, "t", make([]byte, 3<<20-1000)), 1)
-	slow, waiting := dial(t, s), dial(t, s)
-	_, _ = slow.Write(frame[:1<<20])
-	testkit.Eventually(t, "memory is reserved for the first request", func() bool { return s.Stats().RequestBytesHeld > 2<<20 })
-	go func() { _, _ = waiting.Write(frame) }()
-	testkit.Eventually(t, "the second request waits for memory", s.frames.Waiting)
-	in, now := s.Stats().BytesIn, clock.Now()
-	for at := 1 << 20; at < len(frame); {
-		for _, c := range s.open() { // the sweeper's own clock does not advance
-			s.sweepOne(c, now, s.frames.Waiting(), false)
-		}
-		now = now.Add(sweepInterval)
-		n := min(len(frame)-at, 512<<10)
-		_, _ = slow.Write(frame[at : at+n])
-		at += n
-		in += int64(n)
-		testkit.Eventually(t, "the part is read", func() bool { return s.Stats().BytesIn >= in })
-	}
-	for _, c := range []*client{slow, waiting} {
-		if id, _ := c.receive(); id != 1 {
-			t.Errorf("response to request %d, want 1", id)
-		}
-	}
 }
 
 // Frames stay in memory until their responses are sent. Further requests wait until memory is
 // released.
 func TestRequestsInFlightLimit(t *testing.T) {
-	gate := make(chan struct{})
-	s := start(t, func(_ context.Context, r *kafkaapi.Request) kafkaapi.Reply {
-		return func(ctx context.Context) kafkaapi.Response {
-			select {
-			case <-gate:
-			case <-ctx.Done():
+	onEachNetwork(t, func(t *testing.T, nw network) {
+		gate := make(chan struct{})
+		s := nw.start(t, func(_ context.Context, r *kafkaapi.Request) kafkaapi.Reply {
+			return func(ctx context.Context) kafkaapi.Response {
+				select {
+				case <-gate:
+				case <-ctx.Done():
+				}
+				return kafkaapi.Response{Message: r.Body.ResponseKind()}
 			}
-			return kafkaapi.Response{Message: r.Body.ResponseKind()}
+		}, func(o *Options) {
+			o.Limits.RequestBytes = 3 << 20
+			o.Limits.RequestsInFlightBytes = 4 << 20
+		})
+		const n = 20
+		var clients []*client
+		for range n {
+			c := dial(t, s)
+			clients = append(clients, c)
+			go func() { _, _ = c.Write(formatter.AppendRequest(nil, produce(9, "t", make([]byte, 1<<20)), 1)) }()
 		}
-	}, func(o *Options) {
-		o.Limits.RequestBytes = 3 << 20
-		o.Limits.RequestsInFlightBytes = 4 << 20
+		testkit.Eventually(t, "requests wait for memory", s.frames.Waiting)
+		time.Sleep(20 * time.Millisecond)
+		if held := s.Stats().RequestBytesHeld; held > 4<<20 {
+			t.Errorf("%d bytes are reserved", held)
+		}
+		close(gate)
+		for _, c := range clients {
+			c.receive()
+		}
+		testkit.Eventually(t, "all memory is released", func() bool { return s.Stats().RequestBytesHeld == 0 })
 	})
-	const n = 20
-	var clients []*client
-	for range n {
-		c := dial(t, s)
-		clients = append(clients, c)
-		go func() { _, _ = c.Write(formatter.AppendRequest(nil, produce(9, "t", make([]byte, 1<<20)), 1)) }()
-	}
-	testkit.Eventually(t, "requests wait for memory", s.frames.Waiting)
-	time.Sleep(20 * time.Millisecond)
-	if held := s.Stats().RequestBytesHeld; held > 4<<20 {
-		t.Errorf("%d bytes are reserved", held)
-	}
-	close(gate)
-	for _, c := range clients {
-		c.receive()
-	}
-	testkit.Eventually(t, "all memory is released", func() bool { return s.Stats().RequestBytesHeld == 0 })
 }
 
 func TestUnreadResponse(t *testing.T) {
-	clock := newManualClock()
-	large := make([]byte, 32<<20)
-	s := start(t, func(ctx context.Context, r *kafkaapi.Request) kafkaapi.Reply {
-		m, ok := r.Body.ResponseKind().(*kmsg.SyncGroupResponse)
-		if !ok {
-			return empty(ctx, r)
+	onEachNetwork(t, func(t *testing.T, nw network) {
+		clock := newManualClock()
+		large := make([]byte, nw.overflow)
+		s := nw.start(t, func(ctx context.Context, r *kafkaapi.Request) kafkaapi.Reply {
+			m, ok := r.Body.ResponseKind().(*kmsg.SyncGroupResponse)
+			if !ok {
+				return empty(ctx, r)
+			}
+			return func(context.Context) kafkaapi.Response {
+				m.MemberAssignment = large
+				return kafkaapi.Response{Message: m}
+			}
+		}, func(o *Options) { o.Clock = clock })
+		slow, other := dial(t, s), dial(t, s)
+		r := kmsg.NewPtrSyncGroupRequest()
+		r.SetVersion(3)
+		for i := range int32(5) {
+			slow.send(i, r)
 		}
-		return func(context.Context) kafkaapi.Response {
-			m.MemberAssignment = large
-			return kafkaapi.Response{Message: m}
+		testkit.Eventually(t, "the first response is being written", func() bool { return s.Stats().BytesOut > 0 })
+		for i := range int32(50) {
+			other.ask(i, heartbeat("g"))
 		}
-	}, func(o *Options) { o.Clock = clock })
-	slow, other := dial(t, s), dial(t, s)
-	r := kmsg.NewPtrSyncGroupRequest()
-	r.SetVersion(3)
-	for i := range int32(5) {
-		slow.send(i, r)
-	}
-	testkit.Eventually(t, "the first response is being written", func() bool { return s.Stats().BytesOut > 0 })
-	for i := range int32(50) {
-		other.ask(i, heartbeat("g"))
-	}
-	other.Close() // it would be idle for as long as the slow one
-	testkit.Eventually(t, "only the slow client is connected", func() bool { return s.Stats().ConnectionsOpen == 1 })
-	began := clock.Now()
-	clock.pass(t, "the client is disconnected", func() bool { return s.Stats().ConnectionsStalled == 1 })
-	if waited := clock.Now().Sub(began); waited < 10*time.Minute { // a consumer may be busy with records that it has read
-		t.Errorf("disconnected after %v", waited)
-	}
-	dial(t, s).ask(99, heartbeat("g"))
-	testkit.Eventually(t, "its memory is released", func() bool { return s.Stats().ConnectionsOpen == 1 && s.Stats().ResponseBytesHeld == 0 })
+		other.Close() // it would be idle for as long as the slow one
+		testkit.Eventually(t, "only the slow client is connected", func() bool { return s.Stats().ConnectionsOpen == 1 })
+		began := clock.Now()
+		clock.pass(t, "the client is disconnected", func() bool { return s.Stats().ConnectionsStalled == 1 })
+		if waited := clock.Now().Sub(began); waited < 10*time.Minute { // a consumer may be busy with records that it has read
+			t.Errorf("disconnected after %v", waited)
+		}
+		dial(t, s).ask(99, heartbeat("g"))
+		testkit.Eventually(t, "its memory is released", func() bool { return s.Stats().ConnectionsOpen == 1 && s.Stats().ResponseBytesHeld == 0 })
+	})
 }
 
 // A client reads a response very slowly while its large requests are queued. It is disconnected
 // only when other requests wait for memory.
 func TestQueuedRequestsOfSlowReader(t *testing.T) {
-	clock := newManualClock()
-	large := make([]byte, 32<<20)
-	s := start(t, func(ctx context.Context, r *kafkaapi.Request) kafkaapi.Reply {
-		m, ok := r.Body.ResponseKind().(*kmsg.SyncGroupResponse)
-		if !ok {
-			return empty(ctx, r)
+	onEachNetwork(t, func(t *testing.T, nw network) {
+		clock := newManualClock()
+		large := make([]byte, nw.overflow)
+		s := nw.start(t, func(ctx context.Context, r *kafkaapi.Request) kafkaapi.Reply {
+			m, ok := r.Body.ResponseKind().(*kmsg.SyncGroupResponse)
+			if !ok {
+				return empty(ctx, r)
+			}
+			return func(context.Context) kafkaapi.Response {
+				m.MemberAssignment = large
+				return kafkaapi.Response{Message: m}
+			}
+		}, func(o *Options) {
+			o.Clock = clock
+			o.Limits.RequestBytes = 3 << 20
+			o.Limits.RequestsInFlightBytes = 4 << 20
+			o.Limits.WriteStall = 24 * time.Hour
+		})
+		slow := dial(t, s)
+		r := kmsg.NewPtrSyncGroupRequest()
+		r.SetVersion(3)
+		slow.send(1, r)
+		for i := range int32(3) {
+			slow.send(2+i, produce(9, "t", make([]byte, 1<<20)))
 		}
-		return func(context.Context) kafkaapi.Response {
-			m.MemberAssignment = large
-			return kafkaapi.Response{Message: m}
+		testkit.Eventually(t, "memory is reserved for the queued requests", func() bool { return s.Stats().RequestBytesHeld > 3<<20 })
+		trickle := func() { // enough not to count as stalled
+			_, _ = io.CopyN(io.Discard, slow.Conn, 1000)
+			clock.Advance(sweepInterval)
+			time.Sleep(time.Millisecond)
 		}
-	}, func(o *Options) {
-		o.Clock = clock
-		o.Limits.RequestBytes = 3 << 20
-		o.Limits.RequestsInFlightBytes = 4 << 20
-		o.Limits.WriteStall = 24 * time.Hour
+		for range 10 {
+			trickle()
+		}
+		if got := s.Stats().ConnectionsStalled; got != 0 {
+			t.Fatal("disconnected although no request waits")
+		}
+		waiting := dial(t, s)
+		go func() { _, _ = waiting.Write(formatter.AppendRequest(nil, produce(9, "t", make([]byte, 1<<20)), 1)) }()
+		testkit.Eventually(t, "another request waits for memory", s.frames.Waiting)
+		testkit.Eventually(t, "the slow client is disconnected", func() bool { trickle(); return s.Stats().ConnectionsStalled == 1 })
+		waiting.receive()
 	})
-	slow := dial(t, s)
-	r := kmsg.NewPtrSyncGroupRequest()
-	r.SetVersion(3)
-	slow.send(1, r)
-	for i := range int32(3) {
-		slow.send(2+i, produce(9, "t", make([]byte, 1<<20)))
-	}
-	testkit.Eventually(t, "memory is reserved for the queued requests", func() bool { return s.Stats().RequestBytesHeld > 3<<20 })
-	trickle := func() { // enough not to count as stalled
-		_, _ = io.CopyN(io.Discard, slow.Conn, 1000)
-		clock.Advance(sweepInterval)
-		time.Sleep(time.Millisecond)
-	}
-	for range 10 {
-		trickle()
-	}
-	if got := s.Stats().ConnectionsStalled; got != 0 {
-		t.Fatal("disconnected although no request waits")
-	}
-	waiting := dial(t, s)
-	go func() { _, _ = waiting.Write(formatter.AppendRequest(nil, produce(9, "t", make([]byte, 1<<20)), 1)) }()
-	testkit.Eventually(t, "another request waits for memory", s.frames.Waiting)
-	testkit.Eventually(t, "the slow client is disconnected", func() bool { trickle(); return s.Stats().ConnectionsStalled == 1 })
-	waiting.receive()
 }

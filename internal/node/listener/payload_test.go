@@ -6,8 +6,10 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 
 	"chronik/internal/base/wire"
 	"chronik/internal/node/kafkaapi"
@@ -35,11 +37,11 @@ func segment(t *testing.T, size int) (*os.File, []byte) {
 	return f, content
 }
 
-func testPayload(t *testing.T, connect func(*server) *client, change func(*Options), sendfile bool) {
+func testPayload(t *testing.T, nw network, connect func(*server) *client, change func(*Options), sendfile bool) {
 	f, content := segment(t, 9<<20)
 	large := bytes.Repeat([]byte("large"), 100_000)
 	var released atomic.Int64
-	s := start(t, func(context.Context, *kafkaapi.Request) kafkaapi.Reply {
+	s := nw.start(t, func(context.Context, *kafkaapi.Request) kafkaapi.Reply {
 		return func(context.Context) kafkaapi.Response {
 			return kafkaapi.Response{Payload: &wire.Payload{
 				Parts: []wire.Part{
@@ -54,67 +56,73 @@ func testPayload(t *testing.T, connect func(*server) *client, change func(*Optio
 	want = append(append(want, "middle"...), large...)
 	want = append(append(want, content[7:40]...), content[8<<20:]...)
 	want = append(want, "tail"...)
+	var clients sync.WaitGroup
 	for range 3 {
 		c := connect(s)
-		t.Run("", func(t *testing.T) {
-			t.Parallel()
+		clients.Go(func() {
 			for i := range int32(3) {
-				c.send(i, heartbeat("g"))
-				id, body := c.receive()
-				if id != i || body[0] != 0 || !bytes.Equal(body[1:], want) {
-					t.Errorf("response %d: %d bytes that differ from the payload of %d bytes", id, len(body)-1, len(want))
+				_, _ = c.Write(formatter.AppendRequest(nil, heartbeat("g"), i))
+				if id, body, err := c.tryReceive(); err != nil || id != i || body[0] != 0 || !bytes.Equal(body[1:], want) {
+					t.Errorf("response %d: %d bytes that differ from the payload of %d bytes: %v", id, len(body)-1, len(want), err)
+					return
 				}
 			}
 		})
 	}
-	t.Cleanup(func() {
-		// The server releases a payload shortly after the client has received it.
-		testkit.Eventually(t, "all 9 payloads are released", func() bool { return released.Load() == 9 && s.Stats().ResponseBytesHeld == 0 })
-		if at, _ := f.Seek(0, 1); at != 17 {
-			t.Errorf("the file position changed to %d", at)
-		}
-		if got := s.Stats().BytesSendfile > 0; got != sendfile {
-			t.Errorf("sendfile used: %v, want %v", got, sendfile)
-		}
-	})
+	clients.Wait()
+	// The server releases a payload shortly after the client has received it.
+	testkit.Eventually(t, "all 9 payloads are released", func() bool { return released.Load() == 9 && s.Stats().ResponseBytesHeld == 0 })
+	if at, _ := f.Seek(0, 1); at != 17 {
+		t.Errorf("the file position changed to %d", at)
+	}
+	if got := s.Stats().BytesSendfile > 0; got != sendfile {
+		t.Errorf("sendfile used: %v, want %v", got, sendfile)
+	}
 }
 
-func TestFileSectionsUseSendfile(t *testing.T) {
-	testPayload(t, func(s *server) *client { return dial(t, s) }, nil, true)
+// Without a socket, sections of files are copied.
+func TestFileSectionsAreCopied(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		testPayload(t, simulated(), func(s *server) *client { return dial(t, s) }, nil, false)
+	})
 }
 
 // When a file turns out to be too short, the length of the response has been sent, so that the
 // connection must be closed.
 func TestShortFileClosesConnection(t *testing.T) {
-	f, _ := segment(t, 1000)
-	released := make(chan struct{})
-	s := start(t, func(context.Context, *kafkaapi.Request) kafkaapi.Reply {
-		return func(context.Context) kafkaapi.Response {
-			return kafkaapi.Response{Payload: &wire.Payload{
-				Parts:   []wire.Part{{Bytes: []byte("head")}, {File: f, Off: 500, Len: 501}, {Bytes: []byte("tail")}},
-				Release: func() { close(released) },
-			}}
+	onEachNetwork(t, func(t *testing.T, nw network) {
+		f, _ := segment(t, 1000)
+		released := make(chan struct{})
+		s := nw.start(t, func(context.Context, *kafkaapi.Request) kafkaapi.Reply {
+			return func(context.Context) kafkaapi.Response {
+				return kafkaapi.Response{Payload: &wire.Payload{
+					Parts:   []wire.Part{{Bytes: []byte("head")}, {File: f, Off: 500, Len: 501}, {Bytes: []byte("tail")}},
+					Release: func() { close(released) },
+				}}
+			}
+		}, nil)
+		c := dial(t, s)
+		c.send(1, heartbeat("g"))
+		if _, body, err := c.tryReceive(); err == nil || isTimeout(err) || bytes.Contains(body, []byte("tail")) {
+			t.Fatalf("received %d bytes, %v", len(body), err)
 		}
-	}, nil)
-	c := dial(t, s)
-	c.send(1, heartbeat("g"))
-	if _, body, err := c.tryReceive(); err == nil || isTimeout(err) || bytes.Contains(body, []byte("tail")) {
-		t.Fatalf("received %d bytes, %v", len(body), err)
-	}
-	<-released
+		<-released
+	})
 }
 
 func TestClosedFileClosesConnection(t *testing.T) {
-	f, _ := segment(t, 1000)
-	_ = f.Close()
-	s := start(t, func(context.Context, *kafkaapi.Request) kafkaapi.Reply {
-		return func(context.Context) kafkaapi.Response {
-			return kafkaapi.Response{Payload: &wire.Payload{Parts: []wire.Part{{File: f, Len: 10}}}}
+	onEachNetwork(t, func(t *testing.T, nw network) {
+		f, _ := segment(t, 1000)
+		_ = f.Close()
+		s := nw.start(t, func(context.Context, *kafkaapi.Request) kafkaapi.Reply {
+			return func(context.Context) kafkaapi.Response {
+				return kafkaapi.Response{Payload: &wire.Payload{Parts: []wire.Part{{File: f, Len: 10}}}}
+			}
+		}, nil)
+		c := dial(t, s)
+		c.send(1, heartbeat("g"))
+		if _, _, err := c.tryReceive(); err == nil || isTimeout(err) {
+			t.Fatal("the connection is still open:", err)
 		}
-	}, nil)
-	c := dial(t, s)
-	c.send(1, heartbeat("g"))
-	if _, _, err := c.tryReceive(); err == nil || isTimeout(err) {
-		t.Fatal("the connection is still open:", err)
-	}
+	})
 }

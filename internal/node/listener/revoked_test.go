@@ -107,45 +107,47 @@ func TestRemovedUser(t *testing.T) {
 
 // Removing an authority of clients ends the connections of its certificates, and only those.
 func TestRemovedAuthority(t *testing.T) {
-	own, other := t.TempDir(), t.TempDir()
-	pool, ca := certificate(t, own, "first"), filepath.Join(t.TempDir(), "ca.pem")
-	certificate(t, other, "second")
-	trust := func(dirs ...string) {
-		var all [][]byte
-		for _, dir := range dirs {
-			text, err := os.ReadFile(filepath.Join(dir, "cert.pem"))
+	onEachNetwork(t, func(t *testing.T, nw network) {
+		own, other := t.TempDir(), t.TempDir()
+		pool, ca := certificate(t, own, "first"), filepath.Join(t.TempDir(), "ca.pem")
+		certificate(t, other, "second")
+		trust := func(dirs ...string) {
+			var all [][]byte
+			for _, dir := range dirs {
+				text, err := os.ReadFile(filepath.Join(dir, "cert.pem"))
+				if err != nil {
+					t.Fatal(err)
+				}
+				all = append(all, text)
+			}
+			if err := os.WriteFile(ca, bytes.Join(all, nil), 0o600); err != nil {
+				t.Fatal(err)
+			}
+		}
+		trust(own, other)
+		clock := newManualClock()
+		s := nw.start(t, empty, func(o *Options) {
+			withTLS(own)(o)
+			o.Clock, o.Limits.Idle = clock, -1
+			o.Listeners[0].TLS.ClientCAFile, o.Listeners[0].TLS.ClientAuth = ca, config.CertificateRequired
+		})
+		connect := func(dir string) *client {
+			pair, err := tls.LoadX509KeyPair(filepath.Join(dir, "cert.pem"), filepath.Join(dir, "key.pem"))
 			if err != nil {
 				t.Fatal(err)
 			}
-			all = append(all, text)
+			conn, err := dialTLS(s, &tls.Config{RootCAs: pool, Certificates: []tls.Certificate{pair}})
+			if err != nil {
+				t.Fatal(err)
+			}
+			c := newClient(t, conn)
+			c.ask(1, heartbeat("g"))
+			return c
 		}
-		if err := os.WriteFile(ca, bytes.Join(all, nil), 0o600); err != nil {
-			t.Fatal(err)
-		}
-	}
-	trust(own, other)
-	clock := newManualClock()
-	s := start(t, empty, func(o *Options) {
-		withTLS(own)(o)
-		o.Clock, o.Limits.Idle = clock, -1
-		o.Listeners[0].TLS.ClientCAFile, o.Listeners[0].TLS.ClientAuth = ca, config.CertificateRequired
+		kept, removed := connect(own), connect(other)
+		trust(own)
+		clock.pass(t, "a connection is closed", func() bool { return s.Stats().ConnectionsRevoked > 0 })
+		removed.closed()
+		kept.ask(2, heartbeat("g"))
 	})
-	connect := func(dir string) *client {
-		pair, err := tls.LoadX509KeyPair(filepath.Join(dir, "cert.pem"), filepath.Join(dir, "key.pem"))
-		if err != nil {
-			t.Fatal(err)
-		}
-		conn, err := dialTLS(s, &tls.Config{RootCAs: pool, Certificates: []tls.Certificate{pair}})
-		if err != nil {
-			t.Fatal(err)
-		}
-		c := newClient(t, conn)
-		c.ask(1, heartbeat("g"))
-		return c
-	}
-	kept, removed := connect(own), connect(other)
-	trust(own)
-	clock.pass(t, "a connection is closed", func() bool { return s.Stats().ConnectionsRevoked > 0 })
-	removed.closed()
-	kept.ask(2, heartbeat("g"))
 }

@@ -212,7 +212,7 @@ func TestRequestTime(t *testing.T) {
 		{minimalFetch(), 0, 20 * time.Second, 0, 1000},
 		{minimalFetch(), 0, 0, 20 * time.Second, 0},
 	} {
-		busy := func(ctx context.Context, r *kafkaapi.Request) kafkaapi.Reply {
+		onPipes(t, func(ctx context.Context, r *kafkaapi.Request) kafkaapi.Reply {
 			time.Sleep(tc.read) // of one thread
 			return func(ctx context.Context) kafkaapi.Response {
 				time.Sleep(tc.waited)
@@ -221,8 +221,7 @@ func TestRequestTime(t *testing.T) {
 				}
 				return empty(ctx, r)(ctx)
 			}
-		}
-		onPipes(t, busy, quotasOf(map[string]float64{metadata.RequestPercentageQuota: 1}, false), func(t *testing.T, _ *server, dial func() *client) {
+		}, quotasOf(map[string]float64{metadata.RequestPercentageQuota: 1}, false), func(t *testing.T, _ *server, dial func() *client) {
 			if got := throttleOf(dial().ask(1, tc.request)); got != tc.want {
 				t.Errorf("%+v: %d ms to wait", tc, got)
 			}
@@ -270,14 +269,13 @@ func (c slowCipher) Write(b []byte) (int, error) {
 // A producer without responses cannot learn how long to wait, so that its processing time does not
 // count.
 func TestRequestTimeWithoutResponse(t *testing.T) {
-	slow := func(ctx context.Context, r *kafkaapi.Request) kafkaapi.Reply {
+	onPipes(t, func(ctx context.Context, r *kafkaapi.Request) kafkaapi.Reply {
 		if r.Key != produceKey {
 			return empty(ctx, r)
 		}
 		time.Sleep(20 * time.Second)
 		return func(context.Context) kafkaapi.Response { return kafkaapi.Response{} }
-	}
-	onPipes(t, slow, quotasOf(map[string]float64{metadata.RequestPercentageQuota: 1}, false), func(t *testing.T, _ *server, dial func() *client) {
+	}, quotasOf(map[string]float64{metadata.RequestPercentageQuota: 1}, false), func(t *testing.T, _ *server, dial func() *client) {
 		c, r := dial(), produce(9, "t", nil)
 		r.Acks = 0
 		c.send(1, r)

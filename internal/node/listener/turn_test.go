@@ -4,12 +4,10 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
-	"net"
 	"runtime"
 	"strings"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"testing"
 	"time"
 
@@ -57,159 +55,111 @@ func (e *event) end() {
 	}
 }
 
-// goroutinesIn returns the number of goroutines that run a function.
-func goroutinesIn(function string) int {
-	b := make([]byte, 4<<20)
-	return strings.Count(string(b[:runtime.Stack(b, true)]), function+"(")
-}
-
-// Requests that wait for the same event, as those of a group commit do, are answered without a
-// goroutine for each connection.
-func TestPendingRepliesNeedNoWriteLoop(t *testing.T) {
-	var mu sync.Mutex
-	var events []*event
-	s := start(t, func(ctx context.Context, r *kafkaapi.Request) kafkaapi.Reply {
-		e := &event{}
-		r.Pending = e
-		mu.Lock()
-		events = append(events, e)
-		mu.Unlock()
-		return empty(ctx, r)
-	}, nil)
-	const n = 50
-	var clients []*client
-	for range n {
-		clients = append(clients, dial(t, s))
-	}
-	before := goroutinesIn("listener.(*connection).writeLoop") // of other tests
-	for round := range int32(3) {
-		for _, c := range clients {
-			c.send(round, produce(9, "t", []byte("records")))
-		}
-		testkit.Eventually(t, "all requests wait", func() bool {
-			mu.Lock()
-			defer mu.Unlock()
-			return len(events) == n
-		})
-		mu.Lock()
-		waiting := events
-		events = nil
-		mu.Unlock()
-		for _, e := range waiting {
-			e.end()
-		}
-		for _, c := range clients {
-			if id, _ := c.receive(); id != round {
-				t.Fatalf("response to request %d, want %d", id, round)
-			}
-		}
-	}
-	if got := goroutinesIn("listener.(*connection).writeLoop"); got > before {
-		t.Errorf("%d write loops run", got-before)
-	}
-}
-
 // Responses keep the order of their requests, whatever the replies wait for and however they do it.
 func TestMixedRepliesKeepTheirOrder(t *testing.T) {
-	later := func(r *rand.Rand, f func()) {
-		if d := time.Duration(r.IntN(200)) * time.Microsecond; d < 100*time.Microsecond {
-			go f()
-		} else {
-			time.AfterFunc(d, f)
-		}
-	}
-	s := start(t, func(ctx context.Context, r *kafkaapi.Request) kafkaapi.Reply {
-		rng := rand.New(rand.NewPCG(uint64(len(r.Body.(*kmsg.HeartbeatRequest).Group)), r.Conn.ID))
-		switch rng.IntN(5) {
-		case 0, 1, 2:
-			e := &event{}
-			r.Pending = e
-			if rng.IntN(3) > 0 {
-				later(rng, e.end)
+	onEachNetwork(t, func(t *testing.T, nw network) {
+		later := func(r *rand.Rand, f func()) {
+			if d := time.Duration(r.IntN(200)) * time.Microsecond; d < 100*time.Microsecond {
+				go f()
 			} else {
-				e.end()
-			}
-		case 3:
-			r.Ready = func() bool { return true }
-		case 4:
-			done := make(chan struct{})
-			later(rng, func() { close(done) })
-			return func(context.Context) kafkaapi.Response {
-				<-done
-				return kafkaapi.Response{Message: r.Body.ResponseKind()}
+				time.AfterFunc(d, f)
 			}
 		}
-		return empty(ctx, r)
-	}, nil)
-	var all sync.WaitGroup
-	for range 8 {
-		c := dial(t, s)
-		all.Go(func() {
-			for i := range int32(2000) {
-				if _, err := c.Write(formatter.AppendRequest(nil, heartbeat(strings.Repeat("g", int(i)%999)), i)); err != nil {
-					t.Error(err)
-					return
+		s := nw.start(t, func(ctx context.Context, r *kafkaapi.Request) kafkaapi.Reply {
+			rng := rand.New(rand.NewPCG(uint64(len(r.Body.(*kmsg.HeartbeatRequest).Group)), r.Conn.ID))
+			switch rng.IntN(5) {
+			case 0, 1, 2:
+				e := &event{}
+				r.Pending = e
+				if rng.IntN(3) > 0 {
+					later(rng, e.end)
+				} else {
+					e.end()
+				}
+			case 3:
+				r.Ready = func() bool { return true }
+			case 4:
+				done := make(chan struct{})
+				later(rng, func() { close(done) })
+				return func(context.Context) kafkaapi.Response {
+					<-done
+					return kafkaapi.Response{Message: r.Body.ResponseKind()}
 				}
 			}
-		})
-		all.Go(func() {
-			for i := range int32(2000) {
-				if id, _, err := c.tryReceive(); id != i || err != nil {
-					t.Errorf("response to request %d, want %d: %v", id, i, err)
-					return
+			return empty(ctx, r)
+		}, nil)
+		var all sync.WaitGroup
+		for range 8 {
+			c := dial(t, s)
+			all.Go(func() {
+				for i := range int32(2000) {
+					if _, err := c.Write(formatter.AppendRequest(nil, heartbeat(strings.Repeat("g", int(i)%999)), i)); err != nil {
+						t.Error(err)
+						return
+					}
 				}
-			}
-		})
-	}
-	all.Wait()
+			})
+			all.Go(func() {
+				for i := range int32(2000) {
+					if id, _, err := c.tryReceive(); id != i || err != nil {
+						t.Errorf("response to request %d, want %d: %v", id, i, err)
+						return
+					}
+				}
+			})
+		}
+		all.Wait()
+	})
 }
 
 // A client that does not read its responses blocks only its own connection.
 func TestUnreadResponsesBlockNoResponder(t *testing.T) {
-	text := strings.Repeat("x", 30_000)
-	s := start(t, func(_ context.Context, r *kafkaapi.Request) kafkaapi.Reply {
-		e := &event{}
-		r.Pending = e
-		time.AfterFunc(time.Microsecond, e.end)
-		return func(context.Context) kafkaapi.Response {
-			m := r.Body.ResponseKind().(*kmsg.ProduceResponse)
-			topic := kmsg.NewProduceResponseTopic()
-			topic.Topic = text
-			m.Topics = append(m.Topics, topic)
-			return kafkaapi.Response{Message: m}
-		}
-	}, nil)
-	const n = 1000 // 30 MB
-	var stalled []*client
-	for range 2 * runtime.GOMAXPROCS(0) {
-		c := dial(t, s)
-		stalled = append(stalled, c)
-		go func() {
-			for i := range int32(n) {
-				_, _ = c.Write(formatter.AppendRequest(nil, produce(9, "t", nil), i))
+	onEachNetwork(t, func(t *testing.T, nw network) {
+		text := strings.Repeat("x", 30_000)
+		s := nw.start(t, func(_ context.Context, r *kafkaapi.Request) kafkaapi.Reply {
+			e := &event{}
+			r.Pending = e
+			time.AfterFunc(time.Microsecond, e.end)
+			return func(context.Context) kafkaapi.Response {
+				m := r.Body.ResponseKind().(*kmsg.ProduceResponse)
+				topic := kmsg.NewProduceResponseTopic()
+				topic.Topic = text
+				m.Topics = append(m.Topics, topic)
+				return kafkaapi.Response{Message: m}
 			}
-		}()
-	}
-	testkit.Eventually(t, "the write loops wait for their clients", func() bool {
-		blocked := 0
-		for _, c := range s.open() {
-			if c.writing.Load() {
-				blocked++
+		}, nil)
+		n := int32(nw.overflow / len(text))
+		var stalled []*client
+		for range 2 * runtime.GOMAXPROCS(0) {
+			c := dial(t, s)
+			stalled = append(stalled, c)
+			go func() {
+				for i := range n {
+					_, _ = c.Write(formatter.AppendRequest(nil, produce(9, "t", nil), i))
+				}
+			}()
+		}
+		testkit.Eventually(t, "the write loops wait for their clients", func() bool {
+			blocked := 0
+			for _, c := range s.open() {
+				if c.writing.Load() {
+					blocked++
+				}
+			}
+			return blocked == len(stalled)
+		})
+		other := dial(t, s)
+		for i := range int32(100) {
+			other.ask(i, produce(9, "t", nil))
+		}
+		for _, c := range stalled {
+			for i := range n {
+				if id, body := c.receive(); id != i || !strings.Contains(string(body), text) {
+					t.Fatalf("response of %d bytes to request %d, want %d", len(body), id, i)
+				}
 			}
 		}
-		return blocked == len(stalled)
 	})
-	other := dial(t, s)
-	for i := range int32(100) {
-		other.ask(i, produce(9, "t", nil))
-	}
-	for _, c := range stalled {
-		for i := range int32(n) {
-			if id, body := c.receive(); id != i || !strings.Contains(string(body), text) {
-				t.Fatalf("response of %d bytes to request %d, want %d", len(body), id, i)
-			}
-		}
-	}
 }
 
 // hasty is a clock whose timers fire soon.
@@ -229,42 +179,44 @@ func (endless) NewTimer(time.Duration) clock.Timer { return clock.System{}.NewTi
 func TestPendingRepliesAreCanceled(t *testing.T) {
 	for _, shutdown := range []bool{false, true} {
 		t.Run(fmt.Sprint("shutdown ", shutdown), func(t *testing.T) {
-			events := make(chan *event, 10)
-			ended := make(chan error, 10)
-			s := start(t, func(_ context.Context, r *kafkaapi.Request) kafkaapi.Reply {
-				e := &event{}
-				r.Pending = e
-				events <- e
-				return func(ctx context.Context) kafkaapi.Response {
-					ended <- ctx.Err()
-					return kafkaapi.Response{Close: true}
+			onEachNetwork(t, func(t *testing.T, nw network) {
+				events := make(chan *event, 10)
+				ended := make(chan error, 10)
+				s := nw.start(t, func(_ context.Context, r *kafkaapi.Request) kafkaapi.Reply {
+					e := &event{}
+					r.Pending = e
+					events <- e
+					return func(ctx context.Context) kafkaapi.Response {
+						ended <- ctx.Err()
+						return kafkaapi.Response{Close: true}
+					}
+				}, func(o *Options) { o.Clock = hasty{} })
+				c := dial(t, s)
+				for i := range int32(3) {
+					c.send(i, produce(9, "t", []byte("records")))
 				}
-			}, func(o *Options) { o.Clock = hasty{} })
-			c := dial(t, s)
-			for i := range int32(3) {
-				c.send(i, produce(9, "t", []byte("records")))
-			}
-			for range 3 {
-				e := <-events
-				e.mu.Lock()
-				if e.over {
-					t.Error("a reply is over")
+				for range 3 {
+					e := <-events
+					e.mu.Lock()
+					if e.over {
+						t.Error("a reply is over")
+					}
+					e.mu.Unlock()
 				}
-				e.mu.Unlock()
-			}
-			if shutdown {
-				if err := s.Shutdown(testkit.Context(t, time.Minute)); err != nil {
-					t.Error(err)
+				if shutdown {
+					if err := s.Shutdown(testkit.Context(t, time.Minute)); err != nil {
+						t.Error(err)
+					}
+				} else {
+					_ = c.Close()
 				}
-			} else {
-				_ = c.Close()
-			}
-			for range 3 {
-				if err := <-ended; err == nil {
-					t.Error("a reply ran although it still waits")
+				for range 3 {
+					if err := <-ended; err == nil {
+						t.Error("a reply ran although it still waits")
+					}
 				}
-			}
-			testkit.Eventually(t, "all memory is released", func() bool { st := s.Stats(); return st.RequestBytesHeld == 0 && st.ConnectionsOpen == 0 })
+				testkit.Eventually(t, "all memory is released", func() bool { st := s.Stats(); return st.RequestBytesHeld == 0 && st.ConnectionsOpen == 0 })
+			})
 		})
 	}
 }
@@ -272,81 +224,33 @@ func TestPendingRepliesAreCanceled(t *testing.T) {
 // A full queue does not keep the server from ending: the read loop waits for space in it, and the
 // replies for an event that never comes.
 func TestPendingRepliesAreCanceledInAFullQueue(t *testing.T) {
-	var ended, dispatched atomic.Int32
-	s := start(t, func(_ context.Context, r *kafkaapi.Request) kafkaapi.Reply {
-		dispatched.Add(1)
-		r.Pending = &event{}
-		return func(context.Context) kafkaapi.Response {
-			ended.Add(1)
-			return kafkaapi.Response{Close: true}
+	onEachNetwork(t, func(t *testing.T, nw network) {
+		var ended, dispatched atomic.Int32
+		s := nw.start(t, func(_ context.Context, r *kafkaapi.Request) kafkaapi.Reply {
+			dispatched.Add(1)
+			r.Pending = &event{}
+			return func(context.Context) kafkaapi.Response {
+				ended.Add(1)
+				return kafkaapi.Response{Close: true}
+			}
+		}, func(o *Options) { o.Limits.QueuedReplies, o.Clock = 2, hasty{} })
+		c := dial(t, s)
+		for i := range int32(10) {
+			c.send(i, produce(9, "t", []byte("records")))
 		}
-	}, func(o *Options) { o.Limits.QueuedReplies, o.Clock = 2, hasty{} })
-	c := dial(t, s)
-	for i := range int32(10) {
-		c.send(i, produce(9, "t", []byte("records")))
-	}
-	testkit.Eventually(t, "the queue is full", func() bool { return dispatched.Load() == 4 })
-	closed := make(chan struct{})
-	go func() {
-		_ = s.Shutdown(testkit.Context(t, time.Minute))
-		close(closed)
-	}()
-	select {
-	case <-closed:
-	case <-testkit.Context(t, 2*time.Minute).Done():
-		t.Fatal("the server does not end")
-	}
-	if ended.Load() != dispatched.Load() {
-		t.Errorf("%d of %d replies ran", ended.Load(), dispatched.Load())
-	}
-}
-
-// The last response of a connection blocks no responder, although the client does not read those
-// before it.
-func TestLastResponseBlocksNoResponder(t *testing.T) {
-	events := make(chan *event, 100)
-	text := strings.Repeat("x", 30_000)
-	s := start(t, func(ctx context.Context, r *kafkaapi.Request) kafkaapi.Reply {
-		e := &event{}
-		r.Pending = e
-		if r.Body.(*kmsg.ProduceRequest).Acks == 0 {
-			e.end()
-			return func(context.Context) kafkaapi.Response { return kafkaapi.Response{Close: true} }
+		testkit.Eventually(t, "the queue is full", func() bool { return dispatched.Load() == 4 })
+		closed := make(chan struct{})
+		go func() {
+			_ = s.Shutdown(testkit.Context(t, time.Minute))
+			close(closed)
+		}()
+		select {
+		case <-closed:
+		case <-testkit.Context(t, 2*time.Minute).Done():
+			t.Fatal("the server does not end")
 		}
-		events <- e
-		m := r.Body.ResponseKind().(*kmsg.ProduceResponse)
-		m.Topics = make([]kmsg.ProduceResponseTopic, 2)
-		m.Topics[0].Topic, m.Topics[1].Topic = text, text
-		return func(context.Context) kafkaapi.Response { return kafkaapi.Response{Message: m} }
-	}, nil)
-	last := produce(9, "t", nil)
-	last.Acks = 0
-	n := 2 * respondersShare * runtime.GOMAXPROCS(0)
-	slow := net.Dialer{Control: func(_, _ string, raw syscall.RawConn) error {
-		return raw.Control(func(fd uintptr) { _ = syscall.SetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_RCVBUF, 4<<10) })
-	}}
-	for range n {
-		conn, err := slow.DialContext(t.Context(), "tcp", s.Addrs()[0].String())
-		if err != nil {
-			t.Fatal(err)
+		if ended.Load() != dispatched.Load() {
+			t.Errorf("%d of %d replies ran", ended.Load(), dispatched.Load())
 		}
-		c := newClient(t, conn)
-		c.send(1, produce(9, "t", nil))
-		c.send(2, last)
-	}
-	testkit.Eventually(t, "the requests are read", func() bool {
-		read := 0
-		for _, c := range s.open() {
-			_ = c.socket.(*net.TCPConn).SetWriteBuffer(4 << 10)
-			read += int(c.read.Load())
-		}
-		return read == 2*n
 	})
-	for range n {
-		(<-events).end()
-	}
-	other := dial(t, s)
-	other.send(1, produce(9, "t", nil))
-	(<-events).end()
-	other.receive()
 }

@@ -1,9 +1,7 @@
 package wire
 
 import (
-	"encoding/binary"
 	"runtime"
-	"runtime/debug"
 	"testing"
 )
 
@@ -37,39 +35,6 @@ func TestReuseOfGrownBuffer(t *testing.T) {
 				t.Fatalf("Get(%d) returned a capacity of %d", n, cap(got.B))
 			}
 		}
-	}
-}
-
-// Producers with many partitions send frames of tens of megabytes, whose sizes vary.
-func TestLargeFramesReuseMemory(t *testing.T) {
-	defer debug.SetGCPercent(debug.SetGCPercent(-1))
-	near, far := pair(t, true)
-	const most = 24 << 20
-	sizes := []int{20 << 20, most, 13 << 20, 22 << 20, 17 << 20}
-	stream := make([]byte, 4+most)
-	go func() {
-		for _, size := range sizes {
-			binary.BigEndian.PutUint32(stream, uint32(size))
-			if _, err := far.Write(stream[:4+size]); err != nil {
-				return
-			}
-		}
-	}()
-	reader := NewFrameReader(near, NewFrames(256<<20), most)
-	defer reader.Close()
-	var first, last runtime.MemStats
-	for i := range sizes {
-		var f Frame
-		if err := reader.Next(&f, nil); err != nil {
-			t.Fatal(err)
-		}
-		if f.Release(); i == 0 {
-			runtime.ReadMemStats(&first)
-		}
-	}
-	runtime.ReadMemStats(&last)
-	if n := last.TotalAlloc - first.TotalAlloc; n > 1<<20 {
-		t.Errorf("the frames after the first allocated %d bytes", n)
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"net"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"go.uber.org/goleak"
@@ -16,109 +17,100 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// pair returns both ends of a TCP connection, or of an in-memory one without file descriptors.
-func pair(t *testing.T, socket bool) (near, far net.Conn) {
-	t.Helper()
-	if !socket {
-		near, far = net.Pipe()
-	} else {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer func() { _ = l.Close() }()
-		if far, err = net.Dial("tcp", l.Addr().String()); err != nil {
-			t.Fatal(err)
-		}
-		if near, err = l.Accept(); err != nil {
-			t.Fatal(err)
-		}
-	}
+// A pairer returns both ends of a connection.
+type pairer func(t *testing.T) (near, far net.Conn)
+
+func pipe(t *testing.T) (near, far net.Conn) {
+	near, far = net.Pipe()
 	t.Cleanup(func() { _ = near.Close(); _ = far.Close() })
 	return near, far
 }
 
 // Frames of all sizes are read correctly, for any distribution of their bytes over writes.
-func TestFrameReader(t *testing.T) {
-	for _, socket := range []bool{true, false} {
-		near, far := pair(t, socket)
-		r := rand.New(rand.NewPCG(1, 2))
-		var sent [][]byte
-		var stream []byte
-		for i := range 400 {
-			size := r.IntN(3000)
-			switch {
-			case i%40 == 39:
-				size = r.IntN(3 << 20)
-			case i%10 == 9:
-				size = r.IntN(200_000)
-			case i%7 == 0:
-				size = r.IntN(3)
-			}
-			frame := make([]byte, size)
-			for j := 0; j < size; j += 1 + size/100 {
-				frame[j] = byte(r.Uint32())
-			}
-			sent = append(sent, frame)
-			stream = append(binary.BigEndian.AppendUint32(stream, uint32(size)), frame...)
+func TestFrameReader(t *testing.T) { testFrameReader(t, pipe) }
+
+func testFrameReader(t *testing.T, pair pairer) {
+	near, far := pair(t)
+	r := rand.New(rand.NewPCG(1, 2))
+	var sent [][]byte
+	var stream []byte
+	for i := range 400 {
+		size := r.IntN(3000)
+		switch {
+		case i%40 == 39:
+			size = r.IntN(3 << 20)
+		case i%10 == 9:
+			size = r.IntN(200_000)
+		case i%7 == 0:
+			size = r.IntN(3)
 		}
-		go func() {
-			for at := 0; at < len(stream); {
-				n := 1 + r.IntN(5)
-				if r.IntN(3) > 0 {
-					n = 1 + r.IntN(1<<uint(r.IntN(22)))
-				}
-				n = min(n, len(stream)-at)
-				if _, err := far.Write(stream[at : at+n]); err != nil {
-					return
-				}
-				at += n
-			}
-			_ = far.Close()
-		}()
-		frames := NewFrames(8 << 20)
-		reader := NewFrameReader(near, frames, 4<<20)
-		var f Frame
-		for i, want := range sent {
-			if err := reader.Next(&f, nil); err != nil {
-				t.Fatalf("frame %d: %v", i, err)
-			}
-			if !bytes.Equal(f.Bytes, want) {
-				t.Fatalf("frame %d: got %d bytes that differ from the %d bytes sent", i, len(f.Bytes), len(want))
-			}
-			f.Release()
+		frame := make([]byte, size)
+		for j := 0; j < size; j += 1 + size/100 {
+			frame[j] = byte(r.Uint32())
 		}
-		if err := reader.Next(&f, nil); err != io.EOF {
-			t.Fatalf("after the last frame: %v, want EOF", err)
+		sent = append(sent, frame)
+		stream = append(binary.BigEndian.AppendUint32(stream, uint32(size)), frame...)
+	}
+	go func() {
+		for at := 0; at < len(stream); {
+			n := 1 + r.IntN(5)
+			if r.IntN(3) > 0 {
+				n = 1 + r.IntN(1<<uint(r.IntN(22)))
+			}
+			n = min(n, len(stream)-at)
+			if _, err := far.Write(stream[at : at+n]); err != nil {
+				return
+			}
+			at += n
 		}
-		reader.Close()
-		if frames.Used() != 0 || reader.BytesRead() != int64(len(stream)) {
-			t.Fatalf("%d bytes reserved, %d of %d bytes read", frames.Used(), reader.BytesRead(), len(stream))
+		_ = far.Close()
+	}()
+	frames := NewFrames(8 << 20)
+	reader := NewFrameReader(near, frames, 4<<20)
+	var f Frame
+	for i, want := range sent {
+		if err := reader.Next(&f, nil); err != nil {
+			t.Fatalf("frame %d: %v", i, err)
 		}
+		if !bytes.Equal(f.Bytes, want) {
+			t.Fatalf("frame %d: got %d bytes that differ from the %d bytes sent", i, len(f.Bytes), len(want))
+		}
+		f.Release()
+	}
+	if err := reader.Next(&f, nil); err != io.EOF {
+		t.Fatalf("after the last frame: %v, want EOF", err)
+	}
+	reader.Close()
+	if frames.Used() != 0 || reader.BytesRead() != int64(len(stream)) {
+		t.Fatalf("%d bytes reserved, %d of %d bytes read", frames.Used(), reader.BytesRead(), len(stream))
 	}
 }
 
-func TestIncompleteFrame(t *testing.T) {
-	for _, socket := range []bool{true, false} {
-		for _, sent := range [][]byte{{0}, {0, 0, 0}, {0, 0, 0, 2, 1}, append([]byte{0, 1, 0x11, 0x70}, make([]byte, 65_000)...)} {
-			near, far := pair(t, socket)
-			go func() { _, _ = far.Write(sent); _ = far.Close() }()
-			frames := NewFrames(8 << 20)
-			reader := NewFrameReader(near, frames, 1<<20)
-			var f Frame
-			if err := reader.Next(&f, nil); !errors.Is(err, io.ErrUnexpectedEOF) {
-				t.Errorf("after %d bytes: %v", len(sent), err)
-			}
-			reader.Close()
-			if frames.Used() != 0 {
-				t.Errorf("after %d bytes: %d bytes are reserved", len(sent), frames.Used())
-			}
+func TestIncompleteFrame(t *testing.T) { testIncompleteFrame(t, pipe) }
+
+func testIncompleteFrame(t *testing.T, pair pairer) {
+	for _, sent := range [][]byte{{0}, {0, 0, 0}, {0, 0, 0, 2, 1}, append([]byte{0, 1, 0x11, 0x70}, make([]byte, 65_000)...)} {
+		near, far := pair(t)
+		go func() { _, _ = far.Write(sent); _ = far.Close() }()
+		frames := NewFrames(8 << 20)
+		reader := NewFrameReader(near, frames, 1<<20)
+		var f Frame
+		if err := reader.Next(&f, nil); !errors.Is(err, io.ErrUnexpectedEOF) {
+			t.Errorf("after %d bytes: %v", len(sent), err)
+		}
+		reader.Close()
+		if frames.Used() != 0 {
+			t.Errorf("after %d bytes: %d bytes are reserved", len(sent), frames.Used())
 		}
 	}
 }
 
 func TestCancelWaitForMemory(t *testing.T) {
-	near, far := pair(t, true)
+	synctest.Test(t, func(t *testing.T) { testCancelWaitForMemory(t, pipe) })
+}
+
+func testCancelWaitForMemory(t *testing.T, pair pairer) {
+	near, far := pair(t)
 	frames := NewFrames(8 << 20)
 	frames.large.Force(7 << 20)
 	reader := NewFrameReader(near, frames, 4<<20)
@@ -137,41 +129,43 @@ func TestCancelWaitForMemory(t *testing.T) {
 }
 
 func TestBudgetOrder(t *testing.T) {
-	b := NewBudget(100)
-	b.Force(90)
-	var mu sync.Mutex
-	var order []int64
-	var wg sync.WaitGroup
-	for i, n := range []int64{60, 5, 30} {
-		wg.Add(1)
-		go func() {
-			defer wg.Done()
-			if err := b.Acquire(n, nil); err != nil {
-				t.Error(err)
+	synctest.Test(t, func(t *testing.T) {
+		b := NewBudget(100)
+		b.Force(90)
+		var mu sync.Mutex
+		var order []int64
+		var wg sync.WaitGroup
+		for i, n := range []int64{60, 5, 30} {
+			wg.Add(1)
+			go func() {
+				defer wg.Done()
+				if err := b.Acquire(n, nil); err != nil {
+					t.Error(err)
+				}
+				mu.Lock()
+				order = append(order, n)
+				mu.Unlock()
+			}()
+			if synctest.Wait(); int(b.waiting.Load()) != i+1 {
+				t.Errorf("%d requests wait, want %d", b.waiting.Load(), i+1)
 			}
-			mu.Lock()
-			order = append(order, n)
-			mu.Unlock()
-		}()
-		for int(b.waiting.Load()) != i+1 {
-			time.Sleep(time.Millisecond)
 		}
-	}
-	if b.TryAcquire(1) {
-		t.Error("TryAcquire succeeded while others wait")
-	}
-	b.Release(20) // 30 bytes are available, and the first in the queue needs 60
-	time.Sleep(5 * time.Millisecond)
-	mu.Lock()
-	if len(order) != 0 {
-		t.Errorf("%v were granted before the first in the queue", order)
-	}
-	mu.Unlock()
-	b.Release(70)
-	wg.Wait()
-	if b.Used() != 95 {
-		t.Errorf("%d bytes reserved, want 95", b.Used())
-	}
+		if b.TryAcquire(1) {
+			t.Error("TryAcquire succeeded while others wait")
+		}
+		b.Release(20) // 30 bytes are available, and the first in the queue needs 60
+		synctest.Wait()
+		mu.Lock()
+		if len(order) != 0 {
+			t.Errorf("%v were granted before the first in the queue", order)
+		}
+		mu.Unlock()
+		b.Release(70)
+		wg.Wait()
+		if b.Used() != 95 {
+			t.Errorf("%d bytes reserved, want 95", b.Used())
+		}
+	})
 }
 
 func TestBudgetLimit(t *testing.T) {

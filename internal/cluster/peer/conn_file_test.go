@@ -30,27 +30,30 @@ func newSection(t *testing.T) (Section, []byte) {
 	return Section{File: f, Position: 1000, Length: int64(len(content)), CRC: crc32c.Sum(content)}, content
 }
 
-// sendSection sends a frame with a section between two other frames, with and without sendfile.
+// sendSection sends a frame with a section between two other frames, from a file that sendfile
+// can read and from one that must be copied.
 func sendSection(t *testing.T, change func(Section) error, check func(t *testing.T, to *Conn, content []byte, sent <-chan error)) {
-	for _, how := range []string{"sendfile", "copy"} {
+	for _, how := range []string{"file", "copy"} {
 		t.Run(how, func(t *testing.T) {
-			from, to := dataPair(t, nil)
-			s, content := newSection(t)
-			if err := change(s); err != nil {
-				t.Fatal(err)
-			}
-			if how == "copy" {
-				s.File = vfs.Copied{File: s.File}
-			}
-			from.EndFrame(append(from.BeginFrame(1), "before"...))
-			from.EndFrameWith(append(from.BeginFrame(2), "head"...), s)
-			from.EndFrame(append(from.BeginFrame(3), "after"...))
-			if copied := len(from.out) > len(content); copied != (how == "copy") || from.Buffered() < len(content) {
-				t.Errorf("%d bytes in memory, %d buffered", len(from.out), from.Buffered())
-			}
-			sent := make(chan error, 1)
-			go func() { sent <- from.Flush() }()
-			check(t, to, content, sent)
+			onEachNetwork(t, func(t *testing.T, nw network) {
+				from, to := nw.dataPair(t, nil)
+				s, content := newSection(t)
+				if err := change(s); err != nil {
+					t.Fatal(err)
+				}
+				if how == "copy" {
+					s.File = vfs.Copied{File: s.File}
+				}
+				from.EndFrame(append(from.BeginFrame(1), "before"...))
+				from.EndFrameWith(append(from.BeginFrame(2), "head"...), s)
+				from.EndFrame(append(from.BeginFrame(3), "after"...))
+				if copied := len(from.out) > len(content); copied != (how == "copy" || nw.simulated) || from.Buffered() < len(content) {
+					t.Errorf("%d bytes in memory, %d buffered", len(from.out), from.Buffered())
+				}
+				sent := make(chan error, 1)
+				go func() { sent <- from.Flush() }()
+				check(t, to, content, sent)
+			})
 		})
 	}
 }
@@ -104,23 +107,27 @@ func TestTruncatedSectionEndsTheConnection(t *testing.T) {
 }
 
 func TestOversizedSection(t *testing.T) {
-	c, _ := dataPair(t, func(o *Options) { o.Limits.DataFrame = 1000 })
-	s, _ := newSection(t)
-	c.EndFrameWith(c.BeginFrame(1), s)
-	if err := c.Flush(); err == nil || !strings.Contains(err.Error(), "exceeds the limit") {
-		t.Errorf("Flush returned %v", err)
-	}
+	onEachNetwork(t, func(t *testing.T, nw network) {
+		c, _ := nw.dataPair(t, func(o *Options) { o.Limits.DataFrame = 1000 })
+		s, _ := newSection(t)
+		c.EndFrameWith(c.BeginFrame(1), s)
+		if err := c.Flush(); err == nil || !strings.Contains(err.Error(), "exceeds the limit") {
+			t.Errorf("Flush returned %v", err)
+		}
+	})
 }
 
 func TestStalledPeerDoesNotBlockASection(t *testing.T) {
-	c, _ := dataPair(t, func(o *Options) { o.Limits.WriteStall = 100 * time.Millisecond })
-	s, _ := newSection(t)
-	var err error
-	for err == nil { // until the buffers of the sockets are full
-		c.EndFrameWith(c.BeginFrame(1), s)
-		err = c.Flush()
-	}
-	if !errors.Is(err, errStalled) {
-		t.Errorf("Flush returned %v", err)
-	}
+	onEachNetwork(t, func(t *testing.T, nw network) {
+		c, _ := nw.dataPair(t, func(o *Options) { o.Limits.WriteStall = 100 * time.Millisecond })
+		s, _ := newSection(t)
+		var err error
+		for err == nil { // until the buffers of the sockets are full
+			c.EndFrameWith(c.BeginFrame(1), s)
+			err = c.Flush()
+		}
+		if !errors.Is(err, errStalled) {
+			t.Errorf("Flush returned %v", err)
+		}
+	})
 }

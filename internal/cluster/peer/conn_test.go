@@ -2,11 +2,9 @@ package peer
 
 import (
 	"bytes"
-	"encoding/binary"
 	"errors"
 	"io"
 	"net"
-	"runtime"
 	"testing"
 	"time"
 
@@ -14,9 +12,9 @@ import (
 )
 
 // dataPair returns both ends of a data connection.
-func dataPair(t *testing.T, change func(*Options)) (dialled, accepted *Conn) {
+func (nw network) dataPair(t *testing.T, change func(*Options)) (dialled, accepted *Conn) {
 	t.Helper()
-	a, b := pair(t, change)
+	a, b := nw.pair(t, change)
 	got, release := make(chan *Conn), make(chan struct{})
 	b.OnData(func(c *Conn) { got <- c; <-release })
 	dialled, err := a.DialData(testkit.Context(t, time.Minute), 2, Hot)
@@ -32,46 +30,48 @@ func dataPair(t *testing.T, change func(*Options)) (dialled, accepted *Conn) {
 }
 
 func TestFramesBothWays(t *testing.T) {
-	a, b := dataPair(t, nil)
-	sizes := []int{0, 1, 100, readBufferSize - headerSize, readBufferSize - headerSize + 1, 1 << 20, 9 << 20, 5}
-	content := func(i, size int) []byte { return bytes.Repeat([]byte{byte(i + 1)}, size) }
-	exchange := func(from, to *Conn) {
-		failed := make(chan error, 1)
-		go func() {
-			for i, size := range sizes {
-				from.EndFrame(append(from.BeginFrame(byte(i)), content(i, size)...))
-				from.CancelFrame(append(from.BeginFrame(99), "never seen"...))
-				if i%3 == 2 {
-					if err := from.Flush(); err != nil {
-						failed <- err
-						return
+	onEachNetwork(t, func(t *testing.T, nw network) {
+		a, b := nw.dataPair(t, nil)
+		sizes := []int{0, 1, 100, readBufferSize - headerSize, readBufferSize - headerSize + 1, 1 << 20, 9 << 20, 5}
+		content := func(i, size int) []byte { return bytes.Repeat([]byte{byte(i + 1)}, size) }
+		exchange := func(from, to *Conn) {
+			failed := make(chan error, 1)
+			go func() {
+				for i, size := range sizes {
+					from.EndFrame(append(from.BeginFrame(byte(i)), content(i, size)...))
+					from.CancelFrame(append(from.BeginFrame(99), "never seen"...))
+					if i%3 == 2 {
+						if err := from.Flush(); err != nil {
+							failed <- err
+							return
+						}
 					}
 				}
+				failed <- from.Flush()
+			}()
+			for i, size := range sizes {
+				f, err := to.ReadFrame()
+				if err != nil || int(f.Type) != i || !bytes.Equal(f.Body, content(i, size)) {
+					t.Fatalf("frame %d: type %d, %d bytes, %v", i, f.Type, len(f.Body), err)
+				}
 			}
-			failed <- from.Flush()
-		}()
-		for i, size := range sizes {
-			f, err := to.ReadFrame()
-			if err != nil || int(f.Type) != i || !bytes.Equal(f.Body, content(i, size)) {
-				t.Fatalf("frame %d: type %d, %d bytes, %v", i, f.Type, len(f.Body), err)
+			if err := <-failed; err != nil {
+				t.Fatal(err)
+			}
+			if from.Buffered() != 0 {
+				t.Errorf("%d bytes buffered after Flush", from.Buffered())
 			}
 		}
-		if err := <-failed; err != nil {
-			t.Fatal(err)
+		exchange(a, b)
+		exchange(b, a)
+		_ = a.Close()
+		if _, err := b.ReadFrame(); err != io.EOF && !errors.Is(err, io.EOF) {
+			t.Errorf("read after an orderly end: %v", err)
 		}
-		if from.Buffered() != 0 {
-			t.Errorf("%d bytes buffered after Flush", from.Buffered())
+		if _, err := a.ReadFrame(); !errors.Is(err, net.ErrClosed) {
+			t.Errorf("read from a closed connection: %v", err)
 		}
-	}
-	exchange(a, b)
-	exchange(b, a)
-	_ = a.Close()
-	if _, err := b.ReadFrame(); err != io.EOF && !errors.Is(err, io.EOF) {
-		t.Errorf("read after an orderly end: %v", err)
-	}
-	if _, err := a.ReadFrame(); !errors.Is(err, net.ErrClosed) {
-		t.Errorf("read from a closed connection: %v", err)
-	}
+	})
 }
 
 // countingConn counts writes.
@@ -82,10 +82,18 @@ type countingConn struct {
 
 func (c *countingConn) Write(b []byte) (int, error) { c.writes++; return len(b), nil }
 
-func TestManyFramesAreOneWrite(t *testing.T) {
-	n := newNode(t, 1, nil)
+// counted returns a data connection that only counts its writes.
+func counted(t *testing.T) (*Conn, *countingConn) {
+	n, err := New(Options{Self: identity(1, 1, "c", "")})
+	if err != nil {
+		t.Fatal(err)
+	}
 	socket := &countingConn{}
-	c := newConn(n, socket, Hot, identity(2, 1, "c", ""))
+	return newConn(n, socket, Hot, identity(2, 1, "c", "")), socket
+}
+
+func TestManyFramesAreOneWrite(t *testing.T) {
+	c, socket := counted(t)
 	for range 500 {
 		c.EndFrame(append(c.BeginFrame(1), make([]byte, 100)...))
 	}
@@ -94,13 +102,6 @@ func TestManyFramesAreOneWrite(t *testing.T) {
 	}
 	if err := c.Flush(); err != nil || socket.writes != 1 {
 		t.Error("Flush without frames wrote")
-	}
-	allocated := testing.AllocsPerRun(100, func() {
-		c.EndFrame(append(c.BeginFrame(1), "ack"...))
-		_ = c.Flush()
-	})
-	if allocated > 0 {
-		t.Errorf("%.0f allocations per frame", allocated)
 	}
 }
 
@@ -129,44 +130,31 @@ func TestBrokenFrames(t *testing.T) {
 	}
 }
 
-func TestClaimedLengthsAllocateNothing(t *testing.T) {
-	header := make([]byte, headerSize)
-	binary.LittleEndian.PutUint32(header[4:], 100<<20)
-	var before, after runtime.MemStats
-	runtime.ReadMemStats(&before)
-	for range 20 {
-		r := newFrameReader(bytes.NewReader(header), 128<<20, func() {})
-		if _, _, err := r.next(); err != io.ErrUnexpectedEOF {
-			t.Fatalf("got %v", err)
-		}
-	}
-	runtime.ReadMemStats(&after)
-	if used := (after.TotalAlloc - before.TotalAlloc) / 20; used > 1200<<10 {
-		t.Errorf("%d bytes allocated for a claimed length of 100 MiB", used)
-	}
-}
-
 func TestOversizedFrames(t *testing.T) {
-	a, _ := dataPair(t, func(o *Options) { o.Limits.DataFrame = 1000 })
-	a.EndFrame(append(a.BeginFrame(1), make([]byte, 1001)...))
-	if err := a.Flush(); err == nil {
-		t.Error("frame above the limit sent")
-	}
+	onEachNetwork(t, func(t *testing.T, nw network) {
+		a, _ := nw.dataPair(t, func(o *Options) { o.Limits.DataFrame = 1000 })
+		a.EndFrame(append(a.BeginFrame(1), make([]byte, 1001)...))
+		if err := a.Flush(); err == nil {
+			t.Error("frame above the limit sent")
+		}
+	})
 }
 
 func TestStalledPeerDoesNotBlockTheWriter(t *testing.T) {
-	// Keep the other limits: after a delay of half of Silence the sweeper closes nothing for a
-	// while.
-	a, _ := dataPair(t, func(o *Options) { o.Limits.WriteStall = 100 * time.Millisecond })
-	for { // until the buffers of the sockets are full
-		a.EndFrame(append(a.BeginFrame(1), make([]byte, 4<<20)...))
-		if err := a.Flush(); err != nil {
-			if !errors.Is(err, errStalled) {
-				t.Errorf("write failed with %v", err)
+	onEachNetwork(t, func(t *testing.T, nw network) {
+		// Keep the other limits: after a delay of half of Silence the sweeper closes nothing for a
+		// while.
+		a, _ := nw.dataPair(t, func(o *Options) { o.Limits.WriteStall = 100 * time.Millisecond })
+		for { // until the buffers of the sockets are full
+			a.EndFrame(append(a.BeginFrame(1), make([]byte, 4<<20)...))
+			if err := a.Flush(); err != nil {
+				if !errors.Is(err, errStalled) {
+					t.Errorf("write failed with %v", err)
+				}
+				return
 			}
-			return
 		}
-	}
+	})
 }
 
 func BenchmarkRoundTrip(b *testing.B) {

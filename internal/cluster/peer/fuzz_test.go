@@ -8,6 +8,7 @@ import (
 	"io"
 	"net"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"chronik/internal/testing/testkit"
@@ -90,34 +91,36 @@ func FuzzControl(f *testing.F) {
 	f.Add(byte(frameAnswer), []byte{1, 0, 0, 0, 0, 0, 0, 0, 1, 2, 3}, false)
 	f.Add(byte(framePing), []byte{}, true)
 	f.Fuzz(func(t *testing.T, typ byte, body []byte, accepted bool) {
-		n, err := New(Options{Self: identity(2, 1, "c", "")})
-		if err != nil {
-			t.Fatal(err)
-		}
-		n.Handle(Forward, func(context.Context, Identity, []byte) ([]byte, error) { return nil, nil })
-		n.OnNotify(Raft, func(Identity, []byte) {})
-		ours, theirs := net.Pipe()
-		c := newControl(t.Context(), n, ours, !accepted, identity(1, 1, "c", ""), "c")
-		if n.register(&c.link, c) != nil {
-			t.Fatal("not registered")
-		}
-		w := &waiter{answered: make(chan struct{})}
-		c.mu.calls[1], c.mu.lastCall = w, 1
-		n.goroutines.Add(2)
-		go func() { defer n.goroutines.Done(); _ = c.serve() }()
-		go func() { defer n.goroutines.Done(); _, _ = io.Copy(io.Discard, theirs) }()
-		frame := append(beginFrame(nil, typ), body...)
-		endFrame(frame, 0)
-		for range 2 {
-			_, _ = theirs.Write(frame)
-		}
-		_ = theirs.Close()
-		_ = n.stop()
-		select {
-		case <-w.answered:
-		case <-testkit.Context(t, time.Minute).Done():
-			t.Error("a call is pending on a closed connection")
-		}
+		synctest.Test(t, func(t *testing.T) {
+			n, err := New(Options{Self: identity(2, 1, "c", "")})
+			if err != nil {
+				t.Fatal(err)
+			}
+			n.Handle(Forward, func(context.Context, Identity, []byte) ([]byte, error) { return nil, nil })
+			n.OnNotify(Raft, func(Identity, []byte) {})
+			ours, theirs := net.Pipe()
+			c := newControl(t.Context(), n, ours, !accepted, identity(1, 1, "c", ""), "c")
+			if n.register(&c.link, c) != nil {
+				t.Fatal("not registered")
+			}
+			w := &waiter{answered: make(chan struct{})}
+			c.mu.calls[1], c.mu.lastCall = w, 1
+			n.goroutines.Add(2)
+			go func() { defer n.goroutines.Done(); _ = c.serve() }()
+			go func() { defer n.goroutines.Done(); _, _ = io.Copy(io.Discard, theirs) }()
+			frame := append(beginFrame(nil, typ), body...)
+			endFrame(frame, 0)
+			for range 2 {
+				_, _ = theirs.Write(frame)
+			}
+			_ = theirs.Close()
+			_ = n.stop()
+			select {
+			case <-w.answered:
+			case <-testkit.Context(t, time.Minute).Done():
+				t.Error("a call is pending on a closed connection")
+			}
+		})
 	})
 }
 

@@ -1,14 +1,17 @@
 package peer
 
 import (
+	"context"
 	"net"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"go.uber.org/goleak"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/testing/sim/simnet"
 	"chronik/internal/testing/testkit"
 )
 
@@ -64,20 +67,46 @@ func identity(broker kafka.BrokerID, incarnation byte, cluster, address string) 
 	return Identity{Broker: broker, Directory: [16]byte{1, byte(broker)}, Incarnation: [16]byte{2, byte(broker), incarnation}, ClusterID: cluster, Address: address}
 }
 
-func listen(t testing.TB, address string) net.Listener {
+// network connects nodes on 127.0.0.1.
+type network struct {
+	Listen func(network, address string) (net.Listener, error)
+	Dial   func(ctx context.Context, network, address string) (net.Conn, error)
+	// stretch prolongs a timeout that a busy machine would miss.
+	stretch func(time.Duration) time.Duration
+	// simulated means that time is fake, and that there is no sendfile.
+	simulated bool
+}
+
+// sockets is the machine's network; nil without the build tag integration.
+var sockets *network
+
+// onEachNetwork runs a test on fake time and, with the tag integration, also on sockets.
+func onEachNetwork(t *testing.T, test func(*testing.T, network)) {
+	t.Run("simulated", func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
+			p := simnet.Loopback()
+			test(t, network{p.Listen, p.Dial, func(d time.Duration) time.Duration { return d }, true})
+		})
+	})
+	if sockets != nil {
+		t.Run("sockets", func(t *testing.T) { test(t, *sockets) })
+	}
+}
+
+func (nw network) listen(t testing.TB, address string) net.Listener {
 	t.Helper()
-	l, err := net.Listen("tcp", address)
+	l, err := nw.Listen("tcp", address)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return l
 }
 
-// start returns a node of cluster "c" on the loopback interface, not started.
-func newNode(t testing.TB, broker kafka.BrokerID, change func(*Options)) *Node {
+// newNode returns a node of cluster "c", not started.
+func (nw network) newNode(t testing.TB, broker kafka.BrokerID, change func(*Options)) *Node {
 	t.Helper()
-	l := listen(t, "127.0.0.1:0")
-	opts := Options{Self: identity(broker, 1, "c", l.Addr().String()), Listener: l}
+	l := nw.listen(t, "127.0.0.1:0")
+	opts := Options{Self: identity(broker, 1, "c", l.Addr().String()), Listener: l, Dial: nw.Dial}
 	if change != nil {
 		change(&opts)
 	}
@@ -90,9 +119,9 @@ func newNode(t testing.TB, broker kafka.BrokerID, change func(*Options)) *Node {
 }
 
 // pair returns two connected nodes.
-func pair(t *testing.T, change func(*Options)) (a, b *Node) {
+func (nw network) pair(t *testing.T, change func(*Options)) (a, b *Node) {
 	t.Helper()
-	a, b = newNode(t, 1, change), newNode(t, 2, change)
+	a, b = nw.newNode(t, 1, change), nw.newNode(t, 2, change)
 	connect(t, a, b)
 	return a, b
 }

@@ -1,6 +1,7 @@
 package peer
 
 import (
+	"net"
 	"syscall"
 	"testing"
 	"time"
@@ -18,7 +19,8 @@ func BenchmarkFrames(b *testing.B) {
 					options[i] = withFiles(b, d.NodeFiles(int32(i+1)), true)
 				}
 			}
-			x, y := newNode(b, 1, func(o *Options) { o.TLS = options[0] }), newNode(b, 2, func(o *Options) { o.TLS = options[1] })
+			nw := network{Listen: net.Listen}
+			x, y := nw.newNode(b, 1, func(o *Options) { o.TLS = options[0] }), nw.newNode(b, 2, func(o *Options) { o.TLS = options[1] })
 			received := make(chan struct{}, 1)
 			y.OnData(func(c *Conn) {
 				for {

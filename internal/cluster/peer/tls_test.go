@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"io"
 	"log/slog"
-	"net"
 	"os"
 	"path/filepath"
 	"strings"
@@ -81,10 +80,10 @@ func (b *logBuffer) await(t *testing.T, texts ...string) {
 }
 
 // secured returns a node with TLS options, which may be nil, and its log.
-func secured(t *testing.T, id kafka.BrokerID, options *TLS) (*Node, *logBuffer) {
+func (nw network) secured(t *testing.T, id kafka.BrokerID, options *TLS) (*Node, *logBuffer) {
 	t.Helper()
 	log := &logBuffer{}
-	n := newNode(t, id, func(o *Options) {
+	n := nw.newNode(t, id, func(o *Options) {
 		o.TLS, o.Logger = options, slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelWarn}))
 	})
 	n.OnData(func(c *Conn) { // returns each frame
@@ -105,49 +104,51 @@ func secured(t *testing.T, id kafka.BrokerID, options *TLS) (*Node, *logBuffer) 
 
 // TLS is enabled in a running cluster node by node: nodes of two successive modes always connect.
 func TestModes(t *testing.T) {
-	d := authority(t, clusterName)
 	modes := []string{"off", "prefer", "required"}
 	for i, dialling := range modes {
 		for j, accepting := range modes {
 			t.Run(dialling+" to "+accepting, func(t *testing.T) {
-				options := func(mode string, id int32) *TLS {
-					if mode == "off" {
-						return nil
+				onEachNetwork(t, func(t *testing.T, nw network) {
+					d := authority(t, clusterName)
+					options := func(mode string, id int32) *TLS {
+						if mode == "off" {
+							return nil
+						}
+						return withFiles(t, d.NodeFiles(id), mode == "required")
 					}
-					return withFiles(t, d.NodeFiles(id), mode == "required")
-				}
-				a, aLog := secured(t, 1, options(dialling, 1))
-				b, bLog := secured(t, 2, options(accepting, 2))
-				e := watch(a)
-				a.SetPeer(2, b.Self().Address)
-				if i-j > 1 {
-					aLog.await(t, "the remote side may run without TLS")
-					bLog.await(t, "the remote side uses TLS, but this node does not")
-					return
-				} else if j-i > 1 {
-					aLog.await(t, "broker 1 connects without TLS, but the cluster requires it")
-					bLog.await(t, "broker 1 connects without TLS, but the cluster requires it")
-					return
-				}
-				e.await(t, "up", isUp)
-				want := Stats{Encrypted: 1}
-				if i == 0 || j == 0 {
-					want = Stats{Plaintext: 1}
-				}
-				if got := a.Stats(); got != want {
-					t.Errorf("connections: %+v, want %+v", got, want)
-				}
-				c, err := a.DialData(testkit.Context(t, time.Minute), 2, Hot)
-				if err != nil {
-					t.Fatal(err)
-				}
-				defer c.Close()
-				body := bytes.Repeat([]byte("chronik"), 500_000)
-				c.EndFrame(append(c.BeginFrame(7), body...))
-				go func() { _ = c.Flush() }()
-				if f, err := c.ReadFrame(); err != nil || f.Type != 7 || !bytes.Equal(f.Body, body) {
-					t.Errorf("frame returned with %d bytes, %v", len(f.Body), err)
-				}
+					a, aLog := nw.secured(t, 1, options(dialling, 1))
+					b, bLog := nw.secured(t, 2, options(accepting, 2))
+					e := watch(a)
+					a.SetPeer(2, b.Self().Address)
+					if i-j > 1 {
+						aLog.await(t, "the remote side may run without TLS")
+						bLog.await(t, "the remote side uses TLS, but this node does not")
+						return
+					} else if j-i > 1 {
+						aLog.await(t, "broker 1 connects without TLS, but the cluster requires it")
+						bLog.await(t, "broker 1 connects without TLS, but the cluster requires it")
+						return
+					}
+					e.await(t, "up", isUp)
+					want := Stats{Encrypted: 1}
+					if i == 0 || j == 0 {
+						want = Stats{Plaintext: 1}
+					}
+					if got := a.Stats(); got != want {
+						t.Errorf("connections: %+v, want %+v", got, want)
+					}
+					c, err := a.DialData(testkit.Context(t, time.Minute), 2, Hot)
+					if err != nil {
+						t.Fatal(err)
+					}
+					defer c.Close()
+					body := bytes.Repeat([]byte("chronik"), 500_000)
+					c.EndFrame(append(c.BeginFrame(7), body...))
+					go func() { _ = c.Flush() }()
+					if f, err := c.ReadFrame(); err != nil || f.Type != 7 || !bytes.Equal(f.Body, body) {
+						t.Errorf("frame returned with %d bytes, %v", len(f.Body), err)
+					}
+				})
 			})
 		}
 	}
@@ -155,46 +156,46 @@ func TestModes(t *testing.T) {
 
 // Both nodes log why one of them is refused.
 func TestStrangersAreRefused(t *testing.T) {
-	d, other, sameNames := authority(t, clusterName), authority(t, clusterName), authority(t, "node-{id}.other.internal")
-	mixed := func(cert certs.Files, ca string) certs.Files { cert.CA = ca; return cert }
-	trusted := d.NodeFiles(1).CA
-	bundle := filepath.Join(t.TempDir(), "bundle")
-	for _, name := range []string{trusted, sameNames.NodeFiles(1).CA} {
-		text, err := os.ReadFile(name)
-		if err != nil {
-			t.Fatal(err)
+	onEachNetwork(t, func(t *testing.T, nw network) {
+		d, other, sameNames := authority(t, clusterName), authority(t, clusterName), authority(t, "node-{id}.other.internal")
+		mixed := func(cert certs.Files, ca string) certs.Files { cert.CA = ca; return cert }
+		trusted := d.NodeFiles(1).CA
+		bundle := filepath.Join(t.TempDir(), "bundle")
+		for _, name := range []string{trusted, sameNames.NodeFiles(1).CA} {
+			text, err := os.ReadFile(name)
+			if err != nil {
+				t.Fatal(err)
+			}
+			f, err := os.OpenFile(bundle, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o600)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if _, err = f.Write(text); err != nil || f.Close() != nil {
+				t.Fatal(err)
+			}
 		}
-		f, err := os.OpenFile(bundle, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o600)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if _, err = f.Write(text); err != nil || f.Close() != nil {
-			t.Fatal(err)
-		}
-	}
-	for _, c := range []struct {
-		name                string
-		stranger, member    certs.Files // of nodes 1 and 2
-		strangerLog, refuse string
-	}{
-		{"certificate of another authority", mixed(other.NodeFiles(1), trusted), d.NodeFiles(2), "certificate signed by unknown authority", "certificate signed by unknown authority"},
-		{"another cluster with its own authority", other.NodeFiles(1), d.NodeFiles(2), "certificate signed by unknown authority", "does not accept this node's certificate"},
-		{"certificate of another node", d.NodeFiles(3), d.NodeFiles(2), "does not have the name of node 1", "does not have the name of node 1, node-1.test.internal"},
-		{"certificate of a client", d.ClientFiles("alice"), d.NodeFiles(2), "CN=alice", "CN=alice"},
-		{"another cluster of the same authority", mixed(sameNames.NodeFiles(1), bundle), mixed(d.NodeFiles(2), bundle), "node-1.other.internal", "node-1.other.internal"},
-	} {
-		t.Run(c.name, func(t *testing.T) {
-			a, aLog := secured(t, 1, withFiles(t, c.stranger, true))
-			b, bLog := secured(t, 2, withFiles(t, c.member, true))
-			a.Watch(func(e Event) { t.Errorf("event %+v", e) })
+		for _, c := range []struct {
+			name                string
+			stranger, member    certs.Files // of nodes 1 and 2
+			strangerLog, refuse string
+		}{
+			{"certificate of another authority", mixed(other.NodeFiles(1), trusted), d.NodeFiles(2), "certificate signed by unknown authority", "certificate signed by unknown authority"},
+			{"another cluster with its own authority", other.NodeFiles(1), d.NodeFiles(2), "certificate signed by unknown authority", "does not accept this node's certificate"},
+			{"certificate of another node", d.NodeFiles(3), d.NodeFiles(2), "does not have the name of node 1", "does not have the name of node 1, node-1.test.internal"},
+			{"certificate of a client", d.ClientFiles("alice"), d.NodeFiles(2), "CN=alice", "CN=alice"},
+			{"another cluster of the same authority", mixed(sameNames.NodeFiles(1), bundle), mixed(d.NodeFiles(2), bundle), "node-1.other.internal", "node-1.other.internal"},
+		} {
+			a, aLog := nw.secured(t, 1, withFiles(t, c.stranger, true))
+			b, bLog := nw.secured(t, 2, withFiles(t, c.member, true))
+			a.Watch(func(e Event) { t.Errorf("%s: event %+v", c.name, e) })
 			a.SetPeer(2, b.Self().Address)
 			aLog.await(t, c.strangerLog)
 			bLog.await(t, c.refuse)
 			if _, _, err := a.CallAddress(testkit.Context(t, time.Minute), b.Self().Address, Hello, nil); err == nil {
-				t.Error("call from a stranger answered")
+				t.Errorf("%s: call from a stranger answered", c.name)
 			}
 			if s := a.Stats(); s != (Stats{}) {
-				t.Errorf("connections: %+v", s)
+				t.Errorf("%s: connections: %+v", c.name, s)
 			}
 			a.RemovePeer(2)
 			b.SetPeer(1, a.Self().Address) // the other direction
@@ -202,28 +203,31 @@ func TestStrangersAreRefused(t *testing.T) {
 				time.Sleep(time.Millisecond)
 			}
 			if n := strings.Count(bLog.String(), "level=WARN"); n > 4 {
-				t.Errorf("%d warnings:\n%s", n, bLog)
+				t.Errorf("%s: %d warnings:\n%s", c.name, n, bLog)
 			}
-		})
-	}
+			_, _ = a.stop(), b.stop()
+		}
+	})
 }
 
 // A stranger learns nothing about the node that refuses it.
 func TestRefusalHidesTheNode(t *testing.T) {
-	d := authority(t, clusterName)
-	b, _ := secured(t, 2, withFiles(t, d.NodeFiles(2), true))
-	conn, err := net.Dial("tcp", b.Self().Address)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer conn.Close()
-	who, err := introduce(conn, identity(1, 1, "", "x:1"), Control, anyBroker)
-	if err == nil || who.ClusterID != "" || who.Directory != [16]byte{} || who.Incarnation != [16]byte{} || who.Broker != anyBroker {
-		t.Errorf("got %+v, %v", who, err)
-	}
-	if rest, err := io.ReadAll(conn); len(rest) > 0 || err != nil {
-		t.Errorf("after the refusal: %q, %v", rest, err)
-	}
+	onEachNetwork(t, func(t *testing.T, nw network) {
+		d := authority(t, clusterName)
+		b, _ := nw.secured(t, 2, withFiles(t, d.NodeFiles(2), true))
+		conn, err := nw.Dial(t.Context(), "tcp", b.Self().Address)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer conn.Close()
+		who, err := introduce(conn, identity(1, 1, "", "x:1"), Control, anyBroker)
+		if err == nil || who.ClusterID != "" || who.Directory != [16]byte{} || who.Incarnation != [16]byte{} || who.Broker != anyBroker {
+			t.Errorf("got %+v, %v", who, err)
+		}
+		if rest, err := io.ReadAll(conn); len(rest) > 0 || err != nil {
+			t.Errorf("after the refusal: %q, %v", rest, err)
+		}
+	})
 }
 
 // Connections survive new certificates and a new authority, and end when their authority is

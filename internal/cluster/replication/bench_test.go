@@ -20,7 +20,7 @@ func BenchmarkProduce(b *testing.B) {
 		{1, 1, 1, 100}, {16, 1, 1, 1024}, {128, 1, 1, 1024}, {128, 64, 1, 1024}, {5, 1, 870, 1024},
 	} {
 		b.Run(fmt.Sprintf("writers=%d/partitions=%d/records=%d/size=%d", x.writers, x.partitions, x.records, x.size), func(b *testing.B) {
-			c := newRealCluster(b, 3, nil, Options{})
+			c := newSocketCluster(b, 3, Options{})
 			c.set = func(cfg *config.Config) { *cfg = *config.Default() }
 			c.meta.createTopic(realID(0).Topic, "orders", x.partitions, []int32{1, 2, 3}, nil)
 			c.start()

@@ -99,14 +99,8 @@ func TestSyncIntervalDoesNotWaitForDisk(t *testing.T) {
 // DeleteRecords returns once every in-sync replica has deleted the records, so that no election
 // brings them back. It waits for an isolated replica until that returns or is no longer in sync.
 func TestDeleteRecordsAndTheInSyncSet(t *testing.T) {
-	for _, x := range []struct {
-		name string
-		end  func(c *realCluster)
-	}{
-		{"it returns", func(c *realCluster) { c.net.setCut(address(1), address(3), false) }},
-		{"it leaves the in-sync set", func(c *realCluster) { c.meta.fence(3) }},
-	} {
-		t.Run(x.name, func(t *testing.T) {
+	for name, returns := range map[string]bool{"it returns": true, "it leaves the in-sync set": false} {
+		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := newRealCluster(t, 3, newMemnet(), Options{})
 				c.lag = time.Hour
@@ -136,7 +130,11 @@ func TestDeleteRecordsAndTheInSyncSet(t *testing.T) {
 					return
 				}
 				began := time.Now()
-				x.end(c)
+				if returns {
+					c.net.setCut(address(1), address(3), false)
+				} else {
+					c.meta.fence(3)
+				}
 				if err := <-answered; err != nil {
 					t.Errorf("%v after %v", err, time.Since(began))
 				}

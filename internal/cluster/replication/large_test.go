@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"chronik/internal/base/kafka"
 	"chronik/internal/base/vfs"
 	"chronik/internal/cluster/replica"
 )
@@ -78,55 +79,51 @@ func startFollowed(c *realCluster) (*realNode, *replica.Partition) {
 	return n, p
 }
 
-func TestLeaderDoesNotReadLargeBatches(t *testing.T) {
-	c := newRealCluster(t, 3, nil, Options{})
-	segments := cacheSegments(c)
-	defer c.stop()
-	_, p := startFollowed(c)
-	const batches = 20
-	for range batches {
-		if _, err := produce(context.Background(), p, payload(1, largeRecord, "x")); err != nil {
-			t.Fatal(err)
-		}
-	}
-	// Copies would be 40 batches. A few are read if a stalled machine makes a follower reconnect.
-	if read := segments.read.Load(); read > 4*largeRecord {
-		t.Errorf("%d bytes were read for %d batches", read, batches)
-	}
-	c.converge(realID(0))
-}
-
 // The leader does not see the bytes that it sends from a file. It must not send damaged bytes again
 // and again, because each time the connection of all partitions ends.
 func TestLeaderFindsDamageInALargeBatch(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newRealCluster(t, 3, newMemnet(), Options{})
-		segments := cacheSegments(c)
-		defer c.stop()
-		leader, p := startFollowed(c)
-		segments.damage.Store(true)
-		ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
-		defer cancel()
-		if _, err := produce(ctx, p, payload(1, largeRecord, "x")); err == nil {
-			t.Error("a damaged batch was acknowledged")
-		}
-		<-ctx.Done()
-		if leader.store.Stats().Damaged == 0 {
-			t.Error("the leader has not found the damage")
-		}
-		// One follower's second attempt may find the damage before the other has got the batch.
-		refused := false
-		for _, n := range c.ordered() {
-			end, connects := n.store.Partition(realID(0)).LogEnd(), n.streams.Stats().Connects
-			if n != leader && (end != 1 || connects > 2) {
-				t.Errorf("node %d ends at offset %d after %d connections", n.id, end, connects)
-			}
-			refused = refused || n != leader && connects == 2
-		}
-		if !refused {
-			t.Error("no follower has got the damaged bytes")
-		}
-	})
+	for _, x := range []struct {
+		name     string
+		delay    time.Duration // to and from node 3; node 2 is a millisecond away
+		connects int64         // of node 3
+	}{
+		{"both followers get the batch", time.Millisecond, 2},
+		{"one follower is too late for it", 200 * time.Millisecond, 1},
+	} {
+		t.Run(x.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := newRealCluster(t, 3, newMemnet(), Options{Limits: Limits{PartitionWindow: 1000}})
+				segments := cacheSegments(c)
+				defer c.stop()
+				leader, p := startFollowed(c)
+				c.net.setDelay(func(from, to string) time.Duration {
+					if from == address(3) || to == address(3) {
+						return x.delay
+					}
+					return time.Millisecond
+				})
+				ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
+				defer cancel()
+				// This batch fills the windows, so each follower gets the next after its own ack.
+				go func() { _, _ = produce(ctx, p, payload(1, 2000, "x")) }()
+				synctest.Wait()
+				segments.damage.Store(true)
+				if _, err := produce(ctx, p, payload(1, largeRecord, "x")); err == nil {
+					t.Error("a damaged batch was acknowledged")
+				}
+				<-ctx.Done()
+				if leader.store.Stats().Damaged == 0 {
+					t.Error("the leader has not found the damage")
+				}
+				for id, want := range map[kafka.BrokerID]int64{2: 2, 3: x.connects} {
+					n := c.nodes[id]
+					if end, connects := n.store.Partition(realID(0)).LogEnd(), n.streams.Stats().Connects; end != 2 || connects != want {
+						t.Errorf("node %d ends at offset %d after %d connections, want 2 and %d", id, end, connects, want)
+					}
+				}
+			})
+		})
+	}
 }
 
 // A follower loses power while large batches are on their way.

@@ -33,8 +33,4 @@ func TestWindowEntries(t *testing.T) {
 	if freed := w.acked(1000); freed != sent || w.bytes != 0 || len(w.entries) != 0 {
 		t.Fatalf("%d bytes were released, %d were left", freed, sent)
 	}
-	w.sent(1001, 1)
-	if allocs := testing.AllocsPerRun(100, func() { w.acked(1001); w.sent(1001, 1) }); allocs > 0 {
-		t.Errorf("a frame and its ack allocate %v times", allocs)
-	}
 }

@@ -34,9 +34,9 @@ type paces struct {
 	paused        int // seconds
 }
 
-// run lets some seconds pass in which a sync takes quiet without copies, and harm times as much
+// pass lets some seconds pass in which a sync takes quiet without copies, and harm times as much
 // longer with copies at normal pace. One in 50 takes twice as long.
-func (d *pacedDisk) run(seconds int, quiet time.Duration, c *copies, harm float64) (p paces) {
+func (d *pacedDisk) pass(seconds int, quiet time.Duration, c *copies, harm float64) (p paces) {
 	for range seconds {
 		copying := c != nil && d.pause.Load() == 0
 		for range 100 {
@@ -72,13 +72,13 @@ const quietSync = 3 * time.Millisecond
 func TestPace(t *testing.T) {
 	for _, c := range []struct{ harm, want float64 }{{0, 4}, {0.1, 2}, {0.2, 1}, {0.3, 0.67}, {0.45, 0.5}, {2, 0.5}} {
 		d := newPacedDisk()
-		d.run(30, quietSync, nil, 0)
-		if first := d.run(1, quietSync, &d.added, c.harm); first.last != d.added.slowest {
+		d.pass(30, quietSync, nil, 0)
+		if first := d.pass(1, quietSync, &d.added, c.harm); first.last != d.added.slowest {
 			t.Errorf("harm %.2f: moves begin at a pace of %.2f", c.harm, first.last)
 		}
-		d.run(100, quietSync, &d.added, c.harm)
+		d.pass(100, quietSync, &d.added, c.harm)
 		for minute := range 30 {
-			if p := d.run(60, quietSync, &d.added, c.harm); math.Abs(p.average/c.want-1) > 0.15 || p.paused > pauseReadings {
+			if p := d.pass(60, quietSync, &d.added, c.harm); math.Abs(p.average/c.want-1) > 0.15 || p.paused > pauseReadings {
 				t.Fatalf("harm %.2f, minute %d: the average pace is %.2f, want %.2f; copies paused for %d s", c.harm, minute, p.average, c.want, p.paused)
 			}
 		}
@@ -87,24 +87,24 @@ func TestPace(t *testing.T) {
 
 func TestPaceOfLaggingReplicas(t *testing.T) {
 	d := newPacedDisk()
-	d.run(50, quietSync, nil, 0)
-	if p := d.run(60, quietSync, &d.lagging, 0.3); p.average < 0.95 || p.paused > 0 {
+	d.pass(50, quietSync, nil, 0)
+	if p := d.pass(60, quietSync, &d.lagging, 0.3); p.average < 0.95 || p.paused > 0 {
 		t.Errorf("copies that delay syncs by 30%% have an average pace of %.2f, and paused for %d s", p.average, p.paused)
 	}
-	if p := d.run(200, quietSync, &d.lagging, 2); p.average > 0.35 {
+	if p := d.pass(200, quietSync, &d.lagging, 2); p.average > 0.35 {
 		t.Errorf("the average pace of copies that triple the duration of syncs is %.2f", p.average)
 	}
 }
 
 func TestPaceAfterLoadChanges(t *testing.T) {
 	d := newPacedDisk()
-	d.run(30, quietSync, nil, 0)
-	d.run(60, quietSync, &d.added, 0)
-	if p := d.run(240, 2*quietSync, &d.added, 0); p.last < 3 {
+	d.pass(30, quietSync, nil, 0)
+	d.pass(60, quietSync, &d.added, 0)
+	if p := d.pass(240, 2*quietSync, &d.added, 0); p.last < 3 {
 		t.Errorf("the pace is %.2f four minutes after the load has doubled", p.last)
 	}
-	d.run(180, quietSync, &d.added, 0.3)
-	if p := d.run(60, quietSync, &d.added, 0.3); p.average > 1 {
+	d.pass(180, quietSync, &d.added, 0.3)
+	if p := d.pass(60, quietSync, &d.added, 0.3); p.average > 1 {
 		t.Errorf("the pace is %.2f three minutes after the load has halved", p.average)
 	}
 }
@@ -113,14 +113,14 @@ func TestPaceAfterLoadChanges(t *testing.T) {
 // be measured in between.
 func TestPaceWithoutMeasurement(t *testing.T) {
 	d := newPacedDisk()
-	if p := d.run(60, quietSync, &d.added, 2); p.average < 0.99 || p.last != 1 {
+	if p := d.pass(60, quietSync, &d.added, 2); p.average < 0.99 || p.last != 1 {
 		t.Errorf("the pace is %.2f at first", p.average)
 	}
-	if p := d.run(15, quietSync, &d.added, 2); p.paused != pauseReadings || p.last != d.added.slowest {
+	if p := d.pass(15, quietSync, &d.added, 2); p.paused != pauseReadings || p.last != d.added.slowest {
 		t.Errorf("after a pause of %d s, the pace of copies that triple the duration of syncs is %.2f", p.paused, p.last)
 	}
 	d = newPacedDisk()
-	if p := d.run(150, quietSync, &d.added, 0); p.last < 3 {
+	if p := d.pass(150, quietSync, &d.added, 0); p.last < 3 {
 		t.Errorf("the pace of copies that delay nothing is %.2f after 150 s", p.last)
 	}
 }
@@ -129,18 +129,18 @@ func TestPaceWithoutMeasurement(t *testing.T) {
 func TestPaceAfterSlowSyncs(t *testing.T) {
 	for name, before := range map[string]func(*pacedDisk){
 		"one long sync": func(d *pacedDisk) {
-			d.run(20, quietSync, nil, 0)
+			d.pass(20, quietSync, nil, 0)
 			d.now.syncs.Add(time.Second)
-			d.run(5, quietSync, nil, 0)
+			d.pass(5, quietSync, nil, 0)
 		},
 		"bulk writes": func(d *pacedDisk) {
-			d.run(15, 20*quietSync, nil, 0)
-			d.run(10, quietSync, nil, 0)
+			d.pass(15, 20*quietSync, nil, 0)
+			d.pass(10, quietSync, nil, 0)
 		},
 	} {
 		d := newPacedDisk()
 		before(d)
-		if p := d.run(30, quietSync, &d.added, 0.5); p.average > 0.65 {
+		if p := d.pass(30, quietSync, &d.added, 0.5); p.average > 0.65 {
 			t.Errorf("after %s, the average pace of copies that delay syncs by half is %.2f", name, p.average)
 		}
 	}
@@ -149,7 +149,7 @@ func TestPaceAfterSlowSyncs(t *testing.T) {
 // TestPaceDuringHungSync: a sync that does not end counts, too.
 func TestPaceDuringHungSync(t *testing.T) {
 	d := newPacedDisk()
-	d.run(30, quietSync, nil, 0)
+	d.pass(30, quietSync, nil, 0)
 	before := d.now.syncs
 	for second := range 10 {
 		d.now.syncs = before

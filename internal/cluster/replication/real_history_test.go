@@ -27,8 +27,15 @@ func TestRealHistories(t *testing.T) {
 	eachSeed(t, 12, 5, func(t *testing.T, seed uint64) { newRealHistory(t, seed).run() })
 }
 
-// eachSeed runs a history for each seed, on a fake clock.
+// allSeeds is set by the build tag integration.
+var allSeeds bool
+
+// eachSeed runs a history for each seed, on a fake clock. Histories are costly, so without the tag
+// integration it runs only the first fifth.
 func eachSeed(t *testing.T, many, few uint64, run func(t *testing.T, seed uint64)) {
+	if !allSeeds {
+		many, few = many/5, many/5
+	}
 	for seed := range testkit.Seeds(t, many, few) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { run(t, seed) })

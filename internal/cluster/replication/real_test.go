@@ -25,16 +25,18 @@ import (
 
 // Real stores, replicas and connections, with metadata written by the test.
 
-// realCluster has nodes of the real packages; net is nil if they use loopback.
+// realCluster has nodes of the real packages.
 type realCluster struct {
-	t     testing.TB
-	net   *memnet
-	meta  *testMeta
-	nodes map[kafka.BrokerID]*realNode
-	o     Options
-	lag   time.Duration
-	set   func(*config.Config)
-	wrap  func(vfs.FS) vfs.FS
+	t   testing.TB
+	net *memnet
+	// listen opens the sockets of a cluster without net, whose nodes have real files.
+	listen func(network, address string) (net.Listener, error)
+	meta   *testMeta
+	nodes  map[kafka.BrokerID]*realNode
+	o      Options
+	lag    time.Duration
+	set    func(*config.Config)
+	wrap   func(vfs.FS) vfs.FS
 	// compacted means that replicas are equal only in their latest values.
 	compacted bool
 }
@@ -68,6 +70,13 @@ func newRealCluster(t testing.TB, n int, network *memnet, o Options) *realCluste
 		}
 		c.nodes[id] = node
 	}
+	return c
+}
+
+// newSocketCluster returns a cluster with real files and sockets.
+func newSocketCluster(t testing.TB, n int, o Options) *realCluster {
+	c := newRealCluster(t, n, nil, o)
+	c.listen = net.Listen
 	return c
 }
 
@@ -115,7 +124,7 @@ func (n *realNode) start() {
 		if n.dir == "/data" {
 			n.dir = t.TempDir()
 		}
-		listener, err = net.Listen("tcp", "127.0.0.1:0")
+		listener, err = n.c.listen("tcp", "127.0.0.1:0")
 		if err != nil {
 			t.Fatal(err)
 		}

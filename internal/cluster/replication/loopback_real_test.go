@@ -1,3 +1,5 @@
+//go:build integration
+
 package replication
 
 import (
@@ -11,11 +13,13 @@ import (
 	"chronik/internal/base/kafka"
 )
 
+func init() { allSeeds = true }
+
 // Real files and sockets: leaders move and connections are reset while producers run. In the end
 // the replicas are equal.
 func TestLoopback(t *testing.T) {
 	defer goleak.VerifyNone(t)
-	c := newRealCluster(t, 3, nil, Options{Limits: Limits{PartitionWindow: 100_000, CatchUpBytes: 200_000, FrameBytes: 20_000}})
+	c := newSocketCluster(t, 3, Options{Limits: Limits{PartitionWindow: 100_000, CatchUpBytes: 200_000, FrameBytes: 20_000}})
 	const partitions = 8
 	c.meta.createTopic(realID(0).Topic, "orders", partitions, []int32{1, 2, 3}, nil)
 	c.start()
@@ -50,4 +54,23 @@ func TestLoopback(t *testing.T) {
 		}
 	}
 	c.stop()
+}
+
+// The leader sends large batches with sendfile.
+func TestLeaderDoesNotReadLargeBatches(t *testing.T) {
+	c := newSocketCluster(t, 3, Options{})
+	segments := cacheSegments(c)
+	defer c.stop()
+	_, p := startFollowed(c)
+	const batches = 20
+	for range batches {
+		if _, err := produce(context.Background(), p, payload(1, largeRecord, "x")); err != nil {
+			t.Fatal(err)
+		}
+	}
+	// Copies would be 40 batches. A few are read if a stalled machine makes a follower reconnect.
+	if read := segments.read.Load(); read > 4*largeRecord {
+		t.Errorf("%d bytes were read for %d batches", read, batches)
+	}
+	c.converge(realID(0))
 }

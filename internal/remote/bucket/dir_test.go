@@ -10,6 +10,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"chronik/internal/base/clock"
@@ -84,98 +85,102 @@ func TestDirAfterPowerLoss(t *testing.T) {
 // TestDirFailures checks the kinds of the file system's errors, and that a failed sync is not taken
 // for success.
 func TestDirFailures(t *testing.T) {
-	disk := vfstest.NewMem(0)
-	if err := disk.MkdirAll("/bucket"); err != nil {
-		t.Fatal(err)
-	}
-	faulty := vfstest.NewFault(disk, clock.System{})
-	b := openMem(t, faulty)
-	for _, test := range []struct {
-		rule   vfstest.Rule
-		kind   error
-		advice string
-	}{
-		{vfstest.Rule{Op: vfstest.OpSync, Err: syscall.EIO}, ErrUnavailable, "input/output error"},
-		{vfstest.Rule{Op: vfstest.OpSyncDir, Err: syscall.EIO}, ErrUnavailable, "input/output error"},
-		{vfstest.Rule{Op: vfstest.OpWrite, Err: syscall.ENOSPC}, ErrUnavailable, "free space on the file system"},
-		{vfstest.Rule{Op: vfstest.OpCreate, Err: syscall.EACCES}, ErrNotPermitted, "allow the user that runs chronik"},
-		{vfstest.Rule{Op: vfstest.OpRename, Err: syscall.EINVAL}, ErrMisconfigured, "use a file system that can rename"},
-	} {
-		remove := faulty.Add(test.rule)
+	synctest.Test(t, func(t *testing.T) {
+		disk := vfstest.NewMem(0)
+		if err := disk.MkdirAll("/bucket"); err != nil {
+			t.Fatal(err)
+		}
+		faulty := vfstest.NewFault(disk, clock.System{})
+		b := openMem(t, faulty)
+		for _, test := range []struct {
+			rule   vfstest.Rule
+			kind   error
+			advice string
+		}{
+			{vfstest.Rule{Op: vfstest.OpSync, Err: syscall.EIO}, ErrUnavailable, "input/output error"},
+			{vfstest.Rule{Op: vfstest.OpSyncDir, Err: syscall.EIO}, ErrUnavailable, "input/output error"},
+			{vfstest.Rule{Op: vfstest.OpWrite, Err: syscall.ENOSPC}, ErrUnavailable, "free space on the file system"},
+			{vfstest.Rule{Op: vfstest.OpCreate, Err: syscall.EACCES}, ErrNotPermitted, "allow the user that runs chronik"},
+			{vfstest.Rule{Op: vfstest.OpRename, Err: syscall.EINVAL}, ErrMisconfigured, "use a file system that can rename"},
+		} {
+			remove := faulty.Add(test.rule)
+			err := b.Create(t.Context(), "a", strings.NewReader("x"), 1)
+			remove()
+			wantError(t, err, test.kind, b, "a")
+			if err != nil && !strings.Contains(err.Error(), test.advice) {
+				t.Errorf("%v; want %q", err, test.advice)
+			}
+			if err := b.Delete(t.Context(), "a"); err != nil {
+				t.Error(err)
+			}
+		}
+		if err := disk.Rename("/bucket", "/unmounted"); err != nil {
+			t.Fatal(err)
+		}
 		err := b.Create(t.Context(), "a", strings.NewReader("x"), 1)
-		remove()
-		wantError(t, err, test.kind, b, "a")
-		if err != nil && !strings.Contains(err.Error(), test.advice) {
-			t.Errorf("%v; want %q", err, test.advice)
+		wantError(t, err, ErrUnavailable, b, "a")
+		if _, e := disk.Stat("/bucket"); !errors.Is(e, fs.ErrNotExist) || !strings.Contains(err.Error(), "mount its file system") {
+			t.Errorf("%v, %v", err, e)
 		}
-		if err := b.Delete(t.Context(), "a"); err != nil {
-			t.Error(err)
-		}
-	}
-	if err := disk.Rename("/bucket", "/unmounted"); err != nil {
-		t.Fatal(err)
-	}
-	err := b.Create(t.Context(), "a", strings.NewReader("x"), 1)
-	wantError(t, err, ErrUnavailable, b, "a")
-	if _, e := disk.Stat("/bucket"); !errors.Is(e, fs.ErrNotExist) || !strings.Contains(err.Error(), "mount its file system") {
-		t.Errorf("%v, %v", err, e)
-	}
+	})
 }
 
 // TestDirVanishes takes the bucket's directory away before each call of an operation. The operation
 // is complete or names the directory as the cause, and does not create the directory again.
 func TestDirVanishes(t *testing.T) {
-	ctx := t.Context()
-	keys := []string{"a/b/1", "a/b/2", "a/c/1", "d"}
-	list := func(b Bucket, want ...string) error {
-		var found []string
-		for o, err := range b.List(ctx, "", "") {
-			if err != nil {
-				return err
+	synctest.Test(t, func(t *testing.T) {
+		ctx := t.Context()
+		keys := []string{"a/b/1", "a/b/2", "a/c/1", "d"}
+		list := func(b Bucket, want ...string) error {
+			var found []string
+			for o, err := range b.List(ctx, "", "") {
+				if err != nil {
+					return err
+				}
+				found = append(found, o.Key)
 			}
-			found = append(found, o.Key)
+			if !slices.Equal(found, want) {
+				return fmt.Errorf("found %q, want %q", found, want)
+			}
+			return nil
 		}
-		if !slices.Equal(found, want) {
-			return fmt.Errorf("found %q, want %q", found, want)
-		}
-		return nil
-	}
-	for name, test := range map[string]struct {
-		do   func(Bucket) error
-		want []string // after success
-	}{
-		"create":  {func(b Bucket) error { return b.Create(ctx, "e/f/1", strings.NewReader("x"), 1) }, append(keys, "e/f/1")},
-		"replace": {func(b Bucket) error { return b.(*dir).Replace(ctx, "d", []byte("y")) }, keys},
-		"delete":  {func(b Bucket) error { return b.Delete(ctx, keys[:3]...) }, keys[3:]},
-		"list":    {func(b Bucket) error { return list(b, keys...) }, keys},
-		"read":    {func(b Bucket) error { _, err := ReadAll(ctx, b, "a/b/1", 100); return err }, keys},
-	} {
-		for calls, vanished := 0, true; vanished; calls++ {
-			disk := vfstest.NewMem(0)
-			if err := disk.MkdirAll("/bucket"); err != nil {
-				t.Fatal(err)
-			}
-			faulty := vfstest.NewFault(disk, clock.System{})
-			b := openMem(t, faulty)
-			for _, key := range keys {
-				put(ctx, t, b, key, "x")
-			}
-			vanished = false
-			faulty.Add(vfstest.Rule{After: calls, Times: 1, Hook: func(vfstest.Operation, string) {
-				vanished = disk.Rename("/bucket", "/away") == nil
-			}})
-			err := test.do(b)
-			faulty.Clear()
-			if vanished && disk.RenameNew("/away", "/bucket") != nil {
-				t.Errorf("%s, after %d calls: the directory was created again", name, calls)
-				continue
-			}
-			if err == nil {
-				err = list(b, test.want...)
-			}
-			if err != nil && !(vanished && errors.Is(err, ErrNoDirectory) && errors.Is(err, ErrUnavailable)) {
-				t.Errorf("%s, after %d calls: %v", name, calls, err)
+		for name, test := range map[string]struct {
+			do   func(Bucket) error
+			want []string // after success
+		}{
+			"create":  {func(b Bucket) error { return b.Create(ctx, "e/f/1", strings.NewReader("x"), 1) }, append(keys, "e/f/1")},
+			"replace": {func(b Bucket) error { return b.(*dir).Replace(ctx, "d", []byte("y")) }, keys},
+			"delete":  {func(b Bucket) error { return b.Delete(ctx, keys[:3]...) }, keys[3:]},
+			"list":    {func(b Bucket) error { return list(b, keys...) }, keys},
+			"read":    {func(b Bucket) error { _, err := ReadAll(ctx, b, "a/b/1", 100); return err }, keys},
+		} {
+			for calls, vanished := 0, true; vanished; calls++ {
+				disk := vfstest.NewMem(0)
+				if err := disk.MkdirAll("/bucket"); err != nil {
+					t.Fatal(err)
+				}
+				faulty := vfstest.NewFault(disk, clock.System{})
+				b := openMem(t, faulty)
+				for _, key := range keys {
+					put(ctx, t, b, key, "x")
+				}
+				vanished = false
+				faulty.Add(vfstest.Rule{After: calls, Times: 1, Hook: func(vfstest.Operation, string) {
+					vanished = disk.Rename("/bucket", "/away") == nil
+				}})
+				err := test.do(b)
+				faulty.Clear()
+				if vanished && disk.RenameNew("/away", "/bucket") != nil {
+					t.Errorf("%s, after %d calls: the directory was created again", name, calls)
+					continue
+				}
+				if err == nil {
+					err = list(b, test.want...)
+				}
+				if err != nil && !(vanished && errors.Is(err, ErrNoDirectory) && errors.Is(err, ErrUnavailable)) {
+					t.Errorf("%s, after %d calls: %v", name, calls, err)
+				}
 			}
 		}
-	}
+	})
 }

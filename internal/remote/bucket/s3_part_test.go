@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"chronik/internal/base/clock"
@@ -41,30 +42,32 @@ func (r *pacedReader) Read(p []byte) (int, error) {
 // TestPacedContent checks that content which is read slowly is also sent slowly, instead of in
 // bursts.
 func TestPacedContent(t *testing.T) {
-	content := random(2_000_000)
-	b := openObject(t, func(w http.ResponseWriter, r *http.Request) {
-		if r.Method == http.MethodHead {
-			w.WriteHeader(http.StatusNotFound)
-			return
+	synctest.Test(t, func(t *testing.T) {
+		content := random(2_000_000)
+		b := openObject(t, func(w http.ResponseWriter, r *http.Request) {
+			if r.Method == http.MethodHead {
+				w.WriteHeader(http.StatusNotFound)
+				return
+			}
+			got, err := io.ReadAll(r.Body)
+			sum := md5.Sum(content)
+			if err != nil || !bytes.Equal(got, content) || r.Header.Get("Content-Md5") != base64.StdEncoding.EncodeToString(sum[:]) {
+				t.Errorf("the store got %d bytes, %v, with the checksum %s", len(got), err, r.Header.Get("Content-Md5"))
+			}
+		})
+		passed := &jumpingClock{}
+		b.(*s3Bucket).clock, b.(*s3Bucket).overwriting = passed, true
+		if err := b.Create(t.Context(), "fast", bytes.NewReader(content), int64(len(content))); err != nil {
+			t.Fatal(err)
 		}
-		got, err := io.ReadAll(r.Body)
-		sum := md5.Sum(content)
-		if err != nil || !bytes.Equal(got, content) || r.Header.Get("Content-Md5") != base64.StdEncoding.EncodeToString(sum[:]) {
-			t.Errorf("the store got %d bytes, %v, with the checksum %s", len(got), err, r.Header.Get("Content-Md5"))
+		if d := time.Duration(passed.passed.Load()); d > 0 {
+			t.Errorf("content that was there at once was delayed by %v", d)
+		}
+		if err := b.Create(t.Context(), "slow", &pacedReader{bytes.NewReader(content), passed}, int64(len(content))); err != nil {
+			t.Fatal(err)
+		}
+		if d := time.Duration(passed.passed.Load()); d < 3800*time.Millisecond || d > 4*time.Second {
+			t.Errorf("content that took 2 s to read was sent after %v, want nearly 4 s", d)
 		}
 	})
-	passed := &jumpingClock{}
-	b.(*s3Bucket).clock, b.(*s3Bucket).overwriting = passed, true
-	if err := b.Create(t.Context(), "fast", bytes.NewReader(content), int64(len(content))); err != nil {
-		t.Fatal(err)
-	}
-	if d := time.Duration(passed.passed.Load()); d > 0 {
-		t.Errorf("content that was there at once was delayed by %v", d)
-	}
-	if err := b.Create(t.Context(), "slow", &pacedReader{bytes.NewReader(content), passed}, int64(len(content))); err != nil {
-		t.Fatal(err)
-	}
-	if d := time.Duration(passed.passed.Load()); d < 3800*time.Millisecond || d > 4*time.Second {
-		t.Errorf("content that took 2 s to read was sent after %v, want nearly 4 s", d)
-	}
 }

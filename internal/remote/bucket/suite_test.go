@@ -12,12 +12,12 @@ import (
 	"sync"
 	"testing"
 	"testing/iotest"
+	"testing/synctest"
 	"time"
 
 	"github.com/minio/minio-go/v7"
 	"go.uber.org/goleak"
 
-	"chronik/internal/testing/testkit"
 	"chronik/internal/testing/vfstest"
 )
 
@@ -35,20 +35,22 @@ func TestDir(t *testing.T) {
 }
 
 func TestDirInMemory(t *testing.T) {
-	fsys := vfstest.NewMem(0)
-	if err := fsys.MkdirAll("/bucket"); err != nil {
-		t.Fatal(err)
-	}
-	b, err := Open(Config{URL: "file:///bucket", FS: fsys})
-	if err != nil {
-		t.Fatal(err)
-	}
-	testBucket(t, b)
+	synctest.Test(t, func(t *testing.T) {
+		fsys := vfstest.NewMem(0)
+		if err := fsys.MkdirAll("/bucket"); err != nil {
+			t.Fatal(err)
+		}
+		b, err := Open(Config{URL: "file:///bucket", FS: fsys})
+		if err != nil {
+			t.Fatal(err)
+		}
+		testBucket(t, b)
+	})
 }
 
 // testBucket checks what all kinds of buckets have in common. The bucket is empty before and after.
 func testBucket(t *testing.T, b Bucket) {
-	ctx := testkit.Context(t, 2*time.Minute)
+	ctx := t.Context()
 	for _, test := range []struct {
 		name string
 		run  func(context.Context, *testing.T, Bucket)
@@ -57,8 +59,8 @@ func testBucket(t *testing.T, b Bucket) {
 		{"replace", testReplace},
 		{"keys", testKeys}, {"cancel", testCancel},
 	} {
-		if !t.Run(test.name, func(t *testing.T) { test.run(ctx, t, b) }) {
-			return
+		if test.run(ctx, t, b); t.Failed() {
+			t.Fatalf("%s has failed", test.name)
 		}
 		for o, err := range b.List(ctx, "", "") {
 			t.Fatalf("after %s: %v, %v", test.name, o, err)
@@ -224,6 +226,7 @@ func testDownload(ctx context.Context, t *testing.T, b Bucket) {
 }
 
 func testList(ctx context.Context, t *testing.T, b Bucket) {
+	begun := time.Now()
 	keys := []string{"t/a-b", "t/a/1", "t/a/2", "t/a/b/3", "t/a0", "t/b", "t/ä", "t2", "u/ v+%"}
 	for _, key := range slices.Backward(keys) {
 		put(ctx, t, b, key, key)
@@ -246,7 +249,7 @@ func testList(ctx context.Context, t *testing.T, b Bucket) {
 				}
 			}
 			for o, err := range b.List(ctx, prefix, after) {
-				if err != nil || o.Size != int64(len(o.Key)) || time.Since(o.Modified).Abs() > time.Hour {
+				if err != nil || o.Size != int64(len(o.Key)) || o.Modified.Before(begun.Add(-time.Minute)) || o.Modified.After(time.Now().Add(time.Minute)) {
 					t.Fatalf("%+v, %v", o, err)
 				}
 				got = append(got, o.Key)

@@ -8,11 +8,13 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"net"
 	"net/http"
 	"net/http/httptrace"
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"chronik/internal/base/compat"
@@ -21,6 +23,7 @@ import (
 	"chronik/internal/cluster/metadata"
 	pb "chronik/internal/cluster/metadata/metadatapb"
 	"chronik/internal/node/api"
+	"chronik/internal/testing/sim/simnet"
 	"chronik/internal/testing/testkit"
 )
 
@@ -101,34 +104,55 @@ func three() *fakeMetadata {
 	return f
 }
 
+// site is the address of a server, and the way there.
+type site struct {
+	address string
+	dial    func(ctx context.Context, network, address string) (net.Conn, error)
+}
+
+func (n site) url(path string) string { return "http://" + n.address + path }
+
+func (n site) client() *http.Client {
+	return &http.Client{Transport: &http.Transport{DialContext: n.dial, DisableKeepAlives: true}}
+}
+
+// simulated returns a server on a simulated network, which does not run yet. It needs a bubble.
+func simulated(t *testing.T, o Options) (site, *Server) {
+	t.Helper()
+	machine := simnet.Loopback()
+	o.Addr, o.Listen, o.Logger = "127.0.0.1:0", machine.Listen, slog.New(slog.DiscardHandler)
+	s, err := New(o)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { time.Sleep(time.Second) }) // until both ends of all connections are closed
+	return site{s.Addr().String(), machine.Dial}, s
+}
+
 // serve starts a server with the metadata; nil stands for a node that is starting.
-func serve(t *testing.T, metadata *fakeMetadata) (base string, s *Server) {
+func serve(t *testing.T, metadata *fakeMetadata) (site, *Server) {
 	t.Helper()
 	var notReady error
 	if metadata == nil {
 		notReady = errors.New("waiting for voters 2 and 3")
 	}
-	s, err := New(Options{Addr: "127.0.0.1:0", Logger: slog.New(slog.DiscardHandler), Ready: func() error { return notReady }})
-	if err != nil {
-		t.Fatal(err)
-	}
+	node, s := simulated(t, Options{Ready: func() error { return notReady }})
 	if metadata != nil {
 		s.Attach(Components{NodeID: 1, Metadata: metadata})
 	}
 	testkit.Run(t, s.Run)
-	return "http://" + s.Addr().String(), s
+	return node, s
 }
 
-func getJSON(t *testing.T, url string, v any) int {
+func (n site) getJSON(t *testing.T, path string, v any) int {
 	t.Helper()
-	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
-	resp, err := client.Get(url)
+	resp, err := n.client().Get(n.url(path))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = resp.Body.Close() }()
 	if kind := resp.Header.Get("Content-Type"); kind != "application/json" {
-		t.Errorf("%s: content type %s", url, kind)
+		t.Errorf("%s: content type %s", path, kind)
 	}
 	if err := json.NewDecoder(resp.Body).Decode(v); err != nil {
 		t.Fatal(err)
@@ -137,99 +161,107 @@ func getJSON(t *testing.T, url string, v any) int {
 }
 
 func TestCluster(t *testing.T) {
-	base, _ := serve(t, three())
-	var v api.ClusterView
-	if code := getJSON(t, base+"/v1/cluster", &v); code != 200 {
-		t.Fatal(code, v)
-	}
-	if v.Controller != 2 || v.Term != 7 || v.Node != 1 || v.Offset != 4 || len(v.Voters) != 3 || v.Learners == nil || v.Topics != 1 ||
-		v.Health != (api.Health{Partitions: 3, UnderReplicated: 3}) || len(v.Brokers) != 3 {
-		t.Errorf("cluster: %+v", v)
-	}
-	down, live := v.Brokers[2], v.Brokers[0]
-	if down.State != api.StateFenced || down.Why != "broker 3: its connection was closed and a redial refused" || down.Since.UnixMilli() != 4_000_000 ||
-		down.Leads != 0 || down.Replicas != 3 || down.InSync != 0 || down.Offset != nil || !down.Voter {
-		t.Errorf("broker 3: %+v", down)
-	}
-	if live.State != api.StateLive || live.Why != "began" || live.Leads != 3 || *live.Offset != 4 || live.Endpoints[0] != (api.EndpointView{Listener: "tcp", Host: "h", Port: 9092, TLS: false}) {
-		t.Errorf("broker 1: %+v", live)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		node, _ := serve(t, three())
+		var v api.ClusterView
+		if code := node.getJSON(t, "/v1/cluster", &v); code != 200 {
+			t.Fatal(code, v)
+		}
+		if v.Controller != 2 || v.Term != 7 || v.Node != 1 || v.Offset != 4 || len(v.Voters) != 3 || v.Learners == nil || v.Topics != 1 ||
+			v.Health != (api.Health{Partitions: 3, UnderReplicated: 3}) || len(v.Brokers) != 3 {
+			t.Errorf("cluster: %+v", v)
+		}
+		down, live := v.Brokers[2], v.Brokers[0]
+		if down.State != api.StateFenced || down.Why != "broker 3: its connection was closed and a redial refused" || down.Since.UnixMilli() != 4_000_000 ||
+			down.Leads != 0 || down.Replicas != 3 || down.InSync != 0 || down.Offset != nil || !down.Voter {
+			t.Errorf("broker 3: %+v", down)
+		}
+		if live.State != api.StateLive || live.Why != "began" || live.Leads != 3 || *live.Offset != 4 || live.Endpoints[0] != (api.EndpointView{Listener: "tcp", Host: "h", Port: 9092, TLS: false}) {
+			t.Errorf("broker 1: %+v", live)
+		}
+	})
 }
 
 func TestTopics(t *testing.T) {
-	f := three()
-	for i := range 5 {
-		f.apply("made", created(fmt.Sprintf("t%d", i), 1))
-	}
-	base, _ := serve(t, f)
-	var v api.TopicsView
-	var names []string
-	for after := ""; ; after = v.Next {
-		v = api.TopicsView{}
-		if code := getJSON(t, base+"/v1/topics?limit=2&after="+after, &v); code != 200 || len(v.Topics) > 2 {
-			t.Fatal(code, v)
+	synctest.Test(t, func(t *testing.T) {
+		f := three()
+		for i := range 5 {
+			f.apply("made", created(fmt.Sprintf("t%d", i), 1))
 		}
-		for _, topic := range v.Topics {
-			names = append(names, topic.Name)
+		node, _ := serve(t, f)
+		var v api.TopicsView
+		var names []string
+		for after := ""; ; after = v.Next {
+			v = api.TopicsView{}
+			if code := node.getJSON(t, "/v1/topics?limit=2&after="+after, &v); code != 200 || len(v.Topics) > 2 {
+				t.Fatal(code, v)
+			}
+			for _, topic := range v.Topics {
+				names = append(names, topic.Name)
+			}
+			if v.Next == "" {
+				break
+			}
 		}
-		if v.Next == "" {
-			break
+		if strings.Join(names, " ") != "orders t0 t1 t2 t3 t4" {
+			t.Errorf("topics on all pages: %v", names)
 		}
-	}
-	if strings.Join(names, " ") != "orders t0 t1 t2 t3 t4" {
-		t.Errorf("topics on all pages: %v", names)
-	}
-	var d api.TopicDetail
-	if code := getJSON(t, base+"/v1/topics/orders", &d); code != 200 || len(d.Detail) != 3 || d.MinInsync != 2 || d.UnderReplicated != 3 || d.Detail[2].Leader != 1 {
-		t.Errorf("topic orders: %d %+v", code, d)
-	}
+		var d api.TopicDetail
+		if code := node.getJSON(t, "/v1/topics/orders", &d); code != 200 || len(d.Detail) != 3 || d.MinInsync != 2 || d.UnderReplicated != 3 || d.Detail[2].Leader != 1 {
+			t.Errorf("topic orders: %d %+v", code, d)
+		}
+	})
 }
 
 func TestInvalidRequests(t *testing.T) {
-	base, _ := serve(t, three())
-	for path, want := range map[string]string{
-		"/v1/topics/nope":       "404 there is no topic nope",
-		"/v1/explain/nope/0":    "404 there is no topic nope",
-		"/v1/explain/orders/7":  "404 topic orders has no partition 7, only 0 to 2",
-		"/v1/explain/orders/-1": "404 topic orders has no partition -1, only 0 to 2",
-		"/v1/explain/orders/x":  `400 "x" is not a partition number`,
-		"/v1/topics?limit=0":    "400 limit=0: want 1 to 10000",
-		"/v1/events?after=x":    "400 after=x is not a metadata offset",
-		"/v1/nothing":           "404 there is no GET /v1/nothing; see docs/reference/http.md",
-		"/v1/explain/a%2Fb/0":   `404 "a/b" is not a valid topic name`,
-	} {
-		var p api.Problem
-		if code := getJSON(t, base+path, &p); fmt.Sprint(code, " ", p.Error) != want {
-			t.Errorf("%s: %d %s, want %s", path, code, p.Error, want)
+	synctest.Test(t, func(t *testing.T) {
+		node, _ := serve(t, three())
+		for path, want := range map[string]string{
+			"/v1/topics/nope":       "404 there is no topic nope",
+			"/v1/explain/nope/0":    "404 there is no topic nope",
+			"/v1/explain/orders/7":  "404 topic orders has no partition 7, only 0 to 2",
+			"/v1/explain/orders/-1": "404 topic orders has no partition -1, only 0 to 2",
+			"/v1/explain/orders/x":  `400 "x" is not a partition number`,
+			"/v1/topics?limit=0":    "400 limit=0: want 1 to 10000",
+			"/v1/events?after=x":    "400 after=x is not a metadata offset",
+			"/v1/nothing":           "404 there is no GET /v1/nothing; see docs/reference/http.md",
+			"/v1/explain/a%2Fb/0":   `404 "a/b" is not a valid topic name`,
+		} {
+			var p api.Problem
+			if code := node.getJSON(t, path, &p); fmt.Sprint(code, " ", p.Error) != want {
+				t.Errorf("%s: %d %s, want %s", path, code, p.Error, want)
+			}
 		}
-	}
-	var catalog api.CatalogProblem
-	if code := getJSON(t, base+"/iceberg/v1/views", &catalog); code != 404 || catalog.Error.Message != "there is no /iceberg/v1/views; see docs/features/tables.md" {
-		t.Errorf("a path that the catalog does not have: %d %+v", code, catalog)
-	}
-	starting, _ := serve(t, nil)
-	for _, path := range []string{"/v1/cluster", "/v1/events"} {
-		var p api.Problem
-		if code := getJSON(t, starting+path, &p); code != 503 || p.Error != "waiting for voters 2 and 3" {
-			t.Errorf("%s while starting: %d %s", path, code, p.Error)
+		var catalog api.CatalogProblem
+		if code := node.getJSON(t, "/iceberg/v1/views", &catalog); code != 404 || catalog.Error.Message != "there is no /iceberg/v1/views; see docs/features/tables.md" {
+			t.Errorf("a path that the catalog does not have: %d %+v", code, catalog)
 		}
-	}
+		starting, _ := serve(t, nil)
+		for _, path := range []string{"/v1/cluster", "/v1/events"} {
+			var p api.Problem
+			if code := starting.getJSON(t, path, &p); code != 503 || p.Error != "waiting for voters 2 and 3" {
+				t.Errorf("%s while starting: %d %s", path, code, p.Error)
+			}
+		}
+	})
 }
 
 func TestRequestLimit(t *testing.T) {
-	base, s := serve(t, three())
-	for range requestsMax {
-		s.slots <- struct{}{}
-	}
-	var p api.Problem
-	if code := getJSON(t, base+"/v1/cluster", &p); code != 503 || !strings.Contains(p.Error, "the limit") {
-		t.Errorf("request beyond the limit: %d %s", code, p.Error)
-	}
-	<-s.slots
-	var v api.ClusterView
-	if code := getJSON(t, base+"/v1/cluster", &v); code != 200 {
-		t.Error(code)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		node, s := serve(t, three())
+		for range requestsMax {
+			s.slots <- struct{}{}
+		}
+		var p api.Problem
+		if code := node.getJSON(t, "/v1/cluster", &p); code != 503 || !strings.Contains(p.Error, "the limit") {
+			t.Errorf("request beyond the limit: %d %s", code, p.Error)
+		}
+		<-s.slots
+		var v api.ClusterView
+		if code := node.getJSON(t, "/v1/cluster", &v); code != 200 {
+			t.Error(code)
+		}
+	})
 }
 
 // sse is an open event stream.
@@ -241,23 +273,25 @@ type sse struct {
 	began string
 }
 
-func listen(t *testing.T, url, lastID string) *sse {
+func (n site) listen(t *testing.T, path, lastID string) *sse {
 	t.Helper()
-	req, err := http.NewRequest(http.MethodGet, url, nil)
+	req, err := http.NewRequest(http.MethodGet, n.url(path), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if lastID != "" {
 		req.Header.Set("Last-Event-ID", lastID)
 	}
-	resp, err := (&http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: 30 * time.Second}).Do(req)
+	client := n.client()
+	client.Timeout = 30 * time.Second
+	resp, err := client.Do(req)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = resp.Body.Close() })
 	if resp.StatusCode != 200 || resp.Header.Get("Content-Type") != "text/event-stream" {
 		body, _ := io.ReadAll(resp.Body)
-		t.Fatalf("%s: %d %s", url, resp.StatusCode, body)
+		t.Fatalf("%s: %d %s", path, resp.StatusCode, body)
 	}
 	return &sse{t, resp, bufio.NewScanner(resp.Body), ""}
 }
@@ -304,107 +338,114 @@ func (s *sse) want(events ...string) {
 }
 
 func TestEvents(t *testing.T) {
-	f := three()
-	base, _ := serve(t, f)
-	fromStart := listen(t, base+"/v1/events?after=0", "")
-	// Only the last event of an offset has an id, with which a client resumes.
-	fromStart.want(
-		"VotersChanged", "BrokerRegistered", "BrokerRegistered", "1 BrokerRegistered",
-		"TopicCreated", "PartitionAssigned", "PartitionAssigned", "2 PartitionAssigned",
-		"PartitionLeaderChanged", "3 ISRUpdated",
-		"BrokerFenced", "ISRUpdated", "ISRUpdated", "PartitionLeaderChanged", "4 ISRUpdated")
-	now := listen(t, base+"/v1/events", "")
-	f.apply("it is back", fenced(3, false))
-	fromStart.want("5 BrokerUnfenced")
-	got, v := now.next()
-	if got != "5 BrokerUnfenced" || now.began != "4 " || *v.Broker != 3 || v.Cause != "it is back" {
-		t.Errorf("event %q: %+v", got, v)
-	}
-	resumed := listen(t, base+"/v1/events?after=1", "4")
-	resumed.want("5 BrokerUnfenced")
-	// A client that has offset 6 from a node ahead of this one gets only later events.
-	ahead := listen(t, base+"/v1/events", "6")
-	f.apply("seen elsewhere", fenced(2, true))
-	f.apply("new", fenced(2, false))
-	ahead.want("7 BrokerUnfenced")
+	synctest.Test(t, func(t *testing.T) {
+		f := three()
+		node, _ := serve(t, f)
+		fromStart := node.listen(t, "/v1/events?after=0", "")
+		// Only the last event of an offset has an id, with which a client resumes.
+		fromStart.want(
+			"VotersChanged", "BrokerRegistered", "BrokerRegistered", "1 BrokerRegistered",
+			"TopicCreated", "PartitionAssigned", "PartitionAssigned", "2 PartitionAssigned",
+			"PartitionLeaderChanged", "3 ISRUpdated",
+			"BrokerFenced", "ISRUpdated", "ISRUpdated", "PartitionLeaderChanged", "4 ISRUpdated")
+		now := node.listen(t, "/v1/events", "")
+		f.apply("it is back", fenced(3, false))
+		fromStart.want("5 BrokerUnfenced")
+		got, v := now.next()
+		if got != "5 BrokerUnfenced" || now.began != "4 " || *v.Broker != 3 || v.Cause != "it is back" {
+			t.Errorf("event %q: %+v", got, v)
+		}
+		resumed := node.listen(t, "/v1/events?after=1", "4")
+		resumed.want("5 BrokerUnfenced")
+		// A client that has offset 6 from a node ahead of this one gets only later events.
+		ahead := node.listen(t, "/v1/events", "6")
+		f.apply("seen elsewhere", fenced(2, true))
+		f.apply("new", fenced(2, false))
+		ahead.want("7 BrokerUnfenced")
+	})
 }
 
 func TestEventsAfterDroppedHistory(t *testing.T) {
-	f := newFake(2)
-	f.apply("began", registered(1))
-	for range 5 {
-		f.apply("x", fenced(1, true))
-		f.apply("y", fenced(1, false))
-	}
-	f.apply("made", created("orders", 1))
-	base, _ := serve(t, f)
-	s := listen(t, base+"/v1/events?after=1", "")
-	got, v := s.next()
-	if got != "SnapshotInstalled" || *v.From != 0 || v.Offset != 12 {
-		t.Fatalf("event %q: %+v", got, v)
-	}
-	s.want("BrokerRegistered", "TopicCreated", "12 PartitionAssigned")
-	f.apply("after", fenced(1, true))
-	s.want("13 BrokerFenced")
+	synctest.Test(t, func(t *testing.T) {
+		f := newFake(2)
+		f.apply("began", registered(1))
+		for range 5 {
+			f.apply("x", fenced(1, true))
+			f.apply("y", fenced(1, false))
+		}
+		f.apply("made", created("orders", 1))
+		node, _ := serve(t, f)
+		s := node.listen(t, "/v1/events?after=1", "")
+		got, v := s.next()
+		if got != "SnapshotInstalled" || *v.From != 0 || v.Offset != 12 {
+			t.Fatalf("event %q: %+v", got, v)
+		}
+		s.want("BrokerRegistered", "TopicCreated", "12 PartitionAssigned")
+		f.apply("after", fenced(1, true))
+		s.want("13 BrokerFenced")
+	})
 }
 
 func TestCloseEndsStreams(t *testing.T) {
-	base, s := serve(t, three())
-	stream := listen(t, base+"/v1/events", "")
-	done := make(chan error, 1)
-	go func() { done <- s.Shutdown(context.Background()) }()
-	select {
-	case err := <-done:
-		if err != nil {
-			t.Error(err)
+	synctest.Test(t, func(t *testing.T) {
+		node, s := serve(t, three())
+		stream := node.listen(t, "/v1/events", "")
+		done := make(chan error, 1)
+		go func() { done <- s.Shutdown(context.Background()) }()
+		select {
+		case err := <-done:
+			if err != nil {
+				t.Error(err)
+			}
+		case <-testkit.Context(t, time.Minute).Done():
+			t.Fatal("Close waits for an event stream")
 		}
-	case <-testkit.Context(t, time.Minute).Done():
-		t.Fatal("Close waits for an event stream")
-	}
-	stream.want("the end")
+		stream.want("the end")
+	})
 }
 
 func TestStreamLimit(t *testing.T) {
-	base, s := serve(t, three())
-	s.streams.Store(streamsMax)
-	var p api.Problem
-	if code := getJSON(t, base+"/v1/events", &p); code != 503 {
-		t.Error(code)
-	}
-	s.streams.Store(streamsMax - 1)
-	stream := listen(t, base+"/v1/events", "")
-	_ = stream.resp.Body.Close()
-	testkit.Eventually(t, "the stream of a disconnected client no longer counts", func() bool { return s.streams.Load() == streamsMax-1 })
+	synctest.Test(t, func(t *testing.T) {
+		node, s := serve(t, three())
+		s.streams.Store(streamsMax)
+		var p api.Problem
+		if code := node.getJSON(t, "/v1/events", &p); code != 503 {
+			t.Error(code)
+		}
+		s.streams.Store(streamsMax - 1)
+		stream := node.listen(t, "/v1/events", "")
+		_ = stream.resp.Body.Close()
+		testkit.Eventually(t, "the stream of a disconnected client no longer counts", func() bool { return s.streams.Load() == streamsMax-1 })
+	})
 }
 
 // The write deadline of a request must not apply to the next request on the connection.
 func TestDeadlineIsPerRequest(t *testing.T) {
-	testkit.Paced(t, 100*time.Millisecond, func(limit time.Duration) error {
-		base, s := serve(t, three())
-		s.answerMax = limit
-		client := &http.Client{Transport: &http.Transport{MaxConnsPerHost: 1}}
+	synctest.Test(t, func(t *testing.T) {
+		node, s := serve(t, three())
+		client := &http.Client{Transport: &http.Transport{DialContext: node.dial, MaxConnsPerHost: 1}}
 		defer client.CloseIdleConnections()
+		s.answerMax = 100 * time.Millisecond
 		for i, path := range []string{"/v1/cluster", "/v1/cluster", "/metrics"} {
 			reused := false
 			ctx := httptrace.WithClientTrace(t.Context(), &httptrace.ClientTrace{GotConn: func(info httptrace.GotConnInfo) { reused = info.Reused }})
-			req, err := http.NewRequestWithContext(ctx, http.MethodGet, base+path, nil)
+			req, err := http.NewRequestWithContext(ctx, http.MethodGet, node.url(path), nil)
 			if err != nil {
-				return err
+				t.Fatal(err)
 			}
 			resp, err := client.Do(req)
 			if err != nil {
-				return fmt.Errorf("%s (on a reused connection: %v): %w", path, reused, err)
+				t.Fatalf("%s (on a reused connection: %v): %v", path, reused, err)
 			}
 			_, err = io.Copy(io.Discard, resp.Body)
 			_ = resp.Body.Close()
 			if err != nil {
-				return fmt.Errorf("%s: %w", path, err)
+				t.Fatalf("%s: %v", path, err)
 			}
 			if !reused && i > 0 { // the client retries on another connection if one breaks
-				return fmt.Errorf("%s: the connection was closed at the deadline of the previous request", path)
+				t.Fatalf("%s: the connection was closed at the deadline of the previous request", path)
 			}
-			time.Sleep(3 * limit)
+			time.Sleep(3 * s.answerMax)
 		}
-		return nil
 	})
 }

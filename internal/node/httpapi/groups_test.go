@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"chronik/internal/base/kafka"
@@ -40,34 +41,36 @@ func (fakeGroups) Views(context.Context) []group.View {
 func (fakeGroups) Rebalances() group.Rebalances { return group.Rebalances{} }
 
 func TestGroups(t *testing.T) {
-	starting, _ := serve(t, nil)
-	var p api.Problem
-	if code := getJSON(t, starting+"/v1/groups", &p); code != 503 {
-		t.Errorf("before the node serves: %d %s", code, p.Error)
-	}
-	f := three()
-	f.apply("first group", created(kafka.OffsetsTopic, 1))
-	base, s := serve(t, f)
-	s.Attach(Components{NodeID: 1, Metadata: f, Groups: fakeGroups{}})
-	var list api.GroupList
-	if code := getJSON(t, base+"/v1/groups", &list); code != 200 || list.Node != 1 || len(list.Groups) != 1 ||
-		list.Groups[0] != (api.GroupRow{Group: "a/b", Type: "classic", State: "Stable", Epoch: 4, Members: 1}) {
-		t.Errorf("list of groups: %d %+v", code, list)
-	}
-	var g api.GroupView
-	if code := getJSON(t, base+"/v1/groups/a%2Fb", &g); code != 200 || g.Group != "a/b" || g.Epoch != 4 || len(g.MemberRows) != 1 || len(g.History) != 1 || g.History[0].Took != 0.25 {
-		t.Errorf("group a/b: %d %+v", code, g)
-	}
-	for path, want := range map[string]string{
-		"/v1/groups/theirs": "421 the coordinator of group theirs is node 3: send the request there",
-		"/v1/groups/orphan": "503 group orphan has no coordinator at the moment",
-		"/v1/groups/nope":   "404 there is no group nope",
-	} {
+	synctest.Test(t, func(t *testing.T) {
+		starting, _ := serve(t, nil)
 		var p api.Problem
-		if code := getJSON(t, base+path, &p); fmt.Sprint(code, " ", p.Error) != want {
-			t.Errorf("%s: %d %s, want %s", path, code, p.Error, want)
+		if code := starting.getJSON(t, "/v1/groups", &p); code != 503 {
+			t.Errorf("before the node serves: %d %s", code, p.Error)
 		}
-	}
+		f := three()
+		f.apply("first group", created(kafka.OffsetsTopic, 1))
+		node, s := serve(t, f)
+		s.Attach(Components{NodeID: 1, Metadata: f, Groups: fakeGroups{}})
+		var list api.GroupList
+		if code := node.getJSON(t, "/v1/groups", &list); code != 200 || list.Node != 1 || len(list.Groups) != 1 ||
+			list.Groups[0] != (api.GroupRow{Group: "a/b", Type: "classic", State: "Stable", Epoch: 4, Members: 1}) {
+			t.Errorf("list of groups: %d %+v", code, list)
+		}
+		var g api.GroupView
+		if code := node.getJSON(t, "/v1/groups/a%2Fb", &g); code != 200 || g.Group != "a/b" || g.Epoch != 4 || len(g.MemberRows) != 1 || len(g.History) != 1 || g.History[0].Took != 0.25 {
+			t.Errorf("group a/b: %d %+v", code, g)
+		}
+		for path, want := range map[string]string{
+			"/v1/groups/theirs": "421 the coordinator of group theirs is node 3: send the request there",
+			"/v1/groups/orphan": "503 group orphan has no coordinator at the moment",
+			"/v1/groups/nope":   "404 there is no group nope",
+		} {
+			var p api.Problem
+			if code := node.getJSON(t, path, &p); fmt.Sprint(code, " ", p.Error) != want {
+				t.Errorf("%s: %d %s, want %s", path, code, p.Error, want)
+			}
+		}
+	})
 }
 
 func TestLag(t *testing.T) {

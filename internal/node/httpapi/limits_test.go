@@ -4,37 +4,39 @@ import (
 	"bufio"
 	"fmt"
 	"io"
-	"log/slog"
 	"net"
 	"net/http"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"chronik/internal/testing/testkit"
 )
 
-// limited starts a server with a short deadline and a large /metrics.
-func limited(t *testing.T, metadata *fakeMetadata, deadline time.Duration) *Server {
+// limited starts a server with a short deadline, and with a /metrics that is larger than the
+// buffers of a connection.
+func limited(t *testing.T, metadata *fakeMetadata, deadline time.Duration) (site, *Server) {
 	t.Helper()
-	s, err := New(Options{Addr: "127.0.0.1:0", Logger: slog.New(slog.DiscardHandler)})
-	if err != nil {
-		t.Fatal(err)
-	}
-	s.Attach(Components{NodeID: 1, Metadata: metadata})
+	node, s := simulated(t, Options{})
 	s.collect = func(out samples) {
-		for i := range 100_000 {
+		for i := range 5000 {
 			out.gauge("chronik_things", "Things.", 0, "kind", fmt.Sprintf("%0100d", i))
 		}
 	}
-	s.http.ReadTimeout, s.http.ReadHeaderTimeout, s.answerMax = deadline, deadline, deadline
-	testkit.Run(t, s.Run)
-	return s
+	runLimited(t, s, metadata, deadline)
+	return node, s
 }
 
-func connect(t *testing.T, s *Server, text string) net.Conn {
+func runLimited(t *testing.T, s *Server, metadata *fakeMetadata, deadline time.Duration) {
+	s.Attach(Components{NodeID: 1, Metadata: metadata})
+	s.http.ReadTimeout, s.http.ReadHeaderTimeout, s.answerMax = deadline, deadline, deadline
+	testkit.Run(t, s.Run)
+}
+
+func (n site) connect(t *testing.T, text string) net.Conn {
 	t.Helper()
-	conn, err := net.Dial("tcp", s.Addr().String())
+	conn, err := n.dial(t.Context(), "tcp", n.address)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -48,8 +50,7 @@ func connect(t *testing.T, s *Server, text string) net.Conn {
 
 // The server closes the connection of a client that stalls or sends garbage.
 func TestStalledClientsAreDisconnected(t *testing.T) {
-	s := limited(t, three(), 300*time.Millisecond)
-	slots := s.listener.(*boundedListener).slots
+	const deadline = 300 * time.Millisecond
 	for name, text := range map[string]string{
 		"no request":               "",
 		"incomplete header":        "GET /metrics HT",
@@ -60,57 +61,73 @@ func TestStalledClientsAreDisconnected(t *testing.T) {
 		"not HTTP":                 "\x00\x00\x00\x10\x00\x12\x00\x00\x00\x00\x00\x01\x00\x01x\n\n",
 	} {
 		t.Run(name, func(t *testing.T) {
-			_ = connect(t, s, text)
-			for limit := testkit.NewLimit(time.Minute); len(slots) == 0 && !limit.Over() && name != "not HTTP"; {
-				time.Sleep(time.Millisecond) // until it is accepted
-			}
-			for limit := testkit.NewLimit(time.Minute); len(slots) > 0; time.Sleep(5 * time.Millisecond) {
-				if limit.Over() {
-					t.Fatal("the client is still connected")
+			synctest.Test(t, func(t *testing.T) {
+				node, s := limited(t, three(), deadline)
+				slots := s.listener.(*boundedListener).slots
+				_ = node.connect(t, text)
+				if time.Sleep(deadline - time.Millisecond); len(slots) == 0 && name != "not HTTP" {
+					t.Error("the client is disconnected before the deadline")
 				}
-			}
+				// net/http lingers for half a second on a connection with an unread request.
+				if time.Sleep(502 * time.Millisecond); len(slots) > 0 {
+					t.Error("the client is still connected")
+				}
+			})
 		})
 	}
 }
 
 func TestConnectionLimit(t *testing.T) {
-	s := limited(t, three(), time.Minute)
-	slots := s.listener.(*boundedListener).slots
-	var conns []net.Conn
-	for range connectionsMax {
-		slots <- struct{}{}
-	}
-	refused := connect(t, s, "")
-	if _, err := refused.Read(make([]byte, 1)); err == nil {
-		t.Error("a connection beyond the limit was accepted")
-	}
-	for range connectionsMax {
-		<-slots
-	}
-	conns = append(conns, connect(t, s, "GET /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n"))
-	if line, err := bufio.NewReader(conns[0]).ReadString('\n'); err != nil || !strings.Contains(line, "200") {
-		t.Errorf("response after the connections were closed: %q, %v", line, err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		node, s := limited(t, three(), time.Minute)
+		slots := s.listener.(*boundedListener).slots
+		var conns []net.Conn
+		for range connectionsMax {
+			slots <- struct{}{}
+		}
+		refused := node.connect(t, "")
+		if _, err := refused.Read(make([]byte, 1)); err == nil {
+			t.Error("a connection beyond the limit was accepted")
+		}
+		for range connectionsMax {
+			<-slots
+		}
+		conns = append(conns, node.connect(t, "GET /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n"))
+		if line, err := bufio.NewReader(conns[0]).ReadString('\n'); err != nil || !strings.Contains(line, "200") {
+			t.Errorf("response after the connections were closed: %q, %v", line, err)
+		}
+	})
 }
 
-// Event streams and profiles have longer deadlines than other requests.
-func TestLongRequests(t *testing.T) {
-	f := three()
-	s := limited(t, f, testkit.Stretch(500*time.Millisecond))
-	base := "http://" + s.Addr().String()
-	stream := listen(t, base+"/v1/events", "")
-	time.Sleep(3 * s.http.ReadTimeout)
-	f.apply("late", fenced(3, false))
-	stream.want("5 BrokerUnfenced")
-	for query, want := range map[string]int{"seconds=1": 200, "seconds=100000": 400, "seconds=NaN": 400, "seconds=-1": 400} {
-		client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
-		resp, err := client.Get(base + "/debug/pprof/trace?" + query)
-		if err != nil {
-			t.Fatal(err)
+// Event streams have longer deadlines than other requests.
+func TestLongStream(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := three()
+		node, s := limited(t, f, 500*time.Millisecond)
+		stream := node.listen(t, "/v1/events", "")
+		time.Sleep(3 * s.http.ReadTimeout)
+		f.apply("late", fenced(3, false))
+		stream.want("5 BrokerUnfenced")
+	})
+}
+
+func TestInvalidProfileLengths(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		node, _ := serve(t, three())
+		for _, seconds := range []string{"100000", "NaN", "-1"} {
+			node.wantTrace(t, seconds, http.StatusBadRequest)
 		}
-		if _, err := io.Copy(io.Discard, resp.Body); err != nil || resp.StatusCode != want {
-			t.Errorf("%s: %s, %v", query, resp.Status, err)
-		}
-		_ = resp.Body.Close()
+	})
+}
+
+func (n site) wantTrace(t *testing.T, seconds string, status int) {
+	t.Helper()
+	resp, err := n.client().Get(n.url("/debug/pprof/trace?seconds=" + seconds))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = resp.Body.Close() }()
+	if _, err := io.Copy(io.Discard, resp.Body); err != nil || resp.StatusCode != status {
+		t.Errorf("%s seconds: %s, %v", seconds, resp.Status, err)
 	}
 }

@@ -5,86 +5,86 @@ import (
 	"errors"
 	"io"
 	"log/slog"
-	"net/http"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"go.uber.org/goleak"
 
+	"chronik/internal/testing/sim/simnet"
 	"chronik/internal/testing/testkit"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 func TestServer(t *testing.T) {
-	notReady := errors.New("not ready: opening partitions")
-	s, err := New(Options{Addr: "127.0.0.1:0", Version: "1.2.3", Logger: slog.New(slog.DiscardHandler),
-		Ready: func() error { return notReady }, InSync: func() error { return errors.New("catching up") }})
-	if err != nil {
-		t.Fatal(err)
-	}
-	s.collect = func(out samples) {
-		out.gauge("chronik_things", "Things.", 7, "kind", "red")
-		out.counter("chronik_done_total", "Done.", 3)
-		out.histogram("chronik_seconds", "Time.", []float64{0.1, 1}, []int64{2, 0, 5}, 9)
-	}
-	testkit.Run(t, s.Run)
-	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
-	get := func(path string) (int, string) {
-		t.Helper()
-		resp, err := client.Get("http://" + s.Addr().String() + path)
-		if err != nil {
-			t.Fatal(err)
+	synctest.Test(t, func(t *testing.T) {
+		notReady := errors.New("not ready: opening partitions")
+		node, s := simulated(t, Options{Version: "1.2.3",
+			Ready: func() error { return notReady }, InSync: func() error { return errors.New("catching up") }})
+		s.collect = func(out samples) {
+			out.gauge("chronik_things", "Things.", 7, "kind", "red")
+			out.counter("chronik_done_total", "Done.", 3)
+			out.histogram("chronik_seconds", "Time.", []float64{0.1, 1}, []int64{2, 0, 5}, 9)
 		}
-		defer func() { _ = resp.Body.Close() }()
-		body, err := io.ReadAll(resp.Body)
-		if err != nil {
-			t.Fatal(err)
+		testkit.Run(t, s.Run)
+		get := func(path string) (int, string) {
+			t.Helper()
+			resp, err := node.client().Get(node.url(path))
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer func() { _ = resp.Body.Close() }()
+			body, err := io.ReadAll(resp.Body)
+			if err != nil {
+				t.Fatal(err)
+			}
+			return resp.StatusCode, string(body)
 		}
-		return resp.StatusCode, string(body)
-	}
-	if code, body := get("/readyz"); code != 503 || !strings.Contains(body, "opening partitions") {
-		t.Errorf("readyz: %d %q", code, body)
-	}
-	notReady = nil
-	for query, want := range map[string]int{"replicas=in-sync": 503, "replicas=insync": 400, "replicas=": 400, "verbose": 200,
-		"file=applied": 200, "file=aplied": 400, "file=applied&replicas=in-sync": 503} {
-		if code, body := get("/readyz?" + query); code != want {
-			t.Errorf("%s: %d %q", query, code, body)
+		if code, body := get("/readyz"); code != 503 || !strings.Contains(body, "opening partitions") {
+			t.Errorf("readyz: %d %q", code, body)
 		}
-	}
-	for path, want := range map[string]string{"/readyz": "ready", "/healthz": "healthy", "/": "/metrics", "/debug/pprof/": "goroutine"} {
-		if code, body := get(path); code != 200 || !strings.Contains(body, want) {
-			t.Errorf("%s: %d %q", path, code, body)
+		notReady = nil
+		for query, want := range map[string]int{"replicas=in-sync": 503, "replicas=insync": 400, "replicas=": 400, "verbose": 200,
+			"file=applied": 200, "file=aplied": 400, "file=applied&replicas=in-sync": 503} {
+			if code, body := get("/readyz?" + query); code != want {
+				t.Errorf("%s: %d %q", query, code, body)
+			}
 		}
-	}
-	code, body := get("/metrics")
-	if code != 200 {
-		t.Errorf("metrics: %d %s", code, body)
-	}
-	for _, want := range []string{
-		`chronik_things{kind="red"} 7`, "chronik_done_total 3", `chronik_info{version="1.2.3"} 1`, "go_goroutines", "process_resident_memory_bytes",
-		`chronik_seconds_bucket{le="0.1"} 2`, `chronik_seconds_bucket{le="1"} 2`, `chronik_seconds_bucket{le="+Inf"} 7`, "chronik_seconds_sum 9",
-	} {
-		if !strings.Contains(body, want+"\n") && !strings.Contains(body, want+" ") {
-			t.Errorf("metrics lack %q:\n%s", want, body)
+		for path, want := range map[string]string{"/readyz": "ready", "/healthz": "healthy", "/": "/metrics", "/debug/pprof/": "goroutine"} {
+			if code, body := get(path); code != 200 || !strings.Contains(body, want) {
+				t.Errorf("%s: %d %q", path, code, body)
+			}
 		}
-	}
-	if code, _ := get("/nothing"); code != 404 {
-		t.Errorf("unknown path: %d", code)
-	}
-	if err := s.Shutdown(context.Background()); err != nil {
-		t.Error(err)
-	}
+		code, body := get("/metrics")
+		if code != 200 {
+			t.Errorf("metrics: %d %s", code, body)
+		}
+		for _, want := range []string{
+			`chronik_things{kind="red"} 7`, "chronik_done_total 3", `chronik_info{version="1.2.3"} 1`, "go_goroutines", "process_resident_memory_bytes",
+			`chronik_seconds_bucket{le="0.1"} 2`, `chronik_seconds_bucket{le="1"} 2`, `chronik_seconds_bucket{le="+Inf"} 7`, "chronik_seconds_sum 9",
+		} {
+			if !strings.Contains(body, want+"\n") && !strings.Contains(body, want+" ") {
+				t.Errorf("metrics lack %q:\n%s", want, body)
+			}
+		}
+		if code, _ := get("/nothing"); code != 404 {
+			t.Errorf("unknown path: %d", code)
+		}
+		if err := s.Shutdown(context.Background()); err != nil {
+			t.Error(err)
+		}
+	})
 }
 
 func TestPortInUse(t *testing.T) {
-	first, err := New(Options{Addr: "127.0.0.1:0", Logger: slog.New(slog.DiscardHandler)})
+	machine := simnet.Loopback()
+	first, err := New(Options{Addr: "127.0.0.1:0", Listen: machine.Listen, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = first.Shutdown(context.Background()) }()
-	if _, err := New(Options{Addr: first.Addr().String(), Logger: slog.New(slog.DiscardHandler)}); err == nil || !strings.Contains(err.Error(), first.Addr().String()) {
+	if _, err := New(Options{Addr: first.Addr().String(), Listen: machine.Listen, Logger: slog.New(slog.DiscardHandler)}); err == nil || !strings.Contains(err.Error(), first.Addr().String()) {
 		t.Errorf("%v does not name the address", err)
 	}
 }

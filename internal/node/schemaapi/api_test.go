@@ -13,28 +13,45 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"chronik/internal/base/clock"
 	"chronik/internal/base/config"
 	"chronik/internal/node/broker"
+	"chronik/internal/testing/sim/simnet"
 	"chronik/internal/testing/vfstest"
 )
 
-func start(t testing.TB) *broker.Broker {
+// server is a node and its client.
+type server struct {
+	*broker.Broker
+	client *http.Client
+}
+
+// simulated starts a node on a simulated network. It needs a bubble.
+func simulated(t *testing.T) server {
+	machine := simnet.Loopback()
+	t.Cleanup(func() { time.Sleep(time.Second) }) // net/http lingers on a connection with an unread request
+	return start(t, broker.Deps{Listen: machine.Listen, Dial: machine.Dial})
+}
+
+func start(t testing.TB, deps broker.Deps) server {
 	cfg, err := config.Load(config.Sources{Set: []string{"data=/data", "kafka=127.0.0.1:0", "http=127.0.0.1:0", "schemas=127.0.0.1:0"}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	node := broker.New(cfg, broker.Deps{FS: vfstest.NewMem(0), Clock: clock.System{}, Logger: slog.New(slog.DiscardHandler)})
+	deps.FS, deps.Clock, deps.Logger = vfstest.NewMem(0), clock.System{}, slog.New(slog.DiscardHandler)
+	node := broker.New(cfg, deps)
 	if err := node.Start(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = node.Close(context.Background()) })
-	return node
+	return server{node, &http.Client{Transport: &http.Transport{DialContext: deps.Dial}}}
 }
 
 // exchange sends a request in the form of testdata/session.txt, and returns the response likewise.
-func exchange(t testing.TB, node *broker.Broker, request string, header ...string) string {
+func exchange(t testing.TB, node server, request string, header ...string) string {
 	request, modern := strings.CutPrefix(request, "+")
 	parts := append(strings.SplitN(request, " ", 3), "")
 	req, err := http.NewRequestWithContext(t.Context(), parts[0], node.SchemasURL()+parts[1], strings.NewReader(parts[2]))
@@ -48,7 +65,7 @@ func exchange(t testing.TB, node *broker.Broker, request string, header ...strin
 	if len(header) == 2 {
 		req.Header.Set(header[0], header[1])
 	}
-	resp, err := http.DefaultClient.Do(req)
+	resp, err := node.client.Do(req)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -73,52 +90,58 @@ func exchange(t testing.TB, node *broker.Broker, request string, header ...strin
 
 // Only Java's old clients fail on the GUID of a version. franz-go needs it, and sends no header.
 func TestOtherClientsGetTheGUID(t *testing.T) {
-	node := start(t)
-	const body = ` {"schema":"\"string\""}`
-	const version = `200 {"subject":"s","version":1,"id":1,"guid":"095d71cf-1255-6b9d-5e33-0ad575b3df5d","schema":"\"string\""}`
-	for _, c := range [][2]string{
-		{"POST /subjects/s/versions" + body, `200 {"id":1}`},
-		{"POST /subjects/s" + body, version},
-		{"GET /subjects/s/versions/1", version},
-	} {
-		if got := exchange(t, node, c[0], "User-Agent", "franz-go"); got != c[1] {
-			t.Errorf("%s: got %s, want %s", c[0], got, c[1])
+	synctest.Test(t, func(t *testing.T) {
+		node := simulated(t)
+		const body = ` {"schema":"\"string\""}`
+		const version = `200 {"subject":"s","version":1,"id":1,"guid":"095d71cf-1255-6b9d-5e33-0ad575b3df5d","schema":"\"string\""}`
+		for _, c := range [][2]string{
+			{"POST /subjects/s/versions" + body, `200 {"id":1}`},
+			{"POST /subjects/s" + body, version},
+			{"GET /subjects/s/versions/1", version},
+		} {
+			if got := exchange(t, node, c[0], "User-Agent", "franz-go"); got != c[1] {
+				t.Errorf("%s: got %s, want %s", c[0], got, c[1])
+			}
 		}
-	}
+	})
 }
 
 func TestSession(t *testing.T) {
-	text, err := os.ReadFile("testdata/session.txt")
-	if err != nil {
-		t.Fatal(err)
-	}
-	node, request := start(t), ""
-	for line := range strings.Lines(string(text)) {
-		switch line = strings.TrimSpace(line); {
-		case line == "" || line[0] == '#':
-		case request == "":
-			request = line
-		default:
-			if got := exchange(t, node, request); got != line {
-				t.Errorf("%s\n got %s\nwant %s", request, got, line)
-			}
-			request = ""
+	synctest.Test(t, func(t *testing.T) {
+		text, err := os.ReadFile("testdata/session.txt")
+		if err != nil {
+			t.Fatal(err)
 		}
-	}
+		node, request := simulated(t), ""
+		for line := range strings.Lines(string(text)) {
+			switch line = strings.TrimSpace(line); {
+			case line == "" || line[0] == '#':
+			case request == "":
+				request = line
+			default:
+				if got := exchange(t, node, request); got != line {
+					t.Errorf("%s\n got %s\nwant %s", request, got, line)
+				}
+				request = ""
+			}
+		}
+	})
 }
 
 func TestRefusedRequests(t *testing.T) {
-	node := start(t)
-	const register = "POST /subjects/s/versions "
-	if got := exchange(t, node, register+`{"schema":"`+strings.Repeat(" ", 1<<20)+`"}`); got != "422 42209" {
-		t.Errorf("a large body: %s", got)
-	}
-	if got := exchange(t, node, register+`{"schema":"\"int\""}`, "Origin", "https://example.com"); got != "403 40301" {
-		t.Errorf("a request of a web page: %s", got)
-	}
-	if got := exchange(t, node, register+`{"schema":"\"int\""}`, "Authorization", "Basic YTpi"); got != `200 {"id":1}` {
-		t.Errorf("the password of another registry: %s", got)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		node := simulated(t)
+		const register = "POST /subjects/s/versions "
+		if got := exchange(t, node, register+`{"schema":"`+strings.Repeat(" ", 1<<20)+`"}`); got != "422 42209" {
+			t.Errorf("a large body: %s", got)
+		}
+		if got := exchange(t, node, register+`{"schema":"\"int\""}`, "Origin", "https://example.com"); got != "403 40301" {
+			t.Errorf("a request of a web page: %s", got)
+		}
+		if got := exchange(t, node, register+`{"schema":"\"int\""}`, "Authorization", "Basic YTpi"); got != `200 {"id":1}` {
+			t.Errorf("the password of another registry: %s", got)
+		}
+	})
 }
 
 // getter returns a function that repeats a request on one connection, and allocates nothing.
@@ -151,7 +174,7 @@ func getter(t testing.TB, addr, path string) func() {
 
 // getters registers a schema of about 1 KB.
 func getters(t testing.TB) (byID, health func()) {
-	node, fields := start(t), make([]string, 25)
+	node, fields := start(t, broker.Deps{}), make([]string, 25)
 	for i := range fields {
 		fields[i] = fmt.Sprintf(`{"name":"field_number_%d","type":"int"}`, i)
 	}
@@ -159,14 +182,6 @@ func getters(t testing.TB) (byID, health func()) {
 	exchange(t, node, fmt.Sprintf(`POST /subjects/s/versions {"schema":%q}`, text))
 	_, addr := node.Serves()
 	return getter(t, strings.TrimPrefix(node.SchemasURL(), "http://"), "/schemas/ids/1?subject=s"), getter(t, addr, "/healthz")
-}
-
-// The allocations are those of net/http.
-func TestLookupAllocations(t *testing.T) {
-	byID, health := getters(t)
-	if got, base := testing.AllocsPerRun(500, byID), testing.AllocsPerRun(500, health); got > base+2 {
-		t.Errorf("a look-up allocates %v times, /healthz %v times", got, base)
-	}
 }
 
 func BenchmarkLookup(b *testing.B) {

@@ -54,25 +54,27 @@ func loginAs(ctx context.Context, s *Session, who scram.Auth) (lifetime time.Dur
 }
 
 func TestDelegationRefused(t *testing.T) {
-	u := &users{metadata.Empty()}
-	valid, expired := u.delegate("valid", "alice", time.Hour), u.delegate("expired", "alice", -time.Second)
-	for _, tc := range []struct {
-		secret config.Secret
-		who    scram.Auth
-		reason string
-	}{
-		{"", valid, "tokens are off"},
-		{"other", valid, "another delegation.token.secret.key"},
-		{"key", expired, "unknown or expired"},
-		{"key", scram.Auth{User: "valid", Pass: expired.Pass, IsToken: true}, "wrong password"},
-		{"key", scram.Auth{User: "valid", Pass: valid.Pass}, "unknown user"},
-		{"key", scram.Auth{User: "alice", Pass: "secret", IsToken: true}, "unknown or expired"},
-	} {
-		_, err := loginAs(t.Context(), u.lagging(tc.secret), tc.who)
-		if f, ok := errors.AsType[*Failure](err); !ok || !strings.Contains(f.Reason, tc.reason) || f.Answer != wrongCredentials {
-			t.Errorf("%v, want %s", err, tc.reason)
+	synctest.Test(t, func(t *testing.T) {
+		u := &users{metadata.Empty()}
+		valid, expired := u.delegate("valid", "alice", time.Hour), u.delegate("expired", "alice", -time.Second)
+		for _, tc := range []struct {
+			secret config.Secret
+			who    scram.Auth
+			reason string
+		}{
+			{"", valid, "tokens are off"},
+			{"other", valid, "another delegation.token.secret.key"},
+			{"key", expired, "unknown or expired"},
+			{"key", scram.Auth{User: "valid", Pass: expired.Pass, IsToken: true}, "wrong password"},
+			{"key", scram.Auth{User: "valid", Pass: valid.Pass}, "unknown user"},
+			{"key", scram.Auth{User: "alice", Pass: "secret", IsToken: true}, "unknown or expired"},
+		} {
+			_, err := loginAs(t.Context(), u.lagging(tc.secret), tc.who)
+			if f, ok := errors.AsType[*Failure](err); !ok || !strings.Contains(f.Reason, tc.reason) || f.Answer != wrongCredentials {
+				t.Errorf("%v, want %s", err, tc.reason)
+			}
 		}
-	}
+	})
 }
 
 func TestDelegationSession(t *testing.T) {

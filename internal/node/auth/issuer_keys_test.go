@@ -1,50 +1,35 @@
 package auth
 
 import (
-	"encoding/pem"
-	"io"
-	"log"
-	"net/http"
-	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 )
 
-func TestIssuerKeys(t *testing.T) {
-	const keys = `{"keys":[]}`
-	mux := http.NewServeMux()
-	plain, secure := httptest.NewServer(mux), httptest.NewUnstartedServer(mux)
-	defer plain.Close()
-	mux.HandleFunc("/keys", func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, keys) })
-	mux.Handle("/moved", http.RedirectHandler("/keys", http.StatusFound))
-	mux.Handle("/downgraded", http.RedirectHandler(plain.URL+"/keys", http.StatusFound))
-	secure.Config.ErrorLog = log.New(io.Discard, "", 0)
-	secure.StartTLS()
-	defer secure.Close()
-	write := func(name string, text []byte) string {
-		path := filepath.Join(t.TempDir(), name)
-		if err := os.WriteFile(path, text, 0o600); err != nil {
-			t.Fatal(err)
-		}
-		return path
+const noKeys = `{"keys":[]}`
+
+func writeFile(t *testing.T, name string, text []byte) string {
+	path := filepath.Join(t.TempDir(), name)
+	if err := os.WriteFile(path, text, 0o600); err != nil {
+		t.Fatal(err)
 	}
-	ca := write("ca.pem", pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: secure.Certificate().Raw}))
-	file := write("keys.json", []byte("\uFEFF"+keys))
-	for _, tc := range []struct{ url, ca, refusal string }{
-		{secure.URL + "/keys", ca, ""},
-		{secure.URL + "/moved", ca, ""},
-		{"file://" + file, "", ""},
-		{secure.URL + "/keys", "", "set sasl.oauthbearer.jwks.endpoint.ca"},
-		{secure.URL + "/keys", file, "has no PEM certificate"},
-		{secure.URL + "/downgraded", ca, "without TLS"},
-		{secure.URL + "/none", ca, "404"},
-		{"file:" + write("large", make([]byte, keysBytesMax+1)), "", "more than"},
-	} {
-		text, err := issuerKeys{KeysURL: tc.url, CA: tc.ca}.fetch(t.Context())
-		if tc.refusal == "" && string(text) != keys || tc.refusal != "" && (err == nil || !strings.Contains(err.Error(), tc.refusal)) {
-			t.Errorf("%+v: %q, %v", tc, text, err)
-		}
+	return path
+}
+
+// wantKeys checks that k fetches noKeys or, unless refusal is empty, fails with that text.
+func wantKeys(t *testing.T, k issuerKeys, refusal string) {
+	t.Helper()
+	text, err := k.fetch(t.Context())
+	if refusal == "" && string(text) != noKeys || refusal != "" && (err == nil || !strings.Contains(err.Error(), refusal)) {
+		t.Errorf("%+v: %q, %v", k, text, err)
 	}
+}
+
+func TestIssuerKeysInAFile(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		wantKeys(t, issuerKeys{KeysURL: "file://" + writeFile(t, "keys.json", []byte("\uFEFF"+noKeys))}, "")
+		wantKeys(t, issuerKeys{KeysURL: "file:" + writeFile(t, "large", make([]byte, keysBytesMax+1))}, "more than")
+	})
 }

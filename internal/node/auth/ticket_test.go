@@ -5,6 +5,7 @@ import (
 	"errors"
 	"reflect"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"chronik/internal/base/config"
@@ -42,20 +43,22 @@ func TestTicket(t *testing.T) {
 }
 
 func TestProof(t *testing.T) {
-	u := users{metadata.Empty()}
-	u.set("bob", config.ScramSHA512, "secret", someSalt, 4096)
-	proofs := map[string]Proof{}
-	for _, user := range []string{"alice", "bob"} {
-		proof, _, err := u.authenticator().ProvePassword(t.Context(), user, "secret")
-		if proofs[user] = proof; err != nil || !u.authenticator().Proves(user, proof) { // as on another node
-			t.Errorf("the proof of %s is refused: %v", user, err)
+	synctest.Test(t, func(t *testing.T) {
+		u := users{metadata.Empty()}
+		u.set("bob", config.ScramSHA512, "secret", someSalt, 4096)
+		proofs := map[string]Proof{}
+		for _, user := range []string{"alice", "bob"} {
+			proof, _, err := u.authenticator().ProvePassword(t.Context(), user, "secret")
+			if proofs[user] = proof; err != nil || !u.authenticator().Proves(user, proof) { // as on another node
+				t.Errorf("the proof of %s is refused: %v", user, err)
+			}
 		}
-	}
-	a := u.authenticator()
-	if a.Proves("alice", proofs["bob"]) || a.Proves("nobody", proofs["bob"]) || a.Proves("bob", nil) {
-		t.Error("a wrong proof is accepted")
-	}
-	if u.set("bob", config.ScramSHA512, "secret", "another salt", 4096); a.Proves("bob", proofs["bob"]) {
-		t.Error("the proof of an earlier credential is accepted")
-	}
+		a := u.authenticator()
+		if a.Proves("alice", proofs["bob"]) || a.Proves("nobody", proofs["bob"]) || a.Proves("bob", nil) {
+			t.Error("a wrong proof is accepted")
+		}
+		if u.set("bob", config.ScramSHA512, "secret", "another salt", 4096); a.Proves("bob", proofs["bob"]) {
+			t.Error("the proof of an earlier credential is accepted")
+		}
+	})
 }

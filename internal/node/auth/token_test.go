@@ -122,68 +122,72 @@ func claims(now time.Time, change map[string]any) map[string]any {
 }
 
 func TestTokens(t *testing.T) {
-	now, i := time.Now(), newIssuer(t)
-	for _, tc := range []struct {
-		change map[string]any
-		want   string
-	}{
-		{nil, ""}, {map[string]any{"aud": "kafka"}, ""}, {map[string]any{"exp": now.Add(-20 * time.Second).Unix()}, ""},
-		{map[string]any{"exp": now.Add(-40 * time.Second).Unix()}, "expired"},
-		{map[string]any{"iat": now.Add(time.Minute).Unix()}, "issued in the future"},
-		{map[string]any{"nbf": now.Add(time.Minute).Unix()}, "not valid yet"},
-		{map[string]any{"iss": "https://other"}, "invalid issuer"}, {map[string]any{"iss": nil}, "invalid issuer"},
-		{map[string]any{"aud": "web"}, "invalid audience"}, {map[string]any{"aud": nil}, "invalid audience"},
-		{map[string]any{"sub": nil}, "no claim sub"}, {map[string]any{"sub": 5}, "wrong type"}, {map[string]any{"sub": ""}, "no claim sub"},
-		{map[string]any{"exp": nil}, "no exp"}, {map[string]any{"iat": nil}, "no iat"},
-	} {
-		got := refusal(t, i.authenticator(&now, nil), i.token(claims(now, tc.change)))
-		if (got == "") != (tc.want == "") || !strings.Contains(got, tc.want) {
-			t.Errorf("%v: %q, want %q", tc.change, got, tc.want)
+	synctest.Test(t, func(t *testing.T) {
+		now, i := time.Now(), newIssuer(t)
+		for _, tc := range []struct {
+			change map[string]any
+			want   string
+		}{
+			{nil, ""}, {map[string]any{"aud": "kafka"}, ""}, {map[string]any{"exp": now.Add(-20 * time.Second).Unix()}, ""},
+			{map[string]any{"exp": now.Add(-40 * time.Second).Unix()}, "expired"},
+			{map[string]any{"iat": now.Add(time.Minute).Unix()}, "issued in the future"},
+			{map[string]any{"nbf": now.Add(time.Minute).Unix()}, "not valid yet"},
+			{map[string]any{"iss": "https://other"}, "invalid issuer"}, {map[string]any{"iss": nil}, "invalid issuer"},
+			{map[string]any{"aud": "web"}, "invalid audience"}, {map[string]any{"aud": nil}, "invalid audience"},
+			{map[string]any{"sub": nil}, "no claim sub"}, {map[string]any{"sub": 5}, "wrong type"}, {map[string]any{"sub": ""}, "no claim sub"},
+			{map[string]any{"exp": nil}, "no exp"}, {map[string]any{"iat": nil}, "no iat"},
+		} {
+			got := refusal(t, i.authenticator(&now, nil), i.token(claims(now, tc.change)))
+			if (got == "") != (tc.want == "") || !strings.Contains(got, tc.want) {
+				t.Errorf("%v: %q, want %q", tc.change, got, tc.want)
+			}
 		}
-	}
-	unchecked := func(o *config.OAuth) { o.Issuer, o.Audience, o.SubjectClaim = "*", []string{"*"}, "client" }
-	if got := refusal(t, i.authenticator(&now, unchecked), i.token(claims(now, map[string]any{"iss": "x", "aud": nil, "client": "web"}))); got != "" {
-		t.Errorf("without the checks of issuer and audience: %s", got)
-	}
+		unchecked := func(o *config.OAuth) { o.Issuer, o.Audience, o.SubjectClaim = "*", []string{"*"}, "client" }
+		if got := refusal(t, i.authenticator(&now, unchecked), i.token(claims(now, map[string]any{"iss": "x", "aud": nil, "client": "web"}))); got != "" {
+			t.Errorf("without the checks of issuer and audience: %s", got)
+		}
+	})
 }
 
 // Tokens without a signature, or with one that anyone can make from the public key, are refused.
 func TestForgedTokens(t *testing.T) {
-	now, i := time.Now(), newIssuer(t)
-	a := i.authenticator(&now, nil)
-	valid := i.token(claims(now, nil))
-	parts := strings.Split(valid, ".")
-	secret, _ := json.Marshal(i.mu.keys[0].Public())
-	signer, err := jose.NewSigner(jose.SigningKey{Algorithm: jose.HS256, Key: secret}, (&jose.SignerOptions{}).WithHeader("kid", "first"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	symmetric, err := jwt.Signed(signer).Claims(claims(now, nil)).Serialize()
-	if err != nil {
-		t.Fatal(err)
-	}
-	other := newIssuer(t)
-	embedded, err := jose.NewSigner(jose.SigningKey{Algorithm: jose.ES256, Key: other.mu.keys[0].Key},
-		(&jose.SignerOptions{EmbedJWK: true}).WithHeader("kid", "other").WithHeader("jku", "https://other/keys").WithHeader("x5u", "https://other/certificate"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	withKey, err := jwt.Signed(embedded).Claims(claims(now, nil)).Serialize()
-	if err != nil {
-		t.Fatal(err)
-	}
-	for name, token := range map[string]string{
-		"alg none":            "eyJhbGciOiJub25lIn0." + parts[1] + ".",
-		"HMAC":                symmetric,
-		"key in the token":    withKey,
-		"other key":           other.token(claims(now, nil)),
-		"another's signature": parts[0] + "." + strings.Split(i.token(claims(now, map[string]any{"sub": "root"})), ".")[1] + "." + parts[2],
-		"no JWT":              "opaque",
-	} {
-		if refusal(t, a, token) == "" {
-			t.Errorf("%s: accepted", name)
+	synctest.Test(t, func(t *testing.T) {
+		now, i := time.Now(), newIssuer(t)
+		a := i.authenticator(&now, nil)
+		valid := i.token(claims(now, nil))
+		parts := strings.Split(valid, ".")
+		secret, _ := json.Marshal(i.mu.keys[0].Public())
+		signer, err := jose.NewSigner(jose.SigningKey{Algorithm: jose.HS256, Key: secret}, (&jose.SignerOptions{}).WithHeader("kid", "first"))
+		if err != nil {
+			t.Fatal(err)
 		}
-	}
+		symmetric, err := jwt.Signed(signer).Claims(claims(now, nil)).Serialize()
+		if err != nil {
+			t.Fatal(err)
+		}
+		other := newIssuer(t)
+		embedded, err := jose.NewSigner(jose.SigningKey{Algorithm: jose.ES256, Key: other.mu.keys[0].Key},
+			(&jose.SignerOptions{EmbedJWK: true}).WithHeader("kid", "other").WithHeader("jku", "https://other/keys").WithHeader("x5u", "https://other/certificate"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		withKey, err := jwt.Signed(embedded).Claims(claims(now, nil)).Serialize()
+		if err != nil {
+			t.Fatal(err)
+		}
+		for name, token := range map[string]string{
+			"alg none":            "eyJhbGciOiJub25lIn0." + parts[1] + ".",
+			"HMAC":                symmetric,
+			"key in the token":    withKey,
+			"other key":           other.token(claims(now, nil)),
+			"another's signature": parts[0] + "." + strings.Split(i.token(claims(now, map[string]any{"sub": "root"})), ".")[1] + "." + parts[2],
+			"no JWT":              "opaque",
+		} {
+			if refusal(t, a, token) == "" {
+				t.Errorf("%s: accepted", name)
+			}
+		}
+	})
 }
 
 // New keys are fetched when a token names one, but clients cannot cause more than one request in
@@ -230,34 +234,37 @@ func testKeyRotation(t *testing.T) {
 
 // The first clients wait for one request together.
 func TestKeysAreFetchedOnce(t *testing.T) {
-	now, i := time.Now(), newIssuer(t)
-	a := i.authenticator(&now, nil)
-	token := i.token(claims(now, nil))
-	var group sync.WaitGroup
-	for range 20 {
-		group.Go(func() {
-			if _, err := a.tokens.verify(t.Context(), token); err != nil {
-				t.Error(err)
-			}
-		})
-	}
-	group.Wait()
-	if i.mu.fetched != 1 {
-		t.Errorf("%d requests", i.mu.fetched)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		now, i := time.Now(), newIssuer(t)
+		a := i.authenticator(&now, nil)
+		token := i.token(claims(now, nil))
+		var group sync.WaitGroup
+		for range 20 {
+			group.Go(func() {
+				if _, err := a.tokens.verify(t.Context(), token); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		group.Wait()
+		if i.mu.fetched != 1 {
+			t.Errorf("%d requests", i.mu.fetched)
+		}
+	})
 }
 
 func FuzzBearer(f *testing.F) {
 	now, i := time.Now(), newIssuer(f)
-	a := i.authenticator(&now, nil)
 	f.Add("n,a=alice,\x01host=x\x01auth=Bearer " + newIssuer(f).token(claims(now, nil)) + "\x01\x01")
 	f.Add("n,,\x01auth=Bearer eyJhbGciOiJub25lIn0.e30.\x01\x01")
 	f.Fuzz(func(t *testing.T, message string) {
-		s := a.NewSession()
-		_ = s.Handshake(1, config.OAuthBearer)
-		_, _, _ = s.Authenticate(t.Context(), []byte(message))
-		if s.Principal() != "" {
-			t.Errorf("authenticated with %q", message)
-		}
+		synctest.Test(t, func(t *testing.T) {
+			s := i.authenticator(&now, nil).NewSession()
+			_ = s.Handshake(1, config.OAuthBearer)
+			_, _, _ = s.Authenticate(t.Context(), []byte(message))
+			if s.Principal() != "" {
+				t.Errorf("authenticated with %q", message)
+			}
+		})
 	})
 }

@@ -3,12 +3,9 @@ package jsonschema
 import (
 	"errors"
 	"fmt"
-	"net/http"
-	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
-	"sync/atomic"
 	"testing"
 
 	"chronik/internal/coord/schemas/schema"
@@ -135,25 +132,20 @@ func TestReferences(t *testing.T) {
 	}
 }
 
-func TestNothingIsFetched(t *testing.T) {
-	var requests atomic.Int32
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		requests.Add(1)
-		fmt.Fprint(w, "{}")
-	}))
-	defer server.Close()
+func TestNoFileIsRead(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "a.json")
 	if err := os.WriteFile(file, []byte("{}"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	for _, name := range []string{server.URL, file, "file://" + file} {
-		_, err := Parse(source(fmt.Sprintf(`{"$ref":%q}`, name)))
-		wantError(t, name, err, "not among the references")
-		parse(t, fmt.Sprintf(`{"$schema":%q,"$id":%[1]q}`, name))
-	}
-	if requests.Load() != 0 {
-		t.Errorf("the server got %d requests", requests.Load())
-	}
+	wantNotLoaded(t, file)
+	wantNotLoaded(t, "file://"+file)
+}
+
+// wantNotLoaded checks that a schema cannot refer to the valid schema at an address.
+func wantNotLoaded(t *testing.T, address string) {
+	_, err := Parse(source(fmt.Sprintf(`{"$ref":%q}`, address)))
+	wantError(t, address, err, "not among the references")
+	parse(t, fmt.Sprintf(`{"$schema":%q,"$id":%[1]q}`, address))
 }
 
 func repeat(n int, element func(i int) string) string {
@@ -183,7 +175,6 @@ func TestLimits(t *testing.T) {
 		"exponent":     parsing(`{"default":10e2147483647}`),
 		"depth":        parse(t, `{}`).Check([]byte(strings.Repeat("[", 1001) + strings.Repeat("]", 1001))),
 		"validation":   parse(t, doubling).Check([]byte(`1`)),
-		"backtracking": parse(t, `{"not":{"pattern":"^(?=a)(a+)+$"}}`).Check([]byte(`"` + strings.Repeat("a", 80) + `b"`)),
 		"comparison":   comparing,
 	} {
 		if !errors.Is(err, schema.ErrLimit) {

@@ -22,7 +22,8 @@ type Files struct {
 	fs     vfs.FS
 	limit  int
 	failed func(error)
-	tails  atomic.Int64 // memory of all tails, in bytes
+	tails  atomic.Int64  // memory of all tails, in bytes
+	done   chan struct{} // closed by Close, which ends the pause between two steps of shrink
 
 	mu struct {
 		sync.Mutex
@@ -42,7 +43,7 @@ type Files struct {
 // may be nil, is called if the sync before closing a file fails; the next sync of that file fails,
 // too.
 func NewFiles(fs vfs.FS, limit int, failed func(error)) *Files {
-	f := &Files{fs: fs, limit: max(limit, 8), failed: failed}
+	f := &Files{fs: fs, limit: max(limit, 8), failed: failed, done: make(chan struct{})}
 	f.mu.clean.init()
 	f.mu.dirty.init()
 	return f
@@ -51,6 +52,9 @@ func NewFiles(fs vfs.FS, limit int, failed func(error)) *Files {
 // Close closes the idle files; a file in use is closed when it is released. Close does not sync.
 func (f *Files) Close() error {
 	f.mu.Lock()
+	if !f.mu.closed {
+		close(f.done)
+	}
 	f.mu.closed = true
 	victims := append(f.mu.clean.takeLocked(f.mu.clean.n), f.mu.dirty.takeLocked(f.mu.dirty.n)...)
 	f.mu.Unlock()

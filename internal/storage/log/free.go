@@ -154,7 +154,10 @@ func (f *Files) shrink(file vfs.File) int64 {
 			return size
 		}
 		size -= step
-		time.Sleep(f.freed(step, time.Since(began)))
+		select {
+		case <-time.After(f.freed(step, time.Since(began))):
+		case <-f.done:
+		}
 	}
 	return size
 }

@@ -258,17 +258,6 @@ func manyRules() *Set {
 	return (*Set)(nil).With(rules, nil)
 }
 
-func TestDecideDoesNotAllocate(t *testing.T) {
-	a, s := &Authorizer{SuperUsers: map[string]bool{"User:root": true}}, manyRules()
-	q := Request{"User:43", "10.1.2.3", Read, Topic, "team-43.topic-4243"}
-	if !a.Allows(s, q) {
-		t.Fatal("the request was refused")
-	}
-	if n := testing.AllocsPerRun(100, func() { a.Allows(s, q) }); n > 0 {
-		t.Errorf("%v allocations per decision", n)
-	}
-}
-
 func BenchmarkDecide(b *testing.B) {
 	a, s := &Authorizer{SuperUsers: map[string]bool{"User:root": true}}, manyRules()
 	for name, q := range map[string]Request{

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	raftpb "go.etcd.io/raft/v3/raftpb"
@@ -20,74 +21,76 @@ import (
 // broker and letter: 2b is the second disk of broker 2. A trailing "-" means fenced, "!" that it
 // must not vote, "+" that it must vote, "~" that it drains, ">" to broker 5.
 func TestPlanMembership(t *testing.T) {
-	for _, c := range []struct {
-		name                                  string
-		formed, brokers, voters, learners, ok string // ok: these have caught up
-		want                                  string
-	}{
-		{"nothing to do", "1a 2a 3a", "1a 2a 3a", "1a 2a 3a", "", "1a 2a 3a", ""},
-		{"fenced voters stay", "1a 2a 3a", "1a 2a- 3a-", "1a 2a 3a", "", "1a", ""},
-		{"a new broker becomes a learner", "1a 2a 3a", "1a 2a 3a 4a-", "1a 2a 3a", "", "1a 2a 3a", "+learner 4a"},
-		{"a fourth stays a learner", "1a 2a 3a", "1a 2a 3a 4a", "1a 2a 3a", "4a", "1a 2a 3a 4a", ""},
-		{"a removed broker's learner is removed", "1a 2a 3a", "1a 2a 3a", "1a 2a 3a", "4a", "1a 2a 3a 4a", "-4a"},
-		{"a wiped learner's old disk is removed first", "1a", "1a 4b-", "1a", "4a", "1a", "-4a"},
-		{"a wiped voter becomes a learner", "1a 2a 3a", "1a 2b- 3a", "1a 2a 3a", "", "1a 3a", "+learner 2b"},
-		{"a wiped voter waits while it lags", "1a 2a 3a", "1a 2b 3a", "1a 2a 3a", "2b", "1a 3a", "waits"},
-		{"a wiped voter waits while it is fenced", "1a 2a 3a", "1a 2b- 3a", "1a 2a 3a", "2b", "1a 3a 2b", "waits"},
-		{"a wiped voter replaces its old disk", "1a 2a 3a", "1a 2b 3a", "1a 2a 3a", "2b", "1a 3a 2b", "+2b -2a: 1a 2b 3a"},
-		{"another learner replaces a wiped voter that is fenced", "1a 2a 3a", "1a 2b- 3a 4a", "1a 2a 3a", "2b 4a", "1a 3a 4a", "+4a -2a: 1a 3a 4a"},
-		{"the same broker is preferred", "1a 2a 3a", "0a 1a 2b 3a 4a", "1a 2a 3a", "0a 2b 4a", "0a 1a 3a 4a 2b", "+2b -2a: 1a 2b 3a"},
-		{"a learner replaces a removed voter", "1a 2a 3a", "1a 3a 4a", "1a 2a 3a", "4a", "1a 3a 4a", "+4a -2a: 1a 3a 4a"},
-		{"a removed voter without a replacement", "1a 2a 3a", "1a 3a", "1a 2a 3a", "", "1a 3a", "-2a: 1a 3a"},
-		{"with two lost disks, a broker replaces its own", "1a 2a 3a 4a 5a", "1b- 2a 3a 4b 5a", "1a 2a 3a 4a 5a", "1b 4b",
-			"2a 3a 4b 5a", "+4b -4a: 1a 2a 3a 4b 5a"},
-		{"a lost disk whose broker votes with another one", "2a 3a 4a 5a", "1b 2a 3a 4b 5a", "2a 3a 4a 4b 5a", "1b", "1b 2a 3a 4b 5a", "+1b -4a: 1b 2a 3a 4b 5a"},
-		{"a lost disk without a replacement", "2a 3a 4a", "2a 3a 4b", "2a 3a 4a 4b", "", "2a 3a 4b", "-4a: 2a 3a 4b"},
-		{"an unknown voter", "1a 2a 3a", "1a 2a 3a", "1a 2a 3a 9c", "", "1a 2a 3a", "-9c: 1a 2a 3a"},
-		{"two voters become three again", "1a 2a 3a", "1a 3a 5a", "1a 3a", "5a", "1a 3a 5a", "+5a: 1a 3a 5a"},
-		{"one voter of two brokers", "1a", "1a 2a", "1a", "2a", "1a 2a", ""},
-		{"one voter while the third broker is fenced", "1a", "1a 2a 3a-", "1a", "2a 3a", "1a 2a 3a", ""},
-		{"one voter while the third broker lags", "1a", "1a 2a 3a", "1a", "2a 3a", "1a 2a", "waits"},
-		{"one voter becomes three at once", "1a", "1a 2a 3a 4a", "1a", "2a 3a 4a", "1a 2a 3a 4a", "+2a +3a: 1a 2a 3a"},
-		{"a removed voter is replaced", "1a 2a 3a", "1a 2a! 3a 4a", "1a 2a 3a", "4a", "1a 2a 3a 4a", "+4a -2a: 1a 3a 4a"},
-		{"a removed voter without a replacement leaves", "1a 2a 3a", "1a 2a! 3a", "1a 2a 3a", "", "1a 2a 3a", "-2a: 1a 3a"},
-		{"of more than three voters, a removed one is not replaced", "1a 2a 3a 4a 5a", "1a 2a! 3a 4a 5a 6a", "1a 2a 3a 4a 5a", "6a", "1a 2a 3a 4a 5a 6a", "-2a: 1a 3a 4a 5a"},
-		{"a removed voter does not return", "1a 3a", "1a 2a! 3a", "1a 3a", "2a", "1a 2a 3a", ""},
-		{"nor with a new disk", "1a 2a 3a", "1a 2b! 3a", "1a 2a 3a", "2b", "1a 2b 3a", "-2a: 1a 3a"},
-		{"a removal waits for a majority", "1a 2a 3a", "1a 2a! 3a-", "1a 2a 3a", "", "1a 2a", "waits"},
-		{"meanwhile dead voters are replaced", "1a 2a 3a 4a 5a", "1a! 2a 3a 4a-- 5a-- 6a 7a", "1a 2a 3a 4a 5a", "6a 7a", "1a 2a 3a 6a 7a", "+6a -4a: 1a 2a 3a 5a 6a"},
-		{"an unregistered voter leaves only while a majority stays", "1a 2a 3a", "1a 3a-", "1a 2a 3a", "", "1a 2a", "waits"},
-		{"a fourth voter", "1a 2a 3a", "1a 2a 3a 4a+", "1a 2a 3a", "4a", "1a 2a 3a 4a", "+4a: 1a 2a 3a 4a"},
-		{"a fourth voter that lags", "1a 2a 3a", "1a 2a 3a 4a+", "1a 2a 3a", "4a", "1a 2a 3a", "waits"},
-		{"a fourth voter that drains", "1a 2a 3a", "1a 2a 3a 4a+~", "1a 2a 3a", "4a", "1a 2a 3a 4a", ""},
-		{"a draining voter is replaced", "1a 2a 3a", "1a 2a~ 3a 4a 5a", "1a 2a 3a", "4a 5a", "1a 2a 3a 4a 5a", "+4a -2a: 1a 3a 4a"},
-		{"a draining voter is replaced by its successor", "1a 2a 3a", "1a 2a~> 3a 4a 5a", "1a 2a 3a", "4a 5a", "1a 2a 3a 4a 5a", "+5a -2a: 1a 3a 5a"},
-		{"a draining voter stays without a replacement", "1a 2a 3a", "1a 2a~ 3a 4a~", "1a 2a 3a", "4a", "1a 2a 3a 4a", ""},
-		{"the only voter drains: another one joins", "1a", "1a~ 2a", "1a", "2a", "1a 2a", "+2a: 1a 2a"},
-		{"and then it leaves", "1a", "1a~ 2a", "1a 2a", "", "1a 2a", "-1a: 2a"},
-		{"the only voter must not vote", "1a", "1a! 2a", "1a", "2a", "1a 2a", "+2a: 1a 2a"},
-		{"both voters drain", "1a", "1a~ 2a~", "1a 2a", "", "1a 2a", ""},
-		{"a lost voter that must vote", "1a 2a 3a", "1a 2a--+ 3a 4a", "1a 2a 3a", "4a", "1a 3a 4a", ""},
-		{"a voter that is lost is replaced", "1a 2a 3a", "1a 2a-- 3a 4a", "1a 2a 3a", "4a", "1a 3a 4a", "+4a -2a: 1a 3a 4a"},
-		{"a voter that is lost stays without a replacement", "1a 2a 3a", "1a 2a-- 3a", "1a 2a 3a", "", "1a 3a", ""},
-		{"a live voter is never replaced", "1a 2a 3a", "1a 2a 3a 4a 5a", "1a 2a 3a", "4a 5a", "1a 4a 5a", ""},
-		{"the last voter is not removed", "1a", "2a", "1a", "", "1a", "+learner 2a"},
-		{"the last voter stays without brokers", "1a", "", "1a", "", "1a", ""},
-	} {
-		img := imageOfDisks(c.formed, c.brokers)
-		cs := &raftpb.ConfState{Voters: raftIDs(c.voters), Learners: raftIDs(c.learners)}
-		caughtUp := map[uint64]bool{}
-		for _, id := range raftIDs(c.ok) {
-			caughtUp[id] = true
+	synctest.Test(t, func(t *testing.T) {
+		for _, c := range []struct {
+			name                                  string
+			formed, brokers, voters, learners, ok string // ok: these have caught up
+			want                                  string
+		}{
+			{"nothing to do", "1a 2a 3a", "1a 2a 3a", "1a 2a 3a", "", "1a 2a 3a", ""},
+			{"fenced voters stay", "1a 2a 3a", "1a 2a- 3a-", "1a 2a 3a", "", "1a", ""},
+			{"a new broker becomes a learner", "1a 2a 3a", "1a 2a 3a 4a-", "1a 2a 3a", "", "1a 2a 3a", "+learner 4a"},
+			{"a fourth stays a learner", "1a 2a 3a", "1a 2a 3a 4a", "1a 2a 3a", "4a", "1a 2a 3a 4a", ""},
+			{"a removed broker's learner is removed", "1a 2a 3a", "1a 2a 3a", "1a 2a 3a", "4a", "1a 2a 3a 4a", "-4a"},
+			{"a wiped learner's old disk is removed first", "1a", "1a 4b-", "1a", "4a", "1a", "-4a"},
+			{"a wiped voter becomes a learner", "1a 2a 3a", "1a 2b- 3a", "1a 2a 3a", "", "1a 3a", "+learner 2b"},
+			{"a wiped voter waits while it lags", "1a 2a 3a", "1a 2b 3a", "1a 2a 3a", "2b", "1a 3a", "waits"},
+			{"a wiped voter waits while it is fenced", "1a 2a 3a", "1a 2b- 3a", "1a 2a 3a", "2b", "1a 3a 2b", "waits"},
+			{"a wiped voter replaces its old disk", "1a 2a 3a", "1a 2b 3a", "1a 2a 3a", "2b", "1a 3a 2b", "+2b -2a: 1a 2b 3a"},
+			{"another learner replaces a wiped voter that is fenced", "1a 2a 3a", "1a 2b- 3a 4a", "1a 2a 3a", "2b 4a", "1a 3a 4a", "+4a -2a: 1a 3a 4a"},
+			{"the same broker is preferred", "1a 2a 3a", "0a 1a 2b 3a 4a", "1a 2a 3a", "0a 2b 4a", "0a 1a 3a 4a 2b", "+2b -2a: 1a 2b 3a"},
+			{"a learner replaces a removed voter", "1a 2a 3a", "1a 3a 4a", "1a 2a 3a", "4a", "1a 3a 4a", "+4a -2a: 1a 3a 4a"},
+			{"a removed voter without a replacement", "1a 2a 3a", "1a 3a", "1a 2a 3a", "", "1a 3a", "-2a: 1a 3a"},
+			{"with two lost disks, a broker replaces its own", "1a 2a 3a 4a 5a", "1b- 2a 3a 4b 5a", "1a 2a 3a 4a 5a", "1b 4b",
+				"2a 3a 4b 5a", "+4b -4a: 1a 2a 3a 4b 5a"},
+			{"a lost disk whose broker votes with another one", "2a 3a 4a 5a", "1b 2a 3a 4b 5a", "2a 3a 4a 4b 5a", "1b", "1b 2a 3a 4b 5a", "+1b -4a: 1b 2a 3a 4b 5a"},
+			{"a lost disk without a replacement", "2a 3a 4a", "2a 3a 4b", "2a 3a 4a 4b", "", "2a 3a 4b", "-4a: 2a 3a 4b"},
+			{"an unknown voter", "1a 2a 3a", "1a 2a 3a", "1a 2a 3a 9c", "", "1a 2a 3a", "-9c: 1a 2a 3a"},
+			{"two voters become three again", "1a 2a 3a", "1a 3a 5a", "1a 3a", "5a", "1a 3a 5a", "+5a: 1a 3a 5a"},
+			{"one voter of two brokers", "1a", "1a 2a", "1a", "2a", "1a 2a", ""},
+			{"one voter while the third broker is fenced", "1a", "1a 2a 3a-", "1a", "2a 3a", "1a 2a 3a", ""},
+			{"one voter while the third broker lags", "1a", "1a 2a 3a", "1a", "2a 3a", "1a 2a", "waits"},
+			{"one voter becomes three at once", "1a", "1a 2a 3a 4a", "1a", "2a 3a 4a", "1a 2a 3a 4a", "+2a +3a: 1a 2a 3a"},
+			{"a removed voter is replaced", "1a 2a 3a", "1a 2a! 3a 4a", "1a 2a 3a", "4a", "1a 2a 3a 4a", "+4a -2a: 1a 3a 4a"},
+			{"a removed voter without a replacement leaves", "1a 2a 3a", "1a 2a! 3a", "1a 2a 3a", "", "1a 2a 3a", "-2a: 1a 3a"},
+			{"of more than three voters, a removed one is not replaced", "1a 2a 3a 4a 5a", "1a 2a! 3a 4a 5a 6a", "1a 2a 3a 4a 5a", "6a", "1a 2a 3a 4a 5a 6a", "-2a: 1a 3a 4a 5a"},
+			{"a removed voter does not return", "1a 3a", "1a 2a! 3a", "1a 3a", "2a", "1a 2a 3a", ""},
+			{"nor with a new disk", "1a 2a 3a", "1a 2b! 3a", "1a 2a 3a", "2b", "1a 2b 3a", "-2a: 1a 3a"},
+			{"a removal waits for a majority", "1a 2a 3a", "1a 2a! 3a-", "1a 2a 3a", "", "1a 2a", "waits"},
+			{"meanwhile dead voters are replaced", "1a 2a 3a 4a 5a", "1a! 2a 3a 4a-- 5a-- 6a 7a", "1a 2a 3a 4a 5a", "6a 7a", "1a 2a 3a 6a 7a", "+6a -4a: 1a 2a 3a 5a 6a"},
+			{"an unregistered voter leaves only while a majority stays", "1a 2a 3a", "1a 3a-", "1a 2a 3a", "", "1a 2a", "waits"},
+			{"a fourth voter", "1a 2a 3a", "1a 2a 3a 4a+", "1a 2a 3a", "4a", "1a 2a 3a 4a", "+4a: 1a 2a 3a 4a"},
+			{"a fourth voter that lags", "1a 2a 3a", "1a 2a 3a 4a+", "1a 2a 3a", "4a", "1a 2a 3a", "waits"},
+			{"a fourth voter that drains", "1a 2a 3a", "1a 2a 3a 4a+~", "1a 2a 3a", "4a", "1a 2a 3a 4a", ""},
+			{"a draining voter is replaced", "1a 2a 3a", "1a 2a~ 3a 4a 5a", "1a 2a 3a", "4a 5a", "1a 2a 3a 4a 5a", "+4a -2a: 1a 3a 4a"},
+			{"a draining voter is replaced by its successor", "1a 2a 3a", "1a 2a~> 3a 4a 5a", "1a 2a 3a", "4a 5a", "1a 2a 3a 4a 5a", "+5a -2a: 1a 3a 5a"},
+			{"a draining voter stays without a replacement", "1a 2a 3a", "1a 2a~ 3a 4a~", "1a 2a 3a", "4a", "1a 2a 3a 4a", ""},
+			{"the only voter drains: another one joins", "1a", "1a~ 2a", "1a", "2a", "1a 2a", "+2a: 1a 2a"},
+			{"and then it leaves", "1a", "1a~ 2a", "1a 2a", "", "1a 2a", "-1a: 2a"},
+			{"the only voter must not vote", "1a", "1a! 2a", "1a", "2a", "1a 2a", "+2a: 1a 2a"},
+			{"both voters drain", "1a", "1a~ 2a~", "1a 2a", "", "1a 2a", ""},
+			{"a lost voter that must vote", "1a 2a 3a", "1a 2a--+ 3a 4a", "1a 2a 3a", "4a", "1a 3a 4a", ""},
+			{"a voter that is lost is replaced", "1a 2a 3a", "1a 2a-- 3a 4a", "1a 2a 3a", "4a", "1a 3a 4a", "+4a -2a: 1a 3a 4a"},
+			{"a voter that is lost stays without a replacement", "1a 2a 3a", "1a 2a-- 3a", "1a 2a 3a", "", "1a 3a", ""},
+			{"a live voter is never replaced", "1a 2a 3a", "1a 2a 3a 4a 5a", "1a 2a 3a", "4a 5a", "1a 4a 5a", ""},
+			{"the last voter is not removed", "1a", "2a", "1a", "", "1a", "+learner 2a"},
+			{"the last voter stays without brokers", "1a", "", "1a", "", "1a", ""},
+		} {
+			img := imageOfDisks(c.formed, c.brokers)
+			cs := &raftpb.ConfState{Voters: raftIDs(c.voters), Learners: raftIDs(c.learners)}
+			caughtUp := map[uint64]bool{}
+			for _, id := range raftIDs(c.ok) {
+				caughtUp[id] = true
+			}
+			plan := planMembership(img, cs, caughtUp, time.Unix(1000, 0))
+			if got := planText(plan); got != c.want {
+				t.Errorf("%s: %q, want %q", c.name, got, c.want)
+			}
+			if len(plan.changes) > 0 && plan.reason == "" {
+				t.Errorf("%s: the plan has no reason", c.name)
+			}
 		}
-		plan := planMembership(img, cs, caughtUp, time.Unix(1000, 0))
-		if got := planText(plan); got != c.want {
-			t.Errorf("%s: %q, want %q", c.name, got, c.want)
-		}
-		if len(plan.changes) > 0 && plan.reason == "" {
-			t.Errorf("%s: the plan has no reason", c.name)
-		}
-	}
+	})
 }
 
 func diskOf(text string) (broker kafka.BrokerID, directory [16]byte) {

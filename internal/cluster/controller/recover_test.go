@@ -9,6 +9,7 @@ import (
 	"path"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"go.etcd.io/raft/v3"
@@ -74,26 +75,28 @@ func appended(t *testing.T, term, commit uint64, entries ...*raftpb.Entry) []byt
 // TestTermsMustMatch: records decided in one term and committed in another are ignored, both by
 // Open and by Inspect.
 func TestTermsMustMatch(t *testing.T) {
-	begin, chunk, end := formation(t)
-	fs := handWritten(t, begin, chunk, end,
-		appended(t, 3, 1, entryOf(t, 2, 3, 3, "right"), entryOf(t, 3, 3, 2, "wrong")),
-		appended(t, 3, 3, entryOf(t, 4, 3, 3, "later")))
-	in, err := Inspect(fs, "/data/metadata")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if in.Entries[0].Ignored || !in.Entries[1].Ignored || in.Image.Topic("wrong") != nil || in.Image.Topic("right") == nil {
-		t.Fatalf("%+v", in.Entries)
-	}
-	c := mustOpen(t, Options{FS: fs})
-	defer mustClose(t, c)
-	register(t, c, 1)
-	if c.Image().Topic("wrong") != nil || c.Image().Topic("right") == nil || c.Image().Topic("later") == nil {
-		t.Fatal("an entry of another term was applied, or one of the same term ignored")
-	}
-	if c.Image().ClusterID() != "hand" {
-		t.Fatal(c.Image().ClusterID())
-	}
+	synctest.Test(t, func(t *testing.T) {
+		begin, chunk, end := formation(t)
+		fs := handWritten(t, begin, chunk, end,
+			appended(t, 3, 1, entryOf(t, 2, 3, 3, "right"), entryOf(t, 3, 3, 2, "wrong")),
+			appended(t, 3, 3, entryOf(t, 4, 3, 3, "later")))
+		in, err := Inspect(fs, "/data/metadata")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if in.Entries[0].Ignored || !in.Entries[1].Ignored || in.Image.Topic("wrong") != nil || in.Image.Topic("right") == nil {
+			t.Fatalf("%+v", in.Entries)
+		}
+		c := mustOpen(t, Options{FS: fs})
+		defer mustClose(t, c)
+		register(t, c, 1)
+		if c.Image().Topic("wrong") != nil || c.Image().Topic("right") == nil || c.Image().Topic("later") == nil {
+			t.Fatal("an entry of another term was applied, or one of the same term ignored")
+		}
+		if c.Image().ClusterID() != "hand" {
+			t.Fatal(c.Image().ClusterID())
+		}
+	})
 }
 
 // TestReplacedEntries: an append replaces the log from the index of its first entry on.
@@ -177,89 +180,95 @@ func TestRecoveryRefusesDamage(t *testing.T) {
 
 // TestHalfFormed: a node that died while it formed its cluster forms a new one.
 func TestHalfFormed(t *testing.T) {
-	begin, chunk, _ := formation(t)
-	for n := range 2 {
-		fs := handWritten(t, [][]byte{begin, chunk}[:n+1]...)
-		c := mustOpen(t, Options{FS: fs})
-		register(t, c, 1)
-		cluster := c.Image().ClusterID()
-		mustClose(t, c)
-		c = mustOpen(t, Options{FS: fs})
-		if register(t, c, 2); c.Image().ClusterID() != cluster {
-			t.Fatalf("after %d payloads of a formation: cluster %s, then %s", n+1, cluster, c.Image().ClusterID())
+	synctest.Test(t, func(t *testing.T) {
+		begin, chunk, _ := formation(t)
+		for n := range 2 {
+			fs := handWritten(t, [][]byte{begin, chunk}[:n+1]...)
+			c := mustOpen(t, Options{FS: fs})
+			register(t, c, 1)
+			cluster := c.Image().ClusterID()
+			mustClose(t, c)
+			c = mustOpen(t, Options{FS: fs})
+			if register(t, c, 2); c.Image().ClusterID() != cluster {
+				t.Fatalf("after %d payloads of a formation: cluster %s, then %s", n+1, cluster, c.Image().ClusterID())
+			}
+			mustClose(t, c)
 		}
-		mustClose(t, c)
-	}
+	})
 }
 
 // TestBitFlips: a flipped bit is detected or harmless, unless it hits the last group, which then
 // looks torn.
 func TestBitFlips(t *testing.T) {
-	fs := vfstest.NewMem(0)
-	c := mustOpen(t, Options{FS: fs})
-	register(t, c, 1)
-	for i := range 30 {
-		create(t, c, fmt.Sprint("t", i), 3)
-	}
-	want := c.Image()
-	create(t, c, "last", 1)
-	mustClose(t, c)
-	rng := rand.New(rand.NewPCG(1, 9))
-	names, _ := fs.ReadDir("/data/metadata")
-	refused := 0
-	for range 500 {
-		damaged := fs.Clone()
-		name := path.Join("/data/metadata", names[0])
-		info, _ := damaged.Stat(name)
-		if err := damaged.Corrupt(name, rng.Int64N(info.Size), 1<<rng.IntN(8)); err != nil {
-			t.Fatal(err)
+	synctest.Test(t, func(t *testing.T) {
+		fs := vfstest.NewMem(0)
+		c := mustOpen(t, Options{FS: fs})
+		register(t, c, 1)
+		for i := range 30 {
+			create(t, c, fmt.Sprint("t", i), 3)
 		}
-		in, err := Inspect(damaged, "/data/metadata")
-		if err != nil {
-			refused++
-			continue
+		want := c.Image()
+		create(t, c, "last", 1)
+		mustClose(t, c)
+		rng := rand.New(rand.NewPCG(1, 9))
+		names, _ := fs.ReadDir("/data/metadata")
+		refused := 0
+		for range 500 {
+			damaged := fs.Clone()
+			name := path.Join("/data/metadata", names[0])
+			info, _ := damaged.Stat(name)
+			if err := damaged.Corrupt(name, rng.Int64N(info.Size), 1<<rng.IntN(8)); err != nil {
+				t.Fatal(err)
+			}
+			in, err := Inspect(damaged, "/data/metadata")
+			if err != nil {
+				refused++
+				continue
+			}
+			if in.Image.Offset() < want.Offset() {
+				t.Fatalf("a flipped bit went unnoticed and lost everything after offset %d of %d", in.Image.Offset(), want.Offset())
+			}
 		}
-		if in.Image.Offset() < want.Offset() {
-			t.Fatalf("a flipped bit went unnoticed and lost everything after offset %d of %d", in.Image.Offset(), want.Offset())
+		if refused < 50 {
+			t.Fatalf("only %d of 500 flipped bits were noticed", refused)
 		}
-	}
-	if refused < 50 {
-		t.Fatalf("only %d of 500 flipped bits were noticed", refused)
-	}
+	})
 }
 
 // TestNoSpaceHeals: commands time out while the disk is full, and succeed again when there is
 // space.
 func TestNoSpaceHeals(t *testing.T) {
-	fs := vfstest.NewMem(0)
-	failed := make(chan error, 1)
-	c := mustOpen(t, Options{FS: fs, Fatal: func(err error) { failed <- err }})
-	register(t, c, 1)
-	fs.SetCapacity(fs.Used())
-	full := false
-	for i := 0; i < 200 && !full; i++ {
-		ctx, cancel := context.WithTimeout(context.Background(), 300*time.Millisecond)
-		r := c.CreateTopics(ctx, []metadata.CreateTopic{{Name: fmt.Sprint("t", i), Partitions: 500, ReplicationFactor: 1}}, false)
-		full = errors.Is(r[0].Err, kafka.ErrRequestTimedOut)
-		cancel()
-	}
-	if !full {
-		t.Fatal("the disk never became full")
-	}
-	fs.SetCapacity(0)
-	create(t, c, "after", 1)
-	mustClose(t, c)
-	select {
-	case err := <-failed:
-		t.Fatal(err)
-	default:
-	}
-	c = mustOpen(t, Options{FS: fs})
-	defer mustClose(t, c)
-	register(t, c, 2)
-	if c.Image().Topic("after") == nil {
-		t.Fatal("an acknowledged topic is missing")
-	}
+	synctest.Test(t, func(t *testing.T) {
+		fs := vfstest.NewMem(0)
+		failed := make(chan error, 1)
+		c := mustOpen(t, Options{FS: fs, Fatal: func(err error) { failed <- err }})
+		register(t, c, 1)
+		fs.SetCapacity(fs.Used())
+		full := false
+		for i := 0; i < 200 && !full; i++ {
+			ctx, cancel := context.WithTimeout(context.Background(), 300*time.Millisecond)
+			r := c.CreateTopics(ctx, []metadata.CreateTopic{{Name: fmt.Sprint("t", i), Partitions: 500, ReplicationFactor: 1}}, false)
+			full = errors.Is(r[0].Err, kafka.ErrRequestTimedOut)
+			cancel()
+		}
+		if !full {
+			t.Fatal("the disk never became full")
+		}
+		fs.SetCapacity(0)
+		create(t, c, "after", 1)
+		mustClose(t, c)
+		select {
+		case err := <-failed:
+			t.Fatal(err)
+		default:
+		}
+		c = mustOpen(t, Options{FS: fs})
+		defer mustClose(t, c)
+		register(t, c, 2)
+		if c.Image().Topic("after") == nil {
+			t.Fatal("an acknowledged topic is missing")
+		}
+	})
 }
 
 func FuzzPayload(f *testing.F) {
@@ -270,62 +279,66 @@ func FuzzPayload(f *testing.F) {
 	f.Add(begin, entries)
 	f.Add(appendSnapshotChunk(nil, 1, r.image.EncodeSnapshot()), appendSnapshotEnd(nil, 1))
 	f.Fuzz(func(t *testing.T, a, b []byte) {
-		r := &recovered{}
-		for i, payload := range [][]byte{begin, a, b} {
-			if r.add(wal.LSN(i), payload) != nil {
-				return
+		synctest.Test(t, func(t *testing.T) {
+			r := &recovered{}
+			for i, payload := range [][]byte{begin, a, b} {
+				if r.add(wal.LSN(i), payload) != nil {
+					return
+				}
 			}
-		}
-		if r.check() == nil && r.image != nil && raft.IsEmptyHardState(r.hardState) && r.last() == 0 {
-			t.Fatal("recovered nothing")
-		}
+			if r.check() == nil && r.image != nil && raft.IsEmptyHardState(r.hardState) && r.last() == 0 {
+				t.Fatal("recovered nothing")
+			}
+		})
 	})
 }
 
 // TestHalfInstalledSnapshot: an incomplete snapshot from another node changes only term and vote.
 // The earlier state remains, and the commit index in the snapshot's header is ignored.
 func TestHalfInstalledSnapshot(t *testing.T) {
-	hs := func(term, commit uint64) *raftpb.HardState {
-		vote := uint64(77)
-		return &raftpb.HardState{Term: &term, Vote: &vote, Commit: &commit}
-	}
-	index, term := uint64(41), uint64(9)
-	meta := &raftpb.SnapshotMetadata{Index: &index, Term: &term, ConfState: &raftpb.ConfState{Voters: []uint64{RaftID(directory)}}}
-	half, err := appendSnapshotBegin(nil, snapshotInstalled, meta, hs(9, 41))
-	if err != nil {
-		t.Fatal(err)
-	}
-	begin, chunk, end := formation(t)
-	entryIndex, entryTerm := uint64(2), uint64(2)
-	entries, err := appendAppend(nil, hs(2, 2), []*raftpb.Entry{{Index: &entryIndex, Term: &entryTerm}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	fold := func(payloads ...[]byte) *recovered {
-		t.Helper()
-		r := &recovered{}
-		for i, p := range payloads {
-			if err := r.add(wal.LSN(i+1), p); err != nil {
-				t.Fatal(err)
-			}
+	synctest.Test(t, func(t *testing.T) {
+		hs := func(term, commit uint64) *raftpb.HardState {
+			vote := uint64(77)
+			return &raftpb.HardState{Term: &term, Vote: &vote, Commit: &commit}
 		}
-		if err := r.check(); err != nil {
+		index, term := uint64(41), uint64(9)
+		meta := &raftpb.SnapshotMetadata{Index: &index, Term: &term, ConfState: &raftpb.ConfState{Voters: []uint64{RaftID(directory)}}}
+		half, err := appendSnapshotBegin(nil, snapshotInstalled, meta, hs(9, 41))
+		if err != nil {
 			t.Fatal(err)
 		}
-		return r
-	}
-	r := fold(begin, chunk, end, entries, half)
-	if r.image == nil || r.image.ClusterID() != "hand" || r.last() != 2 || r.hardState.GetCommit() != 2 || r.hardState.GetTerm() != 9 || r.hardState.GetVote() != 77 {
-		t.Fatalf("last %d, hard state %v", r.last(), r.hardState)
-	}
-	r = fold(half)
-	if !r.joining || r.image != nil {
-		t.Fatalf("node that was joining: %+v", r)
-	}
-	if r = joining(r.hardState); r.hardState.GetTerm() != 9 || r.hardState.GetVote() != 77 || r.hardState.GetCommit() != 0 {
-		t.Fatalf("joining starts with %v", r.hardState)
-	}
-	if r = fold(begin, chunk); r.joining || r.image != nil || r.hardState != nil {
-		t.Fatalf("node that was forming a cluster: %+v", r)
-	}
+		begin, chunk, end := formation(t)
+		entryIndex, entryTerm := uint64(2), uint64(2)
+		entries, err := appendAppend(nil, hs(2, 2), []*raftpb.Entry{{Index: &entryIndex, Term: &entryTerm}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		fold := func(payloads ...[]byte) *recovered {
+			t.Helper()
+			r := &recovered{}
+			for i, p := range payloads {
+				if err := r.add(wal.LSN(i+1), p); err != nil {
+					t.Fatal(err)
+				}
+			}
+			if err := r.check(); err != nil {
+				t.Fatal(err)
+			}
+			return r
+		}
+		r := fold(begin, chunk, end, entries, half)
+		if r.image == nil || r.image.ClusterID() != "hand" || r.last() != 2 || r.hardState.GetCommit() != 2 || r.hardState.GetTerm() != 9 || r.hardState.GetVote() != 77 {
+			t.Fatalf("last %d, hard state %v", r.last(), r.hardState)
+		}
+		r = fold(half)
+		if !r.joining || r.image != nil {
+			t.Fatalf("node that was joining: %+v", r)
+		}
+		if r = joining(r.hardState); r.hardState.GetTerm() != 9 || r.hardState.GetVote() != 77 || r.hardState.GetCommit() != 0 {
+			t.Fatalf("joining starts with %v", r.hardState)
+		}
+		if r = fold(begin, chunk); r.joining || r.image != nil || r.hardState != nil {
+			t.Fatalf("node that was forming a cluster: %+v", r)
+		}
+	})
 }

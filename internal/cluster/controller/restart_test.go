@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"go.etcd.io/raft/v3"
@@ -26,201 +27,215 @@ import (
 // TestRestart: acknowledged changes survive restarts, with new leader epochs, and an image
 // recovered from the log is equal byte for byte.
 func TestRestart(t *testing.T) {
-	fs := vfstest.NewMem(0)
-	c := mustOpen(t, Options{FS: fs})
-	register(t, c, 1)
-	id := create(t, c, "orders", 2).ID
-	cluster := c.Image().ClusterID()
-	before := c.Image()
-	mustClose(t, c)
-	inspected, err := Inspect(fs, "/data/metadata")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if !bytes.Equal(inspected.Image.EncodeSnapshot(), before.EncodeSnapshot()) {
-		t.Fatalf("Inspect has offset %d, the image had %d", inspected.Image.Offset(), before.Offset())
-	}
-	for start := byte(2); start < 5; start++ {
-		c := mustOpen(t, Options{FS: fs, ClusterID: cluster})
-		epoch := register(t, c, start)
-		topic := c.Image().Topic("orders")
-		if topic == nil || topic.ID != id || c.Image().ClusterID() != cluster {
-			t.Fatalf("start %d: topic %+v of cluster %s", start, topic, c.Image().ClusterID())
-		}
-		if p := topic.Partitions.At(1); p.LeaderEpoch != kafka.LeaderEpoch(start-1) || p.Leader != 1 || c.Image().Broker(1).Epoch != epoch {
-			t.Fatalf("start %d: %+v", start, p)
-		}
+	synctest.Test(t, func(t *testing.T) {
+		fs := vfstest.NewMem(0)
+		c := mustOpen(t, Options{FS: fs})
+		register(t, c, 1)
+		id := create(t, c, "orders", 2).ID
+		cluster := c.Image().ClusterID()
+		before := c.Image()
 		mustClose(t, c)
-	}
+		inspected, err := Inspect(fs, "/data/metadata")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if !bytes.Equal(inspected.Image.EncodeSnapshot(), before.EncodeSnapshot()) {
+			t.Fatalf("Inspect has offset %d, the image had %d", inspected.Image.Offset(), before.Offset())
+		}
+		for start := byte(2); start < 5; start++ {
+			c := mustOpen(t, Options{FS: fs, ClusterID: cluster})
+			epoch := register(t, c, start)
+			topic := c.Image().Topic("orders")
+			if topic == nil || topic.ID != id || c.Image().ClusterID() != cluster {
+				t.Fatalf("start %d: topic %+v of cluster %s", start, topic, c.Image().ClusterID())
+			}
+			if p := topic.Partitions.At(1); p.LeaderEpoch != kafka.LeaderEpoch(start-1) || p.Leader != 1 || c.Image().Broker(1).Epoch != epoch {
+				t.Fatalf("start %d: %+v", start, p)
+			}
+			mustClose(t, c)
+		}
+	})
 }
 
 // TestBarrierAfterOpen: a barrier right after Open waits for the recovered entries to be applied,
 // and for nothing else.
 func TestBarrierAfterOpen(t *testing.T) {
-	fs := vfstest.NewMem(0)
-	for start := range 20 {
-		c := mustOpen(t, Options{FS: fs, tick: time.Hour}) // without ticks nothing is retried
-		if err := c.Barrier(testkit.Context(t, time.Minute)); err != nil {
-			t.Fatal(err)
+	synctest.Test(t, func(t *testing.T) {
+		fs := vfstest.NewMem(0)
+		for start := range 20 {
+			c := mustOpen(t, Options{FS: fs, tick: time.Hour}) // without ticks nothing is retried
+			if err := c.Barrier(testkit.Context(t, time.Minute)); err != nil {
+				t.Fatal(err)
+			}
+			if start > 0 && c.Image().Topic(fmt.Sprint("t", start-1)) == nil {
+				t.Fatalf("start %d: after a barrier the image has offset %d", start, c.Image().Offset())
+			}
+			register(t, c, byte(start+1))
+			create(t, c, fmt.Sprint("t", start), 1)
+			mustClose(t, c)
 		}
-		if start > 0 && c.Image().Topic(fmt.Sprint("t", start-1)) == nil {
-			t.Fatalf("start %d: after a barrier the image has offset %d", start, c.Image().Offset())
-		}
-		register(t, c, byte(start+1))
-		create(t, c, fmt.Sprint("t", start), 1)
-		mustClose(t, c)
-	}
+	})
 }
 
 // TestManyStarts: the number of files stays small although each start begins a new one.
 func TestManyStarts(t *testing.T) {
-	fs := vfstest.NewMem(0)
-	var id kafka.TopicID
-	for start := byte(1); start <= 40; start++ {
-		c := mustOpen(t, Options{FS: fs})
-		register(t, c, start)
-		if start == 1 {
-			id = create(t, c, "orders", 1500).ID // its snapshot takes several chunks
+	synctest.Test(t, func(t *testing.T) {
+		fs := vfstest.NewMem(0)
+		var id kafka.TopicID
+		for start := byte(1); start <= 40; start++ {
+			c := mustOpen(t, Options{FS: fs})
+			register(t, c, start)
+			if start == 1 {
+				id = create(t, c, "orders", 1500).ID // its snapshot takes several chunks
+			}
+			if p := c.Image().TopicByID(id).Partitions.At(2); p.LeaderEpoch != kafka.LeaderEpoch(start-1) {
+				t.Fatalf("start %d: %+v", start, p)
+			}
+			mustClose(t, c)
+			if names, _ := fs.ReadDir("/data/metadata"); len(names) > walFilesMany+4 {
+				t.Fatalf("start %d: %d files", start, len(names))
+			}
 		}
-		if p := c.Image().TopicByID(id).Partitions.At(2); p.LeaderEpoch != kafka.LeaderEpoch(start-1) {
-			t.Fatalf("start %d: %+v", start, p)
-		}
-		mustClose(t, c)
-		if names, _ := fs.ReadDir("/data/metadata"); len(names) > walFilesMany+4 {
-			t.Fatalf("start %d: %d files", start, len(names))
-		}
-	}
+	})
 }
 
 func TestOpenRefusesAnotherCluster(t *testing.T) {
-	fs := vfstest.NewMem(0)
-	c := mustOpen(t, Options{FS: fs, ClusterID: "mine"})
-	register(t, c, 1)
-	mustClose(t, c)
-	if _, err := Open(Options{FS: fs, Dir: "/data/metadata", Directory: directory, ClusterID: "theirs"}); err == nil || !strings.Contains(err.Error(), "cluster mine") {
-		t.Fatal(err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		fs := vfstest.NewMem(0)
+		c := mustOpen(t, Options{FS: fs, ClusterID: "mine"})
+		register(t, c, 1)
+		mustClose(t, c)
+		if _, err := Open(Options{FS: fs, Dir: "/data/metadata", Directory: directory, ClusterID: "theirs"}); err == nil || !strings.Contains(err.Error(), "cluster mine") {
+			t.Fatal(err)
+		}
+	})
 }
 
 // TestOpenRefusesLostMetadata: forming a new cluster instead would delete all topics.
 func TestOpenRefusesLostMetadata(t *testing.T) {
-	fs := vfstest.NewMem(0)
-	c := mustOpen(t, Options{FS: fs, ClusterID: "mine"})
-	register(t, c, 1)
-	mustClose(t, c)
-	mustClose(t, mustOpen(t, Options{FS: fs, ClusterID: "mine", Joined: true}))
-	if err := fs.RemoveAll("/data/metadata"); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := Open(Options{FS: fs, Dir: "/data/metadata", Directory: directory, ClusterID: "mine", Joined: true}); err == nil || !strings.Contains(err.Error(), "metadata missing in /data/metadata") {
-		t.Errorf("opened with lost metadata: %v", err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		fs := vfstest.NewMem(0)
+		c := mustOpen(t, Options{FS: fs, ClusterID: "mine"})
+		register(t, c, 1)
+		mustClose(t, c)
+		mustClose(t, mustOpen(t, Options{FS: fs, ClusterID: "mine", Joined: true}))
+		if err := fs.RemoveAll("/data/metadata"); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := Open(Options{FS: fs, Dir: "/data/metadata", Directory: directory, ClusterID: "mine", Joined: true}); err == nil || !strings.Contains(err.Error(), "metadata missing in /data/metadata") {
+			t.Errorf("opened with lost metadata: %v", err)
+		}
+	})
 }
 
 // TestCompaction: snapshots replace the log, files are recycled, and the recovered image is equal.
 func TestCompaction(t *testing.T) {
-	fs := vfstest.NewMem(0)
-	o := Options{FS: fs, snapshotBytes: 64 << 10, WALFileBytes: 128 << 10}
-	c := mustOpen(t, o)
-	register(t, c, 1)
-	topic := create(t, c, "orders", 50)
-	var most int64
-	for round := range 60 {
-		var wait sync.WaitGroup
-		for range 50 {
-			wait.Go(func() { create(t, c, "t"+kafka.NewTopicID().Hex(), 3) })
-		}
-		wait.Wait()
-		for other := range c.Image().Topics() {
-			if other.ID != topic.ID {
-				if err := c.DeleteTopic(testkit.Context(t, time.Minute), other.ID); err != nil {
-					t.Fatal(err)
+	synctest.Test(t, func(t *testing.T) {
+		fs := vfstest.NewMem(0)
+		o := Options{FS: fs, snapshotBytes: 64 << 10, WALFileBytes: 128 << 10}
+		c := mustOpen(t, o)
+		register(t, c, 1)
+		topic := create(t, c, "orders", 50)
+		var most int64
+		for round := range 60 {
+			var wait sync.WaitGroup
+			for range 50 {
+				wait.Go(func() { create(t, c, "t"+kafka.NewTopicID().Hex(), 3) })
+			}
+			wait.Wait()
+			for other := range c.Image().Topics() {
+				if other.ID != topic.ID {
+					if err := c.DeleteTopic(testkit.Context(t, time.Minute), other.ID); err != nil {
+						t.Fatal(err)
+					}
 				}
 			}
+			if most = max(most, fs.Used()); most > 4<<20 {
+				t.Fatalf("round %d: the metadata take %d bytes", round, fs.Used())
+			}
 		}
-		if most = max(most, fs.Used()); most > 4<<20 {
-			t.Fatalf("round %d: the metadata take %d bytes", round, fs.Used())
+		want := c.Image()
+		mustClose(t, c)
+		inspected, err := Inspect(fs, "/data/metadata")
+		if err != nil {
+			t.Fatal(err)
 		}
-	}
-	want := c.Image()
-	mustClose(t, c)
-	inspected, err := Inspect(fs, "/data/metadata")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if inspected.SnapshotOffset < 1000 {
-		t.Fatalf("the last snapshot has offset %d of %d", inspected.SnapshotOffset, want.Offset())
-	}
-	if !bytes.Equal(inspected.Image.EncodeSnapshot(), want.EncodeSnapshot()) {
-		t.Fatal("the recovered image differs")
-	}
-	c = mustOpen(t, o)
-	register(t, c, 2)
-	if got := c.Image().Topic("orders"); got == nil || got.ID != topic.ID || got.Partitions.At(49).LeaderEpoch != 1 {
-		t.Fatalf("%+v", got)
-	}
-	mustClose(t, c)
+		if inspected.SnapshotOffset < 1000 {
+			t.Fatalf("the last snapshot has offset %d of %d", inspected.SnapshotOffset, want.Offset())
+		}
+		if !bytes.Equal(inspected.Image.EncodeSnapshot(), want.EncodeSnapshot()) {
+			t.Fatal("the recovered image differs")
+		}
+		c = mustOpen(t, o)
+		register(t, c, 2)
+		if got := c.Image().Topic("orders"); got == nil || got.ID != topic.ID || got.Partitions.At(49).LeaderEpoch != 1 {
+			t.Fatalf("%+v", got)
+		}
+		mustClose(t, c)
+	})
 }
 
 // TestCrashHistory opens a controller, makes changes and crashes in the middle of a random file
 // system call, by a kill or a power loss, again and again. Every acknowledged change must exist,
 // and none twice.
 func TestCrashHistory(t *testing.T) {
-	for seed := range testkit.Seeds(t, 100, 100) {
-		rng := rand.New(rand.NewPCG(seed, 5))
-		fs := vfstest.NewMem(0)
-		if err := errors.Join(fs.MkdirAll("/data"), fs.SyncDir("/")); err != nil { // the store's part
-			t.Fatal(err)
-		}
-		known := map[string]kafka.TopicID{} // acknowledged
-		unsure := map[string]kafka.TopicID{}
-		var cluster string
-		var lastEpoch kafka.BrokerEpoch
-		lastID := kafka.ProducerID(-1)
-		for life := byte(1); life <= 6; life++ {
-			fs.KillAfter(1+rng.Int64N(120), rand.New(rand.NewPCG(rng.Uint64(), 6)))
-			var fatal atomic.Bool
-			c, err := openAndRun(Options{FS: fs, Dir: "/data/metadata", NodeID: 1, Directory: directory, snapshotBytes: 4 << 10, WALFileBytes: 16 << 10,
-				Fatal: func(error) { fatal.Store(true) }})
-			if err == nil {
-				if cluster == "" {
+	synctest.Test(t, func(t *testing.T) {
+		for seed := range testkit.Seeds(t, 100, 100) {
+			rng := rand.New(rand.NewPCG(seed, 5))
+			fs := vfstest.NewMem(0)
+			if err := errors.Join(fs.MkdirAll("/data"), fs.SyncDir("/")); err != nil { // the store's part
+				t.Fatal(err)
+			}
+			known := map[string]kafka.TopicID{} // acknowledged
+			unsure := map[string]kafka.TopicID{}
+			var cluster string
+			var lastEpoch kafka.BrokerEpoch
+			lastID := kafka.ProducerID(-1)
+			for life := byte(1); life <= 6; life++ {
+				fs.KillAfter(1+rng.Int64N(120), rand.New(rand.NewPCG(rng.Uint64(), 6)))
+				var fatal atomic.Bool
+				c, err := openAndRun(Options{FS: fs, Dir: "/data/metadata", NodeID: 1, Directory: directory, snapshotBytes: 4 << 10, WALFileBytes: 16 << 10,
+					Fatal: func(error) { fatal.Store(true) }})
+				if err == nil {
+					if cluster == "" {
+						cluster = c.Image().ClusterID()
+					}
+					if len(known) > 0 && c.Image().ClusterID() != cluster {
+						t.Fatalf("seed %d, life %d: another cluster was formed", seed, life)
+					}
 					cluster = c.Image().ClusterID()
+					crashLife(t, c, rng, life, known, unsure, &lastEpoch, &lastID)
+					_ = stopAndClose(c)
+				} else if !errors.Is(err, vfstest.ErrKilled) {
+					t.Fatalf("seed %d, life %d: %v", seed, life, err)
 				}
-				if len(known) > 0 && c.Image().ClusterID() != cluster {
-					t.Fatalf("seed %d, life %d: another cluster was formed", seed, life)
+				switch rng.IntN(3) {
+				case 0:
+					fs = fs.Kill()
+				case 1:
+					fs = fs.PowerLoss(rand.New(rand.NewPCG(rng.Uint64(), 7)))
+				case 2:
+					fs = fs.Kill().PowerLoss(rand.New(rand.NewPCG(rng.Uint64(), 8)))
 				}
-				cluster = c.Image().ClusterID()
-				crashLife(t, c, rng, life, known, unsure, &lastEpoch, &lastID)
-				_ = stopAndClose(c)
-			} else if !errors.Is(err, vfstest.ErrKilled) {
-				t.Fatalf("seed %d, life %d: %v", seed, life, err)
 			}
-			switch rng.IntN(3) {
-			case 0:
-				fs = fs.Kill()
-			case 1:
-				fs = fs.PowerLoss(rand.New(rand.NewPCG(rng.Uint64(), 7)))
-			case 2:
-				fs = fs.Kill().PowerLoss(rand.New(rand.NewPCG(rng.Uint64(), 8)))
+			c, err := openAndRun(Options{FS: fs, Dir: "/data/metadata", NodeID: 1, Directory: directory})
+			if err != nil {
+				t.Fatalf("seed %d: %v", seed, err)
 			}
-		}
-		c, err := openAndRun(Options{FS: fs, Dir: "/data/metadata", NodeID: 1, Directory: directory})
-		if err != nil {
-			t.Fatalf("seed %d: %v", seed, err)
-		}
-		register(t, c, 200)
-		for name, id := range known {
-			if topic := c.Image().Topic(name); topic == nil || topic.ID != id {
-				t.Fatalf("seed %d: topic %s was acknowledged, but is %+v", seed, name, topic)
+			register(t, c, 200)
+			for name, id := range known {
+				if topic := c.Image().Topic(name); topic == nil || topic.ID != id {
+					t.Fatalf("seed %d: topic %s was acknowledged, but is %+v", seed, name, topic)
+				}
 			}
-		}
-		for topic := range c.Image().Topics() {
-			if known[topic.Name] != topic.ID && unsure[topic.Name] != topic.ID {
-				t.Fatalf("seed %d: topic %s was never created", seed, topic.Name)
+			for topic := range c.Image().Topics() {
+				if known[topic.Name] != topic.ID && unsure[topic.Name] != topic.ID {
+					t.Fatalf("seed %d: topic %s was never created", seed, topic.Name)
+				}
 			}
+			mustClose(t, c)
 		}
-		mustClose(t, c)
-	}
+	})
 }
 
 func crashLife(t *testing.T, c *Controller, rng *rand.Rand, life byte, known, unsure map[string]kafka.TopicID, lastEpoch *kafka.BrokerEpoch, lastID *kafka.ProducerID) {
@@ -257,30 +272,32 @@ func crashLife(t *testing.T, c *Controller, rng *rand.Rand, life byte, known, un
 }
 
 func TestFailedSyncIsFatal(t *testing.T) {
-	fault := vfstest.NewFault(vfstest.NewMem(0), clock.System{})
-	var fatal atomic.Int32
-	c := mustOpen(t, Options{FS: fault, Fatal: func(error) { fatal.Add(1) }})
-	register(t, c, 1)
-	create(t, c, "before", 1)
-	fault.Add(vfstest.Rule{Op: vfstest.OpSync, Err: syscall.EIO})
-	r := c.CreateTopics(testkit.Context(t, time.Minute), []metadata.CreateTopic{{Name: "lost", Partitions: 1, ReplicationFactor: 1}}, false)
-	if code := kafka.CodeOf(r[0].Err); code != kafka.ErrRequestTimedOut.Code {
-		t.Fatalf("create a topic while the sync fails: %v", r[0].Err)
-	}
-	r = c.CreateTopics(testkit.Context(t, time.Minute), []metadata.CreateTopic{{Name: "later", Partitions: 1, ReplicationFactor: 1}}, false)
-	if !errors.Is(r[0].Err, kafka.ErrKafkaStorageError) {
-		t.Fatalf("after a failed sync: %v", r[0].Err)
-	}
-	if err := c.Barrier(testkit.Context(t, time.Minute)); err == nil {
-		t.Fatal("a barrier succeeded after a failed sync")
-	}
-	if c.Image().Topic("lost") != nil || c.Image().Topic("before") == nil {
-		t.Fatal("the image differs from the committed state")
-	}
-	if n := fatal.Load(); n != 1 {
-		t.Fatalf("Fatal was called %d times", n)
-	}
-	_ = stopAndClose(c)
+	synctest.Test(t, func(t *testing.T) {
+		fault := vfstest.NewFault(vfstest.NewMem(0), clock.System{})
+		var fatal atomic.Int32
+		c := mustOpen(t, Options{FS: fault, Fatal: func(error) { fatal.Add(1) }})
+		register(t, c, 1)
+		create(t, c, "before", 1)
+		fault.Add(vfstest.Rule{Op: vfstest.OpSync, Err: syscall.EIO})
+		r := c.CreateTopics(testkit.Context(t, time.Minute), []metadata.CreateTopic{{Name: "lost", Partitions: 1, ReplicationFactor: 1}}, false)
+		if code := kafka.CodeOf(r[0].Err); code != kafka.ErrRequestTimedOut.Code {
+			t.Fatalf("create a topic while the sync fails: %v", r[0].Err)
+		}
+		r = c.CreateTopics(testkit.Context(t, time.Minute), []metadata.CreateTopic{{Name: "later", Partitions: 1, ReplicationFactor: 1}}, false)
+		if !errors.Is(r[0].Err, kafka.ErrKafkaStorageError) {
+			t.Fatalf("after a failed sync: %v", r[0].Err)
+		}
+		if err := c.Barrier(testkit.Context(t, time.Minute)); err == nil {
+			t.Fatal("a barrier succeeded after a failed sync")
+		}
+		if c.Image().Topic("lost") != nil || c.Image().Topic("before") == nil {
+			t.Fatal("the image differs from the committed state")
+		}
+		if n := fatal.Load(); n != 1 {
+			t.Fatalf("Fatal was called %d times", n)
+		}
+		_ = stopAndClose(c)
+	})
 }
 
 // TestBarrierOfEarlierProcess: a barrier ignores the answer to a round of an earlier process,

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"go.uber.org/goleak"
@@ -162,22 +163,24 @@ func TestRetentionCountsEvents(t *testing.T) {
 }
 
 func TestPublisherNeverWaits(t *testing.T) {
-	b := NewBus(Empty(), 16)
-	for range 10 {
-		b.Subscribe("idle", 0)
-	}
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		for offset := Offset(1); offset <= 1000; offset++ {
-			publish(b, offset)
+	synctest.Test(t, func(t *testing.T) {
+		b := NewBus(Empty(), 16)
+		for range 10 {
+			b.Subscribe("idle", 0)
 		}
-	}()
-	select {
-	case <-done:
-	case <-testkit.Context(t, time.Minute).Done():
-		t.Fatal("the publisher waited for a cursor")
-	}
+		done := make(chan struct{})
+		go func() {
+			defer close(done)
+			for offset := Offset(1); offset <= 1000; offset++ {
+				publish(b, offset)
+			}
+		}()
+		select {
+		case <-done:
+		case <-testkit.Context(t, time.Minute).Done():
+			t.Fatal("the publisher waited for a cursor")
+		}
+	})
 }
 
 // TestCursorsWhilePublishing: every cursor sees ascending offsets and all changes, as events or
@@ -229,26 +232,28 @@ func TestCursorsWhilePublishing(t *testing.T) {
 }
 
 func TestWaitApplied(t *testing.T) {
-	b := NewBus(Empty(), 8)
-	ctx := testkit.Context(t, time.Minute)
-	done := make(chan error)
-	go func() { done <- b.WaitApplied(ctx, 5) }()
-	for offset := Offset(1); offset <= 5; offset++ {
-		advance(b, offset)
-	}
-	if err := <-done; err != nil {
-		t.Fatal(err)
-	}
-	short, stop := context.WithTimeout(ctx, time.Millisecond)
-	defer stop()
-	if err := b.WaitApplied(short, 6); !errors.Is(err, context.DeadlineExceeded) {
-		t.Fatal(err)
-	}
-	go func() { done <- b.WaitApplied(ctx, 6) }()
-	b.Close()
-	if err := <-done; !errors.Is(err, ErrClosed) {
-		t.Fatal(err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		b := NewBus(Empty(), 8)
+		ctx := testkit.Context(t, time.Minute)
+		done := make(chan error)
+		go func() { done <- b.WaitApplied(ctx, 5) }()
+		for offset := Offset(1); offset <= 5; offset++ {
+			advance(b, offset)
+		}
+		if err := <-done; err != nil {
+			t.Fatal(err)
+		}
+		short, stop := context.WithTimeout(ctx, time.Millisecond)
+		defer stop()
+		if err := b.WaitApplied(short, 6); !errors.Is(err, context.DeadlineExceeded) {
+			t.Fatal(err)
+		}
+		go func() { done <- b.WaitApplied(ctx, 6) }()
+		b.Close()
+		if err := <-done; !errors.Is(err, ErrClosed) {
+			t.Fatal(err)
+		}
+	})
 }
 
 func TestCloseEndsNext(t *testing.T) {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"chronik/internal/base/clock"
@@ -39,18 +40,20 @@ func (s knownStore) Controller() kafka.BrokerID { return s.controller }
 // TestPlansResumeSoon: a plan that is half done does not wait long after the controller has changed
 // or a broker did not respond.
 func TestPlansResumeSoon(t *testing.T) {
-	b := balancer(t)
-	b.o.NodeID = 1
-	for _, tc := range []struct {
-		controller kafka.BrokerID
-		failed     string
-		want       time.Duration
-	}{{1, "", checkInterval}, {2, "", resumeInterval}, {1, "no response", resumeInterval}} {
-		b.o.Store, b.failed = knownStore{controller: tc.controller}, tc.failed
-		if got := b.untilDue(); got != tc.want {
-			t.Errorf("controller %d, failed %q: the next step follows after %v, want %v", tc.controller, tc.failed, got, tc.want)
+	synctest.Test(t, func(t *testing.T) {
+		b := balancer(t)
+		b.o.NodeID = 1
+		for _, tc := range []struct {
+			controller kafka.BrokerID
+			failed     string
+			want       time.Duration
+		}{{1, "", checkInterval}, {2, "", resumeInterval}, {1, "no response", resumeInterval}} {
+			b.o.Store, b.failed = knownStore{controller: tc.controller}, tc.failed
+			if got := b.untilDue(); got != tc.want {
+				t.Errorf("controller %d, failed %q: the next step follows after %v, want %v", tc.controller, tc.failed, got, tc.want)
+			}
 		}
-	}
+	})
 }
 
 // next describes the moves that start now.
@@ -243,10 +246,12 @@ func TestMovesThatStart(t *testing.T) {
 			topic orders assignment=1`, "", ""},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			c := parseCluster(t, strings.ReplaceAll(strings.TrimSpace(tc.cluster), "\t", ""))
-			if got := next(balancer(t, strings.Fields(tc.set)...), c); got != tc.want {
-				t.Errorf("started %q, want %q", got, tc.want)
-			}
+			synctest.Test(t, func(t *testing.T) {
+				c := parseCluster(t, strings.ReplaceAll(strings.TrimSpace(tc.cluster), "\t", ""))
+				if got := next(balancer(t, strings.Fields(tc.set)...), c); got != tc.want {
+					t.Errorf("started %q, want %q", got, tc.want)
+				}
+			})
 		})
 	}
 }
@@ -254,121 +259,133 @@ func TestMovesThatStart(t *testing.T) {
 // TestMovesCountForDisksUntilTheyEnd plans again after each started move, as the controller does.
 // Plans that ignored moves in progress would fill broker 2.
 func TestMovesCountForDisksUntilTheyEnd(t *testing.T) {
-	for name, cluster := range map[string]string{
-		"the source is relieved enough": `
+	synctest.Test(t, func(t *testing.T) {
+		for name, cluster := range map[string]string{
+			"the source is relieved enough": `
 			broker 1 disk=1000/850
 			broker 2 disk=1000/300
 			broker 3 disk=1000/500
 			topic a assignment=1 bytes=300 moving=0:2
 			topic b assignment=1 bytes=100`,
-		"the target has no more space": `
+			"the target has no more space": `
 			broker 1 disk=1000/900 draining
 			broker 2 disk=1000/300
 			topic a assignment=1 bytes=400 moving=0:2
 			topic b assignment=1 bytes=400`,
-	} {
-		if got := next(balancer(t), parseCluster(t, strings.TrimSpace(cluster))); got != "" {
-			t.Errorf("%s: %s starts", name, got)
+		} {
+			if got := next(balancer(t), parseCluster(t, strings.TrimSpace(cluster))); got != "" {
+				t.Errorf("%s: %s starts", name, got)
+			}
 		}
-	}
+	})
 }
 
 // TestMoveThatDoesNotEnd reports a move whose limit is below the rate of the producers.
 func TestMoveThatDoesNotEnd(t *testing.T) {
-	b, began := balancer(t, "rebalance.bytes.per.second=2048"), time.Now()
-	for _, tc := range []struct {
-		grows int // bytes per step, while the new replica gets 20
-		want  string
-		left  time.Duration
-	}{
-		{20, "producers write as fast as broker 2 receives, so the move does not end; the limit is rebalance.bytes.per.second=2048", -1},
-		{10, "", 90 * time.Second},
-	} {
-		b.samples = samples{}
-		var c Cluster
-		for step := range 21 {
-			c = parseCluster(t, fmt.Sprintf("broker 1\nbroker 2\ntopic orders assignment=1 bytes=%d moving=0:2", 1100+tc.grows*step))
+	synctest.Test(t, func(t *testing.T) {
+		b, began := balancer(t, "rebalance.bytes.per.second=2048"), time.Now()
+		for _, tc := range []struct {
+			grows int // bytes per step, while the new replica gets 20
+			want  string
+			left  time.Duration
+		}{
+			{20, "producers write as fast as broker 2 receives, so the move does not end; the limit is rebalance.bytes.per.second=2048", -1},
+			{10, "", 90 * time.Second},
+		} {
+			b.samples = samples{}
+			var c Cluster
+			for step := range 21 {
+				c = parseCluster(t, fmt.Sprintf("broker 1\nbroker 2\ntopic orders assignment=1 bytes=%d moving=0:2", 1100+tc.grows*step))
+				topic := c.Image.Topic("orders")
+				c.Replicas[2] = map[kafka.TopicPartition]int64{topic.TopicPartition(0): int64(20 * step)}
+				b.samples.add(began.Add(time.Duration(step)*time.Second), c)
+			}
 			topic := c.Image.Topic("orders")
-			c.Replicas[2] = map[kafka.TopicPartition]int64{topic.TopicPartition(0): int64(20 * step)}
-			b.samples.add(began.Add(time.Duration(step)*time.Second), c)
+			p := b.Progress(c, topic, topic.Partitions.At(0))
+			if got := strings.Join(p.Reasons, "; "); got != tc.want || p.Left != tc.left || p.Rate != 20 {
+				t.Errorf("%q, %v left, %v bytes/s; want %q, %v left", got, p.Left, p.Rate, tc.want, tc.left)
+			}
 		}
-		topic := c.Image.Topic("orders")
-		p := b.Progress(c, topic, topic.Partitions.At(0))
-		if got := strings.Join(p.Reasons, "; "); got != tc.want || p.Left != tc.left || p.Rate != 20 {
-			t.Errorf("%q, %v left, %v bytes/s; want %q, %v left", got, p.Left, p.Rate, tc.want, tc.left)
-		}
-	}
+	})
 }
 
 func TestWhatAMoveWaitsFor(t *testing.T) {
-	for _, tc := range []struct{ name, cluster, waitsFor, reason string }{
-		{"fewer replicas, and one that stays is down", "broker 2 fenced\nbroker 3\ntopic t assignment=1,2,3 missing=2 moving=0:1,2", "[2]", "broker 2 is down"},
-		{"fewer replicas, and one that stays is behind", "broker 2\nbroker 3\ntopic t assignment=1,2,3 missing=2 moving=0:1,2", "[2]", "broker 2 keeps its replica"},
-		{"as many replicas, and one that stays is down", "broker 2 fenced\nbroker 3\nbroker 4\ntopic t assignment=1,2,3 missing=2 moving=0:1,2,4", "[4]", ""},
-		{"down, with a spare", "broker 2 fenced\nbroker 3\ntopic t assignment=1 moving=0:1,2", "[2]", "another one replaces it after"},
-		{"down, without a spare", "broker 2 fenced\ntopic t assignment=1 moving=0:1,2", "[2]", "no other broker can"},
-		{"down, and the spare drains", "broker 2 fenced\nbroker 3 draining\ntopic t assignment=1 moving=0:1,2", "[2]", "no other broker can"},
-		{"down, and the spare is full", "broker 2 fenced\nbroker 3 disk=1000/700\ntopic t assignment=1 bytes=300 moving=0:1,2", "[2]", "no other broker can"},
-		{"removed, with a spare", "broker 3\ntopic t assignment=1 moving=0:1,2", "[2]", "another one replaces it"},
-		{"removed, without a spare", "topic t assignment=1 moving=0:1,2", "[2]", "no other broker can"},
-	} {
-		c := parseCluster(t, "broker 1\n"+tc.cluster)
-		topic := c.Image.Topic("t")
-		p := balancer(t).Progress(c, topic, topic.Partitions.At(0))
-		reasons := strings.Join(p.Reasons, "; ")
-		if fmt.Sprint(p.WaitsFor) != tc.waitsFor || !strings.Contains(reasons, tc.reason) || (reasons == "") != (tc.reason == "") || p.Left >= 0 {
-			t.Errorf("%s: waits for %v, %v left: %q", tc.name, p.WaitsFor, p.Left, reasons)
+	synctest.Test(t, func(t *testing.T) {
+		for _, tc := range []struct{ name, cluster, waitsFor, reason string }{
+			{"fewer replicas, and one that stays is down", "broker 2 fenced\nbroker 3\ntopic t assignment=1,2,3 missing=2 moving=0:1,2", "[2]", "broker 2 is down"},
+			{"fewer replicas, and one that stays is behind", "broker 2\nbroker 3\ntopic t assignment=1,2,3 missing=2 moving=0:1,2", "[2]", "broker 2 keeps its replica"},
+			{"as many replicas, and one that stays is down", "broker 2 fenced\nbroker 3\nbroker 4\ntopic t assignment=1,2,3 missing=2 moving=0:1,2,4", "[4]", ""},
+			{"down, with a spare", "broker 2 fenced\nbroker 3\ntopic t assignment=1 moving=0:1,2", "[2]", "another one replaces it after"},
+			{"down, without a spare", "broker 2 fenced\ntopic t assignment=1 moving=0:1,2", "[2]", "no other broker can"},
+			{"down, and the spare drains", "broker 2 fenced\nbroker 3 draining\ntopic t assignment=1 moving=0:1,2", "[2]", "no other broker can"},
+			{"down, and the spare is full", "broker 2 fenced\nbroker 3 disk=1000/700\ntopic t assignment=1 bytes=300 moving=0:1,2", "[2]", "no other broker can"},
+			{"removed, with a spare", "broker 3\ntopic t assignment=1 moving=0:1,2", "[2]", "another one replaces it"},
+			{"removed, without a spare", "topic t assignment=1 moving=0:1,2", "[2]", "no other broker can"},
+		} {
+			c := parseCluster(t, "broker 1\n"+tc.cluster)
+			topic := c.Image.Topic("t")
+			p := balancer(t).Progress(c, topic, topic.Partitions.At(0))
+			reasons := strings.Join(p.Reasons, "; ")
+			if fmt.Sprint(p.WaitsFor) != tc.waitsFor || !strings.Contains(reasons, tc.reason) || (reasons == "") != (tc.reason == "") || p.Left >= 0 {
+				t.Errorf("%s: waits for %v, %v left: %q", tc.name, p.WaitsFor, p.Left, reasons)
+			}
 		}
-	}
+	})
 }
 
 // TestMoveBehindOthers: a move that only keeps up with its producers will end if others to the same
 // broker advance.
 func TestMoveBehindOthers(t *testing.T) {
-	for other, want := range map[int]int{0: 1, 30: 0} { // bytes per step, and the number of reasons
-		b, began := balancer(t), time.Now()
-		var c Cluster
-		for step := range 31 {
-			c = parseCluster(t, fmt.Sprintf("broker 1\nbroker 2\ntopic orders assignment=1 bytes=%d moving=0:2\ntopic old assignment=1 bytes=1000 moving=0:2", 1100+20*step))
-			c.Replicas[2] = map[kafka.TopicPartition]int64{c.Image.Topic("orders").TopicPartition(0): int64(20 * step), c.Image.Topic("old").TopicPartition(0): int64(other * step)}
-			b.samples.add(began.Add(time.Duration(step)*time.Second), c)
+	synctest.Test(t, func(t *testing.T) {
+		for other, want := range map[int]int{0: 1, 30: 0} { // bytes per step, and the number of reasons
+			b, began := balancer(t), time.Now()
+			var c Cluster
+			for step := range 31 {
+				c = parseCluster(t, fmt.Sprintf("broker 1\nbroker 2\ntopic orders assignment=1 bytes=%d moving=0:2\ntopic old assignment=1 bytes=1000 moving=0:2", 1100+20*step))
+				c.Replicas[2] = map[kafka.TopicPartition]int64{c.Image.Topic("orders").TopicPartition(0): int64(20 * step), c.Image.Topic("old").TopicPartition(0): int64(other * step)}
+				b.samples.add(began.Add(time.Duration(step)*time.Second), c)
+			}
+			topic := c.Image.Topic("orders")
+			if p := b.Progress(c, topic, topic.Partitions.At(0)); len(p.Reasons) != want {
+				t.Errorf("beside a move of %d bytes/s: %q", other, p.Reasons)
+			}
 		}
-		topic := c.Image.Topic("orders")
-		if p := b.Progress(c, topic, topic.Partitions.At(0)); len(p.Reasons) != want {
-			t.Errorf("beside a move of %d bytes/s: %q", other, p.Reasons)
-		}
-	}
+	})
 }
 
 // TestThrottleEndsWithMove: nothing is left behind that would slow down a replica later.
 func TestThrottleEndsWithMove(t *testing.T) {
-	cfg := balancer(t, "rebalance.bytes.per.second=2048").o.Config.Load()
-	for _, tc := range []struct {
-		topic string
-		want  int64
-	}{
-		{"topic orders assignment=1 moving=0:2", 2048},
-		{"topic orders assignment=1,2", Unlimited},
-		{"topic orders assignment=1,2 missing=2", Unlimited},
-	} {
-		topic := parseCluster(t, "broker 1\nbroker 2\n"+tc.topic)
-		orders := topic.Image.Topic("orders")
-		if got := ThrottleOf(topic.Image, cfg, orders, orders.Partitions.At(0), 2); got.Moves != tc.want {
-			t.Errorf("%s: %+v, want %d", tc.topic, got, tc.want)
+	synctest.Test(t, func(t *testing.T) {
+		cfg := balancer(t, "rebalance.bytes.per.second=2048").o.Config.Load()
+		for _, tc := range []struct {
+			topic string
+			want  int64
+		}{
+			{"topic orders assignment=1 moving=0:2", 2048},
+			{"topic orders assignment=1,2", Unlimited},
+			{"topic orders assignment=1,2 missing=2", Unlimited},
+		} {
+			topic := parseCluster(t, "broker 1\nbroker 2\n"+tc.topic)
+			orders := topic.Image.Topic("orders")
+			if got := ThrottleOf(topic.Image, cfg, orders, orders.Partitions.At(0), 2); got.Moves != tc.want {
+				t.Errorf("%s: %+v, want %d", tc.topic, got, tc.want)
+			}
 		}
-	}
+	})
 }
 
 // TestProgressOfNextMove: the samples of a partition's earlier move say nothing about it.
 func TestProgressOfNextMove(t *testing.T) {
-	b, began := balancer(t), time.Now()
-	var c Cluster
-	for minute, to := range []int{2, 3} {
-		c = parseCluster(t, fmt.Sprintf("broker 1\nbroker 2\nbroker 3\ntopic orders assignment=1 bytes=1000 moving=0:%d", to))
-		b.samples.add(began.Add(time.Duration(minute)*time.Minute), c)
-	}
-	topic := c.Image.Topic("orders")
-	if p := b.Progress(c, topic, topic.Partitions.At(0)); len(p.Reasons) > 0 {
-		t.Errorf("a move that has just begun: %q", p.Reasons)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		b, began := balancer(t), time.Now()
+		var c Cluster
+		for minute, to := range []int{2, 3} {
+			c = parseCluster(t, fmt.Sprintf("broker 1\nbroker 2\nbroker 3\ntopic orders assignment=1 bytes=1000 moving=0:%d", to))
+			b.samples.add(began.Add(time.Duration(minute)*time.Minute), c)
+		}
+		topic := c.Image.Topic("orders")
+		if p := b.Progress(c, topic, topic.Partitions.At(0)); len(p.Reasons) > 0 {
+			t.Errorf("a move that has just begun: %q", p.Reasons)
+		}
+	})
 }

@@ -4,6 +4,7 @@ import (
 	"math/rand/v2"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
@@ -58,17 +59,19 @@ func TestResizeWithCordon(t *testing.T) {
 
 // TestNothingWaitsForACordon: it ends only when an operator says so.
 func TestNothingWaitsForACordon(t *testing.T) {
-	c := parseCluster(t, "broker 1 draining\nbroker 2\nbroker 3 cordoned\nbroker 4 cordoned fenced\ntopic orders assignment=1,2")
-	if unmet := Make(c).Unmet; len(unmet) != 1 || len(unmet[0].WaitsFor) > 0 {
-		t.Errorf("a drain without a place for its replica: %+v", unmet)
-	}
-	// Broker 3 was removed, and only broker 4 could replace it.
-	c = parseCluster(t, `broker 1
+	synctest.Test(t, func(t *testing.T) {
+		c := parseCluster(t, "broker 1 draining\nbroker 2\nbroker 3 cordoned\nbroker 4 cordoned fenced\ntopic orders assignment=1,2")
+		if unmet := Make(c).Unmet; len(unmet) != 1 || len(unmet[0].WaitsFor) > 0 {
+			t.Errorf("a drain without a place for its replica: %+v", unmet)
+		}
+		// Broker 3 was removed, and only broker 4 could replace it.
+		c = parseCluster(t, `broker 1
 		broker 2
 		broker 4 cordoned
 		topic degraded assignment=1,2,3;1,2,3;1,2,3;1,2,3 missing=3
 		topic orders assignment=1,2;1,2`)
-	if got, want := next(balancer(t), c), "orders/0 [2 1]"; got != want {
-		t.Errorf("moves while a lost replica cannot be replaced: %q, want %q", got, want)
-	}
+		if got, want := next(balancer(t), c), "orders/0 [2 1]"; got != want {
+			t.Errorf("moves while a lost replica cannot be replaced: %q, want %q", got, want)
+		}
+	})
 }

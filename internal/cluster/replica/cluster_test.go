@@ -109,7 +109,7 @@ func (s stopped) Now() time.Time { return s.c.now }
 const testLagMax = 10 * time.Second
 
 func newTestCluster(t fatal, minInsync int32) *testCluster {
-	c := &testCluster{t: t, minInsync: int(minInsync), now: time.Unix(1_700_000_000, 0), image: metadata.Empty(), known: map[kafka.Offset]record.Batch{}, gone: map[kafka.Offset]bool{}, hadBefore: map[ownedAppend]bool{}, keys: 5}
+	c := &testCluster{t: t, minInsync: int(minInsync), now: time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC), image: metadata.Empty(), known: map[kafka.Offset]record.Batch{}, gone: map[kafka.Offset]bool{}, hadBefore: map[ownedAppend]bool{}, keys: 5}
 	c.meta = &metadata.Partition{Replicas: []kafka.BrokerID{1, 2, 3}, ISR: []kafka.BrokerID{1, 2, 3}, Leader: 1}
 	c.note("created")
 	for id := kafka.BrokerID(1); id <= 3; id++ {

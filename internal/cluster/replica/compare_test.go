@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 
 	"chronik/internal/base/clock"
 	"chronik/internal/base/config"
@@ -129,129 +130,135 @@ func numbered(at kafka.Offset, epoch kafka.LeaderEpoch, records int, value strin
 // comparison finds exactly the wrong copy, unless that cannot be known; then all copies stay. Equal
 // replicas never count as different, wherever their segments end.
 func TestReplicasAreCompared(t *testing.T) {
-	topic := config.Default().Topic
-	topic.SegmentBytes = 4 << 10
-	for seed := range testkit.Seeds(t, 60, 1) {
-		rng := rand.New(rand.NewPCG(seed, 3))
-		replicas, n := 2+rng.IntN(2), 20+rng.IntN(200)
-		all := historyOf(rng, n)
-		at, victim, change := 1+rng.IntN(n-1), rng.IntN(replicas), rng.IntN(4)
-		copies := make([][]record.Batch, replicas)
-		for i := range copies {
-			copies[i] = slices.Clone(all)
-		}
-		old, wrong := all[at], []kafka.BrokerID{kafka.BrokerID(victim + 1)}
-		records := int(old.Count())
-		switch change {
-		case 0:
-			wrong = nil
-		case 1: // another record in the same epoch
-			copies[victim][at] = numbered(old.BaseOffset(), old.LeaderEpoch(), records, "other")
-			if replicas == 2 {
+	synctest.Test(t, func(t *testing.T) {
+		topic := config.Default().Topic
+		topic.SegmentBytes = 4 << 10
+		for seed := range testkit.Seeds(t, 60, 1) {
+			rng := rand.New(rand.NewPCG(seed, 3))
+			replicas, n := 2+rng.IntN(2), 20+rng.IntN(200)
+			all := historyOf(rng, n)
+			at, victim, change := 1+rng.IntN(n-1), rng.IntN(replicas), rng.IntN(4)
+			copies := make([][]record.Batch, replicas)
+			for i := range copies {
+				copies[i] = slices.Clone(all)
+			}
+			old, wrong := all[at], []kafka.BrokerID{kafka.BrokerID(victim + 1)}
+			records := int(old.Count())
+			switch change {
+			case 0:
+				wrong = nil
+			case 1: // another record in the same epoch
+				copies[victim][at] = numbered(old.BaseOffset(), old.LeaderEpoch(), records, "other")
+				if replicas == 2 {
+					wrong = nil
+				}
+			case 2: // a record that should have been truncated
+				copies[victim][at] = numbered(old.BaseOffset(), copies[victim][at-1].LeaderEpoch(), records, "other")
+				if old.LeaderEpoch() == all[at-1].LeaderEpoch() && replicas == 2 {
+					wrong = nil
+				}
+			case 3: // nothing: tested with files that are missing
 				wrong = nil
 			}
-		case 2: // a record that should have been truncated
-			copies[victim][at] = numbered(old.BaseOffset(), copies[victim][at-1].LeaderEpoch(), records, "other")
-			if old.LeaderEpoch() == all[at-1].LeaderEpoch() && replicas == 2 {
-				wrong = nil
+			c := newCompared(t, topic, copies...)
+			found := c.run()
+			ids, first := c.damaged()
+			if !slices.Equal(ids, wrong) || len(ids) > 0 && first != old.BaseOffset() {
+				t.Fatalf("seed %d, change %d at offset %d in broker %d of %d: damaged %v from %d on\n%+v\n%s", seed, change, old.BaseOffset(), victim+1, replicas, ids, first, found, &c.lines)
 			}
-		case 3: // nothing: tested with files that are missing
-			wrong = nil
-		}
-		c := newCompared(t, topic, copies...)
-		found := c.run()
-		ids, first := c.damaged()
-		if !slices.Equal(ids, wrong) || len(ids) > 0 && first != old.BaseOffset() {
-			t.Fatalf("seed %d, change %d at offset %d in broker %d of %d: damaged %v from %d on\n%+v\n%s", seed, change, old.BaseOffset(), victim+1, replicas, ids, first, found, &c.lines)
-		}
-		changed := change == 1 || change == 2
-		for _, r := range found {
-			affected := changed && (int(r.Broker) == victim+1 || victim == 0)
-			if (r.Difference != "") != affected || r.Unchecked != "" || !affected && r.To != c.disks[0].LogEnd() {
-				t.Fatalf("seed %d, change %d in broker %d: %+v", seed, change, victim+1, r)
+			changed := change == 1 || change == 2
+			for _, r := range found {
+				affected := changed && (int(r.Broker) == victim+1 || victim == 0)
+				if (r.Difference != "") != affected || r.Unchecked != "" || !affected && r.To != c.disks[0].LogEnd() {
+					t.Fatalf("seed %d, change %d in broker %d: %+v", seed, change, victim+1, r)
+				}
+			}
+			if changed != strings.Contains(c.lines.String(), "different committed records") {
+				t.Fatalf("seed %d: log %s", seed, &c.lines)
 			}
 		}
-		if changed != strings.Contains(c.lines.String(), "different committed records") {
-			t.Fatalf("seed %d: log %s", seed, &c.lines)
-		}
-	}
+	})
 }
 
 // A replica that lost a segment with all its files has a gap that no checksum shows.
 func TestMissingRecordsAreFound(t *testing.T) {
-	all := historyOf(rand.New(rand.NewPCG(1, 1)), 30)
-	for _, b := range all[10:] {
-		b.SetLeaderEpoch(9) // the current one
-	}
-	short := func(from int) []record.Batch { return append(slices.Clone(all[:10]), all[from:]...) }
-	for _, victim := range []int{0, 1} {
-		c := newCompared(t, config.Default().Topic, all[:10], all[:10])
-		for i, d := range c.disks {
-			rest, from := all[10:], all[9].NextOffset()
-			if i == victim {
-				rest = short(15)[10:]
-			}
-			s := &log.CompactedRange{From: from, Next: all[29].NextOffset()}
-			for _, b := range rest {
-				s.Batches = append(s.Batches, b...)
-			}
-			if _, err := d.AppendCompacted(s); err != nil {
-				t.Fatal(err)
-			}
-			c.parts[i].mu.Lock()
-			c.parts[i].mu.progress.highWatermark = d.LogEnd()
-			c.parts[i].mu.Unlock()
+	synctest.Test(t, func(t *testing.T) {
+		all := historyOf(rand.New(rand.NewPCG(1, 1)), 30)
+		for _, b := range all[10:] {
+			b.SetLeaderEpoch(9) // the current one
 		}
-		found := c.run()
-		if ids, first := c.damaged(); !slices.Equal(ids, []kafka.BrokerID{kafka.BrokerID(victim + 1)}) || first != all[9].NextOffset() {
-			t.Errorf("broker %d lost records: damaged %v from %d on, %+v\n%s", victim+1, ids, first, found, &c.lines)
+		short := func(from int) []record.Batch { return append(slices.Clone(all[:10]), all[from:]...) }
+		for _, victim := range []int{0, 1} {
+			c := newCompared(t, config.Default().Topic, all[:10], all[:10])
+			for i, d := range c.disks {
+				rest, from := all[10:], all[9].NextOffset()
+				if i == victim {
+					rest = short(15)[10:]
+				}
+				s := &log.CompactedRange{From: from, Next: all[29].NextOffset()}
+				for _, b := range rest {
+					s.Batches = append(s.Batches, b...)
+				}
+				if _, err := d.AppendCompacted(s); err != nil {
+					t.Fatal(err)
+				}
+				c.parts[i].mu.Lock()
+				c.parts[i].mu.progress.highWatermark = d.LogEnd()
+				c.parts[i].mu.Unlock()
+			}
+			found := c.run()
+			if ids, first := c.damaged(); !slices.Equal(ids, []kafka.BrokerID{kafka.BrokerID(victim + 1)}) || first != all[9].NextOffset() {
+				t.Errorf("broker %d lost records: damaged %v from %d on, %+v\n%s", victim+1, ids, first, found, &c.lines)
+			}
 		}
-	}
+	})
 }
 
 // Compaction runs on each replica at another time. Records that are missing because of it are no
 // damage, but changed ones are found elsewhere.
 func TestCompactedReplicas(t *testing.T) {
-	topic := config.Default().Topic
-	topic.CleanupPolicy = config.CleanupPolicy{Compact: true}
-	const n, changed = 4 * compactedBatches, 3 * compactedBatches
-	all := historyOf(rand.New(rand.NewPCG(1, 1)), n)
-	other := slices.Clone(all)
-	other[changed] = numbered(all[changed].BaseOffset(), all[changed].LeaderEpoch(), int(all[changed].Count()), "other")
-	for _, victim := range []int{-1, 0, 1, 2} {
-		copies := [][]record.Batch{all, all, all}
-		if victim >= 0 {
-			copies[victim] = other
-		}
-		c := newCompared(t, topic, copies[0][:1], copies[1][:1], copies[2][:1])
-		for i, d := range c.disks {
-			rest := copies[i][1:]
-			if i == 2 {
-				rest = rest[10:] // compacted
+	synctest.Test(t, func(t *testing.T) {
+		topic := config.Default().Topic
+		topic.CleanupPolicy = config.CleanupPolicy{Compact: true}
+		const n, changed = 4 * compactedBatches, 3 * compactedBatches
+		all := historyOf(rand.New(rand.NewPCG(1, 1)), n)
+		other := slices.Clone(all)
+		other[changed] = numbered(all[changed].BaseOffset(), all[changed].LeaderEpoch(), int(all[changed].Count()), "other")
+		for _, victim := range []int{-1, 0, 1, 2} {
+			copies := [][]record.Batch{all, all, all}
+			if victim >= 0 {
+				copies[victim] = other
 			}
-			for _, b := range copies[i] {
-				b.SetLeaderEpoch(9) // the current one
+			c := newCompared(t, topic, copies[0][:1], copies[1][:1], copies[2][:1])
+			for i, d := range c.disks {
+				rest := copies[i][1:]
+				if i == 2 {
+					rest = rest[10:] // compacted
+				}
+				for _, b := range copies[i] {
+					b.SetLeaderEpoch(9) // the current one
+				}
+				s := &log.CompactedRange{From: all[0].NextOffset(), Next: all[n-1].NextOffset()}
+				for _, b := range rest {
+					s.Batches = append(s.Batches, b...)
+				}
+				if _, err := d.AppendCompacted(s); err != nil {
+					t.Fatal(err)
+				}
+				c.parts[i].mu.Lock()
+				c.parts[i].mu.progress.highWatermark = d.LogEnd()
+				c.parts[i].mu.Unlock()
 			}
-			s := &log.CompactedRange{From: all[0].NextOffset(), Next: all[n-1].NextOffset()}
-			for _, b := range rest {
-				s.Batches = append(s.Batches, b...)
+			found := c.run()
+			ids, first := c.damaged()
+			if victim < 0 && (len(ids) > 0 || found[0].Compacted || !found[1].Compacted || found[0].Difference+found[1].Difference+found[0].Unchecked+found[1].Unchecked != "") {
+				t.Errorf("equal records: damaged %v, %+v", ids, found)
 			}
-			if _, err := d.AppendCompacted(s); err != nil {
-				t.Fatal(err)
+			if victim >= 0 && (!slices.Equal(ids, []kafka.BrokerID{kafka.BrokerID(victim + 1)}) || first != all[changed].BaseOffset()) {
+				t.Errorf("a changed record in replica %d: damaged %v from %d on, %+v", victim+1, ids, first, found)
 			}
-			c.parts[i].mu.Lock()
-			c.parts[i].mu.progress.highWatermark = d.LogEnd()
-			c.parts[i].mu.Unlock()
 		}
-		found := c.run()
-		ids, first := c.damaged()
-		if victim < 0 && (len(ids) > 0 || found[0].Compacted || !found[1].Compacted || found[0].Difference+found[1].Difference+found[0].Unchecked+found[1].Unchecked != "") {
-			t.Errorf("equal records: damaged %v, %+v", ids, found)
-		}
-		if victim >= 0 && (!slices.Equal(ids, []kafka.BrokerID{kafka.BrokerID(victim + 1)}) || first != all[changed].BaseOffset()) {
-			t.Errorf("a changed record in replica %d: damaged %v from %d on, %+v", victim+1, ids, first, found)
-		}
-	}
+	})
 }
 
 // TestCompareFormats compares the messages between nodes with docs/internals/format/peer.md, byte

@@ -7,9 +7,8 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
-
-	"go.uber.org/goleak"
 
 	"chronik/internal/base/clock"
 	"chronik/internal/base/config"
@@ -146,108 +145,114 @@ func newTestStorage() *testStorage {
 }
 
 func TestManagerFollowsTheMetadata(t *testing.T) {
-	defer goleak.VerifyNone(t)
-	storage := newTestStorage()
-	n := startNode(t, vfstest.NewMem(0), storage, 1)
-	id := n.createTopic("orders", 40)
-	for i := range int32(40) {
-		p, err := n.manager.Partition(kafka.TopicPartition{Topic: id, Partition: i})
-		if err != nil {
+	synctest.Test(t, func(t *testing.T) {
+		storage := newTestStorage()
+		n := startNode(t, vfstest.NewMem(0), storage, 1)
+		id := n.createTopic("orders", 40)
+		for i := range int32(40) {
+			p, err := n.manager.Partition(kafka.TopicPartition{Topic: id, Partition: i})
+			if err != nil {
+				t.Fatal(err)
+			}
+			mustAppend(t, p, 1, AcksAll)
+		}
+		for _, test := range []struct {
+			id   kafka.TopicPartition
+			want error
+		}{
+			{kafka.TopicPartition{Topic: id, Partition: 40}, kafka.ErrUnknownTopicOrPartition},
+			{kafka.TopicPartition{Topic: kafka.TopicID{9}}, kafka.ErrUnknownTopicID},
+		} {
+			if _, err := n.manager.Partition(test.id); !errors.Is(err, test.want) {
+				t.Errorf("%v: got %v, want %v", test.id, err, test.want)
+			}
+		}
+
+		size := "5000"
+		if err := n.metadata.SetConfig(n.ctx, metadata.SetConfig{
+			Resource: metadata.Resource{Type: metadata.TopicResource, Name: "orders"},
+			Values:   map[string]*string{"max.message.bytes": &size}, Base: n.metadata.Image().Offset()}, false); err != nil {
 			t.Fatal(err)
 		}
-		mustAppend(t, p, 1, AcksAll)
-	}
-	for _, test := range []struct {
-		id   kafka.TopicPartition
-		want error
-	}{
-		{kafka.TopicPartition{Topic: id, Partition: 40}, kafka.ErrUnknownTopicOrPartition},
-		{kafka.TopicPartition{Topic: kafka.TopicID{9}}, kafka.ErrUnknownTopicID},
-	} {
-		if _, err := n.manager.Partition(test.id); !errors.Is(err, test.want) {
-			t.Errorf("%v: got %v, want %v", test.id, err, test.want)
+		n.settle()
+		last := kafka.TopicPartition{Topic: id, Partition: 39}
+		p, _ := n.manager.Partition(last)
+		if p.Config().MaxMessageBytes != 5000 || storage.config[last].MaxMessageBytes != 5000 {
+			t.Fatalf("max.message.bytes is %d, and %d in the store", p.Config().MaxMessageBytes, storage.config[last].MaxMessageBytes)
 		}
-	}
 
-	size := "5000"
-	if err := n.metadata.SetConfig(n.ctx, metadata.SetConfig{
-		Resource: metadata.Resource{Type: metadata.TopicResource, Name: "orders"},
-		Values:   map[string]*string{"max.message.bytes": &size}, Base: n.metadata.Image().Offset()}, false); err != nil {
-		t.Fatal(err)
-	}
-	n.settle()
-	last := kafka.TopicPartition{Topic: id, Partition: 39}
-	p, _ := n.manager.Partition(last)
-	if p.Config().MaxMessageBytes != 5000 || storage.config[last].MaxMessageBytes != 5000 {
-		t.Fatalf("max.message.bytes is %d, and %d in the store", p.Config().MaxMessageBytes, storage.config[last].MaxMessageBytes)
-	}
-
-	if err := n.metadata.DeleteTopic(n.ctx, id); err != nil {
-		t.Fatal(err)
-	}
-	n.settle()
-	if len(n.manager.Partitions()) != 0 {
-		t.Fatal("partitions of a deleted topic remain")
-	}
-	storage.awaitPartitions(t, 0)
-	if _, err := p.Append(AppendRequest{Batches: batch(1), LeaderEpoch: kafka.NoLeaderEpoch}); !errors.Is(err, kafka.ErrUnknownTopicOrPartition) {
-		t.Fatalf("got %v", err)
-	}
-	n.stop()
+		if err := n.metadata.DeleteTopic(n.ctx, id); err != nil {
+			t.Fatal(err)
+		}
+		n.settle()
+		if len(n.manager.Partitions()) != 0 {
+			t.Fatal("partitions of a deleted topic remain")
+		}
+		storage.awaitPartitions(t, 0)
+		if _, err := p.Append(AppendRequest{Batches: batch(1), LeaderEpoch: kafka.NoLeaderEpoch}); !errors.Is(err, kafka.ErrUnknownTopicOrPartition) {
+			t.Fatalf("got %v", err)
+		}
+		n.stop()
+	})
 }
 
 // A new process leads in a new epoch. At its start it deletes only partitions whose topics were
 // deleted while the node was down.
 func TestManagerReconcilesAtStart(t *testing.T) {
-	defer goleak.VerifyNone(t)
-	fs, storage := vfstest.NewMem(0), newTestStorage()
-	n := startNode(t, fs, storage, 1)
-	id := n.createTopic("orders", 2)
-	kept := kafka.TopicPartition{Topic: id, Partition: 1}
-	n.stop()
-	before := storage.disks[kept].epoch
+	synctest.Test(t, func(t *testing.T) {
+		fs, storage := vfstest.NewMem(0), newTestStorage()
+		n := startNode(t, fs, storage, 1)
+		id := n.createTopic("orders", 2)
+		kept := kafka.TopicPartition{Topic: id, Partition: 1}
+		n.stop()
+		before := storage.disks[kept].epoch
 
-	gone := kafka.TopicPartition{Topic: kafka.NewTopicID(), Partition: 0}
-	storage.disks[gone] = &testDisk{}
-	n = startNode(t, fs, storage, 2)
-	storage.awaitPartitions(t, 2)
-	if storage.disks[gone] != nil {
-		t.Fatal("the wrong partition was deleted")
-	}
-	if after := storage.disks[kept].epoch; after <= before {
-		t.Fatalf("leader epoch %d of the new process, %d of the old one", after, before)
-	}
-	n.stop()
+		gone := kafka.TopicPartition{Topic: kafka.NewTopicID(), Partition: 0}
+		storage.disks[gone] = &testDisk{}
+		n = startNode(t, fs, storage, 2)
+		storage.awaitPartitions(t, 2)
+		if storage.disks[gone] != nil {
+			t.Fatal("the wrong partition was deleted")
+		}
+		if after := storage.disks[kept].epoch; after <= before {
+			t.Fatalf("leader epoch %d of the new process, %d of the old one", after, before)
+		}
+		n.stop()
+	})
 }
 
 // A topic that is created during the sweep at the start is kept.
 func TestTopicCreatedDuringSweepIsKept(t *testing.T) {
-	storage := newTestStorage()
-	started, made := make(chan *server, 1), make(chan kafka.TopicID, 1)
-	storage.listing = func() { made <- (<-started).createTopic("orders", 1) }
-	n := startNode(t, vfstest.NewMem(0), storage, 1)
-	started <- n
-	id := kafka.TopicPartition{Topic: <-made}
-	n.stop() // waits for the sweep
-	if storage.disks[id] == nil {
-		t.Fatal("the topic's partition was deleted")
-	}
+	synctest.Test(t, func(t *testing.T) {
+		storage := newTestStorage()
+		started, made := make(chan *server, 1), make(chan kafka.TopicID, 1)
+		storage.listing = func() { made <- (<-started).createTopic("orders", 1) }
+		n := startNode(t, vfstest.NewMem(0), storage, 1)
+		started <- n
+		id := kafka.TopicPartition{Topic: <-made}
+		n.stop() // waits for the sweep
+		if storage.disks[id] == nil {
+			t.Fatal("the topic's partition was deleted")
+		}
+	})
 }
 
 func TestManagerRetries(t *testing.T) {
-	storage := newTestStorage()
-	n := startNode(t, vfstest.NewMem(0), storage, 1)
-	defer n.stop()
-	storage.fail = 1
-	id := kafka.TopicPartition{Topic: n.createTopic("orders", 1)}
-	if _, err := n.manager.Partition(id); !errors.Is(err, kafka.ErrNotLeaderOrFollower) {
-		t.Fatalf("got %v", err)
-	}
-	for n.ctx.Err() == nil {
-		if _, err := n.manager.Partition(id); err == nil {
-			return
+	synctest.Test(t, func(t *testing.T) {
+		storage := newTestStorage()
+		n := startNode(t, vfstest.NewMem(0), storage, 1)
+		defer n.stop()
+		storage.fail = 1
+		id := kafka.TopicPartition{Topic: n.createTopic("orders", 1)}
+		if _, err := n.manager.Partition(id); !errors.Is(err, kafka.ErrNotLeaderOrFollower) {
+			t.Fatalf("got %v", err)
 		}
-		time.Sleep(10 * time.Millisecond)
-	}
-	t.Fatal("not retried")
+		for n.ctx.Err() == nil {
+			if _, err := n.manager.Partition(id); err == nil {
+				return
+			}
+			time.Sleep(10 * time.Millisecond)
+		}
+		t.Fatal("not retried")
+	})
 }

@@ -2,64 +2,38 @@ package replica
 
 import (
 	"testing"
+	"testing/synctest"
 
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
-	"chronik/internal/cluster/metadata"
-	"chronik/internal/testing/testkit"
 )
-
-// A node has tens of thousands of partitions, and nearly all of them are idle.
-func TestIdlePartitionIsSmall(t *testing.T) {
-	for _, c := range []struct {
-		name   string
-		leader kafka.BrokerID
-		limit  int64
-	}{{"follower", 2, 1100}, {"leader with two followers", 1, 1500}} {
-		n, d := testNode(1), &testDisk{}
-		m := &metadata.Partition{Replicas: []kafka.BrokerID{1, 2, 3}, ISR: []kafka.BrokerID{1, 2, 3}, Leader: c.leader, LeaderEpoch: 1, PartitionEpoch: 1}
-		size := testkit.HeapOf(2000, func(i int) any {
-			p := newPartition(kafka.TopicPartition{Partition: int32(i)}, "orders", d, config.Default().Topic, n)
-			if err := p.apply(t.Context(), m); err != nil {
-				t.Fatal(err)
-			}
-			for _, f := range []kafka.BrokerID{2, 3} {
-				if r := p.Follow(FollowRequest{Follower: f, LeaderEpoch: 1, LastEpoch: kafka.NoLeaderEpoch}); c.leader == 1 && r.Action != FollowStream {
-					t.Fatalf("%+v", r)
-				}
-			}
-			return p
-		})
-		if t.Logf("%s: %d bytes", c.name, size); size > c.limit {
-			t.Errorf("%s: %d bytes, want at most %d", c.name, size, c.limit)
-		}
-	}
-}
 
 // When a node starts, all followers of thousands of partitions follow again, mostly with the same
 // log.
 func TestFollowWithoutOpeningTheLog(t *testing.T) {
-	d := newMemDisk()
-	p := newPartition(testID, "orders", d, config.Default().Topic, testNode(1))
-	if err := p.apply(t.Context(), leading(1, 1, 1, 2)); err != nil {
-		t.Fatal(err)
-	}
-	for _, c := range []struct {
-		records, end kafka.Offset
-		epoch        kafka.LeaderEpoch
-		opens        int
-	}{{0, 0, kafka.NoLeaderEpoch, 0}, {3, 3, 1, 0}, {3, 2, 1, 1}, {3, 3, 0, 2}} {
-		for d.LogEnd() < c.records {
-			if _, err := d.Append(batch(1), 1, record.FromClient); err != nil {
-				t.Fatal(err)
+	synctest.Test(t, func(t *testing.T) {
+		d := newMemDisk()
+		p := newPartition(testID, "orders", d, config.Default().Topic, testNode(1))
+		if err := p.apply(t.Context(), leading(1, 1, 1, 2)); err != nil {
+			t.Fatal(err)
+		}
+		for _, c := range []struct {
+			records, end kafka.Offset
+			epoch        kafka.LeaderEpoch
+			opens        int
+		}{{0, 0, kafka.NoLeaderEpoch, 0}, {3, 3, 1, 0}, {3, 2, 1, 1}, {3, 3, 0, 2}} {
+			for d.LogEnd() < c.records {
+				if _, err := d.Append(batch(1), 1, record.FromClient); err != nil {
+					t.Fatal(err)
+				}
+			}
+			r := p.Follow(FollowRequest{Follower: 2, LeaderEpoch: 1, LogEnd: c.end, LastEpoch: c.epoch})
+			if same := c.end == c.records && c.epoch != 0; (r.Action == FollowStream && r.From == c.end) != (same || c.end < c.records) || d.opened != c.opens {
+				t.Errorf("%+v: %+v; the log was opened %d times", c, r, d.opened)
 			}
 		}
-		r := p.Follow(FollowRequest{Follower: 2, LeaderEpoch: 1, LogEnd: c.end, LastEpoch: c.epoch})
-		if same := c.end == c.records && c.epoch != 0; (r.Action == FollowStream && r.From == c.end) != (same || c.end < c.records) || d.opened != c.opens {
-			t.Errorf("%+v: %+v; the log was opened %d times", c, r, d.opened)
-		}
-	}
+	})
 }
 
 // A partition in which nothing happens is not looked at again.

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"chronik/internal/base/config"
@@ -78,101 +79,113 @@ func (c *compared) content(replica int) (all []byte) {
 // TestAllReplicasAreDamaged: no record is lost while one replica has it, in whatever order the
 // damage is found.
 func TestAllReplicasAreDamaged(t *testing.T) {
-	for seed := range testkit.Seeds(t, 20, 1) {
-		rng := rand.New(rand.NewPCG(seed, 4))
-		replicas := 2 + rng.IntN(2)
-		c, want := newDamaged(t, replicas)
-		for i, segment := range rng.Perm(5)[:replicas] {
-			c.flip(i, segment, rng.Int64N(3000))
-		}
-		for _, i := range rng.Perm(replicas) {
-			c.scrub(i)
-			c.jobs(i)
-		}
-		for i, p := range c.parts {
-			if a := p.Audit(); a.Repairing || a.Repairs != 1 || !bytes.Equal(c.content(i), want) {
-				t.Fatalf("seed %d, replica %d: %+v\n%s", seed, i, a, &c.lines)
+	synctest.Test(t, func(t *testing.T) {
+		for seed := range testkit.Seeds(t, 20, 1) {
+			rng := rand.New(rand.NewPCG(seed, 4))
+			replicas := 2 + rng.IntN(2)
+			c, want := newDamaged(t, replicas)
+			for i, segment := range rng.Perm(5)[:replicas] {
+				c.flip(i, segment, rng.Int64N(3000))
+			}
+			for _, i := range rng.Perm(replicas) {
+				c.scrub(i)
+				c.jobs(i)
+			}
+			for i, p := range c.parts {
+				if a := p.Audit(); a.Repairing || a.Repairs != 1 || !bytes.Equal(c.content(i), want) {
+					t.Fatalf("seed %d, replica %d: %+v\n%s", seed, i, a, &c.lines)
+				}
 			}
 		}
-	}
+	})
 }
 
 // TestTruncationWaitsForLeader: a follower that cannot be mended has the only copy of records that
 // are damaged on its leader, which does not know that yet.
 func TestTruncationWaitsForLeader(t *testing.T) {
-	c, want := newDamaged(t, 2)
-	c.flip(0, 3, 100)
-	if err := c.disks[1].MarkDamaged(5, 6, "it differs"); err != nil {
-		t.Fatal(err)
-	}
-	end := c.disks[1].LogEnd()
-	if c.jobs(1); c.disks[1].LogEnd() != end || !strings.Contains(c.lines.String(), "would remove intact records") {
-		t.Fatalf("the follower ends at %d of %d:\n%s", c.disks[1].LogEnd(), end, &c.lines)
-	}
-	if c.jobs(0); !bytes.Equal(c.content(0), want) {
-		t.Fatalf("the leader was not mended:\n%s", &c.lines)
-	}
-	c.parts[1].checkDamage(c.parts[1].node.clock.Now().Add(time.Hour))
-	if c.jobs(1); c.disks[1].LogEnd() > 5 || !c.parts[1].damaged.Load() {
-		t.Errorf("the follower ends at %d:\n%s", c.disks[1].LogEnd(), &c.lines)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		c, want := newDamaged(t, 2)
+		c.flip(0, 3, 100)
+		if err := c.disks[1].MarkDamaged(5, 6, "it differs"); err != nil {
+			t.Fatal(err)
+		}
+		end := c.disks[1].LogEnd()
+		if c.jobs(1); c.disks[1].LogEnd() != end || !strings.Contains(c.lines.String(), "would remove intact records") {
+			t.Fatalf("the follower ends at %d of %d:\n%s", c.disks[1].LogEnd(), end, &c.lines)
+		}
+		if c.jobs(0); !bytes.Equal(c.content(0), want) {
+			t.Fatalf("the leader was not mended:\n%s", &c.lines)
+		}
+		c.parts[1].checkDamage(c.parts[1].node.clock.Now().Add(time.Hour))
+		if c.jobs(1); c.disks[1].LogEnd() > 5 || !c.parts[1].damaged.Load() {
+			t.Errorf("the follower ends at %d:\n%s", c.disks[1].LogEnd(), &c.lines)
+		}
+	})
 }
 
 func TestRepairFromOlderRelease(t *testing.T) {
-	c, _ := newDamaged(t, 2)
-	c.parts[1].node.peers.(*peertest.Endpoint).Send = func(context.Context, kafka.BrokerID, peer.Method, []byte) ([]byte, error) {
-		return nil, errors.New("broker 1: invalid message about a comparison of replicas")
-	}
-	c.flip(1, 0, 100) // in the second batch
-	c.scrub(1)
-	if c.jobs(1); c.disks[1].LogEnd() != 1 {
-		t.Errorf("the follower ends at %d:\n%s", c.disks[1].LogEnd(), &c.lines)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		c, _ := newDamaged(t, 2)
+		c.parts[1].node.peers.(*peertest.Endpoint).Send = func(context.Context, kafka.BrokerID, peer.Method, []byte) ([]byte, error) {
+			return nil, errors.New("broker 1: invalid message about a comparison of replicas")
+		}
+		c.flip(1, 0, 100) // in the second batch
+		c.scrub(1)
+		if c.jobs(1); c.disks[1].LogEnd() != 1 {
+			t.Errorf("the follower ends at %d:\n%s", c.disks[1].LogEnd(), &c.lines)
+		}
+	})
 }
 
 // TestDamageIsDeleted: a consumer finds damage in the only replica, and DeleteRecords ends it.
 func TestDamageIsDeleted(t *testing.T) {
-	c, _ := newDamaged(t, 1)
-	p := c.parts[0]
-	c.flip(0, 0, 8) // the length of the first batch
-	if _, err := p.Fetch(FetchRequest{From: 5, MaxBytes: 100, LeaderEpoch: 9, LastFetchedEpoch: kafka.NoLeaderEpoch}); !errors.Is(err, kafka.ErrCorruptMessage) {
-		t.Fatal(err)
-	}
-	c.jobs(0)
-	damage := p.Audit().Damaged
-	if len(damage) != 1 || !p.damaged.Load() {
-		t.Fatalf("after a fetch, the damage is %+v", damage)
-	}
-	c.disks[0].SetHighWatermark(c.disks[0].LogEnd())
-	if err := c.disks[0].SetLogStart(t.Context(), damage[0].End); err != nil {
-		t.Fatal(err)
-	}
-	p.checkDamage(p.node.clock.Now())
-	if c.jobs(0); p.Audit().Repairing || p.Audit().Repairs != 0 {
-		t.Errorf("after the deletion: %+v", p.Audit())
-	}
+	synctest.Test(t, func(t *testing.T) {
+		c, _ := newDamaged(t, 1)
+		p := c.parts[0]
+		c.flip(0, 0, 8) // the length of the first batch
+		if _, err := p.Fetch(FetchRequest{From: 5, MaxBytes: 100, LeaderEpoch: 9, LastFetchedEpoch: kafka.NoLeaderEpoch}); !errors.Is(err, kafka.ErrCorruptMessage) {
+			t.Fatal(err)
+		}
+		c.jobs(0)
+		damage := p.Audit().Damaged
+		if len(damage) != 1 || !p.damaged.Load() {
+			t.Fatalf("after a fetch, the damage is %+v", damage)
+		}
+		c.disks[0].SetHighWatermark(c.disks[0].LogEnd())
+		if err := c.disks[0].SetLogStart(t.Context(), damage[0].End); err != nil {
+			t.Fatal(err)
+		}
+		p.checkDamage(p.node.clock.Now())
+		if c.jobs(0); p.Audit().Repairing || p.Audit().Repairs != 0 {
+			t.Errorf("after the deletion: %+v", p.Audit())
+		}
+	})
 }
 
 // TestFormerLeaderForgetsComparisons: it cannot repeat them, so their differences would be reported
 // for ever.
 func TestFormerLeaderForgetsComparisons(t *testing.T) {
-	c, _ := newDamaged(t, 2)
-	if len(c.run()) != 1 {
-		t.Fatal("nothing was compared")
-	}
-	apply(t, c.parts[0], &metadata.Partition{Replicas: []kafka.BrokerID{1, 2}, ISR: []kafka.BrokerID{2}, Leader: 2, LeaderEpoch: 10, PartitionEpoch: 2})
-	if left := c.run(); len(left) > 0 {
-		t.Errorf("a follower reports %+v", left)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		c, _ := newDamaged(t, 2)
+		if len(c.run()) != 1 {
+			t.Fatal("nothing was compared")
+		}
+		apply(t, c.parts[0], &metadata.Partition{Replicas: []kafka.BrokerID{1, 2}, ISR: []kafka.BrokerID{2}, Leader: 2, LeaderEpoch: 10, PartitionEpoch: 2})
+		if left := c.run(); len(left) > 0 {
+			t.Errorf("a follower reports %+v", left)
+		}
+	})
 }
 
 // TestLastReplicaIsMendedWithoutLeader: it is not elected again while it is damaged.
 func TestLastReplicaIsMendedWithoutLeader(t *testing.T) {
-	c, want := newDamaged(t, 2)
-	apply(t, c.parts[0], &metadata.Partition{Replicas: []kafka.BrokerID{1, 2}, ELR: []kafka.BrokerID{1}, Leader: kafka.NoLeader, LeaderEpoch: 10, PartitionEpoch: 2})
-	c.flip(0, 1, 100)
-	c.scrub(0)
-	if c.jobs(0); c.parts[0].damaged.Load() || !bytes.Equal(c.content(0), want) {
-		t.Errorf("it was not mended:\n%s", &c.lines)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		c, want := newDamaged(t, 2)
+		apply(t, c.parts[0], &metadata.Partition{Replicas: []kafka.BrokerID{1, 2}, ELR: []kafka.BrokerID{1}, Leader: kafka.NoLeader, LeaderEpoch: 10, PartitionEpoch: 2})
+		c.flip(0, 1, 100)
+		c.scrub(0)
+		if c.jobs(0); c.parts[0].damaged.Load() || !bytes.Equal(c.content(0), want) {
+			t.Errorf("it was not mended:\n%s", &c.lines)
+		}
+	})
 }

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"chronik/internal/base/clock"
@@ -245,156 +246,171 @@ func (n *wiredNode) contents(t *testing.T) []byte {
 // Producers continue while the leader changes many times. In the end every acknowledged record is
 // in the log exactly once, and the logs are equal.
 func TestWiredLeaderChanges(t *testing.T) {
-	w := newWired(t)
-	ctx := testkit.Context(t, time.Minute)
-	var producers sync.WaitGroup
-	var mu sync.Mutex
-	acked := map[kafka.Offset]string{}
-	stop := make(chan struct{})
-	for i := range 4 {
-		producers.Go(func() {
-			for k := 0; ; k++ {
-				select {
-				case <-stop:
-					return
-				default:
-				}
-				value := fmt.Sprintf("%d-%d", i, k)
-				w.mu.Lock()
-				leader := w.nodes[w.meta.Leader-1]
-				w.mu.Unlock()
-				a, err := leader.produce(value)
-				if err == nil {
-					err = leader.p.Wait(ctx, AcksAll, a, time.Now().Add(10*time.Minute))
-				}
-				switch {
-				case err == nil:
-					mu.Lock()
-					if other, twice := acked[a.BaseOffset]; twice {
-						t.Errorf("offset %d was acknowledged for both %s and %s", a.BaseOffset, other, value)
-					}
-					acked[a.BaseOffset] = value
-					mu.Unlock()
-				case !errors.Is(err, kafka.ErrNotLeaderOrFollower):
-					t.Error(err)
-				}
+	synctest.Test(t, func(t *testing.T) {
+		w := newWired(t)
+		ctx := testkit.Context(t, time.Minute)
+		var producers sync.WaitGroup
+		var mu sync.Mutex
+		acked := map[kafka.Offset]string{}
+		stop, progress := make(chan struct{}), make(chan struct{})
+		acknowledgements := func(n int) {
+			for range n {
+				<-progress
 			}
-		})
-	}
-	for i := range 12 {
-		time.Sleep(10 * time.Millisecond)
-		next := kafka.BrokerID(1 + (i+1)%3)
-		order := []*wiredNode{w.nodes[next-1], w.nodes[next%3], w.nodes[(next+1)%3]} // the new leader applies it first, or last
-		if i%2 == 0 {
-			slices.Reverse(order)
 		}
-		w.apply(func(p *metadata.Partition) { p.Leader, p.LeaderEpoch = next, p.LeaderEpoch+1 }, order...)
-	}
-	time.Sleep(20 * time.Millisecond)
-	close(stop)
-	producers.Wait()
-	leader := w.nodes[w.meta.Leader-1]
-	for _, n := range w.nodes {
-		testkit.Eventually(t, fmt.Sprintf("broker %d caught up", n.id), func() bool {
-			return n.p.disk.LogEnd() == leader.p.disk.LogEnd() && n.p.HighWatermark() == leader.p.disk.LogEnd()
-		})
-		if !bytes.Equal(n.contents(t), leader.contents(t)) {
-			t.Errorf("the log of broker %d differs from the leader's", n.id)
+		for i := range 4 {
+			producers.Go(func() {
+				for k := 0; ; k++ {
+					select {
+					case <-stop:
+						return
+					default:
+					}
+					value := fmt.Sprintf("%d-%d", i, k)
+					w.mu.Lock()
+					leader := w.nodes[w.meta.Leader-1]
+					w.mu.Unlock()
+					a, err := leader.produce(value)
+					if err == nil {
+						err = leader.p.Wait(ctx, AcksAll, a, time.Now().Add(10*time.Minute))
+					}
+					switch {
+					case err == nil:
+						mu.Lock()
+						if other, twice := acked[a.BaseOffset]; twice {
+							t.Errorf("offset %d was acknowledged for both %s and %s", a.BaseOffset, other, value)
+						}
+						acked[a.BaseOffset] = value
+						mu.Unlock()
+						select {
+						case progress <- struct{}{}:
+						default:
+						}
+					case !errors.Is(err, kafka.ErrNotLeaderOrFollower):
+						t.Error(err)
+					}
+				}
+			})
 		}
-	}
-	if len(acked) < 12 {
-		t.Errorf("only %d records acknowledged", len(acked))
-	}
-	all := leader.contents(t)
-	for offset, value := range acked {
-		if !bytes.Contains(all, []byte(value)) {
-			t.Errorf("%s is missing, although acknowledged at offset %d", value, offset)
+		for i := range 12 {
+			acknowledgements(20)
+			next := kafka.BrokerID(1 + (i+1)%3)
+			order := []*wiredNode{w.nodes[next-1], w.nodes[next%3], w.nodes[(next+1)%3]} // the new leader applies it first, or last
+			if i%2 == 0 {
+				slices.Reverse(order)
+			}
+			w.apply(func(p *metadata.Partition) { p.Leader, p.LeaderEpoch = next, p.LeaderEpoch+1 }, order...)
 		}
-	}
+		acknowledgements(20)
+		close(stop)
+		producers.Wait()
+		leader := w.nodes[w.meta.Leader-1]
+		for _, n := range w.nodes {
+			testkit.Eventually(t, fmt.Sprintf("broker %d caught up", n.id), func() bool {
+				return n.p.disk.LogEnd() == leader.p.disk.LogEnd() && n.p.HighWatermark() == leader.p.disk.LogEnd()
+			})
+			if !bytes.Equal(n.contents(t), leader.contents(t)) {
+				t.Errorf("the log of broker %d differs from the leader's", n.id)
+			}
+		}
+		if len(acked) < 12 {
+			t.Errorf("only %d records acknowledged", len(acked))
+		}
+		all := leader.contents(t)
+		for offset, value := range acked {
+			if !bytes.Contains(all, []byte(value)) {
+				t.Errorf("%s is missing, although acknowledged at offset %d", value, offset)
+			}
+		}
+	})
 }
 
 // A replica that ends below its leader's log start resets with the leader's producer state: a
 // repeated batch from before the log start is a duplicate there, too.
 func TestWiredReset(t *testing.T) {
-	w := newWired(t)
-	out := w.nodes[2]
-	w.apply(func(p *metadata.Partition) { p.ISR = []kafka.BrokerID{1, 2} }, w.nodes...)
-	out.Stop(nil) // it receives nothing more
-	leader := w.nodes[0]
-	b := record.NewBuilder()
-	b.ProducerID, b.ProducerEpoch, b.BaseSequence = 7, 0, 0
-	b.Add(time.Now().UnixMilli(), nil, []byte("once"))
-	once := b.Build()
-	a, err := leader.p.Append(AppendRequest{Batches: slices.Clone(once), Acks: AcksAll, LeaderEpoch: kafka.NoLeaderEpoch, Version: 9})
-	if err != nil {
-		t.Fatal(err)
-	}
-	for i := range 20 {
-		if a, err = leader.produce(fmt.Sprint(i)); err != nil {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWired(t)
+		out := w.nodes[2]
+		w.apply(func(p *metadata.Partition) { p.ISR = []kafka.BrokerID{1, 2} }, w.nodes...)
+		out.Stop(nil) // it receives nothing more
+		leader := w.nodes[0]
+		b := record.NewBuilder()
+		b.ProducerID, b.ProducerEpoch, b.BaseSequence = 7, 0, 0
+		b.Add(time.Now().UnixMilli(), nil, []byte("once"))
+		once := b.Build()
+		a, err := leader.p.Append(AppendRequest{Batches: slices.Clone(once), Acks: AcksAll, LeaderEpoch: kafka.NoLeaderEpoch, Version: 9})
+		if err != nil {
 			t.Fatal(err)
 		}
-	}
-	if err := leader.p.Wait(t.Context(), AcksAll, a, time.Now().Add(10*time.Minute)); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := leader.p.DeleteRecords(t.Context(), 10); err != nil {
-		t.Fatal(err)
-	}
-	out.Follow(nil, 1, 0)
-	testkit.Eventually(t, "replica was reset and caught up", func() bool { return out.p.disk.LogEnd() == leader.p.disk.LogEnd() })
-	if start := out.p.disk.LogStart(); start != 10 {
-		t.Errorf("its log starts at %d", start)
-	}
-	if l, err := out.p.disk.Log(); err != nil || l.EpochForOffset(9) != 0 {
-		t.Errorf("leader epoch before the log start is unknown (%v)", err)
-	}
-	testkit.Eventually(t, "replica is durable", func() bool { return out.p.disk.DurableEnd() == leader.p.disk.LogEnd() })
-	w.apply(func(p *metadata.Partition) { p.Leader, p.LeaderEpoch, p.ISR = 3, 1, []kafka.BrokerID{3} }, w.nodes...)
-	again, err := out.p.Append(AppendRequest{Batches: slices.Clone(once), Acks: AcksAll, LeaderEpoch: kafka.NoLeaderEpoch, Version: 9})
-	if err != nil || !again.Duplicate || again.BaseOffset != 0 {
-		t.Fatalf("repeated batch: %+v, %v", again, err)
-	}
+		for i := range 20 {
+			if a, err = leader.produce(fmt.Sprint(i)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if err := leader.p.Wait(t.Context(), AcksAll, a, time.Now().Add(10*time.Minute)); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := leader.p.DeleteRecords(t.Context(), 10); err != nil {
+			t.Fatal(err)
+		}
+		out.Follow(nil, 1, 0)
+		testkit.Eventually(t, "replica was reset and caught up", func() bool { return out.p.disk.LogEnd() == leader.p.disk.LogEnd() })
+		if start := out.p.disk.LogStart(); start != 10 {
+			t.Errorf("its log starts at %d", start)
+		}
+		if l, err := out.p.disk.Log(); err != nil || l.EpochForOffset(9) != 0 {
+			t.Errorf("leader epoch before the log start is unknown (%v)", err)
+		}
+		testkit.Eventually(t, "replica is durable", func() bool { return out.p.disk.DurableEnd() == leader.p.disk.LogEnd() })
+		w.apply(func(p *metadata.Partition) { p.Leader, p.LeaderEpoch, p.ISR = 3, 1, []kafka.BrokerID{3} }, w.nodes...)
+		again, err := out.p.Append(AppendRequest{Batches: slices.Clone(once), Acks: AcksAll, LeaderEpoch: kafka.NoLeaderEpoch, Version: 9})
+		if err != nil || !again.Duplicate || again.BaseOffset != 0 {
+			t.Fatalf("repeated batch: %+v, %v", again, err)
+		}
+	})
 }
 
 // Consumers may read from a follower, up to its high watermark.
 func TestWiredFetchFromFollower(t *testing.T) {
-	w := newWired(t)
-	leader, f := w.nodes[0], w.nodes[1]
-	a, err := leader.produce("value")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := leader.p.Wait(t.Context(), AcksAll, a, time.Now().Add(10*time.Minute)); err != nil {
-		t.Fatal(err)
-	}
-	testkit.Eventually(t, "follower received the high watermark", func() bool { return f.p.HighWatermark() == 1 })
-	fetch := func(from kafka.Offset, epoch kafka.LeaderEpoch, any bool) (FetchResult, error) {
-		return f.p.Fetch(FetchRequest{From: from, MaxBytes: 1 << 20, LeaderEpoch: epoch, LastFetchedEpoch: kafka.NoLeaderEpoch, AnyReplica: any})
-	}
-	got, err := fetch(0, 0, true)
-	if err != nil || got.Records.Len() == 0 || got.HighWatermark != 1 {
-		t.Errorf("%+v, %v", got, err)
-	}
-	got.Records.Release()
-	if got, err := fetch(1, kafka.NoLeaderEpoch, true); err != nil || got.Records.Len() != 0 {
-		t.Errorf("at the end: %+v, %v", got, err)
-	}
-	for _, test := range []struct {
-		from  kafka.Offset
-		epoch kafka.LeaderEpoch
-		any   bool
-		want  error
-	}{
-		{0, kafka.NoLeaderEpoch, false, kafka.ErrNotLeaderOrFollower},
-		{2, kafka.NoLeaderEpoch, true, kafka.ErrOffsetNotAvailable}, // the leader may have the offset
-		{-1, kafka.NoLeaderEpoch, true, kafka.ErrOffsetOutOfRange},
-		{0, 1, true, kafka.ErrUnknownLeaderEpoch},
-	} {
-		if _, err := fetch(test.from, test.epoch, test.any); !errors.Is(err, test.want) {
-			t.Errorf("%+v: got %v", test, err)
+	synctest.Test(t, func(t *testing.T) {
+		w := newWired(t)
+		leader, f := w.nodes[0], w.nodes[1]
+		a, err := leader.produce("value")
+		if err != nil {
+			t.Fatal(err)
 		}
-	}
-	if _, err := f.p.OffsetForTimestamp(t.Context(), TimestampLatest, ReadUncommitted, kafka.NoLeaderEpoch); !errors.Is(err, kafka.ErrNotLeaderOrFollower) {
-		t.Errorf("list offsets: %v", err)
-	}
+		if err := leader.p.Wait(t.Context(), AcksAll, a, time.Now().Add(10*time.Minute)); err != nil {
+			t.Fatal(err)
+		}
+		testkit.Eventually(t, "follower received the high watermark", func() bool { return f.p.HighWatermark() == 1 })
+		fetch := func(from kafka.Offset, epoch kafka.LeaderEpoch, any bool) (FetchResult, error) {
+			return f.p.Fetch(FetchRequest{From: from, MaxBytes: 1 << 20, LeaderEpoch: epoch, LastFetchedEpoch: kafka.NoLeaderEpoch, AnyReplica: any})
+		}
+		got, err := fetch(0, 0, true)
+		if err != nil || got.Records.Len() == 0 || got.HighWatermark != 1 {
+			t.Errorf("%+v, %v", got, err)
+		}
+		got.Records.Release()
+		if got, err := fetch(1, kafka.NoLeaderEpoch, true); err != nil || got.Records.Len() != 0 {
+			t.Errorf("at the end: %+v, %v", got, err)
+		}
+		for _, test := range []struct {
+			from  kafka.Offset
+			epoch kafka.LeaderEpoch
+			any   bool
+			want  error
+		}{
+			{0, kafka.NoLeaderEpoch, false, kafka.ErrNotLeaderOrFollower},
+			{2, kafka.NoLeaderEpoch, true, kafka.ErrOffsetNotAvailable}, // the leader may have the offset
+			{-1, kafka.NoLeaderEpoch, true, kafka.ErrOffsetOutOfRange},
+			{0, 1, true, kafka.ErrUnknownLeaderEpoch},
+		} {
+			if _, err := fetch(test.from, test.epoch, test.any); !errors.Is(err, test.want) {
+				t.Errorf("%+v: got %v", test, err)
+			}
+		}
+		if _, err := f.p.OffsetForTimestamp(t.Context(), TimestampLatest, ReadUncommitted, kafka.NoLeaderEpoch); !errors.Is(err, kafka.ErrNotLeaderOrFollower) {
+			t.Errorf("list offsets: %v", err)
+		}
+	})
 }

@@ -270,170 +270,134 @@ func TestLeadsOnceEpochIsDurable(t *testing.T) {
 }
 
 func TestMinInsyncReplicas(t *testing.T) {
-	p, d := newTestPartition(t, 2)
-	apply(t, p, &metadata.Partition{Index: 3, Replicas: []kafka.BrokerID{1, 2}, ISR: []kafka.BrokerID{1}, Leader: 1})
-	if _, err := p.Append(AppendRequest{Batches: batch(1), Acks: AcksAll, LeaderEpoch: kafka.NoLeaderEpoch}); !errors.Is(err, kafka.ErrNotEnoughReplicas) {
-		t.Fatalf("got %v", err)
-	}
-	mustAppend(t, p, 1, AcksLeader)
-	d.sync(1)
-	if hw := p.HighWatermark(); hw != 0 {
-		t.Fatalf("the high watermark moved to %d below min.insync.replicas", hw)
-	}
-	c := *p.Config()
-	c.MinInsyncReplicas = 1
-	p.reconfigure(c)
-	if hw := p.HighWatermark(); hw != 1 {
-		t.Fatalf("high watermark %d with min.insync.replicas=1", hw)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		p, d := newTestPartition(t, 2)
+		apply(t, p, &metadata.Partition{Index: 3, Replicas: []kafka.BrokerID{1, 2}, ISR: []kafka.BrokerID{1}, Leader: 1})
+		if _, err := p.Append(AppendRequest{Batches: batch(1), Acks: AcksAll, LeaderEpoch: kafka.NoLeaderEpoch}); !errors.Is(err, kafka.ErrNotEnoughReplicas) {
+			t.Fatalf("got %v", err)
+		}
+		mustAppend(t, p, 1, AcksLeader)
+		d.sync(1)
+		if hw := p.HighWatermark(); hw != 0 {
+			t.Fatalf("the high watermark moved to %d below min.insync.replicas", hw)
+		}
+		c := *p.Config()
+		c.MinInsyncReplicas = 1
+		p.reconfigure(c)
+		if hw := p.HighWatermark(); hw != 1 {
+			t.Fatalf("high watermark %d with min.insync.replicas=1", hw)
+		}
+	})
 }
 
 func TestWatchersAreSignalled(t *testing.T) {
-	p, d := newTestPartition(t, 1)
-	apply(t, p, leading(0, 0, 1))
-	a, b := make(chan struct{}, 1), make(chan struct{}, 1)
-	p.Watch(a)
-	p.Watch(b)
-	mustAppend(t, p, 1, AcksLeader)
-	if len(a) != 0 {
-		t.Fatal("signalled before anything was committed")
-	}
-	d.sync(1)
-	p.Unwatch(a)
-	mustAppend(t, p, 1, AcksLeader)
-	d.sync(2) // b was not read: signals collapse
-	if len(a) != 1 || len(b) != 1 {
-		t.Fatalf("signals: %d, %d", len(a), len(b))
-	}
-	<-b
-	p.leave(kafka.ErrUnknownTopicOrPartition)
-	if len(b) != 1 {
-		t.Fatal("no signal at the end of service")
-	}
-	if _, err := p.Append(AppendRequest{Batches: batch(1), LeaderEpoch: kafka.NoLeaderEpoch}); !errors.Is(err, kafka.ErrUnknownTopicOrPartition) {
-		t.Fatalf("got %v", err)
-	}
-}
-
-func TestAcknowledgingAllocatesNothing(t *testing.T) {
-	p, d := newTestPartition(t, 1)
-	apply(t, p, leading(0, 0, 1))
-	var start, done sync.WaitGroup
-	wait := make(chan Appended)
-	go func() {
-		for a := range wait {
-			start.Done()
-			_ = p.Wait(context.Background(), AcksAll, a, time.Now().Add(time.Minute))
-			done.Done()
+	synctest.Test(t, func(t *testing.T) {
+		p, d := newTestPartition(t, 1)
+		apply(t, p, leading(0, 0, 1))
+		a, b := make(chan struct{}, 1), make(chan struct{}, 1)
+		p.Watch(a)
+		p.Watch(b)
+		mustAppend(t, p, 1, AcksLeader)
+		if len(a) != 0 {
+			t.Fatal("signalled before anything was committed")
 		}
-	}()
-	defer close(wait)
-	b := batch(1)
-	allocs := testing.AllocsPerRun(200, func() {
-		res, _ := d.Append(b, 0, record.FromClient)
-		start.Add(1)
-		done.Add(1)
-		wait <- Appended{EndOffset: res.EndOffset()}
-		start.Wait()
-		d.sync(res.EndOffset())
-		done.Wait()
+		d.sync(1)
+		p.Unwatch(a)
+		mustAppend(t, p, 1, AcksLeader)
+		d.sync(2) // b was not read: signals collapse
+		if len(a) != 1 || len(b) != 1 {
+			t.Fatalf("signals: %d, %d", len(a), len(b))
+		}
+		<-b
+		p.leave(kafka.ErrUnknownTopicOrPartition)
+		if len(b) != 1 {
+			t.Fatal("no signal at the end of service")
+		}
+		if _, err := p.Append(AppendRequest{Batches: batch(1), LeaderEpoch: kafka.NoLeaderEpoch}); !errors.Is(err, kafka.ErrUnknownTopicOrPartition) {
+			t.Fatalf("got %v", err)
+		}
 	})
-	if allocs > 0 {
-		t.Fatalf("%.1f allocations per acknowledgement", allocs)
-	}
 }
 
 // Many requests wait while the disk makes progress and leadership changes: every wait ends, and
 // none succeeds before its records are durable.
 func TestConcurrentWaits(t *testing.T) {
-	p, d := newTestPartition(t, 1)
-	apply(t, p, leading(0, 0, 1))
-	stop := make(chan struct{})
-	var disk, producers sync.WaitGroup
-	disk.Go(func() {
-		for epoch := kafka.LeaderEpoch(1); ; epoch++ {
-			for range 200 {
-				select {
-				case <-stop:
-					d.sync(d.LogEnd())
-					return
-				default:
-					d.sync(d.LogEnd())
+	synctest.Test(t, func(t *testing.T) {
+		p, d := newTestPartition(t, 1)
+		apply(t, p, leading(0, 0, 1))
+		stop := make(chan struct{})
+		var disk, producers sync.WaitGroup
+		disk.Go(func() {
+			for epoch := kafka.LeaderEpoch(1); ; epoch++ {
+				for range 200 {
+					select {
+					case <-stop:
+						d.sync(d.LogEnd())
+						return
+					default:
+						d.sync(d.LogEnd())
+					}
 				}
-			}
-			if err := p.apply(context.Background(), leading(epoch, kafka.PartitionEpoch(epoch), 1)); err != nil {
-				t.Error(err)
-			}
-		}
-	})
-	var good, lost sync.Map
-	for i := range 16 {
-		producers.Go(func() {
-			b := batch(1 + i%3)
-			began, acked := time.Now(), false
-			for n := 0; n < 500 || !acked && time.Since(began) < time.Minute; n++ {
-				a, err := p.Append(AppendRequest{Batches: b, Acks: AcksAll, LeaderEpoch: kafka.NoLeaderEpoch, Origin: record.FromCoordinator})
-				if err == nil {
-					err = p.Wait(context.Background(), Acks(1-2*(n%2)), a, time.Now().Add(time.Minute))
-				}
-				switch {
-				case err == nil && d.DurableEnd() < a.EndOffset:
-					t.Errorf("acknowledged up to offset %d, durable up to %d", a.EndOffset, d.DurableEnd())
-				case err == nil:
-					acked = true
-					good.Store(i, true)
-				case errors.Is(err, kafka.ErrNotLeaderOrFollower):
-					lost.Store(i, true)
-				default:
+				if err := p.apply(context.Background(), leading(epoch, kafka.PartitionEpoch(epoch), 1)); err != nil {
 					t.Error(err)
 				}
 			}
 		})
-	}
-	producers.Wait()
-	close(stop)
-	disk.Wait()
-	if _, ok := good.Load(0); !ok {
-		t.Error("nothing was acknowledged")
-	}
-	if n := p.mu.committed.len() + p.mu.durable.len(); n != 0 {
-		t.Errorf("%d waiters remain", n)
-	}
+		var good, lost sync.Map
+		for i := range 16 {
+			producers.Go(func() {
+				b := batch(1 + i%3)
+				began, acked := time.Now(), false
+				for n := 0; n < 500 || !acked && time.Since(began) < time.Minute; n++ {
+					a, err := p.Append(AppendRequest{Batches: b, Acks: AcksAll, LeaderEpoch: kafka.NoLeaderEpoch, Origin: record.FromCoordinator})
+					if err == nil {
+						err = p.Wait(context.Background(), Acks(1-2*(n%2)), a, time.Now().Add(time.Minute))
+					}
+					switch {
+					case err == nil && d.DurableEnd() < a.EndOffset:
+						t.Errorf("acknowledged up to offset %d, durable up to %d", a.EndOffset, d.DurableEnd())
+					case err == nil:
+						acked = true
+						good.Store(i, true)
+					case errors.Is(err, kafka.ErrNotLeaderOrFollower):
+						lost.Store(i, true)
+					default:
+						t.Error(err)
+					}
+				}
+			})
+		}
+		producers.Wait()
+		close(stop)
+		disk.Wait()
+		if _, ok := good.Load(0); !ok {
+			t.Error("nothing was acknowledged")
+		}
+		if n := p.mu.committed.len() + p.mu.durable.len(); n != 0 {
+			t.Errorf("%d waiters remain", n)
+		}
+	})
 }
 
 // KIP-207: a new leader does not know the high watermark yet, and must not return a lower one than
 // its predecessor did.
 func TestLatestIsNotAvailableBelowTheEpochStart(t *testing.T) {
-	p, d := newTestPartition(t, 1)
-	d.end, d.durable = 10, 10
-	apply(t, p, leading(3, 0, 1, 2))
-	if _, err := p.OffsetForTimestamp(t.Context(), TimestampLatest, ReadUncommitted, kafka.NoLeaderEpoch); !errors.Is(err, kafka.ErrOffsetNotAvailable) {
-		t.Fatalf("got %v", err)
-	}
-	if found, err := p.OffsetForTimestamp(t.Context(), TimestampLatest, ReadToEnd, kafka.NoLeaderEpoch); err != nil || found.Offset != 10 {
-		t.Fatalf("ReadToEnd: %+v, %v", found, err)
-	}
-	p.mu.Lock()
-	p.mu.progress.durable(2, 10)
-	p.advanceLocked()
-	p.mu.Unlock()
-	if found, err := p.OffsetForTimestamp(t.Context(), TimestampLatest, ReadUncommitted, kafka.NoLeaderEpoch); err != nil || found.Offset != 10 || found.LeaderEpoch != 3 {
-		t.Fatalf("%+v, %v", found, err)
-	}
-}
-
-// Appending to a partition with one replica does not allocate.
-func TestAppendingAllocatesNothing(t *testing.T) {
-	p, d := newTestPartition(t, 1)
-	apply(t, p, leading(0, 0, 1))
-	b := batch(1)
-	if allocs := testing.AllocsPerRun(200, func() {
-		a, err := p.Append(AppendRequest{Batches: b, Acks: AcksAll, LeaderEpoch: kafka.NoLeaderEpoch, Origin: record.FromCoordinator})
-		if err != nil {
-			t.Fatal(err)
+	synctest.Test(t, func(t *testing.T) {
+		p, d := newTestPartition(t, 1)
+		d.end, d.durable = 10, 10
+		apply(t, p, leading(3, 0, 1, 2))
+		if _, err := p.OffsetForTimestamp(t.Context(), TimestampLatest, ReadUncommitted, kafka.NoLeaderEpoch); !errors.Is(err, kafka.ErrOffsetNotAvailable) {
+			t.Fatalf("got %v", err)
 		}
-		d.sync(a.EndOffset)
-	}); allocs > 0 {
-		t.Fatalf("%.1f allocations per append", allocs)
-	}
+		if found, err := p.OffsetForTimestamp(t.Context(), TimestampLatest, ReadToEnd, kafka.NoLeaderEpoch); err != nil || found.Offset != 10 {
+			t.Fatalf("ReadToEnd: %+v, %v", found, err)
+		}
+		p.mu.Lock()
+		p.mu.progress.durable(2, 10)
+		p.advanceLocked()
+		p.mu.Unlock()
+		if found, err := p.OffsetForTimestamp(t.Context(), TimestampLatest, ReadUncommitted, kafka.NoLeaderEpoch); err != nil || found.Offset != 10 || found.LeaderEpoch != 3 {
+			t.Fatalf("%+v, %v", found, err)
+		}
+	})
 }

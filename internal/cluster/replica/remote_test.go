@@ -3,6 +3,7 @@ package replica
 import (
 	"context"
 	"testing"
+	"testing/synctest"
 
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
@@ -73,45 +74,51 @@ func newTiered(t *testing.T, r Remote) (*Partition, timedDisk) {
 // A gap at the end of the tier, which compaction has left, must not stop a consumer: the next
 // records are in the files.
 func TestFetchContinuesAfterTier(t *testing.T) {
-	p, _ := newTiered(t, &testRemote{read: func(q RemoteRead) FetchResult { return FetchResult{Next: q.Tier.End} }})
-	res, err := p.Fetch(FetchRequest{From: 3, MaxBytes: 1000, MinOneBatch: true, LeaderEpoch: kafka.NoLeaderEpoch, LastFetchedEpoch: 0})
-	if err != nil || res.Diverging != nil || res.Next != 6 {
-		t.Errorf("the fetch continues at offset %d, %+v, %v; want the record at offset 5", res.Next, res.Diverging, err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		p, _ := newTiered(t, &testRemote{read: func(q RemoteRead) FetchResult { return FetchResult{Next: q.Tier.End} }})
+		res, err := p.Fetch(FetchRequest{From: 3, MaxBytes: 1000, MinOneBatch: true, LeaderEpoch: kafka.NoLeaderEpoch, LastFetchedEpoch: 0})
+		if err != nil || res.Diverging != nil || res.Next != 6 {
+			t.Errorf("the fetch continues at offset %d, %+v, %v; want the record at offset 5", res.Next, res.Diverging, err)
+		}
+	})
 }
 
 // A search by time may wait for the bucket. Files that are deleted meanwhile must not hide the
 // records that were in them.
 func TestSearchWhileFilesAreDeleted(t *testing.T) {
-	r := &testRemote{}
-	p, d := newTiered(t, r)
-	r.search = func(kafka.Offset, kafka.Offset) {
-		p.tier.Store(&metadata.Tier{End: 8, Manifest: [16]byte{2}})
-		if err := d.SetLogStart(t.Context(), 8); err != nil {
-			t.Error(err)
+	synctest.Test(t, func(t *testing.T) {
+		r := &testRemote{}
+		p, d := newTiered(t, r)
+		r.search = func(kafka.Offset, kafka.Offset) {
+			p.tier.Store(&metadata.Tier{End: 8, Manifest: [16]byte{2}})
+			if err := d.SetLogStart(t.Context(), 8); err != nil {
+				t.Error(err)
+			}
 		}
-	}
-	if got, err := p.OffsetForTimestamp(t.Context(), 6, ReadUncommitted, kafka.NoLeaderEpoch); err != nil || got.Offset != 6 {
-		t.Errorf("found offset %d, %v, want 6", got.Offset, err)
-	}
+		if got, err := p.OffsetForTimestamp(t.Context(), 6, ReadUncommitted, kafka.NoLeaderEpoch); err != nil || got.Offset != 6 {
+			t.Errorf("found offset %d, %v, want 6", got.Offset, err)
+		}
+	})
 }
 
 // TestSpecialTimestamps: an idle topic may have all records in the bucket. Without remote storage,
 // there is no offset for it, also if there was one before.
 func TestSpecialTimestamps(t *testing.T) {
-	p, _ := newTiered(t, &testRemote{})
-	check := func(timestamp int64, want kafka.Offset) {
-		t.Helper()
-		if got, err := p.OffsetForTimestamp(t.Context(), timestamp, ReadUncommitted, kafka.NoLeaderEpoch); err != nil || got.Offset != want {
-			t.Errorf("timestamp %d: offset %d, %v, want %d", timestamp, got.Offset, err, want)
+	synctest.Test(t, func(t *testing.T) {
+		p, _ := newTiered(t, &testRemote{})
+		check := func(timestamp int64, want kafka.Offset) {
+			t.Helper()
+			if got, err := p.OffsetForTimestamp(t.Context(), timestamp, ReadUncommitted, kafka.NoLeaderEpoch); err != nil || got.Offset != want {
+				t.Errorf("timestamp %d: offset %d, %v, want %d", timestamp, got.Offset, err, want)
+			}
 		}
-	}
-	check(TimestampEarliest, 0)
-	check(TimestampMax, 4)
-	check(TimestampEarliestLocal, 5)
-	check(TimestampLatestTiered, 4)
-	check(TimestampEarliestPendingUpload, 5)
-	p.tier.Store(&metadata.Tier{Start: 5, End: 5, Generation: 1})
-	check(TimestampLatestTiered, kafka.NoOffset)
-	check(TimestampEarliestPendingUpload, kafka.NoOffset)
+		check(TimestampEarliest, 0)
+		check(TimestampMax, 4)
+		check(TimestampEarliestLocal, 5)
+		check(TimestampLatestTiered, 4)
+		check(TimestampEarliestPendingUpload, 5)
+		p.tier.Store(&metadata.Tier{Start: 5, End: 5, Generation: 1})
+		check(TimestampLatestTiered, kafka.NoOffset)
+		check(TimestampEarliestPendingUpload, kafka.NoOffset)
+	})
 }

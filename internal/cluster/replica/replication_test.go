@@ -10,6 +10,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"chronik/internal/base/clock"
@@ -57,27 +58,29 @@ func TestLease(t *testing.T) {
 
 // Producers that wait for replicas that are no longer in sync get an error.
 func TestTooFewInSyncAfterAppend(t *testing.T) {
-	c := newTestCluster(t, 2)
-	c.settle()
-	r := c.node(1)
-	r.append()
-	a := c.sent[0]
-	producer := make(chan error, 1)
-	go func() { producer <- r.p.Wait(t.Context(), AcksAll, a, time.Now().Add(time.Minute)) }()
-	for r.waiting() < 1 {
-		time.Sleep(time.Millisecond)
-	}
-	c.change("all others fenced", func(p *metadata.Partition) { p.ISR = []kafka.BrokerID{1} })
-	r.deliver()
-	if err := <-producer; !errors.Is(err, kafka.ErrNotEnoughReplicasAfterAppend) {
-		t.Errorf("waiting producer: %v", err)
-	}
-	if err := r.p.Wait(t.Context(), AcksAll, a, time.Now().Add(time.Minute)); !errors.Is(err, kafka.ErrNotEnoughReplicasAfterAppend) {
-		t.Errorf("later producer: %v", err)
-	}
-	if n := r.waiting(); n != 0 {
-		t.Errorf("%d requests still wait", n)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		c := newTestCluster(t, 2)
+		c.settle()
+		r := c.node(1)
+		r.append()
+		a := c.sent[0]
+		producer := make(chan error, 1)
+		go func() { producer <- r.p.Wait(t.Context(), AcksAll, a, time.Now().Add(time.Minute)) }()
+		for r.waiting() < 1 {
+			time.Sleep(time.Millisecond)
+		}
+		c.change("all others fenced", func(p *metadata.Partition) { p.ISR = []kafka.BrokerID{1} })
+		r.deliver()
+		if err := <-producer; !errors.Is(err, kafka.ErrNotEnoughReplicasAfterAppend) {
+			t.Errorf("waiting producer: %v", err)
+		}
+		if err := r.p.Wait(t.Context(), AcksAll, a, time.Now().Add(time.Minute)); !errors.Is(err, kafka.ErrNotEnoughReplicasAfterAppend) {
+			t.Errorf("later producer: %v", err)
+		}
+		if n := r.waiting(); n != 0 {
+			t.Errorf("%d requests still wait", n)
+		}
+	})
 }
 
 func (r *testReplica) waiting() int {
@@ -156,29 +159,31 @@ func TestLeaderResigns(t *testing.T) {
 }
 
 func TestDeleteRecordsWaitsForInSyncReplicas(t *testing.T) {
-	c := newTestCluster(t, 2)
-	c.settle()
-	for range 10 {
-		c.node(1).append()
-	}
-	c.settle()
-	p := c.node(1).p
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
-	defer cancel()
-	if _, err := p.DeleteRecords(ctx, 5); !errors.Is(err, kafka.ErrRequestTimedOut) {
-		t.Fatalf("returned before the followers deleted: %v", err)
-	}
-	c.settle()
-	ctx, cancel = context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	if low, err := p.DeleteRecords(ctx, 5); err != nil || low != 5 {
-		t.Fatalf("low watermark %d, %v", low, err)
-	}
-	for _, r := range c.nodes {
-		if start := r.disk.LogStart(); start != 5 {
-			t.Errorf("the log of broker %d starts at %d", r.id, start)
+	synctest.Test(t, func(t *testing.T) {
+		c := newTestCluster(t, 2)
+		c.settle()
+		for range 10 {
+			c.node(1).append()
 		}
-	}
+		c.settle()
+		p := c.node(1).p
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
+		defer cancel()
+		if _, err := p.DeleteRecords(ctx, 5); !errors.Is(err, kafka.ErrRequestTimedOut) {
+			t.Fatalf("returned before the followers deleted: %v", err)
+		}
+		c.settle()
+		ctx, cancel = context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		if low, err := p.DeleteRecords(ctx, 5); err != nil || low != 5 {
+			t.Fatalf("low watermark %d, %v", low, err)
+		}
+		for _, r := range c.nodes {
+			if start := r.disk.LogStart(); start != 5 {
+				t.Errorf("the log of broker %d starts at %d", r.id, start)
+			}
+		}
+	})
 }
 
 // A replica that the leader has proposed for the in-sync set holds back the high watermark before
@@ -449,37 +454,39 @@ func (c *movingClock) Now() time.Time { return time.Unix(1_700_000_000+c.seconds
 // When ten thousand partitions need a changed in-sync set at once, each proposes once, and a
 // limited number at a time.
 func TestProposalsAreBounded(t *testing.T) {
-	const partitions, workers = 10_000, 16
-	var running, most, asked atomic.Int64
-	n := testNode(1)
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
-	n.background = &background{ctx: ctx, workers: workers, done: new(sync.WaitGroup)}
-	n.metadata = &testMetadata{image: metadata.Empty(), updateISR: func(metadata.UpdateISR) error {
-		now := running.Add(1)
-		for {
-			old := most.Load()
-			if now <= old || most.CompareAndSwap(old, now) {
-				break
+	synctest.Test(t, func(t *testing.T) {
+		const partitions, workers = 10_000, 16
+		var running, most, asked atomic.Int64
+		n := testNode(1)
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		n.background = &background{ctx: ctx, workers: workers, done: new(sync.WaitGroup)}
+		n.metadata = &testMetadata{image: metadata.Empty(), updateISR: func(metadata.UpdateISR) error {
+			now := running.Add(1)
+			for {
+				old := most.Load()
+				if now <= old || most.CompareAndSwap(old, now) {
+					break
+				}
 			}
+			asked.Add(1)
+			runtime.Gosched()
+			running.Add(-1)
+			return nil
+		}}
+		clk := &movingClock{}
+		n.clock = clk
+		for range partitions {
+			p := newPartition(testID, "orders", &testDisk{}, config.Default().Topic, n)
+			apply(t, p, leading(0, 0, 1, 2))
+			p.look(clk.Now())
+			clk.seconds.Add(int64(defaultLagMax / time.Second))
+			p.look(clk.Now())
+			p.look(clk.Now()) // one is outstanding
 		}
-		asked.Add(1)
-		runtime.Gosched()
-		running.Add(-1)
-		return nil
-	}}
-	clk := &movingClock{}
-	n.clock = clk
-	for range partitions {
-		p := newPartition(testID, "orders", &testDisk{}, config.Default().Topic, n)
-		apply(t, p, leading(0, 0, 1, 2))
-		p.look(clk.Now())
-		clk.seconds.Add(int64(defaultLagMax / time.Second))
-		p.look(clk.Now())
-		p.look(clk.Now()) // one is outstanding
-	}
-	n.background.done.Wait()
-	if asked.Load() != partitions || most.Load() > workers {
-		t.Errorf("%d proposals, %d at a time", asked.Load(), most.Load())
-	}
+		n.background.done.Wait()
+		if asked.Load() != partitions || most.Load() > workers {
+			t.Errorf("%d proposals, %d at a time", asked.Load(), most.Load())
+		}
+	})
 }

@@ -78,29 +78,31 @@ func TestServiceExpiresOffsets(t *testing.T) {
 }
 
 func TestDataRetention(t *testing.T) {
-	r := newServiceRig(t)
-	for name, c := range map[string]struct {
-		config map[string]string
-		want   time.Duration
-	}{
-		"default":   {nil, 7 * 24 * time.Hour},
-		"hour":      {map[string]string{"retention.ms": "3600000"}, time.Hour},
-		"unlimited": {map[string]string{"retention.ms": "-1"}, -1},
-		"huge":      {map[string]string{"retention.ms": "9223372036854775807"}, -1},
-		"compacted": {map[string]string{"cleanup.policy": "compact"}, -1},
-		"both":      {map[string]string{"cleanup.policy": "compact,delete", "retention.ms": "1000"}, time.Second},
-	} {
-		made := r.store.CreateTopics(t.Context(), []metadata.CreateTopic{{Name: name, ID: kafka.NewTopicID(), Partitions: 1, ReplicationFactor: 1, Config: c.config}}, false)
-		if made[0].Err != nil {
-			t.Fatal(made[0].Err)
+	synctest.Test(t, func(t *testing.T) {
+		r := newServiceRig(t)
+		for name, c := range map[string]struct {
+			config map[string]string
+			want   time.Duration
+		}{
+			"default":   {nil, 7 * 24 * time.Hour},
+			"hour":      {map[string]string{"retention.ms": "3600000"}, time.Hour},
+			"unlimited": {map[string]string{"retention.ms": "-1"}, -1},
+			"huge":      {map[string]string{"retention.ms": "9223372036854775807"}, -1},
+			"compacted": {map[string]string{"cleanup.policy": "compact"}, -1},
+			"both":      {map[string]string{"cleanup.policy": "compact,delete", "retention.ms": "1000"}, time.Second},
+		} {
+			made := r.store.CreateTopics(t.Context(), []metadata.CreateTopic{{Name: name, ID: kafka.NewTopicID(), Partitions: 1, ReplicationFactor: 1, Config: c.config}}, false)
+			if made[0].Err != nil {
+				t.Fatal(made[0].Err)
+			}
+			if got := r.dataRetention(name); got != c.want {
+				t.Errorf("%s: %v, want %v", name, got, c.want)
+			}
 		}
-		if got := r.dataRetention(name); got != c.want {
-			t.Errorf("%s: %v, want %v", name, got, c.want)
+		if got := r.dataRetention("none"); got != 0 {
+			t.Errorf("unknown topic: %v, want 0", got)
 		}
-	}
-	if got := r.dataRetention("none"); got != 0 {
-		t.Errorf("unknown topic: %v, want 0", got)
-	}
+	})
 }
 
 // Offsets of many groups are removed by several operations: after the deletion of their topic, also

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"reflect"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"chronik/internal/base/kafka"
@@ -46,47 +47,49 @@ func TestFormatsOfShares(t *testing.T) {
 }
 
 func TestShareStore(t *testing.T) {
-	r, ctx := newServiceRig(t), testkit.Context(t, time.Minute)
-	is, store := shareRig{&script{t: t}}.is, r.Shares()
-	l := share.Load{Key: share.Key{Group: "g", Partition: kafka.TopicPartition{Topic: kafka.NewTopicID()}}}
-	for range 2 { // without and with __consumer_offsets
-		_, err := store.Load(ctx, l)
-		is(err, kafka.ErrGroupIDNotFound)
-		_, err = r.Coordinator(ctx, "g")
-		is(err, nil)
-		_, err = loaded(t, func() *coordinator.Promise[[]ShareView] { return r.ShareOffsets("g") })
-		is(err, nil)
-	}
-	await(t, r.AlterShareOffsets("g", nil))
-	_, err := store.Load(ctx, l)
-	is(err, kafka.ErrUnknownTopicID)
-	is(r.store.CreateTopics(ctx, []metadata.CreateTopic{{Name: "t", ID: l.Partition.Topic, Partitions: 1, ReplicationFactor: 1}}, false)[0].Err, nil)
-	first, err := store.Load(ctx, l)
-	is(err, nil)
-
-	w := share.Write{Partition: l.Partition, ID: first.ID, Sequence: 1, State: share.State{End: 1, Runs: unfinished.Runs}}
-	is(store.Write(ctx, "g", []share.Write{w})[0], kafka.ErrInvalidRequest)
-
-	// Neither a write nor its repetition succeeds before the commit.
-	w.State = unfinished
-	for _, log := range r.logs.All() {
-		log.CommitManually(true)
-	}
-	for range 2 {
-		short, cancel := context.WithTimeout(ctx, 20*time.Millisecond)
-		if store.Write(short, "g", []share.Write{w})[0] == nil {
-			t.Error("an uncommitted write has succeeded")
+	synctest.Test(t, func(t *testing.T) {
+		r, ctx := newServiceRig(t), testkit.Context(t, time.Minute)
+		is, store := shareRig{&script{t: t}}.is, r.Shares()
+		l := share.Load{Key: share.Key{Group: "g", Partition: kafka.TopicPartition{Topic: kafka.NewTopicID()}}}
+		for range 2 { // without and with __consumer_offsets
+			_, err := store.Load(ctx, l)
+			is(err, kafka.ErrGroupIDNotFound)
+			_, err = r.Coordinator(ctx, "g")
+			is(err, nil)
+			_, err = loaded(t, func() *coordinator.Promise[[]ShareView] { return r.ShareOffsets("g") })
+			is(err, nil)
 		}
-		cancel()
-	}
-	for _, log := range r.logs.All() {
-		log.CommitManually(false)
-		log.Commit()
-	}
-	if errs := store.Write(ctx, "g", []share.Write{{Partition: l.Partition}, w}); !errors.Is(errs[0], kafka.ErrFencedStateEpoch) || errs[1] != nil {
-		t.Errorf("results of a fenced and a valid write: %v", errs)
-	}
-	if got, err := store.Load(ctx, l); err != nil || !reflect.DeepEqual(got.State, unfinished) {
-		t.Errorf("loaded %+v, %v", got, err)
-	}
+		await(t, r.AlterShareOffsets("g", nil))
+		_, err := store.Load(ctx, l)
+		is(err, kafka.ErrUnknownTopicID)
+		is(r.store.CreateTopics(ctx, []metadata.CreateTopic{{Name: "t", ID: l.Partition.Topic, Partitions: 1, ReplicationFactor: 1}}, false)[0].Err, nil)
+		first, err := store.Load(ctx, l)
+		is(err, nil)
+
+		w := share.Write{Partition: l.Partition, ID: first.ID, Sequence: 1, State: share.State{End: 1, Runs: unfinished.Runs}}
+		is(store.Write(ctx, "g", []share.Write{w})[0], kafka.ErrInvalidRequest)
+
+		// Neither a write nor its repetition succeeds before the commit.
+		w.State = unfinished
+		for _, log := range r.logs.All() {
+			log.CommitManually(true)
+		}
+		for range 2 {
+			short, cancel := context.WithTimeout(ctx, 20*time.Millisecond)
+			if store.Write(short, "g", []share.Write{w})[0] == nil {
+				t.Error("an uncommitted write has succeeded")
+			}
+			cancel()
+		}
+		for _, log := range r.logs.All() {
+			log.CommitManually(false)
+			log.Commit()
+		}
+		if errs := store.Write(ctx, "g", []share.Write{{Partition: l.Partition}, w}); !errors.Is(errs[0], kafka.ErrFencedStateEpoch) || errs[1] != nil {
+			t.Errorf("results of a fenced and a valid write: %v", errs)
+		}
+		if got, err := store.Load(ctx, l); err != nil || !reflect.DeepEqual(got.State, unfinished) {
+			t.Errorf("loaded %+v, %v", got, err)
+		}
+	})
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -187,27 +188,29 @@ func TestShareMembers(t *testing.T) {
 }
 
 func TestShareGroupAmongOtherTypes(t *testing.T) {
-	r := newShareRig(t)
-	r.is(r.commit(), nil)
-	r.equal(r.beat("a", 0, "t"), "GROUP_ID_NOT_FOUND")
-	r.is(r.reset(0, 1), kafka.ErrGroupIDNotFound)
-	r.is(r.delete(), nil)
-	r.is(r.reset(0, 1), nil)
-	before := r.dump()
-	r.is(r.commit(), kafka.ErrGroupIDNotFound)
-	r.is(kafka.ByCode(r.m.Describe("g", 6).ErrorCode), kafka.ErrGroupIDNotFound)
-	joined := coordinator.NewPromise[*kmsg.JoinGroupResponse]()
-	r.Do(func(tx *coordinator.Tx) {
-		r.is(r.m.validateTxnCommit(tx, commitOf("", -1, 1)), kafka.ErrGroupIDNotFound)
-		_, err := r.m.DeleteOffsets(tx, "g", nil)
-		r.is(err, kafka.ErrGroupIDNotFound)
-		_, err = r.m.ConsumerHeartbeat(tx, &ConsumerHeartbeatRequest{ConsumerGroupHeartbeatRequest: &kmsg.ConsumerGroupHeartbeatRequest{
-			Group: "g", SubscribedTopicNames: []string{"t"}, Topics: []kmsg.ConsumerGroupHeartbeatRequestTopic{}}})
-		r.is(err, kafka.ErrGroupIDNotFound)
-		r.m.Join(tx, &JoinRequest{JoinGroupRequest: &kmsg.JoinGroupRequest{Group: "g", SessionTimeoutMillis: 10_000}}, joined)
+	synctest.Test(t, func(t *testing.T) {
+		r := newShareRig(t)
+		r.is(r.commit(), nil)
+		r.equal(r.beat("a", 0, "t"), "GROUP_ID_NOT_FOUND")
+		r.is(r.reset(0, 1), kafka.ErrGroupIDNotFound)
+		r.is(r.delete(), nil)
+		r.is(r.reset(0, 1), nil)
+		before := r.dump()
+		r.is(r.commit(), kafka.ErrGroupIDNotFound)
+		r.is(kafka.ByCode(r.m.Describe("g", 6).ErrorCode), kafka.ErrGroupIDNotFound)
+		joined := coordinator.NewPromise[*kmsg.JoinGroupResponse]()
+		r.Do(func(tx *coordinator.Tx) {
+			r.is(r.m.validateTxnCommit(tx, commitOf("", -1, 1)), kafka.ErrGroupIDNotFound)
+			_, err := r.m.DeleteOffsets(tx, "g", nil)
+			r.is(err, kafka.ErrGroupIDNotFound)
+			_, err = r.m.ConsumerHeartbeat(tx, &ConsumerHeartbeatRequest{ConsumerGroupHeartbeatRequest: &kmsg.ConsumerGroupHeartbeatRequest{
+				Group: "g", SubscribedTopicNames: []string{"t"}, Topics: []kmsg.ConsumerGroupHeartbeatRequestTopic{}}})
+			r.is(err, kafka.ErrGroupIDNotFound)
+			r.m.Join(tx, &JoinRequest{JoinGroupRequest: &kmsg.JoinGroupRequest{Group: "g", SessionTimeoutMillis: 10_000}}, joined)
+		})
+		r.is(kafka.ByCode(await(t, joined).ErrorCode), kafka.ErrInconsistentGroupProtocol)
+		r.equal(r.dump(), before)
 	})
-	r.is(kafka.ByCode(await(t, joined).ErrorCode), kafka.ErrInconsistentGroupProtocol)
-	r.equal(r.dump(), before)
 }
 
 // The classic group of a transaction's first offsets expires, and is not in the log.
@@ -249,18 +252,20 @@ func TestShareLoadIsDurable(t *testing.T) {
 }
 
 func TestShareLoadThatWasDelayed(t *testing.T) {
-	r := newShareRig(t)
-	r.is(r.reset(0, 10), nil)
-	var loaded share.Loaded
-	var err error
-	r.Do(func(tx *coordinator.Tx) {
-		loaded, err = r.m.LoadShare(tx, share.Load{Key: share.Key{Group: "g", Partition: r.partition(0)}, Attempt: 1})
+	synctest.Test(t, func(t *testing.T) {
+		r := newShareRig(t)
+		r.is(r.reset(0, 10), nil)
+		var loaded share.Loaded
+		var err error
+		r.Do(func(tx *coordinator.Tx) {
+			loaded, err = r.m.LoadShare(tx, share.Load{Key: share.Key{Group: "g", Partition: r.partition(0)}, Attempt: 1})
+		})
+		r.is(err, nil)
+		_, err = r.tryLoad(0, 0, 0)
+		r.is(err, kafka.ErrFencedStateEpoch)
+		r.is(r.write(0, loaded.ID, 1, unfinished), nil)
+		r.load(0, 1, 0) // another process counts anew
 	})
-	r.is(err, nil)
-	_, err = r.tryLoad(0, 0, 0)
-	r.is(err, kafka.ErrFencedStateEpoch)
-	r.is(r.write(0, loaded.ID, 1, unfinished), nil)
-	r.load(0, 1, 0) // another process counts anew
 }
 
 func TestShareWrites(t *testing.T) {

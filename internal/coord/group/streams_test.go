@@ -6,6 +6,7 @@ import (
 	"reflect"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -163,166 +164,178 @@ func (a *application) commits(r *Commit, want error) {
 }
 
 func TestStreamsStatuses(t *testing.T) {
-	a := newApplication(t)
-	a.config.InitialRebalanceDelay = 3 * time.Second
-	x := a.start("x")
-	a.want("during the delay", []any{x.statuses, x.told, a.view().State}, "[[5] map[] Assigning]")
-	a.Advance(3*time.Second, a.Do)
-	a.want("after it", a.beat(x, nil).told.Sorted(), "[0_0 0_1 1_0 1_1]")
+	synctest.Test(t, func(t *testing.T) {
+		a := newApplication(t)
+		a.config.InitialRebalanceDelay = 3 * time.Second
+		x := a.start("x")
+		a.want("during the delay", []any{x.statuses, x.told, a.view().State}, "[[5] map[] Assigning]")
+		a.Advance(3*time.Second, a.Do)
+		a.want("after it", a.beat(x, nil).told.Sorted(), "[0_0 0_1 1_0 1_1]")
 
-	a.partition(2)
-	a.settle(x)
-	v := a.view()
-	a.want("without topics", []any{x.statuses, x.told, v.State, len(a.m.List([]string{"not_ready"}, nil))}, "[[1] map[] NotReady 1]")
-	a.want("waits for", v.WaitsFor, "[topics that fit its topology: Source topics in are missing]")
-	v.KeepTopics(func(topic string) bool { return topic != "in" })
-	a.want("for a user without the topic", v.WaitsFor, "[topics that fit its topology]")
-	a.partition(2, "in", "r", "log")
+		a.partition(2)
+		a.settle(x)
+		v := a.view()
+		a.want("without topics", []any{x.statuses, x.told, v.State, len(a.m.List([]string{"not_ready"}, nil))}, "[[1] map[] NotReady 1]")
+		a.want("waits for", v.WaitsFor, "[topics that fit its topology: Source topics in are missing]")
+		v.KeepTopics(func(topic string) bool { return topic != "in" })
+		a.want("for a user without the topic", v.WaitsFor, "[topics that fit its topology]")
+		a.partition(2, "in", "r", "log")
 
-	y := a.start("y", func(r *kmsg.StreamsGroupHeartbeatRequest) { r.Topology.Epoch = 0 })
-	a.want("older topology", y.statuses, "[0]")
-	a.beat(y, nil, leaves, func(r *kmsg.StreamsGroupHeartbeatRequest) { r.ShutdownApplication = true })
-	a.reload(a.Log)
-	a.want("after a shutdown and a failover", a.beat(x, nil).statuses, "[4]")
-	a.beat(x, nil, leaves)
-	a.want("after a restart", a.start("z").statuses, "[5]")
+		y := a.start("y", func(r *kmsg.StreamsGroupHeartbeatRequest) { r.Topology.Epoch = 0 })
+		a.want("older topology", y.statuses, "[0]")
+		a.beat(y, nil, leaves, func(r *kmsg.StreamsGroupHeartbeatRequest) { r.ShutdownApplication = true })
+		a.reload(a.Log)
+		a.want("after a shutdown and a failover", a.beat(x, nil).statuses, "[4]")
+		a.beat(x, nil, leaves)
+		a.want("after a restart", a.start("z").statuses, "[5]")
+	})
 }
 
 func TestStreamsRefusals(t *testing.T) {
-	a := newApplication(t)
-	other := func(r *kmsg.StreamsGroupHeartbeatRequest) { r.Topology.Subtopologies[1].StateChangelogTopics = nil }
-	a.beat(&streamThread{id: "x", epoch: 2}, kafka.ErrGroupIDNotFound)
-	a.limits.RecordMaxBytes = 50
-	a.beat(&streamThread{id: "x"}, kafka.ErrStreamsInvalidTopology)
-	a.limits.RecordMaxBytes = 200
-	x := a.start("x")
-	a.want("tasks that fit in no record", x.statuses, "[2]")
-	a.limits.RecordMaxBytes = 1 << 20
-	a.settle(x)
-	a.beat(&streamThread{id: "y", epoch: 2}, kafka.ErrUnknownMemberID)
-	a.beat(&streamThread{id: "x", epoch: 9}, kafka.ErrFencedMemberEpoch)
-	a.beat(&streamThread{id: "x", epoch: x.epoch, runs: streams.Tasks{{Subtopology: "0", Partition: 2}: 0}}, kafka.ErrInvalidRequest)
-	for _, change := range []streamsChange{
-		other,
-		func(r *kmsg.StreamsGroupHeartbeatRequest) { r.InstanceID = new("i") },
-		func(r *kmsg.StreamsGroupHeartbeatRequest) { r.Topology = nil },
-		func(r *kmsg.StreamsGroupHeartbeatRequest) { r.ProcessID = new(strings.Repeat("p", streamsMemberMax)) },
-	} {
-		a.beat(&streamThread{id: "y"}, kafka.ErrInvalidRequest, change)
-	}
-	a.config.MaxSize = 1
-	a.beat(&streamThread{id: "y"}, kafka.ErrGroupMaxSizeReached)
-	a.beat(a.start("x"), nil, leaves)
-	a.start("y", other)
-	a.reload(a.Log)
-	d, _ := a.m.StreamsDescribe("g")
-	a.want("topics of the new topology", d.Topics, "[in r]")
+	synctest.Test(t, func(t *testing.T) {
+		a := newApplication(t)
+		other := func(r *kmsg.StreamsGroupHeartbeatRequest) { r.Topology.Subtopologies[1].StateChangelogTopics = nil }
+		a.beat(&streamThread{id: "x", epoch: 2}, kafka.ErrGroupIDNotFound)
+		a.limits.RecordMaxBytes = 50
+		a.beat(&streamThread{id: "x"}, kafka.ErrStreamsInvalidTopology)
+		a.limits.RecordMaxBytes = 200
+		x := a.start("x")
+		a.want("tasks that fit in no record", x.statuses, "[2]")
+		a.limits.RecordMaxBytes = 1 << 20
+		a.settle(x)
+		a.beat(&streamThread{id: "y", epoch: 2}, kafka.ErrUnknownMemberID)
+		a.beat(&streamThread{id: "x", epoch: 9}, kafka.ErrFencedMemberEpoch)
+		a.beat(&streamThread{id: "x", epoch: x.epoch, runs: streams.Tasks{{Subtopology: "0", Partition: 2}: 0}}, kafka.ErrInvalidRequest)
+		for _, change := range []streamsChange{
+			other,
+			func(r *kmsg.StreamsGroupHeartbeatRequest) { r.InstanceID = new("i") },
+			func(r *kmsg.StreamsGroupHeartbeatRequest) { r.Topology = nil },
+			func(r *kmsg.StreamsGroupHeartbeatRequest) { r.ProcessID = new(strings.Repeat("p", streamsMemberMax)) },
+		} {
+			a.beat(&streamThread{id: "y"}, kafka.ErrInvalidRequest, change)
+		}
+		a.config.MaxSize = 1
+		a.beat(&streamThread{id: "y"}, kafka.ErrGroupMaxSizeReached)
+		a.beat(a.start("x"), nil, leaves)
+		a.start("y", other)
+		a.reload(a.Log)
+		d, _ := a.m.StreamsDescribe("g")
+		a.want("topics of the new topology", d.Topics, "[in r]")
+	})
 }
 
 func TestStreamsTimeouts(t *testing.T) {
-	for _, failover := range []bool{false, true} {
-		a := newApplication(t)
-		x, y := a.start("x"), a.start("y")
-		if a.beat(x, nil); failover {
-			a.reload(a.Log)
+	synctest.Test(t, func(t *testing.T) {
+		for _, failover := range []bool{false, true} {
+			a := newApplication(t)
+			x, y := a.start("x"), a.start("y")
+			if a.beat(x, nil); failover {
+				a.reload(a.Log)
+			}
+			a.want("waits for", a.view().WaitsFor[0], "x: to revoke task 0_1, task 1_1")
+			a.Advance(29*time.Second, a.Do)
+			a.beat(x, nil)
+			a.Advance(time.Second, a.Do)
+			a.beat(x, kafka.ErrUnknownMemberID)
+			a.Advance(15*time.Second, a.Do)
+			a.beat(y, kafka.ErrUnknownMemberID)
 		}
-		a.want("waits for", a.view().WaitsFor[0], "x: to revoke task 0_1, task 1_1")
-		a.Advance(29*time.Second, a.Do)
-		a.beat(x, nil)
-		a.Advance(time.Second, a.Do)
-		a.beat(x, kafka.ErrUnknownMemberID)
-		a.Advance(15*time.Second, a.Do)
-		a.beat(y, kafka.ErrUnknownMemberID)
-	}
+	})
 }
 
 func TestStreamsCommits(t *testing.T) {
-	a := newApplication(t)
-	x, y := a.start("x"), a.start("y")
-	first := x.epoch
-	a.settle(x, y)
-	a.commits(inputCommit("x", first, 1), kafka.ErrStaleMemberEpoch)
-	a.beat(y, nil, leaves)
-	a.settle(x)
-	a.reload(a.Log)
-	a.commits(inputCommit("x", first, 0), nil)
-	a.commits(inputCommit("x", first, 1), kafka.ErrStaleMemberEpoch) // y had the task in between
-	a.commits(inputCommit("x", x.epoch, 1), nil)
-	a.commits(inputCommit("x", x.epoch+1, 1), kafka.ErrStaleMemberEpoch)
-	a.commits(inputCommit("", -1, 1), kafka.ErrUnknownMemberID)
-	a.Do(func(tx *coordinator.Tx) {
-		a.want("transaction", errors.Is(a.m.validateTxnCommit(tx, inputCommit("x", first, 1)), kafka.ErrIllegalGeneration), "true")
-		a.want("fetch", errors.Is(a.m.ValidateFetch("g", &x.id, first), kafka.ErrStaleMemberEpoch), "true")
-		a.want("delete", errors.Is(a.m.Delete(tx, "g"), kafka.ErrNonEmptyGroup), "true")
-		left, _ := a.m.Copy(tx, &Copy{Group: "g", Topics: inputCommit("", -1, 0).Topics, Current: func(kafka.TopicID) bool { return true }})
-		a.want("not copied by a link", left.InUse, "[in]")
-		a.m.expireGroup(tx, "g")
+	synctest.Test(t, func(t *testing.T) {
+		a := newApplication(t)
+		x, y := a.start("x"), a.start("y")
+		first := x.epoch
+		a.settle(x, y)
+		a.commits(inputCommit("x", first, 1), kafka.ErrStaleMemberEpoch)
+		a.beat(y, nil, leaves)
+		a.settle(x)
+		a.reload(a.Log)
+		a.commits(inputCommit("x", first, 0), nil)
+		a.commits(inputCommit("x", first, 1), kafka.ErrStaleMemberEpoch) // y had the task in between
+		a.commits(inputCommit("x", x.epoch, 1), nil)
+		a.commits(inputCommit("x", x.epoch+1, 1), kafka.ErrStaleMemberEpoch)
+		a.commits(inputCommit("", -1, 1), kafka.ErrUnknownMemberID)
+		a.Do(func(tx *coordinator.Tx) {
+			a.want("transaction", errors.Is(a.m.validateTxnCommit(tx, inputCommit("x", first, 1)), kafka.ErrIllegalGeneration), "true")
+			a.want("fetch", errors.Is(a.m.ValidateFetch("g", &x.id, first), kafka.ErrStaleMemberEpoch), "true")
+			a.want("delete", errors.Is(a.m.Delete(tx, "g"), kafka.ErrNonEmptyGroup), "true")
+			left, _ := a.m.Copy(tx, &Copy{Group: "g", Topics: inputCommit("", -1, 0).Topics, Current: func(kafka.TopicID) bool { return true }})
+			a.want("not copied by a link", left.InUse, "[in]")
+			a.m.expireGroup(tx, "g")
+		})
+		a.want("offsets for a backup", len(a.m.Views()[0].Offsets), "2")
+		a.beat(x, nil, leaves)
+		a.Do(func(tx *coordinator.Tx) { a.m.expireGroup(tx, "g") })
+		a.reload(a.Log)
+		a.want("groups after expiry", a.m.Views(), "[]")
 	})
-	a.want("offsets for a backup", len(a.m.Views()[0].Offsets), "2")
-	a.beat(x, nil, leaves)
-	a.Do(func(tx *coordinator.Tx) { a.m.expireGroup(tx, "g") })
-	a.reload(a.Log)
-	a.want("groups after expiry", a.m.Views(), "[]")
 }
 
 func TestStreamsMigrationKeepsOffsets(t *testing.T) {
-	a := newApplication(t)
-	check := func(want string) {
-		t.Helper()
-		for _, log := range [][]coordinator.Record{compactedLog(a.Log), a.Log} {
-			a.reload(log)
-			a.want("type, offsets and groups", []any{a.view().Type, len(a.view().Offsets), len(a.m.Views())}, want)
+	synctest.Test(t, func(t *testing.T) {
+		a := newApplication(t)
+		check := func(want string) {
+			t.Helper()
+			for _, log := range [][]coordinator.Record{compactedLog(a.Log), a.Log} {
+				a.reload(log)
+				a.want("type, offsets and groups", []any{a.view().Type, len(a.view().Offsets), len(a.m.Views())}, want)
+			}
 		}
-	}
-	joinClassic := func() {
-		r := &JoinRequest{JoinGroupRequest: &kmsg.JoinGroupRequest{Version: 3, Group: "g", SessionTimeoutMillis: 10_000, RebalanceTimeoutMillis: 10_000,
-			ProtocolType: "consumer", Protocols: []kmsg.JoinGroupRequestProtocol{{Name: "stream"}}}}
-		r.Prepare()
-		a.Do(func(tx *coordinator.Tx) { a.m.Join(tx, r, coordinator.NewPromise[*kmsg.JoinGroupResponse]()) })
-	}
-	a.commits(inputCommit("", -1, 0), nil) // as a restore or a link does
-	for range 2 {
-		x := a.start("x")
-		joinClassic()
-		check("[streams 1 1]")
-		a.beat(x, nil, leaves)
-		joinClassic()
-		a.beat(&streamThread{id: "y"}, kafka.ErrGroupIDNotFound)
-		a.Advance(time.Minute, a.Do)
-		check("[classic 1 1]")
-	}
+		joinClassic := func() {
+			r := &JoinRequest{JoinGroupRequest: &kmsg.JoinGroupRequest{Version: 3, Group: "g", SessionTimeoutMillis: 10_000, RebalanceTimeoutMillis: 10_000,
+				ProtocolType: "consumer", Protocols: []kmsg.JoinGroupRequestProtocol{{Name: "stream"}}}}
+			r.Prepare()
+			a.Do(func(tx *coordinator.Tx) { a.m.Join(tx, r, coordinator.NewPromise[*kmsg.JoinGroupResponse]()) })
+		}
+		a.commits(inputCommit("", -1, 0), nil) // as a restore or a link does
+		for range 2 {
+			x := a.start("x")
+			joinClassic()
+			check("[streams 1 1]")
+			a.beat(x, nil, leaves)
+			joinClassic()
+			a.beat(&streamThread{id: "y"}, kafka.ErrGroupIDNotFound)
+			a.Advance(time.Minute, a.Do)
+			check("[classic 1 1]")
+		}
+	})
 }
 
 // Records have the bytes in docs/internals/format/streams-groups.md, and hold the whole state.
 func TestFormatsOfStreamsGroups(t *testing.T) {
-	a := newApplication(t)
-	a.config.StandbyReplicas = 1
-	x, _ := a.start("x"), a.start("y", func(r *kmsg.StreamsGroupHeartbeatRequest) {
-		r.RackID, r.UserEndpoint, r.ShutdownApplication = new("rack"), nil, true
-		r.ClientTags = []kmsg.StreamsGroupHeartbeatRequestClientTag{{Key: "zone", Value: "a"}}
-	})
-	a.beat(x, nil)
-	records := func() map[string]coordinator.Record {
-		g := a.m.others["g"].(*streamsGroup)
-		return map[string]coordinator.Record{
-			"17 epoch": g.epochRecord(), "19 member with endpoint": g.members["x"].record("g"), "19 member with tags": g.members["y"].record("g"),
-			"20 target epoch": g.targetEpochRecord(), "21 target": g.targetRecord("x"), "22 assignment": g.progressRecord("x"),
-			"23 topology": topologyRecord("g", g.topology),
-		}
-	}
-	written := records()
-	var log []coordinator.Record
-	for name, r := range written { // in any order
-		log = append(log, coordinator.Record{Key: golden.Check(t, name+", key", r.Key), Value: golden.Check(t, name+", value", r.Value)})
-		for n := range r.Value {
-			if a.m.Replay(coordinator.Replayed{Record: coordinator.Record{Key: r.Key, Value: r.Value[:n]}}) == nil {
-				t.Errorf("%s: the first %d bytes were accepted", name, n)
+	synctest.Test(t, func(t *testing.T) {
+		a := newApplication(t)
+		a.config.StandbyReplicas = 1
+		x, _ := a.start("x"), a.start("y", func(r *kmsg.StreamsGroupHeartbeatRequest) {
+			r.RackID, r.UserEndpoint, r.ShutdownApplication = new("rack"), nil, true
+			r.ClientTags = []kmsg.StreamsGroupHeartbeatRequestClientTag{{Key: "zone", Value: "a"}}
+		})
+		a.beat(x, nil)
+		records := func() map[string]coordinator.Record {
+			g := a.m.others["g"].(*streamsGroup)
+			return map[string]coordinator.Record{
+				"17 epoch": g.epochRecord(), "19 member with endpoint": g.members["x"].record("g"), "19 member with tags": g.members["y"].record("g"),
+				"20 target epoch": g.targetEpochRecord(), "21 target": g.targetRecord("x"), "22 assignment": g.progressRecord("x"),
+				"23 topology": topologyRecord("g", g.topology),
 			}
 		}
-	}
-	if a.reload(log); !reflect.DeepEqual(records(), written) {
-		t.Errorf("after a replay: %x, want %x", records(), written)
-	}
+		written := records()
+		var log []coordinator.Record
+		for name, r := range written { // in any order
+			log = append(log, coordinator.Record{Key: golden.Check(t, name+", key", r.Key), Value: golden.Check(t, name+", value", r.Value)})
+			for n := range r.Value {
+				if a.m.Replay(coordinator.Replayed{Record: coordinator.Record{Key: r.Key, Value: r.Value[:n]}}) == nil {
+					t.Errorf("%s: the first %d bytes were accepted", name, n)
+				}
+			}
+		}
+		if a.reload(log); !reflect.DeepEqual(records(), written) {
+			t.Errorf("after a replay: %x, want %x", records(), written)
+		}
+	})
 }
 
 func TestStreamsLongSubtopologyID(t *testing.T) {

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"chronik/internal/base/clock"
 	"chronik/internal/testing/testkit"
@@ -31,103 +32,113 @@ func read(t *testing.T, name string) []Event {
 }
 
 func TestLog(t *testing.T) {
-	name := filepath.Join(t.TempDir(), "audit.log")
-	l, err := Open(name, 7, clock.System{}, slog.New(slog.DiscardHandler))
-	if err != nil {
-		t.Fatal(err)
-	}
-	for range 3 {
-		l.Add(Event{Kind: Change, Principal: "User:a", API: "CreateTopics", Changes: []string{"topic \"x\"\n"}})
-		l.Add(Event{Kind: Refusal, Principal: "User:a", Resource: "topic x"})
-	}
-	l.Add(Event{Kind: Refusal, Principal: "User:b", Resource: "topic x"})
-	l.Close()
-	l.Close()
-	l.Add(Event{Kind: Change}) // must not block or panic
-	events := read(t, name)
-	kinds := map[string]int{}
-	for _, e := range events {
-		kinds[e.Kind]++
-		if e.Node != 7 || e.Time.IsZero() || e.Kind == Change && e.Changes[0] != "topic \"x\"\n" {
-			t.Errorf("%+v", e)
+	synctest.Test(t, func(t *testing.T) {
+		name := filepath.Join(t.TempDir(), "audit.log")
+		l, err := Open(name, 7, clock.System{}, slog.New(slog.DiscardHandler))
+		if err != nil {
+			t.Fatal(err)
 		}
-	}
-	if st := l.Stats(); st != (Stats{Written: 5}) {
-		t.Errorf("%+v", st)
-	}
-	if kinds[Change] != 3 || kinds[Refusal] != 2 || len(events) != 5 {
-		t.Errorf("%v", kinds)
-	}
-	if info, err := os.Stat(name); err != nil || info.Mode().Perm() != 0o600 {
-		t.Errorf("%v, %v", info.Mode(), err)
-	}
+		for range 3 {
+			l.Add(Event{Kind: Change, Principal: "User:a", API: "CreateTopics", Changes: []string{"topic \"x\"\n"}})
+			l.Add(Event{Kind: Refusal, Principal: "User:a", Resource: "topic x"})
+		}
+		l.Add(Event{Kind: Refusal, Principal: "User:b", Resource: "topic x"})
+		l.Close()
+		l.Close()
+		l.Add(Event{Kind: Change}) // must not block or panic
+		events := read(t, name)
+		kinds := map[string]int{}
+		for _, e := range events {
+			kinds[e.Kind]++
+			if e.Node != 7 || e.Time.IsZero() || e.Kind == Change && e.Changes[0] != "topic \"x\"\n" {
+				t.Errorf("%+v", e)
+			}
+		}
+		if st := l.Stats(); st != (Stats{Written: 5}) {
+			t.Errorf("%+v", st)
+		}
+		if kinds[Change] != 3 || kinds[Refusal] != 2 || len(events) != 5 {
+			t.Errorf("%v", kinds)
+		}
+		if info, err := os.Stat(name); err != nil || info.Mode().Perm() != 0o600 {
+			t.Errorf("%v, %v", info.Mode(), err)
+		}
+	})
 }
 
 // Many refusals at once do not hide each other, as those after a wrong change of the rules.
 func TestDifferentRefusals(t *testing.T) {
-	name := filepath.Join(t.TempDir(), "audit.log")
-	l, err := Open(name, 1, clock.System{}, slog.New(slog.DiscardHandler))
-	if err != nil {
-		t.Fatal(err)
-	}
-	const users = 1000
-	for range 2 {
-		for n := range users {
-			l.Add(Event{Kind: Refusal, Principal: fmt.Sprint("User:", n), Resource: "topic x"})
+	synctest.Test(t, func(t *testing.T) {
+		name := filepath.Join(t.TempDir(), "audit.log")
+		l, err := Open(name, 1, clock.System{}, slog.New(slog.DiscardHandler))
+		if err != nil {
+			t.Fatal(err)
 		}
-	}
-	l.Close()
-	if events := read(t, name); len(events) != users {
-		t.Errorf("%d events of %d users", len(events), users)
-	}
+		const users = 1000
+		for range 2 {
+			for n := range users {
+				l.Add(Event{Kind: Refusal, Principal: fmt.Sprint("User:", n), Resource: "topic x"})
+			}
+		}
+		l.Close()
+		if events := read(t, name); len(events) != users {
+			t.Errorf("%d events of %d users", len(events), users)
+		}
+	})
 }
 
 func TestRotation(t *testing.T) {
-	name := filepath.Join(t.TempDir(), "audit.log")
-	l, err := Open(name, 1, clock.System{}, slog.New(slog.DiscardHandler))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
-	l.Add(Event{Kind: Change})
-	testkit.Eventually(t, "the first event is written", func() bool { return len(read(t, name)) == 1 })
-	if err := os.Rename(name, name+".1"); err != nil {
-		t.Fatal(err)
-	}
-	testkit.Eventually(t, "a new file is created", func() bool {
+	synctest.Test(t, func(t *testing.T) {
+		name := filepath.Join(t.TempDir(), "audit.log")
+		l, err := Open(name, 1, clock.System{}, slog.New(slog.DiscardHandler))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer l.Close()
 		l.Add(Event{Kind: Change})
-		_, err := os.Stat(name)
-		return err == nil
+		testkit.Eventually(t, "the first event is written", func() bool { return len(read(t, name)) == 1 })
+		if err := os.Rename(name, name+".1"); err != nil {
+			t.Fatal(err)
+		}
+		testkit.Eventually(t, "a new file is created", func() bool {
+			l.Add(Event{Kind: Change})
+			_, err := os.Stat(name)
+			return err == nil
+		})
 	})
 }
 
 // Events that the disk does not accept are counted, and reported in the log once it does.
 func TestDropped(t *testing.T) {
-	l, err := Open(filepath.Join(t.TempDir(), "audit.log"), 1, clock.System{}, slog.New(slog.DiscardHandler))
-	if err != nil {
-		t.Fatal(err)
-	}
-	l.Close()
-	for range queued + 3 { // nothing takes them from the queue
-		l.Add(Event{Kind: Change})
-	}
-	if st := l.Stats(); st != (Stats{Dropped: 3}) {
-		t.Errorf("with a full queue: %+v", st)
-	}
-	l.write([]byte("{}\n{}\n")) // to a closed file
-	if st := l.Stats(); st != (Stats{Dropped: 5}) {
-		t.Errorf("after a failed write: %+v", st)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		l, err := Open(filepath.Join(t.TempDir(), "audit.log"), 1, clock.System{}, slog.New(slog.DiscardHandler))
+		if err != nil {
+			t.Fatal(err)
+		}
+		l.Close()
+		for range queued + 3 { // nothing takes them from the queue
+			l.Add(Event{Kind: Change})
+		}
+		if st := l.Stats(); st != (Stats{Dropped: 3}) {
+			t.Errorf("with a full queue: %+v", st)
+		}
+		l.write([]byte("{}\n{}\n")) // to a closed file
+		if st := l.Stats(); st != (Stats{Dropped: 5}) {
+			t.Errorf("after a failed write: %+v", st)
+		}
+	})
 }
 
 func TestDisabled(t *testing.T) {
-	l, err := Open("", 1, clock.System{}, nil)
-	if l != nil || err != nil {
-		t.Fatal(l, err)
-	}
-	l.Add(Event{Kind: Change})
-	l.Close()
-	if _, err := Open(t.TempDir(), 1, clock.System{}, nil); err == nil {
-		t.Error("a directory was opened as a log")
-	}
+	synctest.Test(t, func(t *testing.T) {
+		l, err := Open("", 1, clock.System{}, nil)
+		if l != nil || err != nil {
+			t.Fatal(l, err)
+		}
+		l.Add(Event{Kind: Change})
+		l.Close()
+		if _, err := Open(t.TempDir(), 1, clock.System{}, nil); err == nil {
+			t.Error("a directory was opened as a log")
+		}
+	})
 }

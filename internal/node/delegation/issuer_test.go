@@ -89,66 +89,72 @@ func TestExpiry(t *testing.T) {
 }
 
 func TestLimits(t *testing.T) {
-	newFixture(t, 10).create(kafka.ErrUnsupportedVersion, "a", "a")
-	f := newFixture(t, 11)
-	f.issuer.Config.MaxLifetime, f.issuer.Config.RenewPeriod = math.MaxInt64, math.MaxInt64
-	for _, renewers := range [][]string{make([]string, renewersMax+1), {strings.Repeat("x", namesMaxBytes)}, {"\xff"}, {"a\nb"}} {
-		f.create(kafka.ErrInvalidRequest, "a", "a", renewers...)
-	}
-	var expired []metadata.Token
-	for n := range 9999 {
-		expired = append(expired, metadata.Token{ID: fmt.Sprint(n), Owner: "a"})
-	}
-	f.is(f.Execute(metadata.ChangeTokens{Copy: expired}), nil)
-	last := f.create(nil, "a", "a")
-	f.is(f.Execute(metadata.ChangeTokens{Create: &metadata.CreateToken{Token: *last}}), nil) // a retry
-	f.create(kafka.ErrPolicyViolation, "a", "a")
-	f.create(nil, "b", "b")
-	f.is(f.issuer.removeExpired(t.Context()), nil)
-	if all, owned := f.Image().TokenWeight("a"); all != 2 || owned != 1 {
-		t.Errorf("after the sweep: %d tokens, %d of a", all, owned)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		newFixture(t, 10).create(kafka.ErrUnsupportedVersion, "a", "a")
+		f := newFixture(t, 11)
+		f.issuer.Config.MaxLifetime, f.issuer.Config.RenewPeriod = math.MaxInt64, math.MaxInt64
+		for _, renewers := range [][]string{make([]string, renewersMax+1), {strings.Repeat("x", namesMaxBytes)}, {"\xff"}, {"a\nb"}} {
+			f.create(kafka.ErrInvalidRequest, "a", "a", renewers...)
+		}
+		var expired []metadata.Token
+		for n := range 9999 {
+			expired = append(expired, metadata.Token{ID: fmt.Sprint(n), Owner: "a"})
+		}
+		f.is(f.Execute(metadata.ChangeTokens{Copy: expired}), nil)
+		last := f.create(nil, "a", "a")
+		f.is(f.Execute(metadata.ChangeTokens{Create: &metadata.CreateToken{Token: *last}}), nil) // a retry
+		f.create(kafka.ErrPolicyViolation, "a", "a")
+		f.create(nil, "b", "b")
+		f.is(f.issuer.removeExpired(t.Context()), nil)
+		if all, owned := f.Image().TokenWeight("a"); all != 2 || owned != 1 {
+			t.Errorf("after the sweep: %d tokens, %d of a", all, owned)
+		}
+	})
 }
 
 func TestLongNamesCountTowardsTheLimit(t *testing.T) {
-	f, long := newFixture(t, 11), strings.Repeat("x", 8000) // counts 32 times
-	var large []metadata.Token
-	for n := range 10_000 / 32 {
-		large = append(large, metadata.Token{ID: fmt.Sprint(n), Owner: "a", Renewers: []string{long}})
-	}
-	f.is(f.Execute(metadata.ChangeTokens{Copy: large}), nil)
-	f.create(kafka.ErrPolicyViolation, "a", "a", long)
-	f.create(nil, "a", "a")
-	f.is(f.Execute(metadata.ChangeTokens{Remove: []string{"0"}}), nil)
-	f.create(nil, "a", "a", long)
+	synctest.Test(t, func(t *testing.T) {
+		f, long := newFixture(t, 11), strings.Repeat("x", 8000) // counts 32 times
+		var large []metadata.Token
+		for n := range 10_000 / 32 {
+			large = append(large, metadata.Token{ID: fmt.Sprint(n), Owner: "a", Renewers: []string{long}})
+		}
+		f.is(f.Execute(metadata.ChangeTokens{Copy: large}), nil)
+		f.create(kafka.ErrPolicyViolation, "a", "a", long)
+		f.create(nil, "a", "a")
+		f.is(f.Execute(metadata.ChangeTokens{Remove: []string{"0"}}), nil)
+		f.create(nil, "a", "a", long)
+	})
 }
 
 func TestTokensOfChangedUsers(t *testing.T) {
-	password := func(mechanism string, salt byte, iterations int32) metadata.ScramChange {
-		return metadata.ScramChange{User: metadata.ScramUser{Name: "alice", Mechanism: mechanism},
-			Credential: metadata.NewScramCredential(mechanism, []byte{salt}, []byte{1}, iterations)}
-	}
-	const short, long = metadata.ScramSHA256, metadata.ScramSHA512
-	for name, tc := range map[string]struct {
-		changes      []metadata.ScramChange
-		end, removed bool
-	}{
-		"new password":          {[]metadata.ScramChange{password(short, 2, 4096)}, false, false},
-		"ended connections":     {[]metadata.ScramChange{password(short, 2, 4096)}, true, true},
-		"one mechanism removed": {[]metadata.ScramChange{password(short, 0, 0)}, false, false},
-		"user removed":          {[]metadata.ScramChange{password(short, 0, 0), password(long, 0, 0)}, false, true},
-	} {
-		f := newFixture(t, 11)
-		f.is(f.Execute(metadata.ChangeScramCredentials{Changes: []metadata.ScramChange{password(short, 1, 4096), password(long, 1, 4096)}}), nil)
-		owned, requested, renewed := f.create(nil, "alice", "bob"), f.create(nil, "bob", "alice"), f.create(nil, "bob", "bob", "alice")
-		late := metadata.CreateToken{Token: *requested, Salts: f.Image().Salts("alice")}
-		f.is(f.Execute(metadata.ChangeScramCredentials{Changes: tc.changes, EndConnections: tc.end}), nil)
-		for token, want := range map[*metadata.Token]bool{owned: tc.removed, requested: tc.removed, renewed: false} {
-			if removed := f.Image().Token(token.ID) == nil; removed != want {
-				t.Errorf("%s: token of %s by %s removed: %t", name, token.Owner, token.Requester, removed)
-			}
+	synctest.Test(t, func(t *testing.T) {
+		password := func(mechanism string, salt byte, iterations int32) metadata.ScramChange {
+			return metadata.ScramChange{User: metadata.ScramUser{Name: "alice", Mechanism: mechanism},
+				Credential: metadata.NewScramCredential(mechanism, []byte{salt}, []byte{1}, iterations)}
 		}
-		_, err := f.issuer.Create(t.Context(), late, 0)
-		f.is(err, kafka.ErrDelegationTokenRequestNotAllowed)
-	}
+		const short, long = metadata.ScramSHA256, metadata.ScramSHA512
+		for name, tc := range map[string]struct {
+			changes      []metadata.ScramChange
+			end, removed bool
+		}{
+			"new password":          {[]metadata.ScramChange{password(short, 2, 4096)}, false, false},
+			"ended connections":     {[]metadata.ScramChange{password(short, 2, 4096)}, true, true},
+			"one mechanism removed": {[]metadata.ScramChange{password(short, 0, 0)}, false, false},
+			"user removed":          {[]metadata.ScramChange{password(short, 0, 0), password(long, 0, 0)}, false, true},
+		} {
+			f := newFixture(t, 11)
+			f.is(f.Execute(metadata.ChangeScramCredentials{Changes: []metadata.ScramChange{password(short, 1, 4096), password(long, 1, 4096)}}), nil)
+			owned, requested, renewed := f.create(nil, "alice", "bob"), f.create(nil, "bob", "alice"), f.create(nil, "bob", "bob", "alice")
+			late := metadata.CreateToken{Token: *requested, Salts: f.Image().Salts("alice")}
+			f.is(f.Execute(metadata.ChangeScramCredentials{Changes: tc.changes, EndConnections: tc.end}), nil)
+			for token, want := range map[*metadata.Token]bool{owned: tc.removed, requested: tc.removed, renewed: false} {
+				if removed := f.Image().Token(token.ID) == nil; removed != want {
+					t.Errorf("%s: token of %s by %s removed: %t", name, token.Owner, token.Requester, removed)
+				}
+			}
+			_, err := f.issuer.Create(t.Context(), late, 0)
+			f.is(err, kafka.ErrDelegationTokenRequestNotAllowed)
+		}
+	})
 }

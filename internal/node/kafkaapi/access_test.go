@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/cockroachdb/datadriven"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -148,31 +149,33 @@ func allowed(user string, resource acl.Resource, name string) acl.Rule {
 // the error codes. The answer must be the same whether or not the named topic exists, for eve also
 // the group or transactional ID, and must name nothing that the request did not.
 func TestWithoutRights(t *testing.T) {
-	g := newGuarded(t, allowed("bob", acl.Group, "team"), allowed("bob", acl.TransactionalID, "team"))
-	before := g.Store.Image().Offset()
-	datadriven.RunTest(t, "testdata/refusals", func(t *testing.T, d *datadriven.TestData) string {
-		g.as(d.Cmd)
-		var out strings.Builder
-		for _, k := range Table() {
-			last, from := "", int16(0)
-			flush := func(to int16) {
-				if last != "" {
-					fmt.Fprintf(&out, "%d %s v%d-%d: %s\n", k.Key, k.Name(), from, to, last)
+	synctest.Test(t, func(t *testing.T) {
+		g := newGuarded(t, allowed("bob", acl.Group, "team"), allowed("bob", acl.TransactionalID, "team"))
+		before := g.Store.Image().Offset()
+		datadriven.RunTest(t, "testdata/refusals", func(t *testing.T, d *datadriven.TestData) string {
+			g.as(d.Cmd)
+			var out strings.Builder
+			for _, k := range Table() {
+				last, from := "", int16(0)
+				flush := func(to int16) {
+					if last != "" {
+						fmt.Fprintf(&out, "%d %s v%d-%d: %s\n", k.Key, k.Name(), from, to, last)
+					}
 				}
-			}
-			for v := max(k.MinVersion, map[int16]int16{0: 3}[k.Key]); v <= k.MaxVersion; v++ {
-				if got := g.refusal(t, k.Key, v); got != last {
-					flush(v - 1)
-					last, from = got, v
+				for v := max(k.MinVersion, map[int16]int16{0: 3}[k.Key]); v <= k.MaxVersion; v++ {
+					if got := g.refusal(t, k.Key, v); got != last {
+						flush(v - 1)
+						last, from = got, v
+					}
 				}
+				flush(k.MaxVersion)
 			}
-			flush(k.MaxVersion)
+			return out.String()
+		})
+		if after := g.Store.Image().Offset(); after != before {
+			t.Errorf("a user without rights changed the metadata: offset %d became %d", before, after)
 		}
-		return out.String()
 	})
-	if after := g.Store.Image().Offset(); after != before {
-		t.Errorf("a user without rights changed the metadata: offset %d became %d", before, after)
-	}
 }
 
 // refusal returns the error codes of requests by name and, if the version has IDs, by ID.
@@ -204,45 +207,47 @@ func (g *guarded) refusal(t *testing.T, key, version int16) string {
 // TestAsks compares the table of rights with the questions that the handlers ask for a user who may
 // do everything but operations on the cluster.
 func TestAsks(t *testing.T) {
-	g := newGuarded(t, allowed("alice", acl.Topic, acl.Any), allowed("alice", acl.Group, acl.Any), allowed("alice", acl.TransactionalID, acl.Any))
-	g.conn.Login, g.Static.Delegation.Secret = new(auth.Session), "secret"
-	if err := g.Store.ChangeTokens(t.Context(), metadata.ChangeTokens{Copy: []metadata.Token{{ID: "id", Owner: "root"}}}); err != nil {
-		t.Fatal(err)
-	}
-	clear(g.asked)
-	keys := slices.Clone(Table())
-	slices.SortStableFunc(keys, func(a, b Key) int { // first those that describe what the others delete
-		return cmp.Compare(slices.Index([]int16{65, 69}, b.Key), slices.Index([]int16{65, 69}, a.Key))
-	})
-	for _, user := range []string{"eve", "alice"} {
-		g.as(user)
-		for _, k := range keys {
-			if _, ok := asks[k.Key]; !ok {
-				t.Errorf("%s (key %d) has no row in asks.go", k.Name(), k.Key)
-			}
-			for v := max(k.MinVersion, map[int16]int16{0: 3}[k.Key]); v <= k.MaxVersion; v++ {
-				for _, req := range append(g.special(k.Key), request(k.Key, "secret", kafka.TopicID{})) {
-					g.send(v, req)
+	synctest.Test(t, func(t *testing.T) {
+		g := newGuarded(t, allowed("alice", acl.Topic, acl.Any), allowed("alice", acl.Group, acl.Any), allowed("alice", acl.TransactionalID, acl.Any))
+		g.conn.Login, g.Static.Delegation.Secret = new(auth.Session), "secret"
+		if err := g.Store.ChangeTokens(t.Context(), metadata.ChangeTokens{Copy: []metadata.Token{{ID: "id", Owner: "root"}}}); err != nil {
+			t.Fatal(err)
+		}
+		clear(g.asked)
+		keys := slices.Clone(Table())
+		slices.SortStableFunc(keys, func(a, b Key) int { // first those that describe what the others delete
+			return cmp.Compare(slices.Index([]int16{65, 69}, b.Key), slices.Index([]int16{65, 69}, a.Key))
+		})
+		for _, user := range []string{"eve", "alice"} {
+			g.as(user)
+			for _, k := range keys {
+				if _, ok := asks[k.Key]; !ok {
+					t.Errorf("%s (key %d) has no row in asks.go", k.Name(), k.Key)
+				}
+				for v := max(k.MinVersion, map[int16]int16{0: 3}[k.Key]); v <= k.MaxVersion; v++ {
+					for _, req := range append(g.special(k.Key), request(k.Key, "secret", kafka.TopicID{})) {
+						g.send(v, req)
+					}
 				}
 			}
 		}
-	}
-	for key, want := range asks {
-		if lookup(key) == nil {
-			t.Errorf("asks.go has a row for the unknown key %d", key)
-		}
-		got := slices.Collect(maps.Keys(g.asked[key]))
-		for _, a := range got {
-			if !slices.Contains(want, a) {
-				t.Errorf("key %d asks for %s on a %s, which its row lacks", key, a.Operation, a.Resource)
+		for key, want := range asks {
+			if lookup(key) == nil {
+				t.Errorf("asks.go has a row for the unknown key %d", key)
+			}
+			got := slices.Collect(maps.Keys(g.asked[key]))
+			for _, a := range got {
+				if !slices.Contains(want, a) {
+					t.Errorf("key %d asks for %s on a %s, which its row lacks", key, a.Operation, a.Resource)
+				}
+			}
+			for _, a := range want {
+				if !slices.Contains(got, a) {
+					t.Errorf("key %d never asks for %s on a %s", key, a.Operation, a.Resource)
+				}
 			}
 		}
-		for _, a := range want {
-			if !slices.Contains(got, a) {
-				t.Errorf("key %d never asks for %s on a %s", key, a.Operation, a.Resource)
-			}
-		}
-	}
+	})
 }
 
 // special returns requests that lead to questions beyond those of the usual one.

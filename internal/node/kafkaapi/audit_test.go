@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -43,22 +44,24 @@ func fill(v reflect.Value) {
 // TestAuditOfAutoCreation: a topic that a Metadata request creates is a change, one that it
 // describes is not.
 func TestAuditOfAutoCreation(t *testing.T) {
-	c := newCluster(t)
-	file := filepath.Join(t.TempDir(), "audit.log")
-	var err error
-	if c.Audit, err = auditlog.Open(file, 1, c.Clock, slog.New(slog.DiscardHandler)); err != nil {
-		t.Fatal(err)
-	}
-	for range 2 {
-		req := metadataRequest(9, "new")
-		req.AllowAutoTopicCreation = true
-		call[*kmsg.MetadataResponse](c, 9, req)
-	}
-	c.Audit.Close()
-	text, err := os.ReadFile(file)
-	if log := string(text); err != nil || strings.Count(log, "\n") != 1 || !strings.Contains(log, `"api":"Metadata","changes":["topic new"]}`) {
-		t.Errorf("%v\n%s", err, log)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t)
+		file := filepath.Join(t.TempDir(), "audit.log")
+		var err error
+		if c.Audit, err = auditlog.Open(file, 1, c.Clock, slog.New(slog.DiscardHandler)); err != nil {
+			t.Fatal(err)
+		}
+		for range 2 {
+			req := metadataRequest(9, "new")
+			req.AllowAutoTopicCreation = true
+			call[*kmsg.MetadataResponse](c, 9, req)
+		}
+		c.Audit.Close()
+		text, err := os.ReadFile(file)
+		if log := string(text); err != nil || strings.Count(log, "\n") != 1 || !strings.Contains(log, `"api":"Metadata","changes":["topic new"]}`) {
+			t.Errorf("%v\n%s", err, log)
+		}
+	})
 }
 
 func TestAuditOfValues(t *testing.T) {

@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -153,16 +154,18 @@ func (c *cluster) wantCode(what string, got int16, want *kafka.Error) {
 
 // Replies end when their client disconnects.
 func TestRepliesEndWithTheirContext(t *testing.T) {
-	c := newCluster(t)
-	ctx, cancel := context.WithCancel(t.Context())
-	cancel()
-	req := kmsg.NewPtrMetadataRequest()
-	topic := kmsg.NewMetadataRequestTopic()
-	topic.Topic = kmsg.StringPtr("t")
-	req.Topics = append(req.Topics, topic)
-	req.AllowAutoTopicCreation = true
-	reply := c.Dispatch(ctx, &Request{Key: 3, Version: 12, Conn: c.conn, Body: req})
-	if resp := reply(ctx).Message.(*kmsg.MetadataResponse); len(resp.Topics) != 1 {
-		t.Errorf("got %+v", resp)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t)
+		ctx, cancel := context.WithCancel(t.Context())
+		cancel()
+		req := kmsg.NewPtrMetadataRequest()
+		topic := kmsg.NewMetadataRequestTopic()
+		topic.Topic = kmsg.StringPtr("t")
+		req.Topics = append(req.Topics, topic)
+		req.AllowAutoTopicCreation = true
+		reply := c.Dispatch(ctx, &Request{Key: 3, Version: 12, Conn: c.conn, Body: req})
+		if resp := reply(ctx).Message.(*kmsg.MetadataResponse); len(resp.Topics) != 1 {
+			t.Errorf("got %+v", resp)
+		}
+	})
 }

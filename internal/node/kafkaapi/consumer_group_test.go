@@ -3,6 +3,7 @@ package kafkaapi
 import (
 	"fmt"
 	"testing"
+	"testing/synctest"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -40,39 +41,41 @@ func (c *cluster) describe848(version int16, name string) kmsg.ConsumerGroupDesc
 }
 
 func TestConsumerGroupLife(t *testing.T) {
-	c := newGroupCluster(t, false)
-	c.create("t", 2)
-	topic := c.Store.Image().Topic("t")
-	every(c, 68, func(version int16) {
-		name := fmt.Sprint("next", version)
-		member := ""
-		if version >= 1 { // KIP-1082: clients choose their member ID
-			c.heartbeat848(version, consumerHeartbeat(name, "", 0, "t"), kafka.ErrInvalidRequest)
-			member = "mine"
-		}
-		joined := c.heartbeat848(version, consumerHeartbeat(name, member, 0, "t"), nil)
-		if joined.MemberID == nil || *joined.MemberID == "" || member != "" && *joined.MemberID != member || joined.MemberEpoch != 1 || joined.HeartbeatIntervalMillis != 5000 {
-			t.Fatalf("v%d: joined %+v", version, joined)
-		}
-		member = *joined.MemberID
-		if a := joined.Assignment; a == nil || len(a.Topics) != 1 || a.Topics[0].TopicID != topic.ID || len(a.Topics[0].Partitions) != 2 {
-			t.Fatalf("v%d: assignment %+v", version, a)
-		}
-		if again := c.heartbeat848(version, consumerHeartbeat(name, member, 1), nil); again.Assignment != nil || again.MemberEpoch != 1 {
-			t.Errorf("v%d: heartbeat %+v", version, again)
-		}
-		c.heartbeat848(version, consumerHeartbeat(name, member, 7), kafka.ErrFencedMemberEpoch)
-		c.heartbeat848(version, consumerHeartbeat(name, "other", 1), kafka.ErrUnknownMemberID)
-		c.heartbeat848(version, consumerHeartbeat("none", member, 1), kafka.ErrGroupIDNotFound)
-		c.described848(version, name, member)
-		c.otherApis848(name)
-		left := c.heartbeat848(version, consumerHeartbeat(name, member, -1), nil)
-		if left.MemberEpoch != -1 || deref(left.MemberID) != member {
-			t.Errorf("v%d: left %+v", version, left)
-		}
-		if d := c.describe848(version, name); d.State != "Empty" || len(d.Members) != 0 || d.ErrorCode != 0 {
-			t.Errorf("v%d: %+v", version, d)
-		}
+	synctest.Test(t, func(t *testing.T) {
+		c := newGroupCluster(t, false)
+		c.create("t", 2)
+		topic := c.Store.Image().Topic("t")
+		every(c, 68, func(version int16) {
+			name := fmt.Sprint("next", version)
+			member := ""
+			if version >= 1 { // KIP-1082: clients choose their member ID
+				c.heartbeat848(version, consumerHeartbeat(name, "", 0, "t"), kafka.ErrInvalidRequest)
+				member = "mine"
+			}
+			joined := c.heartbeat848(version, consumerHeartbeat(name, member, 0, "t"), nil)
+			if joined.MemberID == nil || *joined.MemberID == "" || member != "" && *joined.MemberID != member || joined.MemberEpoch != 1 || joined.HeartbeatIntervalMillis != 5000 {
+				t.Fatalf("v%d: joined %+v", version, joined)
+			}
+			member = *joined.MemberID
+			if a := joined.Assignment; a == nil || len(a.Topics) != 1 || a.Topics[0].TopicID != topic.ID || len(a.Topics[0].Partitions) != 2 {
+				t.Fatalf("v%d: assignment %+v", version, a)
+			}
+			if again := c.heartbeat848(version, consumerHeartbeat(name, member, 1), nil); again.Assignment != nil || again.MemberEpoch != 1 {
+				t.Errorf("v%d: heartbeat %+v", version, again)
+			}
+			c.heartbeat848(version, consumerHeartbeat(name, member, 7), kafka.ErrFencedMemberEpoch)
+			c.heartbeat848(version, consumerHeartbeat(name, "other", 1), kafka.ErrUnknownMemberID)
+			c.heartbeat848(version, consumerHeartbeat("none", member, 1), kafka.ErrGroupIDNotFound)
+			c.described848(version, name, member)
+			c.otherApis848(name)
+			left := c.heartbeat848(version, consumerHeartbeat(name, member, -1), nil)
+			if left.MemberEpoch != -1 || deref(left.MemberID) != member {
+				t.Errorf("v%d: left %+v", version, left)
+			}
+			if d := c.describe848(version, name); d.State != "Empty" || len(d.Members) != 0 || d.ErrorCode != 0 {
+				t.Errorf("v%d: %+v", version, d)
+			}
+		})
 	})
 }
 
@@ -129,155 +132,163 @@ func (c *cluster) otherApis848(name string) {
 }
 
 func TestConsumerGroupOffsets(t *testing.T) {
-	c := newGroupCluster(t, false)
-	c.create("t", 2)
-	member := deref(c.heartbeat848(1, consumerHeartbeat("g", "me", 0, "t"), nil).MemberID)
-	commit := func(version int16, member string, epoch int32) int16 {
-		req := kmsg.NewPtrOffsetCommitRequest()
-		req.Group, req.MemberID, req.Generation = "g", member, epoch
-		row := kmsg.NewOffsetCommitRequestTopic()
-		row.Topic, row.TopicID = "t", c.Store.Image().Topic("t").ID
-		p := kmsg.NewOffsetCommitRequestTopicPartition()
-		p.Offset = 5
-		row.Partitions = append(row.Partitions, p)
-		req.Topics = append(req.Topics, row)
-		return call[*kmsg.OffsetCommitResponse](c, version, req).Topics[0].Partitions[0].ErrorCode
-	}
-	for _, version := range []int16{9, 10} {
-		c.wantCode("commit", commit(version, member, 1), nil)
-		c.wantCode("commit with a newer epoch", commit(version, member, 2), kafka.ErrStaleMemberEpoch)
-		c.wantCode("commit of an unknown member", commit(version, "x", 1), kafka.ErrUnknownMemberID)
-		c.wantCode("commit without a member", commit(version, "", -1), kafka.ErrUnknownMemberID)
-	}
-	c.wantCode("commit before v9", commit(8, member, 1), kafka.ErrUnsupportedVersion)
-	fetch := func(version int16, member string, epoch int32) kmsg.OffsetFetchResponseGroup {
-		req := kmsg.NewPtrOffsetFetchRequest()
-		g := kmsg.NewOffsetFetchRequestGroup()
-		g.Group, g.MemberEpoch = "g", epoch
-		if member != "" {
-			g.MemberID = &member
+	synctest.Test(t, func(t *testing.T) {
+		c := newGroupCluster(t, false)
+		c.create("t", 2)
+		member := deref(c.heartbeat848(1, consumerHeartbeat("g", "me", 0, "t"), nil).MemberID)
+		commit := func(version int16, member string, epoch int32) int16 {
+			req := kmsg.NewPtrOffsetCommitRequest()
+			req.Group, req.MemberID, req.Generation = "g", member, epoch
+			row := kmsg.NewOffsetCommitRequestTopic()
+			row.Topic, row.TopicID = "t", c.Store.Image().Topic("t").ID
+			p := kmsg.NewOffsetCommitRequestTopicPartition()
+			p.Offset = 5
+			row.Partitions = append(row.Partitions, p)
+			req.Topics = append(req.Topics, row)
+			return call[*kmsg.OffsetCommitResponse](c, version, req).Topics[0].Partitions[0].ErrorCode
 		}
-		row := kmsg.NewOffsetFetchRequestGroupTopic()
-		row.Topic, row.TopicID, row.Partitions = "t", c.Store.Image().Topic("t").ID, []int32{0}
-		g.Topics = append(g.Topics, row)
-		req.Groups = append(req.Groups, g)
-		return call[*kmsg.OffsetFetchResponse](c, version, req).Groups[0]
-	}
-	for _, version := range []int16{9, 10} {
-		for _, own := range []kmsg.OffsetFetchResponseGroup{fetch(version, member, 1), fetch(version, "", -1)} {
-			if own.ErrorCode != 0 || own.Topics[0].Partitions[0].Offset != 5 {
-				t.Errorf("v%d: %+v", version, own)
+		for _, version := range []int16{9, 10} {
+			c.wantCode("commit", commit(version, member, 1), nil)
+			c.wantCode("commit with a newer epoch", commit(version, member, 2), kafka.ErrStaleMemberEpoch)
+			c.wantCode("commit of an unknown member", commit(version, "x", 1), kafka.ErrUnknownMemberID)
+			c.wantCode("commit without a member", commit(version, "", -1), kafka.ErrUnknownMemberID)
+		}
+		c.wantCode("commit before v9", commit(8, member, 1), kafka.ErrUnsupportedVersion)
+		fetch := func(version int16, member string, epoch int32) kmsg.OffsetFetchResponseGroup {
+			req := kmsg.NewPtrOffsetFetchRequest()
+			g := kmsg.NewOffsetFetchRequestGroup()
+			g.Group, g.MemberEpoch = "g", epoch
+			if member != "" {
+				g.MemberID = &member
 			}
+			row := kmsg.NewOffsetFetchRequestGroupTopic()
+			row.Topic, row.TopicID, row.Partitions = "t", c.Store.Image().Topic("t").ID, []int32{0}
+			g.Topics = append(g.Topics, row)
+			req.Groups = append(req.Groups, g)
+			return call[*kmsg.OffsetFetchResponse](c, version, req).Groups[0]
 		}
-		c.wantCode("fetch with an old epoch", fetch(version, member, 0).ErrorCode, kafka.ErrStaleMemberEpoch)
-		c.wantCode("fetch of an unknown member", fetch(version, "x", 1).ErrorCode, kafka.ErrUnknownMemberID)
-	}
-	if own := fetch(8, "", -1); own.ErrorCode != 0 || own.Topics[0].Partitions[0].Offset != 5 {
-		t.Errorf("v8: %+v", own)
-	}
+		for _, version := range []int16{9, 10} {
+			for _, own := range []kmsg.OffsetFetchResponseGroup{fetch(version, member, 1), fetch(version, "", -1)} {
+				if own.ErrorCode != 0 || own.Topics[0].Partitions[0].Offset != 5 {
+					t.Errorf("v%d: %+v", version, own)
+				}
+			}
+			c.wantCode("fetch with an old epoch", fetch(version, member, 0).ErrorCode, kafka.ErrStaleMemberEpoch)
+			c.wantCode("fetch of an unknown member", fetch(version, "x", 1).ErrorCode, kafka.ErrUnknownMemberID)
+		}
+		if own := fetch(8, "", -1); own.ErrorCode != 0 || own.Topics[0].Partitions[0].Offset != 5 {
+			t.Errorf("v8: %+v", own)
+		}
+	})
 }
 
 // TestConsumerGroupFollowsTopics: members receive new partitions, and new topics that match, with a
 // heartbeat.
 func TestConsumerGroupFollowsTopics(t *testing.T) {
-	c := newGroupCluster(t, false)
-	c.create("orders-1", 1)
-	join := consumerHeartbeat("g", "me", 0)
-	pattern := "orders-.*"
-	join.SubscribedTopicNames, join.SubscribedTopicRegex = nil, &pattern
-	resp := c.heartbeat848(1, join, nil)
-	bad := consumerHeartbeat("g", "you", 0)
-	broken := "orders-("
-	bad.SubscribedTopicNames, bad.SubscribedTopicRegex = nil, &broken
-	c.heartbeat848(1, bad, kafka.ErrInvalidRegularExpression)
+	synctest.Test(t, func(t *testing.T) {
+		c := newGroupCluster(t, false)
+		c.create("orders-1", 1)
+		join := consumerHeartbeat("g", "me", 0)
+		pattern := "orders-.*"
+		join.SubscribedTopicNames, join.SubscribedTopicRegex = nil, &pattern
+		resp := c.heartbeat848(1, join, nil)
+		bad := consumerHeartbeat("g", "you", 0)
+		broken := "orders-("
+		bad.SubscribedTopicNames, bad.SubscribedTopicRegex = nil, &broken
+		c.heartbeat848(1, bad, kafka.ErrInvalidRegularExpression)
 
-	epoch, total := resp.MemberEpoch, 0
-	count := func(a *kmsg.ConsumerGroupHeartbeatResponseAssignment) (n int) {
-		for _, topic := range a.Topics {
-			n += len(topic.Partitions)
-		}
-		return n
-	}
-	await := func(want int) {
-		t.Helper()
-		testkit.Eventually(t, fmt.Sprint("assigned partitions: ", want), func() bool {
-			resp := c.heartbeat848(1, consumerHeartbeat("g", "me", epoch), nil)
-			if epoch = resp.MemberEpoch; resp.Assignment != nil {
-				total = count(resp.Assignment)
+		epoch, total := resp.MemberEpoch, 0
+		count := func(a *kmsg.ConsumerGroupHeartbeatResponseAssignment) (n int) {
+			for _, topic := range a.Topics {
+				n += len(topic.Partitions)
 			}
-			return total == want
-		})
-	}
-	total = count(resp.Assignment)
-	await(1)
-	c.create("orders-2", 3)
-	await(4)
-	c.create("other", 3)
-	grow := metadata.CreatePartitions{Topic: "orders-1", Count: 4}
-	if err := c.Store.CreatePartitions(t.Context(), grow, false); err != nil {
-		t.Fatal(err)
-	}
-	await(7)
-	gone := kmsg.NewPtrDeleteTopicsRequest()
-	gone.TimeoutMillis, gone.TopicNames = 10_000, []string{"orders-2"}
-	c.wantCode("delete", call[*kmsg.DeleteTopicsResponse](c, 4, gone).Topics[0].ErrorCode, nil)
-	await(4)
+			return n
+		}
+		await := func(want int) {
+			t.Helper()
+			testkit.Eventually(t, fmt.Sprint("assigned partitions: ", want), func() bool {
+				resp := c.heartbeat848(1, consumerHeartbeat("g", "me", epoch), nil)
+				if epoch = resp.MemberEpoch; resp.Assignment != nil {
+					total = count(resp.Assignment)
+				}
+				return total == want
+			})
+		}
+		total = count(resp.Assignment)
+		await(1)
+		c.create("orders-2", 3)
+		await(4)
+		c.create("other", 3)
+		grow := metadata.CreatePartitions{Topic: "orders-1", Count: 4}
+		if err := c.Store.CreatePartitions(t.Context(), grow, false); err != nil {
+			t.Fatal(err)
+		}
+		await(7)
+		gone := kmsg.NewPtrDeleteTopicsRequest()
+		gone.TimeoutMillis, gone.TopicNames = 10_000, []string{"orders-2"}
+		c.wantCode("delete", call[*kmsg.DeleteTopicsResponse](c, 4, gone).Topics[0].ErrorCode, nil)
+		await(4)
+	})
 }
 
 func TestConsumerProtocolDisabled(t *testing.T) {
-	c := newCluster(t, "group.coordinator.rebalance.protocols=classic")
-	c.Groups = group.NewService(group.Options{NodeID: 1, Store: c.Store, Open: (&coordtest.Logs{}).Open, Config: c.Config, Clock: c.Clock, Logger: c.Logger})
-	testkit.Run(t, c.Groups.Run)
-	c.heartbeat848(1, consumerHeartbeat("g", "me", 0, "t"), kafka.ErrUnsupportedVersion)
-	c.wantCode("describe", c.describe848(1, "g").ErrorCode, kafka.ErrUnsupportedVersion)
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, "group.coordinator.rebalance.protocols=classic")
+		c.Groups = group.NewService(group.Options{NodeID: 1, Store: c.Store, Open: (&coordtest.Logs{}).Open, Config: c.Config, Clock: c.Clock, Logger: c.Logger})
+		testkit.Run(t, c.Groups.Run)
+		c.heartbeat848(1, consumerHeartbeat("g", "me", 0, "t"), kafka.ErrUnsupportedVersion)
+		c.wantCode("describe", c.describe848(1, "g").ErrorCode, kafka.ErrUnsupportedVersion)
+	})
 }
 
 func TestGroupConfigs(t *testing.T) {
-	const groupResource = kmsg.ConfigResourceTypeGroupConfig
-	c := newGroupCluster(t, false)
-	if e := c.entry(4, groupResource, "g", "consumer.session.timeout.ms"); deref(e.Value) != "45000" || e.Source != kmsg.ConfigSourceDefaultConfig || e.ReadOnly {
-		t.Errorf("%+v", e)
-	}
-	every(c, 44, func(version int16) {
-		if code, text := c.alter(version, true, groupResource, "g", "consumer.session.timeout.ms=50000"); code != 0 {
-			t.Errorf("%s %s", codeName(code), text)
-		}
-		if len(c.listConfigResources(1, int8(groupResource))) != 0 {
-			t.Error("ValidateOnly changed the configuration")
-		}
-		if code, text := c.alter(version, false, groupResource, "g", "consumer.session.timeout.ms=50000", "consumer.heartbeat.interval.ms=7000"); code != 0 {
-			t.Errorf("%s %s", codeName(code), text)
-		}
-		e := c.entry(4, groupResource, "g", "consumer.session.timeout.ms")
-		if deref(e.Value) != "50000" || e.Source != kmsg.ConfigSource(8) || len(e.ConfigSynonyms) != 2 || e.ConfigSynonyms[1].Name != "group.consumer.session.timeout.ms" {
+	synctest.Test(t, func(t *testing.T) {
+		const groupResource = kmsg.ConfigResourceTypeGroupConfig
+		c := newGroupCluster(t, false)
+		if e := c.entry(4, groupResource, "g", "consumer.session.timeout.ms"); deref(e.Value) != "45000" || e.Source != kmsg.ConfigSourceDefaultConfig || e.ReadOnly {
 			t.Errorf("%+v", e)
 		}
-		if names := c.listConfigResources(1, int8(groupResource)); len(names) != 1 || names[0] != "g" {
-			t.Errorf("listed %v", names)
+		every(c, 44, func(version int16) {
+			if code, text := c.alter(version, true, groupResource, "g", "consumer.session.timeout.ms=50000"); code != 0 {
+				t.Errorf("%s %s", codeName(code), text)
+			}
+			if len(c.listConfigResources(1, int8(groupResource))) != 0 {
+				t.Error("ValidateOnly changed the configuration")
+			}
+			if code, text := c.alter(version, false, groupResource, "g", "consumer.session.timeout.ms=50000", "consumer.heartbeat.interval.ms=7000"); code != 0 {
+				t.Errorf("%s %s", codeName(code), text)
+			}
+			e := c.entry(4, groupResource, "g", "consumer.session.timeout.ms")
+			if deref(e.Value) != "50000" || e.Source != kmsg.ConfigSource(8) || len(e.ConfigSynonyms) != 2 || e.ConfigSynonyms[1].Name != "group.consumer.session.timeout.ms" {
+				t.Errorf("%+v", e)
+			}
+			if names := c.listConfigResources(1, int8(groupResource)); len(names) != 1 || names[0] != "g" {
+				t.Errorf("listed %v", names)
+			}
+			c.create(fmt.Sprint("t", version), 1)
+			if resp := c.heartbeat848(1, consumerHeartbeat("g", fmt.Sprint("me", version), 0, fmt.Sprint("t", version)), nil); resp.HeartbeatIntervalMillis != 7000 {
+				t.Errorf("heartbeat every %d ms", resp.HeartbeatIntervalMillis)
+			}
+			if code, text := c.alter(version, false, groupResource, "g", "!consumer.session.timeout.ms", "!consumer.heartbeat.interval.ms"); code != 0 {
+				t.Errorf("%s %s", codeName(code), text)
+			}
+		})
+		for _, tc := range []struct {
+			group, op string
+			want      *kafka.Error
+		}{
+			{"", "consumer.session.timeout.ms=50000", kafka.ErrInvalidRequest},
+			{"g", "consumer.session.timeout.ms=44999", kafka.ErrInvalidConfig},
+			{"g", "consumer.session.timeout.ms=x", kafka.ErrInvalidConfig},
+			{"g", "consumer.heartbeat.interval.ms=20000", kafka.ErrInvalidConfig},
+			{"g", "no.such.key=1", kafka.ErrInvalidConfig},
+			{"g", "+consumer.session.timeout.ms=1", kafka.ErrInvalidConfig},
+		} {
+			code, _ := c.alter(1, false, groupResource, tc.group, tc.op)
+			c.wantCode(tc.op, code, tc.want)
 		}
-		c.create(fmt.Sprint("t", version), 1)
-		if resp := c.heartbeat848(1, consumerHeartbeat("g", fmt.Sprint("me", version), 0, fmt.Sprint("t", version)), nil); resp.HeartbeatIntervalMillis != 7000 {
-			t.Errorf("heartbeat every %d ms", resp.HeartbeatIntervalMillis)
-		}
-		if code, text := c.alter(version, false, groupResource, "g", "!consumer.session.timeout.ms", "!consumer.heartbeat.interval.ms"); code != 0 {
-			t.Errorf("%s %s", codeName(code), text)
-		}
+		c.wantCode("no name", c.describe(4, groupResource, "").ErrorCode, kafka.ErrInvalidRequest)
 	})
-	for _, tc := range []struct {
-		group, op string
-		want      *kafka.Error
-	}{
-		{"", "consumer.session.timeout.ms=50000", kafka.ErrInvalidRequest},
-		{"g", "consumer.session.timeout.ms=44999", kafka.ErrInvalidConfig},
-		{"g", "consumer.session.timeout.ms=x", kafka.ErrInvalidConfig},
-		{"g", "consumer.heartbeat.interval.ms=20000", kafka.ErrInvalidConfig},
-		{"g", "no.such.key=1", kafka.ErrInvalidConfig},
-		{"g", "+consumer.session.timeout.ms=1", kafka.ErrInvalidConfig},
-	} {
-		code, _ := c.alter(1, false, groupResource, tc.group, tc.op)
-		c.wantCode(tc.op, code, tc.want)
-	}
-	c.wantCode("no name", c.describe(4, groupResource, "").ErrorCode, kafka.ErrInvalidRequest)
 }
 
 func (c *cluster) listConfigResources(version int16, types ...int8) []string {
@@ -294,18 +305,20 @@ func (c *cluster) listConfigResources(version int16, types ...int8) []string {
 }
 
 func TestListConfigResources(t *testing.T) {
-	c := newCluster(t)
-	c.create("t", 1)
-	if got := fmt.Sprint(c.listConfigResources(0)); got != "[]" {
-		t.Errorf("client metrics: %s", got)
-	}
-	if got := fmt.Sprint(c.listConfigResources(1)); got != "[t 1 1]" { // the topic, the broker, its loggers
-		t.Errorf("all: %s", got)
-	}
-	if got := fmt.Sprint(c.listConfigResources(1, 4)); got != "[1]" {
-		t.Errorf("brokers: %s", got)
-	}
-	req := kmsg.NewPtrListConfigResourcesRequest()
-	req.ResourceTypes = []int8{99}
-	c.wantCode("unknown type", call[*kmsg.ListConfigResourcesResponse](c, 1, req).ErrorCode, kafka.ErrUnsupportedVersion)
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t)
+		c.create("t", 1)
+		if got := fmt.Sprint(c.listConfigResources(0)); got != "[]" {
+			t.Errorf("client metrics: %s", got)
+		}
+		if got := fmt.Sprint(c.listConfigResources(1)); got != "[t 1 1]" { // the topic, the broker, its loggers
+			t.Errorf("all: %s", got)
+		}
+		if got := fmt.Sprint(c.listConfigResources(1, 4)); got != "[1]" {
+			t.Errorf("brokers: %s", got)
+		}
+		req := kmsg.NewPtrListConfigResourcesRequest()
+		req.ResourceTypes = []int8{99}
+		c.wantCode("unknown type", call[*kmsg.ListConfigResourcesResponse](c, 1, req).ErrorCode, kafka.ErrUnsupportedVersion)
+	})
 }

@@ -5,6 +5,7 @@ import (
 	"runtime"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"chronik/internal/base/clock"
@@ -25,69 +26,71 @@ func (c *skipping) NewTimer(d time.Duration) clock.Timer {
 }
 
 func TestBacklogGivesWayToProducers(t *testing.T) {
-	c := newData(t)
-	topic := c.create("orders", 1, "segment.bytes", "16777216")
-	const size, records = 100_000, 700
-	for range records {
-		c.mustProduce(topic, strings.Repeat("x", size))
-	}
-	now := &skipping{now: time.Now()}
-	c.Clock = now
-	var written, writeRate float64
-	last := now.now
-	c.Written = func() int64 {
-		written, last = written+writeRate*now.now.Sub(last).Seconds(), now.now
-		return int64(written)
-	}
-	shared := backlogRate * float64(runtime.GOMAXPROCS(0))
-	const turnaround = 10 * time.Microsecond // of the client
-	full := size / turnaround.Seconds()
-	for _, test := range []struct {
-		name    string
-		writes  float64 // bytes per second
-		from    int64
-		maxWait int32
-		want    float64 // bytes per second
-	}{
-		{"no producers", 0, 0, 500, full},
-		{"producers", 2e6, 0, 500, shared},
-		{"producers have stopped", 0, 0, 500, full},
-		{"only commits", 100e3, 0, 500, full},
-		{"near the end", 2e6, 50, 500, full},
-		{"at the end", 2e6, records - 1, 500, full},
-		{"the client does not wait", 2e6, 0, 0, full},
-		{"producers write faster than the shared rate", shared, 0, 500, 2 * shared},
-	} {
-		req := fetchOf(topic, test.from)
-		req.MaxWaitMillis, req.MaxBytes = test.maxWait, 1
-		fetch := func(after time.Duration) {
-			now.now = now.now.Add(after)
-			if p := c.fetchCall(12, req).Topics[0].Partitions[0]; len(p.RecordBatches) < size {
-				t.Fatalf("%s: %d bytes, %s", test.name, len(p.RecordBatches), codeName(p.ErrorCode))
+	synctest.Test(t, func(t *testing.T) {
+		c := newData(t)
+		topic := c.create("orders", 1, "segment.bytes", "16777216")
+		const size, records = 100_000, 700
+		for range records {
+			c.mustProduce(topic, strings.Repeat("x", size))
+		}
+		now := &skipping{now: time.Now()}
+		c.Clock = now
+		var written, writeRate float64
+		last := now.now
+		c.Written = func() int64 {
+			written, last = written+writeRate*now.now.Sub(last).Seconds(), now.now
+			return int64(written)
+		}
+		shared := backlogRate * float64(runtime.GOMAXPROCS(0))
+		const turnaround = 10 * time.Microsecond // of the client
+		full := size / turnaround.Seconds()
+		for _, test := range []struct {
+			name    string
+			writes  float64 // bytes per second
+			from    int64
+			maxWait int32
+			want    float64 // bytes per second
+		}{
+			{"no producers", 0, 0, 500, full},
+			{"producers", 2e6, 0, 500, shared},
+			{"producers have stopped", 0, 0, 500, full},
+			{"only commits", 100e3, 0, 500, full},
+			{"near the end", 2e6, 50, 500, full},
+			{"at the end", 2e6, records - 1, 500, full},
+			{"the client does not wait", 2e6, 0, 0, full},
+			{"producers write faster than the shared rate", shared, 0, 500, 2 * shared},
+		} {
+			req := fetchOf(topic, test.from)
+			req.MaxWaitMillis, req.MaxBytes = test.maxWait, 1
+			fetch := func(after time.Duration) {
+				now.now = now.now.Add(after)
+				if p := c.fetchCall(12, req).Topics[0].Partitions[0]; len(p.RecordBatches) < size {
+					t.Fatalf("%s: %d bytes, %s", test.name, len(p.RecordBatches), codeName(p.ErrorCode))
+				}
+			}
+			c.Written()
+			writeRate = test.writes
+			for range 4 { // the node measures the writes
+				fetch(writingWindow)
+			}
+			c.conn.drain = drain{}                                      // the consumer has paused meanwhile
+			for range int(shared*time.Millisecond.Seconds()/size) + 1 { // uses up the limiter's credit
+				fetch(0)
+			}
+			const fetches = 20
+			began, before := now.now, c.BacklogDelay()
+			for range fetches {
+				fetch(turnaround)
+			}
+			took := now.now.Sub(began)
+			if got, want := fetches*size/took.Seconds(), min(test.want, full); math.Abs(got/want-1) > 0.1 {
+				t.Errorf("%s: %.0f bytes/s, want %.0f", test.name, got, want)
+			}
+			if got, want := c.BacklogDelay()-before, took-fetches*turnaround; got != want {
+				t.Errorf("%s: the metric counts %v, want %v", test.name, got, want)
 			}
 		}
-		c.Written()
-		writeRate = test.writes
-		for range 4 { // the node measures the writes
-			fetch(writingWindow)
-		}
-		c.conn.drain = drain{}                                      // the consumer has paused meanwhile
-		for range int(shared*time.Millisecond.Seconds()/size) + 1 { // uses up the limiter's credit
-			fetch(0)
-		}
-		const fetches = 20
-		began, before := now.now, c.BacklogDelay()
-		for range fetches {
-			fetch(turnaround)
-		}
-		took := now.now.Sub(began)
-		if got, want := fetches*size/took.Seconds(), min(test.want, full); math.Abs(got/want-1) > 0.1 {
-			t.Errorf("%s: %.0f bytes/s, want %.0f", test.name, got, want)
-		}
-		if got, want := c.BacklogDelay()-before, took-fetches*turnaround; got != want {
-			t.Errorf("%s: the metric counts %v, want %v", test.name, got, want)
-		}
-	}
+	})
 }
 
 func TestBacklogsShareSlowDisk(t *testing.T) {
@@ -154,23 +157,25 @@ func TestLimitsOfBacklogDelay(t *testing.T) {
 		{"a closer replica", "500", 500 * ms, fetchEntry{readReplica: 2}, 0},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			c := newData(t, "fetch.backlog.delay.max.ms="+test.key)
-			now := &skipping{now: time.Now()}
-			began := now.now
-			c.Clock, c.Written = now, func() int64 { return int64(1e6 * now.now.Sub(began).Seconds()) }
-			var delay time.Duration
-			for range 4 { // the node measures the writes, and runs into debt
-				now.now = now.now.Add(writingWindow)
-				c.backlogs.limiter.Spend(1)
-				f := &fetch{h: c.Handlers, conn: c.conn, config: c.Config.Load(), began: now.now,
-					req:     &fetchRequest{maxWait: test.maxWait},
-					entries: []fetchEntry{{size: 10 << 20, behind: backlogMin, readReplica: none}, test.other}}
-				f.read(t.Context())
-				delay = now.now.Sub(f.began)
-			}
-			if delay != test.want {
-				t.Errorf("delayed by %v, want %v", delay, test.want)
-			}
+			synctest.Test(t, func(t *testing.T) {
+				c := newData(t, "fetch.backlog.delay.max.ms="+test.key)
+				now := &skipping{now: time.Now()}
+				began := now.now
+				c.Clock, c.Written = now, func() int64 { return int64(1e6 * now.now.Sub(began).Seconds()) }
+				var delay time.Duration
+				for range 4 { // the node measures the writes, and runs into debt
+					now.now = now.now.Add(writingWindow)
+					c.backlogs.limiter.Spend(1)
+					f := &fetch{h: c.Handlers, conn: c.conn, config: c.Config.Load(), began: now.now,
+						req:     &fetchRequest{maxWait: test.maxWait},
+						entries: []fetchEntry{{size: 10 << 20, behind: backlogMin, readReplica: none}, test.other}}
+					f.read(t.Context())
+					delay = now.now.Sub(f.began)
+				}
+				if delay != test.want {
+					t.Errorf("delayed by %v, want %v", delay, test.want)
+				}
+			})
 		})
 	}
 }

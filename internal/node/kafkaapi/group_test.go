@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -91,48 +92,50 @@ func (c *cluster) member(name string, version int16) string {
 }
 
 func TestGroupLifeAtEveryVersion(t *testing.T) {
-	c := newGroupCluster(t, false)
-	every(c, 11, func(version int16) {
-		name := fmt.Sprint("life", version)
-		id := c.member(name, version)
-		hb := kmsg.NewPtrHeartbeatRequest()
-		hb.Group, hb.Generation, hb.MemberID = name, 1, id
-		c.wantCode("heartbeat", call[*kmsg.HeartbeatResponse](c, min(version, 4), hb).ErrorCode, nil)
-		hb.Generation = 2
-		c.wantCode("heartbeat", call[*kmsg.HeartbeatResponse](c, min(version, 4), hb).ErrorCode, kafka.ErrIllegalGeneration)
+	synctest.Test(t, func(t *testing.T) {
+		c := newGroupCluster(t, false)
+		every(c, 11, func(version int16) {
+			name := fmt.Sprint("life", version)
+			id := c.member(name, version)
+			hb := kmsg.NewPtrHeartbeatRequest()
+			hb.Group, hb.Generation, hb.MemberID = name, 1, id
+			c.wantCode("heartbeat", call[*kmsg.HeartbeatResponse](c, min(version, 4), hb).ErrorCode, nil)
+			hb.Generation = 2
+			c.wantCode("heartbeat", call[*kmsg.HeartbeatResponse](c, min(version, 4), hb).ErrorCode, kafka.ErrIllegalGeneration)
 
-		d := c.describeGroup(name, min(version, 6))
-		if d.State != "Stable" || d.Protocol != "range" || len(d.Members) != 1 || d.Members[0].MemberID != id ||
-			string(d.Members[0].MemberAssignment) != "mine" || d.Members[0].ClientID != "test" || d.Members[0].ClientHost != "/unknown" {
-			t.Errorf("describe v%d: %+v", version, d)
-		}
+			d := c.describeGroup(name, min(version, 6))
+			if d.State != "Stable" || d.Protocol != "range" || len(d.Members) != 1 || d.Members[0].MemberID != id ||
+				string(d.Members[0].MemberAssignment) != "mine" || d.Members[0].ClientID != "test" || d.Members[0].ClientHost != "/unknown" {
+				t.Errorf("describe v%d: %+v", version, d)
+			}
 
-		del := kmsg.NewPtrDeleteGroupsRequest()
-		del.Groups = []string{name, "none", name}
-		got := call[*kmsg.DeleteGroupsResponse](c, min(version, 2), del)
-		if len(got.Groups) != 2 {
-			t.Fatalf("delete: %+v", got)
-		}
-		c.wantCode("delete", got.Groups[0].ErrorCode, kafka.ErrNonEmptyGroup)
-		c.wantCode("delete", got.Groups[1].ErrorCode, kafka.ErrGroupIDNotFound)
+			del := kmsg.NewPtrDeleteGroupsRequest()
+			del.Groups = []string{name, "none", name}
+			got := call[*kmsg.DeleteGroupsResponse](c, min(version, 2), del)
+			if len(got.Groups) != 2 {
+				t.Fatalf("delete: %+v", got)
+			}
+			c.wantCode("delete", got.Groups[0].ErrorCode, kafka.ErrNonEmptyGroup)
+			c.wantCode("delete", got.Groups[1].ErrorCode, kafka.ErrGroupIDNotFound)
 
-		leave := kmsg.NewPtrLeaveGroupRequest()
-		v := min(version, 5)
-		leave.Group, leave.MemberID = name, id
-		for _, m := range []string{id, "nobody"} {
-			row := kmsg.NewLeaveGroupRequestMember()
-			row.MemberID = m
-			leave.Members = append(leave.Members, row)
-		}
-		left := call[*kmsg.LeaveGroupResponse](c, v, leave)
-		c.wantCode("leave", left.ErrorCode, nil)
-		if v >= 3 {
-			c.wantCode("leave", left.Members[0].ErrorCode, nil)
-			c.wantCode("leave", left.Members[1].ErrorCode, kafka.ErrUnknownMemberID)
-		} else {
-			c.wantCode("leave again", call[*kmsg.LeaveGroupResponse](c, v, leave).ErrorCode, kafka.ErrUnknownMemberID)
-		}
-		c.wantCode("delete", call[*kmsg.DeleteGroupsResponse](c, min(version, 2), del).Groups[0].ErrorCode, nil)
+			leave := kmsg.NewPtrLeaveGroupRequest()
+			v := min(version, 5)
+			leave.Group, leave.MemberID = name, id
+			for _, m := range []string{id, "nobody"} {
+				row := kmsg.NewLeaveGroupRequestMember()
+				row.MemberID = m
+				leave.Members = append(leave.Members, row)
+			}
+			left := call[*kmsg.LeaveGroupResponse](c, v, leave)
+			c.wantCode("leave", left.ErrorCode, nil)
+			if v >= 3 {
+				c.wantCode("leave", left.Members[0].ErrorCode, nil)
+				c.wantCode("leave", left.Members[1].ErrorCode, kafka.ErrUnknownMemberID)
+			} else {
+				c.wantCode("leave again", call[*kmsg.LeaveGroupResponse](c, v, leave).ErrorCode, kafka.ErrUnknownMemberID)
+			}
+			c.wantCode("delete", call[*kmsg.DeleteGroupsResponse](c, min(version, 2), del).Groups[0].ErrorCode, nil)
+		})
 	})
 }
 
@@ -143,61 +146,65 @@ func (c *cluster) describeGroup(name string, version int16) kmsg.DescribeGroupsR
 }
 
 func TestDescribeGroupsAtEveryVersion(t *testing.T) {
-	c := newGroupCluster(t, false)
-	c.member("g", 9)
-	every(c, 15, func(version int16) {
-		d := c.describeGroup("g", version)
-		c.wantCode("describe", d.ErrorCode, nil)
-		if ops := d.AuthorizedOperations; version >= 3 && ops != groupOperations {
-			t.Errorf("describe v%d: operations %b", version, ops)
-		}
-		d = c.describeGroup("none", version)
-		if d.State != "Dead" || version < 6 && d.ErrorCode != 0 {
-			t.Errorf("describe v%d of an unknown group: %+v", version, d)
-		}
-		if version >= 6 {
-			c.wantCode("describe", d.ErrorCode, kafka.ErrGroupIDNotFound)
-			if deref(d.ErrorMessage) != "Group none not found." {
-				t.Errorf("message: %s", deref(d.ErrorMessage))
+	synctest.Test(t, func(t *testing.T) {
+		c := newGroupCluster(t, false)
+		c.member("g", 9)
+		every(c, 15, func(version int16) {
+			d := c.describeGroup("g", version)
+			c.wantCode("describe", d.ErrorCode, nil)
+			if ops := d.AuthorizedOperations; version >= 3 && ops != groupOperations {
+				t.Errorf("describe v%d: operations %b", version, ops)
 			}
-		}
+			d = c.describeGroup("none", version)
+			if d.State != "Dead" || version < 6 && d.ErrorCode != 0 {
+				t.Errorf("describe v%d of an unknown group: %+v", version, d)
+			}
+			if version >= 6 {
+				c.wantCode("describe", d.ErrorCode, kafka.ErrGroupIDNotFound)
+				if deref(d.ErrorMessage) != "Group none not found." {
+					t.Errorf("message: %s", deref(d.ErrorMessage))
+				}
+			}
+		})
 	})
 }
 
 func TestListGroupsAtEveryVersion(t *testing.T) {
-	c := newGroupCluster(t, false)
-	c.member("work", 9)
-	c.commitOffset("simple", c.create("t", 1), 0, 7, 9)
-	every(c, 16, func(version int16) {
-		list := func(states, types []string) string {
-			req := kmsg.NewPtrListGroupsRequest()
-			req.StatesFilter, req.TypesFilter = states, types
-			resp := call[*kmsg.ListGroupsResponse](c, version, req)
-			c.wantCode("list", resp.ErrorCode, nil)
-			out := ""
-			for _, g := range resp.Groups {
-				out += fmt.Sprintf("%s/%s/%s/%s ", g.Group, g.ProtocolType, g.GroupState, g.GroupType)
+	synctest.Test(t, func(t *testing.T) {
+		c := newGroupCluster(t, false)
+		c.member("work", 9)
+		c.commitOffset("simple", c.create("t", 1), 0, 7, 9)
+		every(c, 16, func(version int16) {
+			list := func(states, types []string) string {
+				req := kmsg.NewPtrListGroupsRequest()
+				req.StatesFilter, req.TypesFilter = states, types
+				resp := call[*kmsg.ListGroupsResponse](c, version, req)
+				c.wantCode("list", resp.ErrorCode, nil)
+				out := ""
+				for _, g := range resp.Groups {
+					out += fmt.Sprintf("%s/%s/%s/%s ", g.Group, g.ProtocolType, g.GroupState, g.GroupType)
+				}
+				return out
 			}
-			return out
-		}
-		want := "simple//Empty/classic work/consumer/Stable/classic "
-		switch {
-		case version < 4:
-			want = "simple/// work/consumer// "
-		case version < 5:
-			want = "simple//Empty/ work/consumer/Stable/ "
-		}
-		if got := list(nil, nil); got != want {
-			t.Errorf("list v%d: %s", version, got)
-		}
-		if version >= 5 {
-			if got := list([]string{"stable"}, []string{"Classic"}); got != "work/consumer/Stable/classic " {
-				t.Errorf("list by state and type: %s", got)
+			want := "simple//Empty/classic work/consumer/Stable/classic "
+			switch {
+			case version < 4:
+				want = "simple/// work/consumer// "
+			case version < 5:
+				want = "simple//Empty/ work/consumer/Stable/ "
 			}
-			if got := list(nil, []string{"share"}); got != "" {
-				t.Errorf("list by type: %s", got)
+			if got := list(nil, nil); got != want {
+				t.Errorf("list v%d: %s", version, got)
 			}
-		}
+			if version >= 5 {
+				if got := list([]string{"stable"}, []string{"Classic"}); got != "work/consumer/Stable/classic " {
+					t.Errorf("list by state and type: %s", got)
+				}
+				if got := list(nil, []string{"share"}); got != "" {
+					t.Errorf("list by type: %s", got)
+				}
+			}
+		})
 	})
 }
 
@@ -217,33 +224,35 @@ func (c *cluster) commitOffset(name string, topic interface{}, partition int32, 
 }
 
 func TestOffsetsAtEveryVersion(t *testing.T) {
-	c := newGroupCluster(t, false)
-	topic := c.create("t", 2)
-	every(c, 8, func(version int16) {
-		name := fmt.Sprint("commit", version)
-		c.wantCode("commit", c.commitOffset(name, topic, 1, int64(version), version), nil)
-		c.wantCode("commit", c.commitOffset(name, topic, 2, 1, version), kafka.ErrUnknownTopicOrPartition)
-		wantEpoch := int32(-1)
-		if version >= 6 {
-			wantEpoch = 3
-		}
-		every(c, 9, func(fetch int16) {
-			for _, all := range []bool{false, true} {
-				if all && fetch < 2 {
-					continue
-				}
-				rows := c.fetchOffsets(name, fetch, all)
-				want := fmt.Sprintf("t-1@%d/%d/m/0 ", version, wantEpoch)
-				if fetch < 5 {
-					want = fmt.Sprintf("t-1@%d/-1/m/0 ", version)
-				}
-				if !all {
-					want = "t-0@-1/-1//0 " + want
-				}
-				if rows != want {
-					t.Errorf("commit v%d, fetch v%d, all %v: %s, want %s", version, fetch, all, rows, want)
-				}
+	synctest.Test(t, func(t *testing.T) {
+		c := newGroupCluster(t, false)
+		topic := c.create("t", 2)
+		every(c, 8, func(version int16) {
+			name := fmt.Sprint("commit", version)
+			c.wantCode("commit", c.commitOffset(name, topic, 1, int64(version), version), nil)
+			c.wantCode("commit", c.commitOffset(name, topic, 2, 1, version), kafka.ErrUnknownTopicOrPartition)
+			wantEpoch := int32(-1)
+			if version >= 6 {
+				wantEpoch = 3
 			}
+			every(c, 9, func(fetch int16) {
+				for _, all := range []bool{false, true} {
+					if all && fetch < 2 {
+						continue
+					}
+					rows := c.fetchOffsets(name, fetch, all)
+					want := fmt.Sprintf("t-1@%d/%d/m/0 ", version, wantEpoch)
+					if fetch < 5 {
+						want = fmt.Sprintf("t-1@%d/-1/m/0 ", version)
+					}
+					if !all {
+						want = "t-0@-1/-1//0 " + want
+					}
+					if rows != want {
+						t.Errorf("commit v%d, fetch v%d, all %v: %s, want %s", version, fetch, all, rows, want)
+					}
+				}
+			})
 		})
 	})
 }
@@ -287,205 +296,217 @@ func (c *cluster) fetchOffsets(name string, version int16, all bool) string {
 }
 
 func TestOffsetsOfUnknownTopics(t *testing.T) {
-	c := newGroupCluster(t, false)
-	every(c, 8, func(version int16) {
-		req := kmsg.NewPtrOffsetCommitRequest()
-		req.Group, req.Generation = "g", -1
-		row := kmsg.NewOffsetCommitRequestTopic()
-		row.Topic, row.TopicID = "none", [16]byte{7}
-		row.Partitions = append(row.Partitions, kmsg.NewOffsetCommitRequestTopicPartition())
-		req.Topics = append(req.Topics, row)
-		want := kafka.ErrUnknownTopicOrPartition
-		if version >= 10 {
-			want = kafka.ErrUnknownTopicID
+	synctest.Test(t, func(t *testing.T) {
+		c := newGroupCluster(t, false)
+		every(c, 8, func(version int16) {
+			req := kmsg.NewPtrOffsetCommitRequest()
+			req.Group, req.Generation = "g", -1
+			row := kmsg.NewOffsetCommitRequestTopic()
+			row.Topic, row.TopicID = "none", [16]byte{7}
+			row.Partitions = append(row.Partitions, kmsg.NewOffsetCommitRequestTopicPartition())
+			req.Topics = append(req.Topics, row)
+			want := kafka.ErrUnknownTopicOrPartition
+			if version >= 10 {
+				want = kafka.ErrUnknownTopicID
+			}
+			resp := call[*kmsg.OffsetCommitResponse](c, version, req)
+			c.wantCode("commit", resp.Topics[0].Partitions[0].ErrorCode, want)
+		})
+		req := kmsg.NewPtrOffsetFetchRequest()
+		g := kmsg.NewOffsetFetchRequestGroup()
+		g.Group = "g"
+		row := kmsg.NewOffsetFetchRequestGroupTopic()
+		row.TopicID, row.Partitions = [16]byte{7}, []int32{4}
+		g.Topics = append(g.Topics, row)
+		req.Groups = append(req.Groups, g)
+		resp := call[*kmsg.OffsetFetchResponse](c, 10, req)
+		p := resp.Groups[0].Topics[0].Partitions[0]
+		c.wantCode("fetch", p.ErrorCode, kafka.ErrUnknownTopicID)
+		if p.Offset != -1 || resp.Groups[0].Topics[0].TopicID != row.TopicID {
+			t.Errorf("fetch: %+v", resp.Groups[0])
 		}
-		resp := call[*kmsg.OffsetCommitResponse](c, version, req)
-		c.wantCode("commit", resp.Topics[0].Partitions[0].ErrorCode, want)
 	})
-	req := kmsg.NewPtrOffsetFetchRequest()
-	g := kmsg.NewOffsetFetchRequestGroup()
-	g.Group = "g"
-	row := kmsg.NewOffsetFetchRequestGroupTopic()
-	row.TopicID, row.Partitions = [16]byte{7}, []int32{4}
-	g.Topics = append(g.Topics, row)
-	req.Groups = append(req.Groups, g)
-	resp := call[*kmsg.OffsetFetchResponse](c, 10, req)
-	p := resp.Groups[0].Topics[0].Partitions[0]
-	c.wantCode("fetch", p.ErrorCode, kafka.ErrUnknownTopicID)
-	if p.Offset != -1 || resp.Groups[0].Topics[0].TopicID != row.TopicID {
-		t.Errorf("fetch: %+v", resp.Groups[0])
-	}
 }
 
 // A recreated topic does not inherit offsets.
 func TestOffsetsOfRecreatedTopic(t *testing.T) {
-	c := newGroupCluster(t, false)
-	topic := c.create("t", 2)
-	c.wantCode("commit", c.commitOffset("g", topic, 1, 5, 9), nil)
-	if err := c.Store.DeleteTopic(t.Context(), topic.ID); err != nil {
-		t.Fatal(err)
-	}
-	c.create("t", 2)
-	if got := c.fetchOffsets("g", 9, false); got != "t-0@-1/-1//0 t-1@-1/-1//0 " {
-		t.Errorf("offsets: %s", got)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		c := newGroupCluster(t, false)
+		topic := c.create("t", 2)
+		c.wantCode("commit", c.commitOffset("g", topic, 1, 5, 9), nil)
+		if err := c.Store.DeleteTopic(t.Context(), topic.ID); err != nil {
+			t.Fatal(err)
+		}
+		c.create("t", 2)
+		if got := c.fetchOffsets("g", 9, false); got != "t-0@-1/-1//0 t-1@-1/-1//0 " {
+			t.Errorf("offsets: %s", got)
+		}
+	})
 }
 
 func TestOffsetDelete(t *testing.T) {
-	c := newGroupCluster(t, false)
-	topic := c.create("t", 2)
-	c.wantCode("commit", c.commitOffset("g", topic, 1, 5, 9), nil)
-	del := func(name string) *kmsg.OffsetDeleteResponse {
-		req := kmsg.NewPtrOffsetDeleteRequest()
-		req.Group = name
-		for _, topic := range []string{"none", "t"} {
-			row := kmsg.NewOffsetDeleteRequestTopic()
-			row.Topic = topic
-			for _, p := range []int32{1, 9} {
-				one := kmsg.NewOffsetDeleteRequestTopicPartition()
-				one.Partition = p
-				row.Partitions = append(row.Partitions, one)
+	synctest.Test(t, func(t *testing.T) {
+		c := newGroupCluster(t, false)
+		topic := c.create("t", 2)
+		c.wantCode("commit", c.commitOffset("g", topic, 1, 5, 9), nil)
+		del := func(name string) *kmsg.OffsetDeleteResponse {
+			req := kmsg.NewPtrOffsetDeleteRequest()
+			req.Group = name
+			for _, topic := range []string{"none", "t"} {
+				row := kmsg.NewOffsetDeleteRequestTopic()
+				row.Topic = topic
+				for _, p := range []int32{1, 9} {
+					one := kmsg.NewOffsetDeleteRequestTopicPartition()
+					one.Partition = p
+					row.Partitions = append(row.Partitions, one)
+				}
+				req.Topics = append(req.Topics, row)
 			}
-			req.Topics = append(req.Topics, row)
+			return call[*kmsg.OffsetDeleteResponse](c, 0, req)
 		}
-		return call[*kmsg.OffsetDeleteResponse](c, 0, req)
-	}
-	c.wantCode("delete", del("other").ErrorCode, kafka.ErrGroupIDNotFound)
-	c.wantCode("delete", del("").ErrorCode, kafka.ErrInvalidGroupID)
-	resp := del("g")
-	c.wantCode("delete", resp.ErrorCode, nil)
-	got := fmt.Sprint(resp.Topics[0].Partitions[0].ErrorCode, resp.Topics[0].Partitions[1].ErrorCode,
-		resp.Topics[1].Partitions[0].ErrorCode, resp.Topics[1].Partitions[1].ErrorCode)
-	if got != "3 3 0 3" {
-		t.Errorf("codes %s", got)
-	}
-	if got := c.fetchOffsets("g", 9, true); got != "" {
-		t.Errorf("offsets after the deletion: %s", got)
-	}
-	c.member("m", 9)
-	resp = del("m")
-	c.wantCode("delete of a subscribed topic", resp.Topics[1].Partitions[0].ErrorCode, kafka.ErrGroupSubscribedToTopic)
+		c.wantCode("delete", del("other").ErrorCode, kafka.ErrGroupIDNotFound)
+		c.wantCode("delete", del("").ErrorCode, kafka.ErrInvalidGroupID)
+		resp := del("g")
+		c.wantCode("delete", resp.ErrorCode, nil)
+		got := fmt.Sprint(resp.Topics[0].Partitions[0].ErrorCode, resp.Topics[0].Partitions[1].ErrorCode,
+			resp.Topics[1].Partitions[0].ErrorCode, resp.Topics[1].Partitions[1].ErrorCode)
+		if got != "3 3 0 3" {
+			t.Errorf("codes %s", got)
+		}
+		if got := c.fetchOffsets("g", 9, true); got != "" {
+			t.Errorf("offsets after the deletion: %s", got)
+		}
+		c.member("m", 9)
+		resp = del("m")
+		c.wantCode("delete of a subscribed topic", resp.Topics[1].Partitions[0].ErrorCode, kafka.ErrGroupSubscribedToTopic)
+	})
 }
 
 func TestFindCoordinatorAtEveryVersion(t *testing.T) {
-	c := newGroupCluster(t, true)
-	every(c, 10, func(version int16) {
-		req := kmsg.NewPtrFindCoordinatorRequest()
-		req.CoordinatorKey, req.CoordinatorKeys = "g", []string{"g", "h"}
-		resp := call[*kmsg.FindCoordinatorResponse](c, version, req)
-		rows := resp.Coordinators
-		if version < 4 {
-			rows = []kmsg.FindCoordinatorResponseCoordinator{{NodeID: resp.NodeID, Host: resp.Host, Port: resp.Port, ErrorCode: resp.ErrorCode}}
-		} else if len(rows) != 2 || rows[0].Key != "g" || rows[1].Key != "h" {
-			t.Errorf("v%d: %+v", version, rows)
-		}
-		for _, r := range rows {
-			c.wantCode("find", r.ErrorCode, nil)
-			if r.NodeID != 1 || r.Host != "10.1.2.3" || r.Port != 19092 {
-				t.Errorf("v%d: %+v", version, r)
-			}
-		}
-		if version == 0 {
-			return
-		}
-		for _, typ := range []int8{2, 3} {
-			req.CoordinatorType = typ
+	synctest.Test(t, func(t *testing.T) {
+		c := newGroupCluster(t, true)
+		every(c, 10, func(version int16) {
+			req := kmsg.NewPtrFindCoordinatorRequest()
+			req.CoordinatorKey, req.CoordinatorKeys = "g", []string{"g", "h"}
 			resp := call[*kmsg.FindCoordinatorResponse](c, version, req)
-			code, node := resp.ErrorCode, resp.NodeID
-			if version >= 4 {
-				code, node = resp.Coordinators[0].ErrorCode, resp.Coordinators[0].NodeID
+			rows := resp.Coordinators
+			if version < 4 {
+				rows = []kmsg.FindCoordinatorResponseCoordinator{{NodeID: resp.NodeID, Host: resp.Host, Port: resp.Port, ErrorCode: resp.ErrorCode}}
+			} else if len(rows) != 2 || rows[0].Key != "g" || rows[1].Key != "h" {
+				t.Errorf("v%d: %+v", version, rows)
 			}
-			c.wantCode("find", code, kafka.ErrInvalidRequest)
-			if node != -1 {
-				t.Errorf("node %d in an error", node)
+			for _, r := range rows {
+				c.wantCode("find", r.ErrorCode, nil)
+				if r.NodeID != 1 || r.Host != "10.1.2.3" || r.Port != 19092 {
+					t.Errorf("v%d: %+v", version, r)
+				}
 			}
-		}
+			if version == 0 {
+				return
+			}
+			for _, typ := range []int8{2, 3} {
+				req.CoordinatorType = typ
+				resp := call[*kmsg.FindCoordinatorResponse](c, version, req)
+				code, node := resp.ErrorCode, resp.NodeID
+				if version >= 4 {
+					code, node = resp.Coordinators[0].ErrorCode, resp.Coordinators[0].NodeID
+				}
+				c.wantCode("find", code, kafka.ErrInvalidRequest)
+				if node != -1 {
+					t.Errorf("node %d in an error", node)
+				}
+			}
+		})
 	})
 }
 
 // Without __consumer_offsets there is no coordinator, and every API returns the error.
 func TestNotCoordinator(t *testing.T) {
-	c := newGroupCluster(t, true)
-	c.create("t", 1)
-	want := kafka.ErrNotCoordinator
-	every(c, 11, func(v int16) {
-		c.wantCode("join", call[*kmsg.JoinGroupResponse](c, v, joinRequest("g", "")).ErrorCode, want)
-	})
-	every(c, 14, func(v int16) {
-		req := kmsg.NewPtrSyncGroupRequest()
-		req.Group = "g"
-		if v >= 5 { // required, whoever coordinates the group
-			c.wantCode("sync without a protocol", call[*kmsg.SyncGroupResponse](c, v, req).ErrorCode, kafka.ErrInconsistentGroupProtocol)
-		}
-		req.ProtocolType, req.Protocol = kmsg.StringPtr("consumer"), kmsg.StringPtr("range")
-		c.wantCode("sync", call[*kmsg.SyncGroupResponse](c, v, req).ErrorCode, want)
-	})
-	every(c, 12, func(v int16) {
-		req := kmsg.NewPtrHeartbeatRequest()
-		req.Group = "g"
-		c.wantCode("heartbeat", call[*kmsg.HeartbeatResponse](c, v, req).ErrorCode, want)
-	})
-	every(c, 13, func(v int16) {
-		req := kmsg.NewPtrLeaveGroupRequest()
-		req.Group = "g"
-		c.wantCode("leave", call[*kmsg.LeaveGroupResponse](c, v, req).ErrorCode, want)
-	})
-	every(c, 8, func(v int16) { c.wantCode("commit", c.commitOffset("g", nil, 0, 1, v), want) })
-	every(c, 9, func(v int16) {
-		req := kmsg.NewPtrOffsetFetchRequest()
-		req.Group = "g"
-		one := kmsg.NewOffsetFetchRequestTopic()
-		one.Topic, one.Partitions = "t", []int32{0}
-		req.Topics = append(req.Topics, one)
-		g := kmsg.NewOffsetFetchRequestGroup()
-		g.Group = "g"
-		req.Groups = append(req.Groups, g)
-		resp := call[*kmsg.OffsetFetchResponse](c, v, req)
-		switch {
-		case v >= 8:
-			c.wantCode("fetch", resp.Groups[0].ErrorCode, want)
-		case v >= 2:
-			c.wantCode("fetch", resp.ErrorCode, want)
-		default:
-			c.wantCode("fetch", resp.Topics[0].Partitions[0].ErrorCode, want)
-		}
-	})
-	c.wantCode("describe", c.describeGroup("g", 6).ErrorCode, want)
-	every(c, 16, func(v int16) {
-		resp := call[*kmsg.ListGroupsResponse](c, v, kmsg.NewPtrListGroupsRequest())
-		if resp.ErrorCode != 0 || len(resp.Groups) != 0 {
-			t.Errorf("list: %+v", resp)
-		}
+	synctest.Test(t, func(t *testing.T) {
+		c := newGroupCluster(t, true)
+		c.create("t", 1)
+		want := kafka.ErrNotCoordinator
+		every(c, 11, func(v int16) {
+			c.wantCode("join", call[*kmsg.JoinGroupResponse](c, v, joinRequest("g", "")).ErrorCode, want)
+		})
+		every(c, 14, func(v int16) {
+			req := kmsg.NewPtrSyncGroupRequest()
+			req.Group = "g"
+			if v >= 5 { // required, whoever coordinates the group
+				c.wantCode("sync without a protocol", call[*kmsg.SyncGroupResponse](c, v, req).ErrorCode, kafka.ErrInconsistentGroupProtocol)
+			}
+			req.ProtocolType, req.Protocol = kmsg.StringPtr("consumer"), kmsg.StringPtr("range")
+			c.wantCode("sync", call[*kmsg.SyncGroupResponse](c, v, req).ErrorCode, want)
+		})
+		every(c, 12, func(v int16) {
+			req := kmsg.NewPtrHeartbeatRequest()
+			req.Group = "g"
+			c.wantCode("heartbeat", call[*kmsg.HeartbeatResponse](c, v, req).ErrorCode, want)
+		})
+		every(c, 13, func(v int16) {
+			req := kmsg.NewPtrLeaveGroupRequest()
+			req.Group = "g"
+			c.wantCode("leave", call[*kmsg.LeaveGroupResponse](c, v, req).ErrorCode, want)
+		})
+		every(c, 8, func(v int16) { c.wantCode("commit", c.commitOffset("g", nil, 0, 1, v), want) })
+		every(c, 9, func(v int16) {
+			req := kmsg.NewPtrOffsetFetchRequest()
+			req.Group = "g"
+			one := kmsg.NewOffsetFetchRequestTopic()
+			one.Topic, one.Partitions = "t", []int32{0}
+			req.Topics = append(req.Topics, one)
+			g := kmsg.NewOffsetFetchRequestGroup()
+			g.Group = "g"
+			req.Groups = append(req.Groups, g)
+			resp := call[*kmsg.OffsetFetchResponse](c, v, req)
+			switch {
+			case v >= 8:
+				c.wantCode("fetch", resp.Groups[0].ErrorCode, want)
+			case v >= 2:
+				c.wantCode("fetch", resp.ErrorCode, want)
+			default:
+				c.wantCode("fetch", resp.Topics[0].Partitions[0].ErrorCode, want)
+			}
+		})
+		c.wantCode("describe", c.describeGroup("g", 6).ErrorCode, want)
+		every(c, 16, func(v int16) {
+			resp := call[*kmsg.ListGroupsResponse](c, v, kmsg.NewPtrListGroupsRequest())
+			if resp.ErrorCode != 0 || len(resp.Groups) != 0 {
+				t.Errorf("list: %+v", resp)
+			}
+		})
 	})
 }
 
 // A member's metadata points into the request's frame, which is reused after the reply.
 func TestJoinGroupCopiesMetadata(t *testing.T) {
-	c := newGroupCluster(t, false)
-	frame := joinRequest("g", "").AppendTo(nil)
-	frames := [2][]byte{bytes.Clone(frame), bytes.Clone(frame)}
-	var replies []Reply
-	ctx := testkit.Context(t, time.Minute)
-	for _, f := range frames {
-		body := kmsg.NewPtrJoinGroupRequest()
-		if err := body.ReadFrom(f); err != nil {
-			t.Fatal(err)
+	synctest.Test(t, func(t *testing.T) {
+		c := newGroupCluster(t, false)
+		frame := joinRequest("g", "").AppendTo(nil)
+		frames := [2][]byte{bytes.Clone(frame), bytes.Clone(frame)}
+		var replies []Reply
+		ctx := testkit.Context(t, time.Minute)
+		for _, f := range frames {
+			body := kmsg.NewPtrJoinGroupRequest()
+			if err := body.ReadFrom(f); err != nil {
+				t.Fatal(err)
+			}
+			replies = append(replies, c.Dispatch(ctx, &Request{Key: 11, Conn: c.conn, Body: body}))
+			clear(f)
 		}
-		replies = append(replies, c.Dispatch(ctx, &Request{Key: 11, Conn: c.conn, Body: body}))
-		clear(f)
-	}
-	members := 0
-	for _, reply := range replies {
-		resp := reply(ctx).Message.(*kmsg.JoinGroupResponse)
-		c.wantCode("join", resp.ErrorCode, nil)
-		for _, m := range resp.Members {
-			members++
-			if !bytes.Equal(m.ProtocolMetadata, joinRequest("", "").Protocols[0].Metadata) {
-				t.Errorf("metadata: %q", m.ProtocolMetadata)
+		members := 0
+		for _, reply := range replies {
+			resp := reply(ctx).Message.(*kmsg.JoinGroupResponse)
+			c.wantCode("join", resp.ErrorCode, nil)
+			for _, m := range resp.Members {
+				members++
+				if !bytes.Equal(m.ProtocolMetadata, joinRequest("", "").Protocols[0].Metadata) {
+					t.Errorf("metadata: %q", m.ProtocolMetadata)
+				}
 			}
 		}
-	}
-	if members != 2 {
-		t.Errorf("the leader received %d members", members)
-	}
+		if members != 2 {
+			t.Errorf("the leader received %d members", members)
+		}
+	})
 }

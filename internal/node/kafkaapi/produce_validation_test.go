@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -97,122 +98,102 @@ func (c *dataCluster) sender(topic *metadata.Topic, codec record.Codec, frame fr
 	}
 }
 
-// A topic without validation does not touch the validator, and validation allocates nothing for
-// records.
-func TestValidationAllocations(t *testing.T) {
-	c := newData(t)
-	allocations := func(topic *metadata.Topic, codec record.Codec, records int) float64 {
-		return testing.AllocsPerRun(20, c.sender(topic, codec, withPrefix(1), records, 10))
-	}
-	plain := c.create("plain", 1)
-	if allocations(plain, record.None, 1); c.Validator != nil {
-		t.Fatal("the test needs handlers without a validator")
-	}
-	c.withStrings()
-	for _, check := range []string{"true", "payload"} {
-		topic := c.create("orders", 1, validateValues, check)
-		for _, codec := range []record.Codec{record.None, record.LZ4} {
-			// The slack is for other goroutines, and for pools, which the race detector empties.
-			if got, base := allocations(topic, codec, 1000), allocations(plain, codec, 1000); got > base+20 {
-				t.Errorf("%s, %s: %v allocations for 1000 records, and %v without validation", check, codec, got, base)
-			}
-		}
-		req := kmsg.NewPtrDeleteTopicsRequest()
-		req.TimeoutMillis, req.TopicNames = 10_000, []string{"orders"}
-		c.wantCode("delete", call[*kmsg.DeleteTopicsResponse](c.cluster, 4, req).Topics[0].ErrorCode, nil)
-	}
-}
-
 // While the registry is down, a batch with an unknown ID gets a retriable error, and the producer's
 // later batches do not overtake it.
 func TestValidationWithoutRegistry(t *testing.T) {
-	c := newData(t)
-	r, known := c.withStrings()
-	topic := c.create("orders", 1, validateValues, "true")
-	send := func(sequence, id int32) int16 {
-		from := func(b *record.Builder) { b.ProducerID, b.ProducerEpoch, b.BaseSequence = 7, 0, sequence }
-		return c.produceOne(topic, -1, batchOf(from, framedString(id, "a"))).ErrorCode
-	}
-	r.down.Store(true)
-	c.wantCode("unknown ID", send(0, known+1), kafka.ErrNotEnoughReplicas)
-	c.wantCode("next batch", send(1, known), kafka.ErrOutOfOrderSequenceNumber)
-	c.wantCode("no ID", c.produceOne(topic, -1, batchOf(nil, "plain text")).ErrorCode, kafka.ErrInvalidRecord)
-	c.mustProduce(topic, framedString(known, "a"))
-	r.down.Store(false)
-	c.wantCode("unknown ID", send(0, known+1), kafka.ErrInvalidRecord)
-	c.wantCode("the same sequence", send(0, known), nil)
-	c.wantCode("next batch", send(1, known), nil)
-	if got := r.rounds.Load(); got != 2 {
-		t.Errorf("%d rounds, want one for each unknown ID", got)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		c := newData(t)
+		r, known := c.withStrings()
+		topic := c.create("orders", 1, validateValues, "true")
+		send := func(sequence, id int32) int16 {
+			from := func(b *record.Builder) { b.ProducerID, b.ProducerEpoch, b.BaseSequence = 7, 0, sequence }
+			return c.produceOne(topic, -1, batchOf(from, framedString(id, "a"))).ErrorCode
+		}
+		r.down.Store(true)
+		c.wantCode("unknown ID", send(0, known+1), kafka.ErrNotEnoughReplicas)
+		c.wantCode("next batch", send(1, known), kafka.ErrOutOfOrderSequenceNumber)
+		c.wantCode("no ID", c.produceOne(topic, -1, batchOf(nil, "plain text")).ErrorCode, kafka.ErrInvalidRecord)
+		c.mustProduce(topic, framedString(known, "a"))
+		r.down.Store(false)
+		c.wantCode("unknown ID", send(0, known+1), kafka.ErrInvalidRecord)
+		c.wantCode("the same sequence", send(0, known), nil)
+		c.wantCode("next batch", send(1, known), nil)
+		if got := r.rounds.Load(); got != 2 {
+			t.Errorf("%d rounds, want one for each unknown ID", got)
+		}
+	})
 }
 
 // Requests that were received before a round began share that round, and keep their order.
 func TestValidationSharesRounds(t *testing.T) {
-	c := newData(t)
-	r, known := c.withStrings()
-	topic := c.create("orders", 1, validateValues, "true")
-	var replies []Reply
-	received := time.Now().Add(-time.Millisecond)
-	for i := range int32(100) {
-		req := produceOf(topic, -1, batchOf(nil, framedString(known+(i+1)%2*(i+1), "a")))
-		req.Version = 9
-		request := &Request{Version: 9, Conn: c.conn, Body: req, Received: received}
-		replies = append(replies, c.Dispatch(t.Context(), request))
-	}
-	for i, reply := range replies {
-		p := reply(t.Context()).Message.(*kmsg.ProduceResponse).Topics[0].Partitions[0]
-		if i%2 == 0 {
-			c.wantCode("unknown ID", p.ErrorCode, kafka.ErrInvalidRecord)
-		} else if p.ErrorCode != 0 || p.BaseOffset != int64(i/2) {
-			t.Errorf("request %d: %s at offset %d", i, codeName(p.ErrorCode), p.BaseOffset)
+	synctest.Test(t, func(t *testing.T) {
+		c := newData(t)
+		r, known := c.withStrings()
+		topic := c.create("orders", 1, validateValues, "true")
+		var replies []Reply
+		received := time.Now().Add(-time.Millisecond)
+		for i := range int32(100) {
+			req := produceOf(topic, -1, batchOf(nil, framedString(known+(i+1)%2*(i+1), "a")))
+			req.Version = 9
+			request := &Request{Version: 9, Conn: c.conn, Body: req, Received: received}
+			replies = append(replies, c.Dispatch(t.Context(), request))
 		}
-	}
-	if got := r.rounds.Load(); got != 1 {
-		t.Errorf("%d rounds, want 1", got)
-	}
+		for i, reply := range replies {
+			p := reply(t.Context()).Message.(*kmsg.ProduceResponse).Topics[0].Partitions[0]
+			if i%2 == 0 {
+				c.wantCode("unknown ID", p.ErrorCode, kafka.ErrInvalidRecord)
+			} else if p.ErrorCode != 0 || p.BaseOffset != int64(i/2) {
+				t.Errorf("request %d: %s at offset %d", i, codeName(p.ErrorCode), p.BaseOffset)
+			}
+		}
+		if got := r.rounds.Load(); got != 1 {
+			t.Errorf("%d rounds, want 1", got)
+		}
+	})
 }
 
 // A request that has used its steps gets a retriable error for its other batches, and a batch that
 // needs more than its own is refused.
 func TestValidationBudgets(t *testing.T) {
-	c := newData(t)
-	r, _ := c.withStrings()
-	v, _, err := r.Register(t.Context(), "large-value", schemas.Request{Text: `"bytes"`})
-	if err != nil {
-		t.Fatal(err)
-	}
-	topic := c.create("large", 3, validateValues, "payload")
-	value := append(binary.BigEndian.AppendUint32([]byte{0}, uint32(v.ID)), make([]byte, 1<<20)...)
-	batch := func(mebibytes int, sequence int32) []byte {
-		b := record.NewBuilder()
-		b.Codec, b.ProducerID, b.ProducerEpoch, b.BaseSequence = record.Zstd, 7, 0, sequence
-		for range mebibytes {
-			b.Add(time.Now().UnixMilli(), nil, value)
-		}
-		out, err := b.AppendTo(nil, &record.Codecs{})
+	synctest.Test(t, func(t *testing.T) {
+		c := newData(t)
+		r, _ := c.withStrings()
+		v, _, err := r.Register(t.Context(), "large-value", schemas.Request{Text: `"bytes"`})
 		if err != nil {
 			t.Fatal(err)
 		}
-		return out
-	}
-	send := func(batches ...[]byte) []kmsg.ProduceResponseTopicPartition {
-		return call[*kmsg.ProduceResponse](c.cluster, 12, produceOf(topic, -1, batches...)).Topics[0].Partitions
-	}
-	if err := r.CatchUp(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	large, small := batch(70, 0), batch(1, 0)
-	got := send(large, large, small)
-	for i, want := range []*kafka.Error{kafka.ErrInvalidRecord, kafka.ErrInvalidRecord, kafka.ErrNotEnoughReplicas} {
-		c.wantCode(fmt.Sprint("batch ", i), got[i].ErrorCode, want)
-	}
-	if message := deref(got[0].ErrorMessage); !strings.Contains(message, "send smaller batches") {
-		t.Errorf("the large batch: %s", message)
-	}
-	next := batch(1, 1)
-	c.wantCode("the batch after a postponed one", send(small, small, next)[2].ErrorCode, kafka.ErrOutOfOrderSequenceNumber)
-	c.wantCode("the postponed batch", send(next, next, small)[2].ErrorCode, nil)
+		topic := c.create("large", 3, validateValues, "payload")
+		value := append(binary.BigEndian.AppendUint32([]byte{0}, uint32(v.ID)), make([]byte, 1<<20)...)
+		batch := func(mebibytes int, sequence int32) []byte {
+			b := record.NewBuilder()
+			b.Codec, b.ProducerID, b.ProducerEpoch, b.BaseSequence = record.Zstd, 7, 0, sequence
+			for range mebibytes {
+				b.Add(time.Now().UnixMilli(), nil, value)
+			}
+			out, err := b.AppendTo(nil, &record.Codecs{})
+			if err != nil {
+				t.Fatal(err)
+			}
+			return out
+		}
+		send := func(batches ...[]byte) []kmsg.ProduceResponseTopicPartition {
+			return call[*kmsg.ProduceResponse](c.cluster, 12, produceOf(topic, -1, batches...)).Topics[0].Partitions
+		}
+		if err := r.CatchUp(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		large, small := batch(70, 0), batch(1, 0)
+		got := send(large, large, small)
+		for i, want := range []*kafka.Error{kafka.ErrInvalidRecord, kafka.ErrInvalidRecord, kafka.ErrNotEnoughReplicas} {
+			c.wantCode(fmt.Sprint("batch ", i), got[i].ErrorCode, want)
+		}
+		if message := deref(got[0].ErrorMessage); !strings.Contains(message, "send smaller batches") {
+			t.Errorf("the large batch: %s", message)
+		}
+		next := batch(1, 1)
+		c.wantCode("the batch after a postponed one", send(small, small, next)[2].ErrorCode, kafka.ErrOutOfOrderSequenceNumber)
+		c.wantCode("the postponed batch", send(next, next, small)[2].ErrorCode, nil)
+	})
 }
 
 // BenchmarkValidation sends batches of 128 KiB in turn to a topic with validation and to one

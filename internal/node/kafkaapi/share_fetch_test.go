@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -36,45 +37,51 @@ func closeShareSession(topic kafka.TopicID) *kmsg.ShareAcknowledgeRequest {
 
 // Each request needs the right to the topics of its session, whoever has opened it.
 func TestShareSessionLendsNoRights(t *testing.T) {
-	g := newGuarded(t, allowed("bob", acl.Group, "team"))
-	g.send(2, openShareSession(g.topic.ID))
-	g.as("bob")
-	next := openShareSession(g.topic.ID)
-	next.ShareSessionEpoch, next.Topics = 1, nil
-	for _, req := range []kmsg.Request{next, closeShareSession(g.topic.ID)} {
-		if got := g.send(2, req); codes(got) != "TOPIC_AUTHORIZATION_FAILED" || strings.Contains(got, "secret") {
-			t.Errorf("key %d: %s", req.Key(), got)
+	synctest.Test(t, func(t *testing.T) {
+		g := newGuarded(t, allowed("bob", acl.Group, "team"))
+		g.send(2, openShareSession(g.topic.ID))
+		g.as("bob")
+		next := openShareSession(g.topic.ID)
+		next.ShareSessionEpoch, next.Topics = 1, nil
+		for _, req := range []kmsg.Request{next, closeShareSession(g.topic.ID)} {
+			if got := g.send(2, req); codes(got) != "TOPIC_AUTHORIZATION_FAILED" || strings.Contains(got, "secret") {
+				t.Errorf("key %d: %s", req.Key(), got)
+			}
 		}
-	}
+	})
 }
 
 func TestDescriptionsOfOneGroupAreLimited(t *testing.T) {
-	g := newGuarded(t)
-	names := slices.Repeat([]string{"team"}, mentionsMax+2)
-	offsets := slices.Repeat([]kmsg.DescribeShareGroupOffsetsRequestGroup{{GroupID: "team"}}, len(names))
-	fetches := slices.Repeat([]kmsg.OffsetFetchRequestGroup{{Group: "team", MemberEpoch: -1}}, len(names))
-	for _, req := range []kmsg.Request{
-		&kmsg.ShareGroupDescribeRequest{GroupIDs: names}, &kmsg.StreamsGroupDescribeRequest{Groups: names},
-		&kmsg.DescribeShareGroupOffsetsRequest{Groups: offsets}, &kmsg.DescribeGroupsRequest{Groups: names},
-		&kmsg.ConsumerGroupDescribeRequest{Groups: names}, &kmsg.OffsetFetchRequest{Groups: fetches},
-	} {
-		if n := strings.Count(g.send(NewestVersion(req.Key()), req), `"ErrorCode":42`); n != 2 {
-			t.Errorf("key %d refuses %d mentions, want 2", req.Key(), n)
+	synctest.Test(t, func(t *testing.T) {
+		g := newGuarded(t)
+		names := slices.Repeat([]string{"team"}, mentionsMax+2)
+		offsets := slices.Repeat([]kmsg.DescribeShareGroupOffsetsRequestGroup{{GroupID: "team"}}, len(names))
+		fetches := slices.Repeat([]kmsg.OffsetFetchRequestGroup{{Group: "team", MemberEpoch: -1}}, len(names))
+		for _, req := range []kmsg.Request{
+			&kmsg.ShareGroupDescribeRequest{GroupIDs: names}, &kmsg.StreamsGroupDescribeRequest{Groups: names},
+			&kmsg.DescribeShareGroupOffsetsRequest{Groups: offsets}, &kmsg.DescribeGroupsRequest{Groups: names},
+			&kmsg.ConsumerGroupDescribeRequest{Groups: names}, &kmsg.OffsetFetchRequest{Groups: fetches},
+		} {
+			if n := strings.Count(g.send(NewestVersion(req.Key()), req), `"ErrorCode":42`); n != 2 {
+				t.Errorf("key %d refuses %d mentions, want 2", req.Key(), n)
+			}
 		}
-	}
+	})
 }
 
 func TestFetchesOfOneOffsetAreLimited(t *testing.T) {
-	g := newGuarded(t)
-	g.send(7, &kmsg.OffsetCommitRequest{Group: "team", Generation: -1, Topics: []kmsg.OffsetCommitRequestTopic{
-		{Topic: "secret", Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Metadata: new("a note")}}}}})
-	for _, version := range []int16{1, 7} {
-		for n, want := range map[int]int{mentionsMax: mentionsMax, mentionsMax + 1: 0} {
-			got := g.send(version, &kmsg.OffsetFetchRequest{Group: "team",
-				Topics: []kmsg.OffsetFetchRequestTopic{{Topic: "secret", Partitions: make([]int32, n)}}})
-			if strings.Count(got, "a note") != want || strings.Contains(got, `"ErrorCode":42`) != (want == 0) {
-				t.Errorf("version %d, %d mentions: %.200s", version, n, got)
+	synctest.Test(t, func(t *testing.T) {
+		g := newGuarded(t)
+		g.send(7, &kmsg.OffsetCommitRequest{Group: "team", Generation: -1, Topics: []kmsg.OffsetCommitRequestTopic{
+			{Topic: "secret", Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Metadata: new("a note")}}}}})
+		for _, version := range []int16{1, 7} {
+			for n, want := range map[int]int{mentionsMax: mentionsMax, mentionsMax + 1: 0} {
+				got := g.send(version, &kmsg.OffsetFetchRequest{Group: "team",
+					Topics: []kmsg.OffsetFetchRequestTopic{{Topic: "secret", Partitions: make([]int32, n)}}})
+				if strings.Count(got, "a note") != want || strings.Contains(got, `"ErrorCode":42`) != (want == 0) {
+					t.Errorf("version %d, %d mentions: %.200s", version, n, got)
+				}
 			}
 		}
-	}
+	})
 }

@@ -38,25 +38,27 @@ func (l *lagging) Barrier(ctx context.Context) error {
 
 // A topic created through another node is not reported as unknown.
 func TestUnknownTopicWaitsForBarrier(t *testing.T) {
-	c := newData(t)
-	old := c.Store.Image()
-	topic := c.create("orders", 1)
-	real := c.Store
-	for name, ask := range map[string]func() int16{
-		"fetch by name": func() int16 { return c.fetchCall(12, fetchOf(topic, 0)).Topics[0].Partitions[0].ErrorCode },
-		"fetch by ID":   func() int16 { return c.fetchCall(13, fetchOf(topic, 0)).Topics[0].Partitions[0].ErrorCode },
-		"list offsets":  func() int16 { return c.list(5, listOf(topic, -1)).ErrorCode },
-	} {
-		c.Store = &lagging{Store: real, old: old}
-		c.wantCode(name, ask(), nil)
-	}
-	for _, version := range []int16{9, 12, 13} {
-		c.Store = &lagging{Store: real, old: old}
-		resp := call[*kmsg.ProduceResponse](c.cluster, version, produceOf(topic, -1, batchOf(nil, "v")))
-		c.wantCode("produce", resp.Topics[0].Partitions[0].ErrorCode, nil)
-	}
-	c.Store = real
-	c.mustProduce(topic, "v")
+	synctest.Test(t, func(t *testing.T) {
+		c := newData(t)
+		old := c.Store.Image()
+		topic := c.create("orders", 1)
+		real := c.Store
+		for name, ask := range map[string]func() int16{
+			"fetch by name": func() int16 { return c.fetchCall(12, fetchOf(topic, 0)).Topics[0].Partitions[0].ErrorCode },
+			"fetch by ID":   func() int16 { return c.fetchCall(13, fetchOf(topic, 0)).Topics[0].Partitions[0].ErrorCode },
+			"list offsets":  func() int16 { return c.list(5, listOf(topic, -1)).ErrorCode },
+		} {
+			c.Store = &lagging{Store: real, old: old}
+			c.wantCode(name, ask(), nil)
+		}
+		for _, version := range []int16{9, 12, 13} {
+			c.Store = &lagging{Store: real, old: old}
+			resp := call[*kmsg.ProduceResponse](c.cluster, version, produceOf(topic, -1, batchOf(nil, "v")))
+			c.wantCode("produce", resp.Topics[0].Partitions[0].ErrorCode, nil)
+		}
+		c.Store = real
+		c.mustProduce(topic, "v")
+	})
 }
 
 // electing is a metadata store in which a barrier shows the result of an election.
@@ -72,19 +74,21 @@ func (e *electing) Barrier(ctx context.Context) error {
 
 // The former leader may send a producer to the new one before that has the result of the election.
 func TestNewLeaderDoesNotRefuseProducers(t *testing.T) {
-	c := newData(t)
-	c.addBroker(2, "")
-	topic := c.assign("orders", []kafka.BrokerID{2, 1})
-	real, elections := c.Store, 0
-	c.Store = &electing{real, func() {
-		elections++
-		c.Store = real
-		c.fence(2, true)
-	}}
-	c.wantCode("produce", c.produceOne(topic, 1, batchOf(nil, "v")).ErrorCode, nil)
-	if elections != 1 {
-		t.Errorf("%d barriers", elections)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		c := newData(t)
+		c.addBroker(2, "")
+		topic := c.assign("orders", []kafka.BrokerID{2, 1})
+		real, elections := c.Store, 0
+		c.Store = &electing{real, func() {
+			elections++
+			c.Store = real
+			c.fence(2, true)
+		}}
+		c.wantCode("produce", c.produceOne(topic, 1, batchOf(nil, "v")).ErrorCode, nil)
+		if elections != 1 {
+			t.Errorf("%d barriers", elections)
+		}
+	})
 }
 
 // isolated is a metadata store that cannot confirm that it is current.
@@ -95,65 +99,69 @@ func (isolated) Barrier(context.Context) error { return metadata.ErrClosed }
 // A consumer may have an offset from the next leader, which the former one lacks.
 // OFFSET_OUT_OF_RANGE would make it start again.
 func TestFormerLeaderDoesNotResetConsumers(t *testing.T) {
-	c := newData(t)
-	topic := c.create("orders", 1)
-	real := c.Store
-	for _, tc := range []struct {
-		store metadata.Store
-		want  *kafka.Error
-	}{
-		{real, kafka.ErrOffsetOutOfRange},
-		{isolated{real}, kafka.ErrNotLeaderOrFollower},
-	} {
-		c.Store = tc.store
-		c.wantCode("fetch above the log end", c.fetchCall(12, fetchOf(topic, 5)).Topics[0].Partitions[0].ErrorCode, tc.want)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		c := newData(t)
+		topic := c.create("orders", 1)
+		real := c.Store
+		for _, tc := range []struct {
+			store metadata.Store
+			want  *kafka.Error
+		}{
+			{real, kafka.ErrOffsetOutOfRange},
+			{isolated{real}, kafka.ErrNotLeaderOrFollower},
+		} {
+			c.Store = tc.store
+			c.wantCode("fetch above the log end", c.fetchCall(12, fetchOf(topic, 5)).Topics[0].Partitions[0].ErrorCode, tc.want)
+		}
+	})
 }
 
 // Requests of one connection are stored in order, although the first ones arrive before this node
 // knows the topic and the later ones after.
 func TestDeferredProduceKeepsOrder(t *testing.T) {
-	c := newData(t)
-	old := c.Store.Image()
-	topic := c.create("orders", 1)
-	store := &lagging{Store: c.Store, old: old}
-	c.Store = store
-	var replies []Reply
-	send := func(acks int16, value string) {
-		replies = append(replies, c.dispatch(9, produceOf(topic, acks, batchOf(nil, value))))
-	}
-	send(-1, "first")
-	send(0, "second")
-	store.fresh.Store(true) // applied meanwhile, without a barrier
-	send(-1, "third")
-	other := c.conn
-	c.conn = &Conn{Listener: other.Listener, Local: other.Local}
-	if resp := c.dispatch(9, produceOf(topic, -1, batchOf(nil, "of another connection")))(t.Context()); resp.Message == nil {
-		t.Fatal("blocked by another connection")
-	}
-	c.conn = other
-	for i, reply := range replies {
-		resp := reply(t.Context())
-		if m, ok := resp.Message.(*kmsg.ProduceResponse); ok {
-			c.wantCode("produce", m.Topics[0].Partitions[0].ErrorCode, nil)
-		} else if i != 1 || resp.Close {
-			t.Errorf("reply %d: %+v", i, resp)
+	synctest.Test(t, func(t *testing.T) {
+		c := newData(t)
+		old := c.Store.Image()
+		topic := c.create("orders", 1)
+		store := &lagging{Store: c.Store, old: old}
+		c.Store = store
+		var replies []Reply
+		send := func(acks int16, value string) {
+			replies = append(replies, c.dispatch(9, produceOf(topic, acks, batchOf(nil, value))))
 		}
-	}
-	if n := c.conn.deferredProduces.Load(); n != 0 {
-		t.Errorf("%d requests still count as deferred", n)
-	}
-	c.mustProduce(topic, "fourth")
-	got := values(t, c.fetchCall(12, fetchOf(topic, 0)).Topics[0].Partitions[0].RecordBatches)
-	want := []string{"of another connection", "first", "second", "third", "fourth"}
-	if len(got) != len(want) {
-		t.Fatalf("got %q, want %q", got, want)
-	}
-	for i := range want {
-		if got[i] != want[i] {
+		send(-1, "first")
+		send(0, "second")
+		store.fresh.Store(true) // applied meanwhile, without a barrier
+		send(-1, "third")
+		other := c.conn
+		c.conn = &Conn{Listener: other.Listener, Local: other.Local}
+		if resp := c.dispatch(9, produceOf(topic, -1, batchOf(nil, "of another connection")))(t.Context()); resp.Message == nil {
+			t.Fatal("blocked by another connection")
+		}
+		c.conn = other
+		for i, reply := range replies {
+			resp := reply(t.Context())
+			if m, ok := resp.Message.(*kmsg.ProduceResponse); ok {
+				c.wantCode("produce", m.Topics[0].Partitions[0].ErrorCode, nil)
+			} else if i != 1 || resp.Close {
+				t.Errorf("reply %d: %+v", i, resp)
+			}
+		}
+		if n := c.conn.deferredProduces.Load(); n != 0 {
+			t.Errorf("%d requests still count as deferred", n)
+		}
+		c.mustProduce(topic, "fourth")
+		got := values(t, c.fetchCall(12, fetchOf(topic, 0)).Topics[0].Partitions[0].RecordBatches)
+		want := []string{"of another connection", "first", "second", "third", "fourth"}
+		if len(got) != len(want) {
 			t.Fatalf("got %q, want %q", got, want)
 		}
-	}
+		for i := range want {
+			if got[i] != want[i] {
+				t.Fatalf("got %q, want %q", got, want)
+			}
+		}
+	})
 }
 
 // alone is a metadata store without a controller.
@@ -275,20 +283,22 @@ func TestAlterConfigsTimeout(t *testing.T) {
 
 // A leader epoch newer than this node's metadata is refused only after a barrier.
 func TestNewerEpochWaitsForBarrier(t *testing.T) {
-	c := newData(t)
-	topic := c.create("orders", 1)
-	c.mustProduce(topic, "v")
-	real := c.Store
-	old := real.Image()
-	store := &lagging{Store: real, old: old}
-	c.Store = store
-	req := fetchOf(topic, 0)
-	req.Topics[0].Partitions[0].CurrentLeaderEpoch = int32(topic.Partitions.At(0).LeaderEpoch) + 1
-	p := c.fetchCall(12, req).Topics[0].Partitions[0]
-	c.wantCode("unknown epoch", p.ErrorCode, kafka.ErrUnknownLeaderEpoch)
-	if !store.fresh.Load() {
-		t.Error("refused without a barrier")
-	}
+	synctest.Test(t, func(t *testing.T) {
+		c := newData(t)
+		topic := c.create("orders", 1)
+		c.mustProduce(topic, "v")
+		real := c.Store
+		old := real.Image()
+		store := &lagging{Store: real, old: old}
+		c.Store = store
+		req := fetchOf(topic, 0)
+		req.Topics[0].Partitions[0].CurrentLeaderEpoch = int32(topic.Partitions.At(0).LeaderEpoch) + 1
+		p := c.fetchCall(12, req).Topics[0].Partitions[0]
+		c.wantCode("unknown epoch", p.ErrorCode, kafka.ErrUnknownLeaderEpoch)
+		if !store.fresh.Load() {
+			t.Error("refused without a barrier")
+		}
+	})
 }
 
 // For a moment, an unreachable broker is not returned as leader or coordinator.

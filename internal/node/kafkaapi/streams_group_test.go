@@ -3,6 +3,7 @@ package kafkaapi
 import (
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -19,57 +20,61 @@ func streamsJoin(group, source string, changelogs ...kmsg.TopicInfo) *kmsg.Strea
 }
 
 func TestStreamsInternalTopics(t *testing.T) {
-	sees := allowed("carol", acl.Topic, acl.Any)
-	sees.Operation = acl.Describe
-	g := newGuarded(t, allowed("carol", acl.Group, "app"), sees, allowed("dave", acl.Group, "app"), allowed("dave", acl.Topic, "in"))
-	g.create("in", 3)
-	req := streamsJoin("app", "in",
-		kmsg.TopicInfo{Topic: "log", Configs: []kmsg.TopicInfoConfig{{Key: "cleanup.policy", Value: "compact"}}},
-		kmsg.TopicInfo{Topic: "wide", ReplicationFactor: 9},
-		kmsg.TopicInfo{Topic: "wrong", Configs: []kmsg.TopicInfoConfig{{Key: "retention.ms", Value: "long"}}})
-	charged := 0
-	join := func(user string, quota error, wantLog bool, failures ...string) {
-		t.Helper()
-		g.as(user)
-		r := &Request{Key: 88, Conn: g.conn, Body: req, Mutate: func(n int) error { charged += n; return quota }}
-		status := g.Dispatch(t.Context(), r)(t.Context()).Message.(*kmsg.StreamsGroupHeartbeatResponse).Status
-		for _, want := range failures {
-			if len(status) == 0 || !strings.Contains(status[len(status)-1].StatusDetail, want) {
-				t.Errorf("%s: status %v lacks %q", user, status, want)
+	synctest.Test(t, func(t *testing.T) {
+		sees := allowed("carol", acl.Topic, acl.Any)
+		sees.Operation = acl.Describe
+		g := newGuarded(t, allowed("carol", acl.Group, "app"), sees, allowed("dave", acl.Group, "app"), allowed("dave", acl.Topic, "in"))
+		g.create("in", 3)
+		req := streamsJoin("app", "in",
+			kmsg.TopicInfo{Topic: "log", Configs: []kmsg.TopicInfoConfig{{Key: "cleanup.policy", Value: "compact"}}},
+			kmsg.TopicInfo{Topic: "wide", ReplicationFactor: 9},
+			kmsg.TopicInfo{Topic: "wrong", Configs: []kmsg.TopicInfoConfig{{Key: "retention.ms", Value: "long"}}})
+		charged := 0
+		join := func(user string, quota error, wantLog bool, failures ...string) {
+			t.Helper()
+			g.as(user)
+			r := &Request{Key: 88, Conn: g.conn, Body: req, Mutate: func(n int) error { charged += n; return quota }}
+			status := g.Dispatch(t.Context(), r)(t.Context()).Message.(*kmsg.StreamsGroupHeartbeatResponse).Status
+			for _, want := range failures {
+				if len(status) == 0 || !strings.Contains(status[len(status)-1].StatusDetail, want) {
+					t.Errorf("%s: status %v lacks %q", user, status, want)
+				}
+			}
+			if exists := g.Store.Image().Topic("log") != nil; exists != wantLog || (len(r.created) == 1) != wantLog {
+				t.Fatalf("%s: the changelog exists: %v; for the audit log: %v", user, exists, r.created)
 			}
 		}
-		if exists := g.Store.Image().Topic("log") != nil; exists != wantLog || (len(r.created) == 1) != wantLog {
-			t.Fatalf("%s: the changelog exists: %v; for the audit log: %v", user, exists, r.created)
+		join("carol", nil, false, "log (TOPIC_AUTHORIZATION_FAILED")
+		join("root", kafka.ErrThrottlingQuotaExceeded, false, "log (THROTTLING_QUOTA_EXCEEDED")
+		charged = 0
+		join("root", nil, true, "wide (INVALID_REPLICATION_FACTOR", "wrong (INVALID_CONFIG")
+		if log := g.Store.Image().Topic("log"); log.Partitions.Len() != 3 || log.Config["cleanup.policy"] != "compact" || charged != 3 {
+			t.Errorf("changelog %+v, %d partitions charged", log, charged)
 		}
-	}
-	join("carol", nil, false, "log (TOPIC_AUTHORIZATION_FAILED")
-	join("root", kafka.ErrThrottlingQuotaExceeded, false, "log (THROTTLING_QUOTA_EXCEEDED")
-	charged = 0
-	join("root", nil, true, "wide (INVALID_REPLICATION_FACTOR", "wrong (INVALID_CONFIG")
-	if log := g.Store.Image().Topic("log"); log.Partitions.Len() != 3 || log.Config["cleanup.policy"] != "compact" || charged != 3 {
-		t.Errorf("changelog %+v, %d partitions charged", log, charged)
-	}
-	for user, want := range map[string]string{"carol": "no error", "dave": "TOPIC_AUTHORIZATION_FAILED"} {
-		g.as(user)
-		if got := g.send(0, request(89, "app", kafka.TopicID{})); codes(got) != want || strings.Contains(got, "wide") != (user == "carol") {
-			t.Errorf("described for %s: %s", user, got)
+		for user, want := range map[string]string{"carol": "no error", "dave": "TOPIC_AUTHORIZATION_FAILED"} {
+			g.as(user)
+			if got := g.send(0, request(89, "app", kafka.TopicID{})); codes(got) != want || strings.Contains(got, "wide") != (user == "carol") {
+				t.Errorf("described for %s: %s", user, got)
+			}
+			if got := codes(g.send(0, req)); got != want {
+				t.Errorf("%s joins: %s, want %s", user, got, want)
+			}
 		}
-		if got := codes(g.send(0, req)); got != want {
-			t.Errorf("%s joins: %s, want %s", user, got, want)
-		}
-	}
+	})
 }
 
 func TestStreamsUnavailable(t *testing.T) {
-	old := newCluster(t)
-	old.Store = &lagging{Store: old.Store, old: metadata.Empty()}
-	for advice, c := range map[string]*cluster{
-		"chronik cluster upgrade": old,
-		"add streams":             newCluster(t, "group.coordinator.rebalance.protocols=classic"),
-	} {
-		resp := call[*kmsg.StreamsGroupHeartbeatResponse](c, 0, streamsJoin("app", "in"))
-		if c.wantCode(advice, resp.ErrorCode, kafka.ErrUnsupportedVersion); !strings.Contains(deref(resp.ErrorMessage), advice) {
-			t.Errorf("message %q lacks %q", deref(resp.ErrorMessage), advice)
+	synctest.Test(t, func(t *testing.T) {
+		old := newCluster(t)
+		old.Store = &lagging{Store: old.Store, old: metadata.Empty()}
+		for advice, c := range map[string]*cluster{
+			"chronik cluster upgrade": old,
+			"add streams":             newCluster(t, "group.coordinator.rebalance.protocols=classic"),
+		} {
+			resp := call[*kmsg.StreamsGroupHeartbeatResponse](c, 0, streamsJoin("app", "in"))
+			if c.wantCode(advice, resp.ErrorCode, kafka.ErrUnsupportedVersion); !strings.Contains(deref(resp.ErrorMessage), advice) {
+				t.Errorf("message %q lacks %q", deref(resp.ErrorMessage), advice)
+			}
 		}
-	}
+	})
 }

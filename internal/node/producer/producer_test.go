@@ -263,30 +263,34 @@ func (s *sparing) Call(ctx context.Context, node kafka.BrokerID, req kmsg.Reques
 
 // Repeating whole batches for each few invalid records would use up the time and the quota.
 func TestManyInvalidRecords(t *testing.T) {
-	const count = 10_000
-	s, p := &sparing{model: newModel(func() fault { return none })}, &Producer{Clock: clock.System{}}
-	values := slices.Concat(slices.Repeat([]string{"invalid"}, count), slices.Repeat([]string{"valid"}, count))
-	results, err := p.Produce(t.Context(), s, Request{Topic: "t", Records: recordsOf(0, values...)})
-	if err != nil || !errors.Is(results[count-1].Err, kafka.ErrInvalidRecord) || results[2*count-1].Offset != count-1 {
-		t.Fatal(err, Summary(results))
-	}
-	if s.sent > 3*len(values) {
-		t.Errorf("%d records were sent for %d", s.sent, len(values))
-	}
+	synctest.Test(t, func(t *testing.T) {
+		const count = 10_000
+		s, p := &sparing{model: newModel(func() fault { return none })}, &Producer{Clock: clock.System{}}
+		values := slices.Concat(slices.Repeat([]string{"invalid"}, count), slices.Repeat([]string{"valid"}, count))
+		results, err := p.Produce(t.Context(), s, Request{Topic: "t", Records: recordsOf(0, values...)})
+		if err != nil || !errors.Is(results[count-1].Err, kafka.ErrInvalidRecord) || results[2*count-1].Offset != count-1 {
+			t.Fatal(err, Summary(results))
+		}
+		if s.sent > 3*len(values) {
+			t.Errorf("%d records were sent for %d", s.sent, len(values))
+		}
+	})
 }
 
 // Each ID stays in the state of partitions for a day.
 func TestProducerIDsAreReused(t *testing.T) {
-	m, p := newModel(func() fault { return none }), &Producer{Clock: clock.System{}}
-	for call, want := range []int64{1, 1, 1, 2} {
-		if call == 2 {
-			p.mu.idle[0].Epoch = math.MaxInt16 - 1
+	synctest.Test(t, func(t *testing.T) {
+		m, p := newModel(func() fault { return none }), &Producer{Clock: clock.System{}}
+		for call, want := range []int64{1, 1, 1, 2} {
+			if call == 2 {
+				p.mu.idle[0].Epoch = math.MaxInt16 - 1
+			}
+			results, err := p.Produce(t.Context(), m, Request{Topic: "t", Records: recordsOf(0, "a")})
+			if err != nil || results[0].Offset != kafka.Offset(call) || m.ids != want {
+				t.Fatalf("call %d: %+v, %v, after %d IDs", call, results, err, m.ids)
+			}
 		}
-		results, err := p.Produce(t.Context(), m, Request{Topic: "t", Records: recordsOf(0, "a")})
-		if err != nil || results[0].Offset != kafka.Offset(call) || m.ids != want {
-			t.Fatalf("call %d: %+v, %v, after %d IDs", call, results, err, m.ids)
-		}
-	}
+	})
 }
 
 func TestPartitionerIsKafkas(t *testing.T) {

@@ -61,91 +61,101 @@ func (c *cluster) pages(r *Reader, g *Range, limits Limits) (names []string) {
 // Pages have exactly the records of a range, in the order of a merge, whatever the gaps, markers,
 // aborted transactions, codecs and limits.
 func TestPagesAgainstModel(t *testing.T) {
-	for seed := range testkit.Seeds(t, 150, 50) {
-		random := rand.New(rand.NewPCG(seed, 0))
-		c := newCluster(t, 1+random.IntN(4))
-		c.fill(random)
-		for range 6 {
-			g, r := c.whole(random.IntN(2) == 0), c.reader()
-			r.Uncommitted = random.IntN(4) == 0
-			switch random.IntN(4) {
-			case 0:
-				g.Since, g.Until = 1000+random.Int64N(50), []int64{NoTime, 1050 + random.Int64N(50)}[random.IntN(2)]
-			case 1:
-				g.Spans, g.All = []Span{{int32(len(c.logs) - 1), kafka.Offset(random.IntN(20)), kafka.Offset(20 + random.IntN(30))}}, false
-			}
-			want := c.expected(g, r.Uncommitted)
-			limits := Limits{Records: 1 + random.IntN(30), Bytes: []int{20_000, 1 << 20}[random.IntN(2)]}
-			if got := c.pages(r, g, limits); !slices.Equal(got, want) {
-				t.Fatalf("%+v with %+v:\n%v, want\n%v", g, limits, got, want)
+	synctest.Test(t, func(t *testing.T) {
+		for seed := range testkit.Seeds(t, 150, 50) {
+			random := rand.New(rand.NewPCG(seed, 0))
+			c := newCluster(t, 1+random.IntN(4))
+			c.fill(random)
+			for range 6 {
+				g, r := c.whole(random.IntN(2) == 0), c.reader()
+				r.Uncommitted = random.IntN(4) == 0
+				switch random.IntN(4) {
+				case 0:
+					g.Since, g.Until = 1000+random.Int64N(50), []int64{NoTime, 1050 + random.Int64N(50)}[random.IntN(2)]
+				case 1:
+					g.Spans, g.All = []Span{{int32(len(c.logs) - 1), kafka.Offset(random.IntN(20)), kafka.Offset(20 + random.IntN(30))}}, false
+				}
+				want := c.expected(g, r.Uncommitted)
+				limits := Limits{Records: 1 + random.IntN(30), Bytes: []int{20_000, 1 << 20}[random.IntN(2)]}
+				if got := c.pages(r, g, limits); !slices.Equal(got, want) {
+					t.Fatalf("%+v with %+v:\n%v, want\n%v", g, limits, got, want)
+				}
 			}
 		}
-	}
+	})
 }
 
 func TestNewestOfHugePartition(t *testing.T) {
-	c := newCluster(t, 1)
-	l := c.logs[0]
-	for range 300 { // 30 MB, far more than a window
-		c.add(0, record.None, 0, 10_000, make([]int64, 10)...)
-	}
-	l.end += 100_000_000
-	c.add(0, record.None, 7, 0, 1)
-	l.finish(7, l.end-1, record.ControlAbort)
-	page, err := c.reader().Page(t.Context(), c.whole(true), Limits{Records: 2, Bytes: 1 << 20})
-	if err != nil || !slices.Equal(namesOf(t, page.Records), []string{"0@2999", "0@2998"}) {
-		t.Fatalf("%+v, %v", page, err)
-	}
-	if c.fetches > 60 {
-		t.Errorf("%d fetches", c.fetches)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		l := c.logs[0]
+		for range 300 { // 30 MB, far more than a window
+			c.add(0, record.None, 0, 10_000, make([]int64, 10)...)
+		}
+		l.end += 100_000_000
+		c.add(0, record.None, 7, 0, 1)
+		l.finish(7, l.end-1, record.ControlAbort)
+		page, err := c.reader().Page(t.Context(), c.whole(true), Limits{Records: 2, Bytes: 1 << 20})
+		if err != nil || !slices.Equal(namesOf(t, page.Records), []string{"0@2999", "0@2998"}) {
+			t.Fatalf("%+v, %v", page, err)
+		}
+		if c.fetches > 60 {
+			t.Errorf("%d fetches", c.fetches)
+		}
+	})
 }
 
 func TestBatchWithManyRecords(t *testing.T) {
-	c := newCluster(t, 1)
-	c.add(0, record.Zstd, 0, 0, make([]int64, 3*viewsMax+1)...)
-	if got, want := c.pages(c.reader(), c.whole(true), roomy), c.expected(c.whole(true), false); !slices.Equal(got, want) {
-		t.Errorf("%d records, want %d", len(got), len(want))
-	}
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		c.add(0, record.Zstd, 0, 0, make([]int64, 3*viewsMax+1)...)
+		if got, want := c.pages(c.reader(), c.whole(true), roomy), c.expected(c.whole(true), false); !slices.Equal(got, want) {
+			t.Errorf("%d records, want %d", len(got), len(want))
+		}
+	})
 }
 
 // Batches that are large once decompressed wait for the node's memory, and return it.
 func TestLargeBatchesShareMemory(t *testing.T) {
-	c := newCluster(t, 2)
-	c.add(0, record.Snappy, 0, 0, 1)
-	c.add(1, record.Snappy, 0, plainFree, 2, 3)
-	for _, newest := range []bool{false, true} {
-		r := c.reader()
-		r.Cut = 10
-		r.large.Force(largeBytes)
-		ctx, cancel := context.WithCancel(t.Context())
-		go func() {
-			for !r.large.Waiting() && ctx.Err() == nil {
-				time.Sleep(time.Millisecond)
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 2)
+		c.add(0, record.Snappy, 0, 0, 1)
+		c.add(1, record.Snappy, 0, plainFree, 2, 3)
+		for _, newest := range []bool{false, true} {
+			r := c.reader()
+			r.Cut = 10
+			r.large.Force(largeBytes)
+			ctx, cancel := context.WithCancel(t.Context())
+			go func() {
+				for !r.large.Waiting() && ctx.Err() == nil {
+					time.Sleep(time.Millisecond)
+				}
+				cancel()
+			}()
+			g := c.whole(newest)
+			page, err := r.Page(ctx, g, roomy)
+			if cancel(); err != nil || len(page.Records) > 1 || page.Limit != "time" || !page.More {
+				t.Fatalf("without memory: %+v, %v", page, err)
 			}
-			cancel()
-		}()
-		g := c.whole(newest)
-		page, err := r.Page(ctx, g, roomy)
-		if cancel(); err != nil || len(page.Records) > 1 || page.Limit != "time" || !page.More {
-			t.Fatalf("without memory: %+v, %v", page, err)
+			r.large.Release(largeBytes)
+			if rest := c.pages(r, g, roomy); len(page.Records)+len(rest) != 3 || r.large.Used() != 0 {
+				t.Errorf("then %v; %d bytes stay reserved", rest, r.large.Used())
+			}
 		}
-		r.large.Release(largeBytes)
-		if rest := c.pages(r, g, roomy); len(page.Records)+len(rest) != 3 || r.large.Used() != 0 {
-			t.Errorf("then %v; %d bytes stay reserved", rest, r.large.Used())
-		}
-	}
+	})
 }
 
 func TestLimitOfBytes(t *testing.T) {
-	c := newCluster(t, 1)
-	c.add(0, record.None, 0, 5000, 1, 2, 3)
-	for bytes, want := range map[int]int{1: 1, 12_000: 2} {
-		page, err := c.reader().Page(t.Context(), c.whole(false), Limits{Records: 10, Bytes: bytes})
-		if err != nil || len(page.Records) != want || page.Limit != "bytes" || !page.More {
-			t.Errorf("%d bytes: %d records, limit %q, %v", bytes, len(page.Records), page.Limit, err)
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		c.add(0, record.None, 0, 5000, 1, 2, 3)
+		for bytes, want := range map[int]int{1: 1, 12_000: 2} {
+			page, err := c.reader().Page(t.Context(), c.whole(false), Limits{Records: 10, Bytes: bytes})
+			if err != nil || len(page.Records) != want || page.Limit != "bytes" || !page.More {
+				t.Errorf("%d bytes: %d records, limit %q, %v", bytes, len(page.Records), page.Limit, err)
+			}
 		}
-	}
+	})
 }
 
 // A download must not be taken for a gap.
@@ -168,25 +178,27 @@ func TestSlowBucket(t *testing.T) {
 }
 
 func TestLimitOfTime(t *testing.T) {
-	c := newCluster(t, 1)
-	for range 4 {
-		c.add(0, record.None, 0, fetchMin, 1)
-	}
-	ctx, cancel := context.WithCancel(t.Context())
-	c.before = func(_ kafka.BrokerID, req kmsg.Request) error {
-		if req.Key() == int16(kmsg.Fetch) {
-			cancel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		for range 4 {
+			c.add(0, record.None, 0, fetchMin, 1)
 		}
-		return nil
-	}
-	g := c.whole(false)
-	page, err := c.reader().Page(ctx, g, roomy)
-	if err != nil || len(page.Records) != 1 || page.Limit != "time" || !page.More || page.Partitions[0].Error != "" {
-		t.Fatalf("%+v, %v", page, err)
-	}
-	if got := c.pages(c.reader(), g, roomy); !slices.Equal(got, []string{"0@1", "0@2", "0@3"}) {
-		t.Errorf("the next pages have %v", got)
-	}
+		ctx, cancel := context.WithCancel(t.Context())
+		c.before = func(_ kafka.BrokerID, req kmsg.Request) error {
+			if req.Key() == int16(kmsg.Fetch) {
+				cancel()
+			}
+			return nil
+		}
+		g := c.whole(false)
+		page, err := c.reader().Page(ctx, g, roomy)
+		if err != nil || len(page.Records) != 1 || page.Limit != "time" || !page.More || page.Partitions[0].Error != "" {
+			t.Fatalf("%+v, %v", page, err)
+		}
+		if got := c.pages(c.reader(), g, roomy); !slices.Equal(got, []string{"0@1", "0@2", "0@3"}) {
+			t.Errorf("the next pages have %v", got)
+		}
+	})
 }
 
 // A page names the partition that it lacks, and a later page has its records.
@@ -227,61 +239,67 @@ func (c *cluster) retainAtFetch(n int, start kafka.Offset) {
 }
 
 func TestRetentionWhileReading(t *testing.T) {
-	filled := func() *cluster {
-		c := newCluster(t, 1)
-		for range 4 {
-			c.add(0, record.None, 0, fetchMin, 1)
+	synctest.Test(t, func(t *testing.T) {
+		filled := func() *cluster {
+			c := newCluster(t, 1)
+			for range 4 {
+				c.add(0, record.None, 0, fetchMin, 1)
+			}
+			return c
 		}
-		return c
-	}
-	for _, newest := range []bool{false, true} {
-		c := filled()
-		c.retainAtFetch(1, 3)
-		page, err := c.reader().Page(t.Context(), c.whole(newest), roomy)
-		want, deleted := []string{"0@0", "0@3"}, int64(2)
-		if newest {
-			want, deleted = []string{"0@3"}, 0
+		for _, newest := range []bool{false, true} {
+			c := filled()
+			c.retainAtFetch(1, 3)
+			page, err := c.reader().Page(t.Context(), c.whole(newest), roomy)
+			want, deleted := []string{"0@0", "0@3"}, int64(2)
+			if newest {
+				want, deleted = []string{"0@3"}, 0
+			}
+			if err != nil || !slices.Equal(namesOf(t, page.Records), want) || page.More || page.Partitions[0].Deleted != deleted {
+				t.Errorf("newest %v: %v, %+v, %v", newest, namesOf(t, page.Records), page.Partitions, err)
+			}
 		}
-		if err != nil || !slices.Equal(namesOf(t, page.Records), want) || page.More || page.Partitions[0].Deleted != deleted {
-			t.Errorf("newest %v: %v, %+v, %v", newest, namesOf(t, page.Records), page.Partitions, err)
+		// An export may start later, but must not have a hole.
+		for fetch, want := range map[int]string{0: "", 1: "the offsets below 3 were deleted"} {
+			c, count := filled(), 0
+			c.retainAtFetch(fetch, 3)
+			err := c.reader().Each(t.Context(), c.whole(false), func(int32, *record.View) bool { count++; return true })
+			if count != 1 || (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+				t.Errorf("deleted at fetch %d: %d records, %v", fetch, count, err)
+			}
 		}
-	}
-	// An export may start later, but must not have a hole.
-	for fetch, want := range map[int]string{0: "", 1: "the offsets below 3 were deleted"} {
-		c, count := filled(), 0
-		c.retainAtFetch(fetch, 3)
-		err := c.reader().Each(t.Context(), c.whole(false), func(int32, *record.View) bool { count++; return true })
-		if count != 1 || (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
-			t.Errorf("deleted at fetch %d: %d records, %v", fetch, count, err)
-		}
-	}
+	})
 }
 
 func TestDamagedBatch(t *testing.T) {
-	c := newCluster(t, 1)
-	c.add(0, record.None, 0, 10, 1)
-	c.logs[0].batches[0][record.HeaderSize+12]++
-	if _, err := c.reader().Page(t.Context(), c.whole(true), roomy); !errors.Is(err, kafka.ErrCorruptMessage) {
-		t.Error(err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		c.add(0, record.None, 0, 10, 1)
+		c.logs[0].batches[0][record.HeaderSize+12]++
+		if _, err := c.reader().Page(t.Context(), c.whole(true), roomy); !errors.Is(err, kafka.ErrCorruptMessage) {
+			t.Error(err)
+		}
+	})
 }
 
 func TestOne(t *testing.T) {
-	c := newCluster(t, 1)
-	c.add(0, record.Gzip, 0, 0, 1, 2, 3)
-	c.add(0, record.None, 7, 0, 4)
-	c.logs[0].finish(7, 3, record.ControlAbort)
-	c.logs[0].start = 1
-	for offset, want := range []string{"deleted", "0@1", "0@2", "aborted", "marker", "end before offset 5"} {
-		var got string
-		err := c.reader().One(t.Context(), 0, kafka.Offset(offset), func(v *record.View) { got += string(v.Key) })
-		if absent, ok := errors.AsType[*AbsentError](err); ok {
-			got = absent.Error()
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		c.add(0, record.Gzip, 0, 0, 1, 2, 3)
+		c.add(0, record.None, 7, 0, 4)
+		c.logs[0].finish(7, 3, record.ControlAbort)
+		c.logs[0].start = 1
+		for offset, want := range []string{"deleted", "0@1", "0@2", "aborted", "marker", "end before offset 5"} {
+			var got string
+			err := c.reader().One(t.Context(), 0, kafka.Offset(offset), func(v *record.View) { got += string(v.Key) })
+			if absent, ok := errors.AsType[*AbsentError](err); ok {
+				got = absent.Error()
+			}
+			if !strings.Contains(got, want) {
+				t.Errorf("offset %d: %q, %v; want %q", offset, got, err, want)
+			}
 		}
-		if !strings.Contains(got, want) {
-			t.Errorf("offset %d: %q, %v; want %q", offset, got, err, want)
-		}
-	}
+	})
 }
 
 func TestWrongCursors(t *testing.T) {
@@ -300,37 +318,39 @@ func TestWrongCursors(t *testing.T) {
 }
 
 func TestCutAndTypes(t *testing.T) {
-	r := newCluster(t, 1).reader()
-	r.Cut = 10
-	describe := func(value []byte, headers ...record.Header) (out api.Record) {
-		b := record.NewBuilder()
-		b.Add(0, nil, value, headers...)
-		batch := record.Batch(b.Build())
-		if err := batch.Views(batch.Records(), func(v *record.View) bool { out = r.Describe(t.Context(), 0, v); return true }); err != nil {
-			t.Fatal(err)
+	synctest.Test(t, func(t *testing.T) {
+		r := newCluster(t, 1).reader()
+		r.Cut = 10
+		describe := func(value []byte, headers ...record.Header) (out api.Record) {
+			b := record.NewBuilder()
+			b.Add(0, nil, value, headers...)
+			batch := record.Batch(b.Build())
+			if err := batch.Views(batch.Records(), func(v *record.View) bool { out = r.Describe(t.Context(), 0, v); return true }); err != nil {
+				t.Fatal(err)
+			}
+			return out
 		}
-		return out
-	}
-	for value, want := range map[string]string{
-		"": "empty ", "a\tb\n": "text a\tb\n", "12": "text 12", ` {"a":1}`: `json  {"a":1}`, "{a": "text {a", "\x00a": "binary AGE=", "\xff": "binary /w==",
-		"aaaaaaaaaü": "text aaaaaaaaa cut", "[1,2,3,4,5,6]": "json [1,2,3,4,5 cut", "aaaaaaaaaa\xff": "binary YWFhYWFhYWFhYQ== cut",
-	} {
-		out := describe([]byte(value))
-		got := out.ValueInfo.Type + " " + out.ValueBase64
-		if out.Value != nil {
-			got += *out.Value
+		for value, want := range map[string]string{
+			"": "empty ", "a\tb\n": "text a\tb\n", "12": "text 12", ` {"a":1}`: `json  {"a":1}`, "{a": "text {a", "\x00a": "binary AGE=", "\xff": "binary /w==",
+			"aaaaaaaaaü": "text aaaaaaaaa cut", "[1,2,3,4,5,6]": "json [1,2,3,4,5 cut", "aaaaaaaaaa\xff": "binary YWFhYWFhYWFhYQ== cut",
+		} {
+			out := describe([]byte(value))
+			got := out.ValueInfo.Type + " " + out.ValueBase64
+			if out.Value != nil {
+				got += *out.Value
+			}
+			if out.Cut && out.ValueInfo.Cut {
+				got += " cut"
+			}
+			if got != want || out.ValueInfo.Size != len(value) || out.KeyInfo.Type != api.TypeNull {
+				t.Errorf("%q: %q with %+v, want %q", value, got, out.ValueInfo, want)
+			}
 		}
-		if out.Cut && out.ValueInfo.Cut {
-			got += " cut"
+		out := describe(nil, record.Header{Key: "name", Value: []byte("a long value")}, record.Header{Key: "b"})
+		if !out.Cut || !out.HeadersCut || len(out.Headers) != 1 || *out.Headers[0].Value != "a long" {
+			t.Errorf("cut headers: %+v", out)
 		}
-		if got != want || out.ValueInfo.Size != len(value) || out.KeyInfo.Type != api.TypeNull {
-			t.Errorf("%q: %q with %+v, want %q", value, got, out.ValueInfo, want)
-		}
-	}
-	out := describe(nil, record.Header{Key: "name", Value: []byte("a long value")}, record.Header{Key: "b"})
-	if !out.Cut || !out.HeadersCut || len(out.Headers) != 1 || *out.Headers[0].Value != "a long" {
-		t.Errorf("cut headers: %+v", out)
-	}
+	})
 }
 
 func TestCellsAreNoFormulas(t *testing.T) {

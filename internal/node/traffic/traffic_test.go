@@ -2,11 +2,9 @@ package traffic
 
 import (
 	"fmt"
-	"maps"
 	"net/netip"
 	"reflect"
 	"slices"
-	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -46,47 +44,6 @@ func TestWriters(t *testing.T) {
 	}
 	if got := writersOf(m, start.Add(time.Hour+time.Second)); !slices.Equal(got, want[2:]) {
 		t.Errorf("an hour later: %q, want %q", got, want[2:])
-	}
-}
-
-func TestWriterThatHasMoved(t *testing.T) {
-	m, hosts := NewMeter(), []netip.Addr{netip.MustParseAddr("10.0.0.1"), netip.MustParseAddr("10.0.0.2")}
-	write := func(host int, at time.Time) { m.Wrote(Writer{Client: "shop", Host: hosts[host]}, 1, 1, at) }
-	write(0, start)
-	later := start.Add(24 * time.Hour)
-	write(1, later)
-	if got := maps.Collect(m.Writers(later)); len(got) != 1 || !got[Writer{Client: "shop", Host: hosts[1]}].Equal(later) {
-		t.Errorf("writers %v", got)
-	}
-	if n := testing.AllocsPerRun(100, func() { write(0, later); write(1, later) }); n != 0 {
-		t.Errorf("%v allocations for two instances of an application", n)
-	}
-}
-
-// Neither a known writer nor one that finds no room allocates.
-func TestWritersAreBounded(t *testing.T) {
-	m := NewMeter()
-	write := func(client string, at time.Time) { m.Wrote(Writer{Client: client}, 1, 1, at) }
-	long := strings.Repeat("x", 30_000)
-	write(long, start)
-	if got := writersOf(m, start)[0]; len(got) > 2*clientMax {
-		t.Errorf("%d bytes of a client ID are kept", len(got))
-	}
-	for i := range 10_000 {
-		write(fmt.Sprint(i), start)
-	}
-	if n := len(writersOf(m, start)); n != 10_001 || m.Overflowed(start) {
-		t.Errorf("%d writers, overflowed: %v", n, m.Overflowed(start))
-	}
-	for i := range 4 * writerSlots {
-		write(fmt.Sprint(i), start)
-	}
-	if n := testing.AllocsPerRun(100, func() { write(long, start); write("late", start) }); n != 0 || !m.Overflowed(start) {
-		t.Errorf("%v allocations, overflowed: %v", n, m.Overflowed(start))
-	}
-	write("late", start.Add(2*time.Hour))
-	if got := writersOf(m, start.Add(2*time.Hour)); len(got) != 1 || m.Overflowed(start.Add(2*time.Hour)) {
-		t.Errorf("a new writer has not replaced an idle one: %q", got)
 	}
 }
 

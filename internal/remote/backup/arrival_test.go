@@ -51,20 +51,22 @@ func TestTiersWaitForObjects(t *testing.T) {
 // A promotion ends transactions according to the tiers, so objects that arrive after its first step
 // change nothing.
 func TestTiersStayAfterTakeOver(t *testing.T) {
-	a, b, f := following(t)
-	b.wantLike(a, f)
-	ctx, at, missing := t.Context(), kafka.TopicPartition{Topic: kafka.TopicID{1}}, "object"
-	f.Lacks = func(context.Context, kafka.TopicPartition, metadata.Tier, kafka.Offset) (string, error) {
-		return missing, nil
-	}
-	err := a.Execute(metadata.ChangeTier{Partition: at, LeaderEpoch: a.Image().Partition(at).LeaderEpoch, Tier: metadata.Tier{End: 10, Manifest: [16]byte{1}}})
-	mustDo(t, err, a.step(1), f.Read(ctx))
-	if _, err := f.Copy(ctx); err != nil || !f.Awaits() {
-		t.Fatalf("the objects are not awaited: %v", err)
-	}
-	mustDo(t, f.TakeOver(ctx, 1), f.Read(ctx))
-	missing = ""
-	if failed, err := f.Copy(ctx); err != nil || len(failed) != 1 || !b.Image().Partition(at).Tier.Empty() {
-		t.Errorf("tier %+v, %q, %v", b.Image().Partition(at).Tier, failed, err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		a, b, f := following(t)
+		b.wantLike(a, f)
+		ctx, at, missing := t.Context(), kafka.TopicPartition{Topic: kafka.TopicID{1}}, "object"
+		f.Lacks = func(context.Context, kafka.TopicPartition, metadata.Tier, kafka.Offset) (string, error) {
+			return missing, nil
+		}
+		err := a.Execute(metadata.ChangeTier{Partition: at, LeaderEpoch: a.Image().Partition(at).LeaderEpoch, Tier: metadata.Tier{End: 10, Manifest: [16]byte{1}}})
+		mustDo(t, err, a.step(1), f.Read(ctx))
+		if _, err := f.Copy(ctx); err != nil || !f.Awaits() {
+			t.Fatalf("the objects are not awaited: %v", err)
+		}
+		mustDo(t, f.TakeOver(ctx, 1), f.Read(ctx))
+		missing = ""
+		if failed, err := f.Copy(ctx); err != nil || len(failed) != 1 || !b.Image().Partition(at).Tier.Empty() {
+			t.Errorf("tier %+v, %q, %v", b.Image().Partition(at).Tier, failed, err)
+		}
+	})
 }

@@ -107,36 +107,38 @@ func TestOwnerIsNeverFenced(t *testing.T) {
 func TestOlderHistoryIsFenced(t *testing.T) {
 	for _, at := range []struct{ original, copied compat.Level }{{8, 8}, {7, 8}, {7, 7}} {
 		t.Run(fmt.Sprint(at), func(t *testing.T) {
-			b := mem()
-			original := newLoneNode(t, b, at.original)
-			original.want("the original", nil)
-			older := original.restarted(true)
-			older.raiseLevel(at.copied)
-			original.change()
-			original.want("the original after a change", nil)
+			synctest.Test(t, func(t *testing.T) {
+				b := mem()
+				original := newLoneNode(t, b, at.original)
+				original.want("the original", nil)
+				older := original.restarted(true)
+				older.raiseLevel(at.copied)
+				original.change()
+				original.want("the original after a change", nil)
 
-			changes := b.Calls("create") + b.Calls("delete")
-			older.want("the copy", ErrSuperseded)
-			for range 5 { // its registrations overtake the backup
-				older = older.restarted(false)
-				older.want("the restarted copy", ErrSuperseded)
-			}
-			guarded, ctx := older.Guarded(), t.Context()
-			_, swept := guarded.Sweep(ctx, "cluster/", time.Now())
-			for _, err := range []error{guarded.Create(ctx, "cluster/a", strings.NewReader("a"), 1), guarded.Replace(ctx, "cluster/a", nil), guarded.Delete(ctx, "cluster/a"), swept} {
-				if !errors.Is(err, ErrSuperseded) {
-					t.Errorf("a change by the copy: %v", err)
+				changes := b.Calls("create") + b.Calls("delete")
+				older.want("the copy", ErrSuperseded)
+				for range 5 { // its registrations overtake the backup
+					older = older.restarted(false)
+					older.want("the restarted copy", ErrSuperseded)
 				}
-			}
-			if more := b.Calls("create") + b.Calls("delete") + b.Calls("replace") + b.Calls("sweep") - changes; more != 0 {
-				t.Errorf("the copy has made %d changes", more)
-			}
+				guarded, ctx := older.Guarded(), t.Context()
+				_, swept := guarded.Sweep(ctx, "cluster/", time.Now())
+				for _, err := range []error{guarded.Create(ctx, "cluster/a", strings.NewReader("a"), 1), guarded.Replace(ctx, "cluster/a", nil), guarded.Delete(ctx, "cluster/a"), swept} {
+					if !errors.Is(err, ErrSuperseded) {
+						t.Errorf("a change by the copy: %v", err)
+					}
+				}
+				if more := b.Calls("create") + b.Calls("delete") + b.Calls("replace") + b.Calls("sweep") - changes; more != 0 {
+					t.Errorf("the copy has made %d changes", more)
+				}
 
-			if err := older.Claim(ctx); err != nil {
-				t.Fatal(err)
-			}
-			older.restarted(false).want("the copy after its claim", nil)
-			original.want("the replaced original", ErrSuperseded)
+				if err := older.Claim(ctx); err != nil {
+					t.Fatal(err)
+				}
+				older.restarted(false).want("the copy after its claim", nil)
+				original.want("the replaced original", ErrSuperseded)
+			})
 		})
 	}
 }
@@ -207,96 +209,106 @@ func TestOriginalObjectsInTime(t *testing.T) {
 // A claim that was written just after a mount had vanished does not make the empty directory the
 // bucket, nor does a restart.
 func TestClaimInEmptiedBucket(t *testing.T) {
-	b := mem()
-	n := newLoneNode(t, b, metadata.ClaimLevel)
-	n.CreateTopics(t.Context(), []metadata.CreateTopic{{Name: "orders", ID: kafka.TopicID{7}, Partitions: 1, ReplicationFactor: 1,
-		Config: map[string]string{metadata.RemoteStorageKey: "true"}}}, false)
-	n.want("before", nil)
-	for o, err := range b.List(t.Context(), "", "") {
-		mustDo(t, err, b.Delete(t.Context(), o.Key))
-	}
-	if err := n.claim(t.Context(), &chain{b, "cluster"}, true, false); !errors.Is(err, ErrIncomplete) {
-		t.Errorf("the claim: %v", err)
-	}
-	n = n.restarted(false)
-	n.want("after a restart", ErrIncomplete)
-	mustDo(t, n.Claim(t.Context()))
-	n.restarted(false).want("after the operator's claim", nil)
+	synctest.Test(t, func(t *testing.T) {
+		b := mem()
+		n := newLoneNode(t, b, metadata.ClaimLevel)
+		n.CreateTopics(t.Context(), []metadata.CreateTopic{{Name: "orders", ID: kafka.TopicID{7}, Partitions: 1, ReplicationFactor: 1,
+			Config: map[string]string{metadata.RemoteStorageKey: "true"}}}, false)
+		n.want("before", nil)
+		for o, err := range b.List(t.Context(), "", "") {
+			mustDo(t, err, b.Delete(t.Context(), o.Key))
+		}
+		if err := n.claim(t.Context(), &chain{b, "cluster"}, true, false); !errors.Is(err, ErrIncomplete) {
+			t.Errorf("the claim: %v", err)
+		}
+		n = n.restarted(false)
+		n.want("after a restart", ErrIncomplete)
+		mustDo(t, n.Claim(t.Context()))
+		n.restarted(false).want("after the operator's claim", nil)
+	})
 }
 
 // The records of the history that has won a bucket are of later leader epochs than those of the
 // other, so that restores, sweeps and tables prefer them.
 func TestWinnerHasLaterEpochs(t *testing.T) {
-	original := newLoneNode(t, mem(), metadata.ClaimLevel)
-	id := kafka.TopicPartition{Topic: kafka.TopicID{7}}
-	original.CreateTopics(t.Context(), []metadata.CreateTopic{{Name: "orders", ID: id.Topic, Partitions: 1, ReplicationFactor: 1}}, false)
-	original.want("the original", nil)
-	snapshot := original.restarted(true)
-	wantAbove := func(when string, winner, loser *loneNode) {
-		t.Helper()
-		if won, lost := winner.Image().Partition(id).LeaderEpoch, loser.Image().Partition(id).LeaderEpoch; won < lost+metadata.PromotedEpochs/2 {
-			t.Errorf("%s: leader epoch %d, and the other history has %d", when, won, lost)
+	synctest.Test(t, func(t *testing.T) {
+		original := newLoneNode(t, mem(), metadata.ClaimLevel)
+		id := kafka.TopicPartition{Topic: kafka.TopicID{7}}
+		original.CreateTopics(t.Context(), []metadata.CreateTopic{{Name: "orders", ID: id.Topic, Partitions: 1, ReplicationFactor: 1}}, false)
+		original.want("the original", nil)
+		snapshot := original.restarted(true)
+		wantAbove := func(when string, winner, loser *loneNode) {
+			t.Helper()
+			if won, lost := winner.Image().Partition(id).LeaderEpoch, loser.Image().Partition(id).LeaderEpoch; won < lost+metadata.PromotedEpochs/2 {
+				t.Errorf("%s: leader epoch %d, and the other history has %d", when, won, lost)
+			}
 		}
-	}
-	snapshot.want("the snapshot", nil)
-	original.want("the running original", nil)
-	wantAbove("after the objection", original, snapshot)
-	for _, n := range [][2]*loneNode{{snapshot, original}, {original, snapshot}} {
-		n[1].change()
-		n[1].want("the owner", nil)
-		if err := n[0].Claim(t.Context()); err != nil {
-			t.Fatal(err)
+		snapshot.want("the snapshot", nil)
+		original.want("the running original", nil)
+		wantAbove("after the objection", original, snapshot)
+		for _, n := range [][2]*loneNode{{snapshot, original}, {original, snapshot}} {
+			n[1].change()
+			n[1].want("the owner", nil)
+			if err := n[0].Claim(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			wantAbove("after a claim", n[0], n[1])
 		}
-		wantAbove("after a claim", n[0], n[1])
-	}
+	})
 }
 
 // A directory that is missing, after a typo or without its mount, is no passing failure.
 func TestMissingDirectoryIsAProblem(t *testing.T) {
-	b, err := bucket.Open(bucket.Config{URL: "file://" + t.TempDir() + "/typo", FS: vfs.OS{}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	n := newLoneNode(t, b, metadata.ClaimLevel)
-	n.CreateTopics(t.Context(), []metadata.CreateTopic{{Name: "orders", ID: kafka.TopicID{7}, Partitions: 1, ReplicationFactor: 1,
-		Config: map[string]string{metadata.RemoteStorageKey: "true"}}}, false)
-	n.note(t.Context(), n.work())
-	if err := n.Problem(); !errors.Is(err, bucket.ErrNoDirectory) {
-		t.Errorf("problem: %v", err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		b, err := bucket.Open(bucket.Config{URL: "file://" + t.TempDir() + "/typo", FS: vfs.OS{}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		n := newLoneNode(t, b, metadata.ClaimLevel)
+		n.CreateTopics(t.Context(), []metadata.CreateTopic{{Name: "orders", ID: kafka.TopicID{7}, Partitions: 1, ReplicationFactor: 1,
+			Config: map[string]string{metadata.RemoteStorageKey: "true"}}}, false)
+		n.note(t.Context(), n.work())
+		if err := n.Problem(); !errors.Is(err, bucket.ErrNoDirectory) {
+			t.Errorf("problem: %v", err)
+		}
+	})
 }
 
 func TestDamagedClaim(t *testing.T) {
-	for _, content := range []string{"", "{", `{"version":2}`, `{"version":1,"number":1,"id":"12"}`, strings.Repeat(" ", 2*claimBytesMax)} {
-		b := mem()
-		n := newLoneNode(t, b, metadata.ClaimLevel)
-		n.want("before", nil)
-		if err := b.Replace(t.Context(), (&chain{b, "cluster"}).claims("cluster").key(1), []byte(content)); err != nil {
-			t.Fatal(err)
+	synctest.Test(t, func(t *testing.T) {
+		for _, content := range []string{"", "{", `{"version":2}`, `{"version":1,"number":1,"id":"12"}`, strings.Repeat(" ", 2*claimBytesMax)} {
+			b := mem()
+			n := newLoneNode(t, b, metadata.ClaimLevel)
+			n.want("before", nil)
+			if err := b.Replace(t.Context(), (&chain{b, "cluster"}).claims("cluster").key(1), []byte(content)); err != nil {
+				t.Fatal(err)
+			}
+			n = n.restarted(false)
+			n.want("with a damaged claim", errClaimDamaged)
+			if err := n.Claim(t.Context()); err != nil {
+				t.Errorf("claim after %.20q: %v", content, err)
+			}
 		}
-		n = n.restarted(false)
-		n.want("with a damaged claim", errClaimDamaged)
-		if err := n.Claim(t.Context()); err != nil {
-			t.Errorf("claim after %.20q: %v", content, err)
-		}
-	}
+	})
 }
 
 // A bucket without the last upload is not the cluster's, unless an operator says so.
 func TestBucketWithoutTheLastUpload(t *testing.T) {
-	for _, at := range []compat.Level{7, 8} {
-		n := newLoneNode(t, mem(), at)
-		id := kafka.TopicPartition{Topic: kafka.TopicID{7}}
-		n.CreateTopics(t.Context(), []metadata.CreateTopic{{Name: "orders", ID: id.Topic, Partitions: 1, ReplicationFactor: 1}}, false)
-		n.want("before the upload", nil)
-		if err := n.Execute(metadata.ChangeTier{Partition: id, LeaderEpoch: n.Image().Partition(id).LeaderEpoch, Tier: metadata.Tier{End: 10, Manifest: [16]byte{1}}}); err != nil {
-			t.Fatal(err)
+	synctest.Test(t, func(t *testing.T) {
+		for _, at := range []compat.Level{7, 8} {
+			n := newLoneNode(t, mem(), at)
+			id := kafka.TopicPartition{Topic: kafka.TopicID{7}}
+			n.CreateTopics(t.Context(), []metadata.CreateTopic{{Name: "orders", ID: id.Topic, Partitions: 1, ReplicationFactor: 1}}, false)
+			n.want("before the upload", nil)
+			if err := n.Execute(metadata.ChangeTier{Partition: id, LeaderEpoch: n.Image().Partition(id).LeaderEpoch, Tier: metadata.Tier{End: 10, Manifest: [16]byte{1}}}); err != nil {
+				t.Fatal(err)
+			}
+			n = n.restarted(false)
+			n.want("without the upload", ErrIncomplete)
+			if err := n.Claim(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			n.restarted(false).want("after the claim", nil)
 		}
-		n = n.restarted(false)
-		n.want("without the upload", ErrIncomplete)
-		if err := n.Claim(t.Context()); err != nil {
-			t.Fatal(err)
-		}
-		n.restarted(false).want("after the claim", nil)
-	}
+	})
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"chronik/internal/base/acl"
 	"chronik/internal/base/compat"
@@ -146,34 +147,36 @@ func (c *testCluster) wantLike(a *testCluster, f *Follower) {
 // A cluster that follows another one gets what that has, loses what it loses, and keeps only its
 // super users.
 func TestFollower(t *testing.T) {
-	a, b, f := following(t)
-	b.wantLike(a, f)
-	key := func(name string) byte {
-		c, ok := b.Image().ScramCredential(name, metadata.ScramSHA256)
-		if !ok {
-			return 0
+	synctest.Test(t, func(t *testing.T) {
+		a, b, f := following(t)
+		b.wantLike(a, f)
+		key := func(name string) byte {
+			c, ok := b.Image().ScramCredential(name, metadata.ScramSHA256)
+			if !ok {
+				return 0
+			}
+			return c.ServerKey[31]
 		}
-		return c.ServerKey[31]
-	}
-	if key("alice") != 1 || key("root") != 9 || key("stranger") != 0 {
-		t.Errorf("passwords of alice, root and a stranger: %d, %d, %d", key("alice"), key("root"), key("stranger"))
-	}
-	ctx := t.Context()
-	at := kafka.TopicPartition{Topic: kafka.TopicID{1}}
-	config := map[string]string{metadata.RemoteStorageKey: "true"}
-	_, err1 := a.ChangeScramCredentials(ctx, metadata.ChangeScramCredentials{Changes: []metadata.ScramChange{user("alice", 2)}})
-	err2 := a.Execute(metadata.ChangeTier{Partition: at, LeaderEpoch: a.Image().Partition(at).LeaderEpoch, Tier: metadata.Tier{End: 10, Manifest: [16]byte{1}}})
-	_, err3 := a.ChangeQuotas(ctx, quota(200), false)
-	mustDo(t, err1, err2, err3,
-		a.DeleteTopic(ctx, kafka.TopicID{2}), a.DeleteTopic(ctx, kafka.TopicID{3}),
-		a.CreateTopics(ctx, []metadata.CreateTopic{{Name: "again", ID: kafka.TopicID{4}, Partitions: 1, ReplicationFactor: 1, Config: config}}, false)[0].Err,
-		a.CreatePartitions(ctx, metadata.CreatePartitions{Topic: "orders", Count: 3}, false),
-		a.SetConfig(ctx, metadata.SetConfig{Resource: metadata.Resource{Type: metadata.TopicResource, Name: "orders"}, Values: map[string]*string{"retention.ms": new("7")}}, false),
-		a.ChangeACLs(ctx, metadata.ChangeACLs{Remove: []acl.Rule{rule("alice")}, Add: []acl.Rule{rule("bob")}}), a.step(1))
-	b.wantLike(a, f)
-	if key("alice") != 2 {
-		t.Error("the new password of alice did not arrive")
-	}
+		if key("alice") != 1 || key("root") != 9 || key("stranger") != 0 {
+			t.Errorf("passwords of alice, root and a stranger: %d, %d, %d", key("alice"), key("root"), key("stranger"))
+		}
+		ctx := t.Context()
+		at := kafka.TopicPartition{Topic: kafka.TopicID{1}}
+		config := map[string]string{metadata.RemoteStorageKey: "true"}
+		_, err1 := a.ChangeScramCredentials(ctx, metadata.ChangeScramCredentials{Changes: []metadata.ScramChange{user("alice", 2)}})
+		err2 := a.Execute(metadata.ChangeTier{Partition: at, LeaderEpoch: a.Image().Partition(at).LeaderEpoch, Tier: metadata.Tier{End: 10, Manifest: [16]byte{1}}})
+		_, err3 := a.ChangeQuotas(ctx, quota(200), false)
+		mustDo(t, err1, err2, err3,
+			a.DeleteTopic(ctx, kafka.TopicID{2}), a.DeleteTopic(ctx, kafka.TopicID{3}),
+			a.CreateTopics(ctx, []metadata.CreateTopic{{Name: "again", ID: kafka.TopicID{4}, Partitions: 1, ReplicationFactor: 1, Config: config}}, false)[0].Err,
+			a.CreatePartitions(ctx, metadata.CreatePartitions{Topic: "orders", Count: 3}, false),
+			a.SetConfig(ctx, metadata.SetConfig{Resource: metadata.Resource{Type: metadata.TopicResource, Name: "orders"}, Values: map[string]*string{"retention.ms": new("7")}}, false),
+			a.ChangeACLs(ctx, metadata.ChangeACLs{Remove: []acl.Rule{rule("alice")}, Add: []acl.Rule{rule("bob")}}), a.step(1))
+		b.wantLike(a, f)
+		if key("alice") != 2 {
+			t.Error("the new password of alice did not arrive")
+		}
+	})
 }
 
 // promotedMeanwhile is a cluster that another node promotes, and in which a client then creates a
@@ -195,91 +198,101 @@ func (c *promotedMeanwhile) SetConfig(ctx context.Context, cmd metadata.SetConfi
 
 // A node that still copies when another one has promoted the cluster changes nothing any more.
 func TestCopyEndsWithPromotion(t *testing.T) {
-	a, b, f := following(t)
-	b.wantLike(a, f)
-	ctx := t.Context()
-	mustDo(t, a.SetConfig(ctx, metadata.SetConfig{Resource: metadata.Resource{Type: metadata.BrokerResource}, Values: map[string]*string{"log.retention.ms": new("7")}}, false),
-		a.DeleteTopic(ctx, kafka.TopicID{2}), a.step(1), f.Read(ctx))
-	f.store = &promotedMeanwhile{testCluster: b}
-	failed, err := f.Copy(ctx)
-	if err == nil {
-		t.Errorf("the copy ended without an error, and with %q", failed)
-	}
-	if b.Image().Topic("new") == nil || b.Image().Topic("gone") == nil {
-		t.Error("a topic was deleted after the promotion")
-	}
+	synctest.Test(t, func(t *testing.T) {
+		a, b, f := following(t)
+		b.wantLike(a, f)
+		ctx := t.Context()
+		mustDo(t, a.SetConfig(ctx, metadata.SetConfig{Resource: metadata.Resource{Type: metadata.BrokerResource}, Values: map[string]*string{"log.retention.ms": new("7")}}, false),
+			a.DeleteTopic(ctx, kafka.TopicID{2}), a.step(1), f.Read(ctx))
+		f.store = &promotedMeanwhile{testCluster: b}
+		failed, err := f.Copy(ctx)
+		if err == nil {
+			t.Errorf("the copy ended without an error, and with %q", failed)
+		}
+		if b.Image().Topic("new") == nil || b.Image().Topic("gone") == nil {
+			t.Error("a topic was deleted after the promotion")
+		}
+	})
 }
 
 // A backup of the lost cluster that arrives while this one is restored adds what was uploaded until
 // then.
 func TestRestoreWithLaterBackup(t *testing.T) {
-	store := mem()
-	a, b := newClusterAt(t, store, "a", 6, 1), newClusterAt(t, store, "b", 6, 1)
-	ctx, at := t.Context(), kafka.TopicPartition{Topic: kafka.TopicID{1}}
-	mustDo(t, a.CreateTopics(ctx, []metadata.CreateTopic{{Name: "orders", ID: at.Topic, Partitions: 1, ReplicationFactor: 1, Config: map[string]string{metadata.RemoteStorageKey: "true"}}}, false)[0].Err)
-	b.restoreFrom("a")
-	mustDo(t, b.SetConfig(ctx, metadata.SetConfig{Resource: metadata.Resource{Type: metadata.BrokerResource},
-		Values: map[string]*string{metadata.FollowsKey: new("a"), metadata.PromoteKey: new("a"), metadata.RestoresKey: new("true")}}, false))
-	f, last := NewFollower(b, store, "a"), [16]byte{}
-	for _, end := range []kafka.Offset{10, 20} {
-		next := [16]byte{byte(end)}
-		err := a.Execute(metadata.ChangeTier{Partition: at, LeaderEpoch: a.Image().Partition(at).LeaderEpoch, Base: last, Tier: metadata.Tier{End: end, Manifest: next}})
-		last = next
-		mustDo(t, err, a.step(1), f.Read(ctx))
-		if failed, err := f.Copy(ctx); err != nil || len(failed) > 0 {
-			t.Fatalf("copy: %v, %v", failed, err)
+	synctest.Test(t, func(t *testing.T) {
+		store := mem()
+		a, b := newClusterAt(t, store, "a", 6, 1), newClusterAt(t, store, "b", 6, 1)
+		ctx, at := t.Context(), kafka.TopicPartition{Topic: kafka.TopicID{1}}
+		mustDo(t, a.CreateTopics(ctx, []metadata.CreateTopic{{Name: "orders", ID: at.Topic, Partitions: 1, ReplicationFactor: 1, Config: map[string]string{metadata.RemoteStorageKey: "true"}}}, false)[0].Err)
+		b.restoreFrom("a")
+		mustDo(t, b.SetConfig(ctx, metadata.SetConfig{Resource: metadata.Resource{Type: metadata.BrokerResource},
+			Values: map[string]*string{metadata.FollowsKey: new("a"), metadata.PromoteKey: new("a"), metadata.RestoresKey: new("true")}}, false))
+		f, last := NewFollower(b, store, "a"), [16]byte{}
+		for _, end := range []kafka.Offset{10, 20} {
+			next := [16]byte{byte(end)}
+			err := a.Execute(metadata.ChangeTier{Partition: at, LeaderEpoch: a.Image().Partition(at).LeaderEpoch, Base: last, Tier: metadata.Tier{End: end, Manifest: next}})
+			last = next
+			mustDo(t, err, a.step(1), f.Read(ctx))
+			if failed, err := f.Copy(ctx); err != nil || len(failed) > 0 {
+				t.Fatalf("copy: %v, %v", failed, err)
+			}
+			if p := b.Image().Partition(at); p == nil || p.Tier == nil || p.Tier.End != end {
+				t.Errorf("%+v, but the tier ends at offset %d", p, end)
+			}
 		}
-		if p := b.Image().Partition(at); p == nil || p.Tier == nil || p.Tier.End != end {
-			t.Errorf("%+v, but the tier ends at offset %d", p, end)
-		}
-	}
+	})
 }
 
 // The last report of a node counts, even if its clock was set back.
 func TestReportAfterClockChange(t *testing.T) {
-	store, last := mem(), ""
-	for _, written := range []int64{2000, 1000} {
-		var err error
-		last, err = writeReport(t.Context(), store, "a", &Report{Node: 1, Written: written}, last)
-		mustDo(t, err)
-	}
-	all, err := reports(t.Context(), store, "a")
-	if err != nil || len(all) != 1 || all[0].Written != 1000 {
-		t.Errorf("%d reports, %v, want that from 1000 ms", len(all), err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		store, last := mem(), ""
+		for _, written := range []int64{2000, 1000} {
+			var err error
+			last, err = writeReport(t.Context(), store, "a", &Report{Node: 1, Written: written}, last)
+			mustDo(t, err)
+		}
+		all, err := reports(t.Context(), store, "a")
+		if err != nil || len(all) != 1 || all[0].Written != 1000 {
+			t.Errorf("%d reports, %v, want that from 1000 ms", len(all), err)
+		}
+	})
 }
 
 // A damaged report does not stop a cluster from following, and so from being promoted.
 func TestFollowDamagedReport(t *testing.T) {
-	_, _, f := following(t)
-	key := nodePrefix("a", 7) + "00000000000000000001.json.gz"
-	mustDo(t, f.chain.bucket.Create(t.Context(), key, strings.NewReader("damaged"), 7), f.Read(t.Context()))
-	if d := f.Damaged(); len(d) != 1 || !strings.Contains(d[0], key) {
-		t.Errorf("damaged reports: %q", d)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		_, _, f := following(t)
+		key := nodePrefix("a", 7) + "00000000000000000001.json.gz"
+		mustDo(t, f.chain.bucket.Create(t.Context(), key, strings.NewReader("damaged"), 7), f.Read(t.Context()))
+		if d := f.Damaged(); len(d) != 1 || !strings.Contains(d[0], key) {
+			t.Errorf("damaged reports: %q", d)
+		}
+	})
 }
 
 // The objects of a deleted topic are removed after a restore, but not if a fork that needs them
 // could not be restored.
 func TestRestoreOfDeletedSource(t *testing.T) {
-	for _, nameTaken := range []bool{false, true} {
-		store, ctx := mem(), t.Context()
-		a, b := newClusterAt(t, store, "a", 6, 1), newClusterAt(t, store, "b", 6, 1)
-		source, config := kafka.TopicID{1}, map[string]string{metadata.RemoteStorageKey: "true"}
-		tiers := []metadata.Tier{{End: 10, Manifest: [16]byte{1}}}
-		mustDo(t, a.CreateTopics(ctx, []metadata.CreateTopic{{Name: "source", ID: source, Partitions: 1, ReplicationFactor: 1, Config: config, Tiers: tiers}}, false)[0].Err,
-			a.CreateTopics(ctx, []metadata.CreateTopic{{Name: "fork", ID: kafka.TopicID{2}, Partitions: 1, ReplicationFactor: 1, Config: config, Tiers: tiers,
-				ForkOf: source, Shares: []metadata.Share{{Topic: source, Ends: []kafka.Offset{10}}}}}, false)[0].Err,
-			a.DeleteTopic(ctx, source), a.step(1))
-		if nameTaken {
-			mustDo(t, b.CreateTopics(ctx, []metadata.CreateTopic{{Name: "fork", ID: kafka.TopicID{3}, Partitions: 1, ReplicationFactor: 1}}, false)[0].Err)
+	synctest.Test(t, func(t *testing.T) {
+		for _, nameTaken := range []bool{false, true} {
+			store, ctx := mem(), t.Context()
+			a, b := newClusterAt(t, store, "a", 6, 1), newClusterAt(t, store, "b", 6, 1)
+			source, config := kafka.TopicID{1}, map[string]string{metadata.RemoteStorageKey: "true"}
+			tiers := []metadata.Tier{{End: 10, Manifest: [16]byte{1}}}
+			mustDo(t, a.CreateTopics(ctx, []metadata.CreateTopic{{Name: "source", ID: source, Partitions: 1, ReplicationFactor: 1, Config: config, Tiers: tiers}}, false)[0].Err,
+				a.CreateTopics(ctx, []metadata.CreateTopic{{Name: "fork", ID: kafka.TopicID{2}, Partitions: 1, ReplicationFactor: 1, Config: config, Tiers: tiers,
+					ForkOf: source, Shares: []metadata.Share{{Topic: source, Ends: []kafka.Offset{10}}}}}, false)[0].Err,
+				a.DeleteTopic(ctx, source), a.step(1))
+			if nameTaken {
+				mustDo(t, b.CreateTopics(ctx, []metadata.CreateTopic{{Name: "fork", ID: kafka.TopicID{3}, Partitions: 1, ReplicationFactor: 1}}, false)[0].Err)
+			}
+			b.restoreFrom("a")
+			f := NewFollower(b, store, "a")
+			mustDo(t, b.SetConfig(ctx, metadata.SetConfig{Resource: metadata.Resource{Type: metadata.BrokerResource},
+				Values: map[string]*string{metadata.FollowsKey: new("a"), metadata.PromoteKey: new("a"), metadata.RestoresKey: new("true")}}, false), f.Read(ctx))
+			if failed, err := f.Copy(ctx); err != nil || len(failed) > 0 != nameTaken || b.Image().HasDroppedTier(source) == nameTaken {
+				t.Errorf("name of the fork taken: %v; objects are removed: %v; %q, %v", nameTaken, b.Image().HasDroppedTier(source), failed, err)
+			}
 		}
-		b.restoreFrom("a")
-		f := NewFollower(b, store, "a")
-		mustDo(t, b.SetConfig(ctx, metadata.SetConfig{Resource: metadata.Resource{Type: metadata.BrokerResource},
-			Values: map[string]*string{metadata.FollowsKey: new("a"), metadata.PromoteKey: new("a"), metadata.RestoresKey: new("true")}}, false), f.Read(ctx))
-		if failed, err := f.Copy(ctx); err != nil || len(failed) > 0 != nameTaken || b.Image().HasDroppedTier(source) == nameTaken {
-			t.Errorf("name of the fork taken: %v; objects are removed: %v; %q, %v", nameTaken, b.Image().HasDroppedTier(source), failed, err)
-		}
-	}
+	})
 }

@@ -111,32 +111,35 @@ func newLost(t *testing.T) *buckettest.Mem {
 			t.Fatal(err)
 		}
 	}
+	time.Sleep(time.Millisecond) // reports are named by their time
 	return b
 }
 
 // A restore may fail half-way and begin again, on this node or on another one. Until it is
 // complete, nothing that it reads may be replaced.
 func TestRestoreContinues(t *testing.T) {
-	b := newLost(t)
-	c := newCluster(t, b, "new", 1, 2)
-	c.restoreFrom("lost")
-	c.refuses = kafka.ErrCoordinatorNotAvailable
-	if err := c.step(1); !errors.Is(err, kafka.ErrCoordinatorNotAvailable) {
-		t.Fatalf("the first attempt: %v", err)
-	}
-	if err := c.step(2); err != nil {
-		t.Fatal(err)
-	}
-	for n, s := range c.nodes {
-		if s.Fenced() == nil {
-			t.Errorf("node %d may delete objects before the topics that need them are restored", n)
+	synctest.Test(t, func(t *testing.T) {
+		b := newLost(t)
+		c := newCluster(t, b, "new", 1, 2)
+		c.restoreFrom("lost")
+		c.refuses = kafka.ErrCoordinatorNotAvailable
+		if err := c.step(1); !errors.Is(err, kafka.ErrCoordinatorNotAvailable) {
+			t.Fatalf("the first attempt: %v", err)
 		}
-	}
-	c.refuses = nil
-	if err := c.step(1); err != nil {
-		t.Fatal(err)
-	}
-	c.wantRestored()
+		if err := c.step(2); err != nil {
+			t.Fatal(err)
+		}
+		for n, s := range c.nodes {
+			if s.Fenced() == nil {
+				t.Errorf("node %d may delete objects before the topics that need them are restored", n)
+			}
+		}
+		c.refuses = nil
+		if err := c.step(1); err != nil {
+			t.Fatal(err)
+		}
+		c.wantRestored()
+	})
 }
 
 // If the new cluster is lost as well before it was restored, another one is restored from the same
@@ -166,93 +169,99 @@ func TestRestoreAfterUnfinishedRestore(t *testing.T) {
 // Of two new clusters that begin at the same time, one is restored. The other one does not take the
 // directory away from it.
 func TestTwoRestoresAtOnce(t *testing.T) {
-	for _, late := range []bool{false, true} {
-		b := newLost(t)
-		first, second := newCluster(t, b, "first", 1), newCluster(t, b, "second", 1)
-		first.restoreFrom("lost")
-		second.restoreFrom("lost")
-		chain := &chain{b, "lost"}
-		last, err := chain.newest(t.Context(), nil)
-		if err != nil {
-			t.Fatal(err)
+	synctest.Test(t, func(t *testing.T) {
+		for _, late := range []bool{false, true} {
+			b := newLost(t)
+			first, second := newCluster(t, b, "first", 1), newCluster(t, b, "second", 1)
+			first.restoreFrom("lost")
+			second.restoreFrom("lost")
+			chain := &chain{b, "lost"}
+			last, err := chain.newest(t.Context(), nil)
+			if err != nil {
+				t.Fatal(err)
+			}
+			first.refuses = kafka.ErrCoordinatorNotAvailable
+			if err := first.step(1); err == nil {
+				t.Fatal("the restore is complete")
+			}
+			if late {
+				err = second.step(1)
+			} else {
+				err = second.nodes[1].lead(t.Context(), chain, last)
+			}
+			if !errors.Is(err, ErrFenced) {
+				t.Errorf("the second cluster: %v", err)
+			}
+			if err := second.step(1); err != nil || second.Image().BucketDirectory() != "second" {
+				t.Errorf("the second cluster uses the directory %s, %v", second.Image().BucketDirectory(), err)
+			}
+			first.refuses = nil
+			if err := first.step(1); err != nil {
+				t.Fatal(err)
+			}
+			first.wantRestored()
 		}
-		first.refuses = kafka.ErrCoordinatorNotAvailable
-		if err := first.step(1); err == nil {
-			t.Fatal("the restore is complete")
-		}
-		if late {
-			err = second.step(1)
-		} else {
-			err = second.nodes[1].lead(t.Context(), chain, last)
-		}
-		if !errors.Is(err, ErrFenced) {
-			t.Errorf("the second cluster: %v", err)
-		}
-		if err := second.step(1); err != nil || second.Image().BucketDirectory() != "second" {
-			t.Errorf("the second cluster uses the directory %s, %v", second.Image().BucketDirectory(), err)
-		}
-		first.refuses = nil
-		if err := first.step(1); err != nil {
-			t.Fatal(err)
-		}
-		first.wantRestored()
-	}
+	})
 }
 
 // In a replicated bucket, backups of the lost cluster may arrive after another one has replaced it.
 // They neither take the directory away from that one nor undo its changes.
 func TestLateBackup(t *testing.T) {
-	b := newLost(t)
-	c, lost := newCluster(t, b, "new", 1), newCluster(t, b, "lost", 1)
-	c.restoreFrom("lost")
-	if err := c.step(1); err != nil {
-		t.Fatal(err)
-	}
-	c.wantRestored()
-	lost.CreateTopics(t.Context(), []metadata.CreateTopic{{Name: "deleted", ID: kafka.TopicID{8}, Partitions: 1, ReplicationFactor: 1}}, false)
-	chain := &chain{b, "lost"}
-	last, err := chain.newest(t.Context(), nil)
-	if err == nil {
-		_, err = chain.add(t.Context(), Entry{Number: last.Number + 5, Cluster: "lost", Owners: []string{"lost"}, Written: last.Written}, lost.Image())
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := c.step(1); err != nil {
-		t.Fatal(err)
-	}
-	now, err := chain.newest(t.Context(), nil)
-	if err != nil || now.Number != last.Number+6 || now.Cluster != "new" || now.Owner() != "new" || now.Restoring != 0 {
-		t.Errorf("the newest backup is %+v, %v", now, err)
-	}
-	if c.Image().Topic("deleted") != nil {
-		t.Error("the cluster was restored again")
-	}
-	c.wantRestored()
+	synctest.Test(t, func(t *testing.T) {
+		b := newLost(t)
+		c, lost := newCluster(t, b, "new", 1), newCluster(t, b, "lost", 1)
+		c.restoreFrom("lost")
+		if err := c.step(1); err != nil {
+			t.Fatal(err)
+		}
+		c.wantRestored()
+		lost.CreateTopics(t.Context(), []metadata.CreateTopic{{Name: "deleted", ID: kafka.TopicID{8}, Partitions: 1, ReplicationFactor: 1}}, false)
+		chain := &chain{b, "lost"}
+		last, err := chain.newest(t.Context(), nil)
+		if err == nil {
+			_, err = chain.add(t.Context(), Entry{Number: last.Number + 5, Cluster: "lost", Owners: []string{"lost"}, Written: last.Written}, lost.Image())
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := c.step(1); err != nil {
+			t.Fatal(err)
+		}
+		now, err := chain.newest(t.Context(), nil)
+		if err != nil || now.Number != last.Number+6 || now.Cluster != "new" || now.Owner() != "new" || now.Restoring != 0 {
+			t.Errorf("the newest backup is %+v, %v", now, err)
+		}
+		if c.Image().Topic("deleted") != nil {
+			t.Error("the cluster was restored again")
+		}
+		c.wantRestored()
+	})
 }
 
 // A late backup of the lost cluster does not end a restore that is not complete.
 func TestLateBackupDuringRestore(t *testing.T) {
-	b := newLost(t)
-	c := newCluster(t, b, "new", 1)
-	c.restoreFrom("lost")
-	c.refuses = kafka.ErrCoordinatorNotAvailable
-	if err := c.step(1); err == nil {
-		t.Fatal("the restore is complete")
-	}
-	chain := &chain{b, "lost"}
-	first, img, err := chain.read(t.Context(), 1)
-	if err == nil {
-		_, err = chain.add(t.Context(), Entry{Number: 7, Cluster: "lost", Owners: first.Owners, Written: first.Written}, img)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	c.refuses = nil
-	if err := c.step(1); err != nil {
-		t.Fatal(err)
-	}
-	c.wantRestored()
+	synctest.Test(t, func(t *testing.T) {
+		b := newLost(t)
+		c := newCluster(t, b, "new", 1)
+		c.restoreFrom("lost")
+		c.refuses = kafka.ErrCoordinatorNotAvailable
+		if err := c.step(1); err == nil {
+			t.Fatal("the restore is complete")
+		}
+		chain := &chain{b, "lost"}
+		first, img, err := chain.read(t.Context(), 1)
+		if err == nil {
+			_, err = chain.add(t.Context(), Entry{Number: 7, Cluster: "lost", Owners: first.Owners, Written: first.Written}, img)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		c.refuses = nil
+		if err := c.step(1); err != nil {
+			t.Fatal(err)
+		}
+		c.wantRestored()
+	})
 }
 
 // A cluster that could not reach the bucket for a while may have lost its directory meanwhile.
@@ -283,38 +292,42 @@ func (c setBack) Now() time.Time { return time.Now().Add(-c.by) }
 // What a cluster knew before its clock was set back counts no longer than otherwise, and it asks
 // the bucket again.
 func TestFencedAfterClockChange(t *testing.T) {
-	c := newCluster(t, mem(), "old", 1)
-	s := c.nodes[1]
-	if err := c.step(1); err != nil || s.Confirm(t.Context()) != nil || s.Fenced() != nil {
-		t.Fatal(err, s.Fenced())
-	}
-	s.o.Clock = setBack{by: time.Hour}
-	if s.Fenced() == nil {
-		t.Error("the cluster uses the bucket without knowing whether it may")
-	}
-	if err := c.step(1); err != nil || s.Fenced() != nil {
-		t.Error(err, s.Fenced())
-	}
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, mem(), "old", 1)
+		s := c.nodes[1]
+		if err := c.step(1); err != nil || s.Confirm(t.Context()) != nil || s.Fenced() != nil {
+			t.Fatal(err, s.Fenced())
+		}
+		s.o.Clock = setBack{by: time.Hour}
+		if s.Fenced() == nil {
+			t.Error("the cluster uses the bucket without knowing whether it may")
+		}
+		if err := c.step(1); err != nil || s.Fenced() != nil {
+			t.Error(err, s.Fenced())
+		}
+	})
 }
 
 // Nodes that were removed know only old offsets. Those of the image, and nodes that are newer than
 // it, count.
 func TestReportsOfRemovedNodes(t *testing.T) {
-	b := mem()
-	c := newCluster(t, b, "old", 1)
-	for node, written := range map[kafka.BrokerID]int64{1: 10, 2: 10, 3: math.MaxInt64} {
-		if _, err := writeReport(t.Context(), b, "old", &Report{Node: node, Written: written, Groups: []Group{{ID: Text('0' + rune(node)), Offsets: []Offset{{Topic: "t"}}}}}, ""); err != nil {
+	synctest.Test(t, func(t *testing.T) {
+		b := mem()
+		c := newCluster(t, b, "old", 1)
+		for node, written := range map[kafka.BrokerID]int64{1: 10, 2: 10, 3: math.MaxInt64} {
+			if _, err := writeReport(t.Context(), b, "old", &Report{Node: node, Written: written, Groups: []Group{{ID: Text('0' + rune(node)), Offsets: []Offset{{Topic: "t"}}}}}, ""); err != nil {
+				t.Fatal(err)
+			}
+		}
+		chain := &chain{b, "old"}
+		if _, err := chain.add(t.Context(), Entry{Number: 1, Cluster: "old", Owners: []string{"old"}, Written: 20}, c.Image()); err != nil {
 			t.Fatal(err)
 		}
-	}
-	chain := &chain{b, "old"}
-	if _, err := chain.add(t.Context(), Entry{Number: 1, Cluster: "old", Owners: []string{"old"}, Written: 20}, c.Image()); err != nil {
-		t.Fatal(err)
-	}
-	s, err := chain.source(t.Context(), 1)
-	if err != nil || len(s.known.offsets) != 2 || s.known.offsets["2"] != nil {
-		t.Errorf("groups %v, %v, want those of the nodes 1 and 3", s.known, err)
-	}
+		s, err := chain.source(t.Context(), 1)
+		if err != nil || len(s.known.offsets) != 2 || s.known.offsets["2"] != nil {
+			t.Errorf("groups %v, %v, want those of the nodes 1 and 3", s.known, err)
+		}
+	})
 }
 
 // Backups of a large cluster, whose metadata change all the time, leave most of the time for other

@@ -3,6 +3,7 @@ package backup
 import (
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"chronik/internal/base/kafka"
@@ -11,34 +12,38 @@ import (
 
 // A plan names topics with few replicas, and nodes whose records and groups it cannot know.
 func TestPlanNotes(t *testing.T) {
-	store, ctx := mem(), t.Context()
-	lost := newCluster(t, store, "lost", 1, 2, 3)
-	for name, replicas := range map[string]int16{"single": 1, "triple": 3} {
-		mustDo(t, lost.CreateTopics(ctx, []metadata.CreateTopic{{Name: name, ID: kafka.TopicID{byte(replicas)}, Partitions: 1, ReplicationFactor: replicas}}, false)[0].Err)
-	}
-	mustDo(t, lost.step(1), lost.step(2))
-	for _, tc := range []struct {
-		nodes []kafka.BrokerID
-		want  string
-	}{{[]kafka.BrokerID{1, 2, 3}, "--replicas 3` adds more): single"}, {[]kafka.BrokerID{1}, "once there are enough nodes): triple"}} {
-		plan, err := newCluster(t, store, "new", tc.nodes...).nodes[1].Plan(ctx, "lost")
-		mustDo(t, err)
-		if len(plan.Notes) != 2 || !strings.HasPrefix(plan.Notes[0], "node 3 ") || !strings.HasSuffix(plan.Notes[1], tc.want) || plan.Reported != 0 {
-			t.Errorf("with the nodes %v: %+v", tc.nodes, plan)
+	synctest.Test(t, func(t *testing.T) {
+		store, ctx := mem(), t.Context()
+		lost := newCluster(t, store, "lost", 1, 2, 3)
+		for name, replicas := range map[string]int16{"single": 1, "triple": 3} {
+			mustDo(t, lost.CreateTopics(ctx, []metadata.CreateTopic{{Name: name, ID: kafka.TopicID{byte(replicas)}, Partitions: 1, ReplicationFactor: replicas}}, false)[0].Err)
 		}
-	}
+		mustDo(t, lost.step(1), lost.step(2))
+		for _, tc := range []struct {
+			nodes []kafka.BrokerID
+			want  string
+		}{{[]kafka.BrokerID{1, 2, 3}, "--replicas 3` adds more): single"}, {[]kafka.BrokerID{1}, "once there are enough nodes): triple"}} {
+			plan, err := newCluster(t, store, "new", tc.nodes...).nodes[1].Plan(ctx, "lost")
+			mustDo(t, err)
+			if len(plan.Notes) != 2 || !strings.HasPrefix(plan.Notes[0], "node 3 ") || !strings.HasSuffix(plan.Notes[1], tc.want) || plan.Reported != 0 {
+				t.Errorf("with the nodes %v: %+v", tc.nodes, plan)
+			}
+		}
+	})
 }
 
 // A node reports a log that it no longer leads until the next leader has had time to do so.
 func TestFormerLogs(t *testing.T) {
-	c, id := newCluster(t, mem(), "own", 1), kafka.TopicID{1}
-	mustDo(t, c.CreateTopics(t.Context(), []metadata.CreateTopic{{Name: "orders", ID: id, Partitions: 1, ReplicationFactor: 1}}, false)[0].Err)
-	s, began := c.nodes[1], time.Now()
-	s.reported.logs = []Log{{Topic: id.Hex(), End: 10}, {Topic: kafka.TopicID{2}.Hex(), End: 20}}
-	if logs := s.withFormer(nil, began); len(logs) != 1 || logs[0].End != 10 {
-		t.Errorf("logs %+v, want that of the topic that exists", logs)
-	}
-	if logs := s.withFormer(nil, began.Add(time.Hour)); len(logs) != 0 {
-		t.Errorf("logs after an hour: %+v", logs)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		c, id := newCluster(t, mem(), "own", 1), kafka.TopicID{1}
+		mustDo(t, c.CreateTopics(t.Context(), []metadata.CreateTopic{{Name: "orders", ID: id, Partitions: 1, ReplicationFactor: 1}}, false)[0].Err)
+		s, began := c.nodes[1], time.Now()
+		s.reported.logs = []Log{{Topic: id.Hex(), End: 10}, {Topic: kafka.TopicID{2}.Hex(), End: 20}}
+		if logs := s.withFormer(nil, began); len(logs) != 1 || logs[0].End != 10 {
+			t.Errorf("logs %+v, want that of the topic that exists", logs)
+		}
+		if logs := s.withFormer(nil, began.Add(time.Hour)); len(logs) != 0 {
+			t.Errorf("logs after an hour: %+v", logs)
+		}
+	})
 }

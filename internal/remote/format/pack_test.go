@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"reflect"
 	"testing"
+	"testing/synctest"
 
 	"chronik/internal/base/clock"
 	"chronik/internal/base/crc32c"
@@ -163,19 +164,21 @@ func TestPackFormat(t *testing.T) {
 
 // TestListPacks lists packs of two clusters in one directory.
 func TestListPacks(t *testing.T) {
-	b := buckettest.NewMem(clock.System{}, 0)
-	keys := []string{PackKey("a", "x", 2, 70), PackKey("a", "x", 10, 60), PackKey("a", "y", 2, 65), PackKey("a", "x", 2, 1_800_000_000_000), "a/packs/x/0000000002/note",
-		"a/packs/x/2/00000000000000000050"}
-	for _, key := range keys {
-		if err := b.Create(t.Context(), key, bytes.NewReader([]byte("abc")), 3); err != nil {
-			t.Fatal(err)
+	synctest.Test(t, func(t *testing.T) {
+		b := buckettest.NewMem(clock.System{}, 0)
+		keys := []string{PackKey("a", "x", 2, 70), PackKey("a", "x", 10, 60), PackKey("a", "y", 2, 65), PackKey("a", "x", 2, 1_800_000_000_000), "a/packs/x/0000000002/note",
+			"a/packs/x/2/00000000000000000050"}
+		for _, key := range keys {
+			if err := b.Create(t.Context(), key, bytes.NewReader([]byte("abc")), 3); err != nil {
+				t.Fatal(err)
+			}
 		}
-	}
-	got, err := ListPacks(t.Context(), b, "a", "x")
-	want := []PackObject{{keys[1], "x", 10, 60, 3}, {keys[0], "x", 2, 70, 3}, {keys[3], "x", 2, 1_800_000_000_000, 3}}
-	if err != nil || !reflect.DeepEqual(got, want) {
-		t.Errorf("listed %+v, %v", got, err)
-	}
+		got, err := ListPacks(t.Context(), b, "a", "x")
+		want := []PackObject{{keys[1], "x", 10, 60, 3}, {keys[0], "x", 2, 70, 3}, {keys[3], "x", 2, 1_800_000_000_000, 3}}
+		if err != nil || !reflect.DeepEqual(got, want) {
+			t.Errorf("listed %+v, %v", got, err)
+		}
+	})
 }
 
 // FuzzPack opens arbitrary footers and sections, with valid checksums where the fuzzer does not

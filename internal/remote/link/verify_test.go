@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -95,131 +96,143 @@ func compareLogs(t *testing.T, here, there *fakeLog, r Compared, known kafka.Off
 }
 
 func TestCompare(t *testing.T) {
-	for _, c := range []struct {
-		here, there string
-		compacted   bool
-		known       kafka.Offset
-		want        string
-	}{
-		{here: "a=1 - !b=2 c d=1", there: "a=1 - !b=2 c d=2"}, // the range ends at 4
-		{here: "a=1 b=2", there: "a=1 c=2", want: "offset 1: the keys differ"},
-		{here: "a=1 b=2", there: "a=1 c=2", known: 2},
-		{here: "a=1 b=", there: "a=1 b", want: "offset 1: the values differ"},
-		{here: "a=1 b=2", there: "a=1 !b=2", want: "offset 1: committed record here, aborted record at the source"},
-		{here: "a=1 - a=3", there: "a=1 a=2 a=3", want: "offset 1: only the source has a record"},
-		{here: "a=1 b=1 c=1 d=1", there: "a=1 b=1 c=1", want: "offset 3: only this cluster has a record"},
+	synctest.Test(t, func(t *testing.T) {
+		for _, c := range []struct {
+			here, there string
+			compacted   bool
+			known       kafka.Offset
+			want        string
+		}{
+			{here: "a=1 - !b=2 c d=1", there: "a=1 - !b=2 c d=2"}, // the range ends at 4
+			{here: "a=1 b=2", there: "a=1 c=2", want: "offset 1: the keys differ"},
+			{here: "a=1 b=2", there: "a=1 c=2", known: 2},
+			{here: "a=1 b=", there: "a=1 b", want: "offset 1: the values differ"},
+			{here: "a=1 b=2", there: "a=1 !b=2", want: "offset 1: committed record here, aborted record at the source"},
+			{here: "a=1 - a=3", there: "a=1 a=2 a=3", want: "offset 1: only the source has a record"},
+			{here: "a=1 b=1 c=1 d=1", there: "a=1 b=1 c=1", want: "offset 3: only this cluster has a record"},
 
-		{compacted: true, here: "a=1 - a=3 !b=1", there: "- a=2 a=3 -"},
-		{compacted: true, here: "a=1 a", there: "- -"},
-		{compacted: true, here: "a=1 b=1", there: "- b=1 - - - a=2"},
-		{compacted: true, here: "a=1 b=1", there: "- b=1 - - - !a=2", want: "offset 0: the key of this record has a value here, and none"},
-		{compacted: true, here: "a=1 -", there: "a=1 a", want: "offset 1: the key of this record has a value here, and none"},
-		{compacted: true, here: "- b=1", there: "a=1 b=1", want: "offset 0: the key of this record has a value at the source"},
-		{compacted: true, here: "a=1 -", there: "a=1 a=2", want: "offset 1: the key of this record has another last value"},
-		// The source has removed a value and its tombstone, which the copy never got.
-		{compacted: true, known: 1, here: "a=1 - b=1 c=1", there: "- - b=1 c=1", want: "offset 0: the key of this record has a value here"},
-	} {
-		r := compareLogs(t, logOf(c.here), logOf(c.there), Compared{To: 4, Compacted: c.compacted}, c.known)
-		if !strings.HasPrefix(r.Difference, c.want) || (r.Difference == "") != (c.want == "") {
-			t.Errorf("%+v: %q", c, r.Difference)
+			{compacted: true, here: "a=1 - a=3 !b=1", there: "- a=2 a=3 -"},
+			{compacted: true, here: "a=1 a", there: "- -"},
+			{compacted: true, here: "a=1 b=1", there: "- b=1 - - - a=2"},
+			{compacted: true, here: "a=1 b=1", there: "- b=1 - - - !a=2", want: "offset 0: the key of this record has a value here, and none"},
+			{compacted: true, here: "a=1 -", there: "a=1 a", want: "offset 1: the key of this record has a value here, and none"},
+			{compacted: true, here: "- b=1", there: "a=1 b=1", want: "offset 0: the key of this record has a value at the source"},
+			{compacted: true, here: "a=1 -", there: "a=1 a=2", want: "offset 1: the key of this record has another last value"},
+			// The source has removed a value and its tombstone, which the copy never got.
+			{compacted: true, known: 1, here: "a=1 - b=1 c=1", there: "- - b=1 c=1", want: "offset 0: the key of this record has a value here"},
+		} {
+			r := compareLogs(t, logOf(c.here), logOf(c.there), Compared{To: 4, Compacted: c.compacted}, c.known)
+			if !strings.HasPrefix(r.Difference, c.want) || (r.Difference == "") != (c.want == "") {
+				t.Errorf("%+v: %q", c, r.Difference)
+			}
 		}
-	}
+	})
 }
 
 func TestCompareAllFields(t *testing.T) {
-	hashes := map[string]bool{}
-	for want, change := range map[string]func(*record.Record){
-		"timestamp": func(r *record.Record) { r.Timestamp++ },
-		"headers":   func(r *record.Record) { r.Headers = []record.Header{{}} },
-		"keys":      func(r *record.Record) { r.Key = nil },
-		"values":    func(r *record.Record) { r.Value = make([]byte, 3*cursorBytes) },
-	} {
-		other := logOf("=1")
-		change(&other.records[0])
-		if r := compareLogs(t, logOf("=1"), other, Compared{To: 1}, 0); !strings.Contains(r.Difference, want) {
-			t.Errorf("other %s: %q", want, r.Difference)
+	synctest.Test(t, func(t *testing.T) {
+		hashes := map[string]bool{}
+		for want, change := range map[string]func(*record.Record){
+			"timestamp": func(r *record.Record) { r.Timestamp++ },
+			"headers":   func(r *record.Record) { r.Headers = []record.Header{{}} },
+			"keys":      func(r *record.Record) { r.Key = nil },
+			"values":    func(r *record.Record) { r.Value = make([]byte, 3*cursorBytes) },
+		} {
+			other := logOf("=1")
+			change(&other.records[0])
+			if r := compareLogs(t, logOf("=1"), other, Compared{To: 1}, 0); !strings.Contains(r.Difference, want) {
+				t.Errorf("other %s: %q", want, r.Difference)
+			}
+			hashes[compareLogs(t, other, other, Compared{To: 1}, 0).Hash] = true
 		}
-		hashes[compareLogs(t, other, other, Compared{To: 1}, 0).Hash] = true
-	}
-	if len(hashes) != 4 {
-		t.Errorf("4 records have %d hashes", len(hashes))
-	}
+		if len(hashes) != 4 {
+			t.Errorf("4 records have %d hashes", len(hashes))
+		}
+	})
 }
 
 // Retention that passes a cursor is no difference, and the result says where the comparison began.
 func TestCompareWhileRetentionDeletes(t *testing.T) {
-	const text = "a=1 b=1 c=1 d=1 e=1 f=1 g=1"
-	there, asked := logOf(text), 0
-	there.unknown = 1 // which must not pass for an offset
-	there.asked = func() {
-		if asked++; asked == 2 {
-			there.start = 5
+	synctest.Test(t, func(t *testing.T) {
+		const text = "a=1 b=1 c=1 d=1 e=1 f=1 g=1"
+		there, asked := logOf(text), 0
+		there.unknown = 1 // which must not pass for an offset
+		there.asked = func() {
+			if asked++; asked == 2 {
+				there.start = 5
+			}
 		}
-	}
-	if r := compareLogs(t, logOf(text), there, Compared{To: 7}, 0); r.Difference != "" || r.From != 5 {
-		t.Errorf("%+v", r)
-	}
+		if r := compareLogs(t, logOf(text), there, Compared{To: 7}, 0); r.Difference != "" || r.From != 5 {
+			t.Errorf("%+v", r)
+		}
+	})
 }
 
 // Random logs differ by key exactly if their last values do, however few keys fit into a pass.
 func TestCompareKeysInPasses(t *testing.T) {
-	const records = 60
-	differ := 0
-	for seed := range uint64(200) {
-		rng := rand.New(rand.NewPCG(seed, 1))
-		var logs [2]fakeLog
-		last := [2]map[string]kafka.Offset{{}, {}}
-		for at := range kafka.Offset(records) {
-			r := record.Record{Offset: at, Key: fmt.Append(nil, rng.IntN(12)), Value: [][]byte{nil, {1}, {2}}[rng.IntN(3)]}
-			for i := range logs {
-				if rng.IntN(30) == 0 {
-					continue
-				}
-				if logs[i].records, last[i][string(r.Key)] = append(logs[i].records, r), at; r.Value == nil {
-					delete(last[i], string(r.Key))
+	synctest.Test(t, func(t *testing.T) {
+		const records = 60
+		differ := 0
+		for seed := range uint64(200) {
+			rng := rand.New(rand.NewPCG(seed, 1))
+			var logs [2]fakeLog
+			last := [2]map[string]kafka.Offset{{}, {}}
+			for at := range kafka.Offset(records) {
+				r := record.Record{Offset: at, Key: fmt.Append(nil, rng.IntN(12)), Value: [][]byte{nil, {1}, {2}}[rng.IntN(3)]}
+				for i := range logs {
+					if rng.IntN(30) == 0 {
+						continue
+					}
+					if logs[i].records, last[i][string(r.Key)] = append(logs[i].records, r), at; r.Value == nil {
+						delete(last[i], string(r.Key))
+					}
 				}
 			}
+			keys := &lastValues{seed: maphash.MakeSeed(), keysMax: 2 + rng.IntN(12), later: []keyShare{{}}}
+			err := keys.compare(t.Context(), logs[0].side("here"), logs[1].side("there"), &Compared{To: records, Compacted: true})
+			if equal := maps.Equal(last[0], last[1]); equal != (err == nil) {
+				t.Errorf("seed %d: %v, but the last values are %v", seed, err, last)
+			} else if !equal {
+				differ++
+			}
 		}
-		keys := &lastValues{seed: maphash.MakeSeed(), keysMax: 2 + rng.IntN(12), later: []keyShare{{}}}
-		err := keys.compare(t.Context(), logs[0].side("here"), logs[1].side("there"), &Compared{To: records, Compacted: true})
-		if equal := maps.Equal(last[0], last[1]); equal != (err == nil) {
-			t.Errorf("seed %d: %v, but the last values are %v", seed, err, last)
-		} else if !equal {
-			differ++
+		if differ < 20 || differ > 180 {
+			t.Errorf("%d of 200 pairs differ; the test needs both kinds", differ)
 		}
-	}
-	if differ < 20 || differ > 180 {
-		t.Errorf("%d of 200 pairs differ; the test needs both kinds", differ)
-	}
+	})
 }
 
 // While producers wait, a gap does not lead to a pass over the whole partition.
 func TestCompareOnlyNewRecords(t *testing.T) {
-	for there, want := range map[string]string{"a=2 - - b=2": "", "a=2 - b=3 b=2": "offset 2: the values differ", "a=2 - b=1 -": "offset 3: the key"} {
-		r := Compared{To: 4, Compacted: true}
-		if err := compare(t.Context(), logOf("a=1 - b=1 b=2").side("here"), logOf(there).side("there"), &r, 1, nothing); err != nil {
-			t.Fatal(err)
+	synctest.Test(t, func(t *testing.T) {
+		for there, want := range map[string]string{"a=2 - - b=2": "", "a=2 - b=3 b=2": "offset 2: the values differ", "a=2 - b=1 -": "offset 3: the key"} {
+			r := Compared{To: 4, Compacted: true}
+			if err := compare(t.Context(), logOf("a=1 - b=1 b=2").side("here"), logOf(there).side("there"), &r, 1, nothing); err != nil {
+				t.Fatal(err)
+			}
+			if r.From != 1 || !strings.HasPrefix(r.Difference, want) || (r.Difference == "") != (want == "") {
+				t.Errorf("%s: %+v", there, r)
+			}
 		}
-		if r.From != 1 || !strings.HasPrefix(r.Difference, want) || (r.Difference == "") != (want == "") {
-			t.Errorf("%s: %+v", there, r)
-		}
-	}
+	})
 }
 
 // A source beyond its quota returns no records, which is no gap.
 func TestCursorWaitsForAQuota(t *testing.T) {
-	log, throttled := logOf("a=1"), 0
-	s := log.side("the source")
-	s.call = func(ctx context.Context, node kafka.BrokerID, req kmsg.Request) (kmsg.Response, error) {
-		resp, err := log.call(ctx, node, req)
-		if throttled++; throttled <= 4 {
-			fetch := resp.(*kmsg.FetchResponse)
-			fetch.ThrottleMillis, fetch.Topics[0].Partitions[0].RecordBatches = 1, nil
+	synctest.Test(t, func(t *testing.T) {
+		log, throttled := logOf("a=1"), 0
+		s := log.side("the source")
+		s.call = func(ctx context.Context, node kafka.BrokerID, req kmsg.Request) (kmsg.Response, error) {
+			resp, err := log.call(ctx, node, req)
+			if throttled++; throttled <= 4 {
+				fetch := resp.(*kmsg.FetchResponse)
+				fetch.ThrottleMillis, fetch.Topics[0].Partitions[0].RecordBatches = 1, nil
+			}
+			return resp, err
 		}
-		return resp, err
-	}
-	c := cursor{side: s, to: 1, compacted: true}
-	if err := c.advance(t.Context()); err != nil || !c.ok {
-		t.Errorf("the cursor has passed the record: %v", err)
-	}
+		c := cursor{side: s, to: 1, compacted: true}
+		if err := c.advance(t.Context()); err != nil || !c.ok {
+			t.Errorf("the cursor has passed the record: %v", err)
+		}
+	})
 }

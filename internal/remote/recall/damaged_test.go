@@ -20,65 +20,69 @@ import (
 // TestDamagedObjects checks that nothing damaged is served, and that the client gets an error that
 // does not reset it.
 func TestDamagedObjects(t *testing.T) {
-	for seed := range testkit.Seeds(t, 5, 2) {
-		r := rand.New(rand.NewPCG(seed, 1))
-		h := newHistory(t, orders, nil)
-		h.add(20, 1000, 0, nil)
-		h.upload()
-		o := h.objects[0]
-		f, err := h.disk.OpenReadWrite("/bucket/" + o.Key)
-		must(t, err)
-		at := r.Int64N(o.Size)
-		var b [1]byte
-		_, err = f.ReadAt(b[:], at)
-		must(t, err)
-		b[0] ^= 1 << r.IntN(8)
-		_, err = f.WriteAt(b[:], at)
-		must(t, err)
-		must(t, f.Close())
-		if _, _, err := h.read(h.query(0, 1<<20)); !errors.Is(err, kafka.ErrCorruptMessage) {
-			t.Errorf("seed %d: the read of an object with a changed byte at %d: %v", seed, at, err)
+	synctest.Test(t, func(t *testing.T) {
+		for seed := range testkit.Seeds(t, 5, 2) {
+			r := rand.New(rand.NewPCG(seed, 1))
+			h := newHistory(t, orders, nil)
+			h.add(20, 1000, 0, nil)
+			h.upload()
+			o := h.objects[0]
+			f, err := h.disk.OpenReadWrite("/bucket/" + o.Key)
+			must(t, err)
+			at := r.Int64N(o.Size)
+			var b [1]byte
+			_, err = f.ReadAt(b[:], at)
+			must(t, err)
+			b[0] ^= 1 << r.IntN(8)
+			_, err = f.WriteAt(b[:], at)
+			must(t, err)
+			must(t, f.Close())
+			if _, _, err := h.read(h.query(0, 1<<20)); !errors.Is(err, kafka.ErrCorruptMessage) {
+				t.Errorf("seed %d: the read of an object with a changed byte at %d: %v", seed, at, err)
+			}
 		}
-	}
+	})
 }
 
 // TestDamagedPart checks that a consumer of a large object gets all records before a damaged part,
 // and then an error.
 func TestDamagedPart(t *testing.T) {
-	for seed := range testkit.Seeds(t, 5, 2) {
-		r := rand.New(rand.NewPCG(seed, 2))
-		h := newHistory(t, orders, nil)
-		h.add(60, 50_000, 0, nil)
-		h.upload()
-		o := h.objects[0]
-		f, err := h.disk.OpenReadWrite("/bucket/" + o.Key)
-		must(t, err)
-		damaged := r.Int64N(o.Bytes)
-		var b [1]byte
-		_, err = f.ReadAt(b[:], damaged)
-		must(t, err)
-		b[0] ^= 1 << r.IntN(8)
-		_, err = f.WriteAt(b[:], damaged)
-		must(t, err)
-		must(t, f.Close())
-		read := int64(0)
-		for at := kafka.Offset(0); ; {
-			got, res, err := h.read(h.query(at, 1<<20))
-			if errors.Is(err, kafka.ErrCorruptMessage) {
-				break
-			}
+	synctest.Test(t, func(t *testing.T) {
+		for seed := range testkit.Seeds(t, 5, 2) {
+			r := rand.New(rand.NewPCG(seed, 2))
+			h := newHistory(t, orders, nil)
+			h.add(60, 50_000, 0, nil)
+			h.upload()
+			o := h.objects[0]
+			f, err := h.disk.OpenReadWrite("/bucket/" + o.Key)
 			must(t, err)
-			want, _, err := h.log.ReadCopy(nil, at, len(got), h.tier.End, true)
+			damaged := r.Int64N(o.Bytes)
+			var b [1]byte
+			_, err = f.ReadAt(b[:], damaged)
 			must(t, err)
-			if read += int64(len(got)); !bytes.Equal(got, want) || read > damaged {
-				t.Fatalf("seed %d: wrong records from offset %d on", seed, at)
+			b[0] ^= 1 << r.IntN(8)
+			_, err = f.WriteAt(b[:], damaged)
+			must(t, err)
+			must(t, f.Close())
+			read := int64(0)
+			for at := kafka.Offset(0); ; {
+				got, res, err := h.read(h.query(at, 1<<20))
+				if errors.Is(err, kafka.ErrCorruptMessage) {
+					break
+				}
+				must(t, err)
+				want, _, err := h.log.ReadCopy(nil, at, len(got), h.tier.End, true)
+				must(t, err)
+				if read += int64(len(got)); !bytes.Equal(got, want) || read > damaged {
+					t.Fatalf("seed %d: wrong records from offset %d on", seed, at)
+				}
+				at = res.Next
 			}
-			at = res.Next
+			if damaged-read > partBytes {
+				t.Errorf("seed %d: %d bytes were read, the damage is at %d", seed, read, damaged)
+			}
 		}
-		if damaged-read > partBytes {
-			t.Errorf("seed %d: %d bytes were read, the damage is at %d", seed, read, damaged)
-		}
-	}
+	})
 }
 
 // wrongContent is a bucket whose next reads return zeros.
@@ -142,26 +146,30 @@ func TestOutage(t *testing.T) {
 }
 
 func TestMissingObject(t *testing.T) {
-	h := newHistory(t, orders, nil)
-	h.add(20, 1000, 0, nil)
-	h.upload()
-	must(t, h.bucket.Delete(t.Context(), h.objects[0].Key))
-	if _, _, err := h.read(h.query(0, 1<<20)); !errors.Is(err, kafka.ErrKafkaStorageError) {
-		t.Errorf("read of a missing object: %v", err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		h := newHistory(t, orders, nil)
+		h.add(20, 1000, 0, nil)
+		h.upload()
+		must(t, h.bucket.Delete(t.Context(), h.objects[0].Key))
+		if _, _, err := h.read(h.query(0, 1<<20)); !errors.Is(err, kafka.ErrKafkaStorageError) {
+			t.Errorf("read of a missing object: %v", err)
+		}
+	})
 }
 
 // TestOtherTopic checks that a topic with the same partition and offsets as a deleted one does not
 // get its records from the cache.
 func TestOtherTopic(t *testing.T) {
-	old := newHistory(t, orders, nil)
-	old.add(20, 1000, 0, nil)
-	old.upload()
-	old.readAll(0, func() int { return 1 << 20 })
-	again := newHistory(t, kafka.TopicPartition{Topic: kafka.TopicID{2}, Partition: orders.Partition}, old.disk)
-	again.stopReader()
-	again.reader = old.reader
-	again.add(20, 1000, 0, nil)
-	again.upload()
-	again.readAll(0, func() int { return 1 << 20 })
+	synctest.Test(t, func(t *testing.T) {
+		old := newHistory(t, orders, nil)
+		old.add(20, 1000, 0, nil)
+		old.upload()
+		old.readAll(0, func() int { return 1 << 20 })
+		again := newHistory(t, kafka.TopicPartition{Topic: kafka.TopicID{2}, Partition: orders.Partition}, old.disk)
+		again.stopReader()
+		again.reader = old.reader
+		again.add(20, 1000, 0, nil)
+		again.upload()
+		again.readAll(0, func() int { return 1 << 20 })
+	})
 }

@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"chronik/internal/base/clock"
@@ -192,69 +193,75 @@ var orders = kafka.TopicPartition{Topic: kafka.TopicID{1}, Partition: 3}
 // TestReadEverything reads small and large objects from any offset on with any limit, also with a
 // cache that is too small.
 func TestReadEverything(t *testing.T) {
-	for seed := range testkit.Seeds(t, 25, 5) {
-		r := rand.New(rand.NewPCG(seed, 0))
-		h := newHistory(t, orders, nil)
-		for epoch := range 1 + r.IntN(4) {
-			h.add(1+r.IntN(300), r.IntN(1<<r.IntN(18)), kafka.LeaderEpoch(epoch), nil)
-			h.upload()
+	synctest.Test(t, func(t *testing.T) {
+		for seed := range testkit.Seeds(t, 25, 5) {
+			r := rand.New(rand.NewPCG(seed, 0))
+			h := newHistory(t, orders, nil)
+			for epoch := range 1 + r.IntN(4) {
+				h.add(1+r.IntN(300), r.IntN(1<<r.IntN(18)), kafka.LeaderEpoch(epoch), nil)
+				h.upload()
+			}
+			if r.IntN(3) == 0 {
+				h.reader.cache.least, h.config.BucketCacheBytes = 1<<r.IntN(20), 0
+			}
+			for range 3 {
+				h.readAll(kafka.Offset(r.Int64N(int64(h.tier.End))), func() int { return r.IntN(1 << r.IntN(23)) })
+			}
 		}
-		if r.IntN(3) == 0 {
-			h.reader.cache.least, h.config.BucketCacheBytes = 1<<r.IntN(20), 0
-		}
-		for range 3 {
-			h.readAll(kafka.Offset(r.Int64N(int64(h.tier.End))), func() int { return r.IntN(1 << r.IntN(23)) })
-		}
-	}
+	})
 }
 
 // TestSequentialRead checks that consumers that read together download everything once, in few
 // requests.
 func TestSequentialRead(t *testing.T) {
-	h := newHistory(t, orders, nil)
-	for range 2 { // all of it stays in memory, so that a reader may be late
-		h.add(180, 50_000, 0, nil)
-		h.upload()
-	}
-	counted := &countedDownloads{Bucket: h.reader.o.Bucket}
-	h.reader.o.Bucket = counted
-	var readers sync.WaitGroup
-	for range 4 {
-		readers.Go(func() { h.readAll(0, func() int { return 1 << 20 }) })
-	}
-	readers.Wait()
-	size := int64(0)
-	for _, o := range h.objects {
-		size += o.Bytes
-	}
-	if n := h.reader.downloads.bytes.Load(); n != size {
-		t.Errorf("downloaded %d bytes of %d", n, size)
-	}
-	if n := counted.requests.Load(); n > size/bucket.PartSize+8 {
-		t.Errorf("%d requests for %d bytes", n, size)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		h := newHistory(t, orders, nil)
+		for range 2 { // all of it stays in memory, so that a reader may be late
+			h.add(180, 50_000, 0, nil)
+			h.upload()
+		}
+		counted := &countedDownloads{Bucket: h.reader.o.Bucket}
+		h.reader.o.Bucket = counted
+		var readers sync.WaitGroup
+		for range 4 {
+			readers.Go(func() { h.readAll(0, func() int { return 1 << 20 }) })
+		}
+		readers.Wait()
+		size := int64(0)
+		for _, o := range h.objects {
+			size += o.Bytes
+		}
+		if n := h.reader.downloads.bytes.Load(); n != size {
+			t.Errorf("downloaded %d bytes of %d", n, size)
+		}
+		if n := counted.requests.Load(); n > size/bucket.PartSize+8 {
+			t.Errorf("%d requests for %d bytes", n, size)
+		}
+	})
 }
 
 // TestDistantStore checks that a reader which has to wait for a distant store gets more downloads
 // at a time.
 func TestDistantStore(t *testing.T) {
-	h := newHistory(t, orders, nil)
-	h.add(1000, 50_000, 0, nil)
-	h.upload()
-	d := h.reader.downloads
-	counted := &countedDownloads{Bucket: h.from(&objectStore{delay: 30 * time.Millisecond})}
-	counted.delay = func(key string, offset int64) { // until the reader waits
-		for name, waited := fmt.Sprintf("%s@%d", key, offset/bucket.PartSize), false; !waited; time.Sleep(time.Millisecond) {
-			d.mu.Lock()
-			waited = d.mu.jobs[name].wanted
-			d.mu.Unlock()
+	synctest.Test(t, func(t *testing.T) {
+		h := newHistory(t, orders, nil)
+		h.add(1000, 50_000, 0, nil)
+		h.upload()
+		d := h.reader.downloads
+		counted := &countedDownloads{Bucket: h.from(&objectStore{delay: 30 * time.Millisecond})}
+		counted.delay = func(key string, offset int64) { // until the reader waits
+			for name, waited := fmt.Sprintf("%s@%d", key, offset/bucket.PartSize), false; !waited; time.Sleep(time.Millisecond) {
+				d.mu.Lock()
+				waited = d.mu.jobs[name].wanted
+				d.mu.Unlock()
+			}
 		}
-	}
-	h.reader.o.Bucket = counted
-	h.readAll(0, func() int { return 1 << 20 })
-	if n := counted.most.Load(); n < 3 {
-		t.Errorf("at most %d downloads at a time", n)
-	}
+		h.reader.o.Bucket = counted
+		h.readAll(0, func() int { return 1 << 20 })
+		if n := counted.most.Load(); n < 3 {
+			t.Errorf("at most %d downloads at a time", n)
+		}
+	})
 }
 
 // countedDownloads counts the requests.
@@ -282,187 +289,203 @@ func (c *countedDownloads) ReadAt(ctx context.Context, key string, p []byte, off
 
 // TestDownloadContinues checks that a read which nobody waits for is there for the next attempt.
 func TestDownloadContinues(t *testing.T) {
-	h := newHistory(t, orders, nil)
-	h.add(10, 100, 0, nil)
-	h.upload()
-	var slow atomic.Int32
-	h.disk.Add(vfstest.Rule{Path: ".segment", Op: vfstest.OpRead, Hook: func(vfstest.Operation, string) { slow.Add(1); time.Sleep(50 * time.Millisecond) }})
-	testkit.Eventually(t, "a client that never waits gets the records", func() bool {
-		res, err := h.reader.Read(h.query(0, 1000))
-		must(t, err)
-		defer res.Records.Release()
-		return res.Records.Len() > 0
+	synctest.Test(t, func(t *testing.T) {
+		h := newHistory(t, orders, nil)
+		h.add(10, 100, 0, nil)
+		h.upload()
+		var slow atomic.Int32
+		h.disk.Add(vfstest.Rule{Path: ".segment", Op: vfstest.OpRead, Hook: func(vfstest.Operation, string) { slow.Add(1); time.Sleep(50 * time.Millisecond) }})
+		testkit.Eventually(t, "a client that never waits gets the records", func() bool {
+			res, err := h.reader.Read(h.query(0, 1000))
+			must(t, err)
+			defer res.Records.Release()
+			return res.Records.Len() > 0
+		})
+		if slow.Load() != 1 {
+			t.Errorf("%d downloads", slow.Load())
+		}
 	})
-	if slow.Load() != 1 {
-		t.Errorf("%d downloads", slow.Load())
-	}
 }
 
 // TestBucketAway checks that readers wait while the bucket does not answer, and continue
 // afterwards.
 func TestBucketAway(t *testing.T) {
-	h := newHistory(t, orders, nil)
-	h.add(10, 100, 0, nil)
-	h.upload()
-	h.disk.Add(vfstest.Rule{Path: "/bucket", Err: syscall.EIO})
-	for deadline := time.Now().Add(2 * time.Second); time.Now().Before(deadline); time.Sleep(10 * time.Millisecond) {
-		if res, err := h.reader.Read(h.query(0, 1000)); err != nil || !res.Pending {
-			t.Fatalf("while the bucket was away: %+v, %v", res, err)
+	synctest.Test(t, func(t *testing.T) {
+		h := newHistory(t, orders, nil)
+		h.add(10, 100, 0, nil)
+		h.upload()
+		h.disk.Add(vfstest.Rule{Path: "/bucket", Err: syscall.EIO})
+		for deadline := time.Now().Add(2 * time.Second); time.Now().Before(deadline); time.Sleep(10 * time.Millisecond) {
+			if res, err := h.reader.Read(h.query(0, 1000)); err != nil || !res.Pending {
+				t.Fatalf("while the bucket was away: %+v, %v", res, err)
+			}
 		}
-	}
-	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
-	defer cancel()
-	if _, _, err := h.reader.OffsetForTimestamp(ctx, h.remote(), 1, 0, h.tier.End); !errors.Is(err, kafka.ErrRequestTimedOut) {
-		t.Errorf("search while the bucket was away: %v", err)
-	}
-	h.disk.Clear()
-	h.readAll(0, func() int { return 1 << 20 })
+		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
+		defer cancel()
+		if _, _, err := h.reader.OffsetForTimestamp(ctx, h.remote(), 1, 0, h.tier.End); !errors.Is(err, kafka.ErrRequestTimedOut) {
+			t.Errorf("search while the bucket was away: %v", err)
+		}
+		h.disk.Clear()
+		h.readAll(0, func() int { return 1 << 20 })
+	})
 }
 
 // TestAborted checks that each read has the aborted transactions of its records, also if they end
 // in a later object.
 func TestAborted(t *testing.T) {
-	h := newHistory(t, orders, nil)
-	txn := func(b *record.Builder) { b.ProducerID, b.Transactional, b.BaseSequence = 7, true, 0 }
-	h.add(4, 10, 0, nil)
-	first := h.log.LogEnd()
-	h.add(1, 10, 0, txn)
-	h.add(4, 10, 0, nil)
-	middle := h.log.LogEnd()
-	h.add(4, 10, 0, nil)
-	_, err := h.log.Append(record.AppendEndTransaction(nil, 7, 0, record.EndTransaction{}, 1), 0, record.FromCoordinator)
-	must(t, err)
-	end := h.log.LogEnd()
-	h.add(4, 10, 0, nil)
-	h.log.OnHighWatermark(h.log.LogEnd())
-	h.upload()
-	for _, q := range []struct {
-		from     kafka.Offset
-		maxBytes int
-		want     bool
-	}{{0, 1, false}, {0, 1 << 20, true}, {first, 1, true}, {middle, 1, true}, {end, 1 << 20, false}} {
-		_, res, err := h.read(h.query(q.from, q.maxBytes))
+	synctest.Test(t, func(t *testing.T) {
+		h := newHistory(t, orders, nil)
+		txn := func(b *record.Builder) { b.ProducerID, b.Transactional, b.BaseSequence = 7, true, 0 }
+		h.add(4, 10, 0, nil)
+		first := h.log.LogEnd()
+		h.add(1, 10, 0, txn)
+		h.add(4, 10, 0, nil)
+		middle := h.log.LogEnd()
+		h.add(4, 10, 0, nil)
+		_, err := h.log.Append(record.AppendEndTransaction(nil, 7, 0, record.EndTransaction{}, 1), 0, record.FromCoordinator)
 		must(t, err)
-		if got := len(res.Aborted) == 1 && res.Aborted[0].FirstOffset == first; got != q.want {
-			t.Errorf("a read of %d bytes from offset %d has the aborted transactions %v", q.maxBytes, q.from, res.Aborted)
+		end := h.log.LogEnd()
+		h.add(4, 10, 0, nil)
+		h.log.OnHighWatermark(h.log.LogEnd())
+		h.upload()
+		for _, q := range []struct {
+			from     kafka.Offset
+			maxBytes int
+			want     bool
+		}{{0, 1, false}, {0, 1 << 20, true}, {first, 1, true}, {middle, 1, true}, {end, 1 << 20, false}} {
+			_, res, err := h.read(h.query(q.from, q.maxBytes))
+			must(t, err)
+			if got := len(res.Aborted) == 1 && res.Aborted[0].FirstOffset == first; got != q.want {
+				t.Errorf("a read of %d bytes from offset %d has the aborted transactions %v", q.maxBytes, q.from, res.Aborted)
+			}
 		}
-	}
+	})
 }
 
 // A read finds the aborted transactions of its records without the other objects.
 func TestAbortedNeedsOneObject(t *testing.T) {
-	h := newHistory(t, orders, nil)
-	h.add(1, 10, 0, func(b *record.Builder) { b.ProducerID, b.Transactional, b.BaseSequence = 7, true, 0 })
-	for range 20 {
-		h.add(1, 10, 0, nil)
-	}
-	_, err := h.log.Append(record.AppendEndTransaction(nil, 7, 0, record.EndTransaction{}, 1), 0, record.FromCoordinator)
-	must(t, err)
-	h.log.OnHighWatermark(h.log.LogEnd())
-	h.upload()
-	for range 10 {
-		h.add(1, 10, 0, nil)
+	synctest.Test(t, func(t *testing.T) {
+		h := newHistory(t, orders, nil)
+		h.add(1, 10, 0, func(b *record.Builder) { b.ProducerID, b.Transactional, b.BaseSequence = 7, true, 0 })
+		for range 20 {
+			h.add(1, 10, 0, nil)
+		}
+		_, err := h.log.Append(record.AppendEndTransaction(nil, 7, 0, record.EndTransaction{}, 1), 0, record.FromCoordinator)
+		must(t, err)
 		h.log.OnHighWatermark(h.log.LogEnd())
 		h.upload()
-	}
-	for _, o := range h.objects[1:] {
-		must(t, h.bucket.Delete(t.Context(), o.Key))
-	}
-	if _, res, err := h.read(h.query(0, 1)); err != nil || len(res.Aborted) != 1 {
-		t.Errorf("aborted transactions %v, %v", res.Aborted, err)
-	}
+		for range 10 {
+			h.add(1, 10, 0, nil)
+			h.log.OnHighWatermark(h.log.LogEnd())
+			h.upload()
+		}
+		for _, o := range h.objects[1:] {
+			must(t, h.bucket.Delete(t.Context(), o.Key))
+		}
+		if _, res, err := h.read(h.query(0, 1)); err != nil || len(res.Aborted) != 1 {
+			t.Errorf("aborted transactions %v, %v", res.Aborted, err)
+		}
+	})
 }
 
 // TestSearches compares searches by time, and the leader epochs, with those of the log.
 func TestSearches(t *testing.T) {
-	h := newHistory(t, orders, nil)
-	for epoch := range kafka.LeaderEpoch(4) {
-		h.add(50, 20_000, 2*epoch, nil)
-		h.upload()
-		h.add(50, 10, 2*epoch+1, nil)
-		h.upload()
-	}
-	end := h.tier.End
-	for millis := int64(-1); millis < 1000*int64(end)+2000; millis += 7777 {
-		want, wantOK, err := h.log.OffsetForTimestamp(millis, end)
+	synctest.Test(t, func(t *testing.T) {
+		h := newHistory(t, orders, nil)
+		for epoch := range kafka.LeaderEpoch(4) {
+			h.add(50, 20_000, 2*epoch, nil)
+			h.upload()
+			h.add(50, 10, 2*epoch+1, nil)
+			h.upload()
+		}
+		end := h.tier.End
+		for millis := int64(-1); millis < 1000*int64(end)+2000; millis += 7777 {
+			want, wantOK, err := h.log.OffsetForTimestamp(millis, end)
+			must(t, err)
+			got, ok, err := h.reader.OffsetForTimestamp(t.Context(), h.remote(), millis, 0, end)
+			if err != nil || ok != wantOK || got != want {
+				t.Errorf("timestamp %d: found %+v, %v, %v; the log has %+v, %v", millis, got, ok, err, want, wantOK)
+			}
+		}
+		want, _, err := h.log.MaxTimestamp()
 		must(t, err)
-		got, ok, err := h.reader.OffsetForTimestamp(t.Context(), h.remote(), millis, 0, end)
-		if err != nil || ok != wantOK || got != want {
-			t.Errorf("timestamp %d: found %+v, %v, %v; the log has %+v, %v", millis, got, ok, err, want, wantOK)
+		if got, ok, err := h.reader.OffsetForTimestamp(t.Context(), h.remote(), replica.TimestampMax, 0, end); err != nil || !ok || got != want {
+			t.Errorf("the largest timestamp: found %+v, %v, %v; the log has %+v", got, ok, err, want)
 		}
-	}
-	want, _, err := h.log.MaxTimestamp()
-	must(t, err)
-	if got, ok, err := h.reader.OffsetForTimestamp(t.Context(), h.remote(), replica.TimestampMax, 0, end); err != nil || !ok || got != want {
-		t.Errorf("the largest timestamp: found %+v, %v, %v; the log has %+v", got, ok, err, want)
-	}
-	for offset := range end {
-		if got, err := h.reader.EpochAt(t.Context(), h.remote(), offset); err != nil || got != h.log.EpochForOffset(offset) {
-			t.Errorf("offset %d has the leader epoch %d, %v; the log has %d", offset, got, err, h.log.EpochForOffset(offset))
+		for offset := range end {
+			if got, err := h.reader.EpochAt(t.Context(), h.remote(), offset); err != nil || got != h.log.EpochForOffset(offset) {
+				t.Errorf("offset %d has the leader epoch %d, %v; the log has %d", offset, got, err, h.log.EpochForOffset(offset))
+			}
 		}
-	}
-	epochs, err := h.reader.Epochs(t.Context(), h.remote())
-	if want := h.log.EpochsIn(0, end); err != nil || fmt.Sprint(epochs) != fmt.Sprint(want) {
-		t.Errorf("leader epochs %v, %v; the log has %v", epochs, err, want)
-	}
+		epochs, err := h.reader.Epochs(t.Context(), h.remote())
+		if want := h.log.EpochsIn(0, end); err != nil || fmt.Sprint(epochs) != fmt.Sprint(want) {
+			t.Errorf("leader epochs %v, %v; the log has %v", epochs, err, want)
+		}
+	})
 }
 
 // TestSearchWithoutWaiting checks that a search by time whose context has ended says what the
 // manifest knows, and sends no request.
 func TestSearchWithoutWaiting(t *testing.T) {
-	h := newHistory(t, orders, nil)
-	h.add(20, 1000, 0, nil)
-	h.upload()
-	counted := &countedDownloads{Bucket: h.reader.o.Bucket}
-	h.reader.o.Bucket = counted
-	h.readAll(0, func() int { return 1 << 20 })
-	before := counted.requests.Load()
-	ended, cancel := context.WithCancel(t.Context())
-	cancel()
-	if _, found, err := h.reader.OffsetForTimestamp(ended, h.remote(), 1000*int64(h.tier.End), 0, h.tier.End); found || err != nil {
-		t.Errorf("a time after all records: found %v, %v", found, err)
-	}
-	for range 30 {
-		if _, _, err := h.reader.OffsetForTimestamp(ended, h.remote(), 0, 0, h.tier.End); !errors.Is(err, kafka.ErrRequestTimedOut) || counted.requests.Load() > before {
-			t.Fatalf("%v after %d requests", err, counted.requests.Load()-before)
+	synctest.Test(t, func(t *testing.T) {
+		h := newHistory(t, orders, nil)
+		h.add(20, 1000, 0, nil)
+		h.upload()
+		counted := &countedDownloads{Bucket: h.reader.o.Bucket}
+		h.reader.o.Bucket = counted
+		h.readAll(0, func() int { return 1 << 20 })
+		before := counted.requests.Load()
+		ended, cancel := context.WithCancel(t.Context())
+		cancel()
+		if _, found, err := h.reader.OffsetForTimestamp(ended, h.remote(), 1000*int64(h.tier.End), 0, h.tier.End); found || err != nil {
+			t.Errorf("a time after all records: found %v, %v", found, err)
 		}
-	}
+		for range 30 {
+			if _, _, err := h.reader.OffsetForTimestamp(ended, h.remote(), 0, 0, h.tier.End); !errors.Is(err, kafka.ErrRequestTimedOut) || counted.requests.Load() > before {
+				t.Fatalf("%v after %d requests", err, counted.requests.Load()-before)
+			}
+		}
+	})
 }
 
 // TestUploadsWhileReading checks that a new manifest is loaded only by those who need it.
 func TestUploadsWhileReading(t *testing.T) {
-	h := newHistory(t, orders, nil)
-	h.add(20, 1000, 0, nil)
-	h.upload()
-	h.readAll(0, func() int { return 1 << 20 })
-	manifests := 0
-	h.disk.Add(vfstest.Rule{Path: ".manifest", Op: vfstest.OpOpen, Hook: func(vfstest.Operation, string) { manifests++ }})
-	middle := h.tier.End
-	for range 3 {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHistory(t, orders, nil)
 		h.add(20, 1000, 0, nil)
 		h.upload()
-	}
-	uploads := manifests
-	_, _, err := h.read(h.query(0, 1000))
-	must(t, err)
-	if manifests > uploads {
-		t.Errorf("a read of an old offset loaded %d manifests", manifests-uploads)
-	}
-	h.readAll(middle, func() int { return 1 << 20 })
+		h.readAll(0, func() int { return 1 << 20 })
+		manifests := 0
+		h.disk.Add(vfstest.Rule{Path: ".manifest", Op: vfstest.OpOpen, Hook: func(vfstest.Operation, string) { manifests++ }})
+		middle := h.tier.End
+		for range 3 {
+			h.add(20, 1000, 0, nil)
+			h.upload()
+		}
+		uploads := manifests
+		_, _, err := h.read(h.query(0, 1000))
+		must(t, err)
+		if manifests > uploads {
+			t.Errorf("a read of an old offset loaded %d manifests", manifests-uploads)
+		}
+		h.readAll(middle, func() int { return 1 << 20 })
+	})
 }
 
 // TestRate checks remote.log.manager.fetch.max.bytes.per.second.
 func TestRate(t *testing.T) {
-	h := newHistory(t, orders, nil)
-	for range 3 {
-		h.add(10, 10_000, 0, nil)
-		h.upload()
-	}
-	h.config.RemoteFetchBytesPerSecond = 2_000_000
-	began := time.Now()
-	h.readAll(0, func() int { return 1 << 20 })
-	size := h.objects[0].Size + h.objects[1].Size
-	if least := time.Duration(size) * time.Second / 2_000_000; time.Since(began) < least {
-		t.Errorf("read in %v, want at least %v", time.Since(began), least)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		h := newHistory(t, orders, nil)
+		for range 3 {
+			h.add(10, 10_000, 0, nil)
+			h.upload()
+		}
+		h.config.RemoteFetchBytesPerSecond = 2_000_000
+		began := time.Now()
+		h.readAll(0, func() int { return 1 << 20 })
+		size := h.objects[0].Size + h.objects[1].Size
+		if least := time.Duration(size) * time.Second / 2_000_000; time.Since(began) < least {
+			t.Errorf("read in %v, want at least %v", time.Since(began), least)
+		}
+	})
 }

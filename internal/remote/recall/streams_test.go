@@ -8,6 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"chronik/internal/base/clock"
@@ -112,84 +113,92 @@ func (b *body) Close() error {
 // with one request, and ranges from a distant one. A store that has to load the records from its
 // disk is near nevertheless.
 func TestWholeObjects(t *testing.T) {
-	for s, near := range map[*objectStore]bool{{delay: time.Millisecond}: true, {delay: time.Millisecond, load: 30 * time.Millisecond}: true, {delay: 30 * time.Millisecond}: false} {
-		h := newHistory(t, orders, nil)
-		h.from(s)
-		var whole []string
-		for range 3 {
-			h.add(300, 50_000, 0, nil)
-			h.upload()
-			whole = append(whole, rangeOf(0, h.objects[len(h.objects)-1].Size))
+	synctest.Test(t, func(t *testing.T) {
+		for s, near := range map[*objectStore]bool{{delay: time.Millisecond}: true, {delay: time.Millisecond, load: 30 * time.Millisecond}: true, {delay: 30 * time.Millisecond}: false} {
+			h := newHistory(t, orders, nil)
+			h.from(s)
+			var whole []string
+			for range 3 {
+				h.add(300, 50_000, 0, nil)
+				h.upload()
+				whole = append(whole, rangeOf(0, h.objects[len(h.objects)-1].Size))
+			}
+			h.readAll(0, func() int { return 1 << 20 })
+			testkit.Eventually(t, "the end of all requests", func() bool { open, _ := s.state(); return open == 0 })
+			if _, got := s.state(); slices.Equal(got, whole) != near {
+				t.Errorf("near %v: the ranges %v were downloaded; the objects are %v", near, got, whole)
+			}
 		}
-		h.readAll(0, func() int { return 1 << 20 })
-		testkit.Eventually(t, "the end of all requests", func() bool { open, _ := s.state(); return open == 0 })
-		if _, got := s.state(); slices.Equal(got, whole) != near {
-			t.Errorf("near %v: the ranges %v were downloaded; the objects are %v", near, got, whole)
-		}
-	}
+	})
 }
 
 // TestConsumerPauses checks that the request of a consumer which does not go on ends, and that the
 // consumer can continue later.
 func TestConsumerPauses(t *testing.T) {
-	h := newHistory(t, orders, nil)
-	s := h.from(&objectStore{})
-	h.add(300, 50_000, 0, nil)
-	h.upload()
-	_, res, err := h.read(h.query(0, 1))
-	must(t, err)
-	idle := func() bool { return h.reader.downloads.waiting() == 0 }
-	testkit.Eventually(t, "the end of the downloads", idle)
-	if open, ranges := s.state(); open != 1 || len(ranges) != 1 {
-		t.Errorf("%d requests for the ranges %v wait for the consumer, want one for the whole object", open, ranges)
-	}
-	s.clock.expire()
-	if open, _ := s.state(); open != 0 {
-		t.Errorf("%d requests are open after %v", open, streamIdle)
-	}
-	h.readAll(res.Next, func() int { return 1 << 20 })
+	synctest.Test(t, func(t *testing.T) {
+		h := newHistory(t, orders, nil)
+		s := h.from(&objectStore{})
+		h.add(300, 50_000, 0, nil)
+		h.upload()
+		_, res, err := h.read(h.query(0, 1))
+		must(t, err)
+		idle := func() bool { return h.reader.downloads.waiting() == 0 }
+		testkit.Eventually(t, "the end of the downloads", idle)
+		if open, ranges := s.state(); open != 1 || len(ranges) != 1 {
+			t.Errorf("%d requests for the ranges %v wait for the consumer, want one for the whole object", open, ranges)
+		}
+		s.clock.expire()
+		if open, _ := s.state(); open != 0 {
+			t.Errorf("%d requests are open after %v", open, streamIdle)
+		}
+		h.readAll(res.Next, func() int { return 1 << 20 })
+	})
 }
 
 // TestSlowConsumer checks that a consumer which needs long for what was downloaded does not keep a
 // request waiting.
 func TestSlowConsumer(t *testing.T) {
-	h := newHistory(t, orders, nil)
-	s := h.from(&objectStore{})
-	h.add(300, 50_000, 0, nil)
-	h.upload()
-	h.readAll(0, func() int {
-		testkit.Eventually(t, "the end of the downloads", func() bool { return h.reader.downloads.waiting() == 0 })
-		s.clock.now.Add(int64(streamIdle))
-		s.clock.expire()
-		return 4 << 20
-	})
-	_, ranges := s.state()
-	for _, r := range ranges[1:] {
-		var at, length int64
-		if _, err := fmt.Sscanf(r, "%d+%d", &at, &length); err != nil || length > bucket.PartSize+partBytes {
-			t.Errorf("the ranges %v were downloaded", ranges)
-			break
+	synctest.Test(t, func(t *testing.T) {
+		h := newHistory(t, orders, nil)
+		s := h.from(&objectStore{})
+		h.add(300, 50_000, 0, nil)
+		h.upload()
+		h.readAll(0, func() int {
+			testkit.Eventually(t, "the end of the downloads", func() bool { return h.reader.downloads.waiting() == 0 })
+			s.clock.now.Add(int64(streamIdle))
+			s.clock.expire()
+			return 4 << 20
+		})
+		_, ranges := s.state()
+		for _, r := range ranges[1:] {
+			var at, length int64
+			if _, err := fmt.Sscanf(r, "%d+%d", &at, &length); err != nil || length > bucket.PartSize+partBytes {
+				t.Errorf("the ranges %v were downloaded", ranges)
+				break
+			}
 		}
-	}
+	})
 }
 
 // TestIdleRequestsAreBounded checks that the request which has waited longest ends if there are too
 // many.
 func TestIdleRequestsAreBounded(t *testing.T) {
-	s := &objectStore{Bucket: buckettest.NewMem(clock.System{}, 0)}
-	all := streams{clock: &s.clock}
-	for i := range 2 * streamsIdleMax {
-		segment := &format.Segment{Intervals: []format.Interval{{Length: 10}, {Position: 10, Length: 10}}}
-		p := part{object: &format.Object{Key: fmt.Sprint(i), Size: 30}, segment: segment}
-		if !all.open(t.Context(), s, p, true).pause() {
-			t.Fatal("the request does not go on")
+	synctest.Test(t, func(t *testing.T) {
+		s := &objectStore{Bucket: buckettest.NewMem(clock.System{}, 0)}
+		all := streams{clock: &s.clock}
+		for i := range 2 * streamsIdleMax {
+			segment := &format.Segment{Intervals: []format.Interval{{Length: 10}, {Position: 10, Length: 10}}}
+			p := part{object: &format.Object{Key: fmt.Sprint(i), Size: 30}, segment: segment}
+			if !all.open(t.Context(), s, p, true).pause() {
+				t.Fatal("the request does not go on")
+			}
 		}
-	}
-	if open, _ := s.state(); open != streamsIdleMax || all.all[0].object != fmt.Sprint(streamsIdleMax) {
-		t.Errorf("%d requests are open, the oldest one for object %s", open, all.all[0].object)
-	}
-	all.close()
-	if open, _ := s.state(); open != 0 {
-		t.Errorf("%d requests are open at the end", open)
-	}
+		if open, _ := s.state(); open != streamsIdleMax || all.all[0].object != fmt.Sprint(streamsIdleMax) {
+			t.Errorf("%d requests are open, the oldest one for object %s", open, all.all[0].object)
+		}
+		all.close()
+		if open, _ := s.state(); open != 0 {
+			t.Errorf("%d requests are open at the end", open)
+		}
+	})
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"log/slog"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -106,70 +107,78 @@ func (r *reader) committed(producer kafka.ProducerID, at int64) bool {
 // A partition of which nothing is known to be published holds up transactions, whatever the order
 // in which partitions are visited.
 func TestUnknownPartition(t *testing.T) {
-	for range 20 {
-		p := newPublisher(t)
-		p.pack(1, 1000, nil, all(states, 1), all(left, 1), part(right, 1))
-		r := p.reader()
-		if p.look(r); r.committed(7, 990) {
-			t.Fatal("a transaction is committed, although its state and one of its partitions may be missing")
+	synctest.Test(t, func(t *testing.T) {
+		for range 20 {
+			p := newPublisher(t)
+			p.pack(1, 1000, nil, all(states, 1), all(left, 1), part(right, 1))
+			r := p.reader()
+			if p.look(r); r.committed(7, 990) {
+				t.Fatal("a transaction is committed, although its state and one of its partitions may be missing")
+			}
 		}
-	}
+	})
 }
 
 // The packs of a lost node name a partition that nobody has published since. That neither aborts
 // the transactions of the others nor stops them for ever.
 func TestPartitionWithoutLeader(t *testing.T) {
-	p := newPublisher(t)
-	p.pack(1, 1000, nil, all(right, 1))
-	for at := int64(1000); at <= 3000; at += 10 {
-		var records []state
-		if at == 2800 { // transaction 7 wrote to the other partitions only, see Topics
-			records = []state{{7, prepareCommit, 2795}, {7, completeCommit, 2796}}
+	synctest.Test(t, func(t *testing.T) {
+		p := newPublisher(t)
+		p.pack(1, 1000, nil, all(right, 1))
+		for at := int64(1000); at <= 3000; at += 10 {
+			var records []state
+			if at == 2800 { // transaction 7 wrote to the other partitions only, see Topics
+				records = []state{{7, prepareCommit, 2795}, {7, completeCommit, 2796}}
+			}
+			p.pack(2, at, records, all(states, 1), all(left, 1))
 		}
-		p.pack(2, at, records, all(states, 1), all(left, 1))
-	}
-	r := p.reader()
-	p.look(r)
-	if !r.committed(6, 2000) {
-		t.Error("a transaction whose state is no longer in a pack is not committed")
-	}
-	if r.committed(8, 2990) {
-		t.Error("a transaction with an unknown state is committed, although a partition is not published")
-	}
-	if r.decided.all[kafka.Producer{ID: 7, Epoch: 1}] == nil {
-		t.Error("the states of transactions since the last time at which all partitions were published are not known")
-	}
+		r := p.reader()
+		p.look(r)
+		if !r.committed(6, 2000) {
+			t.Error("a transaction whose state is no longer in a pack is not committed")
+		}
+		if r.committed(8, 2990) {
+			t.Error("a transaction with an unknown state is committed, although a partition is not published")
+		}
+		if r.decided.all[kafka.Producer{ID: 7, Epoch: 1}] == nil {
+			t.Error("the states of transactions since the last time at which all partitions were published are not known")
+		}
+	})
 }
 
 // After a failover in the followed cluster, the newest packs say less than those before. A node
 // that has seen all of them and one that has just started must decide alike.
 func TestNodesDecideAlike(t *testing.T) {
-	p := newPublisher(t)
-	early, late := p.reader(), p.reader()
-	p.pack(1, 1000, nil, all(left, 1), all(right, 1))
-	p.pack(2, 1000, []state{{7, prepareCommit, 995}, {7, completeCommit, 996}}, all(states, 1))
-	p.look(early)
-	p.pack(1, 1005, nil, all(left, 1), part(right, 1))
-	p.pack(2, 1005, nil, all(states, 1), part(right, 2))
-	p.look(early)
-	p.look(late)
-	if a, b := early.committed(7, 995), late.committed(7, 995); a != b {
-		t.Errorf("a node commits the transaction: %v, another one: %v", a, b)
-	}
-	if a, b := early.decided.least, late.decided.least; a != b || a != 1000*1000-clocksMax.Milliseconds() {
-		t.Errorf("everything was published up to %d for one node, up to %d for another one", a, b)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		p := newPublisher(t)
+		early, late := p.reader(), p.reader()
+		p.pack(1, 1000, nil, all(left, 1), all(right, 1))
+		p.pack(2, 1000, []state{{7, prepareCommit, 995}, {7, completeCommit, 996}}, all(states, 1))
+		p.look(early)
+		p.pack(1, 1005, nil, all(left, 1), part(right, 1))
+		p.pack(2, 1005, nil, all(states, 1), part(right, 2))
+		p.look(early)
+		p.look(late)
+		if a, b := early.committed(7, 995), late.committed(7, 995); a != b {
+			t.Errorf("a node commits the transaction: %v, another one: %v", a, b)
+		}
+		if a, b := early.decided.least, late.decided.least; a != b || a != 1000*1000-clocksMax.Milliseconds() {
+			t.Errorf("everything was published up to %d for one node, up to %d for another one", a, b)
+		}
+	})
 }
 
 // A leader that has been replaced does not know what its successor has committed.
 func TestReplacedLeader(t *testing.T) {
-	p := newPublisher(t)
-	p.pack(1, 1000, nil, all(right, 1), all(states, 1))
-	p.pack(2, 1010, nil, part(right, 2))
-	p.pack(1, 1020, nil, all(right, 1), all(states, 1))
-	r := p.reader()
-	p.look(r)
-	if until := time.UnixMilli(r.decided.until[right]); until.After(time.Unix(1010, 0)) {
-		t.Errorf("the partition is published until %v", until)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		p := newPublisher(t)
+		p.pack(1, 1000, nil, all(right, 1), all(states, 1))
+		p.pack(2, 1010, nil, part(right, 2))
+		p.pack(1, 1020, nil, all(right, 1), all(states, 1))
+		r := p.reader()
+		p.look(r)
+		if until := time.UnixMilli(r.decided.until[right]); until.After(time.Unix(1010, 0)) {
+			t.Errorf("the partition is published until %v", until)
+		}
+	})
 }

@@ -41,21 +41,23 @@ func (p *publisher) shown(r *reader, img *metadata.Image) (seconds int64, gap st
 
 // The records of a failed leader count as missing until its successor has published them.
 func TestLagAfterFailover(t *testing.T) {
-	p, img := newPublisher(t), following()
-	r := p.reader()
-	for _, step := range []struct {
-		publish func()
-		want    int64
-	}{
-		{func() { p.pack(1, 1005, nil, all(right, 1)); p.pack(2, 1012, nil, all(left, 1)) }, 1004},
-		{func() { p.pack(2, 1017, nil, all(left, 1), part(right, 2)) }, 1004},
-		{func() { p.pack(2, 1022, nil, all(left, 1), all(right, 2)) }, 1021},
-	} {
-		step.publish()
-		if got, gap := p.shown(r, img); got != step.want || gap != "" {
-			t.Errorf("everything is here up to %d, %v; want %d", got, gap, step.want)
+	synctest.Test(t, func(t *testing.T) {
+		p, img := newPublisher(t), following()
+		r := p.reader()
+		for _, step := range []struct {
+			publish func()
+			want    int64
+		}{
+			{func() { p.pack(1, 1005, nil, all(right, 1)); p.pack(2, 1012, nil, all(left, 1)) }, 1004},
+			{func() { p.pack(2, 1017, nil, all(left, 1), part(right, 2)) }, 1004},
+			{func() { p.pack(2, 1022, nil, all(left, 1), all(right, 2)) }, 1021},
+		} {
+			step.publish()
+			if got, gap := p.shown(r, img); got != step.want || gap != "" {
+				t.Errorf("everything is here up to %d, %v; want %d", got, gap, step.want)
+			}
 		}
-	}
+	})
 }
 
 // A partition that only the packs or only the metadata have would be lost by a promotion.
@@ -86,33 +88,39 @@ func TestLagOfNewPartition(t *testing.T) {
 
 // Topics whose records stay in the other cluster do not count.
 func TestLagWithoutUploads(t *testing.T) {
-	p := newPublisher(t)
-	p.pack(1, 1010, nil, part(left, 1))
-	if got, gap := p.shown(p.reader(), following("remote.log.copy.disable")); got != 1010 || gap != "" {
-		t.Errorf("everything is here up to %d, %v", got, gap)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		p := newPublisher(t)
+		p.pack(1, 1010, nil, part(left, 1))
+		if got, gap := p.shown(p.reader(), following("remote.log.copy.disable")); got != 1010 || gap != "" {
+			t.Errorf("everything is here up to %d, %v", got, gap)
+		}
+	})
 }
 
 // The last pack of a node may name topics that were deleted since.
 func TestLagAfterDeletion(t *testing.T) {
-	p := newPublisher(t)
-	p.pack(1, 1000, nil, all(kafka.TopicPartition{Topic: kafka.TopicID{3}}, 1))
-	p.pack(2, 1020, nil, all(left, 1), all(right, 1))
-	r := p.reader()
-	r.own.Saved = 1010 * 1000
-	if got, gap := p.shown(r, following()); got != 1019 || gap != "" {
-		t.Errorf("everything is here up to %d, %v", got, gap)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		p := newPublisher(t)
+		p.pack(1, 1000, nil, all(kafka.TopicPartition{Topic: kafka.TopicID{3}}, 1))
+		p.pack(2, 1020, nil, all(left, 1), all(right, 1))
+		r := p.reader()
+		r.own.Saved = 1010 * 1000
+		if got, gap := p.shown(r, following()); got != 1019 || gap != "" {
+			t.Errorf("everything is here up to %d, %v", got, gap)
+		}
+	})
 }
 
 // A node that leads only such topics stops to write packs.
 func TestLagAfterUploadsEnd(t *testing.T) {
-	p := newPublisher(t)
-	p.pack(1, 1000, nil, all(left, 1))
-	p.pack(2, 1020, nil, all(right, 1))
-	r := p.reader()
-	r.own.Saved = 1010 * 1000
-	if got, gap := p.shown(r, following("remote.log.copy.disable")); got < 1019 || gap != "" {
-		t.Errorf("everything is here up to %d, %v", got, gap)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		p := newPublisher(t)
+		p.pack(1, 1000, nil, all(left, 1))
+		p.pack(2, 1020, nil, all(right, 1))
+		r := p.reader()
+		r.own.Saved = 1010 * 1000
+		if got, gap := p.shown(r, following("remote.log.copy.disable")); got < 1019 || gap != "" {
+			t.Errorf("everything is here up to %d, %v", got, gap)
+		}
+	})
 }

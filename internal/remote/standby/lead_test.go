@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"slices"
 	"testing"
+	"testing/synctest"
 
 	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
@@ -33,30 +34,32 @@ func TestLeaders(t *testing.T) {
 // A backup of the lost cluster may arrive in a replicated bucket while another one is being
 // restored. The restore continues with it.
 func TestLateBackup(t *testing.T) {
-	keys := map[string]string{metadata.FollowsKey: "lost", metadata.PromoteKey: "lost", metadata.RestoresKey: "true"}
-	image := clustertest.Image(clustertest.Formed("new", metadata.RestoreLevel), clustertest.Configured("", keys))
-	for owner, continues := range map[string]bool{"lost": true, "other": false} {
-		b, snapshot := buckettest.NewMem(clock.System{}, 1), image.EncodeSnapshot()
-		sum := sha256.Sum256(snapshot)
-		head, err := json.Marshal(backup.Entry{Version: 1, Number: 7, Cluster: owner, Owners: []string{owner}, Bytes: len(snapshot), Sum: hex.EncodeToString(sum[:])})
-		if err != nil {
-			t.Fatal(err)
+	synctest.Test(t, func(t *testing.T) {
+		keys := map[string]string{metadata.FollowsKey: "lost", metadata.PromoteKey: "lost", metadata.RestoresKey: "true"}
+		image := clustertest.Image(clustertest.Formed("new", metadata.RestoreLevel), clustertest.Configured("", keys))
+		for owner, continues := range map[string]bool{"lost": true, "other": false} {
+			b, snapshot := buckettest.NewMem(clock.System{}, 1), image.EncodeSnapshot()
+			sum := sha256.Sum256(snapshot)
+			head, err := json.Marshal(backup.Entry{Version: 1, Number: 7, Cluster: owner, Owners: []string{owner}, Bytes: len(snapshot), Sum: hex.EncodeToString(sum[:])})
+			if err != nil {
+				t.Fatal(err)
+			}
+			content := slices.Concat(head, []byte("\n"), snapshot)
+			if err := b.Create(t.Context(), "lost/backups/00000000000000000007", bytes.NewReader(content), int64(len(content))); err != nil {
+				t.Fatal(err)
+			}
+			store := clustertest.NewMetadata(image)
+			l := &leader{s: New(Options{Store: store, Bucket: b, Clock: clock.System{}, Logger: slog.New(slog.DiscardHandler)}), from: backup.NewFollower(store, b, "lost")}
+			if err := l.from.Read(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			if err := l.promote(t.Context(), image, nil); errors.Is(err, errAgain) != continues || (l.refused == "") != continues {
+				t.Errorf("the newest backup is of the cluster %s: %v, %s", owner, err, l.refused)
+			}
+			now, err := backup.ReadOwnership(t.Context(), b, "lost")
+			if err != nil || (now.Owner == "new") != continues {
+				t.Errorf("the newest backup is of the cluster %s: now %+v, %v", owner, now, err)
+			}
 		}
-		content := slices.Concat(head, []byte("\n"), snapshot)
-		if err := b.Create(t.Context(), "lost/backups/00000000000000000007", bytes.NewReader(content), int64(len(content))); err != nil {
-			t.Fatal(err)
-		}
-		store := clustertest.NewMetadata(image)
-		l := &leader{s: New(Options{Store: store, Bucket: b, Clock: clock.System{}, Logger: slog.New(slog.DiscardHandler)}), from: backup.NewFollower(store, b, "lost")}
-		if err := l.from.Read(t.Context()); err != nil {
-			t.Fatal(err)
-		}
-		if err := l.promote(t.Context(), image, nil); errors.Is(err, errAgain) != continues || (l.refused == "") != continues {
-			t.Errorf("the newest backup is of the cluster %s: %v, %s", owner, err, l.refused)
-		}
-		now, err := backup.ReadOwnership(t.Context(), b, "lost")
-		if err != nil || (now.Owner == "new") != continues {
-			t.Errorf("the newest backup is of the cluster %s: now %+v, %v", owner, now, err)
-		}
-	}
+	})
 }

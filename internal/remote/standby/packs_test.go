@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"testing"
+	"testing/synctest"
 
 	"chronik/internal/remote/bucket"
 	"chronik/internal/remote/format"
@@ -26,38 +27,40 @@ func (b *wrongContent) ReadAt(ctx context.Context, key string, p []byte, offset 
 // A pack that once arrives with other content is read again: without it, a promotion could lose
 // records, and the nodes would decide differently about transactions.
 func TestWrongContent(t *testing.T) {
-	p := newPublisher(t)
-	p.pack(1, 1000, []state{{7, prepareCommit, 995}}, all(states, 1))
-	objects, err := format.ListPacks(t.Context(), p.bucket, "a", "a")
-	if err != nil || len(objects) != 1 {
-		t.Fatal(objects, err)
-	}
-	for wrong := range wrongMax + 1 {
-		r, b := p.reader(), &wrongContent{Bucket: p.bucket}
-		r.s.o.Bucket = b
-		damaged := wrong == wrongMax
-		b.left = wrong
-		var pack *format.Pack
-		for range wrongMax {
-			if pack, err = r.open(t.Context(), objects[0]); err == nil || errors.Is(err, errAgain) {
-				break
+	synctest.Test(t, func(t *testing.T) {
+		p := newPublisher(t)
+		p.pack(1, 1000, []state{{7, prepareCommit, 995}}, all(states, 1))
+		objects, err := format.ListPacks(t.Context(), p.bucket, "a", "a")
+		if err != nil || len(objects) != 1 {
+			t.Fatal(objects, err)
+		}
+		for wrong := range wrongMax + 1 {
+			r, b := p.reader(), &wrongContent{Bucket: p.bucket}
+			r.s.o.Bucket = b
+			damaged := wrong == wrongMax
+			b.left = wrong
+			var pack *format.Pack
+			for range wrongMax {
+				if pack, err = r.open(t.Context(), objects[0]); err == nil || errors.Is(err, errAgain) {
+					break
+				}
+			}
+			if errors.Is(err, errAgain) != damaged || r.damaged[objects[0].Key] != damaged || (pack != nil) == damaged {
+				t.Errorf("the index of a pack was wrong %d times: %v, damaged %v", wrong, err, r.damaged)
+			}
+			if pack == nil {
+				continue
+			}
+			b.left = wrong
+			var batches []byte
+			for range wrongMax {
+				if batches, err = r.read(t.Context(), objects[0], &pack.Entries[0]); err == nil {
+					break
+				}
+			}
+			if err != nil || len(batches) == 0 {
+				t.Errorf("the records of a pack were wrong %d times: %d bytes, %v", wrong, len(batches), err)
 			}
 		}
-		if errors.Is(err, errAgain) != damaged || r.damaged[objects[0].Key] != damaged || (pack != nil) == damaged {
-			t.Errorf("the index of a pack was wrong %d times: %v, damaged %v", wrong, err, r.damaged)
-		}
-		if pack == nil {
-			continue
-		}
-		b.left = wrong
-		var batches []byte
-		for range wrongMax {
-			if batches, err = r.read(t.Context(), objects[0], &pack.Entries[0]); err == nil {
-				break
-			}
-		}
-		if err != nil || len(batches) == 0 {
-			t.Errorf("the records of a pack were wrong %d times: %d bytes, %v", wrong, len(batches), err)
-		}
-	}
+	})
 }

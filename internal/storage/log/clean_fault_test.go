@@ -6,6 +6,7 @@ import (
 	"maps"
 	"syscall"
 	"testing"
+	"testing/synctest"
 
 	"chronik/internal/base/clock"
 	"chronik/internal/testing/vfstest"
@@ -15,19 +16,21 @@ import (
 // ENOSPC, writes also after some bytes. Reads stay correct. Either the log continues and can be
 // compacted, or it rejects changes until it is reopened, which restores it.
 func TestCleanWithFaults(t *testing.T) {
-	for _, op := range []vfstest.Operation{vfstest.OpCreate, vfstest.OpWrite, vfstest.OpSync, vfstest.OpSyncDir, vfstest.OpRename, vfstest.OpRemove, vfstest.OpRead, vfstest.OpOpen, vfstest.OpStat} {
-		for _, failure := range []error{syscall.EIO, syscall.ENOSPC} {
-			for at, failed := 0, true; failed; at++ {
-				failed = cleanAndFail(t, op, at, failure)
-				if t.Failed() {
-					t.Fatalf("%v %d failed with %v", op, at, failure)
-				}
-				if at > 200 {
-					t.Fatalf("%v: the number of calls is unbounded", op)
+	synctest.Test(t, func(t *testing.T) {
+		for _, op := range []vfstest.Operation{vfstest.OpCreate, vfstest.OpWrite, vfstest.OpSync, vfstest.OpSyncDir, vfstest.OpRename, vfstest.OpRemove, vfstest.OpRead, vfstest.OpOpen, vfstest.OpStat} {
+			for _, failure := range []error{syscall.EIO, syscall.ENOSPC} {
+				for at, failed := 0, true; failed; at++ {
+					failed = cleanAndFail(t, op, at, failure)
+					if t.Failed() {
+						t.Fatalf("%v %d failed with %v", op, at, failure)
+					}
+					if at > 200 {
+						t.Fatalf("%v: the number of calls is unbounded", op)
+					}
 				}
 			}
 		}
-	}
+	})
 }
 
 func cleanAndFail(t *testing.T, op vfstest.Operation, at int, failure error) (failed bool) {
@@ -76,15 +79,17 @@ func cleanAndFail(t *testing.T, op vfstest.Operation, at int, failure error) (fa
 // TestSwapWaitsForSpace checks that a compacted segment is swapped in once the directory has space
 // for names again.
 func TestSwapWaitsForSpace(t *testing.T) {
-	fault := vfstest.NewFault(vfstest.NewMem(0), clock.System{})
-	l, _ := small(t, fault)
-	want := fold(t, l)
-	fault.Add(vfstest.Rule{Path: cleanedSuffix, Op: vfstest.OpRename, Times: 2, Err: syscall.ENOSPC})
-	mustClean(t, l, cleanAll(l, 5000))
-	if got := fold(t, l); !maps.Equal(got, want) {
-		t.Errorf("%v, want %v", got, want)
-	}
-	if err := l.usable(false); err != nil {
-		t.Error(err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		fault := vfstest.NewFault(vfstest.NewMem(0), clock.System{})
+		l, _ := small(t, fault)
+		want := fold(t, l)
+		fault.Add(vfstest.Rule{Path: cleanedSuffix, Op: vfstest.OpRename, Times: 2, Err: syscall.ENOSPC})
+		mustClean(t, l, cleanAll(l, 5000))
+		if got := fold(t, l); !maps.Equal(got, want) {
+			t.Errorf("%v, want %v", got, want)
+		}
+		if err := l.usable(false); err != nil {
+			t.Error(err)
+		}
+	})
 }

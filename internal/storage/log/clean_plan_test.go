@@ -6,6 +6,7 @@ import (
 	"math"
 	"syscall"
 	"testing"
+	"testing/synctest"
 
 	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
@@ -87,74 +88,76 @@ func TestCleanable(t *testing.T) {
 // left over. If the files cannot be renamed, the log rejects changes, stays readable, and is
 // complete after reopening.
 func TestCleanFails(t *testing.T) {
-	mem := vfstest.NewMem(0)
-	fault := vfstest.NewFault(mem, clock.System{})
-	o := options(fault, Config{SegmentBytes: 600, IndexIntervalBytes: 100})
-	l := openFresh(t, o)
-	for range 60 {
-		mustAppend(t, l, keyed(100, kv{"k", "v"}, kv{"l", "w"}), 0)
-	}
-	before, segments := fold(t, l), l.Segments()
-	at, err := l.Sync()
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, rule := range []vfstest.Rule{
-		{Path: cleanedSuffix, Op: vfstest.OpCreate, Err: syscall.ENOSPC},
-		{Path: cleanedSuffix, Op: vfstest.OpWrite, Err: syscall.ENOSPC},
-		{Path: indexSuffix + cleanedSuffix, Op: vfstest.OpWrite, Err: syscall.ENOSPC},
-		{Path: swapName + vfs.TempSuffix, Op: vfstest.OpWrite, Err: syscall.ENOSPC},
-	} {
-		remove := fault.Add(rule)
-		if _, err := l.Clean(cleanAll(l, 5000)); !errors.Is(err, syscall.ENOSPC) {
-			t.Fatalf("%+v: %v", rule, err)
+	synctest.Test(t, func(t *testing.T) {
+		mem := vfstest.NewMem(0)
+		fault := vfstest.NewFault(mem, clock.System{})
+		o := options(fault, Config{SegmentBytes: 600, IndexIntervalBytes: 100})
+		l := openFresh(t, o)
+		for range 60 {
+			mustAppend(t, l, keyed(100, kv{"k", "v"}, kv{"l", "w"}), 0)
+		}
+		before, segments := fold(t, l), l.Segments()
+		at, err := l.Sync()
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, rule := range []vfstest.Rule{
+			{Path: cleanedSuffix, Op: vfstest.OpCreate, Err: syscall.ENOSPC},
+			{Path: cleanedSuffix, Op: vfstest.OpWrite, Err: syscall.ENOSPC},
+			{Path: indexSuffix + cleanedSuffix, Op: vfstest.OpWrite, Err: syscall.ENOSPC},
+			{Path: swapName + vfs.TempSuffix, Op: vfstest.OpWrite, Err: syscall.ENOSPC},
+		} {
+			remove := fault.Add(rule)
+			if _, err := l.Clean(cleanAll(l, 5000)); !errors.Is(err, syscall.ENOSPC) {
+				t.Fatalf("%+v: %v", rule, err)
+			}
+			remove()
+			if l.Segments() != segments || l.FirstDirty() != 0 || len(fold(t, l)) != len(before) {
+				t.Errorf("%+v: %d segments, first dirty %d", rule, l.Segments(), l.FirstDirty())
+			}
+		}
+		names, err := fault.ReadDir(o.Dir)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, name := range names {
+			if name == swapName || len(name) > 8 && name[len(name)-8:] == cleanedSuffix {
+				t.Errorf("%s left over", name)
+			}
+		}
+		remove := fault.Add(vfstest.Rule{Path: cleanedSuffix, Op: vfstest.OpRename, Err: syscall.EIO})
+		if _, err := l.Clean(cleanAll(l, 5000)); !errors.Is(err, ErrFailed) || !errors.Is(err, syscall.EIO) {
+			t.Fatal(err)
 		}
 		remove()
-		if l.Segments() != segments || l.FirstDirty() != 0 || len(fold(t, l)) != len(before) {
-			t.Errorf("%+v: %d segments, first dirty %d", rule, l.Segments(), l.FirstDirty())
+		if f := fold(t, l); len(f) != len(before) || f["k"] != before["k"] {
+			t.Errorf("read through the open files: %v", f)
 		}
-	}
-	names, err := fault.ReadDir(o.Dir)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, name := range names {
-		if name == swapName || len(name) > 8 && name[len(name)-8:] == cleanedSuffix {
-			t.Errorf("%s left over", name)
+		if _, err := l.Append(keyed(1, kv{"k", "v"}), 0, record.FromClient); !errors.Is(err, ErrFailed) {
+			t.Error(err)
 		}
-	}
-	remove := fault.Add(vfstest.Rule{Path: cleanedSuffix, Op: vfstest.OpRename, Err: syscall.EIO})
-	if _, err := l.Clean(cleanAll(l, 5000)); !errors.Is(err, ErrFailed) || !errors.Is(err, syscall.EIO) {
-		t.Fatal(err)
-	}
-	remove()
-	if f := fold(t, l); len(f) != len(before) || f["k"] != before["k"] {
-		t.Errorf("read through the open files: %v", f)
-	}
-	if _, err := l.Append(keyed(1, kv{"k", "v"}), 0, record.FromClient); !errors.Is(err, ErrFailed) {
-		t.Error(err)
-	}
-	_ = l.Close()
-	o.Checkpoint, o.ReadOnly = &at, true
-	tool, err := Open(o)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := tool.Verify(context.Background(), func(c *Corruption) { t.Errorf("verify: %v", c) }); err != nil {
-		t.Error(err)
-	}
-	if f := fold(t, tool); len(f) != len(before) || f["k"] != before["k"] {
-		t.Errorf("read-only log: %v", f)
-	}
-	_ = tool.Close()
-	if _, err := fault.Stat(l.swapPath()); err != nil {
-		t.Errorf("a read-only log changed the directory: %v", err)
-	}
-	o.ReadOnly = false
-	l = openFresh(t, o)
-	if f := fold(t, l); len(f) != len(before) || f["k"] != before["k"] || l.Segments() != 2 {
-		t.Errorf("after reopening: %v, %d segments", f, l.Segments())
-	}
-	noneLeftOver(t, fault, o.Dir)
-	verifyClean(t, l)
+		_ = l.Close()
+		o.Checkpoint, o.ReadOnly = &at, true
+		tool, err := Open(o)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := tool.Verify(context.Background(), func(c *Corruption) { t.Errorf("verify: %v", c) }); err != nil {
+			t.Error(err)
+		}
+		if f := fold(t, tool); len(f) != len(before) || f["k"] != before["k"] {
+			t.Errorf("read-only log: %v", f)
+		}
+		_ = tool.Close()
+		if _, err := fault.Stat(l.swapPath()); err != nil {
+			t.Errorf("a read-only log changed the directory: %v", err)
+		}
+		o.ReadOnly = false
+		l = openFresh(t, o)
+		if f := fold(t, l); len(f) != len(before) || f["k"] != before["k"] || l.Segments() != 2 {
+			t.Errorf("after reopening: %v, %d segments", f, l.Segments())
+		}
+		noneLeftOver(t, fault, o.Dir)
+		verifyClean(t, l)
+	})
 }

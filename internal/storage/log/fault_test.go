@@ -9,6 +9,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
 
 	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
@@ -20,97 +21,103 @@ import (
 // TestFailedWrite checks that an append that fails half-way leaves nothing, and that the next one
 // gets its offset and position.
 func TestFailedWrite(t *testing.T) {
-	mem := vfstest.NewMem(0)
-	fault := vfstest.NewFault(mem, clock.System{})
-	l := openFresh(t, options(fault, Config{}))
-	var want []byte
-	for i := range 10 {
-		batch := plain(3, 100, int64(i))
-		remove := fault.Add(vfstest.Rule{Path: dataSuffix, Op: vfstest.OpWrite, Times: 1, Err: syscall.ENOSPC, Short: i * 20})
-		if i > 0 { // the first append creates the file
-			if _, err := l.Append(bytes.Clone(batch), 0, record.FromClient); !errors.Is(err, syscall.ENOSPC) {
-				t.Fatal(err)
+	synctest.Test(t, func(t *testing.T) {
+		mem := vfstest.NewMem(0)
+		fault := vfstest.NewFault(mem, clock.System{})
+		l := openFresh(t, options(fault, Config{}))
+		var want []byte
+		for i := range 10 {
+			batch := plain(3, 100, int64(i))
+			remove := fault.Add(vfstest.Rule{Path: dataSuffix, Op: vfstest.OpWrite, Times: 1, Err: syscall.ENOSPC, Short: i * 20})
+			if i > 0 { // the first append creates the file
+				if _, err := l.Append(bytes.Clone(batch), 0, record.FromClient); !errors.Is(err, syscall.ENOSPC) {
+					t.Fatal(err)
+				}
 			}
+			remove()
+			if l.LogEnd() != kafka.Offset(3*i) {
+				t.Fatalf("the log ends at %d", l.LogEnd())
+			}
+			mustAppend(t, l, batch, 0)
+			want = append(want, batch...)
 		}
-		remove()
-		if l.LogEnd() != kafka.Offset(3*i) {
-			t.Fatalf("the log ends at %d", l.LogEnd())
+		if got := readAll(t, l, 0, 1<<20); !bytes.Equal(got, want) {
+			t.Error("content differs")
 		}
-		mustAppend(t, l, batch, 0)
-		want = append(want, batch...)
-	}
-	if got := readAll(t, l, 0, 1<<20); !bytes.Equal(got, want) {
-		t.Error("content differs")
-	}
-	verifyClean(t, l)
-	// If it can be neither completed nor undone, the log rejects changes.
-	fault.Add(vfstest.Rule{Path: dataSuffix, Op: vfstest.OpWrite, Err: syscall.EIO, Short: 10})
-	fault.Add(vfstest.Rule{Path: dataSuffix, Op: vfstest.OpTruncate, Err: syscall.EIO})
-	if _, err := l.Append(plain(1, 1, 1), 0, record.FromClient); !errors.Is(err, ErrFailed) || !errors.Is(err, syscall.EIO) {
-		t.Error(err)
-	}
-	fault.Clear()
-	if _, err := l.Append(plain(1, 1, 1), 0, record.FromClient); !errors.Is(err, ErrFailed) {
-		t.Error(err)
-	}
-	if got := readAll(t, l, 0, 1<<20); !bytes.Equal(got, want) {
-		t.Error("the failed log is not readable")
-	}
+		verifyClean(t, l)
+		// If it can be neither completed nor undone, the log rejects changes.
+		fault.Add(vfstest.Rule{Path: dataSuffix, Op: vfstest.OpWrite, Err: syscall.EIO, Short: 10})
+		fault.Add(vfstest.Rule{Path: dataSuffix, Op: vfstest.OpTruncate, Err: syscall.EIO})
+		if _, err := l.Append(plain(1, 1, 1), 0, record.FromClient); !errors.Is(err, ErrFailed) || !errors.Is(err, syscall.EIO) {
+			t.Error(err)
+		}
+		fault.Clear()
+		if _, err := l.Append(plain(1, 1, 1), 0, record.FromClient); !errors.Is(err, ErrFailed) {
+			t.Error(err)
+		}
+		if got := readAll(t, l, 0, 1<<20); !bytes.Equal(got, want) {
+			t.Error("the failed log is not readable")
+		}
+	})
 }
 
 // A failed append is the last write to a segment that is synced already. Its bytes must not return
 // after a power loss, because they would be part of the sealed segment.
 func TestFailedWriteBeforePowerLoss(t *testing.T) {
-	mem := vfstest.NewMem(0)
-	fault := vfstest.NewFault(mem, clock.System{})
-	o := options(fault, Config{})
-	l := openFresh(t, o)
-	first := mustAppend(t, l, plain(3, 100, 1), 0)
-	if _, err := l.Sync(); err != nil {
-		t.Fatal(err)
-	}
-	fault.Add(vfstest.Rule{Path: dataSuffix, Op: vfstest.OpWrite, Times: 1, Err: syscall.ENOSPC, Short: 200})
-	if _, err := l.Append(plain(3, 100, 2), 0, record.FromClient); !errors.Is(err, syscall.ENOSPC) {
-		t.Fatal(err)
-	}
-	if err := l.Roll(); err != nil {
-		t.Fatal(err)
-	}
-	mustAppend(t, l, plain(3, 100, 3), 0)
-	if _, err := l.Sync(); err != nil {
-		t.Fatal(err)
-	}
-	for dir := path.Dir(o.Dir); dir != "."; dir = path.Dir(dir) { // as the store does
-		if err := mem.SyncDir(path.Dir(dir)); err != nil {
+	synctest.Test(t, func(t *testing.T) {
+		mem := vfstest.NewMem(0)
+		fault := vfstest.NewFault(mem, clock.System{})
+		o := options(fault, Config{})
+		l := openFresh(t, o)
+		first := mustAppend(t, l, plain(3, 100, 1), 0)
+		if _, err := l.Sync(); err != nil {
 			t.Fatal(err)
 		}
-	}
-	for seed := range uint64(50) {
-		info, err := mem.Clone().PowerLoss(rand.New(rand.NewPCG(seed, 0))).Stat(path.Join(o.Dir, SegmentName(0)))
-		if err != nil || info.Size != first.Length {
-			t.Fatalf("seed %d: the sealed segment has %d bytes, want %d: %v", seed, info.Size, first.Length, err)
+		fault.Add(vfstest.Rule{Path: dataSuffix, Op: vfstest.OpWrite, Times: 1, Err: syscall.ENOSPC, Short: 200})
+		if _, err := l.Append(plain(3, 100, 2), 0, record.FromClient); !errors.Is(err, syscall.ENOSPC) {
+			t.Fatal(err)
 		}
-	}
+		if err := l.Roll(); err != nil {
+			t.Fatal(err)
+		}
+		mustAppend(t, l, plain(3, 100, 3), 0)
+		if _, err := l.Sync(); err != nil {
+			t.Fatal(err)
+		}
+		for dir := path.Dir(o.Dir); dir != "."; dir = path.Dir(dir) { // as the store does
+			if err := mem.SyncDir(path.Dir(dir)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		for seed := range uint64(50) {
+			info, err := mem.Clone().PowerLoss(rand.New(rand.NewPCG(seed, 0))).Stat(path.Join(o.Dir, SegmentName(0)))
+			if err != nil || info.Size != first.Length {
+				t.Fatalf("seed %d: the sealed segment has %d bytes, want %d: %v", seed, info.Size, first.Length, err)
+			}
+		}
+	})
 }
 
 // TestFailedSync checks that the error of a sync is returned, and that the state does not count as
 // synced.
 func TestFailedSync(t *testing.T) {
-	for _, suffix := range []string{dataSuffix, indexSuffix, epochsName} {
-		fault := vfstest.NewFault(vfstest.NewMem(0), clock.System{})
-		l := openFresh(t, options(fault, Config{}))
-		p := mustAppend(t, l, plain(3, 100, 1), 1)
-		fault.Add(vfstest.Rule{Path: suffix, Op: vfstest.OpSync, Err: syscall.EIO})
-		if _, err := l.Sync(); !errors.Is(err, syscall.EIO) {
-			t.Errorf("%s: %v", suffix, err)
+	synctest.Test(t, func(t *testing.T) {
+		for _, suffix := range []string{dataSuffix, indexSuffix, epochsName} {
+			fault := vfstest.NewFault(vfstest.NewMem(0), clock.System{})
+			l := openFresh(t, options(fault, Config{}))
+			p := mustAppend(t, l, plain(3, 100, 1), 1)
+			fault.Add(vfstest.Rule{Path: suffix, Op: vfstest.OpSync, Err: syscall.EIO})
+			if _, err := l.Sync(); !errors.Is(err, syscall.EIO) {
+				t.Errorf("%s: %v", suffix, err)
+			}
+			if c := l.Synced(); c.EndOffset != 0 {
+				t.Errorf("%s: Synced is %d", suffix, c.EndOffset)
+			}
+			if err := p.Segment.Sync(); (err != nil) != (suffix == dataSuffix) {
+				t.Errorf("%s: %v", suffix, err)
+			}
 		}
-		if c := l.Synced(); c.EndOffset != 0 {
-			t.Errorf("%s: Synced is %d", suffix, c.EndOffset)
-		}
-		if err := p.Segment.Sync(); (err != nil) != (suffix == dataSuffix) {
-			t.Errorf("%s: %v", suffix, err)
-		}
-	}
+	})
 }
 
 // filled returns a synced log with every kind of file, and its checkpoint.

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"chronik/internal/base/vfs"
@@ -84,74 +85,82 @@ func largeLog(t *testing.T, disk vfs.FS) (l *Log, size int64) {
 // TestDeletesInSteps deletes a log with a large segment that is being read. (A file system that
 // tells the disk which blocks are free holds up all syncs while a large file is deleted at once.)
 func TestDeletesInSteps(t *testing.T) {
-	disk := &truncations{}
-	l, size := largeLog(t, disk)
-	s := l.mu.segments[0]
-	file, err := s.data.acquire()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := l.Delete(); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := os.Stat(l.o.Dir); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("the directory exists: %v", err)
-	}
-	if n, err := file.Size(); n != size || err != nil {
-		t.Errorf("a reader's file has %d of %d bytes: %v", n, size, err)
-	}
-	s.data.release()
-	disk.inSteps(t, size)
+	synctest.Test(t, func(t *testing.T) {
+		disk := &truncations{}
+		l, size := largeLog(t, disk)
+		s := l.mu.segments[0]
+		file, err := s.data.acquire()
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := l.Delete(); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := os.Stat(l.o.Dir); !errors.Is(err, fs.ErrNotExist) {
+			t.Errorf("the directory exists: %v", err)
+		}
+		if n, err := file.Size(); n != size || err != nil {
+			t.Errorf("a reader's file has %d of %d bytes: %v", n, size, err)
+		}
+		s.data.release()
+		disk.inSteps(t, size)
+	})
 }
 
 // TestDeletesClosedLogInSteps deletes the files of a log that was not opened.
 func TestDeletesClosedLogInSteps(t *testing.T) {
-	disk := &truncations{}
-	l, size := largeLog(t, disk)
-	if err := l.Close(); err != nil {
-		t.Fatal(err)
-	}
-	if err := NewFiles(disk, 8, nil).RemoveAll(l.o.Dir); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := os.Stat(l.o.Dir); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("the directory exists: %v", err)
-	}
-	disk.inSteps(t, size)
+	synctest.Test(t, func(t *testing.T) {
+		disk := &truncations{}
+		l, size := largeLog(t, disk)
+		if err := l.Close(); err != nil {
+			t.Fatal(err)
+		}
+		if err := NewFiles(disk, 8, nil).RemoveAll(l.o.Dir); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := os.Stat(l.o.Dir); !errors.Is(err, fs.ErrNotExist) {
+			t.Errorf("the directory exists: %v", err)
+		}
+		disk.inSteps(t, size)
+	})
 }
 
 // TestKeepsOtherNames deletes a log of which somebody has a copy made of hard links, as backups do.
 func TestKeepsOtherNames(t *testing.T) {
-	l, size := largeLog(t, vfs.OS{})
-	copied := filepath.Join(t.TempDir(), "copy")
-	if err := os.Link(l.mu.segments[0].data.path, copied); err != nil {
-		t.Skipf("SKIPPED: no hard links: %v", err)
-	}
-	files := l.files
-	if err := l.Delete(); err != nil {
-		t.Fatal(err)
-	}
-	testkit.Eventually(t, "the files are closed", func() bool { return files.Freeing() == 0 })
-	if info, err := os.Stat(copied); err != nil || info.Size() != size {
-		t.Errorf("the copy has %v, %v, want %d bytes", info, err, size)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		l, size := largeLog(t, vfs.OS{})
+		copied := filepath.Join(t.TempDir(), "copy")
+		if err := os.Link(l.mu.segments[0].data.path, copied); err != nil {
+			t.Skipf("SKIPPED: no hard links: %v", err)
+		}
+		files := l.files
+		if err := l.Delete(); err != nil {
+			t.Fatal(err)
+		}
+		testkit.Eventually(t, "the files are closed", func() bool { return files.Freeing() == 0 })
+		if info, err := os.Stat(copied); err != nil || info.Size() != size {
+			t.Errorf("the copy has %v, %v, want %d bytes", info, err, size)
+		}
+	})
 }
 
 // TestRemovesFileInSteps removes a file that is not a segment.
 func TestRemovesFileInSteps(t *testing.T) {
-	const size = 2 * freeAtOnce
-	disk, name := &truncations{}, filepath.Join(t.TempDir(), "file")
-	if err := os.WriteFile(name, make([]byte, size), 0o644); err != nil {
-		t.Fatal(err)
-	}
-	files := NewFiles(disk, 8, nil)
-	if err := files.Remove(name); err != nil {
-		t.Fatal(err)
-	}
-	if err := files.Remove(name); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("second removal: %v", err)
-	}
-	disk.inSteps(t, size)
+	synctest.Test(t, func(t *testing.T) {
+		const size = 2 * freeAtOnce
+		disk, name := &truncations{}, filepath.Join(t.TempDir(), "file")
+		if err := os.WriteFile(name, make([]byte, size), 0o644); err != nil {
+			t.Fatal(err)
+		}
+		files := NewFiles(disk, 8, nil)
+		if err := files.Remove(name); err != nil {
+			t.Fatal(err)
+		}
+		if err := files.Remove(name); !errors.Is(err, fs.ErrNotExist) {
+			t.Errorf("second removal: %v", err)
+		}
+		disk.inSteps(t, size)
+	})
 }
 
 // Syncs wait while a disk frees blocks, so it gets little of its time for that, unless the space is

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
 
 	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
@@ -241,29 +242,31 @@ func TestSnapshotBeforeDeletedRecords(t *testing.T) {
 // A snapshot that could not be removed is removed by a later truncation, because it would describe
 // another history.
 func TestSnapshotsThatCannotBeRemoved(t *testing.T) {
-	mem := vfstest.NewMem(0)
-	fault := vfstest.NewFault(mem, clock.System{})
-	o := options(fault, Config{})
-	l := openFresh(t, o)
-	fault.Add(vfstest.Rule{Path: "*" + snapshotSuffix, Op: vfstest.OpRemove, Err: syscall.EACCES})
-	failed := false
-	for i := range int32(6) {
-		if _, err := produce(l, 7, 0, i, false); err != nil {
+	synctest.Test(t, func(t *testing.T) {
+		mem := vfstest.NewMem(0)
+		fault := vfstest.NewFault(mem, clock.System{})
+		o := options(fault, Config{})
+		l := openFresh(t, o)
+		fault.Add(vfstest.Rule{Path: "*" + snapshotSuffix, Op: vfstest.OpRemove, Err: syscall.EACCES})
+		failed := false
+		for i := range int32(6) {
+			if _, err := produce(l, 7, 0, i, false); err != nil {
+				t.Fatal(err)
+			}
+			failed = l.Snapshot() != nil || failed
+		}
+		fault.Clear()
+		if _, err := l.TruncateTo(1); err != nil || !failed {
+			t.Fatal(err, failed)
+		}
+		names, err := mem.ReadDir(o.Dir)
+		if err != nil {
 			t.Fatal(err)
 		}
-		failed = l.Snapshot() != nil || failed
-	}
-	fault.Clear()
-	if _, err := l.TruncateTo(1); err != nil || !failed {
-		t.Fatal(err, failed)
-	}
-	names, err := mem.ReadDir(o.Dir)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, name := range names {
-		if at, ok := parseName(name, snapshotSuffix); ok && at > 1 {
-			t.Errorf("%s is left", name)
+		for _, name := range names {
+			if at, ok := parseName(name, snapshotSuffix); ok && at > 1 {
+				t.Errorf("%s is left", name)
+			}
 		}
-	}
+	})
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
 
 	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
@@ -71,67 +72,69 @@ func TestStartWithMissingFiles(t *testing.T) {
 	} {
 		for _, clean := range []bool{true, false} {
 			t.Run(fmt.Sprint(name, " ", clean), func(t *testing.T) {
-				fs := filledStore(t, clean)
-				if err := harm(fs); err != nil {
-					t.Fatal(err)
-				}
-				s := openStore(t, fs, nil)
-				p := s.Partition(id(1))
-				if p.LastRecordEpoch(); name != "swap" && len(p.Damaged()) == 0 { // called before it follows
-					t.Error("the loss was not found before the first use")
-				}
-				if _, err := p.opened(); err != nil {
-					t.Fatal(err)
-				}
-				if len(p.Damaged()) == 0 || p.LogEnd() != 30 {
-					t.Fatalf("log end %d, damage %v", p.LogEnd(), p.Damaged())
-				}
-				damaged := func(o kafka.Offset) bool {
-					for _, d := range p.Damaged() {
-						if d.First <= o && o < d.End {
-							return true
+				synctest.Test(t, func(t *testing.T) {
+					fs := filledStore(t, clean)
+					if err := harm(fs); err != nil {
+						t.Fatal(err)
+					}
+					s := openStore(t, fs, nil)
+					p := s.Partition(id(1))
+					if p.LastRecordEpoch(); name != "swap" && len(p.Damaged()) == 0 { // called before it follows
+						t.Error("the loss was not found before the first use")
+					}
+					if _, err := p.opened(); err != nil {
+						t.Fatal(err)
+					}
+					if len(p.Damaged()) == 0 || p.LogEnd() != 30 {
+						t.Fatalf("log end %d, damage %v", p.LogEnd(), p.Damaged())
+					}
+					damaged := func(o kafka.Offset) bool {
+						for _, d := range p.Damaged() {
+							if d.First <= o && o < d.End {
+								return true
+							}
+						}
+						return false
+					}
+					refused := readAround(t, p)
+					for o := range p.LogEnd() {
+						if refused[o] != damaged(o) {
+							t.Errorf("offset %d: rejected %v, damage %v", o, refused[o], p.Damaged())
 						}
 					}
-					return false
-				}
-				refused := readAround(t, p)
-				for o := range p.LogEnd() {
-					if refused[o] != damaged(o) {
-						t.Errorf("offset %d: rejected %v, damage %v", o, refused[o], p.Damaged())
+					if aside := name == "swap"; p.Aside() != aside || aside && len(asideFiles(t, fs)) != 1 {
+						t.Errorf("set aside: %v, %v", p.Aside(), asideFiles(t, fs))
 					}
-				}
-				if aside := name == "swap"; p.Aside() != aside || aside && len(asideFiles(t, fs)) != 1 {
-					t.Errorf("set aside: %v, %v", p.Aside(), asideFiles(t, fs))
-				}
-				for n := range 3 {
-					q := s.Partition(id(n))
-					if n != 1 && len(content(t, q)) != 30 {
-						t.Errorf("partition %d lost records", n)
+					for n := range 3 {
+						q := s.Partition(id(n))
+						if n != 1 && len(content(t, q)) != 30 {
+							t.Errorf("partition %d lost records", n)
+						}
+						produce(t, q, 0, 10, "more")
+						waitDurable(t, q)
 					}
-					produce(t, q, 0, 10, "more")
-					waitDurable(t, q)
-				}
-				if err := s.Close(); err != nil {
-					t.Fatal(err)
-				}
-				s = openStore(t, fs, nil) // it still is damaged
-				defer s.Close()
-				p = s.Partition(id(1))
-				if _, err := p.opened(); err != nil || len(p.Damaged()) == 0 {
-					t.Fatalf("after another start: %v, damage %v", err, p.Damaged())
-				}
-				if err := p.Truncate(background, p.Damaged()[0].First); err != nil {
-					t.Fatal(err)
-				}
-				for p.LogEnd() < 30 {
-					produce(t, p, 0, 10, fmt.Sprint("again ", p.LogEnd()))
-				}
-				if err := p.DropAside(); err != nil || p.Aside() || len(asideFiles(t, fs)) != 0 || len(p.Damaged()) > 0 {
-					t.Errorf("after the repair: %v, %v, %v", err, p.Damaged(), asideFiles(t, fs))
-				}
-				if n := len(content(t, p)); n != 30 {
-					t.Errorf("%d records after the repair", n)
-				}
+					if err := s.Close(); err != nil {
+						t.Fatal(err)
+					}
+					s = openStore(t, fs, nil) // it still is damaged
+					defer s.Close()
+					p = s.Partition(id(1))
+					if _, err := p.opened(); err != nil || len(p.Damaged()) == 0 {
+						t.Fatalf("after another start: %v, damage %v", err, p.Damaged())
+					}
+					if err := p.Truncate(background, p.Damaged()[0].First); err != nil {
+						t.Fatal(err)
+					}
+					for p.LogEnd() < 30 {
+						produce(t, p, 0, 10, fmt.Sprint("again ", p.LogEnd()))
+					}
+					if err := p.DropAside(); err != nil || p.Aside() || len(asideFiles(t, fs)) != 0 || len(p.Damaged()) > 0 {
+						t.Errorf("after the repair: %v, %v, %v", err, p.Damaged(), asideFiles(t, fs))
+					}
+					if n := len(content(t, p)); n != 30 {
+						t.Errorf("%d records after the repair", n)
+					}
+				})
 			})
 		}
 	}
@@ -150,25 +153,27 @@ func TestUnreadablePartition(t *testing.T) {
 	} {
 		for _, start := range []string{"clean", "recovery", "late"} {
 			t.Run(fmt.Sprint(rule.Op, " ", rule.Err, " ", rule.Times, " ", start), func(t *testing.T) {
-				fs := vfstest.NewFault(filledStore(t, start == "clean"), clock.System{})
-				rule.Path = dir
-				fs.Add(rule)
-				s := openStore(t, fs, map[string]func(*testOptions){"late": lateOptions}[start])
-				if err := s.Checkpoint(); err != nil {
-					t.Fatal(err)
-				}
-				p, lost := s.Partition(id(1)), rule.Times > 1
-				if _, err := p.opened(); err != nil || p.LogEnd() != 30 || p.Aside() != lost || len(p.Damaged()) > 0 != lost {
-					t.Errorf("%v; log end %d, set aside %v, damage %v", err, p.LogEnd(), p.Aside(), p.Damaged())
-				}
-				for n := range 3 {
-					if (n != 1 || !lost) && len(content(t, s.Partition(id(n)))) != 30 {
-						t.Errorf("partition %d lost records", n)
+				synctest.Test(t, func(t *testing.T) {
+					fs := vfstest.NewFault(filledStore(t, start == "clean"), clock.System{})
+					rule.Path = dir
+					fs.Add(rule)
+					s := openStore(t, fs, map[string]func(*testOptions){"late": lateOptions}[start])
+					if err := s.Checkpoint(); err != nil {
+						t.Fatal(err)
 					}
-				}
-				if err := s.Close(); err != nil {
-					t.Error(err)
-				}
+					p, lost := s.Partition(id(1)), rule.Times > 1
+					if _, err := p.opened(); err != nil || p.LogEnd() != 30 || p.Aside() != lost || len(p.Damaged()) > 0 != lost {
+						t.Errorf("%v; log end %d, set aside %v, damage %v", err, p.LogEnd(), p.Aside(), p.Damaged())
+					}
+					for n := range 3 {
+						if (n != 1 || !lost) && len(content(t, s.Partition(id(n)))) != 30 {
+							t.Errorf("partition %d lost records", n)
+						}
+					}
+					if err := s.Close(); err != nil {
+						t.Error(err)
+					}
+				})
 			})
 		}
 	}
@@ -185,19 +190,21 @@ func asideFiles(t *testing.T, fs vfs.FS) []string {
 // TestStartWithoutAnyFiles: if no partition has files, the disk that belongs there may not be
 // mounted.
 func TestStartWithoutAnyFiles(t *testing.T) {
-	dir := path.Join("data", partitionsDir)
-	for _, recreated := range []bool{false, true} {
-		fs := filledStore(t, true)
-		if err := fs.RemoveAll(dir); err != nil {
-			t.Fatal(err)
-		}
-		if recreated {
-			if err := fs.MkdirAll(dir); err != nil {
+	synctest.Test(t, func(t *testing.T) {
+		dir := path.Join("data", partitionsDir)
+		for _, recreated := range []bool{false, true} {
+			fs := filledStore(t, true)
+			if err := fs.RemoveAll(dir); err != nil {
 				t.Fatal(err)
 			}
+			if recreated {
+				if err := fs.MkdirAll(dir); err != nil {
+					t.Fatal(err)
+				}
+			}
+			if _, err := Open(background, Options{FS: fs, Dir: "data", NodeID: 1, Config: testConfig()}); err == nil || !strings.Contains(err.Error(), dir) {
+				t.Errorf("recreated %v: %v", recreated, err)
+			}
 		}
-		if _, err := Open(background, Options{FS: fs, Dir: "data", NodeID: 1, Config: testConfig()}); err == nil || !strings.Contains(err.Error(), dir) {
-			t.Errorf("recreated %v: %v", recreated, err)
-		}
-	}
+	})
 }

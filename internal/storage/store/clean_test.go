@@ -98,81 +98,83 @@ func foldKeys(t fataler, p *Partition) (map[string]string, int) {
 // alike. A checkpoint is written if it is missing. The result is the same after a clean stop and
 // after a kill.
 func TestCompaction(t *testing.T) {
-	fs := vfstest.NewMem(0)
-	s := openStore(t, fs, compacted)
-	p := create(t, s, 1)
-	for i := range 1000 {
-		put(t, p, fmt.Sprint("k", i%20), fmt.Sprint("v", i))
-	}
-	waitDurable(t, p)
-	if s.Clean() {
-		t.Error("compacted without committed records")
-	}
-	p.SetHighWatermark(500)
-	before, n := foldKeys(t, p)
-	c := s.o.Config.Topic
-	c.KeepsAll = true
-	if s.Reconfigure(id(1), c); s.Clean() {
-		t.Fatal("compacted a topic with unknown configuration keys")
-	}
-	c.KeepsAll = false
-	s.Reconfigure(id(1), c)
-	if err := s.Checkpoint(); err != nil {
-		t.Fatal(err)
-	}
-	cleanable, err := p.cleanable()
-	deletes := c
-	deletes.CleanupPolicy.Compact, deletes.CleanupPolicy.Delete = false, true
-	if s.Reconfigure(id(1), deletes); err != nil || cleanable.DirtyBytes == 0 || p.clean(cleanable) {
-		t.Fatalf("compacted after the policy changed: %+v, %v", cleanable, err)
-	}
-	s.Reconfigure(id(1), c)
-	if n != 1000 || !s.Clean() {
-		t.Fatalf("%d records: not compacted", n)
-	}
-	p.Follow(1)
-	after, n := foldKeys(t, p)
-	if !maps.Equal(before, after) || n < 520 || n > 620 {
-		t.Errorf("%d records: %v, want %v", n, after, before)
-	}
-	p.SetHighWatermark(p.LogEnd())
-	if !s.Clean() || s.Clean() {
-		t.Error("later records are not compacted")
-	}
-	after, n = foldKeys(t, p)
-	if !maps.Equal(before, after) || n > 120 {
-		t.Errorf("%d records: %v, want %v", n, after, before)
-	}
-	if c := s.Stats().Cleaner; c.Runs != 2 || c.BytesRead == 0 || c.BytesWritten == 0 || c.RecordsRemoved != int64(1000-n) || c.Failures != 0 {
-		t.Errorf("%+v", c)
-	}
-	if err := s.Close(); err != nil {
-		t.Fatal(err)
-	}
-	verifyStore(t, fs)
-	s = openStore(t, fs, compacted)
-	p = s.Partition(id(1))
-	if again, m := foldKeys(t, p); !maps.Equal(before, again) || m != n {
-		t.Errorf("after a clean stop: %d records: %v", m, again)
-	}
-	for i := range 300 {
-		put(t, p, fmt.Sprint("k", i%20), fmt.Sprint("w", i))
-	}
-	waitDurable(t, p)
-	p.SetHighWatermark(p.LogEnd())
-	before, _ = foldKeys(t, p)
-	if !s.Clean() {
-		t.Error("not compacted after a restart")
-	}
-	fs = fs.Kill()
-	s.Close()
-	s = openStore(t, fs, compacted)
-	if again, _ := foldKeys(t, s.Partition(id(1))); !maps.Equal(before, again) {
-		t.Errorf("after a kill: %v, want %v", again, before)
-	}
-	if err := s.Close(); err != nil {
-		t.Error(err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		fs := vfstest.NewMem(0)
+		s := openStore(t, fs, compacted)
+		p := create(t, s, 1)
+		for i := range 1000 {
+			put(t, p, fmt.Sprint("k", i%20), fmt.Sprint("v", i))
+		}
+		waitDurable(t, p)
+		if s.Clean() {
+			t.Error("compacted without committed records")
+		}
+		p.SetHighWatermark(500)
+		before, n := foldKeys(t, p)
+		c := s.o.Config.Topic
+		c.KeepsAll = true
+		if s.Reconfigure(id(1), c); s.Clean() {
+			t.Fatal("compacted a topic with unknown configuration keys")
+		}
+		c.KeepsAll = false
+		s.Reconfigure(id(1), c)
+		if err := s.Checkpoint(); err != nil {
+			t.Fatal(err)
+		}
+		cleanable, err := p.cleanable()
+		deletes := c
+		deletes.CleanupPolicy.Compact, deletes.CleanupPolicy.Delete = false, true
+		if s.Reconfigure(id(1), deletes); err != nil || cleanable.DirtyBytes == 0 || p.clean(cleanable) {
+			t.Fatalf("compacted after the policy changed: %+v, %v", cleanable, err)
+		}
+		s.Reconfigure(id(1), c)
+		if n != 1000 || !s.Clean() {
+			t.Fatalf("%d records: not compacted", n)
+		}
+		p.Follow(1)
+		after, n := foldKeys(t, p)
+		if !maps.Equal(before, after) || n < 520 || n > 620 {
+			t.Errorf("%d records: %v, want %v", n, after, before)
+		}
+		p.SetHighWatermark(p.LogEnd())
+		if !s.Clean() || s.Clean() {
+			t.Error("later records are not compacted")
+		}
+		after, n = foldKeys(t, p)
+		if !maps.Equal(before, after) || n > 120 {
+			t.Errorf("%d records: %v, want %v", n, after, before)
+		}
+		if c := s.Stats().Cleaner; c.Runs != 2 || c.BytesRead == 0 || c.BytesWritten == 0 || c.RecordsRemoved != int64(1000-n) || c.Failures != 0 {
+			t.Errorf("%+v", c)
+		}
+		if err := s.Close(); err != nil {
+			t.Fatal(err)
+		}
+		verifyStore(t, fs)
+		s = openStore(t, fs, compacted)
+		p = s.Partition(id(1))
+		if again, m := foldKeys(t, p); !maps.Equal(before, again) || m != n {
+			t.Errorf("after a clean stop: %d records: %v", m, again)
+		}
+		for i := range 300 {
+			put(t, p, fmt.Sprint("k", i%20), fmt.Sprint("w", i))
+		}
+		waitDurable(t, p)
+		p.SetHighWatermark(p.LogEnd())
+		before, _ = foldKeys(t, p)
+		if !s.Clean() {
+			t.Error("not compacted after a restart")
+		}
+		fs = fs.Kill()
+		s.Close()
+		s = openStore(t, fs, compacted)
+		if again, _ := foldKeys(t, s.Partition(id(1))); !maps.Equal(before, again) {
+			t.Errorf("after a kill: %v, want %v", again, before)
+		}
+		if err := s.Close(); err != nil {
+			t.Error(err)
+		}
+	})
 }
 
 func verifyStore(t *testing.T, fs vfs.FS) {
@@ -186,22 +188,24 @@ func verifyStore(t *testing.T, fs vfs.FS) {
 // appends, with and without a power loss. Durable keys keep their values, no temporary files
 // remain, and compaction continues.
 func TestCompactionCrashes(t *testing.T) {
-	seeds := 3
-	if testing.Short() {
-		seeds = 1
-	}
-	finished := 0
-	for at := int64(1); finished < seeds; at++ {
-		finished = 0
-		for seed := range seeds {
-			if !compactAndDie(t, at, uint64(seed)) {
-				finished++
+	synctest.Test(t, func(t *testing.T) {
+		seeds := 3
+		if testing.Short() {
+			seeds = 1
+		}
+		finished := 0
+		for at := int64(1); finished < seeds; at++ {
+			finished = 0
+			for seed := range seeds {
+				if !compactAndDie(t, at, uint64(seed)) {
+					finished++
+				}
+			}
+			if t.Failed() {
+				t.Fatalf("killed at operation %d", at)
 			}
 		}
-		if t.Failed() {
-			t.Fatalf("killed at operation %d", at)
-		}
-	}
+	})
 }
 
 // compactAndDie returns false if the process finished everything before the kill.
@@ -345,89 +349,93 @@ func TestCompactionInBackground(t *testing.T) {
 
 // TestCompactionOfDamage: a damaged log is not compacted; the damage is reported and remains.
 func TestCompactionOfDamage(t *testing.T) {
-	fs := vfstest.NewMem(0)
-	s := openStore(t, fs, compacted)
-	p := create(t, s, 1)
-	for i := range 300 {
-		put(t, p, fmt.Sprint("k", i%20), fmt.Sprint("v", i))
-	}
-	waitDurable(t, p)
-	if err := s.Checkpoint(); err != nil {
-		t.Fatal(err)
-	}
-	reported := 0
-	p.OnDamaged(func() { reported++ })
-	if err := fs.Corrupt(s.partitionDir(id(1))+"/00000000000000000000.log", 700, 4); err != nil {
-		t.Fatal(err)
-	}
-	p.SetHighWatermark(p.LogEnd())
-	size := logOf(p).Size()
-	if s.Clean() || reported != 1 || len(p.Damaged()) != 1 || logOf(p).Size() != size {
-		t.Errorf("reported %d times, %v, size %d of %d", reported, p.Damaged(), logOf(p).Size(), size)
-	}
-	s.Clean()
-	if c := s.Stats().Cleaner; c.Uncleanable != 1 || c.Runs != 0 || c.Failures != 1 {
-		t.Errorf("%+v", c)
-	}
-	if _, err := p.Read(p.Damaged()[0].First, 100, p.LogEnd(), true); !errors.Is(err, kafka.ErrCorruptMessage) {
-		t.Errorf("damaged records are served: %v", err)
-	}
-	if err := s.Close(); err != nil {
-		t.Error(err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		fs := vfstest.NewMem(0)
+		s := openStore(t, fs, compacted)
+		p := create(t, s, 1)
+		for i := range 300 {
+			put(t, p, fmt.Sprint("k", i%20), fmt.Sprint("v", i))
+		}
+		waitDurable(t, p)
+		if err := s.Checkpoint(); err != nil {
+			t.Fatal(err)
+		}
+		reported := 0
+		p.OnDamaged(func() { reported++ })
+		if err := fs.Corrupt(s.partitionDir(id(1))+"/00000000000000000000.log", 700, 4); err != nil {
+			t.Fatal(err)
+		}
+		p.SetHighWatermark(p.LogEnd())
+		size := logOf(p).Size()
+		if s.Clean() || reported != 1 || len(p.Damaged()) != 1 || logOf(p).Size() != size {
+			t.Errorf("reported %d times, %v, size %d of %d", reported, p.Damaged(), logOf(p).Size(), size)
+		}
+		s.Clean()
+		if c := s.Stats().Cleaner; c.Uncleanable != 1 || c.Runs != 0 || c.Failures != 1 {
+			t.Errorf("%+v", c)
+		}
+		if _, err := p.Read(p.Damaged()[0].First, 100, p.LogEnd(), true); !errors.Is(err, kafka.ErrCorruptMessage) {
+			t.Errorf("damaged records are served: %v", err)
+		}
+		if err := s.Close(); err != nil {
+			t.Error(err)
+		}
+	})
 }
 
 // TestCompactAndDelete: with cleanup.policy=compact,delete retention also removes compacted
 // segments.
 func TestCompactAndDelete(t *testing.T) {
-	now := time.UnixMilli(1_000_000)
-	s := openStore(t, vfstest.NewMem(0), func(o *testOptions) {
-		compacted(o)
-		o.Clock = fixedClock{clock.System{}, &now}
-		o.Config.Topic.CleanupPolicy.Delete = true
-		o.Config.Topic.RetentionMillis = 10_000
-		o.Config.Topic.RetentionBytes = -1
-	})
-	p := create(t, s, 1)
-	write := func(n int, millis int64) {
-		for i := range n {
-			b := record.NewBuilder()
-			b.Add(millis, []byte(fmt.Sprint("k", i%50)), []byte(strings.Repeat("v", 50)))
-			if _, err := p.Append(b.Build(), 0, record.FromClient); err != nil {
-				t.Fatal(err)
+	synctest.Test(t, func(t *testing.T) {
+		now := time.UnixMilli(1_000_000)
+		s := openStore(t, vfstest.NewMem(0), func(o *testOptions) {
+			compacted(o)
+			o.Clock = fixedClock{clock.System{}, &now}
+			o.Config.Topic.CleanupPolicy.Delete = true
+			o.Config.Topic.RetentionMillis = 10_000
+			o.Config.Topic.RetentionBytes = -1
+		})
+		p := create(t, s, 1)
+		write := func(n int, millis int64) {
+			for i := range n {
+				b := record.NewBuilder()
+				b.Add(millis, []byte(fmt.Sprint("k", i%50)), []byte(strings.Repeat("v", 50)))
+				if _, err := p.Append(b.Build(), 0, record.FromClient); err != nil {
+					t.Fatal(err)
+				}
 			}
+			waitDurable(t, p)
+			p.SetHighWatermark(p.LogEnd())
 		}
-		waitDurable(t, p)
-		p.SetHighWatermark(p.LogEnd())
-	}
-	write(500, now.UnixMilli()-8_000)
-	if !s.Clean() {
-		t.Fatal("not compacted")
-	}
-	_, n := foldKeys(t, p)
-	if n > 150 {
-		t.Errorf("%d records", n)
-	}
-	s.ApplyRetention()
-	if p.LogStart() != 0 {
-		t.Errorf("the log start moved too early, to %d", p.LogStart())
-	}
-	write(500, now.UnixMilli())
-	now = now.Add(5 * time.Second)
-	s.ApplyRetention()
-	if start := p.LogStart(); start < 400 || start > 500 {
-		t.Errorf("the log starts at %d", start)
-	}
-	if !s.Clean() {
-		t.Error("not compacted again")
-	}
-	m, n := foldKeys(t, p)
-	if len(m) != 50 || n > 200 {
-		t.Errorf("%d keys in %d records", len(m), n)
-	}
-	if err := s.Close(); err != nil {
-		t.Error(err)
-	}
+		write(500, now.UnixMilli()-8_000)
+		if !s.Clean() {
+			t.Fatal("not compacted")
+		}
+		_, n := foldKeys(t, p)
+		if n > 150 {
+			t.Errorf("%d records", n)
+		}
+		s.ApplyRetention()
+		if p.LogStart() != 0 {
+			t.Errorf("the log start moved too early, to %d", p.LogStart())
+		}
+		write(500, now.UnixMilli())
+		now = now.Add(5 * time.Second)
+		s.ApplyRetention()
+		if start := p.LogStart(); start < 400 || start > 500 {
+			t.Errorf("the log starts at %d", start)
+		}
+		if !s.Clean() {
+			t.Error("not compacted again")
+		}
+		m, n := foldKeys(t, p)
+		if len(m) != 50 || n > 200 {
+			t.Errorf("%d keys in %d records", len(m), n)
+		}
+		if err := s.Close(); err != nil {
+			t.Error(err)
+		}
+	})
 }
 
 type fixedClock struct {
@@ -440,9 +448,11 @@ func (c fixedClock) Now() time.Time { return *c.now }
 // TestCompactionWithoutSpace: a full disk defers compaction until there is space, even if the clock
 // was a day ahead meanwhile.
 func TestCompactionWithoutSpace(t *testing.T) {
-	for _, passes := range []time.Duration{cleanRetry, -24 * time.Hour} {
-		compactWithoutSpace(t, passes)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		for _, passes := range []time.Duration{cleanRetry, -24 * time.Hour} {
+			compactWithoutSpace(t, passes)
+		}
+	})
 }
 
 func compactWithoutSpace(t *testing.T, passes time.Duration) {

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"syscall"
 	"testing"
+	"testing/synctest"
 
 	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
@@ -22,12 +23,14 @@ import (
 func TestCrashes(t *testing.T) {
 	for seed := range testkit.Seeds(t, 100, 50) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			h := newCrashHistory(t, seed)
-			for range 5 {
-				h.live()
-				h.crash()
-			}
-			h.s.Close()
+			synctest.Test(t, func(t *testing.T) {
+				h := newCrashHistory(t, seed)
+				for range 5 {
+					h.live()
+					h.crash()
+				}
+				h.s.Close()
+			})
 		})
 	}
 }
@@ -275,46 +278,48 @@ func (h *crashHistory) compare(n int, m *model, p *Partition, deep bool) {
 // The segment before it was synced completely and cannot be continued, so the next append needs a
 // new segment.
 func TestSegmentThatNeverReachedTheDisk(t *testing.T) {
-	mem := vfstest.NewMem(0)
-	fault := vfstest.NewFault(mem, clock.System{})
-	s := openStore(t, fault, nil)
-	p := create(t, s, 1)
-	var want []string
-	for i := range 5 {
-		produce(t, p, 0, 10<<10, fmt.Sprint(i))
-		want = append(want, fmt.Sprint(i))
-	}
-	waitDurable(t, p)
-	if err := s.Checkpoint(); err != nil {
-		t.Fatal(err)
-	}
-	fault.Add(vfstest.Rule{Path: "00000000000000000005.log", Op: vfstest.OpWrite, Times: 1, Err: syscall.ENOSPC})
-	if _, err := p.Append(batch(20<<10, "refused"), 0, record.FromClient); !errors.Is(err, kafka.ErrKafkaStorageError) {
-		t.Fatalf("append: %v", err)
-	}
-	if err := s.Checkpoint(); err != nil {
-		t.Fatal(err)
-	}
-	for i := range 3 {
-		mem = mem.PowerLoss(nil)
-		s.Close()
-		s = openStore(t, mem, nil)
-		p = s.Partition(id(1))
-		if got := content(t, p); fmt.Sprint(got) != fmt.Sprint(want) {
-			t.Fatalf("after power loss %d: %v, want %v", i+1, got, want)
+	synctest.Test(t, func(t *testing.T) {
+		mem := vfstest.NewMem(0)
+		fault := vfstest.NewFault(mem, clock.System{})
+		s := openStore(t, fault, nil)
+		p := create(t, s, 1)
+		var want []string
+		for i := range 5 {
+			produce(t, p, 0, 10<<10, fmt.Sprint(i))
+			want = append(want, fmt.Sprint(i))
 		}
-		v := fmt.Sprint("after ", i)
-		produce(t, p, 0, 10, v)
-		want = append(want, v)
 		waitDurable(t, p)
-		if err := s.Checkpoint(); err != nil { // so that the WAL no longer has it
+		if err := s.Checkpoint(); err != nil {
 			t.Fatal(err)
 		}
-	}
-	if err := s.Close(); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := Verify(background, mem, "data", func(p Problem) { t.Errorf("verify: %v", p) }); err != nil {
-		t.Fatal(err)
-	}
+		fault.Add(vfstest.Rule{Path: "00000000000000000005.log", Op: vfstest.OpWrite, Times: 1, Err: syscall.ENOSPC})
+		if _, err := p.Append(batch(20<<10, "refused"), 0, record.FromClient); !errors.Is(err, kafka.ErrKafkaStorageError) {
+			t.Fatalf("append: %v", err)
+		}
+		if err := s.Checkpoint(); err != nil {
+			t.Fatal(err)
+		}
+		for i := range 3 {
+			mem = mem.PowerLoss(nil)
+			s.Close()
+			s = openStore(t, mem, nil)
+			p = s.Partition(id(1))
+			if got := content(t, p); fmt.Sprint(got) != fmt.Sprint(want) {
+				t.Fatalf("after power loss %d: %v, want %v", i+1, got, want)
+			}
+			v := fmt.Sprint("after ", i)
+			produce(t, p, 0, 10, v)
+			want = append(want, v)
+			waitDurable(t, p)
+			if err := s.Checkpoint(); err != nil { // so that the WAL no longer has it
+				t.Fatal(err)
+			}
+		}
+		if err := s.Close(); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := Verify(background, mem, "data", func(p Problem) { t.Errorf("verify: %v", p) }); err != nil {
+			t.Fatal(err)
+		}
+	})
 }

@@ -9,6 +9,7 @@ import (
 	"path"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"chronik/internal/base/config"
@@ -133,34 +134,36 @@ func (f *flipped) tryOpen(disk *vfstest.Mem, logger *slog.Logger) (*store.Store,
 func TestBitFlipsAtRest(t *testing.T) {
 	for _, clean := range []bool{true, false} {
 		t.Run(fmt.Sprintf("clean=%v", clean), func(t *testing.T) {
-			f := fillForFlips(t, clean)
-			if diff := f.compare(f.disk.Clone(), slog.New(slog.DiscardHandler)); diff != "" {
-				t.Fatalf("without a flip: %s", diff)
-			}
-			outcomes := map[string]int{}
-			seen := map[string]int{}
-			for _, name := range filesBelow(t, f.disk, flipDir) {
-				size := fileSize(t, f.disk, name)
-				for seed := range testkit.Seeds(t, 10, 1) {
-					rng := rand.New(rand.NewPCG(seed, uint64(len(name))))
-					if size == 0 {
-						continue
-					}
-					at, mask := rng.Int64N(size), byte(1)<<rng.IntN(8)
-					if seed%3 == 0 {
-						at = rng.Int64N(min(size, 64)) // the header
-					}
-					outcome := f.flip(t, name, at, mask)
-					outcomes[kindOf(name)+": "+outcome]++
-					seen[kindOf(name)]++
+			synctest.Test(t, func(t *testing.T) {
+				f := fillForFlips(t, clean)
+				if diff := f.compare(f.disk.Clone(), slog.New(slog.DiscardHandler)); diff != "" {
+					t.Fatalf("without a flip: %s", diff)
 				}
-			}
-			t.Log(outcomes)
-			for _, kind := range []string{"node", "checkpoint", ".wal", ".log", ".index", ".txnindex", ".snapshot", "leader-epochs"} {
-				if seen[kind] == 0 {
-					t.Errorf("no file of kind %s", kind)
+				outcomes := map[string]int{}
+				seen := map[string]int{}
+				for _, name := range filesBelow(t, f.disk, flipDir) {
+					size := fileSize(t, f.disk, name)
+					for seed := range testkit.Seeds(t, 10, 1) {
+						rng := rand.New(rand.NewPCG(seed, uint64(len(name))))
+						if size == 0 {
+							continue
+						}
+						at, mask := rng.Int64N(size), byte(1)<<rng.IntN(8)
+						if seed%3 == 0 {
+							at = rng.Int64N(min(size, 64)) // the header
+						}
+						outcome := f.flip(t, name, at, mask)
+						outcomes[kindOf(name)+": "+outcome]++
+						seen[kindOf(name)]++
+					}
 				}
-			}
+				t.Log(outcomes)
+				for _, kind := range []string{"node", "checkpoint", ".wal", ".log", ".index", ".txnindex", ".snapshot", "leader-epochs"} {
+					if seen[kind] == 0 {
+						t.Errorf("no file of kind %s", kind)
+					}
+				}
+			})
 		})
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"chronik/internal/base/kafka"
 	"chronik/internal/storage/log"
@@ -69,19 +70,21 @@ func TestFormats(t *testing.T) {
 }
 
 func TestUnfinishedWritesOfEarlierReleasesAreRemoved(t *testing.T) {
-	fs := vfstest.NewMem(0)
-	if err := openStore(t, fs, nil).Close(); err != nil {
-		t.Fatal(err)
-	}
-	for _, name := range []string{"data/node.new", "data/checkpoint.new"} {
-		if _, err := fs.Create(name); err != nil {
+	synctest.Test(t, func(t *testing.T) {
+		fs := vfstest.NewMem(0)
+		if err := openStore(t, fs, nil).Close(); err != nil {
 			t.Fatal(err)
 		}
-	}
-	if err := openStore(t, fs, nil).Close(); err != nil {
-		t.Fatal(err)
-	}
-	if names, err := fs.ReadDir("data"); err != nil || slices.ContainsFunc(names, func(name string) bool { return strings.HasSuffix(name, ".new") }) {
-		t.Errorf("files %v, %v", names, err)
-	}
+		for _, name := range []string{"data/node.new", "data/checkpoint.new"} {
+			if _, err := fs.Create(name); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if err := openStore(t, fs, nil).Close(); err != nil {
+			t.Fatal(err)
+		}
+		if names, err := fs.ReadDir("data"); err != nil || slices.ContainsFunc(names, func(name string) bool { return strings.HasSuffix(name, ".new") }) {
+			t.Errorf("files %v, %v", names, err)
+		}
+	})
 }

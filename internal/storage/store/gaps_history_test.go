@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
@@ -31,10 +32,12 @@ type gapsHistory struct {
 // kills and power losses in between. The follower must have exactly the offsets and batches that it
 // received. CHRONIK_SEEDS=n runs n seeds.
 func TestGapsHistory(t *testing.T) {
-	for seed := range testkit.Seeds(t, 100, 30) {
-		runGapsHistory(t, seed)
-	}
-	runGapsHistory(t, 2670) // a truncation that a clean stop did not sync
+	synctest.Test(t, func(t *testing.T) {
+		for seed := range testkit.Seeds(t, 100, 30) {
+			runGapsHistory(t, seed)
+		}
+		runGapsHistory(t, 2670) // a truncation that a clean stop did not sync
+	})
 }
 
 func runGapsHistory(t *testing.T, seed uint64) {

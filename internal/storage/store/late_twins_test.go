@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
@@ -20,26 +21,28 @@ import (
 func TestTwins(t *testing.T) {
 	for seed := range testkit.Seeds(t, 100, 40) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			tw := &twins{t: t, rng: rand.New(rand.NewPCG(seed, 21)), disks: [2]*vfstest.Mem{vfstest.NewMem(0), vfstest.NewMem(0)}}
-			defer func() {
-				for _, s := range tw.stores {
-					_ = s.Close()
-				}
-				if t.Failed() {
-					for _, line := range tw.trace {
-						t.Log(line)
+			synctest.Test(t, func(t *testing.T) {
+				tw := &twins{t: t, rng: rand.New(rand.NewPCG(seed, 21)), disks: [2]*vfstest.Mem{vfstest.NewMem(0), vfstest.NewMem(0)}}
+				defer func() {
+					for _, s := range tw.stores {
+						_ = s.Close()
 					}
+					if t.Failed() {
+						for _, line := range tw.trace {
+							t.Log(line)
+						}
+					}
+				}()
+				for range 4 {
+					tw.open()
+					for range 5 + tw.rng.IntN(60) {
+						tw.step()
+					}
+					tw.end()
 				}
-			}()
-			for range 4 {
 				tw.open()
-				for range 5 + tw.rng.IntN(60) {
-					tw.step()
-				}
-				tw.end()
-			}
-			tw.open()
-			tw.compareAll()
+				tw.compareAll()
+			})
 		})
 	}
 }

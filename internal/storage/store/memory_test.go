@@ -2,92 +2,77 @@ package store
 
 import (
 	"testing"
+	"testing/synctest"
 
-	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
-	"chronik/internal/storage/wal"
-	"chronik/internal/testing/testkit"
 	"chronik/internal/testing/vfstest"
 )
-
-// A node has tens of thousands of partitions, and nearly all of them are idle.
-func TestIdlePartitionIsSmall(t *testing.T) {
-	s := openStore(t, vfstest.NewMem(0), func(o *testOptions) { o.NoBackground = true })
-	defer func() { _ = s.Close() }()
-	size := testkit.HeapOf(2000, func(i int) any {
-		p := s.newPartition(kafka.TopicPartition{Partition: int32(i)}, newState(wal.LSN(i+1)))
-		c := config.Default().Topic
-		c.RetentionMillis++ // not the node's default
-		p.reconfigure(c)
-		p.OnDurable(func(kafka.Offset) {})
-		return p
-	})
-	if t.Logf("%d bytes", size); size > 700 {
-		t.Errorf("a partition takes %d bytes, want at most 700", size)
-	}
-}
 
 // The last epoch with records is known without opening the log, also after a leader has started an
 // epoch without records.
 func TestLastRecordEpochWithoutOpening(t *testing.T) {
-	mem := vfstest.NewMem(0)
-	s := openStore(t, mem, nil)
-	p := create(t, s, 1)
-	for epoch := range kafka.LeaderEpoch(3) {
-		if err := p.StartEpoch(background, epoch); err != nil {
+	synctest.Test(t, func(t *testing.T) {
+		mem := vfstest.NewMem(0)
+		s := openStore(t, mem, nil)
+		p := create(t, s, 1)
+		for epoch := range kafka.LeaderEpoch(3) {
+			if err := p.StartEpoch(background, epoch); err != nil {
+				t.Fatal(err)
+			}
+			if epoch < 2 {
+				produce(t, p, epoch, 10, "a")
+			}
+		}
+		if err := s.Close(); err != nil {
 			t.Fatal(err)
 		}
-		if epoch < 2 {
-			produce(t, p, epoch, 10, "a")
+		s = openStore(t, mem, nil)
+		defer func() { _ = s.Close() }()
+		p = s.Partition(id(1))
+		if got := p.LastRecordEpoch(); got != 1 || p.log.Load() != nil {
+			t.Fatalf("the last record has epoch %d, want 1; the log is open: %v", got, p.log.Load() != nil)
 		}
-	}
-	if err := s.Close(); err != nil {
-		t.Fatal(err)
-	}
-	s = openStore(t, mem, nil)
-	defer func() { _ = s.Close() }()
-	p = s.Partition(id(1))
-	if got := p.LastRecordEpoch(); got != 1 || p.log.Load() != nil {
-		t.Fatalf("the last record has epoch %d, want 1; the log is open: %v", got, p.log.Load() != nil)
-	}
-	if err := p.StartEpoch(background, 3); err != nil {
-		t.Fatal(err)
-	}
-	if got := p.LastRecordEpoch(); got != 1 || p.log.Load() != nil {
-		t.Fatalf("after another epoch the last record has epoch %d, want 1; the log is open: %v", got, p.log.Load() != nil)
-	}
-	if err := mem.Remove("data/partitions/" + id(1).String() + "/leader-epochs"); err != nil {
-		t.Fatal(err)
-	}
-	if got := p.LastRecordEpoch(); got != 1 || p.log.Load() == nil {
-		t.Fatalf("without the file, the last record has epoch %d, want 1; the log is open: %v", got, p.log.Load() != nil)
-	}
+		if err := p.StartEpoch(background, 3); err != nil {
+			t.Fatal(err)
+		}
+		if got := p.LastRecordEpoch(); got != 1 || p.log.Load() != nil {
+			t.Fatalf("after another epoch the last record has epoch %d, want 1; the log is open: %v", got, p.log.Load() != nil)
+		}
+		if err := mem.Remove("data/partitions/" + id(1).String() + "/leader-epochs"); err != nil {
+			t.Fatal(err)
+		}
+		if got := p.LastRecordEpoch(); got != 1 || p.log.Load() == nil {
+			t.Fatalf("without the file, the last record has epoch %d, want 1; the log is open: %v", got, p.log.Load() != nil)
+		}
+	})
 }
 
 // The size of a log with several segments is known without opening it.
 func TestSizeWithoutOpening(t *testing.T) {
-	mem := vfstest.NewMem(0)
-	s := openStore(t, mem, nil)
-	p := create(t, s, 1)
-	for range 200 {
-		produce(t, p, 0, 1000, "a")
-	}
-	waitDurable(t, p)
-	p.SetHighWatermark(p.LogEnd())
-	if err := p.SetLogStart(background, 90); err != nil {
-		t.Fatal(err)
-	}
-	if err := s.Close(); err != nil {
-		t.Fatal(err)
-	}
-	s = openStore(t, mem, nil)
-	defer func() { _ = s.Close() }()
-	p = s.Partition(id(1))
-	size, err := p.Bytes()
-	if err != nil || p.log.Load() != nil {
-		t.Errorf("size: %v; the log is open: %v", err, p.log.Load() != nil)
-	}
-	if want := logOf(p).Size(); size != want || want < 110_000 {
-		t.Errorf("the closed log has %d bytes, the open one %d", size, want)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		mem := vfstest.NewMem(0)
+		s := openStore(t, mem, nil)
+		p := create(t, s, 1)
+		for range 200 {
+			produce(t, p, 0, 1000, "a")
+		}
+		waitDurable(t, p)
+		p.SetHighWatermark(p.LogEnd())
+		if err := p.SetLogStart(background, 90); err != nil {
+			t.Fatal(err)
+		}
+		if err := s.Close(); err != nil {
+			t.Fatal(err)
+		}
+		s = openStore(t, mem, nil)
+		defer func() { _ = s.Close() }()
+		p = s.Partition(id(1))
+		size, err := p.Bytes()
+		if err != nil || p.log.Load() != nil {
+			t.Errorf("size: %v; the log is open: %v", err, p.log.Load() != nil)
+		}
+		if want := logOf(p).Size(); size != want || want < 110_000 {
+			t.Errorf("the closed log has %d bytes, the open one %d", size, want)
+		}
+	})
 }

@@ -4,6 +4,7 @@ import (
 	"math/rand/v2"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"chronik/internal/testing/vfstest"
 )
@@ -11,46 +12,48 @@ import (
 // Files that a crash cannot remove are never recreated, because that would hide the rest of the
 // data.
 func TestMissingFilesAreNamed(t *testing.T) {
-	for _, c := range []struct {
-		remove string
-		joined bool // the directory belongs to a cluster
-		clean  bool // the last process shut down cleanly
-		named  string
-	}{
-		{"data/node", true, true, "data/node is missing"},
-		{"data/node", false, false, "data/node is missing"},
-		{"data/checkpoint", true, true, "data/checkpoint is missing"},
-		{"data/checkpoint", false, false, "data/checkpoint is missing"},
-		{"data/checkpoint data/wal data/partitions", true, true, "data/checkpoint is missing"},
-		{"data/wal", true, false, "data/wal is missing"},
-	} {
-		mem := vfstest.NewMem(0)
-		s := openStore(t, mem, nil)
-		if c.joined {
-			if err := s.SetClusterID("abc"); err != nil {
-				t.Fatal(err)
+	synctest.Test(t, func(t *testing.T) {
+		for _, c := range []struct {
+			remove string
+			joined bool // the directory belongs to a cluster
+			clean  bool // the last process shut down cleanly
+			named  string
+		}{
+			{"data/node", true, true, "data/node is missing"},
+			{"data/node", false, false, "data/node is missing"},
+			{"data/checkpoint", true, true, "data/checkpoint is missing"},
+			{"data/checkpoint", false, false, "data/checkpoint is missing"},
+			{"data/checkpoint data/wal data/partitions", true, true, "data/checkpoint is missing"},
+			{"data/wal", true, false, "data/wal is missing"},
+		} {
+			mem := vfstest.NewMem(0)
+			s := openStore(t, mem, nil)
+			if c.joined {
+				if err := s.SetClusterID("abc"); err != nil {
+					t.Fatal(err)
+				}
+			}
+			p := create(t, s, 1)
+			produce(t, p, 0, 10, "a")
+			waitDurable(t, p)
+			if !c.clean {
+				mem = mem.Kill()
+			}
+			s.Close()
+			for _, name := range strings.Fields(c.remove) {
+				if err := mem.RemoveAll(name); err != nil {
+					t.Fatal(err)
+				}
+			}
+			_, err := Open(background, Options{FS: mem, Dir: "data", NodeID: 1, Config: testConfig()})
+			if err == nil || !strings.Contains(err.Error(), c.named) {
+				t.Errorf("%+v: %v", c, err)
+			}
+			if _, err := mem.Stat("data/partitions/" + id(1).String()); err != nil && !strings.Contains(c.remove, "partitions") {
+				t.Errorf("%+v: the partition is missing: %v", c, err)
 			}
 		}
-		p := create(t, s, 1)
-		produce(t, p, 0, 10, "a")
-		waitDurable(t, p)
-		if !c.clean {
-			mem = mem.Kill()
-		}
-		s.Close()
-		for _, name := range strings.Fields(c.remove) {
-			if err := mem.RemoveAll(name); err != nil {
-				t.Fatal(err)
-			}
-		}
-		_, err := Open(background, Options{FS: mem, Dir: "data", NodeID: 1, Config: testConfig()})
-		if err == nil || !strings.Contains(err.Error(), c.named) {
-			t.Errorf("%+v: %v", c, err)
-		}
-		if _, err := mem.Stat("data/partitions/" + id(1).String()); err != nil && !strings.Contains(c.remove, "partitions") {
-			t.Errorf("%+v: the partition is missing: %v", c, err)
-		}
-	}
+	})
 }
 
 // A directory left by a process that died at any moment of its first start can be opened, also

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"chronik/internal/base/clock"
@@ -19,76 +20,78 @@ import (
 // While no files can be opened, an append either succeeds or is rejected. Acknowledged records
 // remain, nothing counts as damaged, and appends work again once files can be opened.
 func TestTooManyOpenFiles(t *testing.T) {
-	for _, reason := range []error{syscall.EMFILE, syscall.ENFILE} {
-		mem := vfstest.NewMem(0)
-		fault := vfstest.NewFault(mem, clock.System{})
-		var fatal atomic.Pointer[error]
-		change := func(o *testOptions) {
-			o.OpenFiles, o.NoBackground = 8, true
-			o.Fatal = func(err error) { fatal.Store(&err) }
-		}
-		s := openStore(t, fault, change)
-		const partitions = 30
-		var want [partitions][]string
-		append1 := func(n int, value string) error {
-			_, err := s.Partition(id(n)).Append(batch(3000, value), 0, record.FromClient)
-			if err == nil {
-				want[n] = append(want[n], value)
+	synctest.Test(t, func(t *testing.T) {
+		for _, reason := range []error{syscall.EMFILE, syscall.ENFILE} {
+			mem := vfstest.NewMem(0)
+			fault := vfstest.NewFault(mem, clock.System{})
+			var fatal atomic.Pointer[error]
+			change := func(o *testOptions) {
+				o.OpenFiles, o.NoBackground = 8, true
+				o.Fatal = func(err error) { fatal.Store(&err) }
 			}
-			return err
-		}
-		for n := range partitions {
-			create(t, s, n)
-			for i := range 30 { // fills several segments
-				if err := append1(n, fmt.Sprint(i)); err != nil {
-					t.Fatal(err)
+			s := openStore(t, fault, change)
+			const partitions = 30
+			var want [partitions][]string
+			append1 := func(n int, value string) error {
+				_, err := s.Partition(id(n)).Append(batch(3000, value), 0, record.FromClient)
+				if err == nil {
+					want[n] = append(want[n], value)
+				}
+				return err
+			}
+			for n := range partitions {
+				create(t, s, n)
+				for i := range 30 { // fills several segments
+					if err := append1(n, fmt.Sprint(i)); err != nil {
+						t.Fatal(err)
+					}
 				}
 			}
-		}
-		if err := s.Checkpoint(); err != nil {
-			t.Fatal(err)
-		}
-		remove := fault.Add(vfstest.Rule{Op: vfstest.OpOpen | vfstest.OpCreate | vfstest.OpSyncDir | vfstest.OpReadDir, Err: reason})
-		refused := 0
-		for n := range partitions {
-			if err := append1(n, "more"); err != nil {
-				if refused++; !errors.Is(err, kafka.ErrKafkaStorageError) {
-					t.Errorf("append: %v", err)
+			if err := s.Checkpoint(); err != nil {
+				t.Fatal(err)
+			}
+			remove := fault.Add(vfstest.Rule{Op: vfstest.OpOpen | vfstest.OpCreate | vfstest.OpSyncDir | vfstest.OpReadDir, Err: reason})
+			refused := 0
+			for n := range partitions {
+				if err := append1(n, "more"); err != nil {
+					if refused++; !errors.Is(err, kafka.ErrKafkaStorageError) {
+						t.Errorf("append: %v", err)
+					}
+				}
+				_ = s.Partition(id(n)).Scrub()
+			}
+			if err := s.Checkpoint(); !vfs.TooManyOpen(err) || refused == 0 {
+				t.Errorf("checkpoint: %v, %d appends rejected", err, refused)
+			}
+			remove()
+			for n := range partitions {
+				for limit := testkit.NewLimit(time.Minute); append1(n, "last") != nil; time.Sleep(time.Millisecond) {
+					if limit.Over() {
+						t.Fatal("appends do not resume")
+					}
+				}
+				waitDurable(t, s.Partition(id(n)))
+			}
+			if err := s.Checkpoint(); err != nil {
+				t.Error(err)
+			}
+			after := mem.PowerLoss(nil)
+			if n := s.Stats().Damaged; n != 0 {
+				t.Errorf("%d ranges count as damaged", n)
+			}
+			if err := fatal.Load(); err != nil {
+				t.Errorf("the store failed: %v", *err)
+			}
+			_ = s.Close()
+			s = openStore(t, after, change)
+			for n := range partitions {
+				if got := fmt.Sprint(content(t, s.Partition(id(n)))); got != fmt.Sprint(want[n]) {
+					t.Errorf("partition %d has %s, want %v", n, got, want[n])
 				}
 			}
-			_ = s.Partition(id(n)).Scrub()
-		}
-		if err := s.Checkpoint(); !vfs.TooManyOpen(err) || refused == 0 {
-			t.Errorf("checkpoint: %v, %d appends rejected", err, refused)
-		}
-		remove()
-		for n := range partitions {
-			for limit := testkit.NewLimit(time.Minute); append1(n, "last") != nil; time.Sleep(time.Millisecond) {
-				if limit.Over() {
-					t.Fatal("appends do not resume")
-				}
-			}
-			waitDurable(t, s.Partition(id(n)))
-		}
-		if err := s.Checkpoint(); err != nil {
-			t.Error(err)
-		}
-		after := mem.PowerLoss(nil)
-		if n := s.Stats().Damaged; n != 0 {
-			t.Errorf("%d ranges count as damaged", n)
-		}
-		if err := fatal.Load(); err != nil {
-			t.Errorf("the store failed: %v", *err)
-		}
-		_ = s.Close()
-		s = openStore(t, after, change)
-		for n := range partitions {
-			if got := fmt.Sprint(content(t, s.Partition(id(n)))); got != fmt.Sprint(want[n]) {
-				t.Errorf("partition %d has %s, want %v", n, got, want[n])
+			if err := s.Close(); err != nil {
+				t.Error(err)
 			}
 		}
-		if err := s.Close(); err != nil {
-			t.Error(err)
-		}
-	}
+	})
 }

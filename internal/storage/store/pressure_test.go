@@ -42,56 +42,60 @@ func leave(t *testing.T, fs *vfstest.Mem, bytes int64) {
 
 // The disk counts as full at twice disk.free.min.bytes, and recovers at three times.
 func TestDiskFullIsReported(t *testing.T) {
-	fs, s := smallDisk(t, -1)
-	for _, step := range []struct {
-		free int64
-		full bool
-	}{{10 * freeMin, false}, {5 * freeMin / 2, false}, {3 * freeMin / 2, true}, {5 * freeMin / 2, true}, {4 * freeMin, false}} {
-		leave(t, fs, step.free)
-		s.checkSpace(true)
-		if s.DiskFull() != step.full {
-			t.Errorf("%d bytes free: full %v", step.free, s.DiskFull())
+	synctest.Test(t, func(t *testing.T) {
+		fs, s := smallDisk(t, -1)
+		for _, step := range []struct {
+			free int64
+			full bool
+		}{{10 * freeMin, false}, {5 * freeMin / 2, false}, {3 * freeMin / 2, true}, {5 * freeMin / 2, true}, {4 * freeMin, false}} {
+			leave(t, fs, step.free)
+			s.checkSpace(true)
+			if s.DiskFull() != step.full {
+				t.Errorf("%d bytes free: full %v", step.free, s.DiskFull())
+			}
 		}
-	}
+	})
 }
 
 // The reserve file is written while there is space, and deleted when other programs have used all
 // of it.
 func TestReserveFile(t *testing.T) {
-	fs, s := smallDisk(t, -1)
-	size := func() int64 {
-		info, err := fs.Stat(path.Join("data", reserveName))
-		if err != nil {
-			return 0
+	synctest.Test(t, func(t *testing.T) {
+		fs, s := smallDisk(t, -1)
+		size := func() int64 {
+			info, err := fs.Stat(path.Join("data", reserveName))
+			if err != nil {
+				return 0
+			}
+			return info.Size
 		}
-		return info.Size
-	}
-	leave(t, fs, 20*freeMin)
-	s.checkSpace(false)
-	if size() != 0 {
-		t.Error("written by a node that has just started")
-	}
-	s.checkSpace(true)
-	if size() != freeMin/reserveShare {
-		t.Fatalf("the reserve file has %d bytes", size())
-	}
-	file, err := fs.OpenReadWrite(path.Join("data", reserveName))
-	if err != nil || file.Truncate(100) != nil || file.Close() != nil {
-		t.Fatal(err)
-	}
-	s.findReserve() // as after a stop while it was written
-	if s.checkSpace(true); size() != freeMin/reserveShare {
-		t.Fatalf("an incomplete reserve file has %d bytes", size())
-	}
-	leave(t, fs, 4<<10)
-	s.checkSpace(true)
-	if free, _ := fs.Free("data"); size() != 0 || free < freeMin/reserveShare {
-		t.Errorf("on a full disk the reserve file has %d bytes, %d are free", size(), free)
-	}
-	s.checkSpace(true)
-	if size() != 0 {
-		t.Error("written again on a full disk")
-	}
+		leave(t, fs, 20*freeMin)
+		s.checkSpace(false)
+		if size() != 0 {
+			t.Error("written by a node that has just started")
+		}
+		s.checkSpace(true)
+		if size() != freeMin/reserveShare {
+			t.Fatalf("the reserve file has %d bytes", size())
+		}
+		file, err := fs.OpenReadWrite(path.Join("data", reserveName))
+		if err != nil || file.Truncate(100) != nil || file.Close() != nil {
+			t.Fatal(err)
+		}
+		s.findReserve() // as after a stop while it was written
+		if s.checkSpace(true); size() != freeMin/reserveShare {
+			t.Fatalf("an incomplete reserve file has %d bytes", size())
+		}
+		leave(t, fs, 4<<10)
+		s.checkSpace(true)
+		if free, _ := fs.Free("data"); size() != 0 || free < freeMin/reserveShare {
+			t.Errorf("on a full disk the reserve file has %d bytes, %d are free", size(), free)
+		}
+		s.checkSpace(true)
+		if size() != 0 {
+			t.Error("written again on a full disk")
+		}
+	})
 }
 
 // On a nearly full disk, the largest topic loses its oldest records first, but none that is younger
@@ -109,29 +113,31 @@ func TestRetentionIsShortened(t *testing.T) {
 		{1 << 50, 1 << 20, false, false},
 	} {
 		t.Run(fmt.Sprint(test), func(t *testing.T) {
-			_, s := smallDisk(t, test.retention)
-			small, large, followed := create(t, s, 1), create(t, s, 2), create(t, s, 3)
-			for _, p := range []*Partition{small, large, followed} {
-				if err := p.StartEpoch(background, 1); err != nil {
-					t.Fatal(err)
-				}
-				for i := range 40 {
-					produce(t, p, 1, 1000, fmt.Sprint(i)) // in 1970
-					if p != small {
-						produce(t, p, 1, 1000, fmt.Sprint(i))
+			synctest.Test(t, func(t *testing.T) {
+				_, s := smallDisk(t, test.retention)
+				small, large, followed := create(t, s, 1), create(t, s, 2), create(t, s, 3)
+				for _, p := range []*Partition{small, large, followed} {
+					if err := p.StartEpoch(background, 1); err != nil {
+						t.Fatal(err)
 					}
+					for i := range 40 {
+						produce(t, p, 1, 1000, fmt.Sprint(i)) // in 1970
+						if p != small {
+							produce(t, p, 1, 1000, fmt.Sprint(i))
+						}
+					}
+					waitDurable(t, p)
+					p.SetHighWatermark(p.LogEnd())
 				}
-				waitDurable(t, p)
-				p.SetHighWatermark(p.LogEnd())
-			}
-			followed.Follow(2)
-			s.shortenRetention(test.wanted)
-			if large.LogStart() > 0 != test.large || small.LogStart() > 0 != test.small || followed.LogStart() > 0 {
-				t.Errorf("the logs start at %d, %d and %d", large.LogStart(), small.LogStart(), followed.LogStart())
-			}
-			if test.wanted < 1<<20 && large.LogStart() > 40 {
-				t.Errorf("more was deleted than necessary: up to offset %d", large.LogStart())
-			}
+				followed.Follow(2)
+				s.shortenRetention(test.wanted)
+				if large.LogStart() > 0 != test.large || small.LogStart() > 0 != test.small || followed.LogStart() > 0 {
+					t.Errorf("the logs start at %d, %d and %d", large.LogStart(), small.LogStart(), followed.LogStart())
+				}
+				if test.wanted < 1<<20 && large.LogStart() > 40 {
+					t.Errorf("more was deleted than necessary: up to offset %d", large.LogStart())
+				}
+			})
 		})
 	}
 }
@@ -139,36 +145,38 @@ func TestRetentionIsShortened(t *testing.T) {
 // If the records in the bucket expire while a log is shortened because of them, those that are only
 // on the disk stay.
 func TestShortenWhileTheTierExpires(t *testing.T) {
-	_, s := smallDisk(t, -1)
-	p := create(t, s, 1)
-	if err := p.StartEpoch(background, 1); err != nil {
-		t.Fatal(err)
-	}
-	for i := range 40 {
-		produce(t, p, 1, 1000, fmt.Sprint(i))
-	}
-	waitDurable(t, p)
-	p.SetHighWatermark(p.LogEnd())
-	p.SetTier(20, 20)
-	freed, err := p.shorten(1<<20, 0, &tierRange{End: 20})
-	if err != nil || freed == 0 || p.LogStart() > 20 {
-		t.Errorf("freed %d bytes, %v; the log starts at offset %d", freed, err, p.LogStart())
-	}
+	synctest.Test(t, func(t *testing.T) {
+		_, s := smallDisk(t, -1)
+		p := create(t, s, 1)
+		if err := p.StartEpoch(background, 1); err != nil {
+			t.Fatal(err)
+		}
+		for i := range 40 {
+			produce(t, p, 1, 1000, fmt.Sprint(i))
+		}
+		waitDurable(t, p)
+		p.SetHighWatermark(p.LogEnd())
+		p.SetTier(20, 20)
+		freed, err := p.shorten(1<<20, 0, &tierRange{End: 20})
+		if err != nil || freed == 0 || p.LogStart() > 20 {
+			t.Errorf("freed %d bytes, %v; the log starts at offset %d", freed, err, p.LogStart())
+		}
+	})
 }
 
 // A start that waits for space and is given up does not count as a clean stop: the next one
 // recovers everything.
 func TestGivenUpStartIsNotClean(t *testing.T) {
-	mem := vfstest.NewMem(0)
-	s := openStore(t, mem, nil)
-	p := create(t, s, 1)
-	for i := range 20 {
-		produce(t, p, 0, 1000, fmt.Sprint(i))
-	}
-	waitDurable(t, p)
-	mem = mem.PowerLoss(nil)
-	_ = s.Close()
 	synctest.Test(t, func(t *testing.T) {
+		mem := vfstest.NewMem(0)
+		s := openStore(t, mem, nil)
+		p := create(t, s, 1)
+		for i := range 20 {
+			produce(t, p, 0, 1000, fmt.Sprint(i))
+		}
+		waitDurable(t, p)
+		mem = mem.PowerLoss(nil)
+		_ = s.Close()
 		fault := vfstest.NewFault(mem, clock.System{})
 		noSpace(fault)
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
@@ -176,12 +184,12 @@ func TestGivenUpStartIsNotClean(t *testing.T) {
 		if _, err := Open(ctx, Options{FS: fault, Dir: "data", NodeID: 1, Config: testConfig()}); !vfs.NoSpace(err) {
 			t.Errorf("start on a full disk: %v", err)
 		}
+		s = openStore(t, mem, nil)
+		defer s.Close()
+		if p = s.Partition(id(1)); !s.Unclean() || p.LogEnd() != kafka.Offset(20) || len(content(t, p)) != 20 {
+			t.Errorf("unclean %v, log end %d", s.Unclean(), p.LogEnd())
+		}
 	})
-	s = openStore(t, mem, nil)
-	defer s.Close()
-	if p = s.Partition(id(1)); !s.Unclean() || p.LogEnd() != kafka.Offset(20) || len(content(t, p)) != 20 {
-		t.Errorf("unclean %v, log end %d", s.Unclean(), p.LogEnd())
-	}
 }
 
 func noSpace(fault *vfstest.Fault) {
@@ -227,45 +235,49 @@ func (f stuckFile) Truncate(size int64) error {
 // The balancer must not move more replicas off a disk because those that have left it are still
 // being freed.
 func TestVolumeCountsDeletedFilesAsFree(t *testing.T) {
-	fs := stuckTruncations{vfs.OS{}, make(chan struct{})}
-	s := openStore(t, fs, func(o *testOptions) { o.Dir, o.Config.Topic.SegmentBytes = t.TempDir(), 1<<30 })
-	defer func() { _ = s.Close() }()
-	defer close(fs.release)
-	p := create(t, s, 1)
-	const size = 8 << 20
-	produce(t, p, 0, size, "large")
-	waitDurable(t, p)
-	if err := s.DeletePartition(background, id(1)); err != nil {
-		t.Fatal(err)
-	}
-	testkit.Eventually(t, "the deleted file counts as usable", func() bool {
-		_, usable, err := s.Volume()
-		return err == nil && usable >= 1<<30+size
+	synctest.Test(t, func(t *testing.T) {
+		fs := stuckTruncations{vfs.OS{}, make(chan struct{})}
+		s := openStore(t, fs, func(o *testOptions) { o.Dir, o.Config.Topic.SegmentBytes = t.TempDir(), 1<<30 })
+		defer func() { _ = s.Close() }()
+		defer close(fs.release)
+		p := create(t, s, 1)
+		const size = 8 << 20
+		produce(t, p, 0, size, "large")
+		waitDurable(t, p)
+		if err := s.DeletePartition(background, id(1)); err != nil {
+			t.Fatal(err)
+		}
+		testkit.Eventually(t, "the deleted file counts as usable", func() bool {
+			_, usable, err := s.Volume()
+			return err == nil && usable >= 1<<30+size
+		})
 	})
 }
 
 // Files of the write-ahead log that are not reused are as large as segments, and are freed like
 // them.
 func TestWALFilesAreFreedInSteps(t *testing.T) {
-	const fileSize = 5 << 20
-	fs := stuckTruncations{vfs.OS{}, make(chan struct{})}
-	s := openStore(t, fs, func(o *testOptions) {
-		o.Dir, o.NoBackground = t.TempDir(), true
-		o.Config.WALFileBytes, o.Config.WALMaxBytes, o.Config.WALReferenceMinBytes, o.Config.Topic.SegmentBytes = fileSize, 6*fileSize, 1<<30, 1<<30
+	synctest.Test(t, func(t *testing.T) {
+		const fileSize = 5 << 20
+		fs := stuckTruncations{vfs.OS{}, make(chan struct{})}
+		s := openStore(t, fs, func(o *testOptions) {
+			o.Dir, o.NoBackground = t.TempDir(), true
+			o.Config.WALFileBytes, o.Config.WALMaxBytes, o.Config.WALReferenceMinBytes, o.Config.Topic.SegmentBytes = fileSize, 6*fileSize, 1<<30, 1<<30
+		})
+		defer func() { _ = s.Close() }()
+		defer close(fs.release)
+		p := create(t, s, 1)
+		for _, files := range append([]int64{5}, slices.Repeat([]int64{1}, 16)...) { // some time after the burst, fewer are kept
+			for until := s.wal.Stats().Files + files; s.wal.Stats().Files < until; {
+				produce(t, p, 0, 500_000, "record")
+				waitDurable(t, p)
+			}
+			if err := s.Checkpoint(); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if s.files.Freeing() == 0 {
+			t.Error("no file is being freed")
+		}
 	})
-	defer func() { _ = s.Close() }()
-	defer close(fs.release)
-	p := create(t, s, 1)
-	for _, files := range append([]int64{5}, slices.Repeat([]int64{1}, 16)...) { // some time after the burst, fewer are kept
-		for until := s.wal.Stats().Files + files; s.wal.Stats().Files < until; {
-			produce(t, p, 0, 500_000, "record")
-			waitDurable(t, p)
-		}
-		if err := s.Checkpoint(); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if s.files.Freeing() == 0 {
-		t.Error("no file is being freed")
-	}
 }

@@ -2,6 +2,7 @@ package store
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"chronik/internal/base/config"
@@ -46,37 +47,41 @@ func reopenedWithOldRecord(t *testing.T, interrupt *func()) (*Store, *Partition)
 // After a start, the store does not know the topics' configuration. The node's defaults must not
 // delete anything meanwhile.
 func TestNoRetentionBeforeConfiguration(t *testing.T) {
-	s, p := reopenedWithOldRecord(t, new(func()))
-	p.SetHighWatermark(p.LogEnd())
-	s.ApplyRetention()
-	if p.LogStart() != 0 {
-		t.Fatalf("log start %d before the topic's configuration is known", p.LogStart())
-	}
-	s.Reconfigure(p.id, s.o.Config.Topic)
-	s.ApplyRetention()
-	if p.LogStart() != 1 {
-		t.Errorf("log start %d with the default retention, want 1", p.LogStart())
-	}
+	synctest.Test(t, func(t *testing.T) {
+		s, p := reopenedWithOldRecord(t, new(func()))
+		p.SetHighWatermark(p.LogEnd())
+		s.ApplyRetention()
+		if p.LogStart() != 0 {
+			t.Fatalf("log start %d before the topic's configuration is known", p.LogStart())
+		}
+		s.Reconfigure(p.id, s.o.Config.Topic)
+		s.ApplyRetention()
+		if p.LogStart() != 1 {
+			t.Errorf("log start %d with the default retention, want 1", p.LogStart())
+		}
+	})
 }
 
 // A check that began with an older configuration deletes nothing that the new one keeps.
 func TestConfigurationChangesDuringRetention(t *testing.T) {
-	for name, change := range map[string]func(*config.Topic){
-		"retention.ms":   func(c *config.Topic) { c.RetentionMillis = -1 },
-		"cleanup.policy": func(c *config.Topic) { c.CleanupPolicy.Delete, c.CleanupPolicy.Compact = false, true },
-	} {
-		var interrupt func()
-		s, p := reopenedWithOldRecord(t, &interrupt)
-		c := s.o.Config.Topic
-		s.Reconfigure(p.id, c)
-		change(&c)
-		interrupt = func() {
+	synctest.Test(t, func(t *testing.T) {
+		for name, change := range map[string]func(*config.Topic){
+			"retention.ms":   func(c *config.Topic) { c.RetentionMillis = -1 },
+			"cleanup.policy": func(c *config.Topic) { c.CleanupPolicy.Delete, c.CleanupPolicy.Compact = false, true },
+		} {
+			var interrupt func()
+			s, p := reopenedWithOldRecord(t, &interrupt)
+			c := s.o.Config.Topic
 			s.Reconfigure(p.id, c)
-			p.SetHighWatermark(p.LogEnd())
+			change(&c)
+			interrupt = func() {
+				s.Reconfigure(p.id, c)
+				p.SetHighWatermark(p.LogEnd())
+			}
+			s.ApplyRetention()
+			if interrupt != nil || p.LogStart() != 0 {
+				t.Errorf("%s: log start %d; changed during the check: %v", name, p.LogStart(), interrupt == nil)
+			}
 		}
-		s.ApplyRetention()
-		if interrupt != nil || p.LogStart() != 0 {
-			t.Errorf("%s: log start %d; changed during the check: %v", name, p.LogStart(), interrupt == nil)
-		}
-	}
+	})
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"chronik/internal/base/crc32c"
 	"chronik/internal/base/vfs"
@@ -14,72 +15,74 @@ import (
 )
 
 func TestVerifyAndDump(t *testing.T) {
-	fs := vfstest.NewMem(0)
-	s := openStore(t, fs, nil)
-	p := create(t, s, 1)
-	if err := p.StartEpoch(background, 3); err != nil {
-		t.Fatal(err)
-	}
-	for i := range 30 {
-		produce(t, p, 3, 100+(i%3)*8<<10, fmt.Sprint(i))
-	}
-	waitDurable(t, p)
-	if _, err := Verify(background, fs, "data", func(Problem) {}); !errors.Is(err, vfs.ErrLocked) {
-		t.Errorf("verify of a running store: %v", err)
-	}
-	unclean := fs.Clone()
-	if err := s.Close(); err != nil {
-		t.Fatal(err)
-	}
-	verify := func(fs *vfstest.Mem) (problems []string, sum Summary) {
-		t.Helper()
-		sum, err := Verify(background, fs, "data", func(p Problem) { problems = append(problems, p.String()) })
-		if err != nil {
+	synctest.Test(t, func(t *testing.T) {
+		fs := vfstest.NewMem(0)
+		s := openStore(t, fs, nil)
+		p := create(t, s, 1)
+		if err := p.StartEpoch(background, 3); err != nil {
 			t.Fatal(err)
 		}
-		return problems, sum
-	}
-	for i, fs := range []*vfstest.Mem{fs, unclean} {
-		before := fs.Operations()
-		problems, sum := verify(fs)
-		if len(problems) > 0 || sum.Partitions != 1 || sum.Clean != (i == 0) || (sum.WALRecords == 0) != (i == 0) {
-			t.Errorf("verify: %v %+v", problems, sum)
+		for i := range 30 {
+			produce(t, p, 3, 100+(i%3)*8<<10, fmt.Sprint(i))
 		}
-		var out strings.Builder
-		if err := Dump(background, fs, "data", &out); err != nil {
+		waitDurable(t, p)
+		if _, err := Verify(background, fs, "data", func(Problem) {}); !errors.Is(err, vfs.ErrLocked) {
+			t.Errorf("verify of a running store: %v", err)
+		}
+		unclean := fs.Clone()
+		if err := s.Close(); err != nil {
 			t.Fatal(err)
 		}
-		if !strings.Contains(out.String(), id(1).String()) || strings.Contains(out.String(), "problem") {
-			t.Errorf("dump: %s", out.String())
-		}
-		if n := fs.Operations() - before; n > 2 { // the lock file
-			t.Errorf("reading changed the directory %d times", n)
-		}
-	}
-	for _, dir := range []string{"data", "data/wal", "data/partitions/" + id(1).String()} {
-		names, err := fs.ReadDir(dir)
-		if err != nil {
-			t.Fatal(err)
-		}
-		for _, name := range names {
-			name = dir + "/" + name
-			info, _ := fs.Stat(name)
-			if info.Dir || strings.HasSuffix(name, "/lock") || info.Size < 60 {
-				continue
+		verify := func(fs *vfstest.Mem) (problems []string, sum Summary) {
+			t.Helper()
+			sum, err := Verify(background, fs, "data", func(p Problem) { problems = append(problems, p.String()) })
+			if err != nil {
+				t.Fatal(err)
 			}
-			at := int64(40)
-			if strings.HasSuffix(name, ".wal") {
-				at = 4096 + 20
+			return problems, sum
+		}
+		for i, fs := range []*vfstest.Mem{fs, unclean} {
+			before := fs.Operations()
+			problems, sum := verify(fs)
+			if len(problems) > 0 || sum.Partitions != 1 || sum.Clean != (i == 0) || (sum.WALRecords == 0) != (i == 0) {
+				t.Errorf("verify: %v %+v", problems, sum)
 			}
-			broken := fs.Clone()
-			if err := broken.Corrupt(name, at, 4); err != nil {
-				t.Fatal(name, err)
+			var out strings.Builder
+			if err := Dump(background, fs, "data", &out); err != nil {
+				t.Fatal(err)
 			}
-			if problems, _ := verify(broken); len(problems) == 0 || !strings.Contains(problems[0], name) {
-				t.Errorf("a flipped bit in %s: %v", name, problems)
+			if !strings.Contains(out.String(), id(1).String()) || strings.Contains(out.String(), "problem") {
+				t.Errorf("dump: %s", out.String())
+			}
+			if n := fs.Operations() - before; n > 2 { // the lock file
+				t.Errorf("reading changed the directory %d times", n)
 			}
 		}
-	}
+		for _, dir := range []string{"data", "data/wal", "data/partitions/" + id(1).String()} {
+			names, err := fs.ReadDir(dir)
+			if err != nil {
+				t.Fatal(err)
+			}
+			for _, name := range names {
+				name = dir + "/" + name
+				info, _ := fs.Stat(name)
+				if info.Dir || strings.HasSuffix(name, "/lock") || info.Size < 60 {
+					continue
+				}
+				at := int64(40)
+				if strings.HasSuffix(name, ".wal") {
+					at = 4096 + 20
+				}
+				broken := fs.Clone()
+				if err := broken.Corrupt(name, at, 4); err != nil {
+					t.Fatal(name, err)
+				}
+				if problems, _ := verify(broken); len(problems) == 0 || !strings.Contains(problems[0], name) {
+					t.Errorf("a flipped bit in %s: %v", name, problems)
+				}
+			}
+		}
+	})
 }
 
 func FuzzCheckpointDecode(f *testing.F) {

@@ -6,6 +6,7 @@ import (
 	"path"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 
 	"chronik/internal/base/record"
 	"chronik/internal/testing/vfstest"
@@ -15,18 +16,20 @@ import (
 // partitions are written to than files may be open. Either the store fails, or the WAL still has
 // all acknowledged records.
 func TestFailedWritebackIsNoticed(t *testing.T) {
-	failed := 0
-	for seed := range uint64(60) {
-		if writebackHistory(t, seed) {
-			failed++
+	synctest.Test(t, func(t *testing.T) {
+		failed := 0
+		for seed := range uint64(60) {
+			if writebackHistory(t, seed) {
+				failed++
+			}
+			if t.Failed() {
+				t.Fatalf("seed %d", seed)
+			}
 		}
-		if t.Failed() {
-			t.Fatalf("seed %d", seed)
+		if failed < 20 {
+			t.Errorf("only %d stores noticed a failed writeback", failed)
 		}
-	}
-	if failed < 20 {
-		t.Errorf("only %d stores noticed a failed writeback", failed)
-	}
+	})
 }
 
 func writebackHistory(t *testing.T, seed uint64) (noticed bool) {

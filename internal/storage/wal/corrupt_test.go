@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/cockroachdb/datadriven"
 
@@ -30,7 +31,9 @@ import (
 //	files                 lists the files
 //	replay from=…
 func TestRecovery(t *testing.T) {
-	datadriven.RunTest(t, "testdata/recovery.txt", newDriver(t).run)
+	synctest.Test(t, func(t *testing.T) {
+		datadriven.RunTest(t, "testdata/recovery.txt", newDriver(t).run)
+	})
 }
 
 type driver struct {

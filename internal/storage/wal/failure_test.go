@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"chronik/internal/base/clock"
@@ -42,56 +43,60 @@ func TestFailedSyncIsFatal(t *testing.T) {
 // because the kernel reports it once and the next sync of the directory would seem to succeed. A
 // lack of space for a spare file is harmless.
 func TestFailedSyncOfASpareIsFatal(t *testing.T) {
-	for _, c := range []struct {
-		rule  vfstest.Rule
-		fatal int32
-	}{
-		{vfstest.Rule{Path: "00000002.wal", Op: vfstest.OpSync, Times: 1, Err: syscall.EIO}, 1},
-		{vfstest.Rule{Path: "wal", Op: vfstest.OpSyncDir, Times: 1, Err: syscall.EIO}, 1},
-		{vfstest.Rule{Path: "00000002.wal", Op: vfstest.OpWrite, Times: 1, Err: syscall.ENOSPC}, 0},
-	} {
-		var fatal atomic.Int32
-		fault := vfstest.NewFault(vfstest.NewMem(0), clock.System{})
-		l, err := Open(Options{FS: fault, Dir: "wal", FileSize: 1 << 20, Fatal: func(error) { fatal.Add(1) }})
-		if err != nil {
-			t.Fatal(err)
+	synctest.Test(t, func(t *testing.T) {
+		for _, c := range []struct {
+			rule  vfstest.Rule
+			fatal int32
+		}{
+			{vfstest.Rule{Path: "00000002.wal", Op: vfstest.OpSync, Times: 1, Err: syscall.EIO}, 1},
+			{vfstest.Rule{Path: "wal", Op: vfstest.OpSyncDir, Times: 1, Err: syscall.EIO}, 1},
+			{vfstest.Rule{Path: "00000002.wal", Op: vfstest.OpWrite, Times: 1, Err: syscall.ENOSPC}, 0},
+		} {
+			var fatal atomic.Int32
+			fault := vfstest.NewFault(vfstest.NewMem(0), clock.System{})
+			l, err := Open(Options{FS: fault, Dir: "wal", FileSize: 1 << 20, Fatal: func(error) { fatal.Add(1) }})
+			if err != nil {
+				t.Fatal(err)
+			}
+			if _, err := l.Append(context.Background(), []byte("a")); err != nil {
+				t.Fatal(err)
+			}
+			fault.Add(c.rule)
+			if _, err := l.Append(context.Background(), make([]byte, 2*growingEnough)); err != nil && c.fatal == 0 {
+				t.Fatal(err)
+			}
+			for limit := testkit.NewLimit(10 * time.Second); fatal.Load() < c.fatal && !limit.Over(); {
+				time.Sleep(time.Millisecond)
+			}
+			l.Close()
+			if fatal.Load() != c.fatal {
+				t.Errorf("%v of %s: Fatal was called %d times", c.rule.Err, c.rule.Path, fatal.Load())
+			}
 		}
-		if _, err := l.Append(context.Background(), []byte("a")); err != nil {
-			t.Fatal(err)
-		}
-		fault.Add(c.rule)
-		if _, err := l.Append(context.Background(), make([]byte, 2*growingEnough)); err != nil && c.fatal == 0 {
-			t.Fatal(err)
-		}
-		for limit := testkit.NewLimit(10 * time.Second); fatal.Load() < c.fatal && !limit.Over(); {
-			time.Sleep(time.Millisecond)
-		}
-		l.Close()
-		if fatal.Load() != c.fatal {
-			t.Errorf("%v of %s: Fatal was called %d times", c.rule.Err, c.rule.Path, fatal.Load())
-		}
-	}
+	})
 }
 
 func TestNoSpaceHeals(t *testing.T) {
-	fs := &failing{FS: vfstest.NewMem(0)}
-	l := open(t, fs, nil)
-	defer l.Close()
-	if _, err := l.Append(context.Background(), []byte("a")); err != nil {
-		t.Fatal(err)
-	}
-	fs.space.Store(true)
-	lsn, err := l.Submit(&Entry{Head: []byte("b")})
-	if err != nil {
-		t.Fatal(err)
-	}
-	for l.Waits() == nil {
-		time.Sleep(time.Millisecond)
-	}
-	fs.space.Store(false)
-	if err := l.WaitDurable(context.Background(), lsn); err != nil || l.Waits() != nil {
-		t.Fatal(err, l.Waits())
-	}
+	synctest.Test(t, func(t *testing.T) {
+		fs := &failing{FS: vfstest.NewMem(0)}
+		l := open(t, fs, nil)
+		defer l.Close()
+		if _, err := l.Append(context.Background(), []byte("a")); err != nil {
+			t.Fatal(err)
+		}
+		fs.space.Store(true)
+		lsn, err := l.Submit(&Entry{Head: []byte("b")})
+		if err != nil {
+			t.Fatal(err)
+		}
+		for l.Waits() == nil {
+			time.Sleep(time.Millisecond)
+		}
+		fs.space.Store(false)
+		if err := l.WaitDurable(context.Background(), lsn); err != nil || l.Waits() != nil {
+			t.Fatal(err, l.Waits())
+		}
+	})
 }
 
 // failing injects EIO in syncs and ENOSPC in writes.

@@ -140,30 +140,32 @@ func TestKeepsAsManyFilesAsItUses(t *testing.T) {
 }
 
 func TestFullLogWaitsForRelease(t *testing.T) {
-	var full atomic.Int32
-	l := open(t, vfstest.NewMem(0), func(o *Options) { o.FileSize = 16 << 10; o.FilesMax = 2; o.OnFull = func() { full.Add(1) } })
-	defer l.Close()
-	record := make([]byte, 3000)
-	for range 8 {
-		if _, err := l.Append(context.Background(), record); err != nil {
+	synctest.Test(t, func(t *testing.T) {
+		var full atomic.Int32
+		l := open(t, vfstest.NewMem(0), func(o *Options) { o.FileSize = 16 << 10; o.FilesMax = 2; o.OnFull = func() { full.Add(1) } })
+		defer l.Close()
+		record := make([]byte, 3000)
+		for range 8 {
+			if _, err := l.Append(context.Background(), record); err != nil {
+				t.Fatal(err)
+			}
+		}
+		lsn, err := l.Submit(&Entry{Head: record})
+		if err != nil {
 			t.Fatal(err)
 		}
-	}
-	lsn, err := l.Submit(&Entry{Head: record})
-	if err != nil {
-		t.Fatal(err)
-	}
-	for full.Load() == 0 {
-		time.Sleep(time.Millisecond)
-	}
-	if l.Durable() > lsn {
-		t.Fatal("a record became durable in a full log")
-	}
-	l.Release(lsn)
-	ctx := testkit.Context(t, time.Minute)
-	if err := l.WaitDurable(ctx, lsn); err != nil {
-		t.Fatal(err)
-	}
+		for full.Load() == 0 {
+			time.Sleep(time.Millisecond)
+		}
+		if l.Durable() > lsn {
+			t.Fatal("a record became durable in a full log")
+		}
+		l.Release(lsn)
+		ctx := testkit.Context(t, time.Minute)
+		if err := l.WaitDurable(ctx, lsn); err != nil {
+			t.Fatal(err)
+		}
+	})
 }
 
 func TestGroupLargerThanFile(t *testing.T) {
@@ -254,35 +256,37 @@ func crashHistory(t *testing.T, seed uint64) {
 }
 
 func TestConcurrentSubmit(t *testing.T) {
-	l := open(t, vfstest.NewMem(0), func(o *Options) { o.GroupBytesMax, o.FilesMax = 8<<10, 100 })
-	var wait sync.WaitGroup
-	for w := range 16 {
-		wait.Go(func() {
-			var seen atomic.Int64
-			s := &Stream{OnDurable: func(end int64) {
-				if end <= seen.Load() {
-					t.Errorf("end %d after %d", end, seen.Load())
+	synctest.Test(t, func(t *testing.T) {
+		l := open(t, vfstest.NewMem(0), func(o *Options) { o.GroupBytesMax, o.FilesMax = 8<<10, 100 })
+		var wait sync.WaitGroup
+		for w := range 16 {
+			wait.Go(func() {
+				var seen atomic.Int64
+				s := &Stream{OnDurable: func(end int64) {
+					if end <= seen.Load() {
+						t.Errorf("end %d after %d", end, seen.Load())
+					}
+					seen.Store(end)
+				}}
+				for i := range 300 {
+					if _, err := l.Submit(&Entry{Head: fmt.Append(nil, w, i), Body: make([]byte, 200), Stream: s, End: int64(i + 1), Lazy: w == 0}); err != nil {
+						t.Error(err)
+					}
 				}
-				seen.Store(end)
-			}}
-			for i := range 300 {
-				if _, err := l.Submit(&Entry{Head: fmt.Append(nil, w, i), Body: make([]byte, 200), Stream: s, End: int64(i + 1), Lazy: w == 0}); err != nil {
-					t.Error(err)
+				for seen.Load() < 300 {
+					time.Sleep(time.Millisecond)
 				}
-			}
-			for seen.Load() < 300 {
-				time.Sleep(time.Millisecond)
-			}
-		})
-	}
-	wait.Wait()
-	l.Release(l.Durable())
-	if err := l.Close(); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := l.Submit(&Entry{Head: []byte("x")}); !errors.Is(err, ErrClosed) {
-		t.Fatal(err)
-	}
+			})
+		}
+		wait.Wait()
+		l.Release(l.Durable())
+		if err := l.Close(); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := l.Submit(&Entry{Head: []byte("x")}); !errors.Is(err, ErrClosed) {
+			t.Fatal(err)
+		}
+	})
 }
 
 func TestCleanStart(t *testing.T) {

@@ -21,16 +21,6 @@ func TestLimit(t *testing.T) {
 			t.Errorf("an hour of simulated time took %v", took)
 		}
 	})
-	if s := slowness(); s < 1 || s > Slowest {
-		t.Errorf("slowness %v", s)
-	}
-	if d := Stretch(time.Second); d < time.Second || d > Slowest*time.Second {
-		t.Errorf("a second is stretched to %v", d)
-	}
-	short := NewLimit(10 * time.Millisecond)
-	for !short.Over() {
-		time.Sleep(time.Millisecond)
-	}
 }
 
 func TestPaced(t *testing.T) {

@@ -4,6 +4,7 @@ import (
 	"math"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"chronik/internal/base/kafka"
@@ -33,23 +34,25 @@ func TestMatches(t *testing.T) {
 
 // A search for a few large records does not read thousands of them, with or without an index.
 func TestLargeRecords(t *testing.T) {
-	w := newWorld(t, 7, 1)
-	for _, s := range w.nodes {
-		s.callTime = time.Minute // a busy machine may need several calls otherwise, which read the same again
-	}
-	l, value := w.logs[0], []byte(strings.Repeat("payment ", 25_000))
-	for range 200 { // 40 MB
-		b := record.NewBuilder()
-		b.Add(w.time, nil, value)
-		l.append(b, &w.codecs, false)
-	}
-	for _, indexed := range []bool{false, true} {
-		for _, oldest := range []bool{false, true} {
-			l.read = 0
-			if _, names := w.search(&Search{Query: "payment", Since: NoTime, Until: math.MaxInt64, Limit: 1, Oldest: oldest}); len(names) != 1 || l.read > 24<<20 {
-				t.Errorf("indexed %v, oldest %v: found %d records after reading %d bytes", indexed, oldest, len(names), l.read)
-			}
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, 7, 1)
+		for _, s := range w.nodes {
+			s.callTime = time.Minute // a busy machine may need several calls otherwise, which read the same again
 		}
-		w.index()
-	}
+		l, value := w.logs[0], []byte(strings.Repeat("payment ", 25_000))
+		for range 200 { // 40 MB
+			b := record.NewBuilder()
+			b.Add(w.time, nil, value)
+			l.append(b, &w.codecs, false)
+		}
+		for _, indexed := range []bool{false, true} {
+			for _, oldest := range []bool{false, true} {
+				l.read = 0
+				if _, names := w.search(&Search{Query: "payment", Since: NoTime, Until: math.MaxInt64, Limit: 1, Oldest: oldest}); len(names) != 1 || l.read > 24<<20 {
+					t.Errorf("indexed %v, oldest %v: found %d records after reading %d bytes", indexed, oldest, len(names), l.read)
+				}
+			}
+			w.index()
+		}
+	})
 }

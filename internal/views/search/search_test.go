@@ -14,6 +14,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"chronik/internal/base/clock"
@@ -306,38 +307,40 @@ func (w *world) compare(n int) {
 func TestSearchIsExact(t *testing.T) {
 	for seed := range testkit.Seeds(t, 4, 2) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			w := newWorld(t, seed, 3)
-			w.produce(30)
-			for range 12 {
-				p := w.r.IntN(len(w.logs))
-				l := w.logs[p]
-				switch w.r.IntN(8) {
-				case 0: // an unclean election: committed records are lost, others get their offsets
-					if l.end > l.start {
-						l.truncate(l.start + kafka.Offset(w.r.Int64N(int64(l.end-l.start))))
+			synctest.Test(t, func(t *testing.T) {
+				w := newWorld(t, seed, 3)
+				w.produce(30)
+				for range 12 {
+					p := w.r.IntN(len(w.logs))
+					l := w.logs[p]
+					switch w.r.IntN(8) {
+					case 0: // an unclean election: committed records are lost, others get their offsets
+						if l.end > l.start {
+							l.truncate(l.start + kafka.Offset(w.r.Int64N(int64(l.end-l.start))))
+						}
+					case 1: // retention
+						l.start += kafka.Offset(w.r.Int64N(int64(l.end-l.start)/3 + 1))
+					case 2: // another leader
+						l.leader = 3 - l.leader
+					case 3: // a process ends, perhaps with its machine
+						i := w.r.IntN(2)
+						if w.r.IntN(2) == 0 {
+							w.fs[i] = w.fs[i].Kill()
+						} else {
+							w.fs[i] = w.fs[i].PowerLoss(w.r)
+						}
+						w.start(i)
+					case 4:
+						w.damage()
+					default:
+						w.produce(10)
 					}
-				case 1: // retention
-					l.start += kafka.Offset(w.r.Int64N(int64(l.end-l.start)/3 + 1))
-				case 2: // another leader
-					l.leader = 3 - l.leader
-				case 3: // a process ends, perhaps with its machine
-					i := w.r.IntN(2)
 					if w.r.IntN(2) == 0 {
-						w.fs[i] = w.fs[i].Kill()
-					} else {
-						w.fs[i] = w.fs[i].PowerLoss(w.r)
+						w.index()
 					}
-					w.start(i)
-				case 4:
-					w.damage()
-				default:
-					w.produce(10)
+					w.compare(4)
 				}
-				if w.r.IntN(2) == 0 {
-					w.index()
-				}
-				w.compare(4)
-			}
+			})
 		})
 	}
 }
@@ -369,118 +372,128 @@ func (w *world) damage() {
 
 // With an index, a search for a rare word reads little of the log.
 func TestIndexSavesReading(t *testing.T) {
-	w := newWorld(t, 1, 1)
-	w.produce(600)
-	b := record.NewBuilder()
-	b.Add(w.time, nil, []byte("needle17x"))
-	w.logs[0].append(b, &w.codecs, false)
-	w.produce(600)
-	w.index()
-	l := w.logs[0]
-	l.read = 0
-	res, names := w.search(&Search{Query: "needle17x", Since: NoTime, Until: math.MaxInt64, Limit: 10})
-	var size int64
-	for _, b := range l.batches {
-		size += int64(len(b))
-	}
-	if len(names) != 1 || l.read > size/4 || res.Covered[0].Read > int64(l.end)/4 {
-		t.Errorf("found %q after reading %d of %d bytes, %+v", names, l.read, size, res.Covered)
-	}
-	if stats := w.nodes[0].Stats(); stats.Records == 0 || stats.Unindexed > int64(l.end)/10 {
-		t.Errorf("stats %+v of %d records", stats, l.end)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, 1, 1)
+		w.produce(600)
+		b := record.NewBuilder()
+		b.Add(w.time, nil, []byte("needle17x"))
+		w.logs[0].append(b, &w.codecs, false)
+		w.produce(600)
+		w.index()
+		l := w.logs[0]
+		l.read = 0
+		res, names := w.search(&Search{Query: "needle17x", Since: NoTime, Until: math.MaxInt64, Limit: 10})
+		var size int64
+		for _, b := range l.batches {
+			size += int64(len(b))
+		}
+		if len(names) != 1 || l.read > size/4 || res.Covered[0].Read > int64(l.end)/4 {
+			t.Errorf("found %q after reading %d of %d bytes, %+v", names, l.read, size, res.Covered)
+		}
+		if stats := w.nodes[0].Stats(); stats.Records == 0 || stats.Unindexed > int64(l.end)/10 {
+			t.Errorf("stats %+v of %d records", stats, l.end)
+		}
+	})
 }
 
 // A result names what could not be read, and what has no leader.
 func TestMissing(t *testing.T) {
-	w := newWorld(t, 3, 2)
-	w.produce(100)
-	l := w.logs[0]
-	for _, indexed := range []bool{false, true} {
-		for _, oldest := range []bool{false, true} {
-			l.damaged = l.end / 2
-			res, _ := w.search(&Search{Query: "timeout NOT timeout", Since: NoTime, Until: math.MaxInt64, Limit: 10, Oldest: oldest})
-			if len(res.Missing) != 1 || res.Missing[0].From > l.damaged || res.Missing[0].To <= l.damaged || res.Missing[0].To-res.Missing[0].From > 1000 {
-				t.Errorf("indexed %v, oldest %v: missing %+v, want the records around %d", indexed, oldest, res.Missing, l.damaged)
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, 3, 2)
+		w.produce(100)
+		l := w.logs[0]
+		for _, indexed := range []bool{false, true} {
+			for _, oldest := range []bool{false, true} {
+				l.damaged = l.end / 2
+				res, _ := w.search(&Search{Query: "timeout NOT timeout", Since: NoTime, Until: math.MaxInt64, Limit: 10, Oldest: oldest})
+				if len(res.Missing) != 1 || res.Missing[0].From > l.damaged || res.Missing[0].To <= l.damaged || res.Missing[0].To-res.Missing[0].From > 1000 {
+					t.Errorf("indexed %v, oldest %v: missing %+v, want the records around %d", indexed, oldest, res.Missing, l.damaged)
+				}
+				l.damaged = -1
 			}
-			l.damaged = -1
+			w.index()
 		}
-		w.index()
-	}
-	w.logs[1].leader = kafka.NoLeader
-	res, _ := w.search(&Search{Query: "timeout", Since: NoTime, Until: math.MaxInt64, Limit: 10})
-	if len(res.Missing) != 1 || res.Missing[0].Partition != 1 || res.Missing[0].Reason != "the partition has no leader" {
-		t.Errorf("missing %+v", res.Missing)
-	}
+		w.logs[1].leader = kafka.NoLeader
+		res, _ := w.search(&Search{Query: "timeout", Since: NoTime, Until: math.MaxInt64, Limit: 10})
+		if len(res.Missing) != 1 || res.Missing[0].Partition != 1 || res.Missing[0].Reason != "the partition has no leader" {
+			t.Errorf("missing %+v", res.Missing)
+		}
+	})
 }
 
 // A search ends with its client.
 func TestCancel(t *testing.T) {
-	w := newWorld(t, 4, 1)
-	w.produce(10)
-	w.logs[0].leader = kafka.NoLeader
-	ctx, cancel := context.WithCancel(t.Context())
-	time.AfterFunc(50*time.Millisecond, cancel)
-	_, err := w.nodes[0].Search(ctx, &Search{Topics: []Topic{{"topic", w.id, 1}}, Query: "x", Until: math.MaxInt64, Limit: 1, Time: time.Hour})
-	if !errors.Is(err, context.Canceled) {
-		t.Errorf("the search ended with %v", err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, 4, 1)
+		w.produce(10)
+		w.logs[0].leader = kafka.NoLeader
+		ctx, cancel := context.WithCancel(t.Context())
+		time.AfterFunc(50*time.Millisecond, cancel)
+		_, err := w.nodes[0].Search(ctx, &Search{Topics: []Topic{{"topic", w.id, 1}}, Query: "x", Until: math.MaxInt64, Limit: 1, Time: time.Hour})
+		if !errors.Is(err, context.Canceled) {
+			t.Errorf("the search ended with %v", err)
+		}
+	})
 }
 
 // An index that was being built while an unclean election replaced records is not used.
 func TestRecordsReplacedWhileIndexed(t *testing.T) {
-	w := newWorld(t, 5, 1)
-	w.produce(500)
-	l, reads := w.logs[0], 0
-	l.fetched = func() {
-		if reads++; reads != 4 {
-			return
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, 5, 1)
+		w.produce(500)
+		l, reads := w.logs[0], 0
+		l.fetched = func() {
+			if reads++; reads != 4 {
+				return
+			}
+			end := l.end
+			l.truncate(end / 10)
+			b := record.NewBuilder()
+			b.Add(w.time, nil, []byte("needle17x"))
+			for l.append(b, &w.codecs, false); l.end < end; {
+				w.produce(10)
+			}
 		}
-		end := l.end
-		l.truncate(end / 10)
-		b := record.NewBuilder()
-		b.Add(w.time, nil, []byte("needle17x"))
-		for l.append(b, &w.codecs, false); l.end < end; {
-			w.produce(10)
+		x := newIndexer(w.nodes[0])
+		x.pass(t.Context())
+		if reads < 4 {
+			t.Fatalf("the log is read in %d parts", reads)
 		}
-	}
-	x := newIndexer(w.nodes[0])
-	x.pass(t.Context())
-	if reads < 4 {
-		t.Fatalf("the log is read in %d parts", reads)
-	}
-	for x.pass(t.Context()) {
-	}
-	if _, names := w.search(&Search{Query: "needle17x", Since: NoTime, Until: math.MaxInt64, Limit: 10}); len(names) != 1 {
-		t.Errorf("found %q", names)
-	}
+		for x.pass(t.Context()) {
+		}
+		if _, names := w.search(&Search{Query: "needle17x", Since: NoTime, Until: math.MaxInt64, Limit: 10}); len(names) != 1 {
+			t.Errorf("found %q", names)
+		}
+	})
 }
 
 // Files that a process left when it ended are deleted, others stay.
 func TestLeftFiles(t *testing.T) {
-	w := newWorld(t, 6, 1)
-	w.produce(100)
-	w.index()
-	x := newIndexer(w.nodes[0])
-	dir := w.nodes[0].folder(w.nodes[0].o.Indexed()[0]).dir
-	names := func() []string {
-		names, err := w.fs[0].ReadDir(dir)
-		if err != nil {
-			t.Fatal(err)
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, 6, 1)
+		w.produce(100)
+		w.index()
+		x := newIndexer(w.nodes[0])
+		dir := w.nodes[0].folder(w.nodes[0].o.Indexed()[0]).dir
+		names := func() []string {
+			names, err := w.fs[0].ReadDir(dir)
+			if err != nil {
+				t.Fatal(err)
+			}
+			return names
 		}
-		return names
-	}
-	before := names()
-	for _, name := range []string{before[0] + vfs.TempSuffix, "00000000000000000000-00000000000000000001-1-1" + indexSuffix} {
-		f, err := w.fs[0].Create(path.Join(dir, name))
-		if err != nil {
-			t.Fatal(err)
+		before := names()
+		for _, name := range []string{before[0] + vfs.TempSuffix, "00000000000000000000-00000000000000000001-1-1" + indexSuffix} {
+			f, err := w.fs[0].Create(path.Join(dir, name))
+			if err != nil {
+				t.Fatal(err)
+			}
+			_ = f.Close()
 		}
-		_ = f.Close()
-	}
-	x.sweep()
-	if after := names(); !slices.Equal(after, before) {
-		t.Errorf("the directory has %q, want %q", after, before)
-	}
-	w.compare(5)
+		x.sweep()
+		if after := names(); !slices.Equal(after, before) {
+			t.Errorf("the directory has %q, want %q", after, before)
+		}
+		w.compare(5)
+	})
 }

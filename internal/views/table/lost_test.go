@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"chronik/internal/base/clock"
@@ -122,11 +123,13 @@ func (oldLog) EndOfEpoch(context.Context, kafka.TopicPartition, kafka.LeaderEpoc
 }
 
 func TestOldMetadata(t *testing.T) {
-	s := New(Options{NodeID: 1, Log: oldLog{}, Clock: clock.System{}, Logger: slog.New(slog.DiscardHandler)})
-	epoch := kafka.LeaderEpoch(7)
-	if p := s.offsets(t.Context(), topicID, span{From: 1000, Epoch: &epoch}); p.Lost || p.From != 1000 || !strings.Contains(p.Error, "its metadata are old") {
-		t.Errorf("%+v", p)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		s := New(Options{NodeID: 1, Log: oldLog{}, Clock: clock.System{}, Logger: slog.New(slog.DiscardHandler)})
+		epoch := kafka.LeaderEpoch(7)
+		if p := s.offsets(t.Context(), topicID, span{From: 1000, Epoch: &epoch}); p.Lost || p.From != 1000 || !strings.Contains(p.Error, "its metadata are old") {
+			t.Errorf("%+v", p)
+		}
+	})
 }
 
 // TestLostTag: no tag replaces another one, or the snapshot of the latter would expire.

@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"chronik/internal/base/clock"
@@ -46,11 +47,13 @@ func (brokenLog) Read(context.Context, kafka.TopicPartition, kafka.Offset, int, 
 }
 
 func TestPanic(t *testing.T) {
-	s := New(Options{NodeID: 1, Log: brokenLog{}, Clock: clock.System{}, Logger: slog.New(slog.DiscardHandler)})
-	q := &request{Topic: topicID.Hex(), Directory: "t", Schema: schema.First(), Partitions: []span{{From: kafka.NoOffset}}}
-	for range 2 { // it also frees what others need
-		if a, err := s.answer(testkit.Context(t, time.Minute), q); err == nil || !strings.Contains(err.Error(), "a poisoned record") {
-			t.Errorf("%+v, %v", a, err)
+	synctest.Test(t, func(t *testing.T) {
+		s := New(Options{NodeID: 1, Log: brokenLog{}, Clock: clock.System{}, Logger: slog.New(slog.DiscardHandler)})
+		q := &request{Topic: topicID.Hex(), Directory: "t", Schema: schema.First(), Partitions: []span{{From: kafka.NoOffset}}}
+		for range 2 { // it also frees what others need
+			if a, err := s.answer(testkit.Context(t, time.Minute), q); err == nil || !strings.Contains(err.Error(), "a poisoned record") {
+				t.Errorf("%+v, %v", a, err)
+			}
 		}
-	}
+	})
 }

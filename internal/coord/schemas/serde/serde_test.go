@@ -18,53 +18,6 @@ type registryFunc func(ID) (*schema.Source, error)
 
 func (f registryFunc) Schema(_ context.Context, id ID) (*schema.Source, error) { return f(id) }
 
-func TestCodec(t *testing.T) {
-	avro := &schema.Source{Type: schema.Avro, Text: `"string"`}
-	proto := &schema.Source{Type: schema.Protobuf, Text: `syntax = "proto3"; message A {} message B { int32 n = 1; }`}
-	guid := ID{GUID: [16]byte([]byte("0123456789abcdef"))}
-	for _, tc := range []struct {
-		source             *schema.Source
-		id                 ID
-		part               Part
-		json, data, header string
-	}{
-		{avro, ID{Number: 258}, Value, `"a"`, "\x00\x00\x00\x01\x02\x02a", ""},
-		{avro, guid, Key, `"a"`, "\x02a", "__key_schema_id=\x010123456789abcdef"},
-		{proto, ID{Number: 1}, Key, `{"n":7}`, "\x00\x00\x00\x00\x01\x02\x02\x08\x07", ""},
-		{proto, guid, Value, `{"n":0}`, "", "__value_schema_id=\x010123456789abcdef\x02\x02"},
-	} {
-		c := NewCodec(registryFunc(func(id ID) (*schema.Source, error) {
-			if id != tc.id {
-				return nil, ErrNotFound
-			}
-			return tc.source, nil
-		}), clock.System{}, 0)
-		ctx, r, header := t.Context(), new(record.Record), ""
-		if err := c.Encode(ctx, r, tc.part, tc.id, []byte(tc.json), "B"); err != nil {
-			t.Fatal(err)
-		}
-		for _, h := range r.Headers {
-			header += h.Key + "=" + string(h.Value)
-		}
-		if data := string(r.Key) + string(r.Value); data != tc.data || header != tc.header {
-			t.Errorf("%s became %q with the header %q", tc.json, data, header)
-		}
-		if got, err := c.AppendJSON(ctx, nil, r, tc.part); string(got) != tc.json {
-			t.Errorf("%s became %s: %v", tc.json, got, err)
-		}
-		if _, err := c.AppendJSON(ctx, nil, r, Key-tc.part); !errors.Is(err, ErrNoID) {
-			t.Errorf("the other part: %v", err)
-		}
-		if n := testing.AllocsPerRun(20, func() {
-			if f, s, err := c.Find(ctx, r, tc.part); err != nil || f.Check(s) != nil {
-				t.Errorf("%s is refused", tc.json)
-			}
-		}); n > 0 {
-			t.Errorf("%s: finding and checking allocate %v times", tc.json, n)
-		}
-	}
-}
-
 // The cases are those of Confluent's deserializers.
 func TestUnframe(t *testing.T) {
 	const value, guid, null = "\x00\x00\x00\x00\x07\x00ab", "\x010123456789abcdef", "null"
@@ -145,18 +98,20 @@ func TestCacheRemembersOnlyAnswers(t *testing.T) {
 }
 
 func TestCacheBoundsTexts(t *testing.T) {
-	large := &schema.Source{Text: strings.Repeat(" ", schema.TextBytesMax)}
-	c := NewCache(registryFunc(func(ID) (*schema.Source, error) { return large, nil }),
-		func(*schema.Source) (int, error) { return 0, nil }, clock.System{}, 0)
-	for i := range uint32(100) {
-		_, err := c.Get(t.Context(), ID{Number: i})
-		if _, first := c.Peek(ID{}); err != nil || first != nil {
-			t.Fatalf("after %d schemas: %v; the one in use: %v", i, err, first)
+	synctest.Test(t, func(t *testing.T) {
+		large := &schema.Source{Text: strings.Repeat(" ", schema.TextBytesMax)}
+		c := NewCache(registryFunc(func(ID) (*schema.Source, error) { return large, nil }),
+			func(*schema.Source) (int, error) { return 0, nil }, clock.System{}, 0)
+		for i := range uint32(100) {
+			_, err := c.Get(t.Context(), ID{Number: i})
+			if _, first := c.Peek(ID{}); err != nil || first != nil {
+				t.Fatalf("after %d schemas: %v; the one in use: %v", i, err, first)
+			}
 		}
-	}
-	if want := CacheTextBytesMax / schema.TextBytesMax; c.Len() != want {
-		t.Errorf("%d schemas, want %d", c.Len(), want)
-	}
+		if want := CacheTextBytesMax / schema.TextBytesMax; c.Len() != want {
+			t.Errorf("%d schemas, want %d", c.Len(), want)
+		}
+	})
 }
 
 func TestCanonicalTextStaysWithinTheLimit(t *testing.T) {

@@ -100,32 +100,34 @@ func (f *frozenHint) List(ctx context.Context, prefix, after string) iter.Seq2[b
 // TestOldHint: readers find the last version although the hint is old, also after the version that
 // it names was deleted. A store that lists nothing does not make the table a new one.
 func TestOldHint(t *testing.T) {
-	ctx := testkit.Context(t, time.Minute)
-	b := &frozenHint{Bucket: buckettest.NewMem(clock.System{}, 1)}
-	if _, err := Load(ctx, b, "t"); !errors.Is(err, bucket.ErrNotFound) {
-		t.Errorf("a table that does not exist: %v", err)
-	}
-	table := Create(b, "t")
-	for version := 1; version <= 2*hintedMax; version++ {
-		var err error
-		if table, err = table.Append(ctx, []DataFile{{Path: "a", Format: "PARQUET", Records: 1, Bytes: 1}}, Change{Now: time.Now()}); err != nil {
-			t.Fatal(err)
+	synctest.Test(t, func(t *testing.T) {
+		ctx := testkit.Context(t, time.Minute)
+		b := &frozenHint{Bucket: buckettest.NewMem(clock.System{}, 1)}
+		if _, err := Load(ctx, b, "t"); !errors.Is(err, bucket.ErrNotFound) {
+			t.Errorf("a table that does not exist: %v", err)
 		}
-		_ = table.Hint(ctx)
-		if last, err := LoadHinted(ctx, b, "t"); err != nil || last.Version != version {
-			t.Fatalf("readers find %+v instead of version %d: %v", last, version, err)
+		table := Create(b, "t")
+		for version := 1; version <= 2*hintedMax; version++ {
+			var err error
+			if table, err = table.Append(ctx, []DataFile{{Path: "a", Format: "PARQUET", Records: 1, Bytes: 1}}, Change{Now: time.Now()}); err != nil {
+				t.Fatal(err)
+			}
+			_ = table.Hint(ctx)
+			if last, err := LoadHinted(ctx, b, "t"); err != nil || last.Version != version {
+				t.Fatalf("readers find %+v instead of version %d: %v", last, version, err)
+			}
 		}
-	}
-	for version := 1; version <= hintedMax; version++ {
-		if err := b.Delete(ctx, versionKey("t", version)); err != nil {
-			t.Fatal(err)
+		for version := 1; version <= hintedMax; version++ {
+			if err := b.Delete(ctx, versionKey("t", version)); err != nil {
+				t.Fatal(err)
+			}
 		}
-	}
-	if last, err := LoadHinted(ctx, b, "t"); err != nil || last.Version != 2*hintedMax {
-		t.Errorf("after old versions were deleted, readers find %+v: %v", last, err)
-	}
-	b.empty = true
-	if _, err := Load(ctx, b, "t"); err == nil || errors.Is(err, bucket.ErrNotFound) {
-		t.Errorf("a store that lists nothing: %v", err)
-	}
+		if last, err := LoadHinted(ctx, b, "t"); err != nil || last.Version != 2*hintedMax {
+			t.Errorf("after old versions were deleted, readers find %+v: %v", last, err)
+		}
+		b.empty = true
+		if _, err := Load(ctx, b, "t"); err == nil || errors.Is(err, bucket.ErrNotFound) {
+			t.Errorf("a store that lists nothing: %v", err)
+		}
+	})
 }

@@ -176,35 +176,37 @@ func TestFileOfAnotherBucket(t *testing.T) {
 }
 
 func TestIncompleteCopy(t *testing.T) {
-	list := func(i int) func(*Table) string {
-		return func(t *Table) string { return t.Key(t.Meta.Snapshots[i].ManifestList) }
-	}
-	for name, tc := range map[string]struct {
-		lost             func(*Table) string
-		waits            bool
-		version, dropped int
-		last             string
-	}{
-		"the last data file": {func(*Table) string { return dataKey(11) }, true, 12, 0, "10"},
-		"the last list":      {list(12), true, 12, 0, "10"},
-		"the last manifest":  {func(t *Table) string { return t.Key(t.manifests[0].Path) }, true, 12, 0, "10"},
-		"an old list":        {list(3), false, 13, 1, "11"},
-	} {
-		original, b := copied(t)
-		must(0, b.Delete(t.Context(), tc.lost(original)))
-		table := must(Load(t.Context(), b, copiedDir))
-		r, err := table.Relocate(t.Context(), time.Now(), false)
-		if errors.Is(err, ErrIncomplete) != tc.waits || errors.Is(err, bucket.ErrNotFound) {
-			t.Fatalf("without %s: %v", name, err)
+	synctest.Test(t, func(t *testing.T) {
+		list := func(i int) func(*Table) string {
+			return func(t *Table) string { return t.Key(t.Meta.Snapshots[i].ManifestList) }
 		}
-		if tc.waits {
-			r = must(table.Relocate(t.Context(), time.Now(), true))
+		for name, tc := range map[string]struct {
+			lost             func(*Table) string
+			waits            bool
+			version, dropped int
+			last             string
+		}{
+			"the last data file": {func(*Table) string { return dataKey(11) }, true, 12, 0, "10"},
+			"the last list":      {list(12), true, 12, 0, "10"},
+			"the last manifest":  {func(t *Table) string { return t.Key(t.manifests[0].Path) }, true, 12, 0, "10"},
+			"an old list":        {list(3), false, 13, 1, "11"},
+		} {
+			original, b := copied(t)
+			must(0, b.Delete(t.Context(), tc.lost(original)))
+			table := must(Load(t.Context(), b, copiedDir))
+			r, err := table.Relocate(t.Context(), time.Now(), false)
+			if errors.Is(err, ErrIncomplete) != tc.waits || errors.Is(err, bucket.ErrNotFound) {
+				t.Fatalf("without %s: %v", name, err)
+			}
+			if tc.waits {
+				r = must(table.Relocate(t.Context(), time.Now(), true))
+			}
+			if m := r.Table.Meta; r.Version != tc.version || r.Dropped != tc.dropped || r.Table.Version != 14 || m.Properties["last"] != tc.last || m.HasGaps() {
+				t.Errorf("without %s: %+v, %v", name, r, m.Properties)
+			}
+			contents(t, b, r.Table.Meta)
 		}
-		if m := r.Table.Meta; r.Version != tc.version || r.Dropped != tc.dropped || r.Table.Version != 14 || m.Properties["last"] != tc.last || m.HasGaps() {
-			t.Errorf("without %s: %+v, %v", name, r, m.Properties)
-		}
-		contents(t, b, r.Table.Meta)
-	}
+	})
 }
 
 // TestAbandonedVersionsKeepTheirFiles: the topic may no longer have their records. That also holds

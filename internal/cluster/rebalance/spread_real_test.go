@@ -1,0 +1,50 @@
+//go:build integration
+
+package rebalance
+
+import (
+	"math/rand/v2"
+	"runtime"
+	"runtime/debug"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+// TestPlanningTime plans 10,000 partitions in less than a second of processor time.
+func TestPlanningTime(t *testing.T) {
+	if info, ok := debug.ReadBuildInfo(); ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
+		t.Skip("the race detector takes most of the time")
+	}
+	even, lopsided := strings.Repeat("abc", 34)[:100], "abc"+strings.Repeat("bcc", 33)[:97]
+	for name, s := range map[string]shape{
+		"a broker joins a rack":             {racks: "abcb", old: 3, topics: 1000, partitions: 10},
+		"a broker joins, one topic":         {racks: "abcd", old: 3, topics: 1, partitions: 10_000},
+		"a broker joins, small topics":      {racks: "abcd", old: 3, topics: 10_000, partitions: 1},
+		"97 brokers join":                   {racks: lopsided, old: 3, topics: 1000, partitions: 10},
+		"97 brokers join, one topic":        {racks: lopsided, old: 3, topics: 1, partitions: 10_000},
+		"97 brokers join, 26 racks":         {racks: strings.Repeat("abcdefghijklmnopqrstuvwxyz", 4)[:100], old: 3, topics: 10_000, partitions: 1},
+		"50 brokers join, small topics":     {racks: lopsided, old: 50, topics: 10_000, partitions: 1},
+		"50 brokers join, different disks":  {racks: even, old: 50, topics: 100, partitions: 100, disks: true},
+		"100 brokers have been given racks": {racks: lopsided, old: 100, topics: 100, partitions: 100, anyRack: true},
+	} {
+		s.replicas = 3
+		c := s.cluster(t, rand.New(rand.NewPCG(1, 4)))
+		var plan Plan
+		took := time.Second
+		for try := 0; try < 3 && took >= time.Second; try++ { // other processes share the caches
+			runtime.GC()
+			before := processorTime(t)
+			plan = Make(c)
+			took = processorTime(t) - before
+		}
+		t.Logf("%s: %d moves in %v", name, len(plan.Moves), took)
+		if took >= time.Second {
+			t.Errorf("%s: the plan took %v", name, took)
+		}
+		if last := plan.Brokers[len(plan.Brokers)-1]; last.Replicas == 0 {
+			t.Errorf("%s: broker %d stays empty", name, last.ID)
+		}
+	}
+}

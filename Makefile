@@ -2,6 +2,7 @@
 # make test    run the tests that need only Go
 # make help    list the targets
 SHELL := /bin/bash
+.SHELLFLAGS := -o pipefail -c
 export CGO_ENABLED := 0
 # The same for all, so that packages are compiled once. Tests are vetted by lint, and linked without DWARF in half the time.
 export GOFLAGS := $(strip $(GOFLAGS) -trimpath -buildvcs=false -ldflags=-w -vet=off)
@@ -23,6 +24,7 @@ run: build ## build, and run a cluster of three nodes on this machine
 
 build: ## build bin/chronik, a static binary
 	@mkdir -p bin
+	@test -e '$(BINARY)' || echo 'The first build downloads and compiles all libraries, which takes about 3 minutes on two cores.'
 	$(GO) build -trimpath -buildvcs=false -ldflags '$(LDFLAGS)' -o '$(BINARY)' ./cmd/chronik
 
 install: ## install the binary, manual pages, completions and systemd unit below DESTDIR and PREFIX (/usr/local)
@@ -37,8 +39,11 @@ image: ## write the container image for ARCHITECTURES (amd64 arm64) to dist/chro
 
 include test/suites.mk
 
-test: ## run the tests that need only Go: unit, model and simulation tests, and three real nodes
-	@$(TOGETHER) unit smoke
+# The three real nodes come first, because they mostly wait. -short runs fewer seeds of each history.
+test: build ## run the tests that need only Go: computation, files, fake time, and three real nodes
+	@echo 'Compiling and running the tests. Each package is printed as it ends.'
+	@CHRONIK_BIN='$(CURDIR)/bin/chronik' $(GO) test -tags synctests -short -json -p 3 -count=$(COUNT) -timeout 30m \
+	  ./test/smoke ./test/report ./test/oracle $(UNITS) $(REPORT)
 
 check: ## run gofmt, vet, staticcheck, the linters of scripts, and the race detector (needs gcc)
 	@$(TOGETHER) lint lint-scripts race-concurrent
@@ -57,7 +62,7 @@ proto: ## regenerate internal/cluster/metadata/*.pb.go (needs protoc)
 
 docs: ## regenerate generated pages in docs/, and the OpenAPI document
 	$(GO) test ./internal/node/httpapi -run 'TestOpenAPI|TestMetricsPage' -update
-	$(GO) test ./internal/cli -run TestGeneratedDocs -update
+	$(GO) test -tags synctests ./internal/cli -run TestGeneratedDocs -update
 	$(GO) test ./test/oracle -run TestDocs -update
 	$(GO) test ./test/mutate -run TestPage -record
 

@@ -1,4 +1,4 @@
-# The stages of `make test` and `make check`, and the suites of `make integration` and `make soak`
+# The stages of `make check`, and the suites of `make integration` and `make soak`
 # (docs/internals/testing.md). Each is also a target. A suite's comment names its kind and describes it.
 
 COUNT ?= 1
@@ -35,12 +35,20 @@ suites = $(call run-suites,$(1),$(subst $(commas), ,$(2)))
 run-suites = $(if $(filter list,$(2)),$(call listing,$(1)),\
   $(if $(if $(2),$(filter-out $(call named,$(1)),$(2)),none),\
     { echo "make $(1): set SUITE to one of these:"; $(call listing,$(1)); exit 2; } >&2,\
-    $(if $(filter soak,$(1)),$(MAKE) --no-print-directory,$(TOGETHER)) $(2)))
+    $(foreach suite,$(filter $(ALONE),$(2)),$(MAKE) --no-print-directory $(suite) &&) \
+    $(if $(filter-out $(ALONE),$(2)),$(TOGETHER) $(filter-out $(ALONE),$(2)),true)))
 INTEGRATION = $(call named,integration)
+# These suites keep all processors busy, which tests in real time beside them would notice.
+ALONE = units simulation $(call named,soak)
 
-.PHONY: unit smoke lint lint-scripts race-concurrent programs $(INTEGRATION) $(call named,soak)
+.PHONY: lint lint-scripts race-concurrent programs $(INTEGRATION) $(call named,soak)
 
-UNITS = $$($(GO) list ./... | grep -v '^chronik/test/')
+# The tests that stand beside the code, but for the simulation of whole clusters.
+UNITS = $$($(GO) list ./chroniktest/... ./cmd/... ./internal/... | grep -v '/testing/sim$$')
+# With the tag synctests, franz-go's client does not stop fake time. The tag integration adds the
+# tests that need the machine or real time, and the long ones.
+TAGS = -tags integration,synctests
+REPORT = | $(GO) run ./test/report
 RUN_TESTS = CHRONIK_BIN=$(CURDIR)/bin/chronik $(GO) test -count=$(COUNT) -v
 QUIETLY = 2>&1 | scripts/quiet-test.sh
 INSTALL = scripts/clients.sh
@@ -48,21 +56,12 @@ REQUIRE = CHRONIK_REQUIRE_CLIENTS=1 scripts/clients.sh
 # Tests that run an earlier release, which they build from the repository's history.
 UPGRADES = Release|Upgrade
 
-# make test
-
-# TestS3… need a server, and run in buckets.
-unit: build
-	$(GO) test -p 3 -parallel 6 -skip '^TestS3' -count=$(COUNT) -timeout $(TIMEOUT) $(UNITS)
-
-smoke: build
-	CHRONIK_BIN=$(CURDIR)/bin/chronik $(GO) test -count=$(COUNT) -timeout $(TIMEOUT) ./test/smoke ./test/oracle
-
 # make check
 
 lint: build
 	@test -z "$$(gofmt -l tools/image chroniktest cmd internal test | tee /dev/stderr)"
-	$(GO) vet ./...
-	$(GO) tool -modfile=tools/go.mod staticcheck ./...
+	$(GO) vet $(TAGS) ./...
+	$(GO) tool -modfile=tools/go.mod staticcheck $(TAGS) ./...
 	$(GO) -C tools vet ./image && $(GO) -C tools tool staticcheck ./image
 	$(GO) test -count=1 ./test/mutate
 
@@ -78,9 +77,16 @@ lint-scripts:
 # which would take as long as all others. `make race` runs all packages, with all seeds.
 CONCURRENT = $$(grep -rlE --include='*.go' --exclude='*_test.go' '^\s+go |\.Go\(|sync\.(RW)?Mutex|atomic\.' chroniktest internal | xargs -n 1 dirname | sort -u | sed '/\/sim$$/d; s,^,./,')
 race-concurrent:
-	CGO_ENABLED=1 $(GO) test -race -short -p 3 -skip '^TestS3' -count=$(COUNT) -timeout $(TIMEOUT) $(CONCURRENT)
+	CGO_ENABLED=1 $(GO) test $(TAGS) -race -short -p 3 -skip '^TestS3' -count=$(COUNT) -timeout $(TIMEOUT) $(CONCURRENT)
 
 # make integration, the longest first
+
+# TestS3… need a server, and run in buckets.
+units: build ## integration: the tests beside the code with all seeds, and those with real sockets, processes and allocation counts
+	$(GO) test $(TAGS) -json -p 3 -parallel 6 -skip '^TestS3' -count=$(COUNT) -timeout $(TIMEOUT) $(UNITS) $(REPORT)
+
+simulation: ## integration: whole clusters on fake time under faults, with fixed seeds (docs/internals/simulation.md)
+	$(GO) test $(TAGS) -count=$(COUNT) -timeout $(TIMEOUT) -v ./internal/testing/sim $(QUIETLY)
 
 cluster: build ## integration: three real nodes: replication, restarts, clients and groups under kills, power cuts
 	$(INSTALL) kcat python java gomodules
@@ -107,7 +113,7 @@ examples: build ## integration: the examples for other people's tests: Go in a m
 
 buckets: build ## integration: the access to object stores, with a real S3-compatible server
 	$(INSTALL) versitygw
-	$(RUN_TESTS) -timeout $(TIMEOUT) -run S3 ./internal/remote/bucket $(QUIETLY)
+	$(RUN_TESTS) $(TAGS) -timeout $(TIMEOUT) -run S3 ./internal/remote/bucket $(QUIETLY)
 
 memory: build ## integration: nodes with a memory limit of 256 MiB under load; CGROUP=DIR runs them in real cgroups below DIR
 	$(RUN_TESTS) -timeout $(TIMEOUT) ./test/memory -cgroup '$(CGROUP)' $(QUIETLY)
@@ -132,6 +138,9 @@ kills: build ## integration: all acknowledged records after kill -9 and power cu
 	$(INSTALL) kcat
 	$(RUN_TESTS) -timeout $(TIMEOUT) ./test/crash $(QUIETLY)
 
+manual: build ## integration: the commands of the README, the tutorial and the page on migration; the cost of a start
+	$(RUN_TESTS) -tags integration -timeout $(TIMEOUT) -skip ThreeNodes ./test/smoke $(QUIETLY)
+
 fake: build ## integration: responses compared with those of franz-go's kfake
 	$(RUN_TESTS) -timeout $(TIMEOUT) ./test/oracle/fake $(QUIETLY)
 
@@ -144,22 +153,22 @@ chaos: build ## soak: a cluster changes under faults and load for MINUTES (20); 
 	$(RUN_TESTS) -timeout 180m ./test/chaos -minutes $(MINUTES) -seed $(SEED) $(QUIETLY)
 
 sim: ## soak: storage, streams and whole clusters on fake time, with many seeds (docs/internals/simulation.md)
-	CHRONIK_SEEDS=$(SEEDS) $(GO) test -count=1 -timeout 60m -run 'History|TestCrashes' ./internal/storage/wal ./internal/storage/store
-	CHRONIK_SEEDS=$(COMMANDSEEDS) $(GO) test -count=1 -timeout 60m -run 'Histor|Model|Exact' ./internal/cluster/controller/... ./internal/cluster/replication ./internal/cluster/replica ./internal/views/search ./internal/views/table
-	RAPID_CHECKS=$(SEEDS) $(GO) test -count=1 -timeout 60m ./internal/storage/log ./internal/coord/group ./internal/base/vfs
-	CHRONIK_SEEDS=$(SIMSEEDS) $(GO) test -tags integration,synctests -count=1 -timeout 120m ./internal/testing/sim
+	CHRONIK_SEEDS=$(SEEDS) $(GO) test $(TAGS) -count=1 -timeout 60m -run 'History|TestCrashes' ./internal/storage/wal ./internal/storage/store
+	CHRONIK_SEEDS=$(COMMANDSEEDS) $(GO) test $(TAGS) -count=1 -timeout 60m -run 'Histor|Model|Exact' ./internal/cluster/controller/... ./internal/cluster/replication ./internal/cluster/replica ./internal/views/search ./internal/views/table
+	RAPID_CHECKS=$(SEEDS) $(GO) test $(TAGS) -count=1 -timeout 60m ./internal/storage/log ./internal/coord/group ./internal/base/vfs
+	CHRONIK_SEEDS=$(SIMSEEDS) $(GO) test $(TAGS) -count=1 -timeout 120m ./internal/testing/sim
 
 mutate: ## soak: tests must detect deliberate violations of the design (docs/internals/mutations.md)
 	$(GO) test -count=1 -timeout 120m -v ./test/mutate -mutate $(QUIETLY)
 
 fuzz: ## soak: each fuzz target for FUZZTIME (10s)
 	@for pkg in $$($(GO) list ./internal/...); do \
-	  for f in $$($(GO) test -list '^Fuzz' $$pkg 2>/dev/null | grep '^Fuzz'); do \
-	    echo "== $$pkg $$f"; $(GO) test -run '^$$' -fuzz "^$$f\$$" -fuzztime $(FUZZTIME) $$pkg || exit 1; \
+	  for f in $$($(GO) test $(TAGS) -list '^Fuzz' $$pkg 2>/dev/null | grep '^Fuzz'); do \
+	    echo "== $$pkg $$f"; $(GO) test $(TAGS) -run '^$$' -fuzz "^$$f\$$" -fuzztime $(FUZZTIME) $$pkg || exit 1; \
 	  done; done
 
 race: ## soak: all unit tests with the race detector (needs gcc)
-	CGO_ENABLED=1 $(GO) test -race -timeout 40m $(UNITS)
+	CGO_ENABLED=1 $(GO) test $(TAGS) -race -timeout 40m $(UNITS) ./internal/testing/sim
 
 oracle: build ## soak: every supported API version, compared with Apache Kafka
 	$(REQUIRE) java
@@ -212,7 +221,7 @@ stores: build ## soak: buckets, tables after KILLS (20) and a second region with
 	$(REQUIRE) $(STORES) tables iceberg
 	for store in $(STORES); do \
 	  export CHRONIK_STORE=$$store; \
-	  $(RUN_TESTS) -timeout 20m -run S3 ./internal/remote/bucket $(QUIETLY) && \
+	  $(RUN_TESTS) $(TAGS) -timeout 20m -run S3 ./internal/remote/bucket $(QUIETLY) && \
 	  $(RUN_TESTS) -timeout 60m ./test/tables -run TestKills -kills $(KILLS) $(QUIETLY) && \
 	  $(RUN_TESTS) -timeout 20m ./test/cluster -run TestSecondRegion $(QUIETLY) || exit 1; done
 

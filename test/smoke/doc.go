@@ -1,4 +1,5 @@
-// Package smoke has the runs of real processes in `make test`: three nodes under load, of which
-// each is killed once, and the commands of the README, the tutorial and the page on migration. It
-// needs only the binary and bash. Package cluster has the longer tests.
+// Package smoke has short runs of real processes, which need only the binary and bash. `make test`
+// runs three nodes under load, of which each is killed once; that test only waits for conditions.
+// The suite manual runs the commands of the README, the tutorial and the page on migration, and
+// checks the cost of a start. Package cluster has the longer tests.
 package smoke

@@ -1,0 +1,108 @@
+package main
+
+import (
+	"bufio"
+	"encoding/json"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+)
+
+func main() {
+	if !report(os.Stdin, os.Stdout) {
+		os.Exit(1)
+	}
+}
+
+// event is a line of `go test -json`; see `go doc cmd/test2json`.
+type event struct {
+	Action, Package, Test, Output string
+	Elapsed                       float64
+}
+
+// summary has what is known of a run so far.
+type summary struct {
+	// output has the lines of each package that is running.
+	output map[string][]event
+	// passed has the tests of these packages that passed or were skipped.
+	passed          map[[2]string]bool
+	tests, packages int // that passed
+	failed, skipped []string
+}
+
+// report prints the events of in, and reports whether the run passed.
+func report(in io.Reader, out io.Writer) bool {
+	s := summary{output: map[string][]event{}, passed: map[[2]string]bool{}}
+	for lines := bufio.NewReader(in); ; {
+		line, err := lines.ReadBytes('\n')
+		var e event
+		if json.Unmarshal(line, &e) != nil {
+			e = event{Action: "build-output", Output: string(line)}
+		}
+		s.add(e, out)
+		if err != nil {
+			break
+		}
+	}
+	for pkg := range s.output { // go test was interrupted
+		s.add(event{Action: "fail", Package: pkg}, out)
+	}
+	fmt.Fprintf(out, "%d tests and %d packages passed\n", s.tests, s.packages)
+	if len(s.skipped) > 0 {
+		fmt.Fprintf(out, "SKIPPED:\n  %s\n", strings.Join(s.skipped, "\n  "))
+	}
+	if len(s.failed) > 0 {
+		fmt.Fprintf(out, "FAILED:\n  %s\n", strings.Join(s.failed, "\n  "))
+	}
+	return len(s.failed) == 0 && s.packages > 0
+}
+
+func (s *summary) add(e event, out io.Writer) {
+	switch {
+	case e.Action == "build-output":
+		fmt.Fprint(out, e.Output)
+	case e.Action == "output" || e.Action == "start":
+		s.output[e.Package] = append(s.output[e.Package], e)
+	case e.Action != "pass" && e.Action != "fail" && e.Action != "skip":
+	case e.Test != "":
+		s.endTest(e)
+	default:
+		s.endPackage(e, out)
+	}
+}
+
+func (s *summary) endTest(e event) {
+	s.passed[[2]string{e.Package, e.Test}] = e.Action != "fail"
+	switch {
+	case e.Action == "fail":
+		s.failed = append(s.failed, e.Package+" "+e.Test)
+	case e.Action == "skip":
+		s.skipped = append(s.skipped, e.Package+" "+e.Test)
+	case !strings.Contains(e.Test, "/"):
+		s.tests++
+	}
+}
+
+// endPackage prints the result of a package. After a failure that is also the output of its tests
+// that have not passed, which includes those that a panic or the time limit ended.
+func (s *summary) endPackage(e event, out io.Writer) {
+	switch e.Action {
+	case "pass":
+		s.packages++
+		fmt.Fprintf(out, "ok    %6.1fs  %s\n", e.Elapsed, e.Package)
+	case "fail":
+		s.failed = append(s.failed, e.Package)
+		for _, line := range s.output[e.Package] {
+			crashed := strings.HasPrefix(line.Output, "panic:") || strings.HasPrefix(line.Output, "fatal error:")
+			if crashed { // the rest is attributed to whichever test printed last
+				delete(s.passed, [2]string{e.Package, line.Test})
+			}
+			if !s.passed[[2]string{e.Package, line.Test}] && !strings.HasPrefix(line.Output, "=== ") {
+				fmt.Fprint(out, line.Output)
+			}
+		}
+		fmt.Fprintf(out, "FAIL  %6.1fs  %s\n", e.Elapsed, e.Package)
+	}
+	delete(s.output, e.Package)
+}

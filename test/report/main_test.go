@@ -1,0 +1,39 @@
+package main
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestReport(t *testing.T) {
+	const passes = `{"Action":"output","Package":"b","Test":"TestB","Output":"quiet\n"}
+{"Action":"pass","Package":"b","Test":"TestB"}
+{"Action":"pass","Package":"b","Elapsed":1.5}
+{"Action":"skip","Package":"without tests"}
+`
+	const ok, total = "ok       1.5s  b\n", "1 tests and 1 packages passed\n"
+	for name, tc := range map[string]struct {
+		in, want string
+		passed   bool
+	}{
+		"passes":  {passes, ok + total, true},
+		"nothing": {"go: no such flag\n", "go: no such flag\n0 tests and 0 packages passed\n", false},
+		"skips":   {`{"Action":"skip","Package":"b","Test":"TestS"}` + "\n" + passes, ok + total + "SKIPPED:\n  b TestS\n", true},
+		"an earlier package fails later": {`{"Action":"output","Package":"a","Test":"TestA","Output":"wrong\n"}
+{"Action":"fail","Package":"a","Test":"TestA"}
+` + passes + `{"Action":"fail","Package":"a"}`, ok + "wrong\nFAIL     0.0s  a\n" + total + "FAILED:\n  a TestA\n  a\n", false},
+		"a panic after a test has passed": {`{"Action":"output","Package":"a","Test":"TestA","Output":"quiet\n"}
+{"Action":"pass","Package":"a","Test":"TestA"}
+{"Action":"output","Package":"a","Test":"TestA","Output":"panic: late\n"}
+{"Action":"output","Package":"a","Test":"TestA","Output":"stack\n"}
+{"Action":"fail","Package":"a"}`, "panic: late\nstack\nFAIL     0.0s  a\n1 tests and 0 packages passed\nFAILED:\n  a\n", false},
+		"a package does not end": {passes + `{"Action":"start","Package":"a"}`, ok + "FAIL     0.0s  a\n" + total + "FAILED:\n  a\n", false},
+		"a package does not build": {passes + `{"Action":"build-output","Output":"undefined: x\n"}
+{"Action":"fail","Package":"a"}`, ok + "undefined: x\nFAIL     0.0s  a\n" + total + "FAILED:\n  a\n", false},
+	} {
+		var out strings.Builder
+		if passed := report(strings.NewReader(tc.in), &out); passed != tc.passed || out.String() != tc.want {
+			t.Errorf("%s: passed %v with:\n%swant:\n%s", name, passed, &out, tc.want)
+		}
+	}
+}

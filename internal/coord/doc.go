@@ -5,4 +5,5 @@
 //   - group: consumer, share and streams groups, and their offsets
 //   - txn: transactions and producer IDs
 //   - schemas: the schema registry, and the decoder of records that have a schema
+//   - nodes: only tests, of the above on whole nodes
 package coord

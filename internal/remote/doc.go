@@ -6,4 +6,5 @@
 //   - backup: the metadata in the bucket, the proof of owning it, and restores
 //   - publish, standby: the newest records for a second region; the cluster that follows them
 //   - link: topics that are copied from another Kafka cluster; it needs no bucket
+//   - nodes: only tests, of the above on whole nodes
 package remote

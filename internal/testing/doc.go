@@ -7,6 +7,7 @@
 //   - coordtest: a driver and a log in memory for the coordinator's state machines
 //   - clustertest: metadata and replicated logs for the tests of features
 //   - sim: whole clusters on fake time, with faults
+//   - nodetest: whole nodes and their clients on fake time, for the tests of features
 //   - clitest: commands on fake time
 //   - tidy: the rules of the source tree and the manual
 package testing

@@ -1,6 +1,4 @@
-//go:build integration
-
-package broker
+package broker_test
 
 import (
 	"context"
@@ -13,70 +11,71 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"chronik/internal/testing/nodetest"
 	"chronik/internal/testing/testkit"
 )
 
 // Without a quorum, the remaining node responds to every request in bounded time: with a result, or
 // with a retriable error, but never with one that denies the existence of a topic or group.
 func TestClusterWithoutQuorum(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t, 3, "offsets.topic.num.partitions=3")
-	client := c.client(kgo.AllowAutoTopicCreation())
-	produceAll(t, client, "events", 0, 10)
-	c.awaitFullISR("events")
-	id := c.nodes[2].controller.Image().Topic("events").ID
-	c.stop(0)
-	c.stop(1)
-	n := c.nodes[2]
-	testkit.Eventually(t, "the lease expires", func() bool { return !n.leaseValid() })
+	nodetest.Run(t, func(t *testing.T) {
+		c := nodetest.NewCluster(t, 3, "offsets.topic.num.partitions=3")
+		client := c.Client(kgo.AllowAutoTopicCreation())
+		nodetest.ProduceAll(t, client, "events", 0, 10)
+		c.AwaitFullISR("events")
+		id := c.Nodes[2].Controller.Image().Topic("events").ID
+		c.Stop(0)
+		c.Stop(1)
+		n := c.Nodes[2]
+		testkit.Eventually(t, "the lease expires", func() bool { return !n.LeaseValid() })
 
-	type codeOf func(kmsg.Response) int16
-	request := func(t *testing.T, what string, atMost time.Duration, req kmsg.Request, codes codeOf, want ...*kerr.Error) {
-		t.Helper()
-		options := []kgo.Opt{}
-		if p, ok := req.(*kmsg.ProduceRequest); ok && p.Acks == 1 { // the client's setting overrides the request's
-			options = append(options, kgo.RequiredAcks(kgo.LeaderAck()), kgo.DisableIdempotentWrite())
+		type codeOf func(kmsg.Response) int16
+		request := func(t *testing.T, what string, atMost time.Duration, req kmsg.Request, codes codeOf, want ...*kerr.Error) {
+			t.Helper()
+			options := []kgo.Opt{}
+			if p, ok := req.(*kmsg.ProduceRequest); ok && p.Acks == 1 { // the client's setting overrides the request's
+				options = append(options, kgo.RequiredAcks(kgo.LeaderAck()), kgo.DisableIdempotentWrite())
+			}
+			client := c.Client(options...)
+			began := time.Now()
+			code := codes(nodetest.Ask[kmsg.Response](t, client, 3, req))
+			took := time.Since(began)
+			ok := false
+			for _, w := range want {
+				ok = ok || w == nil && code == 0 || w != nil && code == w.Code
+			}
+			if !ok {
+				t.Errorf("%s: %v after %v", what, kerr.ErrorForCode(code), took)
+			}
+			if took > atMost+50*time.Millisecond { // for the network
+				t.Errorf("%s: took %v", what, took)
+			}
 		}
-		client := c.client(options...)
-		began := time.Now()
-		code := codes(ask[kmsg.Response](t, client, 3, req))
-		took := time.Since(began)
-		ok := false
-		for _, w := range want {
-			ok = ok || w == nil && code == 0 || w != nil && code == w.Code
+		create := nodetest.CreateRequest("new", 1)
+		create.TimeoutMillis = 1000
+		produce := func(topic string, id [16]byte, acks int16) kmsg.Request {
+			r := nodetest.ProduceOnce(topic, id, "v")
+			r.Acks, r.TimeoutMillis = acks, 1000
+			return r
 		}
-		if !ok {
-			t.Errorf("%s: %v after %v", what, kerr.ErrorForCode(code), took)
-		}
-		if took > atMost+20*time.Second { // a busy machine; a hang takes a minute
-			t.Errorf("%s: took %v", what, took)
-		}
-	}
-	create := createRequest("new", 1)
-	create.TimeoutMillis = 1000
-	produce := func(topic string, id [16]byte, acks int16) kmsg.Request {
-		r := produceOnce(topic, id, "v")
-		r.Acks, r.TimeoutMillis = acks, 1000
-		return r
-	}
-	fetch := kmsg.NewPtrFetchRequest()
-	fetch.MaxWaitMillis, fetch.MaxBytes, fetch.SessionEpoch, fetch.ReplicaID = 100, 1<<20, -1, -1
-	ft := kmsg.NewFetchRequestTopic()
-	ft.Topic, ft.TopicID = "events", id
-	fp := kmsg.NewFetchRequestTopicPartition()
-	fp.PartitionMaxBytes = 1 << 20
-	ft.Partitions = append(ft.Partitions, fp)
-	fetch.Topics = append(fetch.Topics, ft)
-	find := kmsg.NewPtrFindCoordinatorRequest()
-	find.CoordinatorKeys = []string{"workers"}
-	offsets := kmsg.NewPtrOffsetFetchRequest()
-	offsets.Group = "workers"
-	offsets.Groups = []kmsg.OffsetFetchRequestGroup{{Group: "workers", MemberEpoch: -1}}
+		fetch := kmsg.NewPtrFetchRequest()
+		fetch.MaxWaitMillis, fetch.MaxBytes, fetch.SessionEpoch, fetch.ReplicaID = 100, 1<<20, -1, -1
+		ft := kmsg.NewFetchRequestTopic()
+		ft.Topic, ft.TopicID = "events", id
+		fp := kmsg.NewFetchRequestTopicPartition()
+		fp.PartitionMaxBytes = 1 << 20
+		ft.Partitions = append(ft.Partitions, fp)
+		fetch.Topics = append(fetch.Topics, ft)
+		find := kmsg.NewPtrFindCoordinatorRequest()
+		find.CoordinatorKeys = []string{"workers"}
+		offsets := kmsg.NewPtrOffsetFetchRequest()
+		offsets.Group = "workers"
+		offsets.Groups = []kmsg.OffsetFetchRequestGroup{{Group: "workers", MemberEpoch: -1}}
 
-	metadataCode := func(r kmsg.Response) int16 { return r.(*kmsg.MetadataResponse).Topics[0].ErrorCode }
-	produceCode := func(r kmsg.Response) int16 { return r.(*kmsg.ProduceResponse).Topics[0].Partitions[0].ErrorCode }
-	createCode := func(r kmsg.Response) int16 { return r.(*kmsg.CreateTopicsResponse).Topics[0].ErrorCode }
-	t.Run("requests", func(t *testing.T) { // all at the same time, because many of them wait for a controller
+		metadataCode := func(r kmsg.Response) int16 { return r.(*kmsg.MetadataResponse).Topics[0].ErrorCode }
+		produceCode := func(r kmsg.Response) int16 { return r.(*kmsg.ProduceResponse).Topics[0].Partitions[0].ErrorCode }
+		createCode := func(r kmsg.Response) int16 { return r.(*kmsg.CreateTopicsResponse).Topics[0].ErrorCode }
+		var waiting sync.WaitGroup // all at the same time, because many of them wait for a controller
 		for _, r := range []struct {
 			what   string
 			atMost time.Duration
@@ -92,7 +91,7 @@ func TestClusterWithoutQuorum(t *testing.T) {
 				[]*kerr.Error{kerr.NotEnoughReplicas, kerr.NotEnoughReplicasAfterAppend, kerr.RequestTimedOut, kerr.NotLeaderForPartition}},
 			{"produce, acks=1, without a valid lease", time.Second, produce("events", id, 1), produceCode, []*kerr.Error{kerr.NotLeaderForPartition, kerr.RequestTimedOut}},
 			{"produce to an unknown topic", 2 * time.Second, produce("nothing", [16]byte{1}, -1), produceCode, []*kerr.Error{kerr.NotLeaderForPartition}},
-			{"fetch without a valid lease", time.Second, fetch, func(r kmsg.Response) int16 { return r.(*kmsg.FetchResponse).Topics[0].Partitions[0].ErrorCode },
+			{"fetch without a valid lease", 2 * time.Second, fetch, func(r kmsg.Response) int16 { return r.(*kmsg.FetchResponse).Topics[0].Partitions[0].ErrorCode },
 				[]*kerr.Error{kerr.NotLeaderForPartition}},
 			{"find coordinator", 7 * time.Second, find, func(r kmsg.Response) int16 { return r.(*kmsg.FindCoordinatorResponse).Coordinators[0].ErrorCode },
 				[]*kerr.Error{kerr.CoordinatorNotAvailable}},
@@ -100,72 +99,72 @@ func TestClusterWithoutQuorum(t *testing.T) {
 			{"producer ID", 5 * time.Second, kmsg.NewPtrInitProducerIDRequest(), func(r kmsg.Response) int16 { return r.(*kmsg.InitProducerIDResponse).ErrorCode },
 				[]*kerr.Error{nil, kerr.CoordinatorLoadInProgress}}, // the node may have IDs left of its last block
 		} {
-			t.Run(r.what, func(t *testing.T) {
-				t.Parallel()
-				request(t, r.what, r.atMost, r.req, r.codes, r.want...)
-			})
+			waiting.Go(func() { request(t, r.what, r.atMost, r.req, r.codes, r.want...) })
 		}
-	})
+		waiting.Wait()
 
-	c.start(0) // restores the quorum
-	request(t, "create topics with a quorum", 20*time.Second, createRequest("later", 1), createCode, nil)
-	c.start(1)
-	produceAll(t, c.client(), "events", 10, 20)
+		c.Start(0) // restores the quorum
+		request(t, "create topics with a quorum", 20*time.Second, nodetest.CreateRequest("later", 1), createCode, nil)
+		c.Start(1)
+		nodetest.ProduceAll(t, c.Client(), "events", 10, 20)
+	})
 }
 
 // The last node to stop does not wait for a handover, even if its process has never been connected
 // to one of the stopped nodes.
 func TestClusterLastNodeStopsAtOnce(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t, 3)
-	client := c.client(kgo.AllowAutoTopicCreation())
-	produceAll(t, client, "t", 0, 5)
-	for _, i := range []int{1, 2, 0} {
-		c.stop(i)
-	}
-	var starting sync.WaitGroup
-	for _, i := range []int{0, 2} {
-		starting.Go(func() { c.start(i) })
-	}
-	starting.Wait()
-	if t.Failed() {
-		t.FailNow()
-	}
-	testkit.Eventually(t, "connections to node 2 fail", func() bool {
-		s, ok := c.nodes[0].peers.Status(2)
-		return ok && s.Err != nil
+	nodetest.Run(t, func(t *testing.T) {
+		c := nodetest.NewCluster(t, 3)
+		client := c.Client(kgo.AllowAutoTopicCreation())
+		nodetest.ProduceAll(t, client, "t", 0, 5)
+		for _, i := range []int{1, 2, 0} {
+			c.Stop(i)
+		}
+		var starting sync.WaitGroup
+		for _, i := range []int{0, 2} {
+			starting.Go(func() { c.Start(i) })
+		}
+		starting.Wait()
+		if t.Failed() {
+			t.FailNow()
+		}
+		testkit.Eventually(t, "connections to node 2 fail", func() bool {
+			s, ok := c.Nodes[0].Peers.Status(2)
+			return ok && s.Err != nil
+		})
+		c.Stop(2)
+		last := c.Nodes[0]
+		c.Stop(0)
+		if log := last.Log.String(); strings.Contains(log, "no other node took over") {
+			t.Errorf("node 1 waited for a handover:\n%s", log)
+		}
 	})
-	c.stop(2)
-	last := c.nodes[0]
-	c.stop(0)
-	if log := last.log.String(); strings.Contains(log, "no other node took over") {
-		t.Errorf("node 1 waited for a handover:\n%s", log)
-	}
 }
 
 // A start that waits for the controller logs why, and continues to wait.
 func TestWaitingStartWarns(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t, 3)
-	for i := range c.nodes {
-		c.stop(i)
-	}
-	ctx, cancel := context.WithCancel(t.Context())
-	var starting sync.WaitGroup
-	defer starting.Wait()
-	defer cancel()
-	nodes := map[string]*testNode{
-		"start a majority of the voters": newNode(c.cfgs[0], c.disks[0]),
-		"has no cluster port":            newNode(load(t, "/data", "node.id=2"), c.disks[1]),
-	}
-	for want, n := range nodes {
-		starting.Go(func() {
-			if err := n.Start(ctx); ctx.Err() == nil {
-				t.Errorf("%s: the start did not wait: %v", want, err)
-			}
-		})
-	}
-	for want, n := range nodes {
-		testkit.Eventually(t, "the log has "+want, func() bool { return strings.Contains(n.log.String(), want) })
-	}
+	nodetest.Run(t, func(t *testing.T) {
+		c := nodetest.NewCluster(t, 3)
+		for i := range c.Nodes {
+			c.Stop(i)
+		}
+		ctx, cancel := context.WithCancel(t.Context())
+		var starting sync.WaitGroup
+		defer starting.Wait()
+		defer cancel()
+		nodes := map[string]*nodetest.Node{
+			"start a majority of the voters": nodetest.NewNode(t, c.Configs[0], c.Disks[0]),
+			"has no cluster port":            nodetest.NewNode(t, nodetest.Load(t, "/data", "node.id=2"), c.Disks[1]),
+		}
+		for want, n := range nodes {
+			starting.Go(func() {
+				if err := n.Start(ctx); ctx.Err() == nil {
+					t.Errorf("%s: the start did not wait: %v", want, err)
+				}
+			})
+		}
+		for want, n := range nodes {
+			testkit.Eventually(t, "the log has "+want, func() bool { return strings.Contains(n.Log.String(), want) })
+		}
+	})
 }

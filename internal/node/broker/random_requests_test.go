@@ -1,6 +1,4 @@
-//go:build integration
-
-package broker
+package broker_test
 
 import (
 	"bufio"
@@ -20,8 +18,8 @@ import (
 
 	"chronik/internal/base/kafka"
 	"chronik/internal/node/kafkaapi"
+	"chronik/internal/testing/nodetest"
 	"chronik/internal/testing/testkit"
-	"chronik/internal/testing/vfstest"
 )
 
 // randomRequests fills the fields of requests at random: with extremes, nulls, duplicates, and
@@ -112,49 +110,50 @@ func shortenWaits(r kmsg.Request) {
 // Every API is called in all versions with random fields. The node must respond with a message that
 // can be decoded, or close the connection, and release the memory of the request.
 func TestRandomRequests(t *testing.T) {
-	t.Parallel()
-	n := startNode(t, load(t, "/data", "partitions.max=500", "group.initial.rebalance.delay.ms=0"), vfstest.NewMem(0))
-	defer n.stop(t)
-	produce(t, n, "t", 0, 10)
-	addrs, _ := n.Serves()
-	topicID := n.controller.Image().Topic("t").ID
-	rounds := 40
-	if testing.Short() {
-		rounds = 4
-	}
-	var wait sync.WaitGroup
-	for worker := range 4 {
-		wait.Go(func() {
-			s := &randomRequests{rand.New(rand.NewPCG(uint64(worker), 77)), topicID}
-			c := &rawClient{addr: addrs[0]}
-			defer c.close()
-			for range rounds {
-				for _, k := range kafkaapi.Table() {
-					version := k.MinVersion + int16(s.IntN(int(k.MaxVersion-k.MinVersion)+1))
-					r := kmsg.RequestForKey(k.Key)
-					r.SetVersion(version)
-					s.fill(reflect.ValueOf(r).Elem(), 0)
-					shortenWaits(r)
-					if err := c.ask(r); err != nil {
-						t.Errorf("%s version %d: %v\n%+v", kmsg.NameForKey(k.Key), version, err, r)
+	nodetest.Run(t, func(t *testing.T) {
+		n := nodetest.Start(t, "partitions.max=500", "group.initial.rebalance.delay.ms=0")
+		nodetest.Produce(t, n, "t", 0, 10)
+		addrs, _ := n.Serves()
+		topicID := n.Controller.Image().Topic("t").ID
+		rounds := 40
+		if testing.Short() {
+			rounds = 4
+		}
+		var wait sync.WaitGroup
+		for worker := range 4 {
+			wait.Go(func() {
+				s := &randomRequests{rand.New(rand.NewPCG(uint64(worker), 77)), topicID}
+				c := &rawClient{t: t, addr: addrs[0]}
+				defer c.close()
+				for range rounds {
+					for _, k := range kafkaapi.Table() {
+						version := k.MinVersion + int16(s.IntN(int(k.MaxVersion-k.MinVersion)+1))
+						r := kmsg.RequestForKey(k.Key)
+						r.SetVersion(version)
+						s.fill(reflect.ValueOf(r).Elem(), 0)
+						shortenWaits(r)
+						if err := c.ask(r); err != nil {
+							t.Errorf("%s version %d: %v\n%+v", kmsg.NameForKey(k.Key), version, err, r)
+						}
 					}
 				}
-			}
+			})
+		}
+		wait.Wait()
+		nodetest.Produce(t, n, "afterwards", 0, 10)
+		if err := n.Ready(); err != nil {
+			t.Error(err)
+		}
+		testkit.Eventually(t, "all memory is released", func() bool {
+			st := n.Server.Stats()
+			return st.RequestBytesHeld+st.DecodedBytesHeld+st.ResponseBytesHeld == 0
 		})
-	}
-	wait.Wait()
-	produce(t, n, "afterwards", 0, 10)
-	if err := n.Ready(); err != nil {
-		t.Error(err)
-	}
-	testkit.Eventually(t, "all memory is released", func() bool {
-		st := n.server.Stats()
-		return st.RequestBytesHeld+st.DecodedBytesHeld+st.ResponseBytesHeld == 0
 	})
 }
 
 // rawClient sends requests without validation.
 type rawClient struct {
+	t    *testing.T
 	addr string
 	conn net.Conn
 	r    *bufio.Reader
@@ -181,7 +180,7 @@ func (c *rawClient) ask(r kmsg.Request) error {
 // connection.
 func (c *rawClient) request(r kmsg.Request) (kmsg.Response, error) {
 	if c.conn == nil {
-		conn, err := net.Dial("tcp", c.addr)
+		conn, err := nodetest.Dial(c.t)(c.t.Context(), "tcp", c.addr)
 		if err != nil {
 			return nil, err
 		}

@@ -18,14 +18,14 @@ var wings = []struct {
 	{"base", "kafka clock pace memory service shell textfile histogram loglevel crc32c cursor compat acl wire record vfs certs config login"},
 	{"storage", "wal log store"},
 	{"cluster", "metadata peer controller rebalance replica replication membership bounds"},
-	{"coord", "coordinator share group txn schemas"},
-	{"remote", "bucket format recall backup tier publish standby link"},
+	{"coord", "coordinator share group txn schemas nodes"},
+	{"remote", "bucket format recall backup tier publish standby link nodes"},
 	{"views", "search table"},
 	{"node", "api history traffic telemetry timeline health records auditlog delegation auth protection quota kafkaapi listener producer deadletter restproxy console lag httpapi schemaapi broker"},
 	{"cli", "exit output input process connect fetch subject state devcluster secure takeover " +
 		"cluster topic produce consume search schema table group queue txn acl user quota cert apply start dev " +
 		"health explain audit log telemetry tier restore region link bench verify ."},
-	{"testing", "testkit peertest vfstest buckettest coordtest clustertest sim clitest tidy"},
+	{"testing", "testkit peertest vfstest buckettest coordtest clustertest sim nodetest clitest tidy"},
 }
 
 // order has all packages, each after those that it may import.
@@ -112,15 +112,15 @@ func TestWingsAreDescribed(t *testing.T) {
 
 // reserved lists imports and the packages that may use them.
 var reserved = map[string][]string{
-	"net":                   {"internal/base/wire", "internal/cluster/peer", "internal/remote/link", "internal/base/vfs", "internal/node/listener", "internal/node/httpapi", "internal/node/broker", "internal/cli", "internal/testing/sim", "internal/node/api", "internal/coord/schemas", "internal/testing/clitest"},
-	"os":                    {"internal/base/wire", "internal/base/certs", "internal/node/auditlog", "internal/node/auth", "internal/cluster/peer", "internal/base/vfs", "internal/node/listener", "internal/node/httpapi", "internal/node/broker", "internal/cli", "internal/testing/sim", "internal/testing/testkit", "internal/testing/vfstest", "internal/testing/clitest"},
-	"net/http":              {"internal/node/api", "internal/node/console", "internal/node/httpapi", "internal/node/schemaapi", "internal/node/restproxy", "internal/cli", "internal/node/auth", "internal/remote/bucket", "internal/views/table", "internal/coord/schemas", "internal/testing/sim", "internal/testing/clitest"},
+	"net":                   {"internal/base/wire", "internal/cluster/peer", "internal/remote/link", "internal/base/vfs", "internal/node/listener", "internal/node/httpapi", "internal/node/broker", "internal/cli", "internal/testing/sim", "internal/node/api", "internal/coord/schemas", "internal/testing/clitest", "internal/testing/nodetest"},
+	"os":                    {"internal/base/wire", "internal/base/certs", "internal/node/auditlog", "internal/node/auth", "internal/cluster/peer", "internal/base/vfs", "internal/node/listener", "internal/node/httpapi", "internal/node/broker", "internal/cli", "internal/testing/sim", "internal/testing/testkit", "internal/testing/vfstest", "internal/testing/clitest", "internal/testing/nodetest"},
+	"net/http":              {"internal/node/api", "internal/node/console", "internal/node/httpapi", "internal/node/schemaapi", "internal/node/restproxy", "internal/cli", "internal/node/auth", "internal/remote/bucket", "internal/views/table", "internal/coord/schemas", "internal/testing/sim", "internal/testing/clitest", "internal/testing/nodetest"},
 	"go.etcd.io/raft/v3":    {"internal/cluster/controller"},
 	"github.com/spf13":      {"internal/cli"},
 	"github.com/knadh":      {"internal/cli", "internal/base/config"},
 	"github.com/prometheus": {"internal/node/httpapi"},
 	"unsafe":                {"internal/base/vfs", "internal/base/wire"},
-	"testing":               {"internal/testing/testkit", "internal/testing/clustertest", "internal/testing/clitest"},
+	"testing":               {"internal/testing/testkit", "internal/testing/clustertest", "internal/testing/clitest", "internal/testing/nodetest"},
 }
 
 func TestReservedImports(t *testing.T) {

@@ -1,0 +1,232 @@
+package nodetest
+
+import (
+	"bufio"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"chronik/internal/node/api"
+	"chronik/internal/testing/testkit"
+)
+
+// AliceToken is the token in a [TokenFile].
+const AliceToken = "a-token-of-32-characters-for-alice"
+
+// TokenFile returns a file with the token of alice.
+func TokenFile(t *testing.T) string {
+	t.Helper()
+	file := filepath.Join(t.TempDir(), "tokens")
+	if err := os.WriteFile(file, []byte("# operators\nalice "+AliceToken+"\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return file
+}
+
+// Get requests a path of the HTTP server.
+func (n *Node) Get(t *testing.T, path string) (code int, body string) {
+	t.Helper()
+	_, addr := n.Serves()
+	resp, err := HTTP(t).Get("http://" + addr + path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = resp.Body.Close() }()
+	text, err := io.ReadAll(resp.Body)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return resp.StatusCode, string(text)
+}
+
+// Request sends a request with the token of alice. headers replace or, if empty, remove the
+// usual ones.
+func (n *Node) Request(t *testing.T, request, body string, headers ...string) (status int, text string) {
+	t.Helper()
+	_, addr := n.Serves()
+	method, path, _ := strings.Cut(request, " ")
+	req, err := http.NewRequestWithContext(testkit.Context(t, time.Minute), method, "http://"+addr+path, strings.NewReader(body))
+	if err != nil {
+		t.Fatal(err)
+	}
+	req.Header.Set("Authorization", "Bearer "+AliceToken)
+	if body != "" {
+		req.Header.Set("Content-Type", "application/json")
+	}
+	for i := 0; i < len(headers); i += 2 {
+		if req.Header.Del(headers[i]); headers[i+1] != "" {
+			req.Header.Set(headers[i], headers[i+1])
+		}
+	}
+	resp, err := HTTP(t).Do(req)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = resp.Body.Close() }()
+	b, err := io.ReadAll(resp.Body)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if n.Check != nil {
+		n.Check(t, req, body, resp, b)
+	}
+	return resp.StatusCode, string(b)
+}
+
+// Change requests a change that must succeed.
+func (n *Node) Change(t *testing.T, request, body string) (v api.ResultView) {
+	t.Helper()
+	status, text := n.Request(t, request, body)
+	if status != 200 && status != 201 {
+		t.Fatalf("%s %s: %d %s", request, body, status, text)
+	}
+	if err := json.Unmarshal([]byte(text), &v); err != nil {
+		t.Fatalf("%s: %v", text, err)
+	}
+	if v.DryRun != strings.Contains(request, "dry_run=true") {
+		t.Errorf("%s: dry_run is %v", request, v.DryRun)
+	}
+	return v
+}
+
+// WantRefused sends "METHOD PATH [BODY]" requests that must change nothing. The values are the
+// status, code and field of the response.
+func (n *Node) WantRefused(t *testing.T, requests map[string]string, headers ...string) {
+	t.Helper()
+	before := n.Image().Offset()
+	for request, want := range requests {
+		method, rest, _ := strings.Cut(request, " ")
+		path, body, _ := strings.Cut(rest, " ")
+		status, text := n.Request(t, method+" "+path, body, headers...)
+		var p api.Problem
+		if err := json.Unmarshal([]byte(text), &p); err != nil || p.Error == "" {
+			t.Errorf("%s: response %s", request, text)
+		}
+		if got := strings.TrimSpace(fmt.Sprint(status, " ", p.Code, " ", p.Field)); got != want {
+			t.Errorf("%s: %s, want %s (%s)", request, got, want, p.Error)
+		}
+	}
+	if after := n.Image().Offset(); after != before {
+		t.Errorf("refused requests changed the metadata from offset %d to %d", before, after)
+	}
+}
+
+// WantJSON requests "METHOD PATH [BODY]". want is the status and a part of the response, which is
+// compared without white space.
+func (n *Node) WantJSON(t *testing.T, request, want string, headers ...string) {
+	t.Helper()
+	method, rest, _ := strings.Cut(request, " ")
+	path, body, _ := strings.Cut(rest, " ")
+	status, text := n.Request(t, method+" "+path, body, headers...)
+	dense := func(s string) string { return strings.Join(strings.Fields(s), "") }
+	if code, part, _ := strings.Cut(want, " "); fmt.Sprint(status) != code || !strings.Contains(dense(text), dense(part)) {
+		t.Errorf("%s: %d, want %s: %s", request, status, want, text)
+	}
+}
+
+// AwaitJSON waits until a route responds with a body as wanted.
+func AwaitJSON[V any](t *testing.T, n *Node, path string, want func(V) bool) (v V) {
+	t.Helper()
+	last := ""
+	defer func() {
+		if t.Failed() {
+			t.Logf("last response to %s: %s", path, last)
+		}
+	}()
+	testkit.Eventually(t, path, func() bool {
+		var status int
+		status, last = n.Request(t, "GET "+path, "")
+		v = *new(V)
+		return status == 200 && json.Unmarshal([]byte(last), &v) == nil && want(v)
+	})
+	return v
+}
+
+// ViewOf returns the response to a GET that must succeed.
+func ViewOf[T any](t *testing.T, n *Node, path string) (v T) {
+	t.Helper()
+	if status, body := n.Get(t, path); status != 200 || json.Unmarshal([]byte(body), &v) != nil {
+		t.Fatalf("%s: %d %s", path, status, body)
+	}
+	return v
+}
+
+// AwaitProblems waits until a node reports exactly these kinds of problems.
+func (n *Node) AwaitProblems(t *testing.T, kinds ...string) (v api.HealthView) {
+	t.Helper()
+	defer func() {
+		if t.Failed() {
+			t.Logf("health: %+v", v)
+		}
+	}()
+	testkit.Eventually(t, fmt.Sprint("the problems are ", kinds), func() bool {
+		v = ViewOf[api.HealthView](t, n, "/v1/health")
+		return slices.EqualFunc(v.Problems, kinds, func(p api.HealthProblem, kind string) bool { return p.Kind == kind })
+	})
+	return v
+}
+
+// Open starts a GET whose body the test reads bit by bit.
+func (n *Node) Open(t *testing.T, path string, headers ...string) *http.Response {
+	t.Helper()
+	_, addr := n.Serves()
+	req, err := http.NewRequestWithContext(testkit.Context(t, 3*time.Minute), http.MethodGet, "http://"+addr+path, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for i := 0; i < len(headers); i += 2 {
+		req.Header.Set(headers[i], headers[i+1])
+	}
+	resp, err := HTTP(t).Do(req)
+	if err != nil || resp.StatusCode != 200 {
+		t.Fatalf("%s: %+v, %v", path, resp, err)
+	}
+	t.Cleanup(func() { _ = resp.Body.Close() })
+	return resp
+}
+
+// RecordStream is a client of server-sent events.
+type RecordStream struct {
+	*bufio.Scanner
+	ID string
+}
+
+// Next returns the sorted values of the next records, or the error that ends the stream.
+func (s *RecordStream) Next(t *testing.T, count int) string {
+	t.Helper()
+	var values []string
+	for len(values) < count && s.Scan() {
+		switch name, data, _ := strings.Cut(s.Text(), ": "); name {
+		case "id":
+			s.ID = data
+		case "data":
+			var e api.RecordsEvent
+			if err := json.Unmarshal([]byte(data), &e); err != nil {
+				t.Fatal(err)
+			}
+			if e.Error != "" {
+				return e.Error
+			}
+			for _, r := range e.Records {
+				values = append(values, *r.Value)
+			}
+		}
+	}
+	slices.Sort(values)
+	return strings.Join(values, " ")
+}
+
+// Transport returns a transport on the test's machine that keeps no connections.
+func Transport(t *testing.T) *http.Transport {
+	return &http.Transport{DialContext: Dial(t), DisableKeepAlives: true}
+}
+
+// HTTP returns a client with a new [Transport].
+func HTTP(t *testing.T) *http.Client { return &http.Client{Transport: Transport(t)} }

@@ -44,8 +44,8 @@ func (n *Node) accept() {
 func (n *Node) admit(conn net.Conn) {
 	n.mu.Lock()
 	introducing := 0
-	for _, accepted := range n.mu.sockets {
-		if accepted {
+	for _, h := range n.mu.handshakes {
+		if h.accepted {
 			introducing++
 		}
 	}
@@ -58,7 +58,7 @@ func (n *Node) admit(conn net.Conn) {
 		_ = conn.Close()
 		return
 	}
-	n.mu.sockets[conn] = true
+	n.mu.handshakes = append(n.mu.handshakes, handshake{conn, true})
 	n.mu.accepted++
 	n.goroutines.Go(func() { n.serve(conn) })
 	n.mu.Unlock()
@@ -69,7 +69,7 @@ func (n *Node) serve(socket net.Conn) {
 	defer func() {
 		_ = socket.Close()
 		n.mu.Lock()
-		delete(n.mu.sockets, socket)
+		n.releaseLocked(socket)
 		n.mu.accepted--
 		n.mu.Unlock()
 	}()

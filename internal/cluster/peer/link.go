@@ -147,6 +147,12 @@ func (n *Node) closing() bool {
 	return n.mu.closing
 }
 
+// handshake is a connection that is not a link yet.
+type handshake struct {
+	socket   net.Conn
+	accepted bool
+}
+
 // hold records a socket during its handshake, so that stop can close it; false if the node is
 // closing.
 func (n *Node) hold(conn net.Conn, accepted bool) bool {
@@ -155,14 +161,18 @@ func (n *Node) hold(conn net.Conn, accepted bool) bool {
 	if n.mu.closing {
 		return false
 	}
-	n.mu.sockets[conn] = accepted
+	n.mu.handshakes = append(n.mu.handshakes, handshake{conn, accepted})
 	return true
 }
 
 func (n *Node) release(conn net.Conn) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	delete(n.mu.sockets, socketOf(conn))
+	n.releaseLocked(socketOf(conn))
+}
+
+func (n *Node) releaseLocked(socket net.Conn) {
+	n.mu.handshakes = slices.DeleteFunc(n.mu.handshakes, func(h handshake) bool { return h.socket == socket })
 }
 
 // within closes conn after d unless done is called first. done reports whether it was called in

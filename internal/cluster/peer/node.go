@@ -66,8 +66,8 @@ type Node struct {
 		received         map[kafka.BrokerID]*atomic.Int64
 		links            map[uint64]*link
 		controls         map[uint64]*control // the control connections among links
-		sockets          map[net.Conn]bool   // connections during the handshake; true for accepted ones
-		accepted         int                 // accepted connections, handshakes included
+		handshakes       []handshake
+		accepted         int // accepted connections, handshakes included
 		lastLink         uint64
 		leaving          map[kafka.BrokerID][16]byte // incarnations that announced their shutdown
 		watchers         []func(Event)
@@ -99,7 +99,6 @@ func New(opts Options) (*Node, error) {
 	n.mu.leaving = map[kafka.BrokerID][16]byte{}
 	n.mu.links = map[uint64]*link{}
 	n.mu.controls = map[uint64]*control{}
-	n.mu.sockets = map[net.Conn]bool{}
 	return n, nil
 }
 
@@ -141,7 +140,7 @@ func (n *Node) stop() error {
 	n.sendBye(controls)
 	n.mu.Lock()
 	links := oldestFirst(n.mu.links)
-	sockets := slices.Collect(maps.Keys(n.mu.sockets))
+	handshakes := slices.Clone(n.mu.handshakes)
 	n.mu.Unlock()
 	if n.cancel != nil {
 		n.cancel()
@@ -155,8 +154,8 @@ func (n *Node) stop() error {
 	for _, l := range links {
 		l.close(net.ErrClosed)
 	}
-	for _, s := range sockets {
-		_ = s.Close()
+	for _, h := range handshakes {
+		_ = h.socket.Close()
 	}
 	n.goroutines.Wait()
 	return err

@@ -65,7 +65,7 @@ func (s *Streams) serve(c conn) {
 		s.mu.Unlock()
 		return
 	}
-	s.mu.outbounds[o] = struct{}{}
+	s.mu.outbounds = append(s.mu.outbounds, o)
 	s.done.Go(o.send)
 	s.done.Add(1)
 	s.mu.Unlock()
@@ -73,7 +73,7 @@ func (s *Streams) serve(c conn) {
 	err := o.receive()
 	o.shut()
 	s.mu.Lock()
-	delete(s.mu.outbounds, o)
+	s.mu.outbounds = slices.DeleteFunc(s.mu.outbounds, func(other *outbound) bool { return other == o })
 	closed := s.mu.closed
 	s.mu.Unlock()
 	if !closed {

@@ -1,7 +1,6 @@
 package replication
 
 import (
-	"maps"
 	"slices"
 	"sync/atomic"
 
@@ -86,5 +85,5 @@ func (s *Streams) Stats() Stats {
 func (s *Streams) outbounds() []*outbound {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return slices.Collect(maps.Keys(s.mu.outbounds))
+	return slices.Clone(s.mu.outbounds)
 }

@@ -48,7 +48,7 @@ type Streams struct {
 
 	mu struct {
 		sync.Mutex
-		outbounds map[*outbound]struct{}
+		outbounds []*outbound
 		started   bool
 		closed    bool
 	}
@@ -88,7 +88,6 @@ func newStreams(o Options, dial dialer) *Streams {
 	s.led.feeds = map[kafka.TopicPartition][]*feed{}
 	s.followed.partitions = map[kafka.TopicPartition]*following{}
 	s.followed.sources = map[kafka.BrokerID]*source{}
-	s.mu.outbounds = map[*outbound]struct{}{}
 	return s
 }
 

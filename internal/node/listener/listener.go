@@ -127,7 +127,7 @@ func (s *Server) admit(l *listener, conn net.Conn) {
 	c := s.newConnection(l, conn)
 	s.mu.lastID++
 	c.api.ID = s.mu.lastID
-	s.mu.connections[c] = struct{}{}
+	s.mu.connections[c.api.ID] = c
 	s.goroutines.Add(1)
 	s.mu.Unlock()
 	s.counters.accepted.Add(1)
@@ -145,7 +145,7 @@ func (s *Server) refuseConnection(l *listener, limit string, ip netip.Addr) {
 func (s *Server) forget(c *connection) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	delete(s.mu.connections, c)
+	delete(s.mu.connections, c.api.ID)
 	if ip := c.api.Remote; s.mu.byIP[ip] > 1 {
 		s.mu.byIP[ip]--
 	} else {

@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"net/netip"
+	"slices"
 	"sync"
 	"time"
 
@@ -37,8 +39,8 @@ type Server struct {
 	goroutines sync.WaitGroup
 	mu         struct {
 		sync.Mutex
-		connections map[*connection]struct{}
-		byIP        map[netip.Addr]int // number of connections
+		connections map[uint64]*connection // by ID
+		byIP        map[netip.Addr]int     // number of connections
 		lastID      uint64
 		closing     bool
 	}
@@ -72,7 +74,7 @@ func New(opts Options) (*Server, error) {
 			"raise the latter, or lower the former to %d", opts.Limits.RequestBytes, opts.Limits.RequestsInFlightBytes, most)
 	}
 	s.responders.init()
-	s.mu.connections, s.mu.byIP = map[*connection]struct{}{}, map[netip.Addr]int{}
+	s.mu.connections, s.mu.byIP = map[uint64]*connection{}, map[netip.Addr]int{}
 	if err := s.listen(); err != nil {
 		s.closeListeners()
 		return nil, err
@@ -178,9 +180,5 @@ func (s *Server) closeListeners() {
 func (s *Server) open() []*connection {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	connections := make([]*connection, 0, len(s.mu.connections))
-	for c := range s.mu.connections {
-		connections = append(connections, c)
-	}
-	return connections
+	return slices.Collect(maps.Values(s.mu.connections))
 }

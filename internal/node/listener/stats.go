@@ -103,7 +103,7 @@ func (s *Server) Stats() Stats {
 		BytesIn:         c.closedIn.Load(),
 		BytesOut:        c.closedOut.Load(),
 	}
-	for conn := range s.mu.connections {
+	for _, conn := range s.mu.connections {
 		st.BytesIn += conn.reader.BytesRead()
 		st.BytesOut += conn.written.Load()
 	}

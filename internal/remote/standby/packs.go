@@ -193,7 +193,7 @@ func (r *reader) applyPack(ctx context.Context, o format.PackObject, all map[kaf
 		return false, 0, err
 	}
 	var run []*format.PackEntry // entries that are adjacent in the object
-	ends := map[*led]kafka.Offset{}
+	ends := map[kafka.TopicPartition]kafka.Offset{}
 	flush := func() error {
 		if len(run) == 0 {
 			return nil
@@ -212,7 +212,7 @@ func (r *reader) applyPack(ctx context.Context, o format.PackObject, all map[kaf
 				continue
 			}
 			if r.append(ctx, p, e, own) {
-				appended, ends[p] = true, p.LogEnd()
+				appended, ends[e.Partition] = true, p.LogEnd()
 			}
 			if e.End > p.LogEnd() {
 				left += e.Length
@@ -244,8 +244,8 @@ func (r *reader) applyPack(ctx context.Context, o format.PackObject, all map[kaf
 	if err := flush(); err != nil {
 		return appended, left, err
 	}
-	for p, end := range ends { // keep reading from running ahead of the disks; after an error it runs ahead anyway
-		_ = p.feed().Await(ctx, end, r.s.o.Clock.Now().Add(appendWait))
+	for id, end := range ends { // keep reading from running ahead of the disks; after an error it runs ahead anyway
+		_ = all[id].feed().Await(ctx, end, r.s.o.Clock.Now().Add(appendWait))
 	}
 	return appended, left, ctx.Err()
 }

@@ -25,7 +25,7 @@ var wings = []struct {
 	{"cli", "exit output input process connect fetch subject state devcluster secure takeover " +
 		"cluster topic produce consume search schema table group queue txn acl user quota cert apply start dev " +
 		"health explain audit log telemetry tier restore region link bench verify ."},
-	{"testing", "testkit peertest vfstest buckettest coordtest clustertest sim nodetest clitest tidy"},
+	{"testing", "testkit peertest vfstest buckettest coordtest clustertest seeded sim nodetest clitest tidy"},
 }
 
 // order has all packages, each after those that it may import.
@@ -113,7 +113,7 @@ func TestWingsAreDescribed(t *testing.T) {
 // reserved lists imports and the packages that may use them.
 var reserved = map[string][]string{
 	"net":                   {"internal/base/wire", "internal/cluster/peer", "internal/remote/link", "internal/base/vfs", "internal/node/listener", "internal/node/httpapi", "internal/node/broker", "internal/cli", "internal/testing/sim", "internal/node/api", "internal/coord/schemas", "internal/testing/clitest", "internal/testing/nodetest"},
-	"os":                    {"internal/base/wire", "internal/base/certs", "internal/node/auditlog", "internal/node/auth", "internal/cluster/peer", "internal/base/vfs", "internal/node/listener", "internal/node/httpapi", "internal/node/broker", "internal/cli", "internal/testing/sim", "internal/testing/testkit", "internal/testing/vfstest", "internal/testing/clitest", "internal/testing/nodetest"},
+	"os":                    {"internal/base/wire", "internal/base/certs", "internal/node/auditlog", "internal/node/auth", "internal/cluster/peer", "internal/base/vfs", "internal/node/listener", "internal/node/httpapi", "internal/node/broker", "internal/cli", "internal/testing/seeded", "internal/testing/sim", "internal/testing/testkit", "internal/testing/vfstest", "internal/testing/clitest", "internal/testing/nodetest"},
 	"net/http":              {"internal/node/api", "internal/node/console", "internal/node/httpapi", "internal/node/schemaapi", "internal/node/restproxy", "internal/cli", "internal/node/auth", "internal/remote/bucket", "internal/views/table", "internal/coord/schemas", "internal/testing/sim", "internal/testing/clitest", "internal/testing/nodetest"},
 	"go.etcd.io/raft/v3":    {"internal/cluster/controller"},
 	"github.com/spf13":      {"internal/cli"},

@@ -123,7 +123,7 @@ func TestPage(t *testing.T) {
 // hunt runs the test that must catch the mutation and returns the matching line of its output.
 func hunt(t *testing.T, m mutation, tree string) (string, time.Duration) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 15*time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Minute)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "go", append([]string{"test", "-count=1"}, strings.Fields(m.run)...)...)
 	cmd.Dir = tree

@@ -7,7 +7,7 @@
 // the cluster must converge within a bound, all nodes lose power once more, and the checkers
 // compare the clients' histories with the data.
 //
-// A run needs a bubble of testing/synctest and its own process with GOMAXPROCS=1. Two runs of a
-// seed follow the same plan and usually agree in every byte. Start reading at run.go, then
-// cluster.go.
+// A run needs a bubble of testing/synctest and a process of its own. On the runtime of package
+// seeded, the seed also determines the schedule, and two runs agree in every byte. Start reading
+// at run.go, then cluster.go; sim_test.go lists the other scenarios.
 package sim

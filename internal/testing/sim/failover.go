@@ -13,33 +13,29 @@ import (
 	"chronik/internal/base/record"
 )
 
-// Outage is the cost of the failure of one of three nodes, on fake time without other load.
-type Outage struct {
-	Fault string
-	Node  int
-	// Cluster is the longest time from the failure to an acknowledgement with acks=all, over all
+// outage is the cost of the failure of one of three nodes, on fake time without other load.
+type outage struct {
+	// cluster is the longest time from the failure to an acknowledgement with acks=all, over all
 	// partitions and all live nodes as source of metadata.
-	Cluster time.Duration
-	// Misled is the last time, from the failure, at which a live node returned the failed node as a
+	cluster time.Duration
+	// misled is the last time, from the failure, at which a live node returned the failed node as a
 	// leader.
-	Misled time.Duration
-	// Clients is the longest time for a record of a franz-go producer: Cluster plus the client's
+	misled time.Duration
+	// clients is the longest time for a record of a franz-go producer: cluster plus the client's
 	// timeouts.
-	Clients  time.Duration
-	Failures []string
-	Trace    []byte
+	clients time.Duration
 }
 
 // failovers are the measured faults with the limits of their cost.
 var failovers = []struct {
 	kind faultKind
-	// cluster bounds Outage.Cluster. An ended process is fenced at once. A silent process keeps its
+	// cluster bounds outage.cluster. An ended process is fenced at once. A silent process keeps its
 	// lease of 2 s. If the node was also the controller, an election (1 to 2 s) comes first, and up
 	// to 1.1 s of the lease may remain.
 	cluster time.Duration
-	// misled bounds Outage.Misled: the time in which a live node notices the failure.
+	// misled bounds outage.misled: the time in which a live node notices the failure.
 	misled time.Duration
-	// clients bounds Outage.Clients: Cluster or the request timeout of 2 s, whichever is longer,
+	// clients bounds outage.clients: cluster or the request timeout of 2 s, whichever is longer,
 	// plus up to six connection attempts of 250 ms each. 0 means not checked: a paused machine
 	// still accepts connections, so each attempt takes a request timeout.
 	clients time.Duration
@@ -57,23 +53,37 @@ var failovers = []struct {
 const producersEach = 8
 
 // RunFailover makes a node fail and return while producers send single records to each of six
-// partitions. It must be called in a bubble of testing/synctest.
-func RunFailover(seed uint64, kind faultKind, id int) Outage {
+// partitions, and bounds the cost. Time is fake, so only the protocol's waits count. Any 18 seeds
+// in a row have each fault on each node. It must be called in a bubble of testing/synctest.
+func RunFailover(seed uint64) Report {
 	p := &plan{seed: seed, nodes: 3, partitions: 6, syncTime: slices.Repeat([]time.Duration{200 * time.Microsecond}, 3),
 		delayMin: 50 * time.Microsecond, delayMax: 200 * time.Microsecond}
-	out := Outage{Fault: kind.String(), Node: id}
+	limits, id := failovers[seed/3%uint64(len(failovers))], 1+int(seed%3)
+	var out outage
 	c := newCluster(p)
+	began := time.Now()
 	m := &nemesis{cluster: c}
 	m.startNodes()
 	if c.converge("at the start") && c.createMainTopic() && c.converge("with its topic") {
-		m.measure(fault{kind: kind, node: id, lasts: 8 * time.Second}, &out)
+		m.measure(fault{kind: limits.kind, node: id, lasts: 8 * time.Second}, &out)
 	}
 	c.end()
-	out.Failures, out.Trace = c.failures(), c.trace.bytes()
-	return out
+	what := fmt.Sprintf("%s of node %d", limits.kind, id)
+	if out.cluster > limits.cluster {
+		c.fail("%s: records accepted after %v, limit %v", what, out.cluster, limits.cluster)
+	}
+	if out.misled > limits.misled {
+		c.fail("%s: returned as leader after %v, limit %v", what, out.misled, limits.misled)
+	}
+	if limits.clients > 0 && out.clients > limits.clients {
+		c.fail("%s: producer waited %v, limit %v", what, out.clients, limits.clients)
+	}
+	measured := fmt.Sprintf("%s: cluster %v, misled %v, clients %v", what,
+		out.cluster.Round(time.Millisecond), out.misled.Round(time.Millisecond), out.clients.Round(time.Millisecond))
+	return Report{Seed: seed, Failures: c.failures(), Took: time.Since(began), Measured: measured, Trace: c.trace.bytes()}
 }
 
-func (m *nemesis) measure(f fault, out *Outage) {
+func (m *nemesis) measure(f fault, out *outage) {
 	ctx, stop := context.WithCancel(context.Background())
 	var producers, askers sync.WaitGroup
 	var mu sync.Mutex
@@ -82,7 +92,7 @@ func (m *nemesis) measure(f fault, out *Outage) {
 			time.Sleep(time.Duration(i) * time.Microsecond)
 			took := m.produceOn(ctx, partition{topic, int32(i % m.plan.partitions)})
 			mu.Lock()
-			out.Clients = max(out.Clients, took)
+			out.clients = max(out.clients, took)
 			mu.Unlock()
 		})
 	}
@@ -99,9 +109,9 @@ func (m *nemesis) measure(f fault, out *Outage) {
 				a := newCaller(m.cluster, process, name)
 				misled := a.produceVia(n.id, f.node, p)
 				mu.Lock()
-				out.Cluster = max(out.Cluster, time.Since(failed))
+				out.cluster = max(out.cluster, time.Since(failed))
 				if !misled.IsZero() {
-					out.Misled = max(out.Misled, misled.Sub(failed))
+					out.misled = max(out.misled, misled.Sub(failed))
 				}
 				mu.Unlock()
 			})

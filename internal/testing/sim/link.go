@@ -82,7 +82,7 @@ func RunLink(seed uint64) Report {
 		w.running.Wait()
 	}
 	return Report{Seed: seed, Failures: append(c.failures(), m.target.failures()...), Acked: int(m.source.acked.Load() + m.target.acked.Load()),
-		Kills: m.kills, Took: time.Since(began), Digest: c.trace.digest(), Trace: c.trace.bytes()}
+		Kills: m.kills, Took: time.Since(began), Trace: c.trace.bytes()}
 }
 
 func (m *migration) run() {

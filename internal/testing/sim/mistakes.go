@@ -84,7 +84,7 @@ func RunMistakes(seed uint64) Report {
 		s.end()
 		failures = append(failures, s.failures()...)
 	}
-	return Report{Seed: seed, Failures: failures, Acked: m.acked, Kills: m.kills, Took: time.Since(began), Digest: c.trace.digest(), Trace: c.trace.bytes()}
+	return Report{Seed: seed, Failures: failures, Acked: m.acked, Kills: m.kills, Took: time.Since(began), Trace: c.trace.bytes()}
 }
 
 func (m *mistakes) add(c *cluster, b *buckettest.Mem) *site {

@@ -55,7 +55,7 @@ func RunRegion(seed uint64) Report {
 	r.second.end()
 	r.running.Wait()
 	return Report{Seed: seed, Failures: append(c.failures(), r.second.failures()...), Acked: int(r.acked.Load()),
-		Kills: r.kills, Took: time.Since(began), Digest: c.trace.digest(), Trace: c.trace.bytes()}
+		Kills: r.kills, Took: time.Since(began), Trace: c.trace.bytes()}
 }
 
 func (r *regions) startTransactions() bool {

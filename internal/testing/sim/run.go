@@ -20,9 +20,9 @@ type Report struct {
 	Kills    int           // killed nodes; Run does not count them
 	Took     time.Duration // of fake time
 	Slowest  time.Duration // convergence after faults healed
-	Digest   uint64        // covers all deliveries and the trace; may differ between runs of a seed
-	Plan     uint64        // covers the plan and the injected faults; equal for all runs of a seed
-	Trace    []byte
+	Measured string        // other results, if the scenario has any
+	Plan     uint64        // covers the plan and the injected faults; only Run sets it
+	Trace    []byte        // ends with a digest of all bytes on the network
 }
 
 // Run runs a seed. It must be called in a bubble of testing/synctest.
@@ -39,7 +39,7 @@ func Run(seed uint64) Report {
 	c.end()
 	return Report{
 		Seed: seed, Failures: c.failures(), Acked: int(w.acked.Load()), Took: time.Since(began), Slowest: c.mu.slowest,
-		Digest: c.trace.digest() ^ c.net.Digest(), Plan: m.digest(), Trace: c.trace.bytes(),
+		Plan: m.digest(), Trace: c.trace.bytes(),
 	}
 }
 

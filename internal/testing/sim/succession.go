@@ -76,7 +76,7 @@ func RunSuccession(seed uint64) Report {
 	}
 	return Report{
 		Seed: seed, Failures: failures, Acked: s.acked, Kills: s.kills,
-		Took: time.Since(began), Digest: first.trace.digest(), Trace: first.trace.bytes(),
+		Took: time.Since(began), Trace: first.trace.bytes(),
 	}
 }
 

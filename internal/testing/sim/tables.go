@@ -41,7 +41,7 @@ func RunTables(seed uint64) Report {
 	w.lose()
 	c.end()
 	w.running.Wait()
-	return Report{Seed: seed, Failures: c.failures(), Acked: int(w.acked.Load()), Kills: kills, Took: time.Since(began), Digest: c.trace.digest(), Trace: c.trace.bytes()}
+	return Report{Seed: seed, Failures: c.failures(), Acked: int(w.acked.Load()), Kills: kills, Took: time.Since(began), Trace: c.trace.bytes()}
 }
 
 func (w *workload) killWriters(rng *rand.Rand) (kills int) {

@@ -3,11 +3,12 @@ package sim
 import (
 	"bytes"
 	"fmt"
-	"hash/fnv"
 	"log/slog"
 	"strings"
 	"sync"
 	"time"
+
+	"chronik/internal/testing/sim/simnet"
 )
 
 // traceMax bounds the trace in bytes; later lines are dropped.
@@ -15,6 +16,7 @@ const traceMax = 64 << 20
 
 // trace contains the events of a run in order.
 type trace struct {
+	net   *simnet.Network
 	mu    sync.Mutex
 	began time.Time
 	buf   bytes.Buffer
@@ -39,19 +41,12 @@ func (t *trace) line(text string) {
 
 func (t *trace) note(format string, args ...any) { t.line(fmt.Sprintf(format, args...)) }
 
-// digest covers all lines.
-func (t *trace) digest() uint64 {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	h := fnv.New64a()
-	_, _ = h.Write(t.buf.Bytes())
-	return h.Sum64()
-}
-
+// bytes returns the lines so far, and a digest of the traffic.
 func (t *trace) bytes() []byte {
+	traffic := t.net.Digest()
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return bytes.Clone(t.buf.Bytes())
+	return fmt.Appendf(bytes.Clone(t.buf.Bytes()), "digest of the network's bytes: %016x\n", traffic)
 }
 
 // handler writes a node's log to the trace.

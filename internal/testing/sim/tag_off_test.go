@@ -1,5 +1,0 @@
-//go:build integration && !synctests
-
-package sim
-
-const tagged = false

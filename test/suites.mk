@@ -152,11 +152,11 @@ programs:
 chaos: build ## soak: a cluster changes under faults and load for MINUTES (20); SEED repeats a run
 	$(RUN_TESTS) -timeout 180m ./test/chaos -minutes $(MINUTES) -seed $(SEED) $(QUIETLY)
 
-sim: ## soak: storage, streams and whole clusters on fake time, with many seeds (docs/internals/simulation.md)
+sim: ## soak: storage, streams and whole clusters on fake time, with many seeds; those of clusters are new, or begin at SEED (docs/internals/simulation.md)
 	CHRONIK_SEEDS=$(SEEDS) $(GO) test $(TAGS) -count=1 -timeout 60m -run 'History|TestCrashes' ./internal/storage/wal ./internal/storage/store
 	CHRONIK_SEEDS=$(COMMANDSEEDS) $(GO) test $(TAGS) -count=1 -timeout 60m -run 'Histor|Model|Exact' ./internal/cluster/controller/... ./internal/cluster/replication ./internal/cluster/replica ./internal/views/search ./internal/views/table
 	RAPID_CHECKS=$(SEEDS) $(GO) test $(TAGS) -count=1 -timeout 60m ./internal/storage/log ./internal/coord/group ./internal/base/vfs
-	CHRONIK_SEEDS=$(SIMSEEDS) $(GO) test $(TAGS) -count=1 -timeout 120m ./internal/testing/sim
+	CHRONIK_SEEDS=$(SIMSEEDS) $(GO) test $(TAGS) -count=1 -timeout 120m -v ./internal/testing/sim -from $(SEED) $(QUIETLY)
 
 mutate: ## soak: tests must detect deliberate violations of the design (docs/internals/mutations.md)
 	$(GO) test -count=1 -timeout 120m -v ./test/mutate -mutate $(QUIETLY)

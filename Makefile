@@ -40,9 +40,10 @@ image: ## write the container image for ARCHITECTURES (amd64 arm64) to dist/chro
 include test/suites.mk
 
 # The three real nodes come first, because they mostly wait. -short runs fewer seeds of each history.
+# GOGC saves a fifth of the processor time of the linker and the tests.
 test: build ## run the tests that need only Go: computation, files, fake time, and three real nodes
 	@echo 'Compiling and running the tests. Each package is printed as it ends.'
-	@CHRONIK_BIN='$(CURDIR)/bin/chronik' $(GO) test -tags synctests -short -json -p 3 -count=$(COUNT) -timeout 30m \
+	@CHRONIK_BIN='$(CURDIR)/bin/chronik' GOGC=400 $(GO) test -tags synctests -short -json -p 3 -count=$(COUNT) -timeout 30m \
 	  ./test/smoke ./test/report ./test/oracle $(UNITS) $(REPORT)
 
 check: ## run gofmt, vet, staticcheck, the linters of scripts, and the race detector (needs gcc)

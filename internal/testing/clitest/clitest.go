@@ -7,6 +7,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"os/signal"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -37,6 +38,7 @@ var startSignals = sync.OnceFunc(func() {
 func Bubble(t *testing.T, test func(testing.TB)) {
 	t.Helper()
 	startSignals()
+	hideSettings(t)
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(time.Until(began))
 		stuck := time.AfterFunc(patience, func() { panic(t.Name() + " is stuck:\n" + testkit.Stacks()) })
@@ -48,6 +50,19 @@ func Bubble(t *testing.T, test func(testing.TB)) {
 		})
 		test(With(t, process.Sandbox{Dial: network.Dial, Listen: network.Listen, FS: disk{}}))
 	})
+}
+
+// hideSettings removes the variables that configure commands and nodes until the end of the test.
+// They may be set for a real cluster.
+func hideSettings(t *testing.T) {
+	for _, variable := range os.Environ() {
+		if name, _, _ := strings.Cut(variable, "="); strings.HasPrefix(name, "CHRONIK_") || strings.HasPrefix(name, "KAFKA_") {
+			t.Setenv(name, "") // restores it
+			if err := os.Unsetenv(name); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
 }
 
 // With returns t with a sandbox in its context.

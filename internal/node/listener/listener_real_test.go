@@ -54,7 +54,20 @@ func allocatedBy(s *server, f func()) int64 {
 	return allocated() - before
 }
 
+// compileSchemas does what the first request of each API does once in a process, with up to 35 KiB.
+func compileSchemas() {
+	limits := wire.DefaultGuardLimits()
+	for key := range int16(kmsg.MaxKey + 1) {
+		if low, high, ok := wire.Versions(key); ok {
+			for version := low; version <= high; version++ {
+				_, _ = wire.Check(key, version, nil, &limits)
+			}
+		}
+	}
+}
+
 func TestInvalidCountsNeedNoMemory(t *testing.T) {
+	compileSchemas()
 	testInvalidCounts(t, *sockets, func(s *server, name string, refuse func()) {
 		if got := allocatedBy(s, refuse); got > 64<<10 {
 			t.Errorf("%s: %d bytes were allocated", name, got)
@@ -63,6 +76,7 @@ func TestInvalidCountsNeedNoMemory(t *testing.T) {
 }
 
 func TestAmplificationNeedsNoMemory(t *testing.T) {
+	compileSchemas()
 	s, frame := sockets.start(t, empty, nil), amplifyingFrame()
 	c := dial(t, s)
 	if got := allocatedBy(s, func() { c.refused(frame) }); got > int64(2*len(frame))+64<<10 {

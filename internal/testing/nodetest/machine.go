@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net"
 	"runtime"
+	"runtime/debug"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -23,6 +24,7 @@ import (
 // Main is the TestMain of a package that uses this one.
 func Main(m *testing.M) {
 	testkit.ForFakeTime()
+	debug.SetGCPercent(300) // the heap is small, and nodes come and go
 	goleak.VerifyTestMain(finalizing{m})
 }
 

@@ -218,9 +218,10 @@ func requestTables(t *testing.T, doc *httpDocument) {
 	requestRecords(t, n, "a.b", "plain")
 	const tables = "GET /iceberg/v1/namespaces/topics/tables"
 	testkit.Eventually(t, "the table has all records", func() bool {
-		status, text := n.Request(t, "GET /v1/tables/a.b", "")
+		status, text := n.Get(t, "/v1/tables/a.b") // without the validation, which is expensive
 		return status == 200 && strings.Contains(text, `"records": 10,`)
 	})
+	n.WantJSON(t, "GET /v1/tables/a.b", "200")
 	for request, want := range map[string]string{
 		"GET /v1/tables": `200 "topic": "a.b"`, "GET /v1/tables/plain": "404 has no table", "GET /v1/tables/x": "404 there is no topic x",
 		"GET /iceberg/v1/config?warehouse=x": "200 GET /v1/{prefix}/namespaces", "GET /iceberg/v1/namespaces": `200 "topics"`, "GET /iceberg/v1/namespaces?parent=topics": `200 "namespaces": []`,
@@ -242,15 +243,19 @@ func requestTables(t *testing.T, doc *httpDocument) {
 // requestLinks uses each operation on links.
 func requestLinks(t *testing.T, doc *httpDocument) {
 	source, n := nodetest.Start(t), nodetest.Start(t, "http.admin.tokens="+nodetest.TokenFile(t))
-	n.Check = doc.check
 	for _, topic := range []string{"opened", "orders"} {
 		nodetest.CreateTopic(t, kadm.NewClient(source.Client(t)), topic, 1)
 	}
 	addrs, _ := source.Serves()
 	link := fmt.Sprintf(`{"name":"old","source":[%q]}`, addrs[0])
+	n.Check = doc.check
 	n.Change(t, "POST /v1/link-check?dry_run=true", link)
 	n.Change(t, "POST /v1/links", link)
-	nodetest.AwaitJSON(t, n, "/v1/links/old", func(s api.LinkStatusView) bool { return s.Lag.Partitions == 2 && s.Lag.Unknown == 0 })
+	testkit.Eventually(t, "the copy", func() bool {
+		lag := nodetest.ViewOf[api.LinkStatusView](t, n, "/v1/links/old").Lag
+		return lag.Partitions == 2 && lag.Unknown == 0
+	})
+	n.WantJSON(t, "GET /v1/links/old", "200")
 	n.WantJSON(t, "GET /v1/links", "200")
 	n.Change(t, "PATCH /v1/links/old", `{"bytes_per_second":1000}`)
 	n.Change(t, "POST /v1/links/old/resume?dry_run=true", `{"topic":"orders","action":"recopy"}`)

@@ -12,7 +12,7 @@ import (
 
 // Version is the version of the release. Its minor version is the highest cluster level that the
 // release supports, compat.Newest.
-const Version = "0.11.0"
+const Version = "0.12.0"
 
 // builtFrom is the commit of the source, set by `make build`, with the suffix "-dirty" if the tree
 // was modified. Other builds use the build information that Go records in a repository.

@@ -19,6 +19,9 @@ const (
 type EndTransaction struct {
 	Type             ControlType
 	CoordinatorEpoch int32
+	// Decision names a committed transaction, or is zero. It follows Kafka's fields in the value,
+	// which clients do not read.
+	Decision Decision
 }
 
 // AppendEndTransaction appends a control batch with the marker to dst, as transaction coordinators
@@ -29,9 +32,9 @@ func AppendEndTransaction(dst []byte, id kafka.ProducerID, epoch kafka.ProducerE
 	b.Transactional, b.Control = true, true
 	var key [4]byte
 	binary.BigEndian.PutUint16(key[2:], uint16(m.Type))
-	var value [6]byte
+	var value [6 + decisionSize]byte
 	binary.BigEndian.PutUint32(value[2:], uint32(m.CoordinatorEpoch))
-	b.Add(millis, key[:], value[:])
+	b.Add(millis, key[:], m.Decision.AppendTo(value[:6]))
 	dst, _ = b.AppendTo(dst, nil)
 	return dst
 }
@@ -60,6 +63,7 @@ func (c *Codecs) ReadEndTransaction(b Batch) (m EndTransaction, millis int64, ok
 			return m, 0, false, kafka.ErrInvalidRecord.With("unknown version %d of an end-transaction marker", v)
 		}
 		m.CoordinatorEpoch = int32(binary.BigEndian.Uint32(r.Value[2:]))
+		m.Decision = ReadDecision(r.Value[6:])
 		return m, r.Timestamp, true, nil
 	}
 	return m, 0, false, nil

@@ -353,7 +353,7 @@ func TestControl(t *testing.T) {
 	c := new(Codecs)
 	b := AppendEndTransaction(nil, 9, 1, EndTransaction{Type: ControlCommit, CoordinatorEpoch: 42}, 1234)
 	m, at, ok, err := c.ReadEndTransaction(b)
-	if err != nil || !ok || at != 1234 || m != (EndTransaction{ControlCommit, 42}) {
+	if err != nil || !ok || at != 1234 || m != (EndTransaction{Type: ControlCommit, CoordinatorEpoch: 42}) {
 		t.Error(m, at, ok, err)
 	}
 	if b := Batch(b); !b.Control() || !b.Transactional() || b.BaseSequence() != NoSequence {

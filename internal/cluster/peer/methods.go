@@ -60,6 +60,8 @@ const (
 	CopyShares  Method = 73 // call: to a group coordinator, states from a backup or another cluster; from level 11 on
 	DeadLetters Method = 74 // call: to a leader of a dead-letter topic, a Produce request; from level 11 on
 	ResumeShare Method = 75 // call: to a partition leader, to write waiting dead letters; from level 11 on
+
+	CutStep Method = 80 // call: from the controller, a step of a cut of transactions in the bucket; from level 12 on
 )
 
 // methods is the one table of names.
@@ -109,6 +111,7 @@ var methods = map[Method]string{
 	CopyShares:         "CopyShares",
 	DeadLetters:        "DeadLetters",
 	ResumeShare:        "ResumeShare",
+	CutStep:            "CutStep",
 }
 
 func (m Method) String() string {

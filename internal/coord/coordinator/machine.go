@@ -44,8 +44,11 @@ type Replayed struct {
 type Tx struct {
 	// Now is the time of the operation.
 	Now time.Time
-	// Epoch is the leader epoch of the partition.
+	// Partition is that of the machine, and Epoch its leader epoch.
+	Partition int32
 	Epoch     kafka.LeaderEpoch
+	// First is the offset of the operation's first record.
+	First     kafka.Offset
 	out       output
 	answers   []settler
 	committed []func()
@@ -72,6 +75,9 @@ func (tx *Tx) Append(rec Record) { tx.out.records = append(tx.out.records, rec) 
 
 // Appended returns the number of records so far.
 func (tx *Tx) Appended() int { return len(tx.out.records) }
+
+// Offset returns the offset that the next record gets.
+func (tx *Tx) Offset() kafka.Offset { return tx.First + kafka.Offset(len(tx.out.records)) }
 
 // Within makes the records part of the producer's transaction. They are in a batch of their own,
 // with the producer's ID and epoch.
@@ -106,6 +112,6 @@ func (tx *Tx) Take() []Record {
 	for _, f := range tx.committed {
 		f()
 	}
-	tx.out, tx.answers, tx.committed = output{}, nil, nil
+	tx.First, tx.out, tx.answers, tx.committed = tx.Offset(), output{}, nil, nil
 	return recs
 }

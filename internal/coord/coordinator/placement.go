@@ -143,6 +143,29 @@ func DoFor[M Machine, R any](p *Placement[M], key string, op func(m M, tx *Tx, p
 	return Do(p.Runtime, at.Index, op)
 }
 
+// DoLed runs an operation in each partition that this node leads according to the metadata, in
+// that leader epoch or a later one. It returns the results that there are, and the first error.
+func DoLed[M Machine, R any](ctx context.Context, p *Placement[M], op func(m M, tx *Tx, p *Promise[R])) (all []R, failed error) {
+	topic := p.Store.Image().Topic(p.Runtime.opts.Topic)
+	if topic == nil {
+		return nil, nil
+	}
+	var promises []*Promise[R]
+	for at := range topic.Partitions.All() {
+		if p.led(topic, at); at.Leader == p.NodeID {
+			promises = append(promises, Do(p.Runtime, at.Index, op))
+		}
+	}
+	for _, promise := range promises {
+		if result, err := promise.Wait(ctx); err == nil {
+			all = append(all, result)
+		} else if failed == nil {
+			failed = err
+		}
+	}
+	return all, failed
+}
+
 // PartitionFor returns the partition of a key, as in Kafka: the absolute value of Java's
 // String.hashCode modulo the number of partitions.
 func PartitionFor(key string, partitions int) int32 {

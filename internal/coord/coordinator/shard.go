@@ -69,6 +69,7 @@ type operation[M Machine] struct {
 type batch struct {
 	written  []output // by operation
 	bytes    int
+	records  kafka.Offset // their number
 	answers  []settler
 	hooks    []func() // see Tx.OnCommit
 	ops      int

@@ -114,13 +114,14 @@ func (s *shard[M]) runTimers(m M) {
 // perform runs one operation. Its answers wait for the commit of the newest records that it can
 // have read.
 func (s *shard[M]) perform(m M, op operation[M]) {
-	tx := Tx{Now: s.rt.opts.Clock.Now(), Epoch: s.epoch, timers: s.timers}
+	tx := Tx{Now: s.rt.opts.Clock.Now(), Partition: s.partition, Epoch: s.epoch, First: s.end + s.open.records, timers: s.timers}
 	op.run(m, &tx)
 	writes := len(tx.out.records) > 0 || tx.out.marker != nil
 	switch {
 	case writes || len(s.open.written) > 0:
 		if writes {
 			s.open.written = append(s.open.written, tx.out)
+			s.open.records += kafka.Offset(max(len(tx.out.records), 1)) // a marker is one
 			for _, r := range tx.out.records {
 				s.open.bytes += recordBytes(r)
 			}

@@ -22,6 +22,8 @@ type committed struct {
 	leaderEpoch kafka.LeaderEpoch // of the last consumed record; NoLeaderEpoch if unknown
 	place       kafka.Offset      // position in the log relative to other commits, see transactions.written
 	linked      bool              // copied from the source of a link, not committed by a client here
+	transacted  bool              // a named transaction has committed this value or an earlier one
+	versions    *versions         // nil unless a named transaction has committed this value
 }
 
 // groupOffsets are the committed offsets of a group, sorted by topic.
@@ -97,6 +99,7 @@ func (m *Machine) putOffset(group, topic string, c committed) {
 	t := &o.topics[i]
 	j, ok := t.find(c.partition)
 	if ok {
+		c.transacted = c.transacted || t.partitions[j].transacted
 		t.partitions[j] = c
 		return
 	}

@@ -189,8 +189,12 @@ func (m *Machine) ended(of kafka.Producer, end record.EndTransaction, millis int
 		if end.Type != record.ControlCommit {
 			continue
 		}
-		if have := m.offset(at.group, at.topic, at.partition); have != nil && have.place > c.place {
+		have := m.offset(at.group, at.topic, at.partition)
+		if have != nil && have.place > c.place {
 			continue
+		}
+		if !end.Decision.IsZero() {
+			c.succeed(have, end.Decision, millis)
 		}
 		if m.groupOf(at.group) == nil {
 			m.create(at.group, c.commitTime).implied = true
@@ -234,6 +238,7 @@ func (m *Machine) replayMarker(rec coordinator.Replayed) {
 	end := record.EndTransaction{
 		Type:             record.ControlType(binary.BigEndian.Uint16(rec.Key[2:])),
 		CoordinatorEpoch: int32(binary.BigEndian.Uint32(rec.Value[2:])),
+		Decision:         record.ReadDecision(rec.Value[6:]),
 	}
 	if end.Type == record.ControlCommit || end.Type == record.ControlAbort {
 		m.ended(kafka.Producer{ID: rec.ProducerID, Epoch: rec.ProducerEpoch}, end, rec.Millis)

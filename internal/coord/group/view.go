@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/record"
 	"chronik/internal/coord/coordinator"
 	"chronik/internal/coord/share"
 )
@@ -56,6 +57,10 @@ type OffsetView struct {
 	Committed time.Time
 	Metadata  string // from the client
 	Linked    bool   // copied from the source of a link, not committed by a client here
+	// Decision names the transaction that has committed the offset, or is zero. Before is then the
+	// last value that no such transaction has committed; nil if there is none.
+	Decision record.Decision
+	Before   *OffsetView
 }
 
 // ShareView is the durable state of a partition in the View of a share group. A partition has one
@@ -135,7 +140,7 @@ func (m *Machine) Views() []View {
 func (m *Machine) viewOffsets(v *View) {
 	v.Shares = slices.DeleteFunc(m.ShareOffsets(v.Group), func(s ShareView) bool { return s.State.End < 0 })
 	for topic, c := range m.offsets[v.Group].all() {
-		v.Offsets = append(v.Offsets, OffsetView{topic, c.partition, c.offset, time.UnixMilli(c.commitTime), c.metadata, c.linked})
+		v.Offsets = append(v.Offsets, c.view(topic))
 	}
 }
 

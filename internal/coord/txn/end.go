@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/record"
 	"chronik/internal/coord/coordinator"
 )
 
@@ -123,7 +124,7 @@ func (m *Machine) decide(tx *coordinator.Tx, t *transaction, commit bool, versio
 	}
 	t.status, t.version = PrepareAbort, version
 	if commit {
-		t.status = PrepareCommit
+		t.status, t.decision = PrepareCommit, m.place(tx)
 	}
 	if t.started < 0 {
 		t.started = tx.Millis()
@@ -173,6 +174,8 @@ func (m *Machine) complete(tx *coordinator.Tx, t *transaction) {
 		t.producer, t.next = kafka.Producer{ID: t.next}, kafka.NoProducerID
 	}
 	m.write(tx, t)
+	t.decision = record.Decision{}
+	m.completed(tx, t)
 	t.runDeferred(tx)
 }
 

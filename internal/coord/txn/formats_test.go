@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/record"
 	"chronik/internal/coord/coordinator"
 	"chronik/test/golden"
 )
@@ -34,6 +35,19 @@ func TestFormats(t *testing.T) {
 	write.Version = markersVersion
 	write.Markers = append(write.Markers, markers.message())
 	golden.Encoding(t, "WriteTxnMarkers", markersRPC.Request, write)
+	want.status, want.decision = PrepareCommit, record.Decision{Cluster: record.ClusterSum("cluster"), Partition: 3, Epoch: 5, Offset: 1 << 40}
+	r.Value = golden.Check(t, "value with a decision", want.record().Value)
+	if err := m.Replay(coordinator.Replayed{Record: r}); err != nil || !reflect.DeepEqual(m.byID[want.id], want) {
+		t.Errorf("replayed %+v, %v; want %+v", m.byID[want.id], err, want)
+	}
+	markers.Decision = want.decision
+	write.Markers[0] = markers.message()
+	golden.Encoding(t, "WriteTxnMarkers with a decision", markersRPC.Request, write)
+	end := record.EndTransaction{Type: record.ControlCommit, CoordinatorEpoch: 5, Decision: want.decision}
+	marker := golden.Check(t, "marker with a decision", record.AppendEndTransaction(nil, 1<<40, 7, end, want.updated))
+	if got, _, _, err := new(record.Codecs).ReadEndTransaction(marker); got != end {
+		t.Errorf("the marker is read as %+v, %v", got, err)
+	}
 	written := &kmsg.WriteTxnMarkersResponse{Markers: []kmsg.WriteTxnMarkersResponseMarker{{ProducerID: 1 << 40}}}
 	golden.Encoding(t, "response to WriteTxnMarkers", markersRPC.Response, written)
 	golden.Check(t, "methods", []byte{byte(addRPC.Method), byte(markersRPC.Method)})

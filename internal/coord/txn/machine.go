@@ -28,6 +28,9 @@ type Machine struct {
 	logger *slog.Logger
 	byID   map[string]*transaction
 	count  uint64 // counts deferred operations, for the keys of their timers
+	// cluster returns the Cluster of new decisions; nil, or 0, if they are not named.
+	cluster func() uint64
+	awaited []*awaited
 }
 
 // New returns an empty machine. It calls send with the markers of each transaction whose outcome is
@@ -53,6 +56,9 @@ func (m *Machine) Loaded(tx *coordinator.Tx) {
 
 // Unloaded fails the deferred operations.
 func (m *Machine) Unloaded(err error) {
+	for _, a := range m.awaited {
+		a.promise.Fail(err)
+	}
 	for _, t := range m.byID {
 		for _, h := range t.deferred {
 			h.fail(err)

@@ -25,6 +25,7 @@ type Markers struct {
 	ID       string
 	Producer kafka.Producer
 	Commit   bool
+	Decision record.Decision // zero if the transaction has no name
 	Version  Version
 	Topics   []Topic
 	// Coordinator is the partition of __transaction_state, and Epoch its leader epoch. Partitions
@@ -40,6 +41,7 @@ func (m *Markers) message() kmsg.WriteTxnMarkersRequestMarker {
 	if m.Version >= V2 {
 		row.TransactionVersion = int8(m.Version)
 	}
+	setDecision(&row.UnknownTags, m.Decision)
 	for _, t := range m.Topics {
 		topic := kmsg.NewWriteTxnMarkersRequestMarkerTopic()
 		topic.Topic, topic.Partitions = t.Name, t.Partitions
@@ -51,7 +53,8 @@ func (m *Markers) message() kmsg.WriteTxnMarkersRequestMarker {
 // sendMarkers sends the markers once the outcome is committed.
 func (m *Machine) sendMarkers(tx *coordinator.Tx, t *transaction) {
 	markers := Markers{
-		ID: t.id, Producer: t.producer, Commit: t.status == PrepareCommit, Version: t.version, Topics: cloneTopics(t.topics), Epoch: tx.Epoch,
+		ID: t.id, Producer: t.producer, Commit: t.status == PrepareCommit, Decision: t.decision,
+		Version: t.version, Topics: cloneTopics(t.topics), Epoch: tx.Epoch,
 	}
 	tx.OnCommit(func() { m.send(markers) })
 }
@@ -341,7 +344,7 @@ func (w *Writer) append(m *kmsg.WriteTxnMarkersRequestMarker, name string, index
 	producer := kafka.Producer{ID: kafka.ProducerID(m.ProducerID), Epoch: kafka.ProducerEpoch(m.ProducerEpoch)}
 	end := record.EndTransaction{Type: record.ControlAbort, CoordinatorEpoch: m.CoordinatorEpoch}
 	if m.Committed {
-		end.Type = record.ControlCommit
+		end.Type, end.Decision = record.ControlCommit, DecisionIn(&m.UnknownTags)
 	}
 	v2 := Version(m.TransactionVersion) >= V2
 	if name == kafka.OffsetsTopic {

@@ -39,6 +39,7 @@ func (t *transaction) record() coordinator.Record {
 	if t.lastEpoch != record.NoProducerEpoch {
 		v.UnknownTags.Set(lastEpochTag, binary.BigEndian.AppendUint16(nil, uint16(t.lastEpoch)))
 	}
+	setDecision(&v.UnknownTags, t.decision)
 	for _, topic := range t.topics {
 		row := kmsg.NewTxnMetadataValueTopic()
 		row.Topic, row.Partitions = topic.Name, topic.Partitions
@@ -85,6 +86,9 @@ func (m *Machine) Replay(rec coordinator.Replayed) error {
 			t.lastEpoch = kafka.ProducerEpoch(binary.BigEndian.Uint16(value))
 		}
 	})
+	if t.preparing() {
+		t.decision = DecisionIn(&v.UnknownTags)
+	}
 	for i := range v.Topics {
 		t.add([]Topic{{v.Topics[i].Topic, v.Topics[i].Partitions}})
 	}

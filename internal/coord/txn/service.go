@@ -56,7 +56,9 @@ func NewService(o Options) *Service {
 		Topic: kafka.TransactionStateTopic,
 		New: func(partition int32) *Machine {
 			send := func(m Markers) { m.Coordinator = partition; s.sender.send(m) }
-			return New(s.limits, s.nextID, send, o.Logger.With("partition", partition))
+			m := New(s.limits, s.nextID, send, o.Logger.With("partition", partition))
+			m.cluster = s.cluster
+			return m
 		},
 		Open: coordinator.OpenerOf(o.Store, kafka.TransactionStateTopic, o.Open), Clock: o.Clock, Logger: o.Logger,
 		BatchBytes: func() int { return min(s.recordMax(), coordinator.BatchBytesMax) },

@@ -57,6 +57,7 @@ type transaction struct {
 	timeout   int32            // milliseconds
 	status    Status
 	version   Version
+	decision  record.Decision // names the transaction from its commit until it is complete; may be zero
 	topics    []Topic
 	started   int64 // milliseconds; -1 without a transaction
 	updated   int64

@@ -24,6 +24,7 @@ func NewDriver() Driver {
 // Do runs an operation, appends its records to Log and delivers its answers.
 func (d *Driver) Do(op func(*coordinator.Tx)) {
 	tx := coordinator.NewTx(d.Now, d.Timers)
+	tx.First = kafka.Offset(len(d.Log))
 	op(tx)
 	d.Log = append(d.Log, tx.Take()...)
 }

@@ -29,7 +29,8 @@ func newStatus(c *connect.ClusterFlags) *cobra.Command {
 metadata offset of each node.
 
 With --check, the exit code is 1 unless there is a controller, every broker is live and responds, over HTTP or to Kafka clients,
-every partition has a leader and all replicas in sync, and no node has a wrong bucket or is fenced from it.`,
+every partition has a leader and all replicas in sync, no node has a wrong bucket or is fenced from it, and records
+are published if region.publish.interval.ms is set.`,
 		Example: `  chronik cluster status
   chronik cluster status --json
   until chronik cluster status --check >/dev/null; do sleep 1; done`,

@@ -101,6 +101,9 @@ func printRegion(w io.Writer, v *api.RegionView) error {
 		if v.Fenced != "" {
 			text += "; it does not use the bucket: " + v.Fenced
 		}
+		for _, p := range v.Problems {
+			text += "\nproblem   " + p
+		}
 		_, err := fmt.Fprintln(w, text)
 		return err
 	}

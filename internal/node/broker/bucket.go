@@ -149,6 +149,10 @@ func (b *Broker) startPublisher(ctx context.Context) error {
 			}
 		},
 		Upload: b.uploads.Upload, Works: b.uploads.Publishes, Pace: b.uploads.Pace, Refuse: b.refusals.Replaced.Set,
+		Cuts: &publish.CutOptions{
+			Peers: b.endpoint(), Barrier: b.controller.Barrier, SaveMetadata: b.backups.SaveMetadata,
+			Begin: b.uploads.BeginCut, Decided: b.txns.Decided, Offsets: b.local.OffsetsWithin,
+		},
 		Clock: b.deps.Clock, Logger: b.logger("region"),
 	})
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), fenceCheckMax)
@@ -179,6 +183,17 @@ func (b *Broker) Region(ctx context.Context) (*standby.Status, error) { return b
 // BucketProblems returns why nodes cannot use the bucket until an operator acts, as far as this
 // node knows. BucketProblems must not be called before Start has returned.
 func (b *Broker) BucketProblems() []string { return b.custody.Problems() }
+
+// bucketAndRegionProblems adds to BucketProblems why records are not published.
+func (b *Broker) bucketAndRegionProblems() []string {
+	problems := b.BucketProblems()
+	if b.publisher != nil && len(problems) == 0 { // otherwise these are the cause
+		if problem := b.publisher.Problem(); problem != "" {
+			return []string{problem}
+		}
+	}
+	return problems
+}
 
 // LocalStart returns the first offset of a partition on this node's disk; 0 without a replica.
 // LocalStart must not be called before Start has returned.

@@ -271,7 +271,7 @@ func (b *Broker) serve(ctx context.Context) error {
 			Groups: b.groups, Bounds: b.bounds, Transactions: b.txns, Balancer: b.balancer, Streams: b.streams,
 			Tier: b.uploads, TierReader: b.remote, Search: b.search, Records: b.records(), LeaseValid: b.leaseValid, Now: b.deps.Clock.Now,
 			Peers: b.peers, Certificates: b.certificates(), Backups: b.backups, Mirror: b.mirror, Publisher: b.publisher, Tables: b.tables,
-			BucketProblems: b.BucketProblems, Schemas: b.schemas, SchemaServer: b.schemaServer,
+			BucketProblems: b.bucketAndRegionProblems, Schemas: b.schemas, SchemaServer: b.schemaServer,
 			Links: b.linked, Timeline: b.timeline, Rates: b.startRates(ctx), ApplyFile: b.applying.status,
 			ShareLeaders: shareLeaders,
 		})

@@ -26,6 +26,9 @@ func getRegion(c *Components, r *http.Request) (any, int, error) {
 		if c.Publisher != nil && c.Publisher.Refusal() != nil { // the refusal also tells the operator what to do
 			v.Fenced = c.Publisher.Refusal().Error()
 		}
+		if c.Publisher != nil && c.Publisher.Problem() != "" {
+			v.Problems = append(v.Problems, c.Publisher.Problem())
+		}
 		return v, http.StatusOK, nil
 	}
 	if err != nil {

@@ -29,6 +29,8 @@ type Follower struct {
 	Lacks func(ctx context.Context, id kafka.TopicPartition, tier metadata.Tier, from kafka.Offset) (string, error)
 	// Find compares the objects in the bucket with a backup; nil to trust the backup.
 	Find Finder
+	// Cut has the transactions whose offsets count, from the next Read on; nil for none.
+	Cut *Cut
 
 	store     metadata.Store
 	chain     *chain
@@ -94,6 +96,7 @@ func (f *Follower) Read(ctx context.Context) error {
 		return err
 	}
 	next := *from
+	next.limited, next.cut = true, f.Cut
 	next.report(all)
 	if err := f.find(ctx, &next); err != nil {
 		return err
@@ -231,9 +234,14 @@ func (f *Follower) TakeOver(ctx context.Context, now int64) error {
 
 // Outcome is the state that a promotion has reached.
 type Outcome struct {
-	Logs     map[kafka.TopicPartition]Log      // of this cluster
-	Packs    map[kafka.TopicPartition][]Packed // of the replaced cluster
-	Aborted  []string                          // see Result
+	Logs    map[kafka.TopicPartition]Log      // of this cluster
+	Packs   map[kafka.TopicPartition][]Packed // of the replaced cluster
+	Aborted []string                          // see Result
+	// Partial are the topics with transactions that may be committed in only some partitions.
+	Partial []string
+	// Decided is the time before which all acknowledged transactions are complete, in milliseconds
+	// since 1970; nil if the packs say nothing of transactions.
+	Decided  *int64
 	Failed   []string
 	Finished int64 // milliseconds since 1970
 }
@@ -253,6 +261,7 @@ func (f *Follower) Finish(ctx context.Context, done Outcome) error {
 	}
 	r.Failed, r.Finished = slices.Concat(r.Failed, done.Failed, f.damaged), done.Finished
 	r.Aborted = slices.Compact(slices.Sorted(slices.Values(done.Aborted)))
+	from.accountTransactions(r, done)
 	if err := writeResult(ctx, f.chain, f.store.Image().ClusterID(), r); err != nil {
 		return err
 	}

@@ -19,6 +19,9 @@ func TestFormats(t *testing.T) {
 	golden.JSON[Result](t, "result with ends")
 	golden.JSON[Result](t, "result with aborted transactions")
 	golden.JSON[Log](t, "log with its name")
+	golden.JSON[Report](t, "report with decisions")
+	golden.JSON[Cut](t, "cut")
+	golden.Check(t, "key of a cut", []byte(CutKey("directory", "cluster", 7)))
 	golden.JSON[Found](t, "found")
 	golden.JSON[Group](t, "group that is not UTF-8", Text("\xff"))
 }

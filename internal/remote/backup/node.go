@@ -5,6 +5,7 @@ import (
 
 	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/record"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/cluster/peer"
 	"chronik/internal/cluster/replica"
@@ -52,11 +53,28 @@ func (n *Node) Report(ctx context.Context) (Local, bool) {
 	return local, leased && n.Replicas.LeaseValid()
 }
 
+// OffsetsWithin returns the groups of a cut with the transactions in a set, and the partitions of
+// __consumer_offsets that they are from.
+func (n *Node) OffsetsWithin(ctx context.Context, set record.Decisions) (groups []Group, partitions []int32, err error) {
+	views, partitions, err := n.Groups.OffsetsWithin(ctx, set)
+	for _, v := range views {
+		groups = append(groups, groupOf(&v))
+	}
+	return groups, partitions, err
+}
+
+func offsetOf(v *group.OffsetView) Offset {
+	o := Offset{Topic: v.Topic, Partition: v.Partition, Offset: v.Offset, Metadata: Text(v.Metadata), Committed: v.Committed.UnixMilli(), Decision: v.Decision}
+	if v.Before != nil {
+		o.Before = new(offsetOf(v.Before))
+	}
+	return o
+}
+
 func groupOf(v *group.View) Group {
 	g := Group{ID: Text(v.Group)}
 	for _, o := range v.Offsets {
-		g.Offsets = append(g.Offsets, Offset{Topic: o.Topic, Partition: o.Partition,
-			Offset: o.Offset, Metadata: Text(o.Metadata), Committed: o.Committed.UnixMilli()})
+		g.Offsets = append(g.Offsets, offsetOf(&o))
 	}
 	for _, s := range v.Shares {
 		g.Shares = append(g.Shares, Offset{Topic: s.Topic, Partition: s.Partition,

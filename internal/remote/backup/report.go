@@ -14,6 +14,7 @@ import (
 	"unicode/utf8"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/record"
 	"chronik/internal/remote/bucket"
 )
 
@@ -31,6 +32,8 @@ type Report struct {
 	Written int64          `json:"written"`           // milliseconds since 1970
 	Logs    []Log          `json:"logs"`              // of the partitions that the node leads, or did a moment ago
 	Groups  []Group        `json:"groups"`            // that the node coordinates, or did a moment ago
+	// Cuts says that the cluster writes cuts.
+	Cuts bool `json:"cuts,omitempty"`
 }
 
 // Log describes the log of a partition at its leader.
@@ -59,6 +62,10 @@ type Offset struct {
 	Committed int64        `json:"committed"` // milliseconds since 1970
 	// State is an encoded share.State, which counts below Offset; nil for a committed offset.
 	State []byte `json:"state,omitempty"`
+	// Decision names the transaction that has committed the offset, or is zero. If a cut lacks that
+	// transaction, Before counts instead, which may be nil.
+	Decision record.Decision `json:"decision,omitzero"`
+	Before   *Offset         `json:"before,omitempty"`
 }
 
 // Text is a string from a client, which may not be valid UTF-8. Invalid text is encoded in JSON as
@@ -96,10 +103,8 @@ func nodePrefix(directory string, node kafka.BrokerID) string {
 // key of the only earlier report; empty if it is not known.
 func writeReport(ctx context.Context, b bucket.Bucket, directory string, r *Report, last string) (key string, err error) {
 	r.Version = version
-	var content bytes.Buffer
-	z := gzip.NewWriter(&content)
-	err = json.NewEncoder(z).Encode(r)
-	if err = cmp.Or(err, z.Close()); err != nil {
+	content, err := compress(r)
+	if err != nil {
 		return "", err
 	}
 	prefix := nodePrefix(directory, r.Node)
@@ -116,7 +121,7 @@ func writeReport(ctx context.Context, b bucket.Bucket, directory string, r *Repo
 			}
 		}
 	}
-	if err := bucket.Write(ctx, b, key, content.Bytes()); err != nil {
+	if err := bucket.Write(ctx, b, key, content); err != nil {
 		return "", err
 	}
 	if len(old) == 0 {
@@ -177,11 +182,7 @@ func readReport(ctx context.Context, b bucket.Bucket, key string) (*Report, erro
 		return nil, err
 	}
 	r := &Report{}
-	z, err := gzip.NewReader(bytes.NewReader(content))
-	if err == nil {
-		err = json.NewDecoder(io.LimitReader(z, reportBytesMax)).Decode(r)
-	}
-	if err != nil {
+	if err = decompress(content, r); err != nil {
 		err = fmt.Errorf("%w: %w", errDamaged, err)
 	}
 	if err == nil && r.Version != version {
@@ -191,6 +192,29 @@ func readReport(ctx context.Context, b bucket.Bucket, key string) (*Report, erro
 		return nil, fmt.Errorf("report %s/%s: %w", b.Name(), key, err)
 	}
 	return r, nil
+}
+
+// compress returns v as JSON in gzip.
+func compress(v any) ([]byte, error) {
+	var content bytes.Buffer
+	z := gzip.NewWriter(&content)
+	err := json.NewEncoder(z).Encode(v)
+	err = cmp.Or(err, z.Close())
+	return content.Bytes(), err
+}
+
+// decompress is the inverse of compress. It reads to the end, where the checksum is.
+func decompress(content []byte, v any) error {
+	z, err := gzip.NewReader(bytes.NewReader(content))
+	if err != nil {
+		return err
+	}
+	limited := io.LimitReader(z, reportBytesMax)
+	if err := json.NewDecoder(limited).Decode(v); err != nil {
+		return err
+	}
+	_, err = io.Copy(io.Discard, limited)
+	return err
 }
 
 // place names a partition by its topic's name or ID.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/record"
 	"chronik/internal/remote/bucket"
 )
 
@@ -34,6 +35,7 @@ type reported struct {
 	former    map[place]time.Time // since when other nodes lead some of logs
 	left      map[Text]time.Time  // since when other nodes coordinate some of groups
 	key       string              // of the last report; empty if this node may have other reports
+	cuts      bool                // see Report
 	postponed bool                // the node could not report its logs and groups
 }
 
@@ -58,13 +60,16 @@ func (s *Service) report(ctx context.Context, directory string) error {
 	}
 	r := &Report{Node: s.o.NodeID, Cluster: s.o.Store.Image().ClusterID(), Written: began.UnixMilli(), Logs: s.withFormer(local.Logs, began)}
 	r.Groups = slices.Concat(local.Groups, s.unreported(&local, began))
+	if r.Cuts = s.o.Store.Image().Cuts(s.o.Config.Load().RegionPublishInterval); !r.Cuts {
+		r.Groups = withoutDecisions(r.Groups) // no cut will have them
+	}
 	slices.SortFunc(r.Groups, func(a, b Group) int { return cmp.Compare(a.ID, b.ID) })
 	groups, err := json.Marshal(r.Groups)
 	if err != nil {
 		return err
 	}
 	sum := sha256.Sum256(groups)
-	if passed < s.o.Config.Load().BackupInterval && sum == last.sum && len(r.Logs) <= len(last.logs) {
+	if passed < s.o.Config.Load().BackupInterval && sum == last.sum && len(r.Logs) <= len(last.logs) && r.Cuts == last.cuts {
 		return nil
 	}
 	earlier := last.key
@@ -74,8 +79,20 @@ func (s *Service) report(ctx context.Context, directory string) error {
 		return err
 	}
 	last.at, last.took, last.groups, last.sum, last.key = began, s.o.Clock.Now().Sub(began), r.Groups, sum, key
-	last.logs = r.Logs
+	last.logs, last.cuts = r.Logs, r.Cuts
 	return nil
+}
+
+// withoutDecisions returns groups whose offsets do not depend on a cut.
+func withoutDecisions(groups []Group) []Group {
+	for i := range groups {
+		offsets := slices.Clone(groups[i].Offsets)
+		for j := range offsets {
+			offsets[j].Decision, offsets[j].Before = record.Decision{}, nil
+		}
+		groups[i].Offsets = offsets
+	}
+	return groups
 }
 
 // recall reads the groups and logs of the report that this node wrote before it started.

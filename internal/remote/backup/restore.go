@@ -30,6 +30,9 @@ type source struct {
 	packs     map[kafka.TopicPartition][]Packed // nil if they are not used
 	found     *Found                            // the objects that img was extended by; nil until then
 	notes     []string                          // about found
+	limited   bool                              // cut decides which offsets count
+	cut       *Cut                              // nil if there is none
+	uncut     bool                              // the cluster wrote no cuts when it was lost
 }
 
 // Packed describes a partition's records in packs, according to the newest pack of one node.
@@ -106,6 +109,9 @@ func (s *source) report(all []*Report) {
 		if !replaced(r) {
 			s.reporters[r.Node] = r.Written
 		}
+	}
+	if s.uncut = s.cut.abandoned(all); s.limited {
+		all = s.cut.limit(all)
 	}
 	if s.taken != nil {
 		all = slices.Insert(all, 0, s.taken)

@@ -160,10 +160,14 @@ func (r *Publisher) deleteUpTo(ctx context.Context, prefix string, last int64) e
 		if err != nil {
 			return err
 		}
-		if p, ok := format.ParsePackKey(o.Key); ok && p.Time <= last {
+		if p, ok := r.parseKey(o.Key); ok && p.Time <= last {
 			keys = append(keys, o.Key)
 		}
 	}
+	return r.delete(ctx, keys)
+}
+
+func (r *Publisher) delete(ctx context.Context, keys []string) error {
 	for part := range slices.Chunk(keys, deleteMax) {
 		if err := r.o.Backups.Fenced(); err != nil {
 			return err
@@ -173,6 +177,15 @@ func (r *Publisher) deleteUpTo(ctx context.Context, prefix string, last int64) e
 		}
 	}
 	return nil
+}
+
+// parseKey parses the key of a pack. The cuts of earlier owners of the directory are deleted like
+// their packs, so it returns them as packs, with their number as the time.
+func (r *Publisher) parseKey(key string) (format.PackObject, bool) {
+	if cluster, number, ok := backup.ParseCutKey(r.place.directory, key); ok {
+		return format.PackObject{Key: key, Cluster: cluster, Time: number}, cluster != r.place.cluster
+	}
+	return format.ParsePackKey(key)
 }
 
 // sighting records when a pack was first found to be unneeded.
@@ -191,7 +204,7 @@ func (r *Publisher) sweep(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if p, ok := format.ParsePackKey(o.Key); ok {
+		if p, ok := r.parseKey(o.Key); ok {
 			p.Size = o.Size
 			newest[o.Key[:strings.LastIndexByte(o.Key, '/')+1]] = p
 		}

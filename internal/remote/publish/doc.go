@@ -14,7 +14,10 @@
 //     it sees all published records.
 //   - Two clusters never both accept records: once another cluster owns the directory, this cluster
 //     refuses records, as long as it is configured to publish.
+//   - A cut is written only when the bucket has everything of its transactions, and the tiers get
+//     only transactions that are in a cut.
 //
-// One goroutine does everything, and [Publisher.Status] may be called by others. Start reading at
-// publisher.go, then resolve.go, write.go and clean.go.
+// One goroutine writes and deletes packs, another one writes the cuts, and [Publisher.Status] may
+// be called by others. Start reading at publisher.go, then resolve.go, write.go, clean.go and
+// cuts.go.
 package publish

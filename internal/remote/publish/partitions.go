@@ -26,6 +26,7 @@ type progress struct {
 	start, end kafka.Offset
 	next       kafka.Offset // the value of end once the next pack is written
 	target     kafka.Offset // the end that the current round has to reach
+	unread     bool         // the log could not be read in the current round
 	// inherited is the end of the records that earlier leaders may have committed. The high
 	// watermark of a new leader is lower at first.
 	inherited kafka.Offset
@@ -130,6 +131,19 @@ func tiered(img *metadata.Image, id kafka.TopicPartition) bool {
 // uploads reports whether more records of a topic go to the tier.
 func uploads(img *metadata.Image, id kafka.TopicPartition) bool {
 	return tiered(img, id) && img.TopicByID(id.Topic).Uploads()
+}
+
+// completed returns the tiered partitions that a round has published up to their high watermark,
+// in the leader epoch of the metadata with which it began, or a later one.
+func (r *Publisher) completed(img *metadata.Image) (all []kafka.TopicPartition) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, x := range r.sortedLocked(func(x *progress) bool { return x.p != nil && x.known && !x.unread && x.high >= x.inherited }) {
+		if uploads(img, x.id) && x.epoch >= img.Partition(x.id).LeaderEpoch {
+			all = append(all, x.id)
+		}
+	}
+	return all
 }
 
 // sortedLocked returns the partitions that satisfy a condition.

@@ -12,6 +12,7 @@ import (
 	"chronik/internal/base/clock"
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/pace"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/cluster/replica"
 	"chronik/internal/remote/backup"
@@ -66,6 +67,7 @@ type Options struct {
 	// Refuse makes the node refuse records for tiered topics with an error; nil makes it accept
 	// them again.
 	Refuse func(error)
+	Cuts   *CutOptions // nil to take no part in cuts
 	Clock  clock.Clock
 	Logger *slog.Logger
 }
@@ -83,18 +85,20 @@ type Publisher struct {
 	log   *slog.Logger
 	quiet clock.LogLimit[string]
 	began time.Time
+	wake  chan struct{} // for a round that a cut asks for
 
 	// Used only by the goroutine of Run.
-	place   place            // that the following fields belong to
-	last    int64            // time of this node's newest pack; 0 if there is none
-	empty   bool             // the newest pack has no records, and can be deleted once a newer pack says as much
-	ends    []format.PackEnd // of the newest pack, by partition
-	over    []string         // keys of packs without records that newer packs replace
-	groups  []*group
-	writer  *format.PackWriter
-	sweepAt time.Time
-	found   map[string]sighting // unneeded packs of other nodes and clusters
-	refused bool
+	place     place            // that the following fields belong to
+	last      int64            // time of this node's newest pack; 0 if there is none
+	empty     bool             // the newest pack has no records, and can be deleted once a newer pack says as much
+	ends      []format.PackEnd // of the newest pack, by partition
+	over      []string         // keys of packs without records that newer packs replace
+	groups    []*group
+	writer    *format.PackWriter
+	sweepAt   time.Time
+	found     map[string]sighting // unneeded packs of other nodes and clusters
+	refused   bool
+	published []kafka.TopicPartition // by the last round; see outcome
 
 	mu struct {
 		sync.Mutex
@@ -102,9 +106,12 @@ type Publisher struct {
 		confirmed  time.Time                          // records from before this time are published; zero if not known
 		active     bool                               // this node publishes
 		failed     error                              // of the last attempt
+		failing    time.Time                          // since when attempts fail
 		refusal    error                              // of records for tiered topics; nil if this node accepts them
 		packs      int64
 		bytes      int64
+		asked      []chan<- outcome // steps of cuts that wait for the next round
+		cut        cutState
 	}
 }
 
@@ -114,25 +121,38 @@ type place struct{ directory, cluster string }
 // New returns a Publisher; Run starts it.
 func New(o Options) *Publisher {
 	r := &Publisher{o: o, log: o.Logger, began: o.Clock.Now(), writer: &format.PackWriter{}, found: map[string]sighting{}}
-	r.mu.partitions = map[kafka.TopicPartition]*progress{}
+	r.mu.partitions, r.mu.cut.until, r.wake = map[kafka.TopicPartition]*progress{}, r.began, make(chan struct{}, 1)
+	if o.Cuts != nil && o.Cuts.Peers != nil {
+		stepRPC.Handle(o.Cuts.Peers, r.take)
+	}
 	return r
 }
 
 // Run works until ctx ends.
 func (r *Publisher) Run(ctx context.Context) {
+	var cuts sync.WaitGroup
+	defer cuts.Wait()
+	cuts.Go(func() { r.runCuts(ctx) })
 	var next time.Time
 	for before := time.Duration(-1); ctx.Err() == nil; {
 		interval, now := r.interval(), r.now()
 		if interval != before {
 			before, next = interval, now
 		}
-		if !now.Before(next) {
+		if asked := r.takeAsked(now); !now.Before(next) || len(asked) > 0 {
+			r.published = nil
 			err := r.round(ctx, interval > 0)
+			for _, done := range asked {
+				done <- outcome{r.published, r.last, err}
+			}
 			r.note(ctx, interval > 0, err)
 			if r.o.Works != nil {
 				r.o.Works(err == nil || interval == 0)
 			}
 			pause := interval
+			if len(asked) > 0 { // the next cut asks again after an interval
+				pause += interval / 2
+			}
 			if interval == 0 {
 				pause = sweepInterval
 			}
@@ -141,8 +161,20 @@ func (r *Publisher) Run(ctx context.Context) {
 			}
 			next = now.Add(pause)
 		}
-		clock.Sleep(ctx, r.o.Clock, min(next.Sub(r.now()), lookInterval)) // the interval may change
+		pace.SleepOrWake(ctx, r.o.Clock, min(next.Sub(r.now()), lookInterval), r.wake) // the interval may change
 	}
+}
+
+// takeAsked returns the steps that wait for a round.
+func (r *Publisher) takeAsked(now time.Time) (asked []chan<- outcome) {
+	cuts := r.cuts()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if !cuts {
+		r.mu.cut.until = now
+	}
+	asked, r.mu.asked = r.mu.asked, nil
+	return asked
 }
 
 // interval returns the time between two packs; 0 if this node does not publish.
@@ -183,6 +215,7 @@ func (r *Publisher) round(ctx context.Context, publish bool) error {
 		if err != nil {
 			return fmt.Errorf("confirm that this cluster owns its directory: %w", err)
 		}
+		r.published = r.completed(img)
 		r.deleteOver(ctx)
 		if complete {
 			r.mu.Lock()
@@ -244,6 +277,9 @@ func (r *Publisher) note(ctx context.Context, publish bool, err error) {
 	}
 	r.mu.Lock()
 	before := r.mu.failed
+	if before == nil || !r.mu.active {
+		r.mu.failing = r.now()
+	}
 	r.mu.failed, r.mu.active = err, publish
 	r.mu.Unlock()
 	switch {

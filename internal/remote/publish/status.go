@@ -1,6 +1,8 @@
 package publish
 
 import (
+	"cmp"
+	"fmt"
 	"time"
 
 	"chronik/internal/base/kafka"
@@ -34,6 +36,26 @@ func (r *Publisher) Failure() error {
 	return r.mu.failed
 }
 
+// overdueMin is the least time after which unpublished records are a problem of the cluster. A
+// failover takes less.
+const overdueMin = 20 * time.Second
+
+// Problem says why records or transactions have not been published for several intervals; empty if
+// they have, or if another cluster owns the directory.
+func (r *Publisher) Problem() string {
+	limit, now := max(overdueMin, 3*r.interval()), r.now()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	switch c := &r.mu.cut; {
+	case !r.mu.active || r.mu.refusal != nil:
+	case r.mu.failed != nil && now.Sub(r.mu.failing) > limit:
+		return fmt.Sprintf("node %d cannot publish its records: %v", r.o.Broker, r.mu.failed)
+	case now.Sub(c.until) > limit:
+		return "new transactions are not published, and their segments are not uploaded: " + cmp.Or(c.failed, "the controller's node writes no cuts")
+	}
+	return ""
+}
+
 // Status visits every partition: call it for a scrape, not for a request.
 func (r *Publisher) Status() Status {
 	r.mu.Lock()
@@ -48,7 +70,7 @@ func (r *Publisher) Status() Status {
 			ends = append(ends, part{x.p, x.end})
 		}
 	}
-	confirmed := r.mu.confirmed
+	confirmed, cut := r.mu.confirmed, r.mu.cut.until
 	r.mu.Unlock()
 	if !s.Active || len(ends) == 0 {
 		return s
@@ -56,7 +78,7 @@ func (r *Publisher) Status() Status {
 	if confirmed.IsZero() {
 		confirmed = r.began
 	}
-	s.Lag = r.now().Sub(confirmed)
+	s.Lag = max(r.now().Sub(confirmed), r.now().Sub(cut))
 	for _, x := range ends {
 		if x.p.LogEnd() == x.end {
 			continue

@@ -40,6 +40,7 @@ type world struct {
 	times   [partitions][]time.Time // of the commit of each record
 	elected [partitions]time.Time
 	packs   map[string]*content // that were read
+	cuts    *coordinator        // nil without cuts
 	padding int                 // bytes of each value
 }
 
@@ -50,7 +51,7 @@ const (
 
 var topicID = kafka.TopicID{7}
 
-func newWorld(t testing.TB, seed uint64) *world {
+func newWorld(t testing.TB, seed uint64, prepare ...func(*world)) *world {
 	w := &world{t: t, rng: rand.New(rand.NewPCG(seed, 1)), bucket: buckettest.NewMem(clock.System{}, seed), packs: map[string]*content{}}
 	c := config.Default()
 	c.RegionPublishInterval = 5 * time.Second
@@ -63,6 +64,9 @@ func newWorld(t testing.TB, seed uint64) *world {
 	tiered := map[string]string{metadata.RemoteStorageKey: "true"}
 	w.meta.Apply(clustertest.Formed("cluster", metadata.RegionLevel),
 		clustertest.Created("orders", topicID, tiered, clustertest.InSync(partitions, 0, 1, 2)...))
+	for _, f := range prepare {
+		f(w)
+	}
 	w.saved.Store(w.meta.Image())
 	brokers := w.meta.Nodes(nodes)
 	for p := range int32(partitions) {
@@ -170,7 +174,9 @@ func (n *testNode) Confirm(ctx context.Context) error {
 }
 
 func (n *testNode) start() {
-	n.publisher = New(Options{Bucket: n.w.bucket, Metadata: n, Backups: n, Broker: n.Broker, Config: n.w.live, Clock: clock.System{},
+	cuts, endpoint := n.w.cuts.options(n)
+	defer n.w.cuts.connect(n.Broker, endpoint)
+	n.publisher = New(Options{Cuts: cuts, Bucket: n.w.bucket, Metadata: n, Backups: n, Broker: n.Broker, Config: n.w.live, Clock: clock.System{},
 		Logger: slog.New(slog.NewTextHandler(io.Discard, nil)),
 		Partitions: func(yield func(Partition) bool) {
 			for _, r := range n.replicas {
@@ -203,6 +209,7 @@ func (n *testNode) start() {
 }
 
 func (n *testNode) stop() {
+	n.w.cuts.connect(n.Broker, nil)
 	n.cancel()
 	n.done.Wait()
 }

@@ -30,7 +30,7 @@ func (r *Publisher) publish(ctx context.Context, img *metadata.Image, began time
 	}
 	complete = true
 	for _, x := range led {
-		if x.target = x.high; !x.known {
+		if x.target, x.unread = x.high, false; !x.known {
 			x.target = x.end
 		}
 		complete = complete && x.known && x.high >= x.inherited && r.o.Backups.Deletable() >= x.since
@@ -49,7 +49,7 @@ func (r *Publisher) publish(ctx context.Context, img *metadata.Image, began time
 		// The partitions take turns, so that none waits for a busier one.
 		for share := packBytes / max(len(waiting), 1); turn < len(waiting) && r.writer.Len() < packBytes; turn++ {
 			if err := r.add(waiting[turn], min(share, packBytes-r.writer.Len())); err != nil {
-				waiting[turn].target, complete = waiting[turn].end, false
+				waiting[turn].target, waiting[turn].unread, complete = waiting[turn].end, true, false
 				r.warn(waiting[turn], err)
 			}
 		}

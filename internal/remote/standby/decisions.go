@@ -1,7 +1,6 @@
 package standby
 
 import (
-	"cmp"
 	"context"
 	"encoding/binary"
 	"fmt"
@@ -14,33 +13,37 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 	"chronik/internal/cluster/metadata"
+	"chronik/internal/coord/txn"
+	"chronik/internal/remote/backup"
 	"chronik/internal/remote/format"
 )
 
 // The leaders of the partitions of a transaction publish at different times. So that a promotion
 // leaves each transaction in all of its partitions or in none, a marker that commits a transaction
-// is appended only when everything that the transaction wrote is published. For this purpose, packs
-// have the states of transactions: when each was committed, and its partitions.
+// is appended only when everything that the transaction wrote is published.
+//
+// From metadata.CutLevel on, the marker names its transaction, and the newest cut says whether that
+// is so. Markers without a name are matched to the states in the packs (unnamed.go).
 
 // decisions are the committed transactions of the followed cluster.
 type decisions struct {
-	states bool                           // the packs have the states of transactions
-	log    kafka.TopicID                  // the topic with the states of transactions; zero if the other cluster does not publish it
-	read   map[string]bool                // packs, by key
-	claims claims                         // of packs
-	until  map[kafka.TopicPartition]int64 // records committed before this time are published, in milliseconds since 1970
-	newest int64                          // the time of the newest pack
-	least  int64                          // the minimum of until, but at least overdue()
-	all    map[kafka.Producer][]*decision // by the producer of their markers, in the order of their times
-	codecs record.Codecs
-}
+	cluster uint64      // the record.ClusterSum of the cluster that wrote the packs
+	cut     *backup.Cut // nil if there is none
+	named   bool        // a transaction with a name was seen
+	// last has the last named transaction of each coordinator in each topic.
+	last map[place]record.Decision
+	idle bool // the packs have no states of transactions beyond the cut
 
-// decision is a committed transaction.
-type decision struct {
-	at      int64   // when it was committed, in milliseconds since 1970
-	done    int64   // when all markers were written; 0 if that is not known
-	places  []place // the partitions that it wrote to
-	settled bool    // everything that it wrote is published
+	states  bool                           // the packs have the states of transactions
+	log     kafka.TopicID                  // the topic with the states of transactions; zero if the other cluster does not publish it
+	read    map[string]bool                // packs, by key
+	claims  claims                         // of packs
+	until   map[kafka.TopicPartition]int64 // records committed before this time are published, in milliseconds since 1970
+	newest  int64                          // the time of the newest pack
+	least   int64                          // the minimum of until, but at least overdue()
+	stated  int64                          // the minimum of until for the states of transactions
+	unnamed map[kafka.Producer][]*decision // by the producer of their markers, in the order of their times
+	codecs  record.Codecs
 }
 
 type place struct {
@@ -49,28 +52,62 @@ type place struct {
 }
 
 const (
-	// clocksMax is how far the clocks of the followed cluster's nodes may be apart.
+	// clocksMax is how far the clocks of the followed cluster's nodes may be apart, as far as the
+	// reported times and unnamed transactions are concerned.
 	clocksMax = time.Second
 	// decisionsBefore is how far back from the newest pack a starting node reads packs for
 	// transactions. Earlier transactions are complete by now, unless a partition is not published.
 	decisionsBefore = 2 * time.Minute
-	// overdueAfter is how long transactions wait for a partition that is not published because it
-	// has no leader. Packs with their states exist for at least that long.
-	overdueAfter = 10 * time.Minute
-	// The states of a transaction in its records (docs/internals/format/transaction-state.md).
-	prepareCommit, completeCommit = 2, 4
+	// overdueAfter is how long unnamed transactions wait for a partition that is not published.
+	// Packs with their states exist for at least that long.
+	overdueAfter = packsStay
 )
 
 func newDecisions() *decisions {
-	return &decisions{read: map[string]bool{}, claims: claims{}, until: map[kafka.TopicPartition]int64{}, all: map[kafka.Producer][]*decision{}}
+	return &decisions{last: map[place]record.Decision{}, read: map[string]bool{}, claims: claims{},
+		until: map[kafka.TopicPartition]int64{}, unnamed: map[kafka.Producer][]*decision{}}
+}
+
+// marker is a marker that commits a transaction.
+type marker struct {
+	producer kafka.Producer
+	decision record.Decision
+	millis   int64
+}
+
+// markerIn returns the commit marker in a batch; ok is false for all other batches.
+func (d *decisions) markerIn(b record.Batch) (m marker, ok bool, err error) {
+	if !b.Control() || !b.HasProducerID() {
+		return m, false, nil
+	}
+	end, millis, ok, err := d.codecs.ReadEndTransaction(b)
+	return marker{kafka.Producer{ID: b.ProducerID(), Epoch: b.ProducerEpoch()}, end.Decision, millis}, ok && end.Type == record.ControlCommit, err
+}
+
+// commits reports whether a marker can be appended.
+func (d *decisions) commits(m marker) bool {
+	switch {
+	case m.decision.IsZero():
+		return !d.states || m.millis <= d.limit(m.producer)
+	case m.decision.Cluster != d.cluster: // the followed cluster has taken the outcome from another one
+		return true
+	}
+	d.named = true
+	return d.cut.Has(m.decision)
 }
 
 // published notes which partitions are published, and the time of the newest pack.
 func (d *decisions) published(leaders map[kafka.TopicPartition]format.PackEnd, newest int64) {
-	d.until, d.newest, d.states = make(map[kafka.TopicPartition]int64, len(leaders)), newest, false
+	d.until, d.newest, d.states, d.idle = make(map[kafka.TopicPartition]int64, len(leaders)), newest, false, d.cut != nil
 	for id := range leaders {
 		d.until[id] = 0
 		d.states = d.states || id.Topic == d.log
+	}
+	if d.cut != nil {
+		for _, end := range d.cut.Decided {
+			e, ok := leaders[kafka.TopicPartition{Topic: d.log, Partition: end.Partition}]
+			d.idle = d.idle && ok && e.HighWatermark == end.Offset
+		}
 	}
 	maps.DeleteFunc(d.claims, func(id kafka.TopicPartition, _ []claim) bool { _, ok := d.until[id]; return !ok })
 	d.sum()
@@ -79,21 +116,29 @@ func (d *decisions) published(leaders map[kafka.TopicPartition]format.PackEnd, n
 func (d *decisions) overdue() int64 { return d.newest - overdueAfter.Milliseconds() }
 
 func (d *decisions) sum() {
-	d.least = d.newest
+	d.least, d.stated = d.newest, d.newest
 	for id := range d.until {
 		d.until[id] = d.claims.until(id)
-		d.least = min(d.least, d.until[id])
+		if d.least = min(d.least, d.until[id]); id.Topic == d.log {
+			d.stated = min(d.stated, d.until[id])
+		}
 	}
 	d.least = max(d.least, d.overdue())
 }
 
 // complete returns the time up to which this cluster has everything, if it has a pack that was
-// written at a time.
+// written at a time; 0 if there is no such time.
 func (d *decisions) complete(written int64) int64 {
-	if !d.states {
-		return written
+	if d.states {
+		written = min(written, d.stated, d.settledUntil())
 	}
-	return min(written, d.least)
+	switch {
+	case d.cut != nil && !d.idle:
+		return min(written, d.cut.Began-clocksMax.Milliseconds())
+	case d.cut == nil && d.named:
+		return 0
+	}
+	return written
 }
 
 // learn reads the states of transactions in packs that were not read before.
@@ -159,89 +204,41 @@ func (d *decisions) learnPack(ctx context.Context, r *reader, o format.PackObjec
 // add notes a state of a transaction. States can be repeated, and come in any order.
 func (d *decisions) add(key, value []byte) {
 	v := kmsg.NewTxnMetadataValue()
-	if len(key) < 2 || binary.BigEndian.Uint16(key) != 0 || value == nil || v.ReadFrom(value) != nil || v.State != prepareCommit && v.State != completeCommit {
+	if len(key) < 2 || binary.BigEndian.Uint16(key) != 0 || value == nil || v.ReadFrom(value) != nil {
 		return
 	}
-	producer := kafka.Producer{ID: kafka.ProducerID(v.ProducerID), Epoch: kafka.ProducerEpoch(v.ProducerEpoch)}
-	list, at := d.all[producer], v.LastUpdateTimestamp
-	if v.State == completeCommit {
-		i := len(list) - 1
-		for i >= 0 && list[i].at > at {
-			i--
-		}
-		if i >= 0 && list[i].done == 0 {
-			list[i].done = at
-		} else if i < 0 || list[i].done != at {
-			list = slices.Insert(list, i+1, &decision{at: at, done: at})
-		}
-		d.all[producer] = list
+	if status := txn.Status(v.State); status != txn.PrepareCommit && status != txn.CompleteCommit {
 		return
 	}
-	i, found := slices.BinarySearchFunc(list, at, func(x *decision, at int64) int { return cmp.Compare(x.at, at) })
-	if found {
+	name := txn.DecisionIn(&v.UnknownTags)
+	if name.IsZero() {
+		d.addUnnamed(&v)
 		return
 	}
-	one := &decision{at: at}
+	d.named = true
 	for _, t := range v.Topics {
-		for _, p := range t.Partitions {
-			one.places = append(one.places, place{t.Topic, p})
+		if at := (place{t.Topic, name.Partition}); !name.Before(d.last[at]) {
+			d.last[at] = name
 		}
 	}
-	d.all[producer] = slices.Insert(list, i, one)
 }
 
-// settle finds transactions of which everything is published, and forgets the transactions that no
-// marker can need any more.
-func (d *decisions) settle(img *metadata.Image) {
-	for producer, list := range d.all {
+// abortedTopics returns the topics with committed transactions that are not published completely,
+// as far as the packs have their states.
+func (d *decisions) abortedTopics() (topics []string) {
+	for at, name := range d.last {
+		if !d.cut.Has(name) {
+			topics = append(topics, at.topic)
+		}
+	}
+	for _, list := range d.unnamed {
 		for _, x := range list {
-			x.settled = x.settled || x.done != 0 && x.done <= d.least || x.done != x.at && !slices.ContainsFunc(x.places, func(at place) bool {
-				topic := img.Topic(at.topic)
-				return topic == nil && at.topic != kafka.OffsetsTopic || topic != nil && topic.Tiered() && d.until[topic.TopicPartition(at.partition)] < x.at
-			})
-		}
-		list = slices.DeleteFunc(list, func(x *decision) bool {
-			return x.settled && (x.done != 0 && x.done <= d.least || x.at+overdueAfter.Milliseconds() <= d.least)
-		})
-		if d.all[producer] = list; len(list) == 0 {
-			delete(d.all, producer)
+			for _, at := range x.places {
+				if !x.settled {
+					topics = append(topics, at.topic)
+				}
+			}
 		}
 	}
-}
-
-// commits reports whether a marker that commits a transaction can be appended.
-func (d *decisions) commits(producer kafka.Producer, millis int64) bool {
-	if x := d.of(producer, millis); d.states && x != nil {
-		return x.settled
-	}
-	return !d.states || millis <= d.least
-}
-
-// of returns the transaction that a marker with the given time has committed; nil if no pack has
-// its state.
-func (d *decisions) of(producer kafka.Producer, millis int64) (x *decision) {
-	for _, next := range d.all[producer] {
-		if x == nil || next.at <= millis {
-			x = next
-		}
-	}
-	return x
-}
-
-// ended returns how the transaction that is open in a partition has ended; known is false if the
-// packs do not tell. Clients without KIP-890 use one epoch for all their transactions: then the
-// open transaction is the first one whose marker is missing here.
-func (d *decisions) ended(producer kafka.Producer, at place, written int64) (commit, known bool) {
-	next := kafka.Producer{ID: producer.ID, Epoch: producer.Epoch + 1}
-	for _, x := range d.all[next] {
-		if len(x.places) == 0 || slices.Contains(x.places, at) {
-			return x.settled, true
-		}
-	}
-	for _, x := range d.all[producer] {
-		if slices.Contains(x.places, at) && (x.done == 0 || x.done > written) {
-			return x.settled, true
-		}
-	}
-	return false, false
+	return slices.DeleteFunc(topics, func(name string) bool { return name == kafka.OffsetsTopic })
 }

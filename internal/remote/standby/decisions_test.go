@@ -29,6 +29,8 @@ var (
 	right  = kafka.TopicPartition{Topic: kafka.TopicID{2}, Partition: 1}
 )
 
+const prepareCommit, completeCommit = 2, 4
+
 // state is a record of __transaction_state.
 type state struct {
 	producer kafka.ProducerID
@@ -101,7 +103,7 @@ func (p *publisher) reader() *reader {
 }
 
 func (r *reader) committed(producer kafka.ProducerID, at int64) bool {
-	return r.decided.commits(kafka.Producer{ID: producer, Epoch: 1}, 1000*at)
+	return r.decided.commits(marker{producer: kafka.Producer{ID: producer, Epoch: 1}, millis: 1000 * at})
 }
 
 // A partition of which nothing is known to be published holds up transactions, whatever the order
@@ -140,7 +142,7 @@ func TestPartitionWithoutLeader(t *testing.T) {
 		if r.committed(8, 2990) {
 			t.Error("a transaction with an unknown state is committed, although a partition is not published")
 		}
-		if r.decided.all[kafka.Producer{ID: 7, Epoch: 1}] == nil {
+		if r.decided.unnamed[kafka.Producer{ID: 7, Epoch: 1}] == nil {
 			t.Error("the states of transactions since the last time at which all partitions were published are not known")
 		}
 	})

@@ -19,7 +19,7 @@
 //     other cluster counted as published.
 //   - A marker that commits a transaction is appended only when everything that the transaction
 //     wrote is published. So a promotion can leave each transaction in all of its partitions or in
-//     none (decisions.go).
+//     none, together with its offsets (decisions.go).
 //   - The packs of the replaced cluster stay until this cluster has uploaded their records
 //     (save.go).
 //   - Everything is derived from the metadata, the bucket and the logs. So each step can be

@@ -23,6 +23,12 @@ type finalPacks struct {
 	// Inherited is set if the replaced cluster had itself taken these packs over from an earlier
 	// owner.
 	Inherited *inherited `json:"inherited,omitempty"`
+	// Cut has the named transactions that are committed; nil for none. Damaged are the keys of
+	// newer cuts that could not be read.
+	Cut     *backup.Cut `json:"cut,omitempty"`
+	Damaged []string    `json:"damaged,omitempty"`
+
+	listing *published // without Inherited, until the list is written
 }
 
 type finalPack struct {
@@ -62,6 +68,11 @@ func (s *Service) choosePacks(ctx context.Context, directory, cluster string) er
 	if err != nil {
 		return err
 	}
+	if final.Inherited == nil {
+		if final.Cut, final.Damaged, err = final.listing.newestCut(ctx, s.o.Bucket, nil, s.o.Clock.Now()); err != nil {
+			return err
+		}
+	}
 	content, err := json.Marshal(final)
 	if err != nil {
 		return err
@@ -72,13 +83,13 @@ func (s *Service) choosePacks(ctx context.Context, directory, cluster string) er
 // packsOf returns the packs with a cluster's newest records. With inherit, these are the packs that
 // the cluster has taken over, if it has neither saved their records nor published packs of its own.
 func packsOf(ctx context.Context, b bucket.Bucket, directory, cluster string, inherit bool) (*finalPacks, error) {
-	packs, err := format.ListPacks(ctx, b, directory, cluster)
+	all, err := listPublished(ctx, b, directory, cluster)
 	if err != nil {
 		return nil, err
 	}
-	final := &finalPacks{Version: finalVersion, Packs: []finalPack{}}
+	packs, final := all.packs, &finalPacks{Version: finalVersion, Packs: []finalPack{}, listing: all}
 	if len(packs) == 0 && inherit && cluster != directory {
-		if packs, final.Inherited, err = inheritedBy(ctx, b, directory, cluster); err != nil {
+		if packs, err = final.inherit(ctx, b, directory, cluster); err != nil {
 			return nil, err
 		}
 	}
@@ -88,19 +99,20 @@ func packsOf(ctx context.Context, b bucket.Bucket, directory, cluster string, in
 	return final, nil
 }
 
-// inheritedBy returns the packs that a cluster has taken over and still needs.
-func inheritedBy(ctx context.Context, b bucket.Bucket, directory, cluster string) ([]format.PackObject, *inherited, error) {
+// inherit returns the packs that a cluster has taken over and still needs. If there are any, it
+// sets Inherited, and the cut with which the cluster took them.
+func (f *finalPacks) inherit(ctx context.Context, b bucket.Bucket, directory, cluster string) ([]format.PackObject, error) {
 	result, unsaved, err := backup.Takeover(ctx, b, directory, cluster)
 	// it is not known which records it took
 	if err != nil || !unsaved || result.Ends == nil && len(result.Lost) > 0 {
-		return nil, nil, err
+		return nil, err
 	}
 	final, err := readFinal(ctx, b, directory, cluster)
 	if errors.Is(err, errNotListed) || err == nil && len(final.objects()) == 0 {
-		return nil, nil, nil
+		return nil, nil
 	}
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	used := map[string]bool{}
 	for _, p := range final.Packs {
@@ -108,16 +120,16 @@ func inheritedBy(ctx context.Context, b bucket.Bucket, directory, cluster string
 	}
 	packs, err := format.ListPacks(ctx, b, directory, final.objects()[0].Cluster)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	from := cmp.Or(final.Inherited, &inherited{})
 	if final.Inherited == nil {
 		if from.Transactions, err = backup.TransactionsOf(ctx, b, directory, result.Backup); err != nil {
-			return nil, nil, err
+			return nil, err
 		}
 	}
-	from.Ends = result.Ends
-	return slices.DeleteFunc(packs, func(o format.PackObject) bool { return !used[o.Key] }), from, nil
+	from.Ends, f.Inherited, f.Cut = result.Ends, from, final.Cut
+	return slices.DeleteFunc(packs, func(o format.PackObject) bool { return !used[o.Key] }), nil
 }
 
 // limit removes from a pack the records that the replaced cluster did not take: that cluster may

@@ -17,4 +17,6 @@ func TestFormats(t *testing.T) {
 	golden.JSON[Status](t, "status")
 	golden.JSON[finalPacks](t, "final packs")
 	golden.JSON[finalPacks](t, "inherited packs")
+	golden.JSON[finalPacks](t, "final packs with a cut")
+	golden.JSON[NodeStatus](t, "status of a node with the time of transactions")
 }

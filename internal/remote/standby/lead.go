@@ -21,6 +21,7 @@ type leader struct {
 	refused string           // why the last promotion was refused
 	failed  []string         // items that could not be copied
 	listed  bool             // the final packs are chosen
+	final   bool             // the offsets of groups are those of the final cut
 	// since when no log differs from the followed cluster's, while records are discarded; zero if a
 	// log differs
 	same    time.Time
@@ -44,6 +45,7 @@ func (l *leader) look(ctx context.Context, img *metadata.Image) error {
 		}
 		l.from.Find = func(ctx context.Context, q backup.Search) (*backup.Found, error) { return Find(ctx, s.o.Bucket, q) }
 	}
+	l.from.Cut, l.final = s.currentCut()
 	if err := l.from.Read(ctx); err != nil {
 		return err
 	}

@@ -60,7 +60,7 @@ func (l *leader) promote(ctx context.Context, img *metadata.Image, nodes []*Node
 		}
 		l.listed = true
 	}
-	if open := incomplete(img, nodes); len(open) > 0 {
+	if open := incomplete(img, nodes); len(open) > 0 || !l.final {
 		return nil
 	}
 	if done, err := l.keepDeletions(ctx, img, nodes); !done {
@@ -126,7 +126,10 @@ func (l *leader) finish(ctx context.Context, img *metadata.Image, nodes []*NodeS
 		done.Logs[id] = backup.Log{LeaderEpoch: p.LeaderEpoch, Start: max(p.Start, p.LocalStart), End: p.End}
 	}
 	for _, n := range nodes {
-		done.Aborted = append(done.Aborted, n.Aborted...)
+		done.Aborted, done.Partial = append(done.Aborted, n.Aborted...), append(done.Partial, n.Partial...)
+		if n.Decided != nil && (done.Decided == nil || *n.Decided < *done.Decided) {
+			done.Decided = n.Decided
+		}
 	}
 	return l.from.Finish(ctx, done)
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/record"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/cluster/replica"
 	"chronik/internal/remote/backup"
@@ -46,10 +47,11 @@ type reader struct {
 	broken   map[kafka.TopicPartition]*brokenLog          // logs that cannot continue
 	compared map[kafka.TopicPartition]kafka.EpochOffset   // ends in the followed cluster that compareEnds has found here, too
 	decided  *decisions                                   // transactions
-	held     map[kafka.TopicPartition]held                // logs that wait for the other partitions of a transaction
+	held     map[kafka.TopicPartition]marker              // logs that wait for the other partitions of a transaction
 	starts   map[kafka.TopicPartition][]kafka.EpochOffset // of the entries that may be appended, with the epochs of their writers
 	final    bool                                         // the followed cluster publishes no more, because this cluster owns the directory
 	aborted  map[string]bool                              // topics in which this node has replaced a marker that commits
+	partial  map[string]bool                              // topics whose transactions may be committed in only some partitions
 	chosen   *finalPacks                                  // nil before they are read
 	tiered   bool                                         // learnTiered has run for the final packs
 }
@@ -82,7 +84,9 @@ func (r *reader) look(ctx context.Context, img *metadata.Image) error {
 		r.wrong, r.compared, r.gap = nil, nil, gap{}
 		r.applied, r.broken = map[kafka.BrokerID]int64{}, map[kafka.TopicPartition]*brokenLog{}
 		r.waiting, r.late = map[kafka.TopicPartition]time.Time{}, map[kafka.TopicPartition]time.Time{}
-		r.decided, r.held = newDecisions(), map[kafka.TopicPartition]held{}
+		r.decided, r.held = newDecisions(), map[kafka.TopicPartition]marker{}
+		r.partial = map[string]bool{}
+		r.s.setCut(nil, false)
 	}
 	if img.Follows() == "" {
 		r.publish(nil, 0, nil)
@@ -96,7 +100,10 @@ func (r *reader) look(ctx context.Context, img *metadata.Image) error {
 		r.publish(nil, 0, err)
 		return err
 	}
-	r.objects = objects
+	if r.objects = objects; len(objects) > 0 {
+		r.decided.cluster = record.ClusterSum(objects[0].Cluster)
+	}
+	r.s.setCut(r.decided.cut, r.final)
 	all := r.led()
 	newest, err := r.claims(ctx, objects, all)
 	var behind int64
@@ -128,7 +135,7 @@ func (r *reader) look(ctx context.Context, img *metadata.Image) error {
 
 // list returns the packs that count, in the order of their times, and sets final.
 func (r *reader) list(ctx context.Context, img *metadata.Image) (objects []format.PackObject, err error) {
-	directory, b := img.Follows(), r.s.o.Bucket
+	directory := img.Follows()
 	if img.Promotes() != "" || r.source == "" {
 		own, err := r.owner(ctx, img)
 		switch {
@@ -139,44 +146,63 @@ func (r *reader) list(ctx context.Context, img *metadata.Image) (objects []forma
 		case own.Owner != own.Source:
 			return nil, fmt.Errorf("cluster %s is about to replace cluster %s in the bucket", own.Owner, own.Source)
 		}
-		r.source = own.Source
+		if r.source != own.Source {
+			r.source, r.decided.cut, r.decided.named = own.Source, nil, false
+			clear(r.decided.last)
+		}
 	}
+	var cut *backup.Cut
 	if r.final && img.Level() >= metadata.RestoreLevel {
-		objects, err = r.listFinal(ctx, img)
+		objects, cut, err = r.listFinal(ctx, img)
 	} else {
-		objects, err = format.ListPacks(ctx, b, directory, r.source)
+		objects, cut, err = r.listSource(ctx, directory)
 	}
 	objects = slices.DeleteFunc(objects, func(o format.PackObject) bool { return r.damaged[o.Key] })
-	if err != nil || r.final {
-		return objects, err
+	if err != nil {
+		return nil, err
 	}
-	// Packs count if their writer still owned the directory after the listing.
-	own, err := r.owner(ctx, img)
-	if err == nil && own.Owner != r.source {
-		r.source = ""
-		return nil, errAgain
+	if !r.final { // packs and cuts count if their writer still owned the directory after the listing
+		own, err := r.owner(ctx, img)
+		if err != nil {
+			return nil, err
+		}
+		if own.Owner != r.source {
+			r.source = ""
+			return nil, errAgain
+		}
 	}
-	return objects, err
+	r.decided.cut = cut
+	return objects, nil
 }
 
-// listFinal returns the packs that the promotion uses.
-func (r *reader) listFinal(ctx context.Context, img *metadata.Image) ([]format.PackObject, error) {
+// listSource returns the packs and the cut of the followed cluster.
+func (r *reader) listSource(ctx context.Context, directory string) ([]format.PackObject, *backup.Cut, error) {
+	all, err := listPublished(ctx, r.s.o.Bucket, directory, r.source)
+	if err != nil {
+		return nil, nil, err
+	}
+	cut, _, err := all.newestCut(ctx, r.s.o.Bucket, r.decided.cut, r.s.o.Clock.Now())
+	return all.packs, cut, err
+}
+
+// listFinal returns the packs and the cut that the promotion uses.
+func (r *reader) listFinal(ctx context.Context, img *metadata.Image) ([]format.PackObject, *backup.Cut, error) {
 	if r.chosen == nil {
 		chosen, err := readFinal(ctx, r.s.o.Bucket, img.Follows(), img.ClusterID())
 		if err == nil {
 			err = r.s.o.Store.Barrier(ctx) // the last tiers were copied before the packs were chosen
 		}
 		if err != nil {
-			return nil, err
+			return nil, nil, err
 		}
-		r.chosen = chosen
-		return nil, errAgain
+		r.chosen, r.lost = chosen, append(r.lost, chosen.Damaged...)
+		return nil, nil, errAgain
 	}
 	if in := r.chosen.Inherited; in != nil {
 		r.own.Transactions = backup.ParseTopicID(in.Transactions)
 		r.decided.log = r.own.Transactions
 	}
-	return r.chosen.objects(), nil
+	return r.chosen.objects(), r.chosen.Cut, nil
 }
 
 // owner reads the ownership of the directory, and notes whether the packs have the states of
@@ -267,6 +293,9 @@ func (r *reader) publish(all map[kafka.TopicPartition]*led, behind int64, err er
 	}
 	if r.final {
 		n.Damaged, n.Aborted = slices.Clone(r.lost), r.abortedTopics()
+		if n.Partial = slices.Sorted(maps.Keys(r.partial)); r.decided.states || r.decided.cut != nil {
+			n.Decided = new(r.decided.complete(r.publishedUntil(r.s.o.Store.Image())))
+		}
 	}
 	for id, p := range all {
 		row := Partition{Topic: id.Topic[:], Index: id.Partition, LeaderEpoch: p.epoch,

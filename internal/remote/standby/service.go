@@ -58,6 +58,8 @@ type Service struct {
 		node   NodeStatus // as of the last look at the packs
 		status *Status    // of the cluster, on the controller's node; nil elsewhere
 		failed map[string]string
+		cut    *backup.Cut // see currentCut
+		final  bool
 	}
 }
 

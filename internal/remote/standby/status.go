@@ -29,6 +29,9 @@ type NodeStatus struct {
 	Damaged []string `json:"damaged,omitempty"`
 	// Aborted are the topics in which a promotion aborts transactions that were committed.
 	Aborted []string `json:"aborted,omitempty"`
+	// Partial and Decided are for backup.Outcome.
+	Partial []string `json:"partial,omitempty"`
+	Decided *int64   `json:"decided,omitempty"`
 	// Gap names a partition that has kept Applied from advancing for a long time.
 	Gap string `json:"gap,omitempty"`
 }

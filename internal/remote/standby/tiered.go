@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 
-	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/remote/bucket"
@@ -15,7 +14,8 @@ import (
 
 // A promotion aborts transactions that are not published completely, because a node of the followed
 // cluster could not publish. But the tier may have the marker that commits one of them, and the
-// tier does not change any more. Such a transaction is committed in all partitions.
+// tier does not change any more. Such a transaction is committed in all partitions that have its
+// marker, and the result says so. With cuts, this happens only after publishing was turned off.
 
 // learnTiered finds these transactions, once, when all nodes use the same packs.
 func (r *reader) learnTiered(ctx context.Context) error {
@@ -26,8 +26,9 @@ func (r *reader) learnTiered(ctx context.Context) error {
 		return err
 	}
 	img := r.s.o.Store.Image()
+	from := max(r.decided.overdue(), r.decided.complete(r.decided.newest)) - clocksMax.Milliseconds()
 	for _, o := range r.objects {
-		if o.Time < r.decided.overdue()-clocksMax.Milliseconds() {
+		if o.Time < from {
 			continue
 		}
 		pack, err := r.openOrEmpty(ctx, o)
@@ -47,9 +48,7 @@ func (r *reader) learnTiered(ctx context.Context) error {
 // learnMarkers settles the transactions whose markers are in an entry and in the tier.
 func (r *reader) learnMarkers(ctx context.Context, img *metadata.Image, o format.PackObject, e *format.PackEntry) error {
 	p := img.Partition(e.Partition)
-	if p == nil || p.Tier.Empty() || !slices.ContainsFunc(e.Markers, func(m format.PackMarker) bool {
-		return m.Commit && m.Offset < p.Tier.End && !r.decided.settledAll(kafka.Producer{ID: m.ProducerID, Epoch: m.ProducerEpoch})
-	}) {
+	if p == nil || p.Tier.Empty() || !slices.ContainsFunc(e.Markers, func(m format.PackMarker) bool { return m.Commit && m.Offset < p.Tier.End }) {
 		return nil
 	}
 	batches, err := r.read(ctx, o, e)
@@ -57,11 +56,10 @@ func (r *reader) learnMarkers(ctx context.Context, img *metadata.Image, o format
 		return err
 	}
 	for b, rest, _ := record.Next(batches); b != nil && b.BaseOffset() < p.Tier.End; b, rest, _ = record.Next(rest) {
-		if !b.Control() || !b.HasProducerID() {
-			continue
-		}
-		if m, millis, ok, err := r.decided.codecs.ReadEndTransaction(b); err == nil && ok && m.Type == record.ControlCommit {
-			r.decided.settleAt(kafka.Producer{ID: b.ProducerID(), Epoch: b.ProducerEpoch()}, millis)
+		if m, ok, err := r.decided.markerIn(b); err == nil && ok && !r.decided.commits(m) {
+			if r.partial[img.TopicByID(e.Partition.Topic).Name] = true; m.decision.IsZero() {
+				r.decided.force(m)
+			}
 		}
 	}
 	return nil
@@ -85,19 +83,4 @@ func (r *reader) read(ctx context.Context, o format.PackObject, e *format.PackEn
 		return nil, nil
 	}
 	return b, nil
-}
-
-// settledAll reports whether all records of a producer's transactions are known to be published.
-func (d *decisions) settledAll(producer kafka.Producer) bool {
-	list := d.all[producer]
-	return len(list) > 0 && !slices.ContainsFunc(list, func(x *decision) bool { return !x.settled })
-}
-
-// settleAt settles the transaction that a marker with the given time has committed; see commits.
-func (d *decisions) settleAt(producer kafka.Producer, millis int64) {
-	if x := d.of(producer, millis); x != nil {
-		x.settled = true
-		return
-	}
-	d.all[producer] = []*decision{{at: millis, settled: true}}
 }

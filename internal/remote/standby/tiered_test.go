@@ -52,11 +52,11 @@ func TestCommittedInTier(t *testing.T) {
 				if r.committed(7, 996) {
 					t.Fatal("the transaction is committed before it is published completely")
 				}
-				r.final = true
+				r.final, r.partial = true, map[string]bool{}
 				if err := r.learnTiered(t.Context()); err != nil {
 					t.Fatal(err)
 				}
-				if got := r.committed(7, 996); got != committed {
+				if got := r.committed(7, 996); got != committed || r.partial["pairs"] != committed {
 					t.Errorf("the tier ends at offset %d, the marker is at offset 5: committed %v", end, got)
 				}
 			}

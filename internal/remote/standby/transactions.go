@@ -32,6 +32,9 @@ func (r *reader) complete(ctx context.Context, objects []format.PackObject, all 
 			}
 			continue // more is to come
 		}
+		if p.behind() && r.decided.states {
+			r.partial[p.Topic()] = true
+		}
 		producers, err := p.Producers()
 		if err != nil {
 			continue
@@ -40,7 +43,7 @@ func (r *reader) complete(ctx context.Context, objects []format.PackObject, all 
 			if t.TransactionStart == kafka.NoOffset {
 				continue
 			}
-			commit, known := r.decided.ended(t.Producer, place{p.Topic(), id.Partition}, r.decided.until[id]+clocksMax.Milliseconds())
+			commit, known := r.decided.ended(t.Producer, place{p.Topic(), id.Partition})
 			if !known {
 				if markers == nil {
 					if markers, err = r.markers(ctx, objects); err != nil {
@@ -70,11 +73,14 @@ func (r *reader) complete(ctx context.Context, objects []format.PackObject, all 
 	return nil
 }
 
-// markers returns the transactions that were committed in a partition, by the producer of their
-// markers. If a transaction was committed in one partition, its other partitions get a commit
-// marker, too.
+// markers returns the unnamed transactions that are committed in a partition, by the producer of
+// their markers. If a transaction was committed in one partition, its other partitions get a commit
+// marker, too. A named transaction is committed only if all of its markers are published.
 func (r *reader) markers(ctx context.Context, objects []format.PackObject) (map[kafka.Producer]bool, error) {
 	decided := map[kafka.Producer]bool{}
+	if r.decided.cut != nil || r.decided.named {
+		return decided, nil
+	}
 	for _, o := range objects {
 		if r.decided.states && o.Time-clocksMax.Milliseconds() > r.decided.least {
 			continue // its markers were not appended
@@ -108,16 +114,10 @@ func (p *led) endTransaction(producer kafka.Producer, commit bool, now time.Time
 	return p.feed().Append(log.CompactedRange{From: at, Next: at + 1, Batches: marker})
 }
 
-// held is a marker that a log waits for.
-type held struct {
-	producer kafka.Producer
-	millis   int64
-}
-
 // holds reports whether a log still waits for the other partitions of a transaction.
 func (r *reader) holds(p *led) bool {
 	h, ok := r.held[p.ID()]
-	if ok && (r.final || r.decided.commits(h.producer, h.millis)) {
+	if ok && (r.final || r.decided.commits(h)) {
 		delete(r.held, p.ID())
 		ok = false
 	}
@@ -135,29 +135,26 @@ func (r *reader) settle(p *led, batches []byte, end kafka.Offset) ([]byte, kafka
 		}
 		at := len(batches) - len(rest)
 		rest = next
-		if !b.Control() || !b.HasProducerID() {
-			continue
-		}
-		m, millis, ok, err := r.decided.codecs.ReadEndTransaction(b)
-		producer := kafka.Producer{ID: b.ProducerID(), Epoch: b.ProducerEpoch()}
+		m, ok, err := r.decided.markerIn(b)
 		if err != nil {
 			return nil, 0, err
 		}
-		if !ok || m.Type != record.ControlCommit || r.decided.commits(producer, millis) {
+		if !ok || r.decided.commits(m) {
 			continue
 		}
 		if !r.final {
-			r.held[p.ID()] = held{producer, millis}
+			r.held[p.ID()] = m
 			return batches[:at], b.BaseOffset(), nil
 		}
-		m.Type, r.aborted[p.Topic()] = record.ControlAbort, true
-		marker := record.Batch(record.AppendEndTransaction(nil, producer.ID, producer.Epoch, m, millis))
+		r.aborted[p.Topic()] = true
+		abort := record.EndTransaction{Type: record.ControlAbort}
+		marker := record.Batch(record.AppendEndTransaction(nil, m.producer.ID, m.producer.Epoch, abort, m.millis))
 		marker.SetBaseOffset(b.BaseOffset())
 		marker.SetLeaderEpoch(b.LeaderEpoch())
 		batches = slices.Concat(batches[:at], marker, next)
 		rest = batches[at+len(marker):]
 		r.s.o.Logger.Warn("aborted a transaction that the replaced cluster has not published completely",
-			"topic", p.Topic(), "partition", p.ID().Partition, "producer", producer)
+			"topic", p.Topic(), "partition", p.ID().Partition, "producer", m.producer)
 	}
 	return batches, end, nil
 }
@@ -165,16 +162,7 @@ func (r *reader) settle(p *led, batches []byte, end kafka.Offset) ([]byte, kafka
 // abortedTopics returns the topics with committed transactions that are not published completely.
 // Every node finds the transactions whose states are in packs, also after a change of the leaders.
 func (r *reader) abortedTopics() []string {
-	topics := slices.Collect(maps.Keys(r.aborted))
-	for _, list := range r.decided.all {
-		for _, x := range list {
-			for _, at := range x.places {
-				if !x.settled && at.topic != kafka.OffsetsTopic {
-					topics = append(topics, at.topic)
-				}
-			}
-		}
-	}
+	topics := slices.AppendSeq(r.decided.abortedTopics(), maps.Keys(r.aborted))
 	slices.Sort(topics)
 	return slices.Compact(topics)
 }

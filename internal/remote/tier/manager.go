@@ -116,6 +116,8 @@ type Manager struct {
 	uploading   atomic.Int32 // segments
 	urgentUntil atomic.Int64 // nanoseconds since 1970
 	publishing  atomic.Int64 // since when publishing works, likewise; or notPublishing
+	// The numbers of the last cut that has begun, and of the last written one; see BeginCut.
+	cutBegun, cutWritten atomic.Int64
 
 	mu struct {
 		sync.Mutex
@@ -161,6 +163,10 @@ type progress struct {
 	// lostSince is when the bucket was first seen to lack a manifest; zero if no manifest is
 	// missing.
 	lostSince time.Time
+	// The transactions of the records below inCut are in a cut, and those below nextCut will be in
+	// the one with the number awaitedCut, if that is not 0.
+	inCut, nextCut kafka.Offset
+	awaitedCut     int64
 }
 
 // NewManager returns a manager that handles the calls of other nodes, and uploads nothing before

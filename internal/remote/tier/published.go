@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"chronik/internal/base/kafka"
 	"chronik/internal/storage/log"
 )
 
@@ -29,6 +30,30 @@ func (m *Manager) Publishes(works bool) {
 	}
 }
 
+// BeginCut tells the Manager that a cut begins (package publish), which gets all transactions that
+// are committed by now. The caller calls written once the cut is in the bucket.
+func (m *Manager) BeginCut() (written func()) {
+	number := m.cutBegun.Add(1)
+	return func() { m.cutWritten.Store(number) }
+}
+
+// awaitsCut reports whether the records before an offset, which is at most the last stable offset,
+// may belong to a transaction that no cut has yet. There is no time limit: an upload cannot be
+// taken back.
+func (r *turn) awaitsCut(end kafka.Offset) bool {
+	if r.awaitedCut != 0 && r.m.cutWritten.Load() >= r.awaitedCut {
+		r.inCut, r.awaitedCut = r.nextCut, 0
+	}
+	if end > r.inCut && r.awaitedCut == 0 {
+		r.nextCut, r.awaitedCut = r.stable, r.m.cutBegun.Load()+1
+	}
+	return end > r.inCut
+}
+
+func (r *turn) hasMarkers() bool {
+	return slices.ContainsFunc(r.log.ProducerStates(), func(p log.ProducerState) bool { return p.CoordinatorEpoch >= 0 })
+}
+
 // ahead reports whether a closed segment may have the end of a transaction that other nodes have
 // not published for a second region yet. If this cluster were lost now, the following cluster would
 // find the transaction committed in the tier, and nowhere else.
@@ -37,6 +62,9 @@ func (r *turn) ahead(s log.Sealed) bool {
 	if every == 0 {
 		return false
 	}
+	if r.m.o.Metadata.Image().Cuts(every) {
+		return r.awaitsCut(s.End) && r.hasMarkers()
+	}
 	age := r.since(r.log.LastWritten(s.Segment))
 	// An outage of the bucket, or of the cluster, has stopped the other nodes as well.
 	began := r.m.publishing.Load()
@@ -44,5 +72,5 @@ func (r *turn) ahead(s log.Sealed) bool {
 	if age >= 2*every+publishMargin && (!resumes || age >= unpublishedMax) {
 		return false
 	}
-	return slices.ContainsFunc(r.log.ProducerStates(), func(p log.ProducerState) bool { return p.CoordinatorEpoch >= 0 })
+	return r.hasMarkers()
 }

@@ -7,6 +7,9 @@ import (
 
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
+	"chronik/internal/cluster/metadata"
+	pb "chronik/internal/cluster/metadata/metadatapb"
+	"chronik/internal/testing/clustertest"
 )
 
 // transact appends a transaction of one record, and its marker.
@@ -22,6 +25,35 @@ func (w *world) transact() {
 		}
 	}
 	w.replicate(leader.LogEnd())
+}
+
+// With cuts, a segment with transactions waits for one that began after them, however long.
+func TestTransactionsWaitForCut(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, 1)
+		defer w.close()
+		c := *w.live.Load()
+		c.RegionPublishInterval = 5 * time.Second
+		w.live.Advance(1, &c)
+		w.controller.Apply(&pb.Record{Kind: &pb.Record_LevelRaised{LevelRaised: &pb.LevelRaised{Level: int32(metadata.CutLevel)}}},
+			clustertest.Created(kafka.TransactionStateTopic, kafka.TopicID{8}, nil, clustertest.InSync(1, 0)...))
+		w.leader().Learn()
+		early := w.leader().manager.BeginCut()
+		w.transact()
+		if _, err := w.leader().Seal(); err != nil {
+			t.Fatal(err)
+		}
+		early()
+		time.Sleep(time.Minute)
+		written := w.leader().manager.BeginCut()
+		if time.Sleep(2 * unpublishedMax); w.tier().End != 0 {
+			t.Error("the end of a transaction is in the tier before it is in a cut")
+		}
+		written()
+		if time.Sleep(5 * time.Second); w.tier().End != w.CommittedEnd() {
+			t.Errorf("the tier ends at offset %d of %d", w.tier().End, w.CommittedEnd())
+		}
+	})
 }
 
 // TestTransactionsArePublishedFirst: a second region must not find the end of a transaction in the

@@ -1,0 +1,59 @@
+package backup
+
+import (
+	"strings"
+	"testing"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/record"
+)
+
+// The offsets of a restore are those of the cut, whether a report is older or newer than it.
+func TestOffsetsOfCut(t *testing.T) {
+	plain := Offset{Topic: "t", Offset: 3, Committed: 3}
+	by := func(n kafka.Offset, before *Offset) Offset {
+		return Offset{Topic: "t", Offset: n, Committed: int64(n), Decision: record.Decision{Cluster: 1, Offset: n}, Before: before}
+	}
+	cut := &Cut{Began: 100, Decided: record.Decisions{{Cluster: 1, Offset: 25}}, Groups: []Group{{ID: "g", Offsets: []Offset{by(20, &plain)}}}}
+	for name, c := range map[string]struct {
+		cut      *Cut
+		reported []Offset
+		cuts     bool
+		want     kafka.Offset
+	}{
+		"the report is older":      {cut, []Offset{by(10, &plain)}, true, 20},
+		"the report is newer":      {cut, []Offset{by(30, &plain)}, true, 20},
+		"the report lacks it":      {cut, nil, true, 20},
+		"a later plain commit":     {cut, []Offset{{Topic: "t", Offset: 1, Committed: 40}}, true, 1},
+		"no cut":                   {nil, []Offset{by(30, &plain)}, true, 3},
+		"no cut and no offset":     {nil, []Offset{by(30, nil)}, true, 0},
+		"deleted after publishing": {cut, nil, false, 0},
+	} {
+		reports := []*Report{{Written: 200, Cuts: c.cuts, Groups: []Group{{ID: "g", Offsets: c.reported}}}}
+		if got := merge(c.cut.limit(reports)).offsets["g"][place{"t", 0}].Offset; got != c.want {
+			t.Errorf("%s: offset %d, want %d", name, got, c.want)
+		}
+	}
+}
+
+// The result says when transactions may not be whole.
+func TestDoubtsAboutTransactions(t *testing.T) {
+	packs := map[kafka.TopicPartition][]Packed{{}: nil}
+	for want, c := range map[string]struct {
+		s    source
+		done Outcome
+	}{
+		"":                 {source{cut: &Cut{}}, Outcome{Packs: packs}},
+		"below level 12":   {source{uncut: true}, Outcome{Packs: packs}},
+		"did not publish":  {source{uncut: true}, Outcome{}},
+		"did not publish ": {source{uncut: true, cut: &Cut{}}, Outcome{Packs: packs}},
+		"them: orders":     {source{cut: &Cut{}}, Outcome{Packs: packs, Partial: []string{"orders", "orders"}}},
+	} {
+		r := &Result{Reported: 9}
+		c.s.saved, c.done.Decided = &Entry{Transactions: "01"}, new(int64(7))
+		c.s.accountTransactions(r, c.done)
+		if notes := strings.Join(r.Notes, "\n"); !strings.Contains(notes, want) || len(r.Notes) != min(len(want), 1) || r.Reported != 7 {
+			t.Errorf("notes %q, reported %d; want %q", notes, r.Reported, want)
+		}
+	}
+}

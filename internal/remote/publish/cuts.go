@@ -1,0 +1,264 @@
+package publish
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"reflect"
+	"slices"
+	"sync"
+	"time"
+
+	"chronik/internal/base/clock"
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/record"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/remote/backup"
+)
+
+// Nodes publish at different moments, or not at all. So the bucket can have the commit marker of a
+// transaction in one partition, and lack its records in another. A cut (backup.Cut) says which
+// transactions it has completely. In each interval, the controller's node takes all nodes through
+// these steps, each after the one before has ended everywhere:
+//
+//  1. begin: the nodes note which segments wait for their upload.
+//  2. decide: each transaction coordinator answers with the end of its log, once the transactions
+//     that were committed before that place have all their markers.
+//  3. publish: each leader publishes up to its high watermark, which is now above these markers.
+//     Each group coordinator answers with the offsets that these transactions have committed.
+//  4. end: if every partition was answered for, the cut is in the bucket. The segments of step 1
+//     have only transactions of the cut, and may be uploaded.
+//
+// Only the order of the steps matters, no clock. For example, if a coordinator answers with offset
+// 90, and the transaction that it commits at offset 92 gets into a pack of step 3, a follower waits
+// before that marker for a later cut, and a promotion replaces it by one that aborts.
+
+const (
+	// noticeMax limits the steps in which nodes only take note.
+	noticeMax = 2 * time.Second
+	// stepMax limits the other steps, in addition to an interval.
+	stepMax = 15 * time.Second
+	// cutsKept is the number of cuts that stay. In a replicated bucket, the packs of the newest
+	// ones may be missing.
+	cutsKept = 120
+)
+
+// cutter writes the cuts, on the controller's node. Its state can be lost at any time.
+type cutter struct {
+	r      *Publisher
+	last   *backup.Cut            // the newest cut; only its number if another node wrote it; nil if it is not known
+	layout []kafka.TopicPartition // the partitions of the last cut, which a backup has
+}
+
+// runCuts writes cuts until ctx ends.
+func (r *Publisher) runCuts(ctx context.Context) {
+	c, next := &cutter{r: r}, time.Time{}
+	for ctx.Err() == nil {
+		interval, now := r.interval(), r.now()
+		switch {
+		case !r.cuts() || r.o.Metadata.Controller() != r.o.Broker || errors.Is(r.o.Backups.Fenced(), backup.ErrFenced):
+			c, next = &cutter{r: r}, now.Add(lookInterval)
+		case !now.Before(next) || next.Sub(now) > interval:
+			next = now.Add(interval)
+			if err := c.round(ctx); err != nil {
+				c, next = &cutter{r: r}, now.Add(min(interval, retryPause))
+			}
+		}
+		clock.Sleep(ctx, r.o.Clock, min(next.Sub(r.now()), lookInterval))
+	}
+}
+
+// cuts reports whether the cluster writes cuts.
+func (r *Publisher) cuts() bool { return r.o.Cuts != nil && r.o.Metadata.Image().Cuts(r.interval()) }
+
+func (c *cutter) round(ctx context.Context) error {
+	r := c.r
+	began := r.now()
+	id := fmt.Sprint(r.o.Broker, " ", began.UnixNano())
+	err := c.cut(ctx, id, began)
+	end := &step{Name: stepEnd, Round: id}
+	if err != nil {
+		end.Error = err.Error()
+	}
+	c.each(ctx, end, noticeMax)
+	return err
+}
+
+// cut takes the nodes through the first three steps, and writes the cut.
+func (c *cutter) cut(ctx context.Context, id string, began time.Time) error {
+	r := c.r
+	// The number comes first. If it is still free in the end, no cut was written meanwhile, and so
+	// this one has all that the earlier ones have.
+	if c.last == nil {
+		numbers, err := c.numbers(ctx)
+		if err != nil {
+			return fmt.Errorf("node %d: %w", r.o.Broker, err)
+		}
+		c.last = &backup.Cut{Number: slices.Max(append(numbers, 0))}
+	}
+	next := &backup.Cut{Number: c.last.Number + 1, Began: began.UnixMilli(), Packs: map[kafka.BrokerID]int64{}}
+	c.each(ctx, &step{Name: stepBegin, Round: id}, noticeMax)
+	var err error
+	if next.Decided, err = c.decide(ctx); err != nil {
+		return err
+	}
+	if err := c.publish(ctx, next); err != nil {
+		return err
+	}
+	if err := c.write(ctx, next); err != nil {
+		return fmt.Errorf("node %d: %w", r.o.Broker, err)
+	}
+	return nil
+}
+
+func (c *cutter) decide(ctx context.Context) (record.Decisions, error) {
+	answers := c.each(ctx, &step{Name: stepDecide}, stepMax)
+	states := c.r.o.Metadata.Image().Topic(kafka.TransactionStateTopic)
+	if states == nil {
+		return nil, fmt.Errorf("topic %s was deleted", kafka.TransactionStateTopic)
+	}
+	all := make(record.Decisions, states.Partitions.Len())
+	for _, a := range answers {
+		for _, d := range a.Decided {
+			if int(d.Partition) < len(all) && !d.Before(all[d.Partition]) {
+				all[d.Partition] = d
+			}
+		}
+	}
+	if i := slices.IndexFunc(all, record.Decision.IsZero); i >= 0 {
+		return nil, lacking(states, int32(i), answers)
+	}
+	return all, nil
+}
+
+// publish completes a cut, once all partitions with its records and offsets are answered for.
+func (c *cutter) publish(ctx context.Context, next *backup.Cut) error {
+	o := &c.r.o
+	if err := o.Cuts.Barrier(ctx); err != nil { // the transactions may have written to new partitions
+		return err
+	}
+	img := o.Metadata.Image()
+	answers := c.each(ctx, &step{Name: stepPublish, Decided: next.Decided}, stepMax+c.r.interval())
+	have := map[kafka.TopicPartition]bool{}
+	for _, node := range slices.Sorted(maps.Keys(answers)) {
+		a := answers[node]
+		for topic, partitions := range a.Partitions {
+			for _, index := range partitions {
+				have[kafka.TopicPartition{Topic: backup.ParseTopicID(topic), Partition: index}] = true
+			}
+		}
+		if next.Groups = append(next.Groups, a.Groups...); a.Pack != 0 {
+			next.Packs[node] = a.Pack
+		}
+	}
+	var layout []kafka.TopicPartition
+	for topic := range img.Topics() {
+		if !topic.Uploads() && topic.Name != kafka.OffsetsTopic {
+			continue
+		}
+		for p := range topic.Partitions.All() {
+			if layout = append(layout, topic.TopicPartition(p.Index)); !have[topic.TopicPartition(p.Index)] {
+				return lacking(topic, p.Index, answers)
+			}
+		}
+	}
+	if !slices.Equal(layout, c.layout) { // a restore takes only the partitions of a backup from packs
+		if err := o.Cuts.SaveMetadata(ctx); err != nil {
+			return fmt.Errorf("node %d: %w", o.Broker, err)
+		}
+		c.layout = layout
+	}
+	return nil
+}
+
+// lacking says why no node has answered for a partition.
+func lacking(topic *metadata.Topic, index int32, answers map[kafka.BrokerID]*answer) error {
+	leader := topic.Partitions.At(index).Leader
+	if leader == kafka.NoLeader {
+		return fmt.Errorf("%s/%d has no leader", topic.Name, index)
+	}
+	why := "it has not taken over the partition yet, or cannot read it"
+	if a := answers[leader]; a != nil {
+		why = cmp.Or(a.Error, why)
+	}
+	return fmt.Errorf("node %d leads %s/%d: %s", leader, topic.Name, index, why)
+}
+
+// write creates a cut, unless the last one says the same and is recent.
+func (c *cutter) write(ctx context.Context, next *backup.Cut) error {
+	o, img := &c.r.o, c.r.o.Metadata.Image()
+	if slices.Equal(next.Decided, c.last.Decided) && reflect.DeepEqual(next.Groups, c.last.Groups) &&
+		next.Began-c.last.Began < o.Config.Load().BackupInterval.Milliseconds() {
+		return nil
+	}
+	if err := backup.WriteCut(ctx, o.Bucket, img.BucketDirectory(), img.ClusterID(), next); err != nil {
+		return err
+	}
+	if err := o.Backups.Confirm(ctx); err != nil { // a cluster that takes over later finds the cut
+		return err
+	}
+	if c.last = next; next.Number%cutsKept == 0 {
+		if err := c.deleteOld(ctx); err != nil {
+			c.r.log.Debug("cannot delete old cuts; they go with later ones", "error", err)
+		}
+	}
+	return nil
+}
+
+// numbers lists the cuts.
+func (c *cutter) numbers(ctx context.Context) (all []int64, err error) {
+	img := c.r.o.Metadata.Image()
+	for o, err := range c.r.o.Bucket.List(ctx, backup.CutsPrefix(img.BucketDirectory(), img.ClusterID()), "") {
+		if err != nil {
+			return nil, err
+		}
+		if _, number, ok := backup.ParseCutKey(img.BucketDirectory(), o.Key); ok {
+			all = append(all, number)
+		}
+	}
+	return all, nil
+}
+
+func (c *cutter) deleteOld(ctx context.Context) error {
+	numbers, err := c.numbers(ctx)
+	if err != nil {
+		return err
+	}
+	img := c.r.o.Metadata.Image()
+	var keys []string
+	for _, number := range numbers {
+		if number <= c.last.Number-cutsKept {
+			keys = append(keys, backup.CutKey(img.BucketDirectory(), img.ClusterID(), number))
+		}
+	}
+	return c.r.delete(ctx, keys)
+}
+
+// each lets all live nodes take a step, and returns their answers, also those of failures.
+func (c *cutter) each(ctx context.Context, s *step, limit time.Duration) map[kafka.BrokerID]*answer {
+	o := &c.r.o
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer o.Clock.AfterFunc(limit, cancel).Stop()
+	var mu sync.Mutex
+	var calls sync.WaitGroup
+	answers := map[kafka.BrokerID]*answer{}
+	for b := range o.Metadata.Image().Brokers() {
+		if b.Fenced {
+			continue
+		}
+		calls.Go(func() {
+			a := c.r.call(ctx, b.ID, s)
+			if a.Error != "" && ctx.Err() != nil {
+				a.Error = fmt.Sprintf("no answer within %v", limit)
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			answers[b.ID] = a
+		})
+	}
+	calls.Wait()
+	return answers
+}

@@ -1,0 +1,155 @@
+package publish
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/record"
+	"chronik/internal/cluster/peer"
+	"chronik/internal/remote/backup"
+)
+
+// CutOptions are the parts of a node that cuts need (cuts.go).
+type CutOptions struct {
+	Peers peer.Endpoint // nil on a node without peers
+	// Barrier returns once this node has all metadata that were committed before the call.
+	Barrier      func(context.Context) error
+	SaveMetadata func(context.Context) error
+	// Begin notes the segments that wait for a cut. written lets the tier upload them.
+	Begin func() (written func())
+	// Decided is txn.Service.Decided.
+	Decided func(context.Context) ([]record.Decision, error)
+	// Offsets is backup.Node.OffsetsWithin.
+	Offsets func(context.Context, record.Decisions) ([]backup.Group, []int32, error)
+}
+
+// The names of the steps of a cut.
+const (
+	stepBegin   = "begin"
+	stepDecide  = "decide"
+	stepPublish = "publish"
+	stepEnd     = "end"
+)
+
+// step is the request to take a step of a cut.
+type step struct {
+	Name    string           `json:"name"`
+	Round   string           `json:"round,omitempty"`   // the same for begin and its end
+	Decided record.Decisions `json:"decided,omitempty"` // of publish
+	Error   string           `json:"error,omitempty"`   // of end: why there is no cut
+}
+
+// answer is the result of a step. What it lists counts in spite of an error.
+type answer struct {
+	Decided []record.Decision `json:"decided,omitempty"`
+	// Partitions are published, or are those of __consumer_offsets whose groups are in Groups. The
+	// keys are topic IDs, hexadecimal.
+	Partitions map[string][]int32 `json:"partitions,omitempty"`
+	Pack       int64              `json:"pack,omitempty"` // the time of the last pack with these partitions
+	Groups     []backup.Group     `json:"groups,omitempty"`
+	Error      string             `json:"error,omitempty"`
+}
+
+var stepRPC = peer.RPC[*step, *answer]{Method: peer.CutStep, Request: peer.JSON[step](), Response: peer.JSON[answer]()}
+
+// cutState is what a node knows of the cuts of its cluster.
+type cutState struct {
+	round   string // the last one that has begun
+	began   time.Time
+	written func()
+	until   time.Time // transactions that were committed before this time are in a cut, or need none
+	failed  string    // why the last round wrote no cut
+}
+
+func (r *Publisher) call(ctx context.Context, node kafka.BrokerID, s *step) *answer {
+	var a *answer
+	err := errors.New("this node has no peers")
+	if node == r.o.Broker {
+		a, err = r.take(ctx, peer.Identity{}, s)
+	} else if r.o.Cuts.Peers != nil {
+		a, err = stepRPC.Call(ctx, r.o.Cuts.Peers, node, s)
+	}
+	if err != nil {
+		return &answer{Error: err.Error()}
+	}
+	return a
+}
+
+// take takes a step on this node.
+func (r *Publisher) take(ctx context.Context, _ peer.Identity, s *step) (*answer, error) {
+	a := &answer{}
+	if s.Name == stepBegin || s.Name == stepEnd {
+		r.notice(s)
+		return a, nil
+	}
+	// A former leader does not know what its successor has committed before this step.
+	err := r.o.Cuts.Barrier(ctx)
+	switch {
+	case err != nil:
+	case s.Name == stepDecide:
+		a.Decided, err = r.o.Cuts.Decided(ctx)
+	case s.Name == stepPublish:
+		err = r.publishCut(ctx, s.Decided, a)
+	default:
+		err = fmt.Errorf("unknown step %q", s.Name)
+	}
+	if err != nil {
+		a.Error = err.Error()
+	}
+	return a, nil
+}
+
+func (r *Publisher) notice(s *step) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	switch c := &r.mu.cut; {
+	case s.Name == stepBegin:
+		c.round, c.began, c.written = s.Round, r.now(), r.o.Cuts.Begin()
+	case s.Error != "":
+		c.failed = s.Error
+	case s.Round == c.round:
+		c.until, c.failed = c.began, ""
+		c.written()
+	}
+}
+
+// publishCut lets Run begin a round at once, and waits for it.
+func (r *Publisher) publishCut(ctx context.Context, decided record.Decisions, a *answer) error {
+	done := make(chan outcome, 1)
+	r.mu.Lock()
+	r.mu.asked = append(r.mu.asked, done)
+	r.mu.Unlock()
+	select {
+	case r.wake <- struct{}{}:
+	default:
+	}
+	groups, partitions, failed := r.o.Cuts.Offsets(ctx, decided)
+	a.Groups, a.Partitions = groups, map[string][]int32{}
+	if topic := r.o.Metadata.Image().Topic(kafka.OffsetsTopic); topic != nil {
+		a.Partitions[topic.ID.Hex()] = partitions
+	}
+	select {
+	case o := <-done:
+		for _, id := range o.published {
+			a.Partitions[id.Topic.Hex()], a.Pack = append(a.Partitions[id.Topic.Hex()], id.Partition), o.pack
+		}
+		if o.err != nil {
+			return o.err
+		}
+		return failed
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// outcome is the result of a round of this node.
+type outcome struct {
+	// published are the partitions that have everything in the bucket that was committed when the
+	// round began.
+	published []kafka.TopicPartition
+	pack      int64 // the time of the last pack
+	err       error
+}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"math/rand/v2"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -11,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"chronik/internal/cluster/metadata"
+	"chronik/internal/remote/backup"
 	"chronik/internal/testing/buckettest"
 )
 
@@ -24,7 +26,9 @@ type regions struct {
 	restores  bool // the second cluster begins after the loss of the first one
 	plain     bool // there are no transactions, whose states would hold back the lag that is shown
 	kills     int
-	quiet     bool // producers stop before the loss, so that everything is in the bucket
+	skew      time.Duration // by which clocks of the first cluster are ahead, at most
+	severed   *severable    // one node of the first cluster loses the bucket before the end; or nil
+	quiet     bool          // producers stop before the loss, so that everything is in the bucket
 }
 
 // RunRegion runs a seed in which a second cluster follows the first one, or is restored from its
@@ -42,8 +46,12 @@ func RunRegion(seed uint64) Report {
 	}
 	q := *p
 	q.nodes = 1 + 2*rng.IntN(2)
+	if seed%5 == 4 { // the bucket is that of an earlier release
+		p.highest = metadata.CutLevel - 1
+	}
 	c := newCluster(p)
-	r := &regions{workload: newWorkload(c), rng: rng, restores: seed%4 == 3, plain: seed%3 == 2, quiet: rng.IntN(2) == 0 || !p.publishes}
+	r := &regions{workload: newWorkload(c), rng: rng, restores: seed%4 == 3, plain: seed%6 == 2, quiet: rng.IntN(4) == 0 || !p.publishes}
+	r.vary()
 	r.second = c.another(&q, 1, clientsMax/2)
 	r.reader = newWorkload(r.second)
 	defer r.reader.cancel()
@@ -56,6 +64,27 @@ func RunRegion(seed uint64) Report {
 	r.running.Wait()
 	return Report{Seed: seed, Failures: append(c.failures(), r.second.failures()...), Acked: int(r.acked.Load()),
 		Kills: r.kills, Took: time.Since(began), Trace: c.trace.bytes()}
+}
+
+// exact reports whether the first cluster writes cuts.
+func (r *regions) exact() bool { return r.plan.publishes && r.plan.highest == 0 }
+
+// vary adds the faults that only a cluster with cuts tolerates.
+func (r *regions) vary() {
+	if !r.exact() {
+		return
+	}
+	if r.rng.IntN(2) == 0 {
+		r.skew = 5 * time.Second
+		for _, n := range r.nodes {
+			n.clock.jump(between(r.rng, 0, r.skew))
+		}
+	}
+	if !r.quiet && r.rng.IntN(2) == 0 {
+		r.severed = &severable{Bucket: r.bucket}
+		r.nodes[r.rng.IntN(len(r.nodes))].bucket = r.severed
+	}
+	r.trace.note("plan: clocks differ by up to %v, a node loses the bucket %v", r.skew, r.severed != nil)
 }
 
 func (r *regions) startTransactions() bool {
@@ -169,6 +198,11 @@ func (r *regions) endure(first, second *nemesis) (shown time.Time) {
 		return time.Now()
 	}
 	time.Sleep(between(r.rng, 0, 5*time.Second))
+	if r.severed != nil {
+		r.trace.note("nemesis: a node loses the bucket")
+		r.severed.severed.Store(true)
+		time.Sleep(between(r.rng, 0, 15*time.Second))
+	}
 	return r.shown(shown)
 }
 
@@ -184,7 +218,7 @@ func (r *regions) shown(before time.Time) time.Time {
 		cancel()
 		if err == nil && status.Applied > 0 {
 			r.trace.note("the second cluster has everything up to %v", time.UnixMilli(status.Applied).Format(time.StampMilli))
-			return time.UnixMilli(status.Applied)
+			return time.UnixMilli(status.Applied).Add(-r.skew)
 		}
 	}
 	return before
@@ -258,6 +292,10 @@ func (r *regions) check(shown time.Time) {
 			r.fail("invariant 12: %s received record %s in the second cluster, where it belongs to no committed transaction after the promotion", by, value)
 		}
 	}
+	if reported := r.reported(); r.plan.publishes && reported.After(shown) {
+		shown = reported
+	}
+	last := map[int]int{} // by writer
 	for _, t := range r.txns.all {
 		n := 0
 		for _, value := range t.values {
@@ -274,6 +312,42 @@ func (r *regions) check(shown time.Time) {
 				t, t.ended.Format(time.StampMilli), shown.Format(time.StampMilli))
 		case t.outcome == aborted && n > 0:
 			r.fail("invariant 12: %v was not committed, but exists after the promotion", t)
+		}
+		if n > 0 {
+			last[t.writer] = t.number
+		}
+	}
+	if r.exact() && !r.plain {
+		r.checkOffsets(last)
+	}
+}
+
+// reported returns the time in the result of the promotion or restore.
+func (r *regions) reported() time.Time {
+	result, _, err := backup.Takeover(context.Background(), r.bucket, r.directory(), r.own())
+	if result == nil {
+		r.fail("there is no result: %v", err)
+		return time.Time{}
+	}
+	r.trace.note("result: %+v", result)
+	if doubts := strings.Contains(strings.Join(result.Notes, " "), "only some"); doubts && r.exact() {
+		r.fail("the result doubts transactions, although the first cluster wrote cuts: %q", result.Notes)
+	}
+	return time.UnixMilli(result.Reported).Add(-r.skew)
+}
+
+// checkOffsets requires that each writer has the offset of its last transaction that exists.
+func (r *regions) checkOffsets(last map[int]int) {
+	client := r.second.client()
+	defer client.Close()
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	defer cancel()
+	for writer := 1; writer <= 3; writer++ {
+		offsets, err := kadm.NewClient(client).FetchOffsets(ctx, txnGroup(writer))
+		at, _ := offsets.Lookup(txnTopic, 0)
+		if number, _ := strconv.Atoi(at.Metadata); number != last[writer] {
+			r.fail("invariant 11: the last transaction of writer %d has number %d, but its offset is that of %d after the promotion (%v)",
+				writer, last[writer], number, err)
 		}
 	}
 }

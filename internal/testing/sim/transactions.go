@@ -6,6 +6,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"slices"
+	"strconv"
 	"sync"
 	"time"
 
@@ -33,6 +34,7 @@ type transactions struct {
 // offset is the transaction's number.
 type transaction struct {
 	writer, number int
+	kind           behaviour
 	values         []string
 	outcome        txnOutcome
 	ended          time.Time // when the commit was acknowledged
@@ -68,13 +70,14 @@ func (w *workload) startTransactions() bool {
 func (w *workload) transact(id int, rng *rand.Rand) {
 	writer := id - 100
 	process, name := w.clientMachine()
+	kind := w.draw(id, newEpochs, oneEpoch)
 	for number := 0; w.ctx.Err() == nil; {
-		client := w.clientOn(process, name, kgo.TransactionalID(fmt.Sprint("writer-", min(writer, 2))), kgo.TransactionTimeout(4*time.Second),
+		client := w.clientOn(process, name, transactional(kind), kgo.TransactionalID(fmt.Sprint("writer-", min(writer, 2))), kgo.TransactionTimeout(4*time.Second),
 			kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0), kgo.RecordDeliveryTimeout(10*time.Second))
 		stop := context.AfterFunc(w.lost, client.Close)
 		for ok := true; ok && w.ctx.Err() == nil; {
 			number++
-			ok = w.transaction(client, writer, number, rng)
+			ok = w.transaction(client, &transaction{writer: writer, number: number, kind: kind}, rng)
 			w.sleep(between(rng, time.Millisecond, 80*time.Millisecond))
 		}
 		stop()
@@ -84,11 +87,10 @@ func (w *workload) transact(id int, rng *rand.Rand) {
 }
 
 // transaction writes and ends one transaction. It returns false if the client cannot be used again.
-func (w *workload) transaction(client *kgo.Client, writer, number int, rng *rand.Rand) bool {
-	t := &transaction{writer: writer, number: number}
+func (w *workload) transaction(client *kgo.Client, t *transaction, rng *rand.Rand) bool {
 	var records []*kgo.Record
 	for i := range 1 + rng.IntN(6) {
-		t.values = append(t.values, fmt.Sprintf("w%d-%d-%d", writer, number, i))
+		t.values = append(t.values, fmt.Sprintf("w%d-%d-%d", t.writer, t.number, i))
 		records = append(records, &kgo.Record{Topic: txnTopic, Partition: rng.Int32N(txnPartitions), Value: []byte(t.values[i])})
 	}
 	w.txns.mu.Lock()
@@ -102,7 +104,7 @@ func (w *workload) transaction(client *kgo.Client, writer, number int, rng *rand
 	}
 	err := client.ProduceSync(ctx, records...).FirstErr()
 	if err == nil {
-		err = w.commitInTransaction(ctx, client, writer, number)
+		err = w.commitInTransaction(ctx, client, t)
 	}
 	if err != nil || rng.IntN(4) == 0 {
 		w.trace.note("%v aborts: %v", t, err)
@@ -121,16 +123,27 @@ func (w *workload) transaction(client *kgo.Client, writer, number int, rng *rand
 func txnGroup(writer int) string { return fmt.Sprint("group-of-writer-", writer) }
 
 // commitInTransaction commits the transaction's number as the offset of the writer's group.
-func (w *workload) commitInTransaction(ctx context.Context, client *kgo.Client, writer, number int) error {
+func (w *workload) commitInTransaction(ctx context.Context, client *kgo.Client, t *transaction) error {
 	id, epoch, err := client.ProducerID(ctx)
 	if err != nil {
 		return err
 	}
 	req := kmsg.NewPtrTxnOffsetCommitRequest()
-	req.TransactionalID, req.Group, req.ProducerID, req.ProducerEpoch = fmt.Sprint("writer-", min(writer, 2)), txnGroup(writer), id, epoch
+	req.TransactionalID, req.Group, req.ProducerID, req.ProducerEpoch = fmt.Sprint("writer-", min(t.writer, 2)), txnGroup(t.writer), id, epoch
+	if t.kind == oneEpoch {
+		add := kmsg.NewPtrAddOffsetsToTxnRequest()
+		add.TransactionalID, add.Group, add.ProducerID, add.ProducerEpoch = req.TransactionalID, req.Group, id, epoch
+		added, err := add.RequestWith(ctx, client)
+		if err != nil {
+			return err
+		}
+		if err := kerr.ErrorForCode(added.ErrorCode); err != nil {
+			return err
+		}
+	}
 	req.Generation = -1
 	p := kmsg.NewTxnOffsetCommitRequestTopicPartition()
-	p.Offset = int64(number)
+	p.Offset, p.Metadata = int64(t.number), new(strconv.Itoa(t.number)) // a restore may lower the offset
 	topic := kmsg.NewTxnOffsetCommitRequestTopic()
 	topic.Topic, topic.TopicID = txnTopic, w.txns.topic
 	topic.Partitions = append(topic.Partitions, p)

@@ -37,6 +37,7 @@ type cluster struct {
 
 	background sync.WaitGroup // goroutines started by later
 	over       atomic.Bool    // the run has ended
+	behaviours sync.Map       // that have occurred
 	clients    atomic.Int32   // number of the last client machine
 	mu         struct {
 		sync.Mutex

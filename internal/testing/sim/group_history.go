@@ -95,6 +95,9 @@ func (h *groupHistory) answered(a *attempt, code int16, began time.Time) {
 	switch {
 	case code == 0:
 		a.outcome = ackedOutcome
+		if h.kind != migratingGroup {
+			h.cluster.occurred([]behaviour{classicGroup: classicCommit, consumerGroup: consumerCommit}[h.kind])
+		}
 		h.mu.events = append(h.mu.events, offsetEvent{begin: began, end: time.Now(), partition: a.partition, attempt: a.number})
 	case slices.Contains(refusals, code):
 		a.outcome = refusedOutcome

@@ -96,8 +96,9 @@ func (m *migration) writeOnce(producers []*repeater) {
 func (m *migration) purge(_ int, rng *rand.Rand) {
 	w := m.source
 	process, name := w.clientMachine()
+	kind := w.draw(1, newEpochs, oneEpoch)
 	for number := 0; w.ctx.Err() == nil; w.sleep(500 * time.Millisecond) {
-		client := w.clientOn(process, name, kgo.TransactionalID("purger"), kgo.TransactionTimeout(4*time.Second),
+		client := w.clientOn(process, name, kind.versions(), kgo.TransactionalID("purger"), kgo.TransactionTimeout(4*time.Second),
 			kgo.ProducerLinger(0), kgo.RecordDeliveryTimeout(10*time.Second))
 		stop := context.AfterFunc(w.lost, client.Close)
 		for err := error(nil); err == nil && w.ctx.Err() == nil; {
@@ -114,8 +115,10 @@ func (m *migration) purge(_ int, rng *rand.Rand) {
 				}
 				w.sleep(between(rng, time.Millisecond, 150*time.Millisecond))
 			}
-			if err == nil {
-				err = client.EndTransaction(ctx, kgo.TransactionEndTry(rng.IntN(3) > 0))
+			if commit := rng.IntN(3) > 0; err == nil {
+				if err = client.EndTransaction(ctx, kgo.TransactionEndTry(commit)); err == nil && commit {
+					w.occurred(kind)
+				}
 			}
 			cancel()
 		}

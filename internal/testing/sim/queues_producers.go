@@ -65,12 +65,13 @@ func (q *queues) enqueue(_ int, rng *rand.Rand) {
 // enqueueInTransactions aborts a third of its transactions.
 func (q *queues) enqueueInTransactions(_ int, rng *rand.Rand) {
 	process, name := q.clientMachine()
+	kind := q.draw(1, newEpochs, oneEpoch)
 	for q.ctx.Err() == nil {
-		client := q.clientOn(process, name, kgo.TransactionalID("writer"), kgo.TransactionTimeout(4*time.Second),
+		client := q.clientOn(process, name, kind.versions(), kgo.TransactionalID("writer"), kgo.TransactionTimeout(4*time.Second),
 			kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.RecordDeliveryTimeout(10*time.Second))
 		stop := context.AfterFunc(q.lost, client.Close)
 		for err := error(nil); err == nil && q.ctx.Err() == nil; {
-			if err = q.enqueueTransaction(client, rng); err != nil {
+			if err = q.enqueueTransaction(client, kind, rng); err != nil {
 				q.trace.note("transaction: %v", err)
 			}
 			q.sleep(between(rng, 10*time.Millisecond, 700*time.Millisecond))
@@ -80,7 +81,7 @@ func (q *queues) enqueueInTransactions(_ int, rng *rand.Rand) {
 	}
 }
 
-func (q *queues) enqueueTransaction(client *kgo.Client, rng *rand.Rand) error {
+func (q *queues) enqueueTransaction(client *kgo.Client, kind behaviour, rng *rand.Rand) error {
 	ctx, cancel := context.WithTimeout(q.lost, 20*time.Second)
 	defer cancel()
 	if err := client.BeginTransaction(); err != nil {
@@ -98,6 +99,9 @@ func (q *queues) enqueueTransaction(client *kgo.Client, rng *rand.Rand) error {
 	}
 	if err := client.EndTransaction(ctx, end); err != nil {
 		return err
+	}
+	if end == kgo.TryCommit {
+		q.occurred(kind)
 	}
 	for _, g := range q.groups {
 		g.note(event)

@@ -59,7 +59,7 @@ func (c *cluster) phases(w *workload, m *nemesis) {
 	c.background.Go(func() { images.watch(done) })
 	defer close(done)
 	w.start()
-	if !w.startTransactions() {
+	if !w.startTransactions() || !w.startLoose() {
 		w.cancel()
 		return
 	}
@@ -98,6 +98,7 @@ func (c *cluster) phases(w *workload, m *nemesis) {
 	w.checkMetadata()
 	w.checkCompacted()
 	w.checkTransactions()
+	w.checkLoose()
 	w.checkTables()
 	time.Sleep(time.Second) // for the deletion of replicas that moved away
 	if len(c.failures()) > 0 || !c.converge("at the end") {
@@ -161,8 +162,8 @@ func (c *cluster) createTopic(name string, partitions int, configs map[string]*s
 	return resp.ID, err == nil
 }
 
-func (w *workload) producerClient() *kgo.Client {
-	return w.client(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0), kgo.UnknownTopicRetries(100))
+func (w *workload) producerClient(more ...kgo.Opt) *kgo.Client {
+	return w.client(append(more, kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0), kgo.UnknownTopicRetries(100))...)
 }
 
 func produceOne(ctx context.Context, client *kgo.Client, p partition, value string) (int64, error) {

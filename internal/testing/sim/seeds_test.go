@@ -116,7 +116,17 @@ func runSeeds(t *testing.T) {
 		return
 	}
 	t.Parallel()
-	inPairs(t, s.seeds(), func(seed uint64) { s.check(t, seed) })
+	var mu sync.Mutex
+	unseen := Expected(s.test)
+	inPairs(t, s.seeds(), func(seed uint64) {
+		r := s.check(t, seed)
+		mu.Lock()
+		defer mu.Unlock()
+		unseen = unseen.After(r)
+	})
+	if n := len(s.seeds()); n >= ManySeeds && len(unseen) > 0 && !t.Failed() {
+		t.Errorf("in %d seeds, these behaviours of clients never occurred: %q", n, unseen)
+	}
 }
 
 func (s scenario) runHere(t *testing.T) {
@@ -152,7 +162,7 @@ func inPairs(t *testing.T, seeds []uint64, run func(seed uint64)) {
 }
 
 // check fails the test if a seed violates an invariant.
-func (s scenario) check(t *testing.T, seed uint64) {
+func (s scenario) check(t *testing.T, seed uint64) Report {
 	r := s.first(t, seed)
 	t.Logf("%s %s", s.test, r)
 	for _, f := range r.Failures {
@@ -161,6 +171,7 @@ func (s scenario) check(t *testing.T, seed uint64) {
 	if len(r.Failures) > 0 {
 		t.Errorf("replay: %s", replayCommand(s.test, seed))
 	}
+	return r.Report
 }
 
 func replayCommand(test string, seed uint64) string {

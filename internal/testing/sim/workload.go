@@ -33,6 +33,7 @@ type workload struct {
 	acked   atomic.Int64
 	kv      compacted
 	txns    transactions
+	loose   loose
 
 	// Each of these fields is written by one client, and read after the clients have ended.
 	configAcked int
@@ -83,7 +84,8 @@ func (w *workload) stop(limit time.Duration) {
 // produce sends records with acks=all, one or a few at a time, and records the results. Producers
 // are idempotent: each record is stored at most once, in order.
 func (w *workload) produce(id int, rng *rand.Rand) {
-	client := w.producerClient()
+	kind := w.draw(id, newProducer, oldProducer)
+	client := w.producerClient(kind.versions())
 	defer client.Close()
 	for number := 0; w.ctx.Err() == nil; {
 		p := partition{topic, rng.Int32N(int32(w.plan.partitions))}
@@ -104,6 +106,7 @@ func (w *workload) produce(id int, rng *rand.Rand) {
 			// Results arrive in order of completion.
 			w.history.acked(p, all[slices.Index(batch, r.Record)], r.Record.Offset)
 			w.acked.Add(1)
+			w.occurred(kind)
 		}
 		w.sleep(between(rng, time.Millisecond, 60*time.Millisecond))
 	}
@@ -124,7 +127,10 @@ func (w *workload) sleep(d time.Duration) { clock.Sleep(w.ctx, clock.System{}, d
 func (w *workload) consume(id int, rng *rand.Rand) {
 	for w.ctx.Err() == nil {
 		ctx, cancel := context.WithTimeout(w.ctx, between(rng, 5*time.Second, 30*time.Second))
-		w.reader(fmt.Sprintf("consumer %d", id), rng.IntN(2) == 0, rng).run(ctx)
+		kind := w.draw(id, newConsumer, oldConsumer)
+		r := w.reader(fmt.Sprintf("consumer %d", id), rng.IntN(2) == 0, rng, kind.versions())
+		r.seen = func(partition, *kgo.Record) { w.occurred(kind) }
+		r.run(ctx)
 		cancel()
 	}
 }
@@ -141,7 +147,7 @@ type reader struct {
 	seen      func(p partition, r *kgo.Record) // may be nil
 }
 
-func (w *workload) reader(name string, byRack bool, rng *rand.Rand) *reader {
+func (w *workload) reader(name string, byRack bool, rng *rand.Rand, more ...kgo.Opt) *reader {
 	r := &reader{workload: w, name: name, next: map[partition]int64{}}
 	opts := []kgo.Opt{
 		fromStart(topic, w.plan.partitions), kgo.ConsumeResetOffset(kgo.NoResetOffset()),
@@ -151,7 +157,7 @@ func (w *workload) reader(name string, byRack bool, rng *rand.Rand) *reader {
 		opts = append(opts, kgo.Rack(fmt.Sprintf("rack%d", 1+rng.IntN(w.plan.nodes))))
 		r.name += " by rack"
 	}
-	r.client = w.client(opts...)
+	r.client = w.client(append(opts, more...)...)
 	return r
 }
 

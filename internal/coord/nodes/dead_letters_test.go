@@ -78,7 +78,7 @@ func (n letterNode) written(count int) (all []string) {
 }
 
 func TestDeadLettersWithoutCopies(t *testing.T) {
-	nodetest.Run(t, func(t *testing.T) {
+	nodetest.RunWithBothProducers(t, func(t *testing.T) {
 		n, ctx := newLetterNode(t), testkit.Context(t, time.Minute)
 		must := func(err error) {
 			t.Helper()

@@ -37,7 +37,7 @@ func awaitGroup(c *nodetest.Cluster, name, what string, want func(*api.GroupView
 // Markers and aborted records are not lag, and open transactions are named, on whichever nodes the
 // partitions and the coordinators are.
 func TestGroupOfTransactions(t *testing.T) {
-	nodetest.Run(t, func(t *testing.T) {
+	nodetest.RunWithBothProducers(t, func(t *testing.T) {
 		c := nodetest.NewCluster(t, 3)
 		client := c.Client(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.TransactionalID("old-pod"), kgo.TransactionTimeout(10*time.Minute))
 		adm, ctx := kadm.NewClient(client), testkit.Context(t, time.Minute)
@@ -93,6 +93,7 @@ func TestGroupOfTransactions(t *testing.T) {
 		commit := kmsg.NewPtrTxnOffsetCommitRequest()
 		commit.TransactionalID, commit.Group, commit.ProducerID, commit.ProducerEpoch = "old-pod", "done", id, epoch
 		commit.Topics = []kmsg.TxnOffsetCommitRequestTopic{{Topic: "jobs", TopicID: img.Topic("jobs").ID, Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Partition: 1, Offset: 6}}}}
+		nodetest.AddOffsets(t, client, commit)
 		_, err = commit.RequestWith(ctx, client)
 		must(err)
 		awaitGroup(c, "done", "the open transaction is named", func(g *api.GroupView) bool {

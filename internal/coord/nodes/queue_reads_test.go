@@ -81,7 +81,7 @@ func TestQueueReadsTieredRecords(t *testing.T) {
 }
 
 func TestQueueReadsCommittedRecordsInOrder(t *testing.T) {
-	nodetest.Run(t, func(t *testing.T) {
+	nodetest.RunWithBothProducers(t, func(t *testing.T) {
 		n := nodetest.Start(t)
 		ctx := testkit.Context(t, time.Minute)
 		c := n.Client(t, kgo.TransactionalID("writer"), kgo.ProducerBatchCompression(kgo.ZstdCompression()))

@@ -143,7 +143,7 @@ func newSession(client clients, id string) (*kgo.GroupTransactSession, error) {
 // TestOrderOfAbortedTransactions checks that Fetch returns aborted transactions sorted by first
 // offset, as clients expect, and not by their end.
 func TestOrderOfAbortedTransactions(t *testing.T) {
-	nodetest.Run(t, func(t *testing.T) {
+	nodetest.RunWithBothProducers(t, func(t *testing.T) {
 		n := nodetest.Start(t)
 		ctx := testkit.Context(t, time.Minute)
 		admin := n.Client(t)

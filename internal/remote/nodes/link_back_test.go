@@ -34,7 +34,7 @@ const (
 )
 
 func TestBack(t *testing.T) {
-	nodetest.Run(t, func(t *testing.T) {
+	nodetest.RunWithBothProducers(t, func(t *testing.T) {
 		l := linkedTo(t, openSource...)
 		nodetest.CreateTopic(t, l.admin, "orders", 1)
 		l.write(l.there, "orders", 0, 3)
@@ -138,7 +138,7 @@ func (l *linked) wantOffsetsThere(want map[string]int64) {
 
 // The operator has no right on groups here.
 func TestBackReturnsOnlyOwnOffsetsOfSelectedGroups(t *testing.T) {
-	nodetest.Run(t, func(t *testing.T) {
+	nodetest.RunWithBothProducers(t, func(t *testing.T) {
 		l := linkedPair(t, startLinkNode(t), startLinkNode(t, "acl=true", "super.users=User:ANONYMOUS", "allow.everyone.if.no.acl.found=true"))
 		l.changeRules(l.target, []acl.Rule{linkRule(acl.Deny, "alice", acl.All, acl.Group, "etl")}, nil)
 		nodetest.CreateTopic(t, l.admin, "orders", 1)

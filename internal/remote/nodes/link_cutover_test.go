@@ -130,7 +130,7 @@ const (
 )
 
 func TestCutover(t *testing.T) {
-	nodetest.Run(t, func(t *testing.T) {
+	nodetest.RunWithBothProducers(t, func(t *testing.T) {
 		l := linkedTo(t, openSource...)
 		nodetest.CreateTopic(t, l.admin, "orders", 2)
 		nodetest.CreateTopic(t, l.admin, "payments", 1)
@@ -297,7 +297,7 @@ func TestCutoverCopiesGroupsAndNamesOlderRecords(t *testing.T) {
 }
 
 func TestCutoverByForce(t *testing.T) {
-	nodetest.Run(t, func(t *testing.T) {
+	nodetest.RunWithBothProducers(t, func(t *testing.T) {
 		l := linkedTo(t)
 		nodetest.CreateTopic(t, l.admin, "orders", 1)
 		l.write(l.there, "orders", 0, 1)
@@ -336,7 +336,7 @@ func (l *linked) committed(n *nodetest.Node, topic string, count int) (all []*kg
 }
 
 func TestVerifyFindsADifference(t *testing.T) {
-	nodetest.Run(t, func(t *testing.T) {
+	nodetest.RunWithBothProducers(t, func(t *testing.T) {
 		l := linkedTo(t)
 		nodetest.CreateTopic(t, l.admin, "orders", 1)
 		l.write(l.there, "orders", 0, 10)

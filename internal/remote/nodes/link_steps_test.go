@@ -23,7 +23,7 @@ func continued(p api.LinkProgress) string {
 }
 
 func TestCancellationEndsARunningCommand(t *testing.T) {
-	nodetest.Run(t, func(t *testing.T) {
+	nodetest.RunWithBothProducers(t, func(t *testing.T) {
 		l := linkedTo(t, openSource...)
 		nodetest.CreateTopic(t, l.admin, "orders", 1)
 		end := l.transact(l.source, "a", 1, "orders")
@@ -154,7 +154,7 @@ func TestVerifySaysWhatIsNotCopied(t *testing.T) {
 }
 
 func TestBackWaitsForOffsetsInATransaction(t *testing.T) {
-	nodetest.Run(t, func(t *testing.T) {
+	nodetest.RunWithBothProducers(t, func(t *testing.T) {
 		l := linkedTo(t)
 		nodetest.CreateTopic(t, l.admin, "orders", 1)
 		l.cutOver(3, "")
@@ -169,6 +169,7 @@ func TestBackWaitsForOffsetsInATransaction(t *testing.T) {
 			Topic: "orders", TopicID: l.target.Image().Topic("orders").ID, Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Offset: 2}},
 		}}
 		testkit.Eventually(t, "the commit", func() bool {
+			nodetest.AddOffsets(t, client, commit)
 			resp, err := commit.RequestWith(l.ctx, client)
 			return err == nil && resp.Topics[0].Partitions[0].ErrorCode == 0
 		})

@@ -44,7 +44,7 @@ func (l *linked) awaitSourceEnd(topic string, end int64) {
 
 // One transaction ends among the deleted records, and another one goes on after them.
 func TestLinkSkipsWhatKafkaStreamsHasDeleted(t *testing.T) {
-	nodetest.Run(t, func(t *testing.T) {
+	nodetest.RunWithBothProducers(t, func(t *testing.T) {
 		const topic = "app-words-repartition"
 		l := linkedTo(t)
 		nodetest.CreateTopic(t, l.admin, topic, 1)
@@ -74,7 +74,7 @@ func TestLinkSkipsWhatKafkaStreamsHasDeleted(t *testing.T) {
 }
 
 func TestLinkDoesNotGuessWhichTransactionHasEnded(t *testing.T) {
-	nodetest.Run(t, func(t *testing.T) {
+	nodetest.RunWithBothProducers(t, func(t *testing.T) {
 		const topic = "app-words-repartition"
 		l := linkedTo(t)
 		nodetest.CreateTopic(t, l.admin, topic, 1)
@@ -120,7 +120,7 @@ func TestLinkBeginsWhereTheSourceDoesAtTheFirstFetch(t *testing.T) {
 // The source may have removed an ABORT marker, after which the producer's next COMMIT would apply
 // to the aborted records here.
 func TestLinkAcceptsNoCompactionWithAnOpenTransaction(t *testing.T) {
-	nodetest.Run(t, func(t *testing.T) {
+	nodetest.RunWithBothProducers(t, func(t *testing.T) {
 		for _, open := range []bool{false, true} {
 			f := newFaked(t, startLinkNode(t))
 			f.create(api.NewLink{TopicConfig: map[string]string{"cleanup.policy": "compact", "delete.retention.ms": "0"}})
@@ -283,7 +283,7 @@ func TestRecopyNamesTheOffsetsThatItLoses(t *testing.T) {
 }
 
 func TestDeletionsDoNotForgetTheFence(t *testing.T) {
-	nodetest.Run(t, func(t *testing.T) {
+	nodetest.RunWithBothProducers(t, func(t *testing.T) {
 		l := linkedTo(t, openSource...)
 		nodetest.CreateTopic(t, l.admin, "orders", 1)
 		l.transact(l.source, "t", 1, "orders")

@@ -200,7 +200,7 @@ func produceAs(t *testing.T, n *nodetest.Node, topic string, id kafka.ProducerID
 }
 
 func TestLinkCopiesTopics(t *testing.T) {
-	nodetest.Run(t, func(t *testing.T) {
+	nodetest.RunWithBothProducers(t, func(t *testing.T) {
 		l := newLinked(t, startLinkNode(t))
 		if _, err := l.admin.CreateTopic(l.ctx, 1, 1, map[string]*string{"retention.ms": new("123456789")}, "orders"); err != nil {
 			t.Fatal(err)
@@ -243,7 +243,7 @@ func TestLinkCopiesTopics(t *testing.T) {
 }
 
 func TestLinkedTopicsRefuseChanges(t *testing.T) {
-	nodetest.Run(t, func(t *testing.T) {
+	nodetest.RunWithBothProducers(t, func(t *testing.T) {
 		l := newLinked(t, startLinkNode(t))
 		nodetest.CreateTopic(t, l.admin, "orders", 1)
 		nodetest.CreateTopic(t, l.admin, "own", 1)

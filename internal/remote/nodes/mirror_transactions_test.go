@@ -134,7 +134,7 @@ func offsetsOf(l kadm.ListedOffsets) string {
 // The last pack has a transaction without its marker, which is only in the tier. The cluster that
 // replaces the other one continues at the end of the tier, and does not abort the transaction.
 func TestPromotionContinuesAfterTier(t *testing.T) {
-	nodetest.Run(t, func(t *testing.T) {
+	nodetest.RunWithBothProducers(t, func(t *testing.T) {
 		r := newRegions(t)
 		r.create("orders", tiered())
 		at := kafka.TopicPartition{Topic: r.a.Image().Topic("orders").ID}

@@ -296,7 +296,7 @@ func TestRestoreAfterRestore(t *testing.T) {
 // Packs that are used a second time leave the same transactions committed, and the result names
 // those that are aborted although they were committed.
 func TestInheritedTransactions(t *testing.T) {
-	nodetest.Run(t, func(t *testing.T) {
+	nodetest.RunWithBothProducers(t, func(t *testing.T) {
 		d := newDoomed(t, "region.publish.interval.ms=1000")
 		nodetest.CreateTiered(t, d.client, "orders", 1)
 		writer := d.Node.Client(t, kgo.TransactionalID("writer"))

@@ -18,7 +18,7 @@ import (
 // TestForkAtTime: for a fork, a transaction that was open at its time never ended. Whoever reads
 // committed records does not see it, also after the commit in the source.
 func TestForkAtTime(t *testing.T) {
-	nodetest.Run(t, func(t *testing.T) {
+	nodetest.RunWithBothProducers(t, func(t *testing.T) {
 		disk := vfstest.NewFault(vfstest.NewMem(0), clock.System{})
 		if err := disk.MkdirAll("/bucket"); err != nil {
 			t.Fatal(err)

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/kversion"
 
 	"chronik/internal/base/record"
 )
@@ -15,6 +17,13 @@ import (
 // NewClient returns a client on the test's machine. The end of the test closes it.
 func NewClient(t *testing.T, opts ...kgo.Opt) *kgo.Client {
 	t.Helper()
+	if machineOf(t).oneEpoch {
+		versions := kversion.Stable()
+		for key, highest := range map[kmsg.Key]int16{kmsg.Produce: 10, kmsg.AddPartitionsToTxn: 0, kmsg.EndTxn: 1, kmsg.TxnOffsetCommit: 3} {
+			versions.SetMaxKeyVersion(key.Int16(), highest)
+		}
+		opts = append([]kgo.Opt{kgo.MaxVersions(versions)}, opts...)
+	}
 	client, err := kgo.NewClient(append([]kgo.Opt{kgo.Dialer(Dial(t)), kgo.WithDecompressor(&decompressor{usual: kgo.DefaultDecompressor()})}, opts...)...)
 	if err != nil {
 		t.Fatal(err)
@@ -77,4 +86,18 @@ func (d *decompressor) Decompress(src []byte, codec kgo.CompressionCodecType) ([
 		return d.codecs.Decompress(nil, record.Zstd, src, record.DefaultMaxUncompressed)
 	}
 	return d.usual.Decompress(src, codec)
+}
+
+// AddOffsets does what a producer does before TxnOffsetCommit: one that keeps its epoch adds the
+// group to its transaction.
+func AddOffsets(t *testing.T, client *kgo.Client, commit *kmsg.TxnOffsetCommitRequest) {
+	t.Helper()
+	if !machineOf(t).oneEpoch {
+		return
+	}
+	add := kmsg.NewPtrAddOffsetsToTxnRequest()
+	add.TransactionalID, add.Group, add.ProducerID, add.ProducerEpoch = commit.TransactionalID, commit.Group, commit.ProducerID, commit.ProducerEpoch
+	if resp, err := add.RequestWith(t.Context(), client); err != nil || resp.ErrorCode != 0 {
+		t.Fatalf("AddOffsetsToTxn: %+v, %v", resp, err)
+	}
 }

@@ -42,9 +42,10 @@ func (m finalizing) Run() int {
 
 // machine is what the nodes and the clients of a test share.
 type machine struct {
-	network *simnet.Process // nil for the operating system's network and files
-	disk    vfs.FS
-	names   atomic.Int32 // ports and directories given out
+	network  *simnet.Process // nil for the operating system's network and files
+	disk     vfs.FS
+	names    atomic.Int32 // ports and directories given out
+	oneEpoch bool         // see RunWithBothProducers
 }
 
 // machines has the machine of each running test.
@@ -71,6 +72,18 @@ var epoch = time.Date(2026, time.January, 1, 0, 0, 0, 0, time.UTC)
 func Run(t *testing.T, test func(*testing.T)) {
 	t.Parallel()
 	RunAlone(t, test)
+}
+
+// RunWithBothProducers is Run for a test with transactions. It runs the test twice: with producers
+// that get a new epoch for each transaction (KIP-890), and with producers that keep their epoch, as
+// librdkafka and older clients do.
+func RunWithBothProducers(t *testing.T, test func(*testing.T)) {
+	t.Parallel()
+	Sub(t, "new epochs", test)
+	Sub(t, "one epoch", func(t *testing.T) {
+		machineOf(t).oneEpoch = true
+		test(t)
+	})
 }
 
 // RunAlone is Run for a test that cannot be parallel, because it changes the environment.

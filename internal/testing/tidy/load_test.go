@@ -219,7 +219,7 @@ func (p *testPackage) callee(e ast.Expr) string {
 	return ""
 }
 
-var startsBubble = regexp.MustCompile(`^(synctest\.Test|rapid\.SyncTest|nodetest\.(Run|RunAlone|Sub)|\w+\.Bubble)$`)
+var startsBubble = regexp.MustCompile(`^(synctest\.Test|rapid\.SyncTest|nodetest\.(Run|RunAlone|RunWithBothProducers|Sub)|\w+\.Bubble)$`)
 
 // findBubbles marks the functions that call synctest.Test, directly or through others.
 func (p *testPackage) findBubbles() {

@@ -42,8 +42,11 @@ func TestCutoverSurvivesCrashes(t *testing.T) {
 			first, ended := l.target, make(chan struct{})
 			go func() {
 				defer close(ended)
-				for id := first.Image().Topic("orders").ID; l.ctx.Err() == nil; time.Sleep(time.Millisecond) {
+				for id := first.Image().Topic("orders").ID; l.ctx.Err() == nil; time.Sleep(50 * time.Microsecond) { // less than a round trip
 					if now := first.Image().LinkedTopic(id).State; now == state || now == metadata.LinkOpen {
+						if now != state {
+							t.Errorf("the cutover has passed the state %s unseen", state)
+						}
 						break
 					}
 				}

@@ -278,10 +278,18 @@ func (n *fakeNode) groupLocked() {
 		marks = append(marks, mark{p, p.end, p.cuts})
 		p.mu.Unlock()
 	}
+	// Not time.After(0): the race detector of Go 1.26 crashes if two goroutines of a bubble receive
+	// from expired timers at the same time.
+	if wait > 0 {
+		select {
+		case <-time.After(wait):
+		case <-dead:
+		}
+	}
 	select {
-	case <-time.After(wait):
 	case <-dead:
 		marks = nil // the sync did not finish
+	default:
 	}
 	for _, m := range marks {
 		m.p.mu.Lock()

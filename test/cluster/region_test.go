@@ -12,6 +12,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kversion"
 
 	"chronik/internal/node/api"
 	"chronik/internal/testing/testkit"
@@ -26,6 +27,12 @@ func TestSecondRegion(t *testing.T) {
 	if s3.Chosen() == "" { // a server's credentials are in the environment
 		t.Parallel()
 	}
+	t.Run("new epochs", func(t *testing.T) { secondRegion(t, kversion.Stable()) })
+	t.Run("one epoch", func(t *testing.T) { secondRegion(t, kversion.V3_6_0()) })
+}
+
+// secondRegion runs TestSecondRegion with the API versions of the transactional producer.
+func secondRegion(t *testing.T, versions *kversion.Versions) {
 	const partitions = 3
 	began := time.Now()
 	bucket := s3.Settings(t)
@@ -43,7 +50,7 @@ func TestSecondRegion(t *testing.T) {
 	var pairs atomic.Int64
 	writing, stopWriting := context.WithCancel(ctx)
 	defer stopWriting()
-	go writePairs(t, writing, a.Bootstrap(), &pairs)
+	go writePairs(t, writing, a.Bootstrap(), versions, &pairs)
 	region := func(args ...string) (string, error) {
 		out, err := exec.CommandContext(ctx, node.Binary(t), append(append([]string{"region"}, args...), "-b", b.Bootstrap()[0])...).CombinedOutput()
 		return string(out), err
@@ -138,8 +145,8 @@ func TestSecondRegion(t *testing.T) {
 }
 
 // writePairs writes the same value to two partitions in each transaction until ctx ends.
-func writePairs(t *testing.T, ctx context.Context, addrs []string, written *atomic.Int64) {
-	c, err := kgo.NewClient(kgo.SeedBrokers(addrs...), kgo.TransactionalID("pairs"), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+func writePairs(t *testing.T, ctx context.Context, addrs []string, versions *kversion.Versions, written *atomic.Int64) {
+	c, err := kgo.NewClient(kgo.SeedBrokers(addrs...), kgo.MaxVersions(versions), kgo.TransactionalID("pairs"), kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	if err != nil {
 		t.Error(err)
 		return
@@ -161,18 +168,16 @@ func writePairs(t *testing.T, ctx context.Context, addrs []string, written *atom
 	}
 }
 
-// checkPairs checks that committed transactions are in both partitions, in order. At the end, one
-// partition may have some that the other one never got, because its leader published later. But
-// none is aborted in one partition and committed in the other.
+// checkPairs checks that committed transactions are in both partitions, in order.
 func checkPairs(t *testing.T, ctx context.Context, addrs []string) {
 	t.Helper()
-	read := func(p int32, level kgo.IsolationLevel) (values []string) {
+	read := func(p int32) (values []string) {
 		ends, err := kadm.NewClient(client(t, addrs)).ListEndOffsets(ctx, "pairs")
 		if err != nil {
 			t.Fatal(err)
 		}
 		o, _ := ends.Lookup("pairs", p)
-		c := client(t, addrs, kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{"pairs": {p: kgo.NewOffset().AtStart()}}), kgo.FetchIsolationLevel(level), kgo.KeepControlRecords())
+		c := client(t, addrs, kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{"pairs": {p: kgo.NewOffset().AtStart()}}), kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.KeepControlRecords())
 		for next := int64(0); next < o.Offset; {
 			c.PollFetches(ctx).EachRecord(func(r *kgo.Record) {
 				if next = r.Offset + 1; !r.Attrs.IsControl() {
@@ -185,19 +190,7 @@ func checkPairs(t *testing.T, ctx context.Context, addrs []string) {
 		}
 		return values
 	}
-	more, fewer := int32(0), int32(1)
-	committed := [][]string{read(0, kgo.ReadCommitted()), read(1, kgo.ReadCommitted())}
-	if len(committed[0]) < len(committed[1]) {
-		more, fewer = fewer, more
-	}
-	n := len(committed[fewer])
-	if n < 8 || !slices.Equal(committed[more][:n], committed[fewer]) {
-		t.Errorf("committed transactions differ:\n%v\n%v", committed[0], committed[1])
-	}
-	written := read(fewer, kgo.ReadUncommitted())
-	for _, value := range committed[more][n:] {
-		if slices.Contains(written, value) {
-			t.Errorf("transaction %s is committed in partition %d and aborted in partition %d", value, more, fewer)
-		}
+	if first, second := read(0), read(1); len(first) < 8 || !slices.Equal(first, second) {
+		t.Errorf("committed transactions differ:\n%v\n%v", first, second)
 	}
 }

@@ -8,58 +8,62 @@ import (
 	"testing"
 
 	"github.com/spf13/cobra"
+
+	"chronik/internal/testing/clitest"
 )
 
 func TestUsage(t *testing.T) {
-	bad := filepath.Join(t.TempDir(), "bad.toml")
-	if err := os.WriteFile(bad, []byte("\nnum.partition = 3\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	for _, tc := range []struct {
-		args []string
-		code int
-		want string // part of both outputs
-	}{
-		{[]string{"version"}, 0, "chronik " + Version},
-		{[]string{"version", "--json"}, 0, `"version": "` + Version + `"`},
-		{[]string{}, 0, "Exit codes"},
-		{[]string{"start", "--help"}, 0, "--advertise"},
-		{[]string{"help", "configuration"}, 0, "auto.create.topics.enable"},
-		{[]string{"completion", "bash"}, 0, "__start_chronik"},
-		{[]string{"completion", "tcsh"}, 2, "tcsh"},
-		{[]string{"frob"}, 2, `unknown command "frob"`},
-		{[]string{"topic", "frob"}, 2, `unknown command "frob" for "chronik topic" (see 'chronik topic --help')`},
-		{[]string{"topics", "list"}, 2, `unknown command "topics" for "chronik"; did you mean 'chronik topic'?`},
-		{[]string{"topic", "consume", "orders"}, 2, "did you mean 'chronik consume'?"},
-		{[]string{"user", "delete", "alice"}, 2, "did you mean 'chronik user remove'?"},
-		{[]string{"group", "seek", "billing"}, 2, "did you mean 'chronik group reset-offsets'?"},
-		{[]string{"topic", "--create"}, 2, "unknown flag: --create; use 'chronik topic create'"},
-		{[]string{"topic", "create", "orders", "--partition", "3"}, 2, "did you mean --partitions?"},
-		{[]string{"topic", "list", "orders"}, 2, `unexpected argument "orders"; usage: chronik topic list [flags]`},
-		{[]string{"topic", "list", "--bootstrap-server", "a:9092"}, 2, "did you mean --bootstrap?"},
-		{[]string{"consume"}, 2, "requires at least 1 arg(s), only received 0; usage: chronik consume TOPIC... [flags]"},
-		{[]string{"consume", "-t", "orders"}, 2, "the topic is an argument: chronik consume TOPIC..."},
-		{[]string{"consume", "orders", "--from-beginning"}, 2, "unknown flag: --from-beginning; use --from start"},
-		{[]string{"group", "list", "--state", "sleeping"}, 2, "--state sleeping: want empty, stable"},
-		{[]string{"help", "topic", "list"}, 0, "List topics"},
-		{[]string{"help", "topics"}, 2, "did you mean 'chronik topic'?"},
-		{[]string{"completion", "zsh"}, 0, "#compdef chronik"},
-		{[]string{"start", "--no-such-flag"}, 2, "--no-such-flag"},
-		{[]string{"start", "--set", "num.partition=3"}, 2, "did you mean num.partitions?"},
-		{[]string{"start", "--set", "num.partitions=many"}, 2, "--set: num.partitions: \"many\" is not a number"},
-		{[]string{"start", "--config", bad}, 2, bad + ":2: unknown key num.partition"},
-		{[]string{"start", "--config", bad + ".none"}, 2, "--config: open " + bad + ".none"},
-		{[]string{"start", "--kafka", "tls://127.0.0.1:0"}, 2, "needs tls.cert and tls.key"},
-		{[]string{"topic", "list", "--timeout", "0s"}, 2, "--timeout 0s: want at least 1s"},
-		{[]string{"topic", "list", "-b", "PLAINTEXT://127.0.0.1:9092"}, 2, "want HOST:PORT, such as 127.0.0.1:9092"},
-		{[]string{"topic", "list", "-b", ""}, 2, "--bootstrap is empty"},
-		{[]string{"start", "--log-level", "loud"}, 2, "--log-level: log.level: \"loud\" is not one of"},
-	} {
-		code, stdout, stderr := run(t, tc.args...)
-		if code != tc.code || !strings.Contains(stdout+stderr, tc.want) {
-			t.Errorf("chronik %s: exit code %d, want %d with %q:\n%s%s", strings.Join(tc.args, " "), code, tc.code, tc.want, stdout, stderr)
+	clitest.Bubble(t, func(t testing.TB) {
+		bad := filepath.Join(t.TempDir(), "bad.toml")
+		if err := os.WriteFile(bad, []byte("\nnum.partition = 3\n"), 0o600); err != nil {
+			t.Fatal(err)
 		}
-	}
+		for _, tc := range []struct {
+			args []string
+			code int
+			want string // part of both outputs
+		}{
+			{[]string{"version"}, 0, "chronik " + Version},
+			{[]string{"version", "--json"}, 0, `"version": "` + Version + `"`},
+			{[]string{}, 0, "Exit codes"},
+			{[]string{"start", "--help"}, 0, "--advertise"},
+			{[]string{"help", "configuration"}, 0, "auto.create.topics.enable"},
+			{[]string{"completion", "bash"}, 0, "__start_chronik"},
+			{[]string{"completion", "tcsh"}, 2, "tcsh"},
+			{[]string{"frob"}, 2, `unknown command "frob"`},
+			{[]string{"topic", "frob"}, 2, `unknown command "frob" for "chronik topic" (see 'chronik topic --help')`},
+			{[]string{"topics", "list"}, 2, `unknown command "topics" for "chronik"; did you mean 'chronik topic'?`},
+			{[]string{"topic", "consume", "orders"}, 2, "did you mean 'chronik consume'?"},
+			{[]string{"user", "delete", "alice"}, 2, "did you mean 'chronik user remove'?"},
+			{[]string{"group", "seek", "billing"}, 2, "did you mean 'chronik group reset-offsets'?"},
+			{[]string{"topic", "--create"}, 2, "unknown flag: --create; use 'chronik topic create'"},
+			{[]string{"topic", "create", "orders", "--partition", "3"}, 2, "did you mean --partitions?"},
+			{[]string{"topic", "list", "orders"}, 2, `unexpected argument "orders"; usage: chronik topic list [flags]`},
+			{[]string{"topic", "list", "--bootstrap-server", "a:9092"}, 2, "did you mean --bootstrap?"},
+			{[]string{"consume"}, 2, "requires at least 1 arg(s), only received 0; usage: chronik consume TOPIC... [flags]"},
+			{[]string{"consume", "-t", "orders"}, 2, "the topic is an argument: chronik consume TOPIC..."},
+			{[]string{"consume", "orders", "--from-beginning"}, 2, "unknown flag: --from-beginning; use --from start"},
+			{[]string{"group", "list", "--state", "sleeping"}, 2, "--state sleeping: want empty, stable"},
+			{[]string{"help", "topic", "list"}, 0, "List topics"},
+			{[]string{"help", "topics"}, 2, "did you mean 'chronik topic'?"},
+			{[]string{"completion", "zsh"}, 0, "#compdef chronik"},
+			{[]string{"start", "--no-such-flag"}, 2, "--no-such-flag"},
+			{[]string{"start", "--set", "num.partition=3"}, 2, "did you mean num.partitions?"},
+			{[]string{"start", "--set", "num.partitions=many"}, 2, "--set: num.partitions: \"many\" is not a number"},
+			{[]string{"start", "--config", bad}, 2, bad + ":2: unknown key num.partition"},
+			{[]string{"start", "--config", bad + ".none"}, 2, "--config: open " + bad + ".none"},
+			{[]string{"start", "--kafka", "tls://127.0.0.1:0"}, 2, "needs tls.cert and tls.key"},
+			{[]string{"topic", "list", "--timeout", "0s"}, 2, "--timeout 0s: want at least 1s"},
+			{[]string{"topic", "list", "-b", "PLAINTEXT://127.0.0.1:9092"}, 2, "want HOST:PORT, such as 127.0.0.1:9092"},
+			{[]string{"topic", "list", "-b", ""}, 2, "--bootstrap is empty"},
+			{[]string{"start", "--log-level", "loud"}, 2, "--log-level: log.level: \"loud\" is not one of"},
+		} {
+			code, stdout, stderr := run(t, tc.args...)
+			if code != tc.code || !strings.Contains(stdout+stderr, tc.want) {
+				t.Errorf("chronik %s: exit code %d, want %d with %q:\n%s%s", strings.Join(tc.args, " "), code, tc.code, tc.want, stdout, stderr)
+			}
+		}
+	})
 }
 
 // Descriptions of flags fit into 80 columns.

@@ -27,37 +27,41 @@ func TestPasswordBeforeRecords(t *testing.T) {
 }
 
 func TestCommandConfig(t *testing.T) {
-	file := filepath.Join(t.TempDir(), "client.properties")
-	for _, tc := range []struct{ text, want string }{
-		{"security.protocol=TLS", "want one of PLAINTEXT, SSL"}, {"security.protocol=SSL\nssl.keystore.type=JKS", "convert the file to PEM"},
-		{"security.protocol=SASL_SSL\nsasl.jaas.config=secret", "sasl.jaas.config"}, {"security.protocol=SSL\nsasl.jaas.config=secret", ""},
-	} {
-		if err := os.WriteFile(file, []byte(tc.text), 0o600); err != nil {
-			t.Fatal(err)
+	clitest.Bubble(t, func(t testing.TB) {
+		file := filepath.Join(t.TempDir(), "client.properties")
+		for _, tc := range []struct{ text, want string }{
+			{"security.protocol=TLS", "want one of PLAINTEXT, SSL"}, {"security.protocol=SSL\nssl.keystore.type=JKS", "convert the file to PEM"},
+			{"security.protocol=SASL_SSL\nsasl.jaas.config=secret", "sasl.jaas.config"}, {"security.protocol=SSL\nsasl.jaas.config=secret", ""},
+		} {
+			if err := os.WriteFile(file, []byte(tc.text), 0o600); err != nil {
+				t.Fatal(err)
+			}
+			c := AddFlags(&cobra.Command{})
+			c.CommandConfig = file
+			_, err := c.Options(c.flags)
+			if (err == nil) != (tc.want == "") || err != nil && (!strings.Contains(err.Error(), tc.want) || strings.Contains(err.Error(), "secret")) {
+				t.Errorf("%s: %v", tc.text, err)
+			}
 		}
-		c := AddFlags(&cobra.Command{})
-		c.CommandConfig = file
-		_, err := c.Options(c.flags)
-		if (err == nil) != (tc.want == "") || err != nil && (!strings.Contains(err.Error(), tc.want) || strings.Contains(err.Error(), "secret")) {
-			t.Errorf("%s: %v", tc.text, err)
-		}
-	}
+	})
 }
 
 // Settings are read as Windows programs save them: with CR LF, also after a continued line, and in
 // ISO 8859-1.
 func TestCommandConfigOfWindows(t *testing.T) {
-	file := filepath.Join(t.TempDir(), "client.properties")
-	text := "security.protocol=SASL_PLAINTEXT\r\nsasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required \\\r\n" +
-		"    username=\"alice\" \\\r\n    password=\"gr\xfcn\";\r\n"
-	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	c := AddFlags(&cobra.Command{})
-	c.CommandConfig = file
-	if _, err := c.Options(c.flags); err != nil || c.User != "alice" || c.Password != "grün" {
-		t.Errorf("user %q, password %q, %v", c.User, c.Password, err)
-	}
+	clitest.Bubble(t, func(t testing.TB) {
+		file := filepath.Join(t.TempDir(), "client.properties")
+		text := "security.protocol=SASL_PLAINTEXT\r\nsasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required \\\r\n" +
+			"    username=\"alice\" \\\r\n    password=\"gr\xfcn\";\r\n"
+		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		c := AddFlags(&cobra.Command{})
+		c.CommandConfig = file
+		if _, err := c.Options(c.flags); err != nil || c.User != "alice" || c.Password != "grün" {
+			t.Errorf("user %q, password %q, %v", c.User, c.Password, err)
+		}
+	})
 }
 
 // The client that gets tokens from an issuer is in the login module or, since Kafka 4.1, in

@@ -21,7 +21,11 @@ import (
 // (docs/operate/upgrade.md).
 func TestLastReleaseAndBack(t *testing.T) {
 	t.Parallel()
-	last, today := node.Release(t, node.Last), node.Binary(t)
+	node.EachRelease(t, upgradeAndReturn)
+}
+
+func upgradeAndReturn(t *testing.T, last string) {
+	today := node.Binary(t)
 	c := node.NewCluster(t, 3, "log.retention.ms=1000", "log.retention.check.interval.ms=200", "log.cleaner.backoff.ms=100", "checkpoint.bytes=1048576")
 	explain(t, c)
 	for _, m := range c.Members {
@@ -45,10 +49,10 @@ func TestLastReleaseAndBack(t *testing.T) {
 	}
 }
 
-// Share groups write records that the last release cannot read, so they wait for their level.
+// Share groups write records that older releases cannot read, so they wait for their level.
 func TestShareGroupsAfterUpgrade(t *testing.T) {
 	t.Parallel()
-	last, today := node.Release(t, node.Last), node.Binary(t)
+	last, today := node.Release(t, node.BeforeRegistry), node.Binary(t)
 	c := node.NewCluster(t, 3)
 	explain(t, c)
 	for _, m := range c.Members {
@@ -57,7 +61,7 @@ func TestShareGroupsAfterUpgrade(t *testing.T) {
 	c.Start()
 	create(t, c, 3, "jobs")
 	produce(t, client(t, c.Bootstrap()), "jobs", 3, 10)
-	startAtEarliest(t, c, "workers") // the last release stores the key, without an effect
+	startAtEarliest(t, c, "workers") // that release stores the key, without an effect
 	for _, m := range c.Members {
 		if err := m.Stop(); err != nil {
 			t.Fatal(err)

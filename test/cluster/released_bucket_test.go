@@ -16,11 +16,15 @@ import (
 	"chronik/test/node"
 )
 
-// The bucket of the last release opens whole: for the upgraded nodes, before and after the level
+// The bucket of each release opens whole: for the upgraded nodes, before and after the level
 // rises, and for a restore by new nodes.
 func TestReleasedBucket(t *testing.T) {
 	t.Parallel()
-	last, today := node.Release(t, node.Last), node.Binary(t)
+	node.EachRelease(t, openBucketOf)
+}
+
+func openBucketOf(t *testing.T, last string) {
+	today := node.Binary(t)
 	for _, nodes := range []int{1, 3} {
 		t.Run(fmt.Sprint(nodes), func(t *testing.T) {
 			bucket := t.TempDir()

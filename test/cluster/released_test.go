@@ -21,7 +21,7 @@ import (
 // contents.
 func TestReleasedDirectories(t *testing.T) {
 	t.Parallel()
-	for _, commit := range []string{node.Released, node.Last} {
+	for _, commit := range []string{node.Released, node.BeforeRegistry, node.Last} {
 		t.Run(commit, func(t *testing.T) { openDirectoriesOf(t, node.Release(t, commit)) })
 	}
 }

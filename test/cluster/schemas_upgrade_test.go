@@ -90,7 +90,7 @@ func TestUpgradeLeavesAnotherRegistryAlone(t *testing.T) {
 // lastRelease returns a running cluster of the release before this one.
 func lastRelease(t *testing.T) *node.Cluster {
 	t.Helper()
-	last, c := node.Release(t, node.Last), node.NewCluster(t, 3)
+	last, c := node.Release(t, node.BeforeRegistry), node.NewCluster(t, 3)
 	explain(t, c)
 	for _, m := range c.Members {
 		m.Bin = last

@@ -14,8 +14,18 @@ import (
 // compat).
 const Released = "d7faeae"
 
-// Last is the release before this one.
-const Last = "ce8a998d"
+// BeforeRegistry is the release with the levels up to 7: without the schema registry and queues.
+const BeforeRegistry = "ce8a998d"
+
+// Last is the release before this one, with the levels up to 11.
+const Last = "c4a305c2"
+
+// EachRelease runs a subtest with the binary of each release that has levels.
+func EachRelease(t *testing.T, test func(t *testing.T, binary string)) {
+	for _, commit := range []string{BeforeRegistry, Last} {
+		t.Run(commit, func(t *testing.T) { test(t, Release(t, commit)) })
+	}
+}
 
 var building sync.Mutex
 

@@ -73,11 +73,15 @@ lint-scripts:
 	git ls-files -z '*.js' '*.cjs' | NODE_PATH=$(NODE_TOOLS) xargs -0 $(NODE_TOOLS)/.bin/eslint --config tools/js/eslint.config.cjs --max-warnings 0
 	$(NODE_TOOLS)/.bin/tsc --project tools/js
 
+# One processor for each package: in Go 1.26 the timers of a bubble share a context of the detector,
+# which crashes if two threads run timers at once. The detector compares the order of events, so it
+# needs no parallelism.
+RACE = CGO_ENABLED=1 $(GO) test $(TAGS) -race -cpu 1
 # The packages whose code starts goroutines or has locks, but for the simulation of whole clusters,
 # which would take as long as all others. `make race` runs all packages, with all seeds.
 CONCURRENT = $$(grep -rlE --include='*.go' --exclude='*_test.go' '^\s+go |\.Go\(|sync\.(RW)?Mutex|atomic\.' chroniktest internal | xargs -n 1 dirname | sort -u | sed '/\/sim$$/d; s,^,./,')
 race-concurrent:
-	CGO_ENABLED=1 $(GO) test $(TAGS) -race -short -p 3 -skip '^TestS3' -count=$(COUNT) -timeout $(TIMEOUT) $(CONCURRENT)
+	$(RACE) -short -p 3 -skip '^TestS3' -count=$(COUNT) -timeout $(TIMEOUT) $(CONCURRENT)
 
 # make integration, the longest first
 
@@ -168,7 +172,7 @@ fuzz: ## soak: each fuzz target for FUZZTIME (10s)
 	  done; done
 
 race: ## soak: all unit tests with the race detector (needs gcc)
-	CGO_ENABLED=1 $(GO) test $(TAGS) -race -timeout 40m $(UNITS) ./internal/testing/sim
+	$(RACE) -timeout 60m $(UNITS) ./internal/testing/sim
 
 oracle: build ## soak: every supported API version, compared with Apache Kafka
 	$(REQUIRE) java

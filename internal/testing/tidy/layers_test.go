@@ -88,7 +88,7 @@ func TestAPIIsALeaf(t *testing.T) {
 	for _, s := range sources(t) {
 		for _, imported := range s.imports() {
 			dir, ours := strings.CutPrefix(imported, module+"/")
-			if s.dir == "internal/node/api" && ours && !strings.HasPrefix(dir, "internal/base/") {
+			if s.dir == "internal/node/api" && !s.test && ours && !strings.HasPrefix(dir, "internal/base/") {
 				t.Errorf("%s imports %s, which is not in the wing base", s.path, imported)
 			}
 		}

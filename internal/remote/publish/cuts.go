@@ -77,17 +77,23 @@ func (c *cutter) round(ctx context.Context) error {
 	r := c.r
 	began := r.now()
 	id := fmt.Sprint(r.o.Broker, " ", began.UnixNano())
-	err := c.cut(ctx, id, began)
-	end := &step{Name: stepEnd, Round: id}
-	if err != nil {
-		end.Error = err.Error()
-	}
-	c.each(ctx, end, noticeMax)
+	begun := c.each(ctx, &step{Name: stepBegin, Round: id}, noticeMax)
+	err := c.cut(ctx, began)
+	c.eachOwn(ctx, noticeMax, func(node kafka.BrokerID) *step {
+		end := &step{Name: stepEnd, Round: id}
+		if err != nil {
+			end.Error = err.Error()
+		} else if a := begun[node]; a != nil && a.Error != "" {
+			// The node may have begun after others have decided, with segments that the cut lacks.
+			end.Error = fmt.Sprintf("node %d: %s", node, a.Error)
+		}
+		return end
+	})
 	return err
 }
 
-// cut takes the nodes through the first three steps, and writes the cut.
-func (c *cutter) cut(ctx context.Context, id string, began time.Time) error {
+// cut takes the nodes through the second and third step, and writes the cut.
+func (c *cutter) cut(ctx context.Context, began time.Time) error {
 	r := c.r
 	// The number comes first. If it is still free in the end, no cut was written meanwhile, and so
 	// this one has all that the earlier ones have.
@@ -99,7 +105,6 @@ func (c *cutter) cut(ctx context.Context, id string, began time.Time) error {
 		c.last = &backup.Cut{Number: slices.Max(append(numbers, 0))}
 	}
 	next := &backup.Cut{Number: c.last.Number + 1, Began: began.UnixMilli(), Packs: map[kafka.BrokerID]int64{}}
-	c.each(ctx, &step{Name: stepBegin, Round: id}, noticeMax)
 	var err error
 	if next.Decided, err = c.decide(ctx); err != nil {
 		return err
@@ -238,6 +243,11 @@ func (c *cutter) deleteOld(ctx context.Context) error {
 
 // each lets all live nodes take a step, and returns their answers, also those of failures.
 func (c *cutter) each(ctx context.Context, s *step, limit time.Duration) map[kafka.BrokerID]*answer {
+	return c.eachOwn(ctx, limit, func(kafka.BrokerID) *step { return s })
+}
+
+// eachOwn is like each, with a request for each node.
+func (c *cutter) eachOwn(ctx context.Context, limit time.Duration, request func(kafka.BrokerID) *step) map[kafka.BrokerID]*answer {
 	o := &c.r.o
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -250,7 +260,7 @@ func (c *cutter) each(ctx context.Context, s *step, limit time.Duration) map[kaf
 			continue
 		}
 		calls.Go(func() {
-			a := c.r.call(ctx, b.ID, s)
+			a := c.r.call(ctx, b.ID, request(b.ID))
 			if a.Error != "" && ctx.Err() != nil {
 				a.Error = fmt.Sprintf("no answer within %v", limit)
 			}

@@ -29,6 +29,8 @@ type coordinator struct {
 	ends      [][partitions]kafka.Offset // of the partitions, after each transaction
 	endpoints [nodes]*peertest.Endpoint  // nil while a node is stopped
 	released  int                        // transactions whose segments may be uploaded
+	// network passes a request to a node; nil for one that only takes its time.
+	network func(to kafka.BrokerID, body []byte, receive func() ([]byte, error)) ([]byte, error)
 }
 
 func withCuts(w *world) {
@@ -72,6 +74,9 @@ func (c *coordinator) options(n *testNode) (*CutOptions, *peertest.Endpoint) {
 		c.mu.Unlock()
 		if e == nil {
 			return nil, errors.New("connection refused")
+		}
+		if c.network != nil {
+			return c.network(to, body, func() ([]byte, error) { return e.Receive(ctx, n.Broker, m, body) })
 		}
 		return e.Receive(ctx, n.Broker, m, body)
 	}}
@@ -211,6 +216,40 @@ func TestCutWaitsForLeader(t *testing.T) {
 		synctest.Wait()
 		if n := w.checkCut(); n != 1 || other.Problem() != "" {
 			t.Errorf("in the end, the cut has %d transactions; problem %q", n, other.Problem())
+		}
+	})
+}
+
+// A node may get the first step after the controller has given up on it, and after another node has
+// taken the second one. It then notes segments with transactions that the cut lacks.
+func TestCutBeginsLate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var begin func() ([]byte, error)
+		w := newWorld(t, 1, withCuts, func(w *world) {
+			w.cuts.network = func(to kafka.BrokerID, body []byte, receive func() ([]byte, error)) ([]byte, error) {
+				switch {
+				case to != 2:
+				case strings.Contains(string(body), `"name":"begin"`):
+					begin = receive
+					return nil, context.Canceled
+				case strings.Contains(string(body), `"name":"decide"`): // node 1 has answered
+					w.cuts.commit(w)
+					if _, err := begin(); err != nil {
+						t.Error(err)
+					}
+				}
+				return receive()
+			}
+		})
+		defer w.close()
+		w.produce(0, 1, 0)
+		for range 30 {
+			time.Sleep(time.Second)
+			synctest.Wait()
+			w.checkCut()
+		}
+		if w.checkCut() == 0 {
+			t.Error("no cut has a transaction")
 		}
 	})
 }

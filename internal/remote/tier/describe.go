@@ -75,6 +75,8 @@ func (m *Manager) waits(p *replica.Partition, next log.Sealed, closed bool, stab
 		return "the active segment is not closed yet", false
 	case next.End > stable:
 		return fmt.Sprintf("a transaction is open since offset %d", stable), false
+	case status.Uncut:
+		return uncutReason, false
 	}
 	return fmt.Sprintf("the segment with offsets %d to %d is being uploaded", next.Start, next.End-1), false
 }

@@ -49,9 +49,19 @@ func TestTransactionsWaitForCut(t *testing.T) {
 		if time.Sleep(2 * unpublishedMax); w.tier().End != 0 {
 			t.Error("the end of a transaction is in the tier before it is in a cut")
 		}
+		reason := func() string {
+			status, _ := w.leader().manager.Status(w.leader().ID())
+			return status.reason()
+		}
+		if reason() != uncutReason {
+			t.Errorf("a flush would fail with %q", reason())
+		}
 		written()
 		if time.Sleep(5 * time.Second); w.tier().End != w.CommittedEnd() {
 			t.Errorf("the tier ends at offset %d of %d", w.tier().End, w.CommittedEnd())
+		}
+		if reason() == uncutReason {
+			t.Error("the partition still reports that it waits for a cut")
 		}
 	})
 }

@@ -12,11 +12,17 @@ type Status struct {
 	Pending int64     // bytes that are not in the bucket, with the active segment
 	Err     error     // why the last attempt failed; nil if it did not
 	Since   time.Time // of the first failure in a row
+	Uncut   bool      // the next segment waits until all nodes have published its transactions
 }
+
+const uncutReason = "the next segment has transactions, and waits until all nodes have published them; see `chronik region status`"
 
 func (s Status) reason() string {
 	if s.Err != nil {
 		return fmt.Sprintf("uploads have failed since %s: %v", s.Since.UTC().Format(time.RFC3339), s.Err)
+	}
+	if s.Uncut {
+		return uncutReason
 	}
 	return "uploads are in progress, or a transaction is open"
 }

@@ -50,7 +50,9 @@ func (r *turn) upload(ctx context.Context) (more, waits bool, err error) {
 	}
 	if r.written == nil {
 		s, ok, err := r.next()
-		if err != nil || !ok || s.End > r.stable || r.ahead(s) {
+		ready := err == nil && ok && s.End <= r.stable
+		ahead := ready && r.ahead(s)
+		if r.reportUncut(ahead); !ready || ahead {
 			return false, ok, err
 		}
 		if r.written, err = r.write(ctx, s); err != nil {
@@ -105,6 +107,15 @@ func (r *turn) report(pending int64) {
 	defer r.m.mu.Unlock()
 	if t := r.m.mu.tasks[r.id]; t != nil {
 		t.status.Pending = pending
+	}
+}
+
+// reportUncut publishes whether the next segment waits for other nodes to publish.
+func (r *turn) reportUncut(waits bool) {
+	r.m.mu.Lock()
+	defer r.m.mu.Unlock()
+	if t := r.m.mu.tasks[r.id]; t != nil {
+		t.status.Uncut = waits
 	}
 }
 

@@ -128,8 +128,8 @@ func (s *source) accountTransactions(r *Result, done Outcome) {
 	}
 	switch {
 	case s.saved.Transactions == "":
-	case len(done.Packs) == 0 || s.cut != nil && s.uncut:
-		note("the replaced cluster did not publish its records (region.publish.interval.ms): its last transactions %s, "+
+	case len(done.Packs) == 0 || s.silent || s.cut != nil && s.uncut:
+		note("the replaced cluster did not publish its records on all nodes (region.publish.interval.ms): its last transactions %s, "+
 			"and the offsets of groups may not match them", partly)
 	case s.uncut:
 		note("the replaced cluster was below level %d, so its transactions were matched by their times: "+

@@ -6,6 +6,7 @@ import (
 
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
+	"chronik/internal/cluster/metadata"
 )
 
 // The offsets of a restore are those of the cut, whether a report is older or newer than it.
@@ -54,6 +55,25 @@ func TestDoubtsAboutTransactions(t *testing.T) {
 		c.s.accountTransactions(r, c.done)
 		if notes := strings.Join(r.Notes, "\n"); !strings.Contains(notes, want) || len(r.Notes) != min(len(want), 1) || r.Reported != 7 {
 			t.Errorf("notes %q, reported %d; want %q", notes, r.Reported, want)
+		}
+	}
+}
+
+// A node that does not publish uploads commits that no cut has, and no pack shows them.
+func TestDoubtsAboutOneNode(t *testing.T) {
+	for name, c := range map[string]struct {
+		cut   *Cut
+		notes int
+	}{
+		"it never published":  {nil, 1},
+		"it has stopped":      {&Cut{Began: 100}, 1},
+		"it was lost earlier": {&Cut{Began: 250}, 0},
+	} {
+		s, r := &source{saved: &Entry{Transactions: "01"}, img: metadata.Empty(), cut: c.cut}, &Result{}
+		s.report([]*Report{{Node: 3, Written: 200, Unpublished: true}, {Node: 1, Written: 300, Cuts: true}})
+		s.accountTransactions(r, Outcome{Packs: map[kafka.TopicPartition][]Packed{{}: nil}})
+		if len(r.Notes) != c.notes {
+			t.Errorf("%s: notes %q, want %d", name, r.Notes, c.notes)
 		}
 	}
 }

@@ -20,6 +20,7 @@ func TestFormats(t *testing.T) {
 	golden.JSON[Result](t, "result with aborted transactions")
 	golden.JSON[Log](t, "log with its name")
 	golden.JSON[Report](t, "report with decisions")
+	golden.JSON[Report](t, "report with unpublished")
 	golden.JSON[Cut](t, "cut")
 	golden.Check(t, "key of a cut", []byte(CutKey("directory", "cluster", 7)))
 	golden.JSON[Found](t, "found")

@@ -32,8 +32,10 @@ type Report struct {
 	Written int64          `json:"written"`           // milliseconds since 1970
 	Logs    []Log          `json:"logs"`              // of the partitions that the node leads, or did a moment ago
 	Groups  []Group        `json:"groups"`            // that the node coordinates, or did a moment ago
-	// Cuts says that the cluster writes cuts.
-	Cuts bool `json:"cuts,omitempty"`
+	// Cuts says that the cluster writes cuts. Unpublished says that it would if the node published:
+	// the node uploads transactions that no cut has.
+	Cuts        bool `json:"cuts,omitempty"`
+	Unpublished bool `json:"unpublished,omitempty"`
 }
 
 // Log describes the log of a partition at its leader.

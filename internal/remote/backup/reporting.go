@@ -35,7 +35,7 @@ type reported struct {
 	former    map[place]time.Time // since when other nodes lead some of logs
 	left      map[Text]time.Time  // since when other nodes coordinate some of groups
 	key       string              // of the last report; empty if this node may have other reports
-	cuts      bool                // see Report
+	cuts      [2]bool             // Cuts and Unpublished of the last report
 	postponed bool                // the node could not report its logs and groups
 }
 
@@ -60,7 +60,9 @@ func (s *Service) report(ctx context.Context, directory string) error {
 	}
 	r := &Report{Node: s.o.NodeID, Cluster: s.o.Store.Image().ClusterID(), Written: began.UnixMilli(), Logs: s.withFormer(local.Logs, began)}
 	r.Groups = slices.Concat(local.Groups, s.unreported(&local, began))
-	if r.Cuts = s.o.Store.Image().Cuts(s.o.Config.Load().RegionPublishInterval); !r.Cuts {
+	img, interval := s.o.Store.Image(), s.o.Config.Load().RegionPublishInterval
+	r.Cuts, r.Unpublished = img.Cuts(interval), interval == 0 && img.Cuts(time.Second)
+	if !r.Cuts {
 		r.Groups = withoutDecisions(r.Groups) // no cut will have them
 	}
 	slices.SortFunc(r.Groups, func(a, b Group) int { return cmp.Compare(a.ID, b.ID) })
@@ -68,8 +70,8 @@ func (s *Service) report(ctx context.Context, directory string) error {
 	if err != nil {
 		return err
 	}
-	sum := sha256.Sum256(groups)
-	if passed < s.o.Config.Load().BackupInterval && sum == last.sum && len(r.Logs) <= len(last.logs) && r.Cuts == last.cuts {
+	sum, cuts := sha256.Sum256(groups), [2]bool{r.Cuts, r.Unpublished}
+	if passed < s.o.Config.Load().BackupInterval && sum == last.sum && len(r.Logs) <= len(last.logs) && cuts == last.cuts {
 		return nil
 	}
 	earlier := last.key
@@ -79,7 +81,7 @@ func (s *Service) report(ctx context.Context, directory string) error {
 		return err
 	}
 	last.at, last.took, last.groups, last.sum, last.key = began, s.o.Clock.Now().Sub(began), r.Groups, sum, key
-	last.logs, last.cuts = r.Logs, r.Cuts
+	last.logs, last.cuts = r.Logs, cuts
 	return nil
 }
 

@@ -33,6 +33,7 @@ type source struct {
 	limited   bool                              // cut decides which offsets count
 	cut       *Cut                              // nil if there is none
 	uncut     bool                              // the cluster wrote no cuts when it was lost
+	silent    bool                              // a node did not publish then, and uploaded without cuts
 }
 
 // Packed describes a partition's records in packs, according to the newest pack of one node.
@@ -104,10 +105,11 @@ func (s *source) report(all []*Report) {
 	all = slices.DeleteFunc(all, func(r *Report) bool {
 		return r.Written < s.saved.Written && s.img.Broker(r.Node) == nil && !(replaced(r) && s.taken != nil && s.taken.Logs != nil)
 	})
-	s.reporters = map[kafka.BrokerID]int64{}
+	s.reporters, s.silent = map[kafka.BrokerID]int64{}, false
 	for _, r := range all {
 		if !replaced(r) {
 			s.reporters[r.Node] = r.Written
+			s.silent = s.silent || r.Unpublished && (s.cut == nil || r.Written > s.cut.Began)
 		}
 	}
 	if s.uncut = s.cut.abandoned(all); s.limited {

@@ -46,6 +46,9 @@ type Status struct {
 	Left bool
 	// LastHeard is the time of the last data from the peer; zero if there was none.
 	LastHeard time.Time
+	// Ended is when this node noticed the end of the last connection, or LastHeard if it gave the
+	// connection up for silence; zero if none has ended.
+	Ended time.Time
 	// Err is the error of the last attempt to connect; nil while connected.
 	Err error
 }

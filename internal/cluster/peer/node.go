@@ -57,6 +57,8 @@ type Node struct {
 	large     *wire.Budget // of control frames above readBufferSize
 	refusals  clock.LogLimit[refusal]
 
+	sweptAt, caughtUpAt atomic.Int64 // since base; see Resuming
+
 	goroutines sync.WaitGroup
 	mu         struct {
 		sync.Mutex

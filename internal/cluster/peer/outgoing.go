@@ -8,6 +8,7 @@ import (
 	"net"
 	"sync"
 	"syscall"
+	"time"
 
 	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
@@ -41,6 +42,7 @@ type outgoing struct {
 		known    bool     // identity is set
 		here     bool     // the peer has been connected at this address
 		refused  bool
+		ended    time.Time // see Status.Ended
 		err      error
 		logged   bool // the outage was logged
 	}
@@ -193,10 +195,14 @@ func (o *outgoing) up(c *control) {
 }
 
 func (o *outgoing) down(reason error) {
+	ended := o.node.opts.Clock.Now()
+	if errors.Is(reason, errSilent) {
+		ended = o.node.LastHeard(o.id)
+	}
 	o.mu.Lock()
 	o.mu.identity = o.mu.control.identity() // the peer may have joined a cluster meanwhile
 	last := o.mu.identity
-	o.mu.control, o.mu.err = nil, reason
+	o.mu.control, o.mu.err, o.mu.ended = nil, reason, ended
 	o.mu.Unlock()
 	if o.ctx.Err() == nil {
 		o.node.opts.Logger.Info("disconnected from a peer", "peer", o.id, "address", o.address, "reason", reason)

@@ -76,6 +76,7 @@ func (n *Node) Status(id kafka.BrokerID) (Status, bool) {
 	s := Status{Address: o.address, LastHeard: n.LastHeard(id)}
 	o.mu.Lock()
 	s.Connected, s.Identity, s.Refused, s.Err = o.mu.control != nil, o.mu.identity, o.mu.refused, o.mu.err
+	s.Ended = o.mu.ended
 	if o.mu.control != nil {
 		s.Identity = o.mu.control.identity()
 	}

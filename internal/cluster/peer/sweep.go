@@ -22,8 +22,10 @@ func (n *Node) sweep() {
 		now := n.sinceBase()
 		if now-last > limits.Silence/2 {
 			patientUntil = now + limits.Silence // this process was suspended: data from peers may wait to be read
+			n.caughtUpAt.Store(int64(now + interval))
 		}
 		last = now
+		n.sweptAt.Store(int64(now))
 		n.mu.Lock()
 		links, controls := oldestFirst(n.mu.links), maps.Clone(n.mu.controls)
 		n.mu.Unlock()
@@ -31,6 +33,13 @@ func (n *Node) sweep() {
 			n.sweepOne(l, controls[l.seq], now, now >= patientUntil)
 		}
 	}
+}
+
+// Resuming reports whether this process has just been suspended. Status is then out of date: data
+// that has waited counts as heard now, and the end of its connection may be unread behind it.
+func (n *Node) Resuming() bool {
+	now := n.sinceBase()
+	return now-time.Duration(n.sweptAt.Load()) > n.opts.Limits.Silence/2 || now < time.Duration(n.caughtUpAt.Load())
 }
 
 // sweepOne checks one connection; c is nil for a data connection.

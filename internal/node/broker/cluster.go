@@ -212,7 +212,10 @@ const (
 )
 
 // connectionLost reports whether a broker has recently disconnected or become silent, which this
-// node notices before the controller fences the broker.
+// node notices before the controller fences the broker. A broker that is still unfenced after a
+// lease and an election is lost to this node only, and clients may use it. That time begins when
+// this node notices the loss: if it was stalled itself, it has heard of nobody for long, and its
+// image is as old.
 func (b *Broker) connectionLost(id kafka.BrokerID) bool {
 	if b.peers == nil {
 		return false
@@ -221,8 +224,12 @@ func (b *Broker) connectionLost(id kafka.BrokerID) bool {
 	if !ok || s.LastHeard.IsZero() {
 		return false
 	}
-	silence := b.deps.Clock.Now().Sub(s.LastHeard)
-	return silence < b.cfg.BrokerLease+electionTime && (!s.Connected || silence > silentAfter)
+	now := b.deps.Clock.Now()
+	silence := now.Sub(s.LastHeard)
+	if s.Connected { // a silent peer is disconnected soon
+		return silence > silentAfter || b.peers.Resuming()
+	}
+	return min(silence, now.Sub(s.Ended)) < b.cfg.BrokerLease+electionTime
 }
 
 // brokerEpoch returns the epoch of this process's registration.

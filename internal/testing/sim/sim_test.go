@@ -24,6 +24,7 @@ var scenarios = []scenario{
 	{"TestSimulation", Run, 1, 1},
 	{"TestPlaced", RunPlaced, 6, 1},
 	{"TestRolling", RunRolling, 4, 1},
+	{"TestStop", RunStop, 1, 12},
 	{"TestRegion", RunRegion, 2, 1},
 	{"TestSuccession", RunSuccession, 2, 1},
 	{"TestLink", RunLink, 3, 1},
@@ -38,6 +39,7 @@ var scenarios = []scenario{
 func TestSimulation(t *testing.T)    { runSeeds(t) }
 func TestPlaced(t *testing.T)        { runSeeds(t) }
 func TestRolling(t *testing.T)       { runSeeds(t) }
+func TestStop(t *testing.T)          { runSeeds(t) }
 func TestRegion(t *testing.T)        { runSeeds(t) }
 func TestSuccession(t *testing.T)    { runSeeds(t) }
 func TestLink(t *testing.T)          { runSeeds(t) }

@@ -122,7 +122,7 @@ func (b *Broker) startUploads(context.Context) error {
 				}
 			}
 		},
-		Written: b.store.Written, Fenced: b.backups.Fenced, Barred: b.backups.Barred, Confirm: b.backups.Confirm,
+		Written: b.store.Written, DiskFull: b.store.DiskFull, Fenced: b.backups.Fenced, Barred: b.backups.Barred, Confirm: b.backups.Confirm,
 		Saved: b.backups.Deletable, Flushed: b.backups.SaveFlushed, Clock: b.deps.Clock, Logger: b.logger("tier"),
 	})
 	b.handlers.Tier, b.handlers.FlushTier, b.handlers.FlushPartition = b.uploads, b.uploads.FlushTopic, b.uploads.FlushPartition

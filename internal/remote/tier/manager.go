@@ -60,6 +60,8 @@ type ManagerOptions struct {
 	Broker     kafka.BrokerID
 	Config     *config.Live
 	Written    func() int64 // bytes that producers and leaders have written to this node so far; nil if it does not matter
+	// DiskFull reports whether this node's disk is nearly full; nil for never.
+	DiskFull func() bool
 	// Fenced returns an error unless the node has proof that its cluster owns the directory in the
 	// bucket; after an error, nothing may be written or deleted there. Barred returns the same
 	// error only if waiting does not help. A nil function never fails.
@@ -167,6 +169,7 @@ type progress struct {
 	// the one with the number awaitedCut, if that is not 0.
 	inCut, nextCut kafka.Offset
 	awaitedCut     int64
+	awaitedSince   time.Time
 }
 
 // NewManager returns a manager that handles the calls of other nodes, and uploads nothing before

@@ -17,6 +17,10 @@ const (
 	// unpublishedMax is how long a segment waits for a publisher that fails, while disks fill.
 	unpublishedMax = 10 * time.Minute
 
+	// overdueCut is added to three intervals for the time after which a cut is overdue. A failover
+	// takes less.
+	overdueCut = 20 * time.Second
+
 	notPublishing = -1
 )
 
@@ -38,16 +42,28 @@ func (m *Manager) BeginCut() (written func()) {
 }
 
 // awaitsCut reports whether the records before an offset, which is at most the last stable offset,
-// may belong to a transaction that no cut has yet. There is no time limit: an upload cannot be
-// taken back.
+// may belong to a transaction that no cut has yet. Only a full disk ends the wait, because an
+// upload cannot be taken back.
 func (r *turn) awaitsCut(end kafka.Offset) bool {
 	if r.awaitedCut != 0 && r.m.cutWritten.Load() >= r.awaitedCut {
 		r.inCut, r.awaitedCut = r.nextCut, 0
 	}
 	if end > r.inCut && r.awaitedCut == 0 {
-		r.nextCut, r.awaitedCut = r.stable, r.m.cutBegun.Load()+1
+		r.nextCut, r.awaitedCut, r.awaitedSince = r.stable, r.m.cutBegun.Load()+1, r.m.now()
 	}
 	return end > r.inCut
+}
+
+// starves reports whether the wait for a cut must end, although that may split a transaction in a
+// restore. A cut needs writes of markers and of the coordinators, which a full disk refuses until
+// uploads have freed it. After an outage of the bucket, each would wait for the other for ever.
+func (r *turn) starves(every time.Duration) bool {
+	if r.m.o.DiskFull == nil || !r.m.o.DiskFull() || r.since(r.awaitedSince) < 3*every+overdueCut {
+		return false
+	}
+	r.m.log.Warn("the disk is full, so a segment no longer waits until its transactions are published; a restore before the next cut may split them",
+		"topic", r.p.Topic(), "partition", r.id.Partition)
+	return true
 }
 
 func (r *turn) hasMarkers() bool {
@@ -63,7 +79,7 @@ func (r *turn) ahead(s log.Sealed) bool {
 		return false
 	}
 	if r.m.o.Metadata.Image().Cuts(every) {
-		return r.awaitsCut(s.End) && r.hasMarkers()
+		return r.awaitsCut(s.End) && r.hasMarkers() && !r.starves(every)
 	}
 	age := r.since(r.log.LastWritten(s.Segment))
 	// An outage of the bucket, or of the cluster, has stopped the other nodes as well.

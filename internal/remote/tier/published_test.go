@@ -32,12 +32,7 @@ func TestTransactionsWaitForCut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, 1)
 		defer w.close()
-		c := *w.live.Load()
-		c.RegionPublishInterval = 5 * time.Second
-		w.live.Advance(1, &c)
-		w.controller.Apply(&pb.Record{Kind: &pb.Record_LevelRaised{LevelRaised: &pb.LevelRaised{Level: int32(metadata.CutLevel)}}},
-			clustertest.Created(kafka.TransactionStateTopic, kafka.TopicID{8}, nil, clustertest.InSync(1, 0)...))
-		w.leader().Learn()
+		w.expectCuts()
 		early := w.leader().manager.BeginCut()
 		w.transact()
 		if _, err := w.leader().Seal(); err != nil {
@@ -113,6 +108,35 @@ func TestTransactionsArePublishedFirst(t *testing.T) {
 		}
 		if !uploaded(5 * time.Second) {
 			t.Error("the segment still waits, although the node publishes")
+		}
+	})
+}
+
+func (w *world) expectCuts() {
+	c := *w.live.Load()
+	c.RegionPublishInterval = 5 * time.Second
+	w.live.Advance(1, &c)
+	w.controller.Apply(&pb.Record{Kind: &pb.Record_LevelRaised{LevelRaised: &pb.LevelRaised{Level: int32(metadata.CutLevel)}}},
+		clustertest.Created(kafka.TransactionStateTopic, kafka.TopicID{8}, nil, clustertest.InSync(1, 0)...))
+	w.leader().Learn()
+}
+
+// Without space there is no cut, and without uploads no space.
+func TestFullDiskEndsTheWaitForCut(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, 1)
+		defer w.close()
+		w.expectCuts()
+		w.full.Store(true)
+		w.transact()
+		if _, err := w.leader().Seal(); err != nil {
+			t.Fatal(err)
+		}
+		if time.Sleep(overdueCut); w.tier().End != 0 {
+			t.Error("the segment has not waited for a cut that is due")
+		}
+		if time.Sleep(time.Minute); w.tier().End != w.CommittedEnd() {
+			t.Errorf("the tier ends at offset %d of %d", w.tier().End, w.CommittedEnd())
 		}
 	})
 }

@@ -43,6 +43,7 @@ type world struct {
 	backup     atomic.Pointer[metadata.Image] // the newest one of the metadata; nil: always the current ones
 	traffic    atomic.Int64                   // bytes per second that producers write to each node, to any topic
 	began      time.Time
+	full       atomic.Bool // the disks
 	promoted   atomic.Bool // another cluster has the directory in the bucket
 }
 
@@ -183,7 +184,7 @@ type testNode struct {
 
 func (n *testNode) start() {
 	n.manager = NewManager(ManagerOptions{Bucket: n.w.bucket, Metadata: n, Broker: n.Broker, Config: n.w.live, Clock: n.clock, Saved: n.w.saved, Fenced: n.w.fenced,
-		Written: n.w.written, Logger: slog.New(slog.NewTextHandler(io.Discard, nil)), Partitions: func(yield func(Partition) bool) { yield(n) }})
+		Written: n.w.written, DiskFull: n.w.full.Load, Logger: slog.New(slog.NewTextHandler(io.Discard, nil)), Partitions: func(yield func(Partition) bool) { yield(n) }})
 	n.stop = testkit.Run(n.w.t, n.manager.Run)
 }
 

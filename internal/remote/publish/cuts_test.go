@@ -220,6 +220,24 @@ func TestCutWaitsForLeader(t *testing.T) {
 	})
 }
 
+// The metadata do not show that the nodes compact a tiered topic by their default.
+func TestCutSkipsCompactedTopic(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, 1, withCuts)
+		defer w.close()
+		c := *w.topic.Load()
+		c.CleanupPolicy.Compact = true
+		w.topic.Store(&c)
+		time.Sleep(time.Minute)
+		w.cuts.commit(w)
+		time.Sleep(time.Minute)
+		synctest.Wait()
+		if n, _ := w.lastCut(); n != 1 {
+			t.Errorf("the cut has %d transactions; problem %q", n, w.nodes[0].publisher.Problem())
+		}
+	})
+}
+
 // A node may get the first step after the controller has given up on it, and after another node has
 // taken the second one. It then notes segments with transactions that the cut lacks.
 func TestCutBeginsLate(t *testing.T) {

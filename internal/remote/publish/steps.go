@@ -131,6 +131,13 @@ func (r *Publisher) publishCut(ctx context.Context, decided record.Decisions, a 
 	if topic := r.o.Metadata.Image().Topic(kafka.OffsetsTopic); topic != nil {
 		a.Partitions[topic.ID.Hex()] = partitions
 	}
+	// Only the leader knows a topic's effective configuration. A tiered topic that the node's
+	// log.cleanup.policy compacts is in no pack, and must not hold up the others.
+	for p := range r.o.Partitions {
+		if _, _, leads := p.Leader(); leads && p.Config().RemoteStorage && !Publishes(p.Config()) {
+			a.Partitions[p.ID().Topic.Hex()] = append(a.Partitions[p.ID().Topic.Hex()], p.ID().Partition)
+		}
+	}
 	select {
 	case o := <-done:
 		for _, id := range o.published {

@@ -77,9 +77,9 @@ lint-scripts:
 # which crashes if two threads run timers at once. The detector compares the order of events, so it
 # needs no parallelism.
 RACE = CGO_ENABLED=1 $(GO) test $(TAGS) -race -cpu 1
-# The packages whose code starts goroutines or has locks, but for the simulation of whole clusters,
-# which would take as long as all others. `make race` runs all packages, with all seeds.
-CONCURRENT = $$(grep -rlE --include='*.go' --exclude='*_test.go' '^\s+go |\.Go\(|sync\.(RW)?Mutex|atomic\.' chroniktest internal | xargs -n 1 dirname | sort -u | sed '/\/sim$$/d; s,^,./,')
+# The packages whose code starts goroutines or has locks, and the tests of whole nodes, but not the
+# simulation, which would take as long as all others. `make race` runs all packages, with all seeds.
+CONCURRENT = $$(grep -rlE --include='*.go' --exclude='*_test.go' '^\s+go |\.Go\(|sync\.(RW)?Mutex|atomic\.' chroniktest internal | xargs -n 1 dirname | sort -u | sed '/\/sim$$/d; s,^,./,') ./internal/.../nodes
 race-concurrent:
 	$(RACE) -short -p 3 -skip '^TestS3' -count=$(COUNT) -timeout $(TIMEOUT) $(CONCURRENT)
 

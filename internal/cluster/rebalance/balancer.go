@@ -128,7 +128,7 @@ func relevant(event metadata.Event) bool {
 		return len(e.Partition.ISR) == len(e.Partition.Replicas) // moves may have waited for this
 	case metadata.ConfigChanged:
 		return e.Resource.Type == metadata.BrokerResource
-	case metadata.BrokerUnfenced, metadata.BrokerRemoved, metadata.LevelRaised, metadata.SnapshotInstalled:
+	case metadata.BrokerFenced, metadata.BrokerUnfenced, metadata.BrokerRemoved, metadata.LevelRaised, metadata.SnapshotInstalled:
 		return true
 	}
 	return false

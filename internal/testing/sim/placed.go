@@ -134,6 +134,7 @@ func (o *placer) stays(when string, wait time.Duration) error {
 // node returns.
 func (o *placer) lose() error {
 	lost := o.nodes[int(o.emptied)%o.plan.nodes]
+	time.Sleep(3 * time.Second) // until the balancer is idle, so that only the fence can wake it
 	lost.crash(nil, false)
 	time.Sleep(16 * time.Second)
 	for index, want := range o.want {

@@ -149,6 +149,8 @@ func (c *schemaClient) compareViews() error {
 	}
 	var first []version
 	for _, n := range c.nodes {
+		// A node that is not yet connected to the leader again may return what it has.
+		within(convergeLimit, 100*time.Millisecond, func() bool { return n.image() != nil && n.running().broker.InSync() == nil })
 		var got []version
 		var err error
 		if !within(convergeLimit, time.Second, func() bool {

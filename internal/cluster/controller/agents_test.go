@@ -3,7 +3,6 @@ package controller
 import (
 	"context"
 	"fmt"
-	"math/rand/v2"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -258,31 +257,4 @@ func (l *agentFleet) moved(id kafka.BrokerID, topic string) bool {
 func bubble(t *testing.T, test func(t *testing.T)) {
 	t.Helper()
 	synctest.Test(t, test)
-}
-
-// disturb splits the network, cuts single links, or drops messages.
-func (l *agentFleet) disturb(rng *rand.Rand) {
-	size := len(l.machines)
-	some := func() kafka.BrokerID { return kafka.BrokerID(1 + rng.IntN(size)) }
-	switch rng.IntN(6) {
-	case 0:
-		l.net.cut[some()] = true
-	case 1:
-		a, b := some(), some()
-		l.net.oneWay[[2]kafka.BrokerID{a, b}] = true
-	case 2:
-		a, b := some(), some()
-		l.net.oneWay[[2]kafka.BrokerID{a, b}], l.net.oneWay[[2]kafka.BrokerID{b, a}] = true, true
-	case 3:
-		l.net.loss = 0.2
-	default: // a connected minority
-		order := rng.Perm(size)
-		for i, a := range order {
-			for j, b := range order {
-				if (i < size/2) != (j < size/2) {
-					l.net.oneWay[[2]kafka.BrokerID{kafka.BrokerID(a + 1), kafka.BrokerID(b + 1)}] = true
-				}
-			}
-		}
-	}
 }

@@ -5,9 +5,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
-	"time"
 )
 
 // shape describes a cluster whose replicas are all on its first brokers.
@@ -123,14 +121,6 @@ func TestPlansConverge(t *testing.T) {
 			c.Disks = disks
 		}
 	}
-}
-
-func processorTime(t *testing.T) time.Duration {
-	var used syscall.Rusage
-	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &used); err != nil {
-		t.Fatal(err)
-	}
-	return time.Duration(used.Utime.Nano() + used.Stime.Nano())
 }
 
 // TestOneBrokerIsOffTheMean: with many small topics, only the goals for all of them together act.

@@ -3,11 +3,25 @@
 package restproxy
 
 import (
+	"io"
 	"net/http/httptest"
 	"runtime"
 	"strings"
 	"testing"
+
+	"chronik/internal/node/producer"
 )
+
+// sender is a Client of which only the body is used.
+type sender struct {
+	Client
+	io.Reader
+}
+
+func (s sender) Size() producer.Size { return producer.Size{} }
+func (s sender) ClusterID() string   { return "" }
+func (s sender) Body() Body          { return s }
+func (s sender) Release()            {}
 
 // An empty record takes 3 bytes of a body, but about 100 once it is decoded.
 func TestRecordsAreCountedBeforeTheyAreDecoded(t *testing.T) {

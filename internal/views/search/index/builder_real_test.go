@@ -13,6 +13,13 @@ import (
 	"chronik/internal/views/search/text"
 )
 
+func heapBytes() int64 {
+	runtime.GC()
+	var m runtime.MemStats
+	runtime.ReadMemStats(&m)
+	return int64(m.HeapAlloc)
+}
+
 // A range ends before its builder exceeds the stated memory. Different numbers in many fields need
 // the most.
 func TestBuilderMemory(t *testing.T) {

@@ -130,7 +130,10 @@ func (w *world) checkCut() int {
 		return 0
 	}
 	packs := w.read()
-	for p, end := range w.cuts.ends[n-1] {
+	w.cuts.mu.Lock()
+	ends := w.cuts.ends[n-1]
+	w.cuts.mu.Unlock()
+	for p, end := range ends {
 		has := map[kafka.Offset]bool{}
 		for _, c := range packs {
 			for at := range c.records[kafka.TopicPartition{Topic: topicID, Partition: int32(p)}] {

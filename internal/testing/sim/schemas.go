@@ -143,8 +143,12 @@ func (c *schemaClient) outliveTombstone() error {
 	return c.compareViews()
 }
 
-// awaitCompaction waits, and writes records without IDs: the end of a log is not compacted.
+// awaitCompaction waits, and writes records without IDs: the end of a log is not compacted. It
+// waits longer if a clock has jumped, because that node's records are too young for the others.
 func (c *schemaClient) awaitCompaction(n *node, wait time.Duration) {
+	for _, other := range c.nodes {
+		wait += time.Duration(other.clock.ahead.Load())
+	}
 	for began := time.Now(); time.Since(began) < wait; time.Sleep(4 * time.Second) {
 		_ = c.call(n, "PUT", "/config", `{"compatibility":"FULL"}`, new(any)) // the next one may succeed
 	}

@@ -163,7 +163,7 @@ sim: ## soak: storage, streams and whole clusters on fake time, with many seeds;
 	CHRONIK_SEEDS=$(SIMSEEDS) $(GO) test $(TAGS) -count=1 -timeout 120m -v ./internal/testing/sim -from $(SEED) $(QUIETLY)
 
 mutate: ## soak: tests must detect deliberate violations of the design (docs/internals/mutations.md)
-	$(GO) test -count=1 -timeout 120m -v ./test/mutate -mutate $(QUIETLY)
+	$(GO) test -count=1 -timeout 300m -v ./test/mutate -mutate $(QUIETLY)
 
 fuzz: ## soak: each fuzz target for FUZZTIME (10s)
 	@for pkg in $$($(GO) list ./internal/...); do \

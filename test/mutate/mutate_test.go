@@ -3,6 +3,7 @@ package mutate
 import (
 	"bytes"
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"io/fs"
@@ -14,6 +15,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"chronik/internal/testing/seeded"
 )
 
 var (
@@ -125,9 +128,9 @@ func hunt(t *testing.T, m mutation, tree string) (string, time.Duration) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Minute)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, "go", append([]string{"test", "-count=1"}, strings.Fields(m.run)...)...)
+	cmd := goTest(ctx, t, append([]string{"-count=1"}, strings.Fields(m.run)...))
 	cmd.Dir = tree
-	cmd.Env = append(os.Environ(), strings.Fields(m.env)...)
+	cmd.Env = append(cmd.Environ(), strings.Fields(m.env)...)
 	started := time.Now()
 	out, err := cmd.CombinedOutput()
 	if err == nil {
@@ -141,6 +144,22 @@ func hunt(t *testing.T, m mutation, tree string) (string, time.Duration) {
 		t.Fatalf("the test fails, but its output does not match %s:\n%s", m.caught, tail(out, 6000))
 	}
 	return string(bytes.TrimSpace(found)), time.Since(started)
+}
+
+// goTest returns the command `go test`. It starts the simulation on the seeded runtime at once,
+// which saves one of two builds.
+func goTest(ctx context.Context, t *testing.T, args []string) *exec.Cmd {
+	t.Helper()
+	if slices.Contains(args, "./internal/testing/sim") {
+		cmd, err := seeded.Test(ctx, t.TempDir(), args...)
+		if err == nil {
+			return cmd
+		}
+		if !errors.Is(err, seeded.ErrUnfit) {
+			t.Fatal(err)
+		}
+	}
+	return exec.CommandContext(ctx, "go", append([]string{"test"}, args...)...)
 }
 
 func tail(b []byte, n int) []byte { return b[max(0, len(b)-n):] }

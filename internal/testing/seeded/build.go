@@ -22,37 +22,53 @@ func Env(seed uint64) []string {
 	return []string{fmt.Sprint("CHRONIK_SCHEDULE=", seed), "GOMAXPROCS=1", "GOGC=off", "GOMEMLIMIT=off", "GODEBUG="}
 }
 
+// envRunning is set for the tests that [Test] runs.
+const envRunning = "CHRONIK_SEEDED_RUNTIME"
+
+// Running reports whether [Test] has started this process, which therefore has the seeded runtime.
+func Running() bool { return os.Getenv(envRunning) != "" }
+
 // Build compiles the tests of a package, with build tags, on the seeded runtime. It writes to dir,
-// which must be empty, and returns the path of the binary. The first build compiles every
-// dependency; later ones use Go's cache, whatever their dir.
+// which must be empty, and returns the path of the binary.
 func Build(ctx context.Context, dir, pkg, tags string) (string, error) {
-	out, err := exec.CommandContext(ctx, "go", "env", "GOROOT", "GOVERSION").Output()
-	if err != nil {
-		return "", fmt.Errorf("go env: %w", err)
-	}
-	installed, goVersion, _ := strings.Cut(strings.TrimSpace(string(out)), "\n")
-	files, err := edited(os.DirFS(filepath.Join(installed, "src")), goVersion)
-	if err != nil {
-		return "", err
-	}
-	// Overlays cannot name files in the module cache, where downloaded toolchains are.
-	root := filepath.Join(dir, "go")
-	if err := os.Symlink(installed, root); err != nil {
-		return "", err
-	}
-	overlay, err := writeOverlay(dir, filepath.Join(root, "src"), files)
-	if err != nil {
-		return "", err
-	}
-	// The flags are fixed, so that each caller gets the same binary and the same cached packages.
 	binary := filepath.Join(dir, "seeded.test")
-	cmd := exec.CommandContext(ctx, filepath.Join(root, "bin", "go"), "test", "-c", "-o", binary, "-overlay", overlay, "-tags", tags,
-		"-trimpath", "-buildvcs=false", "-ldflags=-w", "-vet=off", pkg)
-	cmd.Env = append(os.Environ(), "GOROOT="+root, "GOTOOLCHAIN=local", "CGO_ENABLED=0")
+	cmd, err := Test(ctx, dir, "-c", "-o", binary, "-tags", tags, pkg)
+	if err != nil {
+		return "", err
+	}
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("build %s on the seeded runtime: %w\n%s", pkg, err, out)
 	}
 	return binary, nil
+}
+
+// Test returns the command `go test` with arguments, on the seeded runtime. It writes to dir, which
+// must be empty. The first command compiles every dependency; later ones use Go's cache, whatever
+// their dir.
+func Test(ctx context.Context, dir string, args ...string) (*exec.Cmd, error) {
+	out, err := exec.CommandContext(ctx, "go", "env", "GOROOT", "GOVERSION").Output()
+	if err != nil {
+		return nil, fmt.Errorf("go env: %w", err)
+	}
+	installed, goVersion, _ := strings.Cut(strings.TrimSpace(string(out)), "\n")
+	files, err := edited(os.DirFS(filepath.Join(installed, "src")), goVersion)
+	if err != nil {
+		return nil, err
+	}
+	// Overlays cannot name files in the module cache, where downloaded toolchains are.
+	root := filepath.Join(dir, "go")
+	if err := os.Symlink(installed, root); err != nil {
+		return nil, err
+	}
+	overlay, err := writeOverlay(dir, filepath.Join(root, "src"), files)
+	if err != nil {
+		return nil, err
+	}
+	// The flags are fixed, so that each caller gets the same binary and the same cached packages.
+	fixed := []string{"test", "-overlay", overlay, "-trimpath", "-buildvcs=false", "-ldflags=-w", "-vet=off"}
+	cmd := exec.CommandContext(ctx, filepath.Join(root, "bin", "go"), append(fixed, args...)...)
+	cmd.Env = append(os.Environ(), "GOROOT="+root, "GOTOOLCHAIN=local", "CGO_ENABLED=0", envRunning+"=1")
+	return cmd, nil
 }
 
 // edited returns the changed and the new files of a Go's sources, by their names.

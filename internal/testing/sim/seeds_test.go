@@ -72,6 +72,10 @@ func TestMain(m *testing.M) {
 
 // build sets program: these tests on the seeded runtime if possible, or else as they are.
 func build(dir string) (err error) {
+	if replays = seeded.Running(); replays {
+		program, err = os.Executable()
+		return err
+	}
 	why := errors.New("the race detector needs it")
 	if !raceEnabled {
 		if program, why = seeded.Build(context.Background(), dir, ".", tags); !errors.Is(why, seeded.ErrUnfit) {

@@ -53,6 +53,8 @@ func (s *Service) Claim(ctx context.Context) error {
 			return err
 		}
 		last = s.known(c.directory)
+	} else if err := s.outrun(ctx, c, last); err != nil {
+		return err
 	}
 	next := Entry{Number: 1, Cluster: img.ClusterID(), Owners: []string{img.ClusterID()}, Written: s.o.Clock.Now().UnixMilli()}
 	if last != nil {
@@ -140,6 +142,21 @@ func (s *Service) overtake(ctx context.Context, c *chain, last *Entry) error {
 		}
 	}
 	return nil
+}
+
+// outrun is what levels without claims have instead: it skips far more producer IDs than the
+// history of the backup last will allocate. That history then recognizes each later backup as
+// foreign. The other evidence does not last: after a rollback, the abandoned history has the higher
+// offsets and epochs, and its next start replaces its registrations. last may be nil.
+func (s *Service) outrun(ctx context.Context, c *chain, last *Entry) error {
+	if last == nil || s.o.Store.Image().Level() < metadata.RegionLevel {
+		return nil
+	}
+	other, err := c.image(ctx, last)
+	if other == nil {
+		return err
+	}
+	return s.o.Store.SkipProducerIDs(ctx, other.NextProducerID()+producerIDRoom)
 }
 
 // raiseEpochs commits a forced claim that gets no object.

@@ -143,6 +143,31 @@ func TestOlderHistoryIsFenced(t *testing.T) {
 	}
 }
 
+// Without claims, a restart removes from the metadata what contradicts the backup of a rollback.
+func TestReplacedOriginalRestarts(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		original := newLoneNode(t, mem(), metadata.ClaimLevel-1)
+		original.want("the original", nil)
+		older := original.restarted(true)
+		for range 5 {
+			original.change()
+		}
+		original.want("the original after changes", nil)
+		older.want("the copy", ErrSuperseded)
+		mustDo(t, older.Claim(t.Context()))
+		original = original.restarted(true)
+		original.want("the restarted original", ErrSuperseded)
+		older.restarted(true).want("the copy after its claim", nil)
+
+		mustDo(t, original.Claim(t.Context()))
+		original.restarted(true).want("the original after its claim", nil)
+		for range 10 {
+			older = older.restarted(true)
+		}
+		older.want("the replaced copy", ErrSuperseded)
+	})
+}
+
 // A snapshot of a running node deletes nothing before the original has had time to object.
 func TestRunningOriginalObjects(t *testing.T) {
 	for _, runs := range []bool{true, false} {

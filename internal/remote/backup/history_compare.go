@@ -19,6 +19,9 @@ func divergence(e *Entry, saved, img *metadata.Image) string {
 	if saved == nil {
 		return ""
 	}
+	if saved.NextProducerID() > img.NextProducerID() {
+		return "it has later producer IDs"
+	}
 	for b := range img.Brokers() { // each process of a copy has registered after the copy was made
 		was := saved.Broker(b.ID)
 		registered := b.Epoch > 0 && metadata.Offset(b.Epoch) <= saved.Offset()

@@ -100,8 +100,8 @@ func (l *Log) moveTo(base kafka.Offset, position int64, first kafka.Offset) erro
 	return l.rollAt(base)
 }
 
-// FinishRecovery ends replay: it truncates the files to the log's end, and allows appends. These
-// changes need not be durable, because the next recovery would repeat them.
+// FinishRecovery ends replay: it truncates the files to the log's end, and allows appends. The
+// truncations need not be durable, because the next recovery would repeat them.
 func (l *Log) FinishRecovery() error {
 	l.maintenance <- struct{}{}
 	defer func() { <-l.maintenance }()
@@ -150,26 +150,29 @@ func (l *Log) FinishRecovery() error {
 	return nil
 }
 
-// removeStrays removes segment files that do not belong to the log, and temporary files.
+// removeStrays removes segment files that do not belong to the log, and temporary files. The
+// removal of a segment is synced, because replay may have moved the synced state past the file.
 func (l *Log) removeStrays(keep map[string]bool) error {
 	names, err := l.o.FS.ReadDir(l.o.Dir)
 	if err != nil {
 		return err
 	}
+	segments := false
 	for _, name := range names {
 		// Open has already completed a valid swap.
-		stray := path.Ext(name) == vfs.TempSuffix || path.Ext(name) == cleanedSuffix || name == swapName
-		for _, suffix := range segmentSuffixes {
-			if _, ok := parseName(name, suffix); ok {
-				stray = true
-			}
-		}
+		temporary := path.Ext(name) == vfs.TempSuffix || path.Ext(name) == cleanedSuffix || name == swapName
+		_, numbered := parseName(name, path.Ext(name))
+		ofSegment := numbered && slices.Contains(segmentSuffixes, path.Ext(name))
 		name = path.Join(l.o.Dir, name)
-		if stray && !keep[name] {
+		if (temporary || ofSegment) && !keep[name] {
 			if err := removeFile(l.o.FS, name); err != nil {
 				return err
 			}
+			segments = segments || ofSegment
 		}
+	}
+	if segments {
+		return l.o.FS.SyncDir(l.o.Dir)
 	}
 	return nil
 }

@@ -134,14 +134,38 @@ func (l *Log) roll() error {
 	if n := len(l.mu.segments); empty {
 		l.mu.segments = l.mu.segments[:n-1]
 	}
-	if len(l.mu.segments) == 0 {
+	first := len(l.mu.segments) == 0
+	afterGap := first && end > l.mu.synced.Segment
+	if first && !afterGap {
 		l.mu.synced.Segment, l.mu.synced.Position, l.mu.synced.EndOffset = end, 0, end
 	}
 	l.mu.segments = append(l.mu.segments, s)
 	l.takeSnapshotLocked()
 	l.mu.Unlock()
 	if empty {
-		return l.unlink(old)
+		if err := l.unlink(old); err != nil {
+			return err
+		}
+	}
+	if afterGap {
+		return l.syncUpTo(end)
+	}
+	return nil
+}
+
+// syncUpTo moves the synced state over the gap before the first segment, which begins at base.
+//
+// Open takes every file below the synced segment for a part of the log. If a reset has removed the
+// segments 0 and 83, and the leader's first batch is at 185, a power loss must therefore not bring
+// those files back: they have records whose deletion this replica will never receive.
+func (l *Log) syncUpTo(base kafka.Offset) error {
+	if err := l.o.FS.SyncDir(l.o.Dir); err != nil {
+		return err
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if base > l.mu.synced.Segment {
+		l.mu.synced.Segment, l.mu.synced.Position, l.mu.synced.EndOffset = base, 0, base
 	}
 	return nil
 }

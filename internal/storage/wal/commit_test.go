@@ -138,7 +138,8 @@ func TestCommitBesideASync(t *testing.T) {
 // writer.
 func TestRunnableSubmittersShareAGroup(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
-	l := open(t, vfstest.NewMem(1<<30), nil)
+	// On the machine's clock, one slow yield would end the yielding.
+	l := open(t, vfstest.NewMem(1<<30), func(o *Options) { o.Clock = &busyClock{} })
 	before := l.Stats().Groups
 	const submitters = 100
 	var wait sync.WaitGroup

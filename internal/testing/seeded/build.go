@@ -19,7 +19,7 @@ var ErrUnfit = errors.New("the seeded runtime does not fit this Go")
 
 // Env returns the variables that a process needs to follow the schedule of a seed.
 func Env(seed uint64) []string {
-	return []string{fmt.Sprint("CHRONIK_SCHEDULE=", seed), "GOMAXPROCS=1", "GOGC=off", "GOMEMLIMIT=off", "GODEBUG="}
+	return []string{fmt.Sprint("CHRONIK_SCHEDULE=", seed), "GOMAXPROCS=1", "GOGC=off", "GOMEMLIMIT=off", "GODEBUG=", "TZ=UTC"}
 }
 
 // envRunning is set for the tests that [Test] runs.

@@ -49,7 +49,8 @@ UNITS = $$($(GO) list ./chroniktest/... ./cmd/... ./internal/... | grep -v '/tes
 # tests that need the machine or real time, and the long ones.
 TAGS = -tags integration,synctests
 REPORT = | $(GO) run ./test/report
-RUN_TESTS = CHRONIK_BIN=$(CURDIR)/bin/chronik $(GO) test -count=$(COUNT) -v
+RUN_TESTS = CHRONIK_BIN='$(CURDIR)/bin/chronik' $(GO) test -count=$(COUNT) -v
+QUIET_NET = -exec '"$(CURDIR)/scripts/quiet-net.sh"'
 QUIETLY = 2>&1 | scripts/quiet-test.sh
 INSTALL = scripts/clients.sh
 REQUIRE = CHRONIK_REQUIRE_CLIENTS=1 scripts/clients.sh
@@ -70,8 +71,8 @@ lint-scripts:
 	$(REQUIRE) shellcheck ruff eslint
 	git ls-files -z '*.sh' .ci/run | xargs -0 shellcheck --severity=warning
 	git ls-files -z '*.py' | xargs -0 .cache/clients/ruff/bin/ruff check --quiet --no-cache
-	git ls-files -z '*.js' '*.cjs' | NODE_PATH=$(NODE_TOOLS) xargs -0 $(NODE_TOOLS)/.bin/eslint --config tools/js/eslint.config.cjs --max-warnings 0
-	$(NODE_TOOLS)/.bin/tsc --project tools/js
+	git ls-files -z '*.js' '*.cjs' | NODE_PATH='$(NODE_TOOLS)' xargs -0 '$(NODE_TOOLS)/.bin/eslint' --config tools/js/eslint.config.cjs --max-warnings 0
+	'$(NODE_TOOLS)/.bin/tsc' --project tools/js
 
 # One processor for each package: in Go 1.26 the timers of a bubble share a context of the detector,
 # which crashes if two threads run timers at once. The detector compares the order of events, so it
@@ -191,11 +192,11 @@ links: build ## soak: migrations from Apache Kafka 4.3.1 and 2.8 under load and 
 
 link-costs: build ## soak: rate and memory of a link's first copy from Apache Kafka, and the cost of 10,000 idle partitions (6 GB)
 	$(REQUIRE) java streams
-	CHRONIK_LINKS=1 $(RUN_TESTS) -exec $(CURDIR)/scripts/quiet-net.sh -timeout 30m ./test/link -run TestCosts
+	CHRONIK_LINKS=1 $(RUN_TESTS) $(QUIET_NET) -timeout 30m ./test/link -run TestCosts
 
 queue-rate: build ## soak: rate and CPU time of share groups on three nodes, beside Apache Kafka (10 minutes, 3 GB); PROFILES=DIR saves CPU profiles
 	$(REQUIRE) java
-	CHRONIK_QUEUE_RATE=1 $(RUN_TESTS) -exec $(CURDIR)/scripts/quiet-net.sh -timeout 30m ./test/queue -profiles '$(if $(PROFILES),$(abspath $(PROFILES)))' $(FLAGS)
+	CHRONIK_QUEUE_RATE=1 $(RUN_TESTS) $(QUIET_NET) -timeout 30m ./test/queue -profiles '$(if $(PROFILES),$(abspath $(PROFILES)))' $(FLAGS)
 
 images: build ## soak: like containers, with an archive for amd64 and arm64
 	$(INSTALL) iproute
@@ -239,10 +240,10 @@ producers: build ## soak: latencies with and without tiered storage in STORE, in
 
 day: build ## soak: latencies under RATE (20) MB/s while nodes are upgraded, added, drained, replaced and restarted, in DAYS (3) rounds of 20 minutes (70 GB)
 	$(GO) test -count=1 ./test/chaos -run TestEarlierRelease
-	$(RUN_TESTS) -exec $(CURDIR)/scripts/quiet-net.sh -timeout 180m ./test/chaos -run TestDay -day $(RATE) -rounds $(DAYS) $(QUIETLY)
+	$(RUN_TESTS) $(QUIET_NET) -timeout 180m ./test/chaos -run TestDay -day $(RATE) -rounds $(DAYS) $(QUIETLY)
 
 moves: build ## soak: latencies under RATE (20) MB/s with and without moves of replicas (15 minutes, 60 GB)
-	$(RUN_TESTS) -exec $(CURDIR)/scripts/quiet-net.sh -timeout 60m ./test/chaos -run TestMoves -day $(RATE) -rounds 5 -calm 30s $(QUIETLY)
+	$(RUN_TESTS) $(QUIET_NET) -timeout 60m ./test/chaos -run TestMoves -day $(RATE) -rounds 5 -calm 30s $(QUIETLY)
 
 pages: build ## soak: time and weight of the console's pages with 10,000 topics, 10,000 groups and 100 million offsets
 	$(RUN_TESTS) -timeout 30m ./test/console -run TestScale -scale

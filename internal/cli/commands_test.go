@@ -29,7 +29,7 @@ func runSteps(t testing.TB, addr string, steps []step) {
 	t.Setenv(connect.EnvBootstrap, addr)
 	for _, s := range steps {
 		var out, errs bytes.Buffer
-		code := execute(t.Context(), strings.Fields(s.args), strings.NewReader(s.stdin), &out, &errs)
+		code := execute(t.Context(), testkit.Words(s.args), strings.NewReader(s.stdin), &out, &errs)
 		exact, all := strings.CutPrefix(s.want, "=")
 		if code != s.code || all && out.String() != exact || !all && !strings.Contains(out.String()+errs.String(), s.want) {
 			t.Errorf("chronik %s: exit code %d, want %d with %q:\n%s%s", s.args, code, s.code, s.want, &out, &errs)
@@ -252,7 +252,7 @@ func awaitOutput(t testing.TB, args, want string) {
 	t.Helper()
 	testkit.Eventually(t, args+" prints "+want, func() bool {
 		var out bytes.Buffer
-		execute(t.Context(), strings.Fields(args), nil, &out, &out)
+		execute(t.Context(), testkit.Words(args), nil, &out, &out)
 		return strings.Contains(out.String(), want)
 	})
 }

@@ -22,7 +22,7 @@ import (
 // All listeners are on loopback, whatever the configuration says.
 func tryStart(t *testing.T, fs vfs.FS, set, refusal string) string {
 	t.Helper()
-	n := nodetest.NewNode(t, nodetest.Load(t, "/data", strings.Fields(set)...), fs)
+	n := nodetest.NewNode(t, nodetest.Load(t, "/data", testkit.Words(set)...), fs)
 	listened := false
 	n.Deps.Listen = func(network, _ string) (net.Listener, error) {
 		listened = true

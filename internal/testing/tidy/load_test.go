@@ -16,7 +16,7 @@ var (
 	// needsTheMachine matches what no test of `make test` uses: sockets, processes, signals, and
 	// counts of allocations, which include those of other goroutines and of emptied pools.
 	needsTheMachine = regexp.MustCompile(`^(net\.(Listen(TCP|Packet|Config)?|Dial(er|TCP|Timeout)?)|tls\.(Listen|Dial)|httptest\.New\w*Server|` +
-		`exec\.Command\w*|signal\.Notify\w*|syscall\.(Kill|Setrlimit|Getrusage)|testing\.AllocsPerRun|runtime\.(ReadMemStats|NumGoroutine)|testkit\.(HeapOf|Paced|Stretch)|nodetest\.Real)$`)
+		`exec\.Command\w*|signal\.Notify\w*|syscall\.(Kill|Setrlimit|Getrusage)|http\.(Get|Post|ListenAndServe)|testing\.AllocsPerRun|runtime\.(ReadMemStats|NumGoroutine)|testkit\.(HeapOf|Paced|Stretch)|nodetest\.Real)$`)
 	// needsFakeTime matches what such a test uses only in a bubble: waiting, deadlines, and a clock
 	// that starts the timers of the code under test.
 	needsFakeTime = regexp.MustCompile(`^(time\.(Sleep|After|AfterFunc|Tick|NewTimer|NewTicker|Since|Until)|context\.With(Timeout|Deadline)\w*|` +

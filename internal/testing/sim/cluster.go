@@ -52,7 +52,7 @@ func newCluster(p *plan) *cluster {
 	c.net = simnet.New(simnet.Options{
 		Seed: p.seed, DelayMin: p.delayMin, DelayMax: p.delayMax, SlowOneIn: p.slowOneIn, SlowMax: p.slowMax,
 	})
-	c.trace.net = c.net
+	c.trace.nets = []*simnet.Network{c.net}
 	if p.tiered || p.tables {
 		c.bucket = buckettest.NewMem(clock.System{}, p.seed)
 		c.bucket.SetFaults(buckettest.Faults{SlowDown: 0.1, Timeout: 0.05, TimeoutAfter: time.Second, Lost: 0.1, Half: 0.05, DelayMax: 50 * time.Millisecond})

@@ -101,6 +101,7 @@ func (m *mistakes) snapshot() *site {
 	from := m.original
 	c := newCluster(from.plan)
 	c.trace = from.trace
+	c.trace.nets = append(c.trace.nets, c.net)
 	c.trace.note("the disks are copied")
 	for i, n := range from.nodes {
 		unlock := n.lock()

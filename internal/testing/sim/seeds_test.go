@@ -49,7 +49,7 @@ var (
 
 func TestMain(m *testing.M) {
 	testkit.ForFakeTime()
-	if flag.Parse(); *reportFlag != "" {
+	if flag.Parse(); *reportFlag != "" || flag.Lookup("test.list").Value.String() != "" {
 		os.Exit(m.Run())
 	}
 	if *fromFlag == 0 {

@@ -16,7 +16,7 @@ const traceMax = 64 << 20
 
 // trace contains the events of a run in order.
 type trace struct {
-	net   *simnet.Network
+	nets  []*simnet.Network
 	mu    sync.Mutex
 	began time.Time
 	buf   bytes.Buffer
@@ -43,7 +43,10 @@ func (t *trace) note(format string, args ...any) { t.line(fmt.Sprintf(format, ar
 
 // bytes returns the lines so far, and a digest of the traffic.
 func (t *trace) bytes() []byte {
-	traffic := t.net.Digest()
+	var traffic uint64
+	for _, n := range t.nets {
+		traffic += n.Digest()
+	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return fmt.Appendf(bytes.Clone(t.buf.Bytes()), "digest of the network's bytes: %016x\n", traffic)

@@ -77,7 +77,8 @@ func (p *Process) sortedConns() []*conn {
 }
 
 func (p *Process) closeListenersLocked() {
-	for l := range p.listeners {
+	byPort := func(a, b *listener) int { return a.address.Port - b.address.Port }
+	for _, l := range slices.SortedFunc(maps.Keys(p.listeners), byPort) {
 		l.closeLocked()
 	}
 }

@@ -230,8 +230,10 @@ func TestJSONRejected(t *testing.T) {
 	if got, _, err := recordsOf(t, "[\n{\"value\":\"v\"}\n,\n{\"value\":\"v\"},\n{\"val\":1}\n]", "--format", "json"); len(got) != 2 || err == nil || !strings.Contains(err.Error(), "line 5: unknown field") {
 		t.Errorf("%d records, %v", len(got), err)
 	}
-	if got, _, err := recordsOf(t, `[{"value":"v"}`, "--format", "json"); len(got) != 1 || err == nil || !strings.Contains(err.Error(), "line 1: unexpected EOF") {
-		t.Errorf("%d records, %v", len(got), err)
+	for _, cut := range []string{`[{"value":"v"}`, `[{"value":"v"},`, `[{"value":"v"},{"val`} {
+		if got, _, err := recordsOf(t, cut, "--format", "json"); len(got) != 1 || err == nil || !strings.HasSuffix(err.Error(), "line 1: unexpected EOF") {
+			t.Errorf("%s: %d records, %v", cut, len(got), err)
+		}
 	}
 	if _, notes, err := recordsOf(t, `{"value":"v","timestamp":1764576000}`, "--format", "json"); err != nil || !strings.Contains(notes, "line 1: timestamp 1764576000 is in January 1970; use milliseconds") {
 		t.Errorf("%q, %v", notes, err)

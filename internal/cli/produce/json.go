@@ -39,7 +39,9 @@ func (j *jsonRecords) next() (*kgo.Record, int, error) {
 	}
 	var input recordjson.Input
 	first, _ := j.peek()
-	if err := j.decoder.Decode(&input); err != nil {
+	if err := j.decoder.Decode(&input); j.inArray && errors.Is(err, io.EOF) { // after a comma
+		return nil, line, io.ErrUnexpectedEOF
+	} else if err != nil {
 		return nil, line, hintPlainJSON(err, first)
 	}
 	r, err := clientRecord(&input)
@@ -115,7 +117,7 @@ func (j *jsonRecords) peek() (next byte, skipped int64) {
 func hintPlainJSON(err error, first byte) error {
 	var kind *json.UnmarshalTypeError
 	var syntax *json.SyntaxError
-	if errors.As(err, &kind) && kind.Field == "" || errors.As(err, &syntax) && first != '{' || recordjson.IsUnknownField(err) {
+	if errors.As(err, &kind) && kind.Field == "" || errors.As(err, &syntax) && first != '{' && first != 0 || recordjson.IsUnknownField(err) {
 		return fmt.Errorf("%w\n%s", recordjson.Explain(err), plainJSONHint)
 	}
 	return recordjson.Explain(err)

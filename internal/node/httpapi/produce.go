@@ -233,6 +233,8 @@ func setSchema(ref *producer.SchemaRef, name string) bool {
 
 const rawHint = `want records such as {"key": "a", "value": {"id": 1}}; to produce the body itself as a value, add ?format=raw`
 
+var errNoEnd = errors.New("the array of records has no end")
+
 // records returns the records of a body: objects, which may be in arrays.
 func (o *produceOptions) records(body []byte, now int64) (records []producer.Record, err error) {
 	if o.raw {
@@ -255,6 +257,9 @@ func (o *produceOptions) records(body []byte, now int64) (records []producer.Rec
 			return nil, fmt.Errorf("the body has more than %d records; send them in several requests", producer.RecordsMax)
 		}
 		r, err := o.decode(d, now)
+		if inArray && (errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF)) {
+			return nil, errNoEnd
+		}
 		if err != nil {
 			return nil, fmt.Errorf("record %d: %w", len(records)+1, err)
 		}
@@ -265,7 +270,7 @@ func (o *produceOptions) records(body []byte, now int64) (records []producer.Rec
 	}
 	if inArray {
 		if end, _ := d.Token(); end != json.Delim(']') {
-			return nil, errors.New("the array of records has no end")
+			return nil, errNoEnd
 		}
 	}
 	if _, err := d.Token(); !errors.Is(err, io.EOF) {

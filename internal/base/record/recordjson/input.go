@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"math"
 	"math/big"
 	"reflect"
@@ -308,7 +309,10 @@ func IsUnknownField(err error) bool { return strings.HasPrefix(err.Error(), unkn
 // Explain returns a decoder's error without the names of Go's types.
 func Explain(err error) error {
 	var kind *json.UnmarshalTypeError
+	var syntax *json.SyntaxError
 	switch {
+	case errors.As(err, &syntax) && syntax.Error() == "unexpected end of JSON input": // in an array, since Go 1.27
+		return io.ErrUnexpectedEOF
 	case errors.As(err, &kind) && kind.Field == "":
 		return fmt.Errorf(`want objects such as {"key": "a", "value": "b"}, not %s`, kind.Value)
 	case errors.As(err, &kind) && kind.Type.Kind() == reflect.String:

@@ -147,7 +147,7 @@ func (p producing) refusals() {
 	const good = `{"value": "good"}`
 	for body, want := range map[string]string{
 		"": "no record", "hello": "format=raw", `{"id": 1}`: "format=raw", "{}": "no key, value or headers", "[" + good: "no end",
-		good + "]": "after record 1", good + `{"value": "x", "cut": true}`: "record 2: the record was cut",
+		"[" + good + ",": "no end", good + "]": "after record 1", good + `{"value": "x", "cut": true}`: "record 2: the record was cut",
 		good + `{"value_base64": "!"}`: "value_base64", "{\"value\": \"\xff\"}": "not UTF-8", `{"value_json": 1}`: "parameter schema",
 		strings.Repeat(`{"key":1}`, 100_001): "more than 100000 records",
 	} {

@@ -122,8 +122,13 @@ func runSeeds(t *testing.T) {
 	t.Parallel()
 	var mu sync.Mutex
 	unseen := Expected(s.test)
+	ctx, stop := context.WithCancel(t.Context())
+	defer stop()
 	inPairs(t, s.seeds(), func(seed uint64) {
-		r := s.check(t, seed)
+		r := s.check(ctx, t, seed)
+		if *stopFlag && t.Failed() {
+			stop() // in broken code, the other seed may run until its limit
+		}
 		mu.Lock()
 		defer mu.Unlock()
 		unseen = unseen.After(r)
@@ -166,8 +171,11 @@ func inPairs(t *testing.T, seeds []uint64, run func(seed uint64)) {
 }
 
 // check fails the test if a seed violates an invariant.
-func (s scenario) check(t *testing.T, seed uint64) Report {
-	r := s.first(t, seed)
+func (s scenario) check(ctx context.Context, t *testing.T, seed uint64) Report {
+	r := s.first(ctx, seed)
+	if ctx.Err() != nil {
+		return r.Report // ended by the failure of another seed
+	}
 	t.Logf("%s %s", s.test, r)
 	for _, f := range r.Failures {
 		t.Errorf("seed %d: %s", seed, f)
@@ -183,7 +191,7 @@ func replayCommand(test string, seed uint64) string {
 	if raceEnabled {
 		race = " -race"
 	}
-	return fmt.Sprintf("go test%s -tags %s -count 1 -timeout 30m ./internal/testing/sim -run '^%s$' -seed %d", race, tags, test, seed)
+	return fmt.Sprintf("go test%s -tags %s -count 1 -timeout 30m -v ./internal/testing/sim -run '^%s$' -seed %d", race, tags, test, seed)
 }
 
 // result is the report of a process. Its failures include those of the process itself.
@@ -214,11 +222,11 @@ func (r result) String() string {
 var firsts sync.Map
 
 // first returns the first run of a seed.
-func (s scenario) first(t *testing.T, seed uint64) result {
+func (s scenario) first(ctx context.Context, seed uint64) result {
 	if !slices.Contains(s.repeated(), seed) {
-		return s.spawn(t, seed)
+		return s.spawn(ctx, seed)
 	}
-	run, _ := firsts.LoadOrStore(fmt.Sprint(s.test, seed), sync.OnceValue(func() result { return s.spawn(t, seed) }))
+	run, _ := firsts.LoadOrStore(fmt.Sprint(s.test, seed), sync.OnceValue(func() result { return s.spawn(ctx, seed) }))
 	return run.(func() result)()
 }
 
@@ -226,13 +234,13 @@ func (s scenario) first(t *testing.T, seed uint64) result {
 var processes = make(chan struct{}, 2)
 
 // spawn runs a seed in a new process.
-func (s scenario) spawn(t *testing.T, seed uint64) result {
+func (s scenario) spawn(ctx context.Context, seed uint64) result {
 	processes <- struct{}{}
 	defer func() { <-processes }()
 	r := result{Report: Report{Seed: seed}}
 	dir, err := os.MkdirTemp("", fmt.Sprintf("chronik-%s-%d-", s.test, seed))
 	if err == nil {
-		err = s.spawnIn(t.Context(), dir, &r)
+		err = s.spawnIn(ctx, dir, &r)
 	}
 	if err != nil {
 		r.Failures = append(r.Failures, err.Error())

@@ -53,7 +53,7 @@ func TestFailoverTimes(t *testing.T) { runSeeds(t) }
 // TestSeed runs one seed of TestSimulation.
 func TestSeed(t *testing.T) {
 	t.Parallel()
-	scenarios[0].check(t, scenarios[0].seeds()[0])
+	scenarios[0].check(t.Context(), t, scenarios[0].seeds()[0])
 }
 
 // TestDeterminism runs the first seeds of each scenario again, in another process. Both runs must
@@ -66,7 +66,7 @@ func TestDeterminism(t *testing.T) {
 			t.Parallel()
 			var plans sync.Map
 			inPairs(t, s.repeated(), func(seed uint64) {
-				first, second := s.first(t, seed), s.spawn(t, seed)
+				first, second := s.first(t.Context(), seed), s.spawn(t.Context(), seed)
 				fail := func(format string, args ...any) {
 					t.Errorf("seed %d: %s\nreplay: %s", seed, fmt.Sprintf(format, args...), replayCommand(t.Name(), seed))
 				}

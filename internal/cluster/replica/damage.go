@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
@@ -100,10 +101,11 @@ func (p *Partition) tryRepair(ctx context.Context) error {
 	mended := p.mend(ctx, others)
 	damage := p.disk.Damaged()
 	switch {
+	case len(damage) == 0 && refills:
+		p.limitRefill(ctx, leader)
+		return nil
 	case len(damage) == 0:
-		if !refills {
-			p.endDamage(mended)
-		}
+		p.endDamage(mended)
 		return nil
 	case !expendable && len(others) > 0:
 		return errors.New("no other replica is in sync or can mend it")
@@ -194,6 +196,29 @@ func (p *Partition) checkRefillLocked() {
 	if r.active && (r.epoch != p.mu.leaderEpoch || p.mu.progress.endOf(p.node.broker) >= r.target) {
 		r.active = false
 		p.mu.refilled = true
+	}
+}
+
+// limitRefill ends a refill at the end of the leader's log. The former end may be above that: a
+// leader that finds damage loses its leadership, with records that its successor never had. Waiting
+// for new records is no remedy, because the leader may refuse them until this replica is in sync.
+func (p *Partition) limitRefill(ctx context.Context, leader kafka.BrokerID) {
+	p.mu.Lock()
+	r, end := p.mu.refill, p.mu.progress.endOf(p.node.broker)
+	behind := end < p.mu.followed.highWatermark
+	p.mu.Unlock()
+	if behind {
+		return
+	}
+	// After an error, checkDamage asks again.
+	if more, err := p.ask(ctx, leader, &compareRequest{action: askRecords, id: p.id, from: end, to: math.MaxInt64}); err != nil || len(more) > 0 {
+		return
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.mu.refill == r {
+		p.mu.refill.target = min(r.target, end)
+		p.checkRefillLocked()
 	}
 }
 

@@ -108,7 +108,7 @@ func (p *Partition) answerRecords(from, to kafka.Offset) (batches []byte, err er
 	l, err := p.disk.Log()
 	for err == nil && from < to && len(batches) < mendBytesMax {
 		var next kafka.Offset
-		if batches, next, err = l.ReadCopy(batches, from, mendBytesMax-len(batches), to, false); next <= from {
+		if batches, next, err = l.ReadCopy(batches, from, mendBytesMax-len(batches), to, len(batches) == 0); next <= from {
 			break
 		}
 		from = next

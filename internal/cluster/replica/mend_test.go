@@ -123,6 +123,37 @@ func TestTruncationWaitsForLeader(t *testing.T) {
 	})
 }
 
+// TestRefillEndsWithLeadersLog: a former leader had a record that its successor lacks, and which it
+// therefore never gets back.
+func TestRefillEndsWithLeadersLog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		history := historyOf(rand.New(rand.NewPCG(1, 1)), 10)
+		c := newCompared(t, config.Default().Topic, history[:9], history)
+		for _, p := range c.parts {
+			apply(t, p, &metadata.Partition{Replicas: []kafka.BrokerID{1, 2}, ISR: []kafka.BrokerID{1}, Leader: 1, LeaderEpoch: 9, PartitionEpoch: 1})
+		}
+		p, last := c.parts[1], history[8]
+		if err := c.disks[1].MarkDamaged(last.BaseOffset(), last.NextOffset(), "it differs"); err != nil {
+			t.Fatal(err)
+		}
+		repairs := func() bool {
+			synctest.Wait()
+			p.checkDamage(p.node.clock.Now())
+			c.jobs(1)
+			return p.Audit().Repairing
+		}
+		if c.jobs(1); !repairs() || c.disks[1].LogEnd() != last.BaseOffset() {
+			t.Fatalf("without the leader's last batch, the follower ends at %d: %+v\n%s", c.disks[1].LogEnd(), p.Audit(), &c.lines)
+		}
+		if err := p.AppendFollower(9, last.BaseOffset(), last, last.NextOffset(), 0, false); err != nil {
+			t.Fatal(err)
+		}
+		if repairs() || p.Audit().Repairs != 1 {
+			t.Errorf("with all of the leader's records: %+v\n%s", p.Audit(), &c.lines)
+		}
+	})
+}
+
 func TestRepairFromOlderRelease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, _ := newDamaged(t, 2)

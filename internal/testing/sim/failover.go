@@ -30,8 +30,9 @@ type outage struct {
 var failovers = []struct {
 	kind faultKind
 	// cluster bounds outage.cluster. An ended process is fenced at once. A silent process keeps its
-	// lease of 2 s. If the node was also the controller, an election (1 to 2 s) comes first, and up
-	// to 1.1 s of the lease may remain.
+	// lease of 2 s. If the node was also the controller, an election comes first: up to 2 s, and
+	// 150 ms more if the votes are split. Up to 1.1 s of the lease may remain, the controller
+	// notices its end within a tick of 100 ms, and clients ask every 20 ms.
 	cluster time.Duration
 	// misled bounds outage.misled: the time in which a live node notices the failure.
 	misled time.Duration
@@ -42,10 +43,10 @@ var failovers = []struct {
 }{
 	{faultKill, 250 * time.Millisecond, 50 * time.Millisecond, time.Second},
 	{faultTerminate, 250 * time.Millisecond, 50 * time.Millisecond, time.Second},
-	{faultPower, 3200 * time.Millisecond, time.Second, 5 * time.Second},
-	{faultPause, 3200 * time.Millisecond, time.Second, 0},
-	{faultIsolate, 3200 * time.Millisecond, time.Second, 5 * time.Second},
-	{faultIsolateAll, 3200 * time.Millisecond, time.Second, 5 * time.Second},
+	{faultPower, 3400 * time.Millisecond, time.Second, 5 * time.Second},
+	{faultPause, 3400 * time.Millisecond, time.Second, 0},
+	{faultIsolate, 3400 * time.Millisecond, time.Second, 5 * time.Second},
+	{faultIsolateAll, 3400 * time.Millisecond, time.Second, 5 * time.Second},
 }
 
 // producersEach is the number of producers per partition. Each producer requests metadata from the

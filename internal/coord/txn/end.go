@@ -152,10 +152,10 @@ func (m *Machine) abort(tx *coordinator.Tx, t *transaction, reason string) {
 
 // Marked removes partitions whose marker is written, or which were deleted. Removing the last
 // partition completes the transaction.
-func (m *Machine) Marked(tx *coordinator.Tx, id string, producer kafka.Producer, topics []Topic) {
-	t := m.byID[id]
-	if t == nil || !t.preparing() || t.producer != producer {
-		return // the markers belong to an earlier transaction
+func (m *Machine) Marked(tx *coordinator.Tx, markers *Markers, topics []Topic) {
+	t := m.byID[markers.ID]
+	if markers.abandoned() || t == nil || !t.preparing() || t.producer != markers.Producer {
+		return // the markers belong to an earlier machine or transaction
 	}
 	t.remove(topics)
 	if len(t.topics) == 0 {

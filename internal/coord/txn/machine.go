@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+	"sync/atomic"
 	"time"
 
 	"chronik/internal/base/kafka"
@@ -31,6 +32,8 @@ type Machine struct {
 	// cluster returns the Cluster of new decisions; nil, or 0, if they are not named.
 	cluster func() uint64
 	awaited []*awaited
+
+	unloaded atomic.Bool // read by the sender of markers
 }
 
 // New returns an empty machine. It calls send with the markers of each transaction whose outcome is
@@ -56,6 +59,7 @@ func (m *Machine) Loaded(tx *coordinator.Tx) {
 
 // Unloaded fails the deferred operations.
 func (m *Machine) Unloaded(err error) {
+	m.unloaded.Store(true)
 	for _, a := range m.awaited {
 		a.promise.Fail(err)
 	}

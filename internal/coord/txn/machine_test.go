@@ -81,7 +81,7 @@ func (r *rig) mark() {
 	for len(r.sent) > 0 {
 		m := r.sent[0]
 		r.sent = r.sent[1:]
-		r.do(func(tx *coordinator.Tx) { r.m.Marked(tx, m.ID, m.Producer, m.Topics) })
+		r.do(func(tx *coordinator.Tx) { r.m.Marked(tx, &m, m.Topics) })
 	}
 }
 
@@ -340,6 +340,23 @@ func TestFailoverSendsMarkers(t *testing.T) {
 	r.mark()
 	if got := r.m.byID["x"].status; got != CompleteCommit {
 		t.Errorf("state %s, want %s", got, CompleteCommit)
+	}
+}
+
+// Until its own marker is written, a new machine must keep the next transaction from beginning.
+func TestAnswersToFormerMachineDoNotCount(t *testing.T) {
+	r := newRig(t)
+	r.in(PrepareAbort, V1)
+	former := r.sent
+	r.failover()
+	own := r.sent
+	r.sent = former
+	if r.mark(); len(former) == 0 || r.m.byID["x"].status != PrepareAbort {
+		t.Errorf("state %s after %d answers to the former machine", r.m.byID["x"].status, len(former))
+	}
+	r.sent = own
+	if r.mark(); r.m.byID["x"].status != CompleteAbort {
+		t.Errorf("state %s after its own markers", r.m.byID["x"].status)
 	}
 }
 

@@ -32,7 +32,17 @@ type Markers struct {
 	// reject markers of earlier coordinators.
 	Coordinator int32
 	Epoch       kafka.LeaderEpoch
+
+	from *Machine
 }
+
+// abandoned reports whether the machine that has sent the markers is unloaded. Such markers are not
+// sent any more, and their answers do not count: the next machine sends its own, and waits for them.
+//
+// A partition cannot tell the markers of a producer with one epoch apart. If the next machine ended
+// transaction 1 upon an answer to its predecessor, its own marker could arrive after the records of
+// transaction 2, and commit or abort them in this partition alone.
+func (m *Markers) abandoned() bool { return m.from != nil && m.from.unloaded.Load() }
 
 func (m *Markers) message() kmsg.WriteTxnMarkersRequestMarker {
 	row := kmsg.NewWriteTxnMarkersRequestMarker()
@@ -54,7 +64,7 @@ func (m *Markers) message() kmsg.WriteTxnMarkersRequestMarker {
 func (m *Machine) sendMarkers(tx *coordinator.Tx, t *transaction) {
 	markers := Markers{
 		ID: t.id, Producer: t.producer, Commit: t.status == PrepareCommit, Decision: t.decision,
-		Version: t.version, Topics: cloneTopics(t.topics), Epoch: tx.Epoch,
+		Version: t.version, Topics: cloneTopics(t.topics), Epoch: tx.Epoch, from: m,
 	}
 	tx.OnCommit(func() { m.send(markers) })
 }
@@ -161,7 +171,7 @@ func (d *delivery) of(topics []Topic) *delivery {
 // Otherwise the new coordinator sends the markers.
 func (s *sender) current(d *delivery) bool {
 	topic := s.store.Image().Topic(kafka.TransactionStateTopic)
-	if topic == nil {
+	if topic == nil || d.abandoned() {
 		return false
 	}
 	p := topic.Partitions.At(d.Coordinator)
@@ -197,7 +207,7 @@ func (s *sender) queue(to kafka.BrokerID, d *delivery) {
 func (s *sender) serve(ctx context.Context, to kafka.BrokerID, at *destination) {
 	for {
 		s.mu.Lock()
-		batch := at.waiting
+		batch := slices.DeleteFunc(at.waiting, (*delivery).abandoned)
 		at.waiting = nil
 		if len(batch) == 0 || ctx.Err() != nil {
 			at.requests--

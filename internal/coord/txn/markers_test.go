@@ -3,6 +3,7 @@ package txn
 import (
 	"context"
 	"log/slog"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -106,6 +107,30 @@ func TestRepeatedMarkersDoNotDelayOthers(t *testing.T) {
 			}
 		default:
 			t.Error("a marker waits for others that are sent again")
+		}
+	})
+}
+
+// Markers that wait for a request are dropped with their machine.
+func TestAbandonedMarkersAreNotSent(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var requests atomic.Int32
+		s := &sender{node: 1, store: storeWith(kafka.TransactionStateTopic), clock: clock.System{}, logger: slog.New(slog.DiscardHandler), running: new(service.Group),
+			write: func(ctx context.Context, _ kafka.BrokerID, _ *kmsg.WriteTxnMarkersRequest) (*kmsg.WriteTxnMarkersResponse, error) {
+				requests.Add(1)
+				<-ctx.Done()
+				return nil, ctx.Err()
+			}}
+		s.mu.to = map[lane]*destination{}
+		testkit.Run(t, s.running.Run)
+		m := &Machine{}
+		for range requestsMax + 1 {
+			s.queue(1, &delivery{Markers: Markers{from: m}})
+			synctest.Wait()
+		}
+		m.Unloaded(kafka.ErrNotCoordinator)
+		if time.Sleep(3 * writeTimeout); requests.Load() != requestsMax {
+			t.Errorf("%d requests, want the %d that were in flight", requests.Load(), requestsMax)
 		}
 	})
 }

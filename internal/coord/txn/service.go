@@ -199,7 +199,7 @@ func (s *Service) OpenIn(ctx context.Context, ids []kafka.TopicPartition) (named
 // marked reports written markers to the machine. If the shard does not serve, the machine sends the
 // markers again after loading.
 func (s *Service) marked(m *Markers, topics []Topic) {
-	s.placement.Runtime.Notify(m.Coordinator, func(machine *Machine, tx *coordinator.Tx) { machine.Marked(tx, m.ID, m.Producer, topics) }, func() {})
+	s.placement.Runtime.Notify(m.Coordinator, func(machine *Machine, tx *coordinator.Tx) { machine.Marked(tx, m, topics) }, func() {})
 }
 
 // write sends markers to a broker and returns its response.

@@ -211,11 +211,16 @@ func (s *Service) claim(ctx context.Context, c *chain, settled, forced bool) err
 // changes in a backup cannot use the directory after that backup.
 func (s *Service) claimForBackup(ctx context.Context, c *chain) error {
 	img := s.o.Store.Image()
-	if img.Level() < metadata.ClaimLevel || s.history().claimed >= img.Offset() {
-		return nil
+	if img.Level() >= metadata.ClaimLevel && s.history().claimed < img.Offset() {
+		// Without a quorum, readers compare the backup with their metadata instead.
+		if err := s.claim(ctx, c, s.settles(), false); !errors.Is(err, errNoQuorum) {
+			return err
+		}
 	}
-	if err := s.claim(ctx, c, s.settles(), false); !errors.Is(err, errNoQuorum) {
+	// A claim ends with a look, too. A backup in a mount that has vanished since the last look would
+	// vouch for objects that are not there.
+	if _, err := s.look(ctx, c, 0); err != nil {
 		return err
 	}
-	return nil // readers compare the backup with their metadata instead
+	return s.history().err
 }

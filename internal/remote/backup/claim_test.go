@@ -168,6 +168,24 @@ func TestReplacedOriginalRestarts(t *testing.T) {
 	})
 }
 
+// A node that has just confirmed its bucket writes no backup into an empty one.
+func TestMountVanishesBeforeBackup(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, ctx := mem(), t.Context()
+		n := newLoneNode(t, b, metadata.ClaimLevel-1)
+		n.CreateTopics(ctx, []metadata.CreateTopic{{Name: "orders", ID: kafka.TopicID{7}, Partitions: 1, ReplicationFactor: 1,
+			Config: map[string]string{metadata.RemoteStorageKey: "true"}}}, false)
+		n.want("at first", nil)
+		time.Sleep(time.Second)
+		mustDo(t, n.Confirm(ctx))
+		for o, err := range b.List(ctx, "", "") {
+			mustDo(t, errors.Join(err, b.Delete(ctx, o.Key)))
+		}
+		n.change()
+		n.want("without the mount", ErrIncomplete)
+	})
+}
+
 // A snapshot of a running node deletes nothing before the original has had time to object.
 func TestRunningOriginalObjects(t *testing.T) {
 	for _, runs := range []bool{true, false} {

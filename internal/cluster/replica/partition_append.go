@@ -119,6 +119,9 @@ func (p *Partition) readmit(r AppendRequest, epoch kafka.LeaderEpoch) (kafka.Lea
 // ends leadership: the disk of another replica may work, and no offset is assigned twice in an
 // epoch.
 func (p *Partition) appendError(epoch kafka.LeaderEpoch, err error) error {
+	if judgesProducer(err) && !p.node.leased() {
+		return p.leaseError()
+	}
 	if !errors.Is(err, store.ErrAppendFailed) {
 		return diskError(err)
 	}
@@ -129,6 +132,15 @@ func (p *Partition) appendError(epoch kafka.LeaderEpoch, err error) error {
 		p.node.background.add(p, jobResign)
 	}
 	return err
+}
+
+// judgesProducer reports whether an error says that a batch does not continue the state of its
+// producer. Only a leader with a lease may say so, because the log of a deposed one lacks the
+// batches that its successor has taken. Upon such an error, a client starts a new epoch and sends
+// its unanswered batches again, although the successor may have them: they would exist twice.
+func judgesProducer(err error) bool {
+	return errors.Is(err, kafka.ErrOutOfOrderSequenceNumber) || errors.Is(err, kafka.ErrUnknownProducerID) ||
+		errors.Is(err, kafka.ErrInvalidProducerEpoch) || errors.Is(err, kafka.ErrInvalidTxnState)
 }
 
 // resignLeadership requests another leader from the in-sync set.

@@ -56,6 +56,29 @@ func TestLease(t *testing.T) {
 	}
 }
 
+// A leader without a lease may lack the batches that its successor has taken from a producer.
+func TestNoSequenceErrorWithoutLease(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newCompared(t, config.Default().Topic, nil).parts[0]
+		send := func(sequence int32) error {
+			b := record.NewBuilder()
+			b.ProducerID, b.ProducerEpoch, b.BaseSequence = 7, 0, sequence
+			b.Add(time.Now().UnixMilli(), nil, []byte("v"))
+			_, err := p.Append(AppendRequest{Batches: b.Build(), Acks: AcksAll, Origin: record.FromClient, LeaderEpoch: kafka.NoLeaderEpoch})
+			return err
+		}
+		if err := send(0); err != nil {
+			t.Fatal(err)
+		}
+		for held, want := range map[bool]error{true: kafka.ErrOutOfOrderSequenceNumber, false: kafka.ErrNotLeaderOrFollower} {
+			p.node.lease = func() bool { return held }
+			if err := send(5); !errors.Is(err, want) {
+				t.Errorf("with lease %v: %v, want %v", held, err, want)
+			}
+		}
+	})
+}
+
 // Producers that wait for replicas that are no longer in sync get an error.
 func TestTooFewInSyncAfterAppend(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -142,7 +142,7 @@ func (f *fold) topicCreated(meta EventMeta, m *pb.TopicCreated) {
 	}
 	partitions := make([]*Partition, len(m.GetPartitions()))
 	for i, whole := range m.GetPartitions() {
-		partitions[i] = f.recorded(meta, f.common.partition(int32(i), whole), nil)
+		partitions[i] = f.newPartition(meta, int32(i), whole)
 	}
 	topic.Partitions = PartitionsOf(partitions...)
 	f.img.addTopic(topic)
@@ -193,7 +193,7 @@ func (f *fold) partitionChanged(meta EventMeta, m *pb.PartitionChanged) {
 	old := topic.Partitions.At(m.GetIndex())
 	switch {
 	case old == nil && m.GetWhole() != nil && int(m.GetIndex()) == topic.Partitions.Len():
-		p := f.recorded(meta, f.common.partition(m.GetIndex(), m.GetWhole()), nil)
+		p := f.newPartition(meta, m.GetIndex(), m.GetWhole())
 		topic = f.replace(topic, p)
 		f.img.partitionCount++
 		f.events = append(f.events, PartitionAssigned{meta, topic, p})
@@ -269,6 +269,14 @@ func (f *fold) leaderEpochsRaised(meta EventMeta, m *pb.LeaderEpochsRaised) {
 			f.events = append(f.events, PartitionLeaderChanged{meta, &next, partitions[index]})
 		}
 	}
+}
+
+func (f *fold) newPartition(meta EventMeta, index int32, whole *pb.Partition) *Partition {
+	p := f.common.partition(index, whole)
+	if f.img.Level() >= createdLevel {
+		p.created = f.img.offset
+	}
+	return f.recorded(meta, p, nil)
 }
 
 // recorded adds the partition's state to its history and returns the partition.

@@ -72,6 +72,7 @@ func PartitionMessage(p *Partition) *pb.Partition {
 // withHistory converts a partition with its history.
 func withHistory(p *Partition) *pb.Partition {
 	m := PartitionMessage(p)
+	m.Created = int64(p.created)
 	for _, c := range p.History {
 		m.History = append(m.History, &pb.Change{
 			Offset:        int64(c.Offset),

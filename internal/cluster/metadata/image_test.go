@@ -47,6 +47,27 @@ func TestHistoryIsBounded(t *testing.T) {
 	}
 }
 
+// From level 12 on, the creation of a partition outlasts its history, also in a snapshot.
+func TestCreated(t *testing.T) {
+	for _, level := range []compat.Level{createdLevel - 1, createdLevel} {
+		img, _ := bigImage(1, 1).Apply(10, &pb.Entry{Records: []*pb.Record{{Kind: &pb.Record_LevelRaised{LevelRaised: &pb.LevelRaised{Level: int32(level)}}}}})
+		id := img.Topic("topic-0").ID
+		img, _ = img.Apply(11, &pb.Entry{Records: []*pb.Record{{Kind: &pb.Record_PartitionChanged{PartitionChanged: &pb.PartitionChanged{
+			TopicId: id[:], Index: 1, Whole: &pb.Partition{Replicas: []int32{1}, Isr: []int32{1}, LeaderPlusOne: 2}}}}}})
+		for i := range 2 * historyLength {
+			again, err := DecodeSnapshot(img.EncodeSnapshot())
+			if err != nil {
+				t.Fatal(err)
+			}
+			at, known := again.Topic("topic-0").Partitions.At(1).Created()
+			if known != (level >= createdLevel || i < historyLength) || known && at != 11 {
+				t.Fatalf("level %d, after %d changes: created at %d, known %v", level, i, at, known)
+			}
+			img, _ = again.Apply(Offset(100+i), nextEpoch(id, 1))
+		}
+	}
+}
+
 func TestCollision(t *testing.T) {
 	img, _ := Empty().Apply(1, &pb.Entry{Records: []*pb.Record{
 		{Kind: &pb.Record_TopicCreated{TopicCreated: &pb.TopicCreated{Name: "a.b", Id: make([]byte, 16)}}}}})

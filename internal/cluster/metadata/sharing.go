@@ -71,6 +71,7 @@ func (c *common) partition(index int32, m *pb.Partition) *Partition {
 		Reassignment:   reassignmentOf(m.GetReassignment()),
 		Tier:           tierOf(m.GetTier()),
 		PlacedFrom:     c.brokerIDs(m.GetPlacedFrom()),
+		created:        Offset(m.GetCreated()),
 	}
 	if n := len(m.GetHistory()); n > 0 {
 		p.History = make([]Change, 0, n)

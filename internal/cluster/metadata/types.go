@@ -64,6 +64,20 @@ type Partition struct {
 	// PlacedFrom is nil unless an operator has placed the replicas. It lists the replicas that the
 	// partition would have without the operator's moves.
 	PlacedFrom []kafka.BrokerID
+
+	created Offset // see Created; 0 below createdLevel
+}
+
+// createdLevel is the lowest cluster level at which a partition keeps the offset of its creation.
+const createdLevel compat.Level = 12
+
+// Created returns the offset of the partition's creation. It is unknown if the partition was created
+// below level 12, and has changed too often since.
+func (p *Partition) Created() (at Offset, known bool) {
+	if first := p.Creation(); first != nil {
+		return first.Offset, true
+	}
+	return p.created, p.created != 0
 }
 
 // Creation returns the first change of the partition, nil if the history no longer contains that

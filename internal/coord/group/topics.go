@@ -100,8 +100,10 @@ func (t imageTopics) Partitions(name string) int32 {
 
 func (t imageTopics) Created(name string, partition int32) kafka.Offset {
 	if topic := t.img.Topic(name); topic != nil {
-		if p := topic.Partitions.At(partition); p != nil && p.Creation() != nil {
-			return kafka.Offset(p.Creation().Offset)
+		if p := topic.Partitions.At(partition); p != nil {
+			if at, known := p.Created(); known {
+				return kafka.Offset(at)
+			}
 		}
 	}
 	return kafka.NoOffset

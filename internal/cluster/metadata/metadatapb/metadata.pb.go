@@ -1386,7 +1386,9 @@ type Partition struct {
 	Reassignment *Reassignment `protobuf:"bytes,8,opt,name=reassignment,proto3" json:"reassignment,omitempty"` // from level 2 on; absent while the replicas do not move
 	Tier         *Tier         `protobuf:"bytes,9,opt,name=tier,proto3" json:"tier,omitempty"`                 // from level 4 on; absent if nothing was uploaded
 	// From level 8 on, if an operator has placed the replicas: those that it had before.
-	PlacedFrom    []int32 `protobuf:"varint,10,rep,packed,name=placed_from,json=placedFrom,proto3" json:"placed_from,omitempty"`
+	PlacedFrom []int32 `protobuf:"varint,10,rep,packed,name=placed_from,json=placedFrom,proto3" json:"placed_from,omitempty"`
+	// Only in a snapshot, for partitions created from level 12 on: the offset of the creation.
+	Created       int64 `protobuf:"varint,11,opt,name=created,proto3" json:"created,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1489,6 +1491,13 @@ func (x *Partition) GetPlacedFrom() []int32 {
 		return x.PlacedFrom
 	}
 	return nil
+}
+
+func (x *Partition) GetCreated() int64 {
+	if x != nil {
+		return x.Created
+	}
+	return 0
 }
 
 // Reassignment is a move of a partition's replicas that is not complete. One without brokers, in PartitionChanged, ends it.
@@ -4331,7 +4340,7 @@ const file_internal_cluster_metadata_metadatapb_metadata_proto_rawDesc = "" +
 	"\vDroppedTier\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\fR\atopicId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x19\n" +
-	"\bsince_ms\x18\x03 \x01(\x03R\asinceMs\"\x8d\x03\n" +
+	"\bsince_ms\x18\x03 \x01(\x03R\asinceMs\"\xa7\x03\n" +
 	"\tPartition\x12\x1a\n" +
 	"\breplicas\x18\x01 \x03(\x05R\breplicas\x12\x10\n" +
 	"\x03isr\x18\x02 \x03(\x05R\x03isr\x12\x10\n" +
@@ -4344,7 +4353,8 @@ const file_internal_cluster_metadata_metadatapb_metadata_proto_rawDesc = "" +
 	"\x04tier\x18\t \x01(\v2\x19.chronik.metadata.v1.TierR\x04tier\x12\x1f\n" +
 	"\vplaced_from\x18\n" +
 	" \x03(\x05R\n" +
-	"placedFrom\"c\n" +
+	"placedFrom\x12\x18\n" +
+	"\acreated\x18\v \x01(\x03R\acreated\"c\n" +
 	"\fReassignment\x12\x1a\n" +
 	"\boriginal\x18\x01 \x03(\x05R\boriginal\x12\x16\n" +
 	"\x06target\x18\x02 \x03(\x05R\x06target\x12\x1f\n" +

@@ -37,7 +37,7 @@ type Markers struct {
 }
 
 // abandoned reports whether the machine that has sent the markers is unloaded. Such markers are not
-// sent any more, and their answers do not count: the next machine sends its own, and waits for them.
+// sent any more, and their answers do not count: the next machine sends its own.
 //
 // A partition cannot tell the markers of a producer with one epoch apart. If the next machine ended
 // transaction 1 upon an answer to its predecessor, its own marker could arrive after the records of

@@ -217,8 +217,8 @@ func (s *Service) claimForBackup(ctx context.Context, c *chain) error {
 			return err
 		}
 	}
-	// A claim ends with a look, too. A backup in a mount that has vanished since the last look would
-	// vouch for objects that are not there.
+	// A claim ends with a look, too. A backup in a mount that has vanished since the last look
+	// would vouch for objects that are not there.
 	if _, err := s.look(ctx, c, 0); err != nil {
 		return err
 	}

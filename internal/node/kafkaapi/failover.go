@@ -41,12 +41,24 @@ func (h *Handlers) unreachableBrokers(img *metadata.Image) map[kafka.BrokerID]bo
 	return unreachable
 }
 
+// cutOff reports whether this node reaches no majority of the voters. It then learns of no
+// election, and a client is better off asking another node soon.
+func (h *Handlers) cutOff(img *metadata.Image) bool {
+	lost := 0
+	for _, voter := range img.Voters() {
+		if h.unreachable(voter.ID) {
+			lost++
+		}
+	}
+	return lost > 0 && 2*lost >= len(img.Voters())
+}
+
 // awaitElection blocks for up to electionMillis while the response would name an unreachable
 // broker.
 func (h *Handlers) awaitElection(ctx context.Context, names func(img *metadata.Image, unreachable map[kafka.BrokerID]bool) bool) {
 	img := h.Store.Image()
 	unreachable := h.unreachableBrokers(img)
-	if unreachable == nil || !names(img, unreachable) {
+	if unreachable == nil || h.cutOff(img) || !names(img, unreachable) {
 		return
 	}
 	ctx, cancel := h.within(ctx, electionMillis)

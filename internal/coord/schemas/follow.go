@@ -228,24 +228,26 @@ func (s *Service) refresh(ctx context.Context, limit time.Duration) error {
 }
 
 // reachEnd returns once the view has all records that the leader has committed.
+//
+// A lease does not prove who leads: the controller may have moved the leadership from a live node,
+// which has not applied that change yet, for example because its disk is slow. Hence the barrier.
 func (s *Service) reachEnd(ctx context.Context, limit time.Duration) error {
-	at := s.place()
-	ctx, cancel := s.while(ctx, at, limit)
+	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	if !at.topic.IsZero() {
-		p, err := s.read(ctx, at, &readRequest{Topic: at.topic, From: kafka.NoOffset})
-		if err != nil {
-			return err
-		}
-		return s.view.reached(ctx, at, p.End)
-	}
 	if err := s.opts.Store.Barrier(ctx); err != nil {
 		return err
 	}
-	if s.place() != at {
-		return errors.New("the topic _schemas has just been created")
+	at := s.place()
+	ctx, cancel = s.while(ctx, at, limit)
+	defer cancel()
+	if at.topic.IsZero() {
+		return s.view.reached(ctx, at, 0)
 	}
-	return s.view.reached(ctx, at, 0)
+	p, err := s.read(ctx, at, &readRequest{Topic: at.topic, From: kafka.NoOffset})
+	if err != nil {
+		return err
+	}
+	return s.view.reached(ctx, at, p.End)
 }
 
 // unavailable returns the error for a request whose last attempt has failed with err.

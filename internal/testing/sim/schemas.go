@@ -43,7 +43,7 @@ func RunSchemas(seed uint64) Report {
 
 func (r *registry) run() error {
 	c := r.newClient(0)
-	for _, step := range []func() error{c.begin, c.askLaggingNode, c.outliveTombstone, c.leaveStaleReplica} {
+	for _, step := range []func() error{c.begin, c.askLaggingNode, c.askFormerLeader, c.outliveTombstone, c.leaveStaleReplica} {
 		if err := step(); err != nil || !r.converge("after a step") {
 			return err
 		}
@@ -124,6 +124,23 @@ func (c *schemaClient) askLaggingNode() error {
 		return err
 	}
 	return c.lookUp(lagging, s)
+}
+
+// askFormerLeader reads a new ID at a node whose disk is so slow that it has lost the leadership of
+// _schemas. The node still has its lease, and cannot store the metadata that say so.
+func (c *schemaClient) askFormerLeader() error {
+	nodes := c.replicasOfSchemas()
+	defer c.slowDisk(fault{node: nodes[0].id, amount: 6 * time.Second}, nil)()
+	var s *subject
+	var err error
+	if !within(convergeLimit, 10*time.Millisecond, func() bool {
+		s, err = c.register(nodes[1], "")
+		return err == nil
+	}) {
+		return err
+	}
+	_ = c.lookUp(nodes[0], s) // the node may be unavailable, but must not deny the ID
+	return nil
 }
 
 // outliveTombstone isolates a node until compaction has removed a deletion that it has not seen.

@@ -1,0 +1,68 @@
+package replica
+
+import (
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"chronik/internal/base/config"
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/record"
+)
+
+// Without a valid lease another leader may exist: reads and acks=1 are rejected, but not committed
+// appends or the node's own coordinators.
+func TestLease(t *testing.T) {
+	c := newTestCluster(t, 1)
+	c.settle()
+	r := c.node(1)
+	held := true
+	r.node.lease = func() bool { return held }
+	r.append()
+	a := c.sent[0]
+	c.settle()
+	held = false
+	if _, err := r.p.Fetch(FetchRequest{LeaderEpoch: kafka.NoLeaderEpoch, LastFetchedEpoch: kafka.NoLeaderEpoch}); !errors.Is(err, kafka.ErrNotLeaderOrFollower) {
+		t.Errorf("fetch: %v", err)
+	}
+	if _, err := r.p.OffsetForTimestamp(t.Context(), TimestampLatest, ReadUncommitted, kafka.NoLeaderEpoch); !errors.Is(err, kafka.ErrNotLeaderOrFollower) {
+		t.Errorf("list offsets: %v", err)
+	}
+	if err := r.p.Wait(t.Context(), AcksLeader, a, time.Now().Add(time.Minute)); !errors.Is(err, kafka.ErrNotLeaderOrFollower) {
+		t.Errorf("acks=1: %v", err)
+	}
+	if acknowledged(r.p, AcksLeader, a) || !acknowledged(r.p, AcksAll, a) {
+		t.Error("Acknowledged disagrees")
+	}
+	if err := r.p.Wait(t.Context(), AcksAll, a, time.Now().Add(time.Minute)); err != nil {
+		t.Errorf("acks=all: %v", err)
+	}
+	got, err := r.p.Fetch(FetchRequest{LeaderEpoch: kafka.NoLeaderEpoch, LastFetchedEpoch: kafka.NoLeaderEpoch, Isolation: ReadToEnd, MaxBytes: 1 << 20})
+	if err != nil || got.Records.Len() == 0 {
+		t.Errorf("a coordinator reads %d bytes, %v", got.Records.Len(), err)
+	}
+}
+
+// A leader without a lease may lack the batches that its successor has taken from a producer.
+func TestNoSequenceErrorWithoutLease(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newCompared(t, config.Default().Topic, nil).parts[0]
+		send := func(sequence int32) error {
+			b := record.NewBuilder()
+			b.ProducerID, b.ProducerEpoch, b.BaseSequence = 7, 0, sequence
+			b.Add(time.Now().UnixMilli(), nil, []byte("v"))
+			_, err := p.Append(AppendRequest{Batches: b.Build(), Acks: AcksAll, Origin: record.FromClient, LeaderEpoch: kafka.NoLeaderEpoch})
+			return err
+		}
+		if err := send(0); err != nil {
+			t.Fatal(err)
+		}
+		for held, want := range map[bool]error{true: kafka.ErrOutOfOrderSequenceNumber, false: kafka.ErrNotLeaderOrFollower} {
+			p.node.lease = func() bool { return held }
+			if err := send(5); !errors.Is(err, want) {
+				t.Errorf("with lease %v: %v, want %v", held, err, want)
+			}
+		}
+	})
+}

@@ -16,8 +16,9 @@ import (
 // removes it from the in-sync set, unless it is the last member. Then the damaged ranges are mended
 // from other replicas (mend.go). If that is impossible, the leader verifies the records that a
 // truncation would remove, and the replica is truncated below the damage and follows again. The
-// replica is reported until it has recovered its former end: until then the leader may propose it
-// for the in-sync set because of old acknowledgements, and the controller must reject the proposal.
+// replica is reported until it has recovered its former end, or the leader's if that is lower:
+// until then the leader may propose it for the in-sync set because of old acknowledgements, and the
+// controller must reject the proposal.
 
 // onDamaged is called by the store when it has found damaged bytes.
 func (p *Partition) onDamaged() {

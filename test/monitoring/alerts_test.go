@@ -171,16 +171,20 @@ func breakLink(t *testing.T, p *prometheus, c *cluster) {
 }
 
 func breakBucket(t *testing.T, p *prometheus, first, second *cluster) {
+	// The consumer needs a topic of its own: the writer of the table of t may have put all of its
+	// records into the cache, and then no download fails.
+	first.run("topic", "create", "unread", "--partitions", "1", "--config", "remote.storage.enable=true", "--config", "segment.ms=1000",
+		"--config", "local.retention.bytes=1")
 	admin := kadm.NewClient(first.client())
 	first.await("records are only in the bucket", func() bool {
-		first.produce("t", 1, time.Now())
-		local, err := admin.ListLocalLogStartOffsets(testkit.Context(t, node.Patience), "t")
-		return err == nil && local["t"][0].Offset > 0
+		first.produce("unread", 1, time.Now())
+		local, err := admin.ListLocalLogStartOffsets(testkit.Context(t, node.Patience), "unread")
+		return err == nil && local["unread"][0].Offset > 0
 	})
 	away := filepath.Join(t.TempDir(), "away")
 	must(t, os.Rename(first.bucket, away))
 	first.produce("t", 1, time.Now())
-	first.client(kgo.ConsumeTopics("t"))
+	first.client(kgo.ConsumeTopics("unread"))
 	p.fires("first", "RegionNotPublishing", "DownloadsFailing", "TableFailing")
 	first.produce("t", 1, time.Now())
 	p.fires("first", "UploadsFailing")

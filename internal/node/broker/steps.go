@@ -48,7 +48,8 @@ func (b *Broker) openListeners(ctx context.Context) (err error) {
 	b.handlers = &kafkaapi.Handlers{
 		Authorizer: kafkaapi.NewAuthorizer(b.cfg.Access), Audit: audit,
 		NodeID: b.id, Static: b.cfg, Config: b.live, Clock: b.deps.Clock,
-		Logger: b.logger("api"), APIs: kafkaapi.Table(), Unreachable: b.connectionLost, Volume: func() (int64, int64, error) { return b.store.Volume() },
+		Logger: b.logger("api"), APIs: kafkaapi.Table(), Unreachable: b.connectionLost, LeaseValid: b.leaseValid,
+		Volume: func() (int64, int64, error) { return b.store.Volume() },
 	}
 	b.handlers.Telemetry = b.handlers.NewTelemetry(b.codecs)
 	opts := listener.Options{

@@ -23,6 +23,10 @@ type view struct {
 	img      *metadata.Image
 	listener string
 	local    Address // the address that the client dialled
+
+	// For Metadata responses: this node, and the result of lostFollowers.
+	self kafka.BrokerID
+	lost map[kafka.BrokerID]bool
 }
 
 func (h *Handlers) view(conn *Conn) view {

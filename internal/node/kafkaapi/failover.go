@@ -53,6 +53,17 @@ func (h *Handlers) cutOff(img *metadata.Image) bool {
 	return lost > 0 && 2*lost >= len(img.Voters())
 }
 
+// lostFollowers returns the unreachable brokers if this node is cut off and its lease has ended;
+// otherwise nil. The node can serve no request for a partition that has one of them in sync, and
+// the majority has probably elected another leader. A client that was sent here would lose a
+// request timeout before it asked another node.
+func (h *Handlers) lostFollowers(img *metadata.Image) map[kafka.BrokerID]bool {
+	if h.LeaseValid == nil || h.LeaseValid() || !h.cutOff(img) {
+		return nil
+	}
+	return h.unreachableBrokers(img)
+}
+
 // awaitElection blocks for up to electionMillis while the response would name an unreachable
 // broker.
 func (h *Handlers) awaitElection(ctx context.Context, names func(img *metadata.Image, unreachable map[kafka.BrokerID]bool) bool) {

@@ -44,6 +44,8 @@ type Handlers struct {
 	Written func() int64
 	// Unreachable reports whether a broker has disconnected or is silent. nil means never.
 	Unreachable func(id kafka.BrokerID) bool
+	// LeaseValid reports whether this node may serve as a leader without a quorum. nil means always.
+	LeaseValid func() bool
 	// Bounds returns the bounds of the partitions whose leaders respond.
 	Bounds func(context.Context, []kafka.TopicPartition) map[kafka.TopicPartition]bounds.Bounds
 	// APIs is Table(). It is a field because the table itself refers to the handlers.

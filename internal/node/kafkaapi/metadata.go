@@ -3,6 +3,7 @@ package kafkaapi
 import (
 	"context"
 	"errors"
+	"slices"
 	"strings"
 	"time"
 
@@ -43,6 +44,7 @@ func (h *Handlers) metadata(ctx context.Context, r *Request) kmsg.Response {
 		return anyLedBy(img, all, requested.names, unreachable)
 	})
 	v := h.view(r.Conn)
+	v.self, v.lost = h.NodeID, h.lostFollowers(v.img)
 	for b := range v.img.Brokers() {
 		// This node is listed even while fenced. After a failure of all nodes this node may know
 		// only one other broker, which stays down; a client that receives only that broker never
@@ -329,6 +331,10 @@ func (v *view) metadataPartition(p *metadata.Partition, version int16) kmsg.Meta
 		if version >= 6 && v.img.Broker(p.Leader) != nil {
 			mp.ErrorCode = kafka.ErrListenerNotFound.Code
 		}
+		return mp
+	}
+	if v.lost != nil && p.Leader == v.self && slices.ContainsFunc(p.ISR, func(id kafka.BrokerID) bool { return v.lost[id] }) {
+		mp.Leader, mp.ErrorCode = int32(kafka.NoLeader), kafka.ErrLeaderNotAvailable.Code
 		return mp
 	}
 	mp.Leader = int32(p.Leader)

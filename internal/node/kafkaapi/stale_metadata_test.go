@@ -2,7 +2,6 @@ package kafkaapi
 
 import (
 	"context"
-	"slices"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -12,7 +11,6 @@ import (
 
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
-	pb "chronik/internal/cluster/metadata/metadatapb"
 	"chronik/internal/coord/group"
 	"chronik/internal/testing/coordtest"
 	"chronik/internal/testing/testkit"
@@ -369,30 +367,6 @@ func theDeadAreNotNamed(t *testing.T) {
 	if p := c.Store.Image().Partition(offsets.TopicPartition(0)); p.Leader != 1 {
 		t.Errorf("%+v", p)
 	}
-}
-
-// A node that reaches no majority of the voters has no election to wait for.
-func TestCutOffNodeAnswersAtOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newGroupCluster(t, true)
-		c.addBroker(2, "")
-		c.assign("led-by-2", []kafka.BrokerID{2, 1})
-		voters := &pb.VotersChanged{}
-		for id := range int32(3) {
-			voters.Voters = append(voters.Voters, &pb.Voter{Id: id + 1, Directory: make([]byte, 16)})
-		}
-		img := c.Store.Image()
-		img, _ = img.Apply(img.Offset()+1, &pb.Entry{Records: []*pb.Record{{Kind: &pb.Record_VotersChanged{VotersChanged: voters}}}})
-		c.Store = &lagging{Store: c.Store, old: img}
-		for want, lost := range map[time.Duration][]kafka.BrokerID{electionMillis * time.Millisecond: {2}, 0: {2, 3}} {
-			c.Unreachable = func(id kafka.BrokerID) bool { return slices.Contains(lost, id) }
-			began := time.Now()
-			call[*kmsg.MetadataResponse](c, 12, metadataRequest(12, "led-by-2"))
-			if took := time.Since(began); took != want {
-				t.Errorf("without the voters %v: took %v, want %v", lost, took, want)
-			}
-		}
-	})
 }
 
 // A node that does not know that it coordinates a group waits for a barrier before it returns

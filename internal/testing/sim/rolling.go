@@ -9,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"chronik/internal/base/pace"
 	"chronik/internal/node/broker"
 )
 
@@ -27,6 +28,8 @@ func RunRolling(seed uint64) Report {
 	c := newCluster(p)
 	began := time.Now()
 	r := &roller{workload: newWorkload(c), rng: rand.New(rand.NewPCG(seed, 37))}
+	// The records of a restart and of the next stop's wait, 40 s, must pass the throttle in 30 s.
+	r.producerRate = pace.Rate{PerSecond: 180_000, Credit: 5 * time.Second}
 	c.startNodes()
 	if c.converge("at the start") && r.createThrottled() {
 		r.spawn(1, r.produce)

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"chronik/internal/base/clock"
+	"chronik/internal/base/pace"
 )
 
 // topic is the main topic of the workload.
@@ -23,17 +24,18 @@ const topic = "t"
 // workload contains the clients of a run.
 type workload struct {
 	*cluster
-	history *history
-	ctx     context.Context // ends with the safety phase
-	calm    chan struct{}   // closed when the faults end
-	cancel  context.CancelFunc
-	lost    context.Context // ends with the cluster: franz-go can wait for ever for a transaction
-	lose    context.CancelFunc
-	running sync.WaitGroup
-	acked   atomic.Int64
-	kv      compacted
-	txns    transactions
-	loose   loose
+	producerRate pace.Rate // of the bytes of each producer; zero for no limit
+	history      *history
+	ctx          context.Context // ends with the safety phase
+	calm         chan struct{}   // closed when the faults end
+	cancel       context.CancelFunc
+	lost         context.Context // ends with the cluster: franz-go can wait for ever for a transaction
+	lose         context.CancelFunc
+	running      sync.WaitGroup
+	acked        atomic.Int64
+	kv           compacted
+	txns         transactions
+	loose        loose
 
 	// Each of these fields is written by one client, and read after the clients have ended.
 	configAcked int
@@ -87,6 +89,7 @@ func (w *workload) produce(id int, rng *rand.Rand) {
 	kind := w.draw(id, newProducer, oldProducer)
 	client := w.producerClient(kind.versions())
 	defer client.Close()
+	var limiter pace.Limiter
 	for number := 0; w.ctx.Err() == nil; {
 		p := partition{topic, rng.Int32N(int32(w.plan.partitions))}
 		var batch []*kgo.Record
@@ -97,6 +100,7 @@ func (w *workload) produce(id int, rng *rand.Rand) {
 			all = append(all, s)
 			batch = append(batch, &kgo.Record{Topic: p.topic, Partition: p.number, Value: []byte(s.value)})
 			w.history.sending(p, s)
+			limiter.Spend(float64(len(s.value)))
 		}
 		for i, r := range client.ProduceSync(context.Background(), batch...) {
 			if r.Err != nil {
@@ -108,7 +112,7 @@ func (w *workload) produce(id int, rng *rand.Rand) {
 			w.acked.Add(1)
 			w.occurred(kind)
 		}
-		w.sleep(between(rng, time.Millisecond, 60*time.Millisecond))
+		w.sleep(max(between(rng, time.Millisecond, 60*time.Millisecond), limiter.Delay(time.Now(), w.producerRate)))
 	}
 }
 

@@ -44,7 +44,7 @@ type Handlers struct {
 	Written func() int64
 	// Unreachable reports whether a broker has disconnected or is silent. nil means never.
 	Unreachable func(id kafka.BrokerID) bool
-	// LeaseValid reports whether this node may serve as a leader without a quorum. nil means always.
+	// LeaseValid reports whether this node may serve without a quorum. nil means always.
 	LeaseValid func() bool
 	// Bounds returns the bounds of the partitions whose leaders respond.
 	Bounds func(context.Context, []kafka.TopicPartition) map[kafka.TopicPartition]bounds.Bounds

@@ -50,40 +50,88 @@ func (m *Machine) place(tx *coordinator.Tx) record.Decision {
 	return record.Decision{Cluster: cluster, Partition: tx.Partition, Epoch: tx.Epoch, Offset: tx.Offset()}
 }
 
-// decidedMax is how long Decided waits for markers.
-const decidedMax = 5 * time.Second
+// Each coordinator names its own part of a cut, and they cannot do so at the same instant. Suppose
+// that coordinator 1 answers, then commits transaction A, a consumer reads A and commits transaction
+// B, and only then coordinator 2 answers. The cut would have B without A. So each coordinator notes
+// its end (Hold), and keeps back the markers of later commits until all others have noted theirs
+// (Decided). Nobody can read A before it has markers.
 
-// awaited is a call of Decided that waits for markers.
-type awaited struct {
+const (
+	// holdMax is how long markers are kept back. After that time the cut fails, not the clients.
+	holdMax = 500 * time.Millisecond
+	// decidedMax is how long Decided waits for markers.
+	decidedMax = 5 * time.Second
+)
+
+var holdKey = coordinator.TimerKey{Kind: "hold"}
+
+// cut is this partition's part of a cut, from Hold to the answer of Decided.
+type cut struct {
+	round   string
 	end     record.Decision
-	open    map[string]bool // transactional IDs
+	open    map[string]bool // transactional IDs that were committed before end, and lack markers
+	held    []Markers       // of later commits
 	timer   coordinator.TimerKey
 	promise *coordinator.Promise[record.Decision]
 }
 
-// Decided answers with the current end of the partition, once all transactions that were committed
-// before that place have their markers. Later transactions do not delay the answer.
-func (m *Machine) Decided(tx *coordinator.Tx, p *coordinator.Promise[record.Decision]) {
-	a := &awaited{end: m.place(tx), open: map[string]bool{}, promise: p}
-	if a.end.IsZero() {
-		coordinator.Refuse(tx, p, kafka.ErrInvalidRequest.With("this node does not publish: set region.publish.interval.ms for all nodes"))
-		return
-	}
+// Hold notes the end of the partition for a round, and keeps back the markers of later commits.
+func (m *Machine) Hold(tx *coordinator.Tx, round string) {
+	m.release(tx)
+	m.holding = &cut{round: round, end: m.place(tx), open: map[string]bool{}}
 	for id, t := range m.byID {
 		if t.status == PrepareCommit {
-			a.open[id] = true
+			m.holding.open[id] = true
 		}
 	}
-	if len(a.open) == 0 {
-		coordinator.Answer(tx, p, a.end)
+}
+
+// holds reports whether markers have to wait, and keeps them if so.
+func (m *Machine) holds(tx *coordinator.Tx, markers Markers) bool {
+	if m.holding == nil || markers.Decision.IsZero() {
+		return false
+	}
+	if m.holding.held = append(m.holding.held, markers); !tx.Scheduled(holdKey) {
+		tx.After(holdKey, holdMax, m.release)
+	}
+	return true
+}
+
+// release ends the hold, if there is one.
+func (m *Machine) release(tx *coordinator.Tx) {
+	if m.holding == nil {
+		return
+	}
+	for _, markers := range m.holding.held {
+		tx.OnCommit(func() { m.send(markers) })
+	}
+	m.holding = nil
+	tx.Cancel(holdKey)
+}
+
+// Decided ends the hold of a round. It answers with the end that Hold has noted, once all
+// transactions that were committed before that place have their markers.
+func (m *Machine) Decided(tx *coordinator.Tx, round string, p *coordinator.Promise[record.Decision]) {
+	c := m.holding
+	if c == nil || c.round != round {
+		coordinator.Refuse(tx, p, kafka.ErrRequestTimedOut.With("a node took more than %v to begin the cut, or the coordinator has changed", holdMax))
+		return
+	}
+	m.release(tx)
+	switch {
+	case c.end.IsZero():
+		coordinator.Refuse(tx, p, kafka.ErrInvalidRequest.With("this node does not publish: set region.publish.interval.ms for all nodes"))
+		return
+	case len(c.open) == 0:
+		coordinator.Answer(tx, p, c.end)
 		return
 	}
 	m.count++
-	a.timer = coordinator.TimerKey{Kind: "decided", A: strconv.FormatUint(m.count, 36)}
-	m.awaited = append(m.awaited, a)
-	tx.After(a.timer, decidedMax, func(tx *coordinator.Tx) {
-		m.awaited = slices.DeleteFunc(m.awaited, func(other *awaited) bool { return other == a })
-		t := m.byID[slices.Min(slices.Collect(maps.Keys(a.open)))]
+	c.promise, c.timer = p, coordinator.TimerKey{Kind: "decided", A: strconv.FormatUint(m.count, 36)}
+	m.awaited = append(m.awaited, c)
+	tx.After(c.timer, decidedMax, func(tx *coordinator.Tx) {
+		m.awaited = slices.DeleteFunc(m.awaited, func(other *cut) bool { return other == c })
+		t := m.byID[slices.Min(slices.Collect(maps.Keys(c.open)))]
 		coordinator.Refuse(tx, p, kafka.ErrConcurrentTransactions.With("a committed transaction cannot write its marker to %s/%d",
 			t.topics[0].Name, t.topics[0].Partitions[0]))
 	})
@@ -91,20 +139,33 @@ func (m *Machine) Decided(tx *coordinator.Tx, p *coordinator.Promise[record.Deci
 
 // completed answers the calls of Decided that have waited for a transaction.
 func (m *Machine) completed(tx *coordinator.Tx, t *transaction) {
-	m.awaited = slices.DeleteFunc(m.awaited, func(a *awaited) bool {
-		if delete(a.open, t.id); len(a.open) > 0 {
+	if m.holding != nil {
+		delete(m.holding.open, t.id)
+	}
+	m.awaited = slices.DeleteFunc(m.awaited, func(c *cut) bool {
+		if delete(c.open, t.id); len(c.open) > 0 {
 			return false
 		}
-		tx.Cancel(a.timer)
-		coordinator.Answer(tx, a.promise, a.end)
+		tx.Cancel(c.timer)
+		coordinator.Answer(tx, c.promise, c.end)
 		return true
 	})
 }
 
-// Decided returns the result of Machine.Decided for each partition that this node leads according
-// to its metadata.
-func (s *Service) Decided(ctx context.Context) ([]record.Decision, error) {
-	return coordinator.DoLed(ctx, s.placement, (*Machine).Decided)
+// Hold calls Machine.Hold for each partition that this node leads according to its metadata.
+func (s *Service) Hold(ctx context.Context, round string) error {
+	_, err := coordinator.DoLed(ctx, s.placement, func(m *Machine, tx *coordinator.Tx, p *coordinator.Promise[struct{}]) {
+		m.Hold(tx, round)
+		p.Resolve(struct{}{}) // without waiting for a commit, because all coordinators hold meanwhile
+	})
+	return err
+}
+
+// Decided returns the result of Machine.Decided for the same partitions.
+func (s *Service) Decided(ctx context.Context, round string) ([]record.Decision, error) {
+	return coordinator.DoLed(ctx, s.placement, func(m *Machine, tx *coordinator.Tx, p *coordinator.Promise[record.Decision]) {
+		m.Decided(tx, round, p)
+	})
 }
 
 // cluster returns the Cluster of new decisions; 0 if they are not named.

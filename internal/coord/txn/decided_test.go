@@ -8,10 +8,17 @@ import (
 	"chronik/internal/coord/coordinator"
 )
 
-func (r *rig) decided() *coordinator.Promise[record.Decision] {
+func (r *rig) hold(round string) { r.do(func(tx *coordinator.Tx) { r.m.Hold(tx, round) }) }
+
+func (r *rig) decide(round string) *coordinator.Promise[record.Decision] {
 	p := coordinator.NewPromise[record.Decision]()
-	r.do(func(tx *coordinator.Tx) { r.m.Decided(tx, p) })
+	r.do(func(tx *coordinator.Tx) { r.m.Decided(tx, round, p) })
 	return p
+}
+
+func (r *rig) decided() *coordinator.Promise[record.Decision] {
+	r.hold("round")
+	return r.decide("round")
 }
 
 // transact runs a transaction up to its decision, and returns its name in the markers.
@@ -70,6 +77,39 @@ func TestDecisions(t *testing.T) {
 		end, err := p.Wait(t.Context())
 		if set := (record.Decisions{end}); err != nil || !set.Has(first) || !set.Has(second) || set.Has(later) {
 			t.Errorf("the transactions %v, %v and %v are decided up to %v, %v", first, second, later, end, err)
+		}
+	}
+}
+
+// A transaction that is committed after the hold gets its markers only when the hold ends. If that
+// happens before Decided, somebody may have read the transaction, and the round fails.
+func TestHold(t *testing.T) {
+	for name, interrupt := range map[string]func(*rig){
+		"decided":     nil,
+		"expired":     func(r *rig) { r.Advance(holdMax, r.do) },
+		"other round": func(r *rig) { r.hold("other") },
+		"failover":    (*rig).failover,
+	} {
+		r := newRig(t)
+		r.m.cluster = func() uint64 { return 7 }
+		producer := r.mustInit("x")
+		if err := r.add("x", producer, V1, 0); err != nil {
+			t.Fatal(err)
+		}
+		r.hold("round")
+		if _, err := r.end("x", producer, V1, true); err != nil || len(r.sent) > 0 {
+			t.Fatalf("%s: a commit during the hold: %v, markers %v", name, err, r.sent)
+		}
+		if interrupt != nil {
+			interrupt(r)
+		}
+		p := r.decide("round")
+		if !p.Done() || len(r.sent) != 1 {
+			t.Fatalf("%s: answered: %v, markers %v", name, p.Done(), r.sent)
+		}
+		end, err := p.Wait(t.Context())
+		if (err == nil) != (interrupt == nil) || (record.Decisions{end}).Has(r.sent[0].Decision) {
+			t.Errorf("%s: the transaction %v is decided up to %v, %v", name, r.sent[0].Decision, end, err)
 		}
 	}
 }

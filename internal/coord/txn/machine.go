@@ -31,7 +31,8 @@ type Machine struct {
 	count  uint64 // counts deferred operations, for the keys of their timers
 	// cluster returns the Cluster of new decisions; nil, or 0, if they are not named.
 	cluster func() uint64
-	awaited []*awaited
+	holding *cut   // nil unless markers are kept back
+	awaited []*cut // calls of Decided that wait for markers
 
 	unloaded atomic.Bool // read by the sender of markers
 }

@@ -66,7 +66,9 @@ func (m *Machine) sendMarkers(tx *coordinator.Tx, t *transaction) {
 		ID: t.id, Producer: t.producer, Commit: t.status == PrepareCommit, Decision: t.decision,
 		Version: t.version, Topics: cloneTopics(t.topics), Epoch: tx.Epoch, from: m,
 	}
-	tx.OnCommit(func() { m.send(markers) })
+	if !m.holds(tx, markers) {
+		tx.OnCommit(func() { m.send(markers) })
+	}
 }
 
 // sender sends the markers of decided transactions to the leaders of their partitions until all are

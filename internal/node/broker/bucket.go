@@ -151,7 +151,7 @@ func (b *Broker) startPublisher(ctx context.Context) error {
 		Upload: b.uploads.Upload, Works: b.uploads.Publishes, Pace: b.uploads.Pace, Refuse: b.refusals.Replaced.Set,
 		Cuts: &publish.CutOptions{
 			Peers: b.endpoint(), Barrier: b.controller.Barrier, SaveMetadata: b.backups.SaveMetadata,
-			Begin: b.uploads.BeginCut, Decided: b.txns.Decided, Offsets: b.local.OffsetsWithin,
+			Begin: b.uploads.BeginCut, Hold: b.txns.Hold, Decided: b.txns.Decided, Offsets: b.local.OffsetsWithin,
 		},
 		Clock: b.deps.Clock, Logger: b.logger("region"),
 	})

@@ -23,9 +23,10 @@ import (
 // transactions it has completely. In each interval, the controller's node takes all nodes through
 // these steps, each after the one before has ended everywhere:
 //
-//  1. begin: the nodes note which segments wait for their upload.
-//  2. decide: each transaction coordinator answers with the end of its log, once the transactions
-//     that were committed before that place have all their markers.
+//  1. begin: the nodes note which segments wait for their upload. Each transaction coordinator
+//     notes the end of its log, and keeps back the markers of later commits.
+//  2. decide: each coordinator sends these markers. It answers with the noted end, once the
+//     transactions that were committed before that place have all their markers.
 //  3. publish: each leader publishes up to its high watermark, which is now above these markers.
 //     Each group coordinator answers with the offsets that these transactions have committed.
 //  4. end: if every partition was answered for, the cut is in the bucket. The segments of step 1
@@ -77,8 +78,12 @@ func (c *cutter) round(ctx context.Context) error {
 	r := c.r
 	began := r.now()
 	id := fmt.Sprint(r.o.Broker, " ", began.UnixNano())
-	begun := c.each(ctx, &step{Name: stepBegin, Round: id}, noticeMax)
-	err := c.cut(ctx, began)
+	var begun map[kafka.BrokerID]*answer
+	err := c.findLast(ctx)
+	if err == nil {
+		begun = c.each(ctx, &step{Name: stepBegin, Round: id}, noticeMax)
+		err = c.cut(ctx, id, began, begun)
+	}
 	c.eachOwn(ctx, noticeMax, func(node kafka.BrokerID) *step {
 		end := &step{Name: stepEnd, Round: id}
 		if err != nil {
@@ -92,21 +97,26 @@ func (c *cutter) round(ctx context.Context) error {
 	return err
 }
 
-// cut takes the nodes through the second and third step, and writes the cut.
-func (c *cutter) cut(ctx context.Context, began time.Time) error {
-	r := c.r
-	// The number comes first. If it is still free in the end, no cut was written meanwhile, and so
-	// this one has all that the earlier ones have.
-	if c.last == nil {
-		numbers, err := c.numbers(ctx)
-		if err != nil {
-			return fmt.Errorf("node %d: %w", r.o.Broker, err)
-		}
-		c.last = &backup.Cut{Number: slices.Max(append(numbers, 0))}
+// findLast reads the number of the newest cut, before a round begins. If the next number is still
+// free in the end, no cut was written meanwhile, and so the new one has all that earlier ones have.
+func (c *cutter) findLast(ctx context.Context) error {
+	if c.last != nil {
+		return nil
 	}
+	numbers, err := c.numbers(ctx)
+	if err != nil {
+		return fmt.Errorf("node %d: %w", c.r.o.Broker, err)
+	}
+	c.last = &backup.Cut{Number: slices.Max(append(numbers, 0))}
+	return nil
+}
+
+// cut takes the nodes through the second and third step, and writes the cut.
+func (c *cutter) cut(ctx context.Context, round string, began time.Time, begun map[kafka.BrokerID]*answer) error {
+	r := c.r
 	next := &backup.Cut{Number: c.last.Number + 1, Began: began.UnixMilli(), Packs: map[kafka.BrokerID]int64{}}
 	var err error
-	if next.Decided, err = c.decide(ctx); err != nil {
+	if next.Decided, err = c.decide(ctx, round, begun); err != nil {
 		return err
 	}
 	if err := c.publish(ctx, next); err != nil {
@@ -118,8 +128,13 @@ func (c *cutter) cut(ctx context.Context, began time.Time) error {
 	return nil
 }
 
-func (c *cutter) decide(ctx context.Context) (record.Decisions, error) {
-	answers := c.each(ctx, &step{Name: stepDecide}, stepMax)
+func (c *cutter) decide(ctx context.Context, round string, begun map[kafka.BrokerID]*answer) (record.Decisions, error) {
+	answers := c.each(ctx, &step{Name: stepDecide, Round: round}, stepMax)
+	for node, a := range begun {
+		if a.Error != "" { // the node may have noted its ends after others have sent their markers
+			answers[node] = a
+		}
+	}
 	states := c.r.o.Metadata.Image().Topic(kafka.TransactionStateTopic)
 	if states == nil {
 		return nil, fmt.Errorf("topic %s was deleted", kafka.TransactionStateTopic)

@@ -90,7 +90,8 @@ func (c *coordinator) options(n *testNode) (*CutOptions, *peertest.Endpoint) {
 				c.released = max(c.released, committed)
 			}
 		},
-		Decided: func(context.Context) ([]record.Decision, error) {
+		Hold: func(context.Context, string) error { return nil },
+		Decided: func(context.Context, string) ([]record.Decision, error) {
 			if committed, _ := c.counts(); n.Broker == 1 {
 				return []record.Decision{{Cluster: 1, Offset: kafka.Offset(committed)}}, nil
 			}
@@ -271,6 +272,27 @@ func TestCutBeginsLate(t *testing.T) {
 		}
 		if w.checkCut() == 0 {
 			t.Error("no cut has a transaction")
+		}
+	})
+}
+
+// A coordinator that gets the first step late has not held its markers while the others did.
+func TestCoordinatorBeginsLate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, 1, withCuts, func(w *world) {
+			w.cuts.network = func(to kafka.BrokerID, body []byte, receive func() ([]byte, error)) ([]byte, error) {
+				answer, err := receive()
+				if to == 1 && strings.Contains(string(body), `"name":"begin"`) {
+					return nil, context.Canceled
+				}
+				return answer, err
+			}
+		})
+		defer w.close()
+		w.cuts.commit(w)
+		time.Sleep(time.Minute)
+		if _, cuts := w.lastCut(); cuts > 0 {
+			t.Errorf("%d cuts", cuts)
 		}
 	})
 }

@@ -20,8 +20,9 @@ type CutOptions struct {
 	SaveMetadata func(context.Context) error
 	// Begin notes the segments that wait for a cut. written lets the tier upload them.
 	Begin func() (written func())
-	// Decided is txn.Service.Decided.
-	Decided func(context.Context) ([]record.Decision, error)
+	// Hold and Decided are the methods of txn.Service.
+	Hold    func(ctx context.Context, round string) error
+	Decided func(ctx context.Context, round string) ([]record.Decision, error)
 	// Offsets is backup.Node.OffsetsWithin.
 	Offsets func(context.Context, record.Decisions) ([]backup.Group, []int32, error)
 }
@@ -37,7 +38,7 @@ const (
 // step is the request to take a step of a cut.
 type step struct {
 	Name    string           `json:"name"`
-	Round   string           `json:"round,omitempty"`   // the same for begin and its end
+	Round   string           `json:"round,omitempty"`   // the same for begin, decide and end
 	Decided record.Decisions `json:"decided,omitempty"` // of publish
 	Error   string           `json:"error,omitempty"`   // of end: why there is no cut
 }
@@ -81,16 +82,18 @@ func (r *Publisher) call(ctx context.Context, node kafka.BrokerID, s *step) *ans
 // take takes a step on this node.
 func (r *Publisher) take(ctx context.Context, _ peer.Identity, s *step) (*answer, error) {
 	a := &answer{}
+	var err error
 	if s.Name == stepBegin || s.Name == stepEnd {
 		r.notice(s)
-		return a, nil
+	} else { // a former leader does not know what its successor has committed before this step
+		err = r.o.Cuts.Barrier(ctx)
 	}
-	// A former leader does not know what its successor has committed before this step.
-	err := r.o.Cuts.Barrier(ctx)
 	switch {
-	case err != nil:
+	case err != nil, s.Name == stepEnd:
+	case s.Name == stepBegin:
+		err = r.o.Cuts.Hold(ctx, s.Round)
 	case s.Name == stepDecide:
-		a.Decided, err = r.o.Cuts.Decided(ctx)
+		a.Decided, err = r.o.Cuts.Decided(ctx, s.Round)
 	case s.Name == stepPublish:
 		err = r.publishCut(ctx, s.Decided, a)
 	default:

@@ -19,15 +19,15 @@ type Sealed struct {
 // is in the active segment or outside of the log.
 func (l *Log) SealedFrom(from kafka.Offset) (s Sealed, ok bool, err error) {
 	l.mu.Lock()
-	i := l.segmentIndexLocked(from)
-	if i < 0 || i+1 >= len(l.mu.segments) || from < l.mu.logStart {
+	i := max(l.segmentIndexLocked(from), 0) // the copy of a compacted log may begin with a gap
+	if i+1 >= len(l.mu.segments) || from < l.mu.logStart {
 		l.mu.Unlock()
 		return Sealed{}, false, nil
 	}
 	segment, size := l.mu.segments[i], l.mu.segments[i].size
 	s = Sealed{Start: from, End: l.mu.segments[i+1].base, Bytes: size, Segment: segment.base}
 	l.mu.Unlock()
-	if from == segment.base {
+	if from <= segment.base {
 		return s, true, nil
 	}
 	at, err := l.locate(from)

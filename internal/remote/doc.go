@@ -2,7 +2,7 @@
 // the layout of format, and goes to a bucket. A node without a bucket runs only link.
 //
 //   - bucket, format: S3-compatible stores and directories; the objects that hold records
-//   - tier, recall: uploads and retention of the older part of logs; fetches from there
+//   - tier, recall: uploads of the older part of logs, or of whole copies; fetches from there
 //   - backup: the metadata in the bucket, the proof of owning it, and restores
 //   - publish, standby: the newest records for a second region; the cluster that follows them
 //   - link: topics that are copied from another Kafka cluster; it needs no bucket

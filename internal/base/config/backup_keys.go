@@ -8,6 +8,10 @@ import (
 
 // backupKeys are the keys of package backup.
 var backupKeys = []Key{
+	boolean("backup.enable", false, func(c *Config) *bool { return &c.Backup },
+		"Whether the records of all topics are [saved in the bucket](../operate/recovery.md#back-up-all-topics). "+
+			"`chronik backup on` sets it for all brokers. `true` in a node's file does the same, unless the cluster has the key already.").
+		dynamic().level(12, "false").own(),
 	duration("backup.interval.ms", Long, minute, 1000, func(c *Config) *time.Duration { return &c.BackupInterval },
 		"The interval at which the cluster's metadata and the offsets of groups are saved in "+
 			"the bucket if they have changed, in milliseconds. `chronik restore` reads them.").
@@ -36,8 +40,8 @@ func onlyTrue(value string) error {
 
 func regionInterval() Key {
 	k := duration("region.publish.interval.ms", Long, 0, 0, func(c *Config) *time.Duration { return &c.RegionPublishInterval },
-		"The interval at which new records of topics with `remote.storage.enable` are published in "+
-			"the bucket for a [second region](../features/region.md), in milliseconds; 0 for never.").
+		"The interval at which new records are published in the bucket for a [second region](../features/region.md), in milliseconds. "+
+			"0 means never or, with `backup.enable`, every 5 s while there are new records.").
 		valid("0, or at least 1000").dynamic().level(5, "0").own()
 	set := k.set
 	k.set = func(c *Config, value string) error {

@@ -60,6 +60,9 @@ func (c *Config) checkTiering() error {
 	if err := c.checkStore(); err != nil {
 		return err
 	}
+	if c.Backup && c.Bucket == "" {
+		return errors.New("backup.enable=true needs a bucket: set bucket=s3://NAME/PREFIX or bucket=file:///DIRECTORY on all nodes")
+	}
 	if !c.RemoteStorage {
 		return nil
 	}

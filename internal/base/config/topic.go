@@ -22,6 +22,7 @@ type Topic struct {
 	RemoteStorage            bool    // sealed segments go to the bucket
 	RemoteCopyDisabled       bool    // nothing more is uploaded; records in the bucket stay readable
 	RemoteDeleteOnDisable    bool    // records in the bucket are deleted when RemoteStorage ends
+	Copied                   bool    // the bucket gets a copy of the log; see metadata.Image.Copies
 	LocalRetentionMillis     int64   // see LocalRetention
 	LocalRetentionBytes      int64
 	Sync                     SyncMode

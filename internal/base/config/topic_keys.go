@@ -13,6 +13,9 @@ const (
 
 // topicKeys are all topic keys, sorted by name.
 var topicKeys = []Key{
+	boolean("chronik.backup", true, discard[bool],
+		"Whether the topic's records are saved in the bucket if the cluster has backup.enable. "+
+			"false deletes what was saved. It has no effect on a topic with remote.storage.enable.").own().level(12),
 	boolean("chronik.schemas", false, discard[bool],
 		"Whether the topic _schemas belongs to the built-in schema registry, which is then its only writer. "+
 			"Set it to true to take over the topic of another registry, and to false to hand the topic to one.").own().level(9),

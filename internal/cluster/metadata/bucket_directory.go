@@ -20,7 +20,7 @@ func (img *Image) BucketDirectory() string {
 // Tiers reports whether a topic has records in the bucket or may write them.
 func (img *Image) Tiers() bool {
 	for topic := range img.Topics() {
-		if topic.HasTier() {
+		if img.HasTier(topic) {
 			return true
 		}
 	}

@@ -21,5 +21,6 @@ const CutLevel compat.Level = 12
 
 // Cuts reports whether the cluster writes cuts, given a node's region.publish.interval.ms.
 func (img *Image) Cuts(interval time.Duration) bool {
-	return interval > 0 && img.Level() >= CutLevel && img.Follows() == "" && img.Topic(kafka.TransactionStateTopic) != nil && img.Tiers()
+	return img.PublishInterval(interval) > 0 && img.Level() >= CutLevel && img.Follows() == "" &&
+		img.Topic(kafka.TransactionStateTopic) != nil && img.Tiers()
 }

@@ -23,6 +23,8 @@ type Tier struct {
 	// Generation counts how often everything was deleted from the bucket although the log continued
 	// to exist, so that offsets may be uploaded again in other objects.
 	Generation int32
+	// Copy is true for the backup of a log that stays whole on the disks; see copies.go.
+	Copy bool
 }
 
 // String describes the tier for messages.
@@ -71,7 +73,8 @@ type DroppedTier struct {
 // objects must stay; the same command can be repeated. Start never falls. End falls only if
 // everything is deleted from the bucket: to an empty tier with another manifest. A change of Start
 // alone, or to an empty tier that does not end earlier, may keep the manifest. The controller sets
-// LeaderEpoch and Generation of Tier.
+// LeaderEpoch and Generation of Tier, except that a copy with the next Generation replaces the old
+// copy as a whole, whatever their offsets.
 type ChangeTier struct {
 	Partition   kafka.TopicPartition
 	LeaderEpoch kafka.LeaderEpoch
@@ -84,18 +87,19 @@ type ChangeTier struct {
 const RemoteStorageKey = "remote.storage.enable"
 
 // Tiered reports whether the topic's sealed segments go to the bucket.
-func (t *Topic) Tiered() bool {
-	return strings.EqualFold(strings.TrimSpace(t.Config[RemoteStorageKey]), "true")
+func (t *Topic) Tiered() bool { return isTrue(t.Config[RemoteStorageKey]) }
+
+func isTrue(value string) bool { return strings.EqualFold(strings.TrimSpace(value), "true") }
+
+// Uploads reports whether more records of a topic go to the bucket.
+func (img *Image) Uploads(t *Topic) bool {
+	return t.Tiered() && !isTrue(t.Config["remote.log.copy.disable"]) || img.Copies(t)
 }
 
-// Uploads reports whether more records of the topic go to the bucket.
-func (t *Topic) Uploads() bool {
-	return t.Tiered() && !strings.EqualFold(strings.TrimSpace(t.Config["remote.log.copy.disable"]), "true")
-}
-
-// HasTier reports whether the topic is tiered, or a partition has a tier from a time when it was.
-func (t *Topic) HasTier() bool {
-	if t.Tiered() {
+// HasTier reports whether a topic is tiered or copied, or a partition has a tier from a time when
+// it was.
+func (img *Image) HasTier(t *Topic) bool {
+	if t.Tiered() || img.Copies(t) {
 		return true
 	}
 	for p := range t.Partitions.All() {

@@ -26,7 +26,7 @@ func (f *fold) tierChanged(meta EventMeta, m *pb.TierChanged) {
 // dropTier records that the objects of a deleted topic are to be removed. A topic that never
 // committed an upload may have objects, too.
 func (f *fold) dropTier(topic *Topic) {
-	if f.img.level >= TierLevel && topic.HasTier() {
+	if f.img.level >= TierLevel && f.img.HasTier(topic) {
 		f.img.dropped = f.img.dropped.with(topic.ID, DroppedTier{Topic: topic.ID, Name: topic.Name, Since: f.time})
 	}
 }
@@ -37,7 +37,7 @@ func TierMessage(t *Tier) *pb.Tier {
 		return nil
 	}
 	m := &pb.Tier{Start: int64(t.Start), End: int64(t.End), Objects: t.Objects, Bytes: t.Bytes, LeaderEpoch: int32(t.LeaderEpoch),
-		Generation: t.Generation}
+		Generation: t.Generation, Copy: t.Copy}
 	if t.Manifest != [16]byte{} {
 		m.Manifest = slices.Clone(t.Manifest[:])
 	}
@@ -57,7 +57,7 @@ func tierOf(m *pb.Tier) *Tier {
 		return nil
 	}
 	t := &Tier{Start: kafka.Offset(m.GetStart()), End: kafka.Offset(m.GetEnd()), Objects: m.GetObjects(), Bytes: m.GetBytes(),
-		LeaderEpoch: kafka.LeaderEpoch(m.GetLeaderEpoch()), Generation: m.GetGeneration()}
+		LeaderEpoch: kafka.LeaderEpoch(m.GetLeaderEpoch()), Generation: m.GetGeneration(), Copy: m.GetCopy()}
 	copy(t.Manifest[:], m.GetManifest())
 	return t
 }

@@ -49,6 +49,8 @@ type disk interface {
 	DropAside() error
 	Seal() (kafka.Offset, error)
 	SetTier(start, end kafka.Offset)
+	SetCopyEnd(end kafka.Offset)
+	DeferCompaction(d time.Duration)
 
 	LogStart() kafka.Offset
 	LogEnd() kafka.Offset

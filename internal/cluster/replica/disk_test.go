@@ -66,6 +66,8 @@ func (d *testDisk) sync(to kafka.Offset) {
 func (d *testDisk) OnDurable(f func(kafka.Offset))   { d.heard = f }
 func (d *testDisk) SetHighWatermark(hw kafka.Offset) { d.high = hw }
 func (d *testDisk) SetTier(_, _ kafka.Offset)        {}
+func (d *testDisk) SetCopyEnd(kafka.Offset)          {}
+func (d *testDisk) DeferCompaction(time.Duration)    {}
 func (d *testDisk) FirstUnstable() kafka.Offset      { return kafka.NoOffset }
 func (d *testDisk) LogStart() kafka.Offset           { d.mu.Lock(); defer d.mu.Unlock(); return d.start }
 func (d *testDisk) LogEnd() kafka.Offset             { d.mu.Lock(); defer d.mu.Unlock(); return d.end }

@@ -95,10 +95,10 @@ func (f Feed) check() error {
 }
 
 // Append appends a range of the source's log, without waiting for the disk. It takes the leader
-// epochs from the batches, not from r.Epochs. The log then ends at r.Next, even if the batches have
-// gaps. OFFSET_OUT_OF_RANGE means that this log does not end at r.From, FENCED_LEADER_EPOCH that a
-// batch has a lower leader epoch than the record before it, and UNKNOWN_LEADER_EPOCH that a batch
-// has a higher epoch than this leader.
+// epochs from the batches, and from r.Epochs those that begin in gaps. The log then ends at r.Next,
+// even if the batches have gaps. OFFSET_OUT_OF_RANGE means that this log does not end at r.From,
+// FENCED_LEADER_EPOCH that a batch has a lower leader epoch than the record before it, and
+// UNKNOWN_LEADER_EPOCH that a batch has a higher epoch than this leader.
 func (f Feed) Append(r log.CompactedRange) error {
 	p := f.p
 	p.ordered.Take()
@@ -109,7 +109,7 @@ func (f Feed) Append(r log.CompactedRange) error {
 	if end := p.disk.LogEnd(); r.From != end {
 		return kafka.ErrOffsetOutOfRange.With("%s-%d ends at offset %d, not at %d", p.topic, p.id.Partition, end, r.From)
 	}
-	s, gaps, err := f.scan(r)
+	s, gaps, err := f.scan(&r)
 	switch {
 	case err != nil:
 		return err
@@ -120,7 +120,7 @@ func (f Feed) Append(r log.CompactedRange) error {
 		_, err = p.disk.AppendReplicated(r.Batches, false)
 	}
 	if err == nil && s.Next < r.Next {
-		_, err = p.disk.AppendCompacted(&log.CompactedRange{From: s.Next, Next: r.Next, Deletes: r.Deletes})
+		_, err = p.disk.AppendCompacted(&log.CompactedRange{From: s.Next, Next: r.Next, Epochs: r.Epochs, Deletes: r.Deletes})
 	}
 	if err != nil {
 		return p.appendError(f.epoch, err)
@@ -131,14 +131,23 @@ func (f Feed) Append(r log.CompactedRange) error {
 	return nil
 }
 
+// Load says that the log, which is empty, gets the records of a compacted log that lacks deletions
+// below an offset. Followers that have records from an earlier leader epoch then begin anew.
+func (f Feed) Load(deletes kafka.Offset) { f.p.loading.Store(&emptyStart{f.epoch, deletes}) }
+
 // scan checks the order of the batches and their leader epochs. It returns the range up to the end
-// of the last batch.
-func (f Feed) scan(r log.CompactedRange) (s *log.CompactedRange, gaps bool, err error) {
+// of the last batch, and leaves only the epochs in r that begin after it.
+func (f Feed) scan(r *log.CompactedRange) (s *log.CompactedRange, gaps bool, err error) {
 	p := f.p
 	last := p.disk.LastRecordEpoch()
 	s = &log.CompactedRange{From: r.From, Next: r.From, Deletes: r.Deletes, Batches: r.Batches}
 	for batches := r.Batches; ; {
 		b, rest, err := record.Next(batches)
+		for ; len(r.Epochs) > 0 && b != nil && r.Epochs[0].Offset <= b.BaseOffset(); r.Epochs = r.Epochs[1:] {
+			if e := r.Epochs[0]; e.Epoch > last && e.Offset < b.BaseOffset() {
+				last, s.Epochs = e.Epoch, append(s.Epochs, e)
+			}
+		}
 		switch {
 		case err != nil || b != nil && b.BaseOffset() < s.Next:
 			return nil, false,

@@ -39,6 +39,20 @@ func (p *Partition) proveGaps(l store.Reader, r *FollowerRead, from kafka.Offset
 	return nil
 }
 
+// deletesBelow returns the offset below which the leader's log may lack deletions. While the log is
+// loaded, that offset is above its end.
+func (p *Partition) deletesBelow(l store.Reader, epoch kafka.LeaderEpoch) kafka.Offset {
+	return max(l.DeletesRemovedBelow(), p.loadedDeletes(epoch))
+}
+
+// loadedDeletes returns the argument of Feed.Load in a leader epoch, or 0.
+func (p *Partition) loadedDeletes(epoch kafka.LeaderEpoch) kafka.Offset {
+	if s := p.loading.Load(); s != nil && s.epoch == epoch {
+		return s.deletes
+	}
+	return 0
+}
+
 // missedDeletes reports whether a follower may have records whose deletion it will not receive.
 func (p *Partition) missedDeletes(r FollowRequest, deletes kafka.Offset) bool {
 	if r.LogEnd >= deletes || r.LastEpoch == kafka.NoLeaderEpoch || r.LogEnd <= p.disk.LogStart() {

@@ -90,7 +90,9 @@ func (d *memDisk) AppendHeld(b []byte, epoch kafka.LeaderEpoch, origin Origin) (
 func (d *memDisk) Commit()        {}
 func (d *memDisk) RequestCommit() {}
 
-func (d *memDisk) SetTier(_, _ kafka.Offset) {}
+func (d *memDisk) SetTier(_, _ kafka.Offset)     {}
+func (d *memDisk) SetCopyEnd(kafka.Offset)       {}
+func (d *memDisk) DeferCompaction(time.Duration) {}
 
 func (d *memDisk) Mirror(kafka.LeaderEpoch) {}
 

@@ -22,7 +22,7 @@ type Partition struct {
 	disk   disk
 	node   *node
 	config atomic.Pointer[config.Topic]
-	tier   atomic.Pointer[metadata.Tier] // as last applied; nil if there is none
+	tier   atomic.Pointer[metadata.Tier] // as last applied; nil if there is none, or only a copy
 
 	// ordered is held over I/O. It orders changes of leadership and the changes that a leader
 	// requests of this replica's log. A leader's own appends do not take the slot: the store
@@ -36,8 +36,9 @@ type Partition struct {
 	// is skipped until either offset moves. It may also be unsettled or notLeading.
 	settled atomic.Int64
 
-	expired atomic.Pointer[Expired] // nil for none
-	audit   atomic.Pointer[audit]   // nil until first needed; see audited
+	loading atomic.Pointer[emptyStart] // see Feed.Load; nil if the log never was loaded
+	expired atomic.Pointer[Expired]    // nil for none
+	audit   atomic.Pointer[audit]      // nil until first needed; see audited
 
 	mu guarded
 }
@@ -341,8 +342,10 @@ func (p *Partition) describeLocked(m *metadata.Partition) {
 	p.mu.leaderID = m.Leader
 	p.mu.progress.follows = m.Leader != p.node.broker
 	p.settled.Store(unsettled)
-	p.tier.Store(m.Tier) // first: readers must know where the records are before the files are deleted
-	p.disk.SetTier(m.Tier.Range())
+	p.tier.Store(m.Tier.Served()) // first: readers must know where the records are before the files are deleted
+	p.disk.SetTier(m.Tier.Served().Range())
+	_, uploaded := m.Tier.Range()
+	p.disk.SetCopyEnd(uploaded)
 	p.mu.progress.assign(m.Replicas, m.Reassignment.Adding(), m.ISR)
 	p.endRemovedSessionsLocked()
 	if pr := p.mu.proposal; pr != nil && m.PartitionEpoch > pr.command.Base {

@@ -45,9 +45,12 @@ func (p *Partition) Follow(r FollowRequest) FollowDecision {
 	found := l.EndOffsetForEpoch(r.LastEpoch)
 	same := member || l.EpochForOffset(r.LogEnd-1) == r.LastEpoch
 	d.Action = compareLogs(r, p.disk.LogStart(), p.disk.LogEnd(), found, same)
-	deletes := l.DeletesRemovedBelow()
-	if d.Action == FollowStream && !member && p.missedDeletes(r, deletes) {
+	deletes := p.deletesBelow(l, r.LeaderEpoch)
+	switch missed := d.Action == FollowStream && p.missedDeletes(r, deletes); {
+	case missed && !member:
 		d.Action = FollowReset
+	case missed && p.loadedDeletes(r.LeaderEpoch) > 0: // the leader has discarded the same records
+		d.Action, found = FollowTruncate, kafka.EpochOffset{Epoch: r.LastEpoch, Offset: p.disk.LogStart()}
 	}
 	switch d.Action {
 	case FollowStream:
@@ -232,7 +235,7 @@ func (s *session) Read(dst []byte, from kafka.Offset, maxBytes int) (FollowerRea
 	}
 	// Only the follower checks the bytes of a file. If they are damaged, it follows again: they are
 	// then no longer fresh, and this node finds the damage in its copy below.
-	if from >= s.fresh && from >= l.DeletesRemovedBelow() {
+	if from >= s.fresh && from >= s.p.deletesBelow(l, s.epoch) {
 		if r.File, err = l.ReadLarge(from, maxBytes, r.LogEnd); err != nil {
 			p.ScrubIfCorrupt(err)
 			return r, err
@@ -271,7 +274,7 @@ func (s *session) copy(l store.Reader, r *FollowerRead, maxBytes int) (err error
 			return err
 		}
 	}
-	r.Deletes = l.DeletesRemovedBelow()
+	r.Deletes = p.deletesBelow(l, s.epoch)
 	if err = s.checkDeletes(r.Deletes, from); err != nil {
 		return err
 	}

@@ -3,6 +3,7 @@ package replica
 import (
 	"context"
 	"math"
+	"time"
 
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
@@ -79,6 +80,9 @@ func (p *Partition) LogStart() kafka.Offset {
 
 // Tier returns the part of the log that a Remote reads, as last applied; nil if there is none.
 func (p *Partition) Tier() *metadata.Tier { return p.tier.Load() }
+
+// DeferCompaction keeps this node from compacting the log for d, while the log is copied.
+func (p *Partition) DeferCompaction(d time.Duration) { p.disk.DeferCompaction(d) }
 
 // RemoteLog returns the current tier as a Remote takes it.
 func (p *Partition) RemoteLog() RemoteLog { return RemoteLog{p.id, p.topic, p.tier.Load()} }

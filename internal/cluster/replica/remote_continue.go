@@ -30,7 +30,7 @@ var errReadingProducers = errors.New("reading the state of the producers at the 
 // gets its state from the leader instead.
 func (p *Partition) continueTier(ctx context.Context, m *metadata.Partition) error {
 	end := p.disk.LogEnd()
-	follows := m.Tier == nil || m.Leader != p.node.broker && !slices.Contains(m.ISR, p.node.broker)
+	follows := m.Tier.Served() == nil || m.Leader != p.node.broker && !slices.Contains(m.ISR, p.node.broker)
 	if follows || end >= m.Tier.End {
 		p.mu.Lock()
 		p.mu.tierEnd = nil // the partition may have been waiting for the Remote

@@ -51,10 +51,10 @@ func (m *Machine) place(tx *coordinator.Tx) record.Decision {
 }
 
 // Each coordinator names its own part of a cut, and they cannot do so at the same instant. Suppose
-// that coordinator 1 answers, then commits transaction A, a consumer reads A and commits transaction
-// B, and only then coordinator 2 answers. The cut would have B without A. So each coordinator notes
-// its end (Hold), and keeps back the markers of later commits until all others have noted theirs
-// (Decided). Nobody can read A before it has markers.
+// that coordinator 1 answers, then commits transaction A, a consumer reads A and commits
+// transaction B, and only then coordinator 2 answers. The cut would have B without A. So each
+// coordinator notes its end (Hold), and keeps back the markers of later commits until all others
+// have noted theirs (Decided). Nobody can read A before it has markers.
 
 const (
 	// holdMax is how long markers are kept back. After that time the cut fails, not the clients.

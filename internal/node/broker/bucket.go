@@ -123,7 +123,7 @@ func (b *Broker) startUploads(context.Context) error {
 			}
 		},
 		Written: b.store.Written, DiskFull: b.store.DiskFull, Fenced: b.backups.Fenced, Barred: b.backups.Barred, Confirm: b.backups.Confirm,
-		Saved: b.backups.Deletable, Flushed: b.backups.SaveFlushed, Clock: b.deps.Clock, Logger: b.logger("tier"),
+		Saved: b.backups.Deletable, Save: b.backups.SaveUpTo, Flushed: b.backups.SaveFlushed, Clock: b.deps.Clock, Logger: b.logger("tier"),
 	})
 	b.handlers.Tier, b.handlers.FlushTier, b.handlers.FlushPartition = b.uploads, b.uploads.FlushTopic, b.uploads.FlushPartition
 	b.uploads.Publishes(false) // until the publisher's first round
@@ -149,6 +149,7 @@ func (b *Broker) startPublisher(ctx context.Context) error {
 			}
 		},
 		Upload: b.uploads.Upload, Works: b.uploads.Publishes, Pace: b.uploads.Pace, Refuse: b.refusals.Replaced.Set,
+		Save: b.backups.SaveUpTo, Published: b.uploads.Published,
 		Cuts: &publish.CutOptions{
 			Peers: b.endpoint(), Barrier: b.controller.Barrier, SaveMetadata: b.backups.SaveMetadata,
 			Begin: b.uploads.BeginCut, Hold: b.txns.Hold, Decided: b.txns.Decided, Offsets: b.local.OffsetsWithin,
@@ -158,6 +159,7 @@ func (b *Broker) startPublisher(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), fenceCheckMax)
 	defer cancel()
 	b.publisher.Check(ctx)
+	b.handlers.AwaitSaved = b.publisher.Await
 	b.background.Go(b.publisher.Run)
 	return nil
 }

@@ -2,6 +2,7 @@ package kafkaapi
 
 import (
 	"context"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -20,6 +21,7 @@ func (h *Handlers) deleteRecords(ctx context.Context, r *Request) kmsg.Response 
 	defer cancel()
 	resp := req.ResponseKind().(*kmsg.DeleteRecordsResponse)
 	resp.Topics = make([]kmsg.DeleteRecordsResponseTopic, len(req.Topics))
+	began := h.Clock.Now()
 	var barrier barrierOnce
 	var deletions []func() // a partition may wait for its replicas until the timeout
 	for i := range req.Topics {
@@ -31,6 +33,9 @@ func (h *Handlers) deleteRecords(ctx context.Context, r *Request) kmsg.Response 
 			answer.Partition, answer.LowWatermark, answer.ErrorCode = p.Partition, int64(kafka.NoOffset), kafka.CodeOf(refused)
 			if refused == nil {
 				deletions = append(deletions, func() {
+					if img := h.Store.Image(); h.AwaitSaved != nil && img.Copies(img.Topic(in.Topic)) {
+						h.AwaitSaved(ctx, img.Topic(in.Topic).TopicPartition(p.Partition), began, time.Duration(req.TimeoutMillis/2)*time.Millisecond)
+					}
 					low, err := h.deletePartitionRecords(ctx, &barrier, in.Topic, p.Partition, kafka.Offset(p.Offset))
 					answer.LowWatermark, answer.ErrorCode = int64(low), kafka.CodeOf(h.clientError("delete records", err))
 				})

@@ -3,6 +3,7 @@ package kafkaapi
 import (
 	"context"
 	"log/slog"
+	"time"
 
 	"chronik/internal/base/acl"
 	"chronik/internal/base/clock"
@@ -56,6 +57,8 @@ type Handlers struct {
 	// partition; both are nil without a bucket.
 	FlushTier      func(ctx context.Context, topic *metadata.Topic) error
 	FlushPartition func(ctx context.Context, id kafka.TopicPartition) error
+	// AwaitSaved is publish.Publisher.Await; nil without a bucket.
+	AwaitSaved func(ctx context.Context, id kafka.TopicPartition, before time.Time, limit time.Duration)
 	// ClaimBucket makes this cluster the owner of its directory in the bucket; nil without a
 	// bucket.
 	ClaimBucket func(ctx context.Context) error

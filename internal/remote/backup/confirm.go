@@ -32,24 +32,40 @@ func (s *Service) known(directory string) *Entry {
 	return s.mu.last
 }
 
-// interval returns the time between two steps: it is shorter while a second region follows.
+// publishInterval returns the time between two packs of this node; 0 if it publishes none.
+func (s *Service) publishInterval() time.Duration {
+	return s.o.Store.Image().PublishInterval(s.o.Config.Load().RegionPublishInterval)
+}
+
+// interval returns the time between two steps: it is shorter while the node publishes.
 func (s *Service) interval() time.Duration {
 	c := s.o.Config.Load()
-	if c.RegionPublishInterval > 0 && s.o.Store.Image().Level() >= metadata.RegionLevel {
-		return min(c.BackupInterval, c.RegionPublishInterval)
+	if every := s.publishInterval(); every > 0 && s.o.Store.Image().Level() >= metadata.RegionLevel {
+		return min(c.BackupInterval, every)
 	}
 	return c.BackupInterval
+}
+
+// thrifty reports whether the steps are frequent only because of metadata.BackupKey. They then look
+// at the bucket only before they write, so that an idle cluster pays nothing for that key.
+func (s *Service) thrifty() bool {
+	c := s.o.Config.Load()
+	return c.RegionPublishInterval == 0 && 4*s.interval() <= c.BackupInterval && s.Fenced() == nil
 }
 
 // newest returns the last backup in the directory, and an error if another cluster owns the
 // directory. It does not ask the bucket if Confirm has done so a moment ago.
 func (s *Service) newest(ctx context.Context, c *chain) (last *Entry, owned, err error) {
+	// Copies of the cluster rely on the original looking at the bucket within one and a half
+	// intervals.
+	every := s.o.Config.Load().BackupInterval
+	limit := min(s.interval(), every/4)
+	if s.thrifty() {
+		limit = every + every/4
+	}
 	s.mu.Lock()
 	last, owned = s.mu.last, s.ownedLocked()
 	age := s.o.Clock.Now().UnixMilli() - s.mu.confirmed
-	// Copies of the cluster rely on the original looking at the bucket within one and a half
-	// intervals.
-	limit := min(s.interval(), s.o.Config.Load().BackupInterval/4)
 	recent := s.mu.failed == nil && s.mu.directory == c.directory && age >= 0 && age < limit.Milliseconds()
 	s.mu.Unlock()
 	if recent {

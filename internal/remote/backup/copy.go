@@ -222,7 +222,7 @@ func (c *copier) topics(ctx context.Context) error {
 		case c.follows, img.Restores() && here.ID == topic.ID: // a later backup may have arrived, with what was uploaded until then
 			err = c.changeTopic(ctx, here, topic)
 		default:
-			c.result.Failed = append(c.result.Failed, nameTaken(img, topic)...)
+			c.result.Failed = append(c.result.Failed, c.from.nameTaken(img, topic)...)
 		}
 		if err != nil {
 			return err
@@ -233,8 +233,8 @@ func (c *copier) topics(ctx context.Context) error {
 
 // nameTaken returns why a topic with records in the bucket cannot be restored; nil if it can, or
 // has been.
-func nameTaken(img *metadata.Image, topic *metadata.Topic) []string {
-	if img.Topic(topic.Name) == nil || img.TopicByID(topic.ID) != nil || !topic.HasTier() {
+func (s *source) nameTaken(img *metadata.Image, topic *metadata.Topic) []string {
+	if img.Topic(topic.Name) == nil || img.TopicByID(topic.ID) != nil || !s.img.HasTier(topic) {
 		return nil
 	}
 	return []string{fmt.Sprintf("topic %s: this cluster has another topic of that name", topic.Name)}
@@ -245,13 +245,14 @@ func (c *copier) createTopic(ctx context.Context, img *metadata.Image, topic *me
 		Name: topic.Name, ID: topic.ID, Partitions: int32(topic.Partitions.Len()), Config: maps.Clone(topic.Config),
 		ReplicationFactor: int16(c.from.replicas(topic, target{img: img, static: c.static})), Reason: c.reason(),
 	}
-	if topic.HasTier() {
+	if c.from.img.HasTier(topic) {
 		if len(topic.Shares) > 0 { // a fork without records of its source is like any other topic, and the source may not exist
 			cmd.ForkOf, cmd.Shares = topic.ForkOf, topic.Shares
 		}
 		for p := range topic.Partitions.All() {
 			tier := tierOf(p)
 			tier.LeaderEpoch = p.LeaderEpoch + metadata.PromotedEpochs
+			tier.Copy = tier.Copy || p.Tier == nil && !topic.Tiered() && c.from.img.BacksUp()
 			cmd.Tiers = append(cmd.Tiers, tier)
 		}
 	} else { // without its records, it is another topic

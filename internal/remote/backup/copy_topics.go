@@ -18,7 +18,7 @@ func (c *copier) deleteTopics(ctx context.Context) error {
 		}
 		there := c.from.img.Topic(topic.Name)
 		// _schemas becomes internal at a takeover; the registry then needs a topic of its own.
-		if there != nil && !there.Internal && (there.ID == topic.ID || !there.HasTier() && !topic.HasTier()) {
+		if there != nil && !there.Internal && (there.ID == topic.ID || !c.from.img.HasTier(there) && !c.store.Image().HasTier(topic)) {
 			continue
 		}
 		if err := c.result.fail("topic "+topic.Name, c.store.DeleteTopic(ctx, topic.ID)); err != nil {
@@ -30,7 +30,7 @@ func (c *copier) deleteTopics(ctx context.Context) error {
 
 // changeTopic makes a topic match the same topic in the followed cluster.
 func (c *copier) changeTopic(ctx context.Context, here, there *metadata.Topic) error {
-	if here.ID != there.ID && there.HasTier() {
+	if here.ID != there.ID && c.from.img.HasTier(there) {
 		return nil // the old topic could not be deleted
 	}
 	if n := there.Partitions.Len(); n > here.Partitions.Len() {

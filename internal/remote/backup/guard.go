@@ -32,7 +32,7 @@ func (g guarded) permit(ctx context.Context, maxAge time.Duration) error {
 
 func (g guarded) permitWrite(ctx context.Context) error {
 	// A node that publishes looks at the bucket after each pack anyway.
-	err := g.permit(ctx, max(freshFor, min(2*g.s.o.Config.Load().RegionPublishInterval, time.Minute)))
+	err := g.permit(ctx, max(freshFor, min(2*g.s.publishInterval(), time.Minute)))
 	if err == nil {
 		g.s.unclaimed.Store(true)
 	}

@@ -114,7 +114,7 @@ func (s *Service) missing(ctx context.Context, c *chain, h *history) (string, er
 // there is none.
 func UsesBucket(img *metadata.Image) string {
 	for topic := range img.Topics() {
-		if topic.Tiered() || topic.Config[config.TableKey] == config.TableIceberg {
+		if topic.Tiered() || img.Copies(topic) || topic.Config[config.TableKey] == config.TableIceberg {
 			return topic.Name
 		}
 		for p := range topic.Partitions.All() {

@@ -71,7 +71,7 @@ func (s *Service) Plan(ctx context.Context, directory string) (*Result, error) {
 		return r, nil
 	}
 	for topic := range from.topics() {
-		r.Failed = append(r.Failed, nameTaken(img, topic)...)
+		r.Failed = append(r.Failed, from.nameTaken(img, topic)...)
 	}
 	taken, err := s.schemasTaken(ctx, img, from.img, directory)
 	if err != nil {

@@ -60,7 +60,7 @@ func (s *Service) report(ctx context.Context, directory string) error {
 	}
 	r := &Report{Node: s.o.NodeID, Cluster: s.o.Store.Image().ClusterID(), Written: began.UnixMilli(), Logs: s.withFormer(local.Logs, began)}
 	r.Groups = slices.Concat(local.Groups, s.unreported(&local, began))
-	img, interval := s.o.Store.Image(), s.o.Config.Load().RegionPublishInterval
+	img, interval := s.o.Store.Image(), s.publishInterval()
 	r.Cuts, r.Unpublished = img.Cuts(interval), interval == 0 && img.Cuts(time.Second)
 	if !r.Cuts {
 		r.Groups = withoutDecisions(r.Groups) // no cut will have them
@@ -73,6 +73,11 @@ func (s *Service) report(ctx context.Context, directory string) error {
 	sum, cuts := sha256.Sum256(groups), [2]bool{r.Cuts, r.Unpublished}
 	if passed < s.o.Config.Load().BackupInterval && sum == last.sum && len(r.Logs) <= len(last.logs) && cuts == last.cuts {
 		return nil
+	}
+	if s.thrifty() {
+		if err := s.Confirm(ctx); err != nil {
+			return err
+		}
 	}
 	earlier := last.key
 	last.key = ""

@@ -265,7 +265,7 @@ func (s *source) groups(img *metadata.Image, keep func(kafka.TopicPartition, *Of
 			topic := img.Topic(at.topic)
 			if topic != nil && s.img.TopicByID(topic.ID) != nil && keep(topic.TopicPartition(at.partition), &o) {
 				g.Offsets = append(g.Offsets, o)
-			} else if was := s.img.Topic(at.topic); o.State != nil && topic != nil && was != nil && was.ID != topic.ID && !was.HasTier() {
+			} else if was := s.img.Topic(at.topic); o.State != nil && topic != nil && was != nil && was.ID != topic.ID && !s.img.HasTier(was) {
 				o.Offset = 0 // the topic begins empty; without a start, a queue would skip its first records
 				g.Offsets = append(g.Offsets, o)
 			}

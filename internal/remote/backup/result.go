@@ -71,17 +71,17 @@ func (s *source) result(directory string, to target) *Result {
 	}
 	ends := map[place]kafka.Offset{} // of the partitions whose records are restored
 	for topic := range s.topics() {
-		if to.logs != nil && topic.HasTier() && to.img.TopicByID(topic.ID) == nil {
+		if to.logs != nil && s.img.HasTier(topic) && to.img.TopicByID(topic.ID) == nil {
 			continue // the topic was not restored, and its objects stay
 		}
 		r.Topics++
 		before := r.Records
 		for p := range topic.Partitions.All() {
-			if end := s.account(r, topic, p, to); topic.HasTier() {
+			if end := s.account(r, topic, p, to); s.img.HasTier(topic) {
 				ends[place{topic.ID.Hex(), p.Index}] = end
 			}
 		}
-		if !topic.Tiered() && r.Records == before {
+		if !topic.Tiered() && !s.img.Copies(topic) && r.Records == before {
 			r.Empty = append(r.Empty, topic.Name)
 		}
 	}
@@ -107,7 +107,7 @@ func (s *source) account(r *Result, topic *metadata.Topic, p *metadata.Partition
 	id, tier := topic.TopicPartition(p.Index), tierOf(p)
 	end, l, written := s.end(id, tier)
 	first := min(l.Start, end)
-	if own, ok := to.logs[id]; ok && topic.HasTier() {
+	if own, ok := to.logs[id]; ok && s.img.HasTier(topic) {
 		tier, first, end = to.img.TierOf(id), own.Start, own.End
 		if end > 0 {
 			own.Topic, own.Partition = id.Topic.Hex(), id.Partition
@@ -119,7 +119,7 @@ func (s *source) account(r *Result, topic *metadata.Topic, p *metadata.Partition
 		start = max(start, first)
 	}
 	r.Records += int64(max(0, end-start))
-	if !topic.Uploads() && end > tier.End {
+	if !s.img.Uploads(topic) && end > tier.End {
 		r.Notes = append(r.Notes, fmt.Sprintf("%s/%d does not upload its records: those from offset %d on will be only on the disks of this cluster",
 			topic.Name, p.Index, max(start, tier.End)))
 	}
@@ -158,8 +158,11 @@ func (s *source) accountObjects(r *Result, ends map[place]kafka.Offset, to targe
 		if name := s.nameOf(o.Topic, o.Name); o.From < o.To {
 			r.Records -= int64(o.To - o.From)
 			r.lose(Lost{name, o.Partition, o.From, o.To, s.saved.Written})
-			r.Notes = append(r.Notes, fmt.Sprintf("the bucket lacks the objects of %s/%d with the offsets %d to %d: consumers wait there until they arrive, "+
-				"or these records are deleted; see `chronik tier verify`", name, o.Partition, o.From, o.To-1))
+			effect := "consumers wait there until they arrive, or these records are deleted; see `chronik tier verify`"
+			if s.img.TierOf(kafka.TopicPartition{Topic: ParseTopicID(o.Topic), Partition: o.Partition}).Copy {
+				effect = "the restored log has a gap there, and may have keys that these records deleted"
+			}
+			r.Notes = append(r.Notes, fmt.Sprintf("the bucket lacks the objects of %s/%d with the offsets %d to %d: %s", name, o.Partition, o.From, o.To-1, effect))
 		}
 	}
 }

@@ -41,6 +41,14 @@ func (s *Service) SaveMetadata(ctx context.Context) error {
 	})
 }
 
+// SaveUpTo returns once a backup has the metadata up to an offset that this node has applied.
+func (s *Service) SaveUpTo(ctx context.Context, at metadata.Offset) error {
+	if s.Saved() >= at {
+		return nil
+	}
+	return s.SaveMetadata(ctx)
+}
+
 // SaveReport writes the ends of this node's logs and the offsets of its groups.
 func (s *Service) SaveReport(ctx context.Context) error {
 	return s.atOnce(ctx, bucket.ErrExists, func(c *chain) error {

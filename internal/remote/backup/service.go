@@ -265,7 +265,16 @@ func (s *Service) step(ctx context.Context) error {
 		}
 	}
 	if s.o.Store.Controller() == s.o.NodeID && img.Follows() == "" {
+		if s.thrifty() && s.Saved() < img.Offset() { // another node may have written the next backup
+			if err := s.Confirm(ctx); err != nil {
+				return err
+			}
+			last = s.known(c.directory)
+		}
 		if err := s.lead(ctx, c, last); err != nil {
+			return err
+		}
+		if err := s.enable(ctx); err != nil {
 			return err
 		}
 	}

@@ -30,9 +30,11 @@ type Manifest struct {
 	TopicID     string            `json:"topicId"` // as in keys
 	Partition   int32             `json:"partition"`
 	LeaderEpoch kafka.LeaderEpoch `json:"leaderEpoch"`
-	Written     int64             `json:"written"`         // milliseconds since 1970
-	Older       []Older           `json:"older,omitempty"` // ascending, below Objects
-	Objects     []Object          `json:"-"`               // ascending; encoded one on each line
+	Written     int64             `json:"written"` // milliseconds since 1970
+	// Deletes is the offset below which the objects of a copy may lack tombstones and markers.
+	Deletes kafka.Offset `json:"deletes,omitempty"`
+	Older   []Older      `json:"older,omitempty"` // ascending, below Objects
+	Objects []Object     `json:"-"`               // ascending; encoded one on each line
 }
 
 // Object describes a segment object.

@@ -214,6 +214,32 @@ func (s *Segment) Find(offset kafka.Offset) int {
 	return max(0, sort.Search(len(s.Intervals), func(i int) bool { return s.Intervals[i].Offset > offset })-1)
 }
 
+// Read returns the verified batches from the interval with an offset on, about maxBytes but at
+// least one interval, and the offset to continue from.
+func (s *Segment) Read(r io.ReaderAt, from kafka.Offset, maxBytes int64) (batches []byte, next kafka.Offset, err error) {
+	if len(s.Intervals) == 0 { // compaction has left nothing
+		return nil, s.End, nil
+	}
+	first := s.Find(from)
+	at, end := s.Intervals[first].Position, first+1
+	for end < len(s.Intervals) && s.Intervals[end].End()-at <= maxBytes {
+		end++
+	}
+	batches = make([]byte, s.Intervals[end-1].End()-at)
+	if err := readAt(r, batches, at); err != nil {
+		return nil, 0, err
+	}
+	for i := first; i < end; i++ {
+		if err := s.Check(i, batches[s.Intervals[i].Position-at:][:s.Intervals[i].Length]); err != nil {
+			return nil, 0, err
+		}
+	}
+	if end == len(s.Intervals) {
+		return batches, s.End, nil
+	}
+	return batches, s.Intervals[end].Offset, nil
+}
+
 // FindTime returns the first interval that has a record with at least the given timestamp; ok is
 // false if there is none.
 func (s *Segment) FindTime(millis int64) (i int, ok bool) {

@@ -175,7 +175,7 @@ func (c *cutter) publish(ctx context.Context, next *backup.Cut) error {
 	}
 	var layout []kafka.TopicPartition
 	for topic := range img.Topics() {
-		if !topic.Uploads() && topic.Name != kafka.OffsetsTopic {
+		if !img.Uploads(topic) && topic.Name != kafka.OffsetsTopic {
 			continue
 		}
 		for p := range topic.Partitions.All() {
@@ -210,7 +210,7 @@ func lacking(topic *metadata.Topic, index int32, answers map[kafka.BrokerID]*ans
 func (c *cutter) write(ctx context.Context, next *backup.Cut) error {
 	o, img := &c.r.o, c.r.o.Metadata.Image()
 	if slices.Equal(next.Decided, c.last.Decided) && reflect.DeepEqual(next.Groups, c.last.Groups) &&
-		next.Began-c.last.Began < o.Config.Load().BackupInterval.Milliseconds() {
+		(c.r.thrifty() || next.Began-c.last.Began < o.Config.Load().BackupInterval.Milliseconds()) {
 		return nil
 	}
 	if err := backup.WriteCut(ctx, o.Bucket, img.BucketDirectory(), img.ClusterID(), next); err != nil {

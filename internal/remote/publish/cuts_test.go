@@ -319,6 +319,7 @@ func TestCostOfCuts(t *testing.T) {
 // TestFormats pins the peer method CutStep.
 func TestFormats(t *testing.T) {
 	golden.Check(t, "steps", []byte(strings.Join([]string{stepBegin, stepDecide, stepPublish, stepEnd, stepRPC.Method.String()}, " ")))
+	golden.Check(t, "status step", []byte(stepStatus))
 	golden.JSON[step](t, "step")
 	golden.JSON[answer](t, "answer")
 }

@@ -19,6 +19,12 @@ type progress struct {
 	ended time.Time // of the leadership, if p is nil
 	// decides is true if the partition holds the states of transactions; see func decides.
 	decides bool
+	copied  bool // the tier is a copy, or will be one
+	// awaitsCopy is true if start and end are not known, because the copy has to catch up first.
+	awaitsCopy bool
+	// confirmed is the time before which all committed records are published; zero if it is not
+	// known.
+	confirmed time.Time
 
 	known bool // start and end are known
 	// the packs, including those of earlier leaders, have the records from start to end that the
@@ -51,7 +57,7 @@ const staleMax = 10 * time.Minute
 
 // Publishes reports whether the records of a topic are published.
 func Publishes(c *config.Topic) bool {
-	return c.RemoteStorage && !c.RemoteCopyDisabled && !c.CleanupPolicy.Compact
+	return c.RemoteStorage && !c.RemoteCopyDisabled && !c.CleanupPolicy.Compact || c.Copied
 }
 
 // decides reports whether a topic has the states of transactions. They are published with the
@@ -80,12 +86,15 @@ func (r *Publisher) follow(img *metadata.Image, now time.Time) {
 			x = &progress{id: id}
 			r.mu.partitions[id] = x
 		}
-		x.decides = decides(p.Topic())
+		x.decides, x.copied = decides(p.Topic()), p.Config().Copied
 		tier := img.TierOf(id)
 		// The next epoch of the same leader continues its log. A tier that ends earlier than before
 		// was deleted, and with it the records in packs.
 		if x.p == nil || epoch != x.epoch && epoch != x.epoch+1 || tier.End < x.tier.End {
 			x.known = false
+		}
+		if tier.End < x.tier.End {
+			x.confirmed = time.Time{}
 		}
 		x.p, x.epoch, x.logStart, x.high = p, epoch, bounds.LogStart, bounds.HighWatermark
 		r.setTier(x, img, tier)
@@ -125,12 +134,12 @@ func publishes(img *metadata.Image, id kafka.TopicPartition) bool {
 
 func tiered(img *metadata.Image, id kafka.TopicPartition) bool {
 	topic := img.TopicByID(id.Topic)
-	return topic != nil && topic.Tiered() && topic.Partitions.At(id.Partition) != nil
+	return topic != nil && (topic.Tiered() || img.Copies(topic)) && topic.Partitions.At(id.Partition) != nil
 }
 
 // uploads reports whether more records of a topic go to the tier.
 func uploads(img *metadata.Image, id kafka.TopicPartition) bool {
-	return tiered(img, id) && img.TopicByID(id.Topic).Uploads()
+	return tiered(img, id) && img.Uploads(img.TopicByID(id.Topic))
 }
 
 // completed returns the tiered partitions that a round has published up to their high watermark,

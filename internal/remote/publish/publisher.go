@@ -60,6 +60,10 @@ type Options struct {
 	Config     *config.Live
 	// Upload lets the tier upload the records of a partition soon.
 	Upload func(id kafka.TopicPartition) error
+	// Save returns once a backup has the metadata up to an offset. Only copies need it.
+	Save func(context.Context, metadata.Offset) error
+	// Published is tier.Manager.Published; it may be nil.
+	Published func(map[kafka.TopicPartition]kafka.Offset)
 	// Works receives the outcome of each round; it may be nil. Uploads must not overtake packs.
 	Works func(bool)
 	// Pace waits until n more bytes may be written to the bucket.
@@ -98,6 +102,7 @@ type Publisher struct {
 	sweepAt   time.Time
 	found     map[string]sighting // unneeded packs of other nodes and clusters
 	refused   bool
+	unchanged int                    // rounds in a row that had nothing new to publish; see idle
 	published []kafka.TopicPartition // by the last round; see outcome
 
 	mu struct {
@@ -171,7 +176,7 @@ func (r *Publisher) takeAsked(now time.Time) (asked []chan<- outcome) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if !cuts {
-		r.mu.cut.until = now
+		r.mu.cut.until, r.mu.cut.any = now, false
 	}
 	asked, r.mu.asked = r.mu.asked, nil
 	return asked
@@ -179,10 +184,11 @@ func (r *Publisher) takeAsked(now time.Time) (asked []chan<- outcome) {
 
 // interval returns the time between two packs; 0 if this node does not publish.
 func (r *Publisher) interval() time.Duration {
-	if img := r.o.Metadata.Image(); img.Level() < metadata.RegionLevel || img.Follows() != "" {
+	img := r.o.Metadata.Image()
+	if img.Level() < metadata.RegionLevel || img.Follows() != "" {
 		return 0
 	}
-	return r.o.Config.Load().RegionPublishInterval
+	return img.PublishInterval(r.o.Config.Load().RegionPublishInterval)
 }
 
 func (r *Publisher) now() time.Time { return r.o.Clock.Now() }
@@ -206,24 +212,52 @@ func (r *Publisher) round(ctx context.Context, publish bool) error {
 		if err := r.resolve(ctx, img); err != nil {
 			return fmt.Errorf("find where to continue: %w", err)
 		}
-		complete, err := r.publish(ctx, img, began)
-		if err != nil {
-			return err
-		}
-		err = r.o.Backups.Confirm(ctx)
-		r.fence(publish, err)
-		if err != nil {
-			return fmt.Errorf("confirm that this cluster owns its directory: %w", err)
+		r.tellCopies()
+		complete := true
+		if !r.idle() {
+			var err error
+			if complete, err = r.publishAll(ctx, img, began); err != nil {
+				return err
+			}
 		}
 		r.published = r.completed(img)
-		r.deleteOver(ctx)
-		if complete {
-			r.mu.Lock()
-			r.mu.confirmed = began
-			r.mu.Unlock()
-		}
+		r.confirm(began, complete)
+	} else {
+		r.forgetCopies()
 	}
 	return r.clean(ctx, publish)
+}
+
+// publishAll writes the packs of a round, and confirms that they count.
+func (r *Publisher) publishAll(ctx context.Context, img *metadata.Image, began time.Time) (complete bool, err error) {
+	unchanged := r.unchanged
+	r.unchanged = 0
+	if complete, err = r.publish(ctx, img, began); err != nil {
+		return false, err
+	}
+	err = r.o.Backups.Confirm(ctx)
+	r.fence(true, err)
+	if err != nil {
+		return false, fmt.Errorf("confirm that this cluster owns its directory: %w", err)
+	}
+	r.deleteOver(ctx)
+	r.tellCopies()
+	if complete {
+		r.unchanged = unchanged + 1
+	}
+	return complete, nil
+}
+
+// confirm notes that the records of r.published are in the bucket up to a time.
+func (r *Publisher) confirm(began time.Time, complete bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, id := range r.published {
+		r.mu.partitions[id].confirmed = began
+	}
+	if complete {
+		r.mu.confirmed = began
+	}
 }
 
 // Check makes the node refuse records from the start if another cluster owns the directory. Run it
@@ -259,7 +293,11 @@ func (r *Publisher) fence(publish bool, err error) {
 	r.refused = fenced
 	var refusal error
 	if fenced {
-		refusal = kafka.ErrPolicyViolation.With("%v. To accept records here as well, run `chronik region publish off` (region.publish.interval.ms=0)", err)
+		advice := "`chronik region publish off` (region.publish.interval.ms=0)"
+		if r.o.Metadata.Image().BacksUp() {
+			advice = "`chronik backup off` and " + advice
+		}
+		refusal = kafka.ErrPolicyViolation.With("%v. To accept records here as well, run %s", err, advice)
 		r.log.Error("refusing records for topics with remote storage", "error", refusal)
 	} else {
 		r.log.Warn("accepting records for topics with remote storage again")

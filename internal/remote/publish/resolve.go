@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"time"
 
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
@@ -85,16 +86,22 @@ func (r *Publisher) resolve(ctx context.Context, img *metadata.Image) error {
 	if len(unknown) == 0 {
 		return nil
 	}
+	// A restore finds the uploads of a tier that its backup lacks, but not those of a copy.
+	if slices.ContainsFunc(unknown, func(x *progress) bool { return x.copied }) {
+		if err := r.o.Save(ctx, img.Offset()); err != nil {
+			return err
+		}
+	}
 	published := make(map[kafka.TopicPartition][]format.PackEnd, len(unknown))
 	for _, x := range unknown {
 		published[x.id] = nil
 	}
-	if err := r.readEnds(ctx, published); err != nil {
+	if err := r.readEnds(ctx, img, published); err != nil {
 		return err
 	}
 	for _, x := range unknown {
 		start, end, inherited, err := x.continuation(published[x.id])
-		if err != nil {
+		if x.awaitsCopy = errors.Is(err, errAwaitsCopy); err != nil {
 			r.warn(x, err)
 			continue
 		}
@@ -111,7 +118,7 @@ func (r *Publisher) resolve(ctx context.Context, img *metadata.Image) error {
 }
 
 // readEnds adds the ends in each node's newest pack to the partitions in published.
-func (r *Publisher) readEnds(ctx context.Context, published map[kafka.TopicPartition][]format.PackEnd) error {
+func (r *Publisher) readEnds(ctx context.Context, img *metadata.Image, published map[kafka.TopicPartition][]format.PackEnd) error {
 	for attempt := 0; ; attempt++ {
 		packs, err := format.ListPacks(ctx, r.o.Bucket, r.place.directory, r.place.cluster)
 		if err != nil {
@@ -129,8 +136,10 @@ func (r *Publisher) readEnds(ctx context.Context, published map[kafka.TopicParti
 			if pack == nil {
 				continue
 			}
+			// If the backup was off for a while, some of the packs before this one may be deleted.
+			old := r.now().Sub(time.UnixMilli(pack.Written)).Abs() > settledMin/2
 			for _, e := range pack.Ends {
-				if ends, ok := published[e.Partition]; ok {
+				if ends, ok := published[e.Partition]; ok && !(old && img.Copies(img.TopicByID(e.Partition.Topic))) {
 					published[e.Partition] = append(ends, e)
 				}
 			}
@@ -177,7 +186,14 @@ func (x *progress) continuation(published []format.PackEnd) (start, end, inherit
 			start, end = min(start, e.Start), e.End
 		}
 	}
-	if end == tierEnd && behind.End >= bounds.LocalStart && l.SizeFrom(behind.End)-l.SizeFrom(tierEnd) < skipBytes {
+	if x.copied && awaitsCopy(l, bounds.LocalStart, end, end == tierEnd) {
+		return 0, 0, 0, errAwaitsCopy
+	}
+	readable := bounds.LocalStart
+	if x.copied {
+		readable = max(readable, store.Compacted(l, bounds.LocalStart))
+	}
+	if end == tierEnd && behind.End >= readable && l.SizeFrom(behind.End)-l.SizeFrom(tierEnd) < skipBytes {
 		start, end = min(behind.Start, behind.End), behind.End
 	}
 	if end < bounds.LocalStart {

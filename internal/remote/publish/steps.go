@@ -33,6 +33,7 @@ const (
 	stepDecide  = "decide"
 	stepPublish = "publish"
 	stepEnd     = "end"
+	stepStatus  = "status" // is no part of a cut; see Protection
 )
 
 // step is the request to take a step of a cut.
@@ -51,7 +52,9 @@ type answer struct {
 	Partitions map[string][]int32 `json:"partitions,omitempty"`
 	Pack       int64              `json:"pack,omitempty"` // the time of the last pack with these partitions
 	Groups     []backup.Group     `json:"groups,omitempty"`
-	Error      string             `json:"error,omitempty"`
+	// Ages are those of Publisher.Ages, in milliseconds, by topic ID.
+	Ages  map[string]int64 `json:"ages,omitempty"`
+	Error string           `json:"error,omitempty"`
 }
 
 var stepRPC = peer.RPC[*step, *answer]{Method: peer.CutStep, Request: peer.JSON[step](), Response: peer.JSON[answer]()}
@@ -62,6 +65,7 @@ type cutState struct {
 	began   time.Time
 	written func()
 	until   time.Time // transactions that were committed before this time are in a cut, or need none
+	any     bool      // there was a cut since the cluster began to write them
 	failed  string    // why the last round wrote no cut
 }
 
@@ -81,6 +85,9 @@ func (r *Publisher) call(ctx context.Context, node kafka.BrokerID, s *step) *ans
 
 // take takes a step on this node.
 func (r *Publisher) take(ctx context.Context, _ peer.Identity, s *step) (*answer, error) {
+	if s.Name == stepStatus {
+		return r.answerStatus(), nil
+	}
 	a := &answer{}
 	var err error
 	if s.Name == stepBegin || s.Name == stepEnd {
@@ -114,7 +121,7 @@ func (r *Publisher) notice(s *step) {
 	case s.Error != "":
 		c.failed = s.Error
 	case s.Round == c.round:
-		c.until, c.failed = c.began, ""
+		c.until, c.any, c.failed = c.began, true, ""
 		c.written()
 	}
 }

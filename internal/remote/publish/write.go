@@ -80,9 +80,13 @@ func (r *Publisher) add(x *progress, n int) error {
 	if err != nil {
 		return err
 	}
+	var from format.PackSource = l
+	if x.copied {
+		from = uncompacted{l, x.logStart}
+	}
 	for before := r.writer.Len(); x.next < x.target && r.writer.Len()-before < max(n, 1); {
-		next, err := r.writer.Add(l, x.id, x.epoch, x.next, x.target, max(n-(r.writer.Len()-before), 1))
-		if errors.Is(err, kafka.ErrOffsetOutOfRange) { // deleted meanwhile
+		next, err := r.writer.Add(from, x.id, x.epoch, x.next, x.target, max(n-(r.writer.Len()-before), 1))
+		if errors.Is(err, kafka.ErrOffsetOutOfRange) || errors.Is(err, errAwaitsCopy) { // deleted or compacted meanwhile
 			r.mu.Lock()
 			x.known = false
 			r.mu.Unlock()
@@ -99,24 +103,31 @@ func (r *Publisher) add(x *progress, n int) error {
 }
 
 func (r *Publisher) warn(x *progress, err error) {
+	if errors.Is(err, errAwaitsCopy) { // Protection shows it
+		return
+	}
 	if suppressed, ok := r.quiet.Allow("log "+x.id.String(), r.now()); ok {
 		r.log.Warn("cannot publish a partition; retrying", "topic", x.p.Topic(), "partition", x.id.Partition, "error", err, "suppressed", suppressed)
 	}
 }
 
+// endsLocked returns the ends for the next pack, by partition.
+func (r *Publisher) endsLocked() (ends []format.PackEnd) {
+	for _, x := range r.sortedLocked(func(x *progress) bool { return x.known || x.p != nil }) {
+		if x.known {
+			ends = append(ends, x.packEnd())
+		} else { // such an end says that records may be missing
+			ends = append(ends, format.PackEnd{Partition: x.id, LeaderEpoch: x.epoch, LogStart: x.logStart, HighWatermark: max(x.high, 1)})
+		}
+	}
+	return ends
+}
+
 // write creates the pack with the batches that were added.
 func (r *Publisher) write(ctx context.Context, img *metadata.Image, millis int64) error {
 	r.mu.Lock()
-	all := r.sortedLocked(func(x *progress) bool { return x.known })
-	unknown := r.sortedLocked(func(x *progress) bool { return !x.known && x.p != nil })
+	all, ends := r.sortedLocked(func(x *progress) bool { return x.known }), r.endsLocked()
 	r.mu.Unlock()
-	ends := make([]format.PackEnd, len(all), len(all)+len(unknown))
-	for i, x := range all {
-		ends[i] = x.packEnd()
-	}
-	for _, x := range unknown { // such an end says that records may be missing
-		ends = append(ends, format.PackEnd{Partition: x.id, LeaderEpoch: x.epoch, LogStart: x.logStart, HighWatermark: max(x.high, 1)})
-	}
 	before := r.last
 	r.last = max(r.last+1, millis) // also after a failure, because the pack may exist
 	content, err := r.writer.Finish(r.place.cluster, r.o.Broker, r.last, ends)

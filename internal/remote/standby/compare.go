@@ -75,7 +75,11 @@ func difference(offset kafka.Offset, there, here kafka.LeaderEpoch) error {
 // neither the tier nor a pack has it. The tier counts first: packs of a leader that was lost in an
 // unclean election can exist for longer than those of its successor.
 func (r *reader) epochThere(ctx context.Context, p *led, offset kafka.Offset) (kafka.LeaderEpoch, error) {
-	if l := p.RemoteLog(); !l.Tier.Empty() && l.Tier.Start <= offset && offset < l.Tier.End {
+	l := p.RemoteLog()
+	if tier := r.s.o.Store.Image().TierOf(p.ID()); tier.Copy {
+		l.Tier = &tier
+	}
+	if !l.Tier.Empty() && l.Tier.Start <= offset && offset < l.Tier.End {
 		if epoch, err := r.s.o.Remote.EpochAt(ctx, l, offset); err != nil || epoch != kafka.NoLeaderEpoch {
 			return epoch, err
 		}

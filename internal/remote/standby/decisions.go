@@ -88,12 +88,18 @@ func (d *decisions) markerIn(b record.Batch) (m marker, ok bool, err error) {
 func (d *decisions) commits(m marker) bool {
 	switch {
 	case m.decision.IsZero():
-		return !d.states || m.millis <= d.limit(m.producer)
+		return !d.states || d.beforeCuts(m.millis) || m.millis <= d.limit(m.producer)
 	case m.decision.Cluster != d.cluster: // the followed cluster has taken the outcome from another one
 		return true
 	}
 	d.named = true
 	return d.cut.Has(m.decision)
+}
+
+// beforeCuts reports whether an unnamed transaction of that time is from before the cluster began
+// to write cuts. The first cut has waited for it.
+func (d *decisions) beforeCuts(millis int64) bool {
+	return d.cut != nil && millis <= d.cut.Began+clocksMax.Milliseconds()
 }
 
 // published notes which partitions are published, and the time of the newest pack.

@@ -15,23 +15,28 @@ func (r *reader) discard(ctx context.Context, img *metadata.Image, all map[kafka
 	if !img.Discards() {
 		return nil
 	}
-	for id, p := range all {
+	for _, p := range all {
 		if r.usable(p) {
 			continue
 		}
 		from, err := r.commonEnd(ctx, p)
 		if err == nil {
-			err = p.feed().Discard(from)
-		}
-		if err == nil {
-			err = r.s.o.Store.MirrorPartitions(ctx, metadata.MirrorPartitions{Topic: id.Topic, Reason: metadata.DiscardReason,
-				Partitions: []metadata.MirrorPartition{{Index: id.Partition, LeaderEpoch: p.epoch + 1}}})
+			err = r.truncate(ctx, p, from)
 		}
 		if err != nil && !errors.Is(err, kafka.ErrNotLeaderOrFollower) && !errors.Is(err, kafka.ErrUnknownTopicID) {
 			return err
 		}
 	}
 	return nil
+}
+
+// truncate removes the records from an offset on, in the next leader epoch.
+func (r *reader) truncate(ctx context.Context, p *led, from kafka.Offset) error {
+	if err := p.feed().Discard(from); err != nil {
+		return err
+	}
+	return r.s.o.Store.MirrorPartitions(ctx, metadata.MirrorPartitions{Topic: p.ID().Topic, Reason: metadata.DiscardReason,
+		Partitions: []metadata.MirrorPartition{{Index: p.ID().Partition, LeaderEpoch: p.epoch + 1}}})
 }
 
 // commonEnd returns the offset up to which a log matches the followed cluster's log: below it, the

@@ -5,7 +5,8 @@
 // controller's node copies topics, configuration, access and the offsets of groups from the other
 // cluster's backups (lead.go), and each node appends the batches in the other cluster's packs to
 // the partitions that it leads (records.go). The older part of the records is the other cluster's
-// tier, which this cluster reads but does not change.
+// tier, which this cluster reads but does not change. If the tier is a copy, the nodes load it onto
+// their disks first (load.go).
 //
 // Invariants:
 //

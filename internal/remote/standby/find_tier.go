@@ -33,6 +33,9 @@ const (
 // was committed. But an object from an earlier leader epoch than the backup's was never committed
 // and never will be, and may come from a cluster that was replaced.
 func (l *listing) continueTier(ctx context.Context, b bucket.Bucket, q backup.Search) error {
+	if l.tier.Copy || q.Image.Copies(l.topic) { // its objects may be from a rewrite; the packs have their records
+		return nil
+	}
 	later, err := l.laterManifests(ctx, b, q.Directory)
 	if err != nil {
 		return err

@@ -59,7 +59,7 @@ func (r *reader) knows(img *metadata.Image, id kafka.TopicPartition) bool {
 
 // published reports whether the followed cluster publishes the records of a partition.
 func (r *reader) published(img *metadata.Image, id kafka.TopicPartition) bool {
-	return id.Topic == r.own.Transactions || img.Partition(id) != nil && img.TopicByID(id.Topic).Uploads()
+	return id.Topic == r.own.Transactions || img.Partition(id) != nil && img.Uploads(img.TopicByID(id.Topic))
 }
 
 // publishedUntil returns the time before which all records of the partitions in the packs are
@@ -67,7 +67,7 @@ func (r *reader) published(img *metadata.Image, id kafka.TopicPartition) bool {
 func (r *reader) publishedUntil(img *metadata.Image) int64 {
 	millis := int64(math.MaxInt64)
 	for id, until := range r.decided.until {
-		if topic := img.TopicByID(id.Topic); topic != nil && topic.Uploads() {
+		if topic := img.TopicByID(id.Topic); topic != nil && img.Uploads(topic) {
 			millis = min(millis, until)
 		}
 	}
@@ -85,7 +85,7 @@ func (r *reader) findGap(img *metadata.Image, newest map[kafka.BrokerID]*format.
 		}
 	}
 	for topic := range img.Topics() {
-		if !img.Mirrors(topic) || !topic.Uploads() {
+		if !img.Mirrors(topic) || !img.Uploads(topic) {
 			continue
 		}
 		for p := range topic.Partitions.All() {

@@ -180,8 +180,8 @@ func (l *leader) status(img *metadata.Image, nodes []*NodeStatus) *Status {
 			if log, written, ok := l.from.Log(id); ok && log.End > b.Known {
 				b.Known, b.Reported = log.End, written
 			}
-			if there != nil && !there.Tiered() && b.Missing() > 0 {
-				b.Waits = "the topic has no remote storage: its records are not copied"
+			if there != nil && !there.Tiered() && !l.from.Image().Copies(there) && b.Missing() > 0 {
+				b.Waits = "the topic has no remote storage and no backup: its records are not copied"
 			}
 			status.Behinds = append(status.Behinds, b)
 		}

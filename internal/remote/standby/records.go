@@ -48,6 +48,7 @@ type reader struct {
 	compared map[kafka.TopicPartition]kafka.EpochOffset   // ends in the followed cluster that compareEnds has found here, too
 	decided  *decisions                                   // transactions
 	held     map[kafka.TopicPartition]marker              // logs that wait for the other partitions of a transaction
+	loads    map[kafka.TopicPartition]*load               // of the logs that end before their copies
 	starts   map[kafka.TopicPartition][]kafka.EpochOffset // of the entries that may be appended, with the epochs of their writers
 	final    bool                                         // the followed cluster publishes no more, because this cluster owns the directory
 	aborted  map[string]bool                              // topics in which this node has replaced a marker that commits
@@ -85,7 +86,7 @@ func (r *reader) look(ctx context.Context, img *metadata.Image) error {
 		r.applied, r.broken = map[kafka.BrokerID]int64{}, map[kafka.TopicPartition]*brokenLog{}
 		r.waiting, r.late = map[kafka.TopicPartition]time.Time{}, map[kafka.TopicPartition]time.Time{}
 		r.decided, r.held = newDecisions(), map[kafka.TopicPartition]marker{}
-		r.partial = map[string]bool{}
+		r.partial, r.loads = map[string]bool{}, nil
 		r.s.setCut(nil, false)
 	}
 	if img.Follows() == "" {
@@ -113,6 +114,10 @@ func (r *reader) look(ctx context.Context, img *metadata.Image) error {
 	if err == nil {
 		err = r.learnTiered(ctx)
 	}
+	loaded := false
+	if err == nil {
+		loaded, err = r.load(ctx, img, all)
+	}
 	if err == nil {
 		behind, err = r.apply(ctx, objects, all)
 	}
@@ -129,7 +134,10 @@ func (r *reader) look(ctx context.Context, img *metadata.Image) error {
 		err = r.complete(ctx, objects, all)
 	}
 	r.noteApplied(img, newest, all)
-	r.publish(all, behind, err)
+	r.publish(all, behind+r.unloaded(), err)
+	if err == nil && loaded {
+		return errAgain
+	}
 	return err
 }
 
@@ -295,6 +303,9 @@ func (r *reader) publish(all map[kafka.TopicPartition]*led, behind int64, err er
 		n.Damaged, n.Aborted = slices.Clone(r.lost), r.abortedTopics()
 		if n.Partial = slices.Sorted(maps.Keys(r.partial)); r.decided.states || r.decided.cut != nil {
 			n.Decided = new(r.decided.complete(r.publishedUntil(r.s.o.Store.Image())))
+			if cut := r.decided.cut; cut != nil && r.decided.settledUntil() >= r.decided.least {
+				*n.Decided = max(*n.Decided, cut.Began-clocksMax.Milliseconds()) // an idle node writes no packs, but takes part in cuts
+			}
 		}
 	}
 	for id, p := range all {

@@ -18,6 +18,9 @@ func (r *reader) restart(ctx context.Context, img *metadata.Image, all map[kafka
 			p.found = false // the found records have been appended
 		}
 		p.ahead = img.TierOf(id).End > p.LogEnd() && r.usable(p)
+		if p.ahead && img.TierOf(id).Copy { // see load.go
+			continue
+		}
 		_, holds := r.held[id]
 		if !p.ahead || !r.final && p.claim.End > 0 && (holds || !p.behind()) { // packs continue where the last ones ended
 			delete(r.waiting, id)
@@ -42,6 +45,9 @@ func (r *reader) restart(ctx context.Context, img *metadata.Image, all map[kafka
 	}
 	for id, p := range all { // DeleteRecords and retention, for records that are not in the tier
 		start := p.claim.LogStart
+		if tier := img.TierOf(id); tier.Copy {
+			start = max(start, tier.Start)
+		}
 		// otherwise there would be a gap after the tier, and no upload could continue it
 		if t := p.Tier(); !t.Empty() {
 			start = min(start, t.End)

@@ -65,7 +65,7 @@ func (v *saver) save(ctx context.Context, img *metadata.Image, result *backup.Re
 		for p := range topic.Partitions.All() {
 			id := topic.TopicPartition(p.Index)
 			end := img.TierOf(id).End
-			if !topic.Uploads() || result.Ends != nil && end >= ends[place{id.Topic.Hex(), id.Partition}] {
+			if !img.Uploads(topic) || result.Ends != nil && end >= ends[place{id.Topic.Hex(), id.Partition}] {
 				continue
 			}
 			flushes.Go(func() error {

@@ -62,7 +62,7 @@ func (d *decisions) settle(img *metadata.Image) {
 	for producer, list := range d.unnamed {
 		last := -1 // all transactions up to this one are settled
 		for i, x := range list {
-			if x.settled || x.done != 0 && x.done <= d.least || last == i-1 && d.publishedIn(img, x) {
+			if x.settled || d.beforeCuts(x.at) || x.done != 0 && x.done <= d.least || last == i-1 && d.publishedIn(img, x) {
 				last = i
 			}
 		}
@@ -88,7 +88,7 @@ func (d *decisions) publishedIn(img *metadata.Image, x *decision) bool {
 	}
 	return needed != 0 && len(x.places) > 0 && !slices.ContainsFunc(x.places, func(at place) bool {
 		topic := img.Topic(at.topic)
-		return topic == nil && at.topic != kafka.OffsetsTopic || topic != nil && topic.Tiered() && d.until[topic.TopicPartition(at.partition)] < needed
+		return topic == nil && at.topic != kafka.OffsetsTopic || topic != nil && (topic.Tiered() || img.Copies(topic)) && d.until[topic.TopicPartition(at.partition)] < needed
 	})
 }
 

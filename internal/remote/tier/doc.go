@@ -7,6 +7,8 @@
 //   - An object is deleted only if no committed manifest can name it, now or later, and no fork
 //     uses it. If the outcome of a commit is unknown, everything stays until a listing can tell.
 //   - The tier's start moves before objects are deleted.
+//   - A copy, the backup of a log without tiered storage, is the state that the log had at the
+//     copy's end, whatever was compacted since.
 //
-// Start reading at manager.go, then turn.go, upload.go, expire.go and sweep.go.
+// Start reading at manager.go, then turn.go, upload.go, expire.go, sweep.go and copy.go.
 package tier

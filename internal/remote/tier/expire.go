@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/remote/bucket"
 	"chronik/internal/remote/format"
@@ -18,32 +19,39 @@ import (
 // the objects are deleted. Only committed objects count, and the local records that follow them.
 func (r *turn) expire(ctx context.Context) error {
 	tier, c := r.tier(), r.config
-	if tier.Empty() {
+	switch {
+	case tier.Copy:
+		return r.followStart(ctx, tier)
+	case tier.Empty():
 		return nil
-	}
-	if !c.RemoteStorage {
+	case !c.RemoteStorage:
 		return r.withdraw(ctx, tier)
-	}
-	if c.KeepsAll || !c.CleanupPolicy.Delete {
+	case c.KeepsAll || !c.CleanupPolicy.Delete:
 		return nil
 	}
 	limit := retention{now: r.m.now(), millis: c.RetentionMillis, bytes: c.RetentionBytes, excess: tier.Bytes + r.log.SizeFrom(tier.End) - c.RetentionBytes}
 	if h := &r.head; h.Key != "" && h.Start <= tier.Start && tier.Start < h.End && !limit.expires(h, h.MaxTimestamp) {
 		return nil
 	}
+	return r.trim(ctx, tier, tier.Start, limit)
+}
+
+// trim removes the records below start from the tier, and then the objects that have expired.
+func (r *turn) trim(ctx context.Context, tier metadata.Tier, start kafka.Offset, limit retention) error {
 	m, err := r.manifest(ctx, tier)
 	if err != nil {
 		return err
 	}
 	objects, bytes := m.Totals()
 	next := tier
+	next.Start, next.End = start, max(start, tier.End)
 	var gone []format.Object
 	r.head = format.Object{}
 	for o, err := range r.m.manifests.all(ctx, m) {
 		if err != nil {
 			return err
 		}
-		if o.End > tier.Start { // otherwise DeleteRecords was called
+		if o.End > start { // otherwise DeleteRecords was called
 			last, err := r.lastTime(ctx, &o)
 			if err != nil {
 				return err
@@ -131,6 +139,11 @@ func (r *turn) withdraw(ctx context.Context, tier metadata.Tier) error {
 	r.retire(tier)
 	r.m.log.Info("deleting a partition's records from the bucket, because remote.storage.enable is false", "topic", r.p.Topic(), "partition", r.id.Partition,
 		"objects", tier.Objects, "bytes", tier.Bytes)
+	return r.removeAll(ctx, m)
+}
+
+// removeAll schedules the deletion of all objects of a replaced manifest, which may be nil.
+func (r *turn) removeAll(ctx context.Context, m *format.Manifest) error {
 	if m == nil {
 		return nil
 	}

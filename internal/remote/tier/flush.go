@@ -16,7 +16,7 @@ func (m *Manager) Flush(ctx context.Context, id kafka.TopicPartition) (kafka.Off
 	switch {
 	case p == nil:
 		return 0, kafka.ErrNotLeaderOrFollower.With("broker %d does not lead %s", m.o.Broker, id)
-	case !p.Config().RemoteStorage || p.Config().RemoteCopyDisabled:
+	case !p.Config().Copied && (!p.Config().RemoteStorage || p.Config().RemoteCopyDisabled):
 		return 0, kafka.ErrInvalidRequest.With("topic %q does not upload its records: "+
 			"set remote.storage.enable=true, and remote.log.copy.disable=false", p.Topic())
 	}
@@ -25,7 +25,7 @@ func (m *Manager) Flush(ctx context.Context, id kafka.TopicPartition) (kafka.Off
 		return 0, err
 	}
 	for p.LocalStart() < end { // otherwise the log is empty
-		if meta := m.o.Metadata.Image().Partition(id); meta == nil || meta.Tier != nil && meta.Tier.End >= end {
+		if meta := m.o.Metadata.Image().Partition(id); meta == nil || meta.Tier != nil && meta.Tier.End >= end && meta.Tier.Copy == p.Config().Copied {
 			break
 		}
 		if m.o.Barred != nil {

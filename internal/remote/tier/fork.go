@@ -124,7 +124,7 @@ func (p *forkedPartition) find(ctx context.Context) (end kafka.Offset, found boo
 	switch {
 	case meta == nil:
 		return 0, false, kafka.ErrUnknownTopicOrPartition.With("topic %s was deleted", p.f.Source.Name)
-	case meta.Tier == nil:
+	case meta.Tier.Served() == nil:
 		p.tier = metadata.Tier{}
 		return 0, false, nil
 	}

@@ -48,6 +48,8 @@ type Partition interface {
 	Log() (store.Reader, error)
 	// Seal closes the active segment, and returns the offset at which the next one begins.
 	Seal() (kafka.Offset, error)
+	// DeferCompaction keeps this node from compacting the log for d. It replaces earlier calls.
+	DeferCompaction(d time.Duration)
 	// ScrubIfCorrupt searches the log for damage if err comes from a read that has found damage.
 	ScrubIfCorrupt(err error)
 }
@@ -73,6 +75,8 @@ type ManagerOptions struct {
 	// that these metadata may name, because the cluster could be restored from them. Saved is nil
 	// if there are no backups.
 	Saved func() metadata.Offset
+	// Save returns once a backup has the metadata up to an offset. Only copies need it.
+	Save func(context.Context, metadata.Offset) error
 	// Flushed saves a backup after FlushTopic.
 	Flushed func(context.Context) error
 	Peers   peer.Endpoint // nil on a node without a cluster listener
@@ -120,6 +124,7 @@ type Manager struct {
 	publishing  atomic.Int64 // since when publishing works, likewise; or notPublishing
 	// The numbers of the last cut that has begun, and of the last written one; see BeginCut.
 	cutBegun, cutWritten atomic.Int64
+	published            atomic.Pointer[map[kafka.TopicPartition]kafka.Offset] // see Published
 
 	mu struct {
 		sync.Mutex
@@ -170,6 +175,10 @@ type progress struct {
 	inCut, nextCut kafka.Offset
 	awaitedCut     int64
 	awaitedSince   time.Time
+
+	kind    [2]bool  // RemoteStorage and Copied, as of the last turn
+	checked bool     // the copy was compared with the log and the bucket since the last listing
+	rewrite *rewrite // nil unless the copy is being replaced
 }
 
 // NewManager returns a manager that handles the calls of other nodes, and uploads nothing before
@@ -251,7 +260,7 @@ func (m *Manager) taskLocked(img *metadata.Image, p Partition, now time.Time) *t
 		return nil
 	}
 	id := p.ID()
-	if !p.Config().RemoteStorage {
+	if c := p.Config(); !c.RemoteStorage && !c.Copied {
 		if meta := img.Partition(id); meta == nil || meta.Tier == nil {
 			return nil
 		}
@@ -278,9 +287,11 @@ func (m *Manager) due(t *task, now time.Time) bool {
 	if now.Before(t.retryAt) && !t.flush {
 		return false
 	}
-	return t.flush || t.idleEnd != t.p.LogEnd() || !now.Before(t.checkAt) || !now.Before(t.sweepAt) ||
+	return t.flush || t.idleEnd != t.p.LogEnd() || !now.Before(t.checkAt) || !now.Before(t.sweepAt) || t.kind != kindOf(t.p.Config()) ||
 		len(t.retired) > 0 && t.retired[0].due(m, now)
 }
+
+func kindOf(c *config.Topic) [2]bool { return [2]bool{c.RemoteStorage, c.Copied} }
 
 // enqueueLocked queues a task and starts another goroutine if necessary.
 func (m *Manager) enqueueLocked(t *task) {

@@ -34,7 +34,7 @@ const (
 // rate returns the current limit for all uploads together, in bytes per second.
 func (m *Manager) rate(urgent bool) int64 {
 	c, now := m.o.Config.Load(), m.now().UnixNano()
-	if urgent || m.uploading.Load() > steadyMax || c.RegionPublishInterval != 0 {
+	if urgent || m.uploading.Load() > steadyMax || m.o.Metadata.Image().PublishInterval(c.RegionPublishInterval) != 0 {
 		m.urgentUntil.Store(now + int64(urgentFor))
 	}
 	rate, written := c.RemoteCopyBytesPerSecond, m.traffic.rate.Load()

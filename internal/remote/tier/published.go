@@ -41,6 +41,11 @@ func (m *Manager) BeginCut() (written func()) {
 	return func() { m.cutWritten.Store(number) }
 }
 
+// Published tells the Manager where the packs of the copied partitions end. NoOffset means that
+// they continue only once the copy has caught up. No cut can be written until then, so such a copy
+// waits for nothing.
+func (m *Manager) Published(ends map[kafka.TopicPartition]kafka.Offset) { m.published.Store(&ends) }
+
 // awaitsCut reports whether the records before an offset, which is at most the last stable offset,
 // may belong to a transaction that no cut has yet. Only a full disk ends the wait, because an
 // upload cannot be taken back.
@@ -74,12 +79,21 @@ func (r *turn) hasMarkers() bool {
 // not published for a second region yet. If this cluster were lost now, the following cluster would
 // find the transaction committed in the tier, and nowhere else.
 func (r *turn) ahead(s log.Sealed) bool {
-	every := r.m.o.Config.Load().RegionPublishInterval
+	every := r.m.o.Metadata.Image().PublishInterval(r.m.o.Config.Load().RegionPublishInterval)
 	if every == 0 {
 		return false
 	}
+	if r.copies { // compaction stays below the end of the copy, and must stay below that of the packs
+		var end kafka.Offset
+		if ends := r.m.published.Load(); ends != nil {
+			end = (*ends)[r.id]
+		}
+		if end < s.End {
+			return end != kafka.NoOffset
+		}
+	}
 	if r.m.o.Metadata.Image().Cuts(every) {
-		return r.awaitsCut(s.End) && r.hasMarkers() && !r.starves(every)
+		return r.awaitsCut(s.End) && r.hasMarkers() && (r.copies || !r.starves(every)) // a copy frees no disk
 	}
 	age := r.since(r.log.LastWritten(s.Segment))
 	// An outage of the bucket, or of the cluster, has stopped the other nodes as well.

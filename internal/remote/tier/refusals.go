@@ -6,8 +6,8 @@ import (
 	"chronik/internal/base/config"
 )
 
-// Refusals are the reasons for which a node refuses records from clients for topics with remote
-// storage. They begin and end independently. The zero value refuses nothing.
+// Refusals are the reasons for which a node refuses records from clients for topics that use the
+// bucket. They begin and end independently. The zero value refuses nothing.
 type Refusals struct {
 	Replaced   Refusal // another cluster has taken over the directory in the bucket
 	Superseded Refusal // the bucket has other records at the next offsets
@@ -21,10 +21,11 @@ func (r *Refusal) Set(err error) { r.err.Store(&err) }
 
 // For returns why clients cannot write to a topic; nil if they can.
 func (r *Refusals) For(topic *config.Topic) error {
-	for _, err := range [...]*error{r.Replaced.err.Load(), r.Superseded.err.Load()} {
-		if topic.RemoteStorage && err != nil && *err != nil {
-			return *err
-		}
+	if err := r.Replaced.err.Load(); (topic.RemoteStorage || topic.Copied) && err != nil && *err != nil {
+		return *err
+	}
+	if err := r.Superseded.err.Load(); topic.RemoteStorage && err != nil { // nobody reads a copy
+		return *err
 	}
 	return nil
 }

@@ -44,6 +44,12 @@ func (r *turn) repair(ctx context.Context, lost *lostManifest) error {
 	if topic == nil || tier.Empty() {
 		return errNotLeader
 	}
+	if tier.Copy { // the disks have the records, and the objects may be from several generations
+		r.checked, r.lostSince = false, time.Time{}
+		r.m.manifests.forget(format.ManifestKey(r.directory(), r.id, tier.Manifest))
+		_, _, err := r.keepCopy(ctx)
+		return err
+	}
 	if end := sharedEnd(topic, r.id.Partition); tier.Generation == 0 && tier.Start < end {
 		return fmt.Errorf("%w; to continue this fork, delete its records before offset %d (DeleteRecords)", lost, end)
 	}

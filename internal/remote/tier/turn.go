@@ -23,6 +23,8 @@ type turn struct {
 	epoch  kafka.LeaderEpoch
 	stable kafka.Offset // the last stable offset
 	config *config.Topic
+	copies bool // the bucket gets a copy of the log
+	tiered bool // from the same metadata as copies; config may be older
 	log    store.Reader
 }
 
@@ -33,7 +35,9 @@ var errNotLeader = errors.New("this node does not lead the partition any more")
 // there is another object to upload.
 func (m *Manager) turn(ctx context.Context, t *task) (more bool, err error) {
 	r := &turn{progress: &t.progress, m: m, p: t.p, id: t.p.ID(), epoch: t.epoch, config: t.p.Config()}
-	end := t.p.LogEnd()
+	end, img := t.p.LogEnd(), m.o.Metadata.Image()
+	topic := img.TopicByID(r.id.Topic)
+	r.kind, r.copies, r.tiered = kindOf(r.config), img.Copies(topic), topic != nil && topic.Tiered()
 	if err := m.fenced(); err != nil {
 		return false, err
 	}
@@ -71,11 +75,11 @@ func (r *turn) run(ctx context.Context, t *task, end kafka.Offset) (more bool, e
 	if dropped != nil {
 		return more, dropped
 	}
-	if now := m.now(); !more && !now.Before(t.sweepAt) {
+	if now := m.now(); !more && r.rewrite == nil && !now.Before(t.sweepAt) {
 		if err := r.sweep(ctx); err != nil {
 			return false, err
 		}
-		t.sweepAt = now.Add(sweepInterval)
+		t.sweepAt, r.checked = now.Add(sweepInterval), false
 	}
 	return more, nil
 }
@@ -146,7 +150,7 @@ func (r *turn) change(ctx context.Context, cmd metadata.ChangeTier) error {
 }
 
 func sameRange(a, b metadata.Tier) bool {
-	return a.Start == b.Start && a.End == b.End && a.Manifest == b.Manifest
+	return a.Start == b.Start && a.End == b.End && a.Manifest == b.Manifest && a.Copy == b.Copy
 }
 
 // refuses reports whether an error of ChangeTier means that the command had no effect and never

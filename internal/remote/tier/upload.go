@@ -37,6 +37,11 @@ func (s *superseded) due(m *Manager, now time.Time) bool {
 // more is true if a segment was committed; waits is true if a closed segment has to stay here for
 // now.
 func (r *turn) upload(ctx context.Context) (more, waits bool, err error) {
+	if r.copies || r.tier().Copy {
+		if busy, waits, err := r.keepCopy(ctx); busy || waits || err != nil {
+			return busy && err == nil, waits, err
+		}
+	}
 	if !r.uploads() {
 		r.report(0)
 		return false, false, nil
@@ -82,7 +87,10 @@ func (r *turn) sealIdle() error {
 
 // uploads reports whether the topic's segments go to the bucket.
 func (r *turn) uploads() bool {
-	c := r.config
+	c, tier := r.config, r.tier()
+	if r.copies {
+		return tier.Served().Empty() // otherwise the tier is being withdrawn
+	}
 	return c.RemoteStorage && !c.RemoteCopyDisabled && !c.CleanupPolicy.Compact
 }
 
@@ -155,6 +163,9 @@ func (r *turn) commit(ctx context.Context) (done bool, err error) {
 		if tier.Empty() && r.p.LocalStart() >= o.End { // all its records were deleted meanwhile
 			follows = false
 		}
+		if r.copies && r.compacted() > o.Start { // the object may lack deletions
+			follows = false
+		}
 		if !follows || !r.leads() || r.m.now().Sub(o.began) > uploadAgeMax {
 			r.abandon(ctx, o.Key)
 			return false, nil
@@ -202,6 +213,7 @@ func (r *turn) extend(ctx context.Context, tier metadata.Tier, o format.Object) 
 		start = max(o.Start, r.p.LocalStart()) // records may have been deleted during the upload
 	}
 	next, err = r.list(ctx, *old, start, o.End, o)
+	next.Copy = r.copies && tier.Empty() || tier.Copy && !tier.Empty()
 	return old, next, err
 }
 

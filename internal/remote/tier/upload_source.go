@@ -15,6 +15,8 @@ const (
 	coldAge = 5 * time.Minute
 	// dropBytes is the size of the steps in which a cold segment is dropped from the page cache.
 	dropBytes = 8 << 20
+	// deferBytes is the progress of a rewrite for which compaction waits again.
+	deferBytes = 256 << 10
 )
 
 // source passes an object to the bucket at the configured rate, as long as this node leads the
@@ -26,11 +28,16 @@ type source struct {
 	segment     log.Sealed
 	cold        bool
 	at, dropped int64 // positions in the segment: read, and dropped from the page cache
+	deferred    int64 // the position at which compaction is deferred again
 }
 
 func (s *source) Read(p []byte) (int, error) {
 	if !s.r.leads() {
 		return 0, errNotLeader
+	}
+	if s.at >= s.deferred {
+		s.r.deferCompaction()
+		s.deferred = s.at + deferBytes
 	}
 	n, err := s.w.Read(p)
 	s.at += int64(n)

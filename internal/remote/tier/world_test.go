@@ -218,6 +218,8 @@ func (n *testNode) Log() (store.Reader, error) {
 	return n.Local, nil
 }
 
+func (n *testNode) DeferCompaction(time.Duration) {}
+
 func (n *testNode) Seal() (kafka.Offset, error) {
 	if n.full.Load() {
 		return 0, syscall.ENOSPC

@@ -169,10 +169,10 @@ func (s *Store) dirtiest() (p *Partition, c log.Cleanable, needsCheckpoint bool)
 	return p, c, needsCheckpoint
 }
 
-// compacts reports whether the topic's configuration allows compaction.
+// compacts reports whether the log may be compacted now.
 func (p *Partition) compacts() bool {
 	c := p.topic()
-	return c.CleanupPolicy.Compact && !c.KeepsAll
+	return c.CleanupPolicy.Compact && !c.KeepsAll && !p.compactionDeferred()
 }
 
 var errUncleanable = errors.New("log cannot be compacted")
@@ -195,7 +195,11 @@ func (p *Partition) cleanable() (log.Cleanable, error) {
 		return log.Cleanable{}, errUncleanable
 	}
 	limits := p.cleanLimits()
-	return l.Cleanable(&limits)
+	c, err := l.Cleanable(&limits)
+	if err != nil || !p.topic().Copied {
+		return c, err
+	}
+	return p.withinCopy(l, limits, c)
 }
 
 func (p *Partition) cleanLimits() log.CleanLimits {
@@ -217,11 +221,16 @@ func (p *Partition) clean(c log.Cleanable) bool {
 	if err != nil || !s.roomToClean(p, &c) {
 		return false
 	}
+	limits := p.cleanLimits()
+	if topic.Copied {
+		limits.Committed = min(limits.Committed, c.To)
+		p.copyAwaited.Store(nil) // if this compaction overtakes the copy, the next one waits again
+	}
 	n := max(cfg.CleanerThreads, 1)
 	s.clean.running.Add(1)
 	begun := s.o.Clock.Now()
 	r, err := l.Clean(&log.CleanOptions{
-		CleanLimits: p.cleanLimits(), DeleteRetention: topic.DeleteRetentionMillis,
+		CleanLimits: limits, DeleteRetention: topic.DeleteRetentionMillis,
 		MapBytes: cfg.CleanerDedupeBytes / int64(n), MapLoad: cfg.CleanerLoadFactor, IOBytes: cfg.CleanerIOBytes / n,
 		Pace: p.cleanPace, Found: p.damaged,
 	})

@@ -60,6 +60,9 @@ type Partition struct {
 	aside          atomic.Bool                    // files of the partition were set aside; see setAside
 	checked        atomic.Bool                    // see checkFiles
 	retained       atomic.Pointer[retained]       // see mayExpire
+	copyEnd        atomic.Int64                   // see SetCopyEnd
+	copyAwaited    atomic.Pointer[copyAwaited]    // nil unless compaction waits for the copy
+	deferred       atomic.Pointer[time.Time]      // the end of DeferCompaction; nil if it was never called
 	uncleanable    atomic.Int64                   // time of the next attempt after a failed compaction, nanoseconds since 1970; 0 if none failed
 
 	late   *plan // guarded by opening: WAL records that recovery postponed; nil if there are none

@@ -200,7 +200,7 @@ func (c *linkChange) report(r metadata.LinkReport) error {
 func (c *linkChange) checkDiscard(topic *metadata.Topic, p *metadata.Partition, stop metadata.LinkStop) error {
 	var why string
 	switch table := topic.Config["chronik.table"]; {
-	case p.Tier != nil && p.Tier.End > stop.From:
+	case p.Tier.Served() != nil && p.Tier.End > stop.From:
 		why = "they are in the bucket"
 	case strings.Contains(topic.Config["cleanup.policy"], "compact"):
 		why = "compaction may have removed the older records of their keys"

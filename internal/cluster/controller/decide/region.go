@@ -24,6 +24,9 @@ func (s State) checkRegion(c metadata.SetConfig) error {
 		return nil
 	}
 	if c.Resource.Name != "" {
+		if after(metadata.BackupKey) != "" {
+			return kafka.ErrInvalidConfig.With("%s is a key of the whole cluster, not of one broker: use `chronik backup on` or `off`", metadata.BackupKey)
+		}
 		if follows != "" || after(metadata.PromoteKey) != "" {
 			return kafka.ErrInvalidConfig.With("a cluster follows another one as a whole: use `chronik region`")
 		}
@@ -78,6 +81,9 @@ func (s State) mirrorPartitions(c metadata.MirrorPartitions) (Decision, error) {
 			return Decision{}, kafka.ErrUnknownTopicOrPartition.With("topic %q has no partition %d", topic.Name, change.Index)
 		}
 		if change.Tier != nil && !change.Tier.Equal(p.Tier) {
+			if err := s.checkCopy(*change.Tier); err != nil {
+				return Decision{}, err
+			}
 			if !validTier(*change.Tier) {
 				return Decision{}, kafka.ErrInvalidRequest.With("partition %s-%d: a tier cannot have %s", topic.Name, p.Index, change.Tier)
 			}

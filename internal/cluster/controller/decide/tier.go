@@ -29,7 +29,13 @@ func (s State) changeTier(c metadata.ChangeTier) (Decision, error) {
 		old = *p.Tier
 	}
 	tier := c.Tier
-	tier.LeaderEpoch, tier.Generation = c.LeaderEpoch, old.Generation
+	replaces := tier.Copy && tier.Generation == old.Generation+1
+	if tier.LeaderEpoch = c.LeaderEpoch; !replaces {
+		tier.Generation = old.Generation
+	}
+	if err := s.checkCopy(tier); err != nil {
+		return Decision{}, err
+	}
 	if tier.Equal(p.Tier) {
 		return Decision{}, nil
 	}
@@ -45,7 +51,9 @@ func (s State) changeTier(c metadata.ChangeTier) (Decision, error) {
 	switch {
 	case c.Base != old.Manifest:
 		return refuse(kafka.ErrInvalidUpdateVersion, "the change is based on the manifest %x, the tier has %x; look again", c.Base, old.Manifest)
-	case tier.Start < old.Start, tier.End < old.End && (tier.Start != tier.End || tier.Manifest == old.Manifest):
+	case tier.Copy && !old.Served().Empty():
+		return refuse(kafka.ErrInvalidRequest, "the tier may be all that has its records, and cannot become a copy")
+	case !replaces && (tier.Start < old.Start || tier.End < old.End && (tier.Start != tier.End || tier.Manifest == old.Manifest)):
 		return refuse(kafka.ErrInvalidUpdateVersion,
 			"the tier has the offsets %d to %d and cannot change to %d to %d; look again",
 			old.Start, old.End, tier.Start, tier.End)
@@ -54,13 +62,22 @@ func (s State) changeTier(c metadata.ChangeTier) (Decision, error) {
 	case tier.Manifest == old.Manifest && tier.End != old.End && tier.Start != tier.End: // an empty tier needs no objects
 		return refuse(kafka.ErrInvalidRequest, "an upload up to offset %d needs a manifest of its own", tier.End)
 	}
-	if tier.End < old.End {
+	if tier.End < old.End && !replaces {
 		tier.Generation++
 	}
 	return Decision{Records: []*pb.Record{{
 		Reason: reasonOr(c.Reason, "tier changed by the leader"),
 		Kind:   &pb.Record_TierChanged{TierChanged: &pb.TierChanged{TopicId: topic.ID[:], Index: p.Index, Tier: metadata.TierMessage(&tier)}},
 	}}}, nil
+}
+
+// checkCopy refuses a copy while a node may run that would take it for a part of the log.
+func (s State) checkCopy(t metadata.Tier) error {
+	if at := s.Image.Level(); t.Copy && at < metadata.BackupLevel {
+		return kafka.ErrUnsupportedVersion.With("backups of topics without tiered storage exist from cluster level %d on, and the cluster is at "+
+			"level %d; run `chronik cluster upgrade` once all nodes run this release", metadata.BackupLevel, at)
+	}
+	return nil
 }
 
 func validTier(t metadata.Tier) bool {
@@ -109,9 +126,12 @@ func (s State) startWithTiers(t metadata.CreateTopic, record *pb.TopicCreated) e
 		if !validTier(tier) {
 			return kafka.ErrInvalidRequest.With("topic %q, partition %d: a tier cannot have %s", t.Name, i, tier)
 		}
+		if err := s.checkCopy(tier); err != nil {
+			return err
+		}
 		if source != nil && tier.Start < tier.End {
 			var old metadata.Tier
-			if p := source.Partitions.At(int32(i)); p != nil && p.Tier != nil {
+			if p := source.Partitions.At(int32(i)); p != nil && p.Tier.Served() != nil {
 				old = *p.Tier
 			}
 			if tier.Start < old.Start || tier.End > old.End || tier.Generation != old.Generation {

@@ -218,7 +218,7 @@ func (s State) deleteTopic(c DeleteTopic) (Decision, error) {
 	// Markers and cuts name transactions by their offsets in this topic, which a new one would
 	// assign again.
 	if img := s.Image; img.TopicByID(c.ID).Name == kafka.TransactionStateTopic && img.Level() >= metadata.CutLevel && img.Tiers() {
-		return Decision{}, kafka.ErrPolicyViolation.With("topic %s cannot be deleted while the cluster has tiered topics, because a restore "+
+		return Decision{}, kafka.ErrPolicyViolation.With("topic %s cannot be deleted while topics use the bucket, because a restore "+
 			"would abort committed transactions; to end a transaction that hangs, use 'chronik txn abort'", kafka.TransactionStateTopic)
 	}
 	records, err := s.leaveLink(s.Image.TopicByID(c.ID))

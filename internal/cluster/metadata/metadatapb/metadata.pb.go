@@ -1060,6 +1060,7 @@ type Tier struct {
 	Bytes         int64                  `protobuf:"varint,5,opt,name=bytes,proto3" json:"bytes,omitempty"`                                // of record batches
 	LeaderEpoch   int32                  `protobuf:"varint,6,opt,name=leader_epoch,json=leaderEpoch,proto3" json:"leader_epoch,omitempty"` // of the leader that committed it
 	Generation    int32                  `protobuf:"varint,7,opt,name=generation,proto3" json:"generation,omitempty"`
+	Copy          bool                   `protobuf:"varint,8,opt,name=copy,proto3" json:"copy,omitempty"` // from level 12 on: a backup of a log that stays whole on the disks
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1141,6 +1142,13 @@ func (x *Tier) GetGeneration() int32 {
 		return x.Generation
 	}
 	return 0
+}
+
+func (x *Tier) GetCopy() bool {
+	if x != nil {
+		return x.Copy
+	}
+	return false
 }
 
 // TierChanged replaces the tier of a partition. It changes neither the partition epoch nor the history.
@@ -4316,7 +4324,7 @@ const file_internal_cluster_metadata_metadatapb_metadata_proto_rawDesc = "" +
 	"\x06shares\x18\a \x03(\v2\x1a.chronik.metadata.v1.ShareR\x06shares\"6\n" +
 	"\x05Share\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\fR\atopicId\x12\x12\n" +
-	"\x04ends\x18\x02 \x03(\x03R\x04ends\"\xbd\x01\n" +
+	"\x04ends\x18\x02 \x03(\x03R\x04ends\"\xd1\x01\n" +
 	"\x04Tier\x12\x14\n" +
 	"\x05start\x18\x01 \x01(\x03R\x05start\x12\x10\n" +
 	"\x03end\x18\x02 \x01(\x03R\x03end\x12\x1a\n" +
@@ -4326,7 +4334,8 @@ const file_internal_cluster_metadata_metadatapb_metadata_proto_rawDesc = "" +
 	"\fleader_epoch\x18\x06 \x01(\x05R\vleaderEpoch\x12\x1e\n" +
 	"\n" +
 	"generation\x18\a \x01(\x05R\n" +
-	"generation\"m\n" +
+	"generation\x12\x12\n" +
+	"\x04copy\x18\b \x01(\bR\x04copy\"m\n" +
 	"\vTierChanged\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\fR\atopicId\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x05R\x05index\x12-\n" +

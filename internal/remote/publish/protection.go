@@ -1,0 +1,172 @@
+package publish
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"time"
+
+	"chronik/internal/base/clock"
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+)
+
+// State says how far a topic would survive the loss of the cluster.
+type State string
+
+// The states of a topic.
+const (
+	Protected   State = "protected"   // all but the newest records are in the bucket
+	Behind      State = "behind"      // the topic is to be saved, but that is overdue or has not succeeded yet
+	Unprotected State = "unprotected" // by the configuration, new records are not saved within seconds
+	OptedOut    State = "opted_out"
+)
+
+// Protection is the state of a topic.
+type Protection struct {
+	Topic string
+	State State
+	Age   time.Duration // all committed records that are older are in the bucket; Unconfirmed if that is not known
+	Why   string        // empty if the topic is protected
+}
+
+// Unconfirmed is the age of a topic with a partition that its leader has not published yet.
+const Unconfirmed time.Duration = math.MaxInt64
+
+// Ages returns the age of each published topic, as far as this node leads its partitions.
+func (r *Publisher) Ages() map[kafka.TopicID]time.Duration {
+	ages := map[kafka.TopicID]time.Duration{}
+	r.eachAge(func(id kafka.TopicPartition, age time.Duration) { ages[id.Topic] = max(ages[id.Topic], age) })
+	return ages
+}
+
+// eachAge calls f for each led partition that is to be published.
+func (r *Publisher) eachAge(f func(kafka.TopicPartition, time.Duration)) {
+	now, cuts := r.now(), r.cuts()
+	for p := range r.o.Partitions {
+		if _, _, leads := p.Leader(); !leads || !Publishes(p.Config()) {
+			continue
+		}
+		age := Unconfirmed
+		if until, _ := r.savedUntil(p.ID(), cuts); !until.IsZero() {
+			age = max(now.Sub(until), 0)
+		}
+		f(p.ID(), age)
+	}
+}
+
+// savedUntil returns the time before which everything that was committed in a partition is in the
+// bucket; zero if it is not known. A transaction counts only once it is in a cut. led is false if
+// the partition had another leader in the last round.
+func (r *Publisher) savedUntil(id kafka.TopicPartition, cuts bool) (until time.Time, led bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	x, c := r.mu.partitions[id], &r.mu.cut
+	switch {
+	case x == nil || x.p == nil:
+		return until, false
+	case cuts && !c.any:
+		return until, true
+	case cuts && c.until.Before(x.confirmed):
+		return c.until, true
+	}
+	return x.confirmed, true
+}
+
+// awaitPoll is the time between two checks of Await.
+const awaitPoll = 50 * time.Millisecond
+
+// Await waits until the bucket has what was committed before a time, in a partition that this node
+// leads and in transactions. It gives up at the limit or three intervals after that time.
+//
+// DeleteRecords calls it. Kafka Streams deletes the records that it has processed. If the deletion
+// reached the bucket before the transaction that processed them, a restore would abort that
+// transaction, and lack the records to repeat it.
+func (r *Publisher) Await(ctx context.Context, id kafka.TopicPartition, before time.Time, limit time.Duration) {
+	for r.now().Sub(before).Abs() < min(limit, 3*r.interval()) {
+		if until, led := r.savedUntil(id, r.cuts()); !led || until.After(before) || !clock.Sleep(ctx, r.o.Clock, awaitPoll) {
+			return
+		}
+	}
+}
+
+// answerStatus lists the partitions that this node has published.
+func (r *Publisher) answerStatus() *answer {
+	a := &answer{Partitions: map[string][]int32{}, Ages: map[string]int64{}, Error: r.Problem()}
+	if err := r.Failure(); err != nil {
+		a.Error = err.Error()
+	}
+	r.eachAge(func(id kafka.TopicPartition, age time.Duration) {
+		if topic := id.Topic.Hex(); age != Unconfirmed {
+			a.Partitions[topic], a.Ages[topic] = append(a.Partitions[topic], id.Partition), max(a.Ages[topic], age.Milliseconds())
+		}
+	})
+	return a
+}
+
+// Protection asks all nodes how far they have published, and returns the state of the users'
+// topics, by name.
+func (r *Publisher) Protection(ctx context.Context) (all []Protection) {
+	img, every := r.o.Metadata.Image(), r.interval()
+	var answers map[kafka.BrokerID]*answer
+	if every > 0 {
+		answers = (&cutter{r: r}).each(ctx, &step{Name: stepStatus}, noticeMax)
+	}
+	for topic := range img.Topics() {
+		p := Protection{Topic: topic.Name, State: Unprotected, Age: Unconfirmed}
+		switch {
+		case topic.Internal:
+			continue
+		case img.Follows() != "":
+			p.Why = "this cluster follows another one, which saves the records"
+		case img.Uploads(topic) && every > 0:
+			p = published(topic, answers, max(overdueMin, 3*every))
+		case img.Uploads(topic):
+			p.Why = "only its closed segments are in the bucket"
+		case topic.Tiered():
+			p.Why = "it has remote.log.copy.disable=true"
+		case img.BacksUp():
+			p.State, p.Why = OptedOut, "it has "+metadata.TopicBackupKey+"=false"
+		default:
+			p.Why = "its records are only on the disks"
+		}
+		all = append(all, p)
+	}
+	return all
+}
+
+// published returns the state of a topic according to the leaders of its partitions.
+func published(topic *metadata.Topic, answers map[kafka.BrokerID]*answer, overdue time.Duration) Protection {
+	have, slowest := map[int32]bool{}, &answer{}
+	for _, a := range answers {
+		for _, index := range a.Partitions[topic.ID.Hex()] {
+			have[index] = true
+		}
+		if a.Ages[topic.ID.Hex()] > slowest.Ages[topic.ID.Hex()] {
+			slowest = a
+		}
+	}
+	p := Protection{Topic: topic.Name, State: Behind, Age: Unconfirmed}
+	for at := range topic.Partitions.All() {
+		switch a := answers[at.Leader]; {
+		case have[at.Index]:
+			continue
+		case a == nil:
+			p.Why = fmt.Sprintf("partition %d has no leader", at.Index)
+		case a.Error != "":
+			p.Why = fmt.Sprintf("node %d leads partition %d: %s", at.Leader, at.Index, a.Error)
+		default:
+			p.Why = fmt.Sprintf("node %d is uploading partition %d", at.Leader, at.Index)
+		}
+		return p
+	}
+	switch p.Age = time.Duration(slowest.Ages[topic.ID.Hex()]) * time.Millisecond; {
+	case p.Age <= overdue:
+		p.State = Protected
+	case slowest.Error != "":
+		p.Why = slowest.Error
+	default:
+		p.Why = "its records are still being uploaded"
+	}
+	return p
+}

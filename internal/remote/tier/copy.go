@@ -1,0 +1,254 @@
+package tier
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/remote/bucket"
+	"chronik/internal/remote/format"
+	"chronik/internal/storage/store"
+)
+
+// A copy (metadata.Tier.Copy) grows segment by segment, like any tier. But the disks have all of
+// its records, so the leader can also rewrite it: upload the log from its start, and replace all
+// objects with one commit. That is the remedy for everything that makes a copy unfit:
+//
+//   - Compaction has made the log much smaller than the copy.
+//   - Compaction has overtaken the copy, so that the next segments may lack deletions.
+//   - The bucket has lost an object, or the log has lost records in an unclean election.
+//
+// For example, a copy has 100 MB of a compacted log and the next 100 MB. Compaction shrinks all
+// that to 100 MB, and the leader uploads them again. A rewrite is due once a third of the copy is
+// obsolete, so rewrites upload at most two bytes for each byte that producers write.
+
+// deferFor is how long compaction waits for a rewrite that makes no progress.
+const deferFor = time.Minute
+
+// rewrite is a copy that is not committed yet.
+type rewrite struct {
+	why     string
+	end     kafka.Offset // it covers the segments up to this offset
+	deletes kafka.Offset // log.Log.DeletesRemovedBelow, when it began
+	objects []format.Object
+	failing bool // the bucket has refused the last upload
+}
+
+// compacted is store.Compacted.
+func (r *turn) compacted() kafka.Offset { return store.Compacted(r.log, r.p.LocalStart()) }
+
+// keepCopy does what a copy needs before it can be continued. busy is true if it has done a step,
+// and waits if a step has to wait.
+func (r *turn) keepCopy(ctx context.Context) (busy, waits bool, err error) {
+	tier, start := r.tier(), r.p.LocalStart()
+	switch {
+	case !tier.Served().Empty() || r.config.KeepsAll && !r.copies:
+		return false, false, nil
+	case !r.copies && !r.tiered:
+		r.dropRewrite()
+		if tier.Empty() {
+			return false, false, nil
+		}
+		return true, false, r.replace(ctx, tier, &rewrite{why: "the topic has no backup any more"})
+	case tier.Copy && (start > tier.End || r.tiered && start > tier.Start):
+		return true, false, r.followStart(ctx, tier)
+	case tier.Empty() && r.copies:
+		// A restore takes the objects that its backup lacks for the uploads of a tiered topic,
+		// unless the backup says that the topic is copied.
+		img := r.m.o.Metadata.Image()
+		if topic := img.TopicByID(r.id.Topic); topic != nil {
+			if err := r.m.o.Save(ctx, max(topic.ConfigOffset, img.ConfigChangedAt(metadata.Resource{Type: metadata.BrokerResource}))); err != nil {
+				return false, false, err
+			}
+		}
+		if !tier.Copy && start > 0 { // a restored log has to begin there
+			return true, false, r.replace(ctx, tier, &rewrite{why: "the backup begins"})
+		}
+	}
+	if r.rewrite == nil {
+		if r.rewrite, err = r.plan(ctx, tier); err != nil {
+			return false, false, err
+		}
+	}
+	if r.rewrite != nil {
+		return r.continueRewrite(ctx, tier)
+	}
+	if r.tiered {
+		next := tier
+		next.Copy = false
+		return true, false, r.move(ctx, tier, next, "the backup becomes the tier")
+	}
+	return false, false, nil
+}
+
+// followStart removes the records from a copy that retention or a client has deleted on the disks.
+func (r *turn) followStart(ctx context.Context, tier metadata.Tier) error {
+	start := r.p.LocalStart()
+	if start <= tier.Start || !r.copies && !r.tiered {
+		return nil
+	}
+	return r.trim(ctx, tier, start, retention{now: r.m.now(), millis: -1, bytes: -1})
+}
+
+// plan returns the rewrite that is due; nil if there is none.
+func (r *turn) plan(ctx context.Context, tier metadata.Tier) (*rewrite, error) {
+	compacted := r.compacted()
+	w := &rewrite{end: max(compacted, tier.End), deletes: r.log.DeletesRemovedBelow()}
+	if !r.checked && tier.Copy {
+		differs, missing, err := r.check(ctx, tier)
+		switch {
+		case err != nil:
+			return nil, err
+		case differs:
+			w.why, w.end = "the log has lost records that the backup has", compacted
+		case missing != "":
+			w.why = "the bucket has lost " + missing
+		}
+		if w.why != "" {
+			r.m.log.Warn("replacing the backup of a partition", "topic", r.p.Topic(), "partition", r.id.Partition, "reason", w.why)
+			return w, nil
+		}
+	}
+	r.checked = true
+	if compacted > tier.End {
+		w.why = "compaction is ahead of the backup"
+		return w, nil
+	}
+	if compacted == 0 || 2*tier.Bytes <= 3*(r.log.Size()-r.log.SizeFrom(tier.End)) {
+		return nil, nil
+	}
+	w.why = "compaction has shrunk the log"
+	if last, ok, err := r.log.SealedFrom(tier.End - 1); !ok || last.End != tier.End { // an earlier leader had other segments
+		return nil, err
+	}
+	return w, nil
+}
+
+// check compares a copy with the log and the bucket. missing is the key of an object that is gone.
+func (r *turn) check(ctx context.Context, tier metadata.Tier) (differs bool, missing string, err error) {
+	if differs = r.p.LogEnd() < tier.End; differs || tier.Empty() {
+		return differs, "", nil
+	}
+	key := format.ManifestKey(r.directory(), r.id, tier.Manifest)
+	present := map[string]bool{}
+	for o, err := range r.m.o.Bucket.List(ctx, format.PartitionPrefix(r.directory(), r.id), "") {
+		if err != nil {
+			return false, "", err
+		}
+		present[o.Key] = true
+	}
+	m, err := r.m.manifests.get(ctx, key)
+	if err == nil {
+		var last format.Object
+		for last, err = range r.m.manifests.all(ctx, m) {
+			if err == nil && last.End > tier.Start && !present[last.Key] {
+				missing = last.Key
+			}
+		}
+		if n := len(last.Epochs); n > 0 && tier.End > r.p.LocalStart() {
+			differs = last.Epochs[n-1].Epoch != r.log.EpochForOffset(tier.End-1)
+		}
+	}
+	if lost := (*lostManifest)(nil); errors.As(err, &lost) || !present[key] {
+		return differs, key, nil
+	}
+	return differs, missing, err
+}
+
+// continueRewrite uploads the next object of the rewrite, or commits it.
+func (r *turn) continueRewrite(ctx context.Context, tier metadata.Tier) (busy, waits bool, err error) {
+	w, from := r.rewrite, r.p.LocalStart()
+	if n := len(w.objects); r.log.DeletesRemovedBelow() != w.deletes || n > 0 && w.objects[n-1].End < from {
+		r.dropRewrite() // the uploaded objects may have records whose deletion the next ones lack
+		return true, false, nil
+	} else if n > 0 {
+		from = w.objects[n-1].End
+	}
+	if w.end = max(w.end, r.compacted()); from >= w.end {
+		r.endRewrite()
+		return true, false, r.replace(ctx, tier, w)
+	}
+	s, ok, err := r.log.SealedFrom(from)
+	if err == nil && !ok {
+		if _, err = r.p.Seal(); err == nil {
+			s, ok, err = r.log.SealedFrom(from)
+		}
+	}
+	if err == nil && !ok {
+		r.dropRewrite()
+		err = fmt.Errorf("no closed segment has offset %d", from)
+	}
+	ready := err == nil && s.End <= r.stable
+	ahead := ready && s.End > tier.End && r.ahead(s)
+	if r.reportUncut(ahead); !ready || ahead {
+		return false, true, err
+	}
+	r.deferCompaction()
+	o, err := r.write(ctx, s)
+	if w.failing = bucket.IsError(err); err == nil {
+		w.objects = append(w.objects, o.Object)
+	}
+	return true, false, err
+}
+
+// deferCompaction keeps the log as it is while a rewrite makes progress.
+func (r *turn) deferCompaction() {
+	if r.rewrite != nil && !r.rewrite.failing {
+		r.p.DeferCompaction(deferFor)
+	}
+}
+
+// dropRewrite gives up the rewrite, if there is one.
+func (r *turn) dropRewrite() {
+	if r.rewrite != nil {
+		r.remove(r.rewrite.objects)
+		r.endRewrite()
+	}
+}
+
+func (r *turn) endRewrite() {
+	r.rewrite = nil
+	r.p.DeferCompaction(0)
+}
+
+// replace commits the objects of a rewrite as the next generation of the copy.
+func (r *turn) replace(ctx context.Context, tier metadata.Tier, w *rewrite) error {
+	old, err := r.manifest(ctx, tier)
+	if lost := (*lostManifest)(nil); errors.As(err, &lost) {
+		r.sweepAt, err = r.m.now(), nil // a listing finds the old objects
+	}
+	start := r.p.LocalStart()
+	next := metadata.Tier{Start: start, End: start}
+	_, _ = rand.Read(next.Manifest[:]) // an empty tier has no manifest, but uploads based on the old one must fail
+	if n := len(w.objects); err == nil && n > 0 && w.objects[n-1].End > start {
+		objects := slices.DeleteFunc(slices.Clone(w.objects), func(o format.Object) bool { return o.End <= start })
+		next, err = r.list(ctx, format.Manifest{Deletes: w.deletes}, max(start, objects[0].Start), w.objects[n-1].End, objects...)
+	}
+	if err == nil && r.m.o.Confirm != nil { // the old objects are deleted afterwards
+		err = r.m.o.Confirm(ctx)
+	}
+	if err != nil {
+		r.remove(w.objects)
+		return fmt.Errorf("replace the backup: %w", err)
+	}
+	next.Copy, next.Generation = true, tier.Generation+1
+	if err := r.move(ctx, tier, next, w.why); err != nil {
+		r.sweepAt = r.m.now() // a listing finds the objects if they were not committed
+		return err
+	}
+	for _, o := range w.objects {
+		r.m.stats.objects.Add(1)
+		r.m.stats.bytes.Add(o.Bytes)
+	}
+	if r.written != nil {
+		r.abandon(ctx, r.written.Key)
+	}
+	r.checked, r.head = true, format.Object{}
+	r.retire(tier)
+	return r.removeAll(ctx, old)
+}

@@ -1,0 +1,67 @@
+package store
+
+import (
+	"time"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/storage/log"
+)
+
+// The bucket gets a copy of a log piece by piece (config.Topic.Copied), and a restore may end after
+// any piece. Suppose that offset 5 has the only value of a key, offset 9 replaces it, and the copy
+// ends at 4. If compaction removed 5 now, a copy up to 8 would lack the key. So compaction stays
+// below the end of the copy.
+//
+// The disks must not depend on the bucket, though. Once a compaction has waited for a while, it
+// overtakes the copy, which then has to be written anew; see Compacted.
+
+// copyWait is added to three publishing intervals for the time that compaction waits for a copy
+// that does not grow.
+const copyWait = time.Minute
+
+// copyAwaited says since when compaction waits for a copy with this end.
+type copyAwaited struct {
+	end   kafka.Offset
+	since time.Time
+}
+
+// SetCopyEnd records where the copy of the log ends. It never blocks.
+func (p *Partition) SetCopyEnd(end kafka.Offset) { p.copyEnd.Store(int64(end)) }
+
+// DeferCompaction ends a running compaction, and prevents new ones for d. It replaces earlier
+// calls.
+func (p *Partition) DeferCompaction(d time.Duration) { p.deferred.Store(new(p.s.o.Clock.Now().Add(d))) }
+
+func (p *Partition) compactionDeferred() bool {
+	until := p.deferred.Load()
+	return until != nil && p.s.o.Clock.Now().Before(*until)
+}
+
+// withinCopy returns the part of a planned compaction that may run now.
+func (p *Partition) withinCopy(l *log.Log, limits log.CleanLimits, all log.Cleanable) (log.Cleanable, error) {
+	end, now := kafka.Offset(p.copyEnd.Load()), p.s.o.Clock.Now()
+	if all.To <= max(end, all.From) {
+		p.copyAwaited.Store(nil)
+		return all, nil
+	}
+	waits := p.copyAwaited.Load()
+	if waits == nil || waits.end != end {
+		waits = &copyAwaited{end, now}
+		p.copyAwaited.Store(waits)
+	}
+	if now.Sub(waits.since).Abs() >= copyWait+3*p.s.o.Live.Load().RegionPublishInterval {
+		return all, nil
+	}
+	limits.Committed = min(limits.Committed, end)
+	return l.Cleanable(&limits)
+}
+
+// Compacted returns the offset up to which compaction has changed a log, or 0 if the log starts
+// there or later. A copy that ends below it cannot be continued from this log: it could miss
+// deletions.
+func Compacted(l Reader, logStart kafka.Offset) kafka.Offset {
+	if to := max(l.FirstDirty(), l.DeletesRemovedBelow()); to > logStart {
+		return to
+	}
+	return 0
+}

@@ -176,6 +176,13 @@ groups:
           severity: warning
         annotations:
           summary: "Consumers of {{ $labels.instance }} wait for downloads that fail."
+      - alert: ChronikBackupBehind
+        expr: chronik_backup_age_seconds > 300
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} does not save the new records of {{ $labels.topic }} in the bucket."
       - alert: ChronikRegionNotPublishing
         expr: chronik_region_publish_lag_seconds > 300
         for: 5m

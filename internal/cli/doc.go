@@ -9,7 +9,7 @@
 //   - apply: apply and export, and the key apply.file
 //   - user, acl, quota, cert: security
 //   - cluster, health, explain, audit, log, telemetry: operation and diagnosis
-//   - tier, restore, region: the bucket
+//   - tier, backup, restore, region: the bucket
 //   - link: migration from another Kafka cluster
 //   - bench, verify: measurements, and tests of a running cluster
 //

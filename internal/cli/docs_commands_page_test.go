@@ -23,7 +23,7 @@ var commandSubjects = []struct{ title, intro, commands string }{
 	{"Diagnosis", "See [Troubleshooting](../operate/troubleshooting.md).", "health explain audit log telemetry"},
 	{"Security", "See [Security](../operate/security.md).", "user acl cert quota"},
 	{"The bucket", `See [Tiered storage](../features/tiering.md), [Backup and recovery](../operate/recovery.md),
-[Second region](../features/region.md) and [Tables](../features/tables.md).`, "tier restore region table"},
+[Second region](../features/region.md) and [Tables](../features/tables.md).`, "tier backup restore region table"},
 	{"Migration", "Copy topics from another Kafka cluster, with their offsets.", "link"},
 	{"Tests and measurements", "See [Benchmarks](benchmarks.md).", "verify bench"},
 	{"Other commands", "", "version completion"},

@@ -11,6 +11,7 @@ import (
 	"chronik/internal/cli/acl"
 	"chronik/internal/cli/apply"
 	"chronik/internal/cli/audit"
+	"chronik/internal/cli/backup"
 	"chronik/internal/cli/bench"
 	"chronik/internal/cli/cert"
 	"chronik/internal/cli/cluster"
@@ -142,6 +143,7 @@ func commands() []*cobra.Command {
 		audit.Command(),
 		tier.Command(),
 		verify.Command(),
+		backup.Command(),
 		restore.Command(),
 		region.Command(),
 		link.Command(),

@@ -181,11 +181,12 @@ func breakBucket(t *testing.T, p *prometheus, first, second *cluster) {
 		local, err := admin.ListLocalLogStartOffsets(testkit.Context(t, node.Patience), "unread")
 		return err == nil && local["unread"][0].Offset > 0
 	})
+	first.run("backup", "on")
 	away := filepath.Join(t.TempDir(), "away")
 	must(t, os.Rename(first.bucket, away))
 	first.produce("t", 1, time.Now())
 	first.client(kgo.ConsumeTopics("unread"))
-	p.fires("first", "RegionNotPublishing", "DownloadsFailing", "TableFailing")
+	p.fires("first", "BackupBehind", "RegionNotPublishing", "DownloadsFailing", "TableFailing")
 	first.produce("t", 1, time.Now())
 	p.fires("first", "UploadsFailing")
 	p.fires("second", "RegionLagging")

@@ -35,8 +35,16 @@ the records of the last interval. The command sets ` + publishKey + ` for all br
 				return exit.Usage(err)
 			}
 			text := "this cluster does not publish its new records any more"
+			var protection api.ProtectionView
+			_ = c.Get(cmd.Context(), "/v1/backups/topics", &protection) // it only chooses the text
+			if protection.Enabled {
+				text = "this cluster still publishes its new records for the backup; 'chronik backup off' ends that"
+			}
 			if every > 0 {
 				text = fmt.Sprintf("this cluster publishes the new records of topics with remote.storage.enable every %v", every)
+				if protection.Enabled {
+					text = fmt.Sprintf("this cluster publishes the new records of all topics every %v", every)
+				}
 				// for example, without a bucket
 				if err := c.Get(cmd.Context(), "/v1/region", &api.RegionView{}); err != nil {
 					output.Note(cmd, "cannot check that the nodes have a bucket: %v", err)

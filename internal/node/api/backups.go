@@ -27,6 +27,28 @@ type BackupView struct {
 	Restored   *RestoreView `json:"restored"`    // this cluster's restore from the directory; null if no restore has finished
 }
 
+// ProtectionView is the response to GET /v1/backups/topics: how far the topics would survive the
+// loss of the cluster.
+type ProtectionView struct {
+	Enabled bool                  `json:"enabled"` // the cluster has backup.enable
+	Topics  []TopicProtectionView `json:"topics"`  // by name, without internal topics
+}
+
+// TopicProtectionView is the state of a topic.
+type TopicProtectionView struct {
+	Topic string `json:"topic"`
+	State string `json:"state"` // protected, behind, unprotected or opted_out
+	// AgeSeconds is the age from which all committed records are in the bucket; null if unknown.
+	AgeSeconds *float64 `json:"age_seconds"`
+	Why        string   `json:"why,omitempty"` // why the topic is not protected
+}
+
+// The states of a TopicProtectionView that need no attention.
+const (
+	TopicProtected = "protected"
+	TopicOptedOut  = "opted_out"
+)
+
 // RestoreView describes a restore or, with the parameter directory, the plan of a restore.
 type RestoreView struct {
 	Directory string     `json:"directory"`

@@ -15,13 +15,35 @@ func bucketRoutes() []route {
 }
 
 func backupsPage(r *request) (*page, error) {
-	var view api.BackupsView
-	err := r.get(v1("backups"), &view)
+	var view struct {
+		api.BackupsView
+		Protection api.ProtectionView
+		Rows       []api.TopicProtectionView
+		Pager      pager
+		Failure    string // why the bucket cannot be listed
+	}
+	err := r.get(v1("backups", "topics"), &view.Protection)
 	if switchedOff(err) {
 		return &page{Title: "Backups", Template: "no-bucket", Data: "With a bucket, the cluster continuously saves its metadata and the offsets of groups there, " +
-			"beside the records of topics with remote storage. A new cluster can be restored from the bucket alone."}, nil
+			"and with chronik backup on the records of all topics. A new cluster can be restored from the bucket alone."}, nil
 	}
-	return &page{Title: "Backups", Subtitle: "The clusters that can be restored from the bucket.", Template: "backups", Data: view}, err
+	if err != nil {
+		return nil, err
+	}
+	if err := r.get(v1("backups"), &view.BackupsView); err != nil { // the topics matter most while the bucket fails
+		view.Failure = err.Error()
+	}
+	var exposed, protected []api.TopicProtectionView
+	for _, t := range view.Protection.Topics {
+		if t.State == api.TopicProtected {
+			protected = append(protected, t)
+		} else {
+			exposed = append(exposed, t)
+		}
+	}
+	view.Rows, view.Pager = paginate(r, append(exposed, protected...))
+	return &page{Title: "Backups", Subtitle: "What would survive the loss of the cluster.", Template: "backups", Data: view,
+		Command: command("backup", "status")}, nil
 }
 
 // restorePlanPage shows what a restore from a directory would do.

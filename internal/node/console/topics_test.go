@@ -110,7 +110,9 @@ func TestSchemaTableAndBucketPages(t *testing.T) {
 		"GET /v1/tables":         api.TablesView{Tables: []api.TableView{table}},
 		"GET /v1/tables/{topic}": api.TableDetail{TableView: table, Committed: new(time.Now()), Columns: []api.ColumnView{{Name: "price", Field: new(markup)}}},
 		"GET /v1/backups":        api.BackupsView{Directory: markup, Clusters: []api.BackupView{{Directory: markup, Restored: &restore}}},
-		"GET /v1/region":         api.RegionView{Follows: markup, LagSeconds: new(2.5), Partitions: []api.RegionPartitionView{{Topic: "level"}, {Topic: markup, Missing: 3000}}},
+		"GET /v1/backups/topics": api.ProtectionView{Topics: []api.TopicProtectionView{
+			{Topic: "safe", State: api.TopicProtected, AgeSeconds: new(3.5)}, {Topic: markup, State: "behind", Why: markup}}},
+		"GET /v1/region": api.RegionView{Follows: markup, LagSeconds: new(2.5), Partitions: []api.RegionPartitionView{{Topic: "level"}, {Topic: markup, Missing: 3000}}},
 	})
 	s.get("schemas").want(200, link("schema", "subject", markup))
 	s.get("topic-schemas?topic=a").want(200, markup, ">Schemas<")
@@ -121,7 +123,7 @@ func TestSchemaTableAndBucketPages(t *testing.T) {
 	followed := api.TablesView{Tables: []api.TableView{{Followed: true, Error: "another cluster writes it"}}}
 	newSite(t, map[string]any{"GET /v1/tables": followed}).get("tables").want(200, "in the other region").lacks("failing")
 	s.get("table?topic=a").want(200, "lacks 2 offsets", "price", markup)
-	s.get("backups").want(200, "this cluster", "7,000 records", link("backup", "directory", markup))
+	s.get("backups").want(200, "3.5 s ago", ">behind<", "chronik backup on", "this cluster", "7,000 records", link("backup", "directory", markup))
 	s.get("region").want(200, "2.5 s", "3,000").lacks("level")
 	newSite(t, map[string]any{"GET /v1/backups": restore}).get("backup?directory=d").want(200, "9,000", "plain", "chronik restore d --dry-run")
 }

@@ -9,6 +9,7 @@ import (
 	"chronik/internal/node/api"
 	"chronik/internal/remote/backup"
 	"chronik/internal/remote/format"
+	"chronik/internal/remote/publish"
 )
 
 // getBackups lists the backups in the bucket or, with the parameter directory, plans a restore.
@@ -41,6 +42,22 @@ func getBackups(c *Components, r *http.Request) (any, int, error) {
 		v.Clusters = append(v.Clusters, api.BackupView{Directory: s.Directory,
 			Cluster: s.Entry.Cluster, Saved: time.UnixMilli(e.Written).UTC(), Topics: e.Topics,
 			Partitions: e.Partitions, HasObjects: s.Objects, Restoring: s.Entry.Restoring != 0, Restored: restored})
+	}
+	return v, http.StatusOK, nil
+}
+
+// getProtection says how far each topic is in the bucket.
+func getProtection(c *Components, r *http.Request) (any, int, error) {
+	if c.Publisher == nil {
+		return nil, http.StatusNotFound, errNoBucket
+	}
+	v := api.ProtectionView{Enabled: c.Metadata.Image().BacksUp(), Topics: []api.TopicProtectionView{}}
+	for _, p := range c.Publisher.Protection(r.Context()) {
+		t := api.TopicProtectionView{Topic: p.Topic, State: string(p.State), Why: p.Why}
+		if p.Age != publish.Unconfirmed {
+			t.AgeSeconds = new(p.Age.Seconds())
+		}
+		v.Topics = append(v.Topics, t)
 	}
 	return v, http.StatusOK, nil
 }

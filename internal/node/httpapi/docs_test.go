@@ -35,6 +35,7 @@ var metricSubjects = []struct{ title, intro, prefixes string }{
 	{"Compaction", "", "log_cleaner_"},
 	{"Replication", "Only a node with a listener for other nodes has these metrics.", "stream_"},
 	{"Tiered storage", "Most of these metrics exist only with a [bucket](../features/tiering.md).", "bucket_ tier_"},
+	{"Backups", "These metrics exist after [`chronik backup on`](../operate/recovery.md#back-up-all-topics).", "backup_"},
 	{"Second region", "A cluster that follows another one has `chronik_region_lag_*` and `chronik_region_failing`. Every\n" +
 		"node with a bucket has `chronik_region_refusing`. The others exist while the cluster publishes. See\n" +
 		"[Second region](../features/region.md#the-lag) for normal values.", "region_"},

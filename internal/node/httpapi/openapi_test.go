@@ -154,6 +154,7 @@ var operations = map[string]operation{
 	"POST /v1/audit": {summary: "Verify all replicas now, and compare them", body: api.AuditScope{}},
 	"GET /v1/backups": {summary: "The clusters that can be restored from the bucket", response: api.BackupsView{}, errors: []int{404, 502},
 		query: []parameter{{"directory", "string", "Return what a restore from this directory would do instead."}}},
+	"GET /v1/backups/topics":               {summary: "How far the records of each topic are in the bucket", response: api.ProtectionView{}, errors: []int{404}},
 	"POST /v1/link-check":                  {summary: "Whether another Kafka cluster can move here, and what that takes; nothing changes", body: api.NewLink{}},
 	"GET /v1/links":                        {summary: "The links to other Kafka clusters", response: api.LinksView{}},
 	"POST /v1/links":                       {summary: "Copy topics from another Kafka cluster, with their offsets", body: api.NewLink{}},

@@ -1,10 +1,12 @@
 package httpapi
 
 import (
+	"math"
 	"net/http"
 
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/node/api"
+	"chronik/internal/remote/publish"
 )
 
 // publisherSamples collects how this node publishes new records for a second region.
@@ -24,11 +26,25 @@ func (c *Components) publisherSamples(out samples) {
 	out.gauge("chronik_region_publish_lag_bytes", "Bytes of partitions led by this node that are not published for a second region.", s.Bytes)
 	out.counter("chronik_region_packs_total", "Objects with new records that this node has published for a second region.", s.Packs)
 	out.counter("chronik_region_published_bytes_total", "Bytes of record batches in them.", s.Packed)
+	img := c.Metadata.Image()
+	if !img.BacksUp() {
+		return
+	}
+	for id, age := range c.Publisher.Ages() {
+		seconds := age.Seconds()
+		if age == publish.Unconfirmed {
+			seconds = math.Inf(1)
+		}
+		if topic := img.TopicByID(id); topic != nil {
+			out.fraction("chronik_backup_age_seconds",
+				"The age of the oldest records of the topic's partitions led by this node that may not be in the bucket yet, in seconds.", seconds, "topic", topic.Name)
+		}
+	}
 }
 
 // explainPublisher adds why clients cannot write to a topic that another region has taken over.
 func (c *Components) explainPublisher(r *http.Request, e *api.Explanation, t *metadata.Topic) {
-	if c.Publisher == nil || !t.Tiered() {
+	if c.Publisher == nil || !t.Tiered() && !c.Metadata.Image().Copies(t) {
 		return
 	}
 	if err := c.Publisher.Refusal(); err != nil {

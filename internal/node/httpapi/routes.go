@@ -81,6 +81,7 @@ var routes = []route{
 	{"GET", "/v1/tier/verify", read(verifyTier)},
 	{"POST", "/v1/audit", change(startAudit)},
 	{"GET", "/v1/backups", read(getBackups)},
+	{"GET", "/v1/backups/topics", read(getProtection)},
 	{"GET", "/v1/region", read(getRegion)},
 	{"POST", "/v1/link-check", change(checkLink)},
 	{"GET", "/v1/links", read(getLinks)},

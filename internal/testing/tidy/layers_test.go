@@ -24,7 +24,7 @@ var wings = []struct {
 	{"node", "api history traffic telemetry timeline health records auditlog delegation auth protection quota kafkaapi listener producer deadletter restproxy console lag httpapi schemaapi broker"},
 	{"cli", "exit output input process connect fetch subject state devcluster secure takeover " +
 		"cluster topic produce consume search schema table group queue txn acl user quota cert apply start dev " +
-		"health explain audit log telemetry tier restore region link bench verify ."},
+		"health explain audit log telemetry tier backup restore region link bench verify ."},
 	{"testing", "testkit peertest vfstest buckettest coordtest clustertest seeded sim nodetest clitest tidy"},
 }
 

@@ -1,0 +1,117 @@
+package backup
+
+import (
+	"fmt"
+	"io"
+
+	"github.com/spf13/cobra"
+
+	"chronik/internal/cli/connect"
+	"chronik/internal/cli/output"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/node/api"
+)
+
+// Command returns `chronik backup`.
+func Command() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "backup",
+		Short: "Save all topics in the bucket, and show how far they are saved",
+		Long:  "With a backup, a lost cluster comes back with all but its last seconds; see chronik restore.",
+		Example: `  chronik backup on
+  chronik backup status`,
+	}
+	c := connect.AddClusterFlags(cmd)
+	cmd.AddCommand(newOn(c), newOff(c), newStatus(c))
+	return cmd
+}
+
+func newOn(c *connect.ClusterFlags) *cobra.Command {
+	return &cobra.Command{
+		Use:   "on",
+		Short: "Save all present and future topics in the bucket",
+		Long: `All nodes need the same broker key bucket. New records are then saved within
+seconds, also those of compacted topics, and the disks keep what they keep now.
+A topic opts out with ` + metadata.TopicBackupKey + `=false.
+
+The command sets ` + metadata.BackupKey + ` for all brokers.`,
+		Example: "  chronik backup on",
+		Args:    cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if err := c.SetBrokers(cmd, metadata.BackupKey, "true"); err != nil {
+				return err
+			}
+			return output.Println(cmd, "this cluster saves all topics in the bucket; 'chronik backup status' shows when they are there")
+		},
+	}
+}
+
+func newOff(c *connect.ClusterFlags) *cobra.Command {
+	return &cobra.Command{
+		Use:   "off",
+		Short: "Delete the backups of topics without tiered storage, and save no more",
+		Long: `The disks keep all records. Tiered topics, the metadata and the offsets of groups
+stay in the bucket.`,
+		Example: "  chronik backup off",
+		Args:    cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if err := c.SetBrokers(cmd, metadata.BackupKey, "false"); err != nil {
+				return err
+			}
+			return output.Println(cmd, "topics without tiered storage are only on the disks now; their backups are being deleted")
+		},
+	}
+}
+
+func newStatus(c *connect.ClusterFlags) *cobra.Command {
+	var check bool
+	cmd := &cobra.Command{
+		Use:   "status",
+		Short: "Show which topics would survive the loss of the cluster",
+		Long:  "All committed records of a topic that are older than its AGE are in the bucket.",
+		Example: `  chronik backup status
+  chronik backup status --check`,
+		Args: cobra.NoArgs,
+	}
+	c.AddJSON(cmd)
+	cmd.Flags().BoolVar(&check, "check", false, "fail if a topic is neither protected nor has opted out")
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		var v api.ProtectionView
+		if err := c.Get(cmd.Context(), "/v1/backups/topics", &v); err != nil {
+			return err
+		}
+		if err := c.Print(cmd, &v, func(w io.Writer) error { return printStatus(w, &v) }); err != nil {
+			return err
+		}
+		var exposed []string
+		for _, t := range v.Topics {
+			if t.State != api.TopicProtected && t.State != api.TopicOptedOut {
+				exposed = append(exposed, t.Topic)
+			}
+		}
+		if check && len(exposed) > 0 {
+			return fmt.Errorf("not protected: %s", output.SomeOf(exposed))
+		}
+		return nil
+	}
+	return cmd
+}
+
+func printStatus(w io.Writer, v *api.ProtectionView) error {
+	head := "backup is on"
+	if !v.Enabled {
+		head = "backup is off; 'chronik backup on' saves all topics within seconds"
+	}
+	if _, err := fmt.Fprintln(w, head); err != nil || len(v.Topics) == 0 {
+		return err
+	}
+	var rows [][]string
+	for _, t := range v.Topics {
+		age := "-"
+		if t.AgeSeconds != nil {
+			age = output.Age(t.AgeSeconds)
+		}
+		rows = append(rows, output.Row(t.Topic, t.State, age, t.Why))
+	}
+	return output.Table(w, []string{"TOPIC", "STATE", "AGE", "WHY"}, rows)
+}

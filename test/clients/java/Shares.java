@@ -73,8 +73,10 @@ public class Shares {
         produce("a", "b", "c", "d", "e");
         String[] settings = {"share.acquire.mode=record_limit", "max.poll.records=2"};
         try (var first = consumer(settings); var second = consumer(settings)) {
-            poll(first, "a#1", "b#1");
-            poll(second, "c#1", "d#1");
+            // One call each: every call asks for a fetch, and a second fetch would lock the records that
+            // the other consumer expects.
+            poll(first, PATIENCE, "a#1", "b#1");
+            poll(second, PATIENCE, "c#1", "d#1");
             poll(first, "e#1");
             commit(first);
             commit(second);
@@ -152,9 +154,14 @@ public class Shares {
 
     /** Returns the next records, which must be the wanted ones: VALUE#DELIVERY. */
     static List<ConsumerRecord<String, String>> poll(ShareConsumer<String, String> c, String... want) {
+        return poll(c, Duration.ofMillis(200), want);
+    }
+
+    /** Likewise, with calls that wait for that time. */
+    static List<ConsumerRecord<String, String>> poll(ShareConsumer<String, String> c, Duration each, String... want) {
         List<ConsumerRecord<String, String>> records = new ArrayList<>();
         for (long end = System.nanoTime() + PATIENCE.toNanos(); records.isEmpty() && System.nanoTime() < end; )
-            c.poll(Duration.ofMillis(200)).forEach(records::add);
+            c.poll(each).forEach(records::add);
         equal(records.stream().map(r -> r.value() + "#" + r.deliveryCount().orElseThrow()).toList(), List.of(want));
         return records;
     }

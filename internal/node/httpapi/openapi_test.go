@@ -314,7 +314,7 @@ func document(t *testing.T) []byte {
 			"password":          object{"type": "http", "scheme": "basic", "description": "The name and password of a user."},
 			"clientCertificate": object{"type": "mutualTLS", "description": "A client certificate of an authority in http.admin.ca."},
 		}},
-	}, "", "  ")
+	}, "", "\t") // spaces would add 100 KB to the program
 	if err != nil {
 		t.Fatal(err)
 	}

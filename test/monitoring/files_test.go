@@ -85,6 +85,7 @@ func TestEachAlertHasARemedy(t *testing.T) {
 // This test needs no Prometheus.
 func TestNodesHaveTheMetrics(t *testing.T) {
 	first, second := startRegions(t)
+	first.run("backup", "on")
 	var exprs []string
 	_, all := rules(t)
 	for _, r := range all {

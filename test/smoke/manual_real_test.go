@@ -5,6 +5,7 @@ package smoke
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"fmt"
 	"io"
 	"os"
@@ -12,6 +13,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -21,50 +23,71 @@ import (
 	"chronik/test/node"
 )
 
-// The sh blocks of the README and the tutorial work as they stand. The first block of a page is
-// `make run`; the others run in one shell, as in the reader's second terminal. A text block is the
-// output of the sh block before it.
+// runnable are the pages that work on one machine, from top to bottom.
+var runnable = []string{
+	"README.md",
+	"docs/start/tutorial.md",
+}
+
+// The sh blocks of the pages work as they stand, and print what the pages show. The first blocks
+// of a page each start a node or a cluster; the others run in one shell, as in the reader's second
+// terminal.
 func TestManual(t *testing.T) {
 	binary := node.Binary(t)
-	for _, page := range []string{"README.md", "docs/start/tutorial.md"} {
+	for _, page := range runnable {
 		t.Run(filepath.Base(page), func(t *testing.T) {
-			t.Parallel()
+			if !*record {
+				t.Parallel()
+			}
+			r := newReader(t, binary)
 			steps := stepsOf(t, page)
-			if len(steps) < 2 || !isMakeRun.MatchString(steps[0].commands) {
-				t.Fatalf("want `make run` and further commands, have %q", steps)
+			servers := slices.IndexFunc(steps, func(s step) bool { return !startsServer.MatchString(s.commands) })
+			if servers < 1 {
+				t.Fatalf("want a server and further commands, have %q", steps)
 			}
-			clone := t.TempDir()
-			if err := os.Mkdir(filepath.Join(clone, "bin"), 0o755); err != nil {
-				t.Fatal(err)
+			for _, s := range steps[:servers] {
+				r.serve(s.commands)
 			}
-			if err := os.Symlink(binary, filepath.Join(clone, "bin", "chronik")); err != nil {
-				t.Fatal(err)
-			}
-			runSteps(t, clone, makeRun(t, clone), steps[1:])
+			r.run(steps[servers:])
 		})
 	}
 }
 
 var (
-	fencedBlock = regexp.MustCompile("(?ms)^```(sh|text)\n(.*?)^```$")
-	isMakeRun   = regexp.MustCompile(`^make run *(#.*)?\n$`)
-	runRecipe   = regexp.MustCompile(`(?m)^run: build\b.*\n\t@?(.*)$`)
+	startsServer = regexp.MustCompile(`(?m)^(make run|chronik dev|chronik start)\b([^#&\n]*)(#.*)?\n\z`)
+	runRecipe    = regexp.MustCompile(`(?m)^run: build\b.*\n\t@?(.*)$`)
+	isReady      = regexp.MustCompile(`Kafka clients connect to | serves Kafka on `)
+	loopback     = regexp.MustCompile(`127\.0\.0\.1:\d+`)
 )
 
-// step is an sh block of a page. output is empty if the page does not show it.
-type step struct{ commands, output string }
+// reader follows a page in a directory of its own. Its servers have free ports, so it translates
+// the page's addresses in commands, and translates them back in the output.
+type reader struct {
+	t     *testing.T
+	dir   string
+	addrs map[string]string // the real address for each one on the page
+}
 
-func stepsOf(t *testing.T, page string) []step {
-	var steps []step
-	for _, block := range fencedBlock.FindAllStringSubmatch(readFile(t, page), -1) {
-		switch language, text := block[1], block[2]; {
-		case language == "sh":
-			steps = append(steps, step{commands: text})
-		case len(steps) > 0:
-			steps[len(steps)-1].output = text
+func newReader(t *testing.T, binary string) *reader {
+	r := &reader{t: t, dir: t.TempDir(), addrs: map[string]string{}}
+	if err := os.Mkdir(filepath.Join(r.dir, "bin"), 0o755); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.Symlink(binary, filepath.Join(r.dir, "bin", "chronik")); err != nil {
+		t.Fatal(err)
+	}
+	return r
+}
+
+// real returns the address that stands for one of the page, and chooses a free one at its first use.
+func (r *reader) real(addr string) string {
+	if r.addrs[addr] == "" {
+		r.addrs[addr] = addr
+		if !*record {
+			r.addrs[addr] = node.FreeAddr(r.t)
 		}
 	}
-	return steps
+	return r.addrs[addr]
 }
 
 func readFile(t *testing.T, name string) string {
@@ -86,14 +109,59 @@ func shell(t *testing.T, dir, script string) *exec.Cmd {
 	return cmd
 }
 
-// makeRun runs the recipe of `make run` on free ports until the test ends, and returns the
-// addresses for clients.
-func makeRun(t *testing.T, clone string) string {
-	recipe := runRecipe.FindStringSubmatch(readFile(t, "Makefile"))
-	if recipe == nil {
-		t.Fatal("the Makefile has no target run")
+// serve runs a block that ends with a server, until the test ends.
+func (r *reader) serve(block string) {
+	t, m := r.t, startsServer.FindStringSubmatch(block)
+	before, command := strings.TrimSuffix(block, m[0]), "bin/"+m[1]+m[2]
+	if m[1] == "make run" {
+		recipe := runRecipe.FindStringSubmatch(readFile(t, "Makefile"))
+		if recipe == nil {
+			t.Fatal("the Makefile has no target run")
+		}
+		command = recipe[1]
 	}
-	cmd := shell(t, clone, "exec "+recipe[1]+" --kafka-port 0 --cluster-port 0 --http-port 0")
+	switch {
+	case m[1] == "chronik start":
+		r.start(before + "exec " + command + " --kafka " + r.real("127.0.0.1:9092") + " --http " + r.real("127.0.0.1:6092"))
+	case *record:
+		r.start(before + "exec " + command)
+	default:
+		r.start(before + "exec " + command + " --kafka-port 0 --cluster-port 0 --http-port 0 --schemas-port 0")
+		r.learnPorts(strings.Fields(command))
+	}
+}
+
+// learnPorts notes which ports the nodes of `chronik dev` have instead of those that args ask for.
+func (r *reader) learnPorts(args []string) {
+	value := func(flag string) string {
+		if i := slices.Index(args, flag); i >= 0 {
+			return args[i+1]
+		}
+		return ""
+	}
+	files, _ := filepath.Glob(filepath.Join(r.dir, cmp.Or(value("--data"), "chronik-dev"), "node-?", "node.toml"))
+	for i, file := range files {
+		text, err := os.ReadFile(file)
+		if err != nil {
+			r.t.Fatal(err)
+		}
+		for key, first := range map[string]string{
+			"kafka":          cmp.Or(value("--kafka-port"), "9092"),
+			"cluster.listen": cmp.Or(value("--cluster-port"), "9291"),
+			"http":           cmp.Or(value("--http-port"), "6092"),
+			"schemas":        cmp.Or(value("--schemas-port"), "8081"),
+		} {
+			port, _ := strconv.Atoi(first) // the server has accepted it
+			_, rest, _ := strings.Cut(string(text), strconv.Quote(key)+" = ")
+			r.addrs[fmt.Sprintf("127.0.0.1:%d", port+i)] = loopback.FindString(rest)
+		}
+	}
+}
+
+// start runs a server until the test ends, and waits until it is ready.
+func (r *reader) start(script string) {
+	t := r.t
+	cmd := shell(t, r.dir, script)
 	stdout, err := cmd.StdoutPipe()
 	if err != nil {
 		t.Fatal(err)
@@ -103,12 +171,12 @@ func makeRun(t *testing.T, clone string) string {
 		t.Fatal(err)
 	}
 	var log bytes.Buffer
-	ready, ended := make(chan string, 1), make(chan struct{})
+	ready, ended := make(chan struct{}, 1), make(chan struct{})
 	go func() {
 		defer close(ended)
 		for lines := bufio.NewScanner(io.TeeReader(stdout, &log)); lines.Scan(); {
-			if _, addrs, ok := strings.Cut(lines.Text(), "Kafka clients connect to "); ok {
-				ready <- addrs
+			if isReady.MatchString(lines.Text()) {
+				ready <- struct{}{}
 			}
 		}
 	}()
@@ -117,41 +185,54 @@ func makeRun(t *testing.T, clone string) string {
 		<-ended
 		_ = cmd.Wait() // a busy machine can exceed the time for a clean stop
 		if t.Failed() {
-			t.Logf("make run:\n%s", &log)
+			t.Logf("%s:\n%s", script, &log)
 		}
 	})
 	select {
-	case addrs := <-ready:
-		return addrs
+	case <-ready:
 	case <-ended:
-		t.Fatal("make run ended before the nodes were ready")
-		return ""
+		t.Fatal("the server ended before it was ready")
 	}
 }
 
-// runSteps runs the steps in one shell, which stops at the first command that fails.
-func runSteps(t *testing.T, clone, bootstrap string, steps []step) {
+// prelude begins the reader's shell. A busy machine can exceed the commands' default time limit.
+// Jobs in the background end with the shell.
+const prelude = `exec 2>&1
+PATH=$PWD/bin:$PATH
+chronik() { case $1 in cert|start) command chronik "$@";; *) command chronik "$@" --timeout %v;; esac; }
+trap 'trap "" TERM; kill 0; wait' EXIT
+`
+
+// run runs the steps in one shell, which stops at the first command that fails.
+func (r *reader) run(steps []step) {
 	const separator = "--- end of step ---"
-	// A busy machine can exceed the default time limit of the commands.
-	script := fmt.Sprintf("chronik() { command chronik \"$@\" --timeout %v; }\n", testkit.Stretch(node.Patience))
+	t, script := r.t, ""
 	for _, s := range steps {
-		script += s.commands + "echo '" + separator + "'\n"
+		script += s.commands + "echo; echo '" + separator + "'\n"
 	}
-	cmd := shell(t, clone, script)
-	cmd.Env = append(cmd.Env, "CHRONIK_BOOTSTRAP="+bootstrap)
-	var stderr bytes.Buffer
-	cmd.Stderr = &stderr
+	script = strings.ReplaceAll(loopback.ReplaceAllStringFunc(script, r.real), "kafka:9092", r.addrs["kafka:9092"])
+	cmd := shell(t, r.dir, fmt.Sprintf(prelude, testkit.Stretch(node.Patience))+script)
+	bootstrap := []string{r.real("127.0.0.1:9092")}
+	for _, other := range []string{"127.0.0.1:9093", "127.0.0.1:9094"} {
+		if r.addrs[other] != "" {
+			bootstrap = append(bootstrap, r.addrs[other])
+		}
+	}
+	if !*record || bootstrap[0] != "127.0.0.1:9092" {
+		cmd.Env = append(cmd.Env, "CHRONIK_BOOTSTRAP="+strings.Join(bootstrap, ","))
+	}
 	stdout, err := cmd.Output()
-	t.Logf("output:\n%s%s", stdout, &stderr)
-	outputs := strings.Split(string(stdout), separator+"\n")
+	back := []string{r.dir, "/home/me"}
+	for shown, real := range r.addrs {
+		back = append(back, real, shown)
+	}
+	printed := strings.NewReplacer(back...).Replace(string(stdout))
+	t.Logf("output:\n%s", printed)
+	outputs := strings.Split(printed, "\n"+separator+"\n")
+	for i, output := range outputs[:min(len(outputs)-1, len(steps))] {
+		steps[i].check(t, output)
+	}
 	if err != nil || len(outputs) <= len(steps) {
 		t.Fatalf("%v in:\n%s", err, steps[min(len(outputs), len(steps))-1].commands)
-	}
-	// Partitions have no order among each other.
-	sorted := func(text string) []string { return slices.Sorted(strings.Lines(text)) }
-	for i, s := range steps {
-		if s.output != "" && !slices.Equal(sorted(outputs[i]), sorted(s.output)) {
-			t.Errorf("%sprinted:\n%sbut the page shows:\n%s", s.commands, outputs[i], s.output)
-		}
 	}
 }

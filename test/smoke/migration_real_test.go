@@ -5,8 +5,6 @@ package smoke
 import (
 	"context"
 	"fmt"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -36,29 +34,20 @@ func TestMigrationPage(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			old, here := startOrders(t), startOrders(t)
-			dir := t.TempDir()
-			if err := os.Symlink(node.Binary(t), filepath.Join(dir, "chronik")); err != nil {
-				t.Fatal(err)
-			}
-			run := func(steps []step) {
-				script := []step{{commands: "PATH=$PWD:$PATH\n"}}
-				for _, s := range steps {
-					script = append(script, step{strings.ReplaceAll(s.commands, "kafka:9092", old.addr), s.output})
-				}
-				runSteps(t, dir, here.addr, script)
-			}
+			r := newReader(t, node.Binary(t))
+			r.addrs["kafka:9092"], r.addrs["127.0.0.1:9092"] = old.addr, here.addr
 			if _, err := old.admin.CreateTopic(t.Context(), 1, 1, nil, "orders"); err != nil {
 				t.Fatal(err)
 			}
 			old.write(0)
-			run(steps[:created])
+			r.run(steps[:created])
 			old.write(1)
 			old.commit(1)
-			run(steps[created:moved])
+			r.run(steps[created:moved])
 			here.write(2)
 			here.want(3, 1)
 			here.commit(3)
-			run(ending)
+			r.run(ending)
 			if name == "back" {
 				old.write(3)
 				old.want(4, 3)

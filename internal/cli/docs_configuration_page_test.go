@@ -47,7 +47,7 @@ kafka-configs --bootstrap-server 127.0.0.1:9092 --entity-type groups --entity-na
 	{"Transactions", "", `transaction.max.timeout.ms transactional.* transaction.*`},
 	{"TLS", "See [Security](../operate/security.md).", `tls.* ssl.client.auth ssl.enabled.protocols
 		ssl.principal.* cluster.tls cluster.tls.*`},
-	{"Authentication", "See [Authentication](../operate/security.md#authentication).",
+	{"Authentication", "See [Authentication](security.md#authentication).",
 		`first.user first.user.* sasl.* delegation.token.* connections.max.reauth.ms connection.failed.*`},
 	{"Access control", "See [Access control](../operate/security.md#access-control).",
 		`acl authorizer.* super.users allow.everyone.* audit.log`},

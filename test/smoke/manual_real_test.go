@@ -27,6 +27,11 @@ import (
 var runnable = []string{
 	"README.md",
 	"docs/start/tutorial.md",
+	"docs/operate/security.md",
+	"docs/operate/tls.md",
+	"docs/operate/nodes.md",
+	"docs/operate/disks.md",
+	"docs/operate/verify.md",
 }
 
 // The sh blocks of the pages work as they stand, and print what the pages show. The first blocks
@@ -42,8 +47,8 @@ func TestManual(t *testing.T) {
 			r := newReader(t, binary)
 			steps := stepsOf(t, page)
 			servers := slices.IndexFunc(steps, func(s step) bool { return !startsServer.MatchString(s.commands) })
-			if servers < 1 {
-				t.Fatalf("want a server and further commands, have %q", steps)
+			if servers < 0 {
+				t.Fatalf("want commands besides the servers, have %q", steps)
 			}
 			for _, s := range steps[:servers] {
 				r.serve(s.commands)

@@ -18,7 +18,7 @@ import (
 )
 
 // The sh blocks of "Migrate from Kafka" work in their order, with chronik in Kafka's place. A
-// reader either goes back, or switches the old cluster off.
+// reader either goes back, or switches the old cluster off. The reference's blocks change the link.
 func TestMigrationPage(t *testing.T) {
 	const cutover, back, switchOff = "link cutover orders\n", "link back orders\n", "link delete kafka\n"
 	steps := stepsOf(t, "docs/features/migration.md")
@@ -41,6 +41,7 @@ func TestMigrationPage(t *testing.T) {
 			}
 			old.write(0)
 			r.run(steps[:created])
+			r.run(stepsOf(t, "docs/reference/migration.md"))
 			old.write(1)
 			old.commit(1)
 			r.run(steps[created:moved])

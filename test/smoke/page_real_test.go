@@ -53,9 +53,14 @@ func (s step) shows(printed string) bool {
 		}
 		return slices.Equal(lines(printed), lines(s.output))
 	}
-	words := strings.Fields(printed)
+	// A number also decides whether the next word is a plural, and a list where a comma follows.
+	stem := func(word string) string { return strings.TrimRight(word, "s,;") }
+	stems := map[string]bool{}
+	for word := range strings.FieldsSeq(printed) {
+		stems[stem(word)] = true
+	}
 	return s.output != "" && !slices.ContainsFunc(strings.Fields(s.output), func(word string) bool {
-		return !variable.MatchString(word) && !slices.Contains(words, word)
+		return !variable.MatchString(word) && !stems[stem(word)]
 	})
 }
 

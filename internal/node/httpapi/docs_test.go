@@ -56,7 +56,7 @@ var metricNotes = map[string]string{
 	"chronik_group_lag":                     "A coordinator without a replica of the partition asks the leader. See [Lag](../operate/troubleshooting.md#lag).",
 	"chronik_group_lag_omitted":             "The limit is 20,000; a partition of a share group counts as four.",
 	"chronik_authentications_failed_total":  "The HTTP port is the listener `http`.",
-	"chronik_stream_copy_pace":              "See [the rate of moves](../operate/nodes.md#the-rate-of-moves).",
+	"chronik_stream_copy_pace":              "See [the rate of moves](nodes.md#the-rate-of-moves).",
 	"chronik_bucket_problems":               "They are a wrong bucket, a rollback, or records that are not published. Disks fill up while it is above 0.",
 	"chronik_tier_size_bytes":               "Kafka: RemoteLogSizeBytes.",
 	"chronik_tier_copy_lag_bytes":           "Kafka: RemoteCopyLagBytes.",

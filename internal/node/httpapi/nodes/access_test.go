@@ -15,10 +15,10 @@ import (
 	"chronik/internal/testing/vfstest"
 )
 
-// documentedNeeds returns what each route needs according to the table in docs/operate/security.md.
+// documentedNeeds returns what each route needs according to the table in docs/reference/security.md.
 func documentedNeeds(t *testing.T) map[string][]string {
 	t.Helper()
-	text, err := os.ReadFile("../../../../docs/operate/security.md")
+	text, err := os.ReadFile("../../../../docs/reference/security.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -37,12 +37,12 @@ func TestEveryRouteIsDocumented(t *testing.T) {
 	needs := documentedNeeds(t)
 	for _, route := range httpapi.Routes() {
 		if needs[route] == nil {
-			t.Errorf("the table in docs/operate/security.md does not say what %s reveals", route)
+			t.Errorf("the table in docs/reference/security.md does not say what %s reveals", route)
 		}
 		delete(needs, route)
 	}
 	if len(needs) > 0 {
-		t.Errorf("docs/operate/security.md has routes that do not exist: %v", needs)
+		t.Errorf("docs/reference/security.md has routes that do not exist: %v", needs)
 	}
 }
 
@@ -67,7 +67,7 @@ func requestOf(route string) (method, path, body string) {
 }
 
 // TestRoutesForEachCaller requests each route as each kind of caller, and compares the responses
-// with the table in docs/operate/security.md.
+// with the table in docs/reference/security.md.
 func TestRoutesForEachCaller(t *testing.T) {
 	t.Parallel()
 	const all = "describe access configs read group id keys"

@@ -9,20 +9,16 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
-	"github.com/twmb/franz-go/pkg/kversion"
 
 	"chronik/internal/base/record"
+	"chronik/internal/testing/txntest"
 )
 
 // NewClient returns a client on the test's machine. The end of the test closes it.
 func NewClient(t *testing.T, opts ...kgo.Opt) *kgo.Client {
 	t.Helper()
-	if machineOf(t).oneEpoch {
-		versions := kversion.Stable()
-		for key, highest := range map[kmsg.Key]int16{kmsg.Produce: 10, kmsg.AddPartitionsToTxn: 0, kmsg.EndTxn: 1, kmsg.TxnOffsetCommit: 3} {
-			versions.SetMaxKeyVersion(key.Int16(), highest)
-		}
-		opts = append([]kgo.Opt{kgo.MaxVersions(versions)}, opts...)
+	if kind := machineOf(t).producers; kind != "" {
+		opts = append([]kgo.Opt{kind.Versions()}, opts...)
 	}
 	client, err := kgo.NewClient(append([]kgo.Opt{kgo.Dialer(Dial(t)), kgo.WithDecompressor(&decompressor{usual: kgo.DefaultDecompressor()})}, opts...)...)
 	if err != nil {
@@ -92,7 +88,7 @@ func (d *decompressor) Decompress(src []byte, codec kgo.CompressionCodecType) ([
 // group to its transaction.
 func AddOffsets(t *testing.T, client *kgo.Client, commit *kmsg.TxnOffsetCommitRequest) {
 	t.Helper()
-	if !machineOf(t).oneEpoch {
+	if Producers(t) == txntest.NewEpochs {
 		return
 	}
 	add := kmsg.NewPtrAddOffsetsToTxnRequest()

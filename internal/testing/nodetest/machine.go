@@ -1,6 +1,7 @@
 package nodetest
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net"
@@ -18,6 +19,7 @@ import (
 	"chronik/internal/cli/devcluster"
 	"chronik/internal/testing/sim/simnet"
 	"chronik/internal/testing/testkit"
+	"chronik/internal/testing/txntest"
 	"chronik/internal/testing/vfstest"
 )
 
@@ -42,10 +44,10 @@ func (m finalizing) Run() int {
 
 // machine is what the nodes and the clients of a test share.
 type machine struct {
-	network  *simnet.Process // nil for the operating system's network and files
-	disk     vfs.FS
-	names    atomic.Int32 // ports and directories given out
-	oneEpoch bool         // see RunWithBothProducers
+	network   *simnet.Process // nil for the operating system's network and files
+	disk      vfs.FS
+	names     atomic.Int32 // ports and directories given out
+	producers txntest.Kind // see RunWithBothProducers
 }
 
 // machines has the machine of each running test.
@@ -74,17 +76,20 @@ func Run(t *testing.T, test func(*testing.T)) {
 	RunAlone(t, test)
 }
 
-// RunWithBothProducers is Run for a test with transactions. It runs the test twice: with producers
-// that get a new epoch for each transaction (KIP-890), and with producers that keep their epoch, as
-// librdkafka and older clients do.
+// RunWithBothProducers is Run for a test with transactions. It runs the test once for each kind of
+// producer, and all clients of that run are of the kind.
 func RunWithBothProducers(t *testing.T, test func(*testing.T)) {
 	t.Parallel()
-	Sub(t, "new epochs", test)
-	Sub(t, "one epoch", func(t *testing.T) {
-		machineOf(t).oneEpoch = true
-		test(t)
-	})
+	for _, kind := range txntest.Kinds {
+		Sub(t, string(kind), func(t *testing.T) {
+			machineOf(t).producers = kind
+			test(t)
+		})
+	}
 }
+
+// Producers returns the kind of the test's producers.
+func Producers(t *testing.T) txntest.Kind { return cmp.Or(machineOf(t).producers, txntest.NewEpochs) }
 
 // RunAlone is Run for a test that cannot be parallel, because it changes the environment.
 func RunAlone(t *testing.T, test func(*testing.T)) {

@@ -193,8 +193,8 @@ func (b *backups) write(w *workload, id int, rng *rand.Rand) {
 	var clients [2]*kgo.Client
 	for turn := 0; w.ctx.Err() == nil; turn = 1 - turn {
 		if clients[turn] == nil {
-			clients[turn] = w.clientOn(process, name, kind.versions(), kgo.TransactionalID(fmt.Sprint("updater-", turn)),
-				kgo.TransactionTimeout(4*time.Second), kgo.ProducerLinger(0), kgo.RecordDeliveryTimeout(10*time.Second))
+			clients[turn] = w.clientOn(process, name, kind.producer(fmt.Sprint("updater-", turn),
+				kgo.TransactionTimeout(4*time.Second), kgo.ProducerLinger(0), kgo.RecordDeliveryTimeout(10*time.Second))...)
 			context.AfterFunc(w.lost, clients[turn].Close)
 		}
 		b.number++

@@ -10,8 +10,9 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/kversion"
+
+	"chronik/internal/testing/txntest"
 )
 
 // behaviour is one of the ways in which real clients differ. A scenario that knows only one of them
@@ -75,15 +76,17 @@ func (c *cluster) draw(client int, from ...behaviour) behaviour {
 	return from[rand.New(rand.NewPCG(c.plan.seed, h.Sum64()+uint64(client))).IntN(len(from))]
 }
 
+// producer returns the options of a transactional producer with newEpochs or oneEpoch.
+func (b behaviour) producer(id string, opts ...kgo.Opt) []kgo.Opt {
+	if b == oneEpoch {
+		return txntest.OneEpoch.Producer(id, opts...)
+	}
+	return txntest.NewEpochs.Producer(id, opts...)
+}
+
 // versions returns the option for the API versions of a behaviour.
 func (b behaviour) versions() kgo.Opt {
 	switch b {
-	case oneEpoch: // as librdkafka, and all clients before KIP-890
-		versions := kversion.Stable()
-		for key, highest := range map[kmsg.Key]int16{kmsg.Produce: 10, kmsg.AddPartitionsToTxn: 0, kmsg.EndTxn: 1, kmsg.TxnOffsetCommit: 3} {
-			versions.SetMaxKeyVersion(key.Int16(), highest)
-		}
-		return kgo.MaxVersions(versions)
 	case oldProducer: // no flexible messages, and no new leader in a response
 		return kgo.MaxVersions(kversion.V2_1_0())
 	case oldConsumer: // topics by name

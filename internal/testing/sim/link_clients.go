@@ -98,8 +98,8 @@ func (m *migration) purge(_ int, rng *rand.Rand) {
 	process, name := w.clientMachine()
 	kind := w.draw(1, newEpochs, oneEpoch)
 	for number := 0; w.ctx.Err() == nil; w.sleep(500 * time.Millisecond) {
-		client := w.clientOn(process, name, kind.versions(), kgo.TransactionalID("purger"), kgo.TransactionTimeout(4*time.Second),
-			kgo.ProducerLinger(0), kgo.RecordDeliveryTimeout(10*time.Second))
+		client := w.clientOn(process, name, kind.producer("purger", kgo.TransactionTimeout(4*time.Second),
+			kgo.ProducerLinger(0), kgo.RecordDeliveryTimeout(10*time.Second))...)
 		stop := context.AfterFunc(w.lost, client.Close)
 		for err := error(nil); err == nil && w.ctx.Err() == nil; {
 			ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)

@@ -67,8 +67,8 @@ func (q *queues) enqueueInTransactions(_ int, rng *rand.Rand) {
 	process, name := q.clientMachine()
 	kind := q.draw(1, newEpochs, oneEpoch)
 	for q.ctx.Err() == nil {
-		client := q.clientOn(process, name, kind.versions(), kgo.TransactionalID("writer"), kgo.TransactionTimeout(4*time.Second),
-			kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.RecordDeliveryTimeout(10*time.Second))
+		client := q.clientOn(process, name, kind.producer("writer", kgo.TransactionTimeout(4*time.Second),
+			kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.RecordDeliveryTimeout(10*time.Second))...)
 		stop := context.AfterFunc(q.lost, client.Close)
 		for err := error(nil); err == nil && q.ctx.Err() == nil; {
 			if err = q.enqueueTransaction(client, kind, rng); err != nil {

@@ -72,8 +72,8 @@ func (w *workload) transact(id int, rng *rand.Rand) {
 	process, name := w.clientMachine()
 	kind := w.draw(id, newEpochs, oneEpoch)
 	for number := 0; w.ctx.Err() == nil; {
-		client := w.clientOn(process, name, kind.versions(), kgo.TransactionalID(fmt.Sprint("writer-", min(writer, 2))), kgo.TransactionTimeout(4*time.Second),
-			kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0), kgo.RecordDeliveryTimeout(10*time.Second))
+		client := w.clientOn(process, name, kind.producer(fmt.Sprint("writer-", min(writer, 2)), kgo.TransactionTimeout(4*time.Second),
+			kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0), kgo.RecordDeliveryTimeout(10*time.Second))...)
 		stop := context.AfterFunc(w.lost, client.Close)
 		for ok := true; ok && w.ctx.Err() == nil; {
 			number++

@@ -211,7 +211,7 @@ func (u *undoing) produce(w *workload, id int, rng *rand.Rand, transactional boo
 	process, name := w.clientMachine()
 	opts := []kgo.Opt{kgo.ProducerLinger(0), kgo.RecordDeliveryTimeout(10 * time.Second)}
 	if transactional {
-		opts = append(opts, w.draw(id, newEpochs, oneEpoch).versions(), kgo.TransactionalID("writer"), kgo.TransactionTimeout(4*time.Second))
+		opts = w.draw(id, newEpochs, oneEpoch).producer("writer", append(opts, kgo.TransactionTimeout(4*time.Second))...)
 	}
 	var client *kgo.Client
 	for topic := u.topic; w.ctx.Err() == nil; w.sleep(between(rng, time.Millisecond, 100*time.Millisecond)) {

@@ -25,7 +25,7 @@ var wings = []struct {
 	{"cli", "exit output input process connect fetch subject state devcluster secure takeover " +
 		"cluster topic produce consume search schema table group queue txn acl user quota cert apply start dev " +
 		"health explain audit log telemetry tier backup restore region link bench verify ."},
-	{"testing", "testkit peertest vfstest buckettest coordtest clustertest seeded sim nodetest clitest tidy"},
+	{"testing", "testkit txntest peertest vfstest buckettest coordtest clustertest seeded sim nodetest clitest tidy"},
 }
 
 // order has all packages, each after those that it may import.
@@ -120,7 +120,7 @@ var reserved = map[string][]string{
 	"github.com/knadh":      {"internal/cli", "internal/base/config"},
 	"github.com/prometheus": {"internal/node/httpapi"},
 	"unsafe":                {"internal/base/vfs", "internal/base/wire"},
-	"testing":               {"internal/testing/testkit", "internal/testing/clustertest", "internal/testing/clitest", "internal/testing/nodetest"},
+	"testing":               {"internal/testing/testkit", "internal/testing/txntest", "internal/testing/clustertest", "internal/testing/clitest", "internal/testing/nodetest"},
 }
 
 func TestReservedImports(t *testing.T) {

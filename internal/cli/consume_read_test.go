@@ -25,6 +25,7 @@ import (
 	"chronik/internal/cli/exit"
 	"chronik/internal/testing/clitest"
 	"chronik/internal/testing/testkit"
+	"chronik/internal/testing/txntest"
 )
 
 // fakeCluster returns a cluster with the topic t, which has ten records in each of two partitions.
@@ -119,24 +120,26 @@ func TestConsumeOfDeletedTopic(t *testing.T) {
 // consume ends at the last offsets even if they have no records: compacted, deleted, aborted or
 // transaction markers.
 func TestConsumeEndsInGaps(t *testing.T) {
-	t.Run("another broker", func(t *testing.T) {
-		clitest.Bubble(t, func(t testing.TB) {
-			c, all := fakeCluster(t)
-			consumeEndsInGaps(t, c.ListenAddrs(), all)
+	for _, kind := range txntest.Kinds {
+		t.Run("another broker, "+string(kind), func(t *testing.T) {
+			clitest.Bubble(t, func(t testing.TB) {
+				c, all := fakeCluster(t)
+				consumeEndsInGaps(t, kind, c.ListenAddrs(), all)
+			})
 		})
-	})
-	t.Run("chronik", func(t *testing.T) {
-		clitest.Bubble(t, func(t testing.TB) {
-			addr, _, _ := node(t)
-			runSteps(t, addr, []step{{args: "topic create t -p 2", want: "created"}})
-			consumeEndsInGaps(t, []string{addr}, tenRecordsEach(t))
+		t.Run("chronik, "+string(kind), func(t *testing.T) {
+			clitest.Bubble(t, func(t testing.TB) {
+				addr, _, _ := node(t)
+				runSteps(t, addr, []step{{args: "topic create t -p 2", want: "created"}})
+				consumeEndsInGaps(t, kind, []string{addr}, tenRecordsEach(t))
+			})
 		})
-	})
+	}
 }
 
-func consumeEndsInGaps(t testing.TB, addrs []string, all string) {
+func consumeEndsInGaps(t testing.TB, kind txntest.Kind, addrs []string, all string) {
 	ctx := testkit.Context(t, time.Minute)
-	txn, err := newClient(t, kgo.SeedBrokers(addrs...), kgo.TransactionalID("x"), kgo.DefaultProduceTopic("t"), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	txn, err := newClient(t, kind.Producer("x", kgo.SeedBrokers(addrs...), kgo.DefaultProduceTopic("t"), kgo.RecordPartitioner(kgo.ManualPartitioner()))...)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/testing/clitest"
+	"chronik/internal/testing/txntest"
 )
 
 // If brokers cannot answer a part of a question, the error names it, the rest is printed, and the
@@ -63,14 +64,21 @@ func TestResetWaitsForLeaders(t *testing.T) {
 // A transaction whose coordinator does not describe it is not reported as a hanging one, which
 // could be aborted.
 func TestFindHangingNeedsAllCoordinators(t *testing.T) {
+	for _, kind := range txntest.Kinds {
+		t.Run(string(kind), func(t *testing.T) { findHangingNeedsAllCoordinators(t, kind) })
+	}
+}
+
+func findHangingNeedsAllCoordinators(t *testing.T, kind txntest.Kind) {
 	clitest.Bubble(t, func(t testing.TB) {
 		c, _ := fakeCluster(t)
 		addrs := strings.Join(c.ListenAddrs(), ",")
-		client, err := newClient(t, kgo.SeedBrokers(c.ListenAddrs()...), kgo.TransactionalID("x"), kgo.DefaultProduceTopic("t"))
+		client, err := newClient(t, kind.Producer("x", kgo.SeedBrokers(c.ListenAddrs()...), kgo.DefaultProduceTopic("t"))...)
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer client.Close()
+		kind.Alternate(t, client, "t", "committed", "aborted")
 		if err := client.BeginTransaction(); err != nil {
 			t.Fatal(err)
 		}

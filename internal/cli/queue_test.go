@@ -17,6 +17,7 @@ import (
 	"chronik/internal/node/deadletter"
 	"chronik/internal/testing/clitest"
 	"chronik/internal/testing/testkit"
+	"chronik/internal/testing/txntest"
 )
 
 const workersState = `
@@ -222,7 +223,7 @@ func TestQueueRetrySendsOnce(t *testing.T) {
 			}
 		}
 		postLetters(t, addr, letters...)
-		killed := workersClient(t, addr, kgo.TransactionalID("workers.chronik-retry"))
+		killed := workersClient(t, addr, txntest.NewEpochs.Producer("workers.chronik-retry")...) // as the command is
 		if err := killed.BeginTransaction(); err != nil {
 			t.Fatal(err)
 		}

@@ -11,29 +11,32 @@ import (
 
 	"chronik/internal/testing/clitest"
 	"chronik/internal/testing/testkit"
+	"chronik/internal/testing/txntest"
 )
 
 // Commands count records, not the offsets of markers and aborted records.
 func TestCommandsCountRecords(t *testing.T) {
-	t.Run("another broker", func(t *testing.T) {
-		clitest.Bubble(t, func(t testing.TB) {
-			c, err := kfake.NewCluster(kfake.ListenFn(clitest.Sandbox(t).Listen), kfake.NumBrokers(1))
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer c.Close()
-			commandsCountRecords(t, c.ListenAddrs()[0])
+	for _, kind := range txntest.Kinds {
+		t.Run("another broker, "+string(kind), func(t *testing.T) {
+			clitest.Bubble(t, func(t testing.TB) {
+				c, err := kfake.NewCluster(kfake.ListenFn(clitest.Sandbox(t).Listen), kfake.NumBrokers(1))
+				if err != nil {
+					t.Fatal(err)
+				}
+				defer c.Close()
+				commandsCountRecords(t, kind, c.ListenAddrs()[0])
+			})
 		})
-	})
-	t.Run("chronik", func(t *testing.T) {
-		clitest.Bubble(t, func(t testing.TB) {
-			addr, _, _ := node(t)
-			commandsCountRecords(t, addr)
+		t.Run("chronik, "+string(kind), func(t *testing.T) {
+			clitest.Bubble(t, func(t testing.TB) {
+				addr, _, _ := node(t)
+				commandsCountRecords(t, kind, addr)
+			})
 		})
-	})
+	}
 }
 
-func commandsCountRecords(t testing.TB, addr string) {
+func commandsCountRecords(t testing.TB, kind txntest.Kind, addr string) {
 	runSteps(t, addr, []step{{args: "topic create t -p 1", want: "created"}})
 	ctx := testkit.Context(t, time.Minute)
 	must := func(err error) {
@@ -42,7 +45,7 @@ func commandsCountRecords(t testing.TB, addr string) {
 			t.Fatal(err)
 		}
 	}
-	client, err := newClient(t, kgo.SeedBrokers(addr), kgo.TransactionalID("x"), kgo.DefaultProduceTopic("t"), kgo.ProducerBatchCompression(kgo.NoCompression()))
+	client, err := newClient(t, kind.Producer("x", kgo.SeedBrokers(addr), kgo.DefaultProduceTopic("t"), kgo.ProducerBatchCompression(kgo.NoCompression()))...)
 	must(err)
 	defer client.Close()
 	begin := func(values string) {

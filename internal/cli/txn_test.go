@@ -10,9 +10,16 @@ import (
 
 	"chronik/internal/base/record"
 	"chronik/internal/testing/clitest"
+	"chronik/internal/testing/txntest"
 )
 
 func TestTxnCommands(t *testing.T) {
+	for _, kind := range txntest.Kinds {
+		t.Run(string(kind), func(t *testing.T) { txnCommands(t, kind) })
+	}
+}
+
+func txnCommands(t *testing.T, kind txntest.Kind) {
 	clitest.Bubble(t, func(t testing.TB) {
 		p := startNode(t, "--data", t.TempDir(), "--set", "transaction.partition.verification.enable=false")
 		line, err := p.stdout.ReadString('\n')
@@ -27,7 +34,7 @@ func TestTxnCommands(t *testing.T) {
 			{args: "topic create t", want: "created"},
 		})
 
-		client, err := newClient(t, kgo.SeedBrokers(addr), kgo.TransactionalID("payments-1"), kgo.DefaultProduceTopic("t"))
+		client, err := newClient(t, kind.Producer("payments-1", kgo.SeedBrokers(addr), kgo.DefaultProduceTopic("t"))...)
 		if err != nil {
 			t.Fatal(err)
 		}

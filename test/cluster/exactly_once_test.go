@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"chronik/internal/testing/testkit"
+	"chronik/internal/testing/txntest"
 	"chronik/test/node"
 )
 
@@ -111,13 +112,15 @@ func copyWithProgram(t *testing.T, c *node.Cluster, topic, binary string, args .
 	return cp
 }
 
-// copyWithFranz runs two members of one group.
+// copyWithFranz runs two members of one group, one of each kind of producer.
 func copyWithFranz(t *testing.T, addrs []string) *copier {
 	cp := &copier{topic: "franz-go"}
 	ctx, stop := context.WithCancel(t.Context())
 	var members sync.WaitGroup
 	for i := range 2 {
-		members.Go(func() { copyInTransactions(t, ctx, addrs, cp.topic, fmt.Sprint("copier-", i), &cp.copied) })
+		members.Go(func() {
+			copyInTransactions(t, ctx, addrs, cp.topic, txntest.InTurn(i), fmt.Sprint("copier-", i), &cp.copied)
+		})
 	}
 	cp.end = func() { stop(); members.Wait() }
 	t.Cleanup(cp.end)
@@ -208,11 +211,11 @@ func trickle(t *testing.T, addrs []string, topic string, partitions int, more fu
 
 // copyInTransactions copies records from "in" until ctx ends. After an unrecoverable error it
 // creates a new client.
-func copyInTransactions(t *testing.T, ctx context.Context, addrs []string, topic, id string, copied *atomic.Int64) {
+func copyInTransactions(t *testing.T, ctx context.Context, addrs []string, topic string, kind txntest.Kind, id string, copied *atomic.Int64) {
 	for ctx.Err() == nil {
-		s, err := kgo.NewGroupTransactSession(kgo.SeedBrokers(addrs...), kgo.TransactionalID(id), kgo.ConsumerGroup("copiers-"+topic), kgo.ConsumeTopics("in"),
+		s, err := kgo.NewGroupTransactSession(kind.Producer(id, kgo.SeedBrokers(addrs...), kgo.ConsumerGroup("copiers-"+topic), kgo.ConsumeTopics("in"),
 			kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.FetchIsolationLevel(kgo.ReadCommitted()),
-			kgo.DialTimeout(2*time.Second), kgo.MetadataMinAge(50*time.Millisecond), kgo.SessionTimeout(sessionTime()))
+			kgo.DialTimeout(2*time.Second), kgo.MetadataMinAge(50*time.Millisecond), kgo.SessionTimeout(sessionTime()))...)
 		if err != nil {
 			t.Error(err)
 			return

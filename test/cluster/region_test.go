@@ -12,10 +12,10 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kversion"
 
 	"chronik/internal/node/api"
 	"chronik/internal/testing/testkit"
+	"chronik/internal/testing/txntest"
 	"chronik/test/node"
 	"chronik/test/s3"
 )
@@ -27,12 +27,13 @@ func TestSecondRegion(t *testing.T) {
 	if s3.Chosen() == "" { // a server's credentials are in the environment
 		t.Parallel()
 	}
-	t.Run("new epochs", func(t *testing.T) { secondRegion(t, kversion.Stable()) })
-	t.Run("one epoch", func(t *testing.T) { secondRegion(t, kversion.V3_6_0()) })
+	for _, kind := range txntest.Kinds {
+		t.Run(string(kind), func(t *testing.T) { secondRegion(t, kind) })
+	}
 }
 
-// secondRegion runs TestSecondRegion with the API versions of the transactional producer.
-func secondRegion(t *testing.T, versions *kversion.Versions) {
+// secondRegion runs TestSecondRegion with one kind of transactional producer.
+func secondRegion(t *testing.T, kind txntest.Kind) {
 	const partitions = 3
 	began := time.Now()
 	bucket := s3.Settings(t)
@@ -50,7 +51,7 @@ func secondRegion(t *testing.T, versions *kversion.Versions) {
 	var pairs atomic.Int64
 	writing, stopWriting := context.WithCancel(ctx)
 	defer stopWriting()
-	go writePairs(t, writing, a.Bootstrap(), versions, &pairs)
+	go writePairs(t, writing, a.Bootstrap(), kind, &pairs)
 	region := func(args ...string) (string, error) {
 		out, err := exec.CommandContext(ctx, node.Binary(t), append(append([]string{"region"}, args...), "-b", b.Bootstrap()[0])...).CombinedOutput()
 		return string(out), err
@@ -145,8 +146,8 @@ func secondRegion(t *testing.T, versions *kversion.Versions) {
 }
 
 // writePairs writes the same value to two partitions in each transaction until ctx ends.
-func writePairs(t *testing.T, ctx context.Context, addrs []string, versions *kversion.Versions, written *atomic.Int64) {
-	c, err := kgo.NewClient(kgo.SeedBrokers(addrs...), kgo.MaxVersions(versions), kgo.TransactionalID("pairs"), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+func writePairs(t *testing.T, ctx context.Context, addrs []string, kind txntest.Kind, written *atomic.Int64) {
+	c, err := kgo.NewClient(kind.Producer("pairs", kgo.SeedBrokers(addrs...), kgo.RecordPartitioner(kgo.ManualPartitioner()))...)
 	if err != nil {
 		t.Error(err)
 		return

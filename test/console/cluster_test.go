@@ -30,6 +30,7 @@ import (
 	"chronik/internal/cli/secure"
 	"chronik/internal/coord/schemas/serde"
 	"chronik/internal/testing/testkit"
+	"chronik/internal/testing/txntest"
 	"chronik/test/node"
 )
 
@@ -329,8 +330,8 @@ func (c *cluster) fill(t *testing.T) {
 	check(t, c.registry.Do(ctx, "POST", "/subjects/"+url.PathEscape(markup)+"/versions", map[string]string{"schema": schema}, nil))
 
 	// A group, its member and a transaction, all named markup.
-	member, err := kgo.NewClient(slices.Concat(c.login, []kgo.Opt{kgo.WithContext(running), kgo.ClientID(markup),
-		kgo.ConsumerGroup(markup), kgo.ConsumeTopics(markupTopic), kgo.TransactionalID(markup)})...)
+	member, err := kgo.NewClient(slices.Concat(c.login, txntest.NewEpochs.Producer(markup, kgo.WithContext(running), kgo.ClientID(markup),
+		kgo.ConsumerGroup(markup), kgo.ConsumeTopics(markupTopic)))...)
 	check(t, err)
 	clients.Go(func() { <-running.Done(); member.Close() })
 	check(t, member.PollFetches(ctx).Err())

@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"chronik/internal/testing/testkit"
+	"chronik/internal/testing/txntest"
 	"chronik/test/node"
 )
 
@@ -95,7 +96,7 @@ func TestOpenTransaction(t *testing.T) {
 	b := asAdmin(t)
 	b.site.v1(t, "POST /v1/topics", `{"name": "in-transaction", "partitions": 1}`)
 	ctx := testkit.Context(t, node.Patience)
-	producer := b.site.client(t, kgo.TransactionalID("left-open"), kgo.TransactionTimeout(10*time.Minute))
+	producer := b.site.client(t, txntest.OneEpoch.Producer("left-open", kgo.TransactionTimeout(10*time.Minute))...)
 	check(t, producer.BeginTransaction())
 	check(t, producer.ProduceSync(ctx, &kgo.Record{Topic: "in-transaction"}).FirstErr())
 	b.open("transactions")

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"chronik/internal/testing/txntest"
 )
 
 var codecs = []kgo.CompressionCodec{kgo.NoCompression(), kgo.GzipCompression(), kgo.SnappyCompression(), kgo.Lz4Compression(), kgo.ZstdCompression()}
@@ -20,6 +22,7 @@ var padding = strings.Repeat(" padding", 20)
 
 // load writes "plain", "compacted", "transactions" and "balances" in all codecs. Each value is
 // unique. Some records of the compacted topics are tombstones, and some transactions are aborted.
+// The transactional producers are of both kinds.
 type load struct {
 	rounds   atomic.Int64
 	stopping atomic.Bool
@@ -35,9 +38,9 @@ func (l *load) start(t *testing.T, addrs []string, name string) {
 	l.stopping.Store(false)
 	t.Cleanup(l.stop)
 	for i, codec := range codecs {
-		l.running.Go(func() { l.write(t, addrs, fmt.Sprintf("%s plain %d", name, i), "", "plain", "compacted", codec) })
+		l.running.Go(func() { l.write(t, addrs, fmt.Sprintf("%s plain %d", name, i), "plain", "compacted", codec, nil) })
 		l.running.Go(func() {
-			l.write(t, addrs, fmt.Sprintf("%s txn %d", name, i), fmt.Sprint("txn-", i), "transactions", "balances", codec)
+			l.write(t, addrs, fmt.Sprintf("%s txn %d", name, i), "transactions", "balances", codec, txntest.InTurn(i).Producer(fmt.Sprint("txn-", i)))
 		})
 	}
 }
@@ -60,11 +63,8 @@ func (l *load) await(t *testing.T, rounds int64) {
 }
 
 // write begins with a new client after each error. It ends after a round that has succeeded.
-func (l *load) write(t *testing.T, addrs []string, name, transactionalID, topic, compacted string, codec kgo.CompressionCodec) {
-	opts := []kgo.Opt{kgo.ProducerBatchCompression(codec), kgo.WithContext(t.Context())}
-	if transactionalID != "" {
-		opts = append(opts, kgo.TransactionalID(transactionalID))
-	}
+func (l *load) write(t *testing.T, addrs []string, name, topic, compacted string, codec kgo.CompressionCodec, transactional []kgo.Opt) {
+	opts := append([]kgo.Opt{kgo.ProducerBatchCompression(codec), kgo.WithContext(t.Context())}, transactional...)
 	cl := client(t, addrs, opts...)
 	for round := 0; t.Context().Err() == nil; round++ {
 		began := time.Now()
@@ -79,8 +79,8 @@ func (l *load) write(t *testing.T, addrs []string, name, transactionalID, topic,
 			}
 			records = append(records, r)
 		}
-		commit := transactionalID == "" || round%3 != 1
-		if err := send(t.Context(), cl, transactionalID != "", commit, records); err != nil {
+		commit := transactional == nil || round%3 != 1
+		if err := send(t.Context(), cl, transactional != nil, commit, records); err != nil {
 			cl.Close()
 			cl = client(t, addrs, opts...)
 		} else {

@@ -19,6 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/record"
+	"chronik/internal/testing/txntest"
 )
 
 func TestThreeBrokers(t *testing.T) {
@@ -132,7 +133,7 @@ func copyHistory(t *testing.T, k *apache) {
 	k.createTopic("old-large", 1, "max.message.bytes=10000000")
 	plain := client(t, k.apps, kgo.ProducerBatchMaxBytes(8<<20), kgo.ProducerBatchCompression(kgo.NoCompression()))
 	for i, codec := range codecs {
-		cl := client(t, k.apps, kgo.TransactionalID(fmt.Sprint("history-", i)), kgo.ProducerBatchCompression(codec))
+		cl := client(t, k.apps, txntest.InTurn(i).Producer(fmt.Sprint("history-", i), kgo.ProducerBatchCompression(codec))...)
 		for round := range 3 {
 			records := slices.Concat(batch("old-cleaned", "", 20), batch("old-trimmed", "", 20),
 				[]*kgo.Record{{Topic: "old-cleaned", Key: fmt.Append(nil, "own ", i, round), Value: []byte("v")}, {Topic: "old-cleaned", Key: []byte("3")}})

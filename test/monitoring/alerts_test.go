@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"chronik/internal/testing/testkit"
+	"chronik/internal/testing/txntest"
 	"chronik/test/cert"
 	"chronik/test/node"
 )
@@ -109,7 +110,7 @@ func breakSingle(t *testing.T, c *cluster) {
 	c.produce("t", 100_010, time.Now())
 	c.commit("g", "t", 0)
 	c.produce("t", 1, time.UnixMilli(time.Now().Unix())) // seconds for milliseconds
-	open := c.client(kgo.TransactionalID("open"), kgo.TransactionTimeout(15*time.Minute))
+	open := c.client(txntest.NewEpochs.Producer("open", kgo.TransactionTimeout(15*time.Minute))...)
 	must(t, open.BeginTransaction())
 	must(t, open.ProduceSync(testkit.Context(t, node.Patience), &kgo.Record{Topic: "t"}).FirstErr())
 }

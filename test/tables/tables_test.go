@@ -14,6 +14,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -23,6 +24,7 @@ import (
 
 	"chronik/internal/node/api"
 	"chronik/internal/testing/testkit"
+	"chronik/internal/testing/txntest"
 	"chronik/test/node"
 	"chronik/test/s3"
 )
@@ -52,14 +54,15 @@ func TestKills(t *testing.T) {
 
 	ctx, stop := context.WithCancel(t.Context())
 	var sent, committed atomic.Int64
-	done := make(chan struct{}, 2)
-	go func() { produce(ctx, client, &sent); done <- struct{}{} }()
-	go func() { transact(ctx, t, c.Bootstrap(), &committed); done <- struct{}{} }()
+	var writers sync.WaitGroup
+	writers.Go(func() { produce(ctx, client, &sent) })
+	for _, kind := range txntest.Kinds {
+		writers.Go(func() { transact(ctx, t, kind, c.Bootstrap(), &committed) })
+	}
 	began := time.Now()
 	killed := killSome(t, c, *kills)
 	stop()
-	<-done
-	<-done
+	writers.Wait()
 	t.Logf("%d records sent, %d transactions committed, %d nodes killed in %v", sent.Load(), committed.Load(), killed, time.Since(began).Round(time.Second))
 	var expected strings.Builder
 	for _, topic := range []string{"orders", "payments"} {
@@ -166,9 +169,9 @@ func produce(ctx context.Context, client *kgo.Client, sent *atomic.Int64) {
 }
 
 // transact aborts every third transaction.
-func transact(ctx context.Context, t *testing.T, seeds []string, committed *atomic.Int64) {
+func transact(ctx context.Context, t *testing.T, kind txntest.Kind, seeds []string, committed *atomic.Int64) {
 	for round := 0; ctx.Err() == nil; round++ { // a client that failed in a transaction starts again
-		client, err := kgo.NewClient(kgo.SeedBrokers(seeds...), kgo.TransactionalID("payments"), kgo.DefaultProduceTopic("payments"), kgo.TransactionTimeout(10*time.Second))
+		client, err := kgo.NewClient(kind.Producer(string(kind), kgo.SeedBrokers(seeds...), kgo.DefaultProduceTopic("payments"), kgo.TransactionTimeout(10*time.Second))...)
 		if err != nil {
 			t.Error(err)
 			return
@@ -178,7 +181,7 @@ func transact(ctx context.Context, t *testing.T, seeds []string, committed *atom
 				break
 			}
 			for n := range 20 {
-				client.Produce(ctx, kgo.StringRecord(fmt.Sprintf(`{"round": %d, "transaction": %d, "n": %d}`, round, i, n)), nil)
+				client.Produce(ctx, kgo.StringRecord(fmt.Sprintf(`{"producer": %q, "round": %d, "transaction": %d, "n": %d}`, kind, round, i, n)), nil)
 			}
 			_ = client.Flush(ctx)
 			if err = client.EndTransaction(ctx, kgo.TransactionEndTry(i%3 != 0)); err == nil && i%3 != 0 {

@@ -13,16 +13,18 @@ import (
 	"chronik/internal/cluster/replica"
 	"chronik/internal/storage/log"
 	"chronik/internal/testing/testkit"
+	"chronik/internal/testing/txntest"
 )
 
 // fakeReplica is a log in memory.
 type fakeReplica struct {
-	batches []record.Batch
-	end     kafka.Offset
-	open    map[kafka.ProducerID]kafka.Offset
-	aborted []log.AbortedTransaction
-	local   kafka.Offset // the records before it are in the bucket
-	away    bool         // the bucket does not answer
+	batches   []record.Batch
+	producers txntest.Batches
+	end       kafka.Offset
+	open      map[kafka.ProducerID]kafka.Offset
+	aborted   []log.AbortedTransaction
+	local     kafka.Offset // the records before it are in the bucket
+	away      bool         // the bucket does not answer
 
 	read, downloads int
 }
@@ -36,7 +38,7 @@ func (r *fakeReplica) append(b record.Batch) {
 func (r *fakeReplica) produce(producer kafka.ProducerID, records, size int) {
 	b := record.NewBuilder()
 	if producer != 0 {
-		b.ProducerID, b.ProducerEpoch, b.BaseSequence, b.Transactional = producer, 0, 0, true
+		r.producers.Join(b, producer)
 		if _, ok := r.open[producer]; !ok {
 			r.open[producer] = r.end
 		}
@@ -52,11 +54,11 @@ func (r *fakeReplica) finish(producer kafka.ProducerID, commit bool) {
 		r.aborted = append(r.aborted, log.AbortedTransaction{ProducerID: producer, FirstOffset: first, LastOffset: r.end})
 	}
 	delete(r.open, producer)
-	marker := record.EndTransaction{Type: record.ControlAbort}
+	how := record.ControlAbort
 	if commit {
-		marker.Type = record.ControlCommit
+		how = record.ControlCommit
 	}
-	r.append(record.AppendEndTransaction(nil, producer, 0, marker, 1))
+	r.append(r.producers.End(producer, how, 1))
 }
 
 func (r *fakeReplica) LocalStart() kafka.Offset { return r.local }

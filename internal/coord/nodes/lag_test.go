@@ -56,20 +56,20 @@ func TestGroupOfTransactions(t *testing.T) {
 				must(client.ProduceSync(ctx, &kgo.Record{Topic: "jobs", Partition: p}, &kgo.Record{Topic: "jobs", Partition: p}).FirstErr())
 			}
 		}
-		for _, end := range []kgo.TransactionEndTry{kgo.TryCommit, kgo.TryAbort} {
+		for _, end := range []kgo.TransactionEndTry{kgo.TryCommit, kgo.TryAbort, kgo.TryCommit, kgo.TryAbort} { // three offsets each
 			begin()
 			must(client.EndTransaction(ctx, end))
 		}
-		for group, offset := range map[string]int64{"done": 2, "behind": 1} {
+		for group, offset := range map[string]int64{"done": 8, "behind": 7, "far": 1} {
 			var at kadm.Offsets
 			for p := range int32(3) {
 				at.AddOffset("jobs", p, offset, -1)
 			}
 			must(adm.CommitAllOffsets(ctx, group, at))
 		}
-		for group, lag := range map[string]int64{"done": 0, "behind": 1} {
+		for group, lag := range map[string]int64{"done": 0, "behind": 1, "far": 3} {
 			metrics := awaitGroup(c, group, "the lag of "+group, func(g *api.GroupView) bool {
-				return len(g.WaitsFor) == 0 && !slices.ContainsFunc(g.Offsets, func(o api.GroupOffset) bool { return o.End != 6 || o.Lag != lag })
+				return len(g.WaitsFor) == 0 && !slices.ContainsFunc(g.Offsets, func(o api.GroupOffset) bool { return o.End != 12 || o.Lag != lag })
 			})
 			for p := range 3 {
 				if want := fmt.Sprintf(`chronik_group_lag{group=%q,partition="%d",topic="jobs"} %d`+"\n", group, p, lag); !strings.Contains(metrics, want) {
@@ -81,7 +81,7 @@ func TestGroupOfTransactions(t *testing.T) {
 		img := c.Nodes[0].Controller.Image()
 		for p := range int32(3) {
 			id := img.Topic("jobs").TopicPartition(p)
-			spans := []bounds.Span{{ID: id, From: 2, To: 6}, {ID: id, From: 1, To: 6}}
+			spans := []bounds.Span{{ID: id, From: 8, To: 12}, {ID: id, From: 7, To: 12}}
 			if got := c.Nodes[0].Search.Skipped(ctx, img.Partition(id).Leader, spans); !slices.Equal(got, []int64{4, 0}) {
 				t.Errorf("partition %d: a leader of an older release skips %v", p, got)
 			}
@@ -92,13 +92,13 @@ func TestGroupOfTransactions(t *testing.T) {
 		must(err)
 		commit := kmsg.NewPtrTxnOffsetCommitRequest()
 		commit.TransactionalID, commit.Group, commit.ProducerID, commit.ProducerEpoch = "old-pod", "done", id, epoch
-		commit.Topics = []kmsg.TxnOffsetCommitRequestTopic{{Topic: "jobs", TopicID: img.Topic("jobs").ID, Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Partition: 1, Offset: 6}}}}
+		commit.Topics = []kmsg.TxnOffsetCommitRequestTopic{{Topic: "jobs", TopicID: img.Topic("jobs").ID, Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Partition: 1, Offset: 12}}}}
 		nodetest.AddOffsets(t, client, commit)
 		_, err = commit.RequestWith(ctx, client)
 		must(err)
 		awaitGroup(c, "done", "the open transaction is named", func(g *api.GroupView) bool {
 			return g.Lag == 6 && len(g.WaitsFor) == 2 && strings.Count(fmt.Sprint(g.WaitsFor), `"old-pod"`) == 2 &&
-				strings.Contains(g.WaitsFor[0], "commits offsets of jobs/1,") && strings.Contains(g.WaitsFor[1], "jobs/0 at offset 6, jobs/1 at offset 6, jobs/2 at offset 6")
+				strings.Contains(g.WaitsFor[0], "commits offsets of jobs/1,") && strings.Contains(g.WaitsFor[1], "jobs/0 at offset 12, jobs/1 at offset 12, jobs/2 at offset 12")
 		})
 		must(client.EndTransaction(ctx, kgo.TryAbort))
 		awaitGroup(c, "done", "nothing is left after the abort", func(g *api.GroupView) bool { return g.Lag == 0 && len(g.WaitsFor) == 0 })

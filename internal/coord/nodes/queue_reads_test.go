@@ -16,6 +16,7 @@ import (
 
 	"chronik/internal/testing/nodetest"
 	"chronik/internal/testing/testkit"
+	"chronik/internal/testing/txntest"
 	"chronik/internal/testing/vfstest"
 )
 
@@ -103,6 +104,25 @@ func TestQueueReadsCommittedRecordsInOrder(t *testing.T) {
 			}
 		}
 		acceptJobs(t, jobsMember(t, n, "workers", []string{"share.isolation.level", "read_committed", "chronik.share.order", "key"}), 0, 15)
+	})
+}
+
+// A queue without an order delivers the transactions of a producer before and after an aborted one.
+func TestQueueReadsCommittedRecords(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		n := nodetest.Start(t, "transaction.state.log.num.partitions=1")
+		nodetest.CreateTopic(t, kadm.NewClient(n.Client(t)), "jobs", 1)
+		for _, kind := range txntest.Kinds {
+			kind.Alternate(t, n.Client(t, kind.Producer(string(kind))...), "jobs", "a b", "x x", string(kind))
+		}
+		testkit.Eventually(t, "the last marker", func() bool { return n.Partition(t, "jobs").HighWatermark() == 16 })
+		var got []string
+		for _, r := range nodetest.PollQueue(t, jobsMember(t, n, "workers", []string{"share.isolation.level", "read_committed"}), 6) {
+			got = append(got, string(r.Value))
+		}
+		if want := "[a b new-epochs a b one-epoch]"; fmt.Sprint(got) != want {
+			t.Errorf("the member has got %v, want %s", got, want)
+		}
 	})
 }
 

@@ -21,6 +21,7 @@ import (
 	"chronik/internal/coord/schemas/schema"
 	"chronik/internal/testing/nodetest"
 	"chronik/internal/testing/testkit"
+	"chronik/internal/testing/txntest"
 )
 
 const validateValues = "confluent.value.schema.validation"
@@ -333,8 +334,8 @@ func TestValidationAndProducers(t *testing.T) {
 		for name, opts := range map[string][]kgo.Opt{
 			"idempotent":    {kgo.ProducerBatchCompression(kgo.Lz4Compression())},
 			"old":           {kgo.MaxVersions(kversion.V2_1_0())},
-			"transactional": {kgo.TransactionalID("new")},
-			"verified":      {kgo.TransactionalID("old"), kgo.MaxVersions(kversion.V3_6_0())},
+			"transactional": txntest.NewEpochs.Producer("new"),
+			"verified":      txntest.OneEpoch.Producer("old", kgo.MaxVersions(kversion.V3_6_0())),
 		} {
 			v.create(name, validateValues+"=true")
 			id := v.register(name+"-value", "", avroOrder).ID

@@ -23,9 +23,11 @@ type clients func(opts ...kgo.Opt) *kgo.Client
 // a group continues at the offsets of its last committed transaction.
 func TestTransactions(t *testing.T) {
 	t.Parallel()
-	nodetest.Sub(t, "one node", func(t *testing.T) {
-		n := nodetest.Start(t)
-		transactions(t, func(opts ...kgo.Opt) *kgo.Client { return n.Client(t, opts...) })
+	t.Run("one node", func(t *testing.T) {
+		nodetest.RunWithBothProducers(t, func(t *testing.T) {
+			n := nodetest.Start(t)
+			transactions(t, func(opts ...kgo.Opt) *kgo.Client { return n.Client(t, opts...) })
+		})
 	})
 	// Clients of Apache Kafka 3.9 send AddPartitionsToTxn. With those of 4.0, the broker adds
 	// partitions; they still send topic names in Produce.
@@ -35,9 +37,8 @@ func TestTransactions(t *testing.T) {
 			transactions(t, func(opts ...kgo.Opt) *kgo.Client { return n.Client(t, append(opts, kgo.MaxVersions(versions))...) })
 		})
 	}
-	nodetest.Sub(t, "three nodes", func(t *testing.T) {
-		c := nodetest.NewCluster(t, 3)
-		transactions(t, c.Client)
+	t.Run("three nodes", func(t *testing.T) {
+		nodetest.RunWithBothProducers(t, func(t *testing.T) { transactions(t, nodetest.NewCluster(t, 3).Client) })
 	})
 }
 

@@ -10,6 +10,7 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 	"chronik/internal/storage/log"
+	"chronik/internal/testing/txntest"
 )
 
 func TestAcquireModes(t *testing.T) {
@@ -208,21 +209,24 @@ func TestStateBeyondTheLog(t *testing.T) {
 }
 
 func TestMarkersAndAbortedRecords(t *testing.T) {
-	withRig(t, func(r *rig) {
-		a := r.client("a")
-		r.rules.ReadCommitted = true
-		for _, end := range []record.ControlType{record.ControlCommit, record.ControlAbort, record.ControlCommit} {
-			batch := record.NewBuilder()
-			batch.Transactional, batch.ProducerID = true, 7
-			batch.Add(0, nil, nil)
-			r.append(batch.Build())
-			r.append(record.AppendEndTransaction(nil, 7, 0, record.EndTransaction{Type: end}, 0))
-		}
-		r.aborted = []log.AbortedTransaction{{ProducerID: 7, FirstOffset: 2, LastOffset: 3}}
-		r.equal(a.fetch(10), "0-0#1 4-4#1")
-		r.is(a.ack(0, 5, accept, gap, gap, gap, accept, gap), nil)
-		r.equal(r.state(), State{End: 6})
-	})
+	for id := range kafka.ProducerID(len(txntest.Kinds)) {
+		withRig(t, func(r *rig) {
+			a := r.client("a")
+			r.rules.ReadCommitted = true
+			var producers txntest.Batches
+			for _, end := range []record.ControlType{record.ControlCommit, record.ControlAbort, record.ControlCommit} {
+				batch := record.NewBuilder()
+				producers.Join(batch, id)
+				batch.Add(0, nil, nil)
+				r.append(batch.Build())
+				r.append(producers.End(id, end, 0))
+			}
+			r.aborted = []log.AbortedTransaction{{ProducerID: id, FirstOffset: 2, LastOffset: 3}}
+			r.equal(a.fetch(10), "0-0#1 4-4#1")
+			r.is(a.ack(0, 5, accept, gap, gap, gap, accept, gap), nil)
+			r.equal(r.state(), State{End: 6})
+		})
+	}
 }
 
 func TestResetBesideAStraySession(t *testing.T) {

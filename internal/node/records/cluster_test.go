@@ -14,6 +14,7 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 	"chronik/internal/node/api"
+	"chronik/internal/testing/txntest"
 )
 
 // cluster answers ListOffsets and Fetch from logs in memory. Partition p is on node p+1.
@@ -35,6 +36,7 @@ type testLog struct {
 	batches    []record.Batch
 	aborted    []abortedRange
 	records    []stored
+	producers  txntest.Batches
 }
 
 type abortedRange struct {
@@ -85,7 +87,7 @@ func (c *cluster) whole(newest bool) *Range {
 func (c *cluster) add(p int32, codec record.Codec, producer kafka.ProducerID, valueBytes int, timestamps ...int64) {
 	l, b := c.logs[p], record.NewBuilder()
 	if b.Codec = codec; producer > 0 {
-		b.ProducerID, b.ProducerEpoch, b.BaseSequence, b.Transactional = producer, 0, 0, true
+		l.producers.Join(b, producer)
 	}
 	for i, at := range timestamps {
 		s := stored{partition: p, offset: l.end + kafka.Offset(i), timestamp: at}
@@ -116,7 +118,7 @@ func (l *testLog) finish(producer kafka.ProducerID, first kafka.Offset, how reco
 			}
 		}
 	}
-	l.append(record.AppendEndTransaction(nil, producer, 0, record.EndTransaction{Type: how}, 0))
+	l.append(l.producers.End(producer, how, 0))
 }
 
 // fill writes batches of all codecs, interleaved transactions and gaps. Timestamps mostly rise.

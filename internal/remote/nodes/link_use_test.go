@@ -50,6 +50,45 @@ func TestLinkedTopicsCanBeReadSearchedTieredAndTables(t *testing.T) {
 	})
 }
 
+// A producer commits, aborts and commits at the source, and after the cutover another one does so
+// here. Consumers, verification, the table and the way back get exactly the committed records.
+func TestLinkOfSuccessiveTransactions(t *testing.T) {
+	nodetest.RunWithBothProducers(t, func(t *testing.T) {
+		n, kind := startLinkNode(t, "bucket=file://"+nodetest.Dir(t)), nodetest.Producers(t)
+		l := linkedPair(t, startLinkNode(t, openSource...), n)
+		want := func(n *nodetest.Node, values string) {
+			t.Helper()
+			var got []string
+			for _, r := range l.committed(n, "orders", len(strings.Fields(values))) {
+				got = append(got, string(r.Value))
+			}
+			if strings.Join(got, " ") != values {
+				t.Fatalf("the committed records are %q, want %s", got, values)
+			}
+		}
+		nodetest.CreateTopic(t, l.admin, "orders", 1)
+		// No two sets of these transactions have the same number of records.
+		kind.Alternate(t, l.source.Client(t, kind.Producer("t")...), "orders", "a", "x x", "b c d e")
+		l.create("")
+		l.awaitEnd("orders", 0, 10)
+		if r := l.done("verify", `{"run":"a"}`).Compared[0]; r.Records != 7 || r.Committed != 5 || r.Difference != "" {
+			t.Errorf("compared %+v", r)
+		}
+		n.Change(t, "PATCH /v1/topics/orders", `{"config":{"chronik.table":"iceberg","chronik.table.interval.ms":"1000"}}`)
+		testkit.Eventually(t, "the rows of the table", func() bool { return rowsOf(l.ctx, n, "orders") > 0 })
+		if rows := rowsOf(l.ctx, n, "orders"); rows != 5 {
+			t.Errorf("the table has %d rows, want 5", rows)
+		}
+		want(n, "a b c d e")
+
+		l.done("cutover", orders)
+		kind.Alternate(t, n.Client(t, kind.Producer("t")...), "orders", "f", "y", "g")
+		want(n, "a b c d e f g")
+		l.done("back", orders, "returned 2 records")
+		want(l.source, "a b c d e f g")
+	})
+}
+
 func TestLinkedTopicsRefuseWritesOverHTTP(t *testing.T) {
 	nodetest.Run(t, func(t *testing.T) {
 		l := newLinked(t, startLinkNode(t))

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -12,16 +13,21 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/remote/backup"
 	"chronik/internal/remote/format"
 	"chronik/internal/testing/nodetest"
 	"chronik/internal/testing/testkit"
+	"chronik/internal/testing/txntest"
 )
 
 // The last pack of a cluster has the marker of a committed transaction in one partition, but not in
 // the other one, and the records of a transaction that was never decided. The cluster that replaces
 // it commits the first one in both partitions, and aborts the second one.
+//
+// The pack has no states of transactions. So with one epoch, nothing says that the marker in one
+// partition belongs to the open transaction in the other: that is aborted, and the report warns.
 func TestPromotionEndsTransactions(t *testing.T) {
-	nodetest.Run(t, func(t *testing.T) {
+	nodetest.RunWithBothProducers(t, func(t *testing.T) {
 		r := newRegions(t)
 		r.create("pairs", tiered())
 		id := r.a.Image().Topic("pairs").ID
@@ -118,9 +124,17 @@ func TestPromotionEndsTransactions(t *testing.T) {
 					t.Fatalf("partition %d has %q: %v", p, values, err)
 				}
 			}
-			if !slices.Equal(values, []string{"1", "2"}) {
-				t.Errorf("partition %d has the committed records %q, want 1 and 2", p, values)
+			want := []string{"1", "2"}
+			if p == 1 && nodetest.Producers(t) == txntest.OneEpoch {
+				want = want[:1]
 			}
+			if !slices.Equal(values, want) {
+				t.Errorf("partition %d has the committed records %q, want %q", p, values, want)
+			}
+		}
+		result, _, err := backup.Takeover(r.ctx, r.b.Bucket, cluster, r.b.Image().ClusterID())
+		if err != nil || !strings.Contains(fmt.Sprint(result.Notes), "only some of their partitions") {
+			t.Errorf("the report is %+v, %v", result, err)
 		}
 	})
 }

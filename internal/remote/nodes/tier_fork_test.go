@@ -40,8 +40,9 @@ func TestForkAtTime(t *testing.T) {
 			}
 			return ends["orders"][0].Offset
 		}
-		transaction := func(id string) (*kgo.Client, func()) {
+		transaction := func(id string, earlier ...string) (*kgo.Client, func()) {
 			c := n.Client(t, kgo.TransactionalID(id))
+			nodetest.Producers(t).Alternate(t, c, "orders", earlier...)
 			if err := c.BeginTransaction(); err != nil {
 				t.Fatal(err)
 			}
@@ -53,10 +54,11 @@ func TestForkAtTime(t *testing.T) {
 				testkit.Eventually(t, "the marker, which follows the response", func() bool { return end() > before })
 			}
 		}
+		open, commitOpen := transaction("open", "first", "aborted", "third")
+		defer open.Close()
+		testkit.Eventually(t, "the third marker", func() bool { return end() == 6 })
 		ended, commitEnded := transaction("ended")
 		defer ended.Close()
-		open, commitOpen := transaction("open")
-		defer open.Close()
 		produce(ended, "orders", "ended")
 		produce(open, "orders", "open")
 		commitEnded()
@@ -70,6 +72,7 @@ func TestForkAtTime(t *testing.T) {
 		n.Change(t, "POST /v1/topics?dry_run=true", fmt.Sprintf(`{"name": "fork", "fork_of": "orders", "at": "%d"}`, at))
 		n.Change(t, "POST /v1/topics", fmt.Sprintf(`{"name": "fork", "fork_of": "orders", "at": "%d"}`, at))
 		produce(plain, "fork", "new")
+		nodetest.Producers(t).Alternate(t, open, "fork", "own", "aborted", "last") // its markers do not end the inherited transaction
 		table := []kadm.AlterConfig{{Op: kadm.SetConfig, Name: "chronik.table", Value: new("iceberg")}}
 		if res, err := kadm.NewClient(plain).AlterTopicConfigs(testkit.Context(t, time.Minute), table, "orders"); err != nil || res[0].Err != nil {
 			t.Fatal(res, err)
@@ -83,9 +86,9 @@ func TestForkAtTime(t *testing.T) {
 			level kgo.IsolationLevel
 			want  []string
 		}{
-			{"fork", kgo.ReadUncommitted(), []string{"ended", "open", "plain", "new"}},
-			{"fork", kgo.ReadCommitted(), []string{"ended", "plain", "new"}},
-			{"all", kgo.ReadCommitted(), []string{"ended", "open", "plain", "later"}},
+			{"fork", kgo.ReadUncommitted(), []string{"first", "aborted", "third", "ended", "open", "plain", "new", "own", "aborted", "last"}},
+			{"fork", kgo.ReadCommitted(), []string{"first", "third", "ended", "plain", "new", "own", "last"}},
+			{"all", kgo.ReadCommitted(), []string{"first", "third", "ended", "open", "plain", "later"}},
 		} {
 			c := n.Client(t, kgo.ConsumeTopics(tc.topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.FetchIsolationLevel(tc.level))
 			var got []string

@@ -88,7 +88,7 @@ func TestUndoAmidTransactions(t *testing.T) {
 // A transaction that stays open makes a deletion fail. That does not reopen the topic for the
 // producers that another deletion holds up.
 func TestTwoDeletions(t *testing.T) {
-	nodetest.Run(t, func(t *testing.T) {
+	nodetest.RunWithBothProducers(t, func(t *testing.T) {
 		c := newKeeping(t)
 		nodetest.CreateTopic(t, c.adm, "orders", 2)
 		var running sync.WaitGroup
@@ -120,7 +120,7 @@ func TestTwoDeletions(t *testing.T) {
 
 // A topic that cannot be loaded does not keep the transactions in other topics from being saved.
 func TestStuckRestore(t *testing.T) {
-	nodetest.Run(t, func(t *testing.T) {
+	nodetest.RunWithBothProducers(t, func(t *testing.T) {
 		c := newKeeping(t)
 		c.create("orders")
 		c.create("damaged")

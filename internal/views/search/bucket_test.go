@@ -22,7 +22,7 @@ func (w *world) fill(partition, batches int) {
 		for i := range int64(10) {
 			b.Add(int64(l.end)+i, nil, fmt.Appendf(nil, "order id%d", int64(l.end)+i))
 		}
-		l.append(b, &w.codecs, false)
+		l.append(b, &w.codecs)
 	}
 }
 

@@ -32,7 +32,7 @@ func TestFileSizeOfEachPartition(t *testing.T) {
 		for range index.BlocksMax {
 			b := record.NewBuilder()
 			b.Add(w.time, nil, block)
-			w.logs[0].append(b, &w.codecs, false)
+			w.logs[0].append(b, &w.codecs)
 		}
 		w.fill(1, index.BlocksMax/2)
 		x := newIndexer(w.nodes[0])

@@ -11,22 +11,24 @@ import (
 	"chronik/internal/cluster/replica"
 	"chronik/internal/storage/log"
 	"chronik/internal/storage/store"
+	"chronik/internal/testing/txntest"
 )
 
 // fakeLog is a partition's log in memory that nodes 1 and 2 have, and one of them leads.
 type fakeLog struct {
-	mu      sync.Mutex
-	leader  kafka.BrokerID
-	start   kafka.Offset
-	end     kafka.Offset // also the last stable offset
-	held    kafka.Offset // number of offsets after end, in and after an open transaction
-	batches []record.Batch
-	epochs  []kafka.EpochOffset // with their starts
-	aborted []log.AbortedTransaction
-	damaged kafka.Offset // reads of this offset fail; -1 for none
-	read    int64        // bytes
-	fetched func()       // called before each read, unless nil
-	opened  func()       // called by Log, unless nil
+	mu        sync.Mutex
+	leader    kafka.BrokerID
+	start     kafka.Offset
+	end       kafka.Offset // also the last stable offset
+	held      kafka.Offset // number of offsets after end, in and after an open transaction
+	batches   []record.Batch
+	epochs    []kafka.EpochOffset // with their starts
+	aborted   []log.AbortedTransaction
+	producers txntest.Batches
+	damaged   kafka.Offset // reads of this offset fail; -1 for none
+	read      int64        // bytes
+	fetched   func()       // called before each read, unless nil
+	opened    func()       // called by Log, unless nil
 
 	local kafka.Offset               // the records before it are only in the bucket
 	away  bool                       // the bucket answers nothing
@@ -126,30 +128,38 @@ func newFakeLog() *fakeLog {
 
 func (l *fakeLog) epoch() kafka.LeaderEpoch { return l.epochs[len(l.epochs)-1].Epoch }
 
-// append appends a batch, and optionally aborts it as a transaction.
-func (l *fakeLog) append(b *record.Builder, codecs *record.Codecs, abort bool) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	add := func(raw []byte) {
-		batch := record.Batch(raw)
-		batch.SetBaseOffset(l.end)
-		batch.SetLeaderEpoch(l.epoch())
-		l.batches = append(l.batches, batch)
-		l.end = batch.NextOffset()
-	}
-	first := l.end
-	if abort {
-		b.ProducerID, b.ProducerEpoch, b.BaseSequence, b.Transactional = 7, 0, 0, true
-	}
+// append appends a batch.
+func (l *fakeLog) append(b *record.Builder, codecs *record.Codecs) {
 	raw, err := b.AppendTo(nil, codecs)
 	if err != nil {
 		panic(err)
 	}
-	add(raw)
-	if abort {
-		l.aborted = append(l.aborted, log.AbortedTransaction{ProducerID: 7, FirstOffset: first, LastOffset: l.end})
-		add(record.AppendEndTransaction(nil, 7, 0, record.EndTransaction{Type: record.ControlAbort}, 1))
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.add(raw)
+}
+
+// transact appends a batch as a transaction of a producer, and its marker.
+func (l *fakeLog) transact(b *record.Builder, codecs *record.Codecs, id kafka.ProducerID, how record.ControlType) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.producers.Join(b, id)
+	raw, err := b.AppendTo(nil, codecs)
+	if err != nil {
+		panic(err)
 	}
+	first := l.add(raw)
+	if last := l.add(l.producers.End(id, how, 1)); how == record.ControlAbort {
+		l.aborted = append(l.aborted, log.AbortedTransaction{ProducerID: id, FirstOffset: first, LastOffset: last})
+	}
+}
+
+// add returns the offset at which it has appended a batch. The caller holds mu.
+func (l *fakeLog) add(batch record.Batch) kafka.Offset {
+	batch.SetBaseOffset(l.end)
+	batch.SetLeaderEpoch(l.epoch())
+	l.batches, l.end = append(l.batches, batch), batch.NextOffset()
+	return batch.BaseOffset()
 }
 
 // truncate removes the records from an offset on, as after an unclean election. The next ones are

@@ -43,7 +43,7 @@ func TestLargeRecords(t *testing.T) {
 		for range 200 { // 40 MB
 			b := record.NewBuilder()
 			b.Add(w.time, nil, value)
-			l.append(b, &w.codecs, false)
+			l.append(b, &w.codecs)
 		}
 		for _, indexed := range []bool{false, true} {
 			for _, oldest := range []bool{false, true} {

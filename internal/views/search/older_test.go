@@ -29,7 +29,7 @@ func withOlderIndex(t *testing.T) *world {
 	for i := range int64(100) {
 		b.Add(i, nil, []byte("other"))
 	}
-	other.logs[0].append(b, &other.codecs, false)
+	other.logs[0].append(b, &other.codecs)
 	other.nodes[0].unindexedMin = 1
 	other.index()
 	dir, names := other.indexNames()

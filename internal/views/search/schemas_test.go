@@ -103,7 +103,7 @@ func (o ordered) orders(id uint32) {
 	for i := range int64(100) {
 		b.Add(i, nil, framed(id, i))
 	}
-	o.logs[0].append(b, &o.codecs, false)
+	o.logs[0].append(b, &o.codecs)
 }
 
 func (o ordered) find(query string, want int) *Result {
@@ -133,7 +133,7 @@ func TestRecordsWithSchemas(t *testing.T) {
 		b.Add(0, nil, binary.AppendVarint(nil, 777), record.Header{Key: "__value_schema_id", Value: append([]byte{1}, guid[:]...)})
 		b.Add(0, append(framed(2, 3), "ann"...), append(framed(1, 5), " excess"...))
 		b.Add(0, append(framed(2, 2), "no"...), append(framed(9, 0), " unknown"...)) // the key is a number of 8 bytes
-		o.logs[0].append(b, &o.codecs, false)
+		o.logs[0].append(b, &o.codecs)
 		for range 2 {
 			o.find("amount:>=90", 11)
 			o.find("NOT amount:*", 2)
@@ -231,7 +231,7 @@ func TestManyUnknownIDs(t *testing.T) {
 		for i := range uint32(usesMax + 10) {
 			b.Add(0, nil, framed(i+1, 0))
 		}
-		o.logs[0].append(b, &o.codecs, false)
+		o.logs[0].append(b, &o.codecs)
 		for x := newIndexer(o.nodes[0]); x.pass(t.Context()); {
 		}
 		if files := o.files(0); len(files) != 2 || files[0].end != usesMax {

@@ -65,7 +65,7 @@ func TestIndexSavesReading(t *testing.T) {
 		w.produce(600)
 		b := record.NewBuilder()
 		b.Add(w.time, nil, []byte("needle17x"))
-		w.logs[0].append(b, &w.codecs, false)
+		w.logs[0].append(b, &w.codecs)
 		w.produce(600)
 		w.index()
 		l := w.logs[0]

@@ -22,6 +22,7 @@ import (
 	"chronik/internal/base/record"
 	"chronik/internal/base/vfs"
 	"chronik/internal/cluster/peer"
+	"chronik/internal/storage/log"
 	"chronik/internal/testing/peertest"
 	"chronik/internal/testing/vfstest"
 	"chronik/internal/views/search/query"
@@ -124,7 +125,15 @@ func (w *world) produce(batches int) {
 			}
 			b.Add(w.time, key, w.value(), headers...)
 		}
-		w.logs[w.r.IntN(len(w.logs))].append(b, &w.codecs, w.r.IntN(10) == 0)
+		// Two producers, one of each kind, abort a tenth of the batches and commit a fifth.
+		switch l, n := w.logs[w.r.IntN(len(w.logs))], w.r.IntN(20); {
+		case n < 2:
+			l.transact(b, &w.codecs, kafka.ProducerID(n%2), record.ControlAbort)
+		case n < 6:
+			l.transact(b, &w.codecs, kafka.ProducerID(n%2), record.ControlCommit)
+		default:
+			l.append(b, &w.codecs)
+		}
 	}
 }
 
@@ -214,7 +223,7 @@ func (w *world) plain(a *Search) []string {
 	for p, l := range w.logs {
 		var of []found
 		for _, b := range l.batches {
-			if b.Control() || b.Transactional() { // all transactions here were aborted
+			if b.Control() || slices.ContainsFunc(l.aborted, func(a log.AbortedTransaction) bool { return a.FirstOffset == b.BaseOffset() }) {
 				continue
 			}
 			for r, err := range w.codecs.Records(b, 0) {
@@ -354,7 +363,7 @@ func TestRecordsReplacedWhileIndexed(t *testing.T) {
 			l.truncate(end / 10)
 			b := record.NewBuilder()
 			b.Add(w.time, nil, []byte("needle17x"))
-			for l.append(b, &w.codecs, false); l.end < end; {
+			for l.append(b, &w.codecs); l.end < end; {
 				w.produce(10)
 			}
 		}

@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/testing/testkit"
+	"chronik/internal/testing/txntest"
 	"chronik/test/node"
 	"chronik/test/oracle/pair"
 )
@@ -188,7 +189,7 @@ func (s *side) deletedRecords() {
 // transactions reads a committed record, an aborted one, and one of an open transaction.
 func (s *side) transactions() {
 	s.Create(pair.NewTopic("txn", 1, 1))
-	client, err := kgo.NewClient(kgo.SeedBrokers(s.Addr), kgo.TransactionalID("txn"), kgo.DefaultProduceTopic("txn"))
+	client, err := kgo.NewClient(txntest.NewEpochs.Producer("txn", kgo.SeedBrokers(s.Addr), kgo.DefaultProduceTopic("txn"))...)
 	check := func(err error) {
 		if err != nil {
 			s.T.Fatalf("%s: transaction: %v", s.Name, err)

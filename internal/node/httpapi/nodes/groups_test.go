@@ -17,6 +17,7 @@ import (
 	"chronik/internal/node/api"
 	"chronik/internal/testing/nodetest"
 	"chronik/internal/testing/testkit"
+	"chronik/internal/testing/txntest"
 )
 
 // groupsCluster has the topic jobs with 3 partitions on different nodes. Each has 10 records, of
@@ -231,8 +232,8 @@ func (c groupsCluster) members(t *testing.T) {
 
 func (c groupsCluster) transactions(t *testing.T) {
 	ctx := testkit.Context(t, time.Minute)
-	for _, id := range []string{"a", "z/open", "b"} {
-		client := c.Client(kgo.TransactionalID(id), kgo.TransactionTimeout(10*time.Minute), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	for i, id := range []string{"a", "z/open", "b"} {
+		client := c.Client(txntest.InTurn(i).Producer(id, kgo.TransactionTimeout(10*time.Minute), kgo.RecordPartitioner(kgo.ManualPartitioner()))...)
 		err := client.BeginTransaction()
 		if err == nil {
 			err = client.ProduceSync(ctx, &kgo.Record{Topic: "jobs", Partition: 1}).FirstErr()
@@ -300,7 +301,7 @@ func (c groupsCluster) nodeDown(t *testing.T) {
 
 // requestGroups requests the routes of groups and transactions for TestHTTPDocument.
 func requestGroups(t *testing.T, c *nodetest.Cluster) {
-	n, client := c.Nodes[0], c.Client(kgo.TransactionalID("pod"))
+	n, client := c.Nodes[0], c.Client(txntest.NewEpochs.Producer("pod")...)
 	if _, _, err := client.ProducerID(testkit.Context(t, time.Minute)); err != nil {
 		t.Fatal(err)
 	}
@@ -331,8 +332,8 @@ func TestGroupsOverHTTPNeedRights(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		txn := n.Client(t, kgo.SeedBrokers(n.Server.Addrs()[0].String()), kgo.TransactionalID("secret-id"),
-			kgo.SASL(scram.Auth{User: "admin", Pass: "of admin"}.AsSha256Mechanism()))
+		txn := n.Client(t, txntest.OneEpoch.Producer("secret-id", kgo.SeedBrokers(n.Server.Addrs()[0].String()),
+			kgo.SASL(scram.Auth{User: "admin", Pass: "of admin"}.AsSha256Mechanism()))...)
 		defer txn.Close()
 		if err := errors.Join(txn.BeginTransaction(), txn.ProduceSync(ctx, &kgo.Record{Topic: "payroll"}).FirstErr()); err != nil {
 			t.Fatal(err)

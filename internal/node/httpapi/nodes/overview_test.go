@@ -110,7 +110,7 @@ func (c *leapingClock) Now() time.Time { return time.Now().Add(time.Duration(c.a
 
 // TestHealthOfNode causes problems that only a node itself knows.
 func TestHealthOfNode(t *testing.T) {
-	nodetest.Run(t, func(t *testing.T) {
+	nodetest.RunWithBothProducers(t, func(t *testing.T) {
 		must := func(err error) {
 			t.Helper()
 			if err != nil {

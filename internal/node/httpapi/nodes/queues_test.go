@@ -48,7 +48,7 @@ func (c *queueCluster) awaitMetrics(t *testing.T, samples ...string) {
 }
 
 func TestQueuesOverHTTP(t *testing.T) {
-	nodetest.Run(t, func(t *testing.T) {
+	nodetest.RunWithBothProducers(t, func(t *testing.T) {
 		c := &queueCluster{}
 		c.Cluster = nodetest.NewCluster(t, 3, "http.admin.tokens="+nodetest.TokenFile(t), "rebalance.enable=false",
 			"offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1")

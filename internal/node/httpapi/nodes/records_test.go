@@ -20,6 +20,7 @@ import (
 	"chronik/internal/node/api"
 	"chronik/internal/testing/nodetest"
 	"chronik/internal/testing/testkit"
+	"chronik/internal/testing/txntest"
 	"chronik/internal/testing/vfstest"
 )
 
@@ -57,12 +58,14 @@ func TestReadRecordsOverHTTP(t *testing.T) {
 		for _, n := range c.Nodes {
 			n.Check = doc.check
 		}
-		for _, topic := range []string{"orders", "odd", "copies", "again", "transfers", "live"} {
+		for _, topic := range []string{"orders", "odd", "copies", "again", string(txntest.NewEpochs), string(txntest.OneEpoch), "live"} {
 			c.Nodes[0].Change(t, "POST /v1/topics", `{"name": "`+topic+`", "partitions": 3, "replicas": 3}`)
 		}
 		client := c.Client(kgo.RecordPartitioner(kgo.ManualPartitioner()))
 		nodetest.Step(t, "pages", func(t *testing.T) { readPages(t, c) })
-		nodetest.Step(t, "transactions", func(t *testing.T) { readTransactions(t, c) })
+		for _, kind := range txntest.Kinds {
+			nodetest.Step(t, "transactions with "+string(kind), func(t *testing.T) { readTransactions(t, c, kind) })
+		}
 		nodetest.Step(t, "odd records", func(t *testing.T) { readOddRecords(t, c, client) })
 		nodetest.Step(t, "refusals", func(t *testing.T) { refuseReads(t, c.Nodes[0]) })
 		if groups, err := kadm.NewClient(client).ListGroups(testkit.Context(t, time.Minute)); err != nil || len(groups) > 0 {
@@ -94,35 +97,30 @@ func readPages(t *testing.T, c *nodetest.Cluster) {
 	}
 }
 
-func readTransactions(t *testing.T, c *nodetest.Cluster) {
-	client, ctx := c.Client(kgo.TransactionalID("t"), kgo.RecordPartitioner(kgo.ManualPartitioner())), testkit.Context(t, time.Minute)
-	write := func(value string) {
-		if err := client.BeginTransaction(); err != nil {
-			t.Fatal(err)
-		}
-		nodetest.MustProduce(t, client, &kgo.Record{Topic: "transfers", Value: []byte(value)})
+func readTransactions(t *testing.T, c *nodetest.Cluster, kind txntest.Kind) {
+	n, topic := c.Nodes[1], string(kind)
+	client := c.Client(kind.Producer(topic, kgo.RecordPartitioner(kgo.ManualPartitioner()))...)
+	kind.Alternate(t, client, topic, "first", "aborted", "second", "aborted")
+	if err := client.BeginTransaction(); err != nil {
+		t.Fatal(err)
 	}
-	end := func(commit kgo.TransactionEndTry) {
-		if err := client.EndTransaction(ctx, commit); err != nil {
-			t.Fatal(err)
-		}
-	}
-	write("committed")
-	end(kgo.TryCommit)
-	write("aborted")
-	end(kgo.TryAbort)
-	write("open")
-	n := c.Nodes[1]
-	if got := allValues(t, n, "transfers", "isolation=read_uncommitted"); got != "open aborted committed" {
+	nodetest.MustProduce(t, client, &kgo.Record{Topic: topic, Value: []byte("open")})
+	if got := allValues(t, n, topic, "isolation=read_uncommitted"); got != "open aborted second aborted first" {
 		t.Errorf("uncommitted: %s", got)
 	}
-	for _, order := range []string{"newest", "oldest"} { // the last offset below the open transaction is a marker
-		if page := recordsPage(t, n, "transfers", "partition=0&order="+order); len(page.Records) != 1 || page.More || page.Partitions[0].To != 4 {
+	for order, want := range map[string]string{"newest": "second first", "oldest": "first second"} {
+		// The last offset below the open transaction is a marker.
+		if page := recordsPage(t, n, topic, "partition=0&order="+order); len(page.Records) != 2 || page.More || page.Partitions[0].To != 8 {
 			t.Errorf("%s: %+v", order, page)
 		}
+		if got := allValues(t, n, topic, "order="+order); got != want {
+			t.Errorf("%s: %s, want %s", order, got, want)
+		}
 	}
-	n.WantRefused(t, map[string]string{"GET /v1/topics/transfers/records/0/2": "404 OFFSET_OUT_OF_RANGE"})
-	end(kgo.TryAbort)
+	n.WantRefused(t, map[string]string{"GET /v1/topics/" + topic + "/records/0/2": "404 OFFSET_OUT_OF_RANGE"})
+	if err := client.EndTransaction(testkit.Context(t, time.Minute), kgo.TryAbort); err != nil {
+		t.Fatal(err)
+	}
 }
 
 // Records that were read can be written again without loss: from a page, from an export and by a

@@ -16,6 +16,7 @@ import (
 	"chronik/internal/node/api"
 	"chronik/internal/testing/nodetest"
 	"chronik/internal/testing/testkit"
+	"chronik/internal/testing/txntest"
 	"chronik/internal/testing/vfstest"
 )
 
@@ -76,6 +77,21 @@ func TestSearch(t *testing.T) {
 			"GET /v1/search?since=1h&until=2h":     "400 INVALID_REQUEST until",
 			"GET /v1/trace":                        "400 INVALID_REQUEST query",
 		}, anonymous...)
+
+		for _, kind := range txntest.Kinds {
+			topic := string(kind)
+			if _, err := adm.CreateTopic(ctx, 1, 3, map[string]*string{"chronik.search": new("true")}, topic); err != nil {
+				t.Fatal(err)
+			}
+			kind.Alternate(t, c.Client(kind.Producer(topic)...), topic, "sum-1 sum-2", "sum-3", "sum-4")
+			testkit.Eventually(t, "the last marker", func() bool {
+				stable, _ := adm.ListCommittedOffsets(ctx, topic)
+				return stable[topic][0].Offset == 7
+			})
+			if _, got := found(t, n, "/v1/search", url.Values{"topic": {topic}, "query": {"sum"}}, anonymous...); got != "sum-4 sum-2 sum-1" {
+				t.Errorf("search in %s: %s", topic, got)
+			}
+		}
 
 		// alice may read what the rules allow her.
 		n.WantRefused(t, map[string]string{"GET /v1/search?topic=orders": "403 TOPIC_AUTHORIZATION_FAILED"})

@@ -15,6 +15,7 @@ import (
 	"chronik/internal/node/httpapi"
 	"chronik/internal/testing/nodetest"
 	"chronik/internal/testing/testkit"
+	"chronik/internal/testing/txntest"
 	"chronik/internal/testing/vfstest"
 )
 
@@ -32,8 +33,8 @@ func TestHTTPShowsNoMoreThanKafka(t *testing.T) {
 		if _, err := join.RequestWith(ctx, n.Admin); err != nil {
 			t.Fatal(err)
 		}
-		producer := n.Client(t, kgo.SeedBrokers(n.Server.Addrs()[0].String()), kgo.TransactionalID(transaction),
-			kgo.TransactionTimeout(15*time.Minute), kgo.SASL(scram.Auth{User: "admin", Pass: "of admin"}.AsSha256Mechanism()))
+		producer := n.Client(t, txntest.NewEpochs.Producer(transaction, kgo.SeedBrokers(n.Server.Addrs()[0].String()),
+			kgo.TransactionTimeout(15*time.Minute), kgo.SASL(scram.Auth{User: "admin", Pass: "of admin"}.AsSha256Mechanism()))...)
 		if err := producer.BeginTransaction(); err != nil {
 			t.Fatal(err)
 		}

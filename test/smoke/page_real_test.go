@@ -20,6 +20,7 @@ var record = flag.Bool("record", false, "use the pages' own ports, and write out
 //
 //	```text          the lines that the commands print, in any order
 //	```text varies   output with times, IDs or leaders, or a part of it: its other words are printed
+//	```text example  output that depends on a race, and is not compared
 //
 // A block "sh not-run" needs more than this machine, and is no step.
 type step struct {
@@ -27,7 +28,7 @@ type step struct {
 	fence, output  string
 }
 
-var stepBlocks = regexp.MustCompile("(?ms)^```sh\n(.*?)^```\n(?:\n(```text(?: varies)?\n)(.*?)^```$)?")
+var stepBlocks = regexp.MustCompile("(?ms)^```sh\n(.*?)^```\n(?:\n(```text(?: varies| example)?\n)(.*?)^```$)?")
 
 func stepsOf(t *testing.T, page string) []step {
 	var steps []step
@@ -42,6 +43,9 @@ var variable = regexp.MustCompile(`\d|[\w-]{22}|^([kKMG]i?)?B\b|^\.\.\.$`)
 
 // shows reports whether the page shows what was printed.
 func (s step) shows(printed string) bool {
+	if strings.Contains(s.fence, "example") {
+		return s.output != ""
+	}
 	if !strings.Contains(s.fence, "varies") {
 		// Partitions have no order among each other, and a port's length changes that of columns.
 		lines := func(text string) (all []string) {

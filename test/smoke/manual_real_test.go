@@ -32,6 +32,13 @@ var runnable = []string{
 	"docs/operate/nodes.md",
 	"docs/operate/disks.md",
 	"docs/operate/verify.md",
+	"docs/features/schemas.md",
+	"docs/features/queues.md",
+	"docs/features/tiering.md",
+	"docs/features/tables.md",
+	"docs/features/http-records.md",
+	"docs/features/region.md",
+	"docs/features/search.md",
 }
 
 // The sh blocks of the pages work as they stand, and print what the pages show. The first blocks
@@ -204,7 +211,7 @@ func (r *reader) start(script string) {
 // Jobs in the background end with the shell.
 const prelude = `exec 2>&1
 PATH=$PWD/bin:$PATH
-chronik() { case $1 in cert|start) command chronik "$@";; *) command chronik "$@" --timeout %v;; esac; }
+chronik() { case "$*" in cert*|start*|"tier check"*) command chronik "$@";; *) command chronik "$@" --timeout %v;; esac; }
 trap 'trap "" TERM; kill 0; wait' EXIT
 `
 

@@ -112,8 +112,8 @@ console: build ## integration: the web console in headless Chromium; SCREENSHOTS
 	$(INSTALL) chromium
 	$(RUN_TESTS) -timeout $(TIMEOUT) ./test/console -screenshots '$(if $(SCREENSHOTS),$(abspath $(SCREENSHOTS)))' $(QUIETLY)
 
-examples: build ## integration: the examples for other people's tests: Go in a module of its own, pytest, JUnit, a published port
-	$(INSTALL) pytest junit
+examples: build ## integration: the guides' programs in Java, Python, Go and Node, their tests with Go, pytest and JUnit, a published port
+	$(INSTALL) kcat pytest junit js tables
 	$(RUN_TESTS) -timeout $(TIMEOUT) ./test/examples $(QUIETLY)
 
 buckets: build ## integration: the access to object stores, with a real S3-compatible server
@@ -143,7 +143,7 @@ kills: build ## integration: all acknowledged records after kill -9 and power cu
 	$(INSTALL) kcat
 	$(RUN_TESTS) -timeout $(TIMEOUT) ./test/crash $(QUIETLY)
 
-manual: build ## integration: the commands of the README, the tutorial and the page on migration; the cost of a start
+manual: build ## integration: the commands of the README and the guides, with their output; the cost of a start
 	$(RUN_TESTS) -tags integration -timeout $(TIMEOUT) -skip ThreeNodes ./test/smoke $(QUIETLY)
 
 fake: build ## integration: responses compared with those of franz-go's kfake

@@ -1,4 +1,4 @@
-# Alert rules for Prometheus. Each alert has its remedy in docs/operate/troubleshooting.md.
+# Alert rules for Prometheus. Each alert has its remedy in docs/reference/troubleshooting.md.
 # Times and thresholds are starting points. A cluster is the targets of one job and namespace.
 groups:
   # Clients are failing, or soon will.

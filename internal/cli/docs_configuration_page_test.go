@@ -109,7 +109,7 @@ Broker keys come from these sources, strongest first:
 | flags of ´chronik start´ | ´--data /var/lib/chronik´ |
 | ´--set KEY=VALUE´ | ´--set num.partitions=6´ |
 | the environment | ´CHRONIK_NUM_PARTITIONS=6´ |
-| the [variables of Kafka's images](../deploy/containers.md#variables) | ´KAFKA_NUM_PARTITIONS=6´ |
+| the [variables of Kafka's images](containers.md#variables) | ´KAFKA_NUM_PARTITIONS=6´ |
 | the file in ´--config FILE´ or ´CHRONIK_CONFIG´: TOML, or [server.properties](#apache-kafkas-serverproperties) | ´num.partitions = 6´ |
 
 In TOML, write a key as it is or with tables. A key that is also the prefix of other keys needs

@@ -1,3 +1,3 @@
-// Package examples runs the examples of docs/start/testing.md as they stand on the page, and a real
-// client through a published port.
+// Package examples runs the programs of the guides as they stand on their pages, and a real client
+// through a published port.
 package examples

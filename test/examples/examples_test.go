@@ -12,16 +12,21 @@ import (
 	"chronik/test/node"
 )
 
-// block returns the block of code on the page that begins with a text.
+// pages have the examples.
+var pages = []string{"start/testing.md", "start/testcontainers.md", "start/programs.md", "start/clients.md", "features/tables.md"}
+
+// block returns the first block of code on the pages that begins with a text.
 func block(t *testing.T, beginning string) string {
 	t.Helper()
-	page, err := os.ReadFile(filepath.Join(node.Root(t), "docs/start/testing.md"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	for part := range strings.SplitSeq(string(page), "```") {
-		if _, code, _ := strings.Cut(part, "\n"); strings.HasPrefix(code, beginning) {
-			return code
+	for _, name := range pages {
+		page, err := os.ReadFile(filepath.Join(node.Root(t), "docs", name))
+		if err != nil {
+			t.Fatal(err)
+		}
+		for part := range strings.SplitSeq(string(page), "```") {
+			if _, code, _ := strings.Cut(part, "\n"); strings.HasPrefix(code, beginning) {
+				return code
+			}
 		}
 	}
 	t.Fatalf("no example begins with %q", beginning)

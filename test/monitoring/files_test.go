@@ -74,7 +74,7 @@ func TestEachAlertHasARemedy(t *testing.T) {
 			t.Errorf("%s lacks a severity or a summary", r.Alert)
 		}
 	}
-	for _, row := range regexp.MustCompile("(?m)^\\| `(Chronik\\w+)` \\| .+ \\| .+ \\|$").FindAllSubmatch(read(t, "docs/operate/troubleshooting.md"), -1) {
+	for _, row := range regexp.MustCompile("(?m)^\\| `(Chronik\\w+)` \\| .+ \\| .+ \\|$").FindAllSubmatch(read(t, "docs/reference/troubleshooting.md"), -1) {
 		rows = append(rows, string(row[1]))
 	}
 	if len(alerts) == 0 || !slices.Equal(alerts, rows) {

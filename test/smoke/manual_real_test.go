@@ -39,6 +39,10 @@ var runnable = []string{
 	"docs/features/http-records.md",
 	"docs/features/region.md",
 	"docs/features/search.md",
+	"docs/operate/troubleshooting.md",
+	"docs/operate/apply.md",
+	"docs/operate/monitoring.md",
+	"docs/deploy/sizing.md",
 }
 
 // The sh blocks of the pages work as they stand, and print what the pages show. The first blocks
@@ -53,14 +57,13 @@ func TestManual(t *testing.T) {
 			}
 			r := newReader(t, binary)
 			steps := stepsOf(t, page)
-			servers := slices.IndexFunc(steps, func(s step) bool { return !startsServer.MatchString(s.commands) })
-			if servers < 0 {
-				t.Fatalf("want commands besides the servers, have %q", steps)
+			if len(steps) == 0 {
+				t.Fatal("the page has no commands")
 			}
-			for _, s := range steps[:servers] {
-				r.serve(s.commands)
+			for ; len(steps) > 0 && startsServer.MatchString(steps[0].commands); steps = steps[1:] {
+				r.serve(steps[0])
 			}
-			r.run(steps[servers:])
+			r.run(steps)
 		})
 	}
 }
@@ -122,9 +125,9 @@ func shell(t *testing.T, dir, script string) *exec.Cmd {
 }
 
 // serve runs a block that ends with a server, until the test ends.
-func (r *reader) serve(block string) {
-	t, m := r.t, startsServer.FindStringSubmatch(block)
-	before, command := strings.TrimSuffix(block, m[0]), "bin/"+m[1]+m[2]
+func (r *reader) serve(s step) {
+	t, m := r.t, startsServer.FindStringSubmatch(s.commands)
+	before, command := strings.TrimSuffix(s.commands, m[0]), "bin/"+m[1]+m[2]
 	if m[1] == "make run" {
 		recipe := runRecipe.FindStringSubmatch(readFile(t, "Makefile"))
 		if recipe == nil {
@@ -134,11 +137,11 @@ func (r *reader) serve(block string) {
 	}
 	switch {
 	case m[1] == "chronik start":
-		r.start(before + "exec " + command + " --kafka " + r.real("127.0.0.1:9092") + " --http " + r.real("127.0.0.1:6092"))
+		r.start(s, before + "exec " + command + " --kafka " + r.real("127.0.0.1:9092") + " --http " + r.real("127.0.0.1:6092"))
 	case *record:
-		r.start(before + "exec " + command)
+		r.start(s, before + "exec " + command)
 	default:
-		r.start(before + "exec " + command + " --kafka-port 0 --cluster-port 0 --http-port 0 --schemas-port 0")
+		r.start(s, before + "exec " + command + " --kafka-port 0 --cluster-port 0 --http-port 0 --schemas-port 0")
 		r.learnPorts(strings.Fields(command))
 	}
 }
@@ -170,8 +173,8 @@ func (r *reader) learnPorts(args []string) {
 	}
 }
 
-// start runs a server until the test ends, and waits until it is ready.
-func (r *reader) start(script string) {
+// start runs the server of a step until the test ends, and waits until it is ready.
+func (r *reader) start(s step, script string) {
 	t := r.t
 	cmd := shell(t, r.dir, script)
 	stdout, err := cmd.StdoutPipe()
@@ -196,6 +199,7 @@ func (r *reader) start(script string) {
 		_ = cmd.Cancel() // the process may have exited
 		<-ended
 		_ = cmd.Wait() // a busy machine can exceed the time for a clean stop
+		s.check(t, log.String())
 		if t.Failed() {
 			t.Logf("%s:\n%s", script, &log)
 		}

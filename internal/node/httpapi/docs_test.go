@@ -38,12 +38,12 @@ var metricSubjects = []struct{ title, intro, prefixes string }{
 	{"Backups", "These metrics exist after [`chronik backup on`](../operate/recovery.md#back-up-all-topics).", "backup_"},
 	{"Second region", "A cluster that follows another one has `chronik_region_lag_*` and `chronik_region_failing`. Every\n" +
 		"node with a bucket has `chronik_region_refusing`. The others exist while the cluster publishes. See\n" +
-		"[Second region](../features/region.md#the-lag) for normal values.", "region_"},
+		"[Second region](region.md#the-lag) for normal values.", "region_"},
 	{"Links", "Each node reports the partitions that it leads, for each link. See\n[Migrate from Kafka](../features/migration.md#watch-the-copy).", "link_"},
 	{"Tables", "The node that commits a [table](../features/tables.md) reports it.", "table_"},
 	{"Schema registry", "Only a node that uses the [registry](../features/schemas.md) has these metrics.", "schemas_"},
-	{"Search", "See [Search](../features/search.md#the-index).", "search"},
-	{"Metrics of clients", "These metrics exist while the cluster has a\n[subscription](../operate/monitoring.md#metrics-of-clients). The clients' own are `kafka_client_*`.", "telemetry_"},
+	{"Search", "See [Search](search.md#the-index).", "search"},
+	{"Metrics of clients", "These metrics exist while the cluster has a\n[subscription](monitoring.md#metrics-of-clients). The clients' own are `kafka_client_*`.", "telemetry_"},
 }
 
 // metricNotes follow the help text of a metric.
@@ -53,7 +53,7 @@ var metricNotes = map[string]string{
 	"chronik_controller_is_self":            "The sum over all nodes should be 1.",
 	"chronik_replica_differences_total":     "The log has the offsets, and names the replica that is repaired.",
 	"chronik_produce_expired_records_total": "They will be deleted soon. The log has topic and client, and `chronik explain TOPIC/PARTITION` the last ones.",
-	"chronik_group_lag":                     "A coordinator without a replica of the partition asks the leader. See [Lag](../operate/troubleshooting.md#lag).",
+	"chronik_group_lag":                     "A coordinator without a replica of the partition asks the leader. See [Lag](troubleshooting.md#lag).",
 	"chronik_group_lag_omitted":             "The limit is 20,000; a partition of a share group counts as four.",
 	"chronik_authentications_failed_total":  "The HTTP port is the listener `http`.",
 	"chronik_stream_copy_pace":              "See [the rate of moves](nodes.md#the-rate-of-moves).",

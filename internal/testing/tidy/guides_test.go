@@ -12,7 +12,6 @@ import (
 // longGuides have yet to be divided into a guide and a reference page.
 var longGuides = []string{
 	"upgrade.md", "recovery.md",
-	"troubleshooting.md", "sizing.md", "kubernetes.md", "apply.md", "monitoring.md", "containers.md", "console.md", "testing.md", "clients.md", "linux.md",
 }
 
 // A guide can be read in a few minutes. Its code and output count as words.

@@ -6,6 +6,7 @@
 // which it came (text.go), the rules of compatibility (reads.go), and payloads (check.go, json.go).
 // A payload begins with message indexes (indexes.go).
 //
-// The folder imports has the files that schema registries know without being told: google/type,
-// which is Google's work under the Apache License 2.0, and confluent.
+// The folder imports has the files that schema registries know without being told: google/type and
+// confluent. They are the work of Google and of Confluent, under the Apache License 2.0.
+// THIRD_PARTY_NOTICES names their sources.
 package protobuf

@@ -14,7 +14,7 @@ ARCHITECTURES ?= amd64 arm64
 COMMIT = $(shell git describe --always --abbrev=40 --dirty --exclude='*' 2>/dev/null)
 LDFLAGS = -X chronik/internal/cli.builtFrom=$(COMMIT)
 
-.PHONY: help run build install package image test check integration soak bench proto docs clean
+.PHONY: help run build install package image test check vulncheck integration soak bench proto docs clean
 
 help: ## list these targets
 	@grep -hE '^[a-z]+:.* ## ' Makefile | sed -E 's/:.* ## /\t/' | expand -t 13
@@ -27,7 +27,7 @@ build: ## build bin/chronik, a static binary
 	@test -e '$(BINARY)' || echo 'The first build downloads and compiles all libraries, which takes about 3 minutes on two cores.'
 	$(GO) build -trimpath -buildvcs=false -ldflags '$(LDFLAGS)' -o '$(BINARY)' ./cmd/chronik
 
-install: ## install the binary, manual pages, completions and systemd unit below DESTDIR and PREFIX (/usr/local)
+install: ## install the binary, manual, licences, completions and systemd unit below DESTDIR and PREFIX (/usr/local)
 	@if command -v $(GO) >/dev/null; then $(MAKE) --no-print-directory build; else test -x bin/chronik; fi # go may be missing in the PATH of sudo
 	@PREFIX='$(PREFIX)' DESTDIR='$(DESTDIR)' scripts/install.sh
 
@@ -49,6 +49,9 @@ test: build ## run the tests that need only Go: computation, files, fake time, a
 check: ## run gofmt, vet, staticcheck, the linters of scripts, and the race detector (needs gcc)
 	@$(TOGETHER) lint lint-scripts race-concurrent
 
+vulncheck: build ## look for known vulnerabilities in bin/chronik (needs the network, or VULNDB)
+	@GO='$(GO)' scripts/vulncheck.sh '$(BINARY)'
+
 integration: ## test real clients, clusters, upgrades, power cuts, stores and packages; SUITE=list names the suites
 	@$(call suites,integration,$(or $(SUITE),$(INTEGRATION)))
 
@@ -61,11 +64,12 @@ bench: build ## measure the rows of docs/reference/benchmarks.md, with one node 
 proto: ## regenerate internal/cluster/metadata/*.pb.go (needs protoc)
 	$(GO) generate ./internal/cluster/metadata
 
-docs: ## regenerate generated pages in docs/, and the OpenAPI document
+docs: ## regenerate generated pages in docs/, the OpenAPI document and THIRD_PARTY_NOTICES
 	$(GO) test ./internal/node/httpapi -run 'TestOpenAPI|TestMetricsPage' -update
 	$(GO) test -tags synctests ./internal/cli -run TestGeneratedDocs -update
 	$(GO) test ./test/oracle -run TestDocs -update
 	$(GO) test ./test/mutate -run TestPage -record
+	$(GO) test ./test/release -run TestNotices -update
 
 clean: ## remove bin and dist
 	rm -rf bin dist

@@ -64,7 +64,7 @@ lint: build
 	$(GO) vet $(TAGS) ./...
 	$(GO) tool -modfile=tools/go.mod staticcheck $(TAGS) ./...
 	$(GO) -C tools vet ./image && $(GO) -C tools tool staticcheck ./image
-	$(GO) test -count=1 ./test/mutate
+	$(GO) test -count=1 ./test/mutate ./test/release
 
 NODE_TOOLS = $(CURDIR)/.cache/clients/eslint/node_modules
 lint-scripts:
@@ -127,9 +127,10 @@ monitoring: build ## integration: the alerts and the dashboard, with real faults
 	$(INSTALL) prometheus
 	$(RUN_TESTS) -timeout $(TIMEOUT) ./test/monitoring $(QUIETLY)
 
-installs: build ## integration: installations from a clone and from each package
+installs: build ## integration: installations from a clone and from each package; equal bytes from two builds; vulncheck with a mock database
 	$(INSTALL) rpm
 	MAKEFLAGS= $(GO) test -count=$(COUNT) -timeout $(TIMEOUT) -v ./test/install $(QUIETLY)
+	$(RUN_TESTS) $(TAGS) -timeout $(TIMEOUT) -run Vulncheck ./test/release $(QUIETLY)
 
 containers: build ## integration: the image of this machine's architecture, and compose files, in Linux namespaces (needs root)
 	$(INSTALL) iproute

@@ -8,6 +8,9 @@ umask 022
 certificates=${CERTIFICATES:-/etc/ssl/certs/ca-certificates.crt}
 [ -s "$certificates" ] || { echo "$certificates is missing: set CERTIFICATES to a PEM file with the authorities of public certificates" >&2; exit 1; }
 install -D -m 644 "$certificates" "$dir/files/etc/ssl/certs/ca-certificates.crt"
+terms=/usr/share/doc/ca-certificates/copyright
+if [ -z "${CERTIFICATES:-}" ] && [ -e $terms ]; then install -D -m 644 $terms "$dir/files$terms"; fi
+scripts/documents.sh "$dir/files/usr"
 GOOS=linux GOARCH=${2:-} make --no-print-directory --silent build BINARY="$dir/files/chronik"
 
 # A new volume gets the owner of its mount point. All but the first are those of Kafka's images.

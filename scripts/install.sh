@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
-# install.sh: installs bin/chronik, its manual pages, completions and systemd unit below $PREFIX (/usr/local), and a configuration file
+# install.sh: installs bin/chronik, its documents, completions and systemd unit below $PREFIX (/usr/local), and a configuration file
 # if it is missing. $DESTDIR is prepended to every path, for packages.
 set -euo pipefail
+umask 022
 prefix=${PREFIX:-/usr/local} root=${DESTDIR:-}
 # shellcheck disable=SC2088 # a tilde that make did not expand
 case $prefix in
@@ -26,12 +27,11 @@ made() { # destination; the content is standard input
 }
 
 put 755 bin/chronik "$prefix/bin/chronik"
-bin/chronik man "$root$prefix/share/man/man1"
+env -i bin/chronik man "$root$prefix/share/man/man1" # variables change the defaults of flags
 bin/chronik completion bash | made "$prefix/share/bash-completion/completions/chronik"
 bin/chronik completion zsh | made "$prefix/share/zsh/site-functions/_chronik"
 bin/chronik completion fish | made "$prefix/share/fish/vendor_completions.d/chronik.fish"
-put 644 LICENSE "$prefix/share/doc/chronik/LICENSE"
-put 644 README.md "$prefix/share/doc/chronik/README.md"
+scripts/documents.sh "$root$prefix"
 put 644 deploy/sysusers.conf "$prefix/lib/sysusers.d/chronik.conf"
 sed -e "s|/usr/local/bin/|$prefix/bin/|" -e "s|/etc/chronik/|$etc/chronik/|" deploy/chronik.service | made "$prefix/lib/systemd/system/chronik.service"
 [ -e "$root$etc/chronik/chronik.toml" ] || put 644 deploy/chronik.toml "$etc/chronik/chronik.toml"

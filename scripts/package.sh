@@ -8,13 +8,14 @@ ARCH=$(${GO:-go} env GOARCH)
 SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct 2>/dev/null || echo 0)}
 STAGE=$(mktemp -d)
 trap 'rm -rf "$STAGE"' EXIT
+chmod g-s "$STAGE" # directories would inherit the bit from TMPDIR
 export VERSION ARCH SOURCE_DATE_EPOCH STAGE
 umask 022
 mkdir -p dist
 file=chronik-$VERSION-linux-$ARCH
 
 DESTDIR=$STAGE/tar PREFIX=/usr/local SYSCONFDIR=/usr/local/etc scripts/install.sh >/dev/null
-tar -C "$STAGE/tar/usr/local" --transform "s|^\.|$file|" --sort=name --mtime="@$SOURCE_DATE_EPOCH" --owner=0 --group=0 --numeric-owner -cf - . |
+tar -C "$STAGE/tar/usr/local" --transform "s|^\.|$file|" --format=gnu --sort=name --mtime="@$SOURCE_DATE_EPOCH" --owner=0 --group=0 --numeric-owner -cf - . |
   gzip -n >"dist/$file.tar.gz"
 echo "dist/$file.tar.gz"
 

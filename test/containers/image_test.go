@@ -56,6 +56,7 @@ func TestImage(t *testing.T) {
 			t.Errorf("the binary for %s is for %v, or is not static", arch, f.Machine)
 		}
 		must(t, f.Close())
+		node.HasDocuments(t, filepath.Join(images[arch].root, "chronik"), filepath.Join(images[arch].root, "usr"))
 	}
 	img := images[runtime.GOARCH]
 	t.Run("Defaults", func(t *testing.T) { testDefaults(t, img) })

@@ -21,7 +21,7 @@ func TestInstall(t *testing.T) {
 
 	t.Run("clone", func(t *testing.T) {
 		prefix := filepath.Join(t.TempDir(), "a prefix")
-		run(t, clone, "make", "install", "PREFIX="+prefix)
+		run(t, clone, "sh", "-c", `echo private >NOTES.md; umask 077; make install PREFIX="$0"`, prefix)
 		works(t, "", prefix, prefix+"/etc", commit)
 		config := filepath.Join(prefix, "etc/chronik/chronik.toml")
 		if err := os.WriteFile(config, []byte("rack = \"a\"\n"), 0o644); err != nil {
@@ -45,7 +45,6 @@ func TestInstall(t *testing.T) {
 		}
 		return files
 	}()
-	sums := run(t, clone, "sha256sum", packages["tar.gz"], packages["deb"], packages["rpm"])
 	t.Run("tar.gz", func(t *testing.T) {
 		root := t.TempDir()
 		run(t, root, "mkdir", "-p", "usr/local")
@@ -85,12 +84,28 @@ func TestInstall(t *testing.T) {
 		works(t, root, "/usr", "/etc", commit)
 	})
 	t.Run("reproducible", func(t *testing.T) {
-		run(t, clone, "scripts/package.sh")
-		if again := run(t, clone, "sha256sum", packages["tar.gz"], packages["deb"], packages["rpm"]); again != sums {
-			t.Errorf("two builds of one commit differ:\n%s%s", sums, again)
+		const sums = "sha256sum bin/chronik dist/*"
+		run(t, clone, "sh", "-c", makeImage)
+		other := t.TempDir()
+		run(t, other, "sh", "-ec", otherBuild, clone)
+		if first, again := run(t, clone, "sh", "-c", sums), run(t, other+"/an other", "sh", "-c", sums); again != first {
+			t.Errorf("two builds of one commit differ:\n%s%s", first, again)
 		}
 	})
 }
+
+// makeImage builds for one architecture, with a file of the repository in place of certificates.
+const makeImage = `make image ARCHITECTURES="$(go env GOARCH)" CERTIFICATES=LICENSE`
+
+// otherBuild builds the repository $0 later, in another directory, with another umask and another
+// environment. Directories inherit the set-group-ID bit of TMPDIR.
+const otherBuild = `umask 077
+	mkdir -m 2700 tmp
+	export TMPDIR="$PWD/tmp" TZ=XYZ-11 LC_ALL=C.UTF-8 GOMAXPROCS=3 CHRONIK_BOOTSTRAP=127.0.0.1:1
+	git clone -q "$0" "an other"
+	cd "an other"
+	make package
+	` + makeImage
 
 func need(t *testing.T, tool string) {
 	t.Helper()
@@ -123,12 +138,16 @@ func works(t *testing.T, root, prefix, etc, commit string) {
 		t.Errorf("unit without %s%s", start, unit)
 	}
 	for _, file := range []string{"share/man/man1/chronik.1", "share/man/man1/chronik-start.1", "share/bash-completion/completions/chronik",
-		"share/zsh/site-functions/_chronik", "share/fish/vendor_completions.d/chronik.fish", "lib/sysusers.d/chronik.conf", "share/doc/chronik/LICENSE"} {
+		"share/zsh/site-functions/_chronik", "share/fish/vendor_completions.d/chronik.fish", "lib/sysusers.d/chronik.conf"} {
 		if info, err := os.Stat(filepath.Join(root, prefix, file)); err != nil || info.Size() == 0 || info.Mode().Perm() != 0o644 {
 			t.Errorf("%s: %v, %v", file, info, err)
 		}
 	}
 	bin, config = filepath.Join(root, bin), filepath.Join(root, config)
+	node.HasDocuments(t, bin, filepath.Join(root, prefix))
+	if _, err := os.Stat(filepath.Join(root, prefix, "share/doc/chronik/NOTES.md")); err == nil {
+		t.Error("a file that is not in the repository was installed")
+	}
 	t.Chdir(t.TempDir())
 	if version := run(t, "", bin, "version"); !strings.Contains(version, "("+commit[:12]+")") {
 		t.Errorf("%q does not name the commit %s", version, commit)

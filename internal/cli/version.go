@@ -7,11 +7,12 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/cli/output"
 )
 
-// Version is the version of the release. Its minor version is the highest cluster level that the
-// release supports, compat.Newest.
+// Version is the version of the release. It only names the release: nodes decide what they can do
+// together by their levels (package compat).
 const Version = "0.12.0"
 
 // builtFrom is the commit of the source, set by `make build`, with the suffix "-dirty" if the tree
@@ -70,11 +71,12 @@ func newVersion() *cobra.Command {
 				return output.JSON(cmd.OutOrStdout(), map[string]any{
 					"version": Version, "revision": revision(), "commit": commit, "modified": modified,
 					"go": runtime.Version(), "platform": runtime.GOOS + "/" + runtime.GOARCH,
+					"lowest_level": compat.Oldest, "highest_level": compat.Newest,
 				})
 			}
 			return output.Printf(cmd, "chronik %s, %s, %s/%s\n", release(), runtime.Version(), runtime.GOOS, runtime.GOARCH)
 		},
 	}
-	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
+	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON, with the supported cluster levels")
 	return cmd
 }

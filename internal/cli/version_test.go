@@ -1,24 +1,30 @@
 package cli
 
 import (
+	"encoding/json"
 	"fmt"
 	"os"
-	"regexp"
+	"strings"
 	"testing"
 
 	"chronik/internal/base/compat"
 )
 
-func TestMinorVersionIsTheHighestLevel(t *testing.T) {
-	version := fmt.Sprintf(`\d+\.%d\.\d+`, compat.Newest)
-	if !regexp.MustCompile(`^` + version + `$`).MatchString(Version) {
-		t.Errorf("Version is %s, but its minor version must be the highest level, %d", Version, compat.Newest)
+// The version does not imply the levels, so the program and the manual must name them.
+func TestReleaseNamesItsLevels(t *testing.T) {
+	got := struct {
+		Lowest  compat.Level `json:"lowest_level"`
+		Highest compat.Level `json:"highest_level"`
+	}{-1, -1}
+	_, out, _ := run(t, "version", "--json")
+	if err := json.Unmarshal([]byte(out), &got); err != nil || got.Lowest != compat.Oldest || got.Highest != compat.Newest {
+		t.Errorf("want the levels %d to %d: %s, %v", compat.Oldest, compat.Newest, out, err)
 	}
 	page, err := os.ReadFile("../../docs/operate/upgrade.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	if row := fmt.Sprintf(`(?m)^\| %s \| %d \|`, version, compat.Newest); !regexp.MustCompile(row).Match(page) {
-		t.Errorf("the table of versions in docs/operate/upgrade.md lacks level %d", compat.Newest)
+	if row := fmt.Sprintf("| %s | %d |", Version, compat.Newest); !strings.Contains(string(page), "\n"+row) {
+		t.Errorf("the table of versions in docs/operate/upgrade.md has no row %s", row)
 	}
 }

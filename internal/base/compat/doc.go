@@ -33,7 +33,7 @@
 //	          CutStep; claims of links on empty topics; retention that waits for share groups:
 //	          their topics in the metadata, the peer method ShareStarts
 //
-// To add a level, raise [Newest] and the minor version of cli.Version, and add a line here and in
-// docs/operate/upgrade.md. Check the image's level where the new feature is decided (package
-// controller/decide) or written. New topic keys name their level in the table of package config.
+// To add a level, raise [Newest], and add a line here and in docs/operate/upgrade.md. Check the
+// image's level where the new feature is decided (package controller/decide) or written. New topic
+// keys name their level in the table of package config.
 package compat

@@ -1,0 +1,10 @@
+//go:build integration
+
+package chroniktest_test
+
+import "testing"
+
+func TestExample(test *testing.T) {
+	t = test
+	Example()
+}

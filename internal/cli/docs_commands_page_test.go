@@ -43,6 +43,19 @@ chronik help configuration    # all configuration keys
 
 [Clients](../start/clients.md#commands) has the commands beside those of Kafka's tools.
 
+## The commands that most users need
+
+| to | run |
+| --- | --- |
+| run nodes | ´chronik dev´, ´chronik start´ |
+| manage topics | ´chronik topic create/list/describe/alter/delete´, ´chronik apply´ |
+| write, read and find records | ´chronik produce´, ´chronik consume´, ´chronik search´ |
+| watch and reset groups | ´chronik group list/lag/describe/reset-offsets´ |
+| find out what is wrong | ´chronik cluster status´, ´chronik explain´ |
+| restart, remove and upgrade nodes | ´chronik cluster may-stop/remove/upgrade´ |
+| give access | ´chronik user add´, ´chronik acl allow/why´, ´chronik cert cluster´ |
+| back up and restore | ´chronik backup on/status´, ´chronik restore´ |
+
 ## Exit codes
 
 | code | meaning |

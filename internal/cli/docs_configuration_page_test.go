@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
 	"path"
 	"slices"
@@ -97,6 +98,11 @@ kafka-configs --bootstrap-server 127.0.0.1:9092 --entity-type brokers --entity-d
 
 Durations and sizes may have [units](commands.md#durations-sizes-and-times).
 
+## The keys that most clusters need
+
+%s
+## All keys
+
 %s
 
 ## Sources
@@ -151,7 +157,7 @@ func configurationPage(t *testing.T) string {
 		anchor := strings.NewReplacer(" ", "-", "'", "", ".", "").Replace(strings.ToLower(s.title))
 		contents = append(contents, fmt.Sprintf("- [%s](#%s)", s.title, anchor))
 	}
-	fmt.Fprintf(&b, markdown(configurationIntro), strings.Join(contents, "\n"))
+	fmt.Fprintf(&b, markdown(configurationIntro), commonKeysTable(t), strings.Join(contents, "\n"))
 	for _, s := range keySubjects {
 		b.WriteString("\n## " + s.title + "\n")
 		if s.intro != "" {
@@ -173,6 +179,40 @@ func configurationPage(t *testing.T) string {
 		writeRow(&b, g.why, "`"+strings.Join(g.names, "` `")+"`")
 	}
 	return b.String()
+}
+
+// actingDefaults say what happens while a key is not set, where its default value does not.
+var actingDefaults = map[string]string{
+	"min.insync.replicas":        "`2` with three or more nodes, else `1`",
+	"default.replication.factor": "`3` with three or more nodes, else `1`",
+	"shutdown.max.ms":            "`10000`, after a wait of up to 30 s for replicas",
+}
+
+// commonKeys are the keys that the page lists first, with the guide that shows them.
+var commonKeys = []struct{ task, guide, keys string }{
+	{"run a node", "deploy/linux.md", "data kafka advertise http"},
+	{"form a cluster", "deploy/linux.md#three-machines", "node.id cluster.voters cluster.join broker.rack"},
+	{"secure it", "operate/security.md", "tls.cert tls.key cluster.tls acl first.user"},
+	{"create topics", "operate/apply.md", "num.partitions auto.create.topics.enable apply.file"},
+	{"keep a topic's records", "start/concepts.md", "retention.ms retention.bytes cleanup.policy min.insync.replicas max.message.bytes"},
+	{"use a bucket", "features/tiering.md", "bucket remote.storage.enable local.retention.bytes"},
+	{"serve schemas", "features/schemas.md", "schemas"},
+}
+
+func commonKeysTable(t *testing.T) string {
+	var b strings.Builder
+	writeHeader(&b, "to", "set")
+	all := slices.Concat(config.BrokerKeys(), config.TopicKeys())
+	for _, row := range commonKeys {
+		names := strings.Fields(row.keys)
+		for _, name := range names {
+			if !slices.ContainsFunc(all, func(k config.Key) bool { return k.Name == name }) {
+				t.Errorf("commonKeys: there is no key %s", name)
+			}
+		}
+		writeRow(&b, fmt.Sprintf("[%s](../%s)", row.task, row.guide), "`"+strings.Join(names, "`, `")+"`")
+	}
+	return strings.TrimPrefix(b.String(), "\n")
 }
 
 // isOnlyDefault reports whether a broker key sets the default of a topic key, in the same unit.
@@ -228,6 +268,7 @@ func writeKeyTable(b *strings.Builder, kind string, patterns []string, groups ma
 		if k.Default != "" {
 			def = "`" + k.Default + "`"
 		}
+		def = cmp.Or(actingDefaults[k.Name], def)
 		if inherits {
 			writeRow(b, keyName(&k), values, def, k.Doc, defaultsOf(&k))
 		} else {

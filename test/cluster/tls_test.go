@@ -73,7 +73,7 @@ func TestTLSIsEnabledAndRotatedUnderLoad(t *testing.T) {
 	load.verify(t, c)
 }
 
-// rotate replaces the authority and all certificates, as described in docs/operate/security.md.
+// rotate replaces the authority and all certificates, as described in docs/operate/tls.md.
 func rotate(t *testing.T, c *node.Cluster, d certs.Directory, load *producer) {
 	t.Helper()
 	reloads := map[int]int{}

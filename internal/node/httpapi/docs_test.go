@@ -39,7 +39,7 @@ var metricSubjects = []struct{ title, intro, prefixes string }{
 	{"Second region", "A cluster that follows another one has `chronik_region_lag_*` and `chronik_region_failing`. Every\n" +
 		"node with a bucket has `chronik_region_refusing`. The others exist while the cluster publishes. See\n" +
 		"[Second region](region.md#the-lag) for normal values.", "region_"},
-	{"Links", "Each node reports the partitions that it leads, for each link. See\n[Migrate from Kafka](../features/migration.md#watch-the-copy).", "link_"},
+	{"Links", "Each node reports the partitions that it leads, for each link. See\n[Links](migration.md#the-status).", "link_"},
 	{"Tables", "The node that commits a [table](../features/tables.md) reports it.", "table_"},
 	{"Schema registry", "Only a node that uses the [registry](../features/schemas.md) has these metrics.", "schemas_"},
 	{"Search", "See [Search](search.md#the-index).", "search"},
@@ -82,6 +82,19 @@ Counters start at 0 with the process. Until a node serves, it has only ´chronik
 ´chronik_serving´ of the metrics below. There are also the usual metrics of the Go runtime (´go_*´)
 and of the process (´process_*´). An invalid sample is left out, logged and counted in
 ´promhttp_metric_handler_errors_total´.
+
+## The metrics to watch first
+
+The [alerts and the dashboard](../operate/monitoring.md#alerts) use these, and more.
+
+| question | metrics |
+| --- | --- |
+| does the cluster serve? | ´chronik_serving´, ´chronik_controller_is_self´, ´chronik_partitions_offline´, ´chronik_partitions_under_min_insync´ |
+| has it lost a reserve? | ´chronik_brokers_fenced´, ´chronik_partitions_under_replicated´ |
+| how busy is it? | ´chronik_received_bytes_total´, ´chronik_sent_bytes_total´, ´chronik_request_seconds´ |
+| do consumers keep up? | ´chronik_group_lag´, ´chronik_transaction_oldest_seconds´ |
+| are the disks well? | ´chronik_wal_sync_seconds´, ´chronik_store_disk_full´ |
+| is the bucket usable? | ´chronik_bucket_problems´ |
 
 ## Labels
 

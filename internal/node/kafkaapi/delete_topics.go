@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -210,10 +211,20 @@ func (h *Handlers) chargeDeletions(r *Request, topics []deletion) {
 	}
 }
 
-func (h *Handlers) delete(ctx context.Context, topics []deletion, timeout time.Duration) {
-	if h.Undo != nil && slices.ContainsFunc(topics, func(d deletion) bool { return d.valid }) {
-		_ = h.barrier(ctx) // the backup may just have been turned on; after an error, the deletion fails as well
+// refreshDeletions waits for the current metadata, and fails the deletions if ctx ends first. Stale
+// metadata may lack backup.keep.ms, and a topic would then be deleted for good.
+func (h *Handlers) refreshDeletions(ctx context.Context, topics []deletion) {
+	refresh := sync.OnceValue(func() error { return h.repeat(ctx, func() error { return h.Store.Barrier(ctx) }) })
+	for i := range topics {
+		if d := &topics[i]; d.valid {
+			d.err = h.clientError("delete topic "+*d.name, refresh())
+			d.valid = d.err == nil
+		}
 	}
+}
+
+func (h *Handlers) delete(ctx context.Context, topics []deletion, timeout time.Duration) {
+	h.refreshDeletions(ctx, topics)
 	concurrently(len(topics), func(i int) {
 		d, img := &topics[i], h.Store.Image()
 		var err error

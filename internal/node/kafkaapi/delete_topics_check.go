@@ -40,7 +40,7 @@ func checkedDeletions(req *kmsg.DeleteTopicsRequest) (topics []deletion) {
 }
 
 func (h *Handlers) checkDeletions(ctx context.Context, topics []deletion) {
-	_ = h.barrier(ctx) // without a controller, this node's image has to do
+	h.refreshDeletions(ctx, topics)
 	for i := range topics {
 		if d := &topics[i]; d.valid {
 			d.err = h.clientError("delete topic "+*d.name, RefusedDeletion(h.Store.Image(), d.id))

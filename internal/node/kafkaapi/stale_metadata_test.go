@@ -116,6 +116,23 @@ func TestFormerLeaderDoesNotResetConsumers(t *testing.T) {
 	})
 }
 
+// Stale metadata may not say that deleted topics are kept, so neither a deletion nor its dry run
+// relies on them.
+func TestDeletionNeedsCurrentMetadata(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newData(t)
+		topic := c.create("orders", 1)
+		c.Store = isolated{c.Store}
+		deletion := kmsg.NewPtrDeleteTopicsRequest()
+		deletion.Topics = []kmsg.DeleteTopicsRequestTopic{{TopicID: topic.ID}}
+		for name, req := range map[string]kmsg.Request{"deletion": deletion, "dry run": CheckDeletions([]kafka.TopicID{topic.ID})} {
+			if resp := call[*kmsg.DeleteTopicsResponse](c.cluster, 6, req); resp.Topics[0].ErrorCode == 0 || c.Store.Image().Topic("orders") == nil {
+				t.Errorf("the %s has succeeded: %+v", name, resp.Topics)
+			}
+		}
+	})
+}
+
 // Requests of one connection are stored in order, although the first ones arrive before this node
 // knows the topic and the later ones after.
 func TestDeferredProduceKeepsOrder(t *testing.T) {

@@ -70,7 +70,7 @@ func (m *Manager) dropTopics(ctx context.Context) {
 func (m *Manager) dropNext(ctx context.Context, img *metadata.Image, d metadata.DroppedTier, s *dropping) {
 	if d.Kept != nil {
 		if !m.now().Before(d.Since.Add(img.Keep())) && m.fenced() == nil {
-			_ = m.o.Metadata.KeepTopic(ctx, metadata.KeepTopic{ID: d.Topic, Release: true}) // the next look tries again
+			m.warnDrop(ctx, d, m.o.Metadata.KeepTopic(ctx, metadata.KeepTopic{ID: d.Topic, Release: true}))
 		}
 		return
 	}
@@ -83,10 +83,17 @@ func (m *Manager) dropNext(ctx context.Context, img *metadata.Image, d metadata.
 	}
 	err := m.drop(ctx, s.img, d)
 	s.img, s.next = nil, m.now().Add(dropRetry)
+	if err != nil {
+		s.next = time.Time{}
+	}
+	m.warnDrop(ctx, d, err)
+}
+
+// warnDrop logs a failure, which the next look retries.
+func (m *Manager) warnDrop(ctx context.Context, d metadata.DroppedTier, err error) {
 	if err == nil || ctx.Err() != nil {
 		return
 	}
-	s.next = time.Time{}
 	if _, ok := m.quiet.Allow("drop", m.now()); ok {
 		m.log.Warn("cannot remove the objects of a deleted topic; retrying", "topic", d.Name, "error", err)
 	}

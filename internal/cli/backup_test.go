@@ -2,6 +2,7 @@ package cli
 
 import (
 	"bytes"
+	"fmt"
 	"os"
 	"path/filepath"
 	"testing"
@@ -38,6 +39,43 @@ func TestBackupCommands(t *testing.T) {
 			{args: "backup off", want: "being deleted"},
 			{args: "backup status", want: "backup is off"},
 		})
+	})
+}
+
+// One leader cannot reach the bucket. The checks say so, whichever node they ask.
+func TestOneLeaderWithoutBucket(t *testing.T) {
+	clitest.Bubble(t, func(t testing.TB) {
+		bucket, mounts := t.TempDir(), t.TempDir()
+		mount := func(id int) string {
+			path := filepath.Join(mounts, fmt.Sprint(id))
+			if err := os.Symlink(bucket, path); err != nil {
+				t.Fatal(err)
+			}
+			return path
+		}
+		for id := 1; id <= 3; id++ {
+			startNode(t, "--data", t.TempDir(), "--kafka", fmt.Sprint("127.0.0.1:", 9100+id),
+				"--set", fmt.Sprint("node.id=", id), "--set", "cluster.voters=1@127.0.0.1:7101,2@127.0.0.1:7102,3@127.0.0.1:7103",
+				"--set", "bucket=file://"+mount(id), "--set", "backup.enable=true")
+		}
+		awaitOutput(t, "cluster status --check -b 127.0.0.1:9101", "")
+		runSteps(t, "127.0.0.1:9101", []step{{args: "topic create orders -p 3"}})
+		awaitOutput(t, "backup status --check -b 127.0.0.1:9101", "protected")
+		if err := os.Remove(filepath.Join(mounts, "3")); err != nil {
+			t.Fatal(err)
+		}
+		runSteps(t, "127.0.0.1:9101", []step{{stdin: "a\n", args: "produce orders -p 0"},
+			{stdin: "b\n", args: "produce orders -p 1"}, {stdin: "c\n", args: "produce orders -p 2"}})
+		time.Sleep(30 * time.Second)
+		for _, addr := range []string{"127.0.0.1:9101", "127.0.0.1:9103"} {
+			runSteps(t, addr, []step{
+				{args: "backup status --check", code: 1, want: "not protected: orders"},
+				{args: "backup status", want: filepath.Join(mounts, "3")},
+				{args: "cluster status --check", code: 1, want: "broker 3 cannot use its bucket"},
+			})
+		}
+		mount(3)
+		awaitOutput(t, "backup status --check -b 127.0.0.1:9101", "protected")
 	})
 }
 

@@ -53,6 +53,10 @@ func newCopying(t *testing.T, b *buckettest.Mem, set ...string) *copying {
 func startCopying(t *testing.T, b *buckettest.Mem, cfg *config.Config) *copying {
 	n := nodetest.NewNode(t, cfg, nodetest.Disk(t))
 	n.Deps.Bucket, n.Deps.MirrorPoll = b, time.Second
+	return copyingOn(t, b, n)
+}
+
+func copyingOn(t *testing.T, b *buckettest.Mem, n *nodetest.Node) *copying {
 	if err := n.Start(t.Context()); err != nil {
 		t.Fatal(err)
 	}

@@ -32,7 +32,9 @@ type decisions struct {
 	named   bool        // a transaction with a name was seen
 	// last has the last named transaction of each coordinator in each topic.
 	last map[place]record.Decision
-	idle bool // the packs have no states of transactions beyond the cut
+	// loaded is like last, for the markers that this node has loaded from copies.
+	loaded map[place]record.Decision
+	idle   bool // the packs have no states of transactions beyond the cut
 
 	states  bool                           // the packs have the states of transactions
 	log     kafka.TopicID                  // the topic with the states of transactions; zero if the other cluster does not publish it
@@ -64,7 +66,7 @@ const (
 )
 
 func newDecisions() *decisions {
-	return &decisions{last: map[place]record.Decision{}, read: map[string]bool{}, claims: claims{},
+	return &decisions{last: map[place]record.Decision{}, loaded: map[place]record.Decision{}, read: map[string]bool{}, claims: claims{},
 		until: map[kafka.TopicPartition]int64{}, unnamed: map[kafka.Producer][]*decision{}}
 }
 
@@ -76,11 +78,11 @@ type marker struct {
 }
 
 // markerIn returns the commit marker in a batch; ok is false for all other batches.
-func (d *decisions) markerIn(b record.Batch) (m marker, ok bool, err error) {
+func markerIn(codecs *record.Codecs, b record.Batch) (m marker, ok bool, err error) {
 	if !b.Control() || !b.HasProducerID() {
 		return m, false, nil
 	}
-	end, millis, ok, err := d.codecs.ReadEndTransaction(b)
+	end, millis, ok, err := codecs.ReadEndTransaction(b)
 	return marker{kafka.Producer{ID: b.ProducerID(), Epoch: b.ProducerEpoch()}, end.Decision, millis}, ok && end.Type == record.ControlCommit, err
 }
 

@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/record"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/remote/recall"
 	"chronik/internal/storage/log"
@@ -40,11 +41,13 @@ type load struct {
 	stuck    time.Time    // since when the log has not grown
 	end      kafka.Offset // of the log, since stuck
 	skipped  bool         // the log lacks an object, and so the leader epochs of its offsets
+	codecs   record.Codecs
 
 	// The result of the last look.
-	moved bool
-	lost  []string // keys of objects that were skipped
-	err   error
+	moved   bool
+	lost    []string          // keys of objects that were skipped
+	commits []record.Decision // the named transactions whose markers were appended
+	err     error
 }
 
 // load continues the logs that end before their copies, and reports whether one has grown. The
@@ -68,7 +71,7 @@ func (r *reader) load(ctx context.Context, img *metadata.Image, all map[kafka.To
 		if l.end != p.LogEnd() {
 			l.end, l.stuck = p.LogEnd(), r.s.o.Clock.Now()
 		}
-		loads[id], l.moved, l.lost = l, false, nil
+		loads[id], l.moved, l.lost, l.commits = l, false, nil, l.commits[:0]
 		group.Go(func() error {
 			l.err = r.loadSome(ctx, img.Follows(), p, l)
 			return nil
@@ -79,6 +82,9 @@ func (r *reader) load(ctx context.Context, img *metadata.Image, all map[kafka.To
 	for id, l := range loads {
 		if moved, r.lost = moved || l.moved, append(r.lost, l.lost...); l.moved {
 			all[id].found = false // it was found for the former end of the log
+		}
+		for _, name := range l.commits {
+			r.decided.noteLoaded(all[id].Topic(), name)
 		}
 		if l.err != nil {
 			r.failed(all[id], l.err)
@@ -121,6 +127,9 @@ func (r *reader) loadSome(ctx context.Context, directory string, p *led, l *load
 		if err != nil || next == nil {
 			return err
 		}
+		if err := l.noteCommits(next.Batches); err != nil {
+			return err
+		}
 		if err := p.feed().Append(*next); err != nil {
 			return err
 		}
@@ -129,6 +138,17 @@ func (r *reader) loadSome(ctx context.Context, directory string, p *led, l *load
 		}
 		// keep reading from running ahead of the disks; after an error it runs ahead anyway
 		_ = p.feed().Await(ctx, next.Next, r.s.o.Clock.Now().Add(appendWait))
+	}
+	return nil
+}
+
+func (l *load) noteCommits(batches []byte) error {
+	for b, rest, _ := record.Next(batches); b != nil; b, rest, _ = record.Next(rest) {
+		if m, ok, err := markerIn(&l.codecs, b); err != nil {
+			return err
+		} else if ok && !m.decision.IsZero() {
+			l.commits = append(l.commits, m.decision)
+		}
 	}
 	return nil
 }

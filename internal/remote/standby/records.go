@@ -117,6 +117,7 @@ func (r *reader) look(ctx context.Context, img *metadata.Image) error {
 	loaded := false
 	if err == nil {
 		loaded, err = r.load(ctx, img, all)
+		r.learnCopied(img, all)
 	}
 	if err == nil {
 		behind, err = r.apply(ctx, objects, all)
@@ -157,6 +158,7 @@ func (r *reader) list(ctx context.Context, img *metadata.Image) (objects []forma
 		if r.source != own.Source {
 			r.source, r.decided.cut, r.decided.named = own.Source, nil, false
 			clear(r.decided.last)
+			clear(r.decided.loaded)
 		}
 	}
 	var cut *backup.Cut

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/remote/bucket"
@@ -15,7 +16,36 @@ import (
 // A promotion aborts transactions that are not published completely, because a node of the followed
 // cluster could not publish. But the tier may have the marker that commits one of them, and the
 // tier does not change any more. Such a transaction is committed in all partitions that have its
-// marker, and the result says so. With cuts, this happens only after publishing was turned off.
+// marker, and the result says so. With cuts, this happens only after publishing was turned off, or
+// if a copy could not wait for a cut because the cut waited for the copy: in its first upload, and
+// after compaction had overtaken it.
+
+// noteLoaded notes a transaction that a copy commits.
+func (d *decisions) noteLoaded(topic string, name record.Decision) {
+	if at := (place{topic, name.Partition}); name.Cluster == d.cluster && !name.Before(d.loaded[at]) {
+		d.loaded[at] = name
+	}
+}
+
+// learnCopied finds the copies that commit transactions beyond the cut, or whose first upload has
+// not ended. The other partitions of their transactions may have got less far, or farther.
+func (r *reader) learnCopied(img *metadata.Image, all map[kafka.TopicPartition]*led) {
+	if !r.final || !r.decided.states {
+		return
+	}
+	for at, name := range r.decided.loaded {
+		if !r.decided.cut.Has(name) {
+			r.partial[at.topic] = true
+		}
+	}
+	for id, p := range all {
+		// Packs say that a log ends at 0 while they wait for its copy.
+		uploading := r.decided.cut == nil || p.claim.End == 0 && img.TierOf(id).End > 0
+		if topic := img.TopicByID(id.Topic); topic != nil && !topic.Tiered() && uploading && p.claim.End < p.claim.HighWatermark {
+			r.partial[p.Topic()] = true
+		}
+	}
+}
 
 // learnTiered finds these transactions, once, when all nodes use the same packs.
 func (r *reader) learnTiered(ctx context.Context) error {
@@ -56,7 +86,7 @@ func (r *reader) learnMarkers(ctx context.Context, img *metadata.Image, o format
 		return err
 	}
 	for b, rest, _ := record.Next(batches); b != nil && b.BaseOffset() < p.Tier.End; b, rest, _ = record.Next(rest) {
-		if m, ok, err := r.decided.markerIn(b); err == nil && ok && !r.decided.commits(m) {
+		if m, ok, err := markerIn(&r.decided.codecs, b); err == nil && ok && !r.decided.commits(m) {
 			if r.partial[img.TopicByID(e.Partition.Topic).Name] = true; m.decision.IsZero() {
 				r.decided.force(m)
 			}

@@ -135,7 +135,7 @@ func (r *reader) settle(p *led, batches []byte, end kafka.Offset) ([]byte, kafka
 		}
 		at := len(batches) - len(rest)
 		rest = next
-		m, ok, err := r.decided.markerIn(b)
+		m, ok, err := markerIn(&r.decided.codecs, b)
 		if err != nil {
 			return nil, 0, err
 		}
@@ -146,6 +146,10 @@ func (r *reader) settle(p *led, batches []byte, end kafka.Offset) ([]byte, kafka
 			r.held[p.ID()] = m
 			return batches[:at], b.BaseOffset(), nil
 		}
+		if !r.aborted[p.Topic()] {
+			r.s.o.Logger.Warn("aborting transactions that the replaced cluster has not published completely",
+				"topic", p.Topic(), "partition", p.ID().Partition, "from", int64(b.BaseOffset()), "producer", m.producer)
+		}
 		r.aborted[p.Topic()] = true
 		abort := record.EndTransaction{Type: record.ControlAbort}
 		marker := record.Batch(record.AppendEndTransaction(nil, m.producer.ID, m.producer.Epoch, abort, m.millis))
@@ -153,8 +157,6 @@ func (r *reader) settle(p *led, batches []byte, end kafka.Offset) ([]byte, kafka
 		marker.SetLeaderEpoch(b.LeaderEpoch())
 		batches = slices.Concat(batches[:at], marker, next)
 		rest = batches[at+len(marker):]
-		r.s.o.Logger.Warn("aborted a transaction that the replaced cluster has not published completely",
-			"topic", p.Topic(), "partition", p.ID().Partition, "producer", m.producer)
 	}
 	return batches, end, nil
 }

@@ -1,11 +1,11 @@
 package tier
 
 import (
-	"slices"
 	"time"
 
 	"chronik/internal/base/kafka"
 	"chronik/internal/storage/log"
+	"chronik/internal/storage/store"
 )
 
 const (
@@ -71,10 +71,6 @@ func (r *turn) starves(every time.Duration) bool {
 	return true
 }
 
-func (r *turn) hasMarkers() bool {
-	return slices.ContainsFunc(r.log.ProducerStates(), func(p log.ProducerState) bool { return p.CoordinatorEpoch >= 0 })
-}
-
 // ahead reports whether a closed segment may have the end of a transaction that other nodes have
 // not published for a second region yet. If this cluster were lost now, the following cluster would
 // find the transaction committed in the tier, and nowhere else.
@@ -93,7 +89,7 @@ func (r *turn) ahead(s log.Sealed) bool {
 		}
 	}
 	if r.m.o.Metadata.Image().Cuts(every) {
-		return r.awaitsCut(s.End) && r.hasMarkers() && (r.copies || !r.starves(every)) // a copy frees no disk
+		return r.awaitsCut(s.End) && store.HasMarkers(r.log) && (r.copies || !r.starves(every)) // a copy frees no disk
 	}
 	age := r.since(r.log.LastWritten(s.Segment))
 	// An outage of the bucket, or of the cluster, has stopped the other nodes as well.
@@ -102,5 +98,5 @@ func (r *turn) ahead(s log.Sealed) bool {
 	if age >= 2*every+publishMargin && (!resumes || age >= unpublishedMax) {
 		return false
 	}
-	return r.hasMarkers()
+	return store.HasMarkers(r.log)
 }

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"slices"
 	"time"
 
 	"chronik/internal/base/kafka"
@@ -14,6 +15,11 @@ import (
 //
 // The disks must not depend on the bucket, though. Once a compaction has waited for a while, it
 // overtakes the copy, which then has to be written anew; see Compacted.
+//
+// A log with transactions waits longer. The new copy has transactions that other partitions have
+// not published yet, and lacks the values that they replaced. So a restore just after the rewrite
+// can neither complete nor abort them. That risk is taken only for the sake of the disk, or of
+// max.compaction.lag.ms.
 
 // copyWait is added to three publishing intervals for the time that compaction waits for a copy
 // that does not grow.
@@ -47,11 +53,26 @@ func (p *Partition) withinCopy(l *log.Log, limits log.CleanLimits, all log.Clean
 	if all.To <= max(end, all.From) {
 		return all, nil
 	}
-	if p.waitedFor(end) {
+	if p.waitedFor(end) && (all.Overdue > 0 || !HasMarkers(l) || !p.s.roomy()) {
 		return all, nil
 	}
 	limits.Committed = min(limits.Committed, end)
 	return l.Cleanable(&limits)
+}
+
+// roomy reports whether a quarter of the disk is free.
+func (s *Store) roomy() bool {
+	free, err := s.o.FS.Free(s.o.Dir)
+	if err != nil || s.DiskFull() {
+		return false
+	}
+	capacity, err := s.o.FS.Capacity(s.o.Dir)
+	return err == nil && free >= capacity/4
+}
+
+// HasMarkers reports whether a producer that the log remembers has ended a transaction in it.
+func HasMarkers(l Reader) bool {
+	return slices.ContainsFunc(l.ProducerStates(), func(p log.ProducerState) bool { return p.CoordinatorEpoch >= 0 })
 }
 
 // withinBucket returns how far retention may raise the log start now, if deleted records are to be

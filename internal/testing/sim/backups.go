@@ -22,6 +22,8 @@ const (
 	eventsTopic = "events" // has neither tiered storage nor compaction
 	stateTopic  = "state"  // is compacted
 	stateKeys   = 12
+	// outageBeyondCompaction covers the waits of compaction for a checkpoint and for the backup.
+	outageBeyondCompaction = 130 * time.Second
 )
 
 // update is a transaction that sets or deletes a key of stateTopic, and describes that in
@@ -39,6 +41,7 @@ type backups struct {
 	succession           // for its clusters, and to await a takeover
 	updates    []*update // that may be in the current cluster, in their order
 	number     int       // of the last update
+	overtakes  bool      // compaction has a deadline, and so does not wait for a bucket that is away
 }
 
 // RunBackups runs a seed in which a cluster without tiered topics is lost and replaced, twice. The
@@ -47,6 +50,7 @@ type backups struct {
 func RunBackups(seed uint64) Report {
 	b := &backups{succession: succession{rng: rand.New(rand.NewPCG(seed, 0x626163))}}
 	first := newCluster(b.plan(seed))
+	b.overtakes = b.rng.IntN(2) == 0
 	began := time.Now()
 	b.all, b.now = []*cluster{first}, first
 	first.bucket.SetFaults(buckettest.Faults{})
@@ -80,6 +84,9 @@ func (b *backups) createTopics() bool {
 		config := map[string]*string{"segment.ms": new("2000")}
 		if name == stateTopic {
 			config["cleanup.policy"], config["min.compaction.lag.ms"], config["delete.retention.ms"] = new("compact"), new("0"), new("1000")
+			if b.overtakes {
+				config["max.compaction.lag.ms"] = new("5000")
+			}
 		}
 		if _, err := kadm.NewClient(client).CreateTopic(context.Background(), 1, -1, config, name); err != nil {
 			b.fail("create topic %s: %v", name, err)
@@ -134,10 +141,14 @@ func (b *backups) work(next *cluster, follows bool) bool {
 	}
 	switch b.rng.IntN(4) {
 	case 0:
-		c.trace.note("nemesis: the bucket is away until compaction overtakes the backup")
+		c.trace.note("nemesis: the bucket is away until compaction could overtake the backup")
 		c.bucket.SetFaults(buckettest.Faults{Away: true})
-		time.Sleep(75 * time.Second)
+		time.Sleep(outageBeyondCompaction)
 		c.bucket.SetFaults(buckettest.Faults{})
+		if !b.overtakes { // the cluster is lost while it catches up
+			time.Sleep(between(b.rng, 0, 12*time.Second))
+			return true
+		}
 	case 1:
 		c.trace.note("an operator turns the backup off and on")
 		if !c.setBrokerKey(c, metadata.BackupKey, "false") {

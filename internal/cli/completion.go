@@ -10,10 +10,10 @@ func newCompletion() *cobra.Command {
 	return &cobra.Command{
 		Use:   "completion bash|zsh|fish|powershell",
 		Short: "Print a shell completion script",
-		Example: `  source <(chronik completion bash)                                  # this shell
-  chronik completion bash > /etc/bash_completion.d/chronik           # every bash
-  chronik completion zsh > "${fpath[1]}/_chronik"                    # every zsh
-  chronik completion fish > ~/.config/fish/completions/chronik.fish  # every fish`,
+		Example: `  source <(chronik completion bash)    # this shell; the others are permanent
+  chronik completion bash > /etc/bash_completion.d/chronik
+  chronik completion zsh > "${fpath[1]}/_chronik"
+  chronik completion fish > ~/.config/fish/completions/chronik.fish`,
 		Args:                  cobra.MatchAll(cobra.ExactArgs(1), cobra.OnlyValidArgs),
 		ValidArgs:             []string{"bash", "zsh", "fish", "powershell"},
 		DisableFlagsInUseLine: true,

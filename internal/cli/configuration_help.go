@@ -22,9 +22,11 @@ func newConfigurationHelp() *cobra.Command {
 }
 
 func writeKeys(w io.Writer) {
-	_, _ = fmt.Fprint(w, `Broker keys. Set them with --set KEY=VALUE, in the environment (num.partitions is CHRONIK_NUM_PARTITIONS), or in a
-TOML file (num.partitions = 6). In TOML, a key that is also the prefix of other keys needs quotes: "log.sync" = "interval".
-Clients can change keys marked "at run time" on a running node, for one broker or for all (kafka-configs).
+	_, _ = fmt.Fprint(w, `Broker keys. Set them with --set KEY=VALUE, in the environment (num.partitions
+is CHRONIK_NUM_PARTITIONS), or in a TOML file (num.partitions = 6). In TOML, a
+key that is also the prefix of other keys needs quotes: "log.sync" = "interval".
+Clients can change keys marked "at run time" on a running node, for one broker
+or for all (kafka-configs).
 
 `)
 	writeEffective(w, config.BrokerKeys())
@@ -32,7 +34,7 @@ Clients can change keys marked "at run time" on a running node, for one broker o
 	writeEffective(w, config.TopicKeys())
 	_, _ = fmt.Fprint(w, "Keys of Apache Kafka that are accepted but have no effect, by reason:\n\n")
 	for _, g := range withoutEffect() {
-		_, _ = fmt.Fprintf(w, "  %s:\n%s\n", g.why, wrap(strings.Join(g.names, " "), 100, "      "))
+		_, _ = fmt.Fprintf(w, "%s%s\n", wrap(g.why+":", "  "), wrap(strings.Join(g.names, " "), "      "))
 	}
 }
 
@@ -84,15 +86,20 @@ func writeKey(w io.Writer, k *config.Key) {
 	if k.Dynamic {
 		about = append(about, "at run time")
 	}
-	_, _ = fmt.Fprintf(w, "  %s  (%s)\n%s\n", k.Name, strings.Join(about, "; "), wrap(k.Doc, 100, "      "))
+	details := "(" + strings.Join(about, "; ") + ")"
+	head := "  " + k.Name + "  " + details + "\n"
+	if len(head)-1 > helpColumns {
+		head = "  " + k.Name + "\n" + wrap(details, "      ")
+	}
+	_, _ = fmt.Fprintf(w, "%s%s\n", head, wrap(k.Doc, "      "))
 }
 
-// wrap breaks text into indented lines of at most width bytes.
-func wrap(text string, width int, indent string) string {
+// wrap breaks text into indented lines that fit the help.
+func wrap(text, indent string) string {
 	var out strings.Builder
 	line := indent
 	for word := range strings.FieldsSeq(text) {
-		if len(line)+1+len(word) > width && line != indent {
+		if len(line)+1+len(word) > helpColumns && line != indent {
 			out.WriteString(line + "\n")
 			line = indent
 		}

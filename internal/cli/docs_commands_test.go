@@ -59,7 +59,7 @@ func TestDocumentedCommands(t *testing.T) {
 	}
 	var examples func(*cobra.Command)
 	examples = func(cmd *cobra.Command) {
-		for line := range strings.Lines(cmd.Example) {
+		for line := range strings.Lines(strings.ReplaceAll(cmd.Example, "\\\n", "")) {
 			check(cmd.CommandPath(), line)
 		}
 		for _, sub := range cmd.Commands() {

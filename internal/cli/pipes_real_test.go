@@ -114,7 +114,8 @@ func TestExamplesOfProduceAndConsume(t *testing.T) {
 		"chronik consume orders --share":            "1\n2\n",
 		"chronik consume orders --group billing":    "orders/1@0 a: 1\norders/2@0 b: 2\n",
 	}
-	for _, example := range strings.Split(produce.Command().Example+"\n"+consume.Command().Example, "\n") {
+	examples := strings.ReplaceAll(produce.Command().Example+"\n"+consume.Command().Example, "\\\n", "")
+	for _, example := range strings.Split(examples, "\n") {
 		command := strings.TrimSpace(example)
 		if command == "" || command[0] == '#' {
 			continue

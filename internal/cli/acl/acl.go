@@ -25,8 +25,9 @@ import (
 func Command() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "acl",
-		Short: "Decide what users may do",
-		Long: `Decide what users may do. Rules take effect if the nodes run with acl=true.
+		Short: "Manage ACLs, which decide what users may do",
+		Long: `ACLs decide what users may do. They take effect only if the nodes run with
+acl=true.
 
 Operations are read, write, create, delete, alter, describe, describe-configs,
 alter-configs, idempotent-write, cluster-action, create-tokens, describe-tokens
@@ -90,7 +91,7 @@ func newChange(c *connect.Flags, permission acl.Permission) *cobra.Command {
 	verb := strings.ToLower(permission.String())
 	cmd := &cobra.Command{
 		Use:   verb + " USER OPERATION,... [TOPIC...]",
-		Short: "Allow a user to do something",
+		Short: "Allow a user to run operations",
 		Long: `Allow a user to run operations on topics, groups, transactional IDs or the
 cluster. USER * is everyone. A name that ends in * stands for all names that
 begin with the rest; * alone for all.`,
@@ -132,8 +133,8 @@ begin with the rest; * alone for all.`,
 		},
 	}
 	if permission == acl.Deny {
-		cmd.Short = "Deny a user something, whatever other rules allow"
-		cmd.Long = strings.Replace(cmd.Long, "Allow a user to run operations", "Deny a user operations", 1) + " A denial is\nstronger than any permission."
+		cmd.Short = "Deny a user operations, whatever other ACLs allow"
+		cmd.Long = strings.Replace(cmd.Long, "Allow a user to run operations", "Deny a user operations", 1) + "\n\nA denial overrides every ACL that allows."
 		cmd.Example = "  chronik acl deny '*' write audit\n  chronik acl deny alice all --cluster"
 	}
 	r.add(cmd)
@@ -171,11 +172,10 @@ func newRemove(c *connect.Flags) *cobra.Command {
 	var r resourceFlags
 	cmd := &cobra.Command{
 		Use:   "remove USER [OPERATION,... [TOPIC...]]",
-		Short: "Remove rules",
-		Long: `Remove the rules that allow or deny a user these operations on these resources.
-Without operations, remove all rules that name the user, or only those on the
-given resources. Names are compared with those of the rules, as 'chronik acl list'
-shows them.`,
+		Short: "Remove ACLs",
+		Long: `Remove the ACLs that allow or deny a user these operations on these resources.
+Without operations, remove all ACLs of the user, or only those on the given
+resources. Write names as 'chronik acl list' shows them.`,
 		Example: `  chronik acl remove alice read orders
   chronik acl remove alice --group billing
   chronik acl remove alice`,
@@ -251,7 +251,7 @@ func DescribeRules(ctx context.Context, client kmsg.Requestor) ([]acl.Rule, erro
 func newList(c *connect.Flags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "list [USER]",
-		Short: "List rules",
+		Short: "List ACLs",
 		Example: `  chronik acl list
   chronik acl list alice --json`,
 		Args: cobra.MaximumNArgs(1),

@@ -24,9 +24,9 @@ func newSuper(c *connect.Flags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "super",
 		Short: "List and change the super users, who may do everything",
-		Long: `List the super users, who may do everything, whatever the rules. They are those of
-the cluster, which this command changes, and those that super.users names in the
-configuration of a node.`,
+		Long: `List the super users, who may do everything, whatever the ACLs. 'add' and
+'remove' change the cluster's super users; super.users in a node's configuration
+names more.`,
 		Example: `  chronik acl super
   chronik acl super add alice
   chronik acl super remove admin`,
@@ -55,15 +55,15 @@ configuration of a node.`,
 func newSuperChange(c *connect.Flags, add bool) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "add USER...",
-		Short:   "Let users do everything",
+		Short:   "Add super users, who may do everything",
 		Example: "  chronik acl super add alice",
 		Args:    cobra.MinimumNArgs(1),
 	}
 	op, did := kadm.AppendConfig, "is a super user"
 	if !add {
 		cmd.Use, cmd.Short, cmd.Example = "remove USER...", "Remove users from the super users of the cluster", "  chronik acl super remove admin"
-		cmd.Long = `Remove users from the super users of the cluster. Rules decide then what they may
-do. One that can log in always remains.`
+		cmd.Long = `Remove users from the cluster's super users. ACLs then decide what they may do.
+At least one super user who can log in must remain.`
 		op, did = kadm.SubtractConfig, "is no super user of the cluster any more"
 	}
 	cmd.RunE = func(cmd *cobra.Command, users []string) error {

@@ -21,10 +21,10 @@ func newWhy(c *connect.Flags) *cobra.Command {
 	var r resourceFlags
 	cmd := &cobra.Command{
 		Use:   "why USER OPERATION [TOPIC...]",
-		Short: "Show which rule decides about a request",
-		Long: `Show whether a user may run an operation, and which rule decides. TOPIC may have
-a partition, as in orders/3. Rights to the cluster's state and configuration are
-needed.`,
+		Short: "Show which ACL allows or denies a request",
+		Long: `Show whether a user may run an operation, and which ACL decides. TOPIC may have
+a partition, as in orders/3. You need permission to read the cluster's state and
+configuration.`,
 		Example: `  chronik acl why alice write orders
   chronik acl why alice read --group billing --host 10.0.0.7`,
 		Args: cobra.MinimumNArgs(2),

@@ -73,9 +73,10 @@ type applyFlags struct {
 func Command() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "apply FILE",
-		Short: "Make topics, configurations, ACLs, quotas and schemas match a file",
-		Long: `Apply checks a YAML file, prints how the cluster differs from it, and makes those
-changes. The file - is standard input. 'chronik export' prints such a file:
+		Short: "Make topics, settings, ACLs, quotas and schemas match a file",
+		Long: `Apply checks a YAML file, prints how the cluster differs from it, and makes
+those changes. The file - is standard input. 'chronik export' prints such a
+file:
 
   topics:
     orders:
@@ -85,9 +86,10 @@ changes. The file - is standard input. 'chronik export' prints such a file:
   acls:
     - {user: alice, allow: [read], topics: [orders], groups: [billing]}
 
-What the file lacks stays. With --prune it is deleted, but only in the sections
-that the file has. A run that deletes anything, also records by a shorter
-retention, asks first. After a failure, repeat the command.
+Topics and other objects that the file omits are kept. --prune deletes them, but
+only in the sections that the file has. Apply asks before it deletes anything,
+including records that a shorter retention removes. After a failure, repeat the
+command.
 
 With --dry-run, the exit code is 0 if nothing differs, 5 if something does, and
 1 if the cluster would refuse a change.`,

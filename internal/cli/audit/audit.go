@@ -23,16 +23,19 @@ import (
 func Command() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "audit [TOPIC]",
-		Short: "Show which replicas were verified and compared, and what was damaged and repaired",
-		Long: `Audit shows for each replica when its checksums were last verified, which records are damaged,
-and when it was repaired. For each leader it shows up to which offset the records of the other
-replicas are equal, how they differ, or why they were not compared.
+		Short: "Check replicas for damage and differences, and show repairs",
+		Long: `Audit shows for each replica when its checksums were last verified, which
+records are damaged, and when it was repaired. For each leader it shows up to
+which offset the records of the other replicas are equal, how they differ, or
+why they were not compared.
 
-Each node verifies its replicas once in log.scrub.interval.ms. With --now, all running nodes verify
-and compare them immediately, at log.scrub.bytes.per.second; the command prints the progress and
-waits for the end. A node does not remember the times after a restart.
+Each node verifies its replicas once in log.scrub.interval.ms. With --now, all
+running nodes verify and compare them immediately, at
+log.scrub.bytes.per.second; the command prints the progress and waits for the
+end. A node does not remember the times after a restart.
 
-The exit code is 1 if a replica is damaged or differs, or a node does not respond.`,
+The exit code is 1 if a replica is damaged or differs, or a node does not
+respond.`,
 		Example: `  chronik audit
   chronik audit orders --json
   chronik audit orders --now`,

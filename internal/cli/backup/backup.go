@@ -23,7 +23,8 @@ func Command() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "backup",
 		Short: "Save all topics in the bucket, and show how far they are saved",
-		Long:  "With a backup, a lost cluster comes back with all but its last seconds; see chronik restore.",
+		Long: `Back up topics to the bucket. After the loss of the cluster, 'chronik restore'
+brings back all but the last seconds.`,
 		Example: `  chronik backup on
   chronik backup status`,
 	}
@@ -36,8 +37,9 @@ func newOn(c *connect.ClusterFlags) *cobra.Command {
 	return &cobra.Command{
 		Use:   "on",
 		Short: "Save all present and future topics in the bucket",
-		Long: `All nodes need the same broker key bucket. New records are then saved within
-seconds, also those of compacted topics, and the disks keep what they keep now.
+		Long: `Back up all present and future topics. First give all nodes the same broker key
+'bucket'. New records are then saved within seconds, also those of compacted
+topics, and the disks keep what they keep now.
 A topic opts out with ` + metadata.TopicBackupKey + `=false.
 
 The command sets ` + metadata.BackupKey + ` for all brokers. Unless the cluster has
@@ -114,9 +116,10 @@ func keepText(seconds float64) string {
 func newOff(c *connect.ClusterFlags) *cobra.Command {
 	return &cobra.Command{
 		Use:   "off",
-		Short: "Delete the backups of topics without tiered storage, and save no more",
-		Long: `The disks keep all records. Tiered topics, the metadata and the offsets of groups
-stay in the bucket.`,
+		Short: "Stop and delete the backups of topics without tiered storage",
+		Long: `Stop backing up topics without tiered storage, and delete their backups from the
+bucket. The disks keep all records. Tiered topics, the metadata and the offsets
+of groups stay in the bucket.`,
 		Example: "  chronik backup off",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -136,7 +139,8 @@ func newStatus(c *connect.ClusterFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "status",
 		Short: "Show which topics would survive the loss of the cluster",
-		Long:  "All committed records of a topic that are older than its AGE are in the bucket.",
+		Long: `Show which topics would survive the loss of the cluster. A topic's committed
+records that are older than its AGE are in the bucket.`,
 		Example: `  chronik backup status
   chronik backup status --check`,
 		Args: cobra.NoArgs,

@@ -27,12 +27,12 @@ func Command() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "bench",
 		Short: "Measure a Kafka-compatible broker and the limits of the machine",
-		Long: `Bench loads any Kafka-compatible broker and prints throughput and latency. It reads
-back all acknowledged records.
+		Long: `Bench loads any Kafka-compatible broker and prints throughput and latency. It
+reads back all acknowledged records.
 
 The driver "client" uses franz-go and measures what applications see. The driver
-"raw" sends prebuilt requests, so that the broker is the bottleneck. "ceiling" and
-"discard" are references: a minimal replicated log, and a broker that stores
+"raw" sends prebuilt requests, so that the broker is the bottleneck. "ceiling"
+and "discard" are references: a minimal replicated log, and a broker that stores
 nothing.`,
 		Example: `  chronik bench produce --driver raw --connections 128
   chronik bench produce --batch 870 --driver raw --in-flight 5 --connections 1
@@ -265,7 +265,7 @@ func newCeilingCommand() *cobra.Command {
 	o := CeilingOptions{}
 	cmd := &cobra.Command{
 		Use:   "ceiling",
-		Short: "Measure the limits of the machine with a minimal replicated log or sendfile server",
+		Short: "Measure the limits of the machine, without a broker",
 		Example: `  chronik bench ceiling --connections 128 --sync
   chronik bench ceiling --nodes 3 --size 1048576 --in-flight 5 --sync
   chronik bench ceiling --sendfile --size 1048576`,
@@ -333,9 +333,9 @@ func newDiscardCommand() *cobra.Command {
 	var listen string
 	cmd := &cobra.Command{
 		Use:   "discard",
-		Short: "Run a broker that acknowledges and discards all records, to measure clients",
+		Short: "Run a broker that discards all records, to measure clients",
 		Example: "  chronik bench discard --kafka 127.0.0.1:9192 &\n" +
-			"  chronik bench produce -b 127.0.0.1:9192 --topic any --verify=false --batch 1000 --in-flight 5",
+			"  chronik bench produce -b 127.0.0.1:9192 --topic any --verify=false \\\n    --batch 1000 --in-flight 5",
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			addr, err := d.Listen(listen)

@@ -17,21 +17,21 @@ import (
 	"chronik/internal/cli/output"
 )
 
-const failoverHelp = `Failover interrupts leaders, followers and controllers in turn, while producers with
-acks=all write to all partitions of a topic with three replicas. It kills nodes
-with SIGKILL; --pause freezes them instead. Between interruptions, it waits until
-all replicas are in sync. At the end, it verifies that each acknowledged record is
-stored at its offset.
+const failoverHelp = `Failover interrupts leaders, followers and controllers in turn, while producers
+with acks=all write to all partitions of a topic with three replicas. It kills
+nodes with SIGKILL; --pause freezes them instead. Between interruptions, it
+waits until all replicas are in sync. At the end, it verifies that each
+acknowledged record is stored at its offset.
 
-The outage is the time from an interruption until a record that was sent after it
-is acknowledged, in the slowest partition.
+The outage is the time from an interruption until a record that was sent after
+it is acknowledged, in the slowest partition.
 
-By default, failover starts three nodes in a temporary directory. With --kill and
---restart, it runs your commands to interrupt the nodes of another cluster.
+By default, failover starts three nodes in a temporary directory. With --kill
+and --restart, it runs your commands to interrupt the nodes of another cluster.
 
-The driver "raw" requests the leaders from all nodes every 20 ms and measures only
-the cluster. The driver "client" is franz-go, configured to look for new leaders
-every 100 ms (its default is 5 s).`
+The driver "raw" requests the leaders from all nodes every 20 ms and measures
+only the cluster. The driver "client" is franz-go, configured to look for new
+leaders every 100 ms (its default is 5 s).`
 
 func newFailoverCommand() *cobra.Command {
 	o := FailoverOptions{}
@@ -39,12 +39,14 @@ func newFailoverCommand() *cobra.Command {
 	var worst time.Duration
 	cmd := &cobra.Command{
 		Use:   "failover",
-		Short: "Measure the outage after a node fails, and verify that no record is lost",
+		Short: "Measure the outage after a node fails, and check for lost records",
 		Long:  failoverHelp,
 		Example: `  chronik bench failover
   chronik bench failover --count 9 --pause 8s
   chronik bench failover --commits --at-most 2s
-  chronik bench failover -b a:9092,b:9092,c:9092 --kill 'ssh node$NODE pkill -9 chronik' --restart 'ssh node$NODE systemctl start chronik'`,
+  chronik bench failover -b a:9092,b:9092,c:9092 \
+    --kill 'ssh node$NODE pkill -9 chronik' \
+    --restart 'ssh node$NODE systemctl start chronik'`,
 		Args: cobra.NoArgs,
 	}
 	c := connect.AddFlags(cmd)
@@ -106,9 +108,9 @@ func newColdStartCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "cold-start",
 		Short: "Measure the time to start a new cluster of three nodes",
-		Long: `Cold-start starts three nodes on empty directories and measures the time until the
-first record is acknowledged with acks=all. This includes forming the cluster,
-electing a controller, registering the nodes and creating the topic.`,
+		Long: `Cold-start starts three nodes on empty directories and measures the time until
+the first record is acknowledged with acks=all. This includes forming the
+cluster, electing a controller, registering the nodes and creating the topic.`,
 		Example: "  chronik bench cold-start --count 10",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {

@@ -53,7 +53,7 @@ func loadCommands() []loadCommand {
 		lacks: "fetch-bytes groups rate records",
 		fixed: map[string]string{"driver": DriverClient, "in-flight": "1"},
 	}, {
-		use: "metadata", short: "Measure topic creation, auto-creation and propagation to all brokers",
+		use: "metadata", short: "Measure the creation of topics, until all brokers know them",
 		example:  "  chronik bench metadata\n  chronik bench metadata --batch 50 --records 1000 --warmup 0",
 		defaults: Options{Acks: -1}, run: Metadata,
 		lacks: "acks compression fetch-bytes groups keep linger rate record-size topic topic-config verify",

@@ -20,8 +20,8 @@ func newMembersCommand() *cobra.Command {
 		Short: "Measure rebalances of a classic group with many members",
 		Long: `Members joins many members, each on its own connection, to one classic consumer
 group at once. Then another member joins, and leaves. Each time, it measures how
-long it takes until all members have an assignment in the same generation. Members
-learn of a rebalance from their next heartbeat.`,
+long it takes until all members have an assignment in the same generation.
+Members learn of a rebalance from their next heartbeat.`,
 		Example: "  chronik bench members\n  chronik bench members --members 5000 --heartbeat 1s --at-most 10s",
 		Args:    cobra.NoArgs,
 	}

@@ -21,14 +21,16 @@ func newScaleCommand() *cobra.Command {
 		Short: "Measure what many partitions, connections and consumers cost",
 		Long: `Scale starts nodes on free ports and measures
 
-  partitions   memory, idle CPU time and failover of three nodes with many partitions
+  partitions   memory, idle CPU time and failover of three nodes with many
+               partitions
   recovery     the start after kill -9 with new records in many partitions
   connections  memory and latency of a node with many connections
   fan-out      many consumers of one partition
   backlog      producers while a consumer reads old records
 
-It takes several minutes. docs/deploy/sizing.md has the results and what follows from them.`,
-		Example: "  chronik bench scale\n  chronik bench scale --only partitions --partitions 10000 --profiles /tmp/profiles",
+It takes several minutes. docs/deploy/sizing.md has the results and what follows
+from them.`,
+		Example: "  chronik bench scale\n  chronik bench scale --only partitions --partitions 10000 --profiles profiles",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if o.Partitions < 1 || o.Dirty < 1 || o.Connections < 1 || o.Consumers < 1 || backlog <= 0 {

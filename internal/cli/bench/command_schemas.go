@@ -13,7 +13,7 @@ func newSchemasCommand() *cobra.Command {
 	o := SchemasOptions{}
 	cmd := &cobra.Command{
 		Use:   "schemas",
-		Short: "Measure the schema registry: its start, look-ups, and the cost of validation",
+		Short: "Measure the schema registry's start, look-ups and validation",
 		Long: `Schemas starts a node on free ports, fills its registry and restarts it. It then
 compares look-ups by ID with /healthz, and topics that validate IDs with others.`,
 		Example: "  chronik bench schemas\n  chronik bench schemas --schemas 1000 --rounds 9",

@@ -13,9 +13,9 @@ func newSearchCommand() *cobra.Command {
 	o := SearchOptions{}
 	cmd := &cobra.Command{
 		Use:   "search",
-		Short: "Measure what the search index costs producers, and how long searches take",
-		Long: `Search starts a node on free ports. It produces JSON records to topics with and without
-an index in turn, and then searches --records of them.`,
+		Short: "Measure searches, and what the index costs producers",
+		Long: `Search starts a node on free ports. It produces JSON records to topics with and
+without an index in turn, and then searches --records of them.`,
 		Example: "  chronik bench search\n  chronik bench search --only cost --rounds 9\n  chronik bench search --only queries --records 1000000",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {

@@ -17,14 +17,15 @@ func newSuiteCommand() *cobra.Command {
 	o := SuiteOptions{}
 	cmd := &cobra.Command{
 		Use:   "suite",
-		Short: "Measure a new node or a cluster of three against the limits of the machine",
-		Long: `Suite starts a node, or three with --nodes 3, on free ports and measures the rows of
-docs/reference/benchmarks.md, each alternating with its reference. It takes several minutes.
-Nothing else should run on the machine.
+		Short: "Measure one or three new nodes against the limits of the machine",
+		Long: `Suite starts a node, or three with --nodes 3, on free ports and measures the
+rows of docs/reference/benchmarks.md, each alternating with its reference. It
+takes several minutes. Nothing else should run on the machine.
 
-The rows write as fast as the disk allows, so the space that a run needs in --dir grows
-with --duration: with the defaults, and Apache Kafka as the peer on the same disk, up to
-30 GB. Suite removes its data at the end, also after SIGINT or SIGTERM.`,
+The rows write as fast as the disk allows, so the space that a run needs in
+--dir grows with --duration: with the defaults, and Apache Kafka as the peer on
+the same disk, up to 30 GB. Suite removes its data at the end, also after SIGINT
+or SIGTERM.`,
 		Example: "  chronik bench suite\n  chronik bench suite --nodes 3\n" +
 			"  chronik bench suite --rounds 1 --only fetch\n" +
 			"  chronik bench suite --peer 127.0.0.1:19092 --peer-name 'Apache Kafka'",

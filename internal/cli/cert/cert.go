@@ -33,13 +33,13 @@ func Command() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "cert",
 		Short: "Create and show certificates",
-		Long: `Cert is a small certificate authority for the nodes and clients of a cluster. All
-keys are ECDSA keys on P-256 and readable only by their owner. Existing files are
-replaced only with --renew.
+		Long: `Cert is a small certificate authority for the nodes and clients of a cluster.
+All keys are ECDSA keys on P-256 and readable only by their owner. Existing
+files are replaced only with --renew.
 
-The directory has the authority (ca.crt, ca.key) and a directory for each node and
-client, to copy there. The key ca.key can issue certificates for any node: keep it
-away from the nodes.`,
+The directory has the authority (ca.crt, ca.key) and a directory for each node
+and client, to copy there. The key ca.key can issue certificates for any node:
+keep it away from the nodes.`,
 		Example: `  chronik cert cluster --nodes 3 --host 10.0.0.1,10.0.0.2,10.0.0.3
   chronik cert client alice
   chronik cert show chronik-certs/node-1/node.crt`,
@@ -106,8 +106,8 @@ func newAuthority() *cobra.Command {
 		Short: "Create or renew the authority",
 		Long: `Authority creates the certificate and the key that sign all other certificates.
 
-With --renew, it replaces them without an interruption of the cluster. All ca.crt
-files then have the new and the old authority:
+With --renew, it replaces them without an interruption of the cluster. All
+ca.crt files then have the new and the old authority:
 
   1. chronik cert authority --renew, and copy ca.crt to all nodes and clients
   2. chronik cert cluster --nodes N --renew, and copy each certificate and key
@@ -136,10 +136,10 @@ func newNode() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "node ID",
 		Short: "Create or renew the certificate of a node",
-		Long: `Node creates a certificate for the connections between nodes (cluster.tls) and for
-listeners of Kafka clients (tls.cert). Clients check that it has the host to which
-they connect. A renewed certificate has the hosts of the previous one unless --host
-is given.`,
+		Long: `Node creates a certificate for the connections between nodes (cluster.tls) and
+for listeners of Kafka clients (tls.cert). Clients check that it has the host to
+which they connect. A renewed certificate has the hosts of the previous one
+unless --host is given.`,
 		Example: `  chronik cert node 4 --host kafka4.example.com --host 10.0.0.4
   chronik cert node 4 --renew`,
 		Args: cobra.ExactArgs(1),
@@ -178,11 +178,11 @@ func newCluster() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "cluster",
 		Short: "Create or renew the certificates of all nodes",
-		Long: `Cluster creates the certificates of the nodes 1 to N, as 'chronik cert node' does,
-and the authority if there is none.
+		Long: `Cluster creates the certificates of the nodes 1 to N, as 'chronik cert node'
+does, and the authority if there is none.
 
-Either --host has one host for each node, or hosts that contain {id}, which stands
-for the ID of the node.`,
+Either --host has one host for each node, or hosts that contain {id}, which
+stands for the ID of the node.`,
 		Example: `  chronik cert cluster --nodes 3 --host 10.0.0.1,10.0.0.2,10.0.0.3
   chronik cert cluster --nodes 3 --host kafka{id}.example.com
   chronik cert cluster --nodes 3 --renew`,

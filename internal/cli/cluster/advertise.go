@@ -19,8 +19,8 @@ func newAdvertise(c *connect.ClusterFlags) *cobra.Command {
 		Use:   "advertise NODE [[LISTENER://]HOST:PORT...]",
 		Short: "Change the address that clients get for a running node",
 		Long: `Advertise sets the address at which clients reach a node, for example after a
-container's port was published under a random number. LISTENER is the name in the
-node's key kafka, or else its protocol: PLAINTEXT (the default), SSL,
+container's port was published under a random number. LISTENER is the name in
+the node's key kafka, or else its protocol: PLAINTEXT (the default), SSL,
 SASL_PLAINTEXT or SASL_SSL. Listeners that are not named have the address of the
 node's start.
 

@@ -10,9 +10,12 @@ import (
 func Command() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "cluster",
-		Short: "Show the nodes of a cluster, elect leaders, raise its level",
-		Long: `These commands use the nodes' HTTP API (/v1; see docs/reference/http.md). They get the HTTP addresses from the configuration of the brokers;
---http gives them directly.`,
+		Short: "Show, drain, replace and remove nodes; move replicas; upgrade",
+		Long: `Show the state of a cluster; drain, replace and remove nodes; move replicas;
+elect leaders; and raise the cluster level after an upgrade.
+
+These commands use the nodes' HTTP API (docs/reference/http.md). They ask the
+brokers for the HTTP addresses, unless --http gives them.`,
 		Example: `  chronik cluster status
   chronik cluster watch
   chronik cluster elect orders/0

@@ -22,11 +22,11 @@ func newDrain(c *connect.ClusterFlags) *cobra.Command {
 		Use:   "drain NODE",
 		Short: "Move all replicas of a node to other nodes",
 		Long: `Drain moves all replicas of a node to other nodes, and gives it no new ones. The
-node keeps working meanwhile. Once it is empty, it can be stopped and removed with
-'chronik cluster remove'.
+node keeps working meanwhile. Once it is empty, it can be stopped and removed
+with 'chronik cluster remove'.
 
-The command refuses to drain a node if the other nodes cannot take all replicas. If
-some of them are down, replicas that they have to take move once they return.`,
+The command refuses to drain a node if the other nodes cannot take all replicas.
+If some of them are down, replicas that they have to take move once they return.`,
 		Example: `  chronik cluster drain 4 --dry-run
   chronik cluster drain 4 --wait`,
 		Args: cobra.ExactArgs(1),

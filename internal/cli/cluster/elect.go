@@ -24,16 +24,16 @@ func newElect(c *connect.ClusterFlags) *cobra.Command {
 	var all, unclean bool
 	cmd := &cobra.Command{
 		Use:   "elect TOPIC/PARTITION...",
-		Short: "Elect the preferred leaders of partitions, or force an unclean election",
-		Long: `Elect makes the preferred leader of each partition, its first replica, the leader
-if it is in sync. The cluster also does this automatically, every
+		Short: "Elect preferred leaders, or force an unclean election",
+		Long: `Elect makes the preferred leader of each partition, its first replica, the
+leader if it is in sync. The cluster also does this automatically, every
 leader.imbalance.check.interval.seconds.
 
-With --unclean, a partition without a leader gets any live replica as its leader,
-even if that replica lacks acknowledged records. THESE RECORDS ARE LOST, also on
-the other replicas when they return. This never happens automatically, and each
-partition must be named. For _schemas/0, first stop the clients that register
-schemas, or they can get the IDs of lost ones.`,
+With --unclean, a partition without a leader gets any live replica as its
+leader, even if that replica lacks acknowledged records. THESE RECORDS ARE LOST,
+also on the other replicas when they return. This never happens automatically,
+and each partition must be named. For _schemas/0, first stop the clients that
+register schemas, or they can get the IDs of lost ones.`,
 		Example: `  chronik cluster elect orders/0 orders/1
   chronik cluster elect --all
   chronik cluster elect --unclean orders/3`,

@@ -30,16 +30,18 @@ func newRebalance(c *connect.ClusterFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "rebalance",
 		Short: "Show the moves of replicas between nodes, or stop them",
-		Long: `Rebalance shows the moves of replicas that are in progress and those that the cluster
-plans. The cluster moves replicas automatically after a node has joined, is drained
-or has been down for rebalance.lost.ms, unless rebalance.enable is false.
+		Long: `Rebalance shows the moves of replicas that are in progress and those that the
+cluster plans. The cluster moves replicas automatically after a node has joined,
+is drained or has been down for rebalance.lost.ms, unless rebalance.enable is
+false.
 
-With --wait, it returns once nothing is left to move, and prints the goals that are
-not met. It exits with 1 if replicas remain on a node that is lost, removed or draining.
+With --wait, it returns once nothing is left to move, and prints the goals that
+are not met. It exits with 1 if replicas remain on a node that is lost, removed
+or draining.
 
-With --stop, the moves in progress are cancelled, and rebalance.enable becomes false.
-Drains continue; 'chronik cluster undrain' ends them. --start sets rebalance.enable to
-true again.`,
+With --stop, the moves in progress are cancelled, and rebalance.enable becomes
+false. Drains continue; 'chronik cluster undrain' ends them. --start sets
+rebalance.enable to true again.`,
 		Example: `  chronik cluster rebalance --dry-run
   chronik cluster rebalance --wait
   chronik cluster rebalance --stop
@@ -91,10 +93,10 @@ func newMayStop(c *connect.ClusterFlags) *cobra.Command {
 	return &cobra.Command{
 		Use:   "may-stop NODE",
 		Short: "Check whether a node can be stopped without an interruption",
-		Long: `May-stop succeeds if the cluster keeps a majority of its voters, a leader of each
-partition, and enough in-sync replicas for acks=all while the node is stopped, and if
-the nodes that were stopped before have recovered. Otherwise it prints the reasons and
-exits with 1.`,
+		Long: `May-stop succeeds if the cluster keeps a majority of its voters, a leader of
+each partition, and enough in-sync replicas for acks=all while the node is
+stopped, and if the nodes that were stopped before have recovered. Otherwise it
+prints the reasons and exits with 1.`,
 		Example: "  chronik cluster may-stop 2 && ssh node2 systemctl restart chronik",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {

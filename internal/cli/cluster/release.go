@@ -26,13 +26,15 @@ func newRelease(c *connect.ClusterFlags) *cobra.Command {
 	var all, dryRun bool
 	cmd := &cobra.Command{
 		Use:   "release [TOPIC | TOPIC/PARTITION]...",
-		Short: "Let the cluster move replicas again that you have placed, and fill emptied nodes",
-		Long: `Replicas stay where you have placed them with 'chronik cluster move', with
-kafka-reassign-partitions.sh or when you created the topic, and a node that you have
-emptied so stays empty. Release lets the cluster spread them evenly again.
+		Short: "Let the cluster rebalance replicas that you have placed",
+		Long: `Release lets the cluster rebalance replicas that you have placed. Until then
+they stay where you put them with 'chronik cluster move', with
+kafka-reassign-partitions.sh or when you created the topic, and a node that you
+emptied in this way stays empty.
 
-With --node, the node gets its share of the replicas again, and the partitions that
-you have moved off it are released. 'chronik cluster rebalance' shows what is placed.`,
+With --node, the node gets its share of the replicas again, and the partitions
+that you have moved off it are released. 'chronik cluster rebalance' shows what
+is placed.`,
 		Example: `  chronik cluster release orders/0
   chronik cluster release --node 4 --dry-run
   chronik cluster release --all`,

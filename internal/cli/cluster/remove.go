@@ -35,15 +35,16 @@ func newRemove(c *connect.ClusterFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "remove NODE",
 		Short: "Remove a node from the cluster, without loss of data",
-		Long: `Remove takes a stopped node without replicas out of the cluster. With --wait it first
-moves the node's replicas to other nodes, then waits until the node is stopped. You
-can interrupt the command at any time, and run it again to continue.
+		Long: `Remove takes a stopped node without replicas out of the cluster. With --wait it
+first moves the node's replicas to other nodes, then waits until the node is
+stopped. You can interrupt the command at any time, and run it again to
+continue.
 
-With --lost, the node is removed while it still has replicas. Other nodes replace
-them afterwards.
+With --lost, the node is removed while it still has replicas. Other nodes
+replace them afterwards.
 
-The command refuses to remove a node that has the only copy of a partition. A removed
-node joins the cluster again if it is started.`,
+The command refuses to remove a node that has the only copy of a partition. A
+removed node joins the cluster again if it is started.`,
 		Example: `  chronik cluster remove 4 --wait --dry-run
   chronik cluster remove 4 --wait
   chronik cluster remove 4 --lost`,
@@ -68,14 +69,14 @@ func newReplace(c *connect.ClusterFlags) *cobra.Command {
 	r := removal{c: c, wait: true}
 	cmd := &cobra.Command{
 		Use:   "replace NODE --with NODE2",
-		Short: "Move everything of a node to another node, and remove the first one",
-		Long: `Replace moves the replicas and the vote of a node to another one, and then removes the
-first node from the cluster. The replaced node may be running or have failed. If it is
-running, the command waits until you stop it. You can interrupt the command at any
-time, and run it again to continue.
+		Short: "Move a node's replicas and vote to another node, and remove it",
+		Long: `Replace moves the replicas and the vote of a node to another one, and then
+removes the first node from the cluster. The replaced node may be running or
+have failed. If it is running, the command waits until you stop it. You can
+interrupt the command at any time, and run it again to continue.
 
-Start the new node first, with cluster.join and its own node.id. Replicas that it has
-already go to other nodes.`,
+Start the new node first, with cluster.join and its own node.id. Replicas that
+it has already go to other nodes.`,
 		Example: `  chronik cluster replace 3 --with 4 --dry-run
   chronik cluster replace 3 --with 4`,
 		Args: cobra.ExactArgs(1),

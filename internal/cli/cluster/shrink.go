@@ -20,10 +20,11 @@ func newMayShrink(c *connect.ClusterFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "may-shrink SIZE",
 		Short: "Check whether the nodes from an ID on can be stopped for good",
-		Long: `May-shrink is for clusters whose nodes are numbered from 0, like the pods of a
-StatefulSet. It succeeds if the nodes with IDs of SIZE and above have no replicas and
-get none, and if the others have a majority of the votes. Otherwise it prints the
-reasons and exits with 1.`,
+		Long: `May-shrink checks whether a cluster can shrink to SIZE nodes. It is for clusters
+whose nodes are numbered from 0, like the pods of a StatefulSet. It succeeds if
+the nodes with IDs of SIZE and above have no replicas and get none, and if the
+others have a majority of the votes. Otherwise it prints the reasons and exits
+with 1.`,
 		Example: "  chronik cluster may-shrink 3",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -26,15 +26,22 @@ func newStatus(c *connect.ClusterFlags) *cobra.Command {
 	var check, rolling bool
 	cmd := &cobra.Command{
 		Use:   "status",
-		Short: "Show the nodes, the controller, and the number of partitions with problems",
-		Long: `Status sends a request to every node, and shows the response of the node with the highest metadata offset, together with the
-metadata offset of each node.
+		Short: "Show the nodes and the controller, and count unhealthy partitions",
+		Long: `Status shows the nodes, the controller, and the number of partitions with
+problems. It asks every node, and prints the newest view, with the metadata
+offset of each node.
 
-With --check, the exit code is 1 unless there is a controller, every broker is live and responds, over HTTP or to Kafka clients,
-every partition has a leader and all replicas in sync, no node has a wrong bucket or is fenced from it, records
-are published if region.publish.interval.ms is set, and the nodes agree in the keys that must be equal: those of access
-control, delegation tokens and share groups, and the content of apply.file. While a rolling restart changes such a key,
-add --ignore-differences.`,
+With --check, the exit code is 1 unless all of these hold:
+
+  - there is a controller
+  - every broker is live, and responds over HTTP or to Kafka clients
+  - every partition has a leader, and all its replicas are in sync
+  - no node has a wrong bucket or is fenced from it
+  - records are published, if region.publish.interval.ms is set
+  - the nodes have equal keys for access control, delegation tokens and share
+    groups, and the same content of apply.file
+
+While a rolling restart changes such a key, add --ignore-differences.`,
 		Example: `  chronik cluster status
   chronik cluster status --json
   until chronik cluster status --check >/dev/null; do sleep 1; done`,

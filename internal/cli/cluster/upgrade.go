@@ -24,13 +24,12 @@ func newUpgrade(c *connect.ClusterFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "upgrade",
 		Short: "Raise the cluster level after all nodes are upgraded",
-		Long: `Upgrade raises the cluster level to that of this release. All registered nodes must
-run a release that supports it. The level determines the formats that nodes write:
-before the upgrade, each node can return to its previous release; afterwards, none
-can.
+		Long: `Upgrade raises the cluster level to that of this release. This cannot be undone:
+the nodes then write new formats, so none can return to its previous release.
+All registered nodes must run a release that supports the level.
 
-If the level cannot be raised, the exit code is 1 and the error names the reason,
-also with --dry-run.`,
+If the level cannot be raised, the exit code is 1 and the error names the
+reason, also with --dry-run.`,
 		Example: `  chronik cluster upgrade --dry-run
   chronik cluster upgrade`,
 		Args: cobra.NoArgs,
@@ -131,13 +130,14 @@ func newUnregister(c *connect.ClusterFlags) *cobra.Command {
 		Use:   "unregister NODE",
 		Short: "Remove a permanently failed node from the cluster",
 		Long: `Unregister removes a stopped node from the cluster's metadata and voters. A live
-node must be stopped first. From cluster level 2 on, other nodes take over its replicas
-at once, also if rebalance.enable is false. Replicas that no node can take stay assigned
-to its ID: a new node with this ID copies them from the other nodes.
+node must be stopped first. From cluster level 2 on, other nodes take over its
+replicas at once, also if rebalance.enable is false. Replicas that no node can
+take stay assigned to its ID: a new node with this ID copies them from the other
+nodes.
 
-If one of its partitions has no other in-sync replica, the node is removed only with
---lose-data. Records that only it has are then lost, also if it returns. The check
-covers the topics that you may describe.`,
+If one of its partitions has no other in-sync replica, the node is removed only
+with --lose-data. Records that only it has are then lost, also if it returns.
+The check covers the topics that you may describe.`,
 		Example: `  chronik cluster unregister 3`,
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -32,11 +32,11 @@ func newWatch(c *connect.ClusterFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "watch",
 		Short: "Print changes of the cluster's metadata as they are committed",
-		Long: `Watch prints one line for each metadata event: its offset, type, subject and cause.
-It starts with new events, or after the offset --after. If its node fails, it
-continues at another node without missing an event, because offsets are the same
-on all nodes. If events after --after have been discarded, it prints
-SnapshotInstalled and then the difference to the current state.`,
+		Long: `Watch prints one line for each metadata event: its offset, type, subject and
+cause. It starts with new events, or after the offset --after. If its node
+fails, it continues at another node without missing an event, because offsets
+are the same on all nodes. If events after --after have been discarded, it
+prints SnapshotInstalled and then the difference to the current state.`,
 		Example: `  chronik cluster watch
   chronik cluster watch --after 0 --type ISRUpdated,PartitionLeaderChanged
   chronik cluster watch --json | jq -c 'select(.topic == "orders")'`,

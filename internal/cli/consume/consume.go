@@ -43,14 +43,14 @@ func Command() *cobra.Command {
 		Use:   "consume TOPIC...",
 		Short: "Print records of topics",
 		Long: `Consume prints records, starting at --from. By default it waits for new records.
-With a start other than the end, it exits at the current end of the topic, unless
---follow is set. With --group, it starts at the group's committed offsets, commits
-the offsets of printed records, and waits for new records.
+With a start other than the end, it exits at the current end of the topic,
+unless --follow is set. With --group, it starts at the group's committed
+offsets, commits the offsets of printed records, and waits for new records.
 
-With --share, the group is a share group, whose members read the topics as a queue.
-Consume accepts each record that it has printed, and releases the others. A pipe
-takes more records than a reader such as head shows, so limit them with -n. The
-group's keys decide where it starts: see 'chronik group config'.
+With --share, the group is a share group, whose members read the topics as a
+queue. Consume accepts each record that it has printed, and releases the others.
+A pipe takes more records than a reader such as head shows, so limit them with
+-n. The group's keys decide where it starts: see 'chronik group config'.
 
 If it exits at the end of the topic, it has printed all records or it fails: it
 waits during leader elections and restarts, and lists the missing offsets if no
@@ -69,15 +69,16 @@ Formats: value, key-value and json (one record per line), or a pattern with
 
 and the escapes \n and \t.
 
-Keys and values with a schema in the cluster's registry, or in that of --registry,
-are printed as JSON by the formats value and key-value; json adds the fields
-key_json and value_json. %k and %s are always the bytes, as is all with --raw.`,
+Keys and values with a schema in the cluster's registry, or in that of
+--registry, are printed as JSON by the formats value and key-value; json adds
+the fields key_json and value_json. %k and %s are always the bytes, as is all
+with --raw.`,
 		Example: `  chronik consume greetings --from start
-  chronik consume orders --from -10                      # the last ten records of each partition
+  chronik consume orders --from -10    # the last ten records of each partition
   chronik consume orders --from @2026-11-22T08:00:00Z    # records since a time
-  chronik consume orders --from @2h                      # records of the last two hours
+  chronik consume orders --from @2h    # records of the last two hours
   chronik consume orders --from 42 --partition 0 -n 1
-  chronik consume orders --share --group workers -n 2    # take two records from a queue
+  chronik consume orders --share --group workers -n 2    # read as a queue
   chronik consume orders --group billing --format '%t/%p@%o %k: %s\n'`,
 		Args: cobra.MinimumNArgs(1),
 	}

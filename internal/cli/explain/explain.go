@@ -26,16 +26,19 @@ func Command() *cobra.Command {
 	var isGroup, isTransaction bool
 	cmd := &cobra.Command{
 		Use:   "explain TOPIC/PARTITION | GROUP | --transaction ID",
-		Short: "Explain the state of a partition, a consumer group or a transaction: since when, what caused it, what it waits for",
-		Long: `Explain shows the leader and the in-sync replicas of a partition, since when they are so, which event caused it, and what the
-partition waits for. The metadata record the last changes of each partition; the leader adds the progress of its followers. If the
-leader does not respond, another node responds with what the metadata record.
+		Short: "Explain what a partition, group or transaction waits for",
+		Long: `Explain shows a partition's leader and in-sync replicas, when and why they last
+changed, and what the partition waits for. The progress of the followers comes
+from the leader, and is missing if the leader does not respond.
 
-For a consumer group, it shows the cause and duration of the last rebalances, and which members the group waits for. The group's
-coordinator records rebalances from the time when it became the coordinator. For a share group, it also shows the records
-of each partition by their state, and the record and the member that hold the queue up.
+For a consumer group, it shows the cause and duration of the last rebalances,
+and which members the group waits for. The group's coordinator records
+rebalances from the time when it became the coordinator. For a share group, it
+also shows the records of each partition by their state, and the record and the
+member that hold the queue up.
 
-For a transactional ID, it shows what the open transaction waits for, and where read_committed consumers wait for the transaction.`,
+For a transactional ID, it shows what the open transaction waits for, and where
+read_committed consumers wait for the transaction.`,
 		Example: `  chronik explain orders/0
   chronik explain orders/0 --json
   chronik explain billing

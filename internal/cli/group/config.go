@@ -28,7 +28,8 @@ func newConfig(c *connect.Flags) *cobra.Command {
 		Long: `Config shows the keys of a group with their values, or changes them. The group
 need not exist yet. If a key is refused, nothing is changed.`,
 		Example: `  chronik group config workers
-  chronik group config workers -c share.auto.offset.reset=earliest -c chronik.share.backoff.ms=1000
+  chronik group config workers -c share.auto.offset.reset=earliest \
+    -c chronik.share.backoff.ms=1000
   chronik group config workers --delete-config chronik.share.backoff.ms`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: c.CompleteGroups(),

@@ -82,19 +82,19 @@ func newLag(c *connect.Flags) *cobra.Command {
 		Use:   "lag [GROUP...]",
 		Short: "Show the lag of groups in records and seconds",
 		Long: `Lag shows the number of records after the committed offsets of a group (LAG) and
-the age of the first of them (BEHIND). A partition without a committed offset has
-no lag ("-"). Its member may be anywhere in it, so the lag of the group is then a range
-such as 0..777. What cannot be found out is "?". By default, all groups with offsets
-or partitions are shown.
+the age of the first of them (BEHIND). A partition without a committed offset
+has no lag ("-"). Its member may be anywhere in it, so the lag of the group is
+then a range such as 0..777. What cannot be found out is "?". By default, all
+groups with offsets or partitions are shown.
 
-Markers of transactions and aborted records are not lag. To tell them from records,
-lag reads the beginning of what is left, which needs the right READ on the topic.
-What follows 4 MiB after a record counts as lag, whatever it is.
+Transaction markers and aborted records are not lag. To recognize them, the
+command reads the first unconsumed records, which needs READ permission on the
+topic. What follows 4 MiB after a record counts as lag, whatever it is.
 
-The lag of a share group is its unfinished records: WAITING for a member, LOCKED by one,
-DELAYED, or ARCHIVING until their dead letters are written. DEAD records were rejected
-or reached the delivery limit. MEMBER holds the oldest record. These columns come from
-the HTTP API of the nodes.`,
+The lag of a share group is its unfinished records: WAITING for a member, LOCKED
+by one, DELAYED, or ARCHIVING until their dead letters are written. DEAD records
+were rejected or reached the delivery limit. MEMBER holds the oldest record.
+These columns come from the HTTP API of the nodes.`,
 		Example: `  chronik group lag
   chronik group lag billing --partitions
   chronik group lag billing --json`,

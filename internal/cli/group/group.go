@@ -24,7 +24,7 @@ import (
 func Command() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "group",
-		Short: "List, describe, reset and delete consumer, share and streams groups, and show their lag",
+		Short: "Manage consumer, share and streams groups, and show their lag",
 		Example: `  chronik group list
   chronik group describe billing
   chronik group lag
@@ -118,7 +118,7 @@ func listGroups(ctx context.Context, client *kgo.Client, states, types []string)
 func newDelete(c *connect.Flags) *cobra.Command {
 	return &cobra.Command{
 		Use:     "delete GROUP...",
-		Short:   "Delete groups without members and their offsets",
+		Short:   "Delete empty groups, with their committed offsets",
 		Example: "  chronik group delete billing",
 		Args:    cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, groups []string) error {

@@ -32,10 +32,11 @@ func newReset(c *connect.Flags) *cobra.Command {
 		Short: "Change the committed offsets of a group without members",
 		Long: `Reset-offsets changes the committed offsets of a group without members.
 
-A share group then delivers every record from the new offset on, also those that it
-had finished, and forgets their delivery counts and backoffs.`,
+A share group then delivers every record from the new offset on, also those that
+it had finished, and forgets their delivery counts and backoffs.`,
 		Example: `  chronik group reset-offsets billing --topic orders --to start --dry-run
-  chronik group reset-offsets billing --topic orders/0 --topic orders/3 --to 1500
+  chronik group reset-offsets billing --topic orders/0 --topic orders/3 \
+    --to 1500
   chronik group reset-offsets billing --to @2026-11-22T08:00:00Z
   chronik group reset-offsets billing --to @2h
   chronik group reset-offsets workers --share --topic jobs --to start`,

@@ -34,9 +34,10 @@ func Command() *cobra.Command {
 		Long: `Ask one node whether it is alive, print its answer, and exit with 0 if it is and
 with 1 otherwise. A node is alive from its start, also while it replays its log.
 
-ADDRESS is the node's HTTP address: [https://]host[:port]. The default is the key
-http as 'chronik start' finds it in the environment and the configuration file.
-The command sends no credentials, and does not verify the node's certificate.`,
+ADDRESS is the node's HTTP address: [https://]host[:port]. The default is the
+key http as 'chronik start' finds it in the environment and the configuration
+file. The command sends no credentials, and does not verify the node's
+certificate.`,
 		Example: `  chronik health
   chronik health --ready https://10.0.0.1:6092
   chronik health --in-sync --config /etc/chronik/chronik.toml`,

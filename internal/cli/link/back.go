@@ -13,9 +13,11 @@ import (
 func newBack(c *connect.ClusterFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "back TOPIC...",
-		Short: "Return to the source what was written since the cutover",
-		Long: `Refuse writes, remove the fence at the source, and send it the committed records and the offsets of groups.
-The command says where offsets differ. After any failure, the same command continues.`,
+		Short: "Undo a cutover: copy the new records back to the source",
+		Long: `Undo a cutover. This cluster stops accepting writes to the topics, the source
+accepts them again, and gets the committed records that were written here and
+the offsets of groups. The command says where offsets differ. After any failure,
+repeat it to continue.`,
 		Example: `  chronik link back orders payments`,
 	}
 	var body api.LinkReturn

@@ -23,12 +23,14 @@ const topicsShown = 20
 func newCheck(c *connect.ClusterFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "check HOST:PORT[,HOST:PORT...]",
-		Short: "Say whether another Kafka cluster can move here, and what that takes",
-		Long: `Say what a link with these flags would copy, how much disk and time it needs, and what it would leave out.
-A node reads the source's metadata and a sample of up to 128 MiB. Neither cluster changes.
-The exit code is 1 if a finding is an error.`,
+		Short: "Check whether another Kafka cluster can be migrated here",
+		Long: `Say what a link with these flags would copy, how much disk and time it needs,
+and what it would leave out. A node reads the source's metadata and a sample of
+up to 128 MiB. Neither cluster changes. The exit code is 1 if a finding is an
+error.`,
 		Example: `  chronik link check kafka:9092
-  chronik link check kafka:9093 --source-config client.properties --topics 'orders,payments.*' --rate 100MB`,
+  chronik link check kafka:9093 --source-config client.properties \
+    --topics 'orders,payments.*' --rate 100MB`,
 		Args: cobra.ExactArgs(1),
 	}
 	flags := addLinkFlags(cmd)

@@ -98,12 +98,16 @@ func newCreate(c *connect.ClusterFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "create HOST:PORT[,HOST:PORT...]",
 		Short: "Begin to copy topics from another Kafka cluster",
-		Long: `Begin to copy topics from another Kafka cluster, which does not change. The link needs the rights READ and
-DESCRIBE_CONFIGS on the topics there. It takes over a topic of this cluster that has the name of a selected one and has
-never had a record; if that has had records, the link is refused.
-It also copies offsets of groups, access rules, quotas and schemas, and names those that it has to leave out.`,
+		Long: `Begin to copy topics from another Kafka cluster, which does not change. The link
+needs READ and DESCRIBE_CONFIGS permission on the topics there. If a topic of
+the same name exists here, the link takes it over, or is refused if that topic
+has ever had a record.
+
+The link also copies offsets of groups, ACLs, quotas and schemas, and names
+those that it has to leave out.`,
 		Example: `  chronik link create kafka:9092
-  chronik link create kafka:9093 --source-config client.properties --topics 'orders,payments.*' --rate 100MB`,
+  chronik link create kafka:9093 --source-config client.properties \
+    --topics 'orders,payments.*' --rate 100MB`,
 		Args: cobra.ExactArgs(1),
 	}
 	var dryRun bool
@@ -135,7 +139,8 @@ func newUpdate(c *connect.ClusterFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "update [LINK]",
 		Short: "Change what a link copies, its rate or its login, or pause it",
-		Long:  `Change a link. A topic that is linked goes on following when the link no longer selects it, but can then be deleted.`,
+		Long: `Change a link. A topic that is linked goes on following when the link no longer
+selects it, but can then be deleted.`,
 		Example: `  chronik link update --rate 500MB
   chronik link update kafka --source-config client.properties`,
 		Args: cobra.MaximumNArgs(1),
@@ -207,9 +212,10 @@ func newDelete(c *connect.ClusterFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "delete LINK",
 		Short: "Delete a link and its login",
-		Long: `Delete a link and its login. Topics that are open for writing stay. The source does not change.
-The command accounts for each topic, group and schema of the source. Without --delete-topics, it is refused while the
-link has failed to copy one.`,
+		Long: `Delete a link and its login. Topics that are open for writing stay. The source
+does not change. The command accounts for each topic, group and schema of the
+source. Without --delete-topics, it is refused while the link has failed to copy
+one.`,
 		Example: `  chronik link delete kafka`,
 		Args:    cobra.ExactArgs(1),
 	}

@@ -17,12 +17,16 @@ func newCutover(c *connect.ClusterFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "cutover TOPIC...",
 		Short: "Stop following the source, and open topics for writing",
-		Long: `Fence the source, wait for its last records, verify them, copy the offsets of groups, and open the topics for
-writing, all at once. Stop the topics' producers and consumers first, and name together the topics that share
-transactions. After any failure, the same command continues.
+		Long: `Move topics to this cluster. Stop their producers and consumers first, and name
+topics that share transactions in one command.
 
-The command accounts for each topic, group and schema of the source. It does not begin while the link has failed to
-copy a group or a schema, or with --all a topic.`,
+The command blocks writes at the source, waits for its last records, verifies
+them, copies the offsets of groups, and then opens all these topics for writing
+at once. After any failure, repeat it to continue.
+
+The command accounts for each topic, group and schema of the source. It does not
+begin while the link has failed to copy a group or a schema, or with --all a
+topic.`,
 		Example: `  chronik link cutover orders payments --dry-run
   chronik link cutover --all`,
 	}

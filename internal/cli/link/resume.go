@@ -19,8 +19,8 @@ func newResume(c *connect.ClusterFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "resume TOPIC[/PARTITION]",
 		Short: "Let stopped partitions follow their source again",
-		Long: `Let stopped partitions follow their source again. Without a flag, they stop again if the cause remains.
-'chronik link status' says which flag helps.`,
+		Long: `Let stopped partitions follow their source again. Without a flag, they stop
+again if the cause remains. 'chronik link status' says which flag helps.`,
 		Example: `  chronik link resume orders/3 --skip`,
 		Args:    cobra.ExactArgs(1),
 	}

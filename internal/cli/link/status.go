@@ -45,9 +45,10 @@ func newList(c *connect.ClusterFlags) *cobra.Command {
 
 func newStatus(c *connect.ClusterFlags) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "status [LINK]", Short: "Show how far the topics of a link are behind, and why partitions have stopped",
-		Long: `Show the lag of a link in records, bytes and seconds, the time left, and why partitions have stopped or wait.
-Of many topics or partitions, the command lists those that need attention or are furthest behind. JSON has all of them.`,
+		Use: "status [LINK]", Short: "Show a link's lag, and why partitions have stopped",
+		Long: `Show the lag of a link in records, bytes and seconds, the time left, and why
+partitions have stopped or wait. Of many topics or partitions, the command lists
+those that need attention or are furthest behind. JSON has all of them.`,
 		Example: `  chronik link status
   chronik link status --topic orders`,
 		Args: cobra.MaximumNArgs(1),

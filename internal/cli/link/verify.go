@@ -17,9 +17,11 @@ func newVerify(c *connect.ClusterFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "verify [TOPIC...]",
 		Short: "Read both clusters again, and compare their records",
-		Long: `Compare the offset, timestamp, key, value and headers of each record with the source, and whether it is committed.
-Of compacted topics, compare the last value of each key. Producers may run meanwhile. The command fails if there is a
-difference, and prints the first one of each partition. A later cutover compares only the newer records.`,
+		Long: `Compare the offset, timestamp, key, value and headers of each record with the
+source, and whether it is committed. Of compacted topics, compare the last value
+of each key. Producers may run meanwhile. The command fails if there is a
+difference, and prints the first one of each partition. A later cutover compares
+only the newer records.`,
 		Example: `  chronik link verify
   chronik link verify orders payments`,
 	}

@@ -56,18 +56,19 @@ to UTF-8 with --encoding. With --encoding binary, every line is sent unchanged.
 
 With --format json, each record is a JSON object:
 
-  {"key": "a", "value": "b", "headers": {"c": "d"}, "partition": 0, "timestamp": 1764576000000}
+  {"key": "a", "value": "b", "headers": {"c": "d"}, "partition": 0,
+   "timestamp": 1764576000000}
 
-All fields are optional. A missing or null key or value is null. The timestamp is
-in milliseconds since 1970. With --partition -1, the key determines the partition
-even if the input has one. The JSON output of chronik consume, rpk and kcat is
-accepted, and so are arrays of objects.
+All fields are optional. A missing or null key or value is null. The timestamp
+is in milliseconds since 1970. With --partition -1, the key determines the
+partition even if the input has one. The JSON output of chronik consume, rpk and
+kcat is accepted, and so are arrays of objects.
 
 With --schema, each value is JSON, and is encoded as Confluent's serializers do;
-likewise keys with --key-schema. With --format json, value_json and key_json then
-take the place of value and key, whose bytes are kept if they are the same value.
-A SCHEMA is a subject, SUBJECT@VERSION, an ID, or a file (.avsc, .proto or .json),
-which is registered as TOPIC-value or TOPIC-key.`,
+likewise keys with --key-schema. With --format json, value_json and key_json
+then take the place of value and key, whose bytes are kept if they are the same
+value. A SCHEMA is a subject, SUBJECT@VERSION, an ID, or a file (.avsc, .proto
+or .json), which is registered as TOPIC-value or TOPIC-key.`,
 		Example: `  echo hello | chronik produce greetings
   chronik produce orders --key-separator : orders.txt
   chronik produce images --whole --key cat --header type=image/png cat.png
@@ -76,7 +77,8 @@ which is registered as TOPIC-value or TOPIC-key.`,
   # Copy a topic to one with the same number of partitions.
   # In scripts, use "set -o pipefail" to detect an incomplete copy.
   chronik topic create copy --partitions 3
-  chronik consume orders --from start --format json | chronik produce copy --format json`,
+  chronik consume orders --from start --format json \
+    | chronik produce copy --format json`,
 		Args: cobra.MinimumNArgs(1),
 	}
 	c := connect.AddFlags(cmd)

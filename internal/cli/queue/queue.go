@@ -77,9 +77,10 @@ func newDead(f *flags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "dead GROUP",
 		Short: "List a group's dead letters with their causes",
-		Long: `Dead lists the dead letters that 'chronik queue retry' has not passed yet. LETTER
-is the partition and offset in the dead-letter topic. COPY is full if the letter
-has the record's key, value and headers, or says why it does not.`,
+		Long: `Dead lists a share group's dead letters that 'chronik queue retry' has not yet
+sent or skipped. LETTER is the partition and offset in the dead-letter topic.
+COPY is full if the letter has the record's key, value and headers, or says why
+it does not.`,
 		Example: `  chronik queue dead workers
   chronik queue dead workers --all -n 0 --json`,
 		Args: cobra.ExactArgs(1),

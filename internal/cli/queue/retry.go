@@ -43,18 +43,21 @@ func newRetry(f *flags) *cobra.Command {
 	r := &retry{flags: f}
 	r.cmd = &cobra.Command{
 		Use:   "retry GROUP",
-		Short: "Send the records of a group's dead letters back to their partitions",
-		Long: `Retry appends the record of each dead letter to the partition that it came from,
-with its key, value and headers and a new timestamp. Every reader of that topic
-gets the record again, not only this group. If a letter has no copy, the record
-is read from its topic. Letters that arrive meanwhile are left for the next run.
+		Short: "Send a group's dead letters back to their partitions",
+		Long: `Retry sends dead letters again. Every reader of the topic gets these records
+again, not only this group.
 
-Each record is committed once, also if retry is repeated, is killed, or runs twice
-at the same time. That, or a refused record, can leave an aborted transaction, whose
-records a group gets as well unless it has share.isolation.level=read_committed.
+Each record is appended to the partition that it came from, with its key, value
+and headers and a new timestamp. If a letter has no copy, the record is read
+from its topic. Letters that arrive meanwhile are left for the next run.
 
-Retry stops at a letter that it cannot send, and names it. The position is kept in
-the consumer group GROUP.chronik-retry, which is also the transactional ID.`,
+Each record is committed once, also if retry is repeated, is killed, or runs
+twice at the same time. That, or a refused record, can leave an aborted
+transaction, whose records a group gets as well unless it has
+share.isolation.level=read_committed.
+
+Retry stops at a letter that it cannot send, and names it. The position is kept
+in the consumer group GROUP.chronik-retry, which is also the transactional ID.`,
 		Example: `  chronik queue retry workers --dry-run
   chronik queue retry workers
   chronik queue retry workers --skip 0@17`,

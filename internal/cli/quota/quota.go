@@ -30,8 +30,8 @@ func Command() *cobra.Command {
   controller_mutation_rate  created and deleted partitions per second
   connection_creation_rate  new connections per second of an IP address
 
-The most specific quota applies: that of a user with a client ID, then of the user,
-then of the client ID.
+The most specific quota applies: that of a user with a client ID, then of the
+user, then of the client ID.
 
 In set and delete, --user names whom a quota limits. To log in, set
 CHRONIK_USER or use --command-config.`,

@@ -20,10 +20,12 @@ func newDiscard(c *connect.ClusterFlags) *cobra.Command {
 	var dryRun bool
 	cmd := &cobra.Command{
 		Use:   "discard",
-		Short: "Remove the records that the followed cluster has lost, and continue to follow it",
-		Long: `After an unclean election or a restore in the other cluster, this one can have records that do not exist there any
-more. Their partitions stop. To keep these records, promote this cluster. This command removes them instead, and the
-partitions continue with the records of the other cluster.`,
+		Short: "Delete the records that the primary has lost, and follow it again",
+		Long: `Delete this standby's records that the primary has lost in an unclean election
+or a restore. To keep them, promote this cluster instead.
+
+Partitions with such records have stopped following. Afterwards they continue
+with the primary's records.`,
 		Example: `  chronik region discard --dry-run
   chronik region discard`,
 		Args: cobra.NoArgs,

@@ -23,9 +23,11 @@ func newPublish(c *connect.ClusterFlags) *cobra.Command {
 	return &cobra.Command{
 		Use:   "publish [INTERVAL | off]",
 		Short: "Let this cluster publish its new records in the bucket",
-		Long: `Each node writes the new records of topics with remote storage to the bucket at an interval, by default
-5s, and at least 1s. A cluster that follows this one, or is restored from its bucket, then lacks only
-the records of the last interval. The command sets ` + publishKey + ` for all brokers.`,
+		Long: `Publish new records for a standby or a restore. Each node writes the new records
+of topics with remote storage to the bucket at an interval, by default 5s, and
+at least 1s. A cluster that follows this one, or is restored from its bucket,
+then lacks only the records of the last interval. The command sets
+` + publishKey + ` for all brokers.`,
 		Example: `  chronik region publish
   chronik region publish 30s
   chronik region publish off`,

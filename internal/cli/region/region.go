@@ -21,9 +21,10 @@ import (
 func Command() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "region",
-		Short: "Follow another cluster through its bucket, and replace it",
-		Long: `A new cluster can follow another one through the bucket: it has the same topics, offsets and groups, some
-seconds behind, and can be read. If the other region fails, one command promotes it.`,
+		Short: "Keep a standby cluster in another region, and promote it",
+		Long: `A standby cluster follows the primary through the bucket. It has the same
+topics, offsets and groups, some seconds behind, and can be read. If the
+primary's region fails, 'chronik region promote' makes the standby the primary.`,
 		Example: `  chronik region publish
   chronik region follow
   chronik region status
@@ -38,10 +39,13 @@ func newFollow(c *connect.ClusterFlags) *cobra.Command {
 	var dryRun bool
 	cmd := &cobra.Command{
 		Use:   "follow [CLUSTER]",
-		Short: "Let this new, empty cluster follow another one",
-		Long: `The nodes need the same broker key bucket as those of the other cluster, or a replicated copy of its bucket.
-From then on, this cluster has the topics, configuration, users, rules and quotas of the other one, and accepts
-no writes until it is promoted. Only its super users (chronik acl super) keep their own passwords.`,
+		Short: "Make this new, empty cluster the standby of another one",
+		Long: `Make this new, empty cluster the standby of another one. Its nodes need the same
+broker key 'bucket' as the primary's, or a replicated copy of that bucket.
+
+The standby takes the primary's topics, configuration, users, ACLs and quotas,
+and accepts no writes until it is promoted. Only its super users
+('chronik acl super') keep their own passwords.`,
 		Example: `  chronik region follow --dry-run
   chronik region follow mdvjMtjSNFR77lPfMIsvjw -b west-1:9092`,
 		Args: cobra.MaximumNArgs(1),
@@ -83,7 +87,7 @@ no writes until it is promoted. Only its super users (chronik acl super) keep th
 func newStatus(c *connect.ClusterFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "status",
-		Short:   "Show how far this cluster is behind the one that it follows",
+		Short:   "Show how far this standby is behind the primary",
 		Example: "  chronik region status",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -165,14 +169,20 @@ func newPromote(c *connect.ClusterFlags) *cobra.Command {
 	var dryRun, noWait bool
 	cmd := &cobra.Command{
 		Use:   "promote",
-		Short: "Replace the followed cluster by this one",
-		Long: `This cluster takes over the directory in the bucket, appends everything that the other one has published, ends its
-open transactions, and then accepts writes. The other cluster refuses records as soon as it can reach the bucket, if it
-has region.publish.interval.ms. Without that key, between two replicated buckets, and with
-bucket.conditional.writes=false, nothing fences it: stop it first.
+		Short: "Make this standby the primary",
+		Long: `Make this standby the primary. Stop the old primary first: not every
+configuration fences it. Records that it has not published are lost.
 
-The command prints what this cluster lacks as soon as it accepts writes, and returns once its backups and tiers
-have all that it took over. It can be interrupted: the promotion continues, and running it again shows the result.`,
+This cluster takes over the directory in the bucket, appends all published
+records, ends open transactions, and then accepts writes. The old primary
+refuses records as soon as it can reach the bucket, if it has
+region.publish.interval.ms. Nothing fences it without that key, between two
+replicated buckets, or with bucket.conditional.writes=false.
+
+The command prints what is missing as soon as this cluster accepts writes. It
+returns once this cluster's backups and tiered storage contain the records that
+it took over. If you interrupt it, the promotion continues; run it again to see
+the result.`,
 		Example: `  chronik region promote --dry-run
   chronik region promote`,
 		Args: cobra.NoArgs,

@@ -22,16 +22,20 @@ func Command() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "restore [BUCKET] [CLUSTER]",
 		Short: "Restore a lost cluster from its bucket into a new one",
-		Long: `Restore creates the topics of another cluster in this one, with the records that are in the bucket, their offsets,
-configuration, users, rules of access control and quotas, and the committed offsets of groups. The nodes need the same
-broker key bucket as those of the lost cluster, and no topics that use the bucket.
+		Long: `Restore a lost cluster from its bucket into this one. If the original cluster
+still runs, stop it first, and connect its clients to this one: it loses the use
+of the bucket.
 
-The records are not copied: this cluster continues with the same objects. If the original cluster still runs, it
-stops using the bucket; stop it first, and connect its clients to the new one.
+The nodes need the same broker key 'bucket' as the lost cluster, and no topics
+that use the bucket. Restore creates the topics with the records that are in the
+bucket, at their offsets. It also restores configuration, users, ACLs, quotas
+and the committed offsets of groups. The records are not copied: this cluster
+continues with the same objects.
 
-If BUCKET is given, it must be that of the nodes. Without CLUSTER, the command lists the clusters in the bucket if there
-is more than one. It prints what is lost, and returns once the backups and the tiers of this cluster have
-all that it took over.`,
+If BUCKET is given, it must be that of the nodes. Without CLUSTER, the command
+lists the clusters in the bucket if there is more than one. It prints what is
+lost, and returns once this cluster's backups and tiered storage contain the
+restored records.`,
 		Example: `  chronik restore --dry-run
   chronik restore s3://history/chronik
   chronik restore mdvjMtjSNFR77lPfMIsvjw -b new-1:9092`,

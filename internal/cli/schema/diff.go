@@ -19,8 +19,9 @@ func newDiff(c flags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "diff SCHEMA [SCHEMA|FILE]",
 		Short: "Print the differences of two schemas",
-		Long: `Diff compares a schema with another one, or with a file (.avsc, .proto or .json).
-Given one version, it compares that with the version before. Layout is ignored.`,
+		Long: `Diff compares a schema with another one, or with a file (.avsc, .proto or
+.json). Given one version, it compares that with the version before. Layout is
+ignored.`,
 		Example: `  chronik schema diff orders-value
   chronik schema diff orders-value@1 orders-value@3
   chronik schema diff orders-value order.avsc --exit-code`,

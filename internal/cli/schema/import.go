@@ -38,8 +38,8 @@ func newExport(c flags) *cobra.Command {
 		Use:   "export",
 		Short: "Print all schemas and settings as JSON, for import",
 		Long: `Export prints the versions of all subjects and contexts with their IDs, also
-deleted ones, and the compatibility levels and modes. With access control, it has
-only the subjects that the user may describe.`,
+deleted ones, and the compatibility levels and modes. With access control, it
+has only the subjects that the user may describe.`,
 		Example: `  chronik schema export > schemas.json`,
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -69,16 +69,18 @@ func newImport(c flags) *cobra.Command {
 		Use:   "import URL|FILE",
 		Short: "Copy another registry, or the file of an export, with the same IDs",
 		Long: `Import copies the versions of all subjects and contexts with their IDs, also
-deleted ones, and the compatibility levels and modes. The file - is standard input.
+deleted ones, and the compatibility levels and modes. The file - is standard
+input.
 
-It writes nothing if an ID or a version has another meaning here, or if the registry
-would refuse a change. It names the schemas that are served only as text, and the
-settings that this registry lacks. Repeat it to copy what is new, or to finish
-after an interruption.
+It writes nothing if an ID or a version has another meaning here, or if the
+registry would refuse a change. It names the schemas that are served only as
+text, and the settings that this registry lacks. Repeat it to copy what is new,
+or to finish after an interruption.
 
 The credentials for the URL are in ` + envSourceAuth + `, as USER:PASSWORD or a
 token, or in the URL.`,
-		Example: `  ` + envSourceAuth + `=key:secret chronik schema import https://old:8081 --dry-run
+		Example: `  ` + envSourceAuth + `=key:secret \
+    chronik schema import https://old:8081 --dry-run
   chronik schema import schemas.json`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error { return f.run(cmd, args[0]) },

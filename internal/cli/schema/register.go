@@ -22,10 +22,11 @@ import (
 )
 
 const fileHelp = `The name of a file says the type: .avsc is Avro, .proto Protobuf, and .json JSON
-Schema, or Avro if it defines a record, enum or fixed. The file - is standard input.
+Schema, or Avro if it defines a record, enum or fixed. The file - is standard
+input.
 
-A reference gives the name by which the schema refers to another one: the full name
-of an Avro type, the path of a Protobuf import, or the URL of a $ref.`
+A reference gives the name by which the schema refers to another one: the full
+name of an Avro type, the path of a Protobuf import, or the URL of a $ref.`
 
 // fileFlags say how files are read.
 type fileFlags struct {
@@ -114,12 +115,14 @@ func newRegister(c flags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "register SUBJECT FILE",
 		Short: "Add a schema to a subject",
-		Long: `Register adds a version to a subject, unless the subject has that schema already.
-The registry refuses a schema that is not compatible with the earlier versions.
+		Long: `Register adds a version to a subject, unless the subject has that schema
+already. The registry refuses a schema that is not compatible with the earlier
+versions.
 
 ` + fileHelp,
 		Example: `  chronik schema register orders-value order.avsc
-  chronik schema register orders-value order.proto --reference money.proto=money@2`,
+  chronik schema register orders-value order.proto \
+    --reference money.proto=money@2`,
 		Args: cobra.ExactArgs(2),
 	}
 	f.add(cmd)
@@ -167,14 +170,15 @@ func newCheck(c flags) *cobra.Command {
 	var byName bool
 	cmd := &cobra.Command{
 		Use:   "check SUBJECT FILE [SUBJECT FILE]...",
-		Short: "Check that schemas are valid and compatible, without registering them",
-		Long: `Check asks the registry whether each file could be the next version of its subject,
-and prints the reasons if not. It changes nothing. The exit code is 0 if all files
-pass, 1 if one does not or the registry fails, and 2 if a file cannot be read.
+		Short: "Check that schemas are valid and compatible; register nothing",
+		Long: `Check asks the registry whether each file could be the next version of its
+subject, and prints the reasons if not. It changes nothing. The exit code is 0
+if all files pass, 1 if one does not or the registry fails, and 2 if a file
+cannot be read.
 
 ` + fileHelp,
 		Example: `  chronik schema check orders-value order.avsc payments-value payment.avsc
-  chronik schema check --by-name schemas/*.avsc    # schemas/orders-value.avsc, ...`,
+  chronik schema check --by-name schemas/*.avsc    # such as orders-value.avsc`,
 		Args: cobra.MinimumNArgs(1),
 	}
 	f.add(cmd)

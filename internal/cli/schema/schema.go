@@ -66,7 +66,7 @@ func newList(c flags) *cobra.Command {
 	var deleted bool
 	cmd := &cobra.Command{
 		Use:   "list [SUBJECT...]",
-		Short: "List the subjects with their latest versions, or all versions of subjects",
+		Short: "List subjects with their latest versions, or all their versions",
 		Example: `  chronik schema list
   chronik schema list orders-value --deleted`,
 		Args:              cobra.ArbitraryArgs,

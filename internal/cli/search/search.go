@@ -44,7 +44,8 @@ const queryHelp = `
   key:4711  header.NAME:x    the key, a header; also value: and partition:
   key=4711                   exactly this text
 
-Letters match in any case. Put the query in single quotes, so that the shell does not change it.`
+Letters match in any case. Put the query in single quotes, so that the shell
+does not change it.`
 
 // quotedQuery adds a hint to the error for too many arguments.
 func quotedQuery(check cobra.PositionalArgs) cobra.PositionalArgs {
@@ -66,8 +67,9 @@ func Command() *cobra.Command {
 		Long: `Search prints the newest matching records. Without a query, all records match.
 ` + queryHelp + `
 
-With the topic configuration chronik.search=true, an index makes searches fast. Without it, all records
-are read. The exit code is 1 if something could not be searched.`,
+With the topic configuration chronik.search=true, an index makes searches fast.
+Without it, all records are read. The exit code is 1 if something could not be
+searched.`,
 		Example: `  chronik search orders 'timeout AND customer:42' --since 2h
   chronik search orders 'level:error NOT retry' --limit 10 --format json`,
 		Args: quotedQuery(cobra.RangeArgs(1, 2)),
@@ -100,12 +102,13 @@ func TraceCommand() *cobra.Command {
 	var topics []string
 	cmd := &cobra.Command{
 		Use:   "trace QUERY",
-		Short: "Find records in all topics, such as those of a key, in the order of their timestamps",
-		Long: `Trace prints the matching records of all topics that you may read, the oldest first. Topics whose names
-begin with __ are left out.
+		Short: "Find records in all topics, such as a key's, in time order",
+		Long: `Trace prints the matching records of all topics that you may read, the oldest
+first. Topics whose names begin with __ are left out.
 ` + queryHelp,
 		Example: `  chronik trace key=4711
-  chronik trace 'header.trace-id=0af7651916cd43dd' --since 1h --topic orders,payments`,
+  chronik trace 'header.trace-id=0af7651916cd43dd' --since 1h \
+    --topic orders,payments`,
 		Args: quotedQuery(cobra.ExactArgs(1)),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return s.run(cmd, "/v1/trace", url.Values{"query": args, "topic": topics})

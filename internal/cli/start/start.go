@@ -41,7 +41,8 @@ func Command(version, release string) *cobra.Command {
 		Short: "Run a node",
 		Long: `Run a node until SIGTERM or SIGINT. A second signal stops it immediately.
 
-When the node is ready, it prints one line with its addresses to standard output.
+When the node is ready, it prints one line with its addresses to standard
+output.
 
 Each configuration key can be set with --set, in the environment (num.partitions
 is CHRONIK_NUM_PARTITIONS), or in a file: TOML, or Kafka's server.properties.
@@ -50,21 +51,25 @@ variables of Kafka's images, such as KAFKA_LISTENERS, rank just above the file.
 'chronik help configuration' lists all keys.
 
 With --secure, listeners without a protocol use TLS, clients authenticate, and
-access control is on. The first start creates an authority, a certificate and the
-super user admin, and prints the settings for clients, which are in DATA/secure.
-The directory then stays secure without the flag; --secure=false opens it.
+access control is on. The first start creates an authority, a certificate and
+the super user admin, and prints the settings for clients, which are in
+DATA/secure. The directory then stays secure without the flag; --secure=false
+opens it.
 
 A new cluster gets its first super user with --first-user on all voters. The
-password is the first line of --first-user-password-file or of standard input, or
-the value of ` + input.EnvNewPassword + `.`,
+password is the first line of --first-user-password-file or of standard input,
+or the value of ` + input.EnvNewPassword + `.`,
 		Example: `  chronik start
   chronik start --secure --kafka 0.0.0.0:9092
-  chronik start --config node1.toml --first-user admin --first-user-password-file admin.txt
+  chronik start --config node1.toml --first-user admin \
+    --first-user-password-file admin.txt
   chronik start --data /var/lib/chronik --kafka 0.0.0.0:9092
-  chronik start --kafka 127.0.0.1:9092 --kafka sasl+tls://0.0.0.0:9093 --tls-cert cert.pem --tls-key key.pem
+  chronik start --kafka 127.0.0.1:9092 --kafka sasl+tls://0.0.0.0:9093 \
+    --tls-cert cert.pem --tls-key key.pem
   chronik start --set num.partitions=6 --set auto.create.topics.enable=false
   CHRONIK_LOG_RETENTION_HOURS=48 chronik start --config /etc/chronik.toml
-  chronik start --config /opt/kafka/config/server.properties --data /var/lib/chronik`,
+  chronik start --config /opt/kafka/config/server.properties \
+    --data /var/lib/chronik`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			cfg, files, err := secure.StartConfig(cmd)

@@ -20,8 +20,8 @@ func Command() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "table",
 		Short: "Show the Iceberg tables of topics",
-		Long: `A topic with chronik.table=iceberg is also an Apache Iceberg table in the bucket, which
-DuckDB, Spark, Trino and pyiceberg read.`,
+		Long: `A topic with chronik.table=iceberg is also an Apache Iceberg table in the
+bucket, which DuckDB, Spark, Trino and pyiceberg read.`,
 		Example: `  chronik topic alter orders --config chronik.table=iceberg
   chronik table list
   chronik table describe orders`,

@@ -20,13 +20,15 @@ func newCheck() *cobra.Command {
 		Short: "Check the access to the bucket, and measure its rate",
 		Long: `Write, read, list and delete test objects in the configured bucket. The command
 checks every permission that tiered storage needs, and that the store refuses to
-overwrite objects. It explains what is wrong, for example the region or the clock.
+overwrite objects. It explains what is wrong, for example the region or the
+clock.
 
 It uses the configuration of 'chronik start', but no node: run it before you set
 the bucket. The environment has the credentials, as for a node.`,
 		Example: `  chronik tier check --config /etc/chronik/chronik.toml
   chronik tier check s3://history/chronik
-  chronik tier check s3://history --set bucket.endpoint=https://minio.example:9000`,
+  chronik tier check s3://history \
+    --set bucket.endpoint=https://minio.example:9000`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if megabytes < 1 {

@@ -17,15 +17,18 @@ func newClaim() *cobra.Command {
 	var dryRun bool
 	cmd := &cobra.Command{
 		Use:   "claim",
-		Short: "Continue with the bucket after a rollback or a mistaken restore, or with a bucket that has lost objects",
-		Long: `A cluster is fenced from the bucket if it runs on a copy or an old snapshot of its data and the bucket has a
-newer history, if the bucket lacks its objects, or if another cluster was restored from it or promoted. Claim makes
-this cluster the owner again. A restored or promoted cluster must have been stopped for twice backup.interval.ms.
+		Short: "Make this cluster the owner of its bucket again",
+		Long: `Make this cluster the owner of its bucket again. Records that only the present
+owner has are deleted from the bucket, and that cluster is fenced if it still
+runs. To keep those records, run 'chronik restore' on empty nodes instead, or
+claim a copy of the bucket.
 
-The other history is given up: if it still runs, it is fenced, and the records that only it has are deleted from
-the bucket. To keep them, run chronik restore on empty nodes instead, or claim a copy of the bucket.
+A cluster is fenced from the bucket if it runs on a copy or an old snapshot of
+its data and the bucket has a newer history, if the bucket lacks its objects, or
+if another cluster was restored from it or promoted. A restored or promoted
+cluster must have been stopped for twice backup.interval.ms.
 
-It needs the right to change the configuration of the cluster.`,
+You need permission to change the cluster's configuration.`,
 		Example: `  chronik tier claim --dry-run
   chronik tier claim`,
 		Args: cobra.NoArgs,

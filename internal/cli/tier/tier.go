@@ -35,11 +35,11 @@ func newFlush() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "flush TOPIC",
 		Short: "Upload all records of a topic now",
-		Long: `Flush closes the active segment of each partition, and returns once all records up to now are in the
-bucket, with a backup that names them. Without it, records are uploaded when their segment is full or
-older than segment.ms.
+		Long: `Flush closes the active segment of each partition, and returns once all records
+up to now are in the bucket, with a backup that names them. Without it, records
+are uploaded when their segment is full or older than segment.ms.
 
-It needs the right to change the topic's configuration.`,
+You need permission to change the topic's configuration.`,
 		Example: "  chronik tier flush orders",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -72,12 +72,13 @@ func newVerify() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "verify [TOPIC]",
 		Short: "Compare the objects in the bucket with the metadata",
-		Long: `Verify checks that each object of the topics in the bucket exists and has the right size, and names the
-objects that nothing refers to. With --read it also reads all objects and compares their checksums, which
-takes as long as a download of all records.
+		Long: `Verify checks that each object of the topics in the bucket exists and has the
+right size, and names the objects that nothing refers to. With --read it also
+reads all objects and compares their checksums, which takes as long as a
+download of all records.
 
-The exit code is 1 if an object is missing or damaged. Objects to which nothing refers are deleted after a
-day.`,
+The exit code is 1 if an object is missing or damaged. Objects to which nothing
+refers are deleted after a day.`,
 		Example: `  chronik tier verify
   chronik tier verify orders --read`,
 		Args: cobra.MaximumNArgs(1),

@@ -25,9 +25,10 @@ import (
 
 const alterableText = "%s can be altered; nothing was changed\n"
 
-const alterHelp = `Alter changes a topic's configuration, partitions or replicas. Durations and sizes may
-have units, such as 7d or 1GiB. If the topic will keep less than before, alter says how
-many records that deletes. On a terminal, it asks before it deletes any.`
+const alterHelp = `Alter changes a topic's configuration, partitions or replicas. Durations and
+sizes may have units, such as 7d or 1GiB. If the topic will keep less than
+before, alter says how many records that deletes. On a terminal, it asks before
+it deletes any.`
 
 func newAlter(c *connect.Flags) *cobra.Command {
 	var partitions, replicas int
@@ -37,9 +38,11 @@ func newAlter(c *connect.Flags) *cobra.Command {
 		Use:   "alter NAME",
 		Short: "Change a topic's configuration or add partitions",
 		Long:  alterHelp,
-		Example: `  chronik topic alter orders --config retention.ms=7d --config max.message.bytes=2MB
+		Example: `  chronik topic alter orders --config retention.ms=7d \
+    --config max.message.bytes=2MB
   chronik topic alter orders --delete-config retention.ms
-  chronik topic alter orders --config chronik.table.value=avro --config chronik.table.schema=@order.avsc
+  chronik topic alter orders --config chronik.table.value=avro \
+    --config chronik.table.schema=@order.avsc
   chronik topic alter orders --partitions 12
   chronik topic alter orders --replicas 3 --dry-run
   chronik topic alter orders --replicas 3 --wait`,

@@ -24,10 +24,12 @@ func newDelete(c *connect.Flags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "delete NAME...",
 		Short: "Delete topics and their records",
-		Long: `With backup.keep.ms, a topic is uploaded completely before it is deleted, and the
-command says until when chronik topic restore can bring it back. Otherwise, and
-with --purge, the deletion is final. --purge also erases a topic that is deleted
-already. If several topics have had a name, it needs the ID of one.`,
+		Long: `Delete topics and their records. This is final, unless backup.keep.ms is set: a
+topic is then uploaded completely first, and the command says until when
+'chronik topic restore' can bring it back.
+
+With --purge, the deletion is always final. --purge also erases a topic that is
+already deleted; if several topics have had its name, give the ID of one.`,
 		Example: `  chronik topic delete orders payments
   chronik topic delete customers --purge`,
 		Args: cobra.MinimumNArgs(1),

@@ -44,15 +44,18 @@ func newFork(c *connect.Flags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "fork SOURCE NAME",
 		Short: "Create a topic with the records that another one had at a time",
-		Long: `Fork creates a topic that begins with the records of another one, at the same offsets, and then is independent of it: both can be
-written, changed and deleted. The records are not copied: both topics share the objects in the bucket. So the source needs
-remote.storage.enable=true.
+		Long: `Fork creates a topic that begins with the records of another one, at the same
+offsets, and then is independent of it: both can be written, changed and
+deleted. The records are not copied: both topics share the objects in the
+bucket. So the source needs remote.storage.enable=true.
 
-With --at, the fork has the records before that time: it ends before the first batch that has a later record. Transactions that were
-open then count as aborted. Without it, the fork has all records up to now. Records that are not in the bucket yet are uploaded first.
+With --at, the fork has the records before that time: it ends before the first
+batch that has a later record. Transactions that were open then count as
+aborted. Without it, the fork has all records up to now. Records that are not in
+the bucket yet are uploaded first.
 
-The fork has the configuration of the source, but its records do not expire: set retention.ms if they should. It needs the right to read
-the source.`,
+The fork has the configuration of the source, but its records do not expire: set
+retention.ms if they should. You need permission to read the source.`,
 		Example: `  chronik topic fork orders --at 2026-12-01T08:00Z orders-debug
   chronik topic fork orders --at 2026-12-01T08:00Z orders-debug --dry-run`,
 		Args: cobra.ExactArgs(2),

@@ -51,8 +51,8 @@ For a topic that exists, --as names the topic that gets all its records, also
 those that retention or a client has deleted. With --at, the new topic is the
 old one as it was at that time. In these two cases, its records do not expire.
 
-NAME may be the ID of a topic. The command needs the rights to read the
-old topic and to create the new one.`,
+NAME may be the ID of a topic. You need permission to read the old topic and to
+create the new one.`,
 		Example: `  chronik topic restore orders
   chronik topic restore orders --as orders-whole
   chronik topic restore orders --at 2h --as orders-then --dry-run`,

@@ -38,7 +38,8 @@ func newCreate(c *connect.Flags) *cobra.Command {
 		Use:   "create NAME...",
 		Short: "Create topics",
 		Example: `  chronik topic create orders
-  chronik topic create orders payments --partitions 6 --config retention.ms=86400000 --config compression.type=zstd`,
+  chronik topic create orders payments --partitions 6 --config retention.ms=1d \
+    --config compression.type=zstd`,
 		Args: cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, names []string) error {
 			values, err := configValues(cmd, config)

@@ -36,9 +36,9 @@ func newFindHanging(c *connect.Flags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "find-hanging [TOPIC...]",
 		Short: "Find open transactions that no coordinator ends",
-		Long: `Find-hanging lists transactions that are open in a partition but unknown to every
-coordinator. Such a transaction blocks read_committed consumers until you end it
-with chronik txn abort.`,
+		Long: `Find-hanging lists transactions that are open in a partition but unknown to
+every coordinator. Such a transaction blocks read_committed consumers until you
+end it with chronik txn abort.`,
 		Example: `  chronik txn find-hanging
   chronik txn find-hanging orders --older 1h`,
 		RunE: func(cmd *cobra.Command, topics []string) error {
@@ -133,9 +133,9 @@ func newAbort(c *connect.Flags) *cobra.Command {
 	start := int64(-1)
 	cmd := &cobra.Command{
 		Use:   "abort ID | TOPIC/PARTITION --start-offset OFFSET",
-		Short: "Abort the open transaction of a transactional ID, or a hanging transaction of a partition",
-		Long: `Abort ends the open transaction of a transactional ID. Its producer is fenced: its
-next request fails, and it must be restarted.
+		Short: "Abort an open or a hanging transaction",
+		Long: `Abort ends the open transaction of a transactional ID. Its producer is fenced:
+its next request fails, and it must be restarted.
 
 With --start-offset, abort writes an abort marker for a hanging transaction of a
 partition, as listed by chronik txn find-hanging.`,

@@ -40,7 +40,8 @@ func Command() *cobra.Command {
 		Long: `Manage the users that authenticate with a password.
 
 The cluster stores salted keys for SCRAM-SHA-256 and SCRAM-SHA-512, not the
-password. A new user may do nothing until 'chronik acl allow' grants rights.`,
+password. A new user may do nothing until 'chronik acl allow' grants
+permissions.`,
 		Example: `  chronik user add alice --new-password-file alice.txt
   pwgen 20 1 | chronik user add bob
   chronik user list`,
@@ -157,8 +158,8 @@ func newRemove(c *connect.Flags) *cobra.Command {
 	return &cobra.Command{
 		Use:   "remove NAME...",
 		Short: "Remove users",
-		Long: `Remove users. Their rights stay, for a user with the same name; 'chronik acl
-remove NAME' removes them. All nodes close their open connections.`,
+		Long: `Remove users, and close their connections on all nodes. Their ACLs remain, and
+apply to a new user of the same name; 'chronik acl remove NAME' removes them.`,
 		Example: "  chronik user remove alice",
 		Args:    cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, names []string) error {

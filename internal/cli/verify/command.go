@@ -20,20 +20,21 @@ import (
 )
 
 const verifyHelp = `Verify tests whether a cluster keeps its promises while nodes fail. It writes
-numbered records with acks=all at a fixed rate, runs your fault command repeatedly,
-reads the topic back, and accounts for each acknowledged record. It works with any
-Kafka-compatible cluster.
+numbered records with acks=all at a fixed rate, runs your fault command
+repeatedly, reads the topic back, and accounts for each acknowledged record. It
+works with any Kafka-compatible cluster.
 
-The exit code is 0 only if no acknowledged record is lost, duplicated, out of order
-or changed, each record has a known result, and all fault commands succeeded.
+The exit code is 0 only if no acknowledged record is lost, duplicated, out of
+order or changed, each record has a known result, and all fault commands
+succeeded.
 
-The fault command runs in a shell, with the number of the run in $ROUND. It should
-restore what it interrupts. It has no terminal, and fails if it still runs --recovery
-after the end. If --duration is too short for --every, it runs once, after half of it.
-Ctrl-C ends the writing early, and starts the check.
+The fault command runs in a shell, with the number of the run in $ROUND. It
+should restore what it interrupts. It has no terminal, and fails if it still
+runs --recovery after the end. If --duration is too short for --every, it runs
+once, after half of it. Ctrl-C ends the writing early, and starts the check.
 
-A journal contains all acknowledgements. With --check, the command only reads the
-topic of a journal again, for example after a long outage.`
+A journal contains all acknowledgements. With --check, the command only reads
+the topic of a journal again, for example after a long outage.`
 
 type verifyFlags struct {
 	Options
@@ -50,10 +51,11 @@ func Command() *cobra.Command {
 	v := &verifyFlags{}
 	cmd := &cobra.Command{
 		Use:   "verify",
-		Short: "Test a cluster under faults, and account for each acknowledged record",
+		Short: "Test that a cluster keeps acknowledged records under faults",
 		Long:  verifyHelp,
 		Example: `  chronik verify -b a:9092,b:9092,c:9092 --duration 10m \
-    --fault 'ssh node$((ROUND % 3 + 1)) sudo systemctl kill -s KILL chronik' --every 30s
+    --fault 'ssh node$((ROUND % 3 + 1)) sudo systemctl kill -s KILL chronik' \
+    --every 30s
   chronik verify --duration 1h --rate 2000 --journal acks.txt
   chronik verify --check acks.txt`,
 		Args: cobra.NoArgs,

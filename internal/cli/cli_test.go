@@ -66,17 +66,16 @@ func TestUsage(t *testing.T) {
 	})
 }
 
-// Descriptions of flags fit into 80 columns.
-func TestFlagsFitTheScreen(t *testing.T) {
+func TestHelpFitsTheScreen(t *testing.T) {
 	var check func(c *cobra.Command)
 	check = func(c *cobra.Command) {
-		if c.Runnable() {
-			_, out, _ := run(t, append(strings.Fields(c.CommandPath())[1:], "--help")...)
-			_, flags, _ := strings.Cut(out, "Flags:\n")
-			for line := range strings.Lines(flags) {
-				if len([]rune(line)) > helpColumns+1 {
-					t.Errorf("%s: %d columns: %s", c.CommandPath(), len(line)-1, line)
-				}
+		_, out, _ := run(t, append(strings.Fields(c.CommandPath())[1:], "--help")...)
+		if out == "" {
+			t.Errorf("%s has no help", c.CommandPath())
+		}
+		for line := range strings.SplitSeq(out, "\n") {
+			if width := len([]rune(line)); width > helpColumns {
+				t.Errorf("%s: %d columns: %s", c.CommandPath(), width, line)
 			}
 		}
 		for _, sub := range c.Commands() {
@@ -84,6 +83,18 @@ func TestFlagsFitTheScreen(t *testing.T) {
 		}
 	}
 	check(newRoot())
+}
+
+func TestHelpGroupsCommandsByTask(t *testing.T) {
+	_, out, _ := run(t, "--help")
+	if !strings.Contains(out, "\n\nRun nodes:\n  start ") {
+		t.Errorf("the commands are not grouped:\n%s", out)
+	}
+	for _, c := range newRoot().Commands() {
+		if c.IsAvailableCommand() && strings.Count(out, "\n  "+c.Name()+"  ") != 1 {
+			t.Errorf("the help does not list %s once", c.Name())
+		}
+	}
 }
 
 // Each command has an example.

@@ -11,22 +11,19 @@ import (
 	"chronik/internal/cli/connect"
 )
 
-// commandSubjects are the sections of docs/reference/commands.md, with their top-level commands.
-var commandSubjects = []struct{ title, intro, commands string }{
-	{"Run nodes", "See [Configuration](configuration.md).", "start dev"},
-	{"Topics and records", "See [Search](../features/search.md) and [Forks](../features/forks.md).",
-		"topic produce consume search trace"},
-	{"Schemas", "See [Schema registry](../features/schemas.md).", "schema"},
-	{"Cluster state as a file", "See [Cluster state as a file](../operate/apply.md).", "apply export"},
-	{"Groups and transactions", "", "group queue txn"},
-	{"The cluster", "See [Nodes](../operate/nodes.md) and [Upgrades](../operate/upgrade.md).", "cluster"},
-	{"Diagnosis", "See [Troubleshooting](../operate/troubleshooting.md).", "health explain audit log telemetry"},
-	{"Security", "See [Security](../operate/security.md).", "user acl cert quota"},
-	{"The bucket", `See [Tiered storage](../features/tiering.md), [Backup and recovery](../operate/recovery.md),
-[Second region](../features/region.md) and [Tables](../features/tables.md).`, "tier backup restore region table"},
-	{"Migration", "Copy topics from another Kafka cluster, with their offsets.", "link"},
-	{"Tests and measurements", "See [Benchmarks](benchmarks.md).", "verify bench"},
-	{"Other commands", "", "version completion"},
+// taskIntros begin the sections of docs/reference/commands.md, by the title of their task.
+var taskIntros = map[string]string{
+	"Run nodes":               "See [Configuration](configuration.md).",
+	"Topics and records":      "See [Search](../features/search.md) and [Forks](../features/forks.md).",
+	"Schemas":                 "See [Schema registry](../features/schemas.md).",
+	"Cluster state as a file": "See [Cluster state as a file](../operate/apply.md).",
+	"The cluster":             "See [Nodes](../operate/nodes.md) and [Upgrades](../operate/upgrade.md).",
+	"Diagnosis":               "See [Troubleshooting](../operate/troubleshooting.md).",
+	"Security":                "See [Security](../operate/security.md).",
+	"The bucket": `See [Tiered storage](../features/tiering.md), [Backup and recovery](../operate/recovery.md),
+[Second region](../features/region.md) and [Tables](../features/tables.md).`,
+	"Migration":              "Copy topics from another Kafka cluster, with their offsets.",
+	"Tests and measurements": "See [Benchmarks](benchmarks.md).",
 }
 
 const commandsIntro = `# Commands
@@ -116,23 +113,23 @@ func commandsPage(t *testing.T) string {
 	left := slices.DeleteFunc(slices.Clone(newRoot().Commands()), func(c *cobra.Command) bool {
 		return !c.IsAvailableCommand()
 	})
-	for _, s := range commandSubjects {
+	for _, s := range tasks {
 		b.WriteString("\n## " + s.title + "\n")
-		if s.intro != "" {
-			b.WriteString("\n" + s.intro + "\n")
+		if intro := taskIntros[s.title]; intro != "" {
+			b.WriteString("\n" + intro + "\n")
 		}
 		writeHeader(&b, "command", "description", "flags")
-		for name := range strings.FieldsSeq(s.commands) {
+		for name := range strings.FieldsSeq(strings.TrimSuffix(s.commands, " help")) {
 			i := slices.IndexFunc(left, func(c *cobra.Command) bool { return c.Name() == name })
 			if i < 0 {
-				t.Fatalf("commandSubjects: there is no command %s", name)
+				t.Fatalf("tasks: there is no command %s", name)
 			}
 			writeCommand(&b, left[i], connection, map[string]string{})
 			left = slices.Delete(left, i, i+1)
 		}
 	}
 	for _, c := range left {
-		t.Errorf("the command %s has no subject: add it to commandSubjects", c.Name())
+		t.Errorf("the command %s has no task: add it to tasks", c.Name())
 	}
 	return b.String()
 }

@@ -99,11 +99,14 @@ Start a node, then produce and consume records:
   echo hello | chronik produce greetings
   chronik consume greetings --from start
 
+Pages such as docs/start/concepts.md are in the source tree, and are installed
+in /usr/share/doc/chronik or /usr/local/share/doc/chronik.
+
 Exit codes:
   0  success
   1  failure
   2  invalid flags, arguments or configuration
-  3  a node stopped because it could not make data durable or found an old copy of its data
+  3  a node could not make data durable, or found an old copy of its data
   4  a start or a clean stop was interrupted
   5  apply --dry-run found a difference`,
 		SilenceUsage:      true,

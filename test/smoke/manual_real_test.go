@@ -32,6 +32,7 @@ var runnable = []string{
 	"docs/operate/nodes.md",
 	"docs/operate/disks.md",
 	"docs/operate/verify.md",
+	"docs/operate/recovery.md",
 	"docs/features/schemas.md",
 	"docs/features/queues.md",
 	"docs/features/tiering.md",

@@ -10,7 +10,7 @@ import (
 )
 
 // longGuides have yet to be divided into a guide and a reference page.
-var longGuides = []string{"upgrade.md", "recovery.md"}
+var longGuides = []string{"upgrade.md"}
 
 // A guide can be read in a few minutes. Its code and output count as words.
 func TestGuidesAreShort(t *testing.T) {

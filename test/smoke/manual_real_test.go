@@ -44,6 +44,7 @@ var runnable = []string{
 	"docs/operate/apply.md",
 	"docs/operate/monitoring.md",
 	"docs/deploy/sizing.md",
+	"docs/features/forks.md",
 }
 
 // The sh blocks of the pages work as they stand, and print what the pages show. The first blocks

@@ -5,5 +5,5 @@
 // are never left out unless the queue is full, which the log itself reports. The log contains no
 // passwords, and no values of configuration keys that may hold passwords.
 //
-// Start reading at log.go. docs/operate/security.md describes the fields.
+// Start reading at log.go. docs/reference/security.md describes the fields.
 package auditlog

@@ -8,7 +8,7 @@
 // reads.go and reads_records.go decide who may read, visible.go what a client sees, site.go keeps
 // web pages out, login_limit.go slows down guessing, and logins.go and refusals.go record who was
 // refused. The console (visitors.go, logouts.go) and other nodes (forward.go) call the same routes
-// inside the process. docs/operate/security.md lists what each route reveals. The server owns its
+// inside the process. docs/reference/security.md lists what each route reveals. The server owns its
 // listener and its goroutines, which end with Close. Start reading at server.go; the routes of /v1
 // are in routes.go, the metrics in metrics.go.
 package httpapi

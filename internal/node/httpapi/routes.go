@@ -21,7 +21,7 @@ type route struct {
 type ownRights func(*Server) http.HandlerFunc
 
 // nodeRoutes are the routes outside of /v1 and /iceberg/v1. Every entry of nodeRoutes and of routes
-// has a row in the table of docs/operate/security.md, which a test in package broker compares with
+// has a row in the table of docs/reference/security.md, which a test in package nodes compares with
 // real responses.
 var nodeRoutes = []route{
 	{"GET", "/{$}", func(s *Server) http.HandlerFunc { return s.inTime(s.getIndex) }},

@@ -96,7 +96,7 @@ func newReader(t *testing.T, binary string) *reader {
 	return r
 }
 
-// real returns the address that stands for one of the page, and chooses a free one at its first use.
+// real returns the address that stands for one on the page; at its first use, a free one.
 func (r *reader) real(addr string) string {
 	if r.addrs[addr] == "" {
 		r.addrs[addr] = addr
@@ -139,11 +139,11 @@ func (r *reader) serve(s step) {
 	}
 	switch {
 	case m[1] == "chronik start":
-		r.start(s, before + "exec " + command + " --kafka " + r.real("127.0.0.1:9092") + " --http " + r.real("127.0.0.1:6092"))
+		r.start(s, before+"exec "+command+" --kafka "+r.real("127.0.0.1:9092")+" --http "+r.real("127.0.0.1:6092"))
 	case *record:
-		r.start(s, before + "exec " + command)
+		r.start(s, before+"exec "+command)
 	default:
-		r.start(s, before + "exec " + command + " --kafka-port 0 --cluster-port 0 --http-port 0 --schemas-port 0")
+		r.start(s, before+"exec "+command+" --kafka-port 0 --cluster-port 0 --http-port 0 --schemas-port 0")
 		r.learnPorts(strings.Fields(command))
 	}
 }

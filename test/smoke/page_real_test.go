@@ -38,7 +38,7 @@ func stepsOf(t *testing.T, page string) []step {
 	return steps
 }
 
-// variable matches numbers, words that contain one, IDs, units of size, and the mark of an omission.
+// variable matches words with a digit, IDs, units of size, and the mark of an omission.
 var variable = regexp.MustCompile(`\d|[\w-]{22}|^([kKMG]i?)?B\b|^\.\.\.$`)
 
 // shows reports whether the page shows what was printed.

@@ -15,7 +15,7 @@ import (
 	"chronik/internal/testing/vfstest"
 )
 
-// documentedNeeds returns what each route needs according to the table in docs/reference/security.md.
+// documentedNeeds returns what each route needs according to docs/reference/security.md.
 func documentedNeeds(t *testing.T) map[string][]string {
 	t.Helper()
 	text, err := os.ReadFile("../../../../docs/reference/security.md")

@@ -219,6 +219,8 @@ func (b *backups) write(w *workload, id int, rng *rand.Rand) {
 			w.trace.note("update %s: %v", u.event, err)
 			clients[turn].Close()
 			clients[turn] = nil
+		} else if u.outcome == committed {
+			w.occurred(kind)
 		}
 		w.sleep(between(rng, 20*time.Millisecond, 400*time.Millisecond))
 	}

@@ -321,7 +321,7 @@ func (c *cluster) checkDisks() {
 				continue // compared by checkFolds
 			}
 			before, ok := replicas[id]
-			if c.tiered[id] && (strings.HasSuffix(before, batches) || strings.HasSuffix(batches, before)) {
+			if (c.tiered[id] || id == c.trimmedID) && (strings.HasSuffix(before, batches) || strings.HasSuffix(batches, before)) {
 				ok = false // replicas may start at different offsets
 			}
 			if ok && before != batches {
@@ -370,7 +370,12 @@ func (c *cluster) readAll(topic string, partitions int, isolation kgo.IsolationL
 
 // readRecords returns the records that consumers get, by partition; nil if it has failed the run.
 func (c *cluster) readRecords(topic string, partitions int, isolation kgo.IsolationLevel) [][]*kgo.Record {
-	client := c.client(fromStart(topic, partitions), kgo.ConsumeResetOffset(kgo.NoResetOffset()),
+	return c.readFrom(fromStart(topic, partitions), topic, partitions, isolation)
+}
+
+// readFrom is readRecords from the offsets of an option.
+func (c *cluster) readFrom(starts kgo.Opt, topic string, partitions int, isolation kgo.IsolationLevel) [][]*kgo.Record {
+	client := c.client(starts, kgo.ConsumeResetOffset(kgo.NoResetOffset()),
 		kgo.FetchIsolationLevel(isolation), kgo.KeepControlRecords(), kgo.FetchMaxWait(500*time.Millisecond))
 	defer client.Close()
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)

@@ -31,6 +31,9 @@ func (c *cluster) notePartitions(image *metadata.Image, cfg *config.Config) {
 			if resolved.RemoteStorage {
 				c.tiered[id] = true
 			}
+			if t.Name == trimmedTopic {
+				c.trimmedID = id
+			}
 		}
 	}
 }

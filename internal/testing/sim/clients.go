@@ -34,12 +34,16 @@ const (
 
 	classicCommit  behaviour = "a commit in a classic group"
 	consumerCommit behaviour = "a commit in a group of KIP-848"
+
+	startInBatch behaviour = "a new replica of a log whose start is within a batch"
 )
 
 // expected are the behaviours that many seeds of a scenario must show, by its test.
 var expected = map[string][]behaviour{
-	"TestSimulation": {newEpochs, oneEpoch, newProducer, oldProducer, newConsumer, oldConsumer, acksAll, acksOne, classicCommit, consumerCommit},
+	"TestSimulation": {newEpochs, oneEpoch, newProducer, oldProducer, newConsumer, oldConsumer, acksAll, acksOne, classicCommit, consumerCommit, startInBatch},
 	"TestRegion":     {newEpochs, oneEpoch},
+	"TestBackups":    {newEpochs, oneEpoch},
+	"TestUndo":       {newEpochs, oneEpoch},
 	"TestTables":     {newEpochs, oneEpoch},
 	"TestLink":       {newEpochs, oneEpoch},
 	"TestQueues":     {newEpochs, oneEpoch},

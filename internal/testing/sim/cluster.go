@@ -33,6 +33,7 @@ type cluster struct {
 	// contents are equal.
 	compacted map[string]bool
 	tiered    map[string]bool             // partitions whose old segments may exist only in the bucket
+	trimmedID string                      // the partition of trimmedTopic
 	replicas  map[string][]kafka.BrokerID // by partition, at the end
 
 	background sync.WaitGroup // goroutines started by later

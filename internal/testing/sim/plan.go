@@ -28,6 +28,7 @@ type plan struct {
 	duration   time.Duration // of the safety phase
 	faults     []fault
 	corrupts   bool // one of the faults flips a bit
+	trims      bool // a client deletes records up to the middle of batches, and moves their partition
 	tiered     bool // old segments of the main topic go to a bucket, which fails now and then
 	publishes  bool // new records go to the bucket, too
 	tables     bool // the topics of producers and of transactions are also tables in the bucket
@@ -99,7 +100,7 @@ func drawPlan(seed uint64) *plan {
 		p.tiered = true
 		p.set = append(p.set, "bucket=file:///bucket", "log.retention.check.interval.ms=500", "remote.log.manager.task.interval.ms=2000")
 	}
-	p.tables = seed%6 == 4
+	p.tables, p.trims = seed%6 == 4, seed%2 == 1
 	if seed%6 == 1 {
 		p.publishes = true
 		p.set = append(p.set, "region.publish.interval.ms=1000")

@@ -59,7 +59,7 @@ func (c *cluster) phases(w *workload, m *nemesis) {
 	c.background.Go(func() { images.watch(done) })
 	defer close(done)
 	w.start()
-	if !w.startTransactions() || !w.startLoose() {
+	if !w.startTransactions() || !w.startLoose() || !w.startTrimmed() {
 		w.cancel()
 		return
 	}
@@ -99,6 +99,7 @@ func (c *cluster) phases(w *workload, m *nemesis) {
 	w.checkCompacted()
 	w.checkTransactions()
 	w.checkLoose()
+	w.checkTrimmed()
 	w.checkTables()
 	time.Sleep(time.Second) // for the deletion of replicas that moved away
 	if len(c.failures()) > 0 || !c.converge("at the end") {

@@ -210,8 +210,9 @@ func (u *undoing) restore(name string) bool {
 func (u *undoing) produce(w *workload, id int, rng *rand.Rand, transactional bool) {
 	process, name := w.clientMachine()
 	opts := []kgo.Opt{kgo.ProducerLinger(0), kgo.RecordDeliveryTimeout(10 * time.Second)}
+	kind := w.draw(id, newEpochs, oneEpoch)
 	if transactional {
-		opts = w.draw(id, newEpochs, oneEpoch).producer("writer", append(opts, kgo.TransactionTimeout(4*time.Second))...)
+		opts = kind.producer("writer", append(opts, kgo.TransactionTimeout(4*time.Second))...)
 	}
 	var client *kgo.Client
 	for topic := u.topic; w.ctx.Err() == nil; w.sleep(between(rng, time.Millisecond, 100*time.Millisecond)) {
@@ -239,7 +240,9 @@ func (u *undoing) produce(w *workload, id int, rng *rand.Rand, transactional boo
 			client = nil
 		} else if !abort {
 			u.present[r.Offset] = value
-			u.acked++
+			if u.acked++; transactional {
+				w.occurred(kind)
+			}
 		}
 	}
 }

@@ -36,6 +36,7 @@ type workload struct {
 	kv           compacted
 	txns         transactions
 	loose        loose
+	trimmed      trimmed
 
 	// Each of these fields is written by one client, and read after the clients have ended.
 	configAcked int

@@ -33,8 +33,8 @@ func (h *Handlers) view(conn *Conn) view {
 	v := view{img: h.Store.Image(), listener: "tcp"}
 	if conn != nil {
 		v.local = conn.Local
-		for _, l := range h.Static.Kafka {
-			if l.Given == conn.Listener {
+		for i, l := range h.Static.Kafka {
+			if i == 0 || l.Given == conn.Listener { // requests over HTTP see the first listener
 				v.listener = l.Name
 			}
 		}

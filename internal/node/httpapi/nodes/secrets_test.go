@@ -70,6 +70,21 @@ func TestHTTPShowsNoMoreThanKafka(t *testing.T) {
 	})
 }
 
+// The requests behind the preview find the leaders, although no listener has the default name.
+func TestLossOnASecuredNode(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		n := nodetest.StartSecured(t)
+		nodetest.CreateTopic(t, kadm.NewClient(n.Admin), "old", 1)
+		nodetest.MustProduce(t, n.Admin, &kgo.Record{Topic: "old"})
+		time.Sleep(time.Second)
+		admin := nodetest.Caller{User: "admin", Password: "of admin", Local: true}
+		_, text := n.Send(t, admin, "PATCH", "/v1/topics/old?dry_run=true", `{"config": {"retention.ms": "7"}}`)
+		if !strings.Contains(text, `"records": 1,`) || strings.Contains(text, "unknown") {
+			t.Error(text)
+		}
+	})
+}
+
 // The statuses are for /v1/topics, /v1/cluster and /metrics, without a login.
 func TestReadsFollowKafkaListeners(t *testing.T) {
 	const sasl, mixed = "kafka=sasl://127.0.0.1:0", "kafka=sasl://127.0.0.1:0,tcp://127.0.0.1:0"

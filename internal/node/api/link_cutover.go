@@ -87,7 +87,7 @@ const (
 // LinkItem says what has become of topics, groups or schemas of a link's source.
 type LinkItem struct {
 	Part    string   `json:"part"`    // topics, groups or schemas
-	Outcome string   `json:"outcome"` // copied, left out, unknown, pending or failed
+	Outcome string   `json:"outcome"` // copied, left out, pending or failed
 	Why     string   `json:"why,omitempty"`
 	Names   []string `json:"names,omitempty"` // without any, the item is about the whole part
 }

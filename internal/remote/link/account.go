@@ -20,9 +20,8 @@ type Outcome string
 const (
 	Copied  Outcome = "copied"
 	LeftOut Outcome = "left out" // by a rule
-	Unknown Outcome = "unknown"  // the source does not say what it has
 	Pending Outcome = "pending"  // the link copies it without an operator's help
-	Failed  Outcome = "failed"
+	Failed  Outcome = "failed"   // also what the source hides, unless a rule leaves it out
 )
 
 const partTopics = "topics"
@@ -88,7 +87,7 @@ func (s *Service) account(ctx context.Context, status *Status, source *Source, c
 	for key, names := range a.names {
 		items = append(items, Item{key[0], Outcome(key[1]), key[2], slices.Sorted(slices.Values(names))})
 	}
-	parts, outcomes := []string{partTopics, partGroups, partSchemas}, []Outcome{Copied, LeftOut, Unknown, Pending, Failed}
+	parts, outcomes := []string{partTopics, partGroups, partSchemas}, []Outcome{Copied, LeftOut, Pending, Failed}
 	slices.SortFunc(items, func(a, b Item) int {
 		return cmp.Or(slices.Index(parts, a.Part)-slices.Index(parts, b.Part),
 			slices.Index(outcomes, a.Outcome)-slices.Index(outcomes, b.Outcome), cmp.Compare(a.Why, b.Why))
@@ -145,7 +144,7 @@ func (a *accountant) forGroups(ctx context.Context, topics []string) {
 	// An open topic takes no offsets, so it no longer matters that the source hides them.
 	unread := func(err error) Outcome {
 		if fed == nil {
-			return Unknown
+			return LeftOut
 		} else if lasting(err) {
 			return Failed
 		}
@@ -156,9 +155,9 @@ func (a *accountant) forGroups(ctx context.Context, topics []string) {
 		a.add(partGroups, LeftOut, "--skip groups", idsOf(groups)...)
 		return
 	} else if err != nil {
-		a.add(partGroups, Unknown, err.Error()) // a cutover does not go on without the list
+		a.add(partGroups, unread(err), err.Error())
 	} else if a.source.hidesGroups(ctx) {
-		a.add(partGroups, Unknown, "the source shows only those on which the login has DESCRIBE")
+		a.forHiddenGroups(scope, idsOf(groups), fed != nil)
 	}
 	groups = slices.DeleteFunc(groups, func(g *sourceGroup) bool {
 		if !scope.selectsGroup(g.id) {
@@ -184,6 +183,22 @@ func (a *accountant) forGroups(ctx context.Context, topics []string) {
 			a.add(partGroups, LeftOut, "their offsets in open topics were committed after the cutover, or deleted here", g.id)
 		default:
 			a.add(partGroups, Copied, "", g.id)
+		}
+	}
+}
+
+// forHiddenGroups accounts for the groups that the source may have besides those that it shows.
+// Only the operator can say which are needed. Once no topic is fed, the source may drop them.
+func (a *accountant) forHiddenGroups(scope Scope, shown []string, fed bool) {
+	const hides = "the source shows only those on which the login has DESCRIBE"
+	if len(scope.Groups) == 0 {
+		a.add(partGroups, Failed, hides+"; allow DESCRIBE on its cluster, or name the groups that you expect with --groups")
+		return
+	}
+	a.add(partGroups, LeftOut, "any that --groups does not name: "+hides)
+	for _, pattern := range scope.Groups {
+		if fed && !slices.ContainsFunc(shown, Scope{Groups: []string{pattern}}.selectsGroup) {
+			a.add(partGroups, Failed, "named by --groups, but not found: "+hides, pattern)
 		}
 	}
 }
@@ -214,8 +229,6 @@ func (a *accountant) forSchemas(ctx context.Context) {
 			outcome := Failed
 			if f.Severity == Notice {
 				outcome = LeftOut
-			} else if strings.HasSuffix(f.Text, perhapsNoRegistry) {
-				outcome = Unknown
 			}
 			a.add(partSchemas, outcome, f.Text)
 		}
@@ -234,7 +247,7 @@ func (a *accountant) forSchemas(ctx context.Context) {
 	defer cancel()
 	unparsed, err := a.o.Schemas.Unparsed(ctx, a.registry.Foreign)
 	if err != nil {
-		a.add(partSchemas, Unknown, "too many to tell whether this registry can parse them all")
+		a.add(partSchemas, Copied, "some may be only text: they are too many to tell whether this registry can parse them all")
 	}
 	for _, name := range m.Present {
 		if has(unparsed, name) {

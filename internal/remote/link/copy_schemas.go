@@ -21,9 +21,6 @@ type registry struct {
 	next  kafka.Offset
 }
 
-// perhapsNoRegistry ends the finding about a source that does not say whether it has schemas.
-const perhapsNoRegistry = "if the source has no registry, use --skip schemas"
-
 func (c *copier) copySchemas(ctx context.Context, e *estate) (findings, error) {
 	m, found, err := c.planSchemas(ctx, e)
 	if err != nil || m == nil {
@@ -46,7 +43,7 @@ func (c *copier) planSchemas(ctx context.Context, e *estate) (m *schemas.Merger,
 	case t == nil || errors.Is(t.Err, kerr.UnknownTopicOrPartition):
 		found.add(Warning, partSchemas, "the source has no topic %s; correct --schemas-topic", name)
 	case errors.Is(t.Err, kerr.TopicAuthorizationFailed): // whether or not the topic exists
-		found.add(Warning, partSchemas, "not copied: the login lacks READ on the topic %s; %s", name, perhapsNoRegistry)
+		found.add(Warning, partSchemas, "not copied: the login lacks READ on the topic %s; if the source has no registry, use --skip schemas", name)
 	case t.Err != nil:
 		return nil, nil, fmt.Errorf("topic %s of the source: %w", name, t.Err)
 	case name == metadata.SchemasTopic && !t.Internal && c.link.Selects(name):

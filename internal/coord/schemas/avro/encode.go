@@ -252,6 +252,8 @@ func (e *encoder) record(dst []byte, n *node, v *value, depth int) (_ []byte, ba
 		if at, ok := n.index[m.key]; ok {
 			if members[at] == nil {
 				missing--
+			} else if !e.defaults { // Java takes the first, and most others the last
+				return nil, &valueError{err: fmt.Errorf("the field %.60q is given twice", m.key)}
 			}
 			members[at] = m
 		} else if !e.defaults && (!e.standard || missing > 0) { // Java skips what follows the last field

@@ -52,6 +52,7 @@ func TestTwoEncodings(t *testing.T) {
 		{`'string'`, `"\ud83d\ude00\\ud800"`, "\x14😀\\ud800", "\x14😀\\ud800"},
 		{`'string'`, `"\ud83d"`, invalid, invalid},
 		{withField(`'int'`), `{"a":1,"b":2}`, "\x02", invalid},
+		{withField(`'int'`), `{"a":1,"a":2}`, invalid, invalid},
 		{withField(`'int'`), `{"b":2,"a":1}`, invalid, invalid},
 		{`['string',{'type':'map','values':'string'}]`, `{"string":"a"}`, "\x00\x02a", unclear},
 		{`['int','long']`, `1`, unclear, "\x00\x02"},

@@ -154,8 +154,7 @@ func (f *File) choose(all []protoreflect.MessageDescriptor, message []byte, deci
 		rival = all[len(all)-1]
 	}
 	if decide && err == nil && rival != nil {
-		err = fmt.Errorf("%w: the record could be a %s or a %s, because serializers disagree about the indexes of messages "+
-			"after a map; in the next version, declare nested messages before maps", schema.ErrAmbiguous, best.root.FullName(), rival.FullName())
+		err = disagreement(best.root, rival)
 	}
 	return best, err
 }

@@ -25,10 +25,11 @@ func SplitIndexes(payload []byte) (indexes, message []byte) {
 	return payload[:len(payload)-c.Len()], c.Rest()
 }
 
-// appendIndexes appends the indexes of a message.
-func (f *File) appendIndexes(dst []byte, m protoreflect.MessageDescriptor) []byte {
-	var indexes []int64
-	for ok := true; ok; m, ok = m.Parent().(protoreflect.MessageDescriptor) {
+// appendIndexes appends the indexes of a message. It refuses those that name another message for
+// Go's deserializer, which counts the entries of all maps.
+func (f *File) appendIndexes(dst []byte, message protoreflect.MessageDescriptor) ([]byte, error) {
+	var indexes []int
+	for m, ok := message, true; ok; m, ok = m.Parent().(protoreflect.MessageDescriptor) {
 		siblings := m.Parent().(interface {
 			Messages() protoreflect.MessageDescriptors
 		}).Messages()
@@ -40,13 +41,48 @@ func (f *File) appendIndexes(dst []byte, m protoreflect.MessageDescriptor) []byt
 		}
 	}
 	if len(indexes) == 1 && indexes[0] == 0 {
-		return append(dst, 0)
+		return append(dst, 0), nil
+	}
+	slices.Reverse(indexes)
+	if other := f.at(indexes, allMessages); other != nil && other != message {
+		return dst, disagreement(message, other)
 	}
 	dst = binary.AppendVarint(dst, int64(len(indexes)))
-	for _, i := range slices.Backward(indexes) {
-		dst = binary.AppendVarint(dst, i)
+	for _, i := range indexes {
+		dst = binary.AppendVarint(dst, int64(i))
 	}
-	return dst
+	return dst, nil
+}
+
+// disagreement is the error for indexes that name two messages. To declare the map last does not
+// always help: Go's serializer registers a text that has it first.
+func disagreement(a, b protoreflect.MessageDescriptor) error {
+	return fmt.Errorf("%w: the record could be read as a %s or a %s, because serializers disagree about the indexes "+
+		"of messages beside a map; in the next version, declare them at the top level of the file",
+		schema.ErrAmbiguous, a.FullName(), b.FullName())
+}
+
+// shiftsOnlyParts returns [schema.Identity.Parts].
+func (f *File) shiftsOnlyParts() bool {
+	all, types := messages(f.top().Messages(), nil), map[protoreflect.FullName]bool{}
+	for _, m := range all {
+		for field := range each(m.Fields()) {
+			if field.Message() != nil {
+				types[field.Message().FullName()] = true
+			}
+		}
+	}
+	var only func(in protoreflect.MessageDescriptors, shifted bool) bool
+	only = func(in protoreflect.MessageDescriptors, shifted bool) bool {
+		for m := range each(in) {
+			if shifted && !types[m.FullName()] || !only(m.Messages(), shifted) {
+				return false
+			}
+			shifted = shifted || m.IsMapEntry()
+		}
+		return true
+	}
+	return only(f.top().Messages(), false)
 }
 
 // Indexed is like At for encoded indexes.

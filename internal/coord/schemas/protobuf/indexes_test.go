@@ -67,6 +67,23 @@ func TestIndexesOfEachSerializer(t *testing.T) {
 	}
 }
 
+// What we write is the same message for a reader that counts the entries of maps, or none.
+func TestWrittenIndexesNameNoOtherMessage(t *testing.T) {
+	for _, parts := range orders("map<string, int32> m = 1;", "message A {}", "message B {}", "message C {}") {
+		s := mustParse(t, proto3+"message M { "+strings.Join(parts, " ")+" }")
+		for m := range each(s.first.Messages()) {
+			if m.IsMapEntry() {
+				continue
+			}
+			before := slices.IndexFunc(parts, func(p string) bool { return strings.HasPrefix(p, "map") })
+			_, err := s.AppendPayload(nil, []byte("{}"), string(m.FullName()))
+			if misread := m.Index() > before+1; errors.Is(err, schema.ErrAmbiguous) != misread || !misread && err != nil {
+				t.Errorf("%s of %v: %v", m.Name(), parts, err)
+			}
+		}
+	}
+}
+
 func TestTypeIsNamedWhereFieldsDoNot(t *testing.T) {
 	s := mustParse(t, proto3+`package p; message Created { string id = 1; int32 n = 2; } message Cancelled { int32 n = 1; string id = 2; }
 		message Seen { string id = 1; } message Paid { int32 sum = 1; } message Ping {} message Linked { string kind = 1 [json_name = "@type"]; }`)

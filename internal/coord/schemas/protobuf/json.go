@@ -182,7 +182,10 @@ func (s *Schema) AppendPayload(dst, json []byte, message string) (out []byte, er
 	if err := o.Unmarshal(json, m); err != nil {
 		return dst, err
 	}
-	payload, err := proto.MarshalOptions{Deterministic: true}.MarshalAppend(s.file.appendIndexes(dst, descriptor), m)
+	payload, err := s.file.appendIndexes(dst, descriptor)
+	if err == nil {
+		payload, err = proto.MarshalOptions{Deterministic: true}.MarshalAppend(payload, m)
+	}
 	if err != nil {
 		return dst, err
 	}

@@ -143,7 +143,10 @@ func TestIndexesKeepTheirMeaning(t *testing.T) {
 	if text.Identity().Normalized != descriptor.Identity().Normalized {
 		t.Errorf("normalized:\n%s\nand\n%s", text.Normalized(), descriptor.Normalized())
 	}
-	if got, err := text.AppendPayload(nil, []byte(`{"b":7}`), "M.B"); string(got) != "\x04\x00\x02\x08\x07" {
+	if got, err := text.AppendPayload(nil, []byte(`{"a":7}`), "M.A"); string(got) != "\x04\x00\x00\x08\x07" {
+		t.Errorf("%q, %v", got, err)
+	}
+	if got, err := descriptor.AppendPayload(nil, []byte(`{"b":7}`), "M.B"); string(got) != "\x04\x00\x04\x08\x07" {
 		t.Errorf("%q, %v", got, err)
 	}
 }

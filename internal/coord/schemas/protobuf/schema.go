@@ -128,6 +128,9 @@ func (s *Schema) NormalizedFor(asked, skips bool) string {
 	return (&printer{schema: s, normalize: true, noEntries: skips || asked && !s.generated}).print()
 }
 
+// WithoutEntries is Canonical for a client that skips the entries of maps in its indexes.
+func (s *Schema) WithoutEntries() string { return (&printer{schema: s, noEntries: true}).print() }
+
 // Identity implements schema.Schema.
 func (s *Schema) Identity() schema.Identity {
 	id := schema.Identity{
@@ -154,7 +157,7 @@ func (s *Schema) Identity() schema.Identity {
 		}
 	}
 	visit(s.file.top().Messages())
-	id.Indexes = string(indexes)
+	id.Indexes, id.Parts = string(indexes), s.file.shiftsOnlyParts()
 	return id
 }
 

@@ -69,6 +69,9 @@ type Identity struct {
 
 	Indexes string // of each Protobuf message, which the other texts ignore
 	Entries Entries
+	// Parts says that each message whose index depends on entries is the type of a field, and so is
+	// hardly ever a record of its own.
+	Parts bool
 }
 
 // Entries says how the entries of Protobuf maps shift the indexes of nested messages, where one

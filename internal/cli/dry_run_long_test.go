@@ -68,10 +68,11 @@ func afterALoss(t testing.TB) (addr, _ string) {
 	return addr, ""
 }
 
-const unsupportedRule = `{"exportFormat": 1, "versions": [{"subject": "a", "version": 1, "id": 50, "schemaType": "AVRO", "schema": "\"int\""},
-	{"subject": "b", "version": 1, "id": 51, "schemaType": "AVRO", "schema": "\"long\"", "ruleSet": {"domainRules": [{"name": "r"}]}}]}`
+const oneImport = `{"exportFormat": 1, "versions": [{"subject": "a", "version": 1, "id": 50, "schemaType": "AVRO", "schema": "\"int\""},
+	{"subject": "b", "version": 1, "id": 51, "schemaType": "AVRO", "schema": "\"long\"", "ruleSet": {"domainRules": [{"name": "r", "type": "CEL"}]}}]}`
 
-var oneImport = strings.Replace(unsupportedRule, `{"name": "r"}`, `{"name": "r", "type": "CEL"}`, 1)
+var unsupportedRule = strings.Replace(oneImport, `"versions"`,
+	`"settings": {"b": {"config": {"defaultRuleSet": {"domainRules": [{"name": "r"}]}}}}, "versions"`, 1)
 
 var stages = []stage{
 	{"topics and groups", func(t testing.TB) (addr, _ string) {

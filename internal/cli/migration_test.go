@@ -45,6 +45,29 @@ func TestSchemaImportCopiesEverything(t *testing.T) {
 	})
 }
 
+// A registry can hold what it would not accept today.
+func TestSchemaImportCopiesWhatARequestCannotHave(t *testing.T) {
+	clitest.Bubble(t, func(t testing.TB) {
+		addr, _ := registryNode(t)
+		file := strings.NewReplacer(
+			`"id": 2,`, `"id": 2, "references": [{"name": "Gone", "subject": "gone", "version": 3}],`,
+			`"id": 3,`, `"id": 3, "references": [{"name": "Gone", "subject": "s2", "version": 1}], "deleted": true,`,
+			`"id": 4,`, `"id": 4, "ruleSet": {"domainRules": [{"name": "r", "type": "CEL", "kind": "AUDIT", "mode": "READ", "disabled": false}]},`,
+		).Replace(exportWith("", "XSD", "<a/>", "AVRO", `["Gone"]`, "AVRO", `["null", "Gone"]`, "AVRO", `"int"`))
+		runSteps(t, addr, []step{
+			{stdin: file, args: "schema import - --dry-run", want: "neither decoded nor compared: s1@1 (ID 1)"},
+			{stdin: file, args: "schema import -", want: "imported 4 versions, 1 deletion"},
+			{stdin: file, args: "schema import -", want: "4 of the versions were here already"},
+			{stdin: file, args: "schema import -", want: "s2@1 (ID 2): the reference Gone has no schema"},
+			{args: "schema get 1", want: "<a/>"},
+			{args: "schema export", want: `"subject": "gone"`},
+			{args: "schema export", want: "AUDIT"},
+			{stdin: "\x00\x00\x00\x00\x02x\n", args: "produce t"},
+			{args: "consume t --from start -n 1", want: "x\n"},
+		})
+	})
+}
+
 func TestLinkAccountsForEverything(t *testing.T) {
 	clitest.Bubble(t, func(t testing.TB) {
 		source, _ := registryNode(t)

@@ -135,7 +135,7 @@ func (f *importFlags) copy(cmd *cobra.Command, client *serde.Client, from, to *s
 		leftOut = from.dropUnsupported()
 	}
 	from.pinReferences()
-	p := newPlan(from, to, !f.schemasOnly)
+	p := newPlan(from, to, !f.schemasOnly, dry != nil)
 	if builtIn {
 		p.findUnparsed(dry != nil)
 	}
@@ -325,7 +325,7 @@ func (p *plan) writeVersions(ctx context.Context, client *serde.Client) error {
 				return err
 			}
 		}
-		if err := importVersion(ctx, client, v); err != nil {
+		if err := p.importVersion(ctx, client, v); err != nil {
 			return fmt.Errorf("%v: %w", v, subject.Explain(err))
 		}
 		delete(absent, keyOf(v))
@@ -344,9 +344,12 @@ func depth(scope string) int {
 	return 2
 }
 
-func importVersion(ctx context.Context, client *serde.Client, v subject.Version) error {
+func (p *plan) importVersion(ctx context.Context, client *serde.Client, v subject.Version) error {
 	body := v.Request()
 	body["id"], body["version"] = v.ID, v.Version
+	if p.verbatim {
+		body["verbatim"] = true
+	}
 	var got struct{ ID int32 }
 	if err := client.Do(ctx, http.MethodPost, subject.Path(v.Subject)+"/versions", body, &got); err != nil {
 		return err

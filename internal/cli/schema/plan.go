@@ -131,6 +131,7 @@ type plan struct {
 	changed   []string            // scopes whose settings change
 	present   int                 // versions that the target has
 	conflicts []string
+	verbatim  bool                 // see schemas.Request
 	unparsed  map[versionKey]error // see findUnparsed
 }
 
@@ -157,8 +158,8 @@ func (p *plan) findUnparsed(taken bool) {
 }
 
 // newPlan compares two registries.
-func newPlan(from, to *snapshot, withSettings bool) *plan {
-	p := &plan{from: contentOf(from), to: contentOf(to), settings: map[string]settings{}}
+func newPlan(from, to *snapshot, withSettings, verbatim bool) *plan {
+	p := &plan{from: contentOf(from), to: contentOf(to), settings: map[string]settings{}, verbatim: verbatim}
 	done := map[versionKey]bool{}
 	var visit func(subject.Version)
 	visit = func(v subject.Version) {
@@ -172,7 +173,7 @@ func newPlan(from, to *snapshot, withSettings bool) *plan {
 		for _, r := range v.References {
 			if target, ok := p.from.versions[targetOf(v, r)]; ok {
 				visit(target)
-			} else {
+			} else if _, present := p.to.versions[keyOf(v)]; !present && !verbatim {
 				p.conflict("%v refers to %s@%d, which the source lacks", v, r.Subject, r.Version)
 			}
 		}

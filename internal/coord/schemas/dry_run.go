@@ -47,7 +47,7 @@ func (d DryRun) try(ctx context.Context, op func(*machine) error) error {
 
 // Register returns the version that the schema would be.
 func (d DryRun) Register(ctx context.Context, subject string, r Request) (v Version, _ bool, err error) {
-	if err := cmp.Or(checkSubject(subject), r.RuleSet.check()); err != nil {
+	if err := checkSubject(subject); err != nil {
 		return v, false, err
 	}
 	var p *proposal
@@ -57,8 +57,10 @@ func (d DryRun) Register(ctx context.Context, subject string, r Request) (v Vers
 			p, known, err = view.prepare(ctx, subject, r)
 			return err
 		})
-	} else if !Importable(cmp.Or(r.Type, schema.Avro)) {
-		err = InvalidSchema.With("The schema type %.40q is unknown; use AVRO, PROTOBUF or JSON.", r.Type)
+	} else if !r.Verbatim {
+		if err = r.RuleSet.check(); err == nil && !knownType(cmp.Or(r.Type, schema.Avro)) {
+			err = InvalidSchema.With("The schema type %.40q is unknown; use AVRO, PROTOBUF or JSON.", r.Type)
+		}
 	}
 	if err != nil || known != nil {
 		return *cmp.Or(known, &v), false, err

@@ -17,11 +17,12 @@ import (
 type layouts struct {
 	canonical, plain, normalized, indexes [md5.Size]byte
 	entries                               schema.Entries
+	parts                                 bool
 }
 
 func layoutsOf(parsed schema.Schema) *layouts {
 	sum, id := func(text string) [md5.Size]byte { return md5.Sum([]byte(text)) }, parsed.Identity()
-	return &layouts{sum(parsed.Canonical()), sum(id.Plain), sum(id.Normalized), sum(id.Indexes), id.Entries}
+	return &layouts{sum(parsed.Canonical()), sum(id.Plain), sum(id.Normalized), sum(id.Indexes), id.Entries, id.Parts}
 }
 
 // purpose says what happens if a request is not found.
@@ -36,7 +37,9 @@ const (
 //
 // The records of the request's producer will name their Protobuf message by the request's indexes.
 // Where the version has others, a registration therefore gets a version of its own. A look-up
-// cannot, and gets one in which the indexes are either right or known to be open.
+// cannot, and gets one in which the indexes are either right or known to be open. Java's
+// deserializer can misread the latter, so only if it has to be found as in Confluent's registry,
+// with normalize, or if the messages concerned are parts of others.
 func (want *layouts) finds(has *layouts, normalize bool, why purpose) bool {
 	switch open := has.entries == schema.EntriesOpen; {
 	case want.plain != has.plain && (!normalize || want.normalized != has.normalized):
@@ -46,7 +49,7 @@ func (want *layouts) finds(has *layouts, normalize bool, why purpose) bool {
 	case want.entries != schema.EntriesCounted && has.entries != schema.EntriesCounted:
 		return why == toFind || normalize
 	default:
-		return why == toFind && normalize && open
+		return why == toFind && open && (normalize || want.parts)
 	}
 }
 
@@ -90,7 +93,7 @@ func (v View) existing(ctx context.Context, p *proposal, deleted bool, why purpo
 		if has.canonical == want.canonical {
 			return &c, nil
 		}
-		if similar == nil && want.finds(has, p.asked.Normalize, why) {
+		if similar == nil && (want.finds(has, p.asked.Normalize, why) || p.sent != nil && p.sent.canonical == has.canonical) {
 			similar = &c
 		}
 	}

@@ -1,6 +1,7 @@
 package schemas
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -16,6 +17,23 @@ func protoRequest(text string) Request {
 func normalized(r Request) Request {
 	r.Normalize = true
 	return r
+}
+
+// skipping returns the request of the serializer for JavaScript.
+func skipping(r Request) Request {
+	r.SkipsEntries = true
+	return r
+}
+
+func TestNewVersionCountsAsItsClient(t *testing.T) {
+	r := newRig(t)
+	s, err := (View{r.s}).parse(r.register("s", skipping(protoRequest(`message E { repeated MEntry m = 1;
+		message MEntry { option map_entry = true; string key = 1; string value = 2; }
+		message Paid { string id = 1; } message Refunded { string id = 1; } }`))))
+	r.must(err)
+	if got, err := s.AppendJSON(nil, []byte("\x04\x00\x02\x0a\x01x")); !errors.Is(err, schema.ErrAmbiguous) {
+		t.Errorf("its Refunded is printed as %s, %v", got, err)
+	}
 }
 
 func TestOtherSpellings(t *testing.T) {
@@ -34,6 +52,7 @@ func TestOtherSpellings(t *testing.T) {
 	const event, labels = "message E { %s message Paid { string p = 1; } %s }", "map<string, string> labels = 1;"
 	const entry = "repeated LabelsEntry labels = 1; message LabelsEntry { option map_entry = true; string key = 1; string value = 2; }"
 	const refunded = "message Refunded { string r = 1; }"
+	const parts = "Paid paid = 2; repeated Refunded refunds = 3;"
 	one := func(first string) Request { return protoRequest(fmt.Sprintf(event, first, "")) }
 	two := func(first string) Request { return protoRequest(fmt.Sprintf(event, first, refunded)) }
 	last := protoRequest(fmt.Sprintf(event, "", refunded+labels))
@@ -54,15 +73,18 @@ func TestOtherSpellings(t *testing.T) {
 		"aliases of an enum": {protoRequest("enum E { option allow_alias = true; Z = 0; B = 1; A = 1; }"),
 			protoRequest("enum E { option allow_alias = true; Z = 0; A = 1; B = 1; }"), true, true, true},
 
-		"entries before one message":      {one(labels), one(entry), false, true, false},
-		"entries before one, normalized":  {one(labels), one(entry), true, true, true},
-		"entries before two messages":     {two(labels), two(entry), false, false, false},
-		"entries before two, normalized":  {two(labels), two(entry), true, true, false},
-		"a client that stops counting":    {two(entry), normalized(two(entry)), false, false, false},
-		"a client that never counts":      {two(entry), Request{Type: schema.Protobuf, Text: two(entry).Text, SkipsEntries: true}, true, false, false},
-		"a subject that is normalized":    {two(entry), two(entry), true, true, true},
-		"a map that was stored first":     {two(labels), last, false, true, true},
-		"a map that has moved to the top": {last, two(labels), false, true, false},
+		"entries before one message":       {one(labels), one(entry), false, true, false},
+		"entries before one, normalized":   {one(labels), one(entry), true, true, true},
+		"entries before two messages":      {two(labels), two(entry), false, false, false},
+		"entries before two, normalized":   {two(labels), two(entry), true, true, false},
+		"entries before two parts":         {two(labels + parts), two(entry + parts), false, true, false},
+		"a client that has always skipped": {two(entry), skipping(two(entry)), false, true, true},
+		"a file, and a client that skips":  {two(labels), skipping(two(entry)), false, true, true},
+		"a client that stops counting":     {two(entry), normalized(two(entry)), false, false, false},
+		"a client that never counts":       {two(entry), skipping(two(entry)), true, false, false},
+		"a subject that is normalized":     {two(entry), two(entry), true, true, true},
+		"a map that was stored first":      {two(labels), last, false, true, true},
+		"a map that has moved to the top":  {last, two(labels), false, true, false},
 	} {
 		r := newRig(t)
 		r.register("A", Request{Text: fmt.Sprintf(fixed, "A")})

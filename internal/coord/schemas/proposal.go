@@ -23,6 +23,8 @@ type Request struct {
 	Normalize  bool        `json:"normalize,omitempty"`
 	// SkipsEntries says that the client counts no entries of Protobuf maps in message indexes.
 	SkipsEntries bool `json:"skipsEntries,omitempty"`
+	// Verbatim makes the mode Import take whatever another registry holds; see unparsed.go.
+	Verbatim bool `json:"verbatim,omitempty"`
 }
 
 const noID = -1
@@ -39,6 +41,7 @@ type proposal struct {
 	asked   Request       // with the references' numbers, and the text to be stored
 	given   []Reference   // those of asked before they were normalized
 	parsed  schema.Schema // nil if the text cannot be parsed; see unparsed.go
+	sent    *layouts      // of the request's text, if a new version would count messages otherwise
 	invalid error         // why only a registry that has the schema already accepts it
 	schema  *Schema       // with the inherited metadata and rules
 	id      int32         // or noID
@@ -47,18 +50,18 @@ type proposal struct {
 
 // propose parses a request. The caller has a slot for parsing.
 func (v View) propose(subject string, r Request) (*proposal, error) {
-	if err := r.RuleSet.check(); err != nil {
-		return nil, err
-	}
 	p := &proposal{subject: subject, asked: r, id: noID}
 	source, err := v.gather(p)
+	if !p.asked.Verbatim {
+		err = cmp.Or(r.RuleSet.check(), err)
+	}
 	if err != nil {
 		return nil, err
 	}
 	source.Stored = p.mode == Import || source.Type == schema.Avro && isFalse(p.config.ValidateNewSchemas)
 	if p.parsed, err = v.s.opts.Parse(source); err != nil {
 		p.invalid = InvalidSchema.With("Invalid schema of type %s: %v", source.Type, err)
-		if !Importable(source.Type) {
+		if !knownType(source.Type) && !p.asked.Verbatim {
 			return nil, p.invalid
 		}
 		// A producer must find its schema again after a move from a more tolerant registry.
@@ -91,20 +94,31 @@ func (v View) spell(p *proposal, source *schema.Source) (err error) {
 	switch {
 	case p.mode == Import, p.parsed == nil: // the text stays, so that the GUID is that of the other registry
 		return nil
-	case !r.Normalize:
+	case r.Normalize:
+		r.Text, r.References = p.parsed.Normalized(), sortedReferences(r.References)
+	default:
 		r.Text = p.parsed.Canonical()
-		return nil
 	}
-	r.Text, r.References = p.parsed.Normalized(), sortedReferences(r.References)
 	// The stored text must count Protobuf messages as the client does.
-	if s, ok := p.parsed.(interface {
+	s, ok := p.parsed.(interface {
 		NormalizedFor(asked, skips bool) string
-	}); ok && (byClient || r.SkipsEntries) {
-		if source.Text = s.NormalizedFor(byClient, r.SkipsEntries); source.Text != r.Text {
-			r.Text, source.Stored = source.Text, true
-			if p.parsed, err = v.s.opts.Parse(source); err != nil {
-				return InvalidSchema.With("The schema cannot be normalized: %v", err)
-			}
+		WithoutEntries() string
+	})
+	text := r.Text
+	switch {
+	case !ok || !byClient && !r.SkipsEntries:
+	case r.Normalize:
+		text = s.NormalizedFor(byClient, r.SkipsEntries)
+	default:
+		// A version with the client's own text is still found: a new one would become the latest.
+		if sent := layoutsOf(p.parsed); sent.entries == schema.EntriesCounted {
+			text, p.sent = s.WithoutEntries(), sent
+		}
+	}
+	if text != r.Text {
+		r.Text, source.Text, source.Stored = text, text, true
+		if p.parsed, err = v.s.opts.Parse(source); err != nil {
+			return InvalidSchema.With("The schema cannot be written without the entries of its maps: %v", err)
 		}
 	}
 	return nil
@@ -116,6 +130,7 @@ func (v View) gather(p *proposal) (*schema.Source, error) {
 	defer v.unlock()
 	p.versions, p.config, p.mode = copies(s.subjects[p.subject]), s.config(p.subject), s.mode(p.subject)
 	r := &p.asked
+	r.Verbatim = r.Verbatim && p.mode == Import
 	if strings.TrimSpace(r.Text) == "" {
 		latest := s.version(versionKey{p.subject, Latest})
 		if latest == nil || r.Metadata == nil && r.RuleSet == nil {
@@ -128,13 +143,19 @@ func (v View) gather(p *proposal) (*schema.Source, error) {
 	p.newest = map[string]int32{}
 	for i, ref := range r.References {
 		target := s.version(ref.target(p.subject))
-		if target == nil {
+		if target == nil && r.Verbatim {
+			continue
+		} else if target == nil {
 			return nil, missingReference(ref)
 		}
 		r.References[i].Version, p.referenced = target.Version, append(p.referenced, *target)
 		p.newest[target.Subject] = cmp.Or(s.version(versionKey{target.Subject, Latest}), target).Version
 	}
-	return s.source(p.subject, &Schema{Type: r.Type, Text: r.Text, References: r.References})
+	source, err := s.source(p.subject, &Schema{Type: r.Type, Text: r.Text, References: r.References})
+	if err != nil && r.Verbatim { // the version will be one that cannot be parsed
+		return &schema.Source{Type: r.Type, Text: r.Text}, nil
+	}
+	return source, err
 }
 
 // complete sets the version and the schema that a registration would store.

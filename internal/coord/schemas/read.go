@@ -323,7 +323,8 @@ func (v View) lookup(ctx context.Context, subject string, r Request, deleted boo
 	}
 	if found == nil && err == nil && p.parsed != nil && why == toFind && p.layouts().entries == schema.EntriesCounted {
 		err = SchemaNotFound.With("Schema not found. If its .proto file is registered, that numbers the nested messages " +
-			"after a map differently than this serializer: let the serializer register, or declare those messages before the map.")
+			"after a map differently than this serializer: let the serializer register, " +
+			"or set normalize.schemas if those messages are never records of their own.")
 	}
 	if found == nil {
 		return Version{}, cmp.Or[error](err, SchemaNotFound.With("Schema not found"))

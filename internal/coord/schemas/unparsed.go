@@ -11,6 +11,10 @@ import (
 // Other registries accept schemas that this one cannot parse, such as Protobuf with a hyphen in its
 // package. Records name their IDs all the same, so the mode Import stores them. They are served as
 // text, and a look-up finds them by their words.
+//
+// A registry can also hold the type of a plug-in, a reference to a version that it has deleted
+// permanently, and rules that it would refuse today. In a request these are more often mistakes, so
+// the mode Import takes them only with Request.Verbatim.
 
 // token matches a comment, or else in its group a string, a word or any other character.
 var token = sync.OnceValue(func() *regexp.Regexp {
@@ -43,8 +47,6 @@ func (p *proposal) layouts() *layouts {
 	return layoutsOf(p.parsed)
 }
 
-// Importable reports whether the mode Import takes schemas of a type. Any other is a mistake
-// more often than that of a plug-in of Confluent's registry.
-func Importable(t schema.Type) bool {
+func knownType(t schema.Type) bool {
 	return t == schema.Avro || t == schema.Protobuf || t == schema.JSON
 }

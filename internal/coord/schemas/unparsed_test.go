@@ -7,6 +7,30 @@ import (
 	"chronik/internal/coord/schemas/schema"
 )
 
+func TestVerbatimNeedsTheModeImport(t *testing.T) {
+	for name, asked := range map[string]Request{
+		"type":      {Type: "XSD", Text: "<a/>"},
+		"reference": {Text: `"int"`, References: []Reference{{"Gone", "gone", 1}}},
+		"rule":      {Text: `"int"`, RuleSet: &RuleSet{DomainRules: []Rule{{Name: "r"}}}},
+	} {
+		r := newRig(t)
+		asked.Verbatim = true
+		if _, err := r.try("s", asked); err == nil {
+			t.Errorf("%s: registered outside an import", name)
+		}
+		r.must(r.setMode("s", Import))
+		asked.ID, asked.Verbatim = new(int32(7)), false
+		if _, err := r.try("s", asked); err == nil {
+			t.Errorf("%s: imported without Verbatim", name)
+		}
+		asked.Verbatim = true
+		r.register("s", asked)
+		if v := newRig(t, r.Log...).register("s", asked); v.ID != 7 || v.Version != 1 {
+			t.Errorf("%s, after a restart: version %d with the ID %d", name, v.Version, v.ID)
+		}
+	}
+}
+
 func TestImportKeepsWhatCannotBeParsed(t *testing.T) {
 	const proto3 = "syntax = \"proto3\";\n"
 	for _, tc := range []struct {

@@ -30,23 +30,25 @@ sizes may have units, such as 7d or 1GiB. If the topic will keep less than
 before, alter says how many records that deletes. On a terminal, it asks before
 it deletes any.`
 
-func newAlter(c *connect.Flags) *cobra.Command {
-	var partitions, replicas int
-	var dryRun, wait, yes bool
-	var set, unset []string
-	cmd := &cobra.Command{
-		Use:   "alter NAME",
-		Short: "Change a topic's configuration or add partitions",
-		Long:  alterHelp,
-		Example: `  chronik topic alter orders --config retention.ms=7d \
+const alterExample = `  chronik topic alter orders --config retention.ms=7d \
     --config max.message.bytes=2MB
   chronik topic alter orders --delete-config retention.ms
   chronik topic alter orders --config chronik.table.value=avro \
     --config chronik.table.schema=@order.avsc
   chronik topic alter orders --partitions 12
   chronik topic alter orders --replicas 3 --dry-run
-  chronik topic alter orders --replicas 3 --wait`,
-		Args: cobra.ExactArgs(1),
+  chronik topic alter orders --replicas 3 --wait`
+
+func newAlter(c *connect.Flags) *cobra.Command {
+	var partitions, replicas int
+	var dryRun, wait, yes bool
+	var set, unset []string
+	cmd := &cobra.Command{
+		Use:     "alter NAME",
+		Short:   "Change a topic's configuration or add partitions",
+		Long:    alterHelp,
+		Example: alterExample,
+		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, names []string) error {
 			alter, err := alterations(cmd, set, unset)
 			if err != nil {

@@ -1,7 +1,6 @@
 package schemas
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -31,7 +30,7 @@ func TestNewVersionCountsAsItsClient(t *testing.T) {
 		message MEntry { option map_entry = true; string key = 1; string value = 2; }
 		message Paid { string id = 1; } message Refunded { string id = 1; } }`))))
 	r.must(err)
-	if got, err := s.AppendJSON(nil, []byte("\x04\x00\x02\x0a\x01x")); !errors.Is(err, schema.ErrAmbiguous) {
+	if got, err := s.AppendJSON(nil, []byte("\x04\x00\x02\x0a\x01x")); !strings.Contains(string(got), "Refunded") {
 		t.Errorf("its Refunded is printed as %s, %v", got, err)
 	}
 }

@@ -24,7 +24,7 @@ func orders(parts ...string) (all [][]string) {
 }
 
 // Whatever the order of maps and messages, a record is never printed as another message. It is
-// always printed if its serializer has registered the entries, or if the maps come last.
+// always printed if its serializer has sent the entries, or if the maps come last.
 func TestIndexesOfEachSerializer(t *testing.T) {
 	const first, second = "map<string, int32> m = 1;", "map<string, int32> n = 2;"
 	for _, parts := range orders(first, second, "message A { string a = 1; }", "message B { string b = 1; }", "message C { string c = 1; }") {
@@ -41,8 +41,9 @@ func TestIndexesOfEachSerializer(t *testing.T) {
 			"Python":                        {descriptor.Canonical(), true, true},
 			"Python, which normalizes":      {descriptor.NormalizedFor(true, false), true, true},
 			"Java, in a normalized subject": {java.Normalized(), true, true},
-			"Java, which normalizes":        {java.NormalizedFor(true, false), false, false},
-			"JavaScript, normalized":        {descriptor.NormalizedFor(false, true), false, false},
+			"Java, which normalizes":        {java.NormalizedFor(true, false), false, true},
+			"JavaScript, normalized":        {descriptor.NormalizedFor(false, true), false, true},
+			"JavaScript":                    {descriptor.WithoutEntries(), false, true},
 			"Go":                            {text.Canonical(), true, false},
 			"Go, which normalizes":          {text.NormalizedFor(true, false), true, false},
 		} {
@@ -57,6 +58,9 @@ func TestIndexesOfEachSerializer(t *testing.T) {
 					}
 					if m, err := s.file.Of(payload[:3], payload[3:]); (err != nil) != refused || !refused && string(m.Name()) != rest[:1] {
 						t.Fatalf("%s, %v, for a table: %v, %v; want %s", name, parts, m, err, rest[:1])
+					}
+					if m := s.file.at([]int{0, index}, allMessages); tc.certain && (m == nil || string(m.Name()) != rest[:1]) {
+						t.Fatalf("%s, %v: Go reads %v; want %s", name, parts, m, rest[:1])
 					}
 					index++
 				} else if tc.counts {

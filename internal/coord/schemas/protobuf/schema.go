@@ -125,11 +125,22 @@ func (s *Schema) Normalized() string { return (&printer{schema: s, normalize: tr
 // NormalizedFor is Normalized for a client that may skip the entries of maps in its indexes. The
 // serializer for Java, which sends a source, does so if it has asked to normalize.
 func (s *Schema) NormalizedFor(asked, skips bool) string {
-	return (&printer{schema: s, normalize: true, noEntries: skips || asked && !s.generated}).print()
+	if skips || asked && !s.generated {
+		return s.skipping(true)
+	}
+	return s.Normalized()
 }
 
 // WithoutEntries is Canonical for a client that skips the entries of maps in its indexes.
-func (s *Schema) WithoutEntries() string { return (&printer{schema: s, noEntries: true}).print() }
+func (s *Schema) WithoutEntries() string { return s.skipping(false) }
+
+// skipping returns the text without entries. A client that declares them is not Go's serializer, so
+// it does skip them; with the maps last, Go's deserializer then gets its messages right, too. Parts
+// keep their place, so that serializers which count entries still find the version.
+func (s *Schema) skipping(normalize bool) string {
+	id := s.Identity()
+	return (&printer{schema: s, normalize: normalize, noEntries: true, entriesLast: id.Entries == schema.EntriesCounted && !id.Parts}).print()
+}
 
 // Identity implements schema.Schema.
 func (s *Schema) Identity() schema.Identity {

@@ -20,6 +20,7 @@ type printer struct {
 	normalize    bool
 	noExtensions bool // leaves out extensions and custom options
 	noEntries    bool // writes all maps as map<K, V>, even if that changes message indexes
+	entriesLast  bool // writes nested messages before maps, wherever the schema has them
 	identity     bool // the text is only compared, so it may lose the order that gives a meaning
 
 	out    []byte
@@ -138,7 +139,7 @@ func (p *printer) typesFirst(m protoreflect.MessageDescriptor) bool {
 		switch {
 		case nested.IsMapEntry() || p.groups[nested.FullName()]:
 			derived = true
-		case derived:
+		case derived && !p.entriesLast:
 			return false
 		default:
 			declared++

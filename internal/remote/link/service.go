@@ -171,18 +171,24 @@ func (s *Service) reconcile(ctx context.Context, img *metadata.Image) (changed b
 // connecting is the activity without which a node fetches nothing.
 const connecting = "connect"
 
+// releasing lets clients write the empty topics again that a link without a source cannot take.
+const releasing = "release empty topics"
+
 // run connects to the source, and again when the login has changed.
 func (s *Service) run(ctx context.Context, r *running) {
 	defer service.Start(ctx, func(ctx context.Context) { r.speed.run(ctx, r.fetcher) })()
 	for ctx.Err() == nil {
 		source, err := s.Connect(ctx, r.link) // also while paused, so that the node gets the login
 		if s.note(ctx, r, connecting, err); err != nil {
+			var held error
 			if s.o.Store.Controller() == s.o.NodeID {
-				_ = s.release(ctx, r.link.Name) // again after the pause
+				held = s.release(ctx, r.link.Name) // again after the pause
 			}
+			s.note(ctx, r, releasing, held)
 			clock.Sleep(ctx, s.o.Clock, min(retryPause, s.o.Poll))
 			continue
 		}
+		s.note(ctx, r, releasing, nil) // from here on, lead does it
 		if r.link.Paused {
 			source.Close()
 			return

@@ -116,6 +116,7 @@ func (n visitors) Logout(r *http.Request) (failed error) {
 			continue
 		}
 		if err := c.recordLogout(r.Context(), who.principal, ticket); err != nil {
+			n.opts.Logger.Warn("a logout holds only at this node, and until it stops", "principal", who.principal, "error", err)
 			n.ownLogouts.add(who.principal, ticket)
 			failed = &api.StatusError{Status: http.StatusServiceUnavailable, Text: cmp.Or(c.noController(), *kafka.Message(err))}
 		}
@@ -140,7 +141,9 @@ func (c *Components) recordLogout(ctx context.Context, principal string, t auth.
 		current := func(id string) bool { return l.expiry(id) > now.Unix() }
 		if r.Type == own.Type && r != own && !slices.ContainsFunc(slices.Collect(maps.Keys(l)), current) {
 			cmd = metadata.SetConfig{Resource: r, Replace: true, Base: img.Offset(), Reason: "logouts have expired"}
-			_ = c.API.Store.SetConfig(ctx, cmd, false) // the next logout tries again
+			if err := c.API.Store.SetConfig(ctx, cmd, false); err != nil {
+				c.server.opts.Logger.Warn("expired logouts were not removed; the next logout tries again", "principal", r.Name, "error", err)
+			}
 			break
 		}
 	}

@@ -1,8 +1,10 @@
 package nodes
 
 import (
+	"math/rand/v2"
 	"net/http"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -141,6 +143,39 @@ func TestLoginsAreLimited(t *testing.T) {
 		}
 		guest.Want("login", 429, "oo many failed logins", "user", "analyst", "secret", "of analyst")
 		session.Want("topics", 200, "payroll")
+	})
+}
+
+// The power of all nodes fails right after the response.
+func TestLogoutSurvivesPowerCut(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		c := nodetest.NewCluster(t, 3, "kafka=sasl://127.0.0.1:0", "cluster.tls=off", "http.admin.tokens="+nodetest.TokenFile(t))
+		c.ChangeEverywhere(t, "POST /v1/users", `{"name": "bob", "password": "of bob"}`)
+		guest := nodetest.VisitTab(t, c.Nodes[0])
+		stays, ended := guest.Login("bob", "of bob"), guest.Login("bob", "of bob")
+		ended.Want("logout", http.StatusSeeOther, "login", "", "")
+		var disks []*vfstest.Mem
+		for i, disk := range c.Disks {
+			disks = append(disks, disk.Clone().PowerLoss(rand.New(rand.NewPCG(1, uint64(i)))))
+		}
+		for _, from := range []string{"the log", "a clean stop"} {
+			for i := range c.Nodes {
+				c.Stop(i)
+			}
+			if from == "the log" {
+				copy(c.Disks, disks)
+			}
+			var starting sync.WaitGroup
+			for i := range c.Nodes {
+				starting.Go(func() { c.Start(i) })
+			}
+			starting.Wait()
+			c.AwaitReady()
+			for _, n := range c.Nodes {
+				ended.At(n).WantLoggedOut()
+				stays.At(n).Want("topics", 200, "bob")
+			}
+		}
 	})
 }
 

@@ -3,16 +3,23 @@
 package cli
 
 import (
+	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/record"
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/exit"
+	"chronik/internal/remote/format"
 	"chronik/internal/testing/clitest"
 	"chronik/internal/testing/testkit"
 )
@@ -49,24 +56,92 @@ func permissiveNode(t testing.TB, bucket string, args ...string) (*running, stri
 	return startWithBucket(t, bucket, append(args, permissive...)...)
 }
 
-// savedCluster returns the bucket of a cluster that has stopped.
-func savedCluster(t testing.TB) string {
-	bucket := t.TempDir()
+// savedCluster returns the bucket of a cluster that has stopped after some steps.
+func savedCluster(t testing.TB, last ...step) (bucket string, orders kafka.TopicID) {
+	bucket = t.TempDir()
 	p, addr := permissiveNode(t, bucket, "--set", "backup.interval.ms=1000")
 	runSteps(t, addr, []step{
 		{args: "topic create orders -p 1 -c remote.storage.enable=true"},
 		{stdin: "a\n", args: "produce orders"},
 		{args: "tier flush orders"},
 	})
+	runSteps(t, addr, last)
+	client := workersClient(t, addr)
+	topics, err := kadm.NewClient(client).ListTopics(t.Context(), "orders")
+	if client.Close(); err != nil {
+		t.Fatal(err)
+	}
 	time.Sleep(3 * time.Second)
 	p.stop(t)
-	return bucket
+	return bucket, kafka.TopicID(topics["orders"].ID)
 }
 
 func afterALoss(t testing.TB) (addr, _ string) {
-	_, addr = permissiveNode(t, savedCluster(t))
+	bucket, _ := savedCluster(t)
+	_, addr = permissiveNode(t, bucket)
 	return addr, ""
 }
+
+// oneRecord is a log with a record of a leader epoch at any offset.
+type oneRecord kafka.LeaderEpoch
+
+func (epoch oneRecord) ReadCopy(dst []byte, from kafka.Offset, _ int, _ kafka.Offset, _ bool) ([]byte, kafka.Offset, error) {
+	b := record.NewBuilder()
+	b.BaseOffset, b.LeaderEpoch = from, kafka.LeaderEpoch(epoch)
+	b.Add(1, nil, fmt.Append(nil, epoch))
+	return append(dst, b.Build()...), from + 1, nil
+}
+
+// differingRegion starts a cluster that follows one which has lost the record at orders/0@1.
+func differingRegion(last ...step) func(testing.TB) (addr, _ string) {
+	return func(t testing.TB) (addr, _ string) {
+		bucket, orders := savedCluster(t, last...)
+		backups, _ := filepath.Glob(bucket + "/*/backups")
+		cluster, at := filepath.Base(filepath.Dir(backups[0])), kafka.TopicPartition{Topic: orders}
+		_, addr = permissiveNode(t, bucket)
+		runSteps(t, addr, []step{{args: "region follow"}})
+		for i, then := range []step{{args: "topic describe orders", want: " 2\n"}, {args: "region status", want: "discard"}} {
+			var w format.PackWriter
+			epoch, now := kafka.LeaderEpoch(5+i), time.Now().UnixMilli()
+			_, added := w.Add(oneRecord(epoch), at, epoch, 1, 2, 1<<20)
+			pack, err := w.Finish(cluster, 1, now, []format.PackEnd{{Partition: at, LeaderEpoch: epoch, Start: 1, End: 2, HighWatermark: 2}})
+			name := filepath.Join(bucket, format.PackKey(cluster, cluster, 1, now))
+			if err := errors.Join(added, err, os.MkdirAll(filepath.Dir(name), 0o777), os.WriteFile(name, pack, 0o666)); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(10 * time.Second)
+			runSteps(t, addr, []step{then})
+		}
+		return addr, ""
+	}
+}
+
+// replacedCluster starts a cluster beside another one, which was restored from its bucket.
+func replacedCluster(t testing.TB) (addr, _ string) {
+	bucket, quick := t.TempDir(), []string{"--set", "backup.interval.ms=1000"}
+	own := append([]string{"--data", t.TempDir()}, quick...)
+	p, addr := permissiveNode(t, bucket, own...)
+	runSteps(t, addr, []step{{args: "topic create orders -p 1 -c remote.storage.enable=true"}, {args: "tier flush orders"}})
+	time.Sleep(3 * time.Second)
+	p.stop(t)
+	time.Sleep(3 * time.Second)
+	_, addr = permissiveNode(t, bucket, quick...)
+	runSteps(t, addr, []step{{args: "restore"}})
+	_, addr = permissiveNode(t, bucket, own...)
+	return addr, ""
+}
+
+// deadLetter starts a node whose group workers has the dead letter 0@0, of 2 KB without a key.
+func deadLetter(args ...string) func(testing.TB) (addr, _ string) {
+	return func(t testing.TB) (addr, _ string) {
+		_, addr = permissiveNode(t, t.TempDir(), args...)
+		runSteps(t, addr, []step{{stdin: workersState, args: "apply -"}, {stdin: "a\n", args: "produce jobs"}, {args: "consume jobs --share -g workers -n 1"}})
+		postLetters(t, addr, letterOf("workers", "jobs", 0, strings.Repeat("a", 2000)))
+		return addr, ""
+	}
+}
+
+const newRule = "acls: [{user: alice, allow: [read], topics: [other]}]"
 
 const oneImport = `{"exportFormat": 1, "versions": [{"subject": "a", "version": 1, "id": 50, "schemaType": "AVRO", "schema": "\"int\""},
 	{"subject": "b", "version": 1, "id": 51, "schemaType": "AVRO", "schema": "\"long\"", "ruleSet": {"domainRules": [{"name": "r", "type": "CEL"}]}}]}`
@@ -77,14 +152,7 @@ var unsupportedRule = strings.Replace(oneImport, `"versions"`,
 var stages = []stage{
 	{"topics and groups", func(t testing.TB) (addr, _ string) {
 		_, addr = permissiveNode(t, t.TempDir())
-		runSteps(t, addr, []step{
-			{stdin: workersState, args: "apply -"},
-			{args: "topic create orders -p 1 -c remote.storage.enable=true"},
-			{stdin: "a\n", args: "produce orders"},
-			{stdin: "a\n", args: "produce jobs"},
-			{args: "consume jobs --share -g workers -n 1"},
-		})
-		postLetters(t, addr, letterOf("workers", "jobs", 0, "a"))
+		runSteps(t, addr, []step{{args: "topic create orders -p 1 -c remote.storage.enable=true"}, {stdin: "a\n", args: "produce orders"}})
 		workersClient(t, addr, kgo.ConsumerGroup("busy"), kgo.ConsumeTopics("orders")).PollFetches(t.Context())
 		return addr, ""
 	}, []rehearsal{
@@ -98,16 +166,33 @@ var stages = []stage{
 		{args: "topic fork orders debug"},
 		{args: "topic fork orders debug", refused: "exists"},
 		{args: "topic restore nothing", refused: "nothing"},
+		{before: []step{{args: "backup on"}, {stdin: "a\n", args: "produce gone"}, {args: "topic delete gone"}},
+			args: "topic restore gone --replicas 3", refused: "INVALID_REPLICATION_FACTOR"},
+		{args: "topic restore gone --as orders", refused: "exists"},
+		{args: "topic restore gone -c retention.ms=1 -c cleanup.policy=none", refused: "cleanup.policy"},
+		{before: only("describe", "gone"), args: "topic restore gone --as other", refused: "READ"},
+		{before: only("all", "gone"), args: "topic restore gone"},
+		{args: "topic restore orders --as earlier --at 1d", refused: "no records"},
+		{stdin: newRule, args: "apply -"},
 		{before: only("describe,describe-configs", "orders"), args: "group reset-offsets h --topic orders --to start", refused: "TOPIC_AUTHORIZATION_FAILED"},
-		{before: only("read", "jobs"), args: "queue retry workers", refused: "WRITE on topic jobs"},
-		{before: append(only("write", "jobs"), only("describe", "--group workers.chronik-retry")...),
-			args: "queue retry workers", refused: "READ on group workers.chronik-retry"},
-		{before: append(only("read", "--group workers.chronik-retry"), only("describe", "--transactional-id workers.chronik-retry")...),
-			args: "queue retry workers", refused: "WRITE on transactional ID"},
-		{before: only("write", "--transactional-id workers.chronik-retry"), args: "queue retry workers"},
 		{args: "tier claim"},
 		{before: lookOnly, args: "tier claim", refused: lacksAlterConfigs},
 		{args: "region discard", refused: "follows no other"},
+	}},
+	{"dead letters", deadLetter(), []rehearsal{
+		{before: []step{{args: "topic alter jobs -c max.message.bytes=70"}}, args: "queue retry workers", refused: "MESSAGE_TOO_LARGE"},
+		{before: []step{{args: "topic alter jobs -c max.message.bytes=100 -c cleanup.policy=compact"}}, args: "queue retry workers", refused: "INVALID_RECORD"},
+		{before: append([]step{{args: "topic alter jobs -c cleanup.policy=delete"}}, only("read,describe-configs", "jobs")...),
+			args: "queue retry workers", refused: "WRITE on topic jobs"},
+		{before: append(only("write", "jobs"), only("describe", "--group workers.chronik-retry")...),
+			args: "queue retry workers", refused: "READ on group workers.chronik-retry"},
+		{args: "queue retry workers --skip 0@0", refused: "READ on group workers.chronik-retry"},
+		{before: append(only("read", "--group workers.chronik-retry"), only("describe", "--transactional-id workers.chronik-retry")...),
+			args: "queue retry workers", refused: "WRITE on transactional ID"},
+		{before: only("write", "--transactional-id workers.chronik-retry"), args: "queue retry workers"}, // it fits with zstd
+	}},
+	{"short transactions", deadLetter("--set", "transaction.max.timeout.ms=1000"), []rehearsal{
+		{args: "queue retry workers", refused: "INVALID_TRANSACTION_TIMEOUT"},
 	}},
 	{"schemas", func(t testing.TB) (addr, _ string) {
 		_, addr = permissiveNode(t, t.TempDir(), "--schemas", "127.0.0.1:0", "--set", "delete.topic.enable=false")
@@ -154,7 +239,8 @@ var stages = []stage{
 		{args: "link resume orders", refused: "has stopped"},
 		{stdin: "topics: {fresh: {}}", args: "apply - --prune --yes", refused: "follows link kafka"},
 		{args: "link back orders", refused: "no records of its own"},
-		{args: "link cutover orders"},
+		{before: []step{{args: "acl allow ANONYMOUS describe,describe-configs orders -b SOURCE"}}, args: "link cutover orders", refused: "TOPIC_AUTHORIZATION_FAILED"},
+		{before: []step{{args: "acl allow ANONYMOUS all orders -b SOURCE"}}, args: "link cutover orders"},
 		{args: "link delete kafka", refused: "topics taken"},
 		{before: []step{{args: "acl deny ANONYMOUS write orders -b SOURCE"}}, args: "link back orders", refused: "may not write at the source"},
 		{before: []step{{args: "link update --exclude taken"}}, args: "link delete kafka"},
@@ -191,7 +277,19 @@ var stages = []stage{
 		{stdin: "topics: {fresh: {}, orders: {replicas: 2}}", args: "apply -", refused: lacksAlter},
 	}},
 	{"a restore", afterALoss, []rehearsal{{args: "restore"}}},
-	{"a second region", afterALoss, []rehearsal{{args: "region follow"}, {args: "region discard"}, {args: "region promote"}}},
+	{"a replaced cluster", replacedCluster, []rehearsal{{args: "tier claim", refused: "stop its nodes"}}},
+	{"a second region", afterALoss, []rehearsal{
+		{args: "region follow"},
+		{stdin: newRule, args: "apply -", refused: "this cluster follows"},
+		{args: "tier claim", refused: "this cluster follows"},
+		{args: "topic restore orders --as whole", refused: "this cluster follows"},
+		{args: "region promote"},
+	}},
+	{"a region that differs", differingRegion(), []rehearsal{{args: "region discard"}}},
+	{"a region without rights", differingRegion(lookOnly...), []rehearsal{{args: "region discard", refused: lacksAlterConfigs}}},
+	{"a region with rules", differingRegion(only("all", "orders")...), []rehearsal{
+		{stdin: "acls: []", args: "apply - --prune --yes", refused: "this cluster follows"},
+	}},
 	{"a new cluster without rights", afterALoss, []rehearsal{
 		{args: "region promote", refused: "follows no other"},
 		{before: lookOnly, args: "restore", refused: lacksAlterConfigs},
@@ -243,10 +341,14 @@ func (r rehearsal) run(t testing.TB, addr, source string) {
 	}
 	time.Sleep(time.Second) // for the effects of the previous row
 	before := state()
+	_, jobs, _ := run(t, "topic", "describe", "jobs") // a retry that fails may leave an aborted transaction
 	for _, flag := range []string{" --dry-run", ""} {
 		code, out, errs := runWith(t, r.stdin, testkit.Words(strings.ReplaceAll(r.args, "SOURCE", source)+flag)...)
 		if fails := code != exit.OK && code != exit.Differs; fails != (r.refused != "") || !strings.Contains(errs, r.refused) {
 			t.Errorf("chronik %s%s: exit code %d, want the refusal %q:\n%s%s", r.args, flag, code, r.refused, out, errs)
+		}
+		if _, after, _ := run(t, "topic", "describe", "jobs"); flag != "" && after != jobs {
+			t.Errorf("chronik %s%s has changed\n%s\nto\n%s", r.args, flag, jobs, after)
 		}
 		if flag == "" && r.refused == "" {
 			break

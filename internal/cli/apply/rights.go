@@ -16,6 +16,7 @@ import (
 	aclcommand "chronik/internal/cli/acl"
 	"chronik/internal/cli/connect"
 	"chronik/internal/cluster/metadata"
+	"chronik/internal/node/kafkaapi"
 )
 
 // rights are the rules and the super users of a cluster, or a change of them.
@@ -64,12 +65,12 @@ func (p *plan) planRights(ctx context.Context, user *login) (planRemovals func()
 			return nil, err
 		}
 	}
-	p.addSuperUsers(create, kmsg.IncrementalAlterConfigOpAppend, added.superUsers)
+	p.addSuperUsers(create, kmsg.IncrementalAlterConfigOpAppend, added.superUsers, false)
 	p.addRules(create, added.rules, p.createRules)
 	return func() {
 		slices.SortFunc(removed.rules, func(a, b acl.Rule) int { return ruleOrder(b, a) })
 		p.addRules(remove, removed.rules, p.deleteRules)
-		p.addSuperUsers(remove, kmsg.IncrementalAlterConfigOpSubtract, removed.superUsers)
+		p.addSuperUsers(remove, kmsg.IncrementalAlterConfigOpSubtract, removed.superUsers, len(added.superUsers) > 0)
 	}, nil
 }
 
@@ -97,7 +98,7 @@ func compare[T comparable](have, want []T) (added, removed []T) {
 	return without(want, have), without(have, want)
 }
 
-func (p *plan) addSuperUsers(action string, op kmsg.IncrementalAlterConfigOp, principals []string) {
+func (p *plan) addSuperUsers(action string, op kmsg.IncrementalAlterConfigOp, principals []string, afterAdditions bool) {
 	if len(principals) == 0 {
 		return
 	}
@@ -106,10 +107,11 @@ func (p *plan) addSuperUsers(action string, op kmsg.IncrementalAlterConfigOp, pr
 		{Name: metadata.SuperUsersKey, Op: op, Value: new(strings.Join(principals, ";"))},
 	}}
 	addStep(p, []item[alteration]{{c, part}}, func(ctx context.Context, parts []alteration, check bool) ([]error, error) {
-		if check && action == remove { // the cluster would refuse it for lack of the users that the plan adds
-			return []error{nil}, nil
+		errs, err := p.alterConfigs(ctx, parts, check)
+		if check && afterAdditions && err == nil && len(errs) == 1 && !denied(errs[0]) {
+			errs[0] = nil // the cluster may refuse it for lack of the users that the plan adds
 		}
-		return p.alterConfigs(ctx, parts, check)
+		return errs, err
 	})
 }
 
@@ -123,11 +125,16 @@ func (p *plan) addRules(action string, rules []acl.Rule, send func(context.Conte
 			others = append(others, it)
 		}
 	}
-	checked := func(ctx context.Context, rules []acl.Rule, check bool) ([]error, error) {
-		if check {
-			return make([]error, len(rules)), connect.MayAlter(ctx, p)
+	checked := func(ctx context.Context, batch []acl.Rule, check bool) ([]error, error) {
+		switch {
+		case !check:
+			return send(ctx, batch)
+		case !slices.Contains(batch, rules[0]): // one check covers all, because their number is limited
+			return make([]error, len(batch)), nil
+		case action == remove:
+			return make([]error, len(batch)), p.checkRules(ctx, nil)
 		}
-		return send(ctx, rules)
+		return make([]error, len(batch)), p.checkRules(ctx, rules)
 	}
 	if action == remove {
 		addStep(p, others, checked)
@@ -137,6 +144,18 @@ func (p *plan) addRules(action string, rules []acl.Rule, send func(context.Conte
 	if action == create {
 		addStep(p, others, checked)
 	}
+}
+
+// checkRules returns why the cluster would refuse to add rules, or with none to remove any.
+func (c *cluster) checkRules(ctx context.Context, added []acl.Rule) error {
+	resp, err := kafkaapi.CheckRules(added).RequestWith(ctx, c)
+	switch {
+	case err != nil:
+		return err
+	case len(resp.Results) == 0: // all that can be said of an earlier release
+		return connect.MayAlter(ctx, c)
+	}
+	return connect.BrokerError(resp.Results[0].ErrorCode, resp.Results[0].ErrorMessage)
 }
 
 func (c *cluster) createRules(ctx context.Context, rules []acl.Rule) (errs []error, _ error) {

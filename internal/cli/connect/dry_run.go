@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
-	"math"
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -75,23 +73,6 @@ func MayCommit(ctx context.Context, adm *kadm.Client, group string, topics ...st
 		} else if errors.Is(r.Err, kerr.TopicAuthorizationFailed) {
 			err = cmp.Or(err, Needs(r.Err, "read", acl.Topic, r.Topic))
 		}
-	}
-	return err
-}
-
-// MayTransact returns an error unless the user has WRITE on a transactional ID. It ends the
-// transaction of a producer that does not exist, at any node.
-func MayTransact(ctx context.Context, client *kgo.Client, id string) error {
-	err := errors.New("no node is known")
-	for _, b := range append(client.DiscoveredBrokers(), client.SeedBrokers()...) {
-		var resp kmsg.Response
-		if resp, err = b.Request(ctx, &kmsg.EndTxnRequest{TransactionalID: id, ProducerID: math.MaxInt64}); err != nil {
-			continue
-		}
-		if denied := kerr.TransactionalIDAuthorizationFailed; resp.(*kmsg.EndTxnResponse).ErrorCode == denied.Code {
-			return fmt.Errorf("transactional ID %s: %w", id, Needs(denied, "write", acl.TransactionalID, id))
-		}
-		break
 	}
 	return err
 }

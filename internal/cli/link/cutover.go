@@ -37,7 +37,7 @@ topic.`,
 	f.BoolVar(&body.NoVerify, "no-verify", false, "do not compare the records")
 	f.BoolVar(&body.Force, "force", false, "for a lost source: open the topics as they are, and abort their open transactions")
 	f.BoolVar(&body.Cancel, "cancel", false, "take back an incomplete cutover: remove the fence, and follow the source again")
-	f.BoolVar(&s.dryRun, "dry-run", false, "say what would be done, and change nothing")
+	f.BoolVar(&s.dryRun, "dry-run", false, "verify the records, say what would be done, and change nothing")
 	cmd.MarkFlagsMutuallyExclusive("cancel", "force", "fence")
 	cmd.MarkFlagsMutuallyExclusive("cancel", "no-verify")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {

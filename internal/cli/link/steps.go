@@ -76,7 +76,7 @@ func (s *stepper) run(cmd *cobra.Command, path string, body func(previous *api.L
 		} else if last.Bytes > bytes && restarts <= restartsMax {
 			moved = time.Now()
 		}
-		if bytes = last.Bytes; s.dryRun && err == nil || time.Since(moved) > s.waitMax {
+		if bytes = last.Bytes; s.dryRun && err == nil && last.Step != "verify" || time.Since(moved) > s.waitMax {
 			return nil, fmt.Errorf("%s; the same command continues from here%s", output.Printable(waiting(last)), s.undo)
 		}
 		if time.Since(noted) >= noteEvery {

@@ -1,13 +1,13 @@
 package queue
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"os/signal"
 	"slices"
 	"syscall"
+	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -15,7 +15,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"chronik/internal/base/shell"
-	"chronik/internal/cli/connect"
 	"chronik/internal/cli/exit"
 	"chronik/internal/cli/output"
 )
@@ -25,6 +24,8 @@ const (
 	transactionRecords, transactionBytes = 1000, 8 << 20
 	// recordBytesMax leaves the limit of a single record to its topic.
 	recordBytesMax = 96 << 20
+	// transactionTimeout is the default of the client.
+	transactionTimeout = 40 * time.Second
 )
 
 // retry is one run of the command.
@@ -73,7 +74,7 @@ in the consumer group GROUP.chronik-retry, which is also the transactional ID.`,
 		},
 	}
 	set := r.cmd.Flags()
-	set.BoolVar(&r.dryRun, "dry-run", false, "list the records, check the rights to send them, and send nothing")
+	set.BoolVar(&r.dryRun, "dry-run", false, "list the records, have their topics check them, and send nothing")
 	set.BoolVar(&r.skipMissing, "skip-missing", false, "name and pass over letters whose record or topic is gone")
 	set.StringSliceVar(&r.skip, "skip", nil, "pass over these letters for good, `PARTITION@OFFSET,...`")
 	return r.cmd
@@ -90,7 +91,7 @@ func (r *retry) run(ctx context.Context, q *letters) error {
 	if err != nil {
 		return err
 	}
-	if err = r.attempt(ctx, s); refused(err) {
+	if err = r.attempt(ctx, s); refused(err) && !r.dryRun {
 		r.singly = true
 		err = r.attempt(ctx, s)
 	}
@@ -149,7 +150,7 @@ func refused(err error) bool {
 func (r *retry) attempt(ctx context.Context, s *sources) error {
 	t := &transfer{retry: r, sources: s, at: position{}}
 	if !r.dryRun {
-		opts := []kgo.Opt{kgo.TransactionalID(s.retryID()), kgo.RecordPartitioner(kgo.ManualPartitioner())}
+		opts := []kgo.Opt{kgo.TransactionalID(s.retryID()), kgo.TransactionTimeout(transactionTimeout), kgo.RecordPartitioner(kgo.ManualPartitioner())}
 		if r.singly {
 			opts = append(opts, kgo.ProducerBatchMaxBytes(recordBytesMax), kgo.ProducerBatchCompression(kgo.ZstdCompression()))
 		}
@@ -163,7 +164,7 @@ func (r *retry) attempt(ctx context.Context, s *sources) error {
 			return err
 		}
 		ctx = kadm.RequireStable(ctx)
-	} else if err := t.checkRights(ctx); err != nil {
+	} else if err := s.checkTransactions(ctx); err != nil {
 		return err
 	}
 	from, err := s.position(ctx)
@@ -190,29 +191,10 @@ type transfer struct {
 	sources *sources
 	sender  *sender // nil in a dry run
 
-	at             position
-	records        []*kgo.Record
-	bytes, omitted int
-	writable       []string // the topics that a dry run has checked
-}
-
-// checkRights returns why the transactions of a retry would be refused.
-func (t *transfer) checkRights(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, t.sources.timeout)
-	defer cancel()
-	return connect.MayTransact(ctx, t.sources.client, t.sources.retryID())
-}
-
-// checkTopic returns why a record for a topic, or the position after it, would be refused.
-func (t *transfer) checkTopic(ctx context.Context, topic string) error {
-	if slices.Contains(t.writable, topic) {
-		return nil
-	}
-	t.writable = append(t.writable, topic)
-	s := t.sources
-	ctx, cancel := context.WithTimeout(ctx, s.timeout)
-	defer cancel()
-	return cmp.Or(connect.MayCommit(ctx, kadm.NewClient(s.client), s.retryID(), s.topic), connect.MayWrite(ctx, s.client, topic))
+	at              position
+	records         []*kgo.Record
+	bytes, omitted  int
+	positionChecked bool // by a dry run
 }
 
 func (t *transfer) add(ctx context.Context, l *letter) error {
@@ -236,7 +218,12 @@ func (t *transfer) add(ctx context.Context, l *letter) error {
 	case err != nil:
 		return fmt.Errorf("%s: %w", name, err)
 	case t.dryRun:
-		if err := t.checkTopic(ctx, l.Topic); err != nil {
+		if err := t.checkPosition(ctx); err != nil {
+			return err
+		}
+		if err := t.sources.checkRecord(ctx, record); refused(err) {
+			return refusalOf(l, name, err)
+		} else if err != nil {
 			return fmt.Errorf("%s: %w", name, err)
 		}
 		t.sent++
@@ -247,9 +234,13 @@ func (t *transfer) add(ctx context.Context, l *letter) error {
 		return nil
 	}
 	if err = t.commit(ctx); t.singly && refused(err) {
-		return fmt.Errorf("the topic refuses %s: %w\nChange the topic's configuration, or pass over the letter with --skip %s", name, err, l.place())
+		return refusalOf(l, name, err)
 	}
 	return err
+}
+
+func refusalOf(l *letter, name string, err error) error {
+	return fmt.Errorf("the topic refuses %s: %w\nChange the topic's configuration, or pass over the letter with --skip %s", name, err, l.place())
 }
 
 func (t *transfer) omit(l *letter, text string) {
@@ -259,10 +250,14 @@ func (t *transfer) omit(l *letter, text string) {
 }
 
 func (t *transfer) commit(ctx context.Context) error {
-	if t.sender != nil && len(t.at) > 0 {
-		if err := t.sender.commit(ctx, t.records, t.at); err != nil {
-			return err
-		}
+	var err error
+	if len(t.at) > 0 && t.dryRun {
+		err = t.checkPosition(ctx)
+	} else if len(t.at) > 0 {
+		err = t.sender.commit(ctx, t.records, t.at)
+	}
+	if err != nil {
+		return err
 	}
 	t.sent, t.skipped = t.sent+len(t.records), t.skipped+t.omitted
 	t.at, t.records, t.bytes, t.omitted = position{}, nil, 0, 0

@@ -30,8 +30,13 @@ func (s *sender) fence(ctx context.Context) error {
 		_, _, err := s.producer.ProducerID(ctx)
 		return err
 	})
+	return s.unfenced(err)
+}
+
+// unfenced explains the error of an InitProducerId, or returns nil.
+func (q *letters) unfenced(err error) error {
 	if err != nil {
-		return fmt.Errorf("transactional ID %s: %w", s.retryID(), connect.Needs(err, "write", acl.TransactionalID, s.retryID()))
+		return fmt.Errorf("transactional ID %s: %w", q.retryID(), connect.Needs(err, "write", acl.TransactionalID, q.retryID()))
 	}
 	return nil
 }

@@ -34,7 +34,7 @@ You need permission to change the cluster's configuration.`,
 		Args: cobra.NoArgs,
 	}
 	c := connect.AddClusterFlags(cmd)
-	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "print why the cluster is fenced and change nothing")
+	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "print why the cluster is fenced, check the claim, and change nothing")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if dryRun {
 			var v api.BackupsView

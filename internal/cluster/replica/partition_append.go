@@ -29,7 +29,7 @@ func (p *Partition) Append(r AppendRequest) (Appended, error) {
 		return Appended{}, err
 	}
 	batches, valid, err := p.prepare(r)
-	if err != nil {
+	if err != nil || r.ValidateOnly {
 		return Appended{}, err
 	}
 	res, err := p.write(&r, batches, epoch)

@@ -33,6 +33,8 @@ type AppendRequest struct {
 	Hold *Hold
 	// Inspector, if not nil, can refuse the records of a batch FromClient.
 	Inspector record.Inspector
+	// ValidateOnly returns what would refuse the batches, and appends nothing.
+	ValidateOnly bool
 }
 
 // Appended is the result of an append.

@@ -116,12 +116,20 @@ func do[R any](s *Service, id string, op func(m *Machine, tx *coordinator.Tx, p 
 	return coordinator.DoFor(s.placement, id, op)
 }
 
+// CheckTimeout returns an error unless transactions may have a timeout.
+func (s *Service) CheckTimeout(millis int32) error {
+	if longest := s.opts.Config.Load().Transactions.MaxTimeout; millis <= 0 || time.Duration(millis)*time.Millisecond > longest {
+		return kafka.ErrInvalidTransactionTimeout.With("transaction.timeout.ms is %d, must be between 1 and transaction.max.timeout.ms (%d)",
+			millis, longest.Milliseconds())
+	}
+	return nil
+}
+
 // Init runs an InitProducerId. It blocks until a producer ID is reserved and the result is
 // committed.
 func (s *Service) Init(ctx context.Context, r *Init) (kafka.Producer, error) {
-	if longest := s.opts.Config.Load().Transactions.MaxTimeout; r.Timeout <= 0 || time.Duration(r.Timeout)*time.Millisecond > longest {
-		return kafka.Producer{}, kafka.ErrInvalidTransactionTimeout.With("transaction.timeout.ms is %d, must be between 1 and transaction.max.timeout.ms (%d)",
-			r.Timeout, longest.Milliseconds())
+	if err := s.CheckTimeout(r.Timeout); err != nil {
+		return kafka.Producer{}, err
 	}
 	if err := s.opts.IDs.Reserve(ctx); err != nil {
 		return kafka.Producer{}, err

@@ -163,15 +163,16 @@ func createRules(ctx context.Context, c *changeRequest, body *api.RuleSelection)
 		return v, refuseSelection(err)
 	}
 	req := kmsg.NewPtrCreateACLsRequest()
-	for _, rule := range rules {
-		rule.Permission = cmp.Or(rule.Permission, acl.Allow)
+	for i := range rules {
+		rules[i].Permission = cmp.Or(rules[i].Permission, acl.Allow)
+		rule := rules[i]
 		if err := rule.Check(); err != nil { // Kafka's API would create the other rules
 			return v, refuseSelection(err)
 		}
 		req.Creations, v.Rules = append(req.Creations, rule.Creation()), append(v.Rules, api.RuleOf(rule))
 	}
 	if c.dryRun {
-		return v, nil
+		req = kafkaapi.CheckRules(rules)
 	}
 	result := c.call(ctx, req).(*kmsg.CreateACLsResponse).Results[0] // valid rules share one result
 	return v, kafkaError(result.ErrorCode, result.ErrorMessage)
@@ -192,6 +193,10 @@ func deleteRules(ctx context.Context, c *changeRequest, body *api.RuleSelection)
 	}
 	var removed []acl.Rule
 	if c.dryRun {
+		result := c.call(ctx, kafkaapi.CheckRules(nil)).(*kmsg.CreateACLsResponse).Results[0]
+		if err := kafkaError(result.ErrorCode, result.ErrorMessage); err != nil {
+			return v, err
+		}
 		for rule := range c.Metadata.Image().ACLs().Rules() {
 			if slices.ContainsFunc(filters, func(f acl.Filter) bool { return f.Matches(rule) }) {
 				removed = append(removed, rule)

@@ -72,6 +72,13 @@ func (h *Handlers) createACLs(ctx context.Context, r *Request) kmsg.Response {
 	req := r.Body.(*kmsg.CreateACLsRequest)
 	resp := req.ResponseKind().(*kmsg.CreateACLsResponse)
 	refused := h.checkACLs(r, acl.Alter)
+	if content, ok := tagged(&req.UnknownTags, checkTag); ok {
+		if refused == nil {
+			refused = h.checkRules(ctx, content)
+		}
+		resp.Results = []kmsg.CreateACLsResponseResult{{ErrorCode: kafka.CodeOf(refused), ErrorMessage: kafka.Message(refused)}}
+		return resp
+	}
 	cmd := metadata.ChangeACLs{Reason: reason(r, "CreateAcls")}
 	errs := make([]error, len(req.Creations))
 	for i, c := range req.Creations {

@@ -25,10 +25,8 @@ func (c *configChange) claim(ctx context.Context) error {
 		return kafka.ErrInvalidRequest.With("%s claims the bucket and stores nothing: it must be the only key, with the value true", ClaimKey)
 	case c.h.ClaimBucket == nil:
 		return kafka.ErrInvalidRequest.With("this node has no bucket: set its key bucket")
-	case c.validateOnly:
-		return nil
 	}
-	if err := c.h.ClaimBucket(ctx); err != nil {
+	if err := c.h.ClaimBucket(ctx, c.validateOnly); err != nil {
 		return kafka.ErrPolicyViolation.With("the bucket was not claimed: %v", err)
 	}
 	return nil

@@ -64,7 +64,9 @@ type Handlers struct {
 	AwaitSaved func(ctx context.Context, id kafka.TopicPartition, before time.Time, limit time.Duration)
 	// ClaimBucket makes this cluster the owner of its directory in the bucket; nil without a
 	// bucket.
-	ClaimBucket func(ctx context.Context) error
+	ClaimBucket func(ctx context.Context, validateOnly bool) error
+	// Retention knows what share groups keep; nil if they keep nothing.
+	Retention *share.Retention
 	// Validator checks the records of topics with schema validation.
 	Validator *validate.Validator
 	// Authorizer decides what clients may do; nil allows everything. See NewAuthorizer.

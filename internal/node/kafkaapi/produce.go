@@ -39,8 +39,11 @@ func (h *Handlers) produce(_ context.Context, r *Request) Reply {
 		r.produce = p
 	}
 	p.start(h, r)
+	if p.req.UnknownTags.Len() > 0 {
+		p.takeCheck()
+	}
 	bulk := p.copyNamesOfBulk()
-	if r.Conn != nil && r.Conn.deferredProduces.Load() > 0 {
+	if p.checks || r.Conn != nil && r.Conn.deferredProduces.Load() > 0 {
 		p.queued = true
 	} else {
 		p.appendAll()
@@ -69,6 +72,7 @@ type produce struct {
 	caughtUp bool             // with the schema registry, after the request was received
 	steps    int64            // that schema validation has taken
 	queued   bool             // nothing appended yet: an earlier request of the connection comes first
+	checks   bool             // nothing is appended; see CheckAppend
 	failed   bool
 	wait     produceProgress
 	hold     replica.Hold // used by the appends in progress
@@ -88,7 +92,7 @@ func (p *produce) start(h *Handlers, r *Request) {
 	}
 	p.deadline = p.received.Add(max(time.Duration(p.req.TimeoutMillis)*time.Millisecond, minWait))
 	p.waits, p.stale, p.begins, p.queued, p.failed = p.oneWait[:0], nil, nil, false, false
-	p.wait, p.unsure, p.caughtUp, p.steps = produceProgress{}, nil, false, 0
+	p.wait, p.unsure, p.caughtUp, p.steps, p.checks = produceProgress{}, nil, false, 0, false
 }
 
 // clear drops all references to frames and partitions.
@@ -220,26 +224,30 @@ func (p *produce) append(topic *metadata.Topic, in *kmsg.ProduceRequestTopicPart
 		return p.r.OverQuota
 	}
 	acks := replica.Acks(p.req.Acks)
-	if transactional(in.Records) {
+	if transactional(in.Records) && !p.checks {
 		if err := p.begin(partition, in.Records); err != nil {
 			return err
 		}
 		acks = replica.AcksAll // EndTxn relies on the batch being committed
 	}
 	appended, err := p.appendValid(partition, replica.AppendRequest{
-		Batches:     in.Records,
-		Acks:        acks,
-		Origin:      record.FromClient,
-		Version:     p.req.Version,
-		Client:      p.r.ClientID,
-		LeaderEpoch: kafka.NoLeaderEpoch,
-		Hold:        hold,
+		Batches:      in.Records,
+		Acks:         acks,
+		Origin:       record.FromClient,
+		Version:      p.req.Version,
+		Client:       p.r.ClientID,
+		LeaderEpoch:  kafka.NoLeaderEpoch,
+		Hold:         hold,
+		ValidateOnly: p.checks,
 	})
 	if err != nil {
 		if err != errUnsure {
 			p.refused(partition, in, answer, err)
 		}
 		return err
+	}
+	if p.checks {
+		return nil
 	}
 	answer.BaseOffset, answer.LogAppendTime = int64(appended.BaseOffset), appended.AppendTime
 	answer.LogStartOffset = int64(appended.LogStart)

@@ -40,7 +40,9 @@ func (p *produce) appendValid(partition *replica.Partition, r replica.AppendRequ
 		if batch.Unsure() && !p.caughtUp {
 			return appended, errUnsure
 		}
-		batch.Report(p.r.ClientID, err)
+		if !p.checks {
+			batch.Report(p.r.ClientID, err)
+		}
 	}
 	return appended, err
 }

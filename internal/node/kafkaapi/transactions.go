@@ -24,6 +24,9 @@ func (h *Handlers) initProducerID(ctx context.Context, r *Request) kmsg.Response
 	resp.ProducerID, resp.ProducerEpoch = -1, -1
 	ctx, cancel := h.within(ctx, producerIDMillis)
 	defer cancel()
+	if _, checks := checkedTimeout(req); checks {
+		resp.UnknownTags.Set(checkTag, nil)
+	}
 	p, err := h.newProducer(ctx, &r.access, req)
 	if err != nil {
 		resp.ErrorCode = h.transactionError("InitProducerId", textOr(req.TransactionalID, ""), r.Version, 4, err)
@@ -84,6 +87,9 @@ func (h *Handlers) newProducer(ctx context.Context, a *access, req *kmsg.InitPro
 	if err != nil {
 		h.Logger.Warn("InitProducerId refused", "transactional.id", *req.TransactionalID, "error", err)
 		return was, err
+	}
+	if millis, checks := checkedTimeout(req); checks {
+		return was, h.Txns.CheckTimeout(millis)
 	}
 	init := &txn.Init{ID: *req.TransactionalID, Timeout: req.TransactionTimeoutMillis, Producer: was}
 	p, err := h.Txns.Init(ctx, init)

@@ -12,8 +12,8 @@ import (
 
 // Claim makes this history of the cluster the owner of the directory, although another history or a
 // restored cluster has written there, or objects are missing. It does nothing if this history is
-// the owner already.
-func (s *Service) Claim(ctx context.Context) error {
+// the owner already. With validateOnly, it returns before its first change.
+func (s *Service) Claim(ctx context.Context, validateOnly bool) error {
 	if err := s.turn.TakeOrEnd(ctx); err != nil {
 		return fmt.Errorf("wait for the bucket: %w", err)
 	}
@@ -27,6 +27,9 @@ func (s *Service) Claim(ctx context.Context) error {
 	case img.Follows() != "":
 		return fmt.Errorf("this cluster follows cluster %s: to replace that, run `chronik region promote`", img.Follows())
 	case errors.Is(s.Fenced(), ErrFenced):
+		if err := s.mayTakeBack(ctx, c, last); err != nil || validateOnly {
+			return err
+		}
 		if last, err = s.takeBack(ctx, c, last); err != nil {
 			return err
 		}
@@ -34,7 +37,7 @@ func (s *Service) Claim(ctx context.Context) error {
 	if s.history().err == nil {
 		return s.Fenced()
 	}
-	if err := s.shared(); err != nil {
+	if err := s.shared(); err != nil || validateOnly {
 		return err
 	}
 	s.o.Logger.Warn("claiming the directory in the bucket at an operator's request", "directory", c.directory, "problem", s.history().err)
@@ -67,20 +70,22 @@ func (s *Service) Claim(ctx context.Context) error {
 	return s.Fenced()
 }
 
+// mayTakeBack returns why takeBack must not run.
+func (s *Service) mayTakeBack(ctx context.Context, c *chain, last *Entry) error {
+	if s.o.Store.Image().Level() < metadata.ClaimLevel {
+		return fmt.Errorf("cluster %s has replaced this one, which needs level %d to take the directory back: run `chronik cluster upgrade`",
+			last.Owner(), metadata.ClaimLevel)
+	}
+	if err := s.shared(); err != nil {
+		return err
+	}
+	return s.abandoned(ctx, c, last)
+}
+
 // takeBack makes this cluster the owner again after another cluster has replaced it. last is the
 // other cluster's newest backup. takeBack returns the backup that is newest afterwards.
 func (s *Service) takeBack(ctx context.Context, c *chain, last *Entry) (*Entry, error) {
 	img := s.o.Store.Image()
-	if img.Level() < metadata.ClaimLevel {
-		return nil, fmt.Errorf("cluster %s has replaced this one, which needs level %d to take the directory back: run `chronik cluster upgrade`",
-			last.Owner(), metadata.ClaimLevel)
-	}
-	if err := s.shared(); err != nil {
-		return nil, err
-	}
-	if err := s.abandoned(ctx, c, last); err != nil {
-		return nil, err
-	}
 	s.o.Logger.Warn("taking the directory in the bucket back at an operator's request", "directory", c.directory, "cluster", last.Owner())
 	if err := s.overtake(ctx, c, last); err != nil {
 		return nil, err

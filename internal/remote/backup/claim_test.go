@@ -133,7 +133,7 @@ func TestOlderHistoryIsFenced(t *testing.T) {
 					t.Errorf("the copy has made %d changes", more)
 				}
 
-				if err := older.Claim(ctx); err != nil {
+				if err := older.Claim(ctx, false); err != nil {
 					t.Fatal(err)
 				}
 				older.restarted(false).want("the copy after its claim", nil)
@@ -154,12 +154,12 @@ func TestReplacedOriginalRestarts(t *testing.T) {
 		}
 		original.want("the original after changes", nil)
 		older.want("the copy", ErrSuperseded)
-		mustDo(t, older.Claim(t.Context()))
+		mustDo(t, older.Claim(t.Context(), false))
 		original = original.restarted(true)
 		original.want("the restarted original", ErrSuperseded)
 		older.restarted(true).want("the copy after its claim", nil)
 
-		mustDo(t, original.Claim(t.Context()))
+		mustDo(t, original.Claim(t.Context(), false))
 		original.restarted(true).want("the original after its claim", nil)
 		for range 10 {
 			older = older.restarted(true)
@@ -266,7 +266,7 @@ func TestClaimInEmptiedBucket(t *testing.T) {
 		}
 		n = n.restarted(false)
 		n.want("after a restart", ErrIncomplete)
-		mustDo(t, n.Claim(t.Context()))
+		mustDo(t, n.Claim(t.Context(), false))
 		n.restarted(false).want("after the operator's claim", nil)
 	})
 }
@@ -292,7 +292,7 @@ func TestWinnerHasLaterEpochs(t *testing.T) {
 		for _, n := range [][2]*loneNode{{snapshot, original}, {original, snapshot}} {
 			n[1].change()
 			n[1].want("the owner", nil)
-			if err := n[0].Claim(t.Context()); err != nil {
+			if err := n[0].Claim(t.Context(), false); err != nil {
 				t.Fatal(err)
 			}
 			wantAbove("after a claim", n[0], n[1])
@@ -328,7 +328,7 @@ func TestDamagedClaim(t *testing.T) {
 			}
 			n = n.restarted(false)
 			n.want("with a damaged claim", errClaimDamaged)
-			if err := n.Claim(t.Context()); err != nil {
+			if err := n.Claim(t.Context(), false); err != nil {
 				t.Errorf("claim after %.20q: %v", content, err)
 			}
 		}
@@ -348,7 +348,7 @@ func TestBucketWithoutTheLastUpload(t *testing.T) {
 			}
 			n = n.restarted(false)
 			n.want("without the upload", ErrIncomplete)
-			if err := n.Claim(t.Context()); err != nil {
+			if err := n.Claim(t.Context(), false); err != nil {
 				t.Fatal(err)
 			}
 			n.restarted(false).want("after the claim", nil)

@@ -72,6 +72,11 @@ func (c *copier) copyGroupsLast(ctx context.Context, topics []string) (warnings 
 	for _, what := range slices.Sorted(maps.Keys(left)) {
 		warnings = append(warnings, fmt.Sprintf("%s (%s)", what, someOf(left[what])))
 	}
+	return warnings, unreadOf(groups)
+}
+
+// unreadOf returns an error that names the groups whose offsets the source has not returned.
+func unreadOf(groups []*sourceGroup) (err error) {
 	failed := tally{}
 	for _, g := range groups {
 		if g.err != nil {
@@ -79,12 +84,12 @@ func (c *copier) copyGroupsLast(ctx context.Context, topics []string) (warnings 
 		}
 	}
 	if denied := failed[errDenied.Error()]; denied != nil {
-		return nil, fmt.Errorf("cannot copy the offsets of the groups %s: %w", someOf(denied), errDenied)
+		return fmt.Errorf("cannot copy the offsets of the groups %s: %w", someOf(denied), errDenied)
 	}
 	for _, why := range slices.Sorted(maps.Keys(failed)) {
 		err = errors.Join(err, fmt.Errorf("cannot copy the offsets of the groups %s: %s", someOf(failed[why]), why))
 	}
-	return warnings, err
+	return err
 }
 
 func (c *copier) groupWarnings(ctx context.Context, groups []*sourceGroup, results map[string]groupResult) (warnings []string, err error) {

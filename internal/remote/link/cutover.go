@@ -313,8 +313,23 @@ func (c *cutover) verifyRest(topics []linkedTopic, when string) error {
 	return nil
 }
 
-// rehearse says what a cutover would do, and what it would wait for.
+// rehearse makes the checks of a cutover, and says what it would do and wait for.
 func (c *cutover) rehearse(ctx context.Context, status *Status, topics []linkedTopic, ends map[Name]kafka.Offset) error {
+	if !c.NoVerify && !c.s.jobs.has(c.jobKey(early)) { // a refusal should not follow hours of reading
+		if err := c.foresee(ctx, status, topics, ends); err != nil {
+			return err
+		}
+		c.Did = nil
+	}
+	if err := c.verifyRest(topics, early); err != nil {
+		return err
+	}
+	c.Step = StepCheck
+	return c.foresee(ctx, status, topics, ends)
+}
+
+// foresee is the part of rehearse that reads no records.
+func (c *cutover) foresee(ctx context.Context, status *Status, topics []linkedTopic, ends map[Name]kafka.Offset) error {
 	if err := c.fence(ctx, topics); err != nil {
 		return err
 	}
@@ -354,20 +369,19 @@ func (c *cutover) rehearseGroups(ctx context.Context, topics []linkedTopic) erro
 	if ScopeOf(c.link).skips(partGroups) {
 		return nil
 	}
-	groups, err := c.source.groups(ctx, ScopeOf(c.link))
-	c.source.readOffsets(ctx, groups, namesOf(topics), false)
-	denied := slices.DeleteFunc(slices.Clone(groups), func(g *sourceGroup) bool { return !errors.Is(g.err, kerr.GroupAuthorizationFailed) })
-	if len(denied) > 0 {
-		return refusal("cannot copy the offsets of the groups %s: %v", someOf(idsOf(denied)), errDenied)
+	groups, err := c.s.newCopier(c.link, c.source).readGroupsLast(ctx, namesOf(topics))
+	if err != nil {
+		return err
 	}
-	busy, stateErr := c.source.withMembers(ctx, slices.DeleteFunc(groups, func(g *sourceGroup) bool { return !g.reads() }))
-	if busy != nil {
-		c.warn("these groups still have members at the source; stop them before the cutover: %s", someOf(busy))
+	if busy := slices.DeleteFunc(slices.Clone(groups), func(g *sourceGroup) bool { return !g.hasMembers() }); len(busy) > 0 {
+		c.warn("these groups still have members at the source; stop them before the cutover: %s", someOf(idsOf(busy)))
 	}
-	if err := errors.Join(err, stateErr); err != nil {
-		c.warn("cannot tell which groups have members at the source: %v", err)
+	// The cutover waits for open transactions before it reads the offsets.
+	err = unreadOf(slices.DeleteFunc(groups, func(g *sourceGroup) bool { return errors.Is(g.err, kerr.UnstableOffsetCommit) }))
+	if errors.Is(err, errDenied) {
+		return refusal("%v", err)
 	}
-	return nil
+	return err
 }
 
 // cancel changes the states first, so that no cutover that is under way opens unfenced topics.

@@ -177,17 +177,19 @@ func (c *steps) unfence(ctx context.Context, topics []linkedTopic) error {
 	if len(names) == 0 {
 		return nil
 	}
-	if c.DryRun {
-		c.did("would remove the fence at the source: %s", some(names))
-		return nil
-	}
 	if err := c.connect(ctx); err != nil {
 		return err
 	}
 	if _, err := c.source.Catalog(ctx, names); err != nil { // it checks the cluster's ID
 		return err
 	}
-	resp, err := req.RequestWith(ctx, c.source.Client)
+	resp, verb := kmsg.NewPtrDeleteACLsResponse(), "removed"
+	var err error
+	if c.DryRun {
+		verb, notes, err = "would remove", nil, c.source.mayAlter(ctx)
+	} else {
+		resp, err = req.RequestWith(ctx, c.source.Client)
+	}
 	for i := 0; err == nil && i < len(resp.Results); i++ {
 		err = kerr.ErrorForCode(resp.Results[i].ErrorCode)
 		for _, m := range resp.Results[i].MatchingACLs {
@@ -200,7 +202,7 @@ func (c *steps) unfence(ctx context.Context, topics []linkedTopic) error {
 	case err != nil:
 		return fmt.Errorf("remove the fence at the source: %w", err)
 	default:
-		c.did("removed the fence at the source: %s", some(names))
+		c.did("%s the fence at the source: %s", verb, some(names))
 	}
 	return c.s.changeTopics(ctx, c.Link, notes)
 }

@@ -485,7 +485,7 @@ func TestBackupAfterLostBucket(t *testing.T) {
 		}
 		c.write("orders", 5, 7)
 		testkit.Eventually(t, "the node notices", func() bool { return c.Backups.Barred() != nil })
-		testkit.Eventually(t, "the claim", func() bool { return c.Backups.Claim(c.ctx) == nil })
+		testkit.Eventually(t, "the claim", func() bool { return c.Backups.Claim(c.ctx, false) == nil })
 		c.awaitProtected()
 		c.replace().wantRecords("orders", 0, 7)
 	})

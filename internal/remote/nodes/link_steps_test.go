@@ -47,6 +47,24 @@ func TestCancellationEndsARunningCommand(t *testing.T) {
 	})
 }
 
+// The dry run of a cancellation needs the source as much as the cancellation does.
+func TestDryRunOfACancellationAsksTheSource(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		l := linkedTo(t, openSource...)
+		nodetest.CreateTopic(t, l.admin, "orders", 1)
+		l.transact(l.source, "t", 1, "orders")
+		l.create("")
+		l.awaitEnd("orders", 0, 1)
+		l.until("open transaction", "cutover", `{"topics":["orders"]}`)
+		const cancel = `{"topics":["orders"],"cancel":true}`
+		if l.done("cutover?dry_run=true", cancel, "would remove the fence"); l.sourceRules() != fencedOrders {
+			t.Fatalf("rules after a dry run: %s", l.sourceRules())
+		}
+		l.source.Stop(t)
+		l.until("source", "cutover?dry_run=true", cancel)
+	})
+}
+
 func TestCutoverExplainsAFenceThatLocksReadersOut(t *testing.T) {
 	nodetest.Run(t, func(t *testing.T) {
 		const deny = `{"topics":["orders"],"fence":"deny"}`

@@ -32,14 +32,14 @@ func TestTakeBackAfterRestore(t *testing.T) {
 			t.Errorf("problems %q, want one with the next step", problems)
 		}
 		nodetest.ProduceAll(t, d.client, "orders", 10, 20)
-		if err := d.Backups.Claim(d.ctx); err == nil || !strings.Contains(err.Error(), "stop its nodes") {
+		if err := d.Backups.Claim(d.ctx, false); err == nil || !strings.Contains(err.Error(), "stop its nodes") {
 			t.Fatalf("claim while the other cluster runs: %v", err)
 		}
 		mistaken.kill()
 		often := *d.Live.Load()
 		often.BackupInterval = 100 * time.Millisecond
 		d.Live.Advance(math.MaxInt64, &often)
-		testkit.Eventually(t, "the claim", func() bool { return d.Backups.Claim(d.ctx) == nil })
+		testkit.Eventually(t, "the claim", func() bool { return d.Backups.Claim(d.ctx, false) == nil })
 		if problems := d.BucketProblems(); len(problems) > 0 {
 			t.Errorf("problems after the claim: %q", problems)
 		}

@@ -86,10 +86,17 @@ func (s *Service) Prepare(ctx context.Context, o Origin, cmd *metadata.CreateTop
 	}
 	plan := &Plan{}
 	var err error
-	if plan.Partitions, err = s.o.Tier.Restore(ctx, r); err != nil {
+	lacksTime := func() bool {
+		return o.At != Latest && !slices.ContainsFunc(plan.Partitions, func(p tier.Restored) bool { return !p.Tier.Empty() })
+	}
+	if plan.Partitions, err = s.o.Tier.Restore(ctx, r); err == nil && uploads && dryRun && lacksTime() {
+		r.Upload = s.o.Tier.FlushPartition // only the uploads, which are due anyway, tell whether it is refused
+		plan.Partitions, err = s.o.Tier.Restore(ctx, r)
+	}
+	if err != nil {
 		return nil, err
 	}
-	if o.At != Latest && !(uploads && dryRun) && !slices.ContainsFunc(plan.Partitions, func(p tier.Restored) bool { return !p.Tier.Empty() }) {
+	if lacksTime() {
 		return nil, kafka.ErrInvalidRequest.With("the bucket has no records that topic %s had at %s; check the time and its zone",
 			o.Topic.Name, timeText(time.UnixMilli(o.At)))
 	}
@@ -98,7 +105,7 @@ func (s *Service) Prepare(ctx context.Context, o Origin, cmd *metadata.CreateTop
 		cmd.Tiers = append(cmd.Tiers, p.Tier)
 	}
 	plan.Notes = s.notes(o, plan.Partitions)
-	if uploads && dryRun {
+	if uploads && r.Upload == nil {
 		plan.Notes = append(plan.Notes, "a dry run does not count the newest records, which the restore uploads first")
 	}
 	if o.Deleted.IsZero() {

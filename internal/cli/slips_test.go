@@ -74,6 +74,32 @@ func TestChangesSayWhatTheyDelete(t *testing.T) {
 	})
 }
 
+func TestEstimatesLeaveOutUnfinishedJobs(t *testing.T) {
+	clitest.Bubble(t, func(t testing.TB) {
+		addr, web := oldAndNew(t)
+		const dry = "topic alter t --dry-run "
+		runSteps(t, addr, []step{
+			{args: "group config workers -c share.auto.offset.reset=earliest -c chronik.share.max.records=1"},
+			{args: "consume t --share -g workers -n 2"},
+			{args: dry + "-c retention.ms=2d", want: "about 2 of 8 records now (140 B); up to 4 follow when share groups have finished them"},
+			{args: dry + "-c cleanup.policy=compact", want: "up to 2 of 8 records now (140 B); up to 6 follow"},
+			{args: dry + "-c retention.bytes=280B", want: "about 4 of 8 records now (280 B)\n"},
+			{stdin: "topics: {}", args: "apply - --dry-run --prune", code: 5, want: "about 8 of 8 records now (560 B)\n"},
+		})
+		body := json.RawMessage(`{"config": {"retention.ms": "2d"}}`)
+		if result, err := web.Change(t.Context(), http.MethodPatch, "/v1/topics/t?dry_run=true", body); err != nil ||
+			result.Loss == nil || result.Loss.Records != 2 || result.Loss.Held != 4 {
+			t.Errorf("over HTTP: %+v, %v", result.Loss, err)
+		}
+		runSteps(t, addr, []step{
+			{args: "group config workers -c chronik.share.hold.retention=false"},
+			{args: dry + "-c retention.ms=2d", want: "about 6 of 8 records now (420 B)\n"},
+			{args: "topic alter t -c cleanup.policy=compact"},
+			{args: "explain workers", want: "retention or compaction may delete"},
+		})
+	})
+}
+
 func TestPositionsFarBeyondTheEndAreRefused(t *testing.T) {
 	clitest.Bubble(t, func(t testing.TB) {
 		addr, web := oldAndNew(t)

@@ -40,7 +40,7 @@ type ShareGroups struct {
 	Hold       Hold
 }
 
-// Hold says whether retention by time waits for the unfinished records of a share group.
+// Hold says whether retention by time and compaction wait for the unfinished records of a group.
 type Hold int8
 
 // The values of HoldKey.
@@ -130,7 +130,7 @@ var shareGroupKeys = []Key{
 		"The maximum number of records that a member gets with one fetch; 0 for no limit. "+
 			"With a limit, a member also gets no more than it asks for, even of one batch.").own().level(12),
 	oneOf(HoldKey, []string{"auto", "true", "false"}, []Hold{HoldIfNew, HoldAlways, HoldNever}, func(c *Config) *Hold { return &c.ShareGroups.Hold },
-		"Whether retention by time waits for the records that a share group has not finished. "+
+		"Whether retention by time and compaction wait for the records that a share group has not finished. "+
 			"auto is true unless the group was created below cluster level 12.").own().level(12),
 }
 

@@ -5,7 +5,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"chronik/internal/base/config"
+	"chronik/internal/base/kafka"
 	"chronik/internal/coord/coordinator"
 	"chronik/internal/coord/share"
 )
@@ -92,4 +95,50 @@ func TestStartsForRetention(t *testing.T) {
 	want(0, share.Progress{Start: 3, Started: true})
 	r.topics = r.topics.with("t", topicID(1), 3)
 	want(2, share.Progress{Started: true})
+}
+
+// BenchmarkShareGroups measures what periodic callers cost a shard with many groups, each with a
+// topic of its own: the views of all, and the starts in one partition.
+func BenchmarkShareGroups(b *testing.B) {
+	for _, groups := range []int{1000, 10_000} {
+		topics := &fakeTopics{topics: map[string]fakeTopic{}}
+		for i := range groups {
+			topics.topics[fmt.Sprint("t", i)] = fakeTopic{id: kafka.TopicID{1, byte(i >> 8), byte(i)}, partitions: 1}
+		}
+		indexed := &indexedTopics{topics, map[kafka.TopicID]string{}}
+		for name, t := range topics.topics {
+			indexed.names[t.id] = name
+		}
+		limits := Limits{RecordMaxBytes: 1 << 20, Share: func(string) ShareLimits { return ShareLimits{NewHolds: true} }}
+		m, timers := newMachine(&limits, func() Topics { return indexed }, new(int)), coordinator.NewTimers()
+		for name := range topics.topics {
+			start := []AlterShareTopic{{Topic: name, Partitions: []kmsg.AlterShareGroupOffsetsRequestTopicPartition{{StartOffset: 5}}}}
+			if _, err := m.AlterShareOffsets(coordinator.NewTx(time.UnixMilli(0), timers), name, start); err != nil {
+				b.Fatal(err)
+			}
+		}
+		b.Run(fmt.Sprint("views/", groups), func(b *testing.B) {
+			for b.Loop() {
+				m.Views()
+			}
+		})
+		b.Run(fmt.Sprint("starts/", groups), func(b *testing.B) {
+			for b.Loop() {
+				if len(m.shareStarts(kafka.TopicPartition{Topic: kafka.TopicID{1}})) != 1 {
+					b.Fatal("no start")
+				}
+			}
+		})
+	}
+}
+
+// indexedTopics find an ID as fast as the metadata do.
+type indexedTopics struct {
+	*fakeTopics
+	names map[kafka.TopicID]string
+}
+
+func (t *indexedTopics) ByID(id kafka.TopicID) (string, bool) {
+	name, ok := t.names[id]
+	return name, ok
 }

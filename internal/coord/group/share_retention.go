@@ -1,6 +1,7 @@
 package group
 
 import (
+	"bytes"
 	"context"
 	"maps"
 	"slices"
@@ -42,8 +43,8 @@ func (g *shareGroup) holds(l ShareLimits) bool {
 // choose one among its present records.
 func (m *Machine) shareStarts(tp kafka.TopicPartition) (all []share.Progress) {
 	name, _ := m.topics().ByID(tp.Topic)
-	for _, id := range slices.Sorted(maps.Keys(m.others)) {
-		g, ok := m.others[id].(*shareGroup)
+	for id, other := range m.others { // in any order
+		g, ok := other.(*shareGroup)
 		if !ok || g.topics[tp.Topic] == nil {
 			continue
 		}
@@ -56,6 +57,7 @@ func (m *Machine) shareStarts(tp kafka.TopicPartition) (all []share.Progress) {
 			all = append(all, p)
 		}
 	}
+	slices.SortFunc(all, func(a, b share.Progress) int { return bytes.Compare(a.Group, b.Group) })
 	return all
 }
 

@@ -232,6 +232,43 @@ func TestJobIsDueAfterRetention(t *testing.T) {
 	})
 }
 
+// Each replica compacts by itself, and any of them may lead when the jobs are fetched.
+func TestCompactionWaitsThroughFailures(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		c := nodetest.NewCluster(t, 3, "offsets.topic.num.partitions=1", "log.cleaner.backoff.ms=500")
+		client := c.Client(filling()...)
+		createJobs(t, client, 3, false) // without keys, so that compaction removes them all
+		c.AwaitFullISR("jobs")
+		startQueueAt(t, client, "workers", 400)
+		setTopicKey(t, client, "jobs", "min.cleanable.dirty.ratio", "0")
+		setTopicKey(t, client, "jobs", "cleanup.policy", "compact")
+		client.Close()
+		removed := func(n *nodetest.Node) int64 { return n.Store.Stats().Cleaner.RecordsRemoved }
+		for i, n := range c.Nodes {
+			testkit.Eventually(t, "finished records are compacted", func() bool { return removed(n) > 0 })
+			if time.Sleep(3 * time.Second); removed(n) > 400 {
+				t.Fatalf("node %d has removed %d records, of which 400 were finished", n.ID, removed(n))
+			}
+			disk := c.Disks[i].Clone().PowerLoss(rand.New(rand.NewPCG(1, uint64(i))))
+			c.Stop(i)
+			time.Sleep(3 * time.Second)
+			c.Disks[i] = disk
+			c.Start(i)
+			c.AwaitFullISR("jobs")
+			c.AwaitFullISR(kafka.OffsetsTopic)
+		}
+		time.Sleep(3 * time.Second)
+		var before []int64
+		for _, n := range c.Nodes {
+			before = append(before, removed(n))
+		}
+		acceptJobs(t, jobsMember(t, c.Nodes[0], "workers", nil), 400, 700)
+		for i, n := range c.Nodes {
+			testkit.Eventually(t, "compaction continues", func() bool { return removed(n) > before[i] })
+		}
+	})
+}
+
 func TestIdleMembersHelp(t *testing.T) {
 	for _, order := range []string{"none", "key"} {
 		t.Run("order="+order, func(t *testing.T) {

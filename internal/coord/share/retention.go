@@ -48,12 +48,13 @@ type RetentionOptions struct {
 	Logger   *slog.Logger
 }
 
-// Retention makes retention by time wait for share groups, and notices when their records are
-// deleted anyway.
+// Retention makes retention by time and compaction wait for share groups, and notices when their
+// records are deleted anyway.
 //
 // It keeps no starts: a reset can lower them, so each deletion asks the coordinators. Nothing
 // therefore has to survive a restart or reach the next leader, and followers only follow the
-// leader's log start. A topic that no share group has read costs one look at the metadata.
+// leader's log start; for a compaction, each replica asks. A topic that no share group has read
+// costs one look at the metadata.
 type Retention struct {
 	o       RetentionOptions
 	notices clock.LogLimit[warning]
@@ -78,13 +79,13 @@ func NewRetention(o RetentionOptions) *Retention {
 	return r
 }
 
-// Held returns the first offset below end that retention by time must keep, or end. Without proof,
-// it returns 0.
+// Held returns the first offset below end that retention by time and compaction must keep, or end.
+// Without proof, it returns 0.
 func (r *Retention) Held(ctx context.Context, id kafka.TopicPartition, end kafka.Offset) kafka.Offset {
 	img := r.o.Image()
 	topic := img.TopicByID(id.Topic)
 	switch {
-	case topic == nil || img.Level() < metadata.QueuesLevel:
+	case topic == nil || topic.Internal || img.Level() < metadata.QueuesLevel:
 		return end
 	case !r.o.LeaseValid(): // the metadata may lack a queue; such a node takes no records either
 		return 0
@@ -98,7 +99,11 @@ func (r *Retention) Held(ctx context.Context, id kafka.TopicPartition, end kafka
 	}
 	held, unread := end, Hold{}
 	for _, p := range all {
-		if !p.Holds || p.Start >= end {
+		if p.Start >= end {
+			continue
+		}
+		if !p.Holds { // the gaps that compaction leaves cannot be told from those of transactions later
+			r.notice(slog.LevelWarn, "retention and compaction do not wait for a share group ("+config.HoldKey+")", topic, id, string(p.Group), "offset", p.Start)
 			continue
 		}
 		r.notice(slog.LevelInfo, "retention waits for a share group ("+config.HoldKey+")", topic, id, string(p.Group), "offset", p.Start)
@@ -109,10 +114,25 @@ func (r *Retention) Held(ctx context.Context, id kafka.TopicPartition, end kafka
 	_, leads := r.o.LogStart(id) // the members of a copy are in the other cluster
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	if r.mu.unread[id].end > end { // retention has asked, and compaction waits for more
+		return held
+	}
 	if delete(r.mu.unread, id); unread.end > 0 && leads {
 		r.mu.unread[id] = unread
 	}
 	return held
+}
+
+// Foresee returns what Held would for the end of a log. Without proof it returns end, so that no
+// estimate of a deletion is too low.
+func (r *Retention) Foresee(ctx context.Context, id kafka.TopicPartition, end kafka.Offset) kafka.Offset {
+	all, _ := r.starts(ctx, r.o.Image(), id)
+	for _, p := range all {
+		if p.Holds {
+			end = min(end, p.Start)
+		}
+	}
+	return end
 }
 
 func (r *Retention) notice(level slog.Level, message string, topic *metadata.Topic, id kafka.TopicPartition, group string, args ...any) {

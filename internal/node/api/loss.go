@@ -12,6 +12,8 @@ type Loss struct {
 	Records int64    `json:"records"`           // by offsets
 	Of      int64    `json:"of_records"`        // all records of the topics
 	Bytes   int64    `json:"bytes"`             // of one replica; -1 if unknown, as without DESCRIBE on the cluster
+	// Held counts the further records that it deletes once share groups have finished them.
+	Held int64 `json:"held,omitempty"`
 	// AtMost is set if the numbers are only upper limits, as for compaction.
 	AtMost bool `json:"at_most,omitempty"`
 	// Unknown says why partitions are missing from the numbers.
@@ -26,7 +28,7 @@ func (l Loss) Add(more Loss) Loss {
 		bytes = -1
 	}
 	return Loss{
-		Records: l.Records + more.Records, Of: l.Of + more.Of, Bytes: bytes,
+		Records: l.Records + more.Records, Of: l.Of + more.Of, Bytes: bytes, Held: l.Held + more.Held,
 		AtMost: l.AtMost || more.AtMost, Unknown: cmp.Or(l.Unknown, more.Unknown),
 	}
 }
@@ -36,6 +38,13 @@ func (l *Loss) Deletes() bool { return l != nil && (l.Records > 0 || l.Unknown !
 
 // Amount says how much the change deletes, as in "deletes about 5 of 8 records now (340 B)".
 func (l *Loss) Amount(size func(bytes int64) string) string {
+	if l.Held > 0 {
+		return fmt.Sprintf("%s; up to %d follow when share groups have finished them", l.amountNow(size), l.Held)
+	}
+	return l.amountNow(size)
+}
+
+func (l *Loss) amountNow(size func(bytes int64) string) string {
 	about := "about"
 	switch {
 	case l.Unknown != "" && l.Records == 0:

@@ -32,6 +32,7 @@ func (b *Broker) startShares(ctx context.Context) error {
 		Resume: b.shares.Resume, Interval: b.cfg.RetentionCheckInterval, Clock: b.deps.Clock, Logger: b.logger("share"),
 	})
 	b.retention.Store(retention)
+	b.handlers.Retention = retention
 	b.run(ctx, retention.Run)
 	return nil
 }

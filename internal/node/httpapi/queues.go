@@ -79,15 +79,20 @@ func (c *Components) queueRisks(v *group.View, keys *config.ShareGroups, offsets
 		}
 	}
 	for _, name := range lag.Endangered(v, offsets, c.Now(), func(topic string) time.Duration {
+		safe := time.Duration(math.MaxInt64)
 		if t := img.Topic(topic); t != nil {
-			if keys, _ := cfg.ResolveTopic(t.Config); keys.CleanupPolicy.Delete && !keys.KeepsAll && keys.RetentionMillis >= 0 {
-				return clock.Millis(keys.RetentionMillis)
+			keys, _ := cfg.ResolveTopic(t.Config)
+			if keys.CleanupPolicy.Delete && !keys.KeepsAll && keys.RetentionMillis >= 0 {
+				safe = clock.Millis(keys.RetentionMillis)
+			}
+			if keys.CleanupPolicy.Compact && !keys.KeepsAll {
+				safe = min(safe, clock.Millis(keys.MinCompactionLagMillis))
 			}
 		}
-		return math.MaxInt64
+		return safe
 	}) {
-		waits = append(waits, fmt.Sprintf("records of %s that retention may delete before they are finished; "+
-			"set %s=true with `chronik group config`, or raise the topic's retention.ms", name, config.HoldKey))
+		waits = append(waits, fmt.Sprintf("records of %s that retention or compaction may delete before they are finished; "+
+			"set %s=true with `chronik group config`, or let the topic keep them longer", name, config.HoldKey))
 	}
 	return waits
 }
@@ -144,7 +149,7 @@ func (c *Components) checkQueues(b *health.Builder, causes bool) {
 			add(&health.DeadLetters, s.Key, time.Time{}, "a share group keeps the records that it has given up", s.DeadLetterError)
 		}
 	}
-	const deleted, unread = "deleted by retention or by a client, and counted as dead", "no member reads the topic, and retention waits"
+	const deleted, unread = "deleted by retention or by a client, and counted as dead", "no member reads the topic, and retention or compaction waits"
 	for _, l := range c.API.Shares.Losses() {
 		add(&health.QueueLoss, l.Key, l.First, "records were "+deleted, fmt.Sprintf("%d offsets were %s", l.Offsets, deleted))
 	}

@@ -54,6 +54,13 @@ func (h *Handlers) listOffsets(ctx context.Context, r *Request) kmsg.Response {
 	return resp
 }
 
+// heldTag is chronik's own field of a ListOffsets request, without content.
+const heldTag = 10_000
+
+// BelowHolds makes a request return no offsets above the first record that retention by time and
+// compaction keep for a share group. An earlier release keeps none, and ignores it.
+func BelowHolds(req *kmsg.ListOffsetsRequest) { req.UnknownTags.Set(heldTag, nil) }
+
 // startsMillis limits the time for all special offsets of a request. The offsets are known at once,
 // but their leader epochs may be in the bucket; after the limit, the epochs are omitted.
 const startsMillis = 3000
@@ -160,6 +167,9 @@ func (l *listOffsets) find(ctx context.Context, topic string, in *kmsg.ListOffse
 	var found kafka.TimestampOffset
 	err := l.h.onPartition(ctx, &l.barrier, topic, in.Partition, func(p *replica.Partition) (err error) {
 		found, err = p.OffsetForTimestamp(ctx, in.Timestamp, isolation, epoch)
+		if _, held := tagged(&l.req.UnknownTags, heldTag); held && err == nil && l.h.Retention != nil {
+			found.Offset = l.h.Retention.Foresee(ctx, p.ID(), found.Offset)
+		}
 		return err
 	})
 	return found, err

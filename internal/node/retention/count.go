@@ -36,6 +36,7 @@ const countMax = 3 * time.Second
 type partition struct {
 	start, end int64
 	young      int64 // the first offset within the new retention.ms
+	held       int64 // the first offset that a share group keeps, or end
 	onDisk     int64 // the first offset that is not only in the bucket
 	bytes      int64 // of one replica with its part in the bucket; -1 if unknown
 	err        error // why the offsets are unknown
@@ -84,7 +85,7 @@ func (c Change) in(p *partition) api.Loss {
 		l.Records = all
 	}
 	if c.After.has("delete") {
-		l.Records = p.young - p.start
+		l.Records = min(p.young, p.held) - p.start
 		switch limit := c.After.limit("retention.bytes"); {
 		case p.bytes > limit:
 			l.Records = max(l.Records, int64(math.Ceil(float64(all)*float64(p.bytes-limit)/float64(p.bytes))))
@@ -95,8 +96,12 @@ func (c Change) in(p *partition) api.Loss {
 	if c.Before.tiered() && !c.After.tiered() {
 		l.Records = max(l.Records, p.onDisk-p.start)
 	}
-	if len(c.Before.compactionLosses(c.After)) > 0 && l.Records < all { // only reading the keys would tell
-		l.Records, l.AtMost = all, true
+	if c.After.has("delete") {
+		l.Held = max(0, p.young-p.start-l.Records)
+	}
+	if free := p.held - p.start; len(c.Before.compactionLosses(c.After)) > 0 && l.Records < all { // only reading the keys would tell
+		l.Records, l.AtMost = max(l.Records, free), true
+		l.Held = all - l.Records
 	}
 	if l.Records > 0 {
 		if l.Bytes = int64(float64(p.bytes) * float64(l.Records) / float64(all)); p.bytes < 0 {
@@ -142,9 +147,10 @@ func findLeaders(ctx context.Context, ask Ask, changes map[string]Change) (map[i
 func (l *leader) describe(ctx context.Context, now time.Time) {
 	const latest, earliest = -1, -2
 	// The end comes before the time: if no record is young, that holds for all below this end.
-	l.list(ctx, func(Change) int64 { return earliest }, func(p *partition, o int64) { p.start = o })
-	l.list(ctx, func(Change) int64 { return latest }, func(p *partition, o int64) { p.end, p.onDisk = max(o, p.start), o })
-	l.list(ctx, func(c Change) int64 {
+	l.list(ctx, false, func(Change) int64 { return earliest }, func(p *partition, o int64) { p.start = o })
+	l.list(ctx, false, func(Change) int64 { return latest }, func(p *partition, o int64) { p.end, p.onDisk = max(o, p.start), o })
+	l.list(ctx, true, func(Change) int64 { return latest }, func(p *partition, o int64) { p.held = min(max(o, p.start), p.end) })
+	l.list(ctx, false, func(c Change) int64 {
 		if millis := c.After.limit("retention.ms"); millis < now.UnixMilli() {
 			return now.UnixMilli() - millis
 		}
@@ -161,8 +167,11 @@ func (l *leader) describe(ctx context.Context, now time.Time) {
 }
 
 // list calls found with the offset of a time in each partition, and sets the error of the others.
-func (l *leader) list(ctx context.Context, at func(Change) int64, found func(*partition, int64)) {
+func (l *leader) list(ctx context.Context, belowHolds bool, at func(Change) int64, found func(*partition, int64)) {
 	req := kmsg.NewPtrListOffsetsRequest()
+	if belowHolds {
+		kafkaapi.BelowHolds(req)
+	}
 	for topic, indexes := range l.indexes {
 		t := kmsg.ListOffsetsRequestTopic{Topic: topic}
 		for _, index := range indexes {

@@ -147,7 +147,11 @@ func (s *Store) dirtiest() (p *Partition, c log.Cleanable, needsCheckpoint bool)
 		}
 		ratioMax, overdue = max(ratioMax, found.Ratio()), max(overdue, found.Overdue)
 		least := q.topic().MinCleanableDirtyRatio
-		due := found.DirtyBytes > 0 && (found.Overdue > 0 || found.Ratio() > least)
+		due := isDue(&found, least)
+		if due {
+			found = q.beforeHold(found)
+			due = isDue(&found, least)
+		}
 		needsCheckpoint = needsCheckpoint || !due && found.Waiting > 0 && (found.Overdue > 0 || found.RatioAhead() > least)
 		if due && !busy[q] && (p == nil || found.Ratio() > c.Ratio()) {
 			p, c = q, found
@@ -167,6 +171,27 @@ func (s *Store) dirtiest() (p *Partition, c log.Cleanable, needsCheckpoint bool)
 		m.busy[p] = true
 	}
 	return p, c, needsCheckpoint
+}
+
+func isDue(c *log.Cleanable, leastRatio float64) bool {
+	return c.DirtyBytes > 0 && (c.Overdue > 0 || c.Ratio() > leastRatio)
+}
+
+// beforeHold returns the part of a planned compaction that Options.Held permits.
+func (p *Partition) beforeHold(all log.Cleanable) log.Cleanable {
+	if p.s.o.Held == nil {
+		return all
+	}
+	limits := p.cleanLimits()
+	if limits.Committed = p.s.o.Held(p.id, all.To); limits.Committed >= all.To {
+		return all
+	}
+	if l, err := p.opened(); err == nil {
+		if c, err := l.Cleanable(&limits); err == nil {
+			return c
+		}
+	}
+	return log.Cleanable{} // the next search meets the error again, and counts it
 }
 
 // compacts reports whether the log may be compacted now.
@@ -222,8 +247,8 @@ func (p *Partition) clean(c log.Cleanable) bool {
 		return false
 	}
 	limits := p.cleanLimits()
+	limits.Committed = min(limits.Committed, c.To)
 	if topic.Copied {
-		limits.Committed = min(limits.Committed, c.To)
 		p.copyAwaited.Store(nil) // if this compaction overtakes the copy, the next one waits again
 	}
 	n := max(cfg.CleanerThreads, 1)

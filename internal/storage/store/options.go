@@ -30,8 +30,9 @@ type Options struct {
 	Fatal func(error)
 	// Name returns a topic's name for messages; if Name is nil, the topic's ID is used.
 	Name func(id [16]byte) string
-	// Held is asked before retention by time deletes the records of a partition below end. It
-	// returns the offset from which they must stay, or end. It may block briefly, and may be nil.
+	// Held is asked before retention by time or compaction deletes records of a partition below
+	// end. It returns the offset from which they must stay, or end. It may block briefly, and may
+	// be nil.
 	Held func(id kafka.TopicPartition, end kafka.Offset) kafka.Offset
 	// OpenFiles is the maximum number of open segments and indexes; 0: files.open.max.
 	OpenFiles int

@@ -49,7 +49,7 @@ func ConfigNotes(
 		case op.Name == "chronik.share.backoff.max.ms" && now.Backoff == 0:
 			note("has no effect without chronik.share.backoff.ms")
 		case op.Name == config.HoldKey && now.Hold == config.HoldNever:
-			note("is false: retention deletes expired records even if the group has not finished them")
+			note("is false: retention and compaction delete records even if the group has not finished them")
 		}
 	}
 	return notes

@@ -118,9 +118,9 @@ func (t *transactions) pendingOf(only *string) map[string]map[kafka.ProducerID][
 // Views returns the state of all groups, sorted by ID, without history and waits. Of members,
 // only the number and the assignments count; those of a share group are empty.
 func (m *Machine) Views() []View {
-	var all []View
-	limits, pending := m.limits(), m.txns.pendingOf(nil)
-	for _, id := range m.groupIDs() {
+	ids, limits, pending := m.groupIDs(), m.limits(), m.txns.pendingOf(nil)
+	all := slices.Grow([]View(nil), len(ids))
+	for _, id := range ids {
 		v := View{Group: id, Type: classicType, Pending: pending[id]}
 		if g := m.groups[id]; g != nil {
 			v.State, v.Epoch, v.Protocol, v.Members = g.state.String(), g.generation, orEmpty(g.protocol), make([]MemberView, len(g.members))

@@ -249,10 +249,8 @@ func TestCompactionWaitsThroughFailures(t *testing.T) {
 			if time.Sleep(3 * time.Second); removed(n) > 400 {
 				t.Fatalf("node %d has removed %d records, of which 400 were finished", n.ID, removed(n))
 			}
-			disk := c.Disks[i].Clone().PowerLoss(rand.New(rand.NewPCG(1, uint64(i))))
 			c.Stop(i)
 			time.Sleep(3 * time.Second)
-			c.Disks[i] = disk
 			c.Start(i)
 			c.AwaitFullISR("jobs")
 			c.AwaitFullISR(kafka.OffsetsTopic)

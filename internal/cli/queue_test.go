@@ -120,7 +120,7 @@ func TestQueueCommandsSayWhatFollows(t *testing.T) {
 			{args: set + "consumer.session.timeout.ms=50000", want: "it is for consumer groups, and this is a share group"},
 			{args: set + "share.assignment.interval.ms=5", want: "has no effect"},
 			{args: set + "chronik.share.backoff.max.ms=5", want: "no effect without chronik.share.backoff.ms"},
-			{args: set + "chronik.share.hold.retention=false", want: "retention deletes expired records"},
+			{args: set + "chronik.share.hold.retention=false", want: "retention and compaction delete records"},
 			{args: "group config new -c errors.deadletterqueue.copy.record.enable=true", want: "no effect without errors.deadletterqueue.topic.name"},
 			{args: set + "errors.deadletterqueue.topic.name= --dry-run", want: "dead records now leave no letters"},
 			{args: "topic alter dlq.jobs -c errors.deadletterqueue.group.enable=false --dry-run", want: `dead-letter topic of "workers"`},

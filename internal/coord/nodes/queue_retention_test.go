@@ -267,6 +267,27 @@ func TestCompactionWaitsThroughFailures(t *testing.T) {
 	})
 }
 
+func TestExpiredBatchNamesTheLimit(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		n := nodetest.Start(t)
+		c := n.Client(t)
+		defer c.Close()
+		nodetest.CreateTopic(t, kadm.NewClient(c), "jobs", 1)
+		var batch []*kgo.Record
+		for range 40 {
+			batch = append(batch, &kgo.Record{Topic: "jobs"})
+		}
+		nodetest.MustProduce(t, c, batch...)
+		member := jobsMember(t, n, "workers", []string{"share.record.lock.duration.ms", "15000"})
+		got := member.PollFetches(t.Context()).NumRecords()
+		time.Sleep(16 * time.Second)
+		waits := fmt.Sprint(nodetest.ViewOf[api.GroupView](t, n, "/v1/consumer-groups/workers").WaitsFor)
+		if !strings.Contains(waits, fmt.Sprintf("a member got %d at once", got)) || !strings.Contains(waits, config.MaxRecordsKey+"=1") {
+			t.Errorf("after a delivery of %d records, the group waits for %s", got, waits)
+		}
+	})
+}
+
 func TestIdleMembersHelp(t *testing.T) {
 	for _, order := range []string{"none", "key"} {
 		t.Run("order="+order, func(t *testing.T) {

@@ -49,7 +49,7 @@ func TestCancellationEndsARunningCommand(t *testing.T) {
 
 // The dry run of a cancellation needs the source as much as the cancellation does.
 func TestDryRunOfACancellationAsksTheSource(t *testing.T) {
-	nodetest.Run(t, func(t *testing.T) {
+	nodetest.RunWithBothProducers(t, func(t *testing.T) {
 		l := linkedTo(t, openSource...)
 		nodetest.CreateTopic(t, l.admin, "orders", 1)
 		l.transact(l.source, "t", 1, "orders")
@@ -61,7 +61,9 @@ func TestDryRunOfACancellationAsksTheSource(t *testing.T) {
 			t.Fatalf("rules after a dry run: %s", l.sourceRules())
 		}
 		l.source.Stop(t)
-		l.until("source", "cutover?dry_run=true", cancel)
+		if p, refusal := l.step("cutover?dry_run=true", cancel); p.Step != "fence" || p.Waits == "" {
+			t.Errorf("without the source: %+v %s", p, refusal)
+		}
 	})
 }
 

@@ -166,7 +166,11 @@ func splitAdvertised(e string) (host string, port int32, err error) {
 	if !strings.Contains(e, ":") || strings.HasSuffix(e, "]") {
 		e += ":0"
 	}
-	return SplitHostPort(e)
+	host, port, err = SplitHostPort(e)
+	if _, notIP := netip.ParseAddr(host); notIP != nil && strings.Contains(host, ":") {
+		return "", 0, fmt.Errorf("the host %q is neither a name nor an IPv6 address; give the port separately", host)
+	}
+	return host, port, err
 }
 
 // Advertised returns the address that clients of listener i connect to. The host is "" for the

@@ -103,7 +103,9 @@ func scaled[T integer](name string, t Type, def, lowest, highest, unit int64, fi
 		if err != nil {
 			return fmt.Errorf("%q is not a number of type %s", value, t)
 		}
-		if n < lowest || n > highest {
+		if n > highest { // which may be the limit of the type
+			return fmt.Errorf("%d is out of range, want %d to %d", n, lowest, highest)
+		} else if n < lowest {
 			return fmt.Errorf("%d is out of range, want %s", n, numberRange(lowest, highest, t))
 		}
 		if n > 0 && n > math.MaxInt64/unit {

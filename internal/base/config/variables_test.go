@@ -112,6 +112,8 @@ func TestRefusedVariables(t *testing.T) {
 		`KAFKA_LISTENERS="PLAINTEXT://:1"`:                                         "remove the quotes",
 		"KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://_{HOSTNAME_COMMAND}:1":             "replace _{HOSTNAME_COMMAND}",
 		"KAFKA_ADVERTISED_HOST_NAME=h KAFKA_ADVERTISED_PORT=x":                     "KAFKA_ADVERTISED_HOST_NAME",
+		"KAFKA_ADVERTISED_HOST_NAME=kafka:9092":                                    "give the port separately",
+		"KAFKA_LOG_SEGMENT_BYTES=3GiB":                                             "want 1048576 to 2147483647",
 		"KAFKA_PROCESS_ROLES=controller":                                           "dedicated controllers",
 		"KAFKA_ZOOKEEPER_CONNECT=zk:2181 KAFKA_BROKER_ID=2":                        "set cluster.voters",
 		"KAFKA_ZOOKEEPER_CONNECT=zk:2181 KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR=3": "set cluster.voters",

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kadm"
+
 	"chronik/internal/testing/clitest"
 )
 
@@ -105,5 +107,38 @@ func TestLinkAccountsForEverything(t *testing.T) {
 				t.Errorf("link delete does not say %q:\n%s", want, out)
 			}
 		}
+	})
+}
+
+func TestLinkAccountsForGroupsThatTakeNoOffsets(t *testing.T) {
+	clitest.Bubble(t, func(t testing.TB) {
+		_, source := startWithBucket(t, t.TempDir())
+		_, addr := startWithBucket(t, t.TempDir(), "--set", "offset.metadata.max.bytes=4")
+		runSteps(t, source, []step{
+			{stdin: "a\n", args: "produce orders"},
+			{args: "group reset-offsets classic --topic orders --to end"},
+			{args: "group reset-offsets queue --share --topic orders --to end"},
+		})
+		for group, metadata := range map[string]string{"wordy": "12345", "brief": "äöüß"} {
+			offsets := kadm.Offsets{"orders": {0: {Topic: "orders", At: 1, LeaderEpoch: -1, Metadata: metadata}}}
+			if err := kadm.NewClient(workersClient(t, source)).CommitAllOffsets(t.Context(), group, offsets); err != nil {
+				t.Fatal(err)
+			}
+		}
+		const both = "groups: 2 failed (classic, queue): this cluster has a group of that name and of another type"
+		runSteps(t, addr, []step{
+			{args: "topic create own"},
+			{args: "group reset-offsets classic --share --topic own --to end"},
+			{args: "group reset-offsets queue --topic own --to end"},
+			{args: "link check " + source, want: "delete it with `chronik group delete` (classic, queue)"},
+			{args: "link create " + source, want: "offset.metadata.max.bytes (wordy)"},
+			{args: "link verify", code: 1, want: both},
+			{args: "link cutover --all", code: 1, want: both},
+			{args: "link status", want: "orders  following"},
+			{args: "group delete classic queue"},
+			{args: "link cutover --all", code: 1, want: "groups: 1 failed (wordy): the metadata"},
+			{args: "link update --groups classic,queue,brief"},
+			{args: "link cutover --all", want: "groups: 3 copied\n"},
+		})
 	})
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"unicode/utf16"
 
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
@@ -179,6 +180,8 @@ func (a *accountant) forGroups(ctx context.Context, topics []string) {
 			a.add(partGroups, Failed, *kafka.Message(noShares), g.id)
 		case err != nil:
 			a.add(partGroups, Pending, text(err), g.id)
+		case a.whyRefused(g, fed, nodes) != "":
+			a.add(partGroups, Failed, a.whyRefused(g, fed, nodes), g.id)
 		case slices.ContainsFunc(g.offsets, lacking):
 			a.add(partGroups, LeftOut, "their offsets in open topics were committed after the cutover, or deleted here", g.id)
 		default:
@@ -201,6 +204,23 @@ func (a *accountant) forHiddenGroups(scope Scope, shown []string, fed bool) {
 			a.add(partGroups, Failed, "named by --groups, but not found: "+hides, pattern)
 		}
 	}
+}
+
+// whyRefused returns why the coordinator here will not take a group's offsets in the topics, which
+// are sorted; "" if it will.
+func (s *Service) whyRefused(g *sourceGroup, topics []string, nodes *survey) string {
+	_, exists := nodes.Groups[g.id]
+	otherType, limit := exists && g.isShare() != slices.Contains(nodes.Shares, g.id), s.o.Config.Load().OffsetMetadataMaxBytes
+	for _, o := range slices.Concat(g.offsets, g.unstarted) {
+		switch {
+		case !has(topics, o.Topic):
+		case otherType:
+			return "this cluster has a group of that name and of another type; delete it with `chronik group delete`"
+		case len(o.Metadata) > limit && len(utf16.Encode([]rune(string(o.Metadata)))) > limit: // Kafka counts as Java does
+			return "the metadata of their offsets exceed this cluster's offset.metadata.max.bytes"
+		}
+	}
+	return ""
 }
 
 func idsOf(groups []*sourceGroup) (ids []string) {

@@ -165,14 +165,21 @@ func (c *inspection) checkGroups(ctx context.Context, e *estate, reading map[str
 		return unreadable(partGroups, err)
 	}
 	c.source.readOffsets(ctx, groups, e.topics.linked, false)
+	nodes, err := c.survey(ctx, surveyRequest{Groups: true})
+	if err != nil {
+		found.add(Notice, partGroups, "cannot compare them with the groups of this cluster: %v", err)
+		nodes = &survey{}
+	}
 	failed, left, noted := tally{}, tally{}, tally{}
 	for _, g := range withoutShares(e.img, groups, left) {
 		for _, o := range g.offsets {
 			reading[g.id] = slices.Compact(append(reading[g.id], o.Topic))
 		}
-		switch {
+		switch refused := c.whyRefused(g, e.topics.linked, nodes); {
 		case g.err != nil:
 			failed.add(whyUnread(g.err), g.id)
+		case refused != "":
+			failed.add(refused, g.id)
 		case g.isShare() && g.offsets != nil:
 			noted.add("share groups continue at their first unfinished record, and get later finished ones again", g.id)
 		case g.kind == "streams" && e.img.Level() < share.Level:

@@ -198,6 +198,15 @@ func TestSchemasTakeover(t *testing.T) {
 	})
 }
 
+func TestSchemasLimitLogins(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		r := nodetest.RegistryOf(t, nodetest.StartSecured(t, nodetest.WithRegistry, "http.login.failures.max=1").Node)
+		r.Header.Set("Authorization", "Basic "+base64.StdEncoding.EncodeToString([]byte("admin:guess")))
+		r.Want("GET", "/subjects", "", "40101")
+		r.Want("GET", "/subjects", "", "42901")
+	})
+}
+
 func TestSchemasRights(t *testing.T) {
 	nodetest.Run(t, func(t *testing.T) {
 		n := nodetest.StartSecured(t, nodetest.WithRegistry)

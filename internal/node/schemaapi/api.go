@@ -162,6 +162,8 @@ func (a *API) refuse(w http.ResponseWriter, status int, message string) {
 		code = unauthenticated
 	case http.StatusForbidden:
 		code = forbidden
+	case http.StatusTooManyRequests:
+		code = tooManyRequests
 	case http.StatusServiceUnavailable:
 		code = schemas.ServiceUnavailable
 	}

@@ -63,8 +63,17 @@ func TestNoValueIsReplacedInSilence(t *testing.T) {
 
 func TestFlagsWithoutEffectAreNamed(t *testing.T) {
 	clitest.Bubble(t, func(t testing.TB) {
-		addr, _, _ := node(t)
+		addr, registry := registryNode(t)
+		web := httpClientOf(t, workersClient(t, addr)).Addr
+		for _, args := range []string{"cluster status", "group list", "schema list"} {
+			if _, _, notes := run(t, append(strings.Fields(args), "-b", addr)...); notes != "" {
+				t.Errorf("%s needs its broker, but: %s", args, notes)
+			}
+		}
 		runSteps(t, addr, []step{
+			{args: "cluster status -b " + deadAddress + " --http " + web, want: "--bootstrap: no effect on this run"},
+			{args: "schema list -b " + deadAddress + " --registry " + registry, want: "--bootstrap: no effect on this run"},
+			{args: "schema list --user a --registry " + registry, want: "--user: no effect on this run"},
 			{stdin: "k:v\n", args: "produce t -k a -K :", want: "--key replaces the keys"},
 			{stdin: "v", args: "produce t --whole --max-line-bytes 1KiB", want: "--max-line-bytes: no effect with --whole"},
 			{args: "topic create t --if-missing -p 5", want: "--partitions: no effect on t, which exists"},

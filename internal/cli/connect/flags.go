@@ -23,6 +23,7 @@ import (
 
 	"chronik/internal/base/config"
 	"chronik/internal/cli/exit"
+	"chronik/internal/cli/input"
 	"chronik/internal/cli/output"
 )
 
@@ -33,7 +34,8 @@ type Flags struct {
 	Timeout   time.Duration
 	JSON      bool
 	flags     *pflag.FlagSet
-	answered  bool // a broker has responded
+	answered  bool   // a broker has responded
+	dialed    func() // see watch; nil without flags
 
 	fileNamesBrokers bool     // --command-config has bootstrap.servers
 	own              *ownNode // nil unless the command connects to the node of its environment
@@ -68,8 +70,24 @@ func AddFlags(cmd *cobra.Command) *Flags {
 	f.StringSliceVarP(&c.Bootstrap, "bootstrap", "b", strings.Split(bootstrap, ","),
 		"connect to these brokers first, `HOST:PORT,...` (environment: "+EnvBootstrap+"); by default, also try ports 9093 and 9094")
 	c.addFlags(f)
+	// With --http or --registry, a command may need no broker, and no login either.
+	c.dialed = watch(f, "bootstrap", "tls")
+	c.loginUsed = watch(f, "user", "password-file", "token-file", "sasl-mechanism")
 	f.DurationVar(&c.Timeout, "timeout", 30*time.Second, "time limit for responses of the brokers")
 	return c
+}
+
+// watch is [input.Watch] for flags that are needed together.
+func watch(flags *pflag.FlagSet, names ...string) (used func()) {
+	var all []func()
+	for _, name := range names {
+		all = append(all, input.Watch(flags.Lookup(name)))
+	}
+	return func() {
+		for _, used := range all {
+			used()
+		}
+	}
 }
 
 // AddJSON adds the flag --json.

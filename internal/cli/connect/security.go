@@ -46,6 +46,7 @@ type security struct {
 	tokenFile     string
 	token         func(context.Context) (string, error) // from the issuer; nil without one
 	CommandConfig string
+	loginUsed     func() // see watch; nil without flags
 
 	pem struct{ ca, cert, key string } // texts in the properties file
 
@@ -71,6 +72,9 @@ func (c *Flags) Options(flags *pflag.FlagSet) ([]kgo.Opt, error) { return c.opti
 
 // options is Options; withOwn lets the client look for the node of the environment.
 func (c *Flags) options(flags *pflag.FlagSet, withOwn bool) ([]kgo.Opt, error) {
+	if c.dialed != nil {
+		c.dialed()
+	}
 	if err := c.readCommandConfig(flags); err != nil {
 		return nil, err
 	}
@@ -169,6 +173,9 @@ func pemText(flag, file, text string) ([]byte, error) {
 
 // Login returns the SASL mechanism, nil without authentication.
 func (s *security) Login() (sasl.Mechanism, error) {
+	if s.loginUsed != nil {
+		s.loginUsed()
+	}
 	if s.User == "" {
 		s.User = os.Getenv(EnvUser)
 	}

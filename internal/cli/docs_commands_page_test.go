@@ -82,6 +82,12 @@ Keys are stored as plain numbers. Kafka's protocol, and so ´kafka-configs´, ta
 
 A command names on standard error each flag that has no effect; ´bench´ refuses it.
 
+## Questions
+
+´topic alter´, ´topic delete´, ´link resume´, ´link delete´ and ´region discard´ ask before they delete
+records, if standard input and standard error are terminals. ´--yes´ skips the question. ´apply´ has
+[its own rule](apply.md#deletions).
+
 ## Connection flags
 
 Commands that connect to a cluster take these flags. The other tables list one of them only if the

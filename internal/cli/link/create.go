@@ -222,9 +222,16 @@ one.`,
 	var body api.LinkDeletion
 	var dryRun bool
 	cmd.Flags().BoolVar(&body.Topics, "delete-topics", false, "also delete the link's topics that are not open for writing")
+	question := input.AddQuestion(cmd)
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, dryRunHelp)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		result, err := send(cmd, c, request{method: http.MethodDelete, path: linkPath(args[0]), body: body, dryRun: dryRun})
+		r := request{method: http.MethodDelete, path: linkPath(args[0]), body: body, dryRun: dryRun}
+		result, err := sendAsking(cmd, c, r, question, func(plan *api.LinkResult) string {
+			if len(plan.Topics) == 0 {
+				return ""
+			}
+			return "delete " + output.SomeOf(plan.Topics) + " in this cluster"
+		})
 		if err != nil {
 			return err
 		}

@@ -10,6 +10,7 @@ import (
 
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/exit"
+	"chronik/internal/cli/input"
 	"chronik/internal/node/api"
 )
 
@@ -61,6 +62,27 @@ func send(cmd *cobra.Command, c *connect.ClusterFlags, r request) (result api.Re
 		return err
 	})
 	return result, err
+}
+
+// sendAsking is send for a request that may delete records. If a person is there to be asked, a dry
+// run comes first, and purpose returns what it would delete, or "".
+func sendAsking(
+	cmd *cobra.Command, c *connect.ClusterFlags, r request, question input.Question, purpose func(plan *api.LinkResult) string,
+) (api.ResultView, error) {
+	if trial := r; !r.dryRun && question.Due() {
+		trial.dryRun = true
+		plan, err := send(cmd, c, trial)
+		if err != nil {
+			return plan, err
+		}
+		if what := purpose(plan.Link); what != "" {
+			noteFindings(cmd, plan.Link)
+			if err := question.Ask(what); err != nil {
+				return plan, err
+			}
+		}
+	}
+	return send(cmd, c, r)
 }
 
 // theLink returns the link that the arguments name, or else the only one.

@@ -31,6 +31,7 @@ again if the cause remains. 'chronik link status' says which flag helps.`,
 		"recopy":  f.Bool("recopy", false, "delete the topic in this cluster, and copy it anew"),
 	}
 	dryRun := f.Bool("dry-run", false, dryRunHelp)
+	question := input.AddQuestion(cmd)
 	cmd.MarkFlagsMutuallyExclusive("skip", "discard", "recopy")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		body := api.LinkResumption{Topic: args[0]}
@@ -50,7 +51,13 @@ again if the cause remains. 'chronik link status' says which flag helps.`,
 		if err != nil {
 			return err
 		}
-		result, err := send(cmd, c, request{method: http.MethodPost, path: linkPath(status.Link.Name) + "/resume", body: body, dryRun: *dryRun})
+		r := request{method: http.MethodPost, path: linkPath(status.Link.Name) + "/resume", body: body, dryRun: *dryRun}
+		result, err := sendAsking(cmd, c, r, question, func(plan *api.LinkResult) string {
+			if body.Action == "" || body.Action != "recopy" && len(plan.Resumed) == 0 {
+				return ""
+			}
+			return "delete records of " + args[0] + " in this cluster"
+		})
 		if err != nil {
 			return err
 		}

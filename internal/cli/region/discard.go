@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"chronik/internal/cli/connect"
+	"chronik/internal/cli/input"
 	"chronik/internal/cli/output"
 	"chronik/internal/cli/process"
 	"chronik/internal/cli/takeover"
@@ -31,6 +32,7 @@ with the primary's records.`,
 		Args: cobra.NoArgs,
 	}
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "print which partitions differ and change nothing")
+	question := input.AddQuestion(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		differ, err := differing(cmd, c)
 		if err != nil {
@@ -44,6 +46,9 @@ with the primary's records.`,
 		}
 		if dryRun {
 			return c.CheckBrokers(cmd, metadata.DiscardsKey, "true")
+		}
+		if err := question.Ask("remove these records"); err != nil {
+			return err
 		}
 		if err := c.SetBrokers(cmd, metadata.DiscardsKey, "true"); err != nil {
 			return err

@@ -41,7 +41,8 @@ const alterExample = `  chronik topic alter orders --config retention.ms=7d \
 
 func newAlter(c *connect.Flags) *cobra.Command {
 	var partitions, replicas int
-	var dryRun, wait, yes bool
+	var dryRun, wait bool
+	var question input.Question
 	var set, unset []string
 	cmd := &cobra.Command{
 		Use:     "alter NAME",
@@ -71,7 +72,7 @@ func newAlter(c *connect.Flags) *cobra.Command {
 					return alterTopic(ctx, out, admin, names[0], alter, partitions, dryRun)
 				})
 			}
-			if err := showLoss(cmd, c, names[0], alter, dryRun, yes); err != nil {
+			if err := showLoss(cmd, c, names[0], alter, dryRun, question); err != nil {
 				return err
 			}
 			if replicas != 0 {
@@ -99,7 +100,7 @@ func newAlter(c *connect.Flags) *cobra.Command {
 	f.IntVarP(&partitions, "partitions", "p", 0, "new number of partitions, higher than before")
 	f.IntVar(&replicas, "replicas", 0, "new number of replicas of each partition; 'chronik cluster rebalance' shows the progress")
 	f.BoolVar(&dryRun, "dry-run", false, "check the change, print what it deletes and moves, and change nothing")
-	f.BoolVar(&yes, "yes", false, "do not ask before deleting records")
+	question = input.AddQuestion(cmd)
 	f.BoolVar(&wait, "wait", false, "with --replicas, print the progress and return once all replicas are in sync")
 	f.StringArrayVarP(&set, "config", "c", nil, "set a topic configuration `KEY=VALUE`, or KEY=@FILE; repeatable")
 	f.StringArrayVar(&unset, "delete-config", nil, "reset `KEY` to its default; repeatable")
@@ -107,7 +108,7 @@ func newAlter(c *connect.Flags) *cobra.Command {
 }
 
 // showLoss prints what a change deletes, and asks a user at a terminal whether that is meant.
-func showLoss(cmd *cobra.Command, c *connect.Flags, topic string, alter []kadm.AlterConfig, dryRun, yes bool) error {
+func showLoss(cmd *cobra.Command, c *connect.Flags, topic string, alter []kadm.AlterConfig, dryRun bool, question input.Question) error {
 	values := map[string]*string{}
 	for _, a := range alter {
 		values[a.Name] = a.Value
@@ -133,10 +134,10 @@ func showLoss(cmd *cobra.Command, c *connect.Flags, topic string, alter []kadm.A
 		out.Printf("%s", reason)
 	}
 	out.Printf("this %s", loss.Amount(output.Size))
-	if dryRun || yes || !loss.Deletes() || !output.IsTerminal(cmd.InOrStdin()) {
+	if dryRun || !loss.Deletes() {
 		return nil
 	}
-	return input.Confirm(cmd, "alter "+topic)
+	return question.Ask("alter " + topic)
 }
 
 func alterations(cmd *cobra.Command, set, unset []string) ([]kadm.AlterConfig, error) {

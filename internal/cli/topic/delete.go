@@ -3,30 +3,35 @@ package topic
 import (
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/shell"
 	"chronik/internal/cli/connect"
+	"chronik/internal/cli/input"
 	"chronik/internal/cli/output"
 	"chronik/internal/node/api"
 	"chronik/internal/node/kafkaapi"
+	"chronik/internal/node/retention"
 )
 
 func newDelete(c *connect.Flags) *cobra.Command {
 	var purge bool
+	var question input.Question
 	cmd := &cobra.Command{
 		Use:   "delete NAME...",
 		Short: "Delete topics and their records",
 		Long: `Delete topics and their records. This is final, unless backup.keep.ms is set: a
 topic is then uploaded completely first, and the command says until when
-'chronik topic restore' can bring it back.
+'chronik topic restore' can bring it back. On a terminal, it asks first.
 
 With --purge, the deletion is always final. --purge also erases a topic that is
 already deleted; if several topics have had its name, give the ID of one.`,
@@ -34,6 +39,9 @@ already deleted; if several topics have had its name, give the ID of one.`,
   chronik topic delete customers --purge`,
 		Args: cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, names []string) error {
+			if err := askToDelete(cmd, c, question, names, purge); err != nil {
+				return err
+			}
 			return c.WithClient(cmd, func(ctx context.Context, client *kgo.Client) error {
 				results, err := connect.DeleteTopics(ctx, client, c.Timeout*2/3, purge, names...)
 				slices.SortFunc(results, func(a, b kmsg.DeleteTopicsResponseTopic) int { return strings.Compare(*a.Topic, *b.Topic) })
@@ -46,7 +54,42 @@ already deleted; if several topics have had its name, give the ID of one.`,
 		},
 	}
 	cmd.Flags().BoolVar(&purge, "purge", false, "erase the topic from the bucket, too, even if it is deleted already")
+	question = input.AddQuestion(cmd)
 	return cmd
+}
+
+// askToDelete tells a person what the topics hold, and asks unless all are empty or missing. The
+// bucket may keep more than the nodes show, so a purge always asks.
+func askToDelete(cmd *cobra.Command, c *connect.Flags, question input.Question, names []string, purge bool) error {
+	if !question.Due() {
+		return nil
+	}
+	deletes := purge
+	err := c.WithClient(cmd, func(ctx context.Context, client *kgo.Client) error {
+		topics, err := kadm.NewClient(client).ListTopicsWithInternal(ctx)
+		changes := map[string]retention.Change{}
+		for _, name := range names {
+			if topics.Has(name) { // the deletion names the others
+				changes[name] = retention.Change{}
+			}
+		}
+		losses := retention.Count(ctx, connect.Ask(client), changes, time.Now())
+		for _, name := range slices.Sorted(maps.Keys(losses)) {
+			if loss := losses[name]; loss.Deletes() {
+				deletes = true
+				output.Note(cmd, "%s: this %s", name, loss.Amount(output.Size))
+			}
+		}
+		return err
+	})
+	if err != nil || !deletes {
+		return err
+	}
+	purpose := "delete " + output.SomeOf(names)
+	if purge {
+		purpose += " for good"
+	}
+	return question.Ask(purpose)
 }
 
 func printDeleted(cmd *cobra.Command, r *kmsg.DeleteTopicsResponseTopic, purge bool) error {

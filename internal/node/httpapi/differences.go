@@ -41,6 +41,10 @@ func (c *Components) sharedSettings() health.Settings {
 	if digest, _ := c.ApplyFile(); digest != "" || c.API.Static.ApplyFile == "" {
 		values[health.ApplyFileKey] = digest // of the content; the path may differ
 	}
+	// Each node deletes records by its own defaults, each of which several keys can set.
+	kept := c.API.Config.Load().Topic
+	values["log.retention.ms"], values["log.retention.bytes"] = fmt.Sprint(kept.RetentionMillis), fmt.Sprint(max(kept.RetentionBytes, -1))
+	values["log.cleanup.policy"] = fmt.Sprint(kept.CleanupPolicy.Delete, kept.CleanupPolicy.Compact)
 	keys := config.BrokerKeys()
 	for i := range keys {
 		k := &keys[i]

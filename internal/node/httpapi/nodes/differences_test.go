@@ -49,6 +49,11 @@ func TestNodesThatDiffer(t *testing.T) {
 		}
 		restart("group.share.delivery.count.limit=05", "num.partitions=2", "super.users=User:a") // the default, and keys that may differ
 		want()
+		restart("log.retention.minutes=10080") // the default
+		want()
+		restart("log.retention.minutes=60", "log.retention.bytes=1000", "log.cleanup.policy=compact")
+		want("log.cleanup.policy", "log.retention.bytes", "log.retention.ms")
+		restart("log.retention.ms=604800000", "log.retention.bytes=-1", "log.cleanup.policy=delete")
 		restart("delegation.token.secret.key=second-secret", "group.share.delivery.count.limit=3", "acl=true", "http=none")
 		want("acl", "delegation.token.secret.key", "group.share.delivery.count.limit")
 		if status, text := c.Nodes[0].Request(t, "GET /node/settings", ""); status != 404 {

@@ -122,7 +122,10 @@ func (c *Components) checkReach(ctx context.Context, t *metadata.Topic, offset k
 	for _, b := range found {
 		end = max(end, b.End)
 	}
-	return position.CheckReach(end, false, c.Now())
+	if position.CheckReach(end, false, c.Now()) != nil { // whose advice is for a position
+		return fmt.Errorf("the offset is far beyond the end, which is at %d; for a time, use since", end)
+	}
+	return nil
 }
 
 // readable returns a topic that the client may read.

@@ -121,7 +121,8 @@ func TestPositionsFarBeyondTheEndAreRefused(t *testing.T) {
 				t.Errorf("to %s over HTTP: %v", to, err)
 			}
 		}
-		if err := web.Get(t.Context(), "/v1/topics/t/records?offset="+millis, new(api.RecordsView)); api.Status(err) != http.StatusBadRequest {
+		if err := web.Get(t.Context(), "/v1/topics/t/records?offset="+millis, new(api.RecordsView)); api.Status(err) != http.StatusBadRequest ||
+			!strings.Contains(err.Error(), "use since") {
 			t.Errorf("read from offset %s: %v", millis, err)
 		}
 		// A time can be copied from a result.
@@ -132,6 +133,22 @@ func TestPositionsFarBeyondTheEndAreRefused(t *testing.T) {
 				t.Errorf("%q: exit code %d: %s%s", args, code, out, errs)
 			}
 		}
+	})
+}
+
+func TestQueueThatHasNotFetchedEverywhere(t *testing.T) {
+	clitest.Bubble(t, func(t testing.TB) {
+		addr, _, _ := node(t)
+		runSteps(t, addr, []step{
+			{args: "topic create jobs -p 2"},
+			{stdin: "a\nb\nc\n", args: "produce jobs -p 0"},
+			{stdin: "a\nb\nc\n", args: "produce jobs -p 1"},
+			{args: "group config w -c share.auto.offset.reset=earliest"},
+			{args: "group reset-offsets w --share --topic jobs/0 --to 1"}, // as after one short fetch
+			{args: "group lag w", want: " 2..5 "},
+			{args: "explain w", want: "lag 2..5"},
+			{args: "group config w -c share.auto.offset.reset=latest", want: "decides where the group starts in jobs/1,"},
+		})
 	})
 }
 

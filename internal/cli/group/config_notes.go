@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"slices"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -40,9 +39,13 @@ func ConfigNotes(
 		case op.Value != nil && kind != "" && kind != typeWith(op.Name):
 			note("has no effect: it is for %s groups, and this is a %s group", typeWith(op.Name), kind)
 		case op.Name == config.ResetKey && kind == shareType:
-			if topics := startedTopics(ctx, client, group); topics != nil {
+			topics, rest := startedTopics(ctx, client, group)
+			if topics != nil {
 				note("has no effect where the group has started already: %s. To move it there, stop its members and run "+
 					"`chronik group reset-offsets %s --topic %s --to %s`", output.SomeOf(topics), shell.Word(group), topics[0], resetTarget(now))
+			}
+			if rest != nil {
+				note("decides where the group starts in %s, from which no member has fetched yet", output.SomeOf(rest))
 			}
 		case op.Name == config.DeadLetterCopyKey && now.CopyRecord && now.DeadLetterTopic == "":
 			note("has no effect without %s", config.DeadLetterTopicKey)
@@ -77,19 +80,26 @@ func typeOf(ctx context.Context, client kmsg.Requestor, group string) string {
 	return ""
 }
 
-func startedTopics(ctx context.Context, client kmsg.Requestor, group string) (topics []string) {
+// startedTopics also returns the partitions of these topics in which the group has no start.
+func startedTopics(ctx context.Context, client kmsg.Requestor, group string) (topics, rest []string) {
 	req := kmsg.NewPtrDescribeShareGroupOffsetsRequest()
 	req.Groups = []kmsg.DescribeShareGroupOffsetsRequestGroup{{GroupID: group}}
 	resp, err := req.RequestWith(ctx, client)
 	if err != nil || len(resp.Groups) != 1 {
-		return nil
+		return nil, nil
 	}
 	for _, t := range resp.Groups[0].Topics {
-		if slices.ContainsFunc(t.Partitions, func(p kmsg.DescribeShareGroupOffsetsResponseGroupTopicPartition) bool { return p.StartOffset >= 0 }) {
-			topics = append(topics, t.Topic)
+		var without []string
+		for _, p := range t.Partitions {
+			if p.StartOffset < 0 {
+				without = append(without, fmt.Sprint(t.Topic, "/", p.Partition))
+			}
+		}
+		if len(without) < len(t.Partitions) {
+			topics, rest = append(topics, t.Topic), append(rest, without...)
 		}
 	}
-	return topics
+	return topics, rest
 }
 
 func resetTarget(keys config.ShareGroups) string {

@@ -250,6 +250,10 @@ func addOffsets(ctx context.Context, adm *kadm.Client, all []groupDescription, o
 
 // addLag adds the lag of each partition. If err is not nil, nothing is known about the logs.
 func (g *groupDescription) addLag(starts, ends kadm.ListedOffsets, err error, unknown *fetch.UnknownOffsets) {
+	started := map[string]bool{}
+	for _, p := range g.Partitions {
+		started[p.Topic] = started[p.Topic] || p.Committed >= 0
+	}
 	for i := range g.Partitions {
 		p := &g.Partitions[i]
 		p.Start, p.End, p.Lag = -1, -1, -1
@@ -266,7 +270,7 @@ func (g *groupDescription) addLag(starts, ends kadm.ListedOffsets, err error, un
 			p.Start, p.End = start, end
 			p.Lag = api.Lag(kafka.Offset(p.Committed), kafka.Offset(start), kafka.Offset(end))
 			g.TotalLag += max(p.Lag, 0)
-			if p.Committed < 0 && p.Member != "" && g.Type != shareType {
+			if p.Committed < 0 && (g.Type != shareType && p.Member != "" || g.Type == shareType && started[p.Topic]) {
 				g.Uncommitted += end - start
 			}
 		}

@@ -31,12 +31,14 @@ type GroupSummary struct {
 	Queue      *QueueCounts `json:"queue,omitempty"` // only of a share group
 }
 
-// TopicLag sums up the groups that have committed offsets of a topic.
+// TopicLag sums up the groups that have committed offsets of a topic, or read it.
 type TopicLag struct {
 	Topic  string `json:"topic"`
 	Groups int    `json:"groups"`
 	Lag    int64  `json:"lag"`   // the largest lag of a group in this topic, in records
 	Group  string `json:"group"` // the group with that lag
+	// Uncommitted is by how much the largest lag may exceed Lag; see [GroupRow].
+	Uncommitted int64 `json:"uncommitted_records,omitempty"`
 }
 
 // LagHistory is the response to GET /v1/lag/GROUP. The coordinator begins to sample a group's lag

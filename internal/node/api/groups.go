@@ -29,8 +29,9 @@ type GroupRow struct {
 	Epoch       int32  `json:"epoch"` // the generation of a classic group, otherwise the group epoch
 	Members     int    `json:"members"`
 	Lag         int64  `json:"lag"` // in records, summed over the partitions whose end is known
-	// Uncommitted is the number of offsets in the assigned partitions without a committed offset. A
-	// member may have begun anywhere there, so the true lag is between Lag and Lag plus this.
+	// Uncommitted is the number of offsets in the assigned partitions without a committed offset,
+	// or in those that a share group has not fetched from, of the topics in which it has started. A
+	// member may begin anywhere there, so the true lag is between Lag and Lag plus this.
 	Uncommitted int64 `json:"uncommitted_records,omitempty"`
 }
 

@@ -59,7 +59,8 @@ func (q *Query) filter(views []group.View) []group.View {
 type entry struct {
 	view *group.View
 	backlog
-	key api.PageKey
+	uncommitted int64 // only in the list of a topic
+	key         api.PageKey
 }
 
 // list is the state of one call of List.
@@ -80,9 +81,7 @@ func List(
 		v := &views[i]
 		l.entries = append(l.entries, entry{view: v, backlog: l.backlogOf(v, v.Offsets)})
 		if len(q.Topics) > 0 {
-			for topic, offsets := range byTopic(v.Offsets) {
-				l.topics[topic] = append(l.topics[topic], entry{view: v, backlog: l.backlogOf(v, offsets)})
-			}
+			l.addToTopics(v)
 		}
 	}
 	from, to := l.settle(ctx)
@@ -102,11 +101,31 @@ func List(
 		page.Next = l.entries[to-1].key.String()
 	}
 	for _, topic := range slices.Sorted(maps.Keys(l.topics)) {
-		e := l.largest(topic)
-		page.Topics = append(page.Topics,
-			api.TopicLag{Topic: topic, Groups: len(l.topics[topic]), Lag: e.key.Rank, Group: e.key.Name})
+		first := l.largest(topic)
+		sum := api.TopicLag{Topic: topic, Groups: len(l.topics[topic]), Lag: first.key.Rank, Group: first.key.Name}
+		for _, e := range l.topics[topic] {
+			sum.Uncommitted = max(sum.Uncommitted, l.total(e.backlog)+e.uncommitted-sum.Lag)
+		}
+		page.Topics = append(page.Topics, sum)
 	}
 	return page
+}
+
+// addToTopics adds a group to the list of each topic that it has committed or reads.
+func (l *list) addToTopics(v *group.View) {
+	entries := map[string]entry{}
+	for topic, offsets := range byTopic(v.Offsets) {
+		entries[topic] = entry{backlog: l.backlogOf(v, offsets)}
+	}
+	for _, r := range l.WithoutCommit(v) {
+		e := entries[r.Topic]
+		e.uncommitted += int64(r.End - r.Start)
+		entries[r.Topic] = e
+	}
+	for topic, e := range entries {
+		e.view = v
+		l.topics[topic] = append(l.topics[topic], e)
+	}
 }
 
 // settle sorts the entries and returns the range of the page. Counting can only lower a group's
@@ -165,9 +184,11 @@ func MergeTopics(pages []api.GroupPage) []api.TopicLag {
 		for _, t := range page.Topics {
 			sum, seen := byName[t.Topic]
 			t.Groups += sum.Groups
+			atMost := max(t.Lag+t.Uncommitted, sum.Lag+sum.Uncommitted)
 			if seen && (sum.Lag > t.Lag || sum.Lag == t.Lag && sum.Group < t.Group) {
 				t.Lag, t.Group = sum.Lag, sum.Group
 			}
+			t.Uncommitted = atMost - t.Lag
 			byName[t.Topic] = t
 		}
 	}

@@ -119,9 +119,9 @@ func TestList(t *testing.T) {
 		"by lag":  {Query{ByLag: true}, []string{"slow 10 10", "Both 7 55", "blind 1 ?", " 0 ?", "deleted 0 0", "done 0 0"}, "[]"},
 		"name":    {Query{Name: "bO"}, []string{"Both 7 55"}, "[]"},
 		"state":   {Query{States: []string{"stable"}}, []string{"slow 10 10"}, "[]"},
-		"topic":   {Query{Topics: []string{"txn"}}, []string{"Both 5 55", "done 0 0"}, "[{txn 2 5 Both}]"},
+		"topic":   {Query{Topics: []string{"txn"}}, []string{"Both 5 55", "done 0 0"}, "[{txn 2 5 Both 0}]"},
 		"topics": {Query{Topics: []string{"txn", "plain", "none"}, ByLag: true},
-			[]string{"slow 10 10", "Both 7 55", "blind 1 1", "done 0 0"}, "[{plain 3 10 slow} {txn 2 5 Both}]"},
+			[]string{"slow 10 10", "Both 7 55", "blind 1 1", "done 0 0"}, "[{plain 3 10 slow 0} {txn 2 5 Both 0}]"},
 	} {
 		for _, c.Limit = range []int{1, 4, 100} {
 			rows, first := newFinder().walk(t, views, c.Query, 10)
@@ -151,12 +151,23 @@ func TestListReadsOnlyForItsPage(t *testing.T) {
 	}
 }
 
+func TestTopicLagBeforeTheFirstCommit(t *testing.T) {
+	views := func() []group.View {
+		reader := group.View{Group: "new", Members: []group.MemberView{{Partitions: map[string][]int32{"plain": {0}, "txn": {0}}}}}
+		return []group.View{behind("old", "plain", 10), reader}
+	}
+	_, page := newFinder().walk(t, views, Query{Topics: []string{"plain", "txn"}, Limit: 1}, 1)
+	if want := "[{plain 2 10 old 999990} {txn 1 0 new 1000000}]"; fmt.Sprint(page.Topics) != want {
+		t.Errorf("%v, want %s", page.Topics, want)
+	}
+}
+
 func TestMergeTopics(t *testing.T) {
 	got := MergeTopics([]api.GroupPage{
-		{Topics: []api.TopicLag{{Topic: "b", Groups: 1, Lag: 3, Group: "x"}, {Topic: "a", Groups: 2, Lag: 9, Group: "x"}}},
+		{Topics: []api.TopicLag{{Topic: "b", Groups: 1, Lag: 3, Group: "x", Uncommitted: 10}, {Topic: "a", Groups: 2, Lag: 9, Group: "x"}}},
 		{Topics: []api.TopicLag{{Topic: "b", Groups: 4, Lag: 5, Group: "y"}, {Topic: "a", Groups: 1, Lag: 1, Group: "y"}}},
 	})
-	if want := "[{a 3 9 x} {b 5 5 y}]"; fmt.Sprint(got) != want {
+	if want := "[{a 3 9 x 0} {b 5 5 y 8}]"; fmt.Sprint(got) != want {
 		t.Errorf("%v, want %s", got, want)
 	}
 }

@@ -58,33 +58,55 @@ func Find(ctx context.Context, img *metadata.Image, finder Finder, now time.Time
 	return l
 }
 
-// withoutCommit yields the assigned partitions for which a group has no offset, with the names of
-// their topics. A share group has a start in each partition that it reads.
+// withoutCommit yields the partitions that a group reads and for which it has no offset, with the
+// names of their topics.
 func withoutCommit(img *metadata.Image, v *group.View) iter.Seq2[string, kafka.TopicPartition] {
 	return func(yield func(string, kafka.TopicPartition) bool) {
-		if v.Type == group.ShareType {
-			return
+		for name, p := range reading(img, v) {
+			at, found := slices.BinarySearchFunc(v.Offsets, p, func(o group.OffsetView, p int32) int {
+				return cmp.Or(cmp.Compare(o.Topic, name), cmp.Compare(o.Partition, p))
+			})
+			topic := img.Topic(name)
+			if found && v.Offsets[at].Offset >= 0 || topic == nil || topic.Partitions.At(p) == nil {
+				continue
+			}
+			if !yield(name, topic.TopicPartition(p)) {
+				return
+			}
 		}
+	}
+}
+
+// reading yields the assigned partitions of a group. A queue has all partitions of the topics in
+// which it has started, also without members; it gets a start in each only with the first fetch.
+func reading(img *metadata.Image, v *group.View) iter.Seq2[string, int32] {
+	assigned := func(yield func(string, int32) bool) {
 		for i := range v.Members {
 			for name, partitions := range v.Members[i].Partitions {
-				topic := img.Topic(name)
 				for _, p := range partitions {
-					at, found := slices.BinarySearchFunc(v.Offsets, p, func(o group.OffsetView, p int32) int {
-						return cmp.Or(cmp.Compare(o.Topic, name), cmp.Compare(o.Partition, p))
-					})
-					if found && v.Offsets[at].Offset >= 0 || topic == nil || topic.Partitions.At(p) == nil {
-						continue
-					}
-					if !yield(name, topic.TopicPartition(p)) {
+					if !yield(name, p) {
 						return
 					}
 				}
 			}
 		}
 	}
+	if v.Type != group.ShareType {
+		return assigned
+	}
+	return func(yield func(string, int32) bool) {
+		for name := range byTopic(v.Offsets) {
+			topic := img.Topic(name)
+			for p := 0; topic != nil && p < topic.Partitions.Len(); p++ {
+				if !yield(name, int32(p)) {
+					return
+				}
+			}
+		}
+	}
 }
 
-// WithoutCommit returns the logs of the assigned partitions for which a group has no offset.
+// WithoutCommit returns the logs of the partitions that a group reads, and has no offset for.
 func (l *Logs) WithoutCommit(v *group.View) (all []api.LogRange) {
 	for topic, id := range withoutCommit(l.img, v) {
 		r := api.LogRange{Topic: topic, Partition: id.Partition, Start: kafka.NoOffset, End: kafka.NoOffset}

@@ -113,7 +113,7 @@ func (c groupsCluster) list(t *testing.T) {
 	slices.Reverse(byLag)
 	for _, n := range c.Nodes {
 		all := nodetest.AwaitJSON(t, n, "/v1/consumer-groups?topic=jobs&state=Empty", func(p api.GroupPage) bool {
-			return len(p.Missing) == 0 && fmt.Sprint(p.Topics) == "[{jobs 8 21 <b>}]" &&
+			return len(p.Missing) == 0 && fmt.Sprint(p.Topics) == "[{jobs 8 21 <b> 0}]" &&
 				!slices.ContainsFunc(p.Groups, func(g api.GroupSummary) bool { return g.LagSeconds == nil })
 		})
 		coordinators := map[kafka.BrokerID]bool{}

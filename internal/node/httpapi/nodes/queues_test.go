@@ -92,7 +92,7 @@ func (c *queueCluster) fill(t *testing.T) {
 		t.Errorf("lag %d, %v s", g.Lag, *g.LagSeconds)
 	}
 	nodetest.AwaitJSON(t, c.Nodes[0], "/v1/consumer-groups?topic=jobs&name=q", func(p api.GroupPage) bool {
-		return fmt.Sprint(p.Topics) == "[{jobs 1 11 q}]" && p.Groups[0].Queue != nil
+		return fmt.Sprint(p.Topics) == "[{jobs 1 11 q 0}]" && p.Groups[0].Queue != nil
 	})
 	nodetest.AwaitJSON(t, c.Nodes[0], "/v1/clients?topic=jobs", func(v api.ClientsView) bool { return len(v.Topics[0].Groups) == 2 })
 }

@@ -3,8 +3,11 @@ package cli
 import (
 	"fmt"
 	"net/http"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"chronik/internal/cli/exit"
 	"chronik/internal/testing/clitest"
@@ -34,6 +37,25 @@ func TestStatusCheckNamesDifferences(t *testing.T) {
 			if (code == exit.OK) != (row.want == "") || !strings.Contains(stderr, row.want) {
 				t.Errorf("%s: exit code %d, want %q: %s", row.flags, code, row.want, stderr)
 			}
+		}
+	})
+}
+
+func TestNodesDifferInRightsAndFiles(t *testing.T) {
+	clitest.Bubble(t, func(t testing.TB) {
+		for id := 1; id <= 3; id++ {
+			file, odd := filepath.Join(t.TempDir(), "cluster.yaml"), id == 3 // the paths may differ
+			if err := os.WriteFile(file, fmt.Appendf(nil, "topics: {t%t: {}}", odd), 0o600); err != nil {
+				t.Fatal(err)
+			}
+			startNode(t, "--data", t.TempDir(), "--kafka", fmt.Sprint("127.0.0.1:", 9100+id), "--set", fmt.Sprint("node.id=", id),
+				"--set", "cluster.voters=1@127.0.0.1:7101,2@127.0.0.1:7102,3@127.0.0.1:7103", "--set", "acl=true", "--set", "apply.file="+file,
+				"--set", fmt.Sprint("super.users=User:ANONYMOUS;User:", odd), "--set", fmt.Sprint("allow.everyone.if.no.acl.found=", odd))
+		}
+		awaitOutput(t, "cluster status --check --ignore-differences -b 127.0.0.1:9101", "")
+		time.Sleep(5 * time.Second) // the nodes read their files
+		for _, key := range []string{"apply.file", "super.users", "allow.everyone.if.no.acl.found"} {
+			runSteps(t, "127.0.0.1:9101", []step{{args: "cluster status --check", code: 1, want: key + " differs between nodes 1, 2 and node 3"}})
 		}
 	})
 }

@@ -176,6 +176,25 @@ func TestRetentionBySizeCountsAsDead(t *testing.T) {
 	})
 }
 
+func TestHoldEndsWithLongerRetention(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		n := nodetest.Start(t, oftenRetained...)
+		c := n.Client(t, filling()...)
+		defer c.Close()
+		createJobs(t, c, 1, false)
+		startQueueAt(t, c, "workers", 10)
+		setTopicKey(t, c, "jobs", "retention.ms", "1000")
+		n.AwaitProblems(t, "queue_hold")
+		for _, retention := range []string{"1000", "-1"} {
+			setTopicKey(t, c, "jobs", "retention.ms", retention)
+			time.Sleep(70 * time.Second)
+			if _, text := n.Request(t, "GET /v1/health", ""); strings.Contains(text, "queue_hold") != (retention != "-1") {
+				t.Errorf("with retention.ms=%s: %s", retention, text)
+			}
+		}
+	})
+}
+
 func TestRetentionWaitsForOldGroupsByKey(t *testing.T) {
 	nodetest.Run(t, func(t *testing.T) {
 		disk, cfg := vfstest.NewMem(0), nodetest.Load(t, "/data", oftenRetained...)

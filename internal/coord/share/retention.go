@@ -21,6 +21,9 @@ const (
 	startsTimeout, startsPause = time.Second, 3 * time.Second
 	// lookInterval is the longest time between two looks for deleted records.
 	lookInterval = 5 * time.Second
+	// askedSlack is added to two checks of retention for the time after which a hold has ended if
+	// nothing has tried to delete its records again, as after a rise of retention.ms.
+	askedSlack = time.Minute
 )
 
 // Progress is how far a share group has durably finished a partition. Nodes send it as JSON.
@@ -69,7 +72,8 @@ type Retention struct {
 // Hold is a share group for which expired records of a partition are kept.
 type Hold struct {
 	Key
-	end kafka.Offset // of the expired records
+	end   kafka.Offset // of the expired records
+	asked time.Time    // when their deletion was last tried
 }
 
 // NewRetention returns a Retention that notices nothing before Run.
@@ -82,6 +86,10 @@ func NewRetention(o RetentionOptions) *Retention {
 // Held returns the first offset below end that retention by time and compaction must keep, or end.
 // Without proof, it returns 0.
 func (r *Retention) Held(ctx context.Context, id kafka.TopicPartition, end kafka.Offset) kafka.Offset {
+	return r.held(ctx, id, end, r.o.Clock.Now())
+}
+
+func (r *Retention) held(ctx context.Context, id kafka.TopicPartition, end kafka.Offset, asked time.Time) kafka.Offset {
 	img := r.o.Image()
 	topic := img.TopicByID(id.Topic)
 	switch {
@@ -108,13 +116,13 @@ func (r *Retention) Held(ctx context.Context, id kafka.TopicPartition, end kafka
 		}
 		r.notice(slog.LevelInfo, "retention waits for a share group ("+config.HoldKey+")", topic, id, string(p.Group), "offset", p.Start)
 		if held = min(held, p.Start); !p.Read {
-			unread = Hold{Key{string(p.Group), id}, end}
+			unread = Hold{Key{string(p.Group), id}, end, asked}
 		}
 	}
 	_, leads := r.o.LogStart(id) // the members of a copy are in the other cluster
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.mu.unread[id].end > end { // retention has asked, and compaction waits for more
+	if last := r.mu.unread[id]; last.end > end || last.asked.After(asked) { // compaction waits for more, or this is old
 		return held
 	}
 	if delete(r.mu.unread, id); unread.end > 0 && leads {
@@ -190,8 +198,9 @@ func (r *Retention) Run(ctx context.Context) {
 	for clock.Sleep(ctx, r.o.Clock, max(time.Second, min(r.o.Interval, lookInterval))) {
 		counted = r.look(ctx, counted)
 		for _, h := range r.Unread() { // the next check of retention may be minutes away
-			if start, leads := r.o.LogStart(h.Partition); leads && start < h.end {
-				r.Held(ctx, h.Partition, h.end)
+			wanted := r.o.Clock.Now().Sub(h.asked)-askedSlack-r.o.Interval < r.o.Interval
+			if start, leads := r.o.LogStart(h.Partition); leads && start < h.end && wanted {
+				r.held(ctx, h.Partition, h.end, h.asked)
 				continue
 			}
 			r.mu.Lock()

@@ -121,7 +121,9 @@ func replacedCluster(t testing.TB) (addr, _ string) {
 	bucket, quick := t.TempDir(), []string{"--set", "backup.interval.ms=1000"}
 	own := append([]string{"--data", t.TempDir()}, quick...)
 	p, addr := permissiveNode(t, bucket, own...)
-	runSteps(t, addr, []step{{args: "topic create orders -p 1 -c remote.storage.enable=true"}, {args: "tier flush orders"}})
+	runSteps(t, addr, []step{
+		{args: "topic create orders -p 1 -c remote.storage.enable=true"}, {args: "backup on"}, {stdin: "a\n", args: "produce orders"}, {args: "tier flush orders"},
+	})
 	time.Sleep(3 * time.Second)
 	p.stop(t)
 	time.Sleep(3 * time.Second)
@@ -277,7 +279,11 @@ var stages = []stage{
 		{stdin: "topics: {fresh: {}, orders: {replicas: 2}}", args: "apply -", refused: lacksAlter},
 	}},
 	{"a restore", afterALoss, []rehearsal{{args: "restore"}}},
-	{"a replaced cluster", replacedCluster, []rehearsal{{args: "tier claim", refused: "stop its nodes"}}},
+	{"a replaced cluster", replacedCluster, []rehearsal{
+		{args: "tier claim", refused: "stop its nodes"},
+		{args: "topic fork orders debug", refused: "may not write to the bucket"},
+		{args: "topic restore orders --as whole", refused: "may not write to the bucket"},
+	}},
 	{"a second region", afterALoss, []rehearsal{
 		{args: "region follow"},
 		{stdin: newRule, args: "apply -", refused: "this cluster follows"},

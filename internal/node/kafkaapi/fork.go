@@ -141,7 +141,11 @@ func (h *Handlers) createForks(ctx context.Context, commands []metadata.CreateTo
 	var plain []metadata.CreateTopic
 	var slots []int
 	for i, f := range forks {
+		if f != nil {
+			results[i].Err = h.Tier.MayFork()
+		}
 		switch {
+		case results[i].Err != nil:
 		case f != nil && !validateOnly:
 			results[i] = h.createFork(ctx, commands[i], f)
 		case f != nil && f.origin != nil:

@@ -39,6 +39,17 @@ func (m *Manager) Fork(ctx context.Context, f Fork) ([]metadata.Tier, error) {
 	return eachPartition(ctx, m, &f, (*forkedPartition).fork)
 }
 
+// MayFork returns why forks and restores, which write to the bucket, fail until an operator acts.
+func (m *Manager) MayFork() error {
+	if m.o.Barred == nil {
+		return nil
+	}
+	if err := m.o.Barred(); err != nil {
+		return kafka.ErrPolicyViolation.With("this cluster may not write to the bucket: %v", err)
+	}
+	return nil
+}
+
 // eachPartition prepares the partitions of a fork concurrently.
 func eachPartition[T any](ctx context.Context, m *Manager, f *Fork, prepare func(*forkedPartition, context.Context) (T, error)) ([]T, error) {
 	ctx, cancel := context.WithCancel(ctx)

@@ -34,7 +34,7 @@ func (l *Log) Append(batches []byte, epoch kafka.LeaderEpoch, origin record.Orig
 	if err != nil {
 		return Placement{}, err
 	}
-	// Only for leaders: a follower accepts its leader's batches.
+	// Only a leader checks the size: a follower must accept whatever its leader has accepted.
 	if size := int64(len(batches)); size > segmentBytes {
 		return Placement{}, kafka.ErrRecordListTooLarge.With(
 			"%d bytes of batches for %s exceed the segment size (segment.bytes is %d)", size, l.o.Name, segmentBytes)
@@ -157,8 +157,8 @@ func (l *Log) write(buf []byte, mode writeMode) (Placement, error) {
 	if full := l.commit(s); full {
 		var err error
 		if l.w.indexBuf, err = l.flushIndex(s, l.w.indexBuf); err != nil {
-			// The append has succeeded. The entries stay in memory and are written with the next
-			// ones.
+			// The append has succeeded anyway. The index entries stay in memory, and are written
+			// with the next ones.
 			l.o.Logger.Warn("cannot write index entries; retrying with the next ones", "partition", l.o.Name, "error", err)
 		}
 	}

@@ -18,7 +18,8 @@ type CleanOptions struct {
 	IOBytes         int     // approximate size of the buffers
 	// Pace is called before each read and write with its size. An error ends the compaction.
 	Pace func(bytes int64) error
-	// Found is called for each new damage, which the log already refuses to serve.
+	// Found is called for each newly found damaged range. The log already refuses to serve the
+	// range.
 	Found func(Damage)
 }
 
@@ -38,7 +39,14 @@ type CleanResult struct {
 	Keys           int // in the key map
 }
 
-// cleaner is the state of a compaction.
+// cleaner is the state of one compaction, which makes two passes. The first pass reads the dirty
+// part, which was never compacted, and maps each key to its last offset. The second pass rewrites
+// the log from its start, and drops each record whose key has a higher offset in the map.
+//
+// Suppose that key k has values at offsets 3 and 120 and a tombstone at 150, and the dirty part is
+// [100, 200). The map says 150, so 3 and 120 are dropped. The tombstone stays, and its batch gets a
+// delete horizon of now plus delete.retention.ms. Only a compaction after that time removes it. If
+// it were removed at once, a consumer that has read offset 3 would never learn of the deletion.
 type cleaner struct {
 	l      *Log
 	o      *CleanOptions
@@ -131,7 +139,8 @@ func (c *cleaner) run() error {
 
 // mapKeys fills the key map from the dirty part.
 func (c *cleaner) mapKeys(aborted []AbortedTransaction) error {
-	// Markers below the dirty part are not visited, so their transactions would never end.
+	// This pass does not see the markers below the dirty part. Drop their transactions, which would
+	// otherwise seem to stay open.
 	aborted = slices.DeleteFunc(slices.Clone(aborted), func(a AbortedTransaction) bool { return a.LastOffset < c.plan.From })
 	c.txns = newCleanedTransactions(aborted)
 	c.keys = newOffsetMap(c.o.MapBytes, c.o.MapLoad, int64(c.plan.To-c.plan.From))

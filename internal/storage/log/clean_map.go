@@ -30,8 +30,7 @@ type offsetMap struct {
 	limit int // maximum n of this table
 	most  int // maximum number of slots
 	load  float64
-	// latest is the offset up to which the map covers all records with keys. Later records are
-	// kept.
+	// latest is the highest offset that the map covers. Compaction keeps all records above it.
 	latest kafka.Offset
 }
 
@@ -42,8 +41,7 @@ type offsetSlot struct {
 
 const offsetMapSlots = 4096 // initial size
 
-// newOffsetMap returns a map of at most the given size, and no larger than needed for the number of
-// keys.
+// newOffsetMap returns a map that uses at most bytes of memory, and no more than keys entries need.
 func newOffsetMap(bytes int64, load float64, keys int64) *offsetMap {
 	most := max(bytes/offsetMapEntryBytes, 2)
 	if need := int64(float64(keys)/load) + 2; need > 0 && need < most {

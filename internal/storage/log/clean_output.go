@@ -8,8 +8,8 @@ import (
 	"chronik/internal/base/vfs"
 )
 
-// cleanSyncBytes is the number of bytes between syncs of a new segment: few enough that a sync does
-// not delay the WAL's syncs much.
+// cleanSyncBytes is the number of bytes that a compaction writes between two syncs. It is small so
+// that these syncs do not hold up the WAL's.
 const cleanSyncBytes = 8 << 20
 
 // cleanOutput is the segment written by a compaction, under temporary names.
@@ -61,7 +61,8 @@ func (o *cleanOutput) noteLast(b record.Batch) {
 	o.last = record.Batch(o.head[:])
 }
 
-// took adds the batch at the end of buf to the segment's state, and writes buf once it is large.
+// took adds b, which was just appended to o.buf, to the new segment's state. It writes o.buf once
+// that is large.
 func (o *cleanOutput) took(b record.Batch) error {
 	o.seg.addLocked(b, crcOfBatch(b), o.c.l.intervalBytes())
 	if len(o.buf) < o.c.o.IOBytes/2 {

@@ -13,7 +13,8 @@ type CleanLimits struct {
 	// Committed is the high watermark. Nothing at or above it, or above the last stable offset, is
 	// compacted.
 	Committed kafka.Offset
-	// Durable is the state from which a recovery would begin. Nothing below it is replayed.
+	// Durable is the log's state in the last durable checkpoint. Recovery replays nothing below it,
+	// so only segments below it may be rewritten.
 	Durable Checkpoint
 	Now     int64 // wall clock, milliseconds
 	MinLag  int64 // min.compaction.lag.ms
@@ -29,7 +30,8 @@ type Cleanable struct {
 	// Overdue is the time by which the oldest uncompacted record exceeds MaxLag, in milliseconds,
 	// or 0.
 	Overdue int64
-	// Waiting is the size of the dirty segments that could be compacted with a later Durable.
+	// Waiting is the size of the dirty segments that can be compacted only after the next
+	// checkpoint.
 	Waiting int64
 
 	segments   []*segment // all up to To
@@ -53,9 +55,9 @@ func ratio(dirty, total int64) float64 {
 	return float64(dirty) / float64(total)
 }
 
-// Cleanable returns the range that may be compacted: sealed segments completely below the last
-// stable offset and the recovery state. Segments with a record younger than min.compaction.lag.ms,
-// and later ones, are excluded.
+// Cleanable returns the range that may be compacted: the sealed segments that are completely below
+// both the last stable offset and limits.Durable. The range ends at the first segment with a record
+// younger than min.compaction.lag.ms.
 func (l *Log) Cleanable(limits *CleanLimits) (Cleanable, error) {
 	l.mu.Lock()
 	if err := l.usableLocked(false); err != nil {
@@ -90,8 +92,8 @@ func (l *Log) Cleanable(limits *CleanLimits) (Cleanable, error) {
 				return c, err
 			}
 		}
-		// A segment that ends exactly at the durable state is excluded, because that state can be
-		// the end of one segment or the start of the next.
+		// Exclude a segment that ends exactly at the checkpoint, too: the checkpoint may refer to a
+		// position in that segment, rather than to the start of the next one.
 		if c.generation != limits.Durable.Generation || end >= limits.Durable.EndOffset {
 			if dirty && end < logEnd {
 				c.Waiting += size

@@ -23,9 +23,8 @@ type cleanerState struct {
 	// firstDirty is the offset below which no key has two records. It must never be too high: a
 	// tombstone may be removed only if no older record of its key is left.
 	firstDirty kafka.Offset
-	// deletesBelow is the offset after the last tombstone or marker that was removed after its
-	// retention time. A replica that ends below it may have the deleted records, and cannot receive
-	// the tombstone.
+	// deletesBelow is the offset after the last tombstone or transaction marker that compaction has
+	// removed. See [Log.DeletesRemovedBelow].
 	deletesBelow kafka.Offset
 	dirty        bool // differs from the file
 }
@@ -55,9 +54,9 @@ func decodeCleaner(b []byte) (s cleanerState, generation uint64, err error) {
 
 func (l *Log) cleanerPath() string { return path.Join(l.o.Dir, cleanerName) }
 
-// openCleaner reads the state. If the state is from another generation, the log may have been
-// truncated since, so that only deletesBelow is valid: those deletions were below the high
-// watermark.
+// openCleaner reads the cleaner's state. If the file is from another generation, the log may have
+// been truncated since, and firstDirty is reset. deletesBelow stays valid, because compaction
+// removes nothing that a truncation could reach.
 func (l *Log) openCleaner() error {
 	if !l.mu.dirMade {
 		return nil
@@ -78,7 +77,8 @@ func (l *Log) openCleaner() error {
 	return nil
 }
 
-// cut updates the state after a truncation. The file must get the new generation.
+// cut updates the state after a truncation. It marks the file for rewriting, because the file must
+// record the new generation.
 func (c *cleanerState) cut(end kafka.Offset) {
 	c.dirty = c.dirty || c.firstDirty > 0 || c.deletesBelow > 0
 	c.firstDirty, c.deletesBelow = min(c.firstDirty, end), min(c.deletesBelow, end)

@@ -53,8 +53,9 @@ func (t *cleanedTransactions) batch(b record.Batch) (aborted bool) {
 	return false
 }
 
-// marker handles a control batch. done reports that no record of its transaction is left; otherwise
-// kept is the marker's entry for the transaction index, if the transaction was aborted.
+// marker handles a control batch. done reports that no record of its transaction is left, so that
+// the marker may expire. If records of an aborted transaction are left, kept is the entry for the
+// transaction index.
 func (t *cleanedTransactions) marker(b record.Batch, m *marker) (done bool, kept *AbortedTransaction) {
 	t.upTo(b.LastOffset())
 	if b.Count() == 0 {

@@ -5,11 +5,12 @@ import (
 	"chronik/internal/base/record"
 )
 
-// crcFromHeader is the position from which a batch's own CRC covers it.
+// crcFromHeader is the position in a batch at which the bytes covered by its CRC field begin.
 const crcFromHeader = 21
 
-// crcOfBatch returns the CRC of a whole batch whose own CRC is valid. For a large batch, it is
-// combined from that CRC and the CRC of the first bytes.
+// crcOfBatch returns the CRC of all bytes of a batch, whose CRC field must be valid. For a large
+// batch, it avoids reading the records: it combines the CRC field with the CRC of the bytes that
+// the field does not cover.
 func crcOfBatch(b record.Batch) uint32 {
 	if len(b) < 4096 {
 		return crc32c.Sum(b)

@@ -88,8 +88,8 @@ func (l *Log) refuse(from kafka.Offset) error {
 	return nil
 }
 
-// refuseGap returns the error of a read that passes over the offsets in [from, to), if some of them
-// are missing because of damage.
+// refuseGap returns an error if a damaged range begins in [from, to). A read must not skip such a
+// range as if compaction had left a gap there.
 func (l *Log) refuseGap(from, to kafka.Offset) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -117,7 +117,8 @@ func (l *Log) damagedError(from kafka.Offset, d Damage) error {
 		d.First, d.End-1, d.File, d.Position, d.Position+d.Length-1, d.Reason, d.End)
 }
 
-// soundEndLocked returns the end of the undamaged part of the segment from a place on.
+// soundEndLocked returns the start of the first damaged range at or after start, or else the end of
+// the segment.
 func soundEndLocked(start place) place {
 	for _, d := range start.s.damaged {
 		if d.Position >= start.position {
@@ -229,9 +230,9 @@ func (l *Log) afterDamage(s *segment, offset kafka.Offset) (place, bool) {
 	return place{}, false
 }
 
-// ReplayDamaged marks the offsets from first to end (exclusive) as damaged during recovery, because
-// bytes that the WAL refers to have changed since they were synced. Replay continues after them.
-// ErrNotAtEnd is returned as by Replay.
+// ReplayDamaged marks the offsets in [first, end) as damaged during recovery. It is for an append
+// that the WAL stores by reference, and whose bytes in the segment have changed since they were
+// synced. Replay continues after the range. ErrNotAtEnd is returned as by Replay.
 func (l *Log) ReplayDamaged(base kafka.Offset, position, length int64, first, end kafka.Offset, reason string) (Damage, error) {
 	first = max(first, base) // a compacted range may begin its segment after a gap
 	if err := l.moveTo(base, position, first); err != nil {

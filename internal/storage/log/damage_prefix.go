@@ -12,9 +12,10 @@ import (
 // damage can be proven intact one by one: a valid CRC, the expected offset and the leader epoch
 // from the history together cover all bytes of a batch.
 
-// prove returns the size of the proven batches at the start of b, and the offset after them. bad
-// reports that the next batch has changed. If the next batch is intact but follows a gap, nothing
-// is proven: the offset of an earlier batch may have changed so that it closes another gap.
+// prove returns the size of the provably intact batches at the start of b, and the offset after
+// them. bad reports that the next batch is damaged. At a gap in the offsets, prove stops with bad
+// unset, and the result proves nothing: the base offset of an earlier batch may be the damaged
+// value.
 func (l *Log) prove(b []byte, expect kafka.Offset) (size int64, next kafka.Offset, bad bool) {
 	for len(b) > 0 {
 		batch, rest, err := record.Next(b)
@@ -34,7 +35,7 @@ func (l *Log) prove(b []byte, expect kafka.Offset) (size int64, next kafka.Offse
 // damageStart returns where the damage begins in an interval that does not match its checksum.
 func (l *Log) damageStart(s *segment, file vfs.File, e *entry) place {
 	start := place{s, int64(e.position), s.base + kafka.Offset(e.base)}
-	// Recovery marked the whole interval as damaged if it has no checksum.
+	// A checksum of 0 means that recovery has marked the whole interval as damaged.
 	if e.length > scrubChunk || e.crc == 0 {
 		return start
 	}

@@ -13,6 +13,12 @@ import (
 )
 
 // epochHistory has the start of each leader epoch (KIP-101). Epochs and offsets both ascend.
+//
+// A follower uses its leader's history to find where their logs diverge. Suppose that the follower
+// has offsets 0 to 119, all in epoch 4, and the leader's history says that epoch 5 began at 100.
+// Then offsets 100 to 119 were written by the old leader and never committed, and the follower
+// truncates them. Comparing log ends could not show this: the new leader may have written other
+// records at the same offsets.
 type epochHistory []kafka.EpochOffset
 
 // last returns the newest entry.
@@ -45,8 +51,8 @@ func (h *epochHistory) truncateEnd(end kafka.Offset) bool {
 }
 
 // truncateStart removes the epochs that end at or below start. The epoch that contains start keeps
-// its original offset, so that it differs from an epoch that begins at the log's end. Lookups take
-// the log's start into account.
+// its original start offset. Otherwise, in a log that has become empty, it would look like an epoch
+// without records. Lookups limit their results to the log's start instead.
 func (h *epochHistory) truncateStart(start kafka.Offset) bool {
 	n := sort.Search(len(*h), func(i int) bool { return (*h)[i].Offset > start })
 	if n <= 1 {
@@ -56,8 +62,8 @@ func (h *epochHistory) truncateStart(start kafka.Offset) bool {
 	return true
 }
 
-// endOf returns the largest epoch that is not above the requested one, and the start of the next
-// epoch, like Kafka's OffsetForLeaderEpoch (KIP-279).
+// endOf returns the largest epoch that is not above the requested one, and the offset at which that
+// epoch ends, like Kafka's OffsetForLeaderEpoch (KIP-279).
 func (h epochHistory) endOf(epoch kafka.LeaderEpoch, logStart, logEnd kafka.Offset) kafka.EpochOffset {
 	none := kafka.EpochOffset{Epoch: kafka.NoLeaderEpoch, Offset: kafka.NoOffset}
 	if epoch == kafka.NoLeaderEpoch || len(h) == 0 {

@@ -209,8 +209,8 @@ func (h *handle) adopt(file vfs.File) {
 	f.makeRoom()
 }
 
-// retire calls remove and waits until no goroutine is opening the path for this handle, so that
-// another file may take the path.
+// retire marks the file as unlinked, like remove. It also waits until no goroutine is opening the
+// path for this handle, so that another file may take the path.
 func (h *handle) retire() {
 	f := h.files
 	f.mu.Lock()
@@ -265,7 +265,8 @@ func (h *handle) releaseAfter(wrote, synced bool) {
 	}
 }
 
-// clean must be called before a sync: later writes make the file dirty again.
+// clean clears the dirty flag. Call it before a sync, so that writes during the sync set the flag
+// again.
 func (h *handle) clean() {
 	h.files.mu.Lock()
 	h.dirty = false

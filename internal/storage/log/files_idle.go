@@ -106,7 +106,8 @@ func (f *Files) flush(held []*handle) {
 	f.mu.Unlock()
 }
 
-// crowded reports whether so many files are in use that no caller should hold one for long.
+// crowded reports whether more than half of the allowed files are in use. Callers should then
+// release their files quickly.
 func (f *Files) crowded() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()

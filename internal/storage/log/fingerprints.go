@@ -5,8 +5,8 @@ import (
 	"chronik/internal/base/record"
 )
 
-// Fingerprint identifies a batch: equal batches have equal fingerprints. The CRC covers everything
-// after the fields that are listed here.
+// Fingerprint identifies a batch, so that replicas can compare their logs without sending records.
+// CRC is the batch's own checksum, which does not cover Base, Epoch and Size.
 type Fingerprint struct {
 	Base  kafka.Offset
 	Next  kafka.Offset // after the last record
@@ -101,8 +101,8 @@ func (f *fingerprints) add(b record.Batch) {
 	f.left--
 }
 
-// MarkDamaged makes the batches in [first, end), or the gap there, a damaged range, because other
-// replicas have other records.
+// MarkDamaged marks the offsets in [first, end) as damaged, whether they hold batches or a gap. It
+// is for records whose checksums are valid, but that differ from those of other replicas.
 func (l *Log) MarkDamaged(first, end kafka.Offset, reason string) (Damage, bool, error) {
 	swaps, generation := l.state()
 	at, err := l.locate(first)

@@ -15,8 +15,9 @@ import (
 const (
 	// freeAtOnce is the size up to which a file is deleted at once.
 	freeAtOnce = 4 << 20
-	// freeStep is also the alignment of steps. The kernel zeroes the rest of a folio that a
-	// truncation cuts, even if a socket has yet to send these bytes.
+	// freeStep is the number of bytes freed in one step. Steps are aligned to it, because the
+	// kernel zeroes the rest of a cached folio that a truncation cuts, even if a socket has yet to
+	// send these bytes.
 	freeStep = cachePiece
 	// freePause and freePauseMax are the bounds of the pause after a step.
 	freePause    = 4 * time.Millisecond
@@ -24,16 +25,16 @@ const (
 	// freeIdle is the ratio of a pause to the duration of the step before it. Syncs wait during a
 	// step.
 	freeIdle = 20
-	// freeWithin limits the pauses: at the present rate, all remaining blocks would be freed in
-	// this time. So the more is deleted, the higher the rate.
+	// freeWithin is the time in which all waiting blocks should be freed. The more bytes wait, the
+	// shorter the pauses.
 	freeWithin = 10 * time.Second
 	// freeMax is the number of files that can wait to be freed in steps. Further files are deleted
 	// at once.
 	freeMax = 128
 )
 
-// deleteNames calls remove, which removes the names of segments' files, and lets the files' blocks
-// be freed in steps once nobody reads them.
+// deleteNames unlinks the files of segments by calling remove. It keeps large files open meanwhile,
+// so that their blocks can be freed in steps after the last reader is done.
 func (l *Log) deleteNames(segments []*segment, remove func() error) error {
 	var held []*handle
 	for _, s := range segments {

@@ -8,21 +8,25 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// Compaction leaves gaps between batches, before the first one of a segment and after the last one,
-// so the log's end may be above the end of its last batch. A sender of batches with gaps states
-// where its range begins, so that missing data is not mistaken for a gap.
+// Compaction leaves gaps in the offsets: between batches, before a segment's first batch, and after
+// its last one. So the log's end may be above the end of its last batch.
 
-// CompactedRange is a part of another replica's log, offsets From to Next, which may have gaps.
+// CompactedRange is the part [From, Next) of another replica's log, which may have gaps.
+//
+// An ordinary append must begin exactly at the log's end, which exposes a lost message. A compacted
+// log cannot meet that rule: the follower may end at 100 while the leader's next batch is at 185.
+// So the leader sends From = 100, which states that nothing is left of offsets 100 to 184. Without
+// it, the follower could not tell a gap from records that it has missed.
 type CompactedRange struct {
 	From kafka.Offset // the end of the log to which it is appended
 	Next kafka.Offset // exclusive: the offset after the last batch, or above
 	// Epochs are the leader epochs that begin in [From, Next), ascending. They cannot be derived
-	// from the batches if the first records of an epoch were removed. A follower that assumed a
-	// later start would, as a leader, let others keep records that are not in the log.
+	// from the batches, because compaction may have removed the first records of an epoch. A
+	// follower that recorded too late a start would, once it leads, fail to make other replicas
+	// truncate their divergent records.
 	Epochs []kafka.EpochOffset
-	// Deletes is the offset below which the other log may lack removed tombstones and control
-	// records (Log.DeletesRemovedBelow). After the append, this log lacks these records, too, up to
-	// its end.
+	// Deletes is the sender's [Log.DeletesRemovedBelow]. The receiver raises its own value to it,
+	// up to its end, because it does not get the removed tombstones and markers either.
 	Deletes kafka.Offset
 	Batches []byte // empty if compaction removed all batches
 }
@@ -65,8 +69,8 @@ func (l *Log) ReplayCompacted(s *CompactedRange, base kafka.Offset, position int
 	return l.skip(s.Next)
 }
 
-// wasReplaced reports whether a segment is missing because a truncation had left it without batches
-// after a gap. The next segment replaced it, and nothing was written to it afterwards.
+// wasReplaced reports whether replay may ignore that the segment at base is missing. A truncation
+// had left that segment empty, and the next roll replaced it before anything was written to it.
 func (l *Log) wasReplaced(base kafka.Offset, position int64) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -74,9 +78,9 @@ func (l *Log) wasReplaced(base kafka.Offset, position int64) bool {
 	return l.mu.recovering && position == 0 && base < l.mu.end && (s == nil || s.base < base || s.size == 0)
 }
 
-// checkNumbered checks batches with offsets from another replica: the batches must be complete, and
-// continue the log and each other, except for the gaps of a compacted range, in ascending leader
-// epochs.
+// checkNumbered validates the batches in l.w, which got their offsets on another replica. Each
+// batch must have a valid CRC and begin where the previous one ends, and leader epochs must not
+// decrease. Gaps are allowed only in a compacted range; s is nil otherwise.
 func (l *Log) checkNumbered(s *CompactedRange) error {
 	l.mu.Lock()
 	next, epoch := l.mu.end, l.mu.epochs.last().Epoch
@@ -246,9 +250,14 @@ func (l *Log) Swaps() uint64 {
 	return l.mu.swaps
 }
 
-// DeletesRemovedBelow returns the offset after the last tombstone or control record that compaction
-// has removed; 0 if there is none. A replica whose log ends below it may have the deleted records,
-// or the open transaction, and cannot receive the removed record. It must be reset.
+// DeletesRemovedBelow returns the offset after the last tombstone or transaction marker that
+// compaction has removed; 0 if there is none. A replica whose log ends below this offset must be
+// reset.
+//
+// Suppose that a key has a value at offset 10 and a tombstone at 50, and a follower stops at 30.
+// Compaction removes the value, and later the tombstone. If the follower then continued from 30, it
+// would keep the deleted value forever. Likewise, a removed marker would leave its transaction
+// open.
 func (l *Log) DeletesRemovedBelow() kafka.Offset {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -120,8 +120,8 @@ func (s *segment) closeIntervalLocked() {
 	x.open = interval{start: x.open.end()}
 }
 
-// appendIndexLocked appends what the index file lacks: the buffered entries, after the header if
-// they are the first ones.
+// appendIndexLocked appends the buffered index entries to b, preceded by the file header if the
+// index file is still empty.
 func (s *segment) appendIndexLocked(b []byte) []byte {
 	if s.index.written == 0 {
 		b = appendIndexHeader(b, s.base)

@@ -14,6 +14,11 @@ import (
 )
 
 // Log is the log of one partition.
+//
+// Readers hold no lock during I/O, so a position that a reader has looked up may be stale when it
+// is used. Two counters detect this. The generation counts truncations and resets, after which an
+// offset may hold another record. Swaps counts the removals of segments, after which a record may
+// be elsewhere. A read notes both counters first, and starts again if one has changed.
 type Log struct {
 	o          Options
 	files      *Files
@@ -75,7 +80,8 @@ type writer struct {
 	window   referenceWindow // for replay
 }
 
-// forget drops the batches, which would keep a whole request in memory until the next append.
+// forget drops the references to the batches. They point into a request's buffer, which would
+// otherwise stay in memory until the next append.
 func (w *writer) forget() { clear(w.batches) }
 
 // withDefaults sets the defaults.
@@ -267,7 +273,8 @@ func (l *Log) fail(err error) error {
 	return err
 }
 
-// close stops a running compaction, and holds maintenance until done is called.
+// close marks the log as closed and waits for a running compaction to stop. It holds the
+// maintenance slot until the caller calls done.
 func (l *Log) close() (segments []*segment, done func()) {
 	l.mu.Lock()
 	l.mu.closed = true

@@ -64,7 +64,8 @@ func (l *Log) lookUp(target kafka.Offset, read bool) (place, error) {
 
 // knownLocked returns a place in a segment if it can be determined without reading files.
 func (l *Log) knownLocked(s *segment, target kafka.Offset) (place, bool) {
-	// An empty file needs its index loaded, which may show that the file was cut.
+	// An empty segment counts only if its index is loaded, because the index may show that the file
+	// has lost its content.
 	if target >= s.end || s.size == 0 && s.loaded {
 		return place{s, s.size, s.end}, true
 	}

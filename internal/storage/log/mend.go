@@ -150,8 +150,9 @@ func (l *Log) entryFrom(s *segment, position int64) (found entry, err error) {
 	return found, err
 }
 
-// passedOverLocked records that state was derived from the segment without its damaged ranges.
-// Restoring only their bytes would not repair that state, so the ranges are no longer mendable.
+// passedOverLocked marks the segment's damaged ranges as not mendable. Call it when the state of
+// producers or epochs was rebuilt by skipping them: restoring only their bytes would leave that
+// state wrong.
 func (s *segment) passedOverLocked() {
 	s.damaged = slices.Clone(s.damaged)
 	for i := range s.damaged {

@@ -12,8 +12,9 @@ import (
 // A log also opens if files with synced records are missing or too short. The missing records
 // become a damaged range.
 //
-// A sealed segment without a file keeps its index, by which later starts recognize the loss. If all
-// files are missing, an index without entries is written for that purpose.
+// If the data file of a sealed segment is missing, its index is kept as evidence, so that later
+// starts notice the loss, too. If all files are missing, an empty index is written for that
+// purpose.
 
 // restore returns the base offsets of all segments, including those whose file is missing, and
 // separately the base offsets of the missing segments.
@@ -118,8 +119,8 @@ func (l *Log) ensureFile(s *segment) error {
 	return err
 }
 
-// pass marks the interval of a segment in which a read found damage, and returns its start; false
-// for other errors.
+// pass handles the error of a scan. If err reports damage in the segment's data file, pass marks
+// the interval as damaged, and returns its start and true, so that the scan can skip it.
 func (l *Log) pass(s *segment, err error) (place, bool) {
 	broken := corruptionOf(err)
 	if broken == nil || broken.File != s.data.path {
@@ -165,9 +166,9 @@ func (l *Log) intervalAt(s *segment, position int64) Damage {
 	return Damage{Position: int64(e.position), Length: int64(e.length), First: s.base + kafka.Offset(e.base), End: next}
 }
 
-// checkSize returns an error if a sealed segment was cut at the end of a batch, which would
-// otherwise look like a gap: the index has more entries than fit the file, and the batches end
-// early. entries is the number that fit.
+// checkSize detects a sealed segment that has lost its last batches, which would otherwise look
+// like a gap left by compaction. The evidence is an index entry beyond the end of the file. entries
+// is the number of entries within the file.
 func (l *Log) checkSize(s *segment, size int64, entries int) error {
 	file, err := s.indexFile.acquire()
 	if notExist(err) {

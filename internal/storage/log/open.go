@@ -338,8 +338,9 @@ func (l *Log) openEpochs() error {
 		l.mu.epochs = found
 	}
 	dirty := rebuild || generation != l.mu.generation
-	// Epochs that begin at or after the end come from the checkpoint's owner, because the file may
-	// be newer, or older than the last truncation.
+	// Drop the epochs that begin at or after the log's end: the file may be newer than the
+	// checkpoint, or older than the last truncation. The store adds these epochs from its
+	// checkpoint and WAL.
 	end := l.mu.end
 	if l.o.Checkpoint == nil {
 		end++

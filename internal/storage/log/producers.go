@@ -30,6 +30,12 @@ func (b *producedBatch) firstOffset() kafka.Offset {
 }
 
 // producer is the state of a producer ID in the partition, like Kafka's ProducerStateEntry.
+//
+// It makes retries idempotent. A producer numbers its records, and has at most five batches in
+// flight. Suppose that the batch with sequence numbers 10 to 14 was stored at offset 700, and the
+// response was lost. The retry matches one of the five remembered batches, so the leader appends
+// nothing and answers with offset 700 again. A batch that begins at 20 is rejected, because 15 to
+// 19 must come first.
 type producer struct {
 	epoch            kafka.ProducerEpoch
 	coordinatorEpoch int32
@@ -126,8 +132,10 @@ func (s *producers) put(id kafka.ProducerID, p *producer) {
 	s.byID[id] = &q
 }
 
-// enter forgets the producers if a leader epoch is in a later era. A producer with an open
-// transaction stays, so that the transaction can end.
+// enter drops the state of all producers if a leader epoch begins a new range of epochs. That
+// happens at a link's cutover: the producer IDs in the log so far are the source cluster's, and
+// this cluster may have given the same IDs to other producers. A producer with an open transaction
+// is kept, so that the transaction can end.
 func (s *producers) enter(epoch kafka.LeaderEpoch) {
 	if era := epoch.Era(); era > s.era {
 		s.era = era

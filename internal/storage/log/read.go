@@ -31,8 +31,8 @@ func (s *Slice) Release() {
 	}
 }
 
-// Crowded reports whether so many files are in use that the caller should copy the bytes it needs
-// and release the slice at once.
+// Crowded reports whether the node is short of open files. The caller should then copy the bytes
+// that it needs, and release the slice at once.
 func (s *Slice) Crowded() bool { return s.handle != nil && s.handle.files.crowded() }
 
 // Behind returns the number of bytes that follow in the log. The slice must not be empty or
@@ -71,7 +71,7 @@ func (l *Log) Read(from kafka.Offset, maxBytes int, limit kafka.Offset, atLeastO
 	}
 }
 
-// repeats reports whether a read that has failed with err is tried again.
+// repeats reports whether a read that failed with err should be retried.
 func (l *Log) repeats(s *Slice, generation uint64, err error, suspect *int) bool {
 	if swaps, now := l.state(); now != generation || s.Length > 0 && swaps != s.Swaps {
 		return true
@@ -80,7 +80,7 @@ func (l *Log) repeats(s *Slice, generation uint64, err error, suspect *int) bool
 	return errors.Is(err, errSuspect) && *suspect < suspectMax
 }
 
-// addHint notes the end of a verified read.
+// addHint remembers where a verified read ended, because the next read probably begins there.
 func (l *Log) addHint(s *Slice, generation uint64) {
 	if s.Length == 0 {
 		return
@@ -92,8 +92,9 @@ func (l *Log) addHint(s *Slice, generation uint64) {
 	}
 }
 
-// read is Read without the verification of the batches. With once, the search for the end adds
-// nothing to the page cache: its read-ahead would bring in most of the log.
+// read is Read without the verification of the batches. If once is set, the search for the end of
+// the slice bypasses the page cache, which its read-ahead would otherwise fill with most of the
+// log.
 func (l *Log) read(from kafka.Offset, maxBytes int, limit kafka.Offset, atLeastOne, once bool) (Slice, error) {
 	for {
 		swaps := l.Swaps()
@@ -120,7 +121,7 @@ func (l *Log) read(from kafka.Offset, maxBytes int, limit kafka.Offset, atLeastO
 	}
 }
 
-// state returns the counters that change when a place in the log may become invalid.
+// state returns the two counters that invalidate looked-up positions; see [Log].
 func (l *Log) state() (swaps, generation uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -207,9 +208,9 @@ func (l *Log) find(from kafka.Offset, maxBytes int, limit kafka.Offset, atLeastO
 	return start, stop, full, nil
 }
 
-// before returns where to continue after a read that found nothing below limit. If the next batch
-// is above limit, only a gap is left below, although a hint may have given a lower offset for the
-// place.
+// before returns the offset from which to continue after a read that returned no batch. If the next
+// batch begins at or above limit, only a gap is left, and the result is limit. It reads the batch's
+// header, because at.offset may come from a hint and be too low.
 func (l *Log) before(at place, from, limit kafka.Offset) (place, error) {
 	generation := l.Generation()
 	var head [record.HeaderSize]byte

@@ -5,8 +5,8 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// largeBatch is the size, in bytes, from which ReadLarge returns a batch. For a smaller batch, a
-// system call of its own costs more than a copy.
+// largeBatch is the minimum size of the batches that ReadLarge returns, in bytes. For a smaller
+// batch, a separate sendfile call costs more than a copy.
 const largeBatch = 64 << 10
 
 // Summed is a slice with the CRC-32C that its bytes had when they were appended.

@@ -13,8 +13,8 @@ import (
 // the bytes are damaged, the log has already recorded the damage.
 var errSuspect = errors.New("the bytes do not match their checksum")
 
-// suspectMax is the number of times that a read is repeated after errSuspect. Each of its lookups
-// may find other damage.
+// suspectMax limits the attempts of a read that fails with errSuspect. One retry is not enough,
+// because each attempt may find other damage.
 const suspectMax = 8
 
 // verifyChunk is the number of bytes that are read at once. They stay in the processor's cache.
@@ -71,8 +71,8 @@ func (l *Log) readVerified(slice *Slice, generation uint64, b []byte) error {
 	return err
 }
 
-// examine looks for the damage that has made a read fail with err. For a scan, read.to may be left
-// unset.
+// examine handles the error of a read. If err reports damage, examine verifies the range that was
+// read, so that the damage is recorded. For a scan, read.to may be left unset.
 func (l *Log) examine(s *segment, generation uint64, read span, err error) error {
 	broken := corruptionOf(err)
 	if broken == nil || broken.File != s.data.path {
@@ -88,8 +88,8 @@ func (l *Log) examine(s *segment, generation uint64, read span, err error) error
 	return err
 }
 
-// verifyScanned checks the headers that a scan has used, up to the header of the batch at position
-// last. It leaves known damage to the caller.
+// verifyScanned verifies the batch headers that a scan has relied on, from position from up to the
+// batch at position last. It stops at known damage, which the caller must handle.
 func (l *Log) verifyScanned(s *segment, generation uint64, from, last int64) error {
 	l.mu.Lock()
 	to := min(last+1, soundEndLocked(place{s: s, position: from}).position)

@@ -22,9 +22,14 @@ const refusedKept = 2 * time.Minute
 // refusedMax is the number of refused batches at which expired entries are removed.
 const refusedMax = 1000
 
-// NoteRefused records that a client's batch was refused temporarily. A producer without state in
-// this log may begin with any sequence number, because its state may have expired. If a later batch
-// were accepted first, the refused batch would be out of order forever.
+// NoteRefused records that a client's batch was refused with a retriable error, so that the
+// producer's later batches cannot overtake it.
+//
+// A producer without state in this log may begin with any sequence number, because its state may
+// have expired. Suppose that its first batch, 0 to 9, is refused for lack of replicas, and the
+// second, 10 to 19, arrives just after the replicas are back. If the second batch were accepted,
+// every retry of the first would be out of order. So checkFirst rejects it until the first one is
+// in the log.
 func (l *Log) NoteRefused(b record.Batch) {
 	if !b.HasProducerID() || b.BaseSequence() < 0 {
 		return

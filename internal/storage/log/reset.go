@@ -34,8 +34,8 @@ func (l *Log) ResetState() (ResetState, error) {
 	return l.stateAtLocked(l.mu.logStart, aborted), nil
 }
 
-// Rewound returns the state of this log, which is empty, at the start of a batch that contains its
-// end.
+// Rewound returns the state for restarting this empty log at the earlier offset base. It is needed
+// if the next batch to append begins at base, below the log's end.
 func (l *Log) Rewound(base kafka.Offset) ResetState {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -56,7 +56,8 @@ func (l *Log) stateAtLocked(offset kafka.Offset, aborted []AbortedTransaction) R
 	return b
 }
 
-// producersBeforeLocked is producers.before, in the era of the offset.
+// producersBeforeLocked is producers.before, and also restores the epoch range that was current at
+// the offset.
 func (l *Log) producersBeforeLocked(offset kafka.Offset, aborted []AbortedTransaction) producers {
 	state := l.mu.producers.before(offset, aborted)
 	for _, e := range l.mu.epochs {

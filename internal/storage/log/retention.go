@@ -88,8 +88,8 @@ func (l *Log) RetentionStart(now time.Time, retention, bytes int64, limit kafka.
 		if end > limit {
 			break
 		}
-		// The newest segment, or one whose records are missing: it is deleted with the next
-		// segment.
+		// An empty segment is the newest one, or has lost its records. Retention deletes it only
+		// together with the next segment.
 		if size == 0 {
 			continue
 		}
@@ -104,8 +104,9 @@ func (l *Log) RetentionStart(now time.Time, retention, bytes int64, limit kafka.
 	return start, nil
 }
 
-// lastTime returns the largest timestamp of a loaded segment in milliseconds. If the segment begins
-// without a timestamp, the modification time of its file counts, too.
+// lastTime returns the time from which retention counts the age of a loaded segment, in
+// milliseconds: its largest timestamp. If its first batch has no timestamp, the file's modification
+// time is used if that is later.
 func (l *Log) lastTime(s *segment) int64 {
 	l.mu.Lock()
 	largest := s.maxTimestamp
@@ -120,7 +121,8 @@ func (l *Log) lastTime(s *segment) int64 {
 	return max(largest, info.Modified.UnixMilli())
 }
 
-// timed reports whether a segment begins with a timestamp, or cannot be read.
+// timed reports whether the first batch of a segment has a timestamp. It also returns true if the
+// batch cannot be read.
 func (l *Log) timed(s *segment) bool {
 	if l.loadRollTimestamp(s) != nil {
 		return true

@@ -14,10 +14,11 @@ import (
 const maxSegmentOffsets = math.MaxInt32
 
 // rollIfNeeded starts a new segment if the active one cannot take size bytes with the offsets first
-// to last. As in Kafka the limits are size, time between records (segment.ms) and offsets that the
-// index can store, and also Config.RollBytes and RollMillis. A gap before first belongs to the old
-// segment. Records without a timestamp need a segment that begins with such a record; see lastTime.
-// timed is whether the first batch has a timestamp.
+// to last. The limits are Kafka's (segment.bytes, segment.ms, and the offsets that the index can
+// store), and Config.RollBytes and RollMillis. A gap before first belongs to the old segment.
+//
+// timed says whether the first batch has a timestamp. A batch without one goes only into a segment
+// that begins with such a batch, so that retention knows to use the file's time; see lastTime.
 func (l *Log) rollIfNeeded(size, timestamp int64, timed bool, first, last kafka.Offset) (rolled bool, err error) {
 	l.mu.Lock()
 	c := l.mu.config
@@ -155,9 +156,10 @@ func (l *Log) roll() error {
 
 // syncUpTo moves the synced state over the gap before the first segment, which begins at base.
 //
-// Open takes every file below the synced segment for a part of the log. If a reset has removed the
-// segments 0 and 83, and the leader's first batch is at 185, a power loss must therefore not bring
-// those files back: they have records whose deletion this replica will never receive.
+// Open assumes that every segment file below the synced segment belongs to the log. If a reset has
+// removed the segments 0 and 83, and the leader's first batch is at 185, a power loss must
+// therefore not bring those files back: they have records whose deletion this replica will never
+// receive.
 func (l *Log) syncUpTo(base kafka.Offset) error {
 	if err := l.o.FS.SyncDir(l.o.Dir); err != nil {
 		return err

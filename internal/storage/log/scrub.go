@@ -25,7 +25,8 @@ const scrubEntries = 512
 type ScrubOptions struct {
 	// Pace is called before each read with its size. An error ends the pass.
 	Pace func(bytes int64) error
-	// Found is called for each new damage, which the log already refuses to serve.
+	// Found is called for each newly found damaged range. The log already refuses to serve the
+	// range.
 	Found func(Damage)
 	Buf   []byte // reusable buffer; may be nil
 }
@@ -115,9 +116,9 @@ func (c *scrub) valid() bool {
 	return !c.l.mu.closed && c.l.mu.generation == c.generation && slices.Contains(c.l.mu.segments, c.s)
 }
 
-// whole handles the error of a segment that cannot be examined. If the file is missing, or neither
-// the file nor an index can be read, the whole segment is damaged. Any other error, such as too
-// many open files or a full disk, does not concern the content and ends the pass.
+// whole handles an error that prevents the scrub of a segment. A missing, unreadable or corrupt
+// file marks the whole segment as damaged. Other errors, such as too many open files or a full
+// disk, say nothing about the content, and end the pass.
 func (c *scrub) whole(err error) error {
 	c.l.mu.Lock()
 	size, end := c.s.size, c.s.end
@@ -261,8 +262,9 @@ func (c *scrub) check() error {
 
 func pieceEnd(at int64) int64 { return (at + cachePiece - 1) / cachePiece * cachePiece }
 
-// again reads an interval a second time, from the disk, before reporting damage, because the memory
-// may be at fault. It returns errors that do not concern the content.
+// again rereads an interval that did not match its checksum, this time from the disk, because the
+// memory may be at fault. If it still does not match, again reports the damage. It returns only
+// errors other than damage.
 func (c *scrub) again(e *entry, end kafka.Offset) error {
 	from := int64(e.position) / cachePiece * cachePiece
 	_ = c.file.DropCache(from, pieceEnd(e.end())-from)

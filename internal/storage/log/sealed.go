@@ -105,8 +105,8 @@ func (s *segment) dropCache(from, to int64) {
 // ProducersAt returns a snapshot of the producer state at an offset
 // (docs/internals/format/producer-snapshot.md) for a log that continues there without later
 // records; nil if there are no producers. All transactions that began before the offset must be
-// decided, and count as ended. At the start of a segment the state is exact; elsewhere it lacks the
-// producers that have written many batches since.
+// decided, and count as ended. At the start of a segment the state is exact. Elsewhere it lacks
+// each producer whose last five batches are all at or after the offset.
 func (l *Log) ProducersAt(offset kafka.Offset) ([]byte, error) {
 	state, err := l.snapshotAt(offset)
 	if err != nil {

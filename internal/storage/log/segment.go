@@ -133,9 +133,9 @@ func (l *Log) activeLocked() *segment {
 	return nil
 }
 
-// sealedLocked reports whether the synced state ends after the segment. If so, syncs skip the
-// segment, and nothing may be appended to it. The last segment can be sealed if a power loss came
-// before the name of the next segment was synced.
+// sealedLocked reports whether the synced state has moved on to a later segment. Syncs skip such a
+// segment, so nothing may be appended to it. Even the last segment can be sealed, if a power loss
+// has removed the file of the next one.
 func (l *Log) sealedLocked(s *segment) bool { return s.base < l.mu.synced.Segment }
 
 // addLocked adds an appended batch to the segment's state.

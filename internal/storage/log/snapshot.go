@@ -244,11 +244,13 @@ func (l *Log) loadProducers(opening bool) error {
 	return nil
 }
 
-// newestSnapshot returns the state of the newest valid snapshot up to the log's end; the zero value
-// if there is none. When the log is opened, newestSnapshot drops the snapshots that may belong to
-// another history because a power loss undid their removal: snapshots above the end and, unless
-// records were synced since, snapshots from before the last reset. A sync of later records has made
-// the removal durable.
+// newestSnapshot returns the state of the newest valid snapshot at or below the log's end; the zero
+// value if there is none.
+//
+// A power loss can bring back snapshots that a truncation or reset has removed, and they describe
+// records that are gone. So when the log is opened, newestSnapshot drops the snapshots above the
+// end. If no record was synced since the last reset, it also drops those of earlier generations.
+// Otherwise that sync has made their removal durable.
 func (l *Log) newestSnapshot(opening bool) (newest producers, err error) {
 	l.mu.Lock()
 	offsets := slices.Clone(l.mu.snapshots)
@@ -276,8 +278,8 @@ func (l *Log) newestSnapshot(opening bool) (newest producers, err error) {
 			return producers{}, err
 		case empty && at < generation: // a snapshot of a later generation is from the next truncation
 			l.dropSnapshot(o)
-		// The following batches are deleted, perhaps with the marker of a transaction that is open
-		// in this snapshot.
+		// Skip a snapshot below the first segment. The batches after it were deleted, perhaps with
+		// the marker of a transaction that is open in the snapshot.
 		case o < first:
 		case s.byID != nil && newest.byID == nil:
 			newest = s

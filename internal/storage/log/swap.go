@@ -16,6 +16,10 @@ import (
 // is made durable: before this step nothing has changed, and after it the replacement will be
 // completed. Then the files are renamed, the replaced files are removed, and finally the swap file
 // is removed. Each step is durable before the next. Opening a log completes the remaining steps.
+//
+// Suppose that segments 0 and 100 become one new segment 0, and the process dies after the rename.
+// Without the swap file, the next start would find the old segment 100 beside a segment 0 that
+// covers the same offsets.
 const (
 	swapName  = "swap"
 	swapFixed = 48
@@ -169,7 +173,7 @@ func (l *Log) finishSwap(names []string) ([]string, error) {
 	}), nil
 }
 
-// ErrOvertaken ends a compaction whose segments have left the log.
+// ErrOvertaken ends a compaction whose input segments were truncated or deleted meanwhile.
 var ErrOvertaken = errors.New("the log was truncated, reset or partly deleted meanwhile")
 
 // swap replaces inputs by the compacted segment out, whose files are written and synced. Readers

@@ -20,9 +20,10 @@ func (l *Log) syncedLocked() Checkpoint {
 	if len(l.mu.segments) == 0 {
 		c.Segment, c.Position, c.EndOffset = l.mu.end, 0, l.mu.end
 	}
-	// A sealed segment that is synced to its end may be deleted before the next segment has a
-	// synced byte. So the state is reported as the start of the next segment, unless the file may
-	// be longer on the disk, from before a truncation.
+	// If a sealed segment is synced to its end, report the start of the next segment instead.
+	// Retention may delete the sealed segment, and a checkpoint must not refer to a deleted file.
+	// The exception is a truncation that is not synced yet: on the disk, the file may still be
+	// longer.
 	for i, s := range l.mu.segments[:max(len(l.mu.segments)-1, 0)] {
 		if next := l.mu.segments[i+1].base; s.base == c.Segment && s.size == c.Position && next == c.EndOffset && s.changes == s.changesSynced {
 			c.Segment, c.Position = next, 0

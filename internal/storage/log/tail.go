@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	// tailAppendMax is the largest append that a tail takes, in bytes. Copying more costs as much
-	// as the system call that it saves.
+	// tailAppendMax is the largest append that is buffered in a tail, in bytes. Copying a larger
+	// one costs as much as the system call that it saves.
 	tailAppendMax = 16 << 10
 	// A tail doubles from tailAppendMax up to tailMax bytes. tailsMax limits all tails of a node.
 	tailMax  = 128 << 10
@@ -25,21 +25,23 @@ const (
 
 // tailFile is an open segment whose last bytes, the tail, may be in memory. While small appends are
 // frequent, the tail turns many of them into one write, and serves the readers at the log's end.
-// All methods behave as if the tail were in the file.
+// For example, 1,000 appends of 100 bytes fit in a tail of 128 KiB, and cost one write instead of
+// 1,000. All methods behave as if the tail were in the file.
 //
 // A kill loses the tail, just as a power loss does the page cache: the caller has to keep the bytes
 // in the write-ahead log until a sync. Their disk space is reserved beforehand, so that a full disk
 // refuses an append and not the later write.
 //
-// An append marks the handle dirty, and a sync writes the tail first. So a file with a tail is not
-// closed for being idle.
+// Closing an idle file does not lose its tail: an append marks the handle dirty, a dirty file is
+// synced before it is closed, and a sync writes the tail first.
 type tailFile struct {
 	vfs.File
 	of *SegmentFile
 
 	// writing is a one-slot semaphore, held while the file changes. It is taken before mu. All
-	// descriptors of a segment share it, because the segment may be opened and appended to while an
-	// earlier descriptor is closed, and end would then truncate the append.
+	// descriptors of a segment share it: the segment may be reopened and appended to while an
+	// earlier descriptor is still being closed, and that descriptor's end method would otherwise
+	// truncate the new append.
 	writing chan struct{}
 
 	mu struct {
@@ -91,7 +93,8 @@ func (f *tailFile) append(b []byte, p *Placement, c *Config) error {
 	return f.writeAtEnd(b, p.Position)
 }
 
-// wanted counts an append of n bytes, and reports whether it belongs in the tail.
+// wanted counts an append of n bytes, and reports whether it should be buffered in the tail. after
+// is Config.TailAfter.
 func (f *tailFile) wanted(n, after int) bool {
 	if after == 0 {
 		return false
@@ -124,7 +127,8 @@ func (f *tailFile) take(b []byte, p *Placement) bool {
 	return true
 }
 
-// reserve reports whether there is a tail, and disk space for an append. The caller holds writing.
+// reserve reserves disk space for an append to the tail. It returns false if there is no tail or no
+// space. The caller holds writing.
 func (f *tailFile) reserve(p *Placement, c *Config) bool {
 	f.mu.Lock()
 	reserved, step := f.mu.reserved, reserveTails*int64(cap(f.mu.bytes))
@@ -170,7 +174,7 @@ func (f *tailFile) grow() bool {
 	return true
 }
 
-// expire writes the tail, and ends it if the appends are no longer frequent.
+// expire runs every tailDelay. It writes the tail, and frees it if appends are no longer frequent.
 func (f *tailFile) expire() {
 	f.lock()
 	defer f.unlock()
@@ -294,7 +298,8 @@ func (f *tailFile) write(b []byte, at int64) error {
 	})
 }
 
-// change runs a call that extends the file at a position and sets its modification time.
+// change runs do, which changes the file at a position, and records the change as this process's
+// own; see trust.
 func (f *tailFile) change(at int64, do func() error) error {
 	l, s := f.of.log, f.of.seg
 	l.beginAppend(s, f, at)

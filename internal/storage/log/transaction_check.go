@@ -7,9 +7,14 @@ import (
 	"chronik/internal/base/record"
 )
 
-// TransactionCheck is the request for a coordinator's consent to begin a producer's transaction in
-// this partition (KIP-890). Without the check, a batch that arrives after the marker of its
-// transaction would begin a transaction that never ends.
+// TransactionCheck is a request to the transaction coordinator to confirm that a producer may begin
+// a transaction in this partition (KIP-890).
+//
+// Suppose that a batch is delayed in the network, its transaction times out, and the abort marker
+// is written at offset 500. If the batch were then appended at 501, it would open a transaction
+// that no coordinator knows or ever ends. The last stable offset would stay at 501, and block all
+// read_committed consumers. So the first batch of a transaction needs the coordinator's consent,
+// and a marker that arrives during the check voids it.
 type TransactionCheck struct {
 	producer kafka.Producer
 	v2       bool        // the producer gets a new epoch for each transaction
@@ -72,9 +77,10 @@ func (l *Log) checkBegins(p *producer, b record.Batch) error {
 	return nil
 }
 
-// endCheckLocked removes a check that a batch in the log has decided: the transaction is open, or
-// its marker has arrived. The marker of the previous transaction of a version 2 producer has the
-// epoch of the next transaction, and does not void the check.
+// endCheckLocked removes a producer's check once a batch in the log has made it obsolete: the
+// transaction has begun, or a marker has arrived. With transaction version 2, the marker of the
+// previous transaction already carries the producer epoch of the next one. That marker does not
+// void the check.
 func (l *Log) endCheckLocked(b record.Batch, m *marker) {
 	v := l.mu.checks[b.ProducerID()]
 	if v == nil || m != nil && v.v2 && b.ProducerEpoch() == v.producer.Epoch || m == nil && !b.Transactional() {

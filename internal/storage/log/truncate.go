@@ -134,10 +134,10 @@ func (l *Log) TruncateTo(offset kafka.Offset) (kafka.Offset, error) {
 	return at.offset, nil
 }
 
-// cutAt returns the place where the log must end to be truncated to an offset: the start of the
-// batch that contains the offset. If the offset is in a gap, the place is the end of the last batch
-// below it, and the log ends exactly at the offset, because the removed offsets must not be reused.
-// The place has no segment if no batch is left.
+// cutAt returns the place at which a truncation to offset cuts the log: the start of the batch that
+// contains the offset. If the offset is in a gap, the cut is after the last batch below it, but the
+// log still ends at offset, because the offsets in the gap must not be reused. The place has no
+// segment if no batch is left.
 func (l *Log) cutAt(offset kafka.Offset) (place, error) {
 	l.mu.Lock()
 	i := l.segmentIndexLocked(offset)

@@ -10,14 +10,14 @@ import (
 
 const (
 	// trustFor is the longest time for which bytes are served without verification. It limits a
-	// risk that the log cannot detect: another program reads evicted pages back into the page
-	// cache.
+	// risk that the log cannot detect: another program may read evicted pages back from the disk,
+	// and they then look as if they had never left the page cache.
 	trustFor = 5 * time.Minute
 	// quietAfter is how long after an append the log begins to check the file's modification time.
 	// Reading that time between frequent appends would make each append update the inode.
 	quietAfter = 50 * time.Millisecond
-	// ownWithin is the longest time from the start of an append to the modification time that it
-	// sets.
+	// ownWithin is the longest delay between the start of an append and the modification time that
+	// it sets. A later modification time means that another program wrote to the file.
 	ownWithin = quietAfter / 2
 	// verifiedMax is the number of separate verified ranges that a segment remembers.
 	verifiedMax = 16
@@ -25,10 +25,19 @@ const (
 
 // trust tracks the bytes of a segment that need no verification: bytes that this process has
 // recently written or verified, as long as they stay in the page cache and no other program writes
-// to the file (docs/internals/decisions/verified-reads.md). Times are the file system's, in
-// nanoseconds since 1970. Guarded by Log.mu.
+// to the file (docs/internals/decisions/verified-reads.md).
+//
+// Verifying a read means reading its bytes into the process, which defeats sendfile. But disks
+// damage bytes, and bytes that never left memory have not passed through the disk. So a consumer
+// that reads what was appended a second ago gets it unverified. A consumer that reads yesterday's
+// records has them verified first, and a second one that follows within trustFor does not. Without
+// the check of the page cache, evicted bytes would be read from the disk and served unverified.
+//
+// Times are the file system's, in nanoseconds since 1970. Guarded by Log.mu.
 type trust struct {
-	// Everything from these positions on was written by this process.
+	// This process wrote everything from older.position on, and from newer.position on. There are
+	// two marks, half of trustFor apart, so that recent bytes stay trusted when the older mark
+	// expires.
 	older, newer mark
 	wrote        int64 // start of the last append
 	appending    bool
@@ -65,8 +74,8 @@ func (t *trust) quiet(now int64) bool {
 	return !t.appending && !recent(t.wrote, now, quietAfter)
 }
 
-// revoke ends the trust in all bytes. One missing page is reason enough, because read-ahead brings
-// in the following pages unnoticed.
+// revoke ends the trust in all bytes of the segment. One evicted page is reason enough, because
+// reading it makes the kernel read the following pages from the disk, too.
 func (t *trust) revoke() { t.older, t.newer, t.verified = mark{}, mark{}, nil }
 
 // changed revokes the trust and invalidates the verifications in progress.
@@ -140,8 +149,8 @@ func (l *Log) checkModified(s *segment, file vfs.File) {
 }
 
 // beginAppend is called before a write at the end of a segment. It checks the trust first, because
-// the write overwrites the modification time, and reads the last page from the disk if it was
-// evicted.
+// the write destroys the evidence: it sets the modification time, and brings an evicted last page
+// back from the disk.
 func (l *Log) beginAppend(s *segment, file vfs.File, position int64) {
 	now, t := l.nowNanos(), &s.trust
 	l.mu.Lock()

@@ -25,8 +25,8 @@ type Config struct {
 	// VerifyTransactions rejects client batches that begin a transaction without the coordinator's
 	// consent (transaction.partition.verification.enable); see TransactionCheck.
 	VerifyTransactions bool
-	// TailAfter is the number of frequent small appends from which they are gathered in memory
-	// (tail.go); 0 for never.
+	// TailAfter is the number of small appends in quick succession after which further ones are
+	// buffered in memory (tail.go); 0 for never.
 	TailAfter int
 }
 
@@ -97,8 +97,8 @@ type AbortedTransaction struct {
 	ProducerID  kafka.ProducerID
 	FirstOffset kafka.Offset
 	LastOffset  kafka.Offset // of the abort marker
-	// LastStable is the last stable offset after the marker. A read that ends at or before it needs
-	// no later entries.
+	// LastStable is the last stable offset just after the marker. A read that ends at or below it
+	// can ignore all transactions that were aborted later.
 	LastStable kafka.Offset
 }
 

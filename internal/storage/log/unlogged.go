@@ -19,8 +19,9 @@ func MayContinue(fsys vfs.FS, dir string, c Checkpoint) bool {
 	return longer(c.Segment, c.Position) || c.EndOffset != c.Segment && longer(c.EndOffset, 0)
 }
 
-// ReplayUnlogged accepts the batches of a leader epoch that follow the log's end in its files, up
-// to the first incomplete batch, and returns their size. It is the last step of a replay.
+// ReplayUnlogged recovers appends that reached the segment but not the WAL. It accepts the batches
+// of the given leader epoch that follow the log's end in its files, up to the first incomplete
+// batch, and returns their size. It is the last step of a replay.
 func (l *Log) ReplayUnlogged(epoch kafka.LeaderEpoch) (bytes int64, err error) {
 	for {
 		l.mu.Lock()

@@ -37,8 +37,8 @@ func (p *Partition) Append(batches []byte, epoch kafka.LeaderEpoch, origin recor
 	return p.appendLed(batches, epoch, origin, byLeader)
 }
 
-// AppendHeld is Append for a caller that has more to append. The caller must call RequestCommit
-// afterwards.
+// AppendHeld is Append without requesting a sync, so that several appends can share one. The caller
+// must call RequestCommit after the last.
 func (p *Partition) AppendHeld(batches []byte, epoch kafka.LeaderEpoch, origin record.Origin) (Result, error) {
 	return p.appendLed(batches, epoch, origin, byHeldLeader)
 }
@@ -63,9 +63,9 @@ func (p *Partition) Follow(epoch kafka.LeaderEpoch) {
 	p.mirrors.Store(false)
 }
 
-// Mirror starts leadership with the records of another cluster: AppendReplicated and
-// AppendCompacted append them with their leader epochs. Unlike StartEpoch it adds no epoch to the
-// log.
+// Mirror makes this node the leader of a partition whose records are copied from another cluster.
+// AppendReplicated and AppendCompacted append them with their original leader epochs. Unlike
+// StartEpoch, it adds no epoch to the log.
 func (p *Partition) Mirror(epoch kafka.LeaderEpoch) {
 	p.lockAppend()
 	defer p.unlockAppend()
@@ -217,7 +217,8 @@ func storageError(err error) error {
 	return fmt.Errorf("%w", kafka.ErrKafkaStorageError.With("%v", err))
 }
 
-// markDirty must be called after the write and before the submission; see the package's invariants.
+// markDirty queues the partition for the next checkpoint. Call it after writing to the segment and
+// before submitting to the WAL; see the package's invariants.
 func (p *Partition) markDirty() {
 	if p.dirty.Swap(true) {
 		return

@@ -57,8 +57,8 @@ func (p *Partition) generation() uint64 {
 	return p.mu.state.synced.Generation
 }
 
-// noteEpoch records the start of an epoch without opening the log, because ten thousand partitions
-// start an epoch when a node starts.
+// noteEpoch records the start of an epoch. It avoids opening the log, because thousands of
+// partitions may start an epoch when a node starts.
 func (p *Partition) noteEpoch(epoch kafka.LeaderEpoch, end kafka.Offset) error {
 	p.opening.Take()
 	defer p.opening.Free()
@@ -228,14 +228,15 @@ func (p *Partition) logged(ctx context.Context, op *operation, apply func() erro
 		p.s.fail(fmt.Errorf("apply logged %s of partition %s: %w", opNames[op.kind], p.name(), err))
 		return storageError(err)
 	}
-	// Not after an error: a last checkpoint must not start after a change that only recovery can
+	// Skipped after an error, so that no checkpoint can start after a change that only recovery can
 	// apply.
 	p.endChange()
 	return nil
 }
 
-// beginChange reads the next LSN under the mutex. Otherwise a concurrent checkpoint could release
-// the WAL records from that LSN on, and the next checkpoint would start at released records.
+// beginChange keeps checkpoints from starting after a change that is about to be logged. It reads
+// the next LSN under the mutex: otherwise a concurrent checkpoint could release the WAL beyond that
+// LSN, and the following checkpoint would start at records that are gone.
 func (p *Partition) beginChange() {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -13,6 +13,12 @@ import (
 
 // checkpoint is the content of the file "checkpoint" (docs/internals/format/checkpoint.md): the
 // start of replay and the synced state of every partition.
+//
+// A checkpoint lets the WAL reuse its files. It takes the WAL's durable end, say LSN 9000, syncs
+// the segments of all dirty partitions, and records 9000 as the start of replay. Only then are the
+// records below 9000 released. If a truncation was logged at 8990 and is not applied yet, replay
+// starts at or before 8990 instead. Otherwise a crash would skip the truncation, and the truncated
+// records would come back.
 type checkpoint struct {
 	clean      bool    // written by a clean shutdown: there is nothing to replay unless the WAL continues after it
 	from       wal.LSN // the first record to replay
@@ -115,8 +121,8 @@ func (s *Store) writeCheckpoint(from wal.LSN) error {
 	return nil
 }
 
-// checkpointInto adds the partition to a checkpoint that starts at an LSN. The order matters: first
-// changeFrom, then the state.
+// checkpointInto adds the partition to a checkpoint whose replay begins at start. It must read
+// changeFrom before the log's state, or it could miss a change that is applied in between.
 func (p *Partition) checkpointInto(c *checkpoint, start wal.LSN) {
 	p.mu.Lock()
 	from, st := p.mu.changeFrom, p.mu.state

@@ -14,12 +14,13 @@ import (
 )
 
 const (
-	// cleanPauseStep limits a pause for the I/O rate, after which compaction checks whether it has
-	// to stop.
+	// cleanPauseStep is the longest that a throttled compaction sleeps before it checks whether it
+	// has to stop.
 	cleanPauseStep = 100 * time.Millisecond
-	// cleanCredit is the time for which an unused I/O rate remains.
+	// cleanCredit limits bursts: a compaction may catch up on at most this much time of unused I/O
+	// rate.
 	cleanCredit = 50 * time.Millisecond
-	// cleanLook limits a pause between compactions, after which the configuration is read again.
+	// cleanLook is the longest that an idle cleaner sleeps before it reads the configuration again.
 	cleanLook = 15 * time.Second
 	// cleanRetry is the pause after a failed compaction of a log.
 	cleanRetry = 10 * time.Minute

@@ -8,24 +8,25 @@ import (
 	"chronik/internal/storage/log"
 )
 
-// The bucket gets a copy of a log piece by piece (config.Topic.Copied), and a restore may end after
-// any piece. Suppose that offset 5 has the only value of a key, offset 9 replaces it, and the copy
-// ends at 4. If compaction removed 5 now, a copy up to 8 would lack the key. So compaction stays
-// below the end of the copy.
+// Compaction must not run ahead of a log's copy in the bucket (config.Topic.Copied). The copy is
+// uploaded piece by piece, and a restore may end after any piece. Suppose that offset 5 has the
+// only value of a key, offset 9 replaces it, and the copy ends at 4. If compaction removed 5 now, a
+// restore up to 8 would lack the key. So compaction stays below the end of the copy.
 //
-// The disks must not depend on the bucket, though. Once a compaction has waited for a while, it
-// overtakes the copy, which then has to be written anew; see Compacted.
+// But an unreachable bucket must not fill the disks. After waiting for a while, compaction goes
+// ahead anyway, and the copy must then be uploaded again from the start; see Compacted.
 //
-// A log with transactions waits longer. The new copy has transactions that other partitions have
-// not published yet, and lacks the values that they replaced. So a restore just after the rewrite
-// can neither complete nor abort them. That risk is taken only for the sake of the disk, or of
-// max.compaction.lag.ms.
+// A log with transactions waits longer: until the disk is three quarters full, or
+// max.compaction.lag.ms is exceeded. The new copy may contain transactions that other partitions
+// have not uploaded yet, and lack the values that they replaced. A restore at that moment could
+// neither complete nor abort these transactions.
 
-// copyWait is added to three publishing intervals for the time that compaction waits for a copy
-// that does not grow.
+// copyWait plus three publishing intervals is how long compaction and retention wait for a copy
+// that has stopped growing.
 const copyWait = time.Minute
 
-// copyAwaited says since when compaction or retention waits for a copy with this end.
+// copyAwaited records since when compaction or retention has been waiting for the copy to grow
+// beyond end.
 type copyAwaited struct {
 	end   kafka.Offset
 	since time.Time
@@ -70,13 +71,15 @@ func (s *Store) roomy() bool {
 	return err == nil && free >= capacity/4
 }
 
-// HasMarkers reports whether a producer that the log remembers has ended a transaction in it.
+// HasMarkers reports whether the log has transactions: whether any producer with state in it has a
+// transaction marker.
 func HasMarkers(l Reader) bool {
 	return slices.ContainsFunc(l.ProducerStates(), func(p log.ProducerState) bool { return p.CoordinatorEpoch >= 0 })
 }
 
-// withinBucket returns how far retention may raise the log start now, if deleted records are to be
-// restorable (config.Topic.Undoable). Like compaction, it does not wait for a bucket that is away.
+// withinBucket limits a new log start to the end of the copy in the bucket, so that deleted records
+// can be restored (config.Topic.Undoable). The limit is dropped if the copy has stopped growing, or
+// the disk is nearly full.
 func (p *Partition) withinBucket(start kafka.Offset) kafka.Offset {
 	end := kafka.Offset(p.copyEnd.Load())
 	switch {
@@ -90,7 +93,8 @@ func (p *Partition) withinBucket(start kafka.Offset) kafka.Offset {
 	return start
 }
 
-// waitedFor notes a wait for a copy with an end, and reports whether that wait is over.
+// waitedFor reports whether the copy has been stuck at end for so long that the caller may go ahead
+// without it. The first call for an end starts the clock.
 func (p *Partition) waitedFor(end kafka.Offset) bool {
 	now, waits := p.s.o.Clock.Now(), p.copyAwaited.Load()
 	if waits == nil || waits.end != end {

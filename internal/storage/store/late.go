@@ -12,9 +12,10 @@ import (
 
 // After a kill the WAL may have new records for thousands of partitions. Opening all their logs
 // would take seconds, during which the node serves nobody. So recovery keeps the records in memory,
-// and applies a partition's records when its log is first used, or for the next checkpoint, which
-// follows at once. Until then the partition's files are unchanged, and another recovery would find
-// the same state.
+// and computes only each log's end and leader epoch from them. A partition's records are applied
+// when its log is first used, or by the next checkpoint, which starts at once in the background.
+// Until then the partition's files are unchanged and the WAL is not released, so a second crash
+// loses nothing.
 
 // canWait reports whether the records can be applied after the start, which requires that the log's
 // end offset and epoch are known without reading its files.

@@ -50,7 +50,8 @@ func anyOf(fsys vfs.FS, dir string, names ...string) (string, error) {
 // so that a missing checkpoint always means damage.
 func (s *Store) openCheckpoint() (*checkpoint, error) {
 	// The last process may have been killed between renaming the checkpoint and syncing the
-	// directory. The WAL must not reuse files because of a checkpoint that a power loss can revert.
+	// directory. Sync now: otherwise the WAL could reuse files on the strength of a checkpoint that
+	// a power loss then reverts.
 	if err := s.o.FS.SyncDir(s.o.Dir); err != nil {
 		return nil, fmt.Errorf("sync data directory: %w", err)
 	}

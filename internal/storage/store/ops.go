@@ -35,7 +35,8 @@ var opNames = map[opKind]string{
 type operation struct {
 	kind opKind
 	id   kafka.TopicPartition
-	// The log's generation at an append or new epoch; the new generation of a truncation or reset.
+	// For an append or a new epoch, the log's current generation. For a truncation or reset, the
+	// generation after it.
 	generation uint64
 
 	// Append: position and content of the bytes.
@@ -97,7 +98,8 @@ func (o *operation) encode(b []byte) []byte {
 	return b
 }
 
-// appendReset appends nothing for a reset to a bare offset, which is the original format.
+// appendReset appends the epochs and producers of a reset. If there are none it appends nothing,
+// which matches the original format of the record.
 func appendReset(b []byte, g *log.ResetState) []byte {
 	if len(g.Epochs) == 0 && len(g.Producers) == 0 {
 		return b

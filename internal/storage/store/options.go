@@ -18,8 +18,8 @@ type Options struct {
 	NodeID int32
 	// Config has sizes, limits and intervals; nil for the defaults.
 	Config *config.Config
-	// Live is Config with later changes by clients, for the keys of compaction; nil if there are
-	// none.
+	// Live is the current configuration, including dynamic changes such as those of the log.cleaner
+	// keys; nil to use Config.
 	Live   *config.Live
 	Clock  clock.Clock
 	Logger *slog.Logger
@@ -36,8 +36,9 @@ type Options struct {
 	Held func(id kafka.TopicPartition, end kafka.Offset) kafka.Offset
 	// OpenFiles is the maximum number of open segments and indexes; 0: files.open.max.
 	OpenFiles int
-	// RecoverySyncs is the largest number of logs for which a recovery syncs the logs and writes a
-	// checkpoint itself, which keeps the next recovery short; 0 means 256, a negative number none.
+	// RecoverySyncs is the largest number of logs that recovery syncs before Open returns. With
+	// more, the syncs and the checkpoint are left to the background. 0 means 256; a negative
+	// number, always the background.
 	RecoverySyncs int
 	// ReplayBytes limits the memory for the WAL records that a recovery gathers, in bytes; 0 means
 	// 64 MiB, or less under a memory limit.
@@ -45,8 +46,8 @@ type Options struct {
 	// WriteBackBytes is the number of appended bytes that triggers a write to the disk ahead of the
 	// sync; 0 means 64 KiB.
 	WriteBackBytes int64
-	// TailAfter is the number of frequent small appends from which a log gathers them in memory; 0
-	// means 32, a negative number never.
+	// TailAfter is the number of small appends in quick succession after which a log buffers
+	// further ones in memory; 0 means 32, a negative number never.
 	TailAfter int
 }
 
@@ -64,8 +65,9 @@ const (
 	// checkpointStepBytes is the WAL growth that triggers a checkpoint while few partitions are
 	// dirty.
 	checkpointStepBytes = 128 << 20
-	// checkpointStepPerPartition raises that threshold if many partitions are dirty, because a
-	// small sync costs as much as a larger one.
+	// checkpointStepPerPartition is the WAL growth per dirty partition that triggers a checkpoint,
+	// if that is more than checkpointStepBytes. Each dirty partition costs a sync, however little
+	// it has to write.
 	checkpointStepPerPartition = 256 << 10
 	// syncParallel is the number of logs that are synced at a time: file systems commit concurrent
 	// syncs together.
@@ -81,8 +83,8 @@ const (
 	// snapshotBytes is the number of appended bytes that triggers a producer snapshot at the next
 	// checkpoint. It limits how much must be read to open a log.
 	snapshotBytes = 32 << 20
-	// closeSnapshotBytes is snapshotBytes for Close: the next start, perhaps of a node under load,
-	// reads less than this many bytes of each log.
+	// closeSnapshotBytes replaces snapshotBytes during Close. It is lower, so that the next start
+	// reads little of each log.
 	closeSnapshotBytes = 1 << 20
 	// spaceStepBytes is the number of bytes granted to appends between two checks of the free
 	// space.
@@ -91,16 +93,17 @@ const (
 	// spaceRetry is the pause after a background sync that found no space.
 	spaceRetry = time.Second
 
-	// retentionParts is the number of segments into which the retained log is divided. Retention
-	// removes one segment at a time, so at most one segment exceeds the limits. Segments are not
-	// rolled below rollBytesMin, nor more often than retention runs, which would gain nothing.
+	// retentionParts is the number of segments into which a partition's retention time or size is
+	// divided. Retention deletes whole segments, so a log exceeds its limit by about one such part.
+	// Segments are not made smaller than rollBytesMin, nor rolled more often than retention runs.
 	retentionParts = 8
 	rollBytesMin   = 1 << 20
 	// retentionPause delays a retention check that was requested by a new segment, because more
 	// requests may follow.
 	retentionPause = time.Second
 
-	// drainStep is the time after which Close checks again whether waiting for the WAL makes sense.
+	// drainStep is the interval at which Close, while it waits for the WAL, checks whether the WAL
+	// can still make progress.
 	drainStep = 50 * time.Millisecond
 
 	defaultRetentionInterval = 5 * time.Minute

@@ -10,8 +10,8 @@ package store
 // is queued again by a later append.
 const cacheQueue = 64
 
-// replicated counts replicated bytes and queues the partition after every quarter of the cached
-// size.
+// replicated counts the bytes that a follower has appended. It queues the partition for dropCache
+// each time they add up to a quarter of Config.FollowerCacheBytes.
 func (p *Partition) replicated(n int64) {
 	keep := p.s.o.Config.FollowerCacheBytes
 	if keep < 0 || p.sinceCacheDrop.Add(n) < keep/4 {
@@ -35,8 +35,9 @@ func (s *Store) cacheLoop() {
 	}
 }
 
-// dropCache drops cached pages, unless the partition was read since the last call, as by consumers
-// in a follower's rack (KIP-392), or is compacted.
+// dropCache drops a follower's cached pages. It keeps them if the topic is compacted, or if the
+// partition was read since the last call, for example by consumers that fetch from followers
+// (KIP-392).
 func (p *Partition) dropCache() {
 	if read := p.fetched.Swap(false); read || p.topic().CleanupPolicy.Compact || !p.follows.Load() || p.deleting.Load() {
 		return

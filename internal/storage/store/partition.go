@@ -84,9 +84,10 @@ type partitionState struct {
 	epoch   kafka.EpochOffset // the last leader epoch
 }
 
-// newState returns the state of a created partition. Its generation is higher than every generation
-// of an earlier partition with the same ID, because each generation took a WAL record. So the log
-// does not accept that partition's files if a power loss restores them.
+// newState returns the state of a new partition. The LSN of the creation serves as its first
+// generation. That exceeds every generation of an earlier partition with the same ID, because each
+// increment took a WAL record. So if a power loss brings back the earlier partition's files, the
+// log recognizes them as stale.
 func newState(created wal.LSN) partitionState {
 	return partitionState{
 		created: created, synced: log.Checkpoint{Generation: uint64(created)},
@@ -294,7 +295,8 @@ func (p *Partition) use(l *log.Log) {
 	l.OnHighWatermark(kafka.Offset(p.highWatermark.Load()))
 	p.log.Store(l)
 	p.late = nil
-	// Until now, other goroutines could neither update the log nor see its damage.
+	// Repeat the updates: until the log was stored above, other goroutines could neither update it
+	// nor see its damage.
 	l.OnHighWatermark(kafka.Offset(p.highWatermark.Load()))
 	l.Reconfigure(p.s.logConfig(p.topic()))
 	if f := p.onDamaged.Load(); f != nil && len(l.Damaged()) > 0 {
@@ -336,8 +338,8 @@ func (p *Partition) openLog(st *partitionState, rewrites bool) (*log.Log, error)
 	for _, d := range l.Damaged() {
 		p.damaged(d)
 	}
-	// Only the checkpoint may know an epoch without records. Earlier epochs are in the log's
-	// history unless they were truncated, and later epochs are in the WAL.
+	// An epoch without records may be recorded only in the checkpoint, so add it. Earlier epochs
+	// are in the log's own history, and later ones in the WAL.
 	return l, p.addEpoch(l, st.epoch)
 }
 

@@ -18,7 +18,14 @@ import (
 	"chronik/internal/storage/wal"
 )
 
-// recovery is the state of one recovery.
+// recovery is the state of one recovery, which reads the WAL twice.
+//
+// The first pass (survey) finds each partition's last generation, and the synced state from which
+// that generation starts. The second pass applies only the operations of that generation. Suppose
+// that the WAL has an append of offsets 100 to 199, a truncation to 150, and an append of 150 to
+// 179. The truncation synced the log and logged its state at 150, so recovery opens the log there
+// and replays only the last append. Replaying all three would fail if the first append was logged
+// by reference, because its bytes in the segment have since been overwritten.
 type recovery struct {
 	survey
 	s          *Store
@@ -187,9 +194,10 @@ func (r *recovery) checkpoint() error {
 	}
 	if s.dirtyCount.Load() == 0 {
 		err := s.writeCheckpoint(s.wal.Durable())
-		// A reference that did not reach the disk must not be replayed again: the WAL's next group
-		// says that everything before it is synced, which would turn the reference into damage. And
-		// only a checkpoint knows the records that the WAL lacks.
+		// If a log has diverged from the WAL, recovery must not end without this checkpoint. The
+		// WAL's next group declares all earlier references synced, so another replay would take a
+		// reference that never reached the disk for damage. And records recovered beyond the WAL's
+		// end are recorded only in the checkpoint.
 		if err == nil || !vfs.Temporary(err) || r.diverged.Load() {
 			return err
 		}

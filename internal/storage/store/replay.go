@@ -33,7 +33,8 @@ func (r *recovery) gather(ctx context.Context, rec wal.Record) error {
 	return nil
 }
 
-// needs reports whether the partition's state may lack an operation.
+// needs reports whether an operation must be replayed, because the partition's synced state may not
+// include it.
 func (pl *plan) needs(op *operation) bool {
 	if op.generation != pl.generation {
 		return false // in the synced state, or truncated

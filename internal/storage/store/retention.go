@@ -86,7 +86,8 @@ func (s *Store) ApplyRetention() {
 
 // expireProducers removes the expired idempotent producers and returns their number.
 func (p *Partition) expireProducers() int {
-	// Until the partition is configured, the node also lacks its dynamic keys.
+	// Before the partition is configured, the dynamic broker settings are not known either, so
+	// producer.id.expiration.ms may be wrong.
 	if l := p.log.Load(); l != nil && p.configured.Load() {
 		return l.ExpireProducers(p.s.o.Clock.Now(), p.s.o.Live.Load().ProducerIDExpiration)
 	}
@@ -173,8 +174,8 @@ func (p *Partition) retentionLimits(c *config.Topic, tier *tierRange) (millis, b
 	return millis, bytes, min(highWatermark, p.s.releasable(tier))
 }
 
-// HoldTiered sets whether the disk must keep records that are in the bucket, because it is not
-// proven that all nodes can read them there.
+// HoldTiered sets whether records must stay on the disk although they are in the bucket. They must
+// until all nodes are known to be able to read the bucket.
 func (s *Store) HoldTiered(hold bool) {
 	if s.holdsTiered.Swap(hold) && !hold {
 		for _, p := range s.Partitions() {
@@ -185,8 +186,8 @@ func (s *Store) HoldTiered(hold bool) {
 	}
 }
 
-// releasable returns the offset below which the disk need not keep the records of a partition whose
-// tier is not empty.
+// releasable returns the offset below which records may be deleted from the disk, for a partition
+// that has records in the bucket.
 func (s *Store) releasable(tier *tierRange) kafka.Offset {
 	if s.holdsTiered.Load() {
 		return tier.Start

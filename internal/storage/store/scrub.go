@@ -20,7 +20,8 @@ const (
 	scrubRateMin = 1 << 20
 	// scrubNowRate is the rate of requested passes if the background scrub is disabled.
 	scrubNowRate = 32 << 20
-	// scrubOpenBytes is the cost of opening a partition's log, for the rate.
+	// scrubOpenBytes is the number of bytes that opening a partition's log counts as, for the rate
+	// limit.
 	scrubOpenBytes = 64 << 10
 )
 

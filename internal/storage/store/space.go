@@ -7,8 +7,12 @@ import (
 	"chronik/internal/base/vfs"
 )
 
-// space accounts for free space on the disk. Bytes are granted before an append gets an offset, so
-// that neither the segment nor the WAL runs out of space afterwards.
+// space admits appends only while the disk has room. An append reserves its bytes before it gets an
+// offset, because afterwards it can no longer be refused cleanly.
+//
+// Asking the file system for every append would be too slow. So one query grants up to
+// spaceStepBytes (16 MiB) of the space above disk.free.min.bytes, and appends draw on that grant
+// until it is used up. A batch of 1 MiB draws 2 MiB: one for the segment and one for the WAL.
 type space struct {
 	granted atomic.Int64 // granted to appends until the next check of the file system
 	refused atomic.Int64

@@ -42,8 +42,8 @@ type Store struct {
 		deleted    int          // partitions deleted since dirty was last filtered
 		closed     bool
 		unlogged   unloggedSlots
-		// creatingFrom is at most the LSN of a creation that is logged and not in partitions yet; 0
-		// if there is none.
+		// creatingFrom keeps checkpoints from skipping a partition that is logged as created, but
+		// not in partitions yet. It is at most the LSN of that creation; 0 if there is none.
 		creatingFrom wal.LSN
 	}
 	fatal atomic.Pointer[error]

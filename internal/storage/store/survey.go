@@ -20,7 +20,8 @@ type survey struct {
 type plan struct {
 	id kafka.TopicPartition // set by inspection.partitions
 	partitionState
-	// The last generation: appends of earlier generations were truncated, or are in the state.
+	// generation is the partition's last generation in the WAL. Appends of earlier generations are
+	// not replayed: they were truncated, or are part of the synced state.
 	generation uint64
 	deleted    bool
 	appends    bool           // there are appends to replay

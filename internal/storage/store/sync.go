@@ -85,8 +85,8 @@ func (s *Store) survives(err error) bool {
 	return true
 }
 
-// retrySync requests a checkpoint regardless of the bytes logged. No other request may ever come,
-// because appends may be waiting for the WAL space that the checkpoint frees.
+// retrySync requests a checkpoint, however few bytes were logged. Waiting for more bytes could
+// deadlock, because appends may be blocked until the checkpoint frees space in the WAL.
 func (s *Store) retrySync() {
 	s.walFull.Store(true)
 	s.wantSync()

@@ -14,14 +14,15 @@ import (
 )
 
 // With sync=interval an append is acknowledged while it exists only in its segment, in the page
-// cache. The page cache survives a kill, but the WAL's pending group does not. So the file
-// "unlogged" (docs/internals/format/node.md) names the logs to which a leader appends in this way,
-// and their recovery continues after the WAL's end.
+// cache. The page cache survives a kill, but the WAL's pending group does not. Suppose that the WAL
+// on the disk ends at offset 100, and the leader has acknowledged up to 130 when it is killed. A
+// recovery that stopped at the WAL's end would discard 30 acknowledged records. So the file
+// "unlogged" (docs/internals/format/node.md) lists the logs to which a leader appends in this way,
+// and recovery keeps the valid batches that follow in their segments.
 //
-// Recovery continues after the WAL's end only within the same boot of the machine, so the file
-// needs no sync. After a power loss the segments may be inconsistent with each other: one may keep
-// the commit marker of a transaction whose records another has lost. Without a boot ID, only the
-// WAL counts.
+// This applies only within the same boot of the machine, so the file needs no sync. After a power
+// loss the segments may be inconsistent with each other: one may keep the commit marker of a
+// transaction whose records another has lost. If the system has no boot ID, only the WAL counts.
 
 const (
 	unloggedMagic     = "CHRNUNLG\x01\x00" // with the version

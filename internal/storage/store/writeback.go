@@ -9,16 +9,16 @@ import "sync/atomic"
 const (
 	// writeBackUnit is the default of Options.WriteBackBytes.
 	writeBackUnit = 64 << 10
-	// writeBackMost is the maximum number of units that one write subtracts from writeBack.due.
+	// writeBackMost caps the units that one write is charged against writeBack.due.
 	writeBackMost = 4
 	// writeBackQueue is the number of partitions that can wait. A partition that does not fit is
 	// queued again by a later append.
 	writeBackQueue = 1024
 )
 
-// writeBack queues the partitions that have enough bytes to write. Partitions that grow at the same
-// rate are queued at the same time, so the writes are limited to the number of bytes appended
-// meanwhile.
+// writeBack queues the partitions that have at least a unit of unwritten bytes. Partitions that
+// grow at the same rate become due at the same time. To avoid a burst, the queue is worked off only
+// as fast as new bytes are appended.
 type writeBack struct {
 	unit  int64 // see Options.WriteBackBytes
 	queue chan *Partition

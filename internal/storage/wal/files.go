@@ -28,9 +28,9 @@ type file struct {
 	growing  bool  // not preallocated
 }
 
-// dropWritten drops synced pages from the page cache after n more bytes were written, a step at a
-// time. Only a restart reads these pages. dropWritten stays a step behind, because the kernel has
-// to interrupt all processors for pages that are new.
+// dropWritten is called after n more bytes were synced. It drops the file's pages from the page
+// cache, dropStep bytes at a time, because only a restart reads them. It stays one step behind the
+// writer: to drop very new pages, the kernel has to interrupt all processors.
 func (f *file) dropWritten(n int64) {
 	from, to := (f.position-n)/dropStep-1, f.position/dropStep-1
 	if from = max(from, 0); from < to {
@@ -210,9 +210,9 @@ func (l *Log) Release(lsn LSN) {
 	fs := &l.files
 	var free []*file
 	fs.mu.Lock()
-	// Keep as many files as were recently live, because they will be needed again, and
-	// preallocating a file costs the disk as much as writing its records. Calls of Release are
-	// irregular while replicas are copied.
+	// Keep as many spare files as were recently in use. They will be needed again, and
+	// preallocating a file costs the disk as much as filling it with records. The recent peak is
+	// used because Release is called irregularly while replicas are copied.
 	if used := l.stats.files.Load(); len(fs.mu.live) >= fs.mu.peak || used-fs.mu.peakAt > 2*int64(min(l.o.FilesMax, defaultFilesMax)) {
 		fs.mu.peak, fs.mu.peakAt = len(fs.mu.live), used
 	}

@@ -130,9 +130,9 @@ type Record struct {
 	LSN         LSN
 	Data        []byte
 	ByReference bool // Data is the entry's Head alone
-	// ReferencesUntil is the LSN below which the bodies of records by reference were synced. Below
-	// this LSN, a broken body is corruption. At or above it, a broken body may never have been
-	// synced, and nothing after that body was acknowledged.
+	// ReferencesUntil is the LSN below which all referenced bodies were synced when this record was
+	// written. A body below it that fails its checksum is corrupt. A body at or above it may simply
+	// never have been synced; then neither it nor any later entry of its stream was acknowledged.
 	ReferencesUntil LSN
 }
 

@@ -5,6 +5,10 @@ import "encoding/binary"
 // group is the unit of one sync: records, their streams, and the files that records by reference
 // depend on. Groups are reused. Their owner is Log.mu while they fill, then the writer, then the
 // completer.
+//
+// Sharing the sync is what makes durable writes cheap. If a sync takes 2 ms and 50 producers submit
+// meanwhile, the next group has all 50 records. That is 25,000 records a second, where one sync per
+// record would allow 500.
 type group struct {
 	sequence uint64
 	first    LSN
@@ -22,7 +26,8 @@ type group struct {
 type member struct {
 	stream *Stream
 	end    int64
-	// The last file added to refs for this stream; nil if the group holds all the stream's bodies.
+	// lastRef is the last file that this stream added to the group's refs; nil if all its bodies
+	// are in the group itself.
 	lastRef  Reference
 	behind   bool // the stream's member in an earlier group reports this end, once that group's references are synced
 	extended bool // a later group has raised end since the last callback

@@ -39,6 +39,12 @@ type Stream struct {
 
 // Reference is a file with the bodies of entries that the log stores by reference. Sync makes its
 // content and name durable. It may be called until the entries are durable.
+//
+// References keep large appends from being written twice. For a batch of 1 MiB, the log stores only
+// a head with the batch's position and checksum in its segment, and the segment is synced in
+// parallel with the log. A crash may thus leave the head on the disk without the body.
+// Record.ReferencesUntil lets recovery tell that case, in which nothing was acknowledged, from a
+// body that was damaged later.
 type Reference interface {
 	Sync() error
 }
@@ -54,8 +60,8 @@ type Entry struct {
 	// A Lazy entry does not request a sync. It is written with the next group that is synced, or
 	// after Options.LazyDelay.
 	Lazy bool
-	// AwaitCommit says that the submitter calls Commit or Request soon, so that the entry does not
-	// request a sync either.
+	// AwaitCommit says that the submitter will call Commit or Request soon. Like a lazy entry, the
+	// entry does not request a sync by itself.
 	AwaitCommit bool
 }
 

@@ -95,7 +95,8 @@ func (l *Log) sleep(d time.Duration) bool {
 // openFiles finds the end of the log and sorts the files into those with needed records, spare
 // files and leftovers.
 func (l *Log) openFiles() (LSN, error) {
-	// Otherwise a power loss could restore removed files whose numbers have been reused.
+	// Sync the directory first. Otherwise a power loss could restore removed files after their
+	// numbers have been reused.
 	if err := l.syncDir(); err != nil {
 		return 0, err
 	}
@@ -106,8 +107,9 @@ func (l *Log) openFiles() (LSN, error) {
 	if clean, err := l.openClean(s); clean || err != nil {
 		return l.o.Clean, err
 	}
-	// Data that a killed process wrote may be in the page cache only, and a failed sync marks it
-	// clean. Only data read back from the disk counts, including headers.
+	// What a killed process wrote may be in the page cache only, even in pages that are marked
+	// clean, as after a failed sync. So sync the files and read everything back from the disk,
+	// including the headers.
 	for _, f := range s.all {
 		if err := l.settle(f.path); err != nil {
 			return 0, err
@@ -117,7 +119,8 @@ func (l *Log) openFiles() (LSN, error) {
 		if s, err = scanHeaders(l.o.FS, l.o.Dir); err != nil {
 			return 0, err
 		}
-		// The file that showed a later record may have been in the page cache only.
+		// Check again: the header that showed writes after the clean shutdown may have been in the
+		// page cache only.
 		if clean, err := l.openClean(s); clean || err != nil {
 			return l.o.Clean, err
 		}
@@ -144,7 +147,7 @@ func (l *Log) openFiles() (LSN, error) {
 	return s.end, nil
 }
 
-// adopt continues the numbers and names of the existing files.
+// adopt makes new files continue the numbering of the existing ones.
 func (l *Log) adopt(s *scan) {
 	l.files.nextName = s.names
 	for _, f := range s.run {
@@ -152,8 +155,8 @@ func (l *Log) adopt(s *scan) {
 	}
 }
 
-// openClean uses the owner's record of a clean shutdown at Options.Clean: no record is needed. It
-// returns false if there is no such record, or if something was written since.
+// openClean opens the log without reading records, if the owner has recorded a clean shutdown at
+// Options.Clean. It returns false if the owner has not, or if something was written since.
 func (l *Log) openClean(s *scan) (bool, error) {
 	if l.o.Clean == 0 {
 		return false, nil

@@ -192,9 +192,13 @@ func (s *scan) readFile(f *scannedFile, from LSN, fn func(Record) error, last bo
 	return s.checkTail(r, f)
 }
 
-// checkTail looks for a complete group after the end, which proves that the broken group had been
-// synced. It also checks files with a damaged header: a group that continues the log proves that
-// the header was valid.
+// checkTail tells a write that a crash has torn from corruption. A group is written only after the
+// previous one is synced, so a crash can break only the last group. If the group with records 41 to
+// 45 is broken and nothing follows, they were never acknowledged, and the log ends at 40. If a
+// complete group with record 46 follows, they had been synced, and ending the log at 40 would
+// silently lose them.
+//
+// Likewise, a file with a damaged header is corrupt if it has a group that continues the log.
 func (s *scan) checkTail(r groupReader, f *scannedFile) error {
 	at, g, err := r.find(f.end, func(g groupHead) bool { return g.salt == f.salt && g.first >= s.end })
 	if err != nil {

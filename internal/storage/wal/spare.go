@@ -8,9 +8,9 @@ import (
 	"chronik/internal/base/vfs"
 )
 
-// A spare file is written with zeros in the background. Group commits wait for the same disk, so
-// the spare is written only a third faster than the log itself: it is begun when the current file
-// is one eighth full, and ready when one eighth is left.
+// A spare file is filled with zeros in the background. That competes with group commits for the
+// disk, so it proceeds only a third faster than the log itself grows: the spare is begun when the
+// current file is one eighth full, and is ready when one eighth is left.
 
 const (
 	spareFrom = 8
@@ -63,7 +63,8 @@ func (l *Log) makeSpares() {
 		fs.mu.Unlock()
 		var sync syncError
 		switch {
-		// The kernel reports the error once: the next sync of the directory would seem to succeed.
+		// A failed sync is fatal here, too. The kernel reports the error only once, so the log's
+		// next sync of the directory would seem to succeed.
 		case errors.As(err, &sync) && !vfs.TooManyOpen(err):
 			l.fail(err)
 		case err != nil:

@@ -6,8 +6,8 @@ import "time"
 type Syncs struct {
 	Count   int64
 	Seconds float64 // sum of the durations
-	// Sum of the squared durations, which measures the delay of records: a sync that takes twice as
-	// long also delays twice as many records.
+	// Squares is the sum of the squared durations. It measures how long records wait: a sync that
+	// takes twice as long also delays twice as many records.
 	Squares float64
 }
 

@@ -177,8 +177,8 @@ func (l *Log) writeGroup(g *group) error {
 		return err
 	}
 	sealGroup(g.buf, f.header, g.count, g.first, LSN(l.referencesUntil.Load()))
-	// A write that ends inside a page which is not cached would have to read it from the disk
-	// first.
+	// Pad the write to a page boundary. For a partial page that is not cached, the kernel would
+	// first have to read the page from the disk.
 	whole := max(padded, min((f.position+padded+pageSize-1)&^(pageSize-1), f.size)-f.position)
 	g.buf = append(g.buf, make([]byte, int(whole)-len(g.buf))...)
 	if err := l.writeAt(f, g.buf, f.position); err != nil {
@@ -227,9 +227,9 @@ func (l *Log) whileFull(what, name string, do func() error) error {
 	}
 }
 
-// completeDirect runs the callbacks of the streams that do not depend on references. A stream whose
-// references of an earlier group are not synced yet gets its callback when these references are
-// synced, and so does not wait for the references of the groups in between.
+// completeDirect runs the callbacks of the group's streams that wait for no referenced file. If a
+// stream still waits for a file of an earlier group, its new end is handed to that group's member,
+// which reports it as soon as the file is synced.
 func (l *Log) completeDirect(g *group) {
 	l.mu.Lock()
 	for i := range g.members {
@@ -252,8 +252,8 @@ func (l *Log) completeDirect(g *group) {
 	l.wakeLocked()
 }
 
-// completeReferenced runs the callbacks of a member whose references are synced. Until it returns,
-// later groups hand the stream's callbacks to this member, which keeps them in order.
+// completeReferenced runs the callback of a member whose referenced files are synced. It repeats
+// the call while later groups raise the member's end, which keeps the stream's callbacks in order.
 func (l *Log) completeReferenced(m *member) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -63,7 +63,7 @@ func (a *audit) repaired(now time.Time) {
 	a.repairs++
 }
 
-// Audit is what is known about the integrity of a replica since this process started.
+// Audit reports the checks and repairs of a replica since this process started.
 type Audit struct {
 	Leads     bool
 	Verified  time.Time // when all checksums were last compared; zero if not yet
@@ -73,8 +73,8 @@ type Audit struct {
 	Repaired  time.Time // the last repair; zero if there was none
 	Repairs   int
 	SetAside  bool // damaged files are kept until the replica is in sync
-	// Compared lists the results for the other replicas, sorted, if this node led the partition at
-	// its last scrub.
+	// Compared has the results of the last comparison with the other replicas, sorted by broker. It
+	// is empty unless this node led the partition at its last scrub.
 	Compared []Comparison
 }
 

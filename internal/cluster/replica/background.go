@@ -5,9 +5,10 @@ import (
 	"sync"
 )
 
-// background runs jobs for which a partition cannot wait. Each job of a partition is queued at most
-// once. The goroutines are limited and end when the queue is empty. At most half of them run jobs
-// that wait for the disk, so that requests to the controller are not delayed.
+// background runs the jobs that a partition must not do inline, because they block. Each kind of
+// job is queued at most once per partition. The number of goroutines is limited, and they end when
+// the queue is empty. At most half of them run jobs that wait for the disk, so that requests to the
+// controller are not delayed.
 type background struct {
 	ctx     context.Context // ends with the manager
 	workers int
@@ -98,8 +99,8 @@ func (b *background) work() {
 	}
 }
 
-// take returns the next job, or false if the goroutine has to end: the goroutine that finishes a
-// disk job continues with the next.
+// take returns the next job, or false if the goroutine has to end. Disk jobs may remain queued:
+// each goroutine that finishes one takes the next.
 func (b *background) take() (j job, ok bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

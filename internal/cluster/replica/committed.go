@@ -22,8 +22,8 @@ type Committed struct {
 	codecs  *record.Codecs
 }
 
-// remotePoll is how often a read that waits for the Remote checks again without a signal: after a
-// failed download.
+// remotePoll is the interval at which a read that waits for the Remote checks again. A failed
+// download sends no signal.
 const remotePoll = time.Second
 
 // ReadCommitted returns record batches from an offset on, below the last stable offset: from this

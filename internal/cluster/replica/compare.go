@@ -12,13 +12,12 @@ import (
 	"chronik/internal/storage/store"
 )
 
-// After the scrub has verified the checksums of a led partition, its leader compares the committed
-// records with those of the other in-sync replicas. Each node contributes the headers of its
-// batches, which have the CRCs of their records.
+// After the scrub has verified a partition's checksums, its leader compares the committed records
+// with those of the other in-sync replicas. Only batch headers are compared, which include the CRCs
+// of the records.
 //
-// Compaction removes records on each replica at another time, so ranges in which a replica was
-// compacted are not compared. In topics that are compacted, missing records do not count as lost
-// for the same reason.
+// Each replica compacts at its own time. So in a compacted topic, ranges that any replica has
+// compacted are skipped, and missing records do not count as lost.
 
 const (
 	// compareBatches is the number of batches that are compared at once.
@@ -26,8 +25,8 @@ const (
 	// compactedBatches replaces compareBatches for compacted topics, where one compacted batch
 	// excludes its whole range from the comparison.
 	compactedBatches = 64
-	// compareHeaderBytes is the cost of reading the header of a large batch, for the rate of the
-	// scrub.
+	// compareHeaderBytes is the most that reading one batch header counts towards the scrub's rate
+	// limit.
 	compareHeaderBytes = 4 << 10
 	// compareTimeout limits a request to another broker.
 	compareTimeout = 30 * time.Second
@@ -187,8 +186,8 @@ func (c *comparison) chunk(own copied) error {
 	if len(differ) == 0 {
 		return nil
 	}
-	// A base offset or a leader epoch that changed on the disk looks like another batch. The
-	// followers have already verified their copies.
+	// Verify the leader's own bytes first: a base offset or leader epoch that changed on the disk
+	// would look like a different batch. The followers have already verified their copies.
 	if err := c.log.VerifyRange(own.from, own.to); err != nil {
 		c.p.ScrubIfCorrupt(err)
 		return err

@@ -17,8 +17,8 @@ type copied struct {
 	sum     [32]byte // the digest, as received
 }
 
-// difference returns the offsets between the common start and the common end of two copies of a
-// range.
+// difference returns the range of offsets in which two copies differ, without their common prefix
+// and suffix.
 func difference(a, b *copied) (first, end kafka.Offset) {
 	n := 0
 	first, end = max(a.from, b.from), min(a.to, b.to)
@@ -34,13 +34,14 @@ func difference(a, b *copied) (first, end kafka.Offset) {
 	return first, max(end, first+1)
 }
 
-// wrongCopies returns the brokers that have wrong records at an offset, where the copies begin to
-// differ, and the reason; none if that cannot be known. replicas is the number of replicas,
-// including those that could not be asked.
+// wrongCopies decides which brokers have wrong records at offset at, where the copies begin to
+// differ, and gives the reason. It returns no broker if that cannot be known. replicas is the
+// number of all replicas, including those that could not be asked. The rules apply in this order:
 //
-// Missing records were lost: only compaction removes records between others. Of two records, the
-// record of the later leader epoch is right, because a leader has all records committed before its
-// epoch, and its followers truncate the others. Within an epoch the majority decides.
+//  1. A copy that lacks the record is wrong, since only compaction may leave gaps.
+//  2. A record of an older leader epoch is wrong: the later leader had all committed records, so
+//     the old record should have been truncated.
+//  3. Within one epoch, a majority of all replicas decides.
 func wrongCopies(copies []copied, at kafka.Offset, replicas int) (wrong []kafka.BrokerID, why string) {
 	var missing, older, fewer []kafka.BrokerID
 	votes := map[log.Fingerprint]int{}

@@ -12,13 +12,13 @@ import (
 	"chronik/internal/storage/log"
 )
 
-// A damaged replica must not be elected. [Manager.Damaged] reports the replica, and the controller
-// removes it from the in-sync set, unless it is the last member. Then the damaged ranges are mended
-// from other replicas (mend.go). If that is impossible, the leader verifies the records that a
-// truncation would remove, and the replica is truncated below the damage and follows again. The
-// replica is reported until it has recovered its former end, or the leader's if that is lower:
-// until then the leader may propose it for the in-sync set because of old acknowledgements, and the
-// controller must reject the proposal.
+// A damaged replica must not be elected. Its repair has these steps:
+//
+//  1. [Manager.Damaged] reports the replica, and the controller removes it from the in-sync set,
+//     unless it is the last member.
+//  2. The damaged ranges are overwritten with the bytes of other replicas (mend.go).
+//  3. If that is impossible, the leader verifies its own copy of the intact records after the
+//     damage. The replica is then truncated below the damage, and fetches the rest again (refill).
 
 // onDamaged is called by the store when it has found damaged bytes.
 func (p *Partition) onDamaged() {
@@ -183,8 +183,14 @@ func (p *Partition) cutDamage(leader kafka.BrokerID, epoch kafka.LeaderEpoch, d 
 	return nil
 }
 
-// refill is the repair of a truncated replica. It is complete once the former durable end is
-// reached again, or in another leader epoch, in which the old acknowledgements no longer count.
+// refill is the last phase of a repair, in which a truncated replica fetches its records again. The
+// replica is still reported as damaged meanwhile.
+//
+// Suppose that it had acknowledged offset 1000, and is truncated to 400. The leader still holds
+// that acknowledgement, and may propose the replica for the in-sync set. If the controller agreed,
+// a replica that lacks 600 committed records could be elected. The controller refuses while the
+// replica is reported. The refill ends when the log reaches 1000 again, or in the next leader
+// epoch, in which the old acknowledgements no longer count.
 type refill struct {
 	active bool
 	epoch  kafka.LeaderEpoch
@@ -200,9 +206,10 @@ func (p *Partition) checkRefillLocked() {
 	}
 }
 
-// limitRefill ends a refill at the end of the leader's log. The former end may be above that: a
-// leader that finds damage loses its leadership, with records that its successor never had. Waiting
-// for new records is no remedy, because the leader may refuse them until this replica is in sync.
+// limitRefill ends a refill once the replica has the leader's whole log, even if its own log was
+// longer before. That happens to a former leader, which may have had records that its successor
+// never got. Waiting for new records could deadlock, because the leader may refuse writes until
+// this replica is in sync.
 func (p *Partition) limitRefill(ctx context.Context, leader kafka.BrokerID) {
 	p.mu.Lock()
 	r, end := p.mu.refill, p.mu.progress.endOf(p.node.broker)
@@ -227,7 +234,8 @@ func (p *Partition) expendableLocked() bool {
 	return p.mu.follower && !p.mu.progress.inISR(p.node.broker) && !slices.Contains(p.mu.meta.ELR, p.node.broker)
 }
 
-// repairIfDamaged is called when the metadata change, which may make the repair possible.
+// repairIfDamaged retries a repair after a metadata change, such as the replica's removal from the
+// in-sync set.
 func (p *Partition) repairIfDamaged() {
 	if p.damaged.Load() {
 		p.node.background.add(p, jobRepair)

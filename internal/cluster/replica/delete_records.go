@@ -10,11 +10,12 @@ import (
 const DeleteBelowHighWatermark kafka.Offset = -1
 
 // DeleteRecords durably raises the log start to the offset, both in the tier's metadata and in the
-// files. Unless the log start follows the tier, DeleteRecords waits until the files of all in-sync
-// replicas start at the offset, because the records would otherwise reappear under another leader.
-// It returns the low watermark: the lowest log start of the in-sync replicas. The errors are
-// OFFSET_OUT_OF_RANGE above the high watermark, POLICY_VIOLATION if the topic is only compacted,
-// and REQUEST_TIMED_OUT if the context ends first; the followers will still delete the records.
+// files. Unless the tier determines the log start, DeleteRecords waits until the files of all
+// in-sync replicas start at the offset, because the records would otherwise reappear under another
+// leader. It returns the low watermark: the lowest log start of the in-sync replicas. The errors
+// are OFFSET_OUT_OF_RANGE above the high watermark, POLICY_VIOLATION if the topic is only
+// compacted, and REQUEST_TIMED_OUT if the context ends first; the followers will still delete the
+// records.
 func (p *Partition) DeleteRecords(ctx context.Context, offset kafka.Offset) (kafka.Offset, error) {
 	p.mu.Lock()
 	err := p.checkLeaderLocked(kafka.NoLeaderEpoch)

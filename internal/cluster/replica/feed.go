@@ -14,9 +14,10 @@ import (
 // A Source feeds partitions with the records of another cluster, in place of clients.
 //
 // The leader of a fed partition appends the batches with their original offsets and leader epochs,
-// and replicates them as usual. Such a leader adds no epoch to the log, and its own epoch is higher
-// than the epochs of the records. So all replicas have a part of the same log, and no replica is
-// truncated while the partition is fed, except by Feed.Discard.
+// and replicates them as usual. It adds no epoch of its own to the log, and its epoch is higher
+// than those of the records. So whichever broker leads, each replica holds a prefix of the source's
+// log. Replicas cannot diverge, and none is truncated while the partition is fed, except by
+// Feed.Discard.
 //
 // Sources are compared with ==. Their methods must not block or call the partition.
 type Source interface {
@@ -64,7 +65,8 @@ func (p *Partition) clientRefusal() error {
 	return p.mu.barred
 }
 
-// Source returns what feeds the partition in the current leader epoch; nil if clients write it.
+// Source returns the partition's source in the current leader epoch; nil if clients write to the
+// partition.
 func (p *Partition) Source() Source {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -140,8 +142,9 @@ func (f Feed) append(r log.CompactedRange) error {
 	return nil
 }
 
-// Load says that the log, which is empty, gets the records of a compacted log that lacks deletions
-// below an offset. Followers that have records from an earlier leader epoch then begin anew.
+// Load announces that the empty log is about to be filled from a compacted log, whose tombstones
+// below offset deletes may have been removed. Followers that still have records from an earlier
+// leader epoch must then start again from an empty log.
 func (f Feed) Load(deletes kafka.Offset) { f.p.loading.Store(&emptyStart{f.epoch, deletes}) }
 
 // scan checks the order of the batches and their leader epochs. It returns the range up to the end
@@ -207,9 +210,9 @@ func (f Feed) DeleteTiered(ctx context.Context, to kafka.Offset) error {
 	return f.p.deleteBelow(ctx, min(to, f.p.HighWatermark()))
 }
 
-// Discard lets this leader remove the records from an offset on when its next leader epoch begins,
-// because the source has lost these records. The other replicas then do the same if the reason of
-// that epoch is metadata.DiscardReason.
+// Discard schedules the truncation of this leader's log to offset from, because the source has lost
+// the later records. It happens when the next leader epoch begins, if that epoch's reason is
+// metadata.DiscardReason. The other replicas then truncate, too.
 func (f Feed) Discard(from kafka.Offset) error {
 	if err := f.check(); err != nil {
 		return err
@@ -243,7 +246,8 @@ func (p *Partition) discard(ctx context.Context, m *metadata.Partition) error {
 	return nil
 }
 
-// discardsAfter reports whether a leader has removed records in a leader epoch after the given one.
+// discardsAfter reports whether an epoch after the given one began in order to discard records; see
+// Feed.Discard.
 func discardsAfter(m *metadata.Partition, after kafka.LeaderEpoch) bool {
 	return slices.ContainsFunc(m.History, func(c metadata.Change) bool { return c.LeaderEpoch > after && c.Reason == metadata.DiscardReason })
 }

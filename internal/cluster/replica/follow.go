@@ -54,7 +54,8 @@ func (m *Manager) follow(cursor *metadata.Cursor) {
 	}
 }
 
-// depose ends leaderships before follow applies the change.
+// depose is the manager's second loop. It ends this node's leadership as soon as a newer leader
+// epoch is committed, because the follow loop may be waiting for the disk.
 func (m *Manager) depose(cursor *metadata.Cursor) {
 	for {
 		batch, err := cursor.Next(m.ctx)
@@ -215,7 +216,8 @@ func (m *Manager) do(w *work) {
 	}
 }
 
-// eachAtOnce runs f for all IDs concurrently and waits for the last.
+// eachAtOnce runs f for all IDs, up to Options.Concurrency at a time, and waits until all calls
+// have returned.
 func (m *Manager) eachAtOnce(ids []kafka.TopicPartition, f func(kafka.TopicPartition)) {
 	var next atomic.Int64
 	var workers sync.WaitGroup
@@ -269,7 +271,7 @@ func (m *Manager) create(id kafka.TopicPartition, topic string, c config.Topic) 
 	return p, nil
 }
 
-// forget ends the service of a partition that is no longer assigned to this node.
+// forget stops serving a partition that is no longer assigned to this node.
 func (m *Manager) forget(id kafka.TopicPartition, moved bool) {
 	m.partitions.Lock()
 	p := m.partitions.byID[id]

@@ -141,8 +141,9 @@ func (p *Partition) replicate(epoch kafka.LeaderEpoch, from kafka.Offset, batche
 			p.topic, p.id.Partition, end, from)
 	}
 	if _, err = write(end); errors.Is(err, log.ErrNotAtEnd) {
-		// As a leader, this node started an epoch at this offset and appended nothing. The records
-		// are of an older epoch.
+		// When this node last led, it began an epoch at this offset but appended nothing. That
+		// empty epoch blocks the leader's records, which have an older one. Truncating at the end
+		// removes it.
 		if err = p.disk.Truncate(context.Background(), end); err == nil {
 			_, err = write(end)
 		}
@@ -205,9 +206,9 @@ func (p *Partition) followLogStart(ctx context.Context) {
 	p.node.streams.Durable(p) // the leader may wait for the new log start
 }
 
-// awaitTier waits until this node's metadata show, like the leader's, which records below an offset
-// are in the tier. Otherwise a consumer that reads those records here would get
-// OFFSET_OUT_OF_RANGE.
+// awaitTier waits until this node's metadata have caught up with the leader's, so that they show
+// which records below offset to are in the tier. If the local files were deleted earlier, a
+// consumer that reads those records here would get OFFSET_OUT_OF_RANGE.
 func (p *Partition) awaitTier(ctx context.Context, to kafka.Offset) error {
 	if t := p.tier.Load(); t == nil && !p.Config().RemoteStorage || t != nil && to <= t.End {
 		return nil
@@ -220,8 +221,9 @@ func (p *Partition) awaitTier(ctx context.Context, to kafka.Offset) error {
 	return p.node.applied(ctx, p.node.metadata.Image().Offset())
 }
 
-// TruncateFollower truncates the log to the end of an epoch in the leader's log or in this log,
-// whichever is lower. On return, the truncation is durable and the caller has to follow again.
+// TruncateFollower truncates the log at the end of epoch to.Epoch: at the leader's end of that
+// epoch, to.Offset, or at this log's, whichever is lower. On return, the truncation is durable and
+// the caller has to follow again.
 func (p *Partition) TruncateFollower(ctx context.Context, epoch kafka.LeaderEpoch, to kafka.EpochOffset) error {
 	if err := p.order(epoch); err != nil {
 		return err
@@ -245,8 +247,8 @@ func (p *Partition) TruncateFollower(ctx context.Context, epoch kafka.LeaderEpoc
 	return nil
 }
 
-// truncationOffset returns the new end of a follower's log. own is the follower's end of the
-// largest epoch that is not above the leader's.
+// truncationOffset returns the new end of a follower's log. leaders is the leader's answer: an
+// epoch and its end. own is the follower's own end of that epoch, or of the last epoch before it.
 func truncationOffset(own, leaders kafka.EpochOffset, logEnd kafka.Offset) kafka.Offset {
 	cut := min(leaders.Offset, logEnd)
 	if own.Epoch != kafka.NoLeaderEpoch {

@@ -9,15 +9,16 @@ import (
 )
 
 // Replicas compact independently, so the logs of a compacted topic hold the same latest values, but
-// not the same bytes.
+// not the same bytes. The batches that remain do not show where leader epochs began, or which
+// tombstones were removed. So the leader sends both facts along (log.CompactedRange).
 //
-// The remaining batches do not show two facts, which are therefore sent with them
-// (log.CompactedRange): where leader epochs started whose first records were removed, and below
-// which offset deletions may be missing. Otherwise a follower that returns after its leader has
-// removed a tombstone would keep the old value for ever, or a transaction whose marker was removed.
-// Such a follower resets. It is never in the in-sync set, because only committed records are
-// compacted. A follower that started from an empty log in this leader epoch, after those deletions
-// were removed, has none of the deleted records and can continue from any offset.
+// Suppose that a follower stops at offset 30, and meanwhile the leader writes a tombstone at 50 and
+// later removes it. If the follower continued from 30, it would keep the deleted value forever. So
+// a follower that ends below the last removed tombstone or marker must reset its log. It cannot be
+// in the in-sync set, because only committed records are compacted.
+//
+// The exception is a follower that began with an empty log in this leader epoch, after the removal.
+// It never got the deleted records, and may continue from any offset (emptyStart).
 
 // AppendCompacted is AppendFollower for a range in which compaction left gaps.
 func (p *Partition) AppendCompacted(epoch kafka.LeaderEpoch, s *log.CompactedRange, highWatermark, logStart kafka.Offset) error {
@@ -42,8 +43,8 @@ func (p *Partition) proveGaps(l store.Reader, r *FollowerRead, from kafka.Offset
 	return nil
 }
 
-// deletesBelow returns the offset below which the leader's log may lack deletions. While the log is
-// loaded, that offset is above its end.
+// deletesBelow returns the offset below which tombstones and markers may have been removed from the
+// leader's log. During a Feed.Load, that offset may be above the log's end.
 func (p *Partition) deletesBelow(l store.Reader, epoch kafka.LeaderEpoch) kafka.Offset {
 	return max(l.DeletesRemovedBelow(), p.loadedDeletes(epoch))
 }
@@ -73,8 +74,8 @@ type emptyStart struct {
 	deletes kafka.Offset
 }
 
-// startFollowerLocked records a follower that starts from an empty log. It returns the offset below
-// which the follower has missed no deletion.
+// startFollowerLocked is called when a session opens, and records whether the follower's log is
+// empty. It returns the offset below which the follower needs no removed tombstones.
 func (p *Partition) startFollowerLocked(r FollowRequest, deletes kafka.Offset) kafka.Offset {
 	if r.LastEpoch == kafka.NoLeaderEpoch || r.LogEnd <= p.disk.LogStart() {
 		if deletes == 0 { // the usual case, which needs no entry
@@ -104,8 +105,9 @@ func (s *session) checkDeletes(deletes, from kafka.Offset) error {
 		p.topic, p.id.Partition, deletes, s.follower, from)
 }
 
-// truncatesCompacted reports whether a truncation would remove records that made compaction discard
-// older records. Committed records are truncated only after an unclean election.
+// truncatesCompacted reports whether a truncation would cut into the compacted part of the log. The
+// records that it removes may have replaced older values, which are gone, so their keys would be
+// lost. This can happen only after an unclean election.
 func (p *Partition) truncatesCompacted(to kafka.Offset) bool {
 	p.mu.Lock()
 	committed := to < p.mu.progress.highWatermark

@@ -1,6 +1,7 @@
 package replica
 
-// holdBytes is the amount of held data that justifies its own sync and write to the followers.
+// holdBytes is the amount of held data at which a Hold releases itself, because that much justifies
+// a sync and a write to the followers.
 const holdBytes = 128 << 10
 
 // Hold collects the appends of a request with several partitions, so that they share one group

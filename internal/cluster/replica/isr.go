@@ -8,11 +8,14 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// Membership of the in-sync set. Like the high watermark this logic is pure: the caller holds the
-// mutex, passes the time and proposes the result.
+// This file decides which replicas belong to the in-sync set. The logic is pure: the caller holds
+// the mutex, passes the time and proposes the result.
 //
-// A replica has caught up if its durable end has reached the log end of at most lagMax ago. Marks
-// record past log ends: look runs several times per lagMax and adds a mark.
+// Lag is measured in time, not in records. A replica is in sync if it has everything that the log
+// had lagMax ago. Suppose that lagMax is 10 s, and the log ended at 5000 ten seconds ago and ends
+// at 9000 now. A replica at 6000 is in sync, and one at 4000 is not. A limit in records would drop
+// healthy replicas after every burst. To know past log ends, checkLag runs several times per lagMax
+// and records each in an endMark.
 
 // endMark is the log end at a point in time.
 type endMark struct {
@@ -20,8 +23,8 @@ type endMark struct {
 	end kafka.Offset
 }
 
-// begin starts the marks of a leader epoch. Members of the in-sync set have lagMax from now on to
-// follow.
+// begin resets the marks for a new leader epoch. Members of the in-sync set have lagMax from now to
+// start following.
 func (p *progress) begin(now time.Time, end kafka.Offset) {
 	p.epochStart = end
 	p.marks = append(p.marks[:0], endMark{now, end})
@@ -31,7 +34,8 @@ func (p *progress) begin(now time.Time, end kafka.Offset) {
 	}
 }
 
-// look records the current log end and drops marks that are no longer needed.
+// checkLag records the current log end, updates when each replica was last caught up, and drops
+// marks that are no longer needed.
 func (p *progress) look(now time.Time, end kafka.Offset) {
 	if n := len(p.marks); n == 0 || p.marks[n-1].end != end {
 		p.marks = append(p.marks, endMark{now, end})
@@ -104,8 +108,8 @@ func (p *progress) lagging(b kafka.BrokerID, now time.Time) string {
 	return ""
 }
 
-// admissible reports whether a replica may join the in-sync set: it has caught up, with the high
-// watermark and with the log end at the start of the epoch.
+// admissible reports whether a replica may join the in-sync set: it follows, does not lag, and has
+// reached both the high watermark and the start of this leader epoch.
 func (p *progress) admissible(b kafka.BrokerID, now time.Time) bool {
 	r := p.replica(b)
 	return r != nil && r.streamed && r.end >= p.highWatermark && r.end >= p.epochStart && p.lagging(b, now) == ""

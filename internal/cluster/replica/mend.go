@@ -13,8 +13,8 @@ import (
 	"chronik/internal/storage/log"
 )
 
-// Limits of a damaged replica's requests to other replicas. Even if all replicas are damaged, each
-// in another place, every record may still have an intact copy.
+// These constants limit a damaged replica's requests to other replicas. Any replica may be asked,
+// even a damaged one: its damage is probably elsewhere.
 
 const (
 	// mendBytesMax is the size of the largest range that is mended.
@@ -37,7 +37,7 @@ func (p *Partition) mend(ctx context.Context, others []kafka.BrokerID) bool {
 		for i := 0; i < len(others); i++ {
 			id := others[i]
 			batches, err := p.ask(ctx, id, &compareRequest{action: askRecords, id: p.id, from: d.First, to: d.End})
-			// A broker that gave no answer is not asked again for each of thousands of ranges.
+			// Stop asking a broker that does not answer: there may be thousands of ranges.
 			if refusal := (*kafka.Error)(nil); err != nil && !errors.As(err, &refusal) {
 				others = slices.Delete(slices.Clone(others), i, i+1)
 				i--
@@ -59,8 +59,9 @@ func (p *Partition) mend(ctx context.Context, others []kafka.BrokerID) bool {
 	return ranges > 0
 }
 
-// checkLeaderHas returns an error unless the leader can supply the intact records from an offset
-// on. A leader of an older release cannot tell, and is trusted.
+// checkLeaderHas guards a truncation to offset from. It returns an error unless the leader has
+// verified its own copy of the intact records that the truncation would remove. A leader of an
+// older release does not support the request, and is trusted.
 func (p *Partition) checkLeaderHas(ctx context.Context, leader kafka.BrokerID, from kafka.Offset, damage []log.Damage) error {
 	for _, d := range append(slices.Clone(damage), log.Damage{First: p.disk.DurableEnd()}) {
 		switch err := p.askIntact(ctx, leader, from, d.First); {

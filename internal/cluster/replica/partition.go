@@ -33,8 +33,9 @@ type Partition struct {
 	// streams.
 	streamed atomic.Bool
 	damaged  atomic.Bool // the log has damaged or missing bytes; see setDamaged
-	// settled is the sum of log start and log end at the time when look found nothing to do; look
-	// is skipped until either offset moves. It may also be unsettled or notLeading.
+	// settled lets idle partitions skip checkLag. It is the sum of log start and log end when
+	// checkLag last found nothing to do, so it differs from the current sum once either offset
+	// moves. It may also be unsettled or notLeading.
 	settled atomic.Int64
 
 	loading atomic.Pointer[emptyStart] // see Feed.Load; nil if the log never was loaded
@@ -44,9 +45,9 @@ type Partition struct {
 	mu guarded
 }
 
-// guarded is the state of a Partition that changes with leadership. Unlock reports what changed
-// under the mutex to the streams and to the manager, which must not be called while the mutex is
-// held. So no caller can forget to report a change.
+// guarded is the state of a Partition that changes with leadership. The streams and the manager
+// must learn of changes, but must not be called under the mutex. So a change only sets a flag, and
+// Unlock reports it. This way no caller can forget to.
 type guarded struct {
 	sync.Mutex
 	p *Partition
@@ -175,9 +176,9 @@ func (p *Partition) Leader() (id kafka.BrokerID, epoch kafka.LeaderEpoch, led bo
 // clientLag is the time in which producers learn that this node no longer leads.
 const clientLag = 5 * time.Second
 
-// MayLead reports whether this node may have been elected without knowing it yet: the node is in
-// sync and has not led recently. If a producer sends records here nevertheless, the producer
-// probably knows the result of an election.
+// MayLead reports whether this node may have been elected without knowing it yet: it is in sync,
+// and has not led recently. A producer that sends records to such a node has probably learned of
+// the election first.
 func (p *Partition) MayLead() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -214,7 +215,7 @@ func (p *Partition) snapshot(epoch kafka.LeaderEpoch) (Snapshot, kafka.Offset, e
 }
 
 // Bounds is Snapshot without the lease check and without LastStable. It is for coordinators, which
-// check the lease themselves wherever a commit does not prove leadership.
+// check the lease themselves when they answer without committing a record.
 func (p *Partition) Bounds(epoch kafka.LeaderEpoch) (Snapshot, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -241,8 +242,9 @@ func (p *Partition) leaseError() error {
 		p.node.broker, p.topic, p.id.Partition)
 }
 
-// checkLeaderLocked checks that this node leads in the client's epoch. It checks the epoch first,
-// as Kafka does, because that error shows whose metadata is older.
+// checkLeaderLocked checks that this node leads in the client's epoch. Like Kafka, it compares the
+// epochs first, because that error tells the client whether its own metadata or the broker's are
+// stale.
 func (p *Partition) checkLeaderLocked(epoch kafka.LeaderEpoch) error {
 	if err := p.checkEpochLocked(epoch); err != nil {
 		return err

@@ -66,8 +66,8 @@ func (p *Partition) write(r *AppendRequest, batches []byte, epoch kafka.LeaderEp
 	return p.disk.Append(batches, epoch, r.Origin)
 }
 
-// NoteRefused notes that the client has to send a batch again, so that the client's later batches
-// do not overtake that batch; see log.Log.NoteRefused.
+// NoteRefused records that a batch was refused with a retriable error, so that the producer's later
+// batches cannot overtake it; see log.Log.NoteRefused.
 func (p *Partition) NoteRefused(b record.Batch) {
 	if len(b) >= record.HeaderSize && b.Magic() == 2 && b.HasProducerID() {
 		p.disk.NoteRefused(b)
@@ -138,10 +138,13 @@ func (p *Partition) appendError(epoch kafka.LeaderEpoch, err error) error {
 	return err
 }
 
-// judgesProducer reports whether an error says that a batch does not continue the state of its
-// producer. Only a leader with a lease may say so, because the log of a deposed one lacks the
-// batches that its successor has taken. Upon such an error, a client starts a new epoch and sends
-// its unanswered batches again, although the successor may have them: they would exist twice.
+// judgesProducer reports whether an error rejects a batch because it does not match its producer's
+// state. Only a leader with a valid lease may return such an error.
+//
+// Suppose that a deposed leader has a producer's sequence numbers up to 9, its successor has stored
+// 10 to 19, and the producer sends 20 to the old leader. On OUT_OF_ORDER_SEQUENCE_NUMBER, the
+// client would start a new producer epoch and resend its unacknowledged batches. The successor
+// would not recognize 10 to 19 as duplicates, and would store them twice.
 func judgesProducer(err error) bool {
 	return errors.Is(err, kafka.ErrOutOfOrderSequenceNumber) || errors.Is(err, kafka.ErrUnknownProducerID) ||
 		errors.Is(err, kafka.ErrInvalidProducerEpoch) || errors.Is(err, kafka.ErrInvalidTxnState)
@@ -208,9 +211,9 @@ func (p *Partition) Wait(ctx context.Context, acks Acks, a Appended, deadline ti
 	return p.Confirm(acks, err)
 }
 
-// Await is Wait without a goroutine. If waits is true, the result is delivered to the receiver to,
-// unless Withdraw returns true, and must be passed to Confirm. Otherwise err is the confirmed
-// result.
+// Await is the non-blocking form of Wait. If waits is false, err is the final result. Otherwise the
+// result is delivered later through to, unless Withdraw returns true, and the caller must pass it
+// to Confirm.
 func (p *Partition) Await(acks Acks, a Appended, deadline time.Time, to Acknowledged) (waits bool, err error) {
 	p.mu.Lock()
 	w, err := p.awaitLocked(acks, a, deadline, to)

@@ -69,9 +69,10 @@ func (p *Partition) fetch(r FetchRequest) (FetchResult, error) {
 	return local, err
 }
 
-// fetchSlice reads below the high watermark. The records and the aborted transactions must be of
-// the same state of the log: compaction and retention remove an abort marker together with the
-// records that it aborts, so a mismatch would make a consumer skip too much or too little.
+// fetchSlice reads below the high watermark. It repeats the read if segments were replaced between
+// reading the records and listing their aborted transactions. Compaction and retention remove an
+// abort marker together with its records, so a list from another moment could make a consumer skip
+// too much or too little.
 func (p *Partition) fetchSlice(r FetchRequest, res FetchResult, limit kafka.Offset) (FetchResult, error) {
 	l, err := p.disk.Log()
 	if err != nil {

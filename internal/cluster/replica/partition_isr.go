@@ -10,9 +10,16 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// proposal is the one outstanding change of the in-sync set. Its members count (progress.proposed)
-// until the image shows a newer partition epoch or the first attempt is rejected, never merely
-// until a timeout.
+// proposal is the one outstanding change of the in-sync set. The leader does not know when the
+// controller commits it, so the high watermark waits for the members of both the old and the new
+// set (progress.proposed).
+//
+// Suppose that the leader proposes to grow {1, 2} to {1, 2, 3}, and the response is lost. If the
+// leader gave up after a timeout, it would commit records without broker 3, which the controller
+// may already consider in sync, and could elect. So a proposal ends only when its first attempt is
+// rejected, or the metadata show a newer partition epoch. To force that outcome, the leader next
+// proposes the unchanged set {1, 2} against the same partition epoch. At most one of the two
+// proposals can succeed, and either one raises the epoch.
 type proposal struct {
 	command metadata.UpdateISR
 	since   time.Time
@@ -30,18 +37,18 @@ const (
 
 // Values of Partition.settled that are not offsets.
 const (
-	unsettled  = -1 // the next look must not be skipped
+	unsettled  = -1 // the next checkLag must not be skipped
 	notLeading = -2 // nothing to do until this node leads, or there are other replicas
 )
 
-// isSettled reports whether a look has nothing to do. Start and end of a leader's log never fall,
-// so that their sum shows whether one has moved.
+// isSettled reports whether checkLag can be skipped. A leader's log start and log end never
+// decrease, so their sum shows whether either has moved.
 func (p *Partition) isSettled() bool {
 	at := p.settled.Load()
 	return at == notLeading || at != unsettled && at == int64(p.disk.LogStart()+p.disk.LogEnd())
 }
 
-// look checks which replicas are in sync. It is called several times per lagMax.
+// checkLag checks which replicas are in sync. It is called several times per lagMax.
 func (p *Partition) look(now time.Time) {
 	start, end := p.disk.LogStart(), p.disk.LogEnd()
 	p.mu.Lock()
@@ -63,10 +70,10 @@ func (p *Partition) look(now time.Time) {
 	}
 }
 
-// endReplacedLocked ends the sessions of brokers that have registered again since their Follow.
-// Such brokers have to follow again, because the in-sync set needs their current broker epoch
-// (KIP-903). A restarted process loses its connection anyway; a broker that was removed from the
-// cluster and returned would not notice otherwise.
+// endReplacedLocked ends the sessions of brokers that have registered again since they began to
+// follow. They must follow again, because a proposal has to name their current broker epoch
+// (KIP-903). A restarted broker does so anyway, but one that was removed from the cluster and
+// rejoined keeps its connection, and would not notice.
 func (p *Partition) endReplacedLocked() {
 	for i := 0; i < len(p.mu.sessions); {
 		s := p.mu.sessions[i]
@@ -107,8 +114,8 @@ func (p *Partition) reviewLocked() {
 
 func (p *Partition) tryLocked(pr *proposal) {
 	if pr.unknown {
-		// Propose the current set on the same base: whichever proposal succeeds, the partition
-		// epoch changes, and the image shows the result.
+		// The result of the last attempt is unknown. Propose the unchanged set against the same
+		// partition epoch; see proposal.
 		pr.command.ISR = p.membersLocked(p.mu.progress.committed)
 		pr.command.Reason = "in-sync set confirmed by the leader after a missing response"
 	}
@@ -124,9 +131,9 @@ func (p *Partition) takenLocked(b kafka.BrokerID) bool {
 		!broker.Fenced && !broker.InControlledShutdown && (!broker.Slow || p.mu.progress.underMinInsync())
 }
 
-// membersLocked returns the members with the broker epoch of their session, in which they caught up
-// (KIP-903). For a member that does not follow yet, the compare-and-set on the partition epoch is
-// sufficient.
+// membersLocked pairs each member with the broker epoch in which it caught up, which is its
+// session's (KIP-903). A member without a session gets its registered epoch. That is safe, because
+// the proposal fails if the partition epoch has changed.
 func (p *Partition) membersLocked(isr []kafka.BrokerID) []metadata.ISRMember {
 	members := make([]metadata.ISRMember, len(isr))
 	for i, b := range isr {
@@ -188,8 +195,8 @@ func (p *Partition) answered(pr *proposal, err error) {
 	}
 }
 
-// refused reports whether the controller definitively rejected a proposal. A stale base does not
-// count: the proposal itself may have changed the partition epoch.
+// refused reports whether the controller definitely rejected a proposal. A stale partition epoch
+// does not count, because an earlier attempt of the same proposal may have raised it.
 func refused(err error) bool {
 	return errors.Is(err, kafka.ErrIneligibleReplica) || errors.Is(err, kafka.ErrInvalidRequest) || errors.Is(err, kafka.ErrFencedLeaderEpoch)
 }

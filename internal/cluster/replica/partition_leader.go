@@ -110,17 +110,17 @@ func (p *Partition) lead(ctx context.Context, m *metadata.Partition) error {
 	return nil
 }
 
-// continuesLocked reports whether m only starts the next leader epoch of this leader, as after
-// another broker has lost its replica. No other broker can have led in between.
+// continuesLocked reports whether m keeps this leader and only raises the leader epoch by one, for
+// example after another broker has lost its replica. No other broker can have led in between.
 func (p *Partition) continuesLocked(m *metadata.Partition) bool {
 	return p.mu.leader && !p.mu.resigning && p.mu.source == nil && p.mu.nextSource == nil &&
 		m.Leader == p.node.broker && m.LeaderEpoch == p.mu.leaderEpoch+1
 }
 
-// continueLeading starts the next leader epoch without an interruption: appends wait until the
-// epoch has started, and appends that wait for their acknowledgement continue to do so, because the
-// log keeps their records. Followers have to follow again. The result is false if an append has
-// failed meanwhile, after which the old epoch cannot continue.
+// continueLeading starts the next leader epoch without failing any request. New appends wait until
+// the epoch has started. Appends that wait for their acknowledgement keep waiting, because their
+// records stay in the log. Followers have to follow again. It returns false if an append has failed
+// meanwhile; the caller must then resign and start the epoch normally.
 func (p *Partition) continueLeading(ctx context.Context, m *metadata.Partition) (bool, error) {
 	defer func() {
 		p.mu.Lock()
@@ -182,7 +182,7 @@ func (p *Partition) resignLocked(err error) {
 	p.signalLocked()
 }
 
-// leave ends the service of this partition: all requests get err.
+// leave stops serving this partition: all requests get err.
 func (p *Partition) leave(err error) {
 	p.mu.Lock()
 	first := p.mu.gone == nil

@@ -73,9 +73,9 @@ func (p *Partition) Follow(r FollowRequest) FollowDecision {
 	return d
 }
 
-// endsWith reports whether the follower's log has the same end and last record as this log, and
-// therefore the same records and deletions. That is nearly always true when a node starts. The
-// check does not open the log, because a node leads thousands of unused partitions.
+// endsWith reports whether the follower's log has the same end offset and last leader epoch as this
+// log, so that it can continue without further checks. That is nearly always so when a node starts.
+// The check avoids opening the log, because a node may lead thousands of idle partitions.
 func (p *Partition) endsWith(r FollowRequest) bool {
 	switch {
 	case r.LogEnd != p.disk.LogEnd():
@@ -117,12 +117,17 @@ func (p *Partition) admitFollowerLocked(r FollowRequest) (d FollowDecision, ok b
 	return d, true
 }
 
-// compareLogs decides whether a follower's log is a prefix of the leader's. found is the leader's
-// end of the largest epoch that is not above the follower's last one. Two logs that have a record
-// of the same epoch at the same offset are equal up to it, so the follower's log is a prefix if the
-// leader has its last record. same says that the epochs at that offset agree, or that the follower
-// is in sync, so that its records are committed: if the leader's log starts right after the record,
-// the leader may no longer know its epoch.
+// compareLogs decides whether a follower's log is a prefix of the leader's. Two logs that have a
+// record of the same epoch at the same offset are equal up to that record, so it suffices to check
+// the follower's last record.
+//
+// found is the largest epoch in the leader's log that is not above the follower's last epoch, with
+// its end. Suppose that the follower ends at 120 in epoch 4. If found is (4, 150), it can continue.
+// If found is (4, 100) or (3, 90), it must truncate.
+//
+// same says that the leader's record at that offset has the same epoch. It is also true for a
+// follower in the in-sync set: if the leader's log starts right after the record, the leader may no
+// longer know its epoch.
 func compareLogs(r FollowRequest, logStart, logEnd kafka.Offset, found kafka.EpochOffset, same bool) FollowAction {
 	switch {
 	case r.LogEnd < logStart:
@@ -166,9 +171,9 @@ func (p *Partition) endSessionLocked(b kafka.BrokerID) {
 	p.settled.Store(unsettled)
 }
 
-// endRemovedSessionsLocked ends the sessions of brokers that have no replica any more. If such a
-// broker gets the replica back before it has seen the removal, it has to follow again: its progress
-// is forgotten, and without new records it would not acknowledge anything.
+// endRemovedSessionsLocked ends the sessions of brokers whose replica was removed. If such a broker
+// got the replica back before it saw the removal, it would keep its old session. The leader has
+// forgotten its progress by then, and on an idle partition no new acknowledgement would come.
 func (p *Partition) endRemovedSessionsLocked() {
 	n := len(p.mu.sessions)
 	p.mu.sessions = slices.DeleteFunc(p.mu.sessions, func(s *session) bool { return p.mu.progress.replica(s.follower) == nil })
@@ -233,8 +238,9 @@ func (s *session) Read(dst []byte, from kafka.Offset, maxBytes int) (FollowerRea
 	if err != nil {
 		return r, err
 	}
-	// Only the follower checks the bytes of a file. If they are damaged, it follows again: they are
-	// then no longer fresh, and this node finds the damage in its copy below.
+	// Large batches that were appended during this session are sent straight from the file, and
+	// only the follower checks them. If they are damaged, the follower follows again. In the new
+	// session they are below s.fresh, so this node copies and verifies them, and finds the damage.
 	if from >= s.fresh && from >= s.p.deletesBelow(l, s.epoch) {
 		if r.File, err = l.ReadLarge(from, maxBytes, r.LogEnd); err != nil {
 			p.ScrubIfCorrupt(err)

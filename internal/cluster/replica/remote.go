@@ -9,10 +9,11 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// A partition's log has two starts. Its records begin at LogStart. This node's files begin at
-// LocalStart; earlier records are only in the partition's tier, where every node with a replica can
-// read them. The metadata have the offsets of the tier; only the Remote knows where its records
-// are. Replication, compaction and repairs know only the files.
+// A partition with tiered storage has two starts. LogStart is its first readable offset, and
+// LocalStart the first offset in this node's files. The records in between are only in the tier,
+// the part of the log in remote storage, which every replica can read. The metadata record the
+// tier's offsets; only the Remote knows where its records are stored. Replication, compaction and
+// repairs work only on the local files.
 
 // Remote reads the records of tiers.
 type Remote interface {
@@ -29,15 +30,15 @@ type Remote interface {
 	// Epochs returns the leader epochs of the tier with the offsets of their first records there.
 	// It waits for downloads.
 	Epochs(ctx context.Context, l RemoteLog) ([]kafka.EpochOffset, error)
-	// Producers returns a function that reads the state of the producers at the end of the tier;
-	// nil if producers begin anew there. It does not wait.
+	// Producers returns a function that reads the producer state at the end of the tier; nil if the
+	// log continues there without producer state. It does not wait.
 	Producers(img *metadata.Image, l RemoteLog) ReadProducers
 }
 
-// Keeper decides when the older records are deleted. Every node has a Keeper, also a node that has
-// no Remote.
+// Keeper decides when records in a tier may be deleted, both locally and in the tier. Every node
+// has a Keeper, even one without a Remote.
 type Keeper interface {
-	// Holds reports whether followers must keep their own copies of the older records. It does not
+	// Holds reports whether followers must keep their local copies of tiered records. It does not
 	// block.
 	Holds() bool
 	// OnRelease sets a function that is called whenever Holds has become false.
@@ -84,7 +85,7 @@ func (p *Partition) Tier() *metadata.Tier { return p.tier.Load() }
 // DeferCompaction keeps this node from compacting the log for d, while the log is copied.
 func (p *Partition) DeferCompaction(d time.Duration) { p.disk.DeferCompaction(d) }
 
-// RemoteLog returns the current tier as a Remote takes it.
+// RemoteLog returns the current tier in the form that the methods of Remote take.
 func (p *Partition) RemoteLog() RemoteLog { return RemoteLog{p.id, p.topic, p.tier.Load()} }
 
 // logStart returns the start of a log. The files may still have records below the start of the
@@ -153,7 +154,8 @@ func (p *Partition) remoteEpochs(ctx context.Context, s Snapshot, local []kafka.
 	return all, nil
 }
 
-// released lets the followers delete the records that the Keeper no longer holds.
+// released is called when Keeper.Holds has become false. It lets followers delete their local
+// copies of tiered records.
 func (m *Manager) released() {
 	for _, p := range m.all() {
 		if !p.tier.Load().Empty() {

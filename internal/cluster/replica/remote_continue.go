@@ -24,10 +24,10 @@ type tierEnd struct {
 // metadata again.
 var errReadingProducers = errors.New("reading the state of the producers at the end of the tier")
 
-// continueTier resets the log to the end of the tier if the log ends before that offset. This
-// happens to a fork or restored topic, which begins there, and to a log that lost its end, for
-// example after an unclean election. The tier has the records. A replica outside the in-sync set
-// gets its state from the leader instead.
+// continueTier resets the log to the end of the tier if the log ends before that offset. That is
+// the case for a forked or restored topic, whose older records are only in the tier, and for a log
+// that has lost its end, for example after an unclean election. A follower outside the in-sync set
+// is not reset here: it gets its state from the leader.
 func (p *Partition) continueTier(ctx context.Context, m *metadata.Partition) error {
 	end := p.disk.LogEnd()
 	follows := m.Tier.Served() == nil || m.Leader != p.node.broker && !slices.Contains(m.ISR, p.node.broker)

@@ -27,8 +27,8 @@ type Status struct {
 	// deleted or compacted.
 	KeepsAll bool
 	Expired  Expired
-	// Continues says what the partition waits for before it continues at the end of the tier; "" if
-	// the partition is not waiting.
+	// Continues describes what the partition is waiting for before it can accept records after the
+	// end of its tier; "" if it is not waiting.
 	Continues string
 	// ContinueFailure is why the last attempt to continue has failed. It may name the bucket.
 	ContinueFailure string
@@ -101,7 +101,7 @@ func (p *Partition) Status() Status {
 		if e.broker == p.node.broker {
 			continue
 		}
-		if e.end >= o.LogEnd { // look skips idle partitions
+		if e.end >= o.LogEnd { // checkLag skips idle partitions
 			e.caughtUp = now
 		}
 		f := FollowerStatus{Broker: e.broker, InSync: pr.inISR(e.broker), Connected: e.streamed, Since: e.since, Durable: e.end,

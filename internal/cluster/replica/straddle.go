@@ -7,11 +7,13 @@ import (
 	"chronik/internal/base/record"
 )
 
-// DeleteRecords can move the start of a log into a batch, and batches are never split. Suppose that
-// a batch has the offsets 0 to 9, and the start is 5. A new replica begins, empty, at 5, and the
-// first batch that it gets begins before its end. So it goes back to 0, appends the batch, and
-// raises its start to 5 again. After a crash in between, the log is either empty below the leader's
-// start, and is reset, or has the batch, and follows the leader's start like any other.
+// DeleteRecords can move the start of a log into the middle of a batch, but batches are never
+// split. Suppose that a batch has the offsets 0 to 9, and the log start is 5. A new replica begins
+// empty at 5, but the first batch that it receives begins at 0. So the replica resets its log to 0,
+// appends the batch, and raises its start to 5 again.
+//
+// A crash in between is harmless. If the log is still empty at 0, it is below the leader's start
+// and is reset. If it has the batch, it adopts the leader's start like any other follower.
 
 // straddles reports whether the log is empty, and ends within a batch. first may be nil.
 func (p *Partition) straddles(first record.Batch) bool {

@@ -8,16 +8,17 @@ import (
 	"chronik/internal/base/record"
 )
 
-// closure is the part that a partition has in one attempt to delete its topic.
+// closure blocks a partition's producers during one attempt to delete its topic; see CloseFor.
 type closure struct {
 	attempt uint64
 	until   time.Time
 	allowed []kafka.ProducerID // that may complete their transactions
 }
 
-// CloseFor refuses records of clients for d, with an error upon which they retry, so that the
-// bucket can get all acknowledged records of a topic that is being deleted. The allowed producers
-// continue until their next marker here. CloseFor replaces earlier calls of the same attempt.
+// CloseFor makes the partition refuse client records for d, with a retriable error. This lets the
+// upload to the bucket catch up with all acknowledged records before the topic is deleted. The
+// allowed producers may continue until their next transaction marker here. CloseFor replaces
+// earlier calls of the same attempt.
 func (p *Partition) CloseFor(attempt uint64, d time.Duration, allowed []kafka.ProducerID) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -25,7 +26,7 @@ func (p *Partition) CloseFor(attempt uint64, d time.Duration, allowed []kafka.Pr
 	p.mu.closures = append(p.mu.closures, closure{attempt, p.node.clock.Now().Add(d), slices.Clone(allowed)})
 }
 
-// Closed reports whether the time of a CloseFor is running.
+// Closed reports whether a CloseFor is still in effect.
 func (p *Partition) Closed() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -57,8 +58,8 @@ func (p *Partition) shutsOutLocked(r *AppendRequest) bool {
 	return false
 }
 
-// checkLoadedLocked refuses readers of a restored topic until the log is complete. A consumer would
-// find its offset out of range, and start over.
+// checkLoadedLocked refuses readers while a topic is being restored. Otherwise a consumer would
+// find its offset out of range, and reset its position.
 func (p *Partition) checkLoadedLocked() error {
 	if m := p.mu.meta; m != nil && m.Tier != nil && m.Tier.Loading {
 		return kafka.ErrNotLeaderOrFollower.With("%s-%d is being restored from the bucket", p.topic, p.id.Partition)

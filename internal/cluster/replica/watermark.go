@@ -8,15 +8,18 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// progress computes the high watermark of a led partition. It is pure: the caller holds the mutex
-// and acts on the results.
+// progress computes the high watermark of a partition that this node leads. It is pure: the caller
+// holds the mutex and acts on the results.
 //
-// The high watermark is the lowest durable end over the maximal in-sync set: the committed members
-// and those of the outstanding proposal. Proposed members make the minimum stricter, so the high
-// watermark is correct whichever set the controller chooses (KIP-497). The high watermark moves
-// only while the committed members suffice for min.insync.replicas (KIP-966). Replicas that a
-// reassignment adds do not count towards min.insync.replicas: a topic with one replica would
-// otherwise refuse acks=all while it moves.
+// The high watermark is the lowest durable end in the maximal in-sync set: the committed members
+// and those of the outstanding proposal (KIP-497). If the committed members have synced up to 100
+// and 90, and a proposed one up to 85, it does not advance beyond 85. So it is correct whichever
+// set the controller chooses.
+//
+// It advances only while the committed members suffice for min.insync.replicas (KIP-966). A replica
+// that drops out of a set of that size thus keeps all committed records, and stays eligible to
+// lead. Replicas that a reassignment adds are left out of both the count and the required number:
+// otherwise a topic with one replica would refuse acks=all while it moves.
 type progress struct {
 	local         kafka.BrokerID
 	replicas      []kafka.BrokerID // assigned, in order of preference
@@ -42,7 +45,7 @@ type replicaEnd struct {
 
 	streamed bool      // the replica follows in this epoch
 	since    time.Time // when streamed last changed
-	caughtUp time.Time // when the replica last had all records, as of the last look
+	caughtUp time.Time // when the replica last had all records, as of the last checkLag
 }
 
 // assign sets the replicas and the committed in-sync set, and removes replicas that are no longer

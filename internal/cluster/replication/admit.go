@@ -52,8 +52,8 @@ func (s *Streams) runAdmitter(a *admitter) {
 	}
 }
 
-// enlist makes f the feed of its follower and ends the follower's earlier feed. It returns false if
-// the follower has a later feed.
+// enlist registers f as the follower's current feed for the partition, and ends its previous one.
+// It returns false if a newer feed is already registered.
 func (s *Streams) enlist(f *feed) bool {
 	id := f.request.id
 	s.led.Lock()
@@ -93,8 +93,8 @@ func (s *Streams) unlist(f *feed) {
 	}
 }
 
-// decide queries the partition. An unknown partition is newer than this node's metadata or was
-// deleted, so the Follow is parked.
+// decide asks the partition how to answer a Follow. If the partition is unknown here, this node's
+// metadata may be behind the follower's, so the Follow is parked.
 func (s *Streams) decide(f *feed) replica.FollowDecision {
 	p, err := s.find(f.request.id)
 	if err != nil {

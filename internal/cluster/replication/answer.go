@@ -8,8 +8,8 @@ import (
 	"chronik/internal/cluster/replica"
 )
 
-// A Follow is answered immediately or, if it is newer than this node's metadata, once this node
-// leads.
+// A Follow is answered at once, unless the follower's metadata are newer than this node's. Then it
+// is parked until this node leads, or Limits.ParkedFor has passed.
 
 // answer queries the partition and acts on the decision. It runs on the partition's admitter.
 func (o *outbound) answer(f *feed) {

@@ -8,7 +8,8 @@ import (
 	"chronik/internal/cluster/replica"
 )
 
-// feed is one Follow of a partition led here, on its connection.
+// feed is the leader's state for sending one partition to one follower. It begins with a Follow
+// frame, and belongs to the connection on which that arrived.
 type feed struct {
 	o       *outbound
 	request follow
@@ -64,9 +65,10 @@ func (f *feed) backlog(logEnd kafka.Offset) int64 {
 	return int64(float64(logEnd-f.next) * f.perOffset)
 }
 
-// window tracks the unacknowledged bytes of one partition, by end offset. The number of entries is
-// limited: when the window is full, pairs of entries are merged. The window of an idle partition
-// takes no memory.
+// window counts the bytes of one partition that were sent and not acknowledged. An acknowledgement
+// names an offset, so each entry maps the end offset of a frame to its size. At windowEntries
+// entries, neighbours are merged, which only delays the release of their bytes. The window of an
+// idle partition takes no memory.
 type window struct {
 	bytes   int64
 	entries []windowEntry

@@ -26,8 +26,8 @@ const (
 	frameAppendCompacted byte = 22
 )
 
-// sessionID numbers the Follows of a process from 1, over all its connections, so that of two
-// Follows of a partition the later Follow has the higher number.
+// sessionID numbers the Follows that a process sends, from 1, across all its connections. If two
+// Follows of a partition arrive on different connections, the leader can thus tell which is newer.
 type sessionID uint64
 
 const (

@@ -187,7 +187,7 @@ func (l *link) use(c conn) bool {
 	return l.active || idle
 }
 
-// writing is the work that the writer takes at one time.
+// writing holds the frames that the writer has taken from the link's queues for one write.
 type writing struct {
 	follows []*following
 	acks    []*following
@@ -215,8 +215,8 @@ func (l *link) write(c conn) error {
 	return nil
 }
 
-// take waits for something to write. again means that the writer has written the previous work. It
-// returns false once the connection has ended.
+// take waits for something to write. again is true from the second call on, when the writer has
+// written the previous work. It returns false once the connection has ended.
 func (l *link) take(w *writing, again bool) bool {
 	l.src.mu.Lock()
 	defer l.src.mu.Unlock()
@@ -263,7 +263,7 @@ func (l *link) takeAcksLocked(w *writing) {
 	}
 }
 
-// armLocked closes the connection after it had no partitions for Limits.Linger.
+// armLocked starts the timer that closes the connection after Limits.Linger without partitions.
 func (l *link) armLocked() {
 	if l.timer != nil {
 		return

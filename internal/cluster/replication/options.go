@@ -23,8 +23,8 @@ type Options struct {
 	Peers *peer.Node
 	// BrokerEpoch returns this broker's current epoch, which every Follow includes (KIP-903).
 	BrokerEpoch func() kafka.BrokerEpoch
-	// Image returns the current metadata, which limit the replication to replicas that are not in
-	// sync. If Image is nil, only the automatic limits apply; otherwise Config is required.
+	// Image returns the current metadata, which determine the throttles for replicas that are not
+	// in sync. If Image is nil, only the automatic limits apply; otherwise Config is required.
 	Image  func() *metadata.Image
 	Config *config.Live
 	// Syncs returns the sync statistics of this node's write-ahead log, to which the automatic
@@ -33,7 +33,7 @@ type Options struct {
 	Clock  clock.Clock  // clock.System if nil
 	Logger *slog.Logger // discards if nil
 	Limits Limits
-	// Memory lowers the default windows: data in flight is in the buffers of sockets.
+	// Memory scales down the default windows, because data in flight occupies socket buffers.
 	Memory memory.Limit
 }
 
@@ -55,11 +55,13 @@ type Limits struct {
 	// connection; 4 MiB. The partition moves back when its backlog is below an eighth of
 	// CatchUpBytes.
 	CatchUpBytes int64
-	// CatchUpRate limits the replication to replicas that lag while there is traffic that producers
-	// wait for, in bytes per second; 32 MiB/s, or twice the rate of that traffic if that is more.
-	// MoveRate does the same for replicas that reassignments add; 8 MiB/s, or a quarter of that
-	// traffic. The pace changes both (pace.go). Records that producers write meanwhile do not
-	// count, and there is no limit without such traffic.
+	// CatchUpRate and MoveRate limit the replication to replicas that are not in sync, in bytes per
+	// second. They apply only while there is producer traffic, and do not count the records that
+	// producers write meanwhile. The pacer scales both (pace.go).
+	//
+	// CatchUpRate is for replicas that lag: 32 MiB/s, or twice the producer traffic if that is
+	// more. MoveRate is for replicas that reassignments add: 8 MiB/s, or a quarter of the producer
+	// traffic if that is more.
 	CatchUpRate, MoveRate int64
 	// Parked is the number of Follows per connection that can wait for the leader's metadata;
 	// 16,384.

@@ -9,20 +9,25 @@ import (
 	"chronik/internal/storage/wal"
 )
 
-// Producers wait for syncs of the write-ahead log, and copies delay these syncs. So the automatic
-// rates adapt to the syncs: the pace of copies changes slowly towards a target delay, and is halved
-// if syncs take 50% longer than without copies. (This is TCP's additive increase and multiplicative
-// decrease with a target for the delay, as in LEDBAT, RFC 6817.) The sending and the receiving node
-// both adapt, each for its own disk.
+// Copying a log to a replica competes for the disk with the syncs of the write-ahead log, for which
+// producers wait. No fixed rate suits all disks. So the automatic rates are multiplied by a factor,
+// the pace, which adapts to the duration of these syncs.
+//
+// Suppose that syncs take 2 ms without copies. If they take 3 ms or more, 50% longer, the pace is
+// halved. Below that, it changes by small steps each second, towards a target: 2.4 ms for the
+// copies of a reassignment. This is TCP's additive increase and multiplicative decrease with a
+// delay target, as in LEDBAT (RFC 6817). The sending and the receiving node both adapt, each for
+// its own disk.
 
 const (
 	paceInterval = time.Second
 	paceStep     = 1.0 / 16 // the largest increase
-	// delayMin is the smallest delay of syncs that halves the pace: requests take longer than that
-	// for other reasons.
+	// delayMin is the smallest increase in the duration of syncs that halves the pace. Less would
+	// not be noticed, because requests take longer than that anyway.
 	delayMin = 500 * time.Microsecond
 
-	// A reading needs readingSyncs syncs, or readingBusy of time during which a sync was running.
+	// A reading is evaluated only once it covers readingSyncs syncs, or readingBusy of time spent
+	// in syncs.
 	readingSyncs = 32
 	readingBusy  = time.Second / 2
 	// recentReadings is the number of readings that determine the present duration of syncs, and
@@ -30,16 +35,17 @@ const (
 	recentReadings = 4
 	quietReadings  = 12
 
-	// The load changes during long copies. Copies therefore pause for pauseReadings at the start of
-	// a minute, unless syncs were measured without copies within quietValid. All nodes pause at the
-	// same time, because they may share a disk. The first reading of a pause does not count.
+	// The duration of syncs without copies must be measured again during a long copy, because the
+	// load changes. So copies pause for pauseReadings at the start of a minute, unless the last
+	// such measurement is younger than quietValid. All nodes pause at the same time, because they
+	// may share a disk. The first reading of a pause does not count.
 	pauseReadings = 5
 	quietValid    = 30 * time.Second
 )
 
-// copies describes one kind of copies to replicas that are not in sync. Their automatic rate is
-// pace * max(least, share * traffic), where traffic is the rate of the bytes that producers wait
-// for.
+// copies holds the rate control for one kind of copy: to lagging replicas, or to replicas that a
+// reassignment adds. The automatic rate is pace * max(least, share * traffic), where traffic is the
+// rate of the bytes that producers wait for.
 type copies struct {
 	least            int64 // bytes per second
 	share            float64
@@ -54,13 +60,14 @@ type copies struct {
 	waited atomic.Bool   // a copy has waited for the rate since the last reading
 }
 
-// laggingCopies go to replicas that a partition needs, so they begin fast and may cause more delay.
+// laggingCopies returns the rate control for replicas that have fallen out of sync. Their
+// partitions need them, so these copies begin fast and may delay syncs more.
 func laggingCopies(least int64) copies {
 	return copies{least: least, share: 2, senders: 1, slowest: 0.25, fastest: 1, idle: 1, target: 1}
 }
 
-// addedCopies go to replicas that moves add. Their target is syncs that take a fifth longer,
-// because the producers' p99 latency grows twice as fast.
+// addedCopies returns the rate control for replicas that reassignments add. These copies may make
+// syncs a fifth slower, which raises the producers' p99 latency by about twice as much.
 func addedCopies(least int64) copies {
 	return copies{least: least, share: 0.25, senders: 2, slowest: 0.5, fastest: 4, idle: 0.5, target: 0.4}
 }
@@ -140,9 +147,9 @@ func (p *pacer) addQuiet(took float64) {
 	p.quiet = append(p.quiet, took)
 }
 
-// quietValue returns the duration of syncs without copies. As in recent, no reading counts much
-// more than a typical reading: otherwise a long sync or some seconds of bulk writes would hide how
-// much copies delay the other syncs.
+// quietValue returns the average duration of syncs without copies. Outliers are capped near the
+// median. Otherwise one long sync, or a few seconds of bulk writes, would raise the baseline and
+// hide the delay that copies cause.
 func (p *pacer) quietValue() float64 {
 	sorted := slices.Sorted(slices.Values(p.quiet))
 	median, sum := sorted[(len(sorted)-1)/2], 0.0
@@ -185,9 +192,10 @@ func (a *average) add(value, readings float64) {
 // value returns 0 without readings.
 func (a *average) value() float64 { return a.sum / max(a.weight, 1) }
 
-// typical returns the average duration of the sync that runs at a random moment, in seconds.
-// Records wait for such a sync: the plain average of all syncs would hide a few long syncs,
-// although most records wait for those.
+// typical returns the average duration of syncs, weighted by duration, in seconds. That is the
+// length of the sync that a record is likely to wait for. For 100 syncs of 1 ms and one of 100 ms,
+// the plain average is 2 ms. But half of all records arrive during the long sync, and the result is
+// about 50 ms.
 func typical(s wal.Syncs) float64 {
 	if s.Seconds <= 0 {
 		return 0

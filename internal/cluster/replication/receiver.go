@@ -65,8 +65,8 @@ func (l *link) commit(c conn) {
 	}
 	l.src.mu.Lock()
 	l.writing = false
-	// The writer has ignored signals meanwhile. Signal it only if there is work, or it would wake
-	// up for nothing after each commit.
+	// The writer has ignored signals while the reader was writing. Signal it only if there is work,
+	// or it would wake up for nothing after each commit.
 	if len(l.follows)+len(l.acks)+len(l.stops) > 0 || len(l.partitions) == 0 {
 		l.work.Signal()
 	}

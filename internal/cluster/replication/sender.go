@@ -16,8 +16,8 @@ const flushBytes = 256 << 10
 // flight.
 const roomMin = 4 << 10
 
-// firstBytes is the first read of a partition, which shows the size of its batches and so the
-// backlog.
+// firstBytes limits the first read of a partition in a session. That read shows the bytes per
+// offset, from which the backlog is estimated.
 const firstBytes = 32 << 10
 
 var appendHead [appendSize]byte
@@ -81,10 +81,10 @@ const (
 	inlineBytes = 32 << 10
 	// holdBytes is the amount of data that justifies a write at any time.
 	holdBytes = 16 << 10
-	// smallWrites is the number of writes below holdBytes that are made immediately after an ack.
-	// Further writes wait for the next ack, or until there are holdBytes or a holdShare of the
-	// bytes in flight: while the follower's disk is busy, the bytes would only wait there for the
-	// next group commit.
+	// smallWrites is the number of writes below holdBytes that are sent without delay after each
+	// ack. Further small writes wait for the next ack, or until they add up to holdBytes or to
+	// 1/holdShare of the bytes in flight. Sending them earlier would gain nothing: the follower's
+	// disk is busy, and they would only wait there for the next group commit.
 	smallWrites = 4
 	holdShare   = 4
 )
@@ -130,10 +130,10 @@ func (o *outbound) deferLocked(f *feed, bytes int) bool {
 	return true
 }
 
-// sendAndUnlock sends the dirty feeds. If nothing is in flight, so that a write cannot block, and
-// the sender is idle, the caller's goroutine sends, because waking the sender would take longer.
-// The sender waits if there were several small writes since the last ack and there are few bytes to
-// send.
+// sendAndUnlock has the dirty feeds sent. If they are small, the sender is idle and nothing is in
+// flight, the write cannot block, and the caller's goroutine does it, which is faster than waking
+// the sender. Otherwise it wakes the sender, unless the bytes should wait for more; see
+// smallWrites.
 func (o *outbound) sendAndUnlock() {
 	if o.mu.deferred > inlineBytes || o.kind != peer.Hot || o.mu.sending || o.mu.inFlight > 0 || o.mu.wanted {
 		if o.mu.small < smallWrites || int64(o.mu.deferred) >= min(holdBytes, o.mu.inFlight/holdShare) {
@@ -180,7 +180,7 @@ func (o *outbound) flush() bool {
 	return true
 }
 
-// look sends one frame of a feed, if it has new records and there is room.
+// look sends one frame of a feed, if the feed has new records and its windows have room.
 func (o *outbound) look(f *feed) {
 	room, due, ok := o.prepare(f)
 	if !ok {

@@ -18,22 +18,24 @@ import (
 // metadata determine which limits apply: see [rebalance.ThrottleOf]. A replica that the high
 // watermark waits for has no limit.
 
-// creditMax is the time for which an unused rate remains.
+// creditMax limits bursts: a copy may catch up on at most this much time of unused rate.
 const creditMax = 50 * time.Millisecond
 
-// growth accounts for the bytes that producers write to a partition while a replica is copied.
-// Automatic limits do not count these bytes: otherwise a copy would never end if producers write
-// faster than the limit.
+// growth exempts the bytes that producers write during a copy from the automatic limits.
+//
+// Suppose that a replica is 1 GiB behind, the limit is 8 MiB/s, and producers write 10 MiB/s to the
+// partition. If all bytes counted, the replica would fall further behind forever. So each byte that
+// the log grows by earns a free byte. The replica gets 18 MiB/s, and catches up after 128 s.
 type growth struct {
 	end   kafka.Offset // end of the written records at the last frame; 0 before the first
 	bytes int64        // written since the first frame and not copied yet
-	// Bytes written during a pause are owed, and are added to bytes gradually along with later
-	// writes. Otherwise they would be copied in one burst.
+	// While copies are paused, the log's growth is added to owed instead of bytes. It moves to
+	// bytes gradually after the pause, so that it is not copied in one burst.
 	paused bool
 	owed   int64
 }
 
-// owedShare is the number of newly written bytes for which one owed byte is added.
+// After a pause, one owed byte is released for every owedShare newly written bytes.
 const owedShare = 4
 
 // charge returns how many of a frame's bytes count against automatic limits.
@@ -53,27 +55,28 @@ func (g *growth) charge(bytes int64, end kafka.Offset, perOffset float64) int64 
 }
 
 const (
-	// throttleLook is the longest time for which a replica waits before its limits are checked
+	// throttleLook is the longest that a throttled replica waits before its limits are checked
 	// again.
 	throttleLook = time.Second
-	// copyBytes is the size of frames to replicas with a limit. It is above
-	// wal.reference.min.bytes, so that the follower's write-ahead log does not contain the records:
-	// group commits would write them, too, and producers wait for group commits.
+	// copyBytes is the largest frame for a throttled replica. It is above wal.reference.min.bytes,
+	// so that the follower logs the records by reference. Otherwise they would be written in its
+	// group commits, too, for which producers wait.
 	copyBytes = 512 << 10
-	// throttleFrames is the least number of frames per second at the limit.
+	// throttleFrames is the minimum number of frames per second for a replica that is copied at its
+	// limit. At low rates, frames are made smaller to achieve it.
 	throttleFrames = 16
 )
 
-// limit is a rate in bytes per second, and the limiter of the replicas that share it. The rate
-// rebalance.Automatic stands for the automatic rate of copies.
+// limit is a rate in bytes per second, and the limiter shared by the replicas to which it applies.
+// If rate is rebalance.Automatic, copies determines the rate.
 type limit struct {
 	limiter *pace.Limiter
 	rate    int64
 	copies  *copies
 }
 
-// delay returns how long the bytes sent so far delay the next frame at the current rate; 0 stands
-// for no limit.
+// delay returns how long the next frame must wait, given the bytes sent so far. A rate of 0 means
+// no limit.
 func (l *limit) delay(now time.Time, rate float64) time.Duration {
 	return min(l.limiter.Delay(now, pace.Rate{PerSecond: rate, Credit: creditMax}), throttleLook)
 }
@@ -159,8 +162,9 @@ func (s *Streams) check(now time.Time, l *limit) (wait time.Duration, normal flo
 // hurryFor is how long a call of Hurry lasts.
 const hurryFor = 2 * time.Second
 
-// Hurry lifts the automatic limit of replicas that lag, on all nodes and for a short time. Slower
-// writes are better than the refused ones that would follow if the caller stopped without them.
+// Hurry lifts the automatic limit for lagging replicas, on all nodes, for hurryFor. A node that
+// wants to stop calls it while partitions still depend on it. Producers are slowed meanwhile, which
+// is better than being refused for lack of in-sync replicas once the node has stopped.
 func (s *Streams) Hurry() {
 	s.hurry()
 	for b := range s.image().Brokers() {
@@ -175,7 +179,8 @@ func (s *Streams) hurries(now time.Time, l *limit) bool {
 	return until != nil && l.copies == &s.lagging && now.Before(*until)
 }
 
-// paused reports whether copies with that limit and rate wait for a measurement of the pacer.
+// paused reports whether copies under this limit must pause, so that the pacer can measure syncs
+// without them.
 func (s *Streams) paused(l *limit, normal float64) bool {
 	return l.rate == rebalance.Automatic && normal > 0 && s.pacer.pause.Load() > 0
 }
@@ -191,8 +196,9 @@ type traffic struct {
 const (
 	// trafficWindow is the time over which the rate is measured.
 	trafficWindow = time.Second / 2
-	// trafficPause is the time without bytes after which traffic counts as ended. Until then
-	// producers may only be stalled, and copies must not get faster.
+	// trafficPause is the time without bytes after which producer traffic counts as ended, which
+	// lifts the automatic limits. A shorter gap may only be a stall, which faster copies would make
+	// worse.
 	trafficPause = 2 * time.Second
 )
 
@@ -234,9 +240,9 @@ func (o *outbound) allow(f *feed, bytes int) int {
 	return 0
 }
 
-// spend charges the limits of a replica for a frame. It returns how many of the bytes were written
-// since the first frame: producers wait for this node's disk meanwhile, even if no other replica is
-// in sync.
+// spend charges a frame to the replica's limits. It returns how many of the bytes are exempt as new
+// writes (see growth). These count as producer traffic: producers wait for this node's disk, even
+// if no other replica is in sync.
 func (f *feed) spend(bytes int64, logEnd kafka.Offset) (fresh int64) {
 	charged := f.growth.charge(bytes, logEnd, f.perOffset)
 	for i := range f.limits {
@@ -282,8 +288,9 @@ func (o *outbound) release() {
 	o.mu.held = o.mu.held[:0]
 }
 
-// receivedLate delays the reader of a catch-up connection after a frame. Leaders do not know the
-// traffic of other leaders with this node, so the automatic limits apply here, too.
+// receivedLate throttles the reader of a catch-up connection after a frame. Several leaders may
+// copy to this node without knowing of each other, so the receiver applies the automatic limits,
+// too.
 func (l *link) receivedLate(f *following, r arrival) {
 	s, last := l.s, f.last
 	f.last = r
@@ -314,11 +321,11 @@ func (l *link) receivedLate(f *following, r arrival) {
 	}
 }
 
-// pauseLook is the time after which a reader that pauses checks whether it may continue.
+// pauseLook is the interval at which a paused reader checks whether it may continue.
 const pauseLook = 50 * time.Millisecond
 
-// anyInSync reports whether producers wait for a partition of the connection. After a burst,
-// replicas that are in sync use the catch-up connection, too.
+// anyInSync reports whether this node is in the in-sync set of any partition on the connection, so
+// that producers wait for it. After a burst, even in-sync replicas use the catch-up connection.
 func (l *link) anyInSync(self kafka.BrokerID) bool {
 	img := l.s.image()
 	if img == nil {

@@ -8,7 +8,7 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// ChangeACLs changes rules of access control.
+// ChangeACLs adds and removes ACLs.
 func (c *Controller) ChangeACLs(ctx context.Context, cmd metadata.ChangeACLs) error {
 	_, err := c.runAccess(ctx, cmd, false)
 	return err
@@ -44,8 +44,8 @@ func (c *Controller) ChangeTokens(ctx context.Context, cmd metadata.ChangeTokens
 	return c.do(ctx, cmd, false)
 }
 
-// runAccess checks the level before it forwards a command that a controller of an older release
-// does not know.
+// runAccess runs a command that changes ACLs, credentials or quotas. It checks the cluster level
+// first, because a controller of an older release does not know these commands.
 func (c *Controller) runAccess(ctx context.Context, command any, validateOnly bool) ([]error, error) {
 	if c.Image().Level() < decide.AccessLevel && c.Barrier(ctx) == nil && c.Image().Level() < decide.AccessLevel {
 		return nil, decide.AccessUnsupported(c.Image().Level())

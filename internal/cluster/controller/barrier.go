@@ -21,11 +21,17 @@ const (
 
 // barrier implements Store.Barrier with rounds of Raft's ReadIndex. All calls that arrive before a
 // round begins share it.
+//
+// A node's image may lag. Suppose that a client creates a topic through broker 1, which commits it
+// at index 50, and then asks broker 2, which has applied 48. Broker 2 would answer that the topic
+// does not exist. With a barrier, it first asks the leader for the commit index, and waits until it
+// has applied 50. A call must not join a round that has already begun, because that round's index
+// may be older than the call.
 type barrier struct {
 	waiting []waiter // for the next round
 	active  []waiter // of the round under way
-	// round numbers the active round and is its context in Raft. It starts at random, so that
-	// answers to an earlier process never match.
+	// round numbers the active round, and is the context of its ReadIndex request. It starts at a
+	// random value, so that answers meant for an earlier process never match.
 	round  uint64
 	index  uint64 // the index to wait for; 0 until Raft has answered
 	began  time.Time
@@ -92,9 +98,9 @@ func (b *barrier) stop(err error) {
 	b.active, b.waiting = nil, nil
 }
 
-// readable reports whether Raft answers ReadIndex correctly. Raft drops requests while it knows no
-// leader. A leader that is the only voter answers with its known commit index, which may be too low
-// before an entry of its own term is applied.
+// readable reports whether a ReadIndex request would get a correct answer now. Raft drops requests
+// while it knows no leader. And a leader that is the only voter answers at once with its commit
+// index, which may be too low until it has applied an entry of its own term.
 func (l *loop) readable() bool {
 	return l.known != raft.None && (l.leading == 0 || l.imageTerm == l.leading)
 }

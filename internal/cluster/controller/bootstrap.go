@@ -39,8 +39,8 @@ type BootstrapOptions struct {
 	// Join is the address of any member.
 	Join string
 	// SetClusterID stores the cluster ID durably in the data directory. It is called after the
-	// metadata are written and before this node votes: a directory with an ID but without metadata
-	// has lost them.
+	// metadata are written and before this node votes. So a directory that has a cluster ID but no
+	// metadata is known to have lost them.
 	SetClusterID func(id string) error
 	Clock        clock.Clock
 	Logger       *slog.Logger
@@ -49,7 +49,7 @@ type BootstrapOptions struct {
 // Start is the result of Bootstrap, for Open.
 type Start struct {
 	join bool // this node has no metadata and receives them from other nodes
-	// clusterID is the cluster to join; metadata of another one are refused.
+	// clusterID is the ID of the cluster to join. Metadata of any other cluster are refused.
 	clusterID string
 }
 
@@ -61,9 +61,12 @@ type Start struct {
 //   - An empty node that finds a member joins its cluster. If the cluster was formed with this data
 //     directory as a voter, the node becomes that voter; it has never voted.
 //   - An empty voter forms the cluster only if it has the lowest ID and all others answer that they
-//     are empty and have the same list. The others write the formation first, the lowest voter
+//     are empty and have the same list. The others write the formation (the first snapshot) first,
+//     the lowest voter
 //     last.
 //
+// A majority of empty voters is not enough. Suppose that two of three disks are replaced while the
+// third node is down: the two empty nodes would form a second cluster, without the data.
 // docs/internals/decisions/forming-a-cluster.md explains why one list never leads to two clusters.
 func Bootstrap(ctx context.Context, o BootstrapOptions) (Start, error) {
 	if o.Clock == nil {
@@ -135,7 +138,8 @@ func newBootstrap(o BootstrapOptions) *bootstrap {
 	for i, v := range o.Voters {
 		if v.ID == self.Broker {
 			b.voter = true
-			// A single voter with an address to join has nobody to confirm that no cluster exists.
+			// A sole voter with cluster.join does not form a cluster: no other voter could confirm
+			// that none exists yet.
 			b.lowest = i == 0 && (len(o.Voters) > 1 || o.Join == "")
 			b.self.Address = v.Address
 			continue
@@ -159,8 +163,8 @@ func (l *Links) begin(b *bootstrap) {
 }
 
 const (
-	// answerTimeout limits the wait for one node's answer. It doubles, up to answerMax, while it is
-	// too short to connect to the node.
+	// answerTimeout limits the wait for one node's answer. It doubles after each round with a
+	// timeout, up to answerMax.
 	answerTimeout = time.Second
 	answerMax     = 8 * time.Second
 	roundSoon     = 5 * time.Millisecond  // before the next round if something has changed

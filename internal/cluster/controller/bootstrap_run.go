@@ -37,8 +37,9 @@ type bootstrap struct {
 	mustJoin bool                        // an earlier process of this node was joining
 	asked    map[kafka.BrokerID][16]byte // incarnation of the last Hello, by broker
 	lowestAt [16]byte                    // data directory of the node at the lowest voter's address
-	// challenge is the last challenge sent, and bound is the data directory that received it. A
-	// Form is accepted only from that directory and with that challenge.
+	// challenge is the random value last sent to the lowest voter, and bound is that voter's data
+	// directory. A Form is accepted only from that directory and with that challenge, so a delayed
+	// Form of an earlier attempt has no effect.
 	challenge []byte
 	bound     [16]byte
 	formation *pb.ClusterFormed // set once the formation is durable here

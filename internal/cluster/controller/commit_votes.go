@@ -5,15 +5,17 @@ import (
 	raftpb "go.etcd.io/raft/v3/raftpb"
 )
 
-// A change of the voters takes effect on a node when the node learns that it is committed. If the
-// leader dies before it tells all members, some members campaign with the old voters, and may need
-// the vote of a node that already knows that it is no longer a voter. That node refuses if its log
-// is longer, and cannot campaign itself: without help there would never be a leader again.
-// Therefore all requests and answers of an election name the last entry that the sender has
-// applied, in fields that Raft leaves empty there.
+// A change of the voters takes effect on a node only when the node learns that it is committed.
+// That can deadlock an election. Suppose that the voters change from {1, 2} to {1}, node 2 applies
+// the change, and node 1 restarts before it learns of the commit. Node 1 still needs the vote of
+// node 2, which refuses if its log is longer. Node 2 cannot campaign, because it knows that it is
+// no longer a voter.
 //
-// The messages do not name the last committed entry: until that entry is on the sender's disk, the
-// storage may have another entry with its index.
+// So every election message carries the index and term of the sender's last applied entry, in
+// fields that Raft leaves empty there. A receiver that has this entry commits it.
+//
+// The messages name the last applied entry rather than the last committed one: until a committed
+// entry is on the sender's disk, the storage may have another entry at its index.
 
 // nameCommitted adds the last applied entry to a message of an election.
 func (l *loop) nameCommitted(m *raftpb.Message) {
@@ -22,8 +24,8 @@ func (l *loop) nameCommitted(m *raftpb.Message) {
 	}
 }
 
-// learnCommitted commits the entries that another node knows to be committed, while no leader does
-// so.
+// learnCommitted advances the commit index to the entry that an election message names, while there
+// is no leader to do so.
 func (l *loop) learnCommitted(m *raftpb.Message) {
 	status := l.node.BasicStatus()
 	if !ofElection(m) || l.err != nil || status.Lead != raft.None || m.GetCommit() <= status.GetCommit() {

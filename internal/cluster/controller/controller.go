@@ -96,8 +96,8 @@ func (c *Controller) restore(j *journal, r *recovered) error {
 		snapshot: snapshotting{grown: r.bytes, size: r.size, index: r.meta.GetIndex(), due: r.crowded, positions: r.positions},
 	}
 	if formed {
-		// The journal keeps the order: anything that becomes durable later finds this snapshot
-		// before it.
+		// There is no need to wait for this snapshot. The journal is written in order, so it is
+		// durable before anything that follows.
 		l.writeSnapshot(0, r.meta, r.image, func(wal.LSN) {})
 	}
 	l.storage = &storage{MemoryStorage: raft.NewMemoryStorage(), kept: c.o.entriesKept, newest: func() (*metadata.Image, *raftpb.SnapshotMetadata) {
@@ -125,7 +125,7 @@ func (c *Controller) restore(j *journal, r *recovered) error {
 	return nil
 }
 
-// mine checks that the metadata belong to this node.
+// mine checks that the recovered metadata belong to this node's cluster and data directory.
 func (c *Controller) mine(r *recovered) error {
 	if id := r.image.ClusterID(); c.o.ClusterID != "" && id != c.o.ClusterID {
 		return fmt.Errorf("the metadata in %s belong to cluster %s, the data directory to cluster %s", c.o.Dir, id, c.o.ClusterID)
@@ -182,9 +182,9 @@ const (
 	senderLeader                // the sender leads, in a term that is not outdated
 )
 
-// Receive takes a Raft message from a node's Transport.Send. It drops messages for the Raft ID of
-// an earlier data directory, and messages whose Raft ID is not the sender's, because they could be
-// false votes.
+// Receive takes a Raft message from another node's Transport.Send. It drops a message that is
+// addressed to an earlier data directory of this node, or whose sender's Raft ID does not match the
+// connection. Either could count as a vote that was never cast.
 func (c *Controller) Receive(from peer.Identity, message []byte) (sender, error) {
 	m := &raftpb.Message{}
 	if err := proto.Unmarshal(message, m); err != nil {

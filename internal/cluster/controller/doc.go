@@ -32,9 +32,9 @@
 //     (membership_plan.go, voters.go).
 //
 // [Links] is the [Transport] over package peer. It sends Raft messages, and forwards commands to
-// the leader (store.go, command_*.go). links_seek.go finds the other nodes if all addresses have
-// changed. election.go elects a controller as soon as its predecessor's death is proved,
-// commit_votes.go in the middle of a change of the voters, too.
+// the leader (store.go, command_*.go). transport_seek.go finds the other nodes if all addresses
+// have changed. election.go elects a new controller as soon as the old one is known to be dead.
+// commit_votes.go keeps elections possible during a change of the voters.
 //
 // Start reading at controller.go, then loop.go and propose.go.
 // docs/internals/format/metadata-wal.md describes the format.

@@ -19,15 +19,19 @@ import (
 const campaignsMax = 20
 
 // election elects a controller faster than Raft's timeouts would, after a start and when the
-// leader's process is known to be dead. The voters campaign in turn, the lowest live broker first.
-// Pre-votes make this harmless if there is a leader after all.
+// leader's process is known to be dead.
+//
+// Raft waits 1 to 2 s before it suspects the leader. But if the leader's connection closes and its
+// port refuses new ones, waiting gains nothing. So the live voter with the lowest broker ID
+// campaigns at once, and each further one half a tick (50 ms) later, which avoids split votes. If
+// there is a leader after all, the pre-vote fails and nothing changes.
 type election struct {
 	dead  map[uint64]death // by Raft ID
 	left  int              // campaigns
 	timer clock.Timer
-	// A candidate is not interrupted before patience has passed since its campaign began. If two
-	// candidates split the votes, a new campaign is faster than Raft's timeout; patience doubles
-	// each time, so that slow disks can keep up.
+	// since is when this node last began a campaign. A candidate does not start over until patience
+	// has passed. Starting over resolves a split vote faster than Raft's timeout would. patience
+	// doubles each time, so that voters with slow disks can answer in time.
 	since    time.Time
 	patience time.Duration
 }
@@ -44,9 +48,9 @@ func (e *election) isDead(id uint64) bool {
 	return dead
 }
 
-// late reports whether a message comes from a process that has just died. Such a message would make
-// its sender the known leader again. After an election timeout the proof of death is ignored, in
-// case the proof is wrong.
+// late reports whether a message comes from a process that has since died. The message must be
+// dropped, or Raft would take its sender for the leader again. After one election timeout its
+// messages count again, in case the process was wrongly taken for dead.
 func (l *loop) late(from uint64, incarnation [16]byte) bool {
 	d, dead := l.election.dead[from]
 	return dead && d.incarnation == incarnation && l.o.Clock.Now().Sub(d.at) < electionTicks*l.o.tick
@@ -88,7 +92,7 @@ func (l *loop) peerEvent(e peer.Event) {
 	}
 }
 
-// hasten starts campaigning when it is this voter's turn.
+// hasten schedules this voter's campaign. The lower its broker ID, the sooner.
 func (l *loop) hasten() {
 	rank, _ := l.rank()
 	if rank < 0 || l.known != raft.None {
@@ -98,8 +102,8 @@ func (l *loop) hasten() {
 	l.armCampaign(time.Duration(rank) * l.o.tick / 2)
 }
 
-// insist makes a voter campaign again soon if the votes are split after Raft's timeout has made the
-// voter a candidate.
+// insist is called when Raft's own timeout has started an election. It schedules further campaigns,
+// in case the votes are split.
 func (l *loop) insist() {
 	rank, live := l.rank()
 	if rank < 0 || l.election.left > 0 {

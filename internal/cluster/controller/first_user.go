@@ -16,8 +16,8 @@ import (
 	"chronik/internal/cluster/peer"
 )
 
-// FirstUser is the user that a new cluster is formed with. The user is a super user from the first
-// record on, so that there is never a cluster with access control that nobody can use.
+// FirstUser is the user that a new cluster is formed with. It is a super user from the first record
+// on, so that enabling ACLs cannot lock everybody out.
 type FirstUser struct {
 	Name string
 	// Credentials returns the user's credentials. Only the node that forms the cluster calls it.
@@ -55,8 +55,9 @@ func formedWith(formation *pb.ClusterFormed, node peer.Identity) bool {
 	})
 }
 
-// firstUsers adds the first users to a formation that is sent to one of its voters. Only the first
-// image has these users unchanged; with a later image they are reported as missing.
+// firstUsers adds the first users to a formation that is sent to one of its voters. It needs the
+// first image, because the users may have changed since. With a later image it returns true, and
+// the voter must join like any other node.
 func firstUsers(img *metadata.Image, formation *pb.ClusterFormed) (missing bool) {
 	if !img.FormedWithUsers() {
 		return false
@@ -71,9 +72,9 @@ func firstUsers(img *metadata.Image, formation *pb.ClusterFormed) (missing bool)
 	return false
 }
 
-// Reset gives the user its password and all rights if the cluster was formed without a super user
-// and still has none, or if always is set. Call it before the node serves clients, and only on a
-// single node. A nil user changes nothing.
+// Reset sets the user's password and makes it a super user, if the cluster has no super user or
+// always is set. Call it before the node serves clients, and only on a single node. A nil user
+// changes nothing.
 func (u *FirstUser) Reset(ctx context.Context, c *Controller, always bool, logger *slog.Logger) error {
 	who := c.Image().ACLs().SuperUsers()
 	if u == nil || len(who) > 0 && !always {

@@ -20,6 +20,10 @@ import (
 
 // RaftID derives a node's Raft ID from the random ID of its data directory. A node with a wiped
 // disk therefore returns as another Raft member, and no Raft ID is reused.
+//
+// Raft relies on members remembering their votes and entries. If broker 2 came back empty under its
+// old ID, it could vote twice in a term, or help to elect a leader that lacks an entry which only
+// brokers 1 and 2 had stored.
 func RaftID(directory [16]byte) uint64 {
 	sum := sha256.Sum256(directory[:])
 	id := binary.BigEndian.Uint64(sum[:8])

@@ -53,10 +53,14 @@ func (c *Controller) processAlive(id kafka.BrokerID, incarnation [16]byte) {
 	c.inbox.post(func() { c.loop.liveness.ProcessAlive(id, incarnation) })
 }
 
-// confirmations are the answers that wait until a quorum has confirmed this node's leadership, in a
-// round of Raft's ReadIndex that began after the request arrived. Without this confirmation, a
-// leader that is cut off would grant leases while its successor fences brokers, or answer from
-// outdated metadata.
+// confirmations holds the answers that wait until a quorum has confirmed this node's leadership, in
+// a round of Raft's ReadIndex that began after the request arrived.
+//
+// A command that writes an entry proves the leadership by its commit. Heartbeats and rejected
+// commands write nothing. Suppose that controller 1 is cut off together with broker 4, and
+// controller 2 is elected, fences broker 4 and gives its partitions to other brokers. If controller
+// 1 still answered heartbeats, broker 4 would keep its lease, and the partitions would have two
+// leaders.
 type confirmations struct {
 	early      []*call // heartbeats that arrived before this leader knew what is committed
 	previous   uint64  // Raft ID of the previous leader; 0 if unknown
@@ -141,9 +145,9 @@ func (l *loop) takeHeartbeat(c *call) {
 // heartbeatResult returns the answer to a confirmed heartbeat. Errors carry no offset, because a
 // removed broker cannot apply the offset.
 //
-// A broker that receives nothing from the controller sends its heartbeat through another node, to
-// learn whether the broker was removed. Such a heartbeat grants no lease, because the controller
-// may be unable to reach the broker.
+// A broker that hears nothing from the controller relays its heartbeat through another node, to
+// learn whether it was removed from the cluster. Such a heartbeat grants no lease, because the
+// controller may be unable to reach the broker.
 func (l *loop) heartbeatResult(w *waitingHeartbeat) result {
 	answer, err := l.liveness.Answer(l.image, l.newest(), w.hb)
 	if err == nil && !w.counts {
@@ -156,7 +160,7 @@ func (l *loop) heartbeatResult(w *waitingHeartbeat) result {
 	return result{value: answer, offset: answer.Offset}
 }
 
-// enqueueOwn queues commands of Liveness before all others.
+// enqueueOwn queues the commands that decide.Liveness has issued, ahead of all others.
 func (l *loop) enqueueOwn(commands []any) {
 	if len(commands) == 0 {
 		return
@@ -315,12 +319,13 @@ func (l *loop) requeueUnconfirmed() {
 	l.commands.queue = queue
 }
 
-// checkBrokers runs with each tick. A controller with a slow disk hands over its leadership first,
-// because its decisions would wait for the disk. late is the delay of the loop.
+// checkBrokers runs with each tick, and lets decide.Liveness check the brokers. late is how long
+// the tick was delayed. If this node's own disk is slow, it first hands over the leadership,
+// because every decision would wait for that disk.
 //
-// The votes of other nodes can elect a leader whose disk hangs or is full. Until its first entry is
-// on the disk, such a leader neither decides anything nor hears from the brokers; it hands over to
-// a voter that has the entry.
+// A node whose disk hangs or is full can even be elected, by the votes of the others. It can decide
+// nothing until its first entry is on its disk, so it hands over to a voter that has stored that
+// entry.
 func (l *loop) checkBrokers(late time.Duration) {
 	if l.leading == 0 {
 		return

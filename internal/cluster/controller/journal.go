@@ -13,8 +13,8 @@ import (
 	"chronik/internal/storage/wal"
 )
 
-// Options of the metadata WAL. Its files are small, and their number is not limited: a full WAL
-// could not take the snapshot that would make room.
+// Options of the metadata WAL. Its files are small, and their number is practically unlimited: a
+// full WAL would have no room for the snapshot that frees it.
 const (
 	walFileSize = 4 << 20
 	walFilesMax = 1 << 20

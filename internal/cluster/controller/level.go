@@ -25,8 +25,8 @@ func (c *Controller) RaiseLevel(ctx context.Context, to compat.Level, validateOn
 // Releases returns the known releases of the registered brokers' processes. It does not block.
 func (c *Controller) Releases() map[kafka.BrokerID]compat.Release { return c.o.releases(c.Image()) }
 
-// releases returns the brokers' releases. Below level 1 the metadata do not contain releases, so
-// they come from the processes' introductions.
+// releases returns the brokers' releases. Below level 1 the metadata do not record them, so they
+// are taken from the handshakes of the connections.
 func (o *Options) releases(img *metadata.Image) map[kafka.BrokerID]compat.Release {
 	all := map[kafka.BrokerID]compat.Release{}
 	for b := range img.Brokers() {

@@ -46,15 +46,16 @@ var (
 	}
 )
 
-// LinksOptions of [Links].
+// LinksOptions configures [NewLinks].
 type LinksOptions struct {
 	Peers  Peers
 	Logger *slog.Logger
 }
 
-// Links is the Transport over a peer.Node. From the start it also answers other nodes' questions
-// about the cluster. It passes through three phases: at first it knows nothing, then Bootstrap
-// runs, then a controller is attached.
+// Links is the Transport over a peer.Node. It also answers the Hello and Form requests of other
+// nodes, depending on its phase. At first it answers that this node is starting. While Bootstrap
+// runs, it passes them on to Bootstrap. Once a controller is attached, it answers from the
+// metadata.
 type Links struct {
 	o    LinksOptions
 	self peer.Identity
@@ -84,20 +85,22 @@ type routes struct {
 	forwarded int                       // commands forwarded to any member
 }
 
-// learned is a member known only from its own Raft messages. Without a route back to the member,
-// this node might never receive the metadata that name the member.
+// learned is a member that is missing from this node's image, and known only from its Raft
+// messages. Suppose that broker 4 joined and became the leader while this node was down. Without a
+// route back to broker 4, this node could never answer it, and so never receive the metadata that
+// name it.
 type learned struct {
 	raftID  uint64
 	broker  kafka.BrokerID
 	address string
 }
 
-// learnedMax bounds the number of learned members, because a removed node that does not know of its
-// removal still introduces itself as a member.
+// learnedMax bounds the number of learned members. A node that does not know of its own removal
+// keeps sending Raft messages, and is learned, too.
 const learnedMax = 8
 
-// route is the address in use for a broker, and the broker's address in the image when the route
-// was set.
+// route is the address in use for a broker. image is the address that the metadata had when the
+// route was set, so that a newly registered address is noticed.
 type route struct {
 	address, image string
 }
@@ -135,8 +138,8 @@ func (l *Links) Attach(c *Controller) {
 	}
 }
 
-// Run sends large messages and seeks the cluster. When ctx ends, it removes the controller and
-// waits for large messages under way.
+// Run sends large Raft messages in parts, and finds the other nodes again if their addresses have
+// changed. When ctx ends, it detaches the controller and waits for the messages under way.
 func (l *Links) Run(ctx context.Context) {
 	defer service.Start(ctx, l.work.Run)()
 	<-ctx.Done()
@@ -216,8 +219,8 @@ func (l *Links) route(members map[kafka.BrokerID]string, broker map[uint64]kafka
 	}
 }
 
-// keepLearnedLocked keeps the leader among the learned members until the image includes the leader.
-// Other members introduce themselves again.
+// keepLearnedLocked drops all learned members except the leader, which stays until the image
+// includes it. The others are learned again from their next message.
 func (l *Links) keepLearnedLocked(known map[uint64]kafka.BrokerID) {
 	leader := uint64(0)
 	if c := l.mu.controller; c != nil {
@@ -229,8 +232,8 @@ func (l *Links) keepLearnedLocked(known map[uint64]kafka.BrokerID) {
 	})
 }
 
-// heard corrects a broker's address to the address that its process names, and learns members that
-// the image does not have.
+// heard updates the routes after a message from a node. It corrects the broker's address to the one
+// in the node's handshake, and learns members that the image does not have.
 func (l *Links) heard(from peer.Identity, as sender) {
 	raftID := RaftID(from.Directory)
 	if as == senderUnknown || from.Address == "" || from.Broker == l.self.Broker {

@@ -123,8 +123,8 @@ func (l *loop) armTick() {
 	l.tick = l.o.Clock.AfterFunc(l.o.tick, func() { l.inbox.post(l.onTick) })
 }
 
-// onTick measures the delay of the loop, which extends the time that other nodes have for their
-// messages.
+// onTick advances Raft's clock. It also measures how late the tick is, so that other nodes are not
+// blamed for a stall of this one.
 func (l *loop) onTick() {
 	now := l.o.Clock.Now()
 	late := max(0, now.Sub(l.ticked)-l.o.tick)

@@ -17,7 +17,7 @@ import (
 const caughtUpLag = 100
 
 // voterChanges keeps Raft's membership in step with the image: every registered broker is a learner
-// or voter, and the voters are data directories in use.
+// or a voter, and a voter whose data directory is gone gets replaced.
 type voterChanges struct {
 	// proposed is the index of the last change. The next change waits until the last one is
 	// applied.
@@ -39,8 +39,8 @@ type progressOf struct {
 	replicating     bool
 }
 
-// progress returns the leader's view of all members, by Raft ID. Once in an election timeout, Raft
-// forgets who is active.
+// progress returns the leader's view of all members, sorted by Raft ID. It also uses the time of
+// each member's last message, because Raft resets its own activity flags once per election timeout.
 func (l *loop) progress() []progressOf {
 	var all []progressOf
 	now := l.o.Clock.Now()
@@ -118,8 +118,8 @@ func (l *loop) reconcile() {
 	}
 }
 
-// leaveJoint leaves a joint configuration. Raft does this itself after the next applied entry,
-// unless the leadership is being handed over at that moment, and there may be no further entry.
+// leaveJoint leaves a joint configuration. Raft normally does this itself, but skips it during a
+// transfer of the leadership. It would try again only after the next entry, which may never come.
 func (l *loop) leaveJoint() {
 	if !l.member.due || uint64(l.image.Offset()) != l.lastIndex {
 		return

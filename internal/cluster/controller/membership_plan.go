@@ -57,8 +57,9 @@ func newPlanner(img *metadata.Image, cs *raftpb.ConfState, caughtUp map[uint64]b
 	return p
 }
 
-// votes plans the next change of the voters. A change that would leave no majority able to vote has
-// to wait. It does not block other changes, which may replace the missing voters.
+// votes plans the next change of the voters. A change is postponed if it would leave the voters
+// without a reachable majority. Other changes are still tried, because they may replace the
+// unreachable voters.
 func (p *planner) votes() {
 	for i, step := range []func() bool{p.replacement, p.removal, p.addition, p.growth, p.departure} {
 		if !step() {
@@ -142,15 +143,15 @@ func (p *planner) candidates() []*metadata.Broker {
 	return append(list, draining...)
 }
 
-// lasting returns the candidates that are to stay in the cluster.
+// lasting returns the candidates that are not draining.
 func (p *planner) lasting() []*metadata.Broker {
 	return slices.DeleteFunc(p.candidates(), func(b *metadata.Broker) bool { return p.img.Draining(b.ID) })
 }
 
-// replacement replaces a voter whose data directory is gone with a learner: the same broker's new
-// directory if possible, otherwise a learner that is not needed to replace its own former
-// directory. A voter without a replacement is removed if its broker was removed, votes with its new
-// directory, or must not vote.
+// replacement replaces a voter whose data directory is gone with a learner. It prefers the same
+// broker's new directory, and otherwise takes a learner that is not needed to replace its own
+// former directory. If there is no such learner, the voter is removed only if its broker has left
+// the cluster, already votes with a new directory, or must not vote.
 func (p *planner) replacement() bool {
 	gone := p.gone()
 	for _, v := range gone {

@@ -9,9 +9,13 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// ErrOldCopy means that the data directory lacks data that this node has acknowledged: the
-// directory was restored from a backup or a snapshot. The node's votes and its in-sync replicas
-// would be wrong.
+// ErrOldCopy means that the data directory lacks data that this node has acknowledged, because it
+// was restored from a backup or a disk snapshot.
+//
+// Suppose that the copy ends at metadata entry 500, and the node had acknowledged 800. It has the
+// same directory ID, so the cluster still counts on it for entries up to 800, and for the records
+// of its in-sync replicas. If it were elected, or helped to elect another node, committed data
+// could be lost. So the node stops as soon as it sees evidence that it once had more.
 var ErrOldCopy = errors.New("the data directory is an old copy")
 
 // restoreAdvice says what to do when metadata are missing.
@@ -22,8 +26,9 @@ func oldCopy(dir, proof string) error {
 	return fmt.Errorf("%w: %s, which is missing in %s; start this node on an empty data directory, it is filled from the other nodes", ErrOldCopy, proof, dir)
 }
 
-// mayStep reports whether Raft can handle a message. A leader sends a member no higher commit index
-// than the member has acknowledged. If these entries are missing, Raft would panic.
+// mayStep reports whether a message may be passed to Raft. A leader's heartbeat carries a commit
+// index no higher than what this member has acknowledged. If that index is beyond the log's end,
+// the directory is an old copy, and Raft would panic.
 func (l *loop) mayStep(m *raftpb.Message) bool {
 	if m.GetType() == raftpb.MsgHeartbeat && m.GetCommit() > l.lastIndex && l.err == nil {
 		l.fail(oldCopy(l.o.Dir, fmt.Sprintf("this node has acknowledged metadata up to entry %d", m.GetCommit())))
@@ -31,9 +36,10 @@ func (l *loop) mayStep(m *raftpb.Message) bool {
 	return l.err == nil
 }
 
-// servedUnknown detects that an earlier process served from this data directory with a registration
-// that the directory did not contain when it was opened. A process serves only after it has stored
-// its registration.
+// servedUnknown detects an old copy from the events of an entry. A process serves only after it has
+// stored its own registration. So if the events show that another process served from this data
+// directory, with a registration that the directory did not have when it was opened, the directory
+// has lost data.
 func (l *loop) servedUnknown(events []metadata.Event) error {
 	if l.o.Transport == nil {
 		return nil
@@ -50,10 +56,10 @@ func (l *loop) servedUnknown(events []metadata.Event) error {
 	return nil
 }
 
-// servedBefore is servedUnknown for a snapshot, which has no events. It relies on the offset of the
-// broker's last change of state: a serving process has changed the state since its registration,
-// and other causes of a change are visible in the image. The check misses the case that this
-// process registered before the leader took the snapshot.
+// servedBefore is servedUnknown for a snapshot, which has no events. It infers that a process has
+// served if the broker's state has changed since its registration, and the image shows no other
+// cause for that, such as a slow disk or a shutdown. It misses an old copy if this process had
+// already registered when the leader took the snapshot.
 func (l *loop) servedBefore(img *metadata.Image) error {
 	b := img.Broker(l.o.NodeID)
 	if b == nil || b.Directory != l.o.Directory || uint64(b.Epoch) <= l.found || b.StateOffset <= metadata.Offset(b.Epoch) || b.Slow || b.InControlledShutdown {

@@ -38,8 +38,8 @@ type Options struct {
 	// must not block. nil if unknown.
 	LastHeard func(kafka.BrokerID) time.Time
 
-	// VoterLost returns how long a voter may be down before a live broker gets its vote; 0 for
-	// ever. It must not block. nil means 0.
+	// VoterLost returns how long a voter may be down before a live broker replaces it; 0 for no
+	// limit. It must not block. nil means 0.
 	VoterLost func() time.Duration
 
 	// Release is this node's release; by default an unnamed release with the levels of this

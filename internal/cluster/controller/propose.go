@@ -48,6 +48,12 @@ func (c *call) answer(r result) {
 }
 
 // commands are the commands that wait to be decided, and the proposals that wait for a quorum.
+//
+// Waiting for each commit before deciding the next command would allow only one command per round
+// trip. So commands are decided on the speculative image, which includes the proposals under way.
+// If entry 51 creates the topic "orders" and is not committed yet, a second request for "orders" is
+// still rejected. That answer is held back until 51 is committed, because it would be wrong if 51
+// were lost.
 type commands struct {
 	queue     []*call
 	proposals []*proposal
@@ -103,9 +109,9 @@ func (l *loop) loseProposals() {
 	l.commands.proposals, l.commands.speculative = nil, nil
 }
 
-// folded returns the batch that was computed when this node proposed the entry, provided that the
-// entry was decided on the current image. Otherwise it returns false, and the entry has to be
-// applied.
+// folded returns the image and events that this node computed when it proposed the entry, so that
+// they need not be computed again. It returns false if the entry is another node's, or was decided
+// on another image.
 func (l *loop) folded(e *raftpb.Entry) (metadata.Batch, bool) {
 	if len(l.commands.proposals) == 0 {
 		return metadata.Batch{}, false
@@ -199,8 +205,8 @@ func (l *loop) passOn() {
 	l.commands.queue = rest
 }
 
-// showsMembership reports whether the answer to a command shows that its sender is no longer a
-// member, or makes the sender a member again.
+// showsMembership reports whether a command is one that a removed node needs: a heartbeat, whose
+// answer tells it of the removal, or a registration, which makes it a member again.
 func showsMembership(command any) bool {
 	switch command.(type) {
 	case metadata.RegisterBroker, metadata.Heartbeat:
@@ -210,8 +216,8 @@ func showsMembership(command any) bool {
 }
 
 // forgotten reports whether this node has known no leader for so long that it may have been removed
-// without receiving the entry that removed it. The node then sends heartbeats and registrations
-// through other members; registering makes it a member again.
+// from the cluster without being told. It then relays its heartbeats and registrations through
+// other members.
 func (l *loop) forgotten() bool {
 	return l.o.Transport != nil && l.o.Clock.Now().Sub(l.leaderSeen) > 3*electionTicks*l.o.tick
 }
@@ -254,8 +260,8 @@ type batch struct {
 	entry *pb.Entry
 	next  *proposal
 	bytes int
-	// registered are the brokers that register in this entry. The offset of the entry is the
-	// broker's epoch, so that a second registration needs another entry.
+	// registered holds the brokers that register in this entry. A broker's epoch is the offset of
+	// the entry, so a second registration of the same broker must wait for the next entry.
 	registered map[kafka.BrokerID]bool
 }
 

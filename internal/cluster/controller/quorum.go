@@ -30,9 +30,9 @@ type contact struct {
 	end             uint64 // of the leader's log when the last message arrived
 }
 
-// heardFrom records a message from another member. It allocates only for the member's first
-// message. As in Kafka, if a member's entries reach the end that the leader's log had at the
-// member's previous message, the member counts as caught up at the time of that message.
+// heardFrom records a message from another member. As in Kafka, a member that has reached the log
+// end as of its previous message counts as caught up at the time of that message. It allocates only
+// for a member's first message.
 func (l *loop) heardFrom(m *raftpb.Message) {
 	if l.leading == 0 {
 		return

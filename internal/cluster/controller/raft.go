@@ -37,7 +37,8 @@ func (s *storage) restore(r *recovered) error {
 	return s.Append(r.entries)
 }
 
-// covered drops entries that a durable snapshot covers, except the last ones.
+// covered drops the entries that a durable snapshot covers, except the last s.kept, from which
+// followers that lag a little can catch up.
 func (s *storage) covered(meta *raftpb.SnapshotMetadata) error {
 	if _, err := s.CreateSnapshot(meta.GetIndex(), meta.GetConfState(), nil); err != nil {
 		return err

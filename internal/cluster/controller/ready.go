@@ -103,9 +103,9 @@ func (l *loop) respond(responses []*raftpb.Message) {
 	}
 }
 
-// storageAppend writes a hard state, entries and a snapshot, and responds when they are durable. A
-// change of the commit index alone is not written: the index goes with the next payload, and an
-// older index does no harm after a crash; see also saveCommit.
+// storageAppend writes a hard state, entries and a snapshot, and responds to Raft when they are
+// durable. If only the commit index has changed, nothing is written: it is saved with the next
+// payload, and an old value is harmless after a crash. For the exception, see saveCommit.
 func (l *loop) storageAppend(m *raftpb.Message) {
 	mustWrite := len(m.GetEntries()) > 0
 	if m.GetTerm() != 0 {
@@ -190,8 +190,8 @@ func (l *loop) apply(e *raftpb.Entry) bool {
 		batch.Image, batch.Events = l.image.Apply(offset, entry)
 	}
 	if batch.Image.Level() != l.image.Level() {
-		// Write a snapshot, so that an older release refuses the directory at start and not at a
-		// later entry.
+		// Write a snapshot, so that an older release refuses the directory at its start, instead of
+		// failing later at an entry that it cannot read.
 		l.snapshot.due = true
 		l.o.Logger.Warn("cluster level raised; older releases can no longer open this node's data", "level", batch.Image.Level())
 	}

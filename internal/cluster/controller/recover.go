@@ -108,8 +108,8 @@ func (r *recovered) append(at wal.LSN, in *cursor.Cursor, size int64) error {
 		r.entries = r.entries[:len(r.entries)-1]
 	}
 	if n := len(r.entries); n > 0 && r.entries[n-1].GetIndex() != first-1 {
-		// The entries in between were released with the snapshot that covers them; otherwise check
-		// finds the gap.
+		// The entries in between were released, because a snapshot covers them. If none does, check
+		// reports the gap.
 		r.entries = nil
 	}
 	r.entries = append(r.entries, entries...)

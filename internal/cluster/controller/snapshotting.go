@@ -52,8 +52,8 @@ func (l *loop) considerSnapshot() {
 	if s.meta != nil || l.err != nil || index <= s.index { // index is ahead while a snapshot is being installed
 		return
 	}
-	// A snapshot that is due waits until this node's broker has registered. The snapshot is then
-	// written at once, so that even a short-lived process completes it.
+	// A snapshot that is due at the start waits until this node's broker has registered. It is then
+	// written without pauses, so that even a short-lived process completes it.
 	due := s.due && (l.leading == 0 || l.commands.decided)
 	window := snapshotWindow
 	if due {

@@ -153,13 +153,13 @@ func (c *Controller) forward(ctx context.Context, r result, command Command) (An
 	return answer, done
 }
 
-// repeatable reports whether a command may be run twice. These commands carry a random ID or a
-// target value by which a second run recognizes the success of the first run, or their effect is
-// harmless.
+// repeatable reports whether a command is safe to run again when the outcome of the first attempt
+// is unknown. Such a command is idempotent, carries a random ID by which the first attempt is
+// recognized, or does no harm if it runs twice.
 func repeatable(command any) bool {
 	switch c := command.(type) {
-	// With a base, a second run fails because the resource has changed, and the caller computes the
-	// change again.
+	// With a base offset, a second attempt fails if the first has changed the resource. The caller
+	// then computes its change again.
 	case metadata.SetConfig:
 		return c.Base > 0
 	case metadata.ChangeLink:
@@ -198,7 +198,7 @@ func (c *Controller) enqueue(call *call) (result, error) {
 	timedOut := func() error {
 		return kafka.ErrRequestTimedOut.With("the metadata change was not confirmed in time (%v); the outcome is unknown", call.ctx.Err())
 	}
-	// Heartbeats need no token: there is at most one per broker.
+	// Heartbeats are exempt from callsMax, because each broker has only a few under way.
 	if _, heartbeat := call.command.(metadata.Heartbeat); !heartbeat {
 		select {
 		case c.room <- struct{}{}:

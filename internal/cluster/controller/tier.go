@@ -34,8 +34,8 @@ func (c *Controller) ClaimBucket(ctx context.Context, cmd metadata.ClaimBucket) 
 	return c.do(ctx, cmd, false)
 }
 
-// checkTierLevel is called by the sender, because a controller of an older release would skip the
-// fields of a tier.
+// checkTierLevel checks the cluster level before a command with tiers is sent, because a controller
+// of an older release would silently ignore these fields.
 func (c *Controller) checkTierLevel(ctx context.Context) error {
 	if c.Image().Level() < metadata.TierLevel && c.Barrier(ctx) == nil && c.Image().Level() < metadata.TierLevel {
 		return decide.TierUnsupported(c.Image().Level())

@@ -78,8 +78,8 @@ func (l *loop) giveUpLeadership(reason string) bool {
 	return true
 }
 
-// relinquish hands over the leadership voluntarily. This node can still lead, so it pauses after a
-// failed transfer.
+// relinquish hands over the leadership, unless a transfer has failed within transferPause. It is
+// for cases in which this node could also keep leading.
 func (l *loop) relinquish(reason string) {
 	if !l.o.Clock.Now().Before(l.transfer.retry) {
 		l.giveUpLeadership(reason)

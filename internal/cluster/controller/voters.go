@@ -38,8 +38,8 @@ func (c *Controller) ChangeVoter(ctx context.Context, cmd metadata.ChangeVoter, 
 	return nil
 }
 
-// controllerRuns returns the refusal if the controller is another node whose release is known not
-// to support the level.
+// controllerRuns returns an error with the code of refusal if the controller is another node whose
+// release is known not to support the level.
 func (c *Controller) controllerRuns(l compat.Level, refusal *kafka.Error) error {
 	if id := c.Controller(); id != kafka.NoLeader && id != c.o.NodeID && c.o.Peer != nil {
 		if at, ok := c.o.Peer(id); ok && !at.Release.RunsAt(l) {
@@ -49,9 +49,10 @@ func (c *Controller) controllerRuns(l compat.Level, refusal *kafka.Error) error 
 	return nil
 }
 
-// changeVoter records whether the broker may vote. The command is accepted only if the voters can
-// change accordingly now, so that nothing is left to happen later; reconcile proposes the change.
-// changing means that another change of the voters is being committed.
+// changeVoter decides a command that makes a broker a voter, or bars it from voting. It only
+// records the setting, and reconcile then proposes the change to Raft. It accepts the command only
+// if that change is possible right now, so that no change takes effect unexpectedly later. changing
+// means that another change of the voters is being committed.
 func changeVoter(img *metadata.Image, cs *raftpb.ConfState, caughtUp map[uint64]bool, changing bool, c metadata.ChangeVoter) (decide.Decision, error) {
 	if img.Level() < votersLevel {
 		return decide.Decision{}, kafka.ErrUnsupportedVersion.With("changing the voters requires cluster level %d; the cluster is at level %d: "+

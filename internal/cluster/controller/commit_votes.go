@@ -6,10 +6,10 @@ import (
 )
 
 // A change of the voters takes effect on a node only when the node learns that it is committed.
-// That can deadlock an election. Suppose that the voters change from {1, 2} to {1}, node 2 applies
-// the change, and node 1 restarts before it learns of the commit. Node 1 still needs the vote of
-// node 2, which refuses if its log is longer. Node 2 cannot campaign, because it knows that it is
-// no longer a voter.
+// That can deadlock an election. Suppose that node 4 replaces node 1 among the voters {1, 2, 3},
+// and the leader, node 2, dies when only node 1 knows that the change is complete. Nodes 3 and 4
+// still want a majority of the old voters, and so need the vote of node 1. Node 1 refuses if its
+// log is longer. It cannot campaign either, because it knows that it is no longer a voter.
 //
 // So every election message carries the index and term of the sender's last applied entry, in
 // fields that Raft leaves empty there. A receiver that has this entry commits it.

@@ -109,8 +109,8 @@ func (a *Agent) LeaseValid() bool {
 	return a.alone() || a.o.Clock.Now().Sub(a.base) < time.Duration(a.leaseEnd.Load())
 }
 
-// alone reports whether no other broker is registered, and none can register without this node:
-// removed brokers may still be voters.
+// alone reports whether this is the only broker and the only voter, so that no other broker can
+// lead or register without it. The voters matter because a removed broker may still be one.
 func (a *Agent) alone() bool {
 	img := a.o.Controller.Image()
 	b := img.Broker(a.id)

@@ -39,7 +39,7 @@ func (a *Agent) Register(ctx context.Context) error {
 	}
 }
 
-// passing reports whether a retry may have another result.
+// passing reports whether an error is temporary, so that a retry may succeed.
 func passing(err error) bool {
 	var e *kafka.Error
 	return !errors.As(err, &e) || errors.Is(err, kafka.ErrNotController) || errors.Is(err, kafka.ErrRequestTimedOut)

@@ -10,10 +10,10 @@ import (
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
 
-// ACLs returns the rules of access control.
+// ACLs returns the cluster's ACLs.
 func (img *Image) ACLs() *acl.Set { return img.acls }
 
-// RuleMessages converts rules of access control.
+// RuleMessages converts ACLs to their messages.
 func RuleMessages(rules []acl.Rule) []*pb.AclRule {
 	var messages []*pb.AclRule
 	for _, r := range rules {
@@ -23,7 +23,7 @@ func RuleMessages(rules []acl.Rule) []*pb.AclRule {
 	return messages
 }
 
-// RulesOf is the inverse of RuleMessages. It fails if a rule is not valid.
+// RulesOf is the inverse of RuleMessages. It fails if an ACL is not valid.
 func RulesOf(messages []*pb.AclRule) ([]acl.Rule, error) {
 	var rules []acl.Rule
 	for _, m := range messages {
@@ -50,7 +50,7 @@ func checkRules(m *pb.AclsChanged) error {
 	return err
 }
 
-// aclsChanged replaces the rules by one new set, so that no request sees a part of the change.
+// aclsChanged replaces the whole set of ACLs at once, so that no request sees half of a change.
 func (f *fold) aclsChanged(m *pb.AclsChanged) {
 	removed, _ := RulesOf(m.GetRemoved()) // both were checked when the entry was decoded or decided
 	added, _ := RulesOf(m.GetAdded())

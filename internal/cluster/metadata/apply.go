@@ -96,8 +96,8 @@ func (f *fold) record(r *pb.Record) {
 	}
 }
 
-// clusterFormed registers each voter as a fenced broker, so that defaults and placement follow the
-// final size of the cluster from the start.
+// clusterFormed applies a cluster's first record. It registers each voter as a fenced broker, so
+// that defaults and placement fit the cluster's full size even before all nodes have started.
 func (f *fold) clusterFormed(meta EventMeta, m *pb.ClusterFormed) {
 	f.img.clusterID = m.GetClusterId()
 	f.img.level = compat.Level(m.GetLevel())
@@ -346,9 +346,9 @@ func (f *fold) configChanged(meta EventMeta, m *pb.ConfigChanged) {
 	}
 }
 
-// crashLoopLevel is the lowest cluster level at which a broker that registers again without ever
-// serving keeps the time since which it is down. Otherwise a broker that fails at each start would
-// never count as lost.
+// crashLoopLevel is the lowest cluster level at which a fenced broker keeps its Since when it
+// registers again. Otherwise a broker that crashes at each start would reset its downtime each
+// time, and never count as lost.
 const crashLoopLevel compat.Level = 7
 
 func (f *fold) brokerRegistered(meta EventMeta, m *pb.BrokerRegistered) {

@@ -15,9 +15,9 @@ var ErrClosed = errors.New("the metadata of this node is closed")
 // DefaultRetained is the number of batches that a bus keeps for slow cursors.
 const DefaultRetained = 1024
 
-// eventsRetained limits the events in all retained batches, and eventsKept limits the events that
-// all cursors have already read. Retained events keep former states of thousands of partitions in
-// memory.
+// eventsRetained limits the number of events in the ring. Events that all cursors have read are
+// dropped earlier, down to eventsKept. Both limits matter because events keep old states of
+// thousands of partitions in memory.
 const (
 	eventsRetained = 100_000
 	eventsKept     = 4096
@@ -32,6 +32,11 @@ type Batch struct {
 // Bus publishes images and their events to any number of cursors. It keeps the last batches in a
 // ring. Publishing never waits for a cursor; a cursor that lags beyond the ring receives the
 // difference of two images. The bus has no goroutine.
+//
+// Suppose that the ring holds the offsets 500 to 1523, and a stalled cursor is at 300. Its next
+// batch is a single SnapshotInstalled with the images at 300 and 1523, from which [Difference]
+// derives the net changes. A topic that was created and deleted in between never appears. So a slow
+// subscriber can neither stall the controller nor make it keep events without limit.
 type Bus struct {
 	image atomic.Pointer[Image]
 

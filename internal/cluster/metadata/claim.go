@@ -14,18 +14,19 @@ const ClaimLevel compat.Level = 8
 // claimsMax is the number of claims that an image keeps.
 const claimsMax = 64
 
-// Claim announces an object with which a node claims the cluster's directory in the bucket. The
-// record is committed before the object is written, so only copies of the metadata that were made
-// later know the ID.
+// Claim records that a node is about to write a claim object, with which it takes the cluster's
+// directory in the bucket. The record is committed before the object is written. So a cluster that
+// finds a claim object with an ID that it does not know has an outdated copy of the metadata, or is
+// another cluster.
 type Claim struct {
 	ID     [16]byte // random
 	Number int64    // of the object
 	Offset Offset   // of the record
 }
 
-// ClaimBucket commits a claim; the controller sets its Offset. Forced means that the claim replaces
-// another history: all leader epochs rise by PromotedEpochs, above the epochs of that history's
-// records.
+// ClaimBucket commits a claim; the controller sets its Offset. Forced means that an operator takes
+// the directory over from another cluster, or from another copy of this one. All leader epochs then
+// rise by PromotedEpochs, so that they exceed those of the records that the other one wrote.
 type ClaimBucket struct {
 	Claim  Claim
 	Forced bool
@@ -43,8 +44,9 @@ func (img *Image) Claim(id [16]byte) (Claim, bool) {
 	return img.claims[i], true
 }
 
-// bucketClaimed keeps the claims with the previous number, however many attempts to write the next
-// object fail, because one of these claims is the newest in the bucket.
+// bucketClaimed adds a claim, and drops an old one if there are more than claimsMax. It prefers to
+// keep the claims with the previous number, however often writing the next object fails, because
+// one of them is the newest claim in the bucket.
 func (f *fold) bucketClaimed(m *pb.BucketClaim) {
 	next, _ := ClaimOf(m) // DecodeEntry has checked the claim
 	next.Offset = f.img.offset

@@ -6,23 +6,24 @@ import (
 	"chronik/internal/base/compat"
 )
 
-// With BackupKey, each topic without tiered storage gets a copy in the bucket. A copy is a Tier
-// with the same objects and manifests, but the disks keep all of its records, and no client reads
-// it. So it can hold a compacted log, and can be replaced or deleted at any time. A restore or a
-// second region loads a copy onto the disks.
+// With BackupKey, each topic without tiered storage gets a backup copy in the bucket. A copy is a
+// Tier, with the same kinds of objects and manifests. But the disks keep all of its records, and no
+// client reads it. So it can hold a compacted log, and can be replaced or deleted at any time. A
+// restore or a standby loads a copy onto the disks.
 
 const (
 	// BackupLevel is the lowest cluster level with copies.
 	BackupLevel compat.Level = 12
-	// BackupKey is the key of all brokers that turns copies on.
+	// BackupKey is the cluster-wide setting that turns backups on.
 	BackupKey = "backup.enable"
 	// TopicBackupKey is the topic key with which a topic opts out.
 	TopicBackupKey = "chronik.backup"
-	// backupPublishInterval is the time between two packs that BackupKey implies.
+	// backupPublishInterval is the default interval between uploads of recent records (packs) if
+	// BackupKey is set.
 	backupPublishInterval = 5 * time.Second
 )
 
-// BacksUp reports whether the cluster has BackupKey.
+// BacksUp reports whether backups are turned on.
 func (img *Image) BacksUp() bool {
 	return img.level >= BackupLevel && isTrue(img.Config(Resource{Type: BrokerResource})[BackupKey])
 }
@@ -36,8 +37,8 @@ func (img *Image) Copies(t *Topic) bool {
 	return !set || isTrue(value)
 }
 
-// PublishInterval returns the time between two packs of a node with this
-// region.publish.interval.ms; 0 if the node publishes none.
+// PublishInterval returns the interval at which a node uploads its recent records (packs), given
+// its region.publish.interval.ms; 0 if it uploads none.
 func (img *Image) PublishInterval(configured time.Duration) time.Duration {
 	if configured == 0 && img.BacksUp() {
 		return backupPublishInterval
@@ -45,8 +46,7 @@ func (img *Image) PublishInterval(configured time.Duration) time.Duration {
 	return configured
 }
 
-// Served returns the tier if it is a part of the log, which clients read; nil for nil and for a
-// copy.
+// Served returns t if clients read from it. It returns nil if t is nil or only a backup copy.
 func (t *Tier) Served() *Tier {
 	if t == nil || t.Copy {
 		return nil

@@ -11,9 +11,9 @@ import (
 // replicas (KIP-1066).
 const CordonKey = "cordoned.log.dirs"
 
-// Cordoned reports whether the broker gets no new replicas; the broker keeps and leads its existing
-// replicas. A broker has one data directory, and has checked the path when the key was set, so any
-// element of the list stands for the whole broker.
+// Cordoned reports whether the broker gets no new replicas. It keeps and leads those that it has.
+// Any non-empty value of CordonKey cordons the whole broker: it has only one data directory, and
+// the path was checked when the key was set.
 func (img *Image) Cordoned(id kafka.BrokerID) bool {
 	return strings.TrimSpace(strings.ReplaceAll(img.Config(BrokerConfig(id))[CordonKey], ",", "")) != ""
 }

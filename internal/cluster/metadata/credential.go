@@ -49,9 +49,9 @@ type ScramCredential struct {
 	StoredKey  []byte
 	ServerKey  []byte
 	Iterations int32
-	// Since is the earliest offset from which this node knows the user to have had a credential for
-	// the mechanism. A new password does not change Since. The value is not stored, and can differ
-	// between nodes.
+	// Since is the offset since which the user has had a credential for the mechanism without
+	// interruption, as far as this node knows. A new password does not change it. It is not stored,
+	// and can differ between nodes.
 	Since Offset
 }
 
@@ -89,8 +89,8 @@ func (img *Image) setCredential(u ScramUser, c ScramCredential) {
 	img.credentials = img.credentials.with(u, c)
 }
 
-// Succeeding returns the image of a snapshot as the successor of an earlier image. Unchanged
-// credentials keep their Since. Other credentials count as new, because the snapshot does not tell
+// Succeeding returns img, which comes from a snapshot, with each unchanged credential's Since taken
+// from the earlier image. Other credentials count as new, because the snapshot does not tell
 // whether they were removed meanwhile.
 func (img *Image) Succeeding(earlier *Image) *Image {
 	next := *img

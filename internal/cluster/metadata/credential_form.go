@@ -7,15 +7,16 @@ import (
 	"strings"
 )
 
-// ScramForm is what clients can see of a credential before they have authenticated, apart from the
-// salt's value. It also shows which tool created the credential. The zero form means no credential.
+// ScramForm describes what a client can see of a credential before it has authenticated: the
+// iterations, and the length and alphabet of the salt. These reveal which tool created the
+// credential. The zero form means no credential.
 type ScramForm struct {
 	Iterations int32
 	SaltBytes  int    // 0 for a salt of Kafka's tools: a random number of 130 bits, in base 36
 	Alphabet   string // the characters of a salt that is text; empty if it has any bytes
 }
 
-// UserForm is what clients can see of both credentials of a user.
+// UserForm holds the ScramForm of both credentials of a user.
 type UserForm struct {
 	SHA256, SHA512 ScramForm
 	OneSalt        bool // both credentials have the same salt

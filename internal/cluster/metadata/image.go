@@ -20,8 +20,8 @@ type Image struct {
 	clusterID      string
 	nextProducerID kafka.ProducerID
 	partitionCount int
-	// configsEmptied is the last offset at which a resource was removed from configs, because it
-	// lost its last key.
+	// configsEmptied is the last offset at which a resource lost its last key, and so was removed
+	// from configs. See ConfigChangedAt.
 	configsEmptied Offset
 
 	deleted []kafka.TopicID // the topics deleted last, oldest first; copied by each deletion
@@ -174,8 +174,8 @@ func (img *Image) Partitions() iter.Seq2[*Topic, *Partition] {
 	}
 }
 
-// WasDeleted reports whether one of the last deleted topics had this ID. Such an ID must not be
-// reused, because offsets would refer to two records.
+// WasDeleted reports whether one of the recently deleted topics had this ID. Such an ID must not be
+// reused, because a topic ID and an offset would then name two different records.
 func (img *Image) WasDeleted(id kafka.TopicID) bool { return slices.Contains(img.deleted, id) }
 
 // TopicCount returns the number of topics.
@@ -236,8 +236,8 @@ func (img *Image) Config(r Resource) map[string]string {
 	return nil
 }
 
-// ConfigChangedAt returns an offset since which the resource's configuration has not changed. This
-// is the offset of the last change, if the image still records that change.
+// ConfigChangedAt returns the offset of the last change of a resource's configuration. If the image
+// no longer records that change, it returns a later offset.
 func (img *Image) ConfigChangedAt(r Resource) Offset {
 	if r.Type == TopicResource {
 		if topic := img.Topic(r.Name); topic != nil {
@@ -264,12 +264,14 @@ func (img *Image) ConfiguredResources() iter.Seq[Resource] {
 }
 
 // SameMembers reports whether two images have the same brokers, in the same state, and the same
-// voters. It does not compare individual brokers.
+// voters. It only compares the roots of the trees of brokers, so it may return false for equal
+// images that do not share them.
 func (img *Image) SameMembers(other *Image) bool {
 	return img.brokers.root == other.brokers.root && slices.Equal(img.voters, other.voters)
 }
 
-// MinInsyncReplicasKey is the configuration key that limits the in-sync sets.
+// MinInsyncReplicasKey is the configuration key for the number of in-sync replicas that are needed
+// to commit a record.
 const MinInsyncReplicasKey = "min.insync.replicas"
 
 // DefaultReplicationFactor returns 3 if at least three brokers are registered, fenced or not,

@@ -8,18 +8,19 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// With KeepKey, a deletion only hides what is in the bucket. When the start of a tier rises, the
-// controller counts the offsets that it has passed in Tier.Kept, and a deleted topic stays in its
-// DroppedTier. Both end with a later record of the metadata, and only then are the objects deleted.
+// With KeepKey, deleted records stay in the bucket for a while, so that they can be restored. When
+// the start of a tier rises from 100 to 250, the controller adds the 150 offsets to Tier.Kept. A
+// deleted topic is kept in its DroppedTier. A later metadata record releases either, and only then
+// are the objects deleted.
 //
-// A restored topic is a fork of what is kept. So the controller decides between a restore and the
-// end of the keeping, and no clock does: either the fork comes first and holds the objects, or it
-// is refused.
+// A restore could race with that release. But a restored topic is a fork of the kept records, and
+// creating it is a metadata record, too. So the controller orders the two, and no clock is
+// involved: either the fork comes first and keeps the objects alive, or it is rejected.
 
-// KeepKey is the key of all brokers with the time for which deleted records can be restored.
+// KeepKey is the cluster-wide setting for how long deleted records can be restored.
 const KeepKey = "backup.keep.ms"
 
-// keepMax is far above any useful KeepKey, and can be added to a time.
+// keepMax caps KeepKey, so that adding it to a time cannot overflow.
 const keepMax = 100 * 365 * 24 * time.Hour
 
 // Keep returns the value of KeepKey.
@@ -66,15 +67,17 @@ func (t *Topic) Loading() bool {
 	return false
 }
 
-// Borrows reports whether the copy of a restored partition still has the objects of its source.
-// The leader replaces them at once. Deletions wait for that as for an upload: the new copy holds
-// none of these objects, so it could not keep their records.
+// Borrows reports whether the backup copy of a restored partition still consists of its source's
+// objects. The leader soon replaces them with objects of its own. Until then, the records count as
+// not uploaded and are not deleted, because the new copy could not keep records that are gone from
+// the disk.
 func (img *Image) Borrows(id kafka.TopicPartition) bool {
 	tier := img.TierOf(id)
 	return tier.Copy && tier.Generation == 0 && tier.Start < img.TopicByID(id.Topic).SharedEnd(id.Partition)
 }
 
-// Epochs returns a number that rises with each new partition and leader epoch of the topic.
+// Epochs returns a number that rises whenever the topic gets a partition or a partition gets a new
+// leader epoch. Commands use it to detect such changes.
 func (t *Topic) Epochs() (sum int64) {
 	for p := range t.Partitions.All() {
 		sum += int64(p.LeaderEpoch) + 1
@@ -96,8 +99,8 @@ func (img *Image) TopicOrKept(id kafka.TopicID) *Topic {
 	return img.Dropped(id).Kept
 }
 
-// KeepTopic deletes a topic, and keeps it if Image.Keeps says so. With Release or Deleted, it
-// changes a topic that is deleted already. The command can be repeated.
+// KeepTopic deletes a topic, and keeps it restorable if Image.Keeps says so. With Release or
+// Deleted, it changes a topic that is already deleted. The command can be repeated.
 type KeepTopic struct {
 	ID kafka.TopicID
 	// Epochs is Topic.Epochs before the leaders were told to refuse records. If it has changed, a

@@ -34,8 +34,8 @@ type Link struct {
 
 	// The controller sets the remaining fields.
 	Created time.Time `json:"created"`
-	// Since the link was created, this cluster has allocated producer IDs from ProducerIDFloor on,
-	// and before that, below OwnProducerIDs.
+	// OwnProducerIDs is the cluster's next producer ID before the link was created, and
+	// ProducerIDFloor the next one afterwards. The cluster never allocates the IDs in between.
 	OwnProducerIDs  kafka.ProducerID `json:"own_producer_ids"`
 	ProducerIDFloor kafka.ProducerID `json:"producer_id_floor"`
 	Offset          Offset           `json:"offset"` // of the last change
@@ -50,8 +50,9 @@ const TakeoverLevel compat.Level = 12
 // LinkClaimsOption is the key in Link.Options of the IDs of the topics that the link has claimed.
 const LinkClaimsOption = LinkCopiedPrefix + "claims"
 
-// Claims reports whether the link bars clients from a topic of this cluster, in order to replace it
-// by the source's if it has never had a record.
+// Claims reports whether the link has claimed a local topic. Clients cannot write to a claimed
+// topic. If it has never had a record, the link then replaces it with the source's topic of that
+// name.
 func (l *Link) Claims(id kafka.TopicID) bool {
 	all := l.Options[LinkClaimsOption]
 	return all != "" && strings.Contains(all, id.String())
@@ -153,8 +154,8 @@ const (
 
 // LinkedPartition is the state of a partition of a linked topic. Most have the zero value.
 type LinkedPartition struct {
-	// Start is where the copy begins. The leader passes no other offset without its records, unless
-	// the source has a gap there.
+	// Start is the offset at which the copy begins. From there on, the leader skips an offset only
+	// if the source has a gap there, too.
 	Start kafka.Offset `json:"start"`
 	Stop  LinkStop     `json:"stop"`
 	Order LinkOrder    `json:"order"` // that the leader has yet to carry out

@@ -20,8 +20,9 @@ type ChangeLink struct {
 	Delete *DeleteLink `json:"delete,omitempty"`
 	// Follow creates a linked topic, or adds the partitions that the topic lacks.
 	Follow *FollowTopic `json:"follow,omitempty"`
-	// Claim replaces the link's claims, from TakeoverLevel on. All partitions of the topics that
-	// get or lose one begin a new leader epoch: a leader in that epoch has applied the change.
+	// Claim replaces the list of topics that the link has claimed, from TakeoverLevel on. Each
+	// topic that is added or removed begins new leader epochs, so that a leader in the new epoch is
+	// known to have applied the change.
 	Claim *[]kafka.TopicID `json:"claim,omitempty"`
 	// Topics changes the states or notes of topics.
 	Topics []ChangeLinkedTopic `json:"topics,omitempty"`
@@ -31,9 +32,9 @@ type ChangeLink struct {
 	Reports []LinkReport `json:"reports,omitempty"`
 	// Orders come from an operator.
 	Orders []OrderPartition `json:"orders,omitempty"`
-	// Recopy deletes topics that are fed, so that the link copies them anew.
+	// Recopy deletes topics that the link feeds, so that it copies them again from the start.
 	Recopy []kafka.TopicID `json:"recopy,omitempty"`
-	// Access changes rules or quotas as the source has.
+	// Access copies changes of the source's ACLs or quotas.
 	Access *CopyAccess `json:"access,omitempty"`
 	// Inherit takes the state of a link from the cluster that this one follows or restores.
 	Inherit *InheritLink `json:"inherit,omitempty"`
@@ -44,12 +45,13 @@ func (c ChangeLink) Repeatable() bool {
 	return c.Follow != nil || c.Claim != nil || c.Topics != nil || c.Open != nil || c.Reports != nil || c.Inherit != nil
 }
 
-// DeleteLink removes a link. Open topics stay. Other topics prevent the removal.
+// DeleteLink removes a link. Topics that were cut over stay as ordinary topics. Any other topic of
+// the link prevents the removal, unless Topics has it deleted.
 type DeleteLink struct {
 	Topics bool `json:"topics"` // delete the topics that are fed or returned
 }
 
-// CopyAccess changes rules or quotas, and sets the option LinkCopiedPrefix+Kind to Copied. It fails
+// CopyAccess changes ACLs or quotas, and sets the option LinkCopiedPrefix+Kind to Copied. It fails
 // with INVALID_UPDATE_VERSION unless the link's Offset is Base.
 type CopyAccess struct {
 	Base   Offset        `json:"base"`
@@ -68,12 +70,13 @@ type FollowTopic struct {
 	Config   map[string]string `json:"config"` // of a new topic; the caller has validated it
 	Starts   []kafka.Offset    `json:"starts"` // the source's log start of each partition
 	Notes    map[string]string `json:"notes"`  // of a new topic
-	// Replaces is a topic of that name that the link has claimed, and that is deleted.
+	// Replaces names an empty local topic with the same name, which the link has claimed. It is
+	// deleted in the same entry.
 	Replaces *EmptyTopic `json:"replaces,omitempty"`
 }
 
-// EmptyTopic says that the logs of all leaders of a topic have ended at offset 0. It counts until a
-// leader epoch changes.
+// EmptyTopic states that all leaders of a topic have reported a log end of 0. It is valid only as
+// long as no leader epoch of the topic changes.
 type EmptyTopic struct {
 	ID     kafka.TopicID `json:"id"`
 	Epochs int64         `json:"epochs"` // see Topic.Epochs
@@ -91,8 +94,8 @@ type ChangeLinkedTopic struct {
 	KeepNotes bool `json:"keep_notes,omitempty"`
 }
 
-// OpenPartition is what the leader of a sealed partition has committed. The leader epoch must be
-// current, otherwise the command fails with INVALID_UPDATE_VERSION.
+// OpenPartition reports the final state of a sealed partition, as its leader has committed it. The
+// leader epoch must be current, otherwise the command fails with INVALID_UPDATE_VERSION.
 type OpenPartition struct {
 	Partition       kafka.TopicPartition `json:"partition"`
 	LeaderEpoch     kafka.LeaderEpoch    `json:"leader_epoch"`
@@ -105,7 +108,8 @@ type OpenPartition struct {
 type LinkReport struct {
 	Partition   kafka.TopicPartition `json:"partition"`
 	LeaderEpoch kafka.LeaderEpoch    `json:"leader_epoch"`
-	// SourceEpoch raises the leader epoch by LinkEpochs above it.
+	// SourceEpoch reports a leader epoch of the source. If the partition's own epoch is not higher,
+	// it is raised to SourceEpoch + LinkEpochs.
 	SourceEpoch *kafka.LeaderEpoch `json:"source_epoch,omitempty"`
 	Stop        *LinkStop          `json:"stop,omitempty"`
 	// Skip carries out OrderSkip: the copy continues at Skip.To.

@@ -169,7 +169,7 @@ func (r *SnapshotReader) linkItem(item *pb.SnapshotItem) error {
 	return nil
 }
 
-// links names all links if anything about links differs.
+// links emits a LinkChanged for every link if anything about any link differs.
 func (d *difference) links() {
 	a, b := d.before.links, d.after.links
 	if a.byName.root == b.byName.root && a.topics.root == b.topics.root && a.partitions.root == b.partitions.root {

@@ -10,16 +10,18 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// Retention waits for share groups, whose progress only their coordinators know. So that other
-// topics depend on no coordinator, the metadata list for each topic the partitions of
-// __consumer_offsets (shards) in which a share group has read it. A list only grows, and ends with
-// its topic: an outdated entry costs a call, while a missing one would cost records.
+// Retention waits for share groups, whose progress only their coordinators know. Topics without
+// share groups should not depend on any coordinator. So the metadata list, for each topic, the
+// partitions of __consumer_offsets (shards) with a share group that has read it. A list only grows,
+// and is removed with its topic: an outdated entry costs one needless call, while a missing one
+// would let retention delete unread records.
 
 // QueuesLevel is the lowest cluster level with these lists.
 const QueuesLevel compat.Level = 12
 
-// QueuesResource holds a topic's list. Its name is the topic's ID in hexadecimal, and its keys are
-// the shards. It is no configuration: it has no events, and other clusters do not copy it.
+// QueuesResource is the resource type that holds a topic's list. The resource's name is the topic's
+// ID in hexadecimal, and its keys are the shards. Unlike real configuration, it causes no events,
+// and other clusters do not copy it.
 const QueuesResource ResourceType = 100
 
 func queuesOf(id kafka.TopicID) Resource { return Resource{Type: QueuesResource, Name: id.Hex()} }

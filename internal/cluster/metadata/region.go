@@ -4,10 +4,11 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// Configuration keys of all brokers in a cluster that follows another one.
+// The cluster-wide settings of a standby, which is a cluster that follows another one through the
+// bucket.
 const (
-	// FollowsKey is the directory in the bucket of the followed cluster. While the key is set, this
-	// cluster is a copy: it takes topics and records only from that directory.
+	// FollowsKey names the followed cluster's directory in the bucket. While it is set, this
+	// cluster is a standby: it takes topics and records only from that directory.
 	FollowsKey = "region.follows"
 	// PromoteKey requests that this cluster replace the followed cluster. The value is the ID of
 	// the cluster that owns the directory.

@@ -7,16 +7,16 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// RegionLevel is the lowest cluster level at which a cluster can publish packs for a second region,
-// or follow another cluster.
+// RegionLevel is the lowest cluster level at which a cluster can upload recent records (packs) for
+// a standby, or be a standby.
 const RegionLevel compat.Level = 5
 
-// RestoreLevel is the lowest cluster level at which a restore works like following another cluster
-// and being promoted, so that the restored cluster also gets the records in packs.
+// RestoreLevel is the lowest cluster level at which a restore works like a standby that is promoted
+// at once. So it also restores the recent records in packs.
 const RestoreLevel compat.Level = 6
 
-// CutLevel is the lowest cluster level at which commit markers name their transaction, and cuts in
-// the bucket say which transactions are published completely.
+// CutLevel is the lowest cluster level at which commit markers identify their transaction, and the
+// bucket has cuts: objects that say which transactions are completely uploaded.
 const CutLevel compat.Level = 12
 
 // Cuts reports whether the cluster writes cuts, given a node's region.publish.interval.ms.

@@ -50,7 +50,7 @@ type Store interface {
 	// err means that no move was accepted.
 	ReassignPartitions(ctx context.Context, cmd ReassignPartitions) (errs []error, err error)
 	SetPartitionLeader(ctx context.Context, cmd SetPartitionLeader) error
-	// ChangeACLs changes all rules of the command or none.
+	// ChangeACLs changes all ACLs of the command or none.
 	ChangeACLs(ctx context.Context, cmd ChangeACLs) error
 	// ChangeScramCredentials and ChangeQuotas return one error per change, nil if the change was
 	// accepted. A non-nil err means that no change was accepted.
@@ -61,10 +61,11 @@ type Store interface {
 	ChangeTier(ctx context.Context, cmd ChangeTier) error
 	// MirrorPartitions changes partitions while this cluster follows another one.
 	MirrorPartitions(ctx context.Context, cmd MirrorPartitions) error
-	// Promote makes this cluster stop following the directory and take it as its own. All leader
-	// epochs rise by PromotedEpochs.
+	// Promote turns this standby into the primary, which takes over the followed directory in the
+	// bucket. All leader epochs rise by PromotedEpochs.
 	Promote(ctx context.Context, directory string) error
-	// SkipProducerIDs makes AllocateProducerIDs return only IDs that are at least above.
+	// SkipProducerIDs makes AllocateProducerIDs return only IDs that are greater than or equal to
+	// the argument above.
 	SkipProducerIDs(ctx context.Context, above kafka.ProducerID) error
 	// ForgetTier removes a deleted topic from Image.DroppedTiers once its objects are gone. It
 	// fails while forks have records in these objects.
@@ -79,8 +80,8 @@ type Store interface {
 	ChangeTokens(ctx context.Context, cmd ChangeTokens) error
 }
 
-// CreateTopic creates a topic. Partitions and ReplicationFactor are -1 for the cluster's defaults,
-// and with Assignment, which contains the replicas of each partition.
+// CreateTopic creates a topic. Partitions and ReplicationFactor are -1 for the cluster's defaults.
+// They must also be -1 if Assignment is set, which lists the replicas of each partition.
 type CreateTopic struct {
 	Name              string
 	ID                kafka.TopicID // random, set by the caller, so that a retry recognizes an earlier success
@@ -94,8 +95,9 @@ type CreateTopic struct {
 	// must be one tier per partition.
 	Tiers []Tier
 	// ForkOf is the topic whose objects the fork shares; zero if there is none. Each of Tiers must
-	// be a part of the source's tier, of the same generation. Tiers that are Loading may also have
-	// the source's kept records, and the source may be a deleted topic that is kept.
+	// lie within the source's tier, and have the same generation. For a restore (Tier.Loading), it
+	// may include deleted records that are kept, and the source may be a deleted topic that is
+	// kept.
 	ForkOf kafka.TopicID
 	// Shares are the shares of a restored fork, whose source may not exist. For a new fork, Shares
 	// is nil and the shares follow from ForkOf.
@@ -126,8 +128,8 @@ const (
 	BrokerResource        ResourceType = 4
 	ClientMetricsResource ResourceType = 16 // older releases keep this type, but do not change it
 	GroupResource         ResourceType = 32
-	// LogoutResource is not Kafka's. Its name is a principal, and its keys are the principal's
-	// sessions of the console that have ended before their expiry.
+	// LogoutResource is chronik's own. Its name is a principal, and its keys are that principal's
+	// console sessions that were logged out before they expired.
 	LogoutResource ResourceType = 127
 )
 
@@ -214,8 +216,8 @@ type UpdateISR struct {
 	Reason      string
 }
 
-// ChangeACLs removes and adds rules of access control, in this order. It ignores rules to remove
-// that do not exist, and rules to add that do.
+// ChangeACLs removes and then adds ACLs. Removing an ACL that does not exist, or adding one that
+// does, has no effect.
 type ChangeACLs struct {
 	Remove, Add []acl.Rule
 	Reason      string
@@ -253,8 +255,8 @@ type ISRMember struct {
 	Epoch  kafka.BrokerEpoch
 }
 
-// DamagedPartitionsMax is how many damaged partitions a heartbeat names; more are named as the
-// first ones are repaired.
+// DamagedPartitionsMax is the most damaged partitions that one heartbeat reports. Further ones are
+// reported as the first ones are repaired.
 const DamagedPartitionsMax = 4096
 
 // Heartbeat is sent by each broker to the controller, twice a second and when something changes.

@@ -26,7 +26,7 @@ func (img *Image) HasPassword(principal string) bool {
 	})
 }
 
-// findSuperUsers updates the set of rules after a change of the configuration.
+// findSuperUsers updates the super users in the set of ACLs after a change of the configuration.
 func (img *Image) findSuperUsers() {
 	img.acls = img.acls.WithSuperUsers(acl.Principals(img.Config(allBrokers)[SuperUsersKey]))
 }

@@ -20,15 +20,16 @@ type Tier struct {
 	Objects     int32
 	Bytes       int64             // of record batches
 	LeaderEpoch kafka.LeaderEpoch // of the leader that committed the tier
-	// Generation counts how often everything was deleted from the bucket although the log continued
-	// to exist, so that offsets may be uploaded again in other objects.
+	// Generation counts how often all of the partition's objects were deleted or replaced while its
+	// log lived on. In a later generation, the same offsets may be uploaded again in other objects.
 	Generation int32
 	// Copy is true for the backup of a log that stays whole on the disks; see copies.go.
 	Copy bool
 	// Kept is the number of offsets before Start whose records are deleted, but can be restored;
 	// see kept.go.
 	Kept kafka.Offset
-	// Loading is true in a restored topic until the replicas have what they need of the tier.
+	// Loading is true in a restored topic until its replicas have loaded the records that they need
+	// from the bucket.
 	Loading bool
 }
 
@@ -54,8 +55,13 @@ func (t *Tier) Equal(other *Tier) bool {
 	return t == other || t != nil && other != nil && *t == *other
 }
 
-// Share names a topic whose objects contain records of a fork. These records range from the end of
-// the previous share up to Ends.
+// Share names a topic whose objects hold some of a fork's records: in each partition, those from
+// the end of the previous share up to Ends.
+//
+// A fork copies no objects, so its source's objects must outlive the source. Suppose that B is
+// forked from A at offset 100, and C from B at 150. Then C has the shares (A, 100) and (B, 150).
+// Even if A and B are deleted, their objects stay for as long as C has records in them; see
+// Image.SharesOf.
 type Share struct {
 	Topic kafka.TopicID
 	Ends  []kafka.Offset // by partition
@@ -73,14 +79,19 @@ type DroppedTier struct {
 }
 
 // ChangeTier commits an upload, a new start, or both. It is a compare-and-set on the leader epoch
-// and on the manifest: Base is the manifest of the tier that the change was computed on, zero if
-// there is none. FENCED_LEADER_EPOCH and INVALID_UPDATE_VERSION mean that the change has lost and
-// never takes effect. After REQUEST_TIMED_OUT the change may have been committed, so the uploaded
-// objects must stay; the same command can be repeated. Start never falls. End falls only if
-// everything is deleted from the bucket: to an empty tier with another manifest. A change of Start
-// alone, or to an empty tier that does not end earlier, may keep the manifest. The controller sets
-// LeaderEpoch and Generation of Tier, except that a copy with the next Generation replaces the old
-// copy as a whole, whatever their offsets. It also sets Kept.
+// and the manifest. Base is the manifest on which the change was computed, zero if there was none.
+// So if a deposed leader and its successor both upload offsets 100 to 199, only one manifest is
+// committed.
+//
+// After FENCED_LEADER_EPOCH or INVALID_UPDATE_VERSION the change never takes effect. After
+// REQUEST_TIMED_OUT it may have been committed: the uploaded objects must stay, and the command can
+// be repeated.
+//
+// Start never decreases. End decreases only if everything is deleted from the bucket, which gives
+// an empty tier with another manifest. The manifest may stay the same if only Start changes, or the
+// tier becomes empty without ending earlier. A backup copy with the next Generation is exempt from
+// the rules for Start and End: it replaces the old copy as a whole. Otherwise the controller sets
+// Generation. It always sets LeaderEpoch and Kept.
 type ChangeTier struct {
 	Partition   kafka.TopicPartition
 	LeaderEpoch kafka.LeaderEpoch
@@ -137,8 +148,8 @@ func (img *Image) HasDroppedTier(id kafka.TopicID) bool {
 // DroppedTierCount returns the number of DroppedTiers.
 func (img *Image) DroppedTierCount() int { return img.dropped.len() }
 
-// SharesOf returns the records that forks still have in objects of a partition, one range for each
-// fork that has such records. The partition's topic may have been deleted.
+// SharesOf returns the offset ranges in a partition's objects that forks still need, one range for
+// each such fork. The partition's topic may have been deleted.
 func (img *Image) SharesOf(tp kafka.TopicPartition) []OffsetRange {
 	var ranges []OffsetRange
 	forks, _ := img.forks.get(tp.Topic)
@@ -167,8 +178,8 @@ func (img *Image) ForksOf(id kafka.TopicID) []*Topic {
 	return topics
 }
 
-// shared returns the topic's records in objects of another topic's partition. Partitions of a fork
-// have the same indexes as the source's partitions.
+// shared returns the range of this topic's records that are stored in the objects of another
+// topic's partition. A fork's partitions have the same indexes as its source's.
 func (t *Topic) shared(tp kafka.TopicPartition) OffsetRange {
 	p := t.Partitions.At(tp.Partition)
 	if p == nil || p.Tier == nil || p.Tier.KeptStart() == p.Tier.End || p.Tier.Generation > 0 { // a fork shares nothing once it has emptied its tier
@@ -188,7 +199,8 @@ func (t *Topic) shared(tp kafka.TopicPartition) OffsetRange {
 	return OffsetRange{}
 }
 
-// SharedEnd returns the end of the records that a fork's partition got in objects of other topics.
+// SharedEnd returns the offset below which a fork's partition has its records in other topics'
+// objects.
 func (t *Topic) SharedEnd(partition int32) (end kafka.Offset) {
 	for _, s := range t.Shares {
 		if int(partition) < len(s.Ends) {

@@ -190,8 +190,8 @@ func (r *SnapshotReader) droppedTier(m *pb.DroppedTier) error {
 	return err
 }
 
-// setDropped adds or replaces a dropped tier. A fork holds the objects of its sources for as long
-// as it is kept.
+// setDropped adds or replaces a dropped tier. A deleted fork that can still be restored keeps its
+// sources' objects alive.
 func (img *Image) setDropped(d DroppedTier) {
 	img.forgetDropped(d.Topic)
 	if img.dropped = img.dropped.with(d.Topic, d); d.Kept != nil {

@@ -44,8 +44,8 @@ func (t *Token) RenewableBy(user string) bool {
 // Names reports whether a user is the token's owner, its requester or a renewer.
 func (t *Token) Names(user string) bool { return user == t.Requester || t.RenewableBy(user) }
 
-// Weight returns how often the token counts towards the limits: once, and once more for each 256
-// bytes of names. A renewer takes at least 32 bytes of memory.
+// Weight returns how many tokens this one counts as towards the limits: 1, plus 1 for each 256
+// bytes of user names. Each renewer counts as at least 32 bytes, which it takes in memory.
 func (t *Token) Weight() int {
 	size := len(t.Owner) + len(t.Requester)
 	for _, name := range t.Renewers {
@@ -72,8 +72,9 @@ const TokensPerChange = 1000
 // CreateToken adds a token.
 type CreateToken struct {
 	Token Token
-	// Salts is Image.Salts of the requester while its login was valid. If they have changed, the
-	// command fails, because the token could outlive the removal of that user.
+	// Salts is the requester's Image.Salts at the time when its login was checked. The command
+	// fails if they have changed since. Otherwise a token created just as the user is removed could
+	// outlive the user.
 	Salts []byte
 }
 
@@ -136,7 +137,7 @@ func (img *Image) Token(id string) *Token {
 	return t
 }
 
-// TokenByDigest is like Token.
+// TokenByDigest is like Token, but looks the token up by its digest.
 func (img *Image) TokenByDigest(d TokenDigest) *Token {
 	t, _ := img.tokens.byDigest.get(d)
 	return t

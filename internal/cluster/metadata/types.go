@@ -71,8 +71,8 @@ type Partition struct {
 // createdLevel is the lowest cluster level at which a partition keeps the offset of its creation.
 const createdLevel compat.Level = 12
 
-// Created returns the offset of the partition's creation. It is unknown if the partition was
-// created below level 12, and has changed too often since.
+// Created returns the offset of the partition's creation. known is false if the partition was
+// created below level 12, and its history no longer reaches back that far.
 func (p *Partition) Created() (at Offset, known bool) {
 	if first := p.Creation(); first != nil {
 		return first.Offset, true

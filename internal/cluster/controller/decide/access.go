@@ -12,8 +12,8 @@ import (
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
 
-// AccessLevel is the lowest cluster level at which the metadata can hold rules of access control,
-// credentials and quotas.
+// AccessLevel is the lowest cluster level at which the metadata can hold ACLs, credentials and
+// quotas.
 const AccessLevel = 3
 
 // SuperUsersLevel is the lowest cluster level at which the metadata can name super users.
@@ -23,8 +23,8 @@ const SuperUsersLevel = 5
 const endConnectionsLevel = 8
 
 const (
-	// accessMax is a cluster's limit for each of these: rules, credentials, delegation tokens, and
-	// entities with quotas.
+	// accessMax limits the number of ACLs in a cluster, and likewise of credentials, delegation
+	// tokens, and entities with quotas.
 	accessMax = 100_000
 	// accessNameMax is the longest name of a user, client ID or address in bytes.
 	accessNameMax = 1024
@@ -47,7 +47,7 @@ func AccessUnsupported(at compat.Level) error {
 		"run `chronik cluster upgrade` once all nodes run this release", AccessLevel, at)
 }
 
-// changeACLs writes only the rules that actually change.
+// changeACLs writes only the ACLs that actually change.
 func (s State) changeACLs(c metadata.ChangeACLs) (Decision, error) {
 	if err := s.checkAccessLevel(); err != nil {
 		return Decision{}, err
@@ -73,7 +73,7 @@ func (s State) changeACLs(c metadata.ChangeACLs) (Decision, error) {
 	}}}, nil
 }
 
-// sortedRules returns the rules that pass the filter, sorted and without duplicates.
+// sortedRules returns the ACLs that pass the filter, sorted and without duplicates.
 func sortedRules(rules []acl.Rule, keep func(acl.Rule) bool) []acl.Rule {
 	rules = slices.DeleteFunc(slices.Clone(rules), func(r acl.Rule) bool { return !keep(r) })
 	slices.SortFunc(rules, acl.Compare)
@@ -113,9 +113,9 @@ func (s State) changeScram(c metadata.ChangeScramCredentials) (Decision, error) 
 	return d, nil
 }
 
-// endConnections returns the records that remove the credentials of the users whose passwords a
-// command sets; nodes close the connections of removed credentials. errs holds the error of each
-// change. The command is accepted whole or not at all, so that no user is left without a password.
+// endConnections returns records that remove all credentials of the users whose passwords the
+// command sets. Nodes close the connections of a removed credential. errs holds the error of each
+// change; any error rejects the whole command, so that no user is left without a password.
 func (s State) endConnections(c metadata.ChangeScramCredentials, errs []error) ([]*pb.Record, error) {
 	if err := CheckEndConnections(s.Image.Level()); err != nil {
 		return nil, err

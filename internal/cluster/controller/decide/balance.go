@@ -99,8 +99,8 @@ func (s State) addReplicasTo(topic *metadata.Topic, p *metadata.Partition, settl
 		return s.withoutLost(topic, p)
 	case p.Placed(): // package rebalance replaces its lost replicas
 		return nil
-	// Only a stop at run time counts: if brokers are started with moves disabled, their first
-	// internal topics must still grow.
+	// Only rebalance.enable=false set at run time counts. If the brokers were merely started with
+	// it, internal topics must still get their replicas as the cluster grows.
 	case s.Image.MovesStopped():
 		return nil
 	}
@@ -128,9 +128,9 @@ func (s State) addReplicasTo(topic *metadata.Topic, p *metadata.Partition, settl
 	return ch.record(s.Image)
 }
 
-// withoutLost drops the new replicas on lost brokers from a reassignment that only adds replicas.
-// If no other broker can take their place, the reassignment would never end, and until it ends, its
-// added replicas do not count for min.insync.replicas.
+// withoutLost removes the replicas on lost brokers from a reassignment that only adds replicas.
+// Otherwise the reassignment might never end, and until it ends, none of its added replicas counts
+// for min.insync.replicas.
 func (s State) withoutLost(topic *metadata.Topic, p *metadata.Partition) *pb.Record {
 	r := p.Reassignment
 	target := slices.DeleteFunc(slices.Clone(r.Target), func(id kafka.BrokerID) bool {

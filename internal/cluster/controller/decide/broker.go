@@ -96,7 +96,8 @@ func (s State) alone(id kafka.BrokerID) bool {
 	return true
 }
 
-// dropUntrusted removes a returning broker from the ISR if its disk may lack committed records.
+// dropUntrusted removes a returning broker from the ISR and the eligible leaders if it may lack
+// committed records: after its disk was replaced, or after an unclean stop with sync=interval.
 func (s State) dropUntrusted(ch *partitionChange, c metadata.RegisterBroker, wiped bool) {
 	switch {
 	case wiped:
@@ -161,10 +162,10 @@ func (s State) checkRegistration(c metadata.RegisterBroker) error {
 	return nil
 }
 
-// unregisterBroker removes the broker from the in-sync sets, except as the last member, and moves
-// its leaderships. With fewer brokers the default of min.insync.replicas may fall, which clears
-// eligible leaders of other partitions. A later broker with the same ID is a new broker, which does
-// not drain, and is neither cordoned, emptied nor excluded from the voters.
+// unregisterBroker removes a broker. It leaves the in-sync sets, except as the last member, and
+// other brokers take over its leaderships. With fewer brokers the default of min.insync.replicas
+// may fall, which clears the eligible leaders of other partitions, too. The broker's settings are
+// removed (see forgetMembership), so that a later broker with the same ID does not inherit them.
 func (s State) unregisterBroker(c UnregisterBroker) (Decision, error) {
 	if s.Image.Broker(c.ID) == nil {
 		return Decision{}, kafka.ErrBrokerIDNotRegistered.With("Broker ID %d is not currently registered", c.ID)
@@ -194,8 +195,8 @@ func (s State) unregisterBroker(c UnregisterBroker) (Decision, error) {
 	return Decision{Records: records}, nil
 }
 
-// forgetMembership returns the record that removes the operators' settings for the broker's
-// membership: drain, vote, cordon, the emptied mark and advertised addresses.
+// forgetMembership returns the record that removes the settings that operators made for a broker:
+// drain, vote, cordon, the emptied mark and advertised addresses.
 func (s State) forgetMembership(id kafka.BrokerID, reason string) []*pb.Record {
 	r := metadata.BrokerConfig(id)
 	m := &pb.ConfigChanged{}

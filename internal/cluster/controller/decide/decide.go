@@ -25,8 +25,8 @@ type State struct {
 	Lost time.Time
 	// Releases are the known releases of the brokers' processes. Only RaiseLevel reads it.
 	Releases map[kafka.BrokerID]compat.Release
-	// Secret are random bytes that may become the cluster's secret. Only RegisterBroker and
-	// RaiseLevel read it.
+	// Secret holds random bytes, which become the cluster's secret if it has none. Only
+	// RegisterBroker and RaiseLevel read it.
 	Secret []byte
 }
 
@@ -70,8 +70,8 @@ type (
 	AllocateProducerIDs struct{}
 	// SkipProducerIDs is like AllocateProducerIDs, but the block starts at Above or higher.
 	SkipProducerIDs struct{ Above kafka.ProducerID }
-	// Promote makes this cluster stop following the directory of another cluster, and take that
-	// directory as its own.
+	// Promote turns a standby into the primary: it stops following the other cluster's directory in
+	// the bucket, and takes that directory over.
 	Promote struct{ Directory string }
 	// UnregisterBroker removes a broker from the cluster.
 	UnregisterBroker struct{ ID kafka.BrokerID }

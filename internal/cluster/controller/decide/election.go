@@ -34,10 +34,10 @@ func (s State) fitness(id kafka.BrokerID) fitness {
 // live reports whether the broker is registered and not fenced.
 func (s State) live(id kafka.BrokerID) bool { return s.fitness(id) != unfit }
 
-// fitnessFor returns the broker's fitness for one partition. A damaged replica is not elected,
-// because its followers would truncate their logs to match, unless it is the only replica, not
-// counting replicas that a move adds. A damaged leader without a successor goes on serving its
-// intact records.
+// fitnessFor returns the broker's fitness to lead one partition. A damaged replica is not elected,
+// because its followers would truncate their logs to match it. There are two exceptions: it is the
+// only replica, apart from those that a move adds; or it leads already and has no successor, and so
+// goes on serving its intact records.
 func (c *partitionChange) fitnessFor(s State, id kafka.BrokerID) fitness {
 	f := s.fitness(id)
 	if f == unfit || slices.Equal(c.next.Settled(c.next.Replicas), []kafka.BrokerID{id}) || !s.Damaged.has(id, c.topic.TopicPartition(c.old.Index)) {
@@ -64,8 +64,8 @@ func (c *partitionChange) elect(s State) {
 	c.next.Leader = c.fittest(s, eligible)
 	if c.next.Leader != kafka.NoLeader {
 		c.next.ISR = []kafka.BrokerID{c.next.Leader}
-		// The target may be this replica alone; then no later change of the in-sync set would
-		// complete the reassignment.
+		// The reassignment's target may be just this replica. Complete it now, because no later
+		// change of the in-sync set would.
 		c.completeReassignment()
 	}
 }

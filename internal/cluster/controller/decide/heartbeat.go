@@ -44,8 +44,8 @@ func (v *Liveness) Heartbeat(now time.Time, img *metadata.Image, hb metadata.Hea
 	return []any{c}, nil
 }
 
-// strain returns why other brokers should lead instead of the sender; "" if its disk is fast and
-// has space.
+// strain returns why the heartbeat's sender should not lead, a slow or nearly full disk; "" if its
+// disk is fine.
 func strain(hb *metadata.Heartbeat) string {
 	switch {
 	case hb.SyncAge > slowSync:
@@ -56,8 +56,8 @@ func strain(hb *metadata.Heartbeat) string {
 	return ""
 }
 
-// unfence clears the fence of a broker that is ready and has applied the loss of its leaderships,
-// so that the broker no longer acts on its old leaderships.
+// unfence lifts the fence of a broker that is ready. The broker must first have applied the
+// metadata that fenced it, so that it no longer acts on its old leaderships.
 func (v *Liveness) unfence(c *BrokerState, b *metadata.Broker, hb metadata.Heartbeat) {
 	if !hb.Ready || hb.ShuttingDown || hb.Applied < b.StateOffset {
 		return

@@ -6,7 +6,8 @@ import (
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
 
-// kept returns metadata.Tier.Kept for the tier that follows old.
+// kept returns the new value of metadata.Tier.Kept when the tier old gets a new start. Deleted
+// records below release are no longer kept.
 func (s State) kept(old metadata.Tier, start, release kafka.Offset) kafka.Offset {
 	if s.Image.Keep() == 0 || old.KeptStart() == old.End { // the bucket has no earlier records
 		return 0
@@ -14,8 +15,8 @@ func (s State) kept(old metadata.Tier, start, release kafka.Offset) kafka.Offset
 	return max(start-max(old.KeptStart(), release), 0)
 }
 
-// loaded returns the records for the end of a partition's loading. After the last partition, new
-// leader epochs begin, in which clients can write.
+// loaded returns the records to write when one partition of a restored topic has finished loading.
+// Once all have, each begins a new leader epoch, in which clients can write.
 func loaded(topic *metadata.Topic, index int32) (records []*pb.Record) {
 	for p := range topic.Partitions.All() {
 		if p.Index != index && p.Tier != nil && p.Tier.Loading {
@@ -27,7 +28,8 @@ func loaded(topic *metadata.Topic, index int32) (records []*pb.Record) {
 	return records
 }
 
-// keepTopic ignores a change that the image has: an earlier attempt succeeded.
+// keepTopic decides a KeepTopic. If the image already has the change, an earlier attempt succeeded,
+// and nothing is written.
 func (s State) keepTopic(c metadata.KeepTopic) (Decision, error) {
 	if at := s.Image.Level(); at < metadata.BackupLevel {
 		return Decision{}, kafka.ErrUnsupportedVersion.With("deleted topics are kept from cluster level %d on, and the cluster is at "+

@@ -46,8 +46,9 @@ func (s State) raiseLevel(c RaiseLevel) (Decision, error) {
 // SecretLevel is the lowest cluster level at which the metadata can hold the cluster's secret.
 const SecretLevel = 4
 
-// secretCreated creates the cluster's secret, unless it exists or the level does not allow it.
-// Every broker registers before it serves clients, so that from then on the secret exists.
+// secretCreated returns the record that creates the cluster's secret, unless it exists or the level
+// does not allow it. Every broker registers before it serves clients, so the secret exists before
+// it is needed.
 func (s State) secretCreated(at compat.Level) []*pb.Record {
 	if at < SecretLevel || s.Image.Secret() != nil || s.Secret == nil {
 		return nil
@@ -62,8 +63,9 @@ func levelRaised(to compat.Level, releases map[kafka.BrokerID]compat.Release) *p
 	}
 }
 
-// raisedAlone raises the level together with the registration of the only broker. It returns the
-// resulting level, and creates the cluster's secret if that level allows one.
+// raisedAlone returns the records that raise the level when the only broker of a cluster registers
+// with a newer release, and the resulting level. It also creates the cluster's secret if that level
+// allows one.
 func (s State) raisedAlone(c metadata.RegisterBroker) (records []*pb.Record, at compat.Level) {
 	at = s.Image.Level()
 	others := slices.ContainsFunc(s.Image.Voters(), func(v metadata.Voter) bool { return v.ID != c.ID })

@@ -17,7 +17,7 @@ import (
 // linksMax limits the number of links, each of which has connections and buffers on every node.
 const linksMax = 64
 
-// linkName matches names of links, which are also names of files.
+// linkName matches valid names of links. They are also used as file names.
 var linkName = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^[a-zA-Z0-9][a-zA-Z0-9._-]{0,63}$`) })
 
 // linkChange collects the records of one command.
@@ -77,7 +77,8 @@ func (c *linkChange) decide() error {
 	return kafka.ErrInvalidRequest.With("the change of link %s is empty", c.cmd.Link)
 }
 
-// eachOnce refuses a second part with the same key, which would be decided on the same state.
+// eachOnce calls decide for each part of a command. It rejects two parts with the same key, because
+// the second would be decided without the effect of the first.
 func eachOnce[T any, K comparable](parts []T, key func(T) K, decide func(T) error) error {
 	seen := map[K]bool{}
 	for _, part := range parts {
@@ -142,8 +143,8 @@ func CheckLink(l *metadata.Link) error {
 	return nil
 }
 
-// create also moves the producer IDs of this cluster away from those of any Kafka cluster, which
-// counts from 0.
+// create creates a link. It also moves this cluster's next producer ID up to at least 2^40, far
+// from the IDs of the source, which counts from 0.
 func (c *linkChange) create(l metadata.Link) error {
 	l.Name = c.cmd.Link
 	switch err := CheckLink(&l); {
@@ -201,8 +202,8 @@ func (c *linkChange) delete(withTopics bool) error {
 	return nil
 }
 
-// leaveLink returns the records that precede the deletion of a topic. The link must not copy the
-// topic again.
+// leaveLink returns the records to write before a linked topic is deleted. They exclude the topic
+// from its link, which would otherwise copy it again.
 func (s State) leaveLink(topic *metadata.Topic) ([]*pb.Record, error) {
 	t := s.Image.LinkedTopic(topic.ID)
 	switch {
@@ -223,7 +224,8 @@ func (s State) leaveLink(topic *metadata.Topic) ([]*pb.Record, error) {
 	return c.records, nil
 }
 
-// inherit writes only what differs, because a following cluster repeats the command.
+// inherit copies the state of a link to a standby. It writes only what differs, because the standby
+// repeats the command.
 func (c *linkChange) inherit(in *metadata.InheritLink) error {
 	switch {
 	case c.Image.Follows() == "":

@@ -8,7 +8,8 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// copyAccess changes rules or quotas in one entry with the link's list of what it has copied.
+// copyAccess changes ACLs or quotas, and in the same entry updates the link's list of those that it
+// has copied.
 func (c *linkChange) copyAccess(a *metadata.CopyAccess) error {
 	if a.Base != c.link.Offset {
 		return kafka.ErrInvalidUpdateVersion.With("link %s has changed meanwhile", c.link.Name)

@@ -39,7 +39,8 @@ func withClaims(l metadata.Link, ids []string) *metadata.Link {
 	return &l
 }
 
-// changeClaims begins new leader epochs in the topics that only the link or next claims.
+// changeClaims begins new leader epochs in the topics whose claim differs between the current link
+// and next.
 func (c *linkChange) changeClaims(next *metadata.Link) {
 	for topic := range c.Image.Topics() {
 		if c.link.Claims(topic.ID) == next.Claims(topic.ID) {

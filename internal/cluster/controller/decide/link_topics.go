@@ -10,7 +10,8 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// linkedEpochMax leaves a linked partition room for one more era.
+// linkedEpochMax is the highest leader epoch that a source may have. It leaves room for the jump to
+// the next range of epochs at the cutover.
 const linkedEpochMax = math.MaxInt32 - 2*kafka.EraEpochs
 
 // linked returns a topic of the link.
@@ -22,7 +23,8 @@ func (c *linkChange) linked(id kafka.TopicID) (*metadata.Topic, *metadata.Linked
 	return c.Image.TopicByID(id), t, nil
 }
 
-// follow creates a topic in the same entry as its state, so that clients never write it.
+// follow creates a linked topic, or adds partitions to it. The topic and its link state are written
+// in one entry, so that clients can never write to it.
 func (c *linkChange) follow(f *metadata.FollowTopic) error {
 	have := 0
 	if topic := c.Image.Topic(f.Name); topic != nil && topic.ID == f.ID {
@@ -78,7 +80,8 @@ func (c *linkChange) createLinked(f *metadata.FollowTopic) (err error) {
 	return nil
 }
 
-// nextLinkStates are the moves of changeTopic. Only open makes a fed topic writable.
+// nextLinkStates returns the states to which changeTopic may move a topic. The step from sealed to
+// open is not among them: only the method open takes it.
 func nextLinkStates(from metadata.LinkState) []metadata.LinkState {
 	switch from {
 	case metadata.LinkFollowing:
@@ -128,8 +131,9 @@ func (c *linkChange) changeTopic(change metadata.ChangeLinkedTopic) error {
 	return nil
 }
 
-// open makes sealed topics writable in one entry, together with what their first writes rely on:
-// producer IDs and leader epochs above those of the source.
+// open is the cutover: it makes sealed topics writable. The same entry raises their leader epochs
+// and the next producer ID above those of the source, because the first write already depends on
+// both.
 func (c *linkChange) open(partitions []metadata.OpenPartition) error {
 	named, highest := map[kafka.TopicID]int{}, kafka.NoProducerID
 	err := eachOnce(partitions, func(o metadata.OpenPartition) kafka.TopicPartition { return o.Partition }, func(o metadata.OpenPartition) error {
@@ -150,7 +154,8 @@ func (c *linkChange) open(partitions []metadata.OpenPartition) error {
 		state.Cutover, state.Stop, state.Order = o.End, metadata.LinkStop{}, ""
 		c.putPartition(o.Partition, state)
 		epoch := p.LeaderEpoch + metadata.LinkEpochs
-		// A producer of this cluster must not be mistaken for the source's producer of the same ID.
+		// If producer IDs of the two clusters may overlap, jump to the next range of epochs.
+		// Replicas then drop the state of the source's producers; see kafka.EpochRangeSize.
 		if c.link.OwnProducerIDs > 0 || o.HighestProducer >= c.link.ProducerIDFloor {
 			epoch = (kafka.LeaderEpoch(epoch.Era()) + 1) * kafka.EraEpochs
 		}
@@ -166,7 +171,8 @@ func (c *linkChange) open(partitions []metadata.OpenPartition) error {
 			return kafka.ErrInvalidUpdateVersion.With("topic %s has %d partitions, not %d", topic.Name, topic.Partitions.Len(), n)
 		}
 	}
-	// Above that limit, the era alone protects, and enough IDs remain.
+	// Do not skip past an ID so high that few would be left. The new range of epochs is protection
+	// enough.
 	if highest >= 0 && highest < math.MaxInt64/2 {
 		c.skipProducerIDs(highest + metadata.LinkProducerIDs)
 	}
@@ -201,7 +207,8 @@ func (c *linkChange) report(r metadata.LinkReport) error {
 	return nil
 }
 
-// checkDiscard refuses to remove records whose effects would remain.
+// checkDiscard refuses to truncate records that have already had effects which a truncation cannot
+// undo.
 func (c *linkChange) checkDiscard(topic *metadata.Topic, p *metadata.Partition, stop metadata.LinkStop) error {
 	var why string
 	switch table := topic.Config["chronik.table"]; {
@@ -264,7 +271,8 @@ func (c *linkChange) recopy(id kafka.TopicID) error {
 	return nil
 }
 
-// cutoverBegun refuses a deletion, with which the note of the fence at the source would be lost.
+// cutoverBegun returns the error for deleting a topic during its cutover. The topic's notes record
+// that the source was fenced, and would be lost with it.
 func cutoverBegun(topic *metadata.Topic) error {
 	return kafka.ErrPolicyViolation.With("the cutover of topic %s has begun, and may have fenced the source; "+
 		"first run `chronik link cutover %[1]s --cancel`", topic.Name)

@@ -35,15 +35,16 @@ type LivenessOptions struct {
 // for [State.Decide]; the caller reports their results to Done. Everything but the proofs of death
 // is reset with each leadership.
 //
-// The controller counts a lease from the receipt of a heartbeat, the broker from the time of
-// sending, so that the broker's lease ends first. Two rules keep this true:
+// A silent broker must stop leading before the controller replaces it, without any message between
+// them. So the broker counts its lease from when it sent a heartbeat, and the controller from when
+// it received it. If a heartbeat is sent at 0 s and arrives at 0.3 s, the broker's lease of 2 s
+// ends at 2 s, and the controller fences it at 2.3 s at the earliest. Two rules keep this true:
 //
-//   - A new controller does not know its predecessor's last heartbeats and counts from its own
-//     election. For the predecessor's own broker the new controller may count from an earlier time:
-//     a leader without a quorum answers no heartbeats, and no voter elects another leader within an
-//     election timeout of the last message.
-//   - If the controller's loop was delayed, heartbeats may wait in its inbox: the delay extends all
-//     leases.
+//  - A new controller does not know when its predecessor last granted a lease, so it counts from
+//    its own election. For the predecessor's own broker it may count from up to an election timeout
+//    earlier: the predecessor had no quorum in that time, and so granted no lease.
+//  - If the controller's loop was delayed, heartbeats may be waiting in its inbox. So the delay
+//    extends all leases.
 type Liveness struct {
 	o       LivenessOptions
 	began   time.Time // of the leadership; zero without one
@@ -76,8 +77,8 @@ type process struct {
 	liveSince time.Time // without a fence
 	pending   int       // commands under way
 	fencing   bool      // one of these commands fences the broker
-	// relieved is the offset from which the broker has led no partition that another broker could
-	// lead; 0 if the broker has not asked to shut down.
+	// relieved is the offset at which a broker that is shutting down had handed over all
+	// leaderships that it could; 0 if it has not asked to shut down.
 	relieved metadata.Offset
 }
 
@@ -234,10 +235,10 @@ func (v *Liveness) ProcessAlive(id kafka.BrokerID, incarnation [16]byte) {
 	}
 }
 
-// ShouldHandOver reports whether this node, self, should hand over its leadership because its disk
-// is slow or nearly full while another live voter's disk is not. Among slow voters only, the
-// leadership would circle. A leader that has not begun to monitor the brokers knows nothing of
-// their disks. The result is true at most once a second.
+// ShouldHandOver reports whether this node, self, should hand over the controller's leadership: its
+// disk is slow or nearly full, and another live voter's is not. Without the second condition, slow
+// voters would pass the leadership around forever. It is waived for a leader that does not monitor
+// the brokers yet, and so knows nothing of their disks. The result is true at most once a second.
 func (v *Liveness) ShouldHandOver(now time.Time, img *metadata.Image, self kafka.BrokerID, syncAge time.Duration) bool {
 	own := metadata.Heartbeat{SyncAge: syncAge}
 	if p := v.brokers[self]; p != nil {

@@ -60,16 +60,21 @@ func (c *partitionChange) record(img *metadata.Image) *pb.Record {
 	return &pb.Record{Reason: c.reason, Kind: &pb.Record_PartitionChanged{PartitionChanged: m}}
 }
 
-// replicaLeaves reports whether a broker loses its replica. Until that broker learns of the loss,
-// it may follow in the old leader epoch, and deletes its log afterwards. If the broker got the
-// replica back meanwhile, the leader would count a log that is about to be deleted as in sync.
+// replicaLeaves reports whether a broker loses its replica, which requires a new leader epoch. The
+// broker keeps following until it learns of the loss, and then deletes its log. If it got the
+// replica back meanwhile, in the same epoch, the leader would count a log as in sync that is about
+// to be deleted.
 func (c *partitionChange) replicaLeaves() bool {
 	return slices.ContainsFunc(c.old.Replicas, func(id kafka.BrokerID) bool { return !slices.Contains(c.next.Replicas, id) })
 }
 
-// eligible returns the ELR after the change. The ELR is empty while the ISR has min.insync.replicas
-// members, because the high watermark then advances without the other replicas. With fewer members,
-// former members of ISR and ELR still have all committed records.
+// eligible returns the eligible leader replicas (ELR) after the change: the replicas outside the
+// ISR that are known to have all committed records (KIP-966).
+//
+// Suppose that min.insync.replicas is 2, and the ISR shrinks from {1, 2} to {1}. The high watermark
+// stops, so broker 2 misses no committed record, and enters the ELR. If broker 1 then loses its
+// disk, broker 2 can be elected without a loss. Once the ISR has two members again, the high
+// watermark advances without the others, and the ELR is cleared.
 func (c *partitionChange) eligible(img *metadata.Image) []kafka.BrokerID {
 	if !img.UnderMinInsync(c.topic, &c.next) {
 		return nil

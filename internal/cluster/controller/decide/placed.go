@@ -10,13 +10,13 @@ import (
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
 
-// Replicas that an operator has placed stay where they are. A placed partition is marked by
-// Partition.PlacedFrom, and a broker that has lost its last replica to such moves by
-// metadata.EmptiedKey.
+// The rebalancer must not undo an operator's reassignment. So Partition.PlacedFrom marks a
+// partition whose replicas an operator has placed, and metadata.EmptiedKey marks a broker whose
+// last replica an operator has moved away.
 
 func (s State) marksPlaced() bool { return s.Image.Level() >= metadata.PlacedLevel }
 
-// placedFrom returns the partition's mark after a move to a target, or its cancellation.
+// placedFrom returns the partition's PlacedFrom after a reassignment or its cancellation.
 func (s State) placedFrom(p *metadata.Partition, r metadata.Reassign) []kafka.BrokerID {
 	switch {
 	case r.Replicas == nil:
@@ -31,7 +31,8 @@ func (s State) placedFrom(p *metadata.Partition, r metadata.Reassign) []kafka.Br
 	case !p.Placed():
 		return nil
 	}
-	// This move is not the operator's, so it is applied to the mark as well as to the replicas.
+	// The cluster itself moves a replica of a placed partition, for example off a lost broker.
+	// Apply the same move to PlacedFrom.
 	move := metadata.Reassignment{Original: p.Target(), Target: r.Replicas}
 	from := slices.DeleteFunc(slices.Clone(p.PlacedFrom), func(id kafka.BrokerID) bool {
 		return slices.Contains(move.Removing(), id) || slices.Contains(move.Adding(), id)
@@ -42,8 +43,8 @@ func (s State) placedFrom(p *metadata.Partition, r metadata.Reassign) []kafka.Br
 	return from
 }
 
-// release returns the record that releases a partition, or nil if the partition is not placed and
-// no cancellation would make it placed.
+// release returns the record that lets the rebalancer move a placed partition again. It returns nil
+// if the partition is not placed, and cancelling its reassignment would not make it so.
 func (s State) release(topic *metadata.Topic, p *metadata.Partition, reason string) *pb.Record {
 	ch := change(topic, p, reasonOr(reason, "replicas")+"; released")
 	ch.next.PlacedFrom = nil
@@ -53,8 +54,8 @@ func (s State) release(topic *metadata.Topic, p *metadata.Partition, reason stri
 	return ch.record(s.Image)
 }
 
-// forgetVacated removes a broker from the mark, because a later broker with the same ID is a new
-// broker.
+// forgetVacated removes an unregistered broker from PlacedFrom, because a later broker with the
+// same ID is a new broker.
 func (c *partitionChange) forgetVacated(id kafka.BrokerID) {
 	if !slices.Contains(c.old.Vacated(), id) {
 		return
@@ -64,10 +65,10 @@ func (c *partitionChange) forgetVacated(id kafka.BrokerID) {
 	}
 }
 
-// checkEmptied refuses a replica that the cluster has assigned to an emptied broker by a plan older
-// than the mark. Such a replica is allowed if it replaces a replica on a broker that is down, or
-// that drains to the emptied broker. A move that only adds replicas is allowed, too: an operator
-// has asked for it.
+// checkEmptied rejects an automatic move to a broker that an operator has emptied, which can come
+// from a plan made before that. The move is allowed if it replaces a replica on a broker that is
+// down, or that drains to the emptied broker. A move that only adds replicas is allowed, too,
+// because an operator has asked for it.
 func (s State) checkEmptied(p *metadata.Partition, r metadata.Reassign) error {
 	if r.Placement != metadata.KeepPlacement {
 		return nil
@@ -82,9 +83,9 @@ func (s State) checkEmptied(p *metadata.Partition, r metadata.Reassign) error {
 	return nil
 }
 
-// emptiedBy returns the records that mark brokers as emptied if a command's accepted moves leave
-// them without a replica, and that unmark brokers that get a replica. A broker is marked when the
-// moves start, because from then on plans count it as empty.
+// emptiedBy returns the records that update the emptied marks after a command's accepted moves. A
+// broker is marked if an operator's moves leave it without replicas, and unmarked if it gets one.
+// It is marked as soon as the moves start, because from then on the rebalancer counts it as empty.
 func (s State) emptiedBy(accepted []metadata.Reassign, records []*pb.Record) []*pb.Record {
 	if !s.marksPlaced() || len(records) == 0 {
 		return nil
@@ -123,7 +124,8 @@ func (s State) emptiedBy(accepted []metadata.Reassign, records []*pb.Record) []*
 	return marks
 }
 
-// endEmptied returns the records that end the marks of brokers which get a replica.
+// endEmptied returns the records that remove the emptied mark from the listed brokers, which get a
+// replica.
 func (s State) endEmptied(lists ...[]kafka.BrokerID) (records []*pb.Record) {
 	for _, id := range slices.Compact(sorted(slices.Concat(lists...))) {
 		if s.Image.Emptied(id) {

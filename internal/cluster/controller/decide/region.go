@@ -6,8 +6,8 @@ import (
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
 
-// checkRegion refuses a configuration change that starts or ends following another cluster if
-// records could be lost: only an empty cluster can start following, and Promote ends following.
+// checkRegion guards the keys that make this cluster a standby of another. Only an empty cluster
+// may become a standby, and only Promote may end that state. Otherwise records could be lost.
 func (s State) checkRegion(c metadata.SetConfig) error {
 	after := func(key string) string {
 		value, named := c.Values[key]

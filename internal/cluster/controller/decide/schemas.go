@@ -11,8 +11,8 @@ import (
 
 const tombstonesMinMillis = 60_000
 
-// checkSchemas refuses a configuration that gives the schema registry a topic in which schemas can
-// be lost.
+// checkSchemas rejects a configuration of the schema registry's topic under which schemas could be
+// lost.
 func (s State) checkSchemas(topic string, partitions int, config map[string]string) error {
 	const name, key = metadata.SchemasTopic, metadata.SchemasKey
 	tombstones, err := strconv.ParseInt(strings.TrimSpace(config["delete.retention.ms"]), 10, 64)
@@ -40,8 +40,9 @@ func (s State) checkSchemas(topic string, partitions int, config map[string]stri
 	return nil
 }
 
-// checkSchemasChange is checkSchemas for the result of a change. The registry loses its topic only
-// by an explicit false: tools that replace a configuration omit the keys that they do not know.
+// checkSchemasChange is checkSchemas for the result of a configuration change. The topic is taken
+// from the registry only by setting chronik.schemas=false. Removing the key is rejected, because
+// tools that replace a whole configuration omit the keys that they do not know.
 func (s State) checkSchemasChange(c metadata.SetConfig) error {
 	if c.Resource.Type != metadata.TopicResource {
 		return nil

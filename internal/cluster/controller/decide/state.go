@@ -95,8 +95,9 @@ func stateName(b *metadata.Broker) string {
 	return "unfenced"
 }
 
-// moved returns the changes of the broker's partitions after its state has changed in the image.
-// The broker leaves in-sync sets or, if it returns, is elected where there is no leader.
+// moved returns the partition changes that follow from a broker's new state. A broker that is
+// fenced, slow or shutting down leaves the in-sync sets. One that returns may be elected for
+// partitions without a leader.
 func (s State) moved(b *metadata.Broker, returns bool, reason string) []*pb.Record {
 	leaves := b.Fenced || b.InControlledShutdown || b.Slow
 	var records []*pb.Record

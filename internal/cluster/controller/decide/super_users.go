@@ -9,9 +9,9 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// checkSuperUsers refuses a change of the cluster's super users that could leave none able to log
-// in: no remaining super user has a password in this cluster, and the command does not assert that
-// a usable super user remains.
+// checkSuperUsers rejects the removal of a super user if it could lock everybody out. The removal
+// is allowed if a remaining super user has a password in this cluster, or the command asserts that
+// one can log in (SuperUserRemains).
 func (s State) checkSuperUsers(c metadata.SetConfig, before string) error {
 	value, named := c.Values[metadata.SuperUsersKey]
 	after := ""
@@ -42,7 +42,7 @@ func (s State) checkSuperUsers(c metadata.SetConfig, before string) error {
 }
 
 // keepPassword refuses to delete the last password of a super user: the user may be the only super
-// user, and a later user of the same name would inherit the rights.
+// user, and a later user of the same name would inherit the permissions.
 func (s State) keepPassword(c metadata.ScramChange) error {
 	principal := "User:" + c.User.Name
 	if c.Credential.Iterations != 0 || !slices.Contains(s.Image.ACLs().SuperUsers(), principal) {

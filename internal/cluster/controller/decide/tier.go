@@ -76,7 +76,8 @@ func (s State) changeTier(c metadata.ChangeTier) (Decision, error) {
 	return Decision{Records: records}, nil
 }
 
-// checkCopy refuses a copy while a node may run that would take it for a part of the log.
+// checkCopy rejects a backup copy below the cluster level for backups. A node of an older release
+// would mistake the copy for a tier that clients read.
 func (s State) checkCopy(t metadata.Tier) error {
 	if at := s.Image.Level(); (t.Copy || t.Loading) && at < metadata.BackupLevel {
 		return kafka.ErrUnsupportedVersion.With("backups of topics without tiered storage exist from cluster level %d on, and the cluster is at "+
@@ -89,7 +90,8 @@ func validTier(t metadata.Tier) bool {
 	return t.Kept >= 0 && t.Kept <= t.Start && t.Start <= t.End && t.Objects >= 0 && t.Bytes >= 0 && (t.Start == t.End || t.Manifest != [16]byte{})
 }
 
-// forgetTier ignores a tier that is not there: an earlier attempt succeeded.
+// forgetTier removes a deleted topic's tier from the image. If it is not there, an earlier attempt
+// succeeded.
 func (s State) forgetTier(c ForgetTier) (Decision, error) {
 	if s.Image.TopicByID(c.ID) != nil {
 		return Decision{}, kafka.ErrInvalidRequest.With("topic %q exists; its objects are in use", s.Image.TopicByID(c.ID).Name)
@@ -164,7 +166,7 @@ func (s State) startWithTiers(t metadata.CreateTopic, record *pb.TopicCreated) e
 	return nil
 }
 
-// claimBucket ignores a claim that the image has: an earlier attempt succeeded.
+// claimBucket adds a claim. If the image already has it, an earlier attempt succeeded.
 func (s State) claimBucket(c metadata.ClaimBucket) (Decision, error) {
 	if at := s.Image.Level(); at < metadata.ClaimLevel {
 		return Decision{}, kafka.ErrUnsupportedVersion.With(

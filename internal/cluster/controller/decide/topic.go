@@ -182,9 +182,9 @@ func (s State) checkAssignment(assignment [][]kafka.BrokerID, first, replication
 	return nil
 }
 
-// checkReplicas checks the requested replicas of a partition. has lists its present replicas, and
-// keeps the replicas that no move removes. A replica in keeps may stay on a removed broker, because
-// other replicas may have to be replaced first.
+// checkReplicas checks the requested replicas of a partition. has lists its current replicas, and
+// keeps lists those that no running move removes. A replica in keeps may stay on an unregistered
+// broker, because other replicas may have to be replaced first.
 func (s State) checkReplicas(replicas, has, keeps []kafka.BrokerID) error {
 	if len(replicas) == 0 {
 		return kafka.ErrInvalidReplicaAssignment.With("The manual partition assignment includes an empty replica list.")
@@ -215,8 +215,8 @@ func (s State) deleteTopic(c DeleteTopic) (Decision, error) {
 	if s.Image.TopicByID(c.ID).HoldsSchemas() {
 		return Decision{}, refuseForSchemas("be deleted")
 	}
-	// Markers and cuts name transactions by their offsets in this topic, which a new one would
-	// assign again.
+	// Commit markers and the cuts in the bucket identify transactions by their offsets in this
+	// topic. A recreated topic would reuse these offsets.
 	if img := s.Image; img.TopicByID(c.ID).Name == kafka.TransactionStateTopic && img.Level() >= metadata.CutLevel && img.Tiers() {
 		return Decision{}, kafka.ErrPolicyViolation.With("topic %s cannot be deleted while topics use the bucket, because a restore "+
 			"would abort committed transactions; to end a transaction that hangs, use 'chronik txn abort'", kafka.TransactionStateTopic)

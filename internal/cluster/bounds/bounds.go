@@ -32,10 +32,10 @@ type Options struct {
 	Coordinated func(context.Context, []kafka.TopicPartition) []Named
 	// Peers is nil on a node without peers.
 	Peers peer.Endpoint
-	// SkippedOnOlder returns the skipped offsets of the first spans from a leader that has refused
-	// the call SkippedOffsets.
+	// SkippedOnOlder is the fallback for a leader of an older release, which does not support the
+	// call SkippedOffsets. It returns the counts for a prefix of spans.
 	SkippedOnOlder func(ctx context.Context, leader kafka.BrokerID, spans []Span) []int64
-	// MaxAge returns how long HasRecord uses the response of another node.
+	// MaxAge returns how long HasRecord may use a cached response of another node.
 	MaxAge func() time.Duration
 	Clock  clock.Clock
 }
@@ -67,8 +67,8 @@ const (
 	callPartitions = 10_000
 )
 
-// New returns a Finder, which tells other nodes about bounds and skipped offsets. HasRecord needs
-// Run.
+// New returns a Finder, and registers the handlers that answer other nodes' queries. HasRecord
+// works only while Run runs.
 func New(o Options) *Finder {
 	f := &Finder{o: o, wake: make(chan struct{}, 1)}
 	f.mu.wanted, f.mu.known = map[kafka.TopicPartition]bool{}, map[kafka.TopicPartition]known{}
@@ -101,7 +101,7 @@ func serve(peers peer.Endpoint, call boundsCall, of func(kafka.TopicPartition) (
 	})
 }
 
-// addKnown adds the bounds that a response has for ids to the map found.
+// addKnown adds the bounds in a response to found. ids are the partitions that were asked for.
 func addKnown(response []Bounds, ids []kafka.TopicPartition, found map[kafka.TopicPartition]Bounds) {
 	if len(response) != len(ids) {
 		return
@@ -128,14 +128,14 @@ func (f *Finder) Find(ctx context.Context, ids []kafka.TopicPartition) map[kafka
 	return found
 }
 
-// AtLeaders is like Find, but returns only what leaders say: the high watermark of a follower may
-// lack records that are acknowledged.
+// AtLeaders is like Find, but uses only the answers of leaders, because a follower's high watermark
+// may be below acknowledged records.
 func (f *Finder) AtLeaders(ctx context.Context, ids []kafka.TopicPartition) map[kafka.TopicPartition]Bounds {
 	return f.atLeaders(ctx, ids, boundsRPC, f.o.Local)
 }
 
-// OfLogs returns the bounds of the logs whose leaders respond, with the log end in place of the
-// high watermark. That may be below acknowledged records: with acks=1, and after an election.
+// OfLogs is like AtLeaders, but returns the log end in place of the high watermark. The high
+// watermark may be below acknowledged records: with acks=1, and after an election.
 func (f *Finder) OfLogs(ctx context.Context, ids []kafka.TopicPartition) map[kafka.TopicPartition]Bounds {
 	return f.atLeaders(ctx, ids, logBoundsRPC, f.o.Led)
 }

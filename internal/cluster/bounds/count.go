@@ -17,14 +17,14 @@ type Replica interface {
 	Producers() ([]log.ProducerState, error)
 }
 
-// Limits of counting for one request, such as a scrape of the metrics.
+// Limits on the work of counting skipped offsets for one request, such as a scrape of the metrics.
 const (
 	countTime  = callTime / 2
 	countBytes = 64 << 20
 	talliesMax = 20_000 // tallies kept for later requests
 )
 
-// counter counts for one request.
+// counter holds the buffers and the remaining read budget of one request.
 type counter struct {
 	f     *Finder
 	left  int // bytes
@@ -33,7 +33,8 @@ type counter struct {
 	wake  chan struct{}
 }
 
-// count returns the skipped offsets of spans of this node's replicas.
+// count returns the number of skipped offsets in each span, reading this node's replicas; see
+// Tally.
 func (f *Finder) count(ctx context.Context, spans []Span) []int64 {
 	ctx, cancel := context.WithTimeout(ctx, countTime)
 	defer cancel()

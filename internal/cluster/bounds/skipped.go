@@ -23,8 +23,8 @@ func (f *Finder) Skipped(ctx context.Context, spans []Span) map[Span]int64 {
 	return f.atReplicas(ctx, spans, f.skippedOn)
 }
 
-// atReplicas asks a node with a replica in sync for a number about each span. on returns the
-// numbers for the first of a node's spans.
+// atReplicas computes a number for each span, on a node that has an in-sync replica of its
+// partition. on queries one node, and returns the numbers for a prefix of the spans.
 func (f *Finder) atReplicas(
 	ctx context.Context, spans []Span, on func(context.Context, kafka.BrokerID, []Span) []int64,
 ) map[Span]int64 {
@@ -68,7 +68,8 @@ func shortestFirst(spans []Span) []Span {
 	return slices.SortedFunc(maps.Keys(different), func(a, b Span) int { return cmp.Compare(a.To-a.From, b.To-b.From) })
 }
 
-// skippedOn returns the counts for the first spans, none if the node does not respond.
+// skippedOn asks a node for the skipped offsets of spans. The result may cover only a prefix of
+// them, and is empty if the node does not respond.
 func (f *Finder) skippedOn(ctx context.Context, node kafka.BrokerID, spans []Span) []int64 {
 	if node == f.o.Node {
 		return f.count(ctx, spans)

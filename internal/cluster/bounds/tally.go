@@ -15,12 +15,16 @@ const (
 	tallyMax   = 4 << 20 // once the tally has found a record
 )
 
-// Tally counts the offsets of a range that are not lag: markers, aborted records, and gaps before
-// the first record. It looks only at markers and at the headers of other batches.
+// Tally counts the offsets of a range that are not lag: transaction markers, aborted records, and
+// gaps before the first record. It reads only markers and the headers of other batches.
 //
-// A tally reads until it finds a record, so that a range without records has no lag. Then the tally
-// continues for a limited number of bytes, and only in a log with transactions. All later offsets
-// are lag.
+// Suppose that a transaction has written offsets 0 to 9, and its commit marker is at 10. A consumer
+// that has read everything commits 10, but the high watermark is 11. By subtraction, its lag would
+// be 1 for as long as the topic is idle. The tally finds that offset 10 is no record, so the lag is
+// 0.
+//
+// A tally always reads up to the first record. Beyond it, the tally continues only in a log with
+// transactions, and only up to tallyMax bytes. All later offsets count as lag.
 type Tally struct {
 	Next, End kafka.Offset // the rest of the range
 	Skipped   int64
@@ -30,8 +34,9 @@ type Tally struct {
 	untilFound   bool         // the tally ends at the first record
 	transactions bool
 	bytes        int
-	// undecided is the lag in each transaction whose marker is still to come. After an open
-	// transaction, fetches do not say which transactions are aborted.
+	// undecided counts, by producer, the records of a transaction whose marker has not been read
+	// yet. They are skipped if it turns out to be an abort marker. This is needed because fetches
+	// beyond an open transaction do not list the aborted ones.
 	undecided map[kafka.ProducerID]int64
 }
 

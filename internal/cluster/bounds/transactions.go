@@ -24,7 +24,7 @@ type Oldest struct {
 	Producer  kafka.ProducerID `json:"producer"`
 }
 
-// Named is an open transaction as its coordinator knows it.
+// Named describes an open transaction with its transactional ID, which only its coordinator knows.
 type Named struct {
 	Producer kafka.ProducerID `json:"producer"`
 	ID       string           `json:"id"`
@@ -84,8 +84,8 @@ func (f *Finder) openHere(ctx context.Context, ids []kafka.TopicPartition) Trans
 	return here
 }
 
-// ServeTransactions begins to tell other nodes about open transactions. Options.Coordinated must
-// work from now on.
+// ServeTransactions registers the handler that answers other nodes' queries for open transactions.
+// Options.Coordinated must work from then on.
 func (f *Finder) ServeTransactions() {
 	if f.o.Peers == nil {
 		return

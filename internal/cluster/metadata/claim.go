@@ -14,10 +14,12 @@ const ClaimLevel compat.Level = 8
 // claimsMax is the number of claims that an image keeps.
 const claimsMax = 64
 
-// Claim records that a node is about to write a claim object, with which it takes the cluster's
-// directory in the bucket. The record is committed before the object is written. So a cluster that
-// finds a claim object with an ID that it does not know has an outdated copy of the metadata, or is
-// another cluster.
+// Claim announces a claim object, with which a node takes the cluster's directory in the bucket.
+//
+// Two clusters that were started from copies of the same disks have the same cluster ID, and would
+// overwrite each other's objects. So a claim's random ID is committed to the metadata before its
+// object is written, and only a cluster whose metadata have the ID of the newest object may use the
+// directory. A copy that was made before claim 7 does not know that ID, and stays out.
 type Claim struct {
 	ID     [16]byte // random
 	Number int64    // of the object

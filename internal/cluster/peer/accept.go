@@ -105,14 +105,14 @@ func (n *Node) serve(socket net.Conn) {
 	}
 }
 
-// refusal identifies equal log lines about refused connections.
+// refusal is the key by which log lines about refused connections are rate-limited.
 type refusal struct {
 	broker kafka.BrokerID
 	text   string
 }
 
-// logRefusal logs a refused connection: at debug level for strangers, as a warning for a node with
-// a wrong configuration.
+// logRefusal logs a refused connection: as a warning if it seems to be a misconfigured node of the
+// cluster, and otherwise at debug level.
 func (n *Node) logRefusal(in incoming, h hello, err error) {
 	level, remote := slog.LevelDebug, in.conn.RemoteAddr()
 	id := h.identity.Broker
@@ -134,7 +134,7 @@ func (n *Node) logRefusal(in incoming, h hello, err error) {
 	n.opts.Logger.Log(n.ctx, level, "refused a connection to the cluster port", "remote", remote, "peer", fmt.Sprint(id), "reason", err)
 }
 
-// shouldLog reports whether to log a refusal: once a minute.
+// shouldLog reports whether to log a refusal. The same refusal is logged at most once a minute.
 func (n *Node) shouldLog(id kafka.BrokerID, text string) bool {
 	_, ok := n.refusals.Allow(refusal{id, text}, n.opts.Clock.Now())
 	return ok

@@ -116,11 +116,12 @@ func (c *control) run(id uint64, m Method, millis uint32, body []byte, release f
 	return nil
 }
 
-// clientAnswerSmall is the size up to which a response for a client is queued like any other.
+// clientAnswerSmall is the size up to which the response to a client's forwarded request is queued
+// even on a busy connection; see answerIfRoom.
 const clientAnswerSmall = 16 << 10
 
-// answerIfRoom is answer, but responds with an error while a quarter of the queue is in use.
-// Clients decide how much they read, and must not fill the queue that Raft and heartbeats need.
+// answerIfRoom is like answer, but responds with an error if more than a quarter of the queue is in
+// use. Large responses for clients must not fill the queue, which Raft and heartbeats need, too.
 func (c *control) answerIfRoom(id uint64, status byte, payload []byte) error {
 	var head [9]byte
 	binary.LittleEndian.PutUint64(head[:], id)
@@ -136,7 +137,8 @@ func (c *control) answerIfRoom(id uint64, status byte, payload []byte) error {
 	return nil
 }
 
-// admitCall counts a running handler; false if there are too many, of this peer or in total.
+// admitCall counts a new handler. It returns false if too many are running, for this peer or in
+// total.
 func (c *control) admitCall() bool {
 	limit := c.node.opts.Limits.Calls
 	if c.node.running.Add(1) > int64(4*limit) {

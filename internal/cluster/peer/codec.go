@@ -52,7 +52,7 @@ func Proto[T any, P interface {
 }
 
 // Kafka returns the encoding of a request or response of package kmsg, without a header. The
-// version is not sent, so it can never change.
+// version is not sent, so a method must keep its version forever.
 func Kafka[T any, P interface {
 	*T
 	SetVersion(int16)

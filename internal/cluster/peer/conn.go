@@ -76,7 +76,8 @@ func (c *Conn) EndFrame(b []byte) {
 	}
 }
 
-// end adds the current frame to c.out, unless its body, with more bytes after b, is too long.
+// end adds the current frame to c.out, and reports whether it is within the size limit. more is the
+// number of body bytes that follow b.
 func (c *Conn) end(b []byte, more int64) bool {
 	if c.begun < 0 || len(b) < c.begun+headerSize {
 		panic("peer: EndFrame without BeginFrame")

@@ -150,9 +150,9 @@ func (c *control) writeLoop() {
 	}
 }
 
-// depart closes the connection so that the peer receives the last bytes written: it closes this
-// side's half first, and the rest when the peer has closed its half. Closing at once, with unread
-// bytes on this side, would send a reset, which discards the bytes that the peer has not read.
+// depart closes the connection without losing the last bytes written. It closes the writing half
+// first, and the rest once the peer has closed its own. Closing at once while there are unread
+// bytes on this side would send a TCP reset, and the peer would discard what it has not read yet.
 func (c *control) depart(last error) {
 	if half, ok := c.conn.(interface{ CloseWrite() error }); ok && half.CloseWrite() == nil {
 		clock.Sleep(c.ctx, c.node.opts.Clock, byeLimit/2)
@@ -249,8 +249,8 @@ func (c *control) readLoop() error {
 	}
 }
 
-// receive handles a frame. release releases the memory of body; done means that the caller must
-// call release.
+// receive handles a frame. release frees the memory budget of body. If done is true, the caller
+// must call it; otherwise the call's handler does.
 func (c *control) receive(typ byte, body []byte, release func()) (done bool, err error) {
 	f := cursor.LittleEndian(body)
 	switch {

@@ -17,6 +17,11 @@ const (
 
 // Event is a change of the control connection to a peer. One failure may cause several events: Down
 // when the connection ends, and Down again if the redial proves that the peer died.
+//
+// The proof makes failover fast. A lost connection alone means little: the peer may be alive behind
+// a broken network, so the controller must wait 2 s for its lease to end. But after a crash, the
+// peer's machine refuses the redial within a round trip, or a new process answers. Then the old
+// process can no longer serve, and is fenced at once.
 type Event struct {
 	Kind   EventKind
 	Broker kafka.BrokerID
@@ -30,7 +35,7 @@ type Event struct {
 	Replaced *Identity
 }
 
-// Proof reports whether the event proves that the process of Identity died.
+// Proof reports whether the event proves that the peer's process, e.Identity, has died.
 func (e Event) Proof() bool { return e.Kind == Down && (e.Refused || e.Replaced != nil) }
 
 // Status is the state of a peer.
@@ -46,8 +51,8 @@ type Status struct {
 	Left bool
 	// LastHeard is the time of the last data from the peer; zero if there was none.
 	LastHeard time.Time
-	// Ended is when this node noticed the end of the last connection, or LastHeard if it gave the
-	// connection up for silence; zero if none has ended.
+	// Ended is when the last connection ended; zero if none has. For a connection that was closed
+	// because the peer was silent, it is the time of the peer's last data.
 	Ended time.Time
 	// Err is the error of the last attempt to connect; nil while connected.
 	Err error

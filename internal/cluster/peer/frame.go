@@ -18,7 +18,7 @@ const (
 	readBufferMax  = 256 << 10
 )
 
-// keptBufferSize bounds the buffer that a connection keeps after a large frame.
+// keptBufferSize is the largest buffer that a connection keeps for reuse after a large frame.
 const keptBufferSize = 4 << 20
 
 // beginFrame appends a header, which endFrame completes.
@@ -33,8 +33,8 @@ func endFrame(b []byte, start int) {
 	binary.LittleEndian.PutUint32(frame, crc32c.Sum(frame[4:]))
 }
 
-// frameReader reads frames, in its own buffer if they fit. For a large frame, memory grows as the
-// bytes arrive, so a false length costs nothing.
+// frameReader reads frames, in its own buffer if they fit. For a large frame it allocates memory
+// only as the bytes arrive, so that a bogus length cannot exhaust the memory.
 type frameReader struct {
 	source   io.Reader
 	max      int                  // bytes of a body

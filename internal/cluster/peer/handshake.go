@@ -179,7 +179,7 @@ func decodeWelcome(message []byte) (welcome, error) {
 // is in none.
 func sameCluster(a, b string) bool { return a == "" || b == "" || a == b }
 
-// objection returns why self refuses a node; "" if it does not.
+// objection returns why this node, self, refuses the sender of the hello; "" if it accepts it.
 func (h hello) objection(self Identity, servesData bool) string {
 	from := h.identity
 	switch {
@@ -231,8 +231,8 @@ func otherCluster(self, from Identity) string {
 		self.Broker, self.ClusterID, from.Broker, from.Address, from.ClusterID)
 }
 
-// introduce makes the dialling node's handshake. The error is a *RefusedError if a chronik node
-// responded.
+// introduce performs the dialling side of the handshake. The error is a *RefusedError if a chronik
+// node responded.
 func introduce(conn net.Conn, self Identity, kind Kind, expected kafka.BrokerID) (Identity, error) {
 	h := hello{versionMin: versionMin, versionMax: versionMax, kind: kind, expected: expected, identity: self}
 	if _, err := conn.Write(h.encode()); err != nil {
@@ -261,7 +261,7 @@ func introduce(conn net.Conn, self Identity, kind Kind, expected kafka.BrokerID)
 	return w.identity, nil
 }
 
-// welcomePeer makes the accepting node's handshake.
+// welcomePeer performs the accepting side of the handshake.
 func (n *Node) welcomePeer(in incoming) (hello, Identity, error) {
 	message, err := readSealed(in.hello)
 	if err != nil {

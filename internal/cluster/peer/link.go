@@ -9,7 +9,8 @@ import (
 	"time"
 )
 
-// link is the common part of all connections: the socket, and the state that the sweeper needs.
+// link is the common part of all connections: the socket, and the state by which Node.sweep detects
+// a silent or stalled peer.
 type link struct {
 	node *Node
 	conn net.Conn // the socket, or a *tls.Conn on it
@@ -85,8 +86,9 @@ func (l *link) reason() error {
 func (l *link) identity() Identity { return *l.peer.Load() }
 
 // register adds a connection to the node's connections before its first use. It returns
-// net.ErrClosed if the node is closing, and a *RefusedError if the cluster's level was raised since
-// the handshake: SetLevel does not know the connection yet.
+// net.ErrClosed if the node is closing. It returns a *RefusedError if the cluster's level has been
+// raised beyond the peer's release since the handshake, because SetLevel could not see the
+// connection then.
 func (n *Node) register(l *link, c *control) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -68,7 +68,7 @@ const (
 	UndoGroup   Method = 83 // call: to a group coordinator, the offsets in a restored topic; from level 12 on
 )
 
-// methods is the one table of names.
+// methods has the names of all methods.
 var methods = map[Method]string{
 	Raft:          "Raft",
 	Forward:       "Forward",

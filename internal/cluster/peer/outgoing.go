@@ -30,8 +30,8 @@ type outgoing struct {
 	ctx     context.Context
 	cancel  context.CancelFunc
 	ended   chan struct{}
-	// before is the same broker at its earlier address. This goroutine starts after the goroutine
-	// of before has ended.
+	// before is the outgoing for the same broker at its previous address. This one starts to dial
+	// only after that one's goroutine has ended.
 	before  *outgoing
 	running bool // guarded by Node.mu
 
@@ -145,7 +145,8 @@ func (n *Node) dialOnce(ctx context.Context, address string, expected kafka.Brok
 	return conn, peer, self.ClusterID, nil
 }
 
-// introduce makes the handshakes of the dialling node.
+// introduce performs the dialling side of the TLS handshake, if secure is set, and then of the node
+// handshake.
 func (n *Node) introduce(socket net.Conn, self Identity, kind Kind, expected kafka.BrokerID, secure bool) (net.Conn, Identity, error) {
 	if !secure {
 		peer, err := introduce(socket, self, kind, expected)

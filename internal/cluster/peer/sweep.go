@@ -35,8 +35,9 @@ func (n *Node) sweep() {
 	}
 }
 
-// Resuming reports whether this process has just been suspended. Status is then out of date: data
-// that has waited counts as heard now, and the end of its connection may be unread behind it.
+// Resuming reports whether this process has just resumed after being suspended. Status is
+// unreliable then: data that has waited in a socket counts as just heard, although the peer may
+// have closed the connection long ago.
 func (n *Node) Resuming() bool {
 	now := n.sinceBase()
 	return now-time.Duration(n.sweptAt.Load()) > n.opts.Limits.Silence/2 || now < time.Duration(n.caughtUpAt.Load())

@@ -19,7 +19,7 @@ type TLS struct {
 	// Files holds this node's certificate and the authorities of all nodes. The node refreshes the
 	// files.
 	Files *certs.Source
-	// Name is the name of each node in its certificate.
+	// Name is the pattern of the name that each node must have in its certificate.
 	Name certs.NodeName
 	// Required refuses connections without TLS, and certificates that do not identify the node. If
 	// Required is false, such connections are logged and accepted, and nodes without TLS are
@@ -45,7 +45,7 @@ type incoming struct {
 	chain []*x509.Certificate // the dialling node's certificate and intermediate ones; nil without TLS
 }
 
-// secure makes the TLS handshake on an accepted connection, unless it begins without TLS.
+// secure performs the TLS handshake on an accepted connection, unless the peer begins without TLS.
 func (n *Node) secure(socket net.Conn) (incoming, error) {
 	in := incoming{conn: socket, hello: socket}
 	if n.opts.TLS == nil {
@@ -69,7 +69,7 @@ func (n *Node) secure(socket net.Conn) (incoming, error) {
 	return incoming{conn, conn, conn.ConnectionState().PeerCertificates}, nil
 }
 
-// secureDialled makes the TLS handshake on a dialled connection and checks that the connection
+// secureDialled performs the TLS handshake on a dialled connection and checks that the connection
 // leads to the expected broker.
 func (n *Node) secureDialled(socket net.Conn, expected kafka.BrokerID) (*tls.Conn, error) {
 	config := n.tlsConfig()
@@ -110,8 +110,8 @@ func (n *Node) tlsConfig() *tls.Config {
 		MinVersion: tls.VersionTLS13, Time: n.opts.Clock.Now,
 		GetCertificate:       func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return certificate, nil },
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return certificate, nil },
-		// Replication sends large frames after pauses: small records at the start would only cost
-		// time.
+		// Do not begin with small TLS records after a pause. Replication sends large frames, so
+		// they would only cost time.
 		DynamicRecordSizingDisabled: true,
 		SessionTicketsDisabled:      true, // a resumed session would skip the certificates
 	}

@@ -41,7 +41,8 @@ func (p *planner) assign(part *partition, to []kafka.BrokerID, has map[kafka.Bro
 		}
 		left := max(0, part.bytes-has[id][tp])
 		b.used, b.peak = b.used+left, b.peak+left
-		// If the replica stays, a move in progress was to remove it.
+		// The broker may still have the replica, which a move in progress was about to remove. It
+		// then needs no more space.
 		stays := slices.Contains(part.topic.Partitions.At(part.index).Replicas, id)
 		if !stays && b.capacity > 0 && b.peak > b.capacity/100*diskMaxPercent {
 			p.unmet = append(p.unmet, Unmet{Topic: part.topic.Name, Partition: part.index, Goal: Disks, Broker: id,

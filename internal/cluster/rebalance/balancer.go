@@ -22,10 +22,10 @@ const (
 	Level = 2
 	// checkInterval is the longest time between two steps. Sizes change without an event.
 	checkInterval = 30 * time.Second
-	// resumeInterval replaces checkInterval if a broker did not respond, and until this node finds
-	// that it has become the controller.
+	// resumeInterval replaces checkInterval after a failed step, and on a node that is not the
+	// controller, so that it soon notices its election.
 	resumeInterval = 5 * time.Second
-	// eventDelay collects events that come together.
+	// eventDelay is the wait before a step, so that a burst of events causes only one.
 	eventDelay = time.Second
 	// usageTimeout bounds the query of one broker.
 	usageTimeout = 10 * time.Second
@@ -63,7 +63,8 @@ type Balancer struct {
 	failed  string // why the last step could not start moves
 }
 
-// New returns a Balancer that tells other nodes about this node's disk; Run starts it.
+// New returns a Balancer, and registers the handler that reports this node's disk usage to other
+// nodes. Run starts the Balancer.
 func New(o Options) *Balancer {
 	b := &Balancer{o: o, changed: make(chan struct{}, 1)}
 	if o.Peers != nil {
@@ -89,8 +90,8 @@ func (b *Balancer) Run(ctx context.Context) {
 	}
 }
 
-// untilDue returns the time until a broker counts as lost or the brokers as settled, at most
-// checkInterval or resumeInterval.
+// untilDue returns the time until the next step: at most checkInterval or resumeInterval, and less
+// if rebalance.lost.ms or rebalance.delay.ms expires earlier for a broker.
 func (b *Balancer) untilDue() time.Duration {
 	c, now, next := b.o.Config.Load(), b.o.Clock.Now(), checkInterval
 	if b.failed != "" || b.o.Store.Controller() != b.o.NodeID {
@@ -193,7 +194,8 @@ func MovingPartitions(img *metadata.Image) int32 {
 	return n
 }
 
-// due reports whether there may be something to do: a plan needs the sizes of all replicas.
+// due reports whether a step may have something to do. It avoids needless plans, for which all
+// brokers must be asked for their sizes.
 func (b *Balancer) due(img *metadata.Image, c *config.Config) bool {
 	cluster := Cluster{Image: img, Lost: b.lost(img, c)}
 	if MovingPartitions(img) > 0 || c.Rebalance && b.unsettled(cluster, c) == "" {
@@ -207,7 +209,8 @@ func (b *Balancer) due(img *metadata.Image, c *config.Config) bool {
 	return false
 }
 
-// lost returns the brokers that have been fenced for so long that they are given up.
+// lost returns the brokers that have been fenced for at least rebalance.lost.ms, whose replicas are
+// to be replaced.
 func (b *Balancer) lost(img *metadata.Image, c *config.Config) map[kafka.BrokerID]bool {
 	lost := map[kafka.BrokerID]bool{}
 	for broker := range img.Brokers() {
@@ -275,10 +278,10 @@ func (s *slots) take(topic *metadata.Topic) {
 	s.internal[topic.ID] = topic.Internal
 }
 
-// next returns the moves of the plan that may start now, for at most limit partitions that move at
-// the same time. A partition of an internal topic moves alone, because each switch makes a
-// coordinator load its state anew. Repairs wait only for other repairs: an operator can start any
-// number of moves, and throttle them so that those moves never end.
+// next returns the moves of the plan that may start now, so that at most limit partitions move at a
+// time. Only one partition of each internal topic moves at a time, because each change of leader
+// makes a coordinator reload its state. Repairs are limited only by other repairs. Otherwise an
+// operator's moves, which may be many and throttled to a standstill, could block them forever.
 func (b *Balancer) next(cluster Cluster, plan Plan, limit int) []Move {
 	all, repairs := &slots{internal: map[kafka.TopicID]bool{}}, &slots{internal: map[kafka.TopicID]bool{}}
 	take := func(topic *metadata.Topic, repair bool) {

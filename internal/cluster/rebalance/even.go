@@ -5,10 +5,15 @@ import (
 	"slices"
 )
 
-// evening is a goal that evens out some quantity by moving replicas from brokers that have much of
-// it to brokers that have little. Racks and disks may forbid all moves between the fullest and the
-// emptiest broker, so every pair that differs enough is tried. Each move narrows a difference,
-// which is why the moves end.
+// evening describes a goal that evens out some quantity, by moving replicas from brokers with much
+// of it to brokers with little. Racks and disks may forbid every move between the fullest and the
+// emptiest broker, so all pairs that differ enough are tried. Each move narrows a difference, so
+// the process ends.
+//
+// The threshold for the first move is higher than for later ones. With a mean of 100 replicas,
+// moves begin once a broker is more than 10 off, and continue until none is more than 3 off. With a
+// single threshold, the brokers would stay right at the limit, and each new topic would cause
+// moves.
 type evening struct {
 	goal       Goal
 	partitions []*partition
@@ -17,8 +22,8 @@ type evening struct {
 	// later moves.
 	begins, continues func(from, to *broker) bool
 	allows            func(from, to *broker) bool // nil allows every pair
-	// suited selects the donor's partitions that may move. Of these, the partition that prefer
-	// orders first moves.
+	// suited reports whether a partition may move between two brokers. prefer sorts the donor's
+	// partitions, best candidate first.
 	suited func(part *partition, from, to *broker) bool
 	prefer func(a, b *partition, from *broker) int
 
@@ -32,7 +37,7 @@ func (e *evening) differ(from, to *broker) bool {
 	return e.begins(from, to)
 }
 
-// donor is a round's state for a broker that gives replicas away.
+// donor is the state, during one round, of a broker that gives replicas away.
 type donor struct {
 	partitions []*partition // in order of preference
 	// forRack lists, by rack, the partitions that a broker in that rack can take without reducing
@@ -49,8 +54,9 @@ func (p *planner) even(e *evening) {
 	}
 }
 
-// evenRound reports whether it has moved a replica. It looks at a partition only once for each pair
-// of brokers: a search from the start for each move would take seconds in a large cluster.
+// evenRound makes one round of moves, and reports whether it has moved a replica. It considers each
+// partition only once per pair of brokers, because searching from the start after each move would
+// take seconds in a large cluster.
 func (p *planner) evenRound(e *evening) (moved bool) {
 	if most, least := p.extremes(func(b *broker) bool { return b.takes }, e.compare); most == nil || !e.differ(most, least) {
 		return false

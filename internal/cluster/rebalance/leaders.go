@@ -39,8 +39,8 @@ func (p *planner) spreadLeaders() {
 	}
 }
 
-// preferLeast gives each partition its least loaded replica as preferred leader, where better
-// agrees. It reports whether a preferred leader has changed.
+// preferLeast makes each partition's least loaded replica its preferred leader, among the replicas
+// for which better returns true. It reports whether a preferred leader has changed.
 func (p *planner) preferLeast(partitions []*partition, better func(part *partition, from, to *broker) bool) (changed bool) {
 	for _, part := range partitions {
 		if part.moving {
@@ -103,10 +103,10 @@ func (p *planner) spreadTopicLeaders(topic []*partition) {
 	}
 }
 
-// relieve takes one preferred leadership off a broker. If the broker shares no partition with a
-// broker that has at least two fewer, intermediate brokers each pass a leadership on; a
-// breadth-first search finds the path. relieve reports false if there is no path, and later calls
-// for other brokers do not change that.
+// relieve takes one preferred leadership from a broker, and gives it to a broker that has at least
+// two fewer. If the two share no partition, it looks for a chain by a breadth-first search: A
+// passes one partition to B, and B another to C. It returns false if there is no chain. Later calls
+// for other brokers cannot create one.
 func (p *planner) relieve(topic []*partition, from *broker) bool {
 	leads, reached := topic[0].leads, make([]*partition, len(p.brokers)) // by broker index: the partition that it would lead
 	var to *broker

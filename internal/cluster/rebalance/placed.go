@@ -22,13 +22,14 @@ func (p *planner) countPlaced(m *metadata.Partition) {
 	}
 }
 
-// fills reports whether the broker gets replicas for an even spread. Filling the room that an
-// operator has made would undo the work of an operator who empties a broker in several steps.
+// fills reports whether the broker may get replicas just to even out the spread. It may not if an
+// operator has moved more replicas off it than onto it: the operator may be emptying it in several
+// steps.
 func (b *broker) fills() bool { return b.takes && b.vacated <= 0 }
 
-// reserve returns the emptied broker that takes over the partition's replica from the leaving
-// broker from; nil if there is none. The emptied broker must be the successor of from, or the last
-// place left for a lost replica.
+// reserve returns the emptied broker that should take the partition's replica from the leaving
+// broker from; nil if none should. An emptied broker is used only if from drains to it, or if from
+// is gone and no other broker (best) can take the replica.
 func (p *planner) reserve(part *partition, from, best *broker) *broker {
 	if successor := p.byID[from.successor]; successor != nil && fitsEmptied(part, successor) {
 		return successor

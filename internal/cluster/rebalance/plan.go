@@ -52,16 +52,17 @@ func (g Goal) String() string {
 const (
 	diskTargetPercent = 80
 	diskMaxPercent    = 95
-	// A disk above diskTargetPercent is relieved down to diskSettledPercent, and other disks take
-	// data up to the same level. So growth does not undo a plan at once.
+	// Replicas move off a disk above diskTargetPercent until it is down to diskSettledPercent, and
+	// fill other disks only up to that level. The gap keeps normal growth from causing new moves at
+	// once.
 	diskSettledPercent = 75
 	// Disks that differ by more than diskSpreadPercent are evened out until they differ by at most
 	// diskEvenPercent.
 	diskSpreadPercent = 20
 	diskEvenPercent   = 10
-	// A spread is corrected once brokers are more than spreadPercent off the mean and differ by
-	// more than spreadMin, and then as far as settledPercent, so that a plan does not follow each
-	// new topic.
+	// An uneven spread is corrected once a broker is more than spreadPercent off the mean, and two
+	// brokers differ by more than spreadMin. It is then corrected down to settledPercent; see
+	// evening.
 	spreadPercent  = 10
 	spreadMin      = 2
 	settledPercent = 3
@@ -76,7 +77,8 @@ type Cluster struct {
 	Replicas map[kafka.BrokerID]map[kafka.TopicPartition]int64
 	// Disks holds the disks that the brokers reported. A missing disk counts as unlimited.
 	Disks map[kafka.BrokerID]Disk
-	// Lost are brokers that are given up although they are registered.
+	// Lost are the brokers that are still registered, but have been down for so long that their
+	// replicas are replaced.
 	Lost map[kafka.BrokerID]bool
 }
 
@@ -109,9 +111,8 @@ type Unmet struct {
 	Goal      Goal
 	Broker    kafka.BrokerID // with the replica or the disk; kafka.NoLeader for several brokers
 	Reason    string
-	// WaitsFor are the brokers that can take the replica, or have its records, once they are live
-	// and their disks are not slow. If the list is empty, the goal cannot be met unless somebody
-	// changes the cluster.
+	// WaitsFor lists the brokers whose recovery would solve the problem, because they could take
+	// the replica or have its records. If it is empty, an operator has to change the cluster.
 	WaitsFor []kafka.BrokerID
 }
 

@@ -170,7 +170,7 @@ func hasRoom(part *partition, to *broker) bool {
 	return !slices.Contains(part.to, to.id) && (to.capacity == 0 || to.peak+part.bytes <= to.capacity/100*diskMaxPercent)
 }
 
-// crowded reports whether the disk would be above a settled level with that many more bytes.
+// crowded reports whether the disk would be above diskSettledPercent with that many more bytes.
 func (b *broker) crowded(more int64) bool { return b.above(diskSettledPercent, more) }
 
 func (b *broker) above(percent, more int64) bool {
@@ -213,7 +213,8 @@ func (p *planner) losesRack(part *partition, from, to *broker) (loses bool) {
 	return loses
 }
 
-// best returns the broker that should take over the partition's replica of from; nil if none can.
+// best returns the best broker to take over the partition's replica on broker from; nil if none
+// can.
 func (p *planner) best(part *partition, from *broker) *broker {
 	return p.bestBy(part, func(b *broker) int { return p.racksOf(part, from, b) })
 }
@@ -284,7 +285,7 @@ func (p *planner) evacuate(empties func(*broker) bool) {
 	}
 }
 
-// stay records that a replica stays on a broker that leaves.
+// stay records the unmet goal that a replica cannot be moved off a leaving broker.
 func (p *planner) stay(part *partition, on *broker, waitsFor []kafka.BrokerID, reason string, args ...any) {
 	p.unmet = append(p.unmet, Unmet{
 		Topic: part.topic.Name, Partition: part.index, Goal: Evacuate,
@@ -292,8 +293,8 @@ func (p *planner) stay(part *partition, on *broker, waitsFor []kafka.BrokerID, r
 	})
 }
 
-// awaited returns the brokers of which one must return before a leaderless partition has a leader
-// again and can be copied.
+// awaited returns the brokers that could lead a leaderless partition. One of them must return
+// before the partition can be copied.
 func (p *planner) awaited(part *partition) []kafka.BrokerID {
 	m := part.topic.Partitions.At(part.index)
 	if m.Leader != kafka.NoLeader {
@@ -307,8 +308,8 @@ func complete(m *metadata.Partition) []kafka.BrokerID {
 	return slices.Sorted(slices.Values(slices.Concat(m.ISR, m.ELR)))
 }
 
-// later returns the brokers that will take a replica of the partition once they are live and their
-// disks are not slow.
+// later returns the brokers that could take a replica of the partition if they were not fenced,
+// slow or shutting down.
 func (p *planner) later(part *partition, from *broker) []kafka.BrokerID {
 	return p.staying(part.to, func(b *broker) bool {
 		wanted := !b.emptied || from.gone || from.successor == b.id // see reserve
@@ -316,7 +317,8 @@ func (p *planner) later(part *partition, from *broker) []kafka.BrokerID {
 	})
 }
 
-// staying returns the brokers that stay and match, except for the given ones.
+// staying returns the brokers that are not leaving and for which match returns true, without those
+// in except.
 func (p *planner) staying(except []kafka.BrokerID, match func(*broker) bool) (ids []kafka.BrokerID) {
 	for _, b := range p.brokers {
 		if !b.leaves && match(b) && !slices.Contains(except, b.id) {

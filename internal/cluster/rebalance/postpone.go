@@ -10,8 +10,8 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// Disabled is the reason of [Balancer.Postponed] for moves that start only once an operator allows
-// them.
+// Disabled is the reason that [Balancer.Postponed] gives for moves that wait until an operator
+// enables rebalancing.
 const Disabled = "rebalance.enable is false"
 
 // postponed holds the reasons why moves cannot start now; a reason is "" if the moves can start.
@@ -69,9 +69,9 @@ func (p *postponed) why(m Move) string {
 	return p.others
 }
 
-// fragile returns why another failure would block producers: a partition has only as many in-sync
-// replicas as acks=all needs, and a replica that is meant to stay is out of sync. Copies would
-// delay that replica's return.
+// fragile returns a reason to postpone moves if one more failure would block producers; ""
+// otherwise. That is the case if a partition has no in-sync replica to spare, while another of its
+// replicas is out of sync. Copies would slow down that replica's recovery.
 func fragile(c Cluster) string {
 	img := c.Image
 	for topic, p := range img.Partitions() {
@@ -130,8 +130,8 @@ func slowDisk(c Cluster) string {
 	return ""
 }
 
-// unsettled names a broker that is not live or has not been live for long, so that a restart moves
-// nothing; "" if there is none. Lost and drained brokers are ignored.
+// unsettled returns a reason to postpone moves if a broker is down or has only just returned; ""
+// otherwise. So a rolling restart moves nothing. Lost and drained brokers are ignored.
 func (b *Balancer) unsettled(c Cluster, cfg *config.Config) string {
 	for broker := range c.Image.Brokers() {
 		switch live := b.o.Clock.Now().Sub(broker.Since); {
@@ -158,9 +158,9 @@ func drained(img *metadata.Image, id kafka.BrokerID) bool {
 	return true
 }
 
-// outOfSync names a replica that is not in sync, except replicas that a reassignment adds; "" if
-// there is none. It ignores lost replicas that no broker can take, and partitions whose records are
-// given up.
+// outOfSync returns a reason to postpone moves if a replica is not in sync; "" otherwise. It
+// ignores replicas that a reassignment adds, lost replicas that no broker can replace, and
+// partitions without any complete replica.
 func outOfSync(c Cluster) string {
 	for topic, p := range c.Image.Partitions() {
 		if len(p.ISR)+len(p.ELR) == 0 {

@@ -143,8 +143,8 @@ func (b *Balancer) Progress(c Cluster, topic *metadata.Topic, p *metadata.Partit
 		case r.Rate == 0:
 			r.Reasons = append(r.Reasons, fmt.Sprintf("broker %d has received nothing for %v%s", id, passed.Round(time.Second), limit))
 		case limit.Moves == Automatic && min(limit.Leader, limit.Follower) == Unlimited && (gains[id] > 0 || passed < progressWindow):
-			// The move gets the share of the broker's other moves when they have ended, or makes up
-			// for a pause of all copies.
+			// Not a stall: the move will get more bandwidth when the broker's other moves end, or
+			// is only behind because all copies have paused.
 		default:
 			r.Reasons = append(r.Reasons, fmt.Sprintf("producers write as fast as broker %d receives, so the move does not end%s", id, limit))
 		}
@@ -182,7 +182,7 @@ func (b *Balancer) Explain(ctx context.Context, tp kafka.TopicPartition, r *meta
 	return said
 }
 
-// whyStill returns why a replica cannot be filled now; "" if it can.
+// whyStill returns why a replica that a move is waiting for cannot catch up now; "" if it can.
 func whyStill(c Cluster, cfg *config.Config, tp kafka.TopicPartition, id kafka.BrokerID) string {
 	img, p := c.Image, c.Image.Partition(tp)
 	replaced := func(when string) string {

@@ -10,8 +10,9 @@ import (
 )
 
 // Resize plans the moves that give each partition of a topic the given number of replicas. New
-// replicas are placed as in [Make]. The first replicas to be removed are on leaving brokers, out of
-// sync, in a rack with another replica, or on the fullest brokers.
+// replicas are placed as in [Make]. If replicas must go, it removes first those on leaving brokers,
+// then those that are out of sync, that share a rack, and that are on the brokers with the most
+// replicas.
 func Resize(c Cluster, topic *metadata.Topic, replicas int) (Plan, error) {
 	p := newPlanner(c)
 	for _, part := range p.partitions {

@@ -47,13 +47,13 @@ func crowdedTopicFirst(a, b *partition, from *broker) int {
 	return cmp.Or(cmp.Compare(b.spread[from.index], a.spread[from.index]), smallestFirst(a, b))
 }
 
-// harmless reports whether a move harms neither the spread of its topic nor a disk.
+// harmless reports whether a move neither makes its topic's spread less even nor overfills a disk.
 func harmless(part *partition, from, to *broker) bool {
 	return part.spread[from.index] > part.spread[to.index] && !overfills(from, to, part.bytes)
 }
 
-// extremes returns the greatest and the least broker under compare, among the brokers that counts
-// accepts; nil if there are none.
+// extremes returns the greatest and the least broker by compare, among those for which counts
+// returns true; nil if there are none.
 func (p *planner) extremes(counts func(*broker) bool, compare func(a, b *broker) int) (most, least *broker) {
 	for _, b := range p.brokers {
 		if !counts(b) {
@@ -69,15 +69,15 @@ func (p *planner) extremes(counts func(*broker) bool, compare func(a, b *broker)
 	return most, least
 }
 
-// overfills reports whether a move would fill a disk beyond a settled level although the source's
-// disk is emptier.
+// overfills reports whether a move would fill the receiving disk beyond diskSettledPercent, and
+// make it fuller than the donor's.
 func overfills(from, to *broker, bytes int64) bool {
 	return to.crowded(bytes) && (from.capacity == 0 || (to.used+bytes)*100/to.capacity > from.used*100/from.capacity+1)
 }
 
-// uneven reports whether most or least is more than percent off the mean, and the two differ by
-// more than that margin and by more than allowed. Racks of different sizes may keep both counts off
-// the mean.
+// uneven reports whether the counts most and least call for moves. One of them must be more than
+// percent off the mean. They must also differ from each other by more than that margin and by more
+// than allowed, because racks of different sizes may keep both off the mean.
 func uneven(most, least, mean, percent, allowed int) bool {
 	margin := mean * percent / 100
 	return max(most-mean, mean-least) > margin && most-least > max(allowed, margin)

@@ -25,9 +25,9 @@ const (
 const (
 	// Unlimited is the rate of a replica without a limit.
 	Unlimited = int64(math.MaxInt64)
-	// Automatic is the rate that depends on how much producers write and on how long they wait for
-	// the disk. It is AutomaticRate or more as long as copies hardly delay producers, and there is
-	// no limit while producers write nothing. See package replication.
+	// Automatic stands for a rate that adapts to the producers' traffic and to the disk; see
+	// package replication. It is at least AutomaticRate as long as copies hardly delay producers,
+	// and unlimited while nothing is produced.
 	Automatic     = int64(-1)
 	AutomaticRate = int64(8 << 20)
 )
@@ -45,8 +45,8 @@ type Throttle struct {
 	Leader, Follower int64
 }
 
-// ThrottleOf returns the limits for one follower of a partition. A replica that is in sync has no
-// limit, because producers wait for it: a limit ends with the move.
+// ThrottleOf returns the limits for one follower of a partition. An in-sync replica is never
+// throttled, because producers wait for it.
 func ThrottleOf(img *metadata.Image, c *config.Config, topic *metadata.Topic, p *metadata.Partition, follower kafka.BrokerID) Throttle {
 	t := Throttle{Moves: Unlimited, Leader: Unlimited, Follower: Unlimited}
 	if slices.Contains(p.ISR, follower) {
@@ -97,8 +97,8 @@ func parseRate(value string) (int64, bool) {
 	return rate, err == nil
 }
 
-// Senders returns the number of brokers that send to throttled replicas of a broker which are not
-// in sync. These senders share the broker's follower.replication.throttled.rate.
+// Senders returns the number of leaders that copy to a broker's throttled, out-of-sync replicas; at
+// least 1. They share the broker's follower.replication.throttled.rate.
 func Senders(img *metadata.Image, follower kafka.BrokerID) int {
 	senders := map[kafka.BrokerID]bool{}
 	for topic := range img.Topics() {

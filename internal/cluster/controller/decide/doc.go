@@ -5,7 +5,7 @@
 //   - [State.Decide] takes an image and a command, and returns the records that the command leads
 //     to, or the error that refuses the command. It changes nothing.
 //   - [Liveness] follows the brokers' heartbeats. It returns the commands that fence, unfence and
-//     relieve brokers, and commands that balance leaders and replicas.
+//     move the leaderships of brokers, and commands that balance leaders and replicas.
 //
 // Only brokers in the in-sync set or the eligible leader replicas (KIP-966) are elected, unless an
 // operator requests an unclean election. All changes of a partition go through partitionChange,

@@ -1,7 +1,7 @@
 // Package base holds what all other wings use. Nothing in it knows of a cluster.
 //
 //   - kafka, wire, record: Kafka's types and errors, its frames, and record batches
-//   - config, acl, compat: all keys; access rules; the levels at which releases work together
+//   - config, acl, compat: all keys; ACLs; the levels at which releases work together
 //   - clock, vfs: time and files, which simulations replace
 //   - pace: rate limits, the CPU budget of background work, backoff
 //   - memory: the memory limit of the process, and the size of budgets under it

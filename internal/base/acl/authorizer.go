@@ -2,10 +2,10 @@ package acl
 
 // Authorizer is a node's configuration of access control. It is immutable.
 type Authorizer struct {
-	// SuperUsers are principals that may do everything, whatever the rules (super.users), in
+	// SuperUsers are principals that may do everything, whatever the ACLs (super.users), in
 	// addition to the cluster's super users (Set.SuperUsers).
 	SuperUsers map[string]bool
-	// AllowUncovered allows everything on resources that no rule covers
+	// AllowUncovered allows everything on resources that no ACL covers
 	// (allow.everyone.if.no.acl.found). Unlike in Kafka, that excludes delegation tokens and their
 	// owners: everyone could log in as a super user.
 	AllowUncovered bool

@@ -13,17 +13,17 @@ type Request struct {
 type Result uint8
 
 const (
-	// Uncovered means that no rule at all, for whatever principal, covers the resource.
+	// Uncovered means that no ACL at all, for whatever principal, covers the resource.
 	Uncovered Result = iota
-	// Unmatched means that rules cover the resource, but none matches the request.
+	// Unmatched means that ACLs cover the resource, but none matches the request.
 	Unmatched
-	// Denied means that a rule denies the request, even if other rules allow it.
+	// Denied means that an ACL denies the request, even if other ACLs allow it.
 	Denied
-	// Allowed means that a rule allows the request and none denies it.
+	// Allowed means that an ACL allows the request and none denies it.
 	Allowed
 )
 
-// Decide evaluates the rules. If the result is Allowed or Denied, it also returns a deciding rule.
+// Decide evaluates the ACLs. If the result is Allowed or Denied, it also returns a deciding ACL.
 func (s *Set) Decide(q Request) (Result, Rule) {
 	groups := s.matching(&q)
 	result, by := decide(&q, &groups)
@@ -46,8 +46,8 @@ func (s *Set) Decide(q Request) (Result, Rule) {
 	return result, groups[by].deciding(r, q)
 }
 
-// matching returns the groups with rules that can match the request: the groups of the principal
-// and of AnyPrincipal for all hosts, then their groups for the request's host.
+// matching returns the groups with ACLs that can match the request: the groups of the principal and
+// of AnyPrincipal for all hosts, then their groups for the request's host.
 func (s *Set) matching(q *Request) (all [4]*group) {
 	if s == nil {
 		return all
@@ -73,7 +73,7 @@ func decide(q *Request, groups *[4]*group) (_ Result, by int) {
 	denies, allows := denying(q.Operation), allowing[q.Operation&15]
 	for i, g := range groups {
 		if g == nil || g.any.deny&denies == 0 && (by >= 0 || g.any.allow&allows == 0) {
-			continue // no rule of the group can change the result
+			continue // no ACL of the group can change the result
 		}
 		allow, deny := g.grants(q.Name)
 		if deny&denies != 0 {
@@ -89,7 +89,7 @@ func decide(q *Request, groups *[4]*group) (_ Result, by int) {
 	return Uncovered, by
 }
 
-// covers reports whether any rule, for whatever principal, covers the resource.
+// covers reports whether any ACL, for whatever principal, covers the resource.
 func (s *Set) covers(q *Request) bool {
 	if s == nil {
 		return false
@@ -112,7 +112,7 @@ var allowing = func() (by [16]operations) {
 // nothing.
 func denying(o Operation) operations { return bit(o) | bit(All) }
 
-// grants returns the operations that the rules matching the name allow and deny.
+// grants returns the operations that the ACLs matching the name allow and deny.
 func (g *group) grants(name string) (allow, deny operations) {
 	own := g.literal[name]
 	allow, deny = g.every.allow|own.allow, g.every.deny|own.deny
@@ -125,8 +125,8 @@ func (g *group) grants(name string) (allow, deny operations) {
 	return allow, deny
 }
 
-// deciding fills in r from the group's rule that matches the request and has r's permission. It
-// prefers the rule with the longest name, and the request's own operation to an operation that
+// deciding fills in r from the group's ACL that matches the request and has r's permission. It
+// prefers the ACL with the longest name, and the request's own operation to an operation that
 // implies it.
 func (g *group) deciding(r Rule, q Request) Rule {
 	by := denying(q.Operation)

@@ -49,7 +49,7 @@ const (
 	DescribeTokens  = kmsg.ACLOperationDescribeTokens
 
 	// TwoPhaseCommit exists from Apache Kafka 4.1 on, for transactional IDs (KIP-939). Filters may
-	// name it, but rules may not, because no request needs it.
+	// name it, but ACLs may not, because no request needs it.
 	TwoPhaseCommit Operation = 15
 )
 
@@ -60,11 +60,12 @@ const (
 	AnyPrincipal = "User:*"
 	// ClusterName is the only name of a resource of type Cluster.
 	ClusterName = "kafka-cluster"
-	// NameMax is the longest resource name, principal or host of a rule in bytes.
+	// NameMax is the longest resource name, principal or host of an ACL in bytes.
 	NameMax = 32767
 )
 
-// Rule allows or denies an operation.
+// Rule is one ACL (an ACL binding, in Kafka's terms). It allows or denies an operation to a
+// principal.
 type Rule struct {
 	Resource   Resource
 	Pattern    Pattern // Literal or Prefixed
@@ -75,7 +76,7 @@ type Rule struct {
 	Permission Permission // Allow or Deny
 }
 
-// String returns the rule for messages, for example "ALLOW User:alice READ on topic orders".
+// String returns the ACL for messages, for example "ALLOW User:alice READ on topic orders".
 func (r Rule) String() string {
 	on := strings.ToLower(strings.ReplaceAll(r.Resource.String(), "_", " ")) + " " + r.Name
 	switch {
@@ -93,7 +94,7 @@ func (r Rule) String() string {
 	return fmt.Sprintf("%s %s %s on %s%s", r.Permission, r.Principal, r.Operation, on, from)
 }
 
-// Check returns an error if the rule could never match or does not say what it allows or denies.
+// Check returns an error if the ACL could never match or does not say what it allows or denies.
 func (r Rule) Check() error {
 	_, _, named := strings.Cut(r.Principal, ":")
 	switch {
@@ -137,10 +138,10 @@ func canonicalHost(host string) string {
 	return host
 }
 
-// HostOf returns an address in the form that rules use.
+// HostOf returns an address in the form that ACLs use.
 func HostOf(addr netip.Addr) string { return addr.Unmap().WithZone("").String() }
 
-// Canonical returns the rule with its host in the form of HostOf.
+// Canonical returns the ACL with its host in the form of HostOf.
 func (r Rule) Canonical() Rule {
 	r.Host = canonicalHost(r.Host)
 	return r
@@ -158,17 +159,17 @@ func Principals(list string) []string {
 	return all
 }
 
-// Compare orders rules by resource, pattern, name, principal, host, operation and permission.
+// Compare orders ACLs by resource, pattern, name, principal, host, operation and permission.
 func Compare(a, b Rule) int {
 	return cmp.Or(cmp.Compare(a.Resource, b.Resource), cmp.Compare(a.Pattern, b.Pattern), strings.Compare(a.Name, b.Name),
 		strings.Compare(a.Principal, b.Principal), strings.Compare(a.Host, b.Host), cmp.Compare(a.Operation, b.Operation),
 		cmp.Compare(a.Permission, b.Permission))
 }
 
-// Filter selects rules. Nil strings, and the value Any of an enumeration, select all.
+// Filter selects ACLs. A nil string, or the value Any of an enumeration, matches everything.
 type Filter struct {
 	Resource   Resource
-	Pattern    Pattern // kmsg.ACLResourcePatternTypeMatch selects all rules that apply to the resource of that name
+	Pattern    Pattern // kmsg.ACLResourcePatternTypeMatch selects all ACLs that apply to the resource of that name
 	Name       *string
 	Principal  *string
 	Host       *string
@@ -186,7 +187,7 @@ func (f Filter) Check() error {
 	return nil
 }
 
-// Matches reports whether the filter selects the rule.
+// Matches reports whether the filter selects the ACL.
 func (f Filter) Matches(r Rule) bool {
 	text := func(want *string, got string) bool { return want == nil || *want == got }
 	return (f.Resource == kmsg.ACLResourceTypeAny || f.Resource == r.Resource) &&

@@ -22,7 +22,7 @@ func Word(value fmt.Stringer) string {
 	return strings.ToLower(strings.ReplaceAll(value.String(), "_", "-"))
 }
 
-// Selection names rules as people do: operations of one user on some resources.
+// Selection describes ACLs in the form that commands take: a user, operations and resources.
 type Selection struct {
 	User       string
 	Permission Permission // 0 if it was not given
@@ -44,7 +44,7 @@ func ParsePermission(word string) (_ Permission, ok bool) {
 // ErrNoResource is the error of a Selection that needs a resource.
 var ErrNoResource = errors.New("no resource given")
 
-// Rules returns a rule for each operation on each resource.
+// Rules returns an ACL for each operation on each resource.
 func (s Selection) Rules() ([]Rule, error) {
 	var rules []Rule
 	for _, o := range s.Operations {
@@ -83,9 +83,9 @@ func (s Selection) Rules() ([]Rule, error) {
 	return rules, nil
 }
 
-// Filters returns the filters of the selected rules. Without operations,
-// they select the user's rules for all operations and hosts; without resources too, on all
-// resources.
+// Filters returns filters that match the selected ACLs. If no operation is given, they match the
+// user's ACLs for all operations and hosts. If no resource is given either, they match all of the
+// user's ACLs.
 func (s Selection) Filters() ([]Filter, error) {
 	every := Filter{Resource: kmsg.ACLResourceTypeAny, Pattern: kmsg.ACLResourcePatternTypeAny, Principal: new(Principal(s.User)),
 		Operation: kmsg.ACLOperationAny, Permission: cmp.Or(s.Permission, kmsg.ACLPermissionTypeAny)}
@@ -112,7 +112,7 @@ func (s Selection) Filters() ([]Filter, error) {
 	return filters, err
 }
 
-// Creation returns the rule as a part of a CreateAcls request.
+// Creation returns the ACL as a part of a CreateAcls request.
 func (r Rule) Creation() kmsg.CreateACLsRequestCreation {
 	return kmsg.CreateACLsRequestCreation{ResourceType: r.Resource, ResourceName: r.Name, ResourcePatternType: r.Pattern,
 		Principal: r.Principal, Host: r.Host, Operation: r.Operation, PermissionType: r.Permission}
@@ -124,14 +124,14 @@ func (f Filter) Deletion() kmsg.DeleteACLsRequestFilter {
 		Principal: f.Principal, Host: f.Host, Operation: f.Operation, PermissionType: f.Permission}
 }
 
-// Deleted returns a rule of a DeleteAcls response.
+// Deleted returns an ACL of a DeleteAcls response.
 func Deleted(m kmsg.DeleteACLsResponseResultMatchingACL) Rule {
 	return Rule{Resource: m.ResourceType, Pattern: m.ResourcePatternType, Name: m.ResourceName,
 		Principal: m.Principal, Host: m.Host, Operation: m.Operation, Permission: m.PermissionType}
 }
 
-// Why explains the decision about a question, which is a rule without permission. by is the rule
-// that decides, if one does.
+// Why decides a request and explains the decision. question describes the request; its Permission
+// is ignored. by is the ACL that decided, if there is one.
 func (a *Authorizer) Why(s *Set, question Rule) (allowed bool, reason string, by *Rule) {
 	q := Request{Principal: question.Principal, Host: question.Host, Operation: question.Operation,
 		Resource: question.Resource, Name: question.Name}

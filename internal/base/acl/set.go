@@ -8,30 +8,30 @@ import (
 	"strings"
 )
 
-// Set is an immutable set of rules, with the cluster's super users. The zero value and nil are
+// Set is an immutable set of ACLs, with the cluster's super users. The zero value and nil are
 // empty.
 type Set struct {
 	count      int
 	principals map[string]*principal
-	everyone   *principal // AnyPrincipal; nil if it has no rules
-	// covered counts the rules of all principals, so that Decide can tell whether any of them
-	// covers a resource.
+	everyone   *principal // AnyPrincipal; nil if it has no ACLs
+	// covered counts the ACLs of all principals, so that Decide can tell whether any of them covers
+	// a resource.
 	covered groups
 
 	superUsers map[string]bool // never changed
 }
 
-// principal has the rules of one principal. It never changes once its Set is published, like the
+// principal has the ACLs of one principal. It never changes once its Set is published, like the
 // groups.
 type principal struct {
 	any   groups             // for all hosts
 	hosts map[string]*groups // for single hosts
 }
 
-// groups has a group for each type of resource; nil for a type without rules.
+// groups has a group for each type of resource; nil for a type without ACLs.
 type groups [8]*group
 
-// group holds rules by the name of their resource. It never changes once its Set is published.
+// group holds ACLs by the name of their resource. It never changes once its Set is published.
 type group struct {
 	literal  map[string]grant
 	every    grant // of the literal Any, which is also in literal
@@ -39,7 +39,7 @@ type group struct {
 	any      grant // the union of the grants of all names
 }
 
-// grant holds the sets of operations that the rules for one name allow and deny.
+// grant holds the sets of operations that the ACLs for one name allow and deny.
 type grant struct {
 	allow, deny operations
 	rules       int32
@@ -50,7 +50,13 @@ type operations uint16
 
 func bit(o Operation) operations { return 1 << o }
 
-// prefix is a prefix of names with its rules. Prefixes are sorted by name.
+// prefix holds the ACLs with one prefixed name. Prefixes are sorted by name.
+//
+// A topic can match many prefixes, and a decision must not try them all. Take the prefixes "eu",
+// "eu-a" and "eu-b"; "eu" is the parent of the other two. For the topic "eu-c1", a binary search
+// ends at "eu-b", which does not match. Any prefix that does match is an ancestor of "eu-b", so
+// following parent leads to "eu". The field all of that entry already includes the shorter
+// prefixes.
 type prefix struct {
 	name   string
 	own    grant
@@ -58,7 +64,7 @@ type prefix struct {
 	parent int32 // index of the longest such prefix, -1 if there is none
 }
 
-// Len returns the number of rules.
+// Len returns the number of ACLs.
 func (s *Set) Len() int {
 	if s == nil {
 		return 0
@@ -67,7 +73,7 @@ func (s *Set) Len() int {
 }
 
 // WithSuperUsers returns a copy of the set with new super users, who may do everything, whatever
-// the rules.
+// the ACLs.
 func (s *Set) WithSuperUsers(principals []string) *Set {
 	next := &Set{}
 	if s != nil {
@@ -99,14 +105,15 @@ type pattern struct {
 	name     string
 }
 
-// subject names a group. The subject without principal and host is in Set.covered.
+// subject is the key of a group. A subject without principal and host stands for a group in
+// Set.covered.
 type subject struct {
 	resource        Resource
 	principal, host string
 }
 
-// With returns the set after removing and adding rules, which must be valid (Rule.Check). Removing
-// a missing rule or adding an existing rule has no effect.
+// With returns the set after removing and adding ACLs, which must be valid (Rule.Check). Removing a
+// missing ACL or adding an existing ACL has no effect.
 func (s *Set) With(added, removed []Rule) *Set {
 	next := &Set{}
 	if s != nil {
@@ -202,7 +209,7 @@ func (c *change) apply() {
 	}
 }
 
-// put sets a group of a principal that is not published yet. g is nil if the group has no rules.
+// put sets a group of a principal that is not published yet. g is nil if the group has no ACLs.
 func (p *principal) put(who subject, g *group) {
 	if who.host == Any {
 		p.any[who.resource] = g
@@ -223,7 +230,7 @@ func (p *principal) put(who subject, g *group) {
 	}
 }
 
-// group returns a group, nil if it has no rules.
+// group returns a group, nil if it has no ACLs.
 func (s *Set) group(who subject) *group {
 	if who.principal == "" {
 		return s.covered[who.resource]
@@ -254,8 +261,8 @@ func (g *group) own(name pattern) grant {
 	return grant{}
 }
 
-// with returns a group with other grants for some patterns; a grant without rules removes the
-// pattern. g may be nil, and the result is nil if no pattern is left.
+// with returns a copy of the group in which the given patterns have new grants. A grant without
+// ACLs removes its pattern. g may be nil, and the result is nil if no pattern is left.
 func (g *group) with(grants map[pattern]grant) *group {
 	next := &group{}
 	if g != nil {
@@ -348,7 +355,7 @@ func (g *group) longest(name string) int32 {
 	return i
 }
 
-// Has reports whether the set has exactly this rule.
+// Has reports whether the set has exactly this ACL.
 func (s *Set) Has(r Rule) bool {
 	if s == nil || r.Check() != nil {
 		return false
@@ -360,7 +367,7 @@ func (s *Set) Has(r Rule) bool {
 	return own.allow&bit(r.Operation) != 0
 }
 
-// Rules yields all rules in the order of Compare.
+// Rules yields all ACLs in the order of Compare.
 func (s *Set) Rules() iter.Seq[Rule] {
 	var rules []Rule
 	if s != nil {

@@ -27,8 +27,8 @@ type Authority struct {
 	key  crypto.Signer
 }
 
-// backdated is the time by which a certificate is valid before it is issued, for computers whose
-// clock is slow.
+// backdated is how long before its issue a certificate becomes valid, for computers whose clock is
+// slow.
 const backdated = time.Hour
 
 // NewAuthority creates an authority with a new key. Its name ends with random digits, because some

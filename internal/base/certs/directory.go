@@ -35,7 +35,7 @@ const (
 	keySuffix     = ".key"
 )
 
-// ExistsError is returned for a file that is replaced only on request.
+// ExistsError is returned if a file exists and the caller has not asked to replace it.
 type ExistsError struct{ Name string }
 
 func (e *ExistsError) Error() string { return e.Name + " already exists" }

@@ -7,7 +7,7 @@ import (
 	"slices"
 )
 
-// FirstToExpire returns the certificate whose expiry ends the use of c: c itself, or one of its
+// FirstToExpire returns the certificate that expires first in c's chain: c itself, or one of its
 // authorities among issuers. If there are several chains, as after the renewal or cross-signing of
 // an authority, the chain that lasts longest counts.
 func FirstToExpire(c *x509.Certificate, issuers []*x509.Certificate) *x509.Certificate {

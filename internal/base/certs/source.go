@@ -39,7 +39,7 @@ type Loaded struct {
 type Options struct {
 	Use   string // what the certificate is for, in log lines and metrics: "cluster" or "clients"
 	Files Files
-	// Check returns why content cannot be used; may be nil.
+	// Check returns an error if the loaded files cannot be used; may be nil.
 	Check  func(l *Loaded, now time.Time) error
 	Clock  clock.Clock
 	Logger *slog.Logger
@@ -81,7 +81,7 @@ func Open(o Options) (*Source, error) {
 // Current returns the content to use for a new connection.
 func (s *Source) Current() *Loaded { return s.current.Load() }
 
-// Use returns what the certificate is for.
+// Use returns the purpose of the certificate.
 func (s *Source) Use() string { return s.opts.Use }
 
 // RefreshInterval is a good interval between two calls of Refresh.

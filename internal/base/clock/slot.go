@@ -12,13 +12,13 @@ import (
 type Slot struct {
 	mu    sync.Mutex // held only for assignments
 	taken bool
-	queue *turn
+	queue *waiter
 }
 
-// turn is a goroutine that waits for a Slot.
-type turn struct {
+// waiter is a goroutine that waits for a Slot.
+type waiter struct {
 	given chan struct{} // closed when the goroutine has the slot
-	next  *turn
+	next  *waiter
 }
 
 // Take takes the slot, and waits while another goroutine has it.
@@ -32,7 +32,7 @@ func (s *Slot) TakeOrEnd(ctx context.Context) error {
 		s.mu.Unlock()
 		return nil
 	}
-	t := &turn{given: make(chan struct{})}
+	t := &waiter{given: make(chan struct{})}
 	last := &s.queue
 	for *last != nil {
 		last = &(*last).next
@@ -50,8 +50,9 @@ func (s *Slot) TakeOrEnd(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// withdraw removes a turn from the queue. It returns false if the turn has come.
-func (s *Slot) withdraw(t *turn) bool {
+// withdraw removes a waiter from the queue. It returns false if the waiter has already been given
+// the slot.
+func (s *Slot) withdraw(t *waiter) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for at := &s.queue; *at != nil; at = &(*at).next {

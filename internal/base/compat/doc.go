@@ -11,7 +11,7 @@
 //	         transactions)
 //	level 2: reassignments of partitions, draining brokers and the choice of voters in the metadata, the peer method
 //	         CompareReplica
-//	level 3: rules of access control, SCRAM credentials and client quotas in the metadata
+//	level 3: ACLs, SCRAM credentials and client quotas in the metadata
 //	level 4: tiered storage and the cluster's secret in the metadata
 //	level 5: following another cluster through the bucket, and packs there; super users in the metadata; the topic keys
 //	         chronik.table.schema and chronik.table.message, and chronik.table.value=avro, protobuf and registry; tagged snapshots of tables
@@ -25,7 +25,7 @@
 //	level 9: the schema registry: the topic keys chronik.schemas and confluent.*, schemas.safe.delete, the peer methods ReadSchemas, WriteSchemas and LogBounds, schemas in the bucket;
 //	         search index files of version 2, with decoded records
 //	level 10: links to other Kafka clusters in the metadata; the peer methods LinkStatus,
-//	          LinkLogin, LinkOffsets, LinkSurvey and LinkAbort; eras of leader epochs
+//	          LinkLogin, LinkOffsets, LinkSurvey and LinkAbort; ranges of leader epochs
 //	level 11: share groups and streams groups in __consumer_offsets, with their keys; the peer
 //	          methods LoadShare, WriteShares, ShareStatus, CopyShares, DeadLetters and ResumeShare;
 //	          delegation tokens in the metadata

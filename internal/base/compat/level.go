@@ -2,7 +2,8 @@ package compat
 
 import "fmt"
 
-// Level determines what the nodes of a cluster may write.
+// Level is the cluster's feature level. It determines which records, messages and file formats the
+// nodes may write.
 type Level int32
 
 const (

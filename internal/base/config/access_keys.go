@@ -10,9 +10,9 @@ import (
 
 // Access configures access control.
 type Access struct {
-	Control        bool     // whether clients need rights
+	Control        bool     // whether ACLs are enforced
 	SuperUsers     []string // principals that may do everything
-	AllowUncovered bool     // everyone may use resources that no rule covers
+	AllowUncovered bool     // everyone may use resources that no ACL covers
 	AuditLog       string   // file; empty for none
 	FirstUser      string   // a super user that a new cluster is formed with; empty for none
 	FirstPassword  string   // the file with that user's password; empty for other sources
@@ -34,11 +34,11 @@ func userName(name string) error {
 	return nil
 }
 
-// AuthorizeReadsKey is the key that requires rights for reading over HTTP.
+// AuthorizeReadsKey is the key that makes reading over HTTP subject to ACLs.
 const AuthorizeReadsKey = "http.reads.authorize"
 
-// standardAuthorizer is Apache Kafka's authorizer, whose rules chronik implements. Until Kafka 4 it
-// had other names.
+// standardAuthorizer is Apache Kafka's authorizer, whose behaviour chronik implements. Until Kafka
+// 4 it had other names.
 const standardAuthorizer = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
 
 var formerAuthorizers = []string{"kafka.security.authorizer.AclAuthorizer", "kafka.security.auth.SimpleAclAuthorizer"}

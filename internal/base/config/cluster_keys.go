@@ -267,9 +267,12 @@ func (c *Config) ownVoter() string {
 	return ""
 }
 
-// joinsThroughVoters reports whether the node is added to the cluster that cluster.voters has
-// formed. Without an address of its own, a wrong node.id is more likely. A single voter does not
-// know of the nodes that have joined it, and would form a second cluster after losing its disk.
+// joinsThroughVoters reports whether this node, which is not in cluster.voters, joins the cluster
+// that those voters have formed.
+//
+// The node must have a cluster address of its own; without one, a mistyped node.id is more likely.
+// There must also be several voters: a single voter does not know of the nodes that have joined it,
+// and would form a second cluster after losing its disk.
 func (c *Config) joinsThroughVoters() bool {
 	return len(c.ClusterVoters) > 1 && c.ownVoter() == "" && c.ClusterListen+c.ClusterAdvertise != ""
 }

@@ -21,9 +21,9 @@ type Config struct {
 	HTTPClientCA  string     // PEM file; its client certificates allow changes
 	HTTPChanges   HTTPChanges
 	HTTPPublicURL string // of a proxy; empty for none
-	// HTTPAuthorizeReads means that clients on other hosts need rights to read metrics. It follows
-	// Access.Control unless AuthorizeReadsKey is given; if the key is given, the requirement holds
-	// for all clients.
+	// HTTPAuthorizeReads means that clients on other hosts need permission to read metrics. It
+	// follows Access.Control unless AuthorizeReadsKey is given; if the key is given, the
+	// requirement holds for all clients.
 	HTTPAuthorizeReads bool
 	HTTPLoginFailures  int      // of one address in a minute; 0 for no limit
 	Advertise          []string // host[:port] for clients, one per listener or one for all; empty for the address that they connected to
@@ -62,12 +62,13 @@ type Config struct {
 
 	// Backups in the bucket (package backup).
 	BackupInterval time.Duration
-	// BackupKeep is backup.keep.ms. What counts is the key in the metadata; see
+	// BackupKeep is backup.keep.ms. The effective value is in the metadata; see
 	// metadata.Image.Keep.
 	BackupKeep time.Duration
-	// Backup is backup.enable. What counts is the key in the metadata; see metadata.Image.BacksUp.
+	// Backup is backup.enable. The effective value is in the metadata; see metadata.Image.BacksUp.
 	Backup bool
-	// RegionPublishInterval is the time between two packs for a second region; 0 for none.
+	// RegionPublishInterval is the time between two uploads of recent records (packs) for a standby
+	// in another region; 0 for none.
 	RegionPublishInterval time.Duration
 	BucketDirectory       string // see metadata.Image.BucketDirectory
 	RegionFollows         string // see metadata.Image.Follows
@@ -141,7 +142,8 @@ type Config struct {
 	SyncInterval time.Duration // of topics with SyncInterval
 	WALFileBytes int64         // of each file
 	WALMaxBytes  int64         // of all files; a full WAL makes producers wait
-	// A partition's share of a group commit from which its batches are logged by reference.
+	// If a partition has at least this many bytes in a group commit, the WAL stores a reference to
+	// them instead of a copy; see wal.Reference.
 	WALReferenceMinBytes    int64
 	MetadataWALFileBytes    int64
 	CheckpointBytes         int64         // logged between two checkpoints, including bulk data

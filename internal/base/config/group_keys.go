@@ -140,7 +140,8 @@ func forGroup(brokerKeys []Key, name string) Key {
 	return Key{Name: name, Type: k.Type, Default: k.Default, Valid: k.Valid, Doc: doc, Dynamic: true, Before: []string{k.Name}, set: k.set}
 }
 
-// GroupKeys returns the keys of groups. Their Before names the broker key that sets the default.
+// GroupKeys returns the keys of groups. In each, the field Before names the broker key that sets
+// the default.
 func GroupKeys() []Key { return groupKeys }
 
 // GroupKey returns the group key with that name, or nil.

@@ -66,7 +66,8 @@ func (c *Config) withGroup(values map[string]string) *Config {
 	return g
 }
 
-// heartbeatWithin returns an interval of heartbeats with which members stay in their group.
+// heartbeatWithin returns the heartbeat interval if it is below the session timeout, and otherwise
+// a third of the timeout.
 func heartbeatWithin(interval, session time.Duration) time.Duration {
 	if interval < session {
 		return interval

@@ -39,8 +39,9 @@ func (t *translator) volume() {
 	}
 }
 
-// checkEarlierVolume refuses to start anew beside the data of an earlier image, whose command
-// overrode the key data in the environment and in files.
+// checkEarlierVolume refuses an empty data directory if the image's volume holds data from an
+// earlier image. Earlier images ignored the key data in the environment and in files, so after an
+// upgrade the node would silently start without its data.
 func (t *translator) checkEarlierVolume() {
 	volume, dir := t.image["data"].Value, path.Clean(t.value("data"))
 	if strings.HasPrefix(t.place("data"), "--") || dir == volume {

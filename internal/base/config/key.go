@@ -54,7 +54,8 @@ type Key struct {
 	// Hidden keys are listed only if they are set: in Kafka they are internal or removed.
 	Hidden bool
 	// Member keys concern a broker as a member of the cluster, not its process. Clients set them at
-	// run time, for a single broker, through any broker, because the broker concerned may be down.
+	// run time for a single broker. Any broker accepts the request, because the broker concerned
+	// may be down.
 	Member bool
 	// Reported keys report the node's state, not the value that was set: see [Reported].
 	Reported bool

@@ -75,8 +75,8 @@ func (l *Layers) Topic(k *Key, overrides map[string]string) Entry {
 	return e
 }
 
-// Inherited returns the value that a topic would have for a key that it does not set, if allBrokers
-// were the values set on all brokers. synonyms are those of the topic's present entry.
+// Inherited returns the default that a topic would get for a key if the cluster-wide broker
+// settings were allBrokers. synonyms come from the topic's present [Entry].
 func Inherited(k *Key, synonyms []Synonym, allBrokers map[string]string) string {
 	all := slices.DeleteFunc(slices.Clone(synonyms), func(s Synonym) bool {
 		return s.Source == FromTopic || s.Source == FromAllBrokers

@@ -29,7 +29,7 @@ type Sources struct {
 	Host     Host              // without it, KAFKA_* variables are not read
 }
 
-// Host answers the questions of [Load] about the machine or container.
+// Host gives [Load] access to the machine or container.
 type Host interface {
 	// Name returns the host name.
 	Name() string
@@ -106,7 +106,8 @@ func (l *loading) config(host Host) (*Config, error) {
 	return c, nil
 }
 
-// collect reads the sources and what was given for Kafka's images, the weakest first.
+// collect reads all sources, the weakest first. given has the variables and files that are meant
+// for Kafka's images.
 func collect(src Sources, given forImages) *loading {
 	l := &loading{settings: map[string]Setting{}, image: imageDefaults(src.Environ)}
 	if given.properties != "" {
@@ -132,8 +133,11 @@ func collect(src Sources, given forImages) *loading {
 	return l
 }
 
-// layer reads a source. Where Kafka has two keys for one value, one of them always wins; layer
-// removes that one if a weaker source has set it, and this source sets the other one.
+// layer calls read to add a source that overrides the earlier ones.
+//
+// Kafka has several keys for some values, with a fixed precedence: log.retention.ms wins over
+// log.retention.hours. So KAFKA_LOG_RETENTION_MS would win over --set log.retention.hours=1,
+// although --set is the stronger source. layer removes the variable's setting in such a case.
 func (l *loading) layer(read func()) {
 	below := maps.Clone(l.settings)
 	read()
@@ -157,7 +161,8 @@ func (l *loading) layer(read func()) {
 			displace(quorumVoters, name)
 		}
 		for _, stronger := range brokerIndex[name].Before {
-			// Not a file's: log.retention.ms in a file has always kept its records.
+			// Only a variable is displaced. If a file's log.retention.ms were, an upgrade could
+			// delete records that the file has always protected.
 			if below[stronger].ofVariable() && !s.ofVariable() {
 				displace(stronger, name)
 			}

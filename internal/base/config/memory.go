@@ -23,7 +23,8 @@ var fittedKeys = []struct {
 	{name: "requests.in.flight.max.bytes"},
 	{name: "requests.decoded.max.bytes"},
 	{name: "responses.in.flight.max.bytes"},
-	// Clients do not learn this limit and repeat a refused request, so it stays high.
+	// Clients cannot find out this limit, and would retry a refused request forever. So the limit
+	// stays high.
 	{name: "socket.request.max.bytes", full: 512 * mib},
 	{name: "fetch.max.bytes"},
 	{name: "fetch.session.partitions.max"},

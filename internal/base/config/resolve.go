@@ -208,9 +208,11 @@ func CheckBroker(name, value string) error {
 }
 
 // WithDynamic returns c overridden by the values that clients have set on all brokers and on this
-// broker. Keys that cannot change at run time are ignored. If values are invalid, it returns an
-// error together with a configuration that has the settings of c, the valid defaults of topics, and
-// Topic.KeepsAll. KeepsAll is also set if a key is unknown.
+// broker. Keys that cannot change at run time are ignored.
+//
+// If a value is invalid, WithDynamic returns an error together with a usable configuration: the
+// settings of c, plus the valid topic defaults. If a value is invalid or a key is unknown,
+// Topic.KeepsAll is set, so that no records are deleted.
 func (c *Config) WithDynamic(allBrokers, thisBroker map[string]string) (*Config, error) {
 	if len(allBrokers)+len(thisBroker) == 0 {
 		return c, nil
@@ -277,8 +279,9 @@ func (c *Config) ResolveTopic(overrides map[string]string) (Topic, error) {
 	return c.flushed(scratch.Topic), errors.Join(errs...)
 }
 
-// flushed replaces SyncInterval by SyncCommit if flush.messages or flush.ms allows less unsynced
-// data than log.sync.interval.ms: these keys of Kafka limit what a crash can lose.
+// flushed replaces SyncInterval by SyncCommit if flush.messages is set, or if flush.ms is below
+// log.sync.interval.ms. Users set these keys of Kafka to limit the loss in a crash, and
+// SyncInterval would exceed that limit.
 func (c *Config) flushed(t Topic) Topic {
 	if t.Sync == SyncInterval && (t.FlushMessages < math.MaxInt64 || t.FlushMillis < c.SyncInterval.Milliseconds()) {
 		t.Sync = SyncCommit
@@ -336,7 +339,7 @@ func (c *Config) CheckTopicTogether(overrides map[string]string, internal bool) 
 }
 
 // DecidesWhatIsKept reports whether a topic key, or the broker key for its default, controls which
-// records are kept. It recognizes misspelled keys.
+// records are kept. It also recognizes misspellings of such keys.
 func DecidesWhatIsKept(name string) bool {
 	if topicIndex[name] == nil && brokerIndex[name] == nil {
 		return slices.ContainsFunc([]string{misspelled(name, topicIndex), misspelled(name, brokerIndex)}, func(meant string) bool {

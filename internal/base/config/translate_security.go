@@ -56,7 +56,8 @@ func (t *translator) issuerAuthorities(prefix, from string, module Setting) bool
 	if err != nil || file == "" || !strings.Contains(module.Value, "OAuthBearerLoginModule") {
 		return false
 	}
-	// Another format is not refused: the issuer may have a certificate of the system's authorities.
+	// Other formats are ignored, not refused: the system's authorities may suffice for the issuer's
+	// certificate.
 	if !strings.EqualFold(options["ssl.truststore.type"], "PEM") {
 		t.ignored = append(t.ignored, Ignored{Name: from, Place: module.Place, Why: "its trust store is not PEM: set " + IssuerCAKey})
 		return true
@@ -111,8 +112,9 @@ func (t *translator) ofListener(name string, prefixes []string) {
 	}
 }
 
-// listenerOf returns the index of the prefix with which a name begins, or -1. A variable may spell
-// SSL_HOST as ssl.host, which also begins with the listener SSL; what follows then decides.
+// listenerOf returns the index of the prefix with which a name begins, or -1. Variables are
+// ambiguous: the listener SSL_HOST is spelled ssl.host, which also begins with the listener SSL.
+// The prefix that is followed by a known key wins.
 func listenerOf(name string, prefixes []string) int {
 	found := -1
 	for i, p := range prefixes {
@@ -133,8 +135,9 @@ func listenerOf(name string, prefixes []string) int {
 	return found
 }
 
-// unused ignores settings for encryption and authentication in a file of Kafka if no listener uses
-// them. Without Kafka's key listeners, it only reports the variables among them.
+// unused drops the ssl.* settings if no listener uses TLS, and the sasl.* settings if none uses
+// SASL. If Kafka's key listeners is not given, it drops nothing, and only reports such settings
+// that come from variables.
 func (t *translator) unused(list []Listener) {
 	encrypts := slices.ContainsFunc(list, func(l Listener) bool { return l.TLS })
 	authenticates := slices.ContainsFunc(list, func(l Listener) bool { return l.SASL })
@@ -154,7 +157,8 @@ func (t *translator) unused(list []Listener) {
 	}
 }
 
-// pemStore is a key store or trust store of Kafka, and the keys of chronik that its file sets.
+// pemStore describes a key store or trust store of Kafka, and names the keys of chronik that are
+// set to its file.
 type pemStore struct {
 	name    string // without .location and .type
 	keys    []string
@@ -189,7 +193,7 @@ func (t *translator) stores(list []Listener, prefixes []string) {
 		}
 	}
 	if slices.ContainsFunc(list, func(l Listener) bool { return l.TLS }) {
-		// The listeners have reported the stores that they cannot use; other stores do not matter.
+		// Any store that a listener cannot use has been reported above. Do not report the others.
 		refused[keyStore.name+".location"], refused[trustStore.name+".location"] = true, true
 	}
 	t.store(keyStore, "", refused)

@@ -8,18 +8,18 @@ import (
 	"strings"
 )
 
-// The start scripts and default files of Kafka's images complete their variables. The methods of
-// this file do the same, and leave settings from other sources alone.
+// The start scripts and default files of Kafka's images add settings that the variables leave out.
+// The methods of this file do the same, but only for settings that come from variables.
 
-// imply gives a key the value that follows from another key's variable, unless it is given.
+// imply sets the key name to value, if name is not given and the key from was set by a variable.
 func (t *translator) imply(name, value, from string) {
 	if _, ok := t.given[name]; !ok && t.given[from].ofVariable() {
 		t.given[name] = Setting{Value: value, Place: t.place(from) + " (" + from + ")"}
 	}
 }
 
-// impliedListeners listens on the advertised ports if there are no listeners, and takes a listener
-// CONTROLLER for what its name says.
+// impliedListeners listens on the advertised ports if no listeners are given. It treats a listener
+// named CONTROLLER as the controller listener.
 func (t *translator) impliedListeners() {
 	const from = "advertised.listeners"
 	advertised, _ := splitEndpoints(t.value(from)) // errors are reported by the check of the key
@@ -48,8 +48,9 @@ func (t *translator) impliedClientAuth() {
 	}
 }
 
-// withHosts fills in the hosts that Kafka would replace by the machine's name. It returns nil if
-// the endpoints say no more than the listeners: clients then get the address that they dialled.
+// withHosts fills in the hosts that Kafka would replace by the machine's name. It returns nil if no
+// endpoint has a host and each has its listener's port: clients then get the address that they
+// dialled.
 func (t *translator) withHosts(endpoints []endpoint) []endpoint {
 	same := 0
 	for i, e := range endpoints {
@@ -60,7 +61,8 @@ func (t *translator) withHosts(endpoints []endpoint) []endpoint {
 		if _, listens, _ := SplitHostPort(t.clients[i].addr); listens == port {
 			same++
 		}
-		// A service keeps its name when its container is replaced, but not its host name.
+		// Prefer the voter's address: a service name survives the replacement of its container, but
+		// the host name does not.
 		host, _, _ = SplitHostPort(t.ownVoter())
 		if host == "" || host == "localhost" || strings.HasPrefix(host, "127.") || strings.Contains(host, ":") {
 			host = t.host.Name()
@@ -87,8 +89,8 @@ func (t *translator) ownVoter() string {
 	return ""
 }
 
-// protectedSoleVoter reports whether variables describe a single node with any kind of security.
-// Its cluster port would lead around that security.
+// protectedSoleVoter reports whether variables describe a single node with any kind of security,
+// but without cluster.tls. An open cluster port would bypass that security.
 func (t *translator) protectedSoleVoter() bool {
 	if !t.given[quorumVoters].ofVariable() || len(SplitList(t.value(quorumVoters))) != 1 || t.ownVoter() == "" || t.value("cluster.tls") != "" {
 		return false
@@ -100,8 +102,8 @@ func (t *translator) protectedSoleVoter() bool {
 		t.value("authorizer.class.name") != "" || strings.EqualFold(t.value("acl"), "true")
 }
 
-// soleBroker reports whether a variable names a ZooKeeper or a controller, and nothing hints at a
-// second broker: neither the ID nor a number of replicas.
+// soleBroker reports whether the key from, which names a ZooKeeper or a controller, was set by a
+// variable, and nothing hints at a second broker: the node ID and all replica counts are at most 1.
 func (t *translator) soleBroker(from string) bool {
 	aboveOne := func(value string) bool { n, _ := strconv.Atoi(value); return n > 1 }
 	for name := range t.given {
@@ -125,8 +127,8 @@ func isOldAddress(name string) bool {
 	return name == oldHost || name == oldPort || name == oldAdvertisedHost || name == oldAdvertisedPort
 }
 
-// oldAddress returns the address in two old keys, and the first of them that is given. from is ""
-// if neither is given, or if one of the stronger keys is.
+// oldAddress returns the address in two old keys. from is the first of the two keys that is given;
+// "" if neither is, or if one of the stronger keys is.
 func (t *translator) oldAddress(hostKey, portKey string, stronger ...string) (host, port, from string) {
 	by := slices.IndexFunc(stronger, func(key string) bool { return t.value(key) != "" })
 	for _, key := range []string{hostKey, portKey} {
@@ -176,7 +178,7 @@ func (t *translator) oldAdvertised() {
 	t.derive("advertise", strings.TrimSuffix(bracketed(host)+":"+port, ":"), from)
 }
 
-// unlistened reports the advertised addresses that belong to no listener.
+// unlistened reports advertised addresses that have no listener of the same name as ignored.
 func (t *translator) unlistened(advertised []endpoint) {
 	var names []string
 	for _, e := range advertised {
@@ -189,7 +191,8 @@ func (t *translator) unlistened(advertised []endpoint) {
 	}
 }
 
-// outranked reports the variables for which Kafka or chronik has a stronger key that is given, too.
+// outranked reports a variable as ignored if a key with higher precedence is given too, such as
+// log.dirs for log.dir.
 func (t *translator) outranked() {
 	for _, name := range slices.Sorted(maps.Keys(t.given)) {
 		var stronger []string

@@ -28,7 +28,8 @@ const variablesHint = "KAFKA_* variables are read like server.properties. Set ch
 // clusterID is the one variable of these images without the prefix.
 const clusterID = "CLUSTER_ID"
 
-// createTopics is a variable of older images. It is no key, but users miss its effect.
+// createTopics is a variable of older images. It is not a key, but gets a hint of its own, because
+// users expect the topics to appear.
 const (
 	createTopics    = "KAFKA_CREATE_TOPICS"
 	createTopicsWhy = "no topic is created from it; name a file with the topics in CHRONIK_APPLY_FILE"
@@ -40,14 +41,14 @@ type variable struct {
 	key         string // the name as a key, which may not exist
 }
 
-// keySpelling turns a variable's name into a key. Bitnami's image has no escapes, and knows the
-// hyphens of the mechanisms.
+// keySpelling turns a variable's name into a key. Bitnami's image has no escape for a hyphen; it
+// knows the hyphens in the names of the SCRAM mechanisms instead.
 var keySpelling = strings.NewReplacer("scram_sha_", "scram-sha-", "___", "-", "__", "_", "_", ".")
 
 // commandVariables are shell commands whose output wurstmeister's image puts into other variables.
 var commandVariables = []string{"HOSTNAME_COMMAND", "PORT_COMMAND", "BROKER_ID_COMMAND", "RACK_COMMAND"}
 
-// kafkaVariables returns the variables to read, with Bitnami's last, and those that are never read.
+// kafkaVariables returns the variables to read, with Bitnami's last, and the variables to skip.
 func kafkaVariables(environ []string) (plain []variable, skipped []Ignored) {
 	var bitnami []variable
 	for _, entry := range environ {
@@ -80,7 +81,8 @@ func (v variable) isKey() bool {
 	return k != nil && !k.Own || isOfListener(v.key)
 }
 
-// clientPrefixes begin the broker keys that environments also have for clients and their logs.
+// clientPrefixes are the prefixes of broker keys whose variables may be meant for clients or their
+// logging instead.
 var clientPrefixes = []string{
 	"ssl.", "sasl.", "security.", "compression.", "connections.", "socket.", "fetch.", "config.", "metric", "request.", "message.max.",
 }
@@ -92,7 +94,7 @@ func (v variable) ofBroker() bool {
 		v.isKey() && v.key != "log.dir" && !slices.ContainsFunc(clientPrefixes, func(p string) bool { return strings.HasPrefix(v.key, p) })
 }
 
-// forImages is the configuration that was written for one of Kafka's images.
+// forImages is configuration that users wrote for one of Kafka's container images.
 type forImages struct {
 	variables          []variable
 	properties, logins string // the names of a mounted server.properties and JAAS file, or ""
@@ -100,8 +102,8 @@ type forImages struct {
 
 func (f forImages) empty() bool { return len(f.variables) == 0 && f.properties+f.logins == "" }
 
-// selectForImages returns the variables and files to read, and the others as ignored. l has the
-// other sources.
+// selectForImages decides whether to read the variables and mounted files that are meant for
+// Kafka's images. It returns them either for reading or as ignored. l has the other sources.
 func selectForImages(src Sources, l *loading) (forImages, []Ignored) {
 	mode := cmp.Or(strings.TrimSpace(l.settings[VariablesKey].Value), variablesAuto)
 	if src.Host == nil || mode == variablesOff {
@@ -138,15 +140,16 @@ func selectForImages(src Sources, l *loading) (forImages, []Ignored) {
 	return forImages{}, unread
 }
 
-// ofVariable reports whether a KAFKA_* variable has given the setting.
+// ofVariable reports whether the setting comes from a KAFKA_* variable.
 func (s Setting) ofVariable() bool { return isVariable(s.Place) }
 
-// isVariable tells a variable from other places: those in a file have a colon or a dot.
+// isVariable reports whether a Setting.Place names a variable. A place in a file has a colon or a
+// dot.
 func isVariable(place string) bool {
 	return place == clusterID || strings.HasPrefix(place, KafkaPrefix) && !strings.ContainsAny(place, ":. ")
 }
 
-// Variable returns the variable of Kafka's images that has given the setting, or "".
+// Variable returns the variable of Kafka's images that the setting comes from, or "".
 func (i *Ignored) Variable() string {
 	if isVariable(i.Place) {
 		return i.Place

@@ -58,7 +58,7 @@ func (l *loading) scriptVariables(given forImages, host Host) []variable {
 	if logins.name != "" {
 		lines = append(lines, l.logins(logins, host)...)
 	}
-	// A key that has a variable of its own replaces a default of the scripts without notice.
+	// If the user has a variable for the key, it silently replaces the default of the scripts.
 	lines = slices.DeleteFunc(lines, func(line variable) bool {
 		return line.key == "sasl.enabled.mechanisms" && slices.ContainsFunc(others, func(v variable) bool { return v.key == line.key })
 	})

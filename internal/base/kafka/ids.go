@@ -107,10 +107,16 @@ type TimestampOffset struct {
 	LeaderEpoch LeaderEpoch
 }
 
-// EraEpochs is the number of leader epochs in an era. Elections never use them up. A partition
-// begins the next era when its producer IDs get another meaning, because its records so far came
-// from another cluster. Replicas forget their producers at the first batch of a later era.
+// EpochRangeSize is the number of leader epochs in a range. Elections never use up a range; only
+// the cutover of a link moves a partition to the next one.
+//
+// A linked topic has batches with the source cluster's producer IDs, and this cluster may have
+// issued the same IDs. If the source's producer 7 ended at sequence 900, the first batch of the
+// local producer 7, with sequence 0, could be refused as out of order. So the cutover raises the
+// leader epoch from 12, say, to 16,777,216, and every replica forgets its producers at the first
+// batch of the new range. The epoch is in each batch, so followers and recovery need no other
+// signal.
 const EraEpochs = 1 << 24
 
-// Era returns the era of a leader epoch; see [EraEpochs].
+// Range returns the number of the range that the leader epoch is in; see [EpochRangeSize].
 func (e LeaderEpoch) Era() uint8 { return uint8(max(e, 0) / EraEpochs) }

@@ -65,7 +65,7 @@ type Machine struct {
 	Tokens *Tokens
 }
 
-// NeedsMachine returns what the settings take from the machine that uses them, or "".
+// NeedsMachine names the credentials that must come from a [Machine]; "" if there are none.
 func (s *Settings) NeedsMachine() string {
 	switch {
 	case s.CAFile != "" || s.CertFile != "" || s.TokenFile != "":

@@ -24,7 +24,7 @@ const (
 // MSKIAM is the SASL mechanism of Amazon MSK.
 const MSKIAM = "AWS_MSK_IAM"
 
-// Settings are what properties say about TLS and SASL.
+// Settings are the TLS and SASL settings that [Parse] finds in properties.
 type Settings struct {
 	TLS              bool
 	AnyName          bool   // accept any broker name in the certificate
@@ -135,8 +135,9 @@ func (p Properties) CheckProtocol() error {
 	return nil
 }
 
-// ignore notes a setting without effect, unless it may be a part of a password or key whose line
-// lacks its continuation.
+// ignore records that a setting has no effect. It leaves out names that do not look like keys: they
+// may be part of a password or private key whose previous line lacks its backslash, and must not be
+// printed.
 func (s *Settings) ignore(name, value string) {
 	if value != "" && strings.Trim(name, "abcdefghijklmnopqrstuvwxyz0123456789._") == "" {
 		s.Ignored = append(s.Ignored, name)

@@ -64,7 +64,8 @@ func appendPEM(text []byte, kind string, der []byte) []byte {
 	return append(text, pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der})...)
 }
 
-// openTruststore returns the certificates. Like Java, it also trusts that of a private key.
+// openTruststore returns the certificates. Like Java, it also trusts the certificate of a private
+// key in the store.
 func openTruststore(data []byte, password, _ string) (text []byte, err error) {
 	if !bytes.HasPrefix(data, []byte(jksMagic)) {
 		all, err := pkcs12.DecodeTrustStore(data, password)
@@ -81,7 +82,7 @@ func openTruststore(data []byte, password, _ string) (text []byte, err error) {
 		return text, nil
 	}
 	store := keystore.New(keystore.WithOrderedAliases())
-	// The password only serves a checksum, which Java does not check without one.
+	// The password only protects a checksum. Without a password, Java does not verify the checksum.
 	if err := store.Load(bytes.NewReader(data), []byte(password)); err != nil && (password != "" || err.Error() != "got invalid digest") {
 		return nil, err
 	}
@@ -98,7 +99,7 @@ func openTruststore(data []byte, password, _ string) (text []byte, err error) {
 	return text, nil
 }
 
-// certifies reports whether a certificate is that of a private key.
+// certifies reports whether a certificate belongs to a private key.
 func certifies(c *x509.Certificate, key any) bool {
 	signer, ok := key.(crypto.Signer)
 	public, known := c.PublicKey.(interface{ Equal(crypto.PublicKey) bool })

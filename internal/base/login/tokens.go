@@ -23,20 +23,23 @@ type Issuer struct {
 }
 
 const (
-	// tokenMax limits the request for a token. A client waits for it without a limit of its own.
+	// tokenMax is the timeout of a request for a token. The Kafka client has no timeout of its own
+	// for it.
 	tokenMax = 20 * time.Second
-	// reuseMax limits how long a token is used, also one that the brokers no longer accept.
+	// reuseMax limits how long a token is reused, so that a token that the brokers no longer accept
+	// is soon replaced.
 	reuseMax = time.Minute
 )
 
-// Token requests a token. The error does not quote the response, which whoever chose the URL may
-// not be allowed to read.
+// Token requests a token. The error does not quote the response: the user who chose the URL may
+// have no permission to read it.
 func (i *Issuer) Token(ctx context.Context) (string, error) {
 	token, _, err := i.request(ctx)
 	return token, err
 }
 
-// request also returns the token's lifetime, or reuseMax if the issuer names none.
+// request is like Token, but also returns the token's lifetime, or reuseMax if the issuer names
+// none.
 func (i *Issuer) request(ctx context.Context) (string, time.Duration, error) {
 	ctx, cancel := context.WithTimeout(ctx, tokenMax)
 	defer cancel()

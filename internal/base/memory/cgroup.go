@@ -10,7 +10,8 @@ import (
 	"strings"
 )
 
-// unlimited is below the value that version 1 shows for no limit, which depends on the page size.
+// unlimited is the threshold from which a value means no limit. cgroup version 1 shows a larger
+// number, which depends on the page size.
 const unlimited = 1 << 60
 
 // OfCgroup returns the lowest memory limit of the process's cgroup and of the cgroups above it,

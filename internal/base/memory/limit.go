@@ -7,7 +7,7 @@ type Limit int64
 const (
 	// Plenty is the limit from which all budgets have their full size.
 	Plenty Limit = 2 << 30
-	// Least is the smallest limit that budgets follow. The program itself does not shrink.
+	// Least is the limit below which budgets shrink no further. The program itself does not shrink.
 	Least Limit = 128 << 20
 )
 
@@ -23,7 +23,8 @@ func (l Limit) Scale(full int64) int64 {
 	return full * int64(max(l, Least)>>20) / int64(Plenty>>20)
 }
 
-// Count is Scale for a number of things that each take memory. It returns at least least.
+// Count is like Scale, for a number of things that each take memory. The result is never below
+// least.
 func (l Limit) Count(full, least int) int { return max(least, int(l.Scale(int64(full)))) }
 
 // Runtime returns the soft limit for Go's runtime. Two fifths are left to the page cache, the

@@ -14,6 +14,9 @@ import (
 // processors that it may take alone. Jobs that run at the same time together take only the largest
 // of their shares, and divide it in proportion to their shares.
 //
+// For example, two jobs with 30% and 10% get 22.5% and 7.5%. If shares added up instead, each
+// further kind of job would take more time from producers and consumers.
+//
 // A job pauses only for its own work. If jobs paid off a common debt instead, a job that works in
 // long steps would starve a job that works in short steps.
 type CPU struct {

@@ -11,7 +11,7 @@ import (
 // Rate is a limit on bytes, requests or other units. The zero value is no limit.
 type Rate struct {
 	PerSecond float64
-	// Credit is the time for which an unused rate remains. It makes up for timers that fire late.
+	// Credit is how long an unused rate can be saved up. It makes up for timers that fire late.
 	Credit time.Duration
 }
 
@@ -26,9 +26,10 @@ func (r Rate) Time(n float64) time.Duration {
 	return time.Duration(min(n/r.PerSecond, delayMax.Seconds()) * float64(time.Second))
 }
 
-// Limiter is a leaky bucket. Units that are spent become a debt, which time pays off at a rate, and
-// which delays the units that follow. So no amount is too large to pass, and an amount can be spent
-// after the work, when its size is known.
+// Limiter is a leaky bucket. Spent units become a debt. Time pays the debt off at the rate, and the
+// next caller waits until it is paid. At 1 MB/s, a write of 5 MB passes at once, and the next write
+// waits for 5 s. So no amount is too large to pass, and an amount can be spent after the work, when
+// its size is known.
 //
 // The rate is an argument because it may change at any time: each call applies its rate to the
 // whole debt, and to the time since the previous call. The zero value is ready to use, and a
@@ -49,7 +50,7 @@ func (l *Limiter) Wait(ctx context.Context, c clock.Clock, r Rate, n float64) er
 // Delay returns the time until the debt is paid off.
 func (l *Limiter) Delay(now time.Time, r Rate) time.Duration { return r.Time(l.Reserve(now, r, 0)) }
 
-// Reserve spends n units, and returns the debt before them.
+// Reserve spends n units, and returns the debt that existed before.
 func (l *Limiter) Reserve(now time.Time, r Rate, n float64) (debt float64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -64,7 +65,7 @@ func (l *Limiter) Reserve(now time.Time, r Rate, n float64) (debt float64) {
 	return debt
 }
 
-// Spend adds n units to the debt, as of the previous call.
+// Spend adds n units to the debt, as if they had been spent at the time of the previous call.
 func (l *Limiter) Spend(n float64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -19,8 +19,8 @@ const (
 type EndTransaction struct {
 	Type             ControlType
 	CoordinatorEpoch int32
-	// Decision names a committed transaction, or is zero. It follows Kafka's fields in the value,
-	// which clients do not read.
+	// Decision identifies the committed transaction, or is zero. It is stored after Kafka's fields
+	// in the record's value, where clients ignore it.
 	Decision Decision
 }
 

@@ -7,9 +7,9 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// Decision identifies a committed transaction by the place of its PrepareCommit record in
-// __transaction_state. The producer and its epoch do not: librdkafka, and all clients before
-// KIP-890, use one epoch for all their transactions. The zero value identifies none.
+// Decision identifies a committed transaction by the position of its PrepareCommit record in
+// __transaction_state. Producer ID and epoch are not enough: librdkafka, and all clients before
+// KIP-890, use one epoch for all their transactions. The zero value identifies no transaction.
 type Decision struct {
 	Cluster   uint64            `json:"cluster,string"` // see ClusterSum
 	Partition int32             `json:"partition"`
@@ -19,8 +19,8 @@ type Decision struct {
 
 const decisionSize = 24
 
-// ClusterSum returns the Cluster of a cluster's decisions; never 0. A log can have the markers of
-// other clusters, after a restore or from a link.
+// ClusterSum returns the hash of a cluster ID for Decision.Cluster; never 0. It is needed because a
+// log can contain the markers of other clusters, after a restore or from a link.
 func ClusterSum(id string) uint64 {
 	h := fnv.New64a()
 	h.Write([]byte(id))
@@ -30,7 +30,7 @@ func ClusterSum(id string) uint64 {
 // IsZero reports whether d identifies no transaction.
 func (d Decision) IsZero() bool { return d.Cluster == 0 }
 
-// Before reports whether d precedes another place in the same partition.
+// Before reports whether d precedes another position in the same partition of __transaction_state.
 func (d Decision) Before(other Decision) bool {
 	return d.Epoch < other.Epoch || d.Epoch == other.Epoch && d.Offset < other.Offset
 }
@@ -54,8 +54,8 @@ func ReadDecision(b []byte) Decision {
 	return Decision{be.Uint64(b), int32(be.Uint32(b[8:])), kafka.LeaderEpoch(be.Uint32(b[12:])), kafka.Offset(be.Uint64(b[16:]))}
 }
 
-// Decisions is a set of transactions: for each partition of __transaction_state, by its number,
-// those that were decided before a place.
+// Decisions is a set of transactions. Element i is a position in partition i of
+// __transaction_state; the set has all transactions that were decided before that position.
 type Decisions []Decision
 
 // Has reports whether a transaction is in the set.

@@ -2,15 +2,16 @@ package record
 
 import "encoding/binary"
 
-// Exempt describes the records that an [Inspector] need not see. A call for each record would take
-// a fifth of the time of a produce request with small records.
+// Exempt describes records that pass without a call of the [Inspector]. With small records, a call
+// for each would take a fifth of the time of a produce request.
 type Exempt struct{ Key, Value Marks }
 
-// Marks describe keys or values. Null always matches.
+// Marks describe which keys, or which values, are exempt. Null is always exempt.
 type Marks struct {
 	Any bool // all match
-	// Header is the name of a header. A record with such headers matches if each has one of Values,
-	// and any other record if its key or value has one of Prefixes.
+	// Header is the name of a header. If a record has headers of that name, it matches if all of
+	// them have one of Values. Otherwise it matches if its key or value begins with one of
+	// Prefixes.
 	Header   string
 	Values   [][]byte
 	Prefixes []Prefix
@@ -47,7 +48,7 @@ type span struct {
 	size int32
 }
 
-// passes reports whether a well-formed record, with which r ends, is exempt.
+// passes reports whether the record at the end of r is exempt. The record must be well-formed.
 func (e *Exempt) passes(r []byte, key, value span) bool {
 	if e == nil {
 		return false
@@ -57,7 +58,8 @@ func (e *Exempt) passes(r []byte, key, value span) bool {
 		(e.Value.Any || value.size < 0 || e.Value.match(r, value, headers))
 }
 
-// match compares the key or value at s. headers is the position of the number of headers.
+// match reports whether the key or value at s is exempt. headers is the position of the record's
+// header count.
 func (m *Marks) match(r []byte, s span, headers int) bool {
 	if headers < len(r)-1 {
 		if found, known := m.matchHeaders(r, headers); found {

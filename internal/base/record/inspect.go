@@ -2,8 +2,9 @@ package record
 
 // Inspector applies rules to the content of records; see [Limits].
 type Inspector interface {
-	// Inspect returns why a record is refused, and which of the next records pass without a call;
-	// nil for none. It must not wait for I/O, nor keep the slices. It may get a record twice.
+	// Inspect returns an error if the record is refused. The Exempt, which may be nil, describes
+	// later records that need no call. Inspect must not wait for I/O, nor keep the slices. It may
+	// be called twice for one record.
 	Inspect(key, value []byte, headers RawHeaders) (*Exempt, error)
 }
 
@@ -18,7 +19,7 @@ func (h RawHeaders) Next() (name, value []byte, rest RawHeaders) {
 	return name, value, h[f.p:]
 }
 
-// inspect passes a well-formed record to the inspector. r follows the record's length.
+// inspect passes a well-formed record to the inspector. r is the record without its length prefix.
 func (w *walker) inspect(i int32, r []byte) {
 	switch n := len(w.errs); {
 	case n > 0 && w.errs[n-1].Index == i:
@@ -39,8 +40,9 @@ func (w *walker) inspect(i int32, r []byte) {
 	}
 }
 
-// gatherShared is the largest record that many streams may hold at the same time, in bytes. Larger
-// ones take turns, because a small request can have a record of hundreds of megabytes.
+// gatherShared is the largest record that many streams may hold at the same time, in bytes. Only
+// one stream at a time holds a larger record, because a small compressed request can contain a
+// record of hundreds of megabytes.
 const gatherShared = 2 << 20
 
 // gather makes the window contain the next n bytes. If it returns false, err is set.

@@ -7,7 +7,7 @@ import (
 	"chronik/internal/base/memory"
 )
 
-// fitting is what a small memory limit changes in Codecs. The zero value changes nothing.
+// fitting holds the limits of Codecs on a node with little memory. The zero value sets no limits.
 type fitting struct {
 	// batchMax limits the batches of clients, as stored and decompressed, in bytes: replication,
 	// compaction and all readers of records hold whole batches. It is a power of two. Batches that
@@ -34,8 +34,9 @@ func (c *Codecs) errNoMemory(what string) error {
 		what, c.batchMax>>20)
 }
 
-// windows returns the zstd windows with which to decode up to limit bytes, one after the other
-// while the input needs more memory. 0 is the window that the input has earned.
+// windows returns the zstd window sizes to try, in order, for decoding up to limit bytes. The
+// caller tries the next one if a window was too small. 0 stands for the default, which depends on
+// the size of the input; see zstdWindow.
 func (c *Codecs) windows(limit int64) (windows [3]uint64, n int) {
 	switch {
 	case c.batchMax == 0:

@@ -6,8 +6,7 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// View is a record in the memory of its batch. In contrast to [Record] it needs no memory of its
-// own.
+// View is a record whose fields point into its batch. Unlike a [Record], it allocates nothing.
 type View struct {
 	Offset     kafka.Offset
 	Timestamp  int64  // milliseconds since 1970

@@ -109,8 +109,8 @@ func (w *walker) walkStream(s *stream) error {
 	return nil
 }
 
-// streamRecord reads one record after its length. The positions in the window are valid if the
-// whole record was there.
+// streamRecord reads one record, whose length prefix has been read. key and value are positions in
+// the window; they are valid only if the window held the whole record.
 func (w *walker) streamRecord(s *stream, i int32) (delta int64, key, value span, err error) {
 	if !s.skip(1) {
 		return 0, key, value, errRecord(i)
@@ -145,7 +145,7 @@ func (w *walker) streamRecord(s *stream, i int32) (delta int64, key, value span,
 	return delta, key, value, nil
 }
 
-// taken returns the number of bytes consumed, plus a constant.
+// taken returns the number of bytes consumed, plus a constant. Only differences are meaningful.
 func (s *stream) taken() int64 { return -s.left - int64(s.end-s.p) }
 
 // more reports whether the window has at least one byte, after reading more if necessary. If not,

@@ -11,11 +11,13 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// A zstd frame states how much history its decoder must keep, and the decoder allocates that before
-// it reads any content. At their highest levels Kafka's clients state up to 128 MiB, however small
-// the batch, and rarely need that much. So a frame gets zstdWindow, or zstdWindowRatio times its
-// size. A frame gets the full window only if it cannot be decoded with the smaller one, one frame
-// at a time.
+// A zstd frame states how much history its decoder must keep (its window), and the decoder
+// allocates that before it reads any content. At their highest levels Kafka's clients state up to
+// 128 MiB, however small the batch, and rarely need that much. If the node believed them, 100
+// producers with batches of 1 KiB would take 12.5 GiB.
+//
+// So a frame first gets a window of zstdWindow, or of zstdWindowRatio times its size. Only if that
+// is too small does it get the full window, and only one frame at a time does.
 const (
 	zstdWindow      = 8 << 20
 	zstdWindowMax   = 128 << 20
@@ -65,7 +67,8 @@ func (c *Codecs) openZstd(src *bytes.Reader, wide uint64) (reader, error) {
 	return reader{Reader: z, put: func() { _ = z.Reset(nil); c.zstd.Put(z) }, narrow: narrow}, nil
 }
 
-// withZstdWindow returns a copy of a patchable frame that states a window, which is a power of two.
+// withZstdWindow returns a copy of a patchable frame whose header states the given window. window
+// must be a power of two.
 func withZstdWindow(src *bytes.Reader, window uint64) *bytes.Reader {
 	frame := make([]byte, src.Len())
 	_, _ = src.ReadAt(frame, 0) // src is unread, and has these bytes

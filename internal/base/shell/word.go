@@ -35,6 +35,6 @@ func Word(text string) string {
 	return string(word) + "'"
 }
 
-// unsafe reports whether a character does not survive a clipboard, or may act on a terminal even
+// unsafe reports whether a character is lost in copying and pasting, or may control a terminal even
 // between quotes.
 func unsafe(r rune) bool { return r == utf8.RuneError || !unicode.IsGraphic(r) }

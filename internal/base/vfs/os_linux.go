@@ -18,8 +18,9 @@ func boot() string {
 
 func datasyncFile(f *os.File) error { return control(f, "fdatasync", unix.Fdatasync) }
 
-// allocate reserves space where that is a guarantee: not on file systems that copy on write, nor
-// beyond the process's limit for the size of files.
+// allocate reserves disk space. It fails where a reservation would not guarantee that a write
+// succeeds: on file systems that copy on write, and beyond the process's limit for the size of
+// files.
 func allocate(f *os.File, offset, length int64) error {
 	return control(f, "fallocate", func(fd int) error {
 		var st unix.Statfs_t
@@ -47,9 +48,9 @@ func writeBack(f *os.File, offset, length int64) error {
 	return err
 }
 
-// keepsPages reports whether the pages are still dirty after an error of sync_file_range: the call
-// is not available, as in some sandboxes, or the kernel has no memory for the requests. A sync
-// would retry in that case, but this call does not.
+// keepsPages reports whether an error of sync_file_range is harmless, because the pages are still
+// dirty: the call is not available, as in some sandboxes, or the kernel has no memory for the
+// requests. The next sync writes the pages.
 func keepsPages(err error) bool {
 	for _, harmless := range []error{unix.ENOSYS, unix.EINVAL, unix.ESPIPE, unix.EPERM, unix.ENOTSUP, unix.ENOMEM, unix.EAGAIN} {
 		if errors.Is(err, harmless) {

@@ -45,8 +45,8 @@ type FS interface {
 	// Capacity returns the total space for an unprivileged writer on the file system of name, in
 	// bytes.
 	Capacity(name string) (int64, error)
-	// Boot identifies the page cache: it changes when the machine restarts, and unsynced writes may
-	// be lost. The result is empty if the boot is unknown.
+	// Boot returns an ID that changes when the machine restarts, which may lose unsynced writes.
+	// The result is empty if the ID is unknown.
 	Boot() string
 	// Now returns the time of the clock that modification times are taken from.
 	Now() time.Time
@@ -94,7 +94,7 @@ type File interface {
 	OSFile() *os.File
 }
 
-// Copied is a file that sendfile must not read.
+// Copied wraps a file so that it is read by copying, never with sendfile.
 type Copied struct{ File }
 
 // OSFile returns nil.

@@ -8,11 +8,13 @@ import (
 
 // Frames is the memory for request frames: a limit for all of them, and a pool of buffers.
 //
-// The limit is divided, so that large frames do not block smaller ones: small and medium frames
-// have reserved parts, which they use when the common part is full. A frame that is only partially
-// received reserves memory for its beginning from another part; before it needs more, it reserves
-// memory for its whole size. While it waits, the frame holds no memory of the part that it waits
-// for, so that partially received frames cannot deadlock.
+// The limit is divided, so that large frames do not block smaller ones such as heartbeats. Of 320
+// MiB, 260 are common to all frames. When those are used up, small frames have another 30 MiB and
+// medium frames 20 MiB.
+//
+// The remaining 10 MiB are for the beginnings of frames that are still arriving. When a frame
+// outgrows its beginning, it reserves its whole size at once. If it reserved step by step instead,
+// several half-received frames could fill the memory and wait for each other forever.
 type Frames struct {
 	Buffers
 	large     *Budget // for all frames

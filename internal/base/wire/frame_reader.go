@@ -187,9 +187,9 @@ func (r *FrameReader) readRest(f *Frame, n, room, size int, done <-chan struct{}
 	return nil
 }
 
-// grow replaces the buffer of a frame, of which n bytes have arrived, with a buffer four times
-// as large as these bytes or the connection's largest frame. Before the first growth, it reserves
-// memory for the whole frame.
+// grow enlarges the buffer of a frame of which n bytes have arrived. The new size is four times n,
+// or four times the connection's largest frame so far if that is more. Before the first growth,
+// grow reserves memory for the whole frame.
 func (r *FrameReader) grow(f *Frame, n, size int, done <-chan struct{}) (room int, err error) {
 	room = min(size, 4*max(n, r.proven))
 	if f.reserved < int64(size) {

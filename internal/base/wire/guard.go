@@ -10,7 +10,7 @@ import (
 type GuardLimits struct {
 	MaxDecoded int64 // bytes
 	// A decoded request may use Free bytes, plus Amplification bytes for each byte of its body. The
-	// smallest useful element, a topic name in Metadata, needs about ten bytes per byte.
+	// smallest useful element, a topic name in Metadata, grows about tenfold when it is decoded.
 	Free          int64
 	Amplification int64
 	// MaxTags bounds the tagged fields of one structure. Kafka defines fewer than ten in each.
@@ -53,6 +53,10 @@ const (
 // *[Refusal] for lengths and counts that exceed the body, for too many tagged fields, and for
 // requests that would need too much memory once decoded. It returns [ErrNoSchema] if the key or
 // version is unknown. If a body passes, kmsg decodes it without an error.
+//
+// kmsg alone allocates as many elements as an array claims, up to one for each byte of the body. A
+// decoded element takes tens of bytes, so a body of 10 MB could take hundreds of megabytes, which
+// the limit on frames does not count.
 func Check(key, version int16, body []byte, limits *GuardLimits) (Cost, error) {
 	p := programOf(key, version)
 	if p == nil {

@@ -7,9 +7,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// readNow and WriteNow do not announce the system call to the scheduler: the sockets are
-// non-blocking, and the scheduler would start another thread if the call takes longer. recvfrom and
-// sendto take less time than read and write, which are for any file.
+// readNow and WriteNow make raw system calls, which Go's scheduler does not see. The sockets never
+// block, and the scheduler would start another thread whenever a call takes a little longer. They
+// use recvfrom and sendto, which are faster than the generic read and write.
 
 // readNow reads available bytes, or returns EAGAIN.
 func readNow(fd uintptr, p []byte) (int, error) {

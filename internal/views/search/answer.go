@@ -61,8 +61,8 @@ func (s *Service) answer(ctx context.Context, r *Request) (*Answer, error) {
 	return a, ctx.Err()
 }
 
-// searchAll runs scans until the queue is empty. A scan that needs the bucket is queued again, so
-// that it waits only after the other scans have read the disk.
+// searchAll runs scans until the queue is empty. A scan that needs the bucket goes to the back of
+// the queue once, so that local records are searched before any scan waits.
 func searchAll(ctx context.Context, queue chan *scan, readers chan *reader) {
 	for {
 		select {
@@ -98,7 +98,7 @@ func (c *scan) search(ctx context.Context) {
 	}
 }
 
-// take gets a reader. It returns false if the time of the request has passed.
+// take acquires a reader. It returns false if the request's time is up.
 func (c *scan) take() bool {
 	select {
 	case c.r = <-c.readers:

@@ -14,17 +14,16 @@ import (
 	"chronik/internal/cluster/replica"
 )
 
-// errBucket means that the next step needs something that the bucket has not delivered yet.
+// errBucket means that the next step needs data that has not arrived from the bucket yet.
 var errBucket = errors.New("the bucket has not answered in time")
 
 const (
 	// bucketRetry is the interval at which a read from the bucket is repeated if nothing wakes it.
 	bucketRetry = time.Second
-	// bucketPatience is how long a bucket that delivers nothing may hold up the work on this node's
-	// disk.
+	// bucketPatience is how long an unresponsive bucket may delay the work on local records.
 	bucketPatience = 5 * time.Second
-	// lookUpExtra is how much longer than its request a repeated look-up of a timestamp may take.
-	// It is less than the caller's patience.
+	// lookUpExtra is how long a repeated look-up of a timestamp may run past the request's time. It
+	// is less than patience, so that the calling node still gets the answer.
 	lookUpExtra = 3 * time.Second
 )
 
@@ -36,16 +35,16 @@ func awaitRecords(ctx context.Context, c clock.Clock, wake <-chan struct{}) erro
 	return nil
 }
 
-// atOnce returns a context with which a log answers only from its caches, without waiting for the
-// bucket.
+// atOnce returns a cancelled context. With it, a log answers only from its caches, and does not
+// wait for the bucket.
 func atOnce(ctx context.Context) context.Context {
 	ctx, cancel := context.WithCancel(ctx)
 	cancel()
 	return ctx
 }
 
-// await runs f, which waits for the bucket, until the time of the request has passed. Meanwhile
-// other searches can use the reader.
+// await runs f, which may wait for the bucket until the request's time is up. It releases the
+// scan's reader meanwhile, for other searches.
 func (c *scan) await(f func(context.Context) error) error {
 	if !c.patient {
 		return errBucket
@@ -59,7 +58,8 @@ func (c *scan) await(f func(context.Context) error) error {
 	return err
 }
 
-// narrow lets the range begin at the first record since Request.Since.
+// narrow moves the start of the range to the first record with a timestamp of at least
+// Request.Since.
 func (c *scan) narrow(ctx context.Context) error {
 	first, err := c.log.OffsetForTimestamp(ctx, c.ask.Since, replica.ReadCommitted, kafka.NoLeaderEpoch)
 	if err != nil {
@@ -76,8 +76,8 @@ func (c *scan) narrow(ctx context.Context) error {
 	return nil
 }
 
-// narrowOnDisk finds the first record since Request.Since among the records on the disk. Timestamps
-// are in any order, so the bucket may have further such records.
+// narrowOnDisk finds the first local record with a timestamp of at least Request.Since. Timestamps
+// are not ordered, so the bucket may have such records too.
 func (c *scan) narrowOnDisk() error {
 	disk, err := c.log.Log()
 	if err != nil {
@@ -117,8 +117,8 @@ func (c *scan) narrowInBucket() error {
 	return nil
 }
 
-// skipBucket names the part of the range that is only in the bucket as missing, and removes it from
-// the remaining range.
+// skipBucket reports the part of the range that is only in the bucket as missing, and removes it
+// from the remaining range.
 func (c *scan) skipBucket(reason string) {
 	p := &c.part
 	if end := min(p.To, c.local); p.From < end {
@@ -130,8 +130,12 @@ func (c *scan) skipBucket(reason string) {
 	}
 }
 
-// outages knows how long searches of partitions have waited for the bucket in vain. A single call
-// is too short to tell.
+// outages adds up, for each partition, how long searches have waited for the bucket without result.
+//
+// A call to a leader lasts one second, which is too short to tell a slow bucket from one that is
+// down. Yet a search for the oldest records starts in the bucket, and would never reach the local
+// records during an outage. So the waits of consecutive calls are summed. After 5 s
+// (bucketPatience) the scan reports the bucket's part as missing and goes on with the disk.
 type outages struct {
 	mu   sync.Mutex
 	byID map[kafka.TopicPartition]outage
@@ -153,8 +157,8 @@ func (o *outages) has(id kafka.TopicPartition) bool {
 // round of a search.
 const outageGap = 2 * patience
 
-// judge is called with the scans of a call that has ended. If the bucket has delivered nothing for
-// too long, the scans continue without the bucket.
+// judge records the waits of a call that has ended. If the bucket has delivered nothing for too
+// long, judge makes the scans continue without it.
 func (o *outages) judge(scans []scan, began, now time.Time) {
 	waited, delivered := false, false
 	for i := range scans {
@@ -178,8 +182,7 @@ func (o *outages) judge(scans []scan, began, now time.Time) {
 		a := o.byID[id]
 		a.waited += min(now.Sub(began), now.Sub(a.last)) // searches may wait at the same time
 		o.byID[id] = outage{a.waited, now}
-		// A download may only be slow: it may take the whole time of the search, unless records on
-		// the disk wait for it.
+		// The download may just be slow. Give it up only if it blocks the search of local records.
 		if a.waited >= bucketPatience && (c.wide || c.ask.Oldest && c.part.To > c.local) {
 			c.skipBucket(fmt.Sprintf("the bucket has not answered for %v", bucketPatience))
 		}

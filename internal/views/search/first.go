@@ -9,8 +9,9 @@ import (
 )
 
 // Skipped counts the offsets before the first committed record of each span, as far as the leader
-// finds out in a short time. Leaders of older releases support the search that Skipped runs, so a
-// group that has read everything shows no lag, even during an upgrade.
+// gets in 300 ms. Those offsets are not lag. Skipped is implemented as a search because leaders of
+// older releases support searches, so a group that has read everything shows no lag even during an
+// upgrade.
 func (s *Service) Skipped(ctx context.Context, leader kafka.BrokerID, spans []bounds.Span) []int64 {
 	const spansMax, withinMillis = 1000, 300
 	var parts []Part

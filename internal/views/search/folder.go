@@ -15,7 +15,8 @@ import (
 	"chronik/internal/views/search/index"
 )
 
-// indexFile is a file of the index. Its name has all that is needed to choose it.
+// indexFile describes a file of the index. All fields are in the file's name, so a search can
+// choose files without opening them.
 type indexFile struct {
 	start, end kafka.Offset
 	epoch      kafka.LeaderEpoch // of the record before end
@@ -23,7 +24,8 @@ type indexFile struct {
 	older      bool // of an older release, or outdated; see renew.go
 }
 
-// indexSuffix has the version of the rules, so that no release opens the files of another version.
+// indexSuffix contains index.Rules, so that a release opens only files that were built by its own
+// rules.
 var indexSuffix = fmt.Sprintf("-v%d.index", index.Rules)
 
 const olderSuffix = ".index"
@@ -129,7 +131,7 @@ func (f *folder) replace(file indexFile) (replaced []indexFile) {
 	return replaced
 }
 
-// retire makes an outdated file one of the older files.
+// retire renames an outdated file and moves it to the list of older files.
 func (f *folder) retire(file indexFile) error {
 	old := file
 	old.older = true
@@ -161,8 +163,8 @@ func (f *folder) remove(files ...indexFile) error {
 	return errors.Join(errs...)
 }
 
-// around returns the file that has an offset or, if there is none, the bounds of the gap around it,
-// within limits.
+// around returns the file that covers an offset. If there is none, from and to are the bounds of
+// the gap around the offset. In both cases they are clamped to low and high.
 func around(files []indexFile, offset, low, high kafka.Offset) (file indexFile, found bool, from, to kafka.Offset) {
 	i, _ := slices.BinarySearchFunc(files, offset, func(f indexFile, o kafka.Offset) int {
 		if f.end <= o {

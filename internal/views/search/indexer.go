@@ -98,7 +98,7 @@ func moved(err error) bool {
 	return errors.Is(err, kafka.ErrNotLeaderOrFollower) || errors.Is(err, kafka.ErrFencedLeaderEpoch) || errors.Is(err, kafka.ErrUnknownTopicOrPartition)
 }
 
-// measure updates the number of records without an index.
+// measure updates the metric of unindexed records.
 func (x *indexer) measure() {
 	var lag int64
 	for _, id := range x.s.o.Indexed() {
@@ -152,7 +152,8 @@ func (x *indexer) extend(ctx context.Context, id kafka.TopicPartition, l Log, o 
 	return x.join(ctx, id, file)
 }
 
-// current deletes files below the log's start, and files for records that the log lost.
+// current deletes the files below the log's start, and the files whose records the log has lost. It
+// returns the remaining files.
 func (x *indexer) current(ctx context.Context, f *folder, files []indexFile, l Log, o replica.Snapshot) ([]indexFile, error) {
 	ctx, cancel := context.WithTimeout(ctx, bucketPatience) // if the log has lost a file's epoch, it asks the bucket
 	defer cancel()
@@ -194,7 +195,7 @@ func unindexed(files []indexFile, from, to kafka.Offset) int64 {
 	return max(0, left)
 }
 
-// gap returns the newest range on this node's disk without an index that is large enough to index.
+// gap returns the newest range of local records that has no index and is large enough to get one.
 func (x *indexer) gap(id kafka.TopicPartition, files []indexFile, l Log, o replica.Snapshot) (from, to kafka.Offset, ok bool) {
 	for to = o.LastStable; to > o.LocalStart; to = from {
 		file, found, start, _ := around(files, to-1, o.LocalStart, to)
@@ -232,9 +233,9 @@ func (x *indexer) enough(id kafka.TopicPartition, l Log, from, to kafka.Offset) 
 	return false
 }
 
-// build writes an index file for a range, or for its first part if a file cannot have more. It
-// fails if the leader epoch ends meanwhile, because an unclean election may have replaced records
-// that it has read.
+// build writes an index file for a range, or for as much of the range as fits into one file. It
+// fails if the leader epoch ends meanwhile, because an unclean election may have replaced the
+// records.
 func (x *indexer) build(ctx context.Context, id kafka.TopicPartition, l Log, leader kafka.LeaderEpoch, from, to kafka.Offset) (indexFile, error) {
 	b := &x.builder
 	b.Reset(from)
@@ -323,8 +324,8 @@ func epochAt(ctx context.Context, l Log, leader kafka.LeaderEpoch, end kafka.Off
 	}
 }
 
-// write writes the builder's file. A crash leaves no file with the final name, except for a damaged
-// one after a power failure.
+// write writes the builder's file under a temporary name and renames it. Only a power failure can
+// leave a damaged file under the final name.
 func (x *indexer) write(id kafka.TopicPartition, file indexFile) (indexFile, error) {
 	f := x.s.folder(id)
 	name := path.Join(f.dir, file.name())
@@ -348,8 +349,8 @@ func (x *indexer) write(id kafka.TopicPartition, file indexFile) (indexFile, err
 	return file, nil
 }
 
-// join joins a new file with adjacent files that are hardly larger, so that there are few files and
-// each block is rewritten a few times at most.
+// join merges a new file with the preceding file, as long as that one has at most twice as many
+// blocks. This keeps the files few, and rewrites each block only a few times.
 func (x *indexer) join(ctx context.Context, id kafka.TopicPartition, file indexFile) error {
 	f := x.s.folder(id)
 	for ctx.Err() == nil {

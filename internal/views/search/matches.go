@@ -8,8 +8,8 @@ import (
 	"chronik/internal/coord/schemas/serde"
 )
 
-// matches collects the matching records of a part, in the order of their offsets. It keeps at most
-// about twice as much as the answer has room for, however large and many the records are.
+// matches collects the matching records of a part, in the order of their offsets. Its memory stays
+// below about twice the size of the answer, however large and many the records are.
 type matches struct {
 	ask     *Request
 	room    int // records that the answer may still have
@@ -20,7 +20,7 @@ type matches struct {
 
 func (m *matches) add(v *record.View) { m.addDecoded(v, [2][]byte{}) }
 
-// addDecoded adds a record with the JSON of its parts, if they have any.
+// addDecoded adds a record. json has its decoded key and value, if they have a schema.
 func (m *matches) addDecoded(v *record.View, json [2][]byte) {
 	if v.Timestamp < m.ask.Since || v.Timestamp >= m.ask.Until || m.ask.Oldest && m.more {
 		return
@@ -42,7 +42,7 @@ func (m *matches) addDecoded(v *record.View, json [2][]byte) {
 	}
 }
 
-// keepLast drops the records before the last ones that fill the answer.
+// keepLast keeps only the last records, as many as fill the answer.
 func (m *matches) keepLast() {
 	n, size := 0, 0 // of the records that stay
 	for n < min(len(m.records), m.room) && size < m.ask.Bytes {

@@ -57,7 +57,7 @@ type PartAnswer struct {
 	Read     int64        `json:"read"` // offsets whose records were compared; the index excluded the others
 	Missing  []Missing    `json:"missing"`
 	Error    string       `json:"error"` // why the search did not start or continue
-	// Held says that an open transaction begins at To, and hides all later records.
+	// Held means that an open transaction begins at To, and hides all later records.
 	Held bool `json:"held,omitempty"`
 }
 
@@ -68,7 +68,8 @@ type Missing struct {
 	From      kafka.Offset `json:"from"` // -1 if unknown
 	To        kafka.Offset `json:"to"`
 	Reason    string       `json:"reason"`
-	// Failure says that Reason is a node's error, which may name files, the bucket and its objects.
+	// Failure means that Reason is a node's internal error, which may name files, the bucket and
+	// its objects.
 	Failure bool `json:"-"`
 }
 
@@ -84,8 +85,8 @@ type Record struct {
 	// ValueSize is the length of the value if it is larger than ValueMax. Then Value is its
 	// beginning.
 	ValueSize int `json:"value_size,omitempty"`
-	// KeyJSON and ValueJSON are the parts that have a schema, decoded, if that takes at most
-	// ValueMax.
+	// KeyJSON and ValueJSON are the decoded key and value, if they have a schema and their JSON is
+	// at most ValueMax bytes.
 	KeyJSON   []byte `json:"key_json,omitempty"`
 	ValueJSON []byte `json:"value_json,omitempty"`
 }
@@ -120,7 +121,7 @@ func (r *Record) size() int {
 	return n
 }
 
-// topicID is in hexadecimal digits.
+// topicID is a topic ID that JSON encodes in hexadecimal digits.
 type topicID kafka.TopicID
 
 func (id topicID) MarshalText() ([]byte, error) { return []byte(hex.EncodeToString(id[:])), nil }

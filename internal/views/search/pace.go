@@ -23,8 +23,8 @@ const (
 	// are built on half of the processors.
 	idleRate     = 5000
 	idleInterval = 200 * time.Millisecond
-	// idleLook is the time for which a search watches producers before it uses all processors,
-	// until the end of its call.
+	// idleLook is how long a search watches the write load. If the node is idle, the search uses
+	// all processors for the rest of its call.
 	idleLook = 50 * time.Millisecond
 )
 

@@ -28,9 +28,10 @@ const (
 
 // read calls visit for the batches with records in [from, to), which must be below the last stable
 // offset, with their decompressed records. It leaves out markers and aborted transactions. The
-// batches are valid during the call. Reading ends if visit returns false. It does not wait for the
-// bucket: after errBucket, continue at next when wake is signalled. expected is the probable size
-// of the range in bytes: little is read beyond.
+// batches are valid during the call. Reading ends if visit returns false.
+//
+// read does not wait for the bucket: after errBucket, continue at next when wake is signalled.
+// expected is the probable size of the range in bytes, which keeps read from fetching much more.
 func (r *reader) read(ctx context.Context, l Log, from, to kafka.Offset, expected int,
 	wake chan<- struct{}, visit func(b record.Batch, data []byte) bool) (next kafka.Offset, _ error) {
 	for from < to && ctx.Err() == nil {

@@ -9,12 +9,13 @@ import (
 	"chronik/internal/cluster/replica"
 )
 
-// Files of older releases would exclude records that match, so searches do not use them. They only
-// say which records had an index. Records on the disk get a new index like all other records.
-// Records that have left the disk are read from the bucket once, or their searches would stay slow
-// for good. The same holds for files that the schema registry has outdated (schemas.go).
+// Index files of older releases could exclude matching records, so searches do not use them. They
+// are kept only as a list of the ranges to index again. Local records get a new index anyway.
+// Records that have left the disk are read from the bucket once, or searching them would stay slow
+// for good. The same holds for files that a change of the schema registry has outdated
+// (schemas.go).
 
-// renewRetry is the pause of a partition after an error: each attempt may download much.
+// renewRetry is how long a partition waits after an error, because each attempt may download a lot.
 const renewRetry = time.Hour
 
 // renew builds a file for the newest records that have only the index of an older release, and

@@ -10,8 +10,8 @@ import (
 	"chronik/internal/storage/store"
 )
 
-// recordBytes is the number of written bytes that count as one more record in the write load to
-// which indexing gives way.
+// recordBytes converts bytes to records in the write load that slows indexing: this many written
+// bytes count as one more record.
 const recordBytes = 1000
 
 // OnReplicas returns o with the functions that describe the partitions and the disk of this node.

@@ -13,8 +13,9 @@ import (
 	"chronik/internal/views/search/query"
 )
 
-// Sizes of the parts in which a range is searched, in bytes. The batches at their ends are read
-// twice; and a search reads a part to its end, although it may have enough records before.
+// A range is searched in parts of partMin to partMax bytes. Smaller parts would read more batches
+// twice, at their ends. Larger parts would waste work, because a part is read to its end even if
+// there are enough matches.
 const (
 	partMin = 2 << 20
 	partMax = 8 << 20
@@ -71,7 +72,8 @@ func (c *scan) run(ctx context.Context) error {
 	return nil
 }
 
-// step searches at the edge of the remaining range.
+// step searches the next piece of the remaining range, at its start or its end according to
+// Request.Oldest.
 func (c *scan) step(ctx context.Context) error {
 	low, edge := c.part.From, c.part.To-1
 	switch {
@@ -105,8 +107,8 @@ func (c *scan) ignore(file indexFile) {
 	c.files = slices.DeleteFunc(slices.Clone(c.files), func(f indexFile) bool { return f == file })
 }
 
-// valid reports whether the log has the records of an index file. The log may have other records
-// after an unclean election.
+// valid reports whether the log still has the records from which an index file was built. An
+// unclean election may have replaced them.
 func (c *scan) valid(ctx context.Context, f indexFile) (bool, error) {
 	if _, known := c.epochs[f.epoch]; !known {
 		c.epochs[f.epoch] = kafka.NoOffset // after an error, the records are read without the index
@@ -218,9 +220,9 @@ func (c *scan) matching(file indexFile, from, to kafka.Offset) ([]offsets, error
 	return ranges, nil
 }
 
-// read compares the records in [from, to) with the query. The range adjoins the part that was
-// searched before, apart from blocks that the index excludes. read then removes the range from the
-// remaining range, except for records that the answer has no room for.
+// read compares the records in [from, to) with the query, and removes the range from the remaining
+// range. Matches that do not fit into the answer stay in the remaining range. The range must adjoin
+// the part that was searched before, apart from blocks that the index excludes.
 func (c *scan) read(ctx context.Context, from, to kafka.Offset) (bytes int, err error) {
 	found := matches{ask: c.ask, room: c.ask.Limit - len(c.answer.Records)}
 	large := false
@@ -326,8 +328,9 @@ func (c *scan) advance(from, to kafka.Offset, more bool) {
 	}
 }
 
-// unreadable decides how a search continues after an error. If noted is true, the search skips the
-// range. Otherwise the search tries again, unless an error is returned.
+// unreadable decides how a search continues after a read error. If noted is true, the range has
+// been reported as missing, and the search skips it. Otherwise the search tries again, unless an
+// error is returned.
 func (c *scan) unreadable(from, to kafka.Offset, err error) (noted bool, _ error) {
 	if c.soon.Err() != nil {
 		return false, c.soon.Err()

@@ -20,9 +20,13 @@ import (
 )
 
 // Keys and values that name a schema are compared and indexed as JSON, so their words depend on the
-// registry. An index file therefore lists the IDs in its records with what each meant, or that it
-// meant nothing. A file is outdated once one of these IDs has another meaning: searches do not use
-// it, and the indexer replaces it like a file of an older release.
+// registry.
+//
+// Say records with schema ID 7 are indexed before that schema is imported. The file then has only
+// the words of their raw bytes, and a later search for a decoded field would skip all its blocks.
+// So an index file lists each schema ID in its records with the schema that the ID had then, or
+// none. Once one of them differs, the file is outdated: searches do not use it, and the indexer
+// replaces it like a file of an older release.
 
 // Registry is the cluster's schema registry. *[schemas.Service] implements it and documents the
 // methods.
@@ -33,7 +37,7 @@ type Registry interface {
 	Position() kafka.Offset
 }
 
-// RegistryState says what records can refer to.
+// RegistryState says whether records can refer to schemas at all.
 type RegistryState int
 
 // The states of a registry.
@@ -44,10 +48,11 @@ const (
 )
 
 const (
-	// usesMax is the number of IDs at which an index file ends. Binary data that begins with a zero
-	// byte can have a new one in each record.
+	// usesMax is the number of different schema IDs at which an index file ends. Binary data that
+	// begins with a zero byte can look like a new ID in each record.
 	usesMax = 1 << 16
-	// jsonMax is the size of the JSON above which a key or value counts as bytes.
+	// jsonMax is the largest decoded key or value, in bytes of JSON. Larger ones are searched as
+	// raw bytes.
 	jsonMax = 16 << 20
 )
 
@@ -56,20 +61,20 @@ var (
 	errOutdated = errors.New("the index file was built with other schemas")
 )
 
-// use is an ID in keys or in values.
+// use is a schema ID, together with the part of the record (key or value) in which it occurs.
 type use struct {
 	part serde.Part
 	id   serde.ID
 }
 
-// meaning is the schema of a use. It is zero for an unknown ID.
+// meaning is the schema to which a use refers. It is zero for an unknown ID.
 type meaning struct {
 	guid      schemas.GUID
 	inSubject bool
 }
 
-// decoder decodes the records of a topic for one scan or one index file. All these records must be
-// committed before its first call: it catches up with the registry only once.
+// decoder decodes the records of a topic for one scan or one index file. It catches up with the
+// registry only once, so all these records must be committed before the decoder's first call.
 type decoder struct {
 	s        *Service
 	topic    kafka.TopicID
@@ -77,9 +82,10 @@ type decoder struct {
 	caughtUp bool
 	uses     map[use]meaning
 	buffers  [2][]byte
-	// json has the key and the value of the last record, by their parts; nil if they remain bytes.
+	// json has the decoded key and value of the last record, indexed by serde.Part; nil for a part
+	// that was not decoded.
 	json [2][]byte
-	// frames and schemas are what json was decoded from.
+	// frames and schemas are the inputs from which json was decoded.
 	frames  [2]serde.Frame
 	schemas [2]schema.Schema
 }
@@ -92,7 +98,7 @@ func (s *Service) newDecoder(topic kafka.TopicID) *decoder {
 	return d
 }
 
-// lookUp returns what an ID means now.
+// lookUp returns the schema to which an ID refers now.
 func (d *decoder) lookUp(ctx context.Context, u use) (m meaning, err error) {
 	if d.state != RegistryInUse {
 		return m, nil
@@ -128,8 +134,8 @@ func (d *decoder) frame(ctx context.Context, v *record.View, p serde.Part) (f se
 	return f, guid, nil
 }
 
-// concerns reports whether a batch has a record with a schema. An invalid batch is the caller's to
-// report.
+// concerns reports whether a batch has a record with a schema. It does not report invalid batches;
+// the caller does.
 func (d *decoder) concerns(ctx context.Context, b record.Batch, data []byte) (found bool, err error) {
 	if d.state != RegistryInUse {
 		return false, nil
@@ -148,8 +154,8 @@ func (d *decoder) concerns(ctx context.Context, b record.Batch, data []byte) (fo
 	return false, nil
 }
 
-// decode returns a record with JSON in place of the parts that are values of their schemas. The
-// result is valid until the next call.
+// decode returns the record with its key and value replaced by JSON, if they can be decoded with
+// their schemas. The result is valid until the next call.
 func (d *decoder) decode(ctx context.Context, v *record.View) (record.View, error) {
 	decoded := *v
 	if d.json = [2][]byte{}; d.state == RegistryUnsupported {
@@ -183,8 +189,8 @@ func (d *decoder) decode(ctx context.Context, v *record.View) (record.View, erro
 	return decoded, nil
 }
 
-// printed returns the parts of the last record as they are printed, with the names of types where
-// those are needed. Queries and the index see only fields.
+// printed returns the key and value of the last record as JSON for display, which includes the
+// names of types where they are needed. The JSON for queries and the index has only the fields.
 func (d *decoder) printed() (texts [2][]byte) {
 	for p, text := range d.json {
 		if text != nil {
@@ -202,7 +208,7 @@ const (
 	flagInSubject
 )
 
-// list returns the uses for an index file; nil if files have no list.
+// list encodes the schema IDs for an index file; nil if the cluster's level has no registry.
 func (d *decoder) list() []byte {
 	if d.state == RegistryUnsupported {
 		return nil
@@ -240,8 +246,8 @@ func compareUses(a, b use) int {
 	return bytes.Compare(a.id.GUID[:], b.id.GUID[:])
 }
 
-// verify returns errOutdated unless the IDs in the records of a file still mean what they meant. It
-// calls keep, which may be nil, for each.
+// verify returns errOutdated unless all schema IDs in a file still refer to the same schemas. It
+// calls keep, which may be nil, for each ID.
 func (d *decoder) verify(ctx context.Context, r *index.Range, keep func(use, meaning)) error {
 	if r.Schemas == nil && d.state == RegistryInUse {
 		return errOutdated
@@ -277,7 +283,7 @@ func (d *decoder) verify(ctx context.Context, r *index.Range, keep func(use, mea
 	return nil
 }
 
-// registryMark changes with the registry.
+// registryMark identifies a state of the registry, to detect changes.
 type registryMark struct {
 	state    RegistryState
 	position kafka.Offset

@@ -19,7 +19,7 @@ import (
 const (
 	LimitMax    = 10_000
 	resultBytes = 64 << 20 // of the records of a result
-	// patience is how long a search waits for a leader that responds.
+	// patience is how long a search waits for a partition to get a leader that responds.
 	patience = 5 * time.Second
 	retry    = 100 * time.Millisecond
 )
@@ -144,7 +144,8 @@ func (s *Service) Search(ctx context.Context, a *Search) (*Result, error) {
 	return result, nil
 }
 
-// heldHints names the partitions whose last records an open transaction has kept from the search.
+// heldHints returns a hint about partitions whose last records were not searched, because of an
+// open transaction.
 func (r *running) heldHints() []string {
 	held := slices.DeleteFunc(slices.Clone(r.parts), func(p *partition) bool { return !p.held })
 	if len(held) == 0 || r.Oldest && r.more {
@@ -242,7 +243,7 @@ func (s *Service) call(ctx context.Context, to kafka.BrokerID, q *Request) (*Ans
 	return searchRPC.Call(ctx, s.o.Peers, to, q)
 }
 
-// take adds an answer.
+// take adds a leader's answer to the partition's state.
 func (p *partition) take(a *PartAnswer) {
 	if p.to < 0 { // -1 again if the leader had no time for the partition
 		p.to, p.held = a.To, a.Held
@@ -270,7 +271,7 @@ func (p *partition) fail(why Missing, now time.Time, final bool) {
 	}
 }
 
-// miss ends the search of a partition.
+// miss ends the search of a partition, and reports its remaining range as missing.
 func (p *partition) miss(why Missing) {
 	why.From, why.To = max(p.left.From, p.from), p.left.To
 	p.missing, p.done = append(p.missing, why), true
@@ -284,8 +285,13 @@ func (r *running) giveUp(reason string) {
 	}
 }
 
-// place is the position of a record in the result: by timestamp, but never before a record that
-// precedes it in its partition.
+// place is the sort key of a record in the result. Records are sorted by timestamp, but never
+// before a record that precedes them in their partition.
+//
+// Timestamps within a partition can be out of order, such as 10, 30, 20. In a search for the oldest
+// records these sort as 10, 30, 30. A partition's later records can then never sort before its last
+// one, so merge can end the partition's search once that one is beyond the limit. With the raw
+// timestamps, every partition would have to be read to its end.
 type place struct {
 	time  int64
 	part  int
@@ -300,8 +306,8 @@ func (r *running) compare(a, b place) int {
 	return cmp.Or(byTime, cmp.Compare(a.part, b.part), cmp.Compare(a.index, b.index))
 }
 
-// places returns the places of all records, sorted, and for each partition the first place that its
-// next record can have.
+// places returns the sort keys of all records, sorted, and for each partition the earliest key that
+// its next record can have.
 func (r *running) places() (all, next []place) {
 	for i, p := range r.parts {
 		last := place{time: math.MinInt64, part: i}
@@ -324,8 +330,8 @@ func (r *running) places() (all, next []place) {
 	return all, next
 }
 
-// merge drops the records beyond the limits, and ends the search in partitions that can only have
-// such records.
+// merge drops the records beyond the limits, and ends the search in partitions whose further
+// records would all be beyond them.
 func (r *running) merge() {
 	all, next := r.places()
 	size := 0
@@ -351,7 +357,7 @@ func (r *running) merge() {
 	}
 }
 
-// stop ends the search of a partition. Only the first records are kept.
+// stop ends the search of a partition, and keeps only its first keep records.
 func (p *partition) stop(keep int) {
 	p.records, p.done = slices.Clip(p.records[:keep]), true
 }

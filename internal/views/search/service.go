@@ -51,7 +51,8 @@ type Options struct {
 	Codecs *record.Codecs
 	Clock  clock.Clock
 	Logger *slog.Logger
-	// CPU is the budget that the node's background jobs share; nil for a budget of its own.
+	// CPU is the budget that the node's background jobs share. If it is nil, the service creates
+	// its own.
 	CPU *pace.CPU
 	// Written returns the number of records in all logs of this node, where large records count as
 	// several. While the number grows quickly, indexes are built slowly, and searches use only half
@@ -59,7 +60,8 @@ type Options struct {
 	Written func() int64
 	// DiskFull reports whether the disk is nearly full. Then no index is built.
 	DiskFull func() bool
-	// Registry has the schemas of records; nil for none. The next two functions are needed with it.
+	// Registry has the schemas of records; nil for none. If it is set, RegistryState and TopicName
+	// are required.
 	Registry      Registry
 	RegistryState func() RegistryState
 	TopicName     func(kafka.TopicID) string

@@ -12,8 +12,8 @@ import (
 	"chronik/internal/views/search/index"
 )
 
-// sweep deletes the indexes of partitions that this node no longer has, or whose topics no longer
-// want an index, and adds up the size of the other indexes.
+// sweep deletes the indexes of partitions that this node no longer has, or whose topics have turned
+// the index off. It also adds up the size of the remaining indexes.
 func (x *indexer) sweep() {
 	o := &x.s.o
 	names, err := o.FS.ReadDir(o.Dir)
@@ -58,7 +58,7 @@ func (f *folder) tidy() (size int64) {
 	return size
 }
 
-// forget drops the state of partitions that are not wanted.
+// forget drops the state of all partitions that are not in wanted.
 func (x *indexer) forget(wanted map[string]kafka.TopicPartition) {
 	unwanted := func(id kafka.TopicPartition) bool { return wanted[id.String()] != id }
 	maps.DeleteFunc(x.perFile, func(id kafka.TopicPartition, _ kafka.Offset) bool { return unwanted(id) })

@@ -14,14 +14,16 @@ const (
 	// 1.10, that reader fails on the delta-encoded columns that older releases write. Their tables
 	// lack the property.
 	vectorizedProperty = "read.parquet.vectorization.enabled"
-	// plainLevel is the cluster level from which no node writes such columns.
+	// plainLevel is the cluster level from which no node writes delta-encoded columns that the
+	// vectorized reader would have to read.
 	plainLevel = 8
 
 	// arrivalMax is how long a copied table waits for missing files of its last version.
 	arrivalMax = 2 * time.Minute
 )
 
-// adopt makes a table readable that was written at another location or by an older release.
+// adopt updates the metadata of a table that was written at another location or by an older
+// release, so that engines can read it.
 func (c *coordinator) adopt(ctx context.Context, t *iceberg.Table) (_ *iceberg.Table, err error) {
 	if t.Moved() || c.strayed && t.Version > 0 {
 		c.strayed = false // if this fails, the table continues, and the next sweep finds the path again
@@ -63,8 +65,8 @@ func (c *coordinator) relocate(ctx context.Context, t *iceberg.Table) (*iceberg.
 	return r.Table, nil
 }
 
-// locate gives a leader's file the path that it has in this node's bucket. The leader may know the
-// bucket by another name, or have another bucket by mistake.
+// locate rewrites the path of a leader's file to this node's name for the bucket. It returns an
+// error if the file is not there, because the leader has another bucket by mistake.
 func (c *coordinator) locate(ctx context.Context, f *iceberg.DataFile) error {
 	if c.table.Holds(f.Path) {
 		return nil

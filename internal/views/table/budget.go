@@ -8,16 +8,17 @@ import (
 )
 
 const (
-	// readMax is the time after which a file ends although it is not full: records may compress
-	// well, or come slowly from the bucket.
+	// readMax is the time after which a file is closed although it is not full: records may
+	// compress well, or come slowly from the bucket.
 	readMax = 30 * time.Second
 	// readMin is the smallest share of readMax that a file gets.
 	readMin = time.Second
-	// firstReadsMax is the time that the first reads of all partitions may take beyond their
-	// shares. Together with readMax, schemaRounds files fit into collectMax.
+	// firstReadsMax is extra time that all partitions share for their first reads. The sum with
+	// readMax is small enough for schemaRounds files to fit into collectMax.
 	firstReadsMax = 30 * time.Second
-	// stalledRead is the time after which a first read is reported. With many partitions, their
-	// turns end sooner although the bucket is healthy.
+	// stalledRead is the time after which a first read that delivers nothing is an error. A shorter
+	// wait proves nothing: with many partitions, a time slice can be too short even for a healthy
+	// bucket.
 	stalledRead = 5 * time.Second
 )
 
@@ -28,9 +29,11 @@ type budget struct {
 	spare time.Duration // for the first reads that need it
 }
 
-// begin takes the slot for building a file, and returns the file's budget. It shares the time with
-// the files that wait: otherwise their time would end while they are built, and no table with a
-// backlog would advance.
+// begin waits for the node's only slot for building a file, and returns the file's budget.
+//
+// The budget is divided by the number of waiting files, because their coordinators wait for only
+// collectMax. If 20 tables with a backlog took 30 s each, the later files would time out while they
+// are built, and those tables would never advance. Instead the first file gets 1.5 s.
 func (s *Service) begin(ctx context.Context) (*budget, error) {
 	s.waiting.Add(1)
 	defer s.waiting.Add(-1)
@@ -41,14 +44,14 @@ func (s *Service) begin(ctx context.Context) (*budget, error) {
 	return &budget{clock: s.o.Clock, left: max(readMax/n, readMin), spare: max(firstReadsMax/n, stalledRead)}, nil
 }
 
-// turn is the part of a budget that one partition has.
+// timeSlice is one partition's part of a budget.
 type turn struct {
 	*budget
 	began time.Time
 	share time.Duration
 }
 
-// turn begins the turn of the next of n partitions.
+// slice begins the time slice of the next partition; n partitions are left.
 func (b *budget) turn(n int) turn {
 	return turn{budget: b, began: b.clock.Now(), share: b.left / time.Duration(n)}
 }
@@ -57,7 +60,7 @@ func (t turn) used() time.Duration { return max(0, t.clock.Now().Sub(t.began)) }
 
 func (t turn) over() bool { return t.used() >= t.share }
 
-// limit returns the context for a read.
+// limit returns a context that ends with the time slice. A first read may also use the spare time.
 func (t turn) limit(ctx context.Context, first bool) (context.Context, context.CancelFunc) {
 	left := t.share - t.used()
 	if first {
@@ -71,7 +74,7 @@ func (t turn) limit(ctx context.Context, first bool) (context.Context, context.C
 	}
 }
 
-// end takes the time of the turn from the budget.
+// end subtracts the time that the slice has used from the budget.
 func (t turn) end() {
 	used := t.used()
 	t.left -= min(used, t.share)

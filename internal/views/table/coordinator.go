@@ -24,18 +24,21 @@ import (
 )
 
 const (
-	// stateMax is the age at which the table is loaded again before a commit. A coordinator that
-	// was suspended for longer must not continue from an old version: its successors may already
-	// have been deleted.
+	// stateMax is the age at which the table is loaded again before a commit.
+	//
+	// A commit succeeds if the next version does not exist, but old versions are deleted. Say a
+	// node is suspended at version 10 while others commit up to 5,000. Once version 11 has been
+	// swept, the node could create it again and believe that it had committed. So a coordinator
+	// does not rely on a version that it has known for longer than this.
 	stateMax = time.Hour
-	// cycleMax bounds one commit, and collectMax the time for its files. Partitions whose leader
-	// needs longer wait for the next commit.
+	// cycleMax bounds one commit, and collectMax the wait for its files. If a leader needs longer,
+	// its partitions wait for the next commit.
 	cycleMax   = 10 * time.Minute
 	collectMax = cycleMax / 2
 	// retryMax is the longest pause after a failure.
 	retryMax = 30 * time.Second
-	// schemaRounds is how often leaders are asked for a file with more columns before values that
-	// do not fit are kept whole.
+	// schemaRounds is how often leaders are asked for a file, each time with more columns. In the
+	// last round, values that do not fit are stored whole in kafka.value.
 	schemaRounds = 4
 )
 
@@ -45,11 +48,17 @@ const (
 	skippedProperty = "chronik.skipped" // offsets that retention had deleted before they were written
 	wholeProperty   = "chronik.whole"   // values that kafka.value holds, because some field has no column
 	topicProperty   = "chronik.topic"
-	// unmatchedProperty: values that have no schema or do not match it
+	// unmatchedProperty counts the values that have no schema or do not match it.
 	unmatchedProperty = "chronik.unmatched"
 )
 
 // coordinator commits the table of one topic.
+//
+// Each record must enter the table exactly once, although coordinators crash and two may run at the
+// same time. So the offsets are stored in the table's own metadata, and one object commits both
+// files and offsets. Say version 7 ends at offset 1200, and two coordinators each get a file for
+// 1200 to 1500. Only one of them can create version 8. The other loads it and continues at 1500;
+// its file is never referenced, and is swept later.
 type coordinator struct {
 	s     *Service
 	topic kafka.TopicID
@@ -59,13 +68,14 @@ type coordinator struct {
 	ctx   context.Context
 	stop  context.CancelFunc
 
-	// The following belong to run.
+	// Only the goroutine of run uses the following fields.
 	table    *iceberg.Table // nil if it has to be loaded
 	loadedAt time.Time
-	// the version that this coordinator has hinted to engines without a catalog; 0 after the table
-	// was loaded
+	// hinted is the version that this coordinator last wrote to the version hint; 0 after the table
+	// was loaded.
 	hinted int
-	// the table's next offsets, or later ones after records that do not belong in the table
+	// next is the offset at which each partition continues. It can be beyond the table's offset,
+	// after markers and aborted records.
 	next    map[int32]kafka.Offset
 	epochs  epochs
 	swept   time.Time
@@ -95,7 +105,7 @@ type Status struct {
 	Error     string    `json:"error,omitempty"` // of the last attempt
 }
 
-// Lag returns for how long the table has lacked records.
+// Lag returns how long the table has been behind the topic.
 func (s *Status) Lag(now time.Time) time.Duration {
 	if s.LagRecords <= 0 && s.Error == "" || s.Complete.IsZero() {
 		return 0
@@ -107,7 +117,7 @@ func newCoordinator(ctx context.Context, s *Service, t *metadata.Topic, dir stri
 	c := &coordinator{s: s, topic: t.ID, name: t.Name, dir: dir, log: s.o.Logger.With("topic", t.Name)}
 	c.ctx, c.stop = context.WithCancel(ctx)
 	c.mu.status = Status{Topic: t.Name, LagRecords: -1, Complete: s.o.Clock.Now()}
-	// so that a change of the leader does not cause a sweep
+	// The first sweep is in an hour, so that not every change of the leader causes one.
 	c.swept = c.mu.status.Complete.Add(time.Hour - sweepInterval)
 	return c
 }
@@ -148,7 +158,7 @@ func (c *coordinator) run() {
 	}
 }
 
-// await waits until the interval since a time has passed, also if the interval changes meanwhile.
+// await waits until the commit interval has passed since began. It notices changes of the interval.
 func (c *coordinator) await(began time.Time) {
 	for {
 		left := c.interval() - c.s.o.Clock.Now().Sub(began)
@@ -190,8 +200,7 @@ func (c *coordinator) interval() time.Duration {
 	return clock.Millis(resolved.TableIntervalMillis)
 }
 
-// cycle writes and commits the new records. It reports whether there are more records than the
-// files hold.
+// cycle writes and commits the new records. It reports whether more records are waiting.
 func (c *coordinator) cycle() (more bool, err error) {
 	ctx, cancel := context.WithTimeout(c.ctx, cycleMax)
 	defer cancel()
@@ -259,8 +268,9 @@ func (c *coordinator) cycle() (more bool, err error) {
 	return lag > 0 && (moved || len(files)+len(lost) > 0), errors.Join(problems...)
 }
 
-// fenced is Service.fenced, and forgets the table after an error: another cluster may change it, or
-// its last commit may have gone to the directory below a vanished mount.
+// fenced is like Service.fenced, but also drops the cached table after an error. Another cluster
+// may change the table, or the bucket's mount may have vanished, so that the last commit went to
+// the empty directory beneath it.
 func (c *coordinator) fenced() error {
 	err := c.s.fenced()
 	if err != nil {
@@ -269,7 +279,7 @@ func (c *coordinator) fenced() error {
 	return err
 }
 
-// advance copies offsets, and reports whether any has changed.
+// advance copies next into offsets, and reports whether any offset has changed.
 func advance(offsets, next map[int32]kafka.Offset) (moved bool) {
 	for p, offset := range next {
 		moved, offsets[p] = moved || offsets[p] != offset, offset
@@ -277,12 +287,12 @@ func advance(offsets, next map[int32]kafka.Offset) (moved bool) {
 	return moved
 }
 
-// fresh reports whether the table's last version was known a short time ago.
+// fresh reports whether the table was loaded or committed less than stateMax ago.
 func (c *coordinator) fresh(now time.Time) bool {
 	return now.Round(0).Sub(c.loadedAt.Round(0)).Abs() < stateMax
 }
 
-// load reads the table's last version, unless this coordinator has written it.
+// load reads the table's last version, unless the cached version is still current.
 func (c *coordinator) load(ctx context.Context) error {
 	now := c.s.o.Clock.Now()
 	if c.table != nil && c.fresh(now) && !c.superseded(ctx) {
@@ -367,8 +377,8 @@ func (c *coordinator) collect(ctx context.Context) ([]*answer, *schema.Schema, e
 	return complete, columns, nil
 }
 
-// askAll sends the request to the leaders at the same time. A leader that does not answer leaves
-// its partitions as they are.
+// askAll sends the request to all leaders in parallel. The partitions of a leader that does not
+// answer keep their offsets.
 func (c *coordinator) askAll(ctx context.Context, partitions map[kafka.BrokerID][]span, q request) map[kafka.BrokerID]*answer {
 	var mu sync.Mutex
 	var wait sync.WaitGroup
@@ -396,7 +406,7 @@ func (c *coordinator) askAll(ctx context.Context, partitions map[kafka.BrokerID]
 	return all
 }
 
-// counts are numbers of records that the table's properties add up.
+// counts are increments of the counters in the table's properties.
 type counts struct{ skipped, whole, unmatched int64 }
 
 func (c *coordinator) commit(ctx context.Context, files []iceberg.DataFile, columns *schema.Schema, next map[int32]kafka.Offset, seen counts) error {
@@ -415,9 +425,8 @@ func (c *coordinator) commit(ctx context.Context, files []iceberg.DataFile, colu
 	return c.use(ctx, t)
 }
 
-// use continues from a version that this coordinator has committed, unless it was suspended
-// meanwhile: then the version may not be the last one, but an old number that other coordinators
-// had deleted.
+// use continues from a version that this coordinator has just committed. It returns ErrLost if the
+// node was suspended meanwhile, because the commit may have reused a deleted version; see stateMax.
 func (c *coordinator) use(ctx context.Context, t *iceberg.Table) error {
 	now := c.s.o.Clock.Now()
 	if !c.fresh(now) {
@@ -428,8 +437,9 @@ func (c *coordinator) use(ctx context.Context, t *iceberg.Table) error {
 	return nil
 }
 
-// hint tells engines without a catalog the last version, also if the previous coordinator was
-// killed between a commit and its hint. A failed hint is repeated in the next cycle.
+// hint writes the version hint, by which engines without a catalog find the last version. It also
+// does so after a load, because the previous coordinator may have died between commit and hint. A
+// failed write is repeated in the next cycle.
 func (c *coordinator) hint(ctx context.Context) {
 	if c.table == nil || c.table.Version == c.hinted {
 		return

@@ -2,11 +2,11 @@
 // into the bucket, each record exactly once.
 //
 // The leader of a topic's first partition coordinates its table (coordinator.go). At each interval
-// it requests from the leaders of all partitions one Parquet file with the committed records from
-// an offset on (leader.go), and commits the files together with the next offset of each partition.
-// Both are in the same metadata.json, which only one writer can create: after a crash, a lost
-// response or with two coordinators at once, the next commit continues from the offsets of the last
-// commit, and files that no commit names are deleted days later.
+// it asks each leader for one Parquet file with the new committed records (leader.go). It then
+// commits the files together with the next offset of each partition. Both are in the same
+// metadata.json, which only one writer can create. So the next commit always continues from the
+// offsets of the last one: after a crash, after a lost response, and with two coordinators at once.
+// Files that no commit names are deleted days later.
 //
 // Leaders keep no state. If records do not fit the table's columns, a leader returns their shape
 // instead of a file; the coordinator adds the columns and asks again. The packages schema, datafile
@@ -15,7 +15,7 @@
 // Values with a schema are read by package typed, and package registry finds their schemas. If a
 // topic loses records, so does its table (lost.go).
 //
-// All work is off the produce path: a node builds one file at a time, in at most a quarter
-// of its processors (see [pace.CPU]) and about 64 MiB of memory. Start reading at service.go, then
+// All work is off the produce path: a node builds one file at a time, in at most a quarter of its
+// processors (see [pace.CPU]) and about 64 MiB of memory. Start reading at service.go, then
 // coordinator.go and leader.go.
 package table

@@ -11,14 +11,15 @@ import (
 	"chronik/internal/views/table/iceberg"
 )
 
-// A copy of the cluster's data can commit to a table until the original takes the bucket back. The
-// copy's start has raised its leader epochs, so its commits name epochs that the original never
-// had.
+// A cluster that was started from a copy of this cluster's data can commit to its tables, until the
+// original takes the bucket back. The table then has records that the original's topic never had.
+// Such commits are recognized by their leader epochs: the copy raised them when it started, so they
+// are ahead of the original's metadata.
 
-// foreignMax is the number of commits of a copy that can be undone.
+// foreignMax is the largest number of commits by a copy that can be undone.
 const foreignMax = 100
 
-// progress returns the offsets and leader epochs of a version.
+// progress returns the offsets and leader epochs that are stored in a version of a table.
 func progress(t *iceberg.Table) (map[int32]kafka.Offset, epochs, error) {
 	next, err := decodeOffsets(t.Meta.Properties[offsetsProperty])
 	if err != nil {
@@ -27,8 +28,9 @@ func progress(t *iceberg.Table) (map[int32]kafka.Offset, epochs, error) {
 	return next, decodeEpochs(t.Meta.Properties[epochsProperty], next), nil
 }
 
-// superseded reports whether another writer is known to have committed. An idle table must notice
-// such a commit before an election gives this cluster the epochs of a copy.
+// superseded reports whether another writer is known to have committed. Even an idle table checks
+// this: after the next election, this cluster's epochs could reach those of a copy, and the copy's
+// commit would no longer be recognized.
 func (c *coordinator) superseded(ctx context.Context) bool {
 	newer, err := c.table.Superseded(ctx)
 	if err != nil { // a commit would find the newer version, too
@@ -37,7 +39,7 @@ func (c *coordinator) superseded(ctx context.Context) bool {
 	return newer
 }
 
-// ahead reports whether one of the epochs is later than this node's metadata.
+// ahead reports whether any of the epochs is above the leader epoch in this node's metadata.
 func (c *coordinator) ahead(e epochs) bool {
 	img := c.s.o.Metadata.Image()
 	for index, epoch := range e {
@@ -49,13 +51,15 @@ func (c *coordinator) ahead(e epochs) bool {
 	return false
 }
 
-// undoForeign removes the records that a copy of the cluster has committed to the loaded table.
-// Without a recent version of this cluster it changes nothing, and the leaders report the epochs.
+// undoForeign removes the records that a copy of the cluster has committed to the loaded table. If
+// none of the recent versions is by this cluster, it changes nothing; the leaders then return
+// errors about the epochs.
 func (c *coordinator) undoForeign(ctx context.Context) error {
 	if !c.ahead(c.epochs) || c.s.o.Metadata.Image().Level() < lostLevel {
 		return nil
 	}
-	// This cluster commits an epoch to its metadata before it commits the epoch to a table.
+	// This cluster's own epochs reach its metadata before they reach a table. So an epoch that is
+	// still ahead after a barrier is foreign.
 	if err := c.s.o.Barrier(ctx); err != nil || !c.ahead(c.epochs) {
 		return err
 	}

@@ -17,8 +17,8 @@ import (
 	"chronik/internal/views/table/typed/protobuf"
 )
 
-// values says how a topic's values become columns. The fields are those of the topic keys
-// chronik.table.….
+// values says how a topic's values become columns. It has the topic keys chronik.table.value,
+// .schema and .message.
 type values struct {
 	Kind    string `json:"kind"`
 	Schema  string `json:"schema,omitempty"`
@@ -31,8 +31,7 @@ const NeedsRegistry = "chronik.table.value=registry needs a schema registry: sta
 
 func valuesOf(t *config.Topic) values { return values{t.TableValue, t.TableSchema, t.TableMessage} }
 
-// format returns the columns that the values have. The decoders are those of the node's schema
-// registry.
+// format returns the Format for writing the values. decoders come from the node's schema registry.
 func (v values) format(decoders *registry.Decoders) (f datafile.Format, err error) {
 	defer registered.Recover(&err)
 	switch {
@@ -75,8 +74,8 @@ func (q *request) format(decoders *registry.Decoders) (datafile.Format, error) {
 	return q.Values.format(decoders)
 }
 
-// Check returns an error if the table of a topic with these overrides cannot be written. It reads
-// the schema. hasSchemas says whether the cluster has the topic of a registry.
+// Check returns an error if a topic with these overrides could not have a table. It parses the
+// configured schema. hasSchemas says whether the cluster has the topic of a schema registry.
 func Check(c *config.Config, hasSchemas bool, overrides map[string]string) error {
 	if !slices.ContainsFunc(slices.Collect(maps.Keys(overrides)), func(k string) bool { return strings.HasPrefix(k, config.TableKey) }) {
 		return nil

@@ -21,13 +21,13 @@ import (
 const (
 	// fileBytes is the size at which a file ends. It bounds the memory of a node.
 	fileBytes = 32 << 20
-	// fileMaxBytes is more than any file has.
+	// fileMaxBytes is an upper bound for the size of any data file.
 	fileMaxBytes = 16 * fileBytes
 	// readBytes is the size of one read from a log. The writer pauses after each, so that it never
 	// keeps a processor for long.
 	readBytes = 256 << 10
-	// readWorkMax is the longest time of a read that counts as work. The rest is a wait for the
-	// bucket.
+	// readWorkMax is how much of one read counts against the CPU budget. Any longer time is assumed
+	// to be a wait for the bucket.
 	readWorkMax = time.Second
 	// cpuShare is the share of the node's processors that writing and merging files may take.
 	cpuShare = 0.25
@@ -65,7 +65,8 @@ func (s *Service) build(ctx context.Context, q *request) (a *answer, err error) 
 	}
 }
 
-// contain ends only this attempt if a record or its schema causes a panic: the node has other work.
+// contain recovers from a panic that a record or its schema causes, so that only this attempt fails
+// and the node keeps running.
 func (s *Service) contain(q *request, err *error) {
 	if p := recover(); p != nil {
 		s.o.Logger.Error("writing a file of a table has failed", "table", q.Directory, "panic", p, "stack", string(debug.Stack()))
@@ -76,8 +77,8 @@ func (s *Service) contain(q *request, err *error) {
 // loadMax bounds the time for loading a schema. Meanwhile other tables continue.
 const loadMax = 30 * time.Second
 
-// load loads the schemas of the records at which partitions had to stop. It reports false if a
-// schema is not available.
+// load loads the schemas for which partitions had to stop. It reports false if a schema is not
+// available.
 func (s *Service) load(ctx context.Context, a *answer, missing map[int]*registry.MissingError) bool {
 	ctx, cancel := context.WithTimeout(ctx, loadMax)
 	defer cancel()
@@ -91,8 +92,8 @@ func (s *Service) load(ctx context.Context, a *answer, missing map[int]*registry
 	return all
 }
 
-// write writes and uploads a file. It returns the schemas that have to be loaded before a partition
-// can continue, by its place in the request.
+// write writes and uploads a file. It also returns the schemas that must be loaded before
+// partitions can continue, by the partition's index in the request.
 func (s *Service) write(ctx context.Context, q *request, id kafka.TopicID, format datafile.Format) (*answer, map[int]*registry.MissingError, error) {
 	times, err := s.begin(ctx)
 	if err != nil {
@@ -139,7 +140,8 @@ func (s *Service) write(ctx context.Context, q *request, id kafka.TopicID, forma
 	return a, missing, err
 }
 
-// offsets returns where the partition's records that are not in the table begin and end.
+// offsets returns the range of a partition's records that are not in the table yet. It also detects
+// records that the topic has lost.
 func (s *Service) offsets(ctx context.Context, id kafka.TopicID, p span) span {
 	at := kafka.TopicPartition{Topic: id, Partition: p.Partition}
 	start, end, epoch, err := s.o.Log.Bounds(at)
@@ -169,10 +171,10 @@ func (s *Service) offsets(ctx context.Context, id kafka.TopicID, p span) span {
 	return p
 }
 
-// fill writes records of a partition until the file has grown by about share bytes, or its turn is
-// over. If the log cannot be read further, the file keeps the records read so far. The same holds
-// if the next record needs a schema or columns, which the error says. After other errors the file
-// is unusable.
+// fill writes records of a partition until the file has grown by about share bytes, or the time
+// slice is over. If the log cannot be read further, the file keeps the records read so far. The
+// same holds if the error says that the next record needs a schema or more columns. After other
+// errors the file is unusable.
 func (s *Service) fill(ctx context.Context, w *datafile.Writer, id kafka.TopicID, p span, share int, t turn) (span, error) {
 	p = s.offsets(ctx, id, p)
 	if p.Error != "" || p.Lost {
@@ -185,8 +187,8 @@ func (s *Service) fill(ctx context.Context, w *datafile.Writer, id kafka.TopicID
 	return p, err
 }
 
-// confirm returns an error if records that were read may be of a later leader epoch than the span
-// says, or lost meanwhile.
+// confirm checks, after a read, that all records that were read belong to the span's leader epoch
+// or an earlier one, and are still in the log.
 func (s *Service) confirm(ctx context.Context, id kafka.TopicID, p *span) error {
 	at := kafka.TopicPartition{Topic: id, Partition: p.Partition}
 	_, _, epoch, err := s.o.Log.Bounds(at)

@@ -14,17 +14,22 @@ import (
 	"chronik/internal/views/table/schema"
 )
 
-// epochsProperty is the leader epoch of each partition at the last commit, with the offset that it
-// belongs to: 0:1200:7,1:1187:7
+// epochsProperty lists partition:offset:epoch for each partition at the last commit, such as
+// 0:1200:7,1:1187:7.
 const epochsProperty = "chronik.epochs"
 
 // lostLevel is the cluster level from which lost records are removed: older releases do not keep
 // tagged snapshots.
 const lostLevel = 5
 
-// epochs are the partitions' leader epochs when their records were read; nil if unknown. An epoch
-// ends below the table's offset only if the topic has lost records: after an unclean election, or a
-// restore from the bucket.
+// epochs are the partitions' leader epochs at the time when their records were read; nil if
+// unknown.
+//
+// They reveal lost records. Say the table ends at offset 1200 in epoch 7, and an unclean election
+// or a restore cuts the log to 1100. New records soon fill 1100 to 1300. By offsets alone, the
+// table would keep 100 records that the topic has lost, and miss 100 new ones. But epoch 7 now ends
+// at 1100, below the table's offset, so the coordinator removes the rows from 1100 on and continues
+// there.
 type epochs map[int32]*kafka.LeaderEpoch
 
 func (e epochs) encode(next map[int32]kafka.Offset) string {
@@ -37,8 +42,8 @@ func (e epochs) encode(next map[int32]kafka.Offset) string {
 	return strings.Join(all, ",")
 }
 
-// decodeEpochs ignores epochs that belong to offsets other than next: an older release commits
-// without epochs.
+// decodeEpochs ignores an epoch whose offset differs from next. It is stale: an older release has
+// committed without updating the epochs.
 func decodeEpochs(text string, next map[int32]kafka.Offset) epochs {
 	e := epochs{}
 	for entry := range strings.SplitSeq(text, ",") {
@@ -52,9 +57,9 @@ func decodeEpochs(text string, next map[int32]kafka.Offset) epochs {
 	return e
 }
 
-// remove deletes the records that the topic has lost: those from an offset on, by partition. The
-// table continues from there. The records stay in a tagged snapshot, because they may be nowhere
-// else.
+// remove deletes the rows that the topic has lost. lost has the first lost offset of each
+// partition, where the table then continues. The rows stay in a tagged snapshot, because there may
+// be no other copy.
 func (c *coordinator) remove(ctx context.Context, lost map[int32]kafka.Offset) error {
 	m, err := c.table.Containing(ctx, func(f *iceberg.DataFile) bool {
 		for p, end := range lost {
@@ -112,7 +117,7 @@ func lostTag(refs map[string]iceberg.Ref, now time.Time) string {
 	return name
 }
 
-// bound returns the bound of a column with integers, or a default if it is unknown.
+// bound returns the bound of an integer column, or unknown if the file has none.
 func bound(bounds []iceberg.KeyedBytes, id int32, unknown int64) int64 {
 	for _, b := range bounds {
 		switch {

@@ -32,7 +32,8 @@ func (c *coordinator) maintain(ctx context.Context) {
 	if c.table.Version == 0 || now.Sub(c.swept) < sweepInterval {
 		return
 	}
-	// the node was suspended: files that an old version does not name may belong to a new version
+	// The node was suspended, so its version may be old. A sweep could delete the files of newer
+	// versions.
 	if !c.fresh(now) {
 		c.table = nil
 		return
@@ -110,8 +111,7 @@ func (c *coordinator) combine(ctx context.Context, small []iceberg.DataFile, dro
 	return files, nil
 }
 
-// lostFile is the error of a data file that the bucket does not have any more, or has with other
-// content.
+// lostFile is the error for a data file that is missing from the bucket, or damaged.
 type lostFile struct{ error }
 
 func (e *lostFile) Unwrap() error { return e.error }

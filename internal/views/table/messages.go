@@ -7,8 +7,9 @@ import (
 	"chronik/internal/views/table/schema"
 )
 
-// request is the body of the peer method Table: a coordinator to the leader of partitions, or a
-// node to a coordinator. It is JSON, because it has Iceberg's schema; fields can be added.
+// request is the body of the peer method Table. A coordinator sends it to the leaders of
+// partitions, and any node sends it to a coordinator for the status. It is JSON, because it
+// contains an Iceberg schema; fields can be added.
 type request struct {
 	Topic string `json:"topic"` // its ID in hexadecimal
 	// Status asks the coordinator for the table's status.
@@ -25,16 +26,16 @@ type request struct {
 // span is the part of a partition that a request or an answer concerns.
 type span struct {
 	Partition int32 `json:"partition"`
-	// From is the next offset of the table, or NoOffset for the start of the log. In an answer,
-	// From is where the file continues.
+	// From is the table's next offset, or NoOffset for the start of the log. In an answer, it is
+	// the offset after the file's records.
 	From kafka.Offset `json:"from"`
-	// Skipped is the number of offsets before the start of the log that are not in the table.
+	// Skipped is the number of offsets that retention deleted before they reached the table.
 	Skipped int64        `json:"skipped,omitempty"`
 	End     kafka.Offset `json:"end,omitempty"` // the last stable offset
 	// Epoch is the partition's leader epoch when the records below From were read; nil if unknown.
 	Epoch *kafka.LeaderEpoch `json:"epoch,omitempty"`
-	// Lost reports that the topic has lost records of the table: those from the offset From on.
-	// There are no new records in the file.
+	// Lost means that the topic has lost the table's records from the offset From on. The file then
+	// has no records of this partition.
 	Lost  bool   `json:"lost,omitempty"`
 	Error string `json:"error,omitempty"`
 }

@@ -28,10 +28,10 @@ import (
 type Log interface {
 	// Bounds returns the log start, the last stable offset and the leader epoch.
 	Bounds(kafka.TopicPartition) (start, end kafka.Offset, epoch kafka.LeaderEpoch, err error)
-	// EndOfEpoch returns where the records end that were written in a leader epoch or before.
+	// EndOfEpoch returns the end offset of the records of a leader epoch and all earlier epochs.
 	EndOfEpoch(context.Context, kafka.TopicPartition, kafka.LeaderEpoch) (kafka.Offset, error)
-	// Read calls each for the committed records from an offset on, of about maxBytes, and returns
-	// where to continue. A record's slices stay valid until Read returns.
+	// Read calls each for about maxBytes of committed records from an offset on, and returns where
+	// to continue. A record's slices stay valid until Read returns.
 	Read(ctx context.Context, p kafka.TopicPartition, from kafka.Offset, maxBytes int, each func(*record.Record) error) (next kafka.Offset, err error)
 }
 
@@ -57,11 +57,12 @@ type Options struct {
 	Fenced func() error
 	Clock  clock.Clock
 	Logger *slog.Logger
-	// CPU is the budget that the node's background jobs share; nil for a budget of its own.
+	// CPU is the budget that the node's background jobs share. If it is nil, the service creates
+	// its own.
 	CPU *pace.CPU
 }
 
-// Service writes the tables of which this node leads partitions, and commits those that it
+// Service writes data files for the partitions that this node leads, and commits the tables that it
 // coordinates.
 type Service struct {
 	o        Options

@@ -30,7 +30,7 @@ type Input struct {
 	Payload     jsonBytes   `json:"payload"` // kcat
 	Headers     jsonHeaders `json:"headers"`
 
-	// What consume has decoded; see PreferJSON.
+	// The decoded key and value, as `chronik consume` prints them; see PreferJSON.
 	KeyJSON   json.RawMessage `json:"key_json"`
 	ValueJSON json.RawMessage `json:"value_json"`
 
@@ -40,7 +40,7 @@ type Input struct {
 	Broker json.RawMessage `json:"broker"` // kcat
 	TSType json.RawMessage `json:"tstype"` // kcat
 
-	// What the HTTP API says about a record that it has read.
+	// Details that the HTTP API adds to a record that it returns.
 	KeyInfo    json.RawMessage `json:"key_info"`
 	ValueInfo  json.RawMessage `json:"value_info"`
 	Cut        bool            `json:"cut"`
@@ -325,8 +325,9 @@ func Explain(err error) error {
 	return err
 }
 
-// PreferJSON sets a key or value that will be encoded to its field key_json or value_json. Without
-// a schema, the bytes beside that field are the record, so that a copy of a topic is exact.
+// PreferJSON replaces a key or value by text, the field key_json or value_json, if the record will
+// be encoded with a schema. Otherwise it keeps the raw bytes, so that a copy of a topic is exact,
+// and returns needs as an error if there are none.
 func PreferJSON(data *[]byte, text json.RawMessage, encodes bool, needs string) error {
 	switch {
 	case text != nil && encodes:

@@ -14,8 +14,8 @@ const BlocksMax = 1024
 // bytes. A search reads whole blocks.
 const blockMax = 1 << 20
 
-// Block is a range of offsets whose records have a filter of their own. It begins where the
-// previous block ends.
+// Block is a range of offsets whose records share one filter. It begins where the previous block
+// ends.
 type Block struct {
 	End          kafka.Offset
 	MinTimestamp int64 // of its records, milliseconds
@@ -27,8 +27,8 @@ type Block struct {
 type Builder struct {
 	Records int64
 	Bytes   int64 // of the batches
-	// Schemas says with which schemas the records were decoded, in at most 4 MiB. If it is nil, the
-	// file has the version that older releases read.
+	// Schemas lists the schemas with which the records were decoded, in at most 4 MiB. If it is
+	// nil, the file is written in the version that older releases read.
 	Schemas []byte
 
 	start   kafka.Offset
@@ -59,7 +59,7 @@ func (b *Builder) next() {
 	b.block, b.filled, b.size = Block{Bytes: b.batch}, false, 0
 }
 
-// Batch says that the next records are in a batch of this size.
+// Batch announces that the next records belong to a batch of this size.
 func (b *Builder) Batch(size int) {
 	b.batch = int32(size)
 	b.block.Bytes += b.batch
@@ -107,7 +107,7 @@ func (b *Builder) put(block Block, bits *[filterWords]uint64) (n int) {
 	return n
 }
 
-// End ends the range. There are no other records below next.
+// End ends the range at the offset next. All records below next must have been added.
 func (b *Builder) End(next kafka.Offset) {
 	switch n := len(b.blocks); {
 	case b.filled && !b.Full():
@@ -119,7 +119,8 @@ func (b *Builder) End(next kafka.Offset) {
 	}
 }
 
-// Append adds the blocks of a range that follows. It returns an error if the file is damaged.
+// Append adds the blocks of r, which must directly follow the builder's range. It returns an error
+// if r's file is damaged.
 func (b *Builder) Append(r *Range) error {
 	n := len(b.blocks)
 	for i := range r.Blocks {

@@ -104,7 +104,7 @@ func (r *Range) openColumns() error {
 	return nil
 }
 
-// read reads some of the last pages, without the checksums.
+// read reads size bytes of the columns, skipping the pages' checksums.
 func (r *Range) read(from, size int) ([]byte, error) {
 	first := r.filterPages()
 	b := make([]byte, 0, size)

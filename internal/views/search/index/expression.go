@@ -6,8 +6,12 @@ import (
 	"chronik/internal/views/search/text"
 )
 
-// Expression says which blocks may have a record that matches a query, and also which blocks have
-// only such records: a negation excludes the latter.
+// Expression is a query in the form that the index evaluates. It answers two questions about a
+// block: may some record match, and do all records surely match?
+//
+// Negation needs the second answer. A Bloom filter says only that "info" may be in a block, and
+// inverting that would skip blocks that also have records without the word. So NOT info skips only
+// the blocks in which every record is known to have "info".
 type Expression struct {
 	kind  kind
 	term  Term
@@ -19,7 +23,7 @@ type Expression struct {
 	once  bool // only for blocks in which no record has the field more than once
 }
 
-// Test decides about a record that has only one field.
+// Test evaluates a condition on a record that has only one field.
 type Test func(*text.Splitter) bool
 
 type kind uint8
@@ -34,8 +38,8 @@ const (
 	or
 	not
 	some // nothing is known about blocks that have only matching records
-	// Conditions on a field. A block that has all texts of the field is tested with these texts;
-	// the kinds differ in how they judge other blocks.
+	// Conditions on a field. If a block lists all texts of the field, the Test is run on each of
+	// them. The kinds differ in how they treat other blocks.
 	fieldWords
 	fieldExists
 	fieldBlank
@@ -52,13 +56,13 @@ var (
 // IsNone reports whether no block matches, whatever its records are.
 func (e Expression) IsNone() bool { return e.kind == none }
 
-// Word matches records with a folded word anywhere.
+// Word matches records that contain a word anywhere. The word must be case folded.
 func Word(word string) Expression {
 	hash := text.Hash(word)
 	return Expression{kind: has, term: wordTerm(hash), word: hash}
 }
 
-// Prefix matches records with a word that begins with a folded prefix.
+// Prefix matches records with a word that begins with prefix, which must be case folded.
 func Prefix(prefix string) Expression {
 	if len(prefix) < prefixShort {
 		return Expression{}
@@ -75,8 +79,8 @@ func Prefix(prefix string) Expression {
 	return And(short, long)
 }
 
-// Pairs matches records in which each of the folded words is directly followed by the next word
-// somewhere.
+// Pairs matches records that contain each pair of neighbouring words of the list. The words must be
+// case folded.
 func Pairs(words []string) Expression {
 	var all []Expression
 	for i := 1; i < len(words); i++ {
@@ -87,7 +91,8 @@ func Pairs(words []string) Expression {
 	return Some(And(all...))
 }
 
-// Some matches some of the records that match an expression.
+// Some matches an unknown subset of the records that match e. So it never claims that all records
+// of a block match.
 func Some(e Expression) Expression {
 	if e.kind == none || e.kind == unknown {
 		return e
@@ -127,9 +132,9 @@ func Blank(field text.FieldName, test Test) Expression {
 	return Expression{kind: fieldBlank, field: field, test: test, of: inFilter(field)}
 }
 
-// Between matches records with a field that is a number within bounds, as the test does. low and
-// high are the first and the last place whose text.Number.Text passes the test. With low above
-// high, a rounded number may still pass.
+// Between matches records whose field is a number that passes the test. low and high are the
+// smallest and the largest text.Number whose Text passes. Even if low is above high, a number with
+// more digits than a float64 holds may pass.
 func Between(field text.FieldName, low, high text.Number, test Test) Expression {
 	return Expression{kind: fieldSpan, field: field, test: test, span: span{low, high}, of: inFilter(field)}
 }
@@ -171,8 +176,8 @@ func And(all ...Expression) Expression {
 	return e.simplified(Every)
 }
 
-// within adds the conditions that the only number of a field has to pass together, such as
-// amount:>5 AND amount:<9.
+// within adds a condition that intersects the ranges on one field, such as amount:>5 AND amount:<9.
+// It applies only to blocks in which no record has the field twice.
 func (e *Expression) within() {
 	spans := map[text.FieldName][]Expression{}
 	for _, other := range e.of {
@@ -210,8 +215,9 @@ func Or(all ...Expression) Expression {
 	return e.simplified(None)
 }
 
-// either adds the conditions that all texts of a field together may pass, such as level:(info OR
-// warn).
+// either adds a condition that unites the alternatives on one field, such as level:(info OR warn).
+// Each record of a block may pass one of them, although no single alternative holds for all
+// records.
 func (e *Expression) either() {
 	tests := map[text.FieldName][]Test{}
 	for _, other := range e.of {

@@ -6,8 +6,8 @@ import (
 
 const (
 	filterBits = 1 << 16
-	// filterFull is the number of set bits at which a block ends. With 30% of the bits, one in 123
-	// words that are not in the block seems to be in it. Such a block is read in vain.
+	// filterFull is the number of set bits at which a block ends. With 30% of the bits set, the
+	// false positive rate is 1 in 123. A false positive costs a needless read of the block.
 	filterFull = filterBits * 3 / 10
 	// prefixShort and prefixLong are the lengths of the prefixes that the index has, in bytes. A
 	// word of prefixLong bytes has only the short prefix.
@@ -33,7 +33,7 @@ func prefixTerm(head uint64, bytes int) Term {
 	return Term{uint16(h >> 48), uint16(h >> 32), uint16(h >> 48), uint16(h >> 32)}
 }
 
-// containerOf returns the hash that says that a field is an object or an array.
+// containerOf returns the hash that marks a field as an object or an array.
 func containerOf(field text.FieldName) uint64 { return field.With(8) }
 
 // hasDigit reports whether the beginning of a word has a digit. The index has no pairs with such
@@ -43,9 +43,9 @@ func hasDigit(head uint64) bool {
 	return (head+(0x80-'0')*ones)&^(head+(0x7f-'9')*ones)&(0x80*ones) != 0
 }
 
-// rare reports whether a word with this beginning is probably as rare as its combination with a
-// field, such as an identifier. The index has no such combinations, which would take half of its
-// size.
+// rare guesses from the beginning of a word whether it is rare, such as an identifier. The index
+// stores such words without their field: the combination would exclude few more blocks, and would
+// take half of the index.
 func rare(head uint64) bool { return head>>32 != 0 && hasDigit(head) }
 
 const recentHashes = 1 << 10

@@ -7,12 +7,16 @@ import (
 	"chronik/internal/views/search/text"
 )
 
-// Gaps encode the ranges in which a set has no numbers, in one byte for most numbers: the distance
-// to the next number, rounded to 5 bits. So the set seems to have about 2% of the numbers between
-// its members, whatever their distribution is. The first byte is the unit of the distances, as a
-// power of two.
+// Gaps are an approximate encoding of a set of numbers, in about one byte per number.
+//
+// Minimum and maximum alone exclude few blocks: if amounts are random, each block spans nearly the
+// whole range, and amount:500..501 would read them all. So a byte stores the distance to the next
+// number, rounded to 5 bits. A range that falls between two numbers then excludes the block. The
+// rounding covers about 2% of the values between the members, whatever their distribution is. The
+// first byte is the unit of the distances, as a power of two.
 
-// jump precedes a unit (1 byte) and a number (8): where numbers become sparse or dense.
+// jump is an escape byte, followed by a new unit (1 byte) and a number (8 bytes). It is used where
+// the numbers become much sparser or denser.
 const jump = 0xff
 
 const (
@@ -52,7 +56,7 @@ func covered(next text.Number, c, unit byte) (first, end text.Number) {
 	return first, end
 }
 
-// appendGaps appends the gaps of sorted, different numbers.
+// appendGaps appends the encoding of numbers that are sorted and distinct.
 func appendGaps(dst []byte, sorted []text.Number) []byte {
 	start := len(dst)
 	for coarser := 0; ; coarser++ {
@@ -87,7 +91,7 @@ func appendGaps(dst []byte, sorted []text.Number) []byte {
 	}
 }
 
-// unitOf returns a unit with which most distances between the first numbers are rounded to 5 bits.
+// unitOf chooses the unit from the first numbers, so that their median distance keeps 5 bits.
 func unitOf(sorted []text.Number, coarser int) byte {
 	var lengths [65]int
 	sorted = sorted[:min(len(sorted), near)]

@@ -9,8 +9,8 @@ import (
 // Matching returns the blocks that may have records that match an expression, as a bitmap.
 func (r *Range) Matching(e Expression) (blocks []byte, err error) { return r.find(e, false) }
 
-// find returns the blocks that may have matching records or, with all, blocks that have only
-// matching records.
+// find returns the blocks that may have matching records. If all is set, it returns the blocks in
+// which every record surely matches.
 func (r *Range) find(e Expression, all bool) (blocks []byte, err error) {
 	switch e.kind {
 	case every:
@@ -91,15 +91,15 @@ func (r *Range) term(t Term) ([]byte, error) {
 	return blocks, nil
 }
 
-// Marks are the names under which a block says that its filter has all terms of a kind. No field
-// has these names.
+// Marks are pseudo fields. A block with a mark has all terms of that kind in its filter, so a
+// missing term excludes the block. No real field has these names.
 const (
 	longPrefixes text.FieldName = 5
 	allPairs     text.FieldName = 7
 )
 
-// marked returns the blocks whose filter has a term, and the blocks without the mark for such
-// terms.
+// marked returns the blocks whose filter has a term, plus the blocks that lack the mark and so may
+// have left the term out.
 func (r *Range) marked(t Term, mark text.FieldName) ([]byte, error) {
 	blocks, err := r.term(t)
 	if err != nil {
@@ -113,7 +113,7 @@ func (r *Range) marked(t Term, mark text.FieldName) ([]byte, error) {
 	return blocks, err
 }
 
-// common returns blocks all of whose records have a word.
+// common returns the blocks in which every record has the word.
 func (r *Range) common(word uint64) ([]byte, error) {
 	blocks := r.fill(false)
 	return blocks, r.column(commonWords, func(block int, content []byte) {
@@ -172,8 +172,8 @@ func (t *tester) passes(value []byte) bool {
 	return passes
 }
 
-// matches reports whether a block may have matching records or, with all, surely has only matching
-// records. content is the block's entry for the field.
+// matches reports whether a block may have matching records. If all is set, it reports whether
+// every record surely matches. content is the block's entry for the field.
 func (t *tester) matches(e *Expression, content []byte, all bool) bool {
 	flags, content := content[0], content[1:]
 	if e.once && flags&single == 0 {
@@ -208,8 +208,8 @@ func (t *tester) matches(e *Expression, content []byte, all bool) bool {
 	return false
 }
 
-// widened moves both ends outwards by some places if a block has rounded numbers: at the places
-// next to an end, such numbers may be on either side of the end.
+// widened moves both ends of the span outwards by places, if the block has rounded numbers. A
+// number that was rounded to an end may really be on either side of it.
 func (s span) widened(flags byte, places int) span {
 	if flags&hasRounded == 0 {
 		return s
@@ -217,8 +217,8 @@ func (s span) widened(flags byte, places int) span {
 	return span{s.low - text.Number(places), s.high + text.Number(places)}
 }
 
-// meets reports whether numbers may be in the span. Only the smallest and the largest number are
-// known, and perhaps the gaps.
+// meets reports whether a block may have a number in s. numbers has the block's smallest and
+// largest number; gaps may be empty.
 func (s span) meets(numbers span, gaps []byte) bool {
 	switch {
 	case s.high < numbers.low || numbers.high < s.low || s.low > s.high:

@@ -7,10 +7,12 @@ import (
 	"chronik/internal/views/search/text"
 )
 
-// Places say in which parts of a block the numbers of a field are. So a search for records that
-// have numbers in two spans passes over the blocks that have such numbers only in different
-// records. There is a list of places for the smallest number and for each range that the gaps
-// cover.
+// Places record where in a block the numbers of a field occur. A block is divided into 127 parts.
+//
+// Take the query price:>900 AND weight:<2. A block may have one record with that price and another
+// with that weight, but none with both. If the prices occur only in parts 3 and 40, and the weights
+// only in part 77, the search skips the block. There is one list of parts for the smallest number,
+// and one for each range that the gaps cover.
 
 const (
 	blockParts = 127
@@ -26,11 +28,11 @@ type placed struct {
 	record int32 // counted in the block, from 1 on; 0 if unknown
 }
 
-// placesOf returns the name under which a block has the places of a field.
+// placesOf returns the pseudo field under which a block stores the places of a field.
 func placesOf(field text.FieldName) text.FieldName { return text.FieldName(field.With(6)) }
 
-// appendPlaces appends the places of sorted numbers with their gaps, in a block with so many
-// records. It appends nothing if they would say little.
+// appendPlaces appends the places of sorted numbers. gaps is their encoding, and records is the
+// number of records in the block. It appends nothing if most lists would be "anywhere".
 func appendPlaces(dst []byte, numbers []placed, gaps []byte, records int) []byte {
 	before, lists := len(dst), 0
 	c := coversOf(gaps, numbers[0].number)
@@ -73,7 +75,7 @@ type places [2]uint64
 
 var everywhere = places{^uint64(0), ^uint64(0)}
 
-// placesIn returns where numbers in a span may be.
+// placesIn returns the parts of a block that may have numbers in a span.
 func placesIn(lists, gaps []byte, smallest text.Number, s span) (found places) {
 	c := coversOf(gaps, smallest)
 	for more := true; more && c.first <= s.high; more = c.next() {
@@ -92,8 +94,8 @@ func placesIn(lists, gaps []byte, smallest text.Number, s span) (found places) {
 	return found
 }
 
-// spans returns the conditions on numbers of which a record has to meet one; nil if the expression
-// may match other records.
+// spans returns e as a list of alternative ranges of numbers; nil if e is not a range or an OR of
+// ranges.
 func (e *Expression) spans() (spans []Expression) {
 	if e.kind == fieldSpan {
 		return []Expression{*e}
@@ -113,7 +115,7 @@ func (e *Expression) spans() (spans []Expression) {
 	return spans
 }
 
-// together removes the blocks in which no record can have numbers in all spans.
+// together clears the blocks in which no single record can satisfy all the ranges of an AND.
 func (r *Range) together(all []Expression, blocks []byte) error {
 	var conditions [][]Expression
 	for i := range all {

@@ -32,17 +32,17 @@ const (
 
 var le = binary.LittleEndian
 
-// Rules is the version of the rules by which records become words, fields and numbers. A file of
-// other rules would exclude records that match.
+// Rules is the version of the rules that split records into words, fields and numbers. A file that
+// was built by other rules could exclude matching records.
 const Rules = 2
 
-// rules also identifies the tables of Unicode.
+// rules is a checksum of Rules and the versions of the Unicode tables.
 var rules = crc32c.Sum(fmt.Appendf(nil, "%s %s %d", unicode.Version, norm.Version, Rules))
 
-// ErrDamaged is returned for a file that is not as it was written, or was written by other rules.
+// ErrDamaged is returned for a file that is corrupt, or was built by other rules.
 var ErrDamaged = errors.New("damaged index file")
 
-// Head says what a file covers.
+// Head is the header of a file: the partition and the offsets that it covers.
 type Head struct {
 	Partition  kafka.TopicPartition
 	Epoch      kafka.LeaderEpoch // of the record before End
@@ -224,7 +224,7 @@ type pageWriter struct {
 	err    error
 }
 
-// add adds content that is on one page.
+// add appends content that must not be split across pages.
 func (w *pageWriter) add(content []byte) {
 	if w.filled+len(content) > pageContent {
 		w.seal()

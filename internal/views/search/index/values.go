@@ -63,8 +63,8 @@ func (v *values) add(s *text.Splitter) {
 	}
 }
 
-// field returns the field with a name, nil if there are too many. In most records, a field has the
-// position at which it was first found.
+// field returns the field with a name; nil if the block has too many fields. position is a hint:
+// most records have their fields in the same order.
 func (v *values) field(name text.FieldName, position int) *field {
 	if position < len(v.fields) && v.fields[position].name == name {
 		return &v.fields[position]
@@ -150,7 +150,7 @@ func (f *field) has(value []byte) bool {
 	return false
 }
 
-// leaveTexts drops the texts, and keeps only the summary that fields with many texts have.
+// leaveTexts replaces the list of texts by the summary for fields with many different texts.
 func (f *field) leaveTexts() {
 	f.many, f.numeric = true, f.records-1
 	for rest := f.texts; len(rest) > 0; rest = rest[1+rest[0]:] {
@@ -258,8 +258,8 @@ func (f *field) appendTo(dst []byte, v *values) []byte {
 	n := len(v.sorted)
 	now := span{v.sorted[0], v.sorted[n-1]}
 	dst = le.AppendUint64(le.AppendUint64(dst, uint64(now.low)), uint64(now.high))
-	// Numbers that grow from block to block, such as times, are found by their smallest and largest
-	// value alone.
+	// Numbers that grow from block to block, such as times, need no gaps: minimum and maximum are
+	// enough.
 	if grows := now.apart(f.before); !grows && !f.coarse && n > 2 && n <= v.room {
 		v.room -= n
 		start := len(dst)

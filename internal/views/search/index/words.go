@@ -6,8 +6,8 @@ import (
 	"chronik/internal/views/search/text"
 )
 
-// commonWords is the name under which a block has the hashes of words that all its records have. No
-// field has this name.
+// commonWords is the pseudo field under which a block stores the hashes of the words that occur in
+// all its records. No real field has this name.
 const commonWords text.FieldName = 4
 
 // commonMax limits the words of the first record that are candidates for being in all records.

@@ -22,8 +22,8 @@ type bound struct {
 	place     text.Number
 	number    []byte
 	exclusive bool
-	// unrounded is the result of comparing the number that stands for the place with the bound's
-	// number.
+	// unrounded is the result of comparing place.Text() with number. It holds for all numbers at
+	// this place that need no rounding.
 	unrounded int
 }
 
@@ -38,7 +38,7 @@ func boundOf(number string, exclusive bool) (bound, bool) {
 	return b, true
 }
 
-// compare compares a number that has a place with the bound.
+// compare compares a number with the bound. place is the number as a text.Number.
 func (b *bound) compare(place text.Number, number []byte) int {
 	switch {
 	case place != b.place:
@@ -87,8 +87,7 @@ func (b *between) needles() []clause {
 	return []clause{{{text: b.name, next: b.begins, name: true}}}
 }
 
-// begins reports whether JSON that follows the name of a field may begin with a number within the
-// bounds.
+// begins reports whether the JSON after a field's name may begin with a number within the bounds.
 func (b *between) begins(rest []byte) bool {
 	if rest = skipSpace(rest); len(rest) == 0 || rest[0] != ':' {
 		return false

@@ -14,9 +14,9 @@ import (
 type condition interface {
 	matches(s *text.Splitter, partition int32) bool
 	expression(partition int32) index.Expression
-	// needles returns the clauses that the bytes of every matching record satisfy.
+	// needles returns clauses that the raw bytes of every matching record satisfy; see needle.
 	needles() []clause
-	// fieldsOnly reports whether matches needs no words.
+	// fieldsOnly reports whether the condition can be evaluated without splitting texts into words.
 	fieldsOnly() bool
 }
 
@@ -59,7 +59,7 @@ func (all or) expression(partition int32) index.Expression {
 	return index.Or(expressions(all, partition)...)
 }
 
-// needles returns a clause with the needles of the rarest clause of each condition.
+// needles returns one clause: the union of the rarest clause of each alternative.
 func (all or) needles() []clause {
 	var either clause
 	for _, c := range all {
@@ -185,15 +185,15 @@ func (p *phrase) expression(int32) index.Expression {
 	return index.Some(index.And(all...)) // some records with these words: they have to be consecutive
 }
 
-// alone returns a test whether a condition matches a record that has only the field of the
-// condition.
+// alone turns a condition into a test for the index, which runs it on a record with only that
+// field.
 func alone(c condition) index.Test {
 	return func(one *text.Splitter) bool { return c.matches(one, 0) }
 }
 
 func (p *phrase) fieldsOnly() bool { return false }
 
-// needles leaves out words that are not ASCII, because a text has several forms of them.
+// needles leaves out words that are not ASCII, because different bytes can spell them.
 func (p *phrase) needles() (found []clause) {
 	for i, w := range p.words {
 		if !isASCII(w) {

@@ -17,7 +17,7 @@ type fieldOf struct {
 
 func (f *fieldOf) known() bool { return len(f.forms) > 0 }
 
-// on returns a condition on the field, whatever form its path has.
+// on applies in to each form of the field's path, and returns the OR of the results.
 func (f *fieldOf) on(in func(text.FieldName) condition) condition {
 	switch len(f.forms) {
 	case 0:
@@ -32,21 +32,22 @@ func (f *fieldOf) on(in func(text.FieldName) condition) condition {
 	return all
 }
 
-// inForms is a condition with several forms, such as those of a field's path.
+// inForms is an OR of several spellings of one condition, such as the forms of a field's path.
 type inForms struct{ or }
 
-// needles returns the needles of the first form, whose names and words are part of the other forms.
+// needles returns the needles of the first form only. The other forms contain the same names and
+// words.
 func (f inForms) needles() []clause { return f.or[0].needles() }
 
-// formsMax is the number of names in a path up to which all forms are sought. dottedMax is the
-// number up to which the last names may form one name with dots.
+// formsMax is the longest path for which all forms are tried. In a longer path, only the last
+// dottedMax names may be joined by dots.
 const (
 	formsMax  = 4
 	dottedMax = 16
 )
 
-// formsOf returns the fields with a path in an object. Names may have dots: {"log":{"level":1}} and
-// {"log.level":1} have the same path.
+// formsOf returns all fields that a path can mean within an object. Names may contain dots:
+// log.level means both {"log":{"level":1}} and {"log.level":1}.
 func formsOf(object text.FieldName, path []string) (forms []text.FieldName) {
 	for ; len(path) > dottedMax; path = path[1:] {
 		object = object.Of([]byte(path[0]))
@@ -65,7 +66,7 @@ func formsOf(object text.FieldName, path []string) (forms []text.FieldName) {
 }
 
 // nameOf returns the field with a path. key, value, header and partition are parts of the record;
-// all other names are of the value's JSON document.
+// all other names refer to the value's JSON document.
 func (p *parser) nameOf(start int, path []string) (fieldOf, error) {
 	f, inner := text.FieldName(0), path
 	switch strings.ToLower(path[0]) {
@@ -95,7 +96,8 @@ func (p *parser) nameOf(start int, path []string) (fieldOf, error) {
 	return fieldOf{forms: formsOf(f, inner), name: endOfName(inner[n-1])}, nil
 }
 
-// fieldValue reads what follows a field's name. prefix is the name with the colon or equals sign.
+// fieldValue parses the operator and the value after a field's name. prefix is the name with the
+// colon or equals sign.
 func (p *parser) fieldValue(name fieldOf, prefix string) (condition, error) {
 	operator := p.text[p.at]
 	p.at++

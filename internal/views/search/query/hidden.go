@@ -10,8 +10,9 @@ import (
 	"chronik/internal/views/search/text"
 )
 
-// A record can have a word without the bytes of its needle: "gr\u006fss" and groß are both gross.
-// Such records are always compared.
+// A record can contain a word without containing the bytes of its needle: "gr\u006fss" and groß
+// both match gross. The needle is then "hidden". Records with such characters are always compared
+// in full.
 
 // hidingLeads returns the first bytes in UTF-8 of the characters that may hide a needle of a query.
 func hidingLeads(query string) (leads []byte) {

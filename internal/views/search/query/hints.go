@@ -14,8 +14,8 @@ import (
 // hintsMax is the number of hints for one query.
 const hintsMax = 5
 
-// Hints returns sentences about parts of the query that are valid, but probably meant as in another
-// query language.
+// Hints returns warnings about parts of the query that are valid, but look like the syntax of
+// another query language.
 func (q *Query) Hints() []string { return q.hints }
 
 func (p *parser) hint(format string, args ...any) {
@@ -70,7 +70,7 @@ func (p *parser) doubtField(name string) {
 	}
 }
 
-// doubtComparison adds a hint for a name that an operator of another language follows.
+// doubtComparison adds a hint for a name that is followed by an operator of another language.
 func (p *parser) doubtComparison(name, rest string) {
 	if name = cmp.Or(name, "FIELD"); strings.HasPrefix(rest, "!=") || strings.HasPrefix(rest, "<>") {
 		p.hint("there is no operator %s; write NOT %s=%s", rest[:2], name, rest[2:])
@@ -79,7 +79,8 @@ func (p *parser) doubtComparison(name, rest string) {
 	}
 }
 
-// negated returns what follows a minus sign or an exclamation mark before a letter.
+// negated reports whether a word begins with a minus sign or an exclamation mark before a letter,
+// and returns the word without that sign.
 func negated(given string) (rest string, ok bool) {
 	if given == "" || given[0] != '-' && given[0] != '!' {
 		return "", false
@@ -88,7 +89,7 @@ func negated(given string) (rest string, ok bool) {
 	return given[1:], unicode.IsLetter(first)
 }
 
-// operators has the advice for operators of other languages that stand alone.
+// operators maps operators of other languages to the syntax to use instead.
 var operators = map[string]string{
 	"&&": "AND", "&": "AND", "||": "OR", "|": "OR", "!": "NOT", "-": "NOT",
 	">": "amount:>5", "<": "amount:<5", ">=": "amount:>=5", "<=": "amount:<=5",

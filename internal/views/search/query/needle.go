@@ -9,24 +9,28 @@ import (
 	"unicode/utf8"
 )
 
-// needle is a text that matching records have, in any case, unless it is hidden (hidden.go). A
-// search for it in the bytes of a batch is several times as fast as splitting the records.
+// needle is a text that every matching record contains, in upper or lower case, unless it is hidden
+// (hidden.go).
+//
+// Splitting records into words is the slow part of a scan. For the query timeout, the scanner first
+// searches the raw bytes of the batch for "timeout", which is several times as fast, and splits
+// only the records with a hit. A hit is no proof: "timeouts" is another word.
 type needle struct {
 	text []byte // ASCII, in lower case
-	// next tests what follows the text; nil for any.
+	// next tests the bytes after the text; nil accepts all.
 	next func([]byte) bool
 	more int  // length of the word that follows, if next seeks one
 	name bool // of a field, which most records have
 	rare pair // two of its bytes, which are sought first
 }
 
-// clause has needles of which all matching records have at least one.
+// clause is a list of needles. Every matching record contains at least one of them.
 type clause []needle
 
 const (
 	clausesMax = 4 // that are sought
 	needlesMax = 8 // in a clause
-	// needleMin is the length of the shortest needle that is worth it, in bytes.
+	// needleMin is the length of the shortest needle that is worth searching for, in bytes.
 	needleMin = 2
 	// needleMax limits the time to compare a needle at one position.
 	needleMax = 64
@@ -60,7 +64,7 @@ func chosen(all []clause) []clause {
 	return all
 }
 
-// rank returns the number of names, and the length of the shortest needle.
+// rank returns the number of needles that are field names, and the length of the shortest needle.
 func (c clause) rank() (names, length int) {
 	length = math.MaxInt
 	for i := range c {
@@ -113,7 +117,7 @@ func allIn(data []byte, clauses []clause) bool {
 	return true
 }
 
-// before returns a test whether the text that follows a word may continue with the given word.
+// before returns a test for the bytes after a needle: may the next word be the given word?
 func before(word []byte) func([]byte) bool {
 	return func(rest []byte) bool {
 		for i, c := range rest {
@@ -128,7 +132,7 @@ func before(word []byte) func([]byte) bool {
 	}
 }
 
-// hasPrefix reports whether data begins with a text in lower case, in any case.
+// hasPrefix reports whether data begins with text, ignoring case. text must be in lower case.
 func hasPrefix(data, text []byte) bool {
 	if len(data) < len(text) {
 		return false
@@ -148,9 +152,9 @@ func lower(c byte) byte {
 	return c
 }
 
-// endOfName returns the name of a field in JSON, in lower case, with the quote after it, nil if it
-// has several forms. The quote before it is left out, because the name may be part of a name with
-// dots.
+// endOfName returns the needle for a field's name: the name in lower case with its closing quote;
+// nil if JSON can spell the name in several ways. The opening quote is left out, because the name
+// may be the end of a dotted name.
 func endOfName(name string) []byte {
 	if strings.IndexFunc(name, func(r rune) bool { return r < ' ' || r > '~' || r == '"' || r == '\\' || r == '/' }) >= 0 {
 		return nil

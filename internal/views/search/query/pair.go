@@ -8,8 +8,8 @@ import (
 // caseBit is the bit in which the cases of an ASCII letter differ.
 const caseBit = 0x20
 
-// pair is two bytes of a needle. Few places of a text have both, and many places can be tested for
-// them at once.
+// pair is two bytes of a needle, with their distance. Few positions in a text have both, and vector
+// instructions test many positions at once.
 type pair struct {
 	at            int // position of the first byte in the needle
 	distance      int

@@ -256,7 +256,7 @@ func (p *parser) words(start int, given string, prefix bool) (condition, error) 
 	return p.name.on(func(field text.FieldName) condition { return phraseOrTime(field, given, words, prefix) }), nil
 }
 
-// value reads a word or anything else that can follow a field's colon.
+// value parses a word, a phrase, or one of the forms that can follow a field's colon.
 func (p *parser) value() (condition, error) {
 	start := p.at
 	if start < len(p.text) && p.text[start] == '"' {

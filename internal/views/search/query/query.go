@@ -26,8 +26,8 @@ func (q *Query) Matches(words *text.Splitter, partition int32) bool {
 	return q.root == nil || q.root.matches(words, partition)
 }
 
-// Expression returns which blocks of a partition's index may have matching records. It matches no
-// block if the partition has no matching records.
+// Expression returns the query in the form that a partition's index evaluates. It is index.None if
+// no record of the partition can match.
 func (q *Query) Expression(partition int32) index.Expression {
 	if q.root == nil {
 		return index.Every
@@ -98,8 +98,9 @@ func (s *Scanner) Matches(v *record.View) bool {
 	return s.Query.Matches(&s.words, s.Partition)
 }
 
-// seek returns the position of the first needle, perhaps hidden, of the first clause from a
-// position on, which must not decrease; the length of data if there is none.
+// seek returns the first position at or after from that has a needle of the first clause, or a
+// character that may hide one; the length of data if there is none. from must not decrease between
+// calls.
 func (s *Scanner) seek(data []byte, from int) int {
 	if s.hidden < from {
 		s.hidden = from + beforeHidden(data[from:], s.Query.leads)

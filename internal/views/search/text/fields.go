@@ -21,7 +21,7 @@ func (f FieldName) Of(name []byte) FieldName {
 	return FieldName(mix(uint64(f), nameHash(name)) | 1<<63)
 }
 
-// rootOf returns the name to which the names in a JSON document are relative.
+// rootOf returns the parent name for the fields of a JSON document in this part of a record.
 func rootOf(part FieldName) FieldName {
 	if part == Value {
 		return 0
@@ -42,8 +42,8 @@ func nameHash(name []byte) uint64 {
 	return hash
 }
 
-// documentOf returns the JSON document that a text seems to be, or nil. Serializers of schema
-// registries put five bytes before it.
+// documentOf returns text without its prefix if it looks like a JSON document, and otherwise nil.
+// Serializers of schema registries put five bytes before the document.
 func documentOf(text []byte) []byte {
 	if len(text) > 5 && text[0] == 0 {
 		text = text[5:]

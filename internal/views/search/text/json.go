@@ -28,11 +28,11 @@ type document struct {
 	names   int // read so far
 }
 
-// namesKept is the number of names that are remembered of the last document.
+// namesKept is the number of field names that are cached from the previous document.
 const namesKept = 32
 
-// knownName is a name of the last document. Most records of a topic have the same names in the same
-// order, so that a comparison identifies them.
+// knownName is a cached field name from the previous document. Most records of a topic have the
+// same names in the same order, so one comparison replaces parsing and hashing the name.
 type knownName struct {
 	text   []byte // with quotes and colon
 	object FieldName
@@ -118,8 +118,8 @@ func (d *document) close() {
 	}
 }
 
-// name reads the name of an object's field and the colon after it. A name is not part of the field,
-// but its words are in the text.
+// name reads the name of an object's field and the colon after it. The words of a name count as
+// words of the record, but not of the field.
 func (d *document) name(object FieldName) FieldName {
 	begin := d.space()
 	known := &d.s.names[d.names%namesKept]

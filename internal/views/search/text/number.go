@@ -6,8 +6,8 @@ import (
 	"strconv"
 )
 
-// Number is the place of a number in the order of all values of a float64, after rounding. The next
-// value has the next place, with one exception: 0 and -0 share one place.
+// Number is a float64 mapped to an integer with the same order, called its "place". Neighbouring
+// float64 values have neighbouring places, except that 0 and -0 share one.
 type Number uint64
 
 // NumberMax is the length of the longest text that is compared as a number. Integers of 256 bits
@@ -26,8 +26,8 @@ func PlaceOf(n float64) Number {
 	return Number(b | 1<<63)
 }
 
-// NumberOf returns the number that a text is, as [strconv.ParseFloat] reads it. It returns false
-// for other texts, and for NaN.
+// NumberOf parses a text as [strconv.ParseFloat] does. It returns false for a text that is not a
+// number, and for NaN.
 func NumberOf(text []byte) (Number, bool) {
 	if len(text) == 0 || len(text) > NumberMax {
 		return 0, false
@@ -45,8 +45,8 @@ func NumberOf(text []byte) (Number, bool) {
 	return PlaceOf(n), true
 }
 
-// exactDigits is the number of digits up to which a decimal number is the quotient of two numbers
-// that a float64 has exactly.
+// exactDigits is the most digits that decimal converts by one division. Up to that length, a
+// float64 holds dividend and divisor exactly.
 const exactDigits = 15
 
 var powersOfTen = [exactDigits + 1]float64{1, 1e1, 1e2, 1e3, 1e4, 1e5, 1e6, 1e7, 1e8, 1e9, 1e10, 1e11, 1e12, 1e13, 1e14, 1e15}
@@ -82,8 +82,8 @@ func decimal(text []byte) (n float64, exact, possible bool) {
 	return n, true, true
 }
 
-// otherNumber reports whether a text may be a number although rest, which begins after some digits,
-// is not decimal.
+// otherNumber reports whether a text may be a number in another notation, such as 1e9 or inf. rest
+// begins at the first byte that is not decimal.
 func otherNumber(text, rest []byte, digits int) bool {
 	switch rest[0] {
 	case 'e', 'E':

@@ -7,10 +7,10 @@ import (
 	"strconv"
 )
 
-// Many numbers share a place: 2^53 and 2^53+1, or 0.1 and 0.10000000000000000001. Their digits
-// decide their order.
+// Different numbers can round to the same float64 and so share a place: 2^53 and 2^53+1, or 0.1 and
+// 0.10000000000000000001. Such numbers are compared by their digits.
 
-// Text returns the number that stands for a place: the one with the fewest digits.
+// Text returns the shortest decimal number that has this place.
 func (n Number) Text() []byte { return n.appendText(nil) }
 
 func (n Number) appendText(dst []byte) []byte {
@@ -21,7 +21,8 @@ func (n Number) appendText(dst []byte) []byte {
 	return strconv.AppendFloat(dst, math.Float64frombits(b), 'e', -1, 64)
 }
 
-// Rounded reports whether a number may differ from the number that stands for its place.
+// Rounded reports whether a number may differ from the Text of its place, for example because it
+// has too many digits.
 func Rounded(number []byte) bool {
 	if len(number) <= exactDigits && bytes.IndexByte(number, 'e') < 0 && bytes.IndexByte(number, 'E') < 0 {
 		return false

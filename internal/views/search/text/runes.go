@@ -12,7 +12,7 @@ import (
 	"golang.org/x/text/unicode/norm"
 )
 
-// class says what a character is for words.
+// class is the role of a character in splitting text into words.
 type class uint8
 
 const (
@@ -22,8 +22,8 @@ const (
 	whole           // a word by itself, because its script has no spaces between words
 )
 
-// The characters whose class and folding are in a table: all alphabets, and ligatures such as ﬁ.
-// No other character folds to several.
+// The table of classes and foldings covers all alphabets, and ligatures such as ﬁ. No character
+// outside the table folds to several characters.
 const (
 	tableRunes    = 0x3000
 	ligatureFirst = 0xfb00
@@ -79,7 +79,7 @@ func (t *runeTable) of(r rune) *runeInfo {
 	return nil
 }
 
-// classify returns the character that stands for all cases of r, and the class.
+// classify returns the folded form of r and its class.
 func (t *runeTable) classify(r rune) runeInfo {
 	if info := t.of(r); info != nil {
 		return *info
@@ -102,15 +102,14 @@ func (t *runeTable) appendFolded(word []byte, r rune, info runeInfo) []byte {
 	return utf8.AppendRune(word, info.folded)
 }
 
-// FoldsToASCII reports whether a character outside of ASCII may be part of a text that is ASCII
-// when it is folded, as ß is.
+// FoldsToASCII reports whether folding can turn a non-ASCII character into ASCII text, as it turns
+// ß into ss.
 func FoldsToASCII(r rune) bool {
 	info := runes().of(r)
 	return info != nil && info.toASCII
 }
 
-// FoldingsToASCII returns the characters of FoldsToASCII, each with the text that it is part of
-// when it is folded.
+// FoldingsToASCII returns the characters of FoldsToASCII, each with its folded text.
 func FoldingsToASCII() iter.Seq2[rune, string] { return maps.All(runes().toASCII) }
 
 func classOf(r rune) class {
@@ -129,7 +128,8 @@ func classOf(r rune) class {
 var unspaced = []*unicode.RangeTable{unicode.Han, unicode.Hiragana, unicode.Katakana, unicode.Thai, unicode.Lao, unicode.Khmer, unicode.Myanmar}
 
 // foldFully returns Unicode's full case folding of a character, normalized. Unlike in Unicode, the
-// Turkish İ and ı fold to i: a query does not say its language, and I is the capital of i and ı.
+// Turkish İ and ı fold to i: the language of a query is unknown, and I is the capital of both i and
+// ı.
 func foldFully(r rune) string {
 	folded := strings.Map(foldSimply, cases.Fold().String(norm.NFD.String(string(r))))
 	return norm.NFC.String(strings.ReplaceAll(folded, "i"+string(dotAbove), "i"))

@@ -10,7 +10,7 @@ import (
 // Word is a word of a record.
 type Word struct {
 	Hash uint64 // 0 between the parts of a record, which no phrase spans
-	// Head is the first 8 bytes of the folded word, the first one lowest.
+	// Head is the first 8 bytes of the folded word, little-endian.
 	Head     uint64
 	from, to int32 // the word before folding; see Splitter.text
 }
@@ -31,10 +31,10 @@ type Splitter struct {
 	Fields []Field
 	// Containers are the fields of JSON documents whose value is an object or an array.
 	Containers []FieldName
-	// FieldsOnly leaves out the words, which takes less than half of the time.
+	// FieldsOnly skips the words. Splitting then takes less than half of the time.
 	FieldsOnly bool
 
-	// The texts of the record count as one after the other: key, value and headers, and copies of
+	// Positions refer to the concatenation of these texts: key, value, headers, and copies of
 	// strings whose escapes were decoded. They are valid until the record's memory is reused.
 	texts  []span
 	length int32
@@ -49,7 +49,7 @@ type span struct {
 	text  []byte
 }
 
-// Split replaces the words and fields with the words and fields of another record.
+// Split splits a record into words and fields, replacing those of the previous record.
 func (s *Splitter) Split(r *record.View) {
 	s.reset()
 	if r.Key != nil {
@@ -68,8 +68,7 @@ func (s *Splitter) reset() {
 	s.Containers = s.Containers[:0]
 }
 
-// One replaces the words and fields by those of a single field with a text, which is not read as
-// JSON.
+// One is like Split for a record that has a single field. The text is not parsed as JSON.
 func (s *Splitter) One(name FieldName, text []byte) {
 	s.reset()
 	start := s.add(text)
@@ -100,7 +99,7 @@ func (s *Splitter) part(name FieldName, text []byte) {
 	s.Fields[field].To = int32(len(s.Words))
 }
 
-// add makes a text addressable.
+// add appends a text to s.texts, and returns its position.
 func (s *Splitter) add(text []byte) (start int32) {
 	start = s.length
 	s.texts = append(s.texts, span{start, text})

@@ -106,7 +106,7 @@ func (s *Splitter) foreignWords(text []byte, from, to int, at int32) {
 	s.folded = word[:0]
 }
 
-// Fold returns the folded form, in which words are compared, of a text without separators.
+// Fold returns the case-folded form of a word. Words are compared in this form.
 func Fold(word []byte) []byte {
 	table, folded, composed := runes(), []byte(nil), true
 	for _, r := range string(word) {
@@ -147,7 +147,7 @@ func hashOf(word []byte) uint64 {
 	return mix(h, Head(word)) | 1<<63
 }
 
-// hashASCII returns hashOf and Head of a word that is ASCII and not folded.
+// hashASCII returns hashOf and Head of an ASCII word, which it folds first.
 func hashASCII(word []byte) (hash, head uint64) {
 	hash = uint64(len(word))
 	head = lower(Head(word))

@@ -143,7 +143,7 @@ func (l *layout) column(f *schema.Field, parent *column, path []string) *column 
 	return c
 }
 
-// miss returns the shape of the values that do not fit below the column.
+// miss returns the node of top that collects the values that did not fit below this column.
 func (c *column) miss(top *schema.Shape) *schema.Shape {
 	switch {
 	case c == nil:

@@ -11,9 +11,9 @@ import (
 	"chronik/internal/views/table/schema"
 )
 
-// Copy adds the rows of another file of the same table, except the rows that drop chooses; a nil
-// drop keeps all rows. Columns that the file does not have are null. Copy and Add exclude each
-// other.
+// Copy adds the rows of another file of the same table, except those for which drop returns true; a
+// nil drop keeps all rows. Columns that the file does not have are null. A Writer is used with
+// either Copy or Add, not both.
 func (w *Writer) Copy(content []byte, drop func(partition int32, offset int64) bool) error {
 	f, err := parquet.OpenFile(bytes.NewReader(content), int64(len(content)), parquet.SkipPageIndex(true), parquet.SkipBloomFilters(true))
 	if err != nil {
@@ -97,7 +97,8 @@ func (w *Writer) copyColumn(leaf int, c *column, group parquet.RowGroup, there m
 			return err
 		})
 	}
-	// A neighbour below the nearest struct that the file has says where the column's nulls belong.
+	// The file lacks this column. Take the levels of its nulls from a sibling column in the nearest
+	// enclosing struct that the file has.
 	for parent := c.parent; parent != nil; parent = parent.parent {
 		for _, neighbour := range parent.leaves {
 			if source, ok := there[w.layout.byLeaf[neighbour].ID]; ok {
@@ -127,7 +128,7 @@ func (w *Writer) copyColumn(leaf int, c *column, group parquet.RowGroup, there m
 	return nil
 }
 
-// eachPage calls f for the values of each page, which has whole rows, without the values of dropped
+// eachPage calls f with the values of each page, without those of dropped rows. A page holds whole
 // rows.
 func eachPage(chunk parquet.ColumnChunk, rows chosen, f func([]parquet.Value) error) error {
 	pages := chunk.Pages()

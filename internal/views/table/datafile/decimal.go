@@ -8,7 +8,7 @@ import (
 	"github.com/parquet-go/parquet-go"
 )
 
-// Iceberg says how a decimal is stored: in the smallest of three types that has its precision.
+// Iceberg stores a decimal in the smallest of three types that holds its precision.
 const (
 	int32Digits = 9
 	int64Digits = 18
@@ -60,8 +60,8 @@ func resize(n []byte, size int) []byte {
 	return append(bytes.Repeat([]byte{fill}, size-len(n)), n...)
 }
 
-// decimalBound returns the bound of a decimal in Iceberg's form: the fewest bytes, the highest
-// first.
+// decimalBound returns the bound of a decimal in Iceberg's form: big-endian, in as few bytes as
+// possible.
 func decimalBound(stored []byte, precision int) []byte {
 	n := bytes.Clone(stored)
 	switch {

@@ -14,8 +14,8 @@ import (
 // depthMax limits how deep the shape of a value is examined; schema.Evolve makes no deeper columns.
 const depthMax = 6
 
-// parseObject returns the value if it is a JSON object that columns can hold without changing a
-// character.
+// parseObject parses a JSON object. It returns nil for other values, and for objects whose text
+// columns could not store exactly.
 func parseObject(value []byte) *jsonlite.Value {
 	start := bytes.TrimLeft(value, " \t\r\n")
 	if len(start) == 0 || start[0] != '{' || !utf8.Valid(value) || loneSurrogate(value) {
@@ -28,7 +28,8 @@ func parseObject(value []byte) *jsonlite.Value {
 	return v
 }
 
-// loneSurrogate reports whether an escape stands for half a character, which no text can hold.
+// loneSurrogate reports whether a value has a \u escape for half a surrogate pair, which UTF-8
+// cannot represent.
 func loneSurrogate(value []byte) bool {
 	for {
 		i := bytes.Index(value, []byte(`\u`))

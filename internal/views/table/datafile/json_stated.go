@@ -10,7 +10,8 @@ import (
 	"chronik/internal/views/table/schema"
 )
 
-// prefer puts the columns with stated types before other columns of the same field.
+// prefer moves the columns whose types the user has declared before other columns of the same
+// field.
 func (l *layout) prefer(stated []*schema.Field) { prefer(l.fields, stated) }
 
 func prefer(sources map[string][]*column, stated []*schema.Field) {

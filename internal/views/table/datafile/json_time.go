@@ -137,8 +137,8 @@ func (s *isoScanner) offset() time.Duration {
 	return d
 }
 
-// keepNanos gives the nanoseconds of the time in c to the column beside it, as typed.Nanos does. It
-// reports false if there is no such column, and requests one unless c is an element of a list or
+// keepNanos stores the nanoseconds of the time in c in its companion column, as typed.Nanos does.
+// It reports false if there is no such column, and requests one unless c is an element of a list or
 // map.
 func (w *Writer) keepNanos(c *column, nanos int64) bool {
 	sources := w.layout.fields
@@ -152,7 +152,8 @@ func (w *Writer) keepNanos(c *column, nanos int64) bool {
 		if beside.Kind != schema.Long {
 			continue
 		}
-		// that column has been written already: it belongs to a field with that name
+		// That column has been written already: it belongs to a JSON field that happens to have
+		// this name.
 		if beside.ID < c.ID {
 			return false
 		}
@@ -166,7 +167,8 @@ func (w *Writer) keepNanos(c *column, nanos int64) bool {
 	return false
 }
 
-// around returns the top-level field that states f as a field of c, which is nil for the top level.
+// around wraps f in copies of c and its ancestors, and returns the top-level field. c is nil for
+// the top level.
 func (c *column) around(f *schema.Field) *schema.Field {
 	for ; c != nil; c = c.parent {
 		outer := *c.Field

@@ -12,8 +12,8 @@ import (
 	"chronik/internal/views/table/schema"
 )
 
-// boundMax is the length to which bounds of texts and bytes are cut, as Iceberg does by default:
-// characters or bytes.
+// boundMax is the length to which bounds are cut, as Iceberg does by default: in characters for
+// texts, in bytes otherwise.
 const boundMax = 16
 
 // stats returns the statistics of a written file. Columns inside lists have only a size.
@@ -138,7 +138,7 @@ func cutText(b []byte) []byte {
 	return bytes.Clone(b[:end])
 }
 
-// raiseText returns a short text that is not less than b; nil if there is none.
+// raiseText returns an upper bound of b with at most boundMax characters; nil if there is none.
 func raiseText(b []byte) []byte {
 	cut := cutText(b)
 	if len(cut) == len(b) {

@@ -10,7 +10,7 @@ import (
 	"chronik/internal/views/table/typed"
 )
 
-// plan maps a field with a stated type, and its inner fields, to columns.
+// plan maps a field with a declared type, and its inner fields, to columns.
 type plan struct {
 	column *column // nil if there is none
 	fields []*plan
@@ -166,7 +166,7 @@ func (w *Writer) store(p *plan, v *typed.Value, rep, def int) bool {
 	return true
 }
 
-// Format says which columns values have.
+// Format says how values become columns.
 type Format struct {
 	Objects bool            // fields of JSON objects become columns
 	Stated  []*schema.Field // the JSON fields that have stated types

@@ -65,7 +65,7 @@ func NewWriter(s *schema.Schema, f Format) *Writer {
 }
 
 // Add writes a record. It keeps r's slices until the next call of Flush or Close. After ErrColumns
-// and errors of the format's source, the file keeps the earlier records.
+// or an error of Format.Source, the file is still usable and has the earlier records.
 func (w *Writer) Add(partition int32, r *record.Record) error {
 	for i := range w.values {
 		w.marks[i] = len(w.values[i])
@@ -121,8 +121,8 @@ func (w *Writer) empty() {
 	}
 }
 
-// filled reports whether the current row has a value in a column. A row without any would look like
-// a record without a value.
+// filled reports whether the current row has a value in any of the columns. A row without one would
+// look like a record with a null value.
 func (w *Writer) filled(columns []*column) bool {
 	for _, c := range columns {
 		for _, leaf := range c.leaves {
@@ -134,7 +134,7 @@ func (w *Writer) filled(columns []*column) bool {
 	return false
 }
 
-// own writes the struct kafka.
+// own writes the column kafka, with the record's partition, offset, timestamp, key and headers.
 func (w *Writer) own(partition int32, r *record.Record, value []byte) {
 	id := w.layout.byID
 	w.leaf(id[schema.PartitionID], parquet.Int32Value(partition), 0, 0)
@@ -196,7 +196,7 @@ func (w *Writer) Flush() error {
 	return nil
 }
 
-// Misses returns the shape of the values that no column has held so far.
+// Misses returns the shape of the values so far that did not fit any column.
 func (w *Writer) Misses() *schema.Shape { return &w.misses }
 
 // Rows returns the number of records.

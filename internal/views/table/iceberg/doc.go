@@ -2,12 +2,12 @@
 //
 // A table is a directory with the subdirectories data and metadata. Each commit creates
 // metadata/v<N>.metadata.json, which fails if another writer has created it: of two writers, one
-// wins, and the other loads the table again. All other files of the commit are written first. After
-// an unknown outcome the file shows who won. Only version-hint.text is ever overwritten; it helps
-// engines without a catalog to find the last version.
+// wins, and the other loads the table again. All other files of the commit are written first. If
+// the response is lost, the writer reads the file to learn who won. Only version-hint.text is ever
+// overwritten; it helps engines without a catalog to find the last version.
 //
 // [Table] is one version of a table, with the changes that lead to the next: [Table.Append],
-// [Table.Replace]. A table has no partitions: statistics of each file let engines skip it.
+// [Table.Replace]. A table has no partitions: engines skip files by their statistics instead.
 //
 // Iceberg's paths are absolute, so a table in a copy of its bucket needs [Table.Relocate].
 //

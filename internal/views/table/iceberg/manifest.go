@@ -35,8 +35,8 @@ const (
 	deleted  = 2
 )
 
-// entry is a data file in a manifest. The numbers of an added file are null: it inherits those of
-// the manifest.
+// entry is a data file in a manifest. For an added file, the snapshot ID and sequence numbers are
+// null, and are inherited from the manifest.
 type entry struct {
 	Status             int32    `avro:"status"`
 	SnapshotID         *int64   `avro:"snapshot_id"`
@@ -60,13 +60,13 @@ type DataFile struct {
 	UpperBounds []KeyedBytes `avro:"upper_bounds"`
 }
 
-// KeyedLong is a number of a column.
+// KeyedLong is a statistic of one column.
 type KeyedLong struct {
 	ID    int32 `avro:"key"`
 	Value int64 `avro:"value"`
 }
 
-// KeyedBytes is a value of a column in Iceberg's binary form.
+// KeyedBytes is a bound of one column, in Iceberg's binary form.
 type KeyedBytes struct {
 	ID    int32  `avro:"key"`
 	Value []byte `avro:"value"`
@@ -102,7 +102,7 @@ func encodeManifest(s *schema.Schema, entries []entry) ([]byte, error) {
 	})
 }
 
-// reencodeManifest returns a manifest with other entries. Its header stays.
+// reencodeManifest returns a copy of a manifest with new entries and the same header.
 func reencodeManifest(content []byte, entries []entry) ([]byte, error) {
 	r, err := ocf.NewReader(bytes.NewReader(content))
 	if err != nil {

@@ -10,14 +10,14 @@ import (
 const (
 	// mergeWidth is the number of manifests of similar size that are merged into one.
 	mergeWidth = 10
-	// mergedMax is the number of files at which a manifest stays as it is.
+	// mergedMax is the number of files from which a manifest is no longer merged.
 	mergedMax = 5000
 	// SmallBytes is the size below which data files are merged.
 	SmallBytes = 16 << 20
 )
 
-// Merge is a set of manifests that can be replaced by one, and their small data files, which can be
-// replaced by larger ones.
+// Merge is a set of manifests to be replaced by one. Small lists their data files that are to be
+// rewritten.
 type Merge struct {
 	Small []DataFile
 
@@ -25,8 +25,13 @@ type Merge struct {
 	keep    []manifest
 }
 
-// Mergeable returns the next merge, or nil if there is none. The number of manifests, and of files
-// that are not large, stays below a multiple of the logarithm of the number of rows.
+// Mergeable returns the next merge, or nil if there is none.
+//
+// Each commit adds a manifest and small files, 1,440 times a day at one commit per minute, and a
+// query has to open them all. Merging everything each time would rewrite the same rows over and
+// over. So manifests are classed by their number of rows, in steps of a factor of 8, and a class is
+// merged once it has 10. The number of manifests and small files then grows only with the logarithm
+// of the number of rows.
 func (t *Table) Mergeable(ctx context.Context) (*Merge, error) {
 	list, err := t.list(ctx)
 	if err != nil {
@@ -71,8 +76,8 @@ func (t *Table) merge(ctx context.Context, list, chosen []manifest) (*Merge, err
 	return m, nil
 }
 
-// Containing returns the manifests and data files to replace in order to replace the chosen data
-// files; nil if no file is chosen.
+// Containing returns a Merge that rewrites the chosen data files, with the manifests that list
+// them; nil if no file is chosen.
 func (t *Table) Containing(ctx context.Context, chosen func(*DataFile) bool) (*Merge, error) {
 	list, err := t.list(ctx)
 	if err != nil {
@@ -102,8 +107,8 @@ func (t *Table) Containing(ctx context.Context, chosen func(*DataFile) bool) (*M
 	return m, nil
 }
 
-// live returns the files that a manifest adds to the table's contents, with the numbers that they
-// inherit.
+// live returns the entries of a manifest that are not deleted, with their inherited snapshot ID and
+// sequence numbers filled in.
 func (t *Table) live(ctx context.Context, m *manifest) ([]entry, error) {
 	entries, err := t.entries(ctx, m)
 	if err != nil {
@@ -120,13 +125,13 @@ func (t *Table) live(ctx context.Context, m *manifest) ([]entry, error) {
 	return entries, nil
 }
 
-// Replace commits a merge: files has the records of m.Small, each once. The errors are those of
-// Append.
+// Replace commits a merge. files must contain each record of m.Small exactly once. The errors are
+// those of Append.
 func (t *Table) Replace(ctx context.Context, m *Merge, files []DataFile, c Change) (*Table, error) {
 	return t.replace(ctx, "replace", m, files, c)
 }
 
-// Overwrite is Replace for files that lack some of the records.
+// Overwrite is like Replace, but files may lack some of the records.
 func (t *Table) Overwrite(ctx context.Context, m *Merge, files []DataFile, c Change) (*Table, error) {
 	return t.replace(ctx, "overwrite", m, files, c)
 }

@@ -105,15 +105,15 @@ func (m *Metadata) Total(name string) int64 {
 
 const (
 	metadataLogMax = 100
-	// The newest snapshots are kept, one of each minute for an hour, and one of each hour for five
-	// days. Their number is bounded, however short the interval between two commits is, also if a
-	// clock that was ahead has given all of them the same time.
+	// Expiry keeps the newest snapshots, one per minute for an hour, and one per hour for five
+	// days. This bounds their number however often commits happen, even if a clock that was ahead
+	// has given all of them the same time.
 	keepNewest  = 100
 	keepMinutes = time.Hour
 	keepHours   = 5 * 24 * time.Hour
 )
 
-// expire drops old snapshots without a tag, and schemas that no snapshot has. The files stay until
+// expire drops old snapshots without a tag, and schemas that no snapshot uses. The files stay until
 // Table.Sweep finds that nothing refers to them.
 func (m *Metadata) expire(now time.Time) {
 	tagged := map[int64]bool{}
@@ -139,9 +139,9 @@ func (m *Metadata) expire(now time.Time) {
 	m.MetadataLog = m.MetadataLog[max(0, len(m.MetadataLog)-metadataLogMax):]
 }
 
-// history returns the snapshot log from the last expired snapshot on, as Iceberg's specification
-// demands. Engines take the last entry before a time as the state at that time, so a gap in the log
-// would give them an older state.
+// history returns the part of the snapshot log after the last expired snapshot, as Iceberg's
+// specification demands. Engines take the last entry before a time as the state at that time, so a
+// gap in the log would give them an older state.
 func (m *Metadata) history() []SnapshotLogged {
 	parents := make(map[int64]*int64, len(m.Snapshots))
 	for _, s := range m.Snapshots {
@@ -157,7 +157,7 @@ func (m *Metadata) history() []SnapshotLogged {
 	return m.SnapshotLog[first:]
 }
 
-// HasGaps reports whether the snapshot log omits snapshots, as older releases wrote it.
+// HasGaps reports whether the snapshot log skips snapshots. Older releases wrote such logs.
 func (m *Metadata) HasGaps() bool { return len(m.history()) < len(m.SnapshotLog) }
 
 // next returns a copy that can be changed.

@@ -20,13 +20,13 @@ var (
 	ErrIncomplete = errors.New("the copy of the table is incomplete")
 )
 
-// keptProperty is the time, in milliseconds since 1970, of the newest data file that Sweep must
-// keep although no snapshot names it. Versions that Relocate has abandoned may be the only versions
-// with records that the topic no longer has, and their manifests may be lost.
+// keptProperty is a time in milliseconds since 1970. Sweep keeps all data files up to that time,
+// even if no snapshot names them. It is set when Relocate abandons versions: their files may hold
+// the only copy of records that the topic has deleted, and their manifests may be lost.
 const keptProperty = "chronik.data-kept-until"
 
-// Moved reports whether the table was written at another location: in the bucket of which this
-// bucket is a copy, or under another name of this bucket.
+// Moved reports whether the table was written at another location: this bucket is a copy of the
+// original bucket, or has been given another name.
 func (t *Table) Moved() bool { return t.Meta.Location != Location(t.bucket, t.dir) }
 
 // Holds reports whether a path is below the table's directory in this bucket.
@@ -42,20 +42,21 @@ func (t *Table) outside(location string) error {
 // Relocation says what Relocate has done.
 type Relocation struct {
 	Table *Table
-	// the version whose contents the table has: an earlier version if files of the last are missing
+	// Version is the version from which the table continues. It is an earlier one if files of the
+	// last version are missing.
 	Version int
 	Dropped int    // earlier snapshots whose manifests are missing
 	Missing string // the key of a data file that the table needs and lacks; empty if there is none
 }
 
-// Relocate commits a version whose paths name this bucket, in all snapshots. It writes manifests
+// Relocate commits a version in which all snapshots have paths in this bucket. It writes manifests
 // and manifest lists under new names and changes no object, so it can be interrupted at any time.
 // Snapshots keep their IDs.
 //
-// A store replicates objects in any order. If the current snapshot lacks a file, the error is
-// ErrIncomplete. With partial, a moved table instead continues from the newest version that has all
-// its files or, if there is none, all its manifests. Sweep then keeps the data files that
-// exist now. The other errors are those of Append.
+// A store replicates objects in any order, so a copy may have version 12 but not yet one of its
+// data files. The error is then ErrIncomplete. With partial, a moved table instead continues from
+// the newest version that has all its files or, if there is none, all its manifests. Sweep then
+// keeps the data files that exist now. The other errors are those of Append.
 func (t *Table) Relocate(ctx context.Context, now time.Time, partial bool) (Relocation, error) {
 	r := &relocator{t: t, present: map[string]bool{}, manifests: map[string]*moved{}}
 	newest := now.UnixMilli() // the store's clock may be ahead
@@ -91,7 +92,7 @@ type relocator struct {
 	manifests map[string]*moved // by their former paths
 }
 
-// moved is a manifest that has been examined.
+// moved is the state of one manifest during a relocation.
 type moved struct {
 	missing string // the key of one of its data files that the bucket lacks
 	stale   bool   // it has paths to rewrite
@@ -99,7 +100,8 @@ type moved struct {
 	length  int64
 }
 
-// choose returns the version from which the table continues, and a data file that it lacks.
+// choose returns the version from which the table continues. missing is the key of a data file that
+// this version needs and the bucket lacks; "" if there is none.
 func (r *relocator) choose(ctx context.Context, partial bool) (base *Table, missing string, err error) {
 	t := r.t
 	var first error
@@ -173,8 +175,8 @@ func (r *relocator) manifest(ctx context.Context, m *manifest) (*moved, error) {
 	return found, nil
 }
 
-// path returns the new path of a data file. A file that a node has written to another bucket than
-// the table's keeps its path until it is copied here: engines may still read it there.
+// path returns the new path of a data file. A file that a node wrote to the wrong bucket keeps its
+// path until it is copied here: engines may still read it there.
 func (r *relocator) path(e *entry) string {
 	key := r.t.Key(e.File.Path)
 	if key != "" && (r.present[key] || e.Status == deleted || strings.HasPrefix(e.File.Path, r.t.Meta.Location+"/")) {
@@ -183,14 +185,14 @@ func (r *relocator) path(e *entry) string {
 	return e.File.Path
 }
 
-// rewrite returns metadata for the new location, after it has written the new manifests.
+// rewrite writes the new manifests, and returns the metadata for the new location.
 func (r *relocator) rewrite(ctx context.Context, from *Metadata) (*Metadata, error) {
 	named := map[int64]bool{}
 	for _, ref := range from.Refs {
 		named[ref.SnapshotID] = true
 	}
 	next := from.next()
-	// Earlier versions have the former paths.
+	// Drop the metadata log: earlier versions have the old paths.
 	next.Location, next.MetadataLog, next.Snapshots = Location(r.t.bucket, r.t.dir), []MetadataLogged{}, []Snapshot{}
 	for _, s := range from.Snapshots {
 		path, err := r.rewriteList(ctx, &s)
@@ -200,7 +202,8 @@ func (r *relocator) rewrite(ctx context.Context, from *Metadata) (*Metadata, err
 		case !errors.Is(err, bucket.ErrNotFound) || s.SnapshotID == from.CurrentSnapshotID:
 			return nil, err
 		case !named[s.SnapshotID]:
-			// the snapshot would expire within days; a tag keeps its path, which prevents sweeps
+			// Drop the snapshot; it would expire within days. A tagged one keeps its old path,
+			// which prevents sweeps.
 			continue
 		}
 		next.Snapshots = append(next.Snapshots, s)
@@ -237,8 +240,8 @@ func (r *relocator) rewriteList(ctx context.Context, s *Snapshot) (string, error
 	return r.t.writeList(ctx, s, list)
 }
 
-// rewriteManifest reads a manifest once more, because the entries of all manifests may not fit into
-// memory.
+// rewriteManifest writes a manifest with the new paths. It reads the manifest again, because the
+// entries of all manifests may not fit into memory.
 func (r *relocator) rewriteManifest(ctx context.Context, m *manifest, to *moved) error {
 	if !to.stale {
 		to.path, to.length = Location(r.t.bucket, r.t.Key(m.Path)), m.Length

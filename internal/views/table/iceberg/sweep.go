@@ -9,8 +9,8 @@ import (
 	"chronik/internal/remote/bucket"
 )
 
-// sweepAge is the least age of a file that is deleted. A commit with an unknown outcome may still
-// need its files, and a query may still read a snapshot that has expired.
+// sweepAge is the age from which an unreferenced file is deleted. A commit with an unknown outcome
+// may still need its files, and a query may still read a snapshot that has expired.
 const sweepAge = 3 * 24 * time.Hour
 
 // Sweep deletes old files that no snapshot of the table names: files of failed commits, merged
@@ -46,8 +46,8 @@ func (t *Table) Sweep(ctx context.Context, now time.Time) (int, error) {
 	return len(old), t.bucket.Delete(ctx, old...)
 }
 
-// sweepable reports whether a key is that of a data file, a manifest, a manifest list or an old
-// version. Files of other programs stay.
+// sweepable reports whether a key names a data file, a manifest, a manifest list or an old version.
+// Files of other programs stay.
 func (t *Table) sweepable(key string) bool {
 	if version := versionOf(t.dir, key); version > 0 {
 		// A slow reader may have found one of the last versions through an old hint.

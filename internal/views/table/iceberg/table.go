@@ -69,9 +69,9 @@ func Load(ctx context.Context, b bucket.Bucket, dir string) (*Table, error) {
 	return load(ctx, b, dir, last)
 }
 
-// missing returns the error for a table of which the store lists no version. It is
-// bucket.ErrNotFound only if there has never been a version: otherwise, the next commit would begin
-// the table anew, with all records once more.
+// missing returns the error for a table without any version in the store. It is bucket.ErrNotFound
+// only if there is no version hint either. Otherwise the versions were lost, and a new table in the
+// same directory would get all records a second time.
 func missing(ctx context.Context, b bucket.Bucket, dir string) error {
 	hint, err := bucket.ReadAll(ctx, b, dir+hintKey, 32)
 	switch {
@@ -84,12 +84,12 @@ func missing(ctx context.Context, b bucket.Bucket, dir string) error {
 		"to begin the table anew, delete its directory", Location(b, dir), hint)
 }
 
-// hintedMax is the number of versions after the hint that LoadHinted looks for one by one. The hint
-// is old if the store does not let it be overwritten.
+// hintedMax is the number of versions after the hint that LoadHinted probes one by one. The hint
+// can be far behind if the store does not let it be overwritten.
 const hintedMax = 20
 
-// LoadHinted is Load for readers: it begins at the version hint, which needs fewer requests and
-// finds a version that was the last one at some time during the call or shortly before.
+// LoadHinted is a cheaper Load for readers, which starts from the version hint. The result was the
+// last version at some time during the call, or shortly before.
 func LoadHinted(ctx context.Context, b bucket.Bucket, dir string) (*Table, error) {
 	hint, err := bucket.ReadAll(ctx, b, dir+hintKey, 32)
 	version, invalid := strconv.Atoi(string(hint))
@@ -116,7 +116,7 @@ func versionKey(dir string, version int) string {
 	return dir + "/metadata/v" + strconv.Itoa(version) + ".metadata.json"
 }
 
-// versionOf returns the version whose metadata have a key, or 0.
+// versionOf returns the version number in the key of a metadata.json; 0 for other keys.
 func versionOf(dir, key string) int {
 	name, ok := strings.CutPrefix(key, dir+"/metadata/v")
 	n, err := strconv.Atoi(strings.TrimSuffix(name, ".metadata.json"))
@@ -160,8 +160,8 @@ func (t *Table) MetadataLocation() string {
 	return t.Meta.Location + strings.TrimPrefix(versionKey(t.dir, t.Version), t.dir)
 }
 
-// Key returns the key of a file that the metadata name, also under a former location of the table.
-// The key is empty if the path is not in a directory of the table.
+// Key converts a path in the table's metadata to a key in the bucket, even if the path has a former
+// location of the table. It returns "" if the path is not in a directory of the table.
 func (t *Table) Key(location string) string {
 	name, ok := strings.CutPrefix(location, t.Meta.Location+"/")
 	if element := "/" + path.Base(t.dir) + "/"; !ok && strings.Contains(location, element) {
@@ -348,8 +348,8 @@ func (t *Table) write(ctx context.Context, key string, content []byte) error {
 	return err
 }
 
-// create reports whether the object has the content. It is false if another writer has created the
-// object.
+// create creates an object. It returns false if another writer has created it with different
+// content.
 func (t *Table) create(ctx context.Context, key string, content []byte) (bool, error) {
 	err := bucket.Write(ctx, t.bucket, key, content)
 	if err == nil {
@@ -382,13 +382,13 @@ func (t *Table) publish(ctx context.Context, next *Metadata, list []manifest) (*
 	return &Table{Version: t.Version + 1, Meta: next, bucket: t.bucket, dir: t.dir, manifests: list}, nil
 }
 
-// Hint writes the version where engines without a catalog look for it. If it fails, they find an
-// older version.
+// Hint writes the version number to version-hint.text, for engines without a catalog. If it fails,
+// those engines find an older version.
 func (t *Table) Hint(ctx context.Context) error {
 	return t.bucket.Replace(ctx, t.dir+hintKey, []byte(strconv.Itoa(t.Version)))
 }
 
-// summary returns the numbers of a snapshot, from the numbers of the previous snapshot and the
+// summary returns the counters of a snapshot, computed from those of the previous snapshot and the
 // changed files.
 func summary(operation string, before *Metadata, entries []entry) map[string]string {
 	var files, rows, size, gone, goneRows, goneSize int64

@@ -46,7 +46,7 @@ type Decoders struct {
 	log   *slog.Logger
 }
 
-// loaded is a schema. That of JSON has neither a decoder nor a file.
+// loaded is a compiled schema. For a JSON Schema, both avro and file are nil.
 type loaded struct {
 	avro typed.Decoder
 	file *protobuf.File
@@ -57,7 +57,7 @@ type loaded struct {
 	}
 }
 
-// NewDecoders returns a source without schemas.
+// NewDecoders returns Decoders with an empty cache.
 func NewDecoders(s Schemas, c clock.Clock, log *slog.Logger) *Decoders {
 	return &Decoders{cache: serde.NewCache(s, compile, c, negativeFor), log: log}
 }

@@ -2,6 +2,7 @@
 // header, begins with the number of its schema in a schema registry.
 //
 // [Decoders] is a typed.Source with the decoders of all schemas in use. It sends no requests while
-// a file is written: a schema that it lacks ends the file, and is loaded before the next file
-// (leader.go of package table). It reads schemas through [Schemas], with the cache of serde.
+// a file is written: a record with an unknown schema stops its partition, and the schema is loaded
+// before the next file (leader.go of package table). It reads schemas through [Schemas], with the
+// cache of serde.
 package registry

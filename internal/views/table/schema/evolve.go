@@ -85,8 +85,8 @@ func (e *evolution) deepen(prefix string, f *Field, s *Shape, depth int) *Field 
 	return &deeper
 }
 
-// column returns a new column, or nil if the limit of columns is reached or nothing is known of its
-// contents.
+// column returns a new column; nil if the limit of columns is reached, or if it would be a struct
+// without fields.
 func (e *evolution) column(prefix, source, suffix string, kind Kind, s *Shape, depth int) *Field {
 	before := *e
 	f := &Field{ID: e.nextID, Source: source, Kind: kind}
@@ -119,7 +119,7 @@ func (e *evolution) column(prefix, source, suffix string, kind Kind, s *Shape, d
 	return f
 }
 
-// reserved are column names that engines give their own columns.
+// reserved are the names of the engines' own metadata columns.
 var reserved = []string{"_file", "_pos", "_deleted", "_spec_id", "_partition", "_row_id", "_last_updated_sequence_number", "_change_type",
 	"_change_ordinal", "_commit_snapshot_id"}
 
@@ -142,8 +142,8 @@ func (e *evolution) name(prefix, wanted string) string {
 	return name
 }
 
-// kind returns the type of a new column: the type of most values, because the other values get
-// columns of their own. It is "" if the values do not reveal a type: null, {} and [].
+// kind returns the type of a new column: the most frequent type among the values. The other values
+// get columns of their own. It is "" if the values do not reveal a type: null, {} and [].
 func (s *Shape) kind(depth int) Kind {
 	numbers := s.Seen[LongType] + s.Seen[WideType] + s.Seen[DoubleType]
 	most, kind := 0, Kind("")
@@ -161,7 +161,7 @@ func (s *Shape) kind(depth int) Kind {
 	return kind
 }
 
-// common returns the type that holds all elements of lists; they have only one column.
+// common returns a type that holds all elements of a list, because the elements share one column.
 func (s *Shape) common(depth int) Kind {
 	kind, values := s.kind(depth), 0
 	for _, n := range s.Seen {

@@ -56,7 +56,8 @@ type (
 	}
 )
 
-// The comment of a column whose name is not that of its field begins with one of these.
+// If a column's name differs from its field's, the column's doc has one of these prefixes and then
+// the field's name.
 const (
 	inferredDoc = "JSON field "
 	statedDoc   = "field "

@@ -18,7 +18,7 @@ func AsLong(text string) (int64, bool) {
 	return n, err == nil
 }
 
-// AsDouble returns the value of a JSON number, and whether a double has the same decimal digits.
+// AsDouble returns the value of a JSON number, and whether a double holds it without losing digits.
 func AsDouble(text string) (float64, bool) {
 	f, err := strconv.ParseFloat(text, 64)
 	if err != nil {
@@ -55,8 +55,8 @@ func decimal(text string) (digits string, exponent int) {
 	return trimmed, exponent
 }
 
-// AsDecimal returns a JSON number as the unscaled integer of a decimal, the highest byte first, if
-// the decimal has all its digits.
+// AsDecimal returns a JSON number as the unscaled, big-endian integer of a decimal. It reports
+// false if the decimal cannot hold all digits.
 func AsDecimal(text string, precision, scale int) ([]byte, bool) {
 	digits, exponent := decimal(text)
 	if digits == "" {
@@ -73,8 +73,7 @@ func AsDecimal(text string, precision, scale int) ([]byte, bool) {
 	return TwosComplement(n), ok
 }
 
-// DecimalHolds reports whether an unscaled integer, the highest byte first, has at most that many
-// digits.
+// DecimalHolds reports whether an unscaled, big-endian integer has at most precision digits.
 func DecimalHolds(unscaled []byte, precision int) bool {
 	bits := precision * 3 // the lowest number of bits of 10^precision, rounded down
 	if 8*len(unscaled) <= bits {
@@ -90,7 +89,7 @@ func DecimalHolds(unscaled []byte, precision int) bool {
 	return n.CmpAbs(new(big.Int).Exp(big.NewInt(10), big.NewInt(int64(precision)), nil)) < 0
 }
 
-// TwosComplement returns an integer as bytes, the highest first.
+// TwosComplement returns an integer as big-endian bytes.
 func TwosComplement(n *big.Int) []byte {
 	size := n.BitLen()/8 + 1
 	if n.Sign() < 0 {
@@ -108,5 +107,5 @@ func AsUUID(text string) ([]byte, bool) {
 	return id, err == nil
 }
 
-// Unsigned returns an integer without a sign as bytes, the highest first.
+// Unsigned returns n as big-endian bytes in two's complement.
 func Unsigned(n uint64) []byte { return binary.BigEndian.AppendUint64([]byte{0}, n) }

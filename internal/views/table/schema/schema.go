@@ -80,7 +80,7 @@ func First() *Schema {
 	}}}}
 }
 
-// Columns returns the columns of values' fields.
+// Columns returns all columns except kafka: those for the fields of values.
 func (s *Schema) Columns() []*Field { return s.Fields[1:] }
 
 // LastID returns the highest field ID.

@@ -7,8 +7,8 @@ import (
 // Type is the type of a JSON value.
 type Type int
 
-// The types. A wide integer is one that a double does not hold exactly; a number that neither type
-// holds is text.
+// The types. A wide integer fits a long, but a double does not hold it exactly. A number that fits
+// neither counts as text.
 const (
 	ObjectType Type = iota
 	ArrayType
@@ -62,8 +62,8 @@ func (s *Shape) Elements() *Shape {
 	return s.Element
 }
 
-// shapeFieldsMax limits the fields of a shape. Nothing is lost at the limit: the values are kept
-// whole.
+// shapeFieldsMax limits the fields of a shape. Values with further fields are not lost: they stay
+// whole in kafka.value.
 const shapeFieldsMax = 2 * LeavesMax
 
 // Observe adds a value, with its contents down to depth levels.

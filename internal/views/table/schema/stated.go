@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// Holds reports whether a column can have all values of a field with a stated type. A struct always
-// can: its fields are checked one by one.
+// Holds reports whether a column can store all values of a field with a stated type: a type that a
+// schema or the user has declared. A struct always can: its fields are checked one by one.
 func (f *Field) Holds(stated *Field) bool {
 	switch {
 	case f.Kind != stated.Kind:
@@ -50,7 +50,7 @@ func (e *evolution) state(prefix string, fields, stated []*Field) []*Field {
 	return fields
 }
 
-// extend returns f with the fields that the stated field has in addition, at any depth.
+// extend returns f plus the inner fields of stated that f lacks, at any depth.
 func (e *evolution) extend(prefix string, f, stated *Field) *Field {
 	if f.Fields == nil {
 		return f

@@ -8,7 +8,7 @@ import (
 	"unicode"
 )
 
-// ParseTypes reads the types of JSON fields as people state them, such as "price decimal(12,2),
+// ParseTypes parses a user's declaration of the types of JSON fields, such as "price decimal(12,2),
 // customer struct<since: date>".
 func ParseTypes(text string) ([]*Field, error) {
 	p := typeParser{rest: text}
@@ -38,7 +38,7 @@ func (p *typeParser) take(mark string) bool {
 	return ok
 }
 
-// word consumes a name: all up to a space or a mark, or between quotation marks.
+// word consumes a name, which is either quoted or ends at a space or a punctuation mark.
 func (p *typeParser) word() (string, error) {
 	p.space()
 	for _, quote := range []string{"`", `"`} {

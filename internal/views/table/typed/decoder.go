@@ -13,8 +13,8 @@ import (
 type Decoder interface {
 	// Columns returns the columns of a value, without IDs.
 	Columns() []*schema.Field
-	// Decode returns one Value for each column, in memory of the arena and of the encoded value. It
-	// reports whether the columns hold the whole value. An error means that the value does not
+	// Decode returns one Value for each column. The values point into the arena and into encoded.
+	// It reports whether the columns hold the whole value. An error means that the value does not
 	// match the schema.
 	Decode(a *Arena, encoded []byte) (values []Value, complete bool, err error)
 }
@@ -39,8 +39,8 @@ func (o One) Find(r *record.Record) (Decoder, []byte, error) { return o.Decoder,
 // Value is the content of one column for a record's value. The zero value is null.
 type Value struct {
 	Scalar parquet.Value // a decimal has the bytes of its unscaled integer, the highest first
-	// Items are the fields of a struct, the elements of a list, or the keys and values of a map in
-	// turn. Items is empty but not nil if there are none.
+	// Items are the fields of a struct, the elements of a list, or the alternating keys and values
+	// of a map. Items is empty but not nil if there are none.
 	Items []Value
 }
 

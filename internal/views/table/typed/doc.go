@@ -1,8 +1,8 @@
-// Package typed defines how values whose schema states their types become columns.
+// Package typed defines how values with a schema become columns.
 //
-// A [Decoder] has one schema: it names the columns, and decodes each value into the values of these
-// columns. The packages avro and protobuf each have a Decoder; they describe types as [Part]s, so
-// that lists, maps, unions and empty records become the same columns everywhere.
+// A [Decoder] belongs to one schema: it lists the columns, and decodes each value into them. The
+// packages avro and protobuf each have a Decoder. Both describe types as [Part]s, so that lists,
+// maps, unions and empty records become the same columns in both.
 //
 // Start reading at decoder.go.
 package typed

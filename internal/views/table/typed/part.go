@@ -8,8 +8,8 @@ import (
 	"chronik/internal/views/table/schema"
 )
 
-// Part is how one type becomes columns; V is the decoder's form of a value. Most types have one
-// column.
+// Part maps one type to its columns; V is the decoder's representation of a value. Most types have
+// one column.
 type Part[V any] struct {
 	Columns []*schema.Field
 	// Put stores a value in the columns. It reports whether they hold the whole value.
@@ -47,8 +47,8 @@ func Scalar[V any](b *Budget, name string, column schema.Field, put func(v V) (p
 }
 
 // Struct returns the part of a type with fields. field returns the value of one field, or false if
-// it is null. A struct without fields is a boolean, which is true, because tables have no empty
-// structs.
+// it is null. Tables have no empty structs, so a struct without fields becomes a boolean that is
+// always true.
 func Struct[V any](b *Budget, name string, fields []Part[V], field func(v V, i int) (V, bool)) Part[V] {
 	s := &schema.Field{Name: name, Source: name, Kind: schema.Struct}
 	for _, f := range fields {
@@ -63,7 +63,7 @@ func Struct[V any](b *Budget, name string, fields []Part[V], field func(v V, i i
 	}}
 }
 
-// PutFields sets the columns of fields that follow each other.
+// PutFields stores the fields of v in consecutive columns.
 func PutFields[V any](a *Arena, v V, fields []Part[V], columns []Value, field func(v V, i int) (V, bool)) bool {
 	complete := true
 	for i := range fields {
@@ -95,8 +95,8 @@ func List[V any](name string, element Part[V], elements func(v V) (int, iter.Seq
 	}}
 }
 
-// Map returns the part of a map. entries returns the number of entries, and their keys and values
-// in turn, with false for a value that is null.
+// Map returns the part of a map. entries returns the number of entries, and their alternating keys
+// and values, with false for a value that is null.
 func Map[V any](name string, key, value Part[V], entries func(v V) (int, iter.Seq2[V, bool])) Part[V] {
 	key, value = inner(key, "key"), inner(value, "value")
 	key.Columns[0].Required = true
@@ -122,8 +122,8 @@ func Map[V any](name string, key, value Part[V], entries func(v V) (int, iter.Se
 	}}
 }
 
-// inner returns the part as the element of a list or map, which has one column: several become the
-// fields of a struct.
+// inner adapts a part to be the element of a list or map, which must be one column. Several columns
+// are wrapped in a struct.
 func inner[V any](p Part[V], name string) Part[V] {
 	if len(p.Columns) > 1 {
 		fields, put := p.Columns, p.Put

@@ -6,33 +6,33 @@ import (
 	"chronik/internal/views/table/schema"
 )
 
-// Engines have only the years 1 to 9999.
+// Query engines support only the years 1 to 9999.
 const (
 	firstDay, lastDay = -719162, 2932896
 	dayMicros         = 24 * 3600 * 1_000_000
 )
 
-// Date returns a number of days since 1970.
+// Date converts days since 1970, and reports whether they are in range.
 func Date(days int64) (parquet.Value, bool) {
 	return parquet.Int32Value(int32(days)), days >= firstDay && days <= lastDay
 }
 
-// Time returns a number of microseconds since midnight.
+// Time converts microseconds since midnight, and reports whether they are in range.
 func Time(micros int64) (parquet.Value, bool) {
 	return parquet.Int64Value(micros), micros >= 0 && micros < dayMicros
 }
 
-// Millis returns a number of milliseconds since 1970.
+// Millis converts milliseconds since 1970, and reports whether they are in range.
 func Millis(millis int64) (parquet.Value, bool) {
 	return parquet.Int64Value(millis * 1000), millis >= firstDay*(dayMicros/1000) && millis < (lastDay+1)*(dayMicros/1000)
 }
 
-// Micros returns a number of microseconds since 1970.
+// Micros converts microseconds since 1970, and reports whether they are in range.
 func Micros(micros int64) (parquet.Value, bool) {
 	return parquet.Int64Value(micros), micros >= firstDay*dayMicros && micros < (lastDay+1)*dayMicros
 }
 
-// NanosSuffix ends the source of a column with the nanoseconds of a time.
+// NanosSuffix is appended to the Source of a time for the column with its nanoseconds.
 const NanosSuffix = ".nanos"
 
 // NanosField returns the column for the nanoseconds of the time in another column.

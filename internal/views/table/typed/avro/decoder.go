@@ -37,8 +37,8 @@ func plain() []avro.SchemaOpt {
 	return options
 }
 
-// New returns the decoder of a schema. References are schemas whose types it uses; each reference
-// follows the schemas that it uses itself.
+// New returns the decoder of a schema. references are the schemas whose types it uses, each listed
+// after its own references.
 func New(text string, references ...string) (*Decoder, error) {
 	var cache avro.SchemaCache
 	for i, r := range references {
@@ -95,8 +95,8 @@ func (d *Decoder) Decode(a *typed.Arena, encoded []byte) ([]typed.Value, bool, e
 	return columns, typed.PutFields(a, v, d.fields, columns, fieldOf(d.names)), nil
 }
 
-// Raw returns the decoder of values as Confluent's serializers write them: bytes that are not part
-// of another type have no length.
+// Raw returns a decoder for values from Confluent's serializers, which omit the length if the whole
+// schema is "bytes".
 func (d *Decoder) Raw() typed.Decoder {
 	if d.schema.Root().Type == "bytes" {
 		return raw{d}
@@ -110,7 +110,7 @@ func (r raw) Decode(a *typed.Arena, encoded []byte) ([]typed.Value, bool, error)
 	return r.Decoder.Decode(a, slices.Concat(binary.AppendVarint(nil, int64(len(encoded))), encoded))
 }
 
-// fieldOf returns the fields of a decoded record.
+// fieldOf returns a function that gets field i of a decoded record.
 func fieldOf(names []string) func(v any, i int) (any, bool) {
 	names = slices.Clone(names)
 	return func(v any, i int) (any, bool) {

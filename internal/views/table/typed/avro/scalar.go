@@ -86,8 +86,8 @@ func timestamp(b *typed.Budget, name string, kind schema.Kind, unit string) type
 	})
 }
 
-// decimalTextMax is the number of bytes up to which a decimal with a higher precision than tables
-// have becomes text.
+// A decimal whose precision is too high for tables is stored as text. decimalTextMax is the largest
+// one that is converted, in bytes.
 const decimalTextMax = 1024
 
 func (c *compiler) decimal(name string, n *avro.SchemaNode) typed.Part[any] {

@@ -87,8 +87,8 @@ func (c *compiler) record(n *avro.SchemaNode) (fields []typed.Part[any], names [
 	return fields, names
 }
 
-// fullName returns the name of a named type with its namespace, as the tags of unions have it; ""
-// for other types.
+// fullName returns the name of a named type with its namespace, as it appears in the tags of
+// unions; "" for other types.
 func fullName(n *avro.SchemaNode) string {
 	switch n.Type {
 	case "record", "error", "enum", "fixed":
@@ -122,7 +122,7 @@ func entries(v any) (int, iter.Seq2[any, bool]) {
 	}
 }
 
-// replacement is what JSON text has instead of bytes that are not UTF-8.
+// replacement is the character that the JSON encoder writes for invalid UTF-8.
 var replacement = []byte("\uFFFD")
 
 // text returns the part of a type that becomes JSON text.

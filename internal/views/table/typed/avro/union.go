@@ -18,8 +18,8 @@ type branch struct {
 }
 
 // union returns the part of a union. Each type has its own column, except that types with equal
-// columns share one. Of several records, the first has the name of the field; the columns of the
-// other records, and of records without fields, end with the record's name.
+// columns share one. If there are several records, the first gets the field's name. For the other
+// records, and for records without fields, the record's name is appended.
 func (c *compiler) union(name string, n *avro.SchemaNode) typed.Part[any] {
 	types := make([]*avro.SchemaNode, 0, len(n.Branches))
 	for i := range n.Branches {
@@ -78,7 +78,8 @@ func (c *compiler) union(name string, n *avro.SchemaNode) typed.Part[any] {
 	}}
 }
 
-// resolve returns a union's type, and its name in decoded values.
+// resolve resolves a branch of a union to its type, and returns the tag that the branch has in
+// decoded values.
 func (c *compiler) resolve(n *avro.SchemaNode) (*avro.SchemaNode, string) {
 	switch n.Type {
 	case "boolean", "int", "long", "float", "double", "string", "bytes", "fixed", "enum", "record", "error", "array", "map":
@@ -93,7 +94,7 @@ func (c *compiler) resolve(n *avro.SchemaNode) (*avro.SchemaNode, string) {
 	return n, fullName(n)
 }
 
-// untag splits a union's value that was decoded with the name of its type.
+// untag splits a decoded value of a union into its tag and its content.
 func untag(v any) (string, any) {
 	for tag, value := range v.(map[string]any) {
 		return tag, value

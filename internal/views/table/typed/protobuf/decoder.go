@@ -62,8 +62,8 @@ func (d *Decoder) Decode(a *typed.Arena, encoded []byte) ([]typed.Value, bool, e
 	return columns, typed.PutFields(a, v, d.parts, columns, fieldOf(d.fields)) && complete, nil
 }
 
-// fieldOf returns the fields of a message. An absent field is null if the schema distinguishes
-// absence from the default value.
+// fieldOf returns a function that gets field i of a message. An absent field is null if the schema
+// distinguishes absence from the default value.
 func fieldOf(fields []protoreflect.FieldDescriptor) func(v value, i int) (value, bool) {
 	return func(v value, i int) (value, bool) {
 		m := v.Message()

@@ -16,7 +16,7 @@ import (
 	"chronik/internal/views/table/typed"
 )
 
-// special returns the part of a message that stands for something other than a struct.
+// special returns the part of a well-known type that does not become a struct, such as Timestamp.
 func (c *compiler) special(name string, m protoreflect.MessageDescriptor) (typed.Part[value], bool) {
 	switch m.FullName() {
 	case "google.protobuf.Timestamp":
@@ -58,8 +58,8 @@ func (c *compiler) text(name string) typed.Part[value] {
 	})
 }
 
-// unknown reports whether a message has fields that its schema lacks, at any depth. JSON text does
-// not have them.
+// unknown reports whether a message has fields that its schema lacks, at any depth. JSON text would
+// lose them.
 func unknown(m protoreflect.Message) bool {
 	found := len(m.GetUnknown()) > 0
 	m.Range(func(f protoreflect.FieldDescriptor, v value) bool {
@@ -82,8 +82,8 @@ func unknown(m protoreflect.Message) bool {
 // number 2.
 const fieldMeta = 1088
 
-// submessages returns the texts, bytes or messages with that field number. Options that come from a
-// descriptor are not decoded otherwise.
+// submessages returns the contents of the length-delimited fields with that number. It is needed
+// because the options of a descriptor arrive undecoded.
 func submessages(b []byte, number protowire.Number) [][]byte {
 	var all [][]byte
 	for len(b) > 0 {

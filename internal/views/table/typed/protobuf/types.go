@@ -57,7 +57,7 @@ func entries(v value) (int, iter.Seq2[value, bool]) {
 	}
 }
 
-// single returns the part of a field's type, apart from whether it is repeated.
+// single returns the part of a field's type, ignoring whether the field is repeated.
 func (c *compiler) single(name string, f protoreflect.FieldDescriptor) typed.Part[value] {
 	one := func(k schema.Kind, put func(v value) parquet.Value) typed.Part[value] {
 		return typed.Scalar(&c.budget, name, schema.Field{Kind: k}, func(v value) (parquet.Value, bool) { return put(v), true })

@@ -86,8 +86,8 @@ func timestamp(b *typed.Budget, name string, kind schema.Kind, unit string) type
 	})
 }
 
-// A decimal whose precision is too high for tables is stored as text. decimalTextMax is the largest
-// one that is converted, in bytes.
+// decimalTextMax is the largest decimal that is converted to text, in bytes. Decimals become text
+// if their precision is too high for tables.
 const decimalTextMax = 1024
 
 func (c *compiler) decimal(name string, n *avro.SchemaNode) typed.Part[any] {

@@ -54,7 +54,7 @@ func TestACLCommands(t *testing.T) {
 			{args: "acl allow alice read orders --host example.org", code: 2, want: "neither an IP address nor *"},
 			{args: "acl list bob", want: "User:bob   allow       write      topic     orders-*  10.0.0.1\n"},
 			{args: "acl list alice --json", want: `"pattern": "literal"`},
-			{args: "acl why alice write orders/3", want: "=refused: User:alice WRITE on topic orders\n  because: no rule allows it\n"},
+			{args: "acl why alice write orders/3", want: "=refused: User:alice WRITE on topic orders\n  because: no ACL allows it\n"},
 			{args: "acl why alice read orders/x", code: 2, want: "want TOPIC or TOPIC/PARTITION"},
 			{args: "acl why alice describe orders", want: "  because: ALLOW User:alice DESCRIBE on topic orders\n"},
 			{args: "acl why bob write orders-eu --host 10.0.0.1", want: "allowed: User:bob WRITE on topic orders-eu from 10.0.0.1\n  because: ALLOW User:bob WRITE on topics that begin with orders-"},

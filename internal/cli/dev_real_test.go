@@ -249,7 +249,7 @@ func TestDevSecure(t *testing.T) {
 		{args: "topic create orders", want: "=created orders: 1 partition, 3 replicas\n"},
 		{args: "cluster status", want: "3 of 3 brokers live"},
 		{stdin: "of alice\n", args: "user add alice", want: ""},
-		{args: "acl why alice write orders", want: "no rule allows it"},
+		{args: "acl why alice write orders", want: "no ACL allows it"},
 	})
 	for id := 1; id <= 3; id++ {
 		text, err := os.ReadFile(filepath.Join(dir, fmt.Sprintf("node-%d", id), "node.toml"))

@@ -101,13 +101,13 @@ func (r Rule) Check() error {
 	case r.Resource < Topic || r.Resource > User:
 		return fmt.Errorf("invalid resource type %d", r.Resource)
 	case r.Pattern != Literal && r.Pattern != Prefixed:
-		return fmt.Errorf("invalid pattern type %d: a rule is literal or prefixed", r.Pattern)
+		return fmt.Errorf("invalid pattern type %d: want LITERAL or PREFIXED", r.Pattern)
 	case r.Operation == TwoPhaseCommit:
-		return fmt.Errorf("the operation TWO_PHASE_COMMIT is not supported, like transactions with two-phase commit")
+		return fmt.Errorf("the operation TWO_PHASE_COMMIT is not supported: there are no transactions with two-phase commit")
 	case r.Operation < All || r.Operation > DescribeTokens:
 		return fmt.Errorf("invalid operation %d", r.Operation)
 	case r.Permission != Allow && r.Permission != Deny:
-		return fmt.Errorf("invalid permission type %d: a rule allows or denies", r.Permission)
+		return fmt.Errorf("invalid permission type %d: want ALLOW or DENY", r.Permission)
 	case r.Name == "":
 		return fmt.Errorf("the resource name is empty")
 	case r.Resource == Cluster && r.Name != ClusterName && r.Name != Any:

@@ -142,7 +142,7 @@ func (a *Authorizer) Why(s *Set, question Rule) (allowed bool, reason string, by
 	case result >= Denied:
 		return allowed, rule.String(), &rule
 	case allowed:
-		return true, "no rule applies to the resource, and allow.everyone.if.no.acl.found is true", nil
+		return true, "no ACL applies to the resource, and allow.everyone.if.no.acl.found is true", nil
 	}
-	return false, "no rule allows it", nil
+	return false, "no ACL allows it", nil
 }

@@ -116,7 +116,7 @@ type TimestampOffset struct {
 // leader epoch from 12, say, to 16,777,216, and every replica forgets its producers at the first
 // batch of the new range. The epoch is in each batch, so followers and recovery need no other
 // signal.
-const EraEpochs = 1 << 24
+const EpochRangeSize = 1 << 24
 
 // Range returns the number of the range that the leader epoch is in; see [EpochRangeSize].
-func (e LeaderEpoch) Era() uint8 { return uint8(max(e, 0) / EraEpochs) }
+func (e LeaderEpoch) Range() uint8 { return uint8(max(e, 0) / EpochRangeSize) }

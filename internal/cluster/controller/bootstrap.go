@@ -23,9 +23,9 @@ type VoterAddress struct {
 
 // BootstrapOptions of [Bootstrap].
 type BootstrapOptions struct {
-	Links *Links
-	FS    vfs.FS
-	Dir   string // the metadata WAL
+	Transport *PeerTransport
+	FS        vfs.FS
+	Dir       string // the metadata WAL
 	// WALFileBytes as in Options.
 	WALFileBytes int64
 	// ClusterID is stored in the data directory; empty if the directory has never belonged to a
@@ -77,10 +77,10 @@ func Bootstrap(ctx context.Context, o BootstrapOptions) (Start, error) {
 	}
 	o.Voters = slices.SortedFunc(slices.Values(o.Voters), func(a, b VoterAddress) int { return cmp.Compare(a.ID, b.ID) })
 	b := newBootstrap(o)
-	o.Links.begin(b)
+	o.Transport.begin(b)
 	defer b.end()
 	if o.ClusterID != "" {
-		o.Links.o.Peers.SetClusterID(o.ClusterID)
+		o.Transport.o.Peers.SetClusterID(o.ClusterID)
 		return Start{}, nil
 	}
 	r, err := readMetadata(&b.journal)
@@ -124,7 +124,7 @@ func voterList(voters []VoterAddress) string {
 }
 
 func newBootstrap(o BootstrapOptions) *bootstrap {
-	self := o.Links.self
+	self := o.Transport.self
 	b := &bootstrap{
 		o:       o,
 		inbox:   newInbox(),
@@ -153,12 +153,12 @@ func newBootstrap(o BootstrapOptions) *bootstrap {
 }
 
 // begin directs other nodes' Hello and Form requests to the bootstrap.
-func (l *Links) begin(b *bootstrap) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.mu.bootstrap, l.mu.join = b, b.o.Join
+func (t *PeerTransport) begin(b *bootstrap) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.mu.bootstrap, t.mu.join = b, b.o.Join
 	for _, v := range b.o.Voters {
-		l.mu.routes.override[v.ID] = v.Address
+		t.mu.routes.override[v.ID] = v.Address
 	}
 }
 

@@ -18,7 +18,7 @@ const challengeBytes = 16
 // form runs on the lowest voter when all others have answered that they are empty. The other voters
 // write the formation first; this node writes it when all of them have confirmed.
 func (b *bootstrap) form(ctx context.Context) {
-	voters, at := []metadata.Voter{b.self}, b.o.Links.self.Release.Highest
+	voters, at := []metadata.Voter{b.self}, b.o.Transport.self.Release.Highest
 	for i, t := range b.targets {
 		if t.id != kafka.NoLeader {
 			at = min(at, b.round.answers[i].from.Release.Highest)
@@ -42,7 +42,7 @@ func (b *bootstrap) form(ctx context.Context) {
 		b.calls.Go(func() {
 			within, cancel := context.WithTimeout(ctx, answerMax)
 			defer cancel()
-			_, _, err := formRPC.CallAddress(within, b.o.Links.o.Peers, t.address, form)
+			_, _, err := formRPC.CallAddress(within, b.o.Transport.o.Peers, t.address, form)
 			b.inbox.post(func() {
 				if err != nil {
 					refused = true
@@ -129,10 +129,10 @@ func (b *bootstrap) accept(from peer.Identity, m *pb.Form) error {
 	return b.err
 }
 
-func (l *Links) onHello(ctx context.Context, from peer.Identity, m *pb.Hello) (*pb.HelloAnswer, error) {
-	l.mu.Lock()
-	c, b := l.mu.controller, l.mu.bootstrap
-	l.mu.Unlock()
+func (t *PeerTransport) onHello(ctx context.Context, from peer.Identity, m *pb.Hello) (*pb.HelloAnswer, error) {
+	t.mu.Lock()
+	c, b := t.mu.controller, t.mu.bootstrap
+	t.mu.Unlock()
 	answer := &pb.HelloAnswer{State: pb.HelloAnswer_STARTING}
 	switch {
 	case c != nil && c.Image().ClusterID() != "":
@@ -164,10 +164,10 @@ func memberAnswer(img *metadata.Image, to peer.Identity) *pb.HelloAnswer {
 	return answer
 }
 
-func (l *Links) onForm(ctx context.Context, from peer.Identity, m *pb.Form) (peer.None, error) {
-	l.mu.Lock()
-	b := l.mu.bootstrap
-	l.mu.Unlock()
+func (t *PeerTransport) onForm(ctx context.Context, from peer.Identity, m *pb.Form) (peer.None, error) {
+	t.mu.Lock()
+	b := t.mu.bootstrap
+	t.mu.Unlock()
 	err := errors.New("this node is starting or belongs to a cluster")
 	if b != nil {
 		err = inside(ctx, b, func() error { return b.accept(from, m) }, err)

@@ -146,7 +146,7 @@ func (b *bootstrap) ask(ctx context.Context) {
 
 // hello sends a Hello to one target.
 func (b *bootstrap) hello(ctx context.Context, t target, hello *pb.Hello) helloResult {
-	from, answer, err := helloRPC.CallAddress(ctx, b.o.Links.o.Peers, t.address, hello)
+	from, answer, err := helloRPC.CallAddress(ctx, b.o.Transport.o.Peers, t.address, hello)
 	if err != nil {
 		return helloResult{err: err}
 	}
@@ -251,8 +251,8 @@ func (b *bootstrap) found(member *pb.HelloAnswer) {
 	for _, m := range members {
 		addresses[m.ID], broker[RaftID(m.Directory)] = m.Address, m.ID
 	}
-	b.o.Links.o.Peers.SetClusterID(member.GetClusterId())
-	b.o.Links.route(addresses, broker)
+	b.o.Transport.o.Peers.SetClusterID(member.GetClusterId())
+	b.o.Transport.route(addresses, broker)
 	b.result = &Start{join: true, clusterID: member.GetClusterId()}
 }
 
@@ -286,7 +286,7 @@ func (b *bootstrap) belong(clusterID string) error {
 			return err
 		}
 	}
-	b.o.Links.o.Peers.SetClusterID(clusterID)
+	b.o.Transport.o.Peers.SetClusterID(clusterID)
 	return nil
 }
 

@@ -62,7 +62,7 @@ type machine struct {
 type process struct {
 	m         *machine
 	node      *memNode
-	links     *Links
+	transport *PeerTransport
 	ctx       context.Context
 	cancel    context.CancelFunc
 	ended     sync.WaitGroup
@@ -201,11 +201,11 @@ func (p *process) run() error {
 	self := peerIdentity(m, p, clusterID)
 	p.mu.Lock()
 	p.node = f.net.join(self)
-	p.links = NewLinks(LinksOptions{Peers: p.node, Logger: log})
+	p.transport = NewPeerTransport(PeerTransportOptions{Peers: p.node, Logger: log})
 	p.mu.Unlock()
 	p.node.listen()
 	disk := m.disk()
-	start, err := Bootstrap(p.ctx, BootstrapOptions{Links: p.links, FS: disk, Dir: "/data/metadata", WALFileBytes: 64 << 10, ClusterID: clusterID,
+	start, err := Bootstrap(p.ctx, BootstrapOptions{Transport: p.transport, FS: disk, Dir: "/data/metadata", WALFileBytes: 64 << 10, ClusterID: clusterID,
 		Voters: m.voters, Join: m.join, FirstUser: f.firstUser, Logger: log, SetClusterID: func(id string) error { return m.setIdentity(directory, id) }})
 	if err != nil {
 		return err
@@ -215,7 +215,7 @@ func (p *process) run() error {
 	}
 	c, err := openAndRun(Options{FS: disk, Dir: "/data/metadata", NodeID: m.id, Directory: directory, ClusterID: clusterID, Joined: clusterID != "",
 		Liveness: f.liveness, VoterLost: func() time.Duration { return f.lost }, LastHeard: p.node.LastHeard, Release: m.release, Peer: p.node.peerOf,
-		ClusterAddress: m.address, FirstUser: f.firstUser, Transport: p.links, Start: start, tick: f.tick, snapshotBytes: f.snapshot, entriesKept: 20, WALFileBytes: 64 << 10, eventsRetained: 16,
+		ClusterAddress: m.address, FirstUser: f.firstUser, Transport: p.transport, Start: start, tick: f.tick, snapshotBytes: f.snapshot, entriesKept: 20, WALFileBytes: 64 << 10, eventsRetained: 16,
 		Logger: log, Fatal: func(err error) {
 			p.mu.Lock()
 			p.fatal = err

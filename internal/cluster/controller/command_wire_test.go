@@ -224,7 +224,7 @@ func FuzzCommand(f *testing.F) {
 		}
 		var part pb.RaftPart
 		if proto.Unmarshal(data, &part) == nil {
-			l := &Links{}
+			l := &PeerTransport{}
 			l.mu.receiving = map[kafka.BrokerID]*parts{}
 			_, _ = l.gather(l.self, &part)
 		}

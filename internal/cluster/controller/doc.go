@@ -31,7 +31,7 @@
 //     (membership.go). After each, a majority of the voters is up and has the metadata
 //     (membership_plan.go, voters.go).
 //
-// [Links] is the [Transport] over package peer. It sends Raft messages, and forwards commands to
+// [PeerTransport] is the [Transport] over package peer. It sends Raft messages, and forwards commands to
 // the leader (store.go, command_*.go). transport_seek.go finds the other nodes if all addresses
 // have changed. election.go elects a new controller as soon as the old one is known to be dead.
 // commit_votes.go keeps elections possible during a change of the voters.

@@ -340,7 +340,7 @@ func (l *loop) checkBrokers(late time.Duration) {
 		age = 0
 	}
 	if l.liveness.ShouldHandOver(now, l.newest(), l.o.NodeID, age) && l.mayGrant() {
-		l.relinquish(fmt.Sprintf("a write to this node's disk takes %v already", age.Round(time.Millisecond)))
+		l.relinquish(fmt.Sprintf("a write to this node's disk has been running for %v", age.Round(time.Millisecond)))
 	}
 	if l.monitors() {
 		l.enqueueOwn(l.liveness.Tick(now, l.newest(), late))

@@ -125,7 +125,7 @@ func TestInstallAfterManyStarts(t *testing.T) {
 // TestPartsOfDeadSenders: unfinished messages of dead senders do not block others, and are dropped
 // when the death is known.
 func TestPartsOfDeadSenders(t *testing.T) {
-	l := &Links{}
+	l := &PeerTransport{}
 	l.mu.receiving = map[kafka.BrokerID]*parts{}
 	who := func(id kafka.BrokerID) peer.Identity {
 		return peer.Identity{Broker: id, Incarnation: [16]byte{byte(id)}}

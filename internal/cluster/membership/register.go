@@ -27,7 +27,7 @@ func (a *Agent) Register(ctx context.Context) error {
 			return fmt.Errorf("broker %d is registered, but this node has not received the metadata up to offset %d: %w", a.id, epoch, err)
 		}
 		taken := errors.Is(err, kafka.ErrDuplicateBrokerRegistration) && a.o.Clock.Now().Sub(began) < 3*a.o.Lease
-		if !taken && !passing(err) {
+		if !taken && !temporary(err) {
 			return fmt.Errorf("register broker %d: %w", a.id, err)
 		}
 		if try == 1 || try%20 == 0 {
@@ -39,8 +39,8 @@ func (a *Agent) Register(ctx context.Context) error {
 	}
 }
 
-// passing reports whether an error is temporary, so that a retry may succeed.
-func passing(err error) bool {
+// temporary reports whether an error is temporary, so that a retry may succeed.
+func temporary(err error) bool {
 	var e *kafka.Error
 	return !errors.As(err, &e) || errors.Is(err, kafka.ErrNotController) || errors.Is(err, kafka.ErrRequestTimedOut)
 }

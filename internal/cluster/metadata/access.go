@@ -29,13 +29,13 @@ func RulesOf(messages []*pb.AclRule) ([]acl.Rule, error) {
 	for _, m := range messages {
 		for _, number := range []int32{m.GetResourceType(), m.GetPatternType(), m.GetOperation(), m.GetPermissionType()} {
 			if number != int32(int8(number)) {
-				return nil, fmt.Errorf("rule for %q: unknown number %d", m.GetName(), number)
+				return nil, fmt.Errorf("ACL for %q: unknown number %d", m.GetName(), number)
 			}
 		}
 		r := acl.Rule{Resource: acl.Resource(m.GetResourceType()), Pattern: acl.Pattern(m.GetPatternType()), Name: m.GetName(), Principal: m.GetPrincipal(),
 			Host: m.GetHost(), Operation: acl.Operation(m.GetOperation()), Permission: acl.Permission(m.GetPermissionType())}
 		if err := r.Check(); err != nil {
-			return nil, fmt.Errorf("rule for %q: %w", m.GetName(), err)
+			return nil, fmt.Errorf("ACL for %q: %w", m.GetName(), err)
 		}
 		rules = append(rules, r)
 	}

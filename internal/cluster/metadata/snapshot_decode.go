@@ -117,7 +117,7 @@ func (r *SnapshotReader) Image() (*Image, error) {
 			ErrCorruptSnapshot, r.img.topics.len(), r.img.brokers.len(), r.img.configs.len(),
 			h.GetTopics(), h.GetBrokers(), h.GetConfigs())
 	case int64(r.img.acls.Len()) != h.GetAcls(), int64(r.img.credentials.len()) != h.GetScramCredentials(), int64(r.img.quotas.Len()) != h.GetQuotas():
-		return nil, fmt.Errorf("%w: it has %d rules of access control, %d credentials and quotas of %d entities instead of %d, %d and %d",
+		return nil, fmt.Errorf("%w: it has %d ACLs, %d credentials and quotas of %d entities instead of %d, %d and %d",
 			ErrCorruptSnapshot, r.img.acls.Len(), r.img.credentials.len(), r.img.quotas.Len(), h.GetAcls(), h.GetScramCredentials(), h.GetQuotas())
 	case int64(r.img.dropped.len()) != h.GetDroppedTiers():
 		return nil, fmt.Errorf("%w: it has %d dropped tiers instead of %d", ErrCorruptSnapshot, r.img.dropped.len(), h.GetDroppedTiers())

@@ -134,7 +134,7 @@ func (c *testCluster) converged() {
 	for range 30 { // proposals to retry, replicas that lag
 		c.now = c.now.Add(time.Second)
 		for _, r := range c.nodes {
-			r.p.look(c.now)
+			r.p.checkLag(c.now)
 		}
 		c.settle()
 	}

@@ -73,7 +73,7 @@ func runClusterModel(t *rapid.T, v variant) {
 		"time": func(t *rapid.T) {
 			c.now = c.now.Add(time.Duration(rapid.IntRange(1, 11).Draw(t, "seconds")) * time.Second)
 			for _, r := range c.nodes {
-				r.p.look(c.now)
+				r.p.checkLag(c.now)
 			}
 		},
 		"disconnect": func(t *rapid.T) {

@@ -145,8 +145,8 @@ func (c *comparison) run(from, to kafka.Offset) (err error) {
 }
 
 // own returns the leader's next batches. A range without batches extends to the end.
-func (c *comparison) own(from, to kafka.Offset) (copied, error) {
-	own := copied{broker: c.p.node.broker, from: max(from, c.p.disk.LogStart()), to: to} // retention may have removed records meanwhile
+func (c *comparison) own(from, to kafka.Offset) (rangeCopy, error) {
+	own := rangeCopy{broker: c.p.node.broker, from: max(from, c.p.disk.LogStart()), to: to} // retention may have removed records meanwhile
 	var err error
 	n := compareBatches
 	if c.compact {
@@ -160,8 +160,8 @@ func (c *comparison) own(from, to kafka.Offset) (copied, error) {
 }
 
 // chunk compares one range with all other replicas.
-func (c *comparison) chunk(own copied) error {
-	var differ []copied
+func (c *comparison) chunk(own rangeCopy) error {
+	var differ []rangeCopy
 	c.skipped = c.skipped[:0]
 	for _, id := range c.open() {
 		r := c.results[id]
@@ -197,7 +197,7 @@ func (c *comparison) chunk(own copied) error {
 
 // ask requests another replica's batches in the range of own. If retention has moved its log start,
 // the range of own is reduced to match.
-func (c *comparison) ask(id kafka.BrokerID, own *copied, action compareAction) (copied, error) {
+func (c *comparison) ask(id kafka.BrokerID, own *rangeCopy, action compareAction) (rangeCopy, error) {
 	for {
 		q := compareRequest{action: action, id: c.p.id, epoch: c.epoch, from: own.from, to: own.to}
 		theirs, err := c.call(id, &q)
@@ -210,26 +210,26 @@ func (c *comparison) ask(id kafka.BrokerID, own *copied, action compareAction) (
 	}
 }
 
-func (c *comparison) call(id kafka.BrokerID, q *compareRequest) (copied, error) {
+func (c *comparison) call(id kafka.BrokerID, q *compareRequest) (rangeCopy, error) {
 	body, err := c.p.ask(c.ctx, id, q)
 	if err != nil {
-		return copied{}, err
+		return rangeCopy{}, err
 	}
-	theirs, err := decodeCopied(body)
+	theirs, err := decodeRangeCopy(body)
 	theirs.broker = id
 	return theirs, err
 }
 
 // settle decides which of the different copies are wrong, and marks those copies as damaged.
-func (c *comparison) settle(own copied, differ []copied) error {
+func (c *comparison) settle(own rangeCopy, differ []rangeCopy) error {
 	first, end := own.to, own.from
 	for i := range differ {
 		from, to := difference(&own, &differ[i])
 		first, end = min(first, from), max(end, to)
 	}
-	all := []copied{own}
+	all := []rangeCopy{own}
 	for _, id := range slices.Sorted(maps.Keys(c.results)) {
-		i := slices.IndexFunc(differ, func(d copied) bool { return d.broker == id })
+		i := slices.IndexFunc(differ, func(d rangeCopy) bool { return d.broker == id })
 		switch r := c.results[id]; {
 		case i >= 0:
 			all = append(all, differ[i])
@@ -256,7 +256,7 @@ func (c *comparison) settle(own copied, differ []copied) error {
 			}
 			continue
 		}
-		at := slices.IndexFunc(all, func(d copied) bool { return d.broker == id })
+		at := slices.IndexFunc(all, func(d rangeCopy) bool { return d.broker == id })
 		q := compareRequest{
 			action: markDamaged, id: c.p.id, epoch: c.epoch, from: own.from, to: own.to,
 			first: first, end: end, sum: all[at].digest(), reason: reason,
@@ -268,7 +268,7 @@ func (c *comparison) settle(own copied, differ []copied) error {
 	return nil
 }
 
-func brokersOf(copies []copied) (ids []kafka.BrokerID) {
+func brokersOf(copies []rangeCopy) (ids []kafka.BrokerID) {
 	for _, c := range copies {
 		ids = append(ids, c.broker)
 	}

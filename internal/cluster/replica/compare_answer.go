@@ -81,12 +81,12 @@ func appendFingerprints(b []byte, all []log.Fingerprint) []byte {
 	return b
 }
 
-func (c *copied) digest() [sha256.Size]byte {
+func (c *rangeCopy) digest() [sha256.Size]byte {
 	return sha256.Sum256(appendFingerprints(make([]byte, 0, len(c.batches)*fingerprintSize), c.batches))
 }
 
 // encode appends the fingerprints only if they were asked for.
-func (c *copied) encode(whole bool) []byte {
+func (c *rangeCopy) encode(whole bool) []byte {
 	le := binary.LittleEndian
 	b := le.AppendUint64(nil, uint64(c.from))
 	gaps := byte(0)
@@ -101,16 +101,16 @@ func (c *copied) encode(whole bool) []byte {
 	return appendFingerprints(le.AppendUint32(b, uint32(len(c.batches))), c.batches)
 }
 
-func decodeCopied(b []byte) (copied, error) {
+func decodeRangeCopy(b []byte) (rangeCopy, error) {
 	c := cursor.LittleEndian(b)
-	theirs := copied{from: c.Offset(), gaps: c.Uint8() != 0}
+	theirs := rangeCopy{from: c.Offset(), gaps: c.Uint8() != 0}
 	copy(theirs.sum[:], c.Bytes(sha256.Size))
 	for range c.Count(uint64(c.Uint32()), fingerprintSize) {
 		f := log.Fingerprint{Base: c.Offset(), Next: c.Offset(), Epoch: c.LeaderEpoch(), Size: c.Int32(), CRC: c.Uint32()}
 		theirs.batches = append(theirs.batches, f)
 	}
 	if c.Done() != nil {
-		return copied{}, errCompareMessage
+		return rangeCopy{}, errCompareMessage
 	}
 	return theirs, nil
 }
@@ -144,7 +144,7 @@ func (m *Manager) serveComparison(_ context.Context, _ peer.Identity, q *compare
 	if err != nil {
 		return nil, err
 	}
-	own := copied{from: max(q.from, p.disk.LogStart()), to: q.to}
+	own := rangeCopy{from: max(q.from, p.disk.LogStart()), to: q.to}
 	if own.batches, own.gaps, err = l.Fingerprints(own.from, own.to, compareBatches+1); err != nil {
 		p.ScrubIfCorrupt(err)
 		return nil, err

@@ -7,8 +7,8 @@ import (
 	"chronik/internal/storage/log"
 )
 
-// copied describes one replica's copy of a range of offsets.
-type copied struct {
+// rangeCopy describes one replica's copy of a range of offsets.
+type rangeCopy struct {
 	broker  kafka.BrokerID
 	from    kafka.Offset
 	to      kafka.Offset
@@ -19,7 +19,7 @@ type copied struct {
 
 // difference returns the range of offsets in which two copies differ, without their common prefix
 // and suffix.
-func difference(a, b *copied) (first, end kafka.Offset) {
+func difference(a, b *rangeCopy) (first, end kafka.Offset) {
 	n := 0
 	first, end = max(a.from, b.from), min(a.to, b.to)
 	for n < len(a.batches) && n < len(b.batches) && a.batches[n] == b.batches[n] {
@@ -42,11 +42,11 @@ func difference(a, b *copied) (first, end kafka.Offset) {
 //  2. A record of an older leader epoch is wrong: the later leader had all committed records, so
 //     the old record should have been truncated.
 //  3. Within one epoch, a majority of all replicas decides.
-func wrongCopies(copies []copied, at kafka.Offset, replicas int) (wrong []kafka.BrokerID, why string) {
+func wrongCopies(copies []rangeCopy, at kafka.Offset, replicas int) (wrong []kafka.BrokerID, why string) {
 	var missing, older, fewer []kafka.BrokerID
 	votes := map[log.Fingerprint]int{}
 	newest := kafka.NoLeaderEpoch
-	batchOf := func(c *copied) (log.Fingerprint, bool) {
+	batchOf := func(c *rangeCopy) (log.Fingerprint, bool) {
 		i := slices.IndexFunc(c.batches, func(f log.Fingerprint) bool { return f.Base <= at && at < f.Next })
 		if i < 0 {
 			return log.Fingerprint{}, false

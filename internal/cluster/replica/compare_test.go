@@ -269,9 +269,9 @@ func TestCompareFormats(t *testing.T) {
 	if err != nil || *got != q {
 		t.Errorf("%+v, %v", got, err)
 	}
-	c := copied{from: 9, gaps: true, batches: []log.Fingerprint{{Base: 1 << 34, Next: 1<<34 + 2, Epoch: 5, Size: 100, CRC: 0xfefefefe}}}
+	c := rangeCopy{from: 9, gaps: true, batches: []log.Fingerprint{{Base: 1 << 34, Next: 1<<34 + 2, Epoch: 5, Size: 100, CRC: 0xfefefefe}}}
 	c.sum = c.digest()
-	answer, err := decodeCopied(golden.Check(t, "comparison response", c.encode(true)))
+	answer, err := decodeRangeCopy(golden.Check(t, "comparison response", c.encode(true)))
 	if err != nil || !reflect.DeepEqual(answer, c) {
 		t.Errorf("%+v, %v", answer, err)
 	}

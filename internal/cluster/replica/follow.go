@@ -203,7 +203,7 @@ func (m *Manager) do(w *work) {
 			gone = append(gone, id)
 		}
 	}
-	m.eachAtOnce(kept, func(id kafka.TopicPartition) {
+	m.forEachParallel(kept, func(id kafka.TopicPartition) {
 		_, configured := w.configs[id.Topic]
 		_, resized := w.resized[id]
 		m.settle(w.image, id, configured || resized)
@@ -212,13 +212,13 @@ func (m *Manager) do(w *work) {
 		m.review(true)
 	}
 	if len(gone) > 0 { // without waiting for the removal of files
-		m.done.Go(func() { m.eachAtOnce(gone, m.remove) })
+		m.done.Go(func() { m.forEachParallel(gone, m.remove) })
 	}
 }
 
-// eachAtOnce runs f for all IDs, up to Options.Concurrency at a time, and waits until all calls
-// have returned.
-func (m *Manager) eachAtOnce(ids []kafka.TopicPartition, f func(kafka.TopicPartition)) {
+// forEachParallel runs f for all IDs, up to Options.Concurrency at a time, and waits until all
+// calls have returned.
+func (m *Manager) forEachParallel(ids []kafka.TopicPartition, f func(kafka.TopicPartition)) {
 	var next atomic.Int64
 	var workers sync.WaitGroup
 	for range min(m.o.Concurrency, len(ids)) {

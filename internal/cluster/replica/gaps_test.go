@@ -80,7 +80,7 @@ func TestMissedDeletions(t *testing.T) {
 			c.wipe(c.node(2), 1)
 			c.others(late)
 			c.now = c.now.Add(1)
-			c.node(1).p.look(c.now)
+			c.node(1).p.checkLag(c.now)
 			c.others(late)
 			c.change("elected", func(p *metadata.Partition) {
 				p.Leader, p.LeaderEpoch, p.ISR = 2, p.LeaderEpoch+1, []kafka.BrokerID{1, 2}

@@ -36,7 +36,7 @@ func (p *progress) begin(now time.Time, end kafka.Offset) {
 
 // checkLag records the current log end, updates when each replica was last caught up, and drops
 // marks that are no longer needed.
-func (p *progress) look(now time.Time, end kafka.Offset) {
+func (p *progress) checkLag(now time.Time, end kafka.Offset) {
 	if n := len(p.marks); n == 0 || p.marks[n-1].end != end {
 		p.marks = append(p.marks, endMark{now, end})
 	}

@@ -190,7 +190,7 @@ func (m *Manager) review(all bool) {
 	now := m.o.Clock.Now()
 	for _, p := range m.all() {
 		if all || !p.isSettled() {
-			p.look(now)
+			p.checkLag(now)
 		}
 		p.checkDamage(now)
 		p.checkAside()

@@ -45,7 +45,7 @@ func TestSettled(t *testing.T) {
 		t.Helper()
 		for range 12 { // until the marks of the last change are gone
 			c.now = c.now.Add(testLagMax / 10)
-			leader.p.look(c.now)
+			leader.p.checkLag(c.now)
 		}
 		if got := leader.p.isSettled(); got != want {
 			t.Errorf("%s: settled is %v", what, got)
@@ -63,7 +63,7 @@ func TestSettled(t *testing.T) {
 	if leader.p.isSettled() {
 		t.Error("a partition that has lost a follower is settled")
 	}
-	if follower.p.look(c.now); !follower.p.isSettled() {
+	if follower.p.checkLag(c.now); !follower.p.isSettled() {
 		t.Error("a follower has nothing to look at")
 	}
 }

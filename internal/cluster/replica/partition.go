@@ -57,15 +57,15 @@ type guarded struct {
 	advanced bool // the high watermark of a led partition moved
 	refilled bool // the log has regained all records that it had before the damage
 
-	gone        error     // the error for all requests once this node no longer has the partition
-	leader      bool      // this node leads, and the start of leaderEpoch is durable
-	follower    bool      // this node follows leaderID in leaderEpoch
-	resigned    time.Time // the end of the last leadership of this node
-	resigning   bool      // an append failed: no further appends in this epoch
-	source      Source    // feeds the partition in leaderEpoch; nil if clients write it
-	nextSource  Source    // the same for the next leader epoch
-	closures    []closure // see CloseFor
-	barred      error     // see Options.Barred
+	gone        error        // the error for all requests once this node no longer has the partition
+	leader      bool         // this node leads, and the start of leaderEpoch is durable
+	follower    bool         // this node follows leaderID in leaderEpoch
+	resigned    time.Time    // the end of the last leadership of this node
+	resigning   bool         // an append failed: no further appends in this epoch
+	source      Source       // feeds the partition in leaderEpoch; nil if clients write it
+	nextSource  Source       // the same for the next leader epoch
+	writeBlocks []writeBlock // see CloseFor
+	barred      error        // see Options.Barred
 	leaderID    kafka.BrokerID
 	leaderEpoch kafka.LeaderEpoch
 	leadsSince  kafka.LeaderEpoch    // the first of the consecutive leader epochs in which this node leads

@@ -88,7 +88,7 @@ func (p *Partition) admit(r AppendRequest) (kafka.LeaderEpoch, error) {
 		return 0, p.mu.source.Refusal(p.node.metadata.Image(), p.topic)
 	case p.mu.barred != nil && r.Origin == record.FromClient:
 		return 0, p.mu.barred
-	case len(p.mu.closures) > 0 && p.closedLocked() && p.shutsOutLocked(&r):
+	case len(p.mu.writeBlocks) > 0 && p.closedLocked() && p.refusesLocked(&r):
 		return 0, kafka.ErrNotEnoughReplicas.With("topic %s is being deleted", p.topic)
 	}
 	if r.Origin == record.FromClient && p.node.refusal != nil {
@@ -123,7 +123,7 @@ func (p *Partition) readmit(r AppendRequest, epoch kafka.LeaderEpoch) (kafka.Lea
 // ends leadership: the disk of another replica may work, and no offset is assigned twice in an
 // epoch.
 func (p *Partition) appendError(epoch kafka.LeaderEpoch, err error) error {
-	if judgesProducer(err) && !p.node.leased() {
+	if isProducerStateError(err) && !p.node.leased() {
 		return p.leaseError()
 	}
 	if !errors.Is(err, store.ErrAppendFailed) {
@@ -138,14 +138,14 @@ func (p *Partition) appendError(epoch kafka.LeaderEpoch, err error) error {
 	return err
 }
 
-// judgesProducer reports whether an error rejects a batch because it does not match its producer's
-// state. Only a leader with a valid lease may return such an error.
+// isProducerStateError reports whether an error rejects a batch because it does not match its
+// producer's state. Only a leader with a valid lease may return such an error.
 //
 // Suppose that a deposed leader has a producer's sequence numbers up to 9, its successor has stored
 // 10 to 19, and the producer sends 20 to the old leader. On OUT_OF_ORDER_SEQUENCE_NUMBER, the
 // client would start a new producer epoch and resend its unacknowledged batches. The successor
 // would not recognize 10 to 19 as duplicates, and would store them twice.
-func judgesProducer(err error) bool {
+func isProducerStateError(err error) bool {
 	return errors.Is(err, kafka.ErrOutOfOrderSequenceNumber) || errors.Is(err, kafka.ErrUnknownProducerID) ||
 		errors.Is(err, kafka.ErrInvalidProducerEpoch) || errors.Is(err, kafka.ErrInvalidTxnState)
 }

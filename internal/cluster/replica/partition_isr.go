@@ -49,7 +49,7 @@ func (p *Partition) isSettled() bool {
 }
 
 // checkLag checks which replicas are in sync. It is called several times per lagMax.
-func (p *Partition) look(now time.Time) {
+func (p *Partition) checkLag(now time.Time) {
 	start, end := p.disk.LogStart(), p.disk.LogEnd()
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -58,7 +58,7 @@ func (p *Partition) look(now time.Time) {
 		return
 	}
 	p.endReplacedLocked()
-	p.mu.progress.look(now, p.disk.LogEnd())
+	p.mu.progress.checkLag(now, p.disk.LogEnd())
 	p.reviewLocked()
 	if start > p.mu.sentStart { // retention does not report a new log start
 		p.mu.sentStart, p.mu.changed = start, true
@@ -101,7 +101,7 @@ func (p *Partition) reviewLocked() {
 	if now.Before(p.mu.notBefore) {
 		return
 	}
-	isr, reason := p.mu.progress.wanted(now, p.takenLocked)
+	isr, reason := p.mu.progress.wanted(now, p.eligibleLocked)
 	if isr == nil || !slices.Contains(isr, p.node.broker) {
 		return
 	}
@@ -123,9 +123,9 @@ func (p *Partition) tryLocked(pr *proposal) {
 	p.node.background.add(p, jobPropose)
 }
 
-// takenLocked reports whether the controller would accept a broker in the in-sync set, judging by
-// this node's image.
-func (p *Partition) takenLocked(b kafka.BrokerID) bool {
+// eligibleLocked reports whether the controller would accept a broker in the in-sync set, judging
+// by this node's image.
+func (p *Partition) eligibleLocked(b kafka.BrokerID) bool {
 	s, broker := p.sessionLocked(b), p.node.registered(b)
 	return s != nil && broker != nil && broker.Epoch == s.brokerEpoch &&
 		!broker.Fenced && !broker.InControlledShutdown && (!broker.Slow || p.mu.progress.underMinInsync())

@@ -67,7 +67,7 @@ func TestSlowReplicaIsBetterThanNone(t *testing.T) {
 	later := func() {
 		c.settle()
 		c.now = c.now.Add(time.Second)
-		c.node(1).p.look(c.now)
+		c.node(1).p.checkLag(c.now)
 		c.settle()
 	}
 	state(&pb.BrokerFencing{Id: 2, Slow: true})
@@ -189,7 +189,7 @@ func TestStatusExplainsWaiting(t *testing.T) {
 		t.Errorf("%q, want %q", leader.p.Status().Waiting, want)
 	}
 	c.now = c.now.Add(testLagMax)
-	leader.p.look(c.now)
+	leader.p.checkLag(c.now)
 	if s = leader.p.Status(); s.Proposal == nil || !slices.Equal(s.Proposal.ISR, []kafka.BrokerID{1, 2}) || !strings.Contains(s.Proposal.Reason, "broker 3") {
 		t.Errorf("proposal %+v", s.Proposal)
 	}
@@ -257,7 +257,7 @@ func TestDamagedReplicaIsRefilled(t *testing.T) {
 	if !r.p.damaged.Load() || told != 1 {
 		t.Fatalf("no longer reported as damaged before the repair is complete (%d reports)", told)
 	}
-	c.node(1).p.look(c.now)
+	c.node(1).p.checkLag(c.now)
 	c.node(1).jobs()
 	if slices.Contains(c.meta.ISR, 2) {
 		t.Fatal("admitted because of earlier acknowledgements")
@@ -301,7 +301,7 @@ func TestStaleBrokerEpochIsNotAdmitted(t *testing.T) {
 	}
 	c.node(1).node.metadata.(*testMetadata).image = c.image
 	c.now = c.now.Add(time.Minute)
-	c.node(1).p.look(c.now)
+	c.node(1).p.checkLag(c.now)
 	if p := c.node(1).p.Status().Proposal; p != nil && slices.Contains(p.ISR, 3) {
 		t.Fatal("proposed with an old broker epoch")
 	}
@@ -446,10 +446,10 @@ func TestProposalsAreBounded(t *testing.T) {
 		for range partitions {
 			p := newPartition(testID, "orders", &testDisk{}, config.Default().Topic, n)
 			apply(t, p, leading(0, 0, 1, 2))
-			p.look(clk.Now())
+			p.checkLag(clk.Now())
 			clk.seconds.Add(int64(defaultLagMax / time.Second))
-			p.look(clk.Now())
-			p.look(clk.Now()) // one is outstanding
+			p.checkLag(clk.Now())
+			p.checkLag(clk.Now()) // one is outstanding
 		}
 		n.background.done.Wait()
 		if asked.Load() != partitions || most.Load() > workers {

@@ -8,8 +8,8 @@ import (
 	"chronik/internal/base/record"
 )
 
-// closure blocks a partition's producers during one attempt to delete its topic; see CloseFor.
-type closure struct {
+// writeBlock blocks a partition's producers during one attempt to delete its topic; see CloseFor.
+type writeBlock struct {
 	attempt uint64
 	until   time.Time
 	allowed []kafka.ProducerID // that may complete their transactions
@@ -22,8 +22,8 @@ type closure struct {
 func (p *Partition) CloseFor(attempt uint64, d time.Duration, allowed []kafka.ProducerID) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.mu.closures = slices.DeleteFunc(p.mu.closures, func(c closure) bool { return c.attempt == attempt })
-	p.mu.closures = append(p.mu.closures, closure{attempt, p.node.clock.Now().Add(d), slices.Clone(allowed)})
+	p.mu.writeBlocks = slices.DeleteFunc(p.mu.writeBlocks, func(c writeBlock) bool { return c.attempt == attempt })
+	p.mu.writeBlocks = append(p.mu.writeBlocks, writeBlock{attempt, p.node.clock.Now().Add(d), slices.Clone(allowed)})
 }
 
 // Closed reports whether a CloseFor is still in effect.
@@ -37,18 +37,18 @@ func (p *Partition) Closed() bool {
 func (p *Partition) Appending() bool { return p.appending.Load() > 0 }
 
 func (p *Partition) closedLocked() bool {
-	p.mu.closures = slices.DeleteFunc(p.mu.closures, func(c closure) bool { return !p.node.clock.Now().Before(c.until) })
-	return len(p.mu.closures) > 0
+	p.mu.writeBlocks = slices.DeleteFunc(p.mu.writeBlocks, func(c writeBlock) bool { return !p.node.clock.Now().Before(c.until) })
+	return len(p.mu.writeBlocks) > 0
 }
 
-// shutsOutLocked reports whether a closed partition refuses a request.
-func (p *Partition) shutsOutLocked(r *AppendRequest) bool {
+// refusesLocked reports whether a closed partition refuses a request.
+func (p *Partition) refusesLocked(r *AppendRequest) bool {
 	producer, b := kafka.ProducerID(-1), record.Batch(r.Batches)
 	if len(b) >= record.HeaderSize && b.Magic() == 2 && b.Transactional() {
 		producer = b.ProducerID()
 	}
-	for i := range p.mu.closures {
-		switch c := &p.mu.closures[i]; {
+	for i := range p.mu.writeBlocks {
+		switch c := &p.mu.writeBlocks[i]; {
 		case r.Origin != record.FromClient:
 			c.allowed = slices.DeleteFunc(c.allowed, func(id kafka.ProducerID) bool { return id == producer })
 		case !slices.Contains(c.allowed, producer):

@@ -145,7 +145,7 @@ func (o *outbound) expireParked() {
 		case feedAdmitting: // the Follow is being answered again
 			f.until = time.Time{}
 		case feedParked:
-			o.replyLocked(f, refusal(kafka.ErrUnknownLeaderEpoch.With("this node's metadata do not have it as the leader of partition %s in epoch %d",
+			o.replyLocked(f, refusal(kafka.ErrUnknownLeaderEpoch.With("this node does not lead partition %s in epoch %d, according to its metadata",
 				f.request.id, f.request.leaderEpoch)))
 		}
 	}

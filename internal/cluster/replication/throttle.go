@@ -55,9 +55,9 @@ func (g *growth) charge(bytes int64, end kafka.Offset, perOffset float64) int64 
 }
 
 const (
-	// throttleLook is the longest that a throttled replica waits before its limits are checked
+	// throttleRecheck is the longest that a throttled replica waits before its limits are checked
 	// again.
-	throttleLook = time.Second
+	throttleRecheck = time.Second
 	// copyBytes is the largest frame for a throttled replica. It is above wal.reference.min.bytes,
 	// so that the follower logs the records by reference. Otherwise they would be written in its
 	// group commits, too, for which producers wait.
@@ -78,7 +78,7 @@ type limit struct {
 // delay returns how long the next frame must wait, given the bytes sent so far. A rate of 0 means
 // no limit.
 func (l *limit) delay(now time.Time, rate float64) time.Duration {
-	return min(l.limiter.Delay(now, pace.Rate{PerSecond: rate, Credit: creditMax}), throttleLook)
+	return min(l.limiter.Delay(now, pace.Rate{PerSecond: rate, Credit: creditMax}), throttleRecheck)
 }
 
 // budgets holds a node's limiters for one direction.
@@ -110,7 +110,7 @@ func (b *budgets) follower(now time.Time, img *metadata.Image, id kafka.BrokerID
 		}
 		b.followers[id] = f
 	}
-	if f.senders == 0 || now.Sub(f.counted) >= throttleLook {
+	if f.senders == 0 || now.Sub(f.counted) >= throttleRecheck {
 		f.senders, f.counted = rebalance.Senders(img, id), now
 	}
 	return &f.limiter, f.senders
@@ -227,7 +227,7 @@ func (o *outbound) allow(f *feed, bytes int) int {
 	for i := range f.limits {
 		due, normal := o.s.check(now, &f.limits[i])
 		if o.s.paused(&f.limits[i], normal) {
-			due, f.growth.paused = throttleLook, true
+			due, f.growth.paused = throttleRecheck, true
 		}
 		if wait = max(wait, due); normal > 0 {
 			bytes = min(bytes, copyBytes, max(int(normal/throttleFrames), firstBytes))
@@ -312,17 +312,17 @@ func (l *link) receivedLate(f *following, r arrival) {
 		limits[i].limiter.Spend(float64(charged / limits[i].copies.senders))
 		wait, normal := s.check(now, &limits[i])
 		clock.Sleep(s.ctx, s.clock, wait)
-		for range throttleLook / pauseLook {
+		for range throttleRecheck / pauseRecheck {
 			if !s.paused(&limits[i], normal) || l.anyInSync(self) {
 				break
 			}
-			clock.Sleep(s.ctx, s.clock, pauseLook)
+			clock.Sleep(s.ctx, s.clock, pauseRecheck)
 		}
 	}
 }
 
-// pauseLook is the interval at which a paused reader checks whether it may continue.
-const pauseLook = 50 * time.Millisecond
+// pauseRecheck is the interval at which a paused reader checks whether it may continue.
+const pauseRecheck = 50 * time.Millisecond
 
 // anyInSync reports whether this node is in the in-sync set of any partition on the connection, so
 // that producers wait for it. After a burst, even in-sync replicas use the catch-up connection.

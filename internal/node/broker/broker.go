@@ -147,7 +147,7 @@ type Broker struct {
 	clusterListener net.Listener
 	clusterTLS      *peer.TLS // nil without TLS
 	peers           *peer.Node
-	links           *controller.Links
+	transport       *controller.PeerTransport
 	streams         *replication.Streams
 	agent           *membership.Agent
 	begin           controller.Start                        // the result of forming or joining the cluster

@@ -24,7 +24,7 @@ func (b *Broker) joinCluster(ctx context.Context) error {
 	if err := b.openPeers(ctx); err != nil || b.peers == nil {
 		return err
 	}
-	b.links = controller.NewLinks(controller.LinksOptions{Peers: b.peers, Logger: b.logger("controller")})
+	b.transport = controller.NewPeerTransport(controller.PeerTransportOptions{Peers: b.peers, Logger: b.logger("controller")})
 	b.streams = replication.New(replication.Options{
 		Peers: b.peers, BrokerEpoch: b.brokerEpoch, Clock: b.deps.Clock, Logger: b.logger("stream"),
 		Image: func() *metadata.Image { return b.controller.Image() }, Config: b.live, Syncs: b.store.Syncs, Memory: b.cfg.Memory,
@@ -37,7 +37,7 @@ func (b *Broker) joinCluster(ctx context.Context) error {
 		voters = append(voters, controller.VoterAddress{ID: kafka.BrokerID(v.ID), Address: v.Addr})
 	}
 	start, err := controller.Bootstrap(ctx, controller.BootstrapOptions{
-		Links: b.links, FS: b.deps.FS, Dir: b.metadataDir(), ClusterID: b.store.Identity().ClusterID,
+		Transport: b.transport, FS: b.deps.FS, Dir: b.metadataDir(), ClusterID: b.store.Identity().ClusterID,
 		Voters: voters, Join: b.cfg.ClusterJoin, FirstUser: b.deps.FirstUser,
 		WALFileBytes: b.cfg.MetadataWALFileBytes, SetClusterID: b.store.SetClusterID, Clock: b.deps.Clock, Logger: b.logger("controller"),
 	})

@@ -165,7 +165,7 @@ func (b *Broker) controllerOptions() controller.Options {
 		Clock: b.deps.Clock, Logger: b.logger("controller"), Fatal: b.fatal,
 	}
 	if b.peers != nil { // otherwise the interfaces must stay nil
-		o.Transport, o.Start, o.ClusterAddress, o.LastHeard = b.links, b.begin, b.peers.Self().Address, b.peers.LastHeard
+		o.Transport, o.Start, o.ClusterAddress, o.LastHeard = b.transport, b.begin, b.peers.Self().Address, b.peers.LastHeard
 		o.Peer = func(id kafka.BrokerID) (peer.Identity, bool) {
 			s, ok := b.peers.Status(id)
 			return s.Identity, ok

@@ -102,7 +102,7 @@ type producers struct {
 	ongoing      []transaction // by first
 	unreplicated []transaction // by first
 	end          kafka.Offset
-	era          uint8         // of the leader epochs; see kafka.EraEpochs
+	epochRange   uint8         // of the leader epochs; see kafka.EpochRangeSize
 	epochs       *epochHistory // if set, a scan of the segments adds the leader epochs
 }
 
@@ -137,8 +137,8 @@ func (s *producers) put(id kafka.ProducerID, p *producer) {
 // this cluster may have given the same IDs to other producers. A producer with an open transaction
 // is kept, so that the transaction can end.
 func (s *producers) enter(epoch kafka.LeaderEpoch) {
-	if era := epoch.Era(); era > s.era {
-		s.era = era
+	if epochRange := epoch.Range(); epochRange > s.epochRange {
+		s.epochRange = epochRange
 		maps.DeleteFunc(s.byID, func(_ kafka.ProducerID, p *producer) bool { return p.txnFirst == kafka.NoOffset })
 	}
 }

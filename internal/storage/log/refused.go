@@ -63,6 +63,6 @@ func (l *Log) checkFirst(b record.Batch) error {
 	if !ok || r.epoch != b.ProducerEpoch() || b.BaseSequence() <= r.sequence || r.old(l.o.Clock.Now().UnixMilli()) {
 		return nil
 	}
-	return kafka.ErrOutOfOrderSequenceNumber.With("producer %d sent sequence number %d to %s, but %d was refused and comes first",
+	return kafka.ErrOutOfOrderSequenceNumber.With("producer %d sent sequence number %d to %s, but must first resend %d, which was refused",
 		b.ProducerID(), b.BaseSequence(), l.o.Name, r.sequence)
 }

@@ -62,7 +62,7 @@ func (l *Log) producersBeforeLocked(offset kafka.Offset, aborted []AbortedTransa
 	state := l.mu.producers.before(offset, aborted)
 	for _, e := range l.mu.epochs {
 		if e.Offset <= offset {
-			state.era = min(e.Epoch.Era(), l.mu.producers.era)
+			state.epochRange = min(e.Epoch.Range(), l.mu.producers.epochRange)
 		}
 	}
 	return state

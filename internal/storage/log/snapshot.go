@@ -29,7 +29,7 @@ var snapshotFormat = vfs.Format{Magic: "chronPRO", Version: 1, HeaderSize: snaps
 func (s *producers) encode(end kafka.Offset, generation uint64) []byte {
 	be := binary.BigEndian
 	b := snapshotFormat.Begin(8 + len(s.byID)*64)
-	b = append(b, 0, s.era)
+	b = append(b, 0, s.epochRange)
 	b = be.AppendUint32(b, uint32(len(s.byID)))
 	b = be.AppendUint64(b, uint64(end))
 	b = be.AppendUint64(b, generation)
@@ -67,12 +67,12 @@ func decodeProducers(b []byte, end kafka.Offset) (s producers, generation uint64
 		return producers{}, 0, err
 	}
 	c.Skip(1)
-	era := c.Uint8()
+	epochRange := c.Uint8()
 	n, at, generation := c.Uint32(), c.Offset(), c.Uint64()
 	if at != end {
 		return producers{}, 0, fmt.Errorf("snapshot of offset %d", at)
 	}
-	s = producers{end: end, era: era, byID: map[kafka.ProducerID]*producer{}}
+	s = producers{end: end, epochRange: epochRange, byID: map[kafka.ProducerID]*producer{}}
 	for range n {
 		id := kafka.ProducerID(c.Int64())
 		p := producer{epoch: kafka.ProducerEpoch(c.Int16()), coordinatorEpoch: c.Int32(),

@@ -283,7 +283,7 @@ func (f *tailFile) writeAtEnd(b []byte, at int64) error {
 		return err
 	}
 	if cut := f.truncate(at); cut != nil {
-		return fmt.Errorf("%w; truncate it again: %w; %w", err, cut, ErrFailed)
+		return fmt.Errorf("%w; cannot remove the partial write: %w; %w", err, cut, ErrFailed)
 	}
 	l.mu.Lock()
 	f.of.seg.changes++ // the size of a sealed segment is that of its file, so the truncation needs a sync

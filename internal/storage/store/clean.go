@@ -20,8 +20,9 @@ const (
 	// cleanCredit limits bursts: a compaction may catch up on at most this much time of unused I/O
 	// rate.
 	cleanCredit = 50 * time.Millisecond
-	// cleanLook is the longest that an idle cleaner sleeps before it reads the configuration again.
-	cleanLook = 15 * time.Second
+	// cleanRecheck is the longest that an idle cleaner sleeps before it reads the configuration
+	// again.
+	cleanRecheck = 15 * time.Second
 	// cleanRetry is the pause after a failed compaction of a log.
 	cleanRetry = 10 * time.Minute
 )
@@ -58,7 +59,7 @@ var errCleanStopped = errors.New("compaction stopped")
 
 // keepCleaners runs log.cleaner.threads goroutines, and starts more when that number rises.
 func (s *Store) keepCleaners() {
-	for ; !s.stopping(); s.pause(cleanLook) {
+	for ; !s.stopping(); s.pause(cleanRecheck) {
 		s.clean.mu.Lock()
 		for s.clean.mu.threads < s.o.Live.Load().CleanerThreads {
 			s.clean.mu.threads++
@@ -96,7 +97,7 @@ func (s *Store) cleanRest() {
 		if rest <= 0 {
 			return
 		}
-		s.pause(min(rest, cleanLook))
+		s.pause(min(rest, cleanRecheck))
 	}
 }
 

@@ -44,7 +44,7 @@ func TestCompactionSettingsChangeAtRunTime(t *testing.T) {
 			t.Fatalf("compaction does not rest: %+v", c)
 		}
 		change(1, func(c *config.Config) { c.CleanerBackoff = time.Second })
-		time.Sleep(cleanLook + time.Second)
+		time.Sleep(cleanRecheck + time.Second)
 		if c := s.Stats().Cleaner; c.Running != 1 {
 			t.Fatalf("compaction still rests: %+v", c)
 		}
@@ -88,7 +88,7 @@ func TestCleanerThreadsChangeAtRunTime(t *testing.T) {
 			changed := cfg
 			changed.CleanerThreads = int(step.threads)
 			live.Advance(int64(i+1), &changed)
-			time.Sleep(2 * cleanLook)
+			time.Sleep(2 * cleanRecheck)
 			if c := s.Stats().Cleaner; c.Running != step.running {
 				t.Errorf("%d threads, %d compactions running", step.threads, c.Running)
 			}
@@ -96,7 +96,7 @@ func TestCleanerThreadsChangeAtRunTime(t *testing.T) {
 		fast := cfg
 		fast.CleanerThreads, fast.CleanerBytesPerSecond = 2, 1<<40
 		live.Advance(9, &fast)
-		time.Sleep(2 * cleanLook)
+		time.Sleep(2 * cleanRecheck)
 		s.clean.mu.Lock()
 		threads := s.clean.mu.threads
 		s.clean.mu.Unlock()

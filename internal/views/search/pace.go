@@ -23,16 +23,16 @@ const (
 	// are built on half of the processors.
 	idleRate     = 5000
 	idleInterval = 200 * time.Millisecond
-	// idleLook is how long a search watches the write load. If the node is idle, the search uses
+	// idleProbe is how long a search watches the write load. If the node is idle, the search uses
 	// all processors for the rest of its call.
-	idleLook = 50 * time.Millisecond
+	idleProbe = 50 * time.Millisecond
 )
 
-// staysIdle reports whether producers write little during the next idleLook; false if ctx ends
+// staysIdle reports whether producers write little during the next idleProbe; false if ctx ends
 // before.
 func (s *Service) staysIdle(ctx context.Context) bool {
 	before := s.o.Written()
-	return clock.Sleep(ctx, s.o.Clock, idleLook) && float64(s.o.Written()-before) < idleRate*idleLook.Seconds()
+	return clock.Sleep(ctx, s.o.Clock, idleProbe) && float64(s.o.Written()-before) < idleRate*idleProbe.Seconds()
 }
 
 // start begins a job, which the caller has to end.

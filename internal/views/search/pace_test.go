@@ -53,7 +53,7 @@ func TestProcessorsOfSearch(t *testing.T) {
 				Log: func(kafka.TopicPartition) (Log, error) {
 					count(1)
 					defer count(-1)
-					time.Sleep(2 * idleLook)
+					time.Sleep(2 * idleProbe)
 					return nil, errors.New("searched")
 				}})
 			a, err := s.answer(t.Context(), &Request{Query: "x", Millis: 60_000, Parts: make([]Part, 4*all)})

@@ -45,23 +45,23 @@ func (s *Service) begin(ctx context.Context) (*budget, error) {
 }
 
 // timeSlice is one partition's part of a budget.
-type turn struct {
+type timeSlice struct {
 	*budget
 	began time.Time
 	share time.Duration
 }
 
 // slice begins the time slice of the next partition; n partitions are left.
-func (b *budget) turn(n int) turn {
-	return turn{budget: b, began: b.clock.Now(), share: b.left / time.Duration(n)}
+func (b *budget) slice(n int) timeSlice {
+	return timeSlice{budget: b, began: b.clock.Now(), share: b.left / time.Duration(n)}
 }
 
-func (t turn) used() time.Duration { return max(0, t.clock.Now().Sub(t.began)) }
+func (t timeSlice) used() time.Duration { return max(0, t.clock.Now().Sub(t.began)) }
 
-func (t turn) over() bool { return t.used() >= t.share }
+func (t timeSlice) over() bool { return t.used() >= t.share }
 
 // limit returns a context that ends with the time slice. A first read may also use the spare time.
-func (t turn) limit(ctx context.Context, first bool) (context.Context, context.CancelFunc) {
+func (t timeSlice) limit(ctx context.Context, first bool) (context.Context, context.CancelFunc) {
 	left := t.share - t.used()
 	if first {
 		left += t.spare
@@ -75,7 +75,7 @@ func (t turn) limit(ctx context.Context, first bool) (context.Context, context.C
 }
 
 // end subtracts the time that the slice has used from the budget.
-func (t turn) end() {
+func (t timeSlice) end() {
 	used := t.used()
 	t.left -= min(used, t.share)
 	t.spare = max(0, t.spare-max(0, used-t.share))

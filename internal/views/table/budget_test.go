@@ -121,7 +121,7 @@ func TestSlowAbortedRecords(t *testing.T) {
 	})
 }
 
-// TestManyColdPartitions: turns that are shorter than a read are no failure.
+// TestManyColdPartitions: time slices that are shorter than a read are no failure.
 func TestManyColdPartitions(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		h := backlog(t, 1, slices.Repeat([]time.Duration{2 * time.Second}, 120)...)

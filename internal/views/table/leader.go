@@ -108,7 +108,7 @@ func (s *Service) write(ctx context.Context, q *request, id kafka.TopicID, forma
 	for i, p := range q.Partitions {
 		share := (s.fileBytes() - w.Size()) / (len(q.Partitions) - i)
 		rows, m := w.Rows(), (*registry.MissingError)(nil)
-		t := times.turn(len(q.Partitions) - i)
+		t := times.slice(len(q.Partitions) - i)
 		a.Partitions[i], err = s.fill(ctx, w, id, p, share, t)
 		t.end()
 		switch {
@@ -148,7 +148,7 @@ func (s *Service) offsets(ctx context.Context, id kafka.TopicID, p span) span {
 	switch {
 	case err != nil, p.Epoch == nil, *p.Epoch == epoch, p.From == kafka.NoOffset:
 	case *p.Epoch > epoch: // records that this node lacks are not lost
-		err = fmt.Errorf("the table has records of the leader epoch %d, and broker %d leads in %d: its metadata are old", *p.Epoch, s.o.NodeID, epoch)
+		err = fmt.Errorf("the table has records of leader epoch %d, but broker %d leads in epoch %d: its metadata are old", *p.Epoch, s.o.NodeID, epoch)
 	default:
 		var kept kafka.Offset
 		if kept, err = s.o.Log.EndOfEpoch(ctx, at, *p.Epoch); err == nil && kept < p.From {
@@ -175,7 +175,7 @@ func (s *Service) offsets(ctx context.Context, id kafka.TopicID, p span) span {
 // slice is over. If the log cannot be read further, the file keeps the records read so far. The
 // same holds if the error says that the next record needs a schema or more columns. After other
 // errors the file is unusable.
-func (s *Service) fill(ctx context.Context, w *datafile.Writer, id kafka.TopicID, p span, share int, t turn) (span, error) {
+func (s *Service) fill(ctx context.Context, w *datafile.Writer, id kafka.TopicID, p span, share int, t timeSlice) (span, error) {
 	p = s.offsets(ctx, id, p)
 	if p.Error != "" || p.Lost {
 		return p, nil
@@ -204,7 +204,7 @@ func (s *Service) confirm(ctx context.Context, id kafka.TopicID, p *span) error 
 	return nil
 }
 
-func (s *Service) read(ctx context.Context, w *datafile.Writer, id kafka.TopicID, p *span, share int, t turn) error {
+func (s *Service) read(ctx context.Context, w *datafile.Writer, id kafka.TopicID, p *span, share int, t timeSlice) error {
 	job := s.o.CPU.Begin(cpuShare)
 	defer job.End()
 	limit := w.Size() + share

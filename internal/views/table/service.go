@@ -218,7 +218,7 @@ func (s *Service) ask(ctx context.Context, to kafka.BrokerID, q *request) (*answ
 // Status returns the status of a topic's table, from the node that coordinates it.
 func (s *Service) Status(ctx context.Context, t *metadata.Topic) (Status, error) {
 	if follows := s.o.Metadata.Image().Follows(); follows != "" {
-		return Status{Topic: t.Name, LagRecords: -1, Error: "cluster " + follows + " writes the table, which this cluster follows"}, nil
+		return Status{Topic: t.Name, LagRecords: -1, Error: "this cluster is a standby; cluster " + follows + " writes the table"}, nil
 	}
 	a, err := s.ask(ctx, t.Partitions.At(0).Leader, &request{Topic: t.ID.Hex(), Status: true})
 	if err != nil {

@@ -61,7 +61,7 @@ func (s State) changeACLs(c metadata.ChangeACLs) (Decision, error) {
 	rest := s.Image.ACLs().With(nil, removed)
 	added := sortedRules(c.Add, func(r acl.Rule) bool { return !rest.Has(r) })
 	if total := rest.Len() + len(added); total > accessMax && len(added) > 0 {
-		return Decision{}, kafka.ErrPolicyViolation.With("the cluster would have %d rules of access control; at most %d are possible; use prefixed rules",
+		return Decision{}, kafka.ErrPolicyViolation.With("the cluster would have %d ACLs, but the limit is %d; use prefixed ACLs",
 			total, accessMax)
 	}
 	if len(removed)+len(added) == 0 {
@@ -95,7 +95,7 @@ func (s State) changeScram(c metadata.ChangeScramCredentials) (Decision, error) 
 		}
 		if errs[i] == nil && !exists {
 			if count++; count > accessMax {
-				errs[i] = kafka.ErrPolicyViolation.With("the cluster has %d credentials, and no more are possible", accessMax)
+				errs[i] = kafka.ErrPolicyViolation.With("the cluster has reached the limit of %d credentials", accessMax)
 			}
 		}
 		if errs[i] == nil {
@@ -215,7 +215,7 @@ func (s State) changeQuotas(c metadata.ChangeQuotas) (Decision, error) {
 		}
 		if before == nil {
 			if count++; count > accessMax {
-				errs[i] = kafka.ErrPolicyViolation.With("%d entities have quotas, and no more are possible; use defaults", accessMax)
+				errs[i] = kafka.ErrPolicyViolation.With("the cluster has reached the limit of %d entities with quotas; use default quotas", accessMax)
 				continue
 			}
 		}

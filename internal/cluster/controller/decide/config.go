@@ -22,7 +22,7 @@ func (s State) setConfig(c metadata.SetConfig) (Decision, error) {
 	}
 	if at := s.Image.ConfigChangedAt(c.Resource); c.Base > 0 && at > c.Base {
 		return Decision{}, kafka.ErrInvalidUpdateVersion.With("the configuration of %q changed at metadata offset %d, after offset %d "+
-			"that the change was computed on; look again", c.Resource.Name, at, c.Base)
+			"on which the change is based; retry with current metadata", c.Resource.Name, at, c.Base)
 	}
 	before := s.Image.Config(c.Resource)
 	if err := s.checkDirectory(c, before[metadata.BucketDirectoryKey]); err != nil {

@@ -181,7 +181,7 @@ func (s State) electNamed(ch *partitionChange, leader kafka.BrokerID, unclean bo
 		ch.next.ISR = []kafka.BrokerID{leader}
 	case unclean:
 	case f == unfit:
-		return refuse(unavailable, "the replica on broker %d is damaged; an unclean election must be asked for by name", leader)
+		return refuse(unavailable, "the replica on broker %d is damaged; only an unclean election can elect it, which may lose records", leader)
 	case f == shuttingDown:
 		return refuse(unavailable, "broker %d shuts down", leader)
 	case f == slow:
@@ -190,7 +190,7 @@ func (s State) electNamed(ch *partitionChange, leader kafka.BrokerID, unclean bo
 	case slices.Contains(p.ELR, leader) && !s.anyLive(p.ISR):
 		ch.next.ISR = []kafka.BrokerID{leader}
 	default:
-		return refuse(unavailable, "broker %d is not in the in-sync set %v; an unclean election must be asked for by name", leader, p.ISR)
+		return refuse(unavailable, "broker %d is not in the in-sync set %v; only an unclean election can elect it, which may lose records", leader, p.ISR)
 	}
 	ch.next.Leader = leader
 	return nil

@@ -25,7 +25,7 @@ func (s State) updateISR(c metadata.UpdateISR) (Decision, error) {
 	case c.Base > p.PartitionEpoch:
 		return refuse(kafka.ErrNotController, "partition epoch %d is above the controller's %d", c.Base, p.PartitionEpoch)
 	case c.LeaderEpoch < p.LeaderEpoch:
-		return refuse(kafka.ErrFencedLeaderEpoch, "leader epoch %d is over, it is %d", c.LeaderEpoch, p.LeaderEpoch)
+		return refuse(kafka.ErrFencedLeaderEpoch, "leader epoch %d is outdated; the current one is %d", c.LeaderEpoch, p.LeaderEpoch)
 	}
 	if err := checkBase(topic, p, c.Base); err != nil {
 		return Decision{}, err

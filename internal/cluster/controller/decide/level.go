@@ -20,7 +20,7 @@ func (s State) raiseLevel(c RaiseLevel) (Decision, error) {
 	case c.To == now:
 		return Decision{Answer: answer}, nil
 	case c.To < now:
-		return Decision{}, kafka.ErrInvalidUpdateVersion.With("the cluster is at level %d; a level never falls", now)
+		return Decision{}, kafka.ErrInvalidUpdateVersion.With("the cluster is at level %d; the level cannot be lowered", now)
 	case c.To > compat.Newest:
 		return Decision{}, kafka.ErrInvalidUpdateVersion.With("this release knows levels %d to %d, not %d", compat.Oldest, compat.Newest, c.To)
 	}

@@ -229,7 +229,7 @@ func (s State) leaveLink(topic *metadata.Topic) ([]*pb.Record, error) {
 func (c *linkChange) inherit(in *metadata.InheritLink) error {
 	switch {
 	case c.Image.Follows() == "":
-		return kafka.ErrInvalidRequest.With("this cluster follows no other one, so that it cannot inherit link %s", c.cmd.Link)
+		return kafka.ErrInvalidRequest.With("this cluster is not a standby, so it cannot inherit link %s", c.cmd.Link)
 	case in.Link == nil:
 		if c.link != nil {
 			c.removeLink()

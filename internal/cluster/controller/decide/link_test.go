@@ -61,7 +61,7 @@ func TestLinkOpensSealedTopics(t *testing.T) {
 		open(sealed, nil)
 		opened := c.epoch()
 		open(sealed, nil)
-		if opened < sealed+metadata.LinkEpochs || c.epoch() != opened || (opened.Era() > 0) != (own > 0) {
+		if opened < sealed+metadata.LinkEpochs || c.epoch() != opened || (opened.Range() > 0) != (own > 0) {
 			t.Errorf("%d own producer IDs: leader epochs %d, %d and %d", own, sealed, opened, c.epoch())
 		}
 		if next := c.image.NextProducerID(); next < highest+metadata.LinkProducerIDs || c.image.LinkedPartition(linkedOrders).Cutover != 5 {

@@ -12,7 +12,7 @@ import (
 
 // linkedEpochMax is the highest leader epoch that a source may have. It leaves room for the jump to
 // the next range of epochs at the cutover.
-const linkedEpochMax = math.MaxInt32 - 2*kafka.EraEpochs
+const linkedEpochMax = math.MaxInt32 - 2*kafka.EpochRangeSize
 
 // linked returns a topic of the link.
 func (c *linkChange) linked(id kafka.TopicID) (*metadata.Topic, *metadata.LinkedTopic, error) {
@@ -157,7 +157,7 @@ func (c *linkChange) open(partitions []metadata.OpenPartition) error {
 		// If producer IDs of the two clusters may overlap, jump to the next range of epochs.
 		// Replicas then drop the state of the source's producers; see kafka.EpochRangeSize.
 		if c.link.OwnProducerIDs > 0 || o.HighestProducer >= c.link.ProducerIDFloor {
-			epoch = (kafka.LeaderEpoch(epoch.Era()) + 1) * kafka.EraEpochs
+			epoch = (kafka.LeaderEpoch(epoch.Range()) + 1) * kafka.EpochRangeSize
 		}
 		c.raiseEpoch(o.Partition, epoch, c.reason())
 		highest = max(highest, o.HighestProducer)

@@ -40,11 +40,11 @@ type LivenessOptions struct {
 // it received it. If a heartbeat is sent at 0 s and arrives at 0.3 s, the broker's lease of 2 s
 // ends at 2 s, and the controller fences it at 2.3 s at the earliest. Two rules keep this true:
 //
-//  - A new controller does not know when its predecessor last granted a lease, so it counts from
-//    its own election. For the predecessor's own broker it may count from up to an election timeout
-//    earlier: the predecessor had no quorum in that time, and so granted no lease.
-//  - If the controller's loop was delayed, heartbeats may be waiting in its inbox. So the delay
-//    extends all leases.
+//   - A new controller does not know when its predecessor last granted a lease, so it counts from
+//     its own election. For the predecessor's own broker it may count from up to an election
+//     timeout earlier: the predecessor had no quorum in that time, and so granted no lease.
+//   - If the controller's loop was delayed, heartbeats may be waiting in its inbox. So the delay
+//     extends all leases.
 type Liveness struct {
 	o       LivenessOptions
 	began   time.Time // of the leadership; zero without one

@@ -117,7 +117,7 @@ func checkBase(topic *metadata.Topic, p *metadata.Partition, base kafka.Partitio
 	if base == p.PartitionEpoch {
 		return nil
 	}
-	return kafka.ErrInvalidUpdateVersion.With("partition %s-%d: the change is based on partition epoch %d, it is at %d; look again",
+	return kafka.ErrInvalidUpdateVersion.With("partition %s-%d: the change is based on partition epoch %d, but the current one is %d; retry with current metadata",
 		topic.Name, p.Index, base, p.PartitionEpoch)
 }
 

@@ -36,10 +36,10 @@ func (s State) checkRegion(c metadata.SetConfig) error {
 		return nil
 	}
 	if follows == "" && after(metadata.PromoteKey) != "" {
-		return kafka.ErrInvalidConfig.With("this cluster follows no other one, so that it cannot be promoted")
+		return kafka.ErrInvalidConfig.With("this cluster is not a standby, so it cannot be promoted")
 	}
 	if follows == "" && after(metadata.DiscardsKey) != "" {
-		return kafka.ErrInvalidConfig.With("this cluster follows no other one, so that it has nothing to discard")
+		return kafka.ErrInvalidConfig.With("this cluster is not a standby, so it has nothing to discard")
 	}
 	restores := after(metadata.RestoresKey) != ""
 	if restores != s.Image.Restores() && (!restores || s.Image.Follows() != "" || after(metadata.PromoteKey) == "" || follows != s.Image.BucketDirectory()) {

@@ -34,7 +34,7 @@ func (s State) checkSuperUsers(c metadata.SetConfig, before string) error {
 		return nil
 	}
 	if len(remaining) == 0 {
-		return kafka.ErrPolicyViolation.With("the cluster needs a super user, or nobody could change its users and rules: add another one first")
+		return kafka.ErrPolicyViolation.With("the cluster needs a super user, or nobody could change its users and ACLs: add another one first")
 	}
 	return kafka.ErrPolicyViolation.With("%s would be the only super users, "+
 		"and none of them has a password in this cluster: do this as one of them, so that it is certain "+

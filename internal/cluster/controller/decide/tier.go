@@ -47,16 +47,16 @@ func (s State) changeTier(c metadata.ChangeTier) (Decision, error) {
 	case c.LeaderEpoch > p.LeaderEpoch:
 		return refuse(kafka.ErrNotController, "leader epoch %d is above the controller's %d", c.LeaderEpoch, p.LeaderEpoch)
 	case c.LeaderEpoch < p.LeaderEpoch:
-		return refuse(kafka.ErrFencedLeaderEpoch, "leader epoch %d is over, it is %d", c.LeaderEpoch, p.LeaderEpoch)
+		return refuse(kafka.ErrFencedLeaderEpoch, "leader epoch %d is outdated; the current one is %d", c.LeaderEpoch, p.LeaderEpoch)
 	}
 	switch {
 	case c.Base != old.Manifest:
-		return refuse(kafka.ErrInvalidUpdateVersion, "the change is based on the manifest %x, the tier has %x; look again", c.Base, old.Manifest)
+		return refuse(kafka.ErrInvalidUpdateVersion, "the change is based on the manifest %x, the tier has %x; retry with current metadata", c.Base, old.Manifest)
 	case tier.Copy && !old.Served().Empty():
-		return refuse(kafka.ErrInvalidRequest, "the tier may be all that has its records, and cannot become a copy")
+		return refuse(kafka.ErrInvalidRequest, "the tier cannot become a copy, because the disks may no longer have its records")
 	case !replaces && (tier.Start < old.Start || tier.End < old.End && (tier.Start != tier.End || tier.Manifest == old.Manifest)):
 		return refuse(kafka.ErrInvalidUpdateVersion,
-			"the tier has the offsets %d to %d and cannot change to %d to %d; look again",
+			"the tier has the offsets %d to %d and cannot change to %d to %d; retry with current metadata",
 			old.Start, old.End, tier.Start, tier.End)
 	case !validTier(tier):
 		return refuse(kafka.ErrInvalidRequest, "a tier cannot have %s", tier)
@@ -148,7 +148,7 @@ func (s State) startWithTiers(t metadata.CreateTopic, record *pb.TopicCreated) e
 				old = *p.Tier
 			}
 			if tier.Start < old.KeptStart() || tier.Start < old.Start && !tier.Loading || tier.End > old.End || tier.Generation != old.Generation {
-				return kafka.ErrInvalidUpdateVersion.With("topic %q, partition %d: the fork needs %s, the bucket now has %s of topic %q; look again",
+				return kafka.ErrInvalidUpdateVersion.With("topic %q, partition %d: the fork needs %s, the bucket now has %s of topic %q; retry with current metadata",
 					t.Name, i, tier, old, source.Name)
 			}
 			tier.LeaderEpoch, tier.Generation, tier.Kept = max(tier.LeaderEpoch, old.LeaderEpoch), 0, 0

@@ -29,7 +29,7 @@ func requestAccess(t *testing.T, doc *httpDocument) {
 		{"GET /v1/users", `200 "total":1`},
 
 		{`POST /v1/acls?dry_run=true {"user":"bob","operations":["read"],"topics":["orders-*"]}`, "200 " + read},
-		{why, `200 "allowed":false,"reason":"no rule allows it"`},
+		{why, `200 "allowed":false,"reason":"no ACL allows it"`},
 		{`POST /v1/acls {"user":"bob","operations":["read"],"topics":["orders-*"],"groups":["g"]}`, "201 " + read},
 		{why, `200 "allowed":true,"reason":"ALLOW User:bob READ on topics that begin with orders-","rule":{` + read},
 		{`POST /v1/acls {"user":"bob","permission":"deny","operations":["read"],"topics":["orders-*"]}`, "201"},

@@ -7,8 +7,8 @@ import (
 	"chronik/internal/base/record"
 )
 
-// Followers and recovery forget the producers of an era once, also across a snapshot.
-func TestProducersEndWithTheirEra(t *testing.T) {
+// Followers and recovery forget the producers of an epoch range once, also across a snapshot.
+func TestProducersEndWithTheirEpochRange(t *testing.T) {
 	var s producers
 	apply := func(id kafka.ProducerID, epoch kafka.LeaderEpoch) {
 		b := record.NewBuilder()
@@ -21,13 +21,13 @@ func TestProducersEndWithTheirEra(t *testing.T) {
 		}
 	}
 	apply(1, 0)
-	apply(2, kafka.EraEpochs-1)
+	apply(2, kafka.EpochRangeSize-1)
 	if len(s.byID) != 2 {
-		t.Fatalf("%d producers in the first era, want 2", len(s.byID))
+		t.Fatalf("%d producers in the first range, want 2", len(s.byID))
 	}
-	apply(3, kafka.EraEpochs)
-	apply(4, kafka.EraEpochs+1)
+	apply(3, kafka.EpochRangeSize)
+	apply(4, kafka.EpochRangeSize+1)
 	if len(s.byID) != 2 || s.byID[3] == nil || s.byID[4] == nil {
-		t.Errorf("producers in the second era: %v, want 3 and 4", s.byID)
+		t.Errorf("producers in the second range: %v, want 3 and 4", s.byID)
 	}
 }

@@ -33,7 +33,7 @@ type Peers interface {
 
 // The calls between controllers.
 var (
-	// Links.Forward encodes the command, once for all members that it tries.
+	// PeerTransport.Forward encodes the command, once for all members that it tries.
 	forwardRPC = peer.RPC[[]byte, Answer]{
 		Method: peer.Forward, Request: peer.Raw, Response: peer.Codec[Answer]{Encode: encodeAnswer, Decode: decodeAnswer},
 	}
@@ -46,18 +46,18 @@ var (
 	}
 )
 
-// LinksOptions configures [NewLinks].
-type LinksOptions struct {
+// PeerTransportOptions configures [NewPeerTransport].
+type PeerTransportOptions struct {
 	Peers  Peers
 	Logger *slog.Logger
 }
 
-// Links is the Transport over a peer.Node. It also answers the Hello and Form requests of other
-// nodes, depending on its phase. At first it answers that this node is starting. While Bootstrap
-// runs, it passes them on to Bootstrap. Once a controller is attached, it answers from the
-// metadata.
-type Links struct {
-	o    LinksOptions
+// PeerTransport is the Transport over a peer.Node. It also answers the Hello and Form requests of
+// other nodes, depending on its phase. At first it answers that this node is starting. While
+// Bootstrap runs, it passes them on to Bootstrap. Once a controller is attached, it answers from
+// the metadata.
+type PeerTransport struct {
+	o    PeerTransportOptions
 	self peer.Identity
 
 	mu struct {
@@ -74,7 +74,7 @@ type Links struct {
 	work service.Group // seek, and the senders of large messages
 }
 
-var _ Transport = (*Links)(nil)
+var _ Transport = (*PeerTransport)(nil)
 
 // routes map Raft IDs to brokers and brokers to addresses.
 type routes struct {
@@ -105,58 +105,59 @@ type route struct {
 	address, image string
 }
 
-// NewLinks returns the Transport and registers its handlers. Call it before the peer node starts.
-func NewLinks(o LinksOptions) *Links {
+// NewPeerTransport returns the Transport and registers its handlers. Call it before the peer node
+// starts.
+func NewPeerTransport(o PeerTransportOptions) *PeerTransport {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
-	l := &Links{o: o, self: o.Peers.Self()}
-	l.mu.receiving = map[kafka.BrokerID]*parts{}
-	l.mu.sending = map[kafka.BrokerID]bool{}
-	l.mu.routes.override = map[kafka.BrokerID]string{}
-	o.Peers.OnNotify(peer.Raft, l.deliver)
-	partRPC.Handle(o.Peers, l.onPart)
-	forwardRPC.Handle(o.Peers, l.onForward)
-	helloRPC.Handle(o.Peers, l.onHello)
-	formRPC.Handle(o.Peers, l.onForm)
-	o.Peers.Watch(l.onEvent)
-	return l
+	t := &PeerTransport{o: o, self: o.Peers.Self()}
+	t.mu.receiving = map[kafka.BrokerID]*parts{}
+	t.mu.sending = map[kafka.BrokerID]bool{}
+	t.mu.routes.override = map[kafka.BrokerID]string{}
+	o.Peers.OnNotify(peer.Raft, t.deliver)
+	partRPC.Handle(o.Peers, t.onPart)
+	forwardRPC.Handle(o.Peers, t.onForward)
+	helloRPC.Handle(o.Peers, t.onHello)
+	formRPC.Handle(o.Peers, t.onForm)
+	o.Peers.Watch(t.onEvent)
+	return t
 }
 
 // Attach sets the controller that receives messages.
-func (l *Links) Attach(c *Controller) {
-	l.mu.Lock()
-	l.mu.controller = c
-	l.mu.bootstrap = nil
-	join := l.mu.join
-	l.mu.Unlock()
+func (t *PeerTransport) Attach(c *Controller) {
+	t.mu.Lock()
+	t.mu.controller = c
+	t.mu.bootstrap = nil
+	join := t.mu.join
+	t.mu.Unlock()
 	if join != "" {
-		l.work.Go(func(ctx context.Context) { l.seek(ctx, c, join) })
+		t.work.Go(func(ctx context.Context) { t.seek(ctx, c, join) })
 	}
 	if id := c.Image().ClusterID(); id != "" {
-		l.o.Peers.SetClusterID(id)
+		t.o.Peers.SetClusterID(id)
 	}
 }
 
 // Run sends large Raft messages in parts, and finds the other nodes again if their addresses have
 // changed. When ctx ends, it detaches the controller and waits for the messages under way.
-func (l *Links) Run(ctx context.Context) {
-	defer service.Start(ctx, l.work.Run)()
+func (t *PeerTransport) Run(ctx context.Context) {
+	defer service.Start(ctx, t.work.Run)()
 	<-ctx.Done()
-	l.mu.Lock()
-	l.mu.controller = nil
-	l.mu.Unlock()
+	t.mu.Lock()
+	t.mu.controller = nil
+	t.mu.Unlock()
 }
 
-func (l *Links) attached() *Controller {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.mu.controller
+func (t *PeerTransport) attached() *Controller {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.mu.controller
 }
 
 // Follow connects to the brokers and voters of the image, each at its registered address. A
 // configured address takes precedence until the broker registers another one.
-func (l *Links) Follow(img *metadata.Image) {
+func (t *PeerTransport) Follow(img *metadata.Image) {
 	members := map[kafka.BrokerID]string{}
 	broker := map[uint64]kafka.BrokerID{}
 	for _, v := range img.Voters() {
@@ -169,19 +170,19 @@ func (l *Links) Follow(img *metadata.Image) {
 		}
 		broker[RaftID(b.Directory)] = b.ID
 	}
-	l.route(members, broker)
-	l.o.Peers.SetLevel(img.Level())
+	t.route(members, broker)
+	t.o.Peers.SetLevel(img.Level())
 	if id := img.ClusterID(); id != "" {
-		l.o.Peers.SetClusterID(id)
+		t.o.Peers.SetClusterID(id)
 	}
 }
 
-func (l *Links) route(members map[kafka.BrokerID]string, broker map[uint64]kafka.BrokerID) {
+func (t *PeerTransport) route(members map[kafka.BrokerID]string, broker map[uint64]kafka.BrokerID) {
 	set := map[kafka.BrokerID]string{}
 	var remove []kafka.BrokerID
-	l.mu.Lock()
-	r := &l.mu.routes
-	l.keepLearnedLocked(broker)
+	t.mu.Lock()
+	r := &t.mu.routes
+	t.keepLearnedLocked(broker)
 	for _, s := range r.learned {
 		if members[s.broker] == "" {
 			members[s.broker] = s.address
@@ -191,7 +192,7 @@ func (l *Links) route(members map[kafka.BrokerID]string, broker map[uint64]kafka
 	for id, address := range members {
 		old, known := r.member[id]
 		switch {
-		case id == l.self.Broker || address == "":
+		case id == t.self.Broker || address == "":
 			continue
 		case known && old.image == address:
 			next[id] = old
@@ -209,24 +210,24 @@ func (l *Links) route(members map[kafka.BrokerID]string, broker map[uint64]kafka
 		}
 	}
 	r.member, r.broker = next, broker
-	l.mu.Unlock()
+	t.mu.Unlock()
 	slices.Sort(remove)
 	for _, id := range remove {
-		l.o.Peers.RemovePeer(id)
+		t.o.Peers.RemovePeer(id)
 	}
 	for _, id := range sortedKeys(set) {
-		l.o.Peers.SetPeer(id, set[id])
+		t.o.Peers.SetPeer(id, set[id])
 	}
 }
 
 // keepLearnedLocked drops all learned members except the leader, which stays until the image
 // includes it. The others are learned again from their next message.
-func (l *Links) keepLearnedLocked(known map[uint64]kafka.BrokerID) {
+func (t *PeerTransport) keepLearnedLocked(known map[uint64]kafka.BrokerID) {
 	leader := uint64(0)
-	if c := l.mu.controller; c != nil {
+	if c := t.mu.controller; c != nil {
 		leader = c.leader.Load()
 	}
-	l.mu.routes.learned = slices.DeleteFunc(l.mu.routes.learned, func(s learned) bool {
+	t.mu.routes.learned = slices.DeleteFunc(t.mu.routes.learned, func(s learned) bool {
 		_, is := known[s.raftID]
 		return is || s.raftID != leader
 	})
@@ -234,35 +235,35 @@ func (l *Links) keepLearnedLocked(known map[uint64]kafka.BrokerID) {
 
 // heard updates the routes after a message from a node. It corrects the broker's address to the one
 // in the node's handshake, and learns members that the image does not have.
-func (l *Links) heard(from peer.Identity, as sender) {
+func (t *PeerTransport) heard(from peer.Identity, as sender) {
 	raftID := RaftID(from.Directory)
-	if as == senderUnknown || from.Address == "" || from.Broker == l.self.Broker {
+	if as == senderUnknown || from.Address == "" || from.Broker == t.self.Broker {
 		return
 	}
-	l.mu.Lock()
-	known, member := l.mu.routes.member[from.Broker]
-	id, ok := l.brokerOfLocked(raftID)
+	t.mu.Lock()
+	known, member := t.mu.routes.member[from.Broker]
+	id, ok := t.brokerOfLocked(raftID)
 	same := known.address == from.Address
 	changed := false
 	switch {
 	case ok:
 		changed = member && !same && id == from.Broker
 	case !member || same || as == senderLeader:
-		l.learnLocked(learned{raftID, from.Broker, from.Address})
+		t.learnLocked(learned{raftID, from.Broker, from.Address})
 		changed = !same
 	}
 	if changed {
-		l.mu.routes.member[from.Broker] = route{address: from.Address, image: known.image}
+		t.mu.routes.member[from.Broker] = route{address: from.Address, image: known.image}
 	}
-	l.mu.Unlock()
+	t.mu.Unlock()
 	if changed {
-		l.o.Logger.Info("cluster address of a broker changed", "broker", from.Broker, "address", from.Address, "previous", known.address)
-		l.o.Peers.SetPeer(from.Broker, from.Address)
+		t.o.Logger.Info("cluster address of a broker changed", "broker", from.Broker, "address", from.Address, "previous", known.address)
+		t.o.Peers.SetPeer(from.Broker, from.Address)
 	}
 }
 
-func (l *Links) learnLocked(s learned) {
-	r := &l.mu.routes
+func (t *PeerTransport) learnLocked(s learned) {
+	r := &t.mu.routes
 	if len(r.learned) >= learnedMax {
 		r.learned = slices.Delete(r.learned, 0, 1)
 	}
@@ -272,17 +273,17 @@ func (l *Links) learnLocked(s learned) {
 	}
 }
 
-func (l *Links) brokerOf(raftID uint64) (kafka.BrokerID, bool) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.brokerOfLocked(raftID)
+func (t *PeerTransport) brokerOf(raftID uint64) (kafka.BrokerID, bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.brokerOfLocked(raftID)
 }
 
-func (l *Links) brokerOfLocked(raftID uint64) (kafka.BrokerID, bool) {
-	if id, ok := l.mu.routes.broker[raftID]; ok {
+func (t *PeerTransport) brokerOfLocked(raftID uint64) (kafka.BrokerID, bool) {
+	if id, ok := t.mu.routes.broker[raftID]; ok {
 		return id, true
 	}
-	for _, s := range l.mu.routes.learned {
+	for _, s := range t.mu.routes.learned {
 		if s.raftID == raftID {
 			return s.broker, true
 		}
@@ -291,48 +292,48 @@ func (l *Links) brokerOfLocked(raftID uint64) (kafka.BrokerID, bool) {
 }
 
 // Send sends a Raft message. Large ones are sent in parts, so that they do not delay heartbeats.
-func (l *Links) Send(to uint64, message []byte) bool {
-	id, ok := l.brokerOf(to)
+func (t *PeerTransport) Send(to uint64, message []byte) bool {
+	id, ok := t.brokerOf(to)
 	if !ok {
 		return false
 	}
 	if len(message) > partBytes {
-		return l.sendParts(id, message, func(bool) {})
+		return t.sendParts(id, message, func(bool) {})
 	}
-	return l.o.Peers.Notify(id, peer.Raft, message)
+	return t.o.Peers.Notify(id, peer.Raft, message)
 }
 
 // SendSnapshot sends a message with a snapshot.
-func (l *Links) SendSnapshot(to uint64, message []byte, delivered func(ok bool)) {
-	if id, ok := l.brokerOf(to); !ok || !l.sendParts(id, message, delivered) {
+func (t *PeerTransport) SendSnapshot(to uint64, message []byte, delivered func(ok bool)) {
+	if id, ok := t.brokerOf(to); !ok || !t.sendParts(id, message, delivered) {
 		delivered(false)
 	}
 }
 
 // Forward runs a command on another node.
-func (l *Links) Forward(ctx context.Context, to uint64, command Command) (Answer, error) {
+func (t *PeerTransport) Forward(ctx context.Context, to uint64, command Command) (Answer, error) {
 	body, err := encodeCommand(command)
 	if err != nil {
 		return Answer{Err: kafka.ErrInvalidRequest.With("encode the command for the controller: %v", err)}, nil
 	}
 	if to != 0 {
-		id, ok := l.brokerOf(to)
+		id, ok := t.brokerOf(to)
 		if !ok {
 			return Answer{}, fmt.Errorf("%w: no known broker has Raft ID %x", errNotSent, to)
 		}
-		return l.forward(ctx, id, body)
+		return t.forward(ctx, id, body)
 	}
-	return l.forwardAny(ctx, body)
+	return t.forwardAny(ctx, body)
 }
 
 // forwardAny tries the members one after the other until one accepts the command. Each call starts
 // with another member, because a silent member uses up the timeout.
-func (l *Links) forwardAny(ctx context.Context, body []byte) (Answer, error) {
-	members, first := l.members()
+func (t *PeerTransport) forwardAny(ctx context.Context, body []byte) (Answer, error) {
+	members, first := t.members()
 	var refused *Answer
 	last := fmt.Errorf("%w: no known member", errNotSent)
 	for i := range members {
-		answer, err := l.forward(ctx, members[(first+i)%len(members)], body)
+		answer, err := t.forward(ctx, members[(first+i)%len(members)], body)
 		switch {
 		case err == nil && errors.Is(answer.Err, kafka.ErrNotController):
 			refused = &answer
@@ -348,8 +349,8 @@ func (l *Links) forwardAny(ctx context.Context, body []byte) (Answer, error) {
 	return Answer{}, last
 }
 
-func (l *Links) forward(ctx context.Context, id kafka.BrokerID, body []byte) (Answer, error) {
-	answer, err := forwardRPC.Call(ctx, l.o.Peers, id, body)
+func (t *PeerTransport) forward(ctx context.Context, id kafka.BrokerID, body []byte) (Answer, error) {
+	answer, err := forwardRPC.Call(ctx, t.o.Peers, id, body)
 	var refused *kafka.Error
 	switch {
 	case errors.As(err, &refused):
@@ -360,8 +361,8 @@ func (l *Links) forward(ctx context.Context, id kafka.BrokerID, body []byte) (An
 	return answer, err
 }
 
-func (l *Links) onForward(ctx context.Context, _ peer.Identity, body []byte) (Answer, error) {
-	c := l.attached()
+func (t *PeerTransport) onForward(ctx context.Context, _ peer.Identity, body []byte) (Answer, error) {
+	c := t.attached()
 	if c == nil {
 		return Answer{}, kafka.ErrNotController.With("this node is starting or closing")
 	}
@@ -373,35 +374,35 @@ func (l *Links) onForward(ctx context.Context, _ peer.Identity, body []byte) (An
 }
 
 // deliver passes a Raft message to the controller.
-func (l *Links) deliver(from peer.Identity, message []byte) {
-	c := l.attached()
+func (t *PeerTransport) deliver(from peer.Identity, message []byte) {
+	c := t.attached()
 	if c == nil {
 		return
 	}
 	as, err := c.Receive(from, message)
 	if err != nil {
-		l.o.Logger.Warn("invalid Raft message dropped", "from", from.String(), "error", err)
+		t.o.Logger.Warn("invalid Raft message dropped", "from", from.String(), "error", err)
 		return
 	}
-	l.heard(from, as)
+	t.heard(from, as)
 }
 
-func (l *Links) onEvent(e peer.Event) {
+func (t *PeerTransport) onEvent(e peer.Event) {
 	if e.Kind == peer.Down {
-		l.forgetParts(e.Identity)
+		t.forgetParts(e.Identity)
 	}
-	if c := l.attached(); c != nil {
+	if c := t.attached(); c != nil {
 		c.peerEvent(e)
 	}
 }
 
 // members returns the known brokers in ascending order, and the number of earlier calls.
-func (l *Links) members() ([]kafka.BrokerID, int) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	n := l.mu.routes.forwarded
-	l.mu.routes.forwarded = n%(1<<30) + 1
-	return sortedKeys(l.mu.routes.member), n
+func (t *PeerTransport) members() ([]kafka.BrokerID, int) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	n := t.mu.routes.forwarded
+	t.mu.routes.forwarded = n%(1<<30) + 1
+	return sortedKeys(t.mu.routes.member), n
 }
 
 func sortedKeys[V any](m map[kafka.BrokerID]V) []kafka.BrokerID { return slices.Sorted(maps.Keys(m)) }

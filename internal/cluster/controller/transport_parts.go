@@ -28,34 +28,34 @@ type parts struct {
 
 // sendParts sends a message in parts, each after the last one has been acknowledged. It returns
 // false if another message is being sent to the node; otherwise it calls delivered.
-func (l *Links) sendParts(to kafka.BrokerID, message []byte, delivered func(ok bool)) bool {
-	l.mu.Lock()
-	busy := l.mu.sending[to]
+func (t *PeerTransport) sendParts(to kafka.BrokerID, message []byte, delivered func(ok bool)) bool {
+	t.mu.Lock()
+	busy := t.mu.sending[to]
 	if !busy {
-		l.mu.sending[to] = true
-		l.mu.transfers++
+		t.mu.sending[to] = true
+		t.mu.transfers++
 	}
-	transfer := l.mu.transfers
-	l.mu.Unlock()
-	return !busy && l.work.Go(func(ctx context.Context) {
-		err := l.sendAll(ctx, to, transfer, message)
+	transfer := t.mu.transfers
+	t.mu.Unlock()
+	return !busy && t.work.Go(func(ctx context.Context) {
+		err := t.sendAll(ctx, to, transfer, message)
 		if err != nil {
-			l.o.Logger.Debug("large Raft message not delivered", "to", to, "bytes", len(message), "error", err)
+			t.o.Logger.Debug("large Raft message not delivered", "to", to, "bytes", len(message), "error", err)
 		}
-		l.mu.Lock()
-		delete(l.mu.sending, to)
-		l.mu.Unlock()
+		t.mu.Lock()
+		delete(t.mu.sending, to)
+		t.mu.Unlock()
 		delivered(err == nil)
 	})
 }
 
-func (l *Links) sendAll(ctx context.Context, to kafka.BrokerID, transfer uint64, message []byte) error {
+func (t *PeerTransport) sendAll(ctx context.Context, to kafka.BrokerID, transfer uint64, message []byte) error {
 	size := uint64(len(message))
 	for number := uint32(0); ; number++ {
 		n := min(len(message), partBytes)
 		part := &pb.RaftPart{Transfer: transfer, Number: number, Last: n == len(message), Size: size, Data: message[:n]}
 		ctx, cancel := context.WithTimeout(ctx, partTimeout)
-		_, err := partRPC.Call(ctx, l.o.Peers, to, part)
+		_, err := partRPC.Call(ctx, t.o.Peers, to, part)
 		cancel()
 		if err != nil {
 			return err
@@ -67,29 +67,29 @@ func (l *Links) sendAll(ctx context.Context, to kafka.BrokerID, transfer uint64,
 }
 
 // onPart collects parts and delivers the complete message.
-func (l *Links) onPart(_ context.Context, from peer.Identity, part *pb.RaftPart) (peer.None, error) {
-	message, err := l.gather(from, part)
+func (t *PeerTransport) onPart(_ context.Context, from peer.Identity, part *pb.RaftPart) (peer.None, error) {
+	message, err := t.gather(from, part)
 	if message != nil {
-		l.deliver(from, message)
+		t.deliver(from, message)
 	}
 	return peer.None{}, err
 }
 
 // gather adds a part and returns the message if it is complete.
-func (l *Links) gather(from peer.Identity, part *pb.RaftPart) ([]byte, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	p := l.mu.receiving[from.Broker]
+func (t *PeerTransport) gather(from peer.Identity, part *pb.RaftPart) ([]byte, error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	p := t.mu.receiving[from.Broker]
 	if part.GetNumber() == 0 {
 		if part.GetSize() > messageBytes {
 			return nil, fmt.Errorf("message of %d bytes exceeds the limit of %d", part.GetSize(), messageBytes)
 		}
-		if p == nil && len(l.mu.receiving) >= partsReceiving {
-			l.forgetOldestLocked() // a live sender starts again
+		if p == nil && len(t.mu.receiving) >= partsReceiving {
+			t.forgetOldestLocked() // a live sender starts again
 		}
-		l.mu.begun++
-		p = &parts{from: from.Incarnation, transfer: part.GetTransfer(), number: l.mu.begun}
-		l.mu.receiving[from.Broker] = p
+		t.mu.begun++
+		p = &parts{from: from.Incarnation, transfer: part.GetTransfer(), number: t.mu.begun}
+		t.mu.receiving[from.Broker] = p
 	}
 	if p == nil || p.from != from.Incarnation || p.transfer != part.GetTransfer() || p.next != part.GetNumber() {
 		return nil, fmt.Errorf("part %d of Raft message %d is out of order", part.GetNumber(), part.GetTransfer())
@@ -98,31 +98,31 @@ func (l *Links) gather(from peer.Identity, part *pb.RaftPart) ([]byte, error) {
 	p.data = append(p.data, part.GetData()...)
 	switch {
 	case uint64(len(p.data)) > part.GetSize(), part.GetLast() && uint64(len(p.data)) != part.GetSize():
-		delete(l.mu.receiving, from.Broker)
+		delete(t.mu.receiving, from.Broker)
 		return nil, fmt.Errorf("message has %d bytes, its first part announced %d", len(p.data), part.GetSize())
 	case !part.GetLast():
 		return nil, nil
 	}
-	delete(l.mu.receiving, from.Broker)
+	delete(t.mu.receiving, from.Broker)
 	return p.data, nil
 }
 
-func (l *Links) forgetOldestLocked() {
+func (t *PeerTransport) forgetOldestLocked() {
 	var oldest *parts
 	var of kafka.BrokerID
-	for id, p := range l.mu.receiving {
+	for id, p := range t.mu.receiving {
 		if oldest == nil || p.number < oldest.number {
 			oldest, of = p, id
 		}
 	}
-	delete(l.mu.receiving, of)
+	delete(t.mu.receiving, of)
 }
 
 // forgetParts drops the unfinished message of a process that is gone.
-func (l *Links) forgetParts(from peer.Identity) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if p := l.mu.receiving[from.Broker]; p != nil && p.from == from.Incarnation {
-		delete(l.mu.receiving, from.Broker)
+func (t *PeerTransport) forgetParts(from peer.Identity) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if p := t.mu.receiving[from.Broker]; p != nil && p.from == from.Incarnation {
+		delete(t.mu.receiving, from.Broker)
 	}
 }

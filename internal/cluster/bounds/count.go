@@ -60,7 +60,8 @@ func (f *Finder) count(ctx context.Context, spans []Span) []int64 {
 	return counts
 }
 
-// tally counts a span as far as the limits allow. It continues where an earlier request has ended.
+// tally counts the skipped offsets of a span, within the limits of time and bytes. It resumes a
+// count that an earlier request left unfinished.
 func (c *counter) tally(ctx context.Context, r Replica, s Span, inBucket bool) Tally {
 	c.f.mu.Lock()
 	t, known := c.f.mu.tallies[s]
@@ -116,7 +117,7 @@ func (c *counter) request(from kafka.Offset, maxBytes int, isolation replica.Iso
 	}
 }
 
-// read adds one fetch to a tally. The records of the result are released.
+// read fetches once, adds the batches to a tally, and releases them.
 func (c *counter) read(r Replica, t *Tally, isolation replica.Isolation) (replica.FetchResult, error) {
 	res, err := r.Fetch(c.request(t.Next, t.Wants(), isolation))
 	if err != nil {

@@ -35,7 +35,7 @@ var (
 	}
 )
 
-// listOf returns the encoding of items that follow each other without a count.
+// listOf returns a codec for a list whose items follow each other without a count.
 func listOf[T any](appendItem func([]byte, T) []byte, readItem func(*cursor.Cursor) T) peer.Codec[[]T] {
 	encode := func(items []T) (b []byte) {
 		for _, item := range items {

@@ -53,7 +53,7 @@ func (t *Tally) Wants() int {
 	return tallyStep
 }
 
-// Pass tells the tally that there are no batches before an offset.
+// Pass advances the tally to an offset. The log has no batches in between.
 func (t *Tally) Pass(to kafka.Offset) {
 	to = max(t.Next, min(to, t.End))
 	if !t.Found {

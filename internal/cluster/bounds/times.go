@@ -29,7 +29,7 @@ func (f *Finder) FirstTimes(ctx context.Context, spans []Span) map[Span]int64 {
 	return times
 }
 
-// timesOn returns the timestamps for spans, none if the node does not respond.
+// timesOn asks a node for the first timestamps of spans; nil if it does not respond.
 func (f *Finder) timesOn(ctx context.Context, node kafka.BrokerID, spans []Span) []int64 {
 	if node == f.o.Node {
 		return f.localTimes(ctx, spans)

@@ -97,13 +97,13 @@ func (b *bootstrap) run(ctx context.Context) (Start, error) {
 	}
 }
 
-// end makes the handlers answer that this node is starting.
+// end stops the bootstrap. Hello and Form requests are then answered with "this node is starting".
 func (b *bootstrap) end() {
 	close(b.over)
 	b.inbox.close()
 }
 
-// inside returns the result of f, run in Bootstrap's goroutine, or fallback if Bootstrap has ended.
+// inside runs f on Bootstrap's goroutine and returns its result; fallback if Bootstrap has ended.
 func inside[T any](ctx context.Context, b *bootstrap, f func() T, fallback T) T {
 	result := make(chan T, 1)
 	if !b.inbox.post(func() { result <- f() }) {

@@ -139,7 +139,7 @@ func createTopicsOf(m *pb.CreateTopics) (decide.CreateTopics, error) {
 	return c, nil
 }
 
-// startOf sets the tiers and shares with which a fork or restored topic starts.
+// startOf decodes the initial tiers and shares of a forked or restored topic.
 func startOf(m *pb.CreateTopics_Topic, topic *metadata.CreateTopic) error {
 	for _, t := range m.GetTiers() {
 		tier, err := metadata.TierOf(t)
@@ -341,7 +341,8 @@ func producerIDsOf(m *pb.AllocateProducerIDs) any {
 	return decide.AllocateProducerIDs{}
 }
 
-// commandOfJSON refuses fields of a later release, because the command would do less than asked.
+// commandOfJSON decodes a command. It refuses unknown fields, which come from a later release:
+// ignoring them would do less than the sender asked.
 func commandOfJSON[T any](text []byte) (c T, err error) {
 	d := json.NewDecoder(bytes.NewReader(text))
 	d.DisallowUnknownFields()

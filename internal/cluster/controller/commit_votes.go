@@ -17,7 +17,7 @@ import (
 // The messages name the last applied entry rather than the last committed one: until a committed
 // entry is on the sender's disk, the storage may have another entry at its index.
 
-// nameCommitted adds the last applied entry to a message of an election.
+// nameCommitted adds the index and term of the last applied entry to a vote request or response.
 func (l *loop) nameCommitted(m *raftpb.Message) {
 	if index, term := uint64(l.image.Offset()), l.imageTerm; ofElection(m) && term > 0 {
 		m.Commit, m.RejectHint = &index, &term

@@ -76,7 +76,7 @@ type waitingHeartbeat struct {
 	call  *call
 	hb    metadata.Heartbeat
 	round uint64 // the confirming round; 0 until that round begins
-	// counts is true if the heartbeat came from the broker itself, so that the answer may grant a
+	// counts is true if the heartbeat came from the broker itself. Only then may the answer grant a
 	// lease.
 	counts bool
 }

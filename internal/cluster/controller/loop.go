@@ -66,7 +66,7 @@ type loop struct {
 	transfer transfer
 }
 
-// write is a callback for when a number of payloads are durable.
+// write is a callback that runs once upTo payloads are durable.
 type write struct {
 	upTo  int64
 	begun time.Time

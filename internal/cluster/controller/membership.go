@@ -22,7 +22,7 @@ type voterChanges struct {
 	// proposed is the index of the last change. The next change waits until the last one is
 	// applied.
 	proposed uint64
-	// The image and membership for which nothing was left to do.
+	// The last image and membership that needed no change.
 	image     *metadata.Image
 	confState *raftpb.ConfState
 	due       bool                // a tick has passed since the last check
@@ -59,7 +59,7 @@ func (l *loop) outside() bool {
 	return !slices.Contains(slices.Concat(cs.GetVoters(), cs.GetLearners(), cs.GetVotersOutgoing(), cs.GetLearnersNext()), l.id)
 }
 
-// follow passes changed brokers, voters and levels to the Transport.
+// follow passes the image to the Transport if brokers, voters or the level have changed.
 func (l *loop) follow() {
 	if l.o.Transport != nil && l.image.Offset() > 0 && (l.member.followed == nil ||
 		!l.member.followed.SameMembers(l.image) || l.member.followed.Level() != l.image.Level()) {

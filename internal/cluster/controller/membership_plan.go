@@ -148,10 +148,11 @@ func (p *planner) lasting() []*metadata.Broker {
 	return slices.DeleteFunc(p.candidates(), func(b *metadata.Broker) bool { return p.img.Draining(b.ID) })
 }
 
-// replacement replaces a voter whose data directory is gone with a learner. It prefers the same
-// broker's new directory, and otherwise takes a learner that is not needed to replace its own
-// former directory. If there is no such learner, the voter is removed only if its broker has left
-// the cluster, already votes with a new directory, or must not vote.
+// replacement plans to replace a voter whose data directory is gone.
+//
+// The best successor is the same broker with its new directory. Otherwise any learner will do,
+// unless it is needed to replace its own old directory. Without a successor, the voter is removed
+// only if its broker has left the cluster, already votes with a new directory, or must not vote.
 func (p *planner) replacement() bool {
 	gone := p.gone()
 	for _, v := range gone {
@@ -212,8 +213,8 @@ func (p *planner) unknown() bool {
 	return false
 }
 
-// growth makes learners voters when three brokers are live and there are fewer than three voters.
-// Two voters are no better than one.
+// growth promotes learners to reach three voters, once three brokers are live. It never stops at
+// two voters, which are no better than one.
 func (p *planner) growth() bool {
 	live := 0
 	for b := range p.img.Brokers() {

@@ -182,8 +182,8 @@ func (l *loop) decide() bool {
 	return l.propose(&b)
 }
 
-// passOn returns calls to their callers for forwarding if another node leads, and keeps them if no
-// leader is known.
+// passOn tells the callers of queued commands to forward them if another node leads. Commands stay
+// queued while no leader is known.
 func (l *loop) passOn() {
 	if l.known == l.id || l.known == raft.None && !l.outside() && !l.forgotten() {
 		return

@@ -88,13 +88,13 @@ func (c *Controller) run(ctx context.Context, command any, validateOnly bool) (a
 	}
 }
 
-// do is run for a command that has no answer.
+// do is like run, for a command that has no answer.
 func (c *Controller) do(ctx context.Context, command any, validateOnly bool) error {
 	_, err := c.run(ctx, command, validateOnly)
 	return err
 }
 
-// ask is run for a command whose answer is a T.
+// ask is like run, for a command whose answer is a T.
 func ask[T any](ctx context.Context, c *Controller, command any, validateOnly bool) (answer T, err error) {
 	value, err := c.run(ctx, command, validateOnly)
 	if err != nil {
@@ -103,7 +103,7 @@ func ask[T any](ctx context.Context, c *Controller, command any, validateOnly bo
 	return value.(T), nil
 }
 
-// outcome is what is known about an attempt.
+// outcome says whether an attempt to run a command has taken effect.
 type outcome int
 
 const (

@@ -91,7 +91,7 @@ func (l *Link) Selects(topic string) bool {
 //
 //	following ⇄ draining ⇄ sealed → open ⇄ returning → returned
 //
-// A sealed topic can also follow again, and a returned one can be opened again.
+// A sealed topic can also go back to following, and a returned one can be opened again.
 type LinkState string
 
 // The states of a linked topic.
@@ -161,9 +161,11 @@ type LinkedPartition struct {
 	Order LinkOrder    `json:"order"` // that the leader has yet to carry out
 	// Skipped is the number of lost offsets that an operator has accepted.
 	Skipped int64 `json:"skipped"`
-	// AcceptedTo is the offset below which an operator has accepted StopCompacted.
+	// AcceptedTo is the offset below which StopCompacted no longer stops the partition, because an
+	// operator has accepted it.
 	AcceptedTo kafka.Offset `json:"accepted_to"`
-	// Cutover is the first offset that did not come from the source, once the topic is not fed.
+	// Cutover is the first offset that did not come from the source. It is set when the topic stops
+	// being fed.
 	Cutover kafka.Offset `json:"cutover"`
 	Since   time.Time    `json:"since"` // of the last stop or order
 }
@@ -238,7 +240,8 @@ func (img *Image) LinkChanges(before *Image) (topics []kafka.TopicID, partitions
 	})
 }
 
-// LinkRefusal returns why a link keeps clients from writing a topic; nil if none does.
+// LinkRefusal returns the error for clients that write to a topic that a link controls; nil if they
+// may write.
 func (img *Image) LinkRefusal(topic *Topic) error {
 	for _, l := range img.links.byName.all() {
 		if l.Claims(topic.ID) {

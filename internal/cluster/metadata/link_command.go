@@ -90,7 +90,7 @@ type ChangeLinkedTopic struct {
 	From  LinkState          `json:"from"`
 	To    LinkState          `json:"to"`
 	Notes map[string]*string `json:"notes"` // nil removes a note
-	// KeepNotes leaves the notes that exist as they are.
+	// KeepNotes prevents existing notes from being overwritten.
 	KeepNotes bool `json:"keep_notes,omitempty"`
 }
 

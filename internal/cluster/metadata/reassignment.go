@@ -65,9 +65,10 @@ func without(a, b []kafka.BrokerID) []kafka.BrokerID {
 	return rest
 }
 
-// Settled returns the brokers of a list, such as Replicas or ISR, that the partition's reassignment
-// does not add. Only these count for min.insync.replicas: otherwise a topic with one replica would
-// refuse acks=all while it moves, and a move could stand in for a replica that failed.
+// Settled filters a list of brokers, such as Replicas or ISR, by removing those that a reassignment
+// is adding. Only settled replicas count for min.insync.replicas. Otherwise a topic with one
+// replica would refuse acks=all while it moves, and a new replica could hide the failure of an old
+// one.
 func (p *Partition) Settled(ids []kafka.BrokerID) []kafka.BrokerID {
 	if p.Reassignment == nil {
 		return ids

@@ -19,7 +19,8 @@ const RestoreLevel compat.Level = 6
 // bucket has cuts: objects that say which transactions are completely uploaded.
 const CutLevel compat.Level = 12
 
-// Cuts reports whether the cluster writes cuts, given a node's region.publish.interval.ms.
+// Cuts reports whether the cluster publishes cuts, which let a standby keep transactions whole.
+// interval is the node's region.publish.interval.ms.
 func (img *Image) Cuts(interval time.Duration) bool {
 	return img.PublishInterval(interval) > 0 && img.Level() >= CutLevel && img.Follows() == "" &&
 		img.Topic(kafka.TransactionStateTopic) != nil && img.Tiers()

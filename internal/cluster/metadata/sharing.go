@@ -8,9 +8,9 @@ import (
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
 
-// common lets partitions share equal values: a cluster has thousands of partitions, but few
-// distinct replica lists and causes. It is used while an entry is applied or a snapshot is read.
-// The zero value is empty.
+// common interns equal values: a cluster has thousands of partitions, but few distinct replica
+// lists and causes. It is used while an entry is applied or a snapshot is read. The zero value is
+// empty.
 type common struct {
 	brokers map[string][]kafka.BrokerID
 	causes  map[causeKey]*Cause
@@ -26,7 +26,7 @@ type causeKey struct {
 // commonMax bounds the different values that common remembers.
 const commonMax = 64 << 10
 
-// brokerIDs is BrokerIDs. The result must not be modified.
+// brokerIDs is like BrokerIDs, but the result is shared and must not be modified.
 func (c *common) brokerIDs(numbers []int32) []kafka.BrokerID {
 	if len(numbers) == 0 {
 		return nil

@@ -9,9 +9,9 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// Store is the metadata for request handlers, partitions and coordinators. Changes return when a
-// quorum has committed their records and this node's Image contains the records. Errors are
-// *kafka.Error with the refused name and the reason. REQUEST_TIMED_OUT means that the outcome is
+// Store gives request handlers, partitions and coordinators access to the metadata. A change
+// returns when a quorum has committed its records and this node's Image contains them. Errors are
+// *kafka.Error and say what was refused and why. REQUEST_TIMED_OUT means that the outcome is
 // unknown.
 type Store interface {
 	// Image returns the newest image applied on this node. It needs no lock, I/O or network.
@@ -144,10 +144,11 @@ type Resource struct {
 }
 
 // SetConfig changes keys of one resource: a nil value removes a key. Replace removes all keys that
-// are not named. The caller has validated the values. Base is the image offset that the change was
-// computed on, for operations that append to or subtract from lists. If the resource has changed
-// since, the command fails with INVALID_UPDATE_VERSION, and the caller computes the change again. 0
-// skips the check.
+// are not named. The caller has validated the values.
+//
+// Base is the offset of the image on which the change was computed, for operations that append to
+// or subtract from lists. If the resource has changed since, the command fails with
+// INVALID_UPDATE_VERSION, and the caller computes the change again. 0 skips the check.
 type SetConfig struct {
 	Resource Resource
 	Values   map[string]*string

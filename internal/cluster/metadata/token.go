@@ -152,7 +152,8 @@ func (img *Image) TokenWeight(owner string) (all, owned int) {
 	return img.tokens.weight, owned
 }
 
-// Salts returns bytes that change with each password of a user; none if the user has no password.
+// Salts returns the salts of a user's credentials, which change with each new password; none if the
+// user has no password.
 func (img *Image) Salts(user string) []byte {
 	a, _ := img.ScramCredential(user, ScramSHA256)
 	b, _ := img.ScramCredential(user, ScramSHA512)

@@ -21,10 +21,10 @@ type Section struct {
 	CRC              uint32
 }
 
-// EndFrameWith is EndFrame for a body that continues with a section. The frame's CRC is derived
-// from the section's, so the peer rejects the frame if the file has other bytes. Over plain TCP the
-// bytes are sent with sendfile: the file must stay open until Flush, and only one such frame may
-// wait for a Flush.
+// EndFrameWith is like EndFrame, for a body that continues with a section. The frame's CRC is
+// derived from the section's, so the peer rejects the frame if the file has other bytes. Over plain
+// TCP the bytes are sent with sendfile: the file must stay open until Flush, and only one such
+// frame may wait for a Flush.
 func (c *Conn) EndFrameWith(b []byte, s Section) {
 	start := c.begun
 	if !c.end(b, s.Length) {

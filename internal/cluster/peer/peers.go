@@ -173,7 +173,8 @@ func (n *Node) DialData(ctx context.Context, to kafka.BrokerID, kind Kind) (*Con
 	return c, nil
 }
 
-// notSent wraps the error of a connection attempt. Errors of a dialler name the address already.
+// notSent wraps the error of a connection attempt as ErrNotSent. Errors of a dialler already name
+// the address.
 func notSent(address string, err error) error {
 	if _, named := errors.AsType[*net.OpError](err); named {
 		return fmt.Errorf("%w: %w", ErrNotSent, err)

@@ -318,7 +318,8 @@ func (b *Balancer) next(cluster Cluster, plan Plan, limit int) []Move {
 	return moves
 }
 
-// copies reports whether a reassignment can make progress.
+// copies reports whether a reassignment can make progress: the partition has a leader, and no new
+// replica is held back by a slow disk.
 func copies(img *metadata.Image, p *metadata.Partition) bool {
 	still := func(id kafka.BrokerID) bool { // the move keeps its slot while a broker that is gone is replaced
 		broker := img.Broker(id)

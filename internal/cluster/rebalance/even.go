@@ -18,8 +18,8 @@ type evening struct {
 	goal       Goal
 	partitions []*partition
 	compare    func(a, b *broker) int // orders brokers by the quantity
-	// begins and continues report whether two brokers differ enough for the first move, and for
-	// later moves.
+	// begins reports whether two brokers differ enough for a first move, and continues whether they
+	// still differ enough for further moves.
 	begins, continues func(from, to *broker) bool
 	allows            func(from, to *broker) bool // nil allows every pair
 	// suited reports whether a partition may move between two brokers. prefer sorts the donor's

@@ -41,8 +41,8 @@ func (p *planner) spreadTopic(partitions []*partition) {
 
 func smallestFirst(a, b *partition) int { return cmp.Compare(a.bytes, b.bytes) }
 
-// crowdedTopicFirst orders by how many replicas of the topic the donor has, then the smallest
-// partition first.
+// crowdedTopicFirst sorts first the partitions of the topic that has most replicas on from, and
+// then the smallest.
 func crowdedTopicFirst(a, b *partition, from *broker) int {
 	return cmp.Or(cmp.Compare(b.spread[from.index], a.spread[from.index]), smallestFirst(a, b))
 }

@@ -63,7 +63,7 @@ func (b *background) add(p *Partition, kind jobKind) {
 	b.callLocked()
 }
 
-// callLocked starts another goroutine if necessary.
+// callLocked starts another worker if there is work that it could take and the limit allows one.
 func (b *background) callLocked() {
 	if b.mu.running < b.workers && (len(b.mu.urgent) > 0 || len(b.mu.queue) > 0 && b.mu.onDisk < b.onDiskMax()) {
 		b.mu.running++

@@ -26,11 +26,13 @@ type Committed struct {
 // download sends no signal.
 const remotePoll = time.Second
 
-// ReadCommitted returns record batches from an offset on, below the last stable offset: from this
-// node's files or from the tier, with at most maxBytes, but at least one batch. Any replica can
-// be read. ReadCommitted waits for downloads, not for new records: at the end there are no batches,
-// and Next is from; Watch signals more. The errors are the same as for Fetch, OFFSET_OUT_OF_RANGE
-// below LogStart included.
+// ReadCommitted returns record batches from an offset on, below the last stable offset. It reads
+// this node's files or the tier, on any replica. It returns at most maxBytes, but at least one
+// batch.
+//
+// It waits for downloads, but not for new records: at the end it returns no batches, with Next
+// equal to from. Use Watch to wait for more. The errors are those of Fetch, including
+// OFFSET_OUT_OF_RANGE below LogStart.
 func (p *Partition) ReadCommitted(ctx context.Context, from kafka.Offset, maxBytes int) (Committed, error) {
 	wake := make(chan struct{}, 1)
 	for {

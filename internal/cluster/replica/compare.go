@@ -102,7 +102,7 @@ func (c *comparison) stop(why string) {
 	}
 }
 
-// open returns the brokers whose comparison continues, sorted.
+// open returns the brokers that are still being compared, sorted.
 func (c *comparison) open() []kafka.BrokerID {
 	var open []kafka.BrokerID
 	for _, id := range slices.Sorted(maps.Keys(c.results)) {
@@ -144,7 +144,8 @@ func (c *comparison) run(from, to kafka.Offset) (err error) {
 	return nil
 }
 
-// own returns the leader's next batches. A range without batches extends to the end.
+// own returns the fingerprints of the leader's next batches in [from, to). The result covers the
+// whole range unless there are more batches than one step compares.
 func (c *comparison) own(from, to kafka.Offset) (rangeCopy, error) {
 	own := rangeCopy{broker: c.p.node.broker, from: max(from, c.p.disk.LogStart()), to: to} // retention may have removed records meanwhile
 	var err error

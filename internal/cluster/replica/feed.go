@@ -98,9 +98,11 @@ func (f Feed) check() error {
 
 // Append appends a range of the source's log, without waiting for the disk. It takes the leader
 // epochs from the batches, and from r.Epochs those that begin in gaps. The log then ends at r.Next,
-// even if the batches have gaps. OFFSET_OUT_OF_RANGE means that this log does not end at r.From,
-// FENCED_LEADER_EPOCH that a batch has a lower leader epoch than the record before it, and
-// UNKNOWN_LEADER_EPOCH that a batch has a higher epoch than this leader.
+// even if the batches have gaps. Errors:
+//
+//  - OFFSET_OUT_OF_RANGE: this log does not end at r.From.
+//  - FENCED_LEADER_EPOCH: a batch has a lower leader epoch than the record before it.
+//  - UNKNOWN_LEADER_EPOCH: a batch has a higher epoch than this leader.
 func (f Feed) Append(r log.CompactedRange) error {
 	p := f.p
 	p.ordered.Take()

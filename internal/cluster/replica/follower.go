@@ -92,17 +92,19 @@ func (p *Partition) AckPosition(epoch kafka.LeaderEpoch) (durable, logStart kafk
 	return p.mu.progress.endOf(p.node.broker), p.disk.LogStart(), nil
 }
 
-// AppendFollower appends the leader's batches, which start at base, without waiting for the disk:
-// Streams.Durable reports when the batches are durable. The batches are checked and copied. On an
-// error other than NOT_LEADER_OR_FOLLOWER the log cannot continue there or the disk failed: follow
-// again later. With hold, the caller must call Commit before it waits for anything else.
+// AppendFollower checks and copies the leader's batches, which start at base. It does not wait for
+// the disk: Streams.Durable reports when the batches are durable. With hold, the caller must call
+// Commit before it waits for anything else.
+//
+// An error other than NOT_LEADER_OR_FOLLOWER means that the log cannot continue at base, or that
+// the disk failed: follow again later.
 func (p *Partition) AppendFollower(epoch kafka.LeaderEpoch, base kafka.Offset, batches []byte, highWatermark, logStart kafka.Offset, hold bool) error {
 	write := func(kafka.Offset) (store.Result, error) { return p.disk.AppendReplicated(batches, hold) }
 	return p.replicated(p.replicate(epoch, base, batches, false, write), epoch, highWatermark, logStart)
 }
 
-// replicated applies the leader's offsets after an append that returned err, even after a storage
-// error: a full disk needs the new log start to free space.
+// replicated applies the leader's high watermark and log start after an append that returned err.
+// It does so even after a storage error: a full disk needs the new log start to free space.
 func (p *Partition) replicated(err error, epoch kafka.LeaderEpoch, highWatermark, logStart kafka.Offset) error {
 	if err != nil && !errors.Is(err, kafka.ErrKafkaStorageError) {
 		return err

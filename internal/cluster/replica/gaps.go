@@ -20,7 +20,7 @@ import (
 // The exception is a follower that began with an empty log in this leader epoch, after the removal.
 // It never got the deleted records, and may continue from any offset (emptyStart).
 
-// AppendCompacted is AppendFollower for a range in which compaction left gaps.
+// AppendCompacted is like AppendFollower, for a range in which compaction left gaps.
 func (p *Partition) AppendCompacted(epoch kafka.LeaderEpoch, s *log.CompactedRange, highWatermark, logStart kafka.Offset) error {
 	if n := len(s.Epochs); n > 0 && s.Epochs[n-1].Epoch > epoch {
 		return kafka.ErrCorruptMessage.With("the leader of %s-%d in epoch %d sent the later epoch %d", p.topic, p.id.Partition, epoch, s.Epochs[n-1].Epoch)
@@ -49,7 +49,7 @@ func (p *Partition) deletesBelow(l store.Reader, epoch kafka.LeaderEpoch) kafka.
 	return max(l.DeletesRemovedBelow(), p.loadedDeletes(epoch))
 }
 
-// loadedDeletes returns the argument of Feed.Load in a leader epoch, or 0.
+// loadedDeletes returns the offset that was passed to Feed.Load in a leader epoch, or 0.
 func (p *Partition) loadedDeletes(epoch kafka.LeaderEpoch) kafka.Offset {
 	if s := p.loading.Load(); s != nil && s.epoch == epoch {
 		return s.deletes

@@ -147,8 +147,9 @@ func (p *Partition) HighWatermark() kafka.Offset {
 	return p.mu.progress.highWatermark
 }
 
-// KnownHighWatermark is HighWatermark. known is false after a start of this node, until the node
-// has found out which of its records are committed.
+// KnownHighWatermark is like HighWatermark, but also reports whether the value is known. After a
+// start of this node, it is unknown until the node has found out which of its records are
+// committed.
 func (p *Partition) KnownHighWatermark() (offset kafka.Offset, known bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -193,7 +194,7 @@ func (p *Partition) Snapshot(epoch kafka.LeaderEpoch) (Snapshot, error) {
 	return s, err
 }
 
-// snapshot also returns the start offset of the leader epoch.
+// snapshot is like Snapshot, but also returns the start offset of the leader epoch.
 func (p *Partition) snapshot(epoch kafka.LeaderEpoch) (Snapshot, kafka.Offset, error) {
 	p.mu.Lock()
 	err := p.checkLeaderLocked(epoch)

@@ -182,11 +182,13 @@ func (p *Partition) resignLeadership(ctx context.Context) {
 	}
 }
 
-// Wait waits until an append is acknowledged at the level acks: AcksLeader once the records are on
-// this node's disk, AcksAll once they are on the disks of all in-sync replicas. It returns
-// NOT_LEADER_OR_FOLLOWER if this node stops leading, NOT_ENOUGH_REPLICAS_AFTER_APPEND if the
-// in-sync set becomes too small for AcksAll, and REQUEST_TIMED_OUT at the deadline unless the
-// deadline is zero. The records may become committed after any of these errors.
+// Wait waits until an append is acknowledged: for AcksLeader once the records are on this node's
+// disk, for AcksAll once they are on the disks of all in-sync replicas. The records may still
+// become committed after any of these errors:
+//
+//  - NOT_LEADER_OR_FOLLOWER: this node has stopped leading.
+//  - NOT_ENOUGH_REPLICAS_AFTER_APPEND: the in-sync set has become too small for AcksAll.
+//  - REQUEST_TIMED_OUT: the deadline has passed. A zero deadline never does.
 func (p *Partition) Wait(ctx context.Context, acks Acks, a Appended, deadline time.Time) error {
 	p.mu.Lock()
 	w, err := p.awaitLocked(acks, a, deadline, nil)

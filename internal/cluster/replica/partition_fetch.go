@@ -13,10 +13,11 @@ import (
 
 // Fetch reads as the leader or, if the request allows it, as a follower. It does not wait. The
 // caller releases the result's Records. Between the high watermark and the log end the result is
-// empty. Errors are NOT_LEADER_OR_FOLLOWER, FENCED_LEADER_EPOCH, UNKNOWN_LEADER_EPOCH,
-// KAFKA_STORAGE_ERROR and OFFSET_OUT_OF_RANGE; OFFSET_NOT_AVAILABLE if another replica may have the
-// offset: above a follower's log end (KIP-392), or if this node does not know yet that the offset
-// is in the tier.
+// empty.
+//
+// Errors are NOT_LEADER_OR_FOLLOWER, FENCED_LEADER_EPOCH, UNKNOWN_LEADER_EPOCH, KAFKA_STORAGE_ERROR
+// and OFFSET_OUT_OF_RANGE. OFFSET_NOT_AVAILABLE means that another replica may have the offset: it
+// is above a follower's log end (KIP-392), or this node does not know yet that it is in the tier.
 func (p *Partition) Fetch(r FetchRequest) (FetchResult, error) {
 	for {
 		res, err := p.fetch(r)
@@ -252,7 +253,7 @@ func FileRecords(file vfs.File, position, length int64, closer io.Closer) Record
 	return Records{slice: log.Slice{File: file, Position: position, Length: length}, file: closer}
 }
 
-// HeldRecords returns records in memory that closer releases.
+// HeldRecords wraps records in memory that belongs to closer. Release closes closer.
 func HeldRecords(b []byte, closer io.Closer) Records { return Records{copied: b, file: closer} }
 
 // Bytes returns records that are in memory; nil for a range of a file. They are valid until

@@ -36,9 +36,9 @@ func (p *Partition) prepare(r AppendRequest) ([]byte, record.Valid, error) {
 	return valid.Batch, valid, nil
 }
 
-// stamp applies max.message.bytes and LogAppendTime to batches of this process, which are not
-// otherwise checked. Transaction markers are exempt from the size limit, because a transaction
-// cannot end without its marker.
+// stamp applies max.message.bytes and LogAppendTime to batches that this node has built itself,
+// which skip the other checks. Transaction markers are exempt from the size limit, because a
+// transaction cannot end without its marker.
 func (p *Partition) stamp(batches []byte, c *config.Topic, now int64) error {
 	for len(batches) > 0 {
 		b, rest, err := record.Next(batches)

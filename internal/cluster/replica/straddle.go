@@ -15,7 +15,8 @@ import (
 // A crash in between is harmless. If the log is still empty at 0, it is below the leader's start
 // and is reset. If it has the batch, it adopts the leader's start like any other follower.
 
-// straddles reports whether the log is empty, and ends within a batch. first may be nil.
+// straddles reports whether the log is empty and its end lies inside the batch first, which may be
+// nil.
 func (p *Partition) straddles(first record.Batch) bool {
 	end := p.disk.LogEnd()
 	return first != nil && first.BaseOffset() < end && end < first.NextOffset() && p.disk.LogStart() == end

@@ -22,7 +22,8 @@ type Streams interface {
 	// the appending goroutine without locks, so it may call this package and send before it
 	// returns.
 	Appended(p *Partition, bytes int)
-	// Held is Appended for bytes that need not be sent before Release is called for the partition.
+	// Held is like Appended, for bytes that need not be sent before Release is called for the
+	// partition.
 	Held(p *Partition, bytes int)
 	// Release may send held bytes, also of other partitions, before it returns, like Appended.
 	Release(p *Partition)
@@ -80,9 +81,10 @@ type FollowDecision struct {
 type Session interface {
 	// Read appends batches from an offset on to dst: at most maxBytes, but always the first batch.
 	// Large new batches are not copied, but returned as a part of their file. Read does not wait;
-	// at the log end there are no batches, but the offsets are current. It returns
-	// NOT_LEADER_OR_FOLLOWER once the session has ended, and OFFSET_OUT_OF_RANGE if the follower
-	// has to follow again because the log start has moved past the offset from.
+	// at the log end there are no batches, but the offsets are current.
+	//
+	// It returns NOT_LEADER_OR_FOLLOWER once the session has ended. OFFSET_OUT_OF_RANGE means that
+	// the log start has moved past from, and the follower has to follow again.
 	Read(dst []byte, from kafka.Offset, maxBytes int) (FollowerRead, error)
 	// Acked records the follower's durable end and log start. Acknowledgements are cumulative and
 	// must arrive in the order in which they were sent. It never blocks. INVALID_REQUEST means that

@@ -143,8 +143,8 @@ func (s *Streams) limitsOf(limits []limit, b *budgets, img *metadata.Image, kind
 	return limits
 }
 
-// check returns how long a limit delays the next frame, and the limit's rate at normal pace, which
-// is 0 if nothing is limited at present.
+// check returns how long a limit delays the next frame. normal is the limit's rate before the pacer
+// slows it; 0 if nothing is limited at present.
 func (s *Streams) check(now time.Time, l *limit) (wait time.Duration, normal float64) {
 	if l.rate != rebalance.Automatic {
 		normal = float64(max(1, l.rate))

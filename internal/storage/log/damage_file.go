@@ -151,15 +151,15 @@ func (l *Log) writeDamage() error {
 	return nil
 }
 
-// saveDamage is writeDamage for damage that was found without a change of the log. If the write
-// fails, the next sync repeats it.
+// saveDamage is like writeDamage, for damage that was found without a change of the log. If the
+// write fails, the next sync repeats it.
 func (l *Log) saveDamage() {
 	l.maintenance <- struct{}{}
 	defer func() { <-l.maintenance }()
 	l.writeDamageOrWarn()
 }
 
-// saveDamageIfIdle is saveDamage for a read, which must not wait for a sync or a truncation.
+// saveDamageIfIdle is like saveDamage, for a read, which must not wait for a sync or a truncation.
 func (l *Log) saveDamageIfIdle() {
 	select {
 	case l.maintenance <- struct{}{}:

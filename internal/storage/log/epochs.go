@@ -180,7 +180,7 @@ func LastRecordEpoch(fsys vfs.FS, dir string, c *Checkpoint) (epoch kafka.Leader
 	return epoch, epoch != kafka.NoLeaderEpoch
 }
 
-// EndOfEpoch is EndOffsetForEpoch for a given history, for models of logs in tests.
+// EndOfEpoch computes EndOffsetForEpoch from a given history. Models of logs in tests use it.
 func EndOfEpoch(history []kafka.EpochOffset, epoch kafka.LeaderEpoch, logStart, logEnd kafka.Offset) kafka.EpochOffset {
 	return epochHistory(history).endOf(epoch, logStart, logEnd)
 }

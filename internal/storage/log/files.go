@@ -229,7 +229,7 @@ func (h *handle) retire() {
 // release ends the use of the file after acquire.
 func (h *handle) release() { h.releaseAfter(false, false) }
 
-// releaseDirty is release after writing to the file.
+// releaseDirty is like release, after a write to the file.
 func (h *handle) releaseDirty() { h.releaseAfter(true, false) }
 
 // releaseAfter releases the file after the caller has written to it, synced it, or neither.

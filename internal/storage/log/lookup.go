@@ -160,7 +160,7 @@ func (l *Log) searchIndex(s *segment, before func(entry) bool) (entry, error) {
 	return e, err
 }
 
-// searchOrdinal is searchIndex, and also returns the number of the entry; -1 if there is none.
+// searchOrdinal is like searchIndex, but also returns the number of the entry; -1 if there is none.
 func (l *Log) searchOrdinal(s *segment, before func(entry) bool) (entry, int, error) {
 	e, ordinal, err := l.searchIndexOnce(s, before)
 	if broken := corruptionOf(err); broken != nil && broken.File == s.indexFile.path {

@@ -98,7 +98,7 @@ func (l *Log) markLost(base kafka.Offset) error {
 	return vfs.ReplaceFile(l.o.FS, l.finalPath(base, indexSuffix), appendIndexHeader(nil, base))
 }
 
-// lost makes a sealed segment without a file a damaged range.
+// lost marks a sealed segment whose file is missing as one damaged range.
 func (s *segment) lost(end kafka.Offset) {
 	s.loaded, s.end = true, end
 	s.damaged = []Damage{{File: s.data.path, First: s.base, End: end, Reason: "file missing"}}

@@ -15,10 +15,10 @@ type Summed struct {
 	CRC uint32
 }
 
-// ReadLarge is Read for large batches that were appended recently, follow each other without a gap,
-// and begin exactly at offset from. It returns at least one batch, or an empty slice if there is no
-// such batch. The batches may be above the high watermark, where a truncation can change the file:
-// whoever gets the bytes has to compare them with the CRC.
+// ReadLarge is like Read, for large batches that were appended recently, follow each other without
+// a gap, and begin exactly at offset from. It returns at least one batch, or an empty slice if
+// there is no such batch. The batches may be above the high watermark, where a truncation can
+// change the file: whoever gets the bytes has to compare them with the CRC.
 func (l *Log) ReadLarge(from kafka.Offset, maxBytes int, limit kafka.Offset) (Summed, error) {
 	run, generation := l.largeRun(from, maxBytes, limit)
 	if run.length == 0 {

@@ -39,7 +39,8 @@ func (l *Log) ReplayReference(base kafka.Offset, position, length int64, crc uin
 	return l.ReplayCompactedReference(nil, base, position, length, crc)
 }
 
-// ReplayCompactedReference is ReplayReference for a compacted range; s is nil for other batches.
+// ReplayCompactedReference is like ReplayReference, for a compacted range; s is nil for other
+// batches.
 func (l *Log) ReplayCompactedReference(s *CompactedRange, base kafka.Offset, position, length int64, crc uint32) (Placement, error) {
 	if length <= 0 || length > maxReference {
 		return Placement{}, fmt.Errorf("reference to %d bytes in %s: %w", length, l.o.Name, kafka.ErrCorruptMessage)
@@ -71,8 +72,8 @@ func (l *Log) ReplayCompactedReference(s *CompactedRange, base kafka.Offset, pos
 // maxReference bounds the bytes of one reference.
 const maxReference = 1 << 30
 
-// reaches checks that an append at the given place, with offset first, is the next one; ErrNotAtEnd
-// if not.
+// reaches returns ErrNotAtEnd unless a logged append continues the log exactly at its end. first is
+// the append's first offset.
 func (l *Log) reaches(base kafka.Offset, position int64, first kafka.Offset) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -63,11 +63,13 @@ func (l *Log) DropBelowLogStart() (int64, error) {
 	return freed, nil
 }
 
-// RetentionStart returns the log start according to retention: the offset after the oldest segments
-// that end at or below limit (the high watermark) and exceed the retention time (milliseconds) or
-// the size of the log (bytes); negative values mean no limit. It returns the current start if
-// nothing is to be deleted. If the result is the log's end, the active segment is included: call
-// Roll before DropBelowLogStart. now is wall-clock time.
+// RetentionStart returns the offset at which the log should start after retention. It drops the
+// oldest segments that exceed the retention time (milliseconds) or the size of the log (bytes);
+// negative values mean no limit. Only segments that end at or below limit, the high watermark,
+// count. now is wall-clock time.
+//
+// The result is the current start if nothing is to be deleted. If it is the log's end, the active
+// segment is included: call Roll before DropBelowLogStart.
 func (l *Log) RetentionStart(now time.Time, retention, bytes int64, limit kafka.Offset) (kafka.Offset, error) {
 	l.mu.Lock()
 	start := l.mu.logStart

@@ -105,7 +105,7 @@ func (s *scanner) fill() error {
 	return err
 }
 
-// readMaybeOnce is readFull. With once it adds nothing to the page cache, if the file supports
+// readMaybeOnce is like readFull. With once it adds nothing to the page cache, if the file supports
 // that.
 func readMaybeOnce(file vfs.File, path string, b []byte, at int64, once bool) error {
 	if w, ok := file.(*watchedFile); ok {

@@ -111,8 +111,8 @@ func (l *Log) moveFiles(p *swapPlan) error {
 	if err := removeFile(fs, l.swapPath()); err != nil {
 		return err
 	}
-	// Sync before any other change in the directory: a completed swap must not be repeated on later
-	// files.
+	// Make the removal of the swap file durable before anything else changes. Otherwise a power
+	// loss could bring the file back, and the swap would be repeated on newer files.
 	return fs.SyncDir(l.o.Dir)
 }
 

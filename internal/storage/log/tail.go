@@ -251,7 +251,7 @@ func (f *tailFile) flush() error {
 	return f.writeTail()
 }
 
-// writeTail is flush for a caller that holds writing. Appends and reads go on meanwhile.
+// writeTail is like flush, for a caller that holds writing. Appends and reads go on meanwhile.
 func (f *tailFile) writeTail() error {
 	f.mu.Lock()
 	b, at, failed := f.mu.bytes, f.mu.position, f.mu.failed

@@ -29,11 +29,12 @@ func (l *Log) StartEpoch(epoch kafka.LeaderEpoch, offset kafka.Offset) error {
 	return nil
 }
 
-// StateAt returns the state after TruncateTo(offset), except for the generation, which the
-// truncation increments. For a durable truncation, call Sync, log this state, and truncate.
-// Recovery opens the log in this state, whether or not the files were truncated, and truncates
-// again. The state refers to a position in a segment, so compaction replaces no segment until the
-// truncation. The caller serializes StateAt with appends.
+// StateAt returns the state that the log would have after TruncateTo(offset), except for the
+// generation. The caller serializes StateAt with appends.
+//
+// For a durable truncation, call Sync, log this state in the WAL, and truncate. Recovery opens the
+// log in this state, whether or not the files were truncated, and truncates again. The state refers
+// to a position in a segment, so compaction replaces no segment until the truncation.
 func (l *Log) StateAt(offset kafka.Offset) (Checkpoint, error) {
 	l.maintenance <- struct{}{}
 	defer func() { <-l.maintenance }()

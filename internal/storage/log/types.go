@@ -45,10 +45,12 @@ type Options struct {
 	Found func(Damage)
 
 	// Checkpoint is the last state that is known to be synced. The log opens exactly there. Later
-	// bytes in the files are ignored until replay accepts them or FinishRecovery truncates them. If
-	// nil, the end is found in the files, trusting every valid batch: this is for tools, and for a
-	// partition that was never checkpointed and is not replayed. Leader epochs that begin at or
-	// after EndOffset are ignored, too; the owner of the checkpoint must store them.
+	// bytes in the files are ignored until replay accepts them or FinishRecovery truncates them.
+	// Leader epochs that begin at or after EndOffset are ignored, too; the owner of the checkpoint
+	// must store them.
+	//
+	// If Checkpoint is nil, the end is found in the files, trusting every valid batch. That is for
+	// tools, and for a partition that was never checkpointed and is not replayed.
 	Checkpoint *Checkpoint
 	// Unclean says that the last process did not shut down cleanly. Then the files after the
 	// checkpoint are synced and dropped from the page cache before they are read.

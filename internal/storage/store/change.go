@@ -192,7 +192,7 @@ func (p *Partition) rollAt(l *log.Log, offset kafka.Offset) (bool, error) {
 	return true, nil
 }
 
-// restructure runs a change that excludes appends and other changes.
+// restructure calls do on the open log, while appends and other changes are excluded.
 func (p *Partition) restructure(ctx context.Context, do func(*log.Log) error) error {
 	if err := p.lockChange(ctx); err != nil {
 		return err

@@ -48,7 +48,8 @@ func (p *Partition) compactionDeferred() bool {
 	return until != nil && p.s.o.Clock.Now().Before(*until)
 }
 
-// withinCopy returns the part of a planned compaction that may run now.
+// withinCopy limits a planned compaction to the records that are already copied to the bucket,
+// unless it has waited too long.
 func (p *Partition) withinCopy(l *log.Log, limits log.CleanLimits, all log.Cleanable) (log.Cleanable, error) {
 	end := kafka.Offset(p.copyEnd.Load())
 	if all.To <= max(end, all.From) {

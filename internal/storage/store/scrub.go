@@ -27,12 +27,14 @@ const (
 
 var errScrubStopped = errors.New("scrub stopped")
 
-// scrubber is the scrub: one goroutine that reads all segments and verifies their checksums. In the
-// background, a pass is spread over log.scrub.interval.ms, within log.scrub.bytes.per.second and
-// scrubRateMin. A requested pass runs at the full rate, and ends the pass in progress. Damage is
-// logged and counted, and the log does not serve it. After a restart, damage that the log has not
-// saved is found again by the next pass. Each pass starts at a different partition, so that the
-// scrub reaches all partitions on a node that restarts often.
+// scrubber is one goroutine that reads all segments and verifies their checksums. Damage is logged
+// and counted, and the log does not serve it. After a restart, the next pass finds again any damage
+// that the log has not saved.
+//
+// A background pass is spread over log.scrub.interval.ms, at a rate between scrubRateMin and
+// log.scrub.bytes.per.second. A requested pass runs at the full rate, and ends the pass in
+// progress. Each pass starts at a different partition, so that the scrub reaches all partitions on
+// a node that restarts often.
 type scrubber struct {
 	bytes  atomic.Int64 // read
 	passes atomic.Int64 // completed, over all partitions

@@ -66,7 +66,8 @@ func (sv *survey) add(rec wal.Record) error {
 	return nil
 }
 
-// learn applies an operation to the state from which replay starts.
+// learn updates the plan with an operation from the WAL, which may change the state from which
+// replay starts.
 func (pl *plan) learn(lsn wal.LSN, op *operation) {
 	if lsn < pl.created {
 		return

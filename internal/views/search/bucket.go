@@ -98,8 +98,8 @@ func (c *scan) narrowOnDisk() error {
 	return nil
 }
 
-// narrowInBucket is narrow for a scan that has reached the records in the bucket. If the bucket
-// cannot answer, the bucket's part of the range is left out.
+// narrowInBucket calls narrow once the scan has reached the records in the bucket. If the bucket
+// cannot answer, its part of the range is left out.
 func (c *scan) narrowInBucket() error {
 	if !c.ask.Oldest {
 		c.part.To = max(c.part.From, min(c.part.To, c.local))

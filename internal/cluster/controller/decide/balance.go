@@ -146,9 +146,9 @@ func (s State) withoutLost(topic *metadata.Topic, p *metadata.Partition) *pb.Rec
 	return ch.record(s.Image)
 }
 
-// extended adds brokers to the replicas that a partition keeps, in the order in which a new
-// partition would prefer them. The first choice becomes the preferred leader, so that leaders
-// spread over the brokers.
+// extended returns the kept replicas plus new ones, up to want. It chooses brokers as for a new
+// partition. The first choice becomes the preferred leader, so that leaders spread over the
+// brokers.
 func (s State) extended(topic *metadata.Topic, index int32, kept, settled []kafka.BrokerID, want int) []kafka.BrokerID {
 	next, ring := slices.Clone(kept), s.ring()
 	if len(ring) == 0 {

@@ -13,10 +13,12 @@ import (
 // syncKey is the topic key whose value "interval" acknowledges records before they are on disk.
 const syncKey = "sync"
 
-// registerBroker answers with the broker's epoch. A broker that is alone is live at once, and the
-// partitions that its earlier process led get a new leader epoch in the same records. In a cluster
-// the broker stays fenced until its first heartbeat that reports ready: its leaderships move to
-// other brokers, and it leaves the in-sync sets, except as the last member.
+// registerBroker answers with the broker's epoch.
+//
+// A broker that is alone is live at once, and the partitions that its earlier process led get a new
+// leader epoch in the same records. In a cluster, the broker stays fenced until a heartbeat reports
+// it ready. Its leaderships move to other brokers, and it leaves the in-sync sets, unless it is
+// their last member.
 func (s State) registerBroker(c metadata.RegisterBroker) (Decision, error) {
 	if err := s.checkRegistration(c); err != nil {
 		return Decision{}, err

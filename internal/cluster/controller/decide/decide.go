@@ -65,8 +65,7 @@ type (
 		ID     kafka.TopicID
 		Reason string
 	}
-	// AllocateProducerIDs is answered with the first kafka.ProducerID of a block of
-	// ProducerIDBlock.
+	// AllocateProducerIDs reserves ProducerIDBlock IDs. The answer is the first kafka.ProducerID.
 	AllocateProducerIDs struct{}
 	// SkipProducerIDs is like AllocateProducerIDs, but the block starts at Above or higher.
 	SkipProducerIDs struct{ Above kafka.ProducerID }

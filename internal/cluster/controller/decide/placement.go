@@ -11,11 +11,12 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// place assigns the replicas of partitions first to first+count-1. It keeps no state: the starting
-// point is a hash of the topic ID, so that small topics spread, too. Each live broker is the
-// preferred leader of every n-th partition. For the other replicas, live brokers come before
-// others, then brokers in the least-used racks. The order shifts with each round, so that the
-// partitions of one leader have followers on all brokers. Errors are Kafka's.
+// place assigns the replicas of partitions first to first+count-1. Errors are Kafka's.
+//
+// It keeps no state: the starting broker follows from a hash of the topic ID, so that small topics
+// spread, too. Each live broker is the preferred leader of every n-th partition. For the other
+// replicas, live brokers come first, then brokers in the least-used racks. The order shifts with
+// each round, so that the partitions of one leader have followers on all brokers.
 func (s State) place(topic kafka.TopicID, first, count, replicationFactor int) ([][]kafka.BrokerID, error) {
 	refuse := func(format string, args ...any) error {
 		return kafka.ErrInvalidReplicationFactor.With("Unable to replicate the partition %d time(s): "+format,

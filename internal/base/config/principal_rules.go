@@ -71,8 +71,9 @@ func parsePrincipalRules(value string) (PrincipalRules, error) {
 	return rules, nil
 }
 
-// template converts a replacement of Java to one of package regexp. $N is the group with the
-// longest number that exists; a reference to a group that does not exist is text.
+// template converts a replacement string from Java's syntax to that of package regexp. In $N, as
+// many digits count as still name an existing group. A reference to a group that does not exist
+// stays literal text.
 func template(java string, groups int) string {
 	var b strings.Builder
 	for i := 0; i < len(java); i++ {

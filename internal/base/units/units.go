@@ -118,8 +118,8 @@ func (u Unit) Plain(text string) (string, error) {
 	return whole.String(), nil
 }
 
-// Plain is [Unit.Plain] for the value of a configuration key, a quota or a field of JSON, whose
-// name says what it counts. The values of other names are returned as they are.
+// Plain applies [Unit.Plain] to the value of a configuration key, a quota or a field of JSON. The
+// unit follows from the name. The values of other names are returned as they are.
 func Plain(name, value string) (string, error) {
 	if u, ok := Of(name); ok {
 		return u.Plain(value)

@@ -39,7 +39,7 @@ func (OS) Rename(oldName, newName string) error { return os.Rename(oldName, newN
 
 func (OS) RenameNew(oldName, newName string) error { return renameNew(oldName, newName) }
 
-// linkNew is renameNew for file systems that have links only.
+// linkNew implements renameNew with a hard link, for file systems that lack such a rename.
 func linkNew(oldName, newName string) error {
 	err := os.Link(oldName, newName)
 	if errors.Is(err, fs.ErrExist) && sameFile(oldName, newName) {

@@ -10,5 +10,5 @@ func readNow(fd uintptr, p []byte) (int, error) { return syscall.Read(int(fd), p
 // WriteNow writes to a non-blocking socket as much as its buffer can take, or returns EAGAIN.
 func WriteNow(fd uintptr, p []byte) (int, error) { return syscall.Write(int(fd), p) }
 
-// WriteMore is WriteNow on this operating system.
+// WriteMore is the same as WriteNow on this operating system.
 func WriteMore(fd uintptr, p []byte) (int, error) { return WriteNow(fd, p) }

@@ -63,7 +63,8 @@ func (f *Finder) localTimes(ctx context.Context, spans []Span) []int64 {
 	return times
 }
 
-// timeInBucket is firstTime with a cache, so that a group that has stopped causes one download.
+// timeInBucket calls firstTime through a cache, so that a group that has stopped causes only one
+// download.
 func (c *counter) timeInBucket(ctx context.Context, r Replica, s Span) int64 {
 	from := Span{ID: s.ID, From: s.From}
 	c.f.mu.Lock()

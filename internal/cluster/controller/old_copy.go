@@ -56,8 +56,8 @@ func (l *loop) servedUnknown(events []metadata.Event) error {
 	return nil
 }
 
-// servedBefore is servedUnknown for a snapshot, which has no events. It infers that a process has
-// served if the broker's state has changed since its registration, and the image shows no other
+// servedBefore is like servedUnknown, for a snapshot, which has no events. It infers that a process
+// has served if the broker's state has changed since its registration, and the image shows no other
 // cause for that, such as a slow disk or a shutdown. It misses an old copy if this process had
 // already registered when the leader took the snapshot.
 func (l *loop) servedBefore(img *metadata.Image) error {

@@ -32,7 +32,8 @@ type result struct {
 	// offset is the metadata offset that the answer depends on: the caller's node must apply it
 	// first.
 	offset metadata.Offset
-	// forward is the Raft ID of the leader to forward the command to; 0 if this is the answer.
+	// forward is the Raft ID of the leader to which the caller must forward the command; 0 if the
+	// command was handled here.
 	forward uint64
 	// relay means that the command is to be forwarded to any member, because this node knows no
 	// leader.

@@ -12,7 +12,7 @@
 // The follower's reader checks and appends what has arrived. Before it waits for more, it runs the
 // group commit itself and writes one Ack frame with the new ends of all its partitions, without
 // waking another goroutine. If much has arrived (commitBytes), or another group commit is running,
-// the WAL's writer syncs while the reader continues, and the link's writer acknowledges after
+// the WAL's writer syncs while the reader continues, and the inbound's writer acknowledges after
 // [Streams.Durable]. The leader passes acknowledgements to the partition's session, which moves the
 // high watermark.
 //
@@ -33,8 +33,8 @@
 //     files, not in memory.
 //   - No mutex of this package is held over I/O or a call to another package.
 //
-// A link (one per leader and kind) owns the follower's side of a connection, and an outbound owns
+// An inbound (one per leader and kind) owns the follower's side of a connection, and an outbound owns
 // the leader's side. Start reading at streams.go, then outbound.go and sender.go for the leader,
-// link.go and receiver.go for the follower. The frames are in frames.go and
+// inbound.go and receiver.go for the follower. The frames are in frames.go and
 // docs/internals/format/stream.md.
 package replication

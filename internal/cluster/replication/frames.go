@@ -152,7 +152,7 @@ func (m reset) appendTo(b []byte) []byte {
 	return append(log.AppendEpochs(b, m.start.Epochs), m.start.Producers...)
 }
 
-// decodeReset returns data that does not point into b.
+// decodeReset decodes a Reset frame. The result does not point into b.
 func decodeReset(b []byte) (m reset, err error) {
 	if len(b) < resetSize {
 		return m, errSize(b, "Reset")

@@ -237,7 +237,7 @@ func TestPauseOfReceiver(t *testing.T) {
 	for _, self := range []kafka.BrokerID{1, 2} { // only the first is in sync
 		img := movingImage(1, nil, nil)
 		s := newStreams(Options{Image: func() *metadata.Image { return img }}, nil)
-		l := &link{s: s, src: &source{}, partitions: map[kafka.TopicPartition]*following{partitionID(0): nil}}
+		l := &inbound{s: s, src: &source{}, partitions: map[kafka.TopicPartition]*following{partitionID(0): nil}}
 		if got := l.anyInSync(self); got != (self == 1) {
 			t.Errorf("broker %d has a replica in sync: %v", self, got)
 		}

@@ -45,31 +45,31 @@ func (s *Streams) runRepairs() {
 }
 
 // repair ends a session, changes the partition's log and follows again.
-func (l *link) repair(id sessionID, epoch kafka.LeaderEpoch, change func(*following) error) {
-	l.src.mu.Lock()
-	f := l.findLocked(id, epoch)
+func (in *inbound) repair(id sessionID, epoch kafka.LeaderEpoch, change func(*following) error) {
+	in.src.mu.Lock()
+	f := in.findLocked(id, epoch)
 	if f == nil {
-		l.src.mu.Unlock()
+		in.src.mu.Unlock()
 		return
 	}
-	l.src.dropLocked(f, false)
+	in.src.dropLocked(f, false)
 	f.repairing = true
-	l.src.mu.Unlock()
-	l.s.repair(func() {
-		err := l.changed(f, change)
-		l.src.mu.Lock()
-		defer l.src.mu.Unlock()
+	in.src.mu.Unlock()
+	in.s.repair(func() {
+		err := in.changed(f, change)
+		in.src.mu.Lock()
+		defer in.src.mu.Unlock()
 		f.repairing = false
-		if f.gone || l.src.mu.closed {
+		if f.gone || in.src.mu.closed {
 			return
 		}
 		if err != nil {
-			l.s.log.Warn("cannot truncate or reset a log as requested by its leader; retrying",
-				"partition", f.id, "topic", f.p.Topic(), "leader", l.src.leader, "leaderEpoch", f.epoch, "error", err)
-			l.src.retryLaterLocked(f)
+			in.s.log.Warn("cannot truncate or reset a log as requested by its leader; retrying",
+				"partition", f.id, "topic", f.p.Topic(), "leader", in.src.leader, "leaderEpoch", f.epoch, "error", err)
+			in.src.retryLaterLocked(f)
 			return
 		}
-		f.link.queueFollowLocked(f)
+		f.inbound.queueFollowLocked(f)
 	})
 }
 
@@ -78,7 +78,7 @@ func (l *link) repair(id sessionID, epoch kafka.LeaderEpoch, change func(*follow
 var errUnchanged = errors.New("log unchanged: the leader and this replica disagree about the start of their leader epochs")
 
 // changed runs change and checks that it had an effect.
-func (l *link) changed(f *following, change func(*following) error) error {
+func (in *inbound) changed(f *following, change func(*following) error) error {
 	before, err := f.p.FollowPosition(f.epoch)
 	if err != nil {
 		return err

@@ -21,13 +21,13 @@ type source struct {
 
 	mu struct {
 		sync.Mutex
-		links  [2]*link // hot, catch-up
-		closed bool
+		inbounds [2]*inbound // hot, catch-up
+		closed   bool
 	}
 }
 
 // following is a partition that follows a leader in an epoch. It belongs to one source, and to one
-// of its links at a time.
+// of its inbounds at a time.
 type following struct {
 	src   *source
 	p     partition
@@ -35,10 +35,10 @@ type following struct {
 	epoch kafka.LeaderEpoch
 
 	// Guarded by src.mu.
-	link         *link
+	inbound      *inbound
 	session      sessionID   // the current session; 0 if there is none
-	followQueued bool        // in the link's follows
-	ackQueued    bool        // in the link's acks, and in no other link's
+	followQueued bool        // in the inbound's follows
+	ackQueued    bool        // in the inbound's acks, and in no other inbound's
 	repairing    bool        // the log is being truncated or reset; follow afterwards
 	gone         bool        // replaced, or no longer followed
 	retries      int         // successive
@@ -117,7 +117,7 @@ func (s *Streams) durable(id kafka.TopicPartition) {
 	}
 	f.src.mu.Lock()
 	if f.session != 0 {
-		f.link.queueAckLocked(f)
+		f.inbound.queueAckLocked(f)
 	}
 	f.src.mu.Unlock()
 }
@@ -135,9 +135,9 @@ func (s *Streams) peerUp(id kafka.BrokerID) {
 	s.followed.RUnlock()
 	if src != nil {
 		src.mu.Lock()
-		for _, l := range src.mu.links {
-			l.reachable = true
-			l.work.Broadcast()
+		for _, in := range src.mu.inbounds {
+			in.reachable = true
+			in.work.Broadcast()
 		}
 		src.mu.Unlock()
 	}
@@ -146,16 +146,16 @@ func (s *Streams) peerUp(id kafka.BrokerID) {
 func newSource(s *Streams, leader kafka.BrokerID) *source {
 	src := &source{s: s, leader: leader}
 	for i, kind := range []peer.Kind{peer.Hot, peer.CatchUp} {
-		src.mu.links[i] = &link{s: s, src: src, kind: kind, work: sync.NewCond(&src.mu.Mutex), partitions: map[kafka.TopicPartition]*following{}}
+		src.mu.inbounds[i] = &inbound{s: s, src: src, kind: kind, work: sync.NewCond(&src.mu.Mutex), partitions: map[kafka.TopicPartition]*following{}}
 	}
 	return src
 }
 
-func (src *source) linkLocked(kind peer.Kind) *link {
+func (src *source) inboundLocked(kind peer.Kind) *inbound {
 	if kind == peer.Hot {
-		return src.mu.links[0]
+		return src.mu.inbounds[0]
 	}
-	return src.mu.links[1]
+	return src.mu.inbounds[1]
 }
 
 // add starts to follow over the hot connection.
@@ -167,15 +167,16 @@ func (src *source) add(f *following) {
 	}
 }
 
-// placeLocked moves a partition to a link, on which it follows again.
+// placeLocked moves a partition to the hot or the catch-up connection, and sends a new Follow
+// there.
 func (src *source) placeLocked(f *following, kind peer.Kind) {
-	if f.link != nil {
-		f.link.leaveLocked(f)
+	if f.inbound != nil {
+		f.inbound.leaveLocked(f)
 	}
-	f.link = src.linkLocked(kind)
-	f.link.partitions[f.id] = f
-	f.link.queueFollowLocked(f)
-	f.link.runLocked()
+	f.inbound = src.inboundLocked(kind)
+	f.inbound.partitions[f.id] = f
+	f.inbound.queueFollowLocked(f)
+	f.inbound.runLocked()
 }
 
 // remove ends following and informs the leader.
@@ -186,16 +187,16 @@ func (src *source) remove(f *following) {
 	if f.retry != nil {
 		f.retry.Stop()
 	}
-	l := f.link
-	if l == nil {
+	in := f.inbound
+	if in == nil {
 		return
 	}
 	src.dropLocked(f, true)
-	if l.partitions[f.id] == f {
-		delete(l.partitions, f.id)
+	if in.partitions[f.id] == f {
+		delete(in.partitions, f.id)
 	}
-	if len(l.partitions) == 0 {
-		l.work.Signal() // the link is idle
+	if len(in.partitions) == 0 {
+		in.work.Signal() // the inbound is idle
 	}
 }
 
@@ -204,11 +205,11 @@ func (src *source) dropLocked(f *following, tell bool) {
 	if f.session == 0 {
 		return
 	}
-	l := f.link
-	delete(l.sessions, f.session)
-	if tell && l.conn != nil {
-		l.stops = append(l.stops, f.session)
-		l.work.Signal()
+	in := f.inbound
+	delete(in.sessions, f.session)
+	if tell && in.conn != nil {
+		in.stops = append(in.stops, f.session)
+		in.work.Signal()
 	}
 	f.session = 0
 }
@@ -228,7 +229,7 @@ func (src *source) followAgain(f *following) {
 	defer src.mu.Unlock()
 	f.retry = nil
 	if !f.gone && !f.repairing && f.session == 0 && !src.mu.closed {
-		f.link.queueFollowLocked(f)
+		f.inbound.queueFollowLocked(f)
 	}
 }
 
@@ -236,13 +237,13 @@ func (src *source) shut() {
 	var conns []conn
 	src.mu.Lock()
 	src.mu.closed = true
-	for _, l := range src.mu.links {
-		for _, f := range l.partitions {
+	for _, in := range src.mu.inbounds {
+		for _, f := range in.partitions {
 			if f.retry != nil {
 				f.retry.Stop()
 			}
 		}
-		if c := l.closeLocked(); c != nil {
+		if c := in.closeLocked(); c != nil {
 			conns = append(conns, c)
 		}
 	}
@@ -252,7 +253,7 @@ func (src *source) shut() {
 	}
 }
 
-// backoff returns the delay before a link dials again, or a follower follows again.
+// backoff returns the delay before an inbound dials again, or a follower follows again.
 func (s *Streams) backoff(failures int) time.Duration {
 	return pace.Backoff(s.o.Limits.RetryMin, s.o.Limits.RetryMax, failures)
 }

@@ -72,8 +72,8 @@ func (s *Streams) Stats() Stats {
 	}
 	for _, src := range s.sources() {
 		src.mu.Lock()
-		for _, l := range src.mu.links {
-			if l.conn != nil {
+		for _, in := range src.mu.inbounds {
+			if in.conn != nil {
 				st.Outbound++
 			}
 		}

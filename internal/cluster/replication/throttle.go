@@ -291,8 +291,8 @@ func (o *outbound) release() {
 // receivedLate throttles the reader of a catch-up connection after a frame. Several leaders may
 // copy to this node without knowing of each other, so the receiver applies the automatic limits,
 // too.
-func (l *link) receivedLate(f *following, r arrival) {
-	s, last := l.s, f.last
+func (in *inbound) receivedLate(f *following, r arrival) {
+	s, last := in.s, f.last
 	f.last = r
 	if last.base < r.base {
 		f.perOffset = float64(last.bytes) / float64(r.base-last.base)
@@ -303,7 +303,7 @@ func (l *link) receivedLate(f *following, r arrival) {
 	if s.o.Peers != nil {
 		self = s.o.Peers.Self().Broker
 	}
-	limits := s.limitsOf(nil, &s.received, s.image(), l.kind, f.id, self)
+	limits := s.limitsOf(nil, &s.received, s.image(), in.kind, f.id, self)
 	now := s.clock.Now()
 	for i := range limits {
 		if limits[i].rate != rebalance.Automatic {
@@ -313,7 +313,7 @@ func (l *link) receivedLate(f *following, r arrival) {
 		wait, normal := s.check(now, &limits[i])
 		clock.Sleep(s.ctx, s.clock, wait)
 		for range throttleRecheck / pauseRecheck {
-			if !s.paused(&limits[i], normal) || l.anyInSync(self) {
+			if !s.paused(&limits[i], normal) || in.anyInSync(self) {
 				break
 			}
 			clock.Sleep(s.ctx, s.clock, pauseRecheck)
@@ -326,14 +326,14 @@ const pauseRecheck = 50 * time.Millisecond
 
 // anyInSync reports whether this node is in the in-sync set of any partition on the connection, so
 // that producers wait for it. After a burst, even in-sync replicas use the catch-up connection.
-func (l *link) anyInSync(self kafka.BrokerID) bool {
-	img := l.s.image()
+func (in *inbound) anyInSync(self kafka.BrokerID) bool {
+	img := in.s.image()
 	if img == nil {
 		return false
 	}
-	l.src.mu.Lock()
-	defer l.src.mu.Unlock()
-	for id := range l.partitions {
+	in.src.mu.Lock()
+	defer in.src.mu.Unlock()
+	for id := range in.partitions {
 		if p := img.Partition(id); p != nil && slices.Contains(p.ISR, self) {
 			return true
 		}

@@ -278,7 +278,8 @@ func (l *Log) truncate(at place, cut *segment) error {
 	}
 	l.mu.Unlock()
 	if recovering {
-		// Keep the bytes for later references in the WAL. FinishRecovery truncates the files.
+		// Do not delete the bytes yet: later WAL records may refer to them. FinishRecovery
+		// truncates the files.
 		for _, s := range gone {
 			s.data.forget()
 			s.indexFile.forget()

@@ -279,7 +279,8 @@ func (x *indexer) build(ctx context.Context, id kafka.TopicPartition, l Log, lea
 	return x.write(id, indexFile{start: from, end: to, epoch: epoch, blocks: b.Blocks()})
 }
 
-// read is reader.read with waits for the bucket: records may leave the disk while they are indexed.
+// read is like reader.read, but waits for the bucket: records may leave the disk while they are
+// indexed.
 func (x *indexer) read(ctx context.Context, l Log, from, to kafka.Offset, visit func(record.Batch, []byte) bool) error {
 	wake := make(chan struct{}, 1)
 	for advanced := x.s.o.Clock.Now(); ; {

@@ -291,7 +291,8 @@ func (c *scan) compare(b record.Batch, data []byte, from, to kafka.Offset, found
 	return errors.Join(err, invalid)
 }
 
-// batches is reader.read with waits for the bucket, after which the scan may have another reader.
+// batches is like reader.read, but waits for the bucket. After a wait, the scan may have another
+// reader.
 func (c *scan) batches(ctx context.Context, from, to kafka.Offset, visit func(record.Batch, []byte) bool) error {
 	if from < c.local && !c.patient { // otherwise downloads would start for all partitions at once
 		return errBucket

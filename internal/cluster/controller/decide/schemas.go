@@ -40,9 +40,9 @@ func (s State) checkSchemas(topic string, partitions int, config map[string]stri
 	return nil
 }
 
-// checkSchemasChange is checkSchemas for the result of a configuration change. The topic is taken
-// from the registry only by setting chronik.schemas=false. Removing the key is rejected, because
-// tools that replace a whole configuration omit the keys that they do not know.
+// checkSchemasChange applies checkSchemas to the result of a configuration change. The topic is
+// taken from the registry only by setting chronik.schemas=false. Removing the key is rejected,
+// because tools that replace a whole configuration omit the keys that they do not know.
 func (s State) checkSchemasChange(c metadata.SetConfig) error {
 	if c.Resource.Type != metadata.TopicResource {
 		return nil

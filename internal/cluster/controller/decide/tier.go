@@ -13,9 +13,9 @@ func TierUnsupported(at compat.Level) error {
 		"run `chronik cluster upgrade` once all nodes run this release", metadata.TierLevel, at)
 }
 
-// changeTier is a compare-and-set on the leader epoch and the manifest. A change that the partition
-// already has was committed by an earlier attempt. NOT_CONTROLLER means that the leader has newer
-// metadata than this controller.
+// changeTier is a compare-and-set on the leader epoch and the manifest. If the partition already
+// has the requested tier, an earlier attempt has succeeded. NOT_CONTROLLER means that the leader
+// has newer metadata than this controller.
 func (s State) changeTier(c metadata.ChangeTier) (Decision, error) {
 	if s.Image.Level() < metadata.TierLevel {
 		return Decision{}, TierUnsupported(s.Image.Level())

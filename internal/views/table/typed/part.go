@@ -46,7 +46,7 @@ func Scalar[V any](b *Budget, name string, column schema.Field, put func(v V) (p
 	}}
 }
 
-// Struct returns the part of a type with fields. field returns the value of one field, or false if
+// Struct returns the Part for a type with fields. field returns the value of one field, or false if
 // it is null. Tables have no empty structs, so a struct without fields becomes a boolean that is
 // always true.
 func Struct[V any](b *Budget, name string, fields []Part[V], field func(v V, i int) (V, bool)) Part[V] {
@@ -76,7 +76,7 @@ func PutFields[V any](a *Arena, v V, fields []Part[V], columns []Value, field fu
 	return complete
 }
 
-// List returns the part of a list. elements returns its elements, and false for an element that is
+// List returns the Part for a list. elements returns its elements, and false for an element that is
 // null.
 func List[V any](name string, element Part[V], elements func(v V) (int, iter.Seq2[V, bool])) Part[V] {
 	element = inner(element, "element")
@@ -95,7 +95,7 @@ func List[V any](name string, element Part[V], elements func(v V) (int, iter.Seq
 	}}
 }
 
-// Map returns the part of a map. entries returns the number of entries, and their alternating keys
+// Map returns the Part for a map. entries returns the number of entries, and their alternating keys
 // and values, with false for a value that is null.
 func Map[V any](name string, key, value Part[V], entries func(v V) (int, iter.Seq2[V, bool])) Part[V] {
 	key, value = inner(key, "key"), inner(value, "value")

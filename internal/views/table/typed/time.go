@@ -40,7 +40,7 @@ func NanosField(name, source string) *schema.Field {
 	return &schema.Field{Name: name + "_nanos", Source: source + NanosSuffix, Kind: schema.Long}
 }
 
-// Nanos returns the part of a time with nanoseconds, which tables do not have. A second column,
+// Nanos returns the Part for a time with nanoseconds, which tables do not have. A second column,
 // such as created_nanos, has the nanoseconds beyond the microsecond; it is null if there are none.
 // split returns the microseconds since 1970 and the nanoseconds after them.
 func Nanos[V any](b *Budget, name string, kind schema.Kind, split func(v V) (micros, nanos int64)) Part[V] {

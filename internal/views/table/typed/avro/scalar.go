@@ -11,7 +11,7 @@ import (
 	"chronik/internal/views/table/typed"
 )
 
-// scalar returns the part of a type without inner types.
+// scalar returns the Part for a type without inner types.
 func (c *compiler) scalar(name string, n *avro.SchemaNode) typed.Part[any] {
 	logical := n.LogicalType
 	if !n.OkLogicalType() {
@@ -66,7 +66,7 @@ func text(v any) (parquet.Value, bool) {
 	return parquet.ValueOf(s), utf8.ValidString(s)
 }
 
-// timestamp returns the part of a time since 1970. Nanoseconds have a second column for the digits
+// timestamp returns the Part for a time since 1970. Nanoseconds have a second column for the digits
 // beyond microseconds.
 func timestamp(b *typed.Budget, name string, kind schema.Kind, unit string) typed.Part[any] {
 	column := schema.Field{Kind: kind}
@@ -107,7 +107,7 @@ func (c *compiler) decimal(name string, n *avro.SchemaNode) typed.Part[any] {
 	})
 }
 
-// duration returns the part of a duration, which has three independent numbers.
+// duration returns the Part for a duration, which has three independent numbers.
 func (c *compiler) duration(name string) typed.Part[any] {
 	var fields []typed.Part[any]
 	for i, unit := range []string{"months", "days", "millis"} {

@@ -42,7 +42,7 @@ func (c *compiler) part(name string, n *avro.SchemaNode) typed.Part[any] {
 	return c.part(name, s.Root())
 }
 
-// nested returns the part of a type with inner types. A type that contains itself, or is too deep,
+// nested returns the Part for a type with inner types. A type that contains itself, or is too deep,
 // becomes JSON text.
 func (c *compiler) nested(name string, n *avro.SchemaNode) typed.Part[any] {
 	full := fullName(n)
@@ -63,8 +63,8 @@ func (c *compiler) nested(name string, n *avro.SchemaNode) typed.Part[any] {
 	return typed.Struct(&c.budget, name, fields, fieldOf(names))
 }
 
-// element returns the part of the elements of an array or a map. It has a column even if all values
-// are null.
+// element returns the Part for the elements of an array or a map. It has a column even if all
+// values are null.
 func (c *compiler) element(n *avro.SchemaNode) typed.Part[any] {
 	p := c.part("value", n)
 	if len(p.Columns) == 0 {
@@ -125,7 +125,7 @@ func entries(v any) (int, iter.Seq2[any, bool]) {
 // replacement is the character that the JSON encoder writes for invalid UTF-8.
 var replacement = []byte("\uFFFD")
 
-// text returns the part of a type that becomes JSON text.
+// text returns the Part for a type that becomes JSON text.
 func (c *compiler) text(name string, n *avro.SchemaNode) typed.Part[any] {
 	s, err := n.Schema(plain()...)
 	if err != nil {

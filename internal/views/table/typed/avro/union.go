@@ -17,7 +17,7 @@ type branch struct {
 	columns []int // of the union's columns
 }
 
-// union returns the part of a union. Each type has its own column, except that types with equal
+// union returns the Part for a union. Each type has its own column, except that types with equal
 // columns share one. If there are several records, the first gets the field's name. For the other
 // records, and for records without fields, the record's name is appended.
 func (c *compiler) union(name string, n *avro.SchemaNode) typed.Part[any] {

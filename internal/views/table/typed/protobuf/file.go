@@ -11,8 +11,8 @@ import (
 // File is a schema with its messages.
 type File struct{ compiled *protobuf.File }
 
-// Compile is [protobuf.Compile] for tables. It refuses files that define messages of
-// google.protobuf, which would be mistaken for the standard messages that have special columns.
+// Compile is like [protobuf.Compile], but refuses files that define messages of google.protobuf,
+// which would be mistaken for the standard messages that have special columns.
 func Compile(text string, references map[string]string) (*File, error) {
 	compiled, err := protobuf.Compile(text, references)
 	if err != nil {

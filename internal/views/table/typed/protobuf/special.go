@@ -16,7 +16,7 @@ import (
 	"chronik/internal/views/table/typed"
 )
 
-// special returns the part of a well-known type that does not become a struct, such as Timestamp.
+// special returns the Part for a well-known type that does not become a struct, such as Timestamp.
 func (c *compiler) special(name string, m protoreflect.MessageDescriptor) (typed.Part[value], bool) {
 	switch m.FullName() {
 	case "google.protobuf.Timestamp":
@@ -45,7 +45,7 @@ const secondsMax = 1e12 // beyond all years that tables have
 
 var encoding = protojson.MarshalOptions{UseProtoNames: true, AllowPartial: true, Resolver: new(protoregistry.Types)}
 
-// text returns the part of a message that becomes JSON text.
+// text returns the Part for a message that becomes JSON text.
 func (c *compiler) text(name string) typed.Part[value] {
 	return typed.Scalar(&c.budget, name, schema.Field{Kind: schema.String}, func(v value) (parquet.Value, bool) {
 		m := v.Message()
@@ -104,7 +104,7 @@ func submessages(b []byte, number protowire.Number) [][]byte {
 	return all
 }
 
-// decimal returns the part of a confluent.type.Decimal if the field's options state its precision
+// decimal returns the Part for a confluent.type.Decimal if the field's options state its precision
 // and scale. Without them, it is a struct.
 func (c *compiler) decimal(name string, f protoreflect.FieldDescriptor) (typed.Part[value], bool) {
 	m := f.Message()

@@ -57,7 +57,7 @@ func entries(v value) (int, iter.Seq2[value, bool]) {
 	}
 }
 
-// single returns the part of a field's type, ignoring whether the field is repeated.
+// single returns the Part for a field's type, ignoring whether the field is repeated.
 func (c *compiler) single(name string, f protoreflect.FieldDescriptor) typed.Part[value] {
 	one := func(k schema.Kind, put func(v value) parquet.Value) typed.Part[value] {
 		return typed.Scalar(&c.budget, name, schema.Field{Kind: k}, func(v value) (parquet.Value, bool) { return put(v), true })
@@ -98,7 +98,7 @@ func (c *compiler) single(name string, f protoreflect.FieldDescriptor) typed.Par
 	return one(schema.Long, func(v value) parquet.Value { return parquet.Int64Value(v.Int()) })
 }
 
-// message returns the part of a message. A message that contains itself, or is too deep, becomes
+// message returns the Part for a message. A message that contains itself, or is too deep, becomes
 // JSON text.
 func (c *compiler) message(name string, m protoreflect.MessageDescriptor) typed.Part[value] {
 	if p, ok := c.special(name, m); ok {
@@ -112,7 +112,7 @@ func (c *compiler) message(name string, m protoreflect.MessageDescriptor) typed.
 	return known(typed.Struct(&c.budget, name, parts, fieldOf(fields)))
 }
 
-// known wraps the part of a message, so that a value is not complete if it has fields that its
+// known wraps the Part for a message, so that a value is not complete if it has fields that its
 // schema lacks.
 func known(p typed.Part[value]) typed.Part[value] {
 	put := p.Put

@@ -1,0 +1,346 @@
+package replication
+
+import (
+	"slices"
+	"sync"
+	"time"
+
+	"chronik/internal/base/clock"
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/peer"
+)
+
+// inbound is the follower's side of one connection, with the partitions that follow over it. While
+// the inbound has partitions, one goroutine dials and writes (Follows, acks) and another one reads.
+// Everything below work is guarded by source.mu, except where noted.
+type inbound struct {
+	s    *Streams
+	src  *source
+	kind peer.Kind
+	work *sync.Cond // the writer waits here
+
+	partitions map[kafka.TopicPartition]*following
+	sessions   map[sessionID]*following // on this connection
+	follows    []*following             // Follows to write, in order
+	acks       []*following             // partitions whose durable end has to be acknowledged
+	stops      []sessionID              // sessions that have ended
+
+	writing    bool // a goroutine is writing: the writer, or the reader after a commit
+	woken      int  // how often the writer woke up; for tests
+	committing bool // the reader runs a group commit and will write the acks
+
+	unsynced      partition // used by the reader: has appends that need a Commit; nil if there are none
+	unsyncedBytes int       // used by the reader: bytes of these appends
+	active        bool      // used by the reader: a frame arrived
+	committed     writing   // used by the reader
+
+	running   bool // the goroutine is running
+	conn      conn // nil while disconnected
+	broken    bool // conn has ended
+	reachable bool // the broker has just become reachable: dial immediately
+	closed    bool
+	expired   bool        // there were no partitions for Limits.Linger
+	timer     clock.Timer // for Limits.Linger; nil unless running
+}
+
+// runLocked starts the inbound's goroutine, if necessary.
+func (in *inbound) runLocked() {
+	if in.running || in.closed {
+		return
+	}
+	in.running = in.s.begin(in.run)
+}
+
+func (in *inbound) queueFollowLocked(f *following) {
+	if f.followQueued || in.conn == nil { // a new connection starts with all partitions
+		return
+	}
+	f.followQueued = true
+	in.follows = append(in.follows, f)
+	in.work.Signal()
+}
+
+func (in *inbound) queueAckLocked(f *following) {
+	if f.ackQueued {
+		return
+	}
+	f.ackQueued = true
+	in.acks = append(in.acks, f)
+	if len(in.acks) == 1 && !in.committing {
+		in.work.Signal()
+	}
+}
+
+// leaveLocked removes a partition that moves to the other inbound. Its pending ack is dropped,
+// because the Follow on the other inbound includes an ack.
+func (in *inbound) leaveLocked(f *following) {
+	delete(in.partitions, f.id)
+	if f.ackQueued {
+		f.ackQueued = false
+		in.acks = slices.DeleteFunc(in.acks, func(g *following) bool { return g == f })
+	}
+}
+
+// closeLocked ends the inbound. The caller closes the returned connection.
+func (in *inbound) closeLocked() conn {
+	in.closed = true
+	in.work.Broadcast()
+	if in.timer != nil {
+		in.timer.Stop()
+	}
+	return in.conn
+}
+
+// run dials while there are partitions.
+func (in *inbound) run() {
+	failures := 0
+	for in.wanted() {
+		c, err := in.s.dial(in.s.ctx, in.src.leader, in.kind)
+		if err != nil {
+			if failures == 0 {
+				in.s.log.Info("cannot connect to the leader of followed partitions; retrying", "broker", in.src.leader, "kind", in.kind, "error", err)
+			}
+			in.pause(in.s.backoff(failures))
+			failures++
+			continue
+		}
+		in.s.stats.connects.Add(1)
+		if in.use(c) {
+			failures = 0
+			continue
+		}
+		in.pause(in.s.backoff(failures)) // the broker accepts connections and closes them, for example while it stops
+		failures++
+	}
+}
+
+// wanted reports whether the inbound has partitions; if not, its goroutine has to end.
+func (in *inbound) wanted() bool {
+	in.src.mu.Lock()
+	defer in.src.mu.Unlock()
+	in.running = !in.closed && len(in.partitions) > 0
+	return in.running
+}
+
+// pause waits before the next attempt to dial, or until the broker is reachable.
+func (in *inbound) pause(d time.Duration) {
+	over := false
+	t := in.s.clock.AfterFunc(d, func() {
+		in.src.mu.Lock()
+		defer in.src.mu.Unlock()
+		over = true
+		in.work.Broadcast()
+	})
+	defer t.Stop()
+	in.src.mu.Lock()
+	defer in.src.mu.Unlock()
+	for !over && !in.closed && !in.reachable {
+		in.work.Wait()
+	}
+	in.reachable = false
+}
+
+// use replicates over a new connection until the connection ends or is idle. It returns false if
+// the connection failed before a frame arrived.
+func (in *inbound) use(c conn) bool {
+	in.src.mu.Lock()
+	if in.closed {
+		in.src.mu.Unlock()
+		_ = c.Close()
+		return true
+	}
+	in.conn, in.broken, in.expired, in.writing, in.active = c, false, false, false, false
+	in.sessions = map[sessionID]*following{}
+	for _, f := range in.partitions {
+		if !f.repairing && f.retry == nil {
+			in.queueFollowLocked(f)
+		}
+	}
+	in.src.mu.Unlock()
+
+	read := make(chan error, 1)
+	go func() { read <- in.receive(c) }()
+	err := in.write(c)
+	_ = c.Close()
+	if e := <-read; err == nil {
+		err = e
+	}
+	in.src.mu.Lock()
+	idle := len(in.partitions) == 0
+	closed := in.closed
+	for _, f := range in.sessions {
+		f.session = 0
+	}
+	for _, f := range in.follows {
+		f.followQueued = false
+	}
+	for _, f := range in.acks {
+		f.ackQueued = false
+	}
+	clear(in.follows)
+	clear(in.acks)
+	in.conn, in.sessions, in.follows, in.acks, in.stops = nil, nil, in.follows[:0], in.acks[:0], in.stops[:0]
+	in.src.mu.Unlock()
+	if !idle && !closed {
+		in.s.log.Info("connection to the leader of followed partitions ended; reconnecting", "broker", in.src.leader, "kind", in.kind, "error", err)
+	}
+	return in.active || idle
+}
+
+// writing holds the frames that the writer has taken from the inbound's queues for one write.
+type writing struct {
+	follows []*following
+	acks    []*following
+	stops   []sessionID
+}
+
+// write writes Follows and acks until the connection ends or is idle.
+func (in *inbound) write(c conn) error {
+	var w writing
+	for again := false; in.take(&w, again); again = true {
+		for _, id := range w.stops {
+			c.EndFrame(appendStop(c.BeginFrame(frameStop), id))
+		}
+		for _, f := range w.follows {
+			in.writeFollow(c, f)
+		}
+		in.writeAcks(c, w.acks)
+		if c.Buffered() == 0 {
+			continue
+		}
+		if err := c.Flush(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// take waits for something to write. again is true from the second call on, when the writer has
+// written the previous work. It returns false once the connection has ended.
+func (in *inbound) take(w *writing, again bool) bool {
+	in.src.mu.Lock()
+	defer in.src.mu.Unlock()
+	if again {
+		in.writing = false
+	}
+	for ; ; in.sleep() {
+		if in.broken || in.closed {
+			return false
+		}
+		if in.writing { // the reader is writing, and signals if there is more to do
+			continue
+		}
+		if len(in.follows)+len(in.acks)+len(in.stops) > 0 {
+			break
+		}
+		if len(in.partitions) == 0 {
+			if in.expired {
+				return false
+			}
+			in.armLocked()
+		}
+	}
+	in.writing = true
+	w.follows, in.follows = in.follows, w.follows[:0]
+	w.stops, in.stops = in.stops, w.stops[:0]
+	for _, f := range w.follows {
+		f.followQueued = false
+	}
+	in.takeAcksLocked(w)
+	return true
+}
+
+// sleep lets the writer wait for a signal.
+func (in *inbound) sleep() {
+	in.work.Wait()
+	in.woken++
+}
+
+func (in *inbound) takeAcksLocked(w *writing) {
+	w.acks, in.acks = in.acks, w.acks[:0]
+	for _, f := range w.acks {
+		f.ackQueued = false
+	}
+}
+
+// armLocked starts the timer that closes the connection after Limits.Linger without partitions.
+func (in *inbound) armLocked() {
+	if in.timer != nil {
+		return
+	}
+	in.timer = in.s.clock.AfterFunc(in.s.o.Limits.Linger, func() {
+		in.src.mu.Lock()
+		defer in.src.mu.Unlock()
+		in.timer = nil
+		if len(in.partitions) == 0 {
+			in.expired = true
+			in.work.Signal()
+		}
+	})
+}
+
+// writeFollow starts a session at the partition's log end, and acknowledges what is durable.
+func (in *inbound) writeFollow(c conn, f *following) {
+	at, err := f.p.FollowPosition(f.epoch)
+	in.src.mu.Lock()
+	if f.gone || f.inbound != in || f.session != 0 || f.repairing {
+		in.src.mu.Unlock()
+		return
+	}
+	if err != nil && !notFollowing(err) { // the disk failed
+		in.src.retryLaterLocked(f)
+		in.src.mu.Unlock()
+		return
+	}
+	// The partition follows in another epoch or not at all; that change is or will be reported.
+	if err != nil {
+		in.src.mu.Unlock()
+		in.s.forget(f)
+		return
+	}
+	id := sessionID(in.s.session.Add(1))
+	f.session = id
+	in.sessions[id] = f
+	in.src.mu.Unlock()
+	in.s.stats.follows.Add(1)
+	c.EndFrame(follow{
+		session: id, id: f.id, leaderEpoch: f.epoch, logEnd: at.LogEnd, lastEpoch: at.LastEpoch, brokerEpoch: in.s.o.BrokerEpoch(),
+	}.appendTo(c.BeginFrame(frameFollow)))
+	// Read the durable end only now: if the end moved after FollowPosition, Durable was called
+	// without a session and had no effect.
+	if durable, logStart, err := f.p.AckPosition(f.epoch); err == nil {
+		c.EndFrame(ack{id, f.epoch, durable, logStart}.appendTo(c.BeginFrame(frameAck)))
+	}
+}
+
+// writeAcks acknowledges the current durable ends in one frame.
+func (in *inbound) writeAcks(c conn, acks []*following) {
+	if len(acks) == 0 {
+		return
+	}
+	b := c.BeginFrame(frameAck)
+	empty := len(b)
+	for _, f := range acks {
+		in.src.mu.Lock()
+		id := f.session
+		if f.inbound != in {
+			id = 0
+		}
+		in.src.mu.Unlock()
+		if id == 0 {
+			continue
+		}
+		durable, logStart, err := f.p.AckPosition(f.epoch)
+		if err != nil { // the partition follows in another epoch
+			continue
+		}
+		b = ack{id, f.epoch, durable, logStart}.appendTo(b)
+	}
+	clear(acks)
+	if len(b) == empty {
+		c.CancelFrame(b)
+		return
+	}
+	c.EndFrame(b)
+	in.s.stats.acksSent.Add(1)
+}

@@ -46,7 +46,7 @@ func hostPortOrNone(value string) error {
 	return err
 }
 
-// httpAddress is the key with the address of the HTTP server.
+// httpAddress returns the key with the address of the HTTP server.
 func httpAddress(name, def, doc string) Key {
 	return Key{Name: name, Type: String, Default: def, Doc: doc, Valid: "[https://]host:port or none", set: func(c *Config, value string) error {
 		addr, tls := strings.CutPrefix(value, "https://")
@@ -63,7 +63,7 @@ func httpAddress(name, def, doc string) Key {
 // SchemasPort is the usual port of a schema registry.
 const SchemasPort = 8081
 
-// schemasAddress is the key with the address of the schema registry.
+// schemasAddress returns the key with the address of the schema registry.
 func schemasAddress(name, doc string) Key {
 	set := func(c *Config, value string) error {
 		switch strings.ToLower(value) {
@@ -91,7 +91,7 @@ func schemasAddress(name, doc string) Key {
 	return Key{Name: name, Type: String, Default: "none", Doc: doc, Valid: "[https://]host[:port], true or none", set: set}
 }
 
-// connectionsPerIP is a key whose value lists limits of single IP addresses.
+// connectionsPerIP returns a key whose value lists limits of single IP addresses.
 func connectionsPerIP(name, doc string) Key {
 	return Key{Name: name, Type: String, Doc: doc, Valid: "IP:number, ...", set: func(c *Config, value string) error {
 		c.ConnectionsPerIP = map[netip.Addr]int{}
@@ -111,7 +111,7 @@ func connectionsPerIP(name, doc string) Key {
 	}}
 }
 
-// advertise is a key whose value lists addresses for clients. The port is optional.
+// advertise returns a key whose value lists addresses for clients. The port is optional.
 func advertise(name, doc string) Key {
 	return Key{Name: name, Type: List, Doc: doc, Valid: "host[:port], ...", set: func(c *Config, value string) error {
 		c.Advertise = nil

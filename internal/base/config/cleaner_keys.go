@@ -31,7 +31,7 @@ var cleanerKeys = []Key{
 	forTopic("log.cleaner.max.compaction.lag.ms", "max.compaction.lag.ms", 1).dynamic(),
 }
 
-// fraction is a key with a floating-point value.
+// fraction returns a key with a floating-point value.
 func fraction(name string, def, lowest, highest float64, field func(*Config) *float64, doc string) Key {
 	text := func(f float64) string {
 		if f == math.MaxFloat64 {

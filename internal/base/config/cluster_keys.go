@@ -129,7 +129,7 @@ func checkCordonAtStart(s Setting) error {
 		"kafka-configs.sh --entity-type brokers --entity-name NODE --alter --add-config '%[2]s=*'", s.Place, cordonKey)
 }
 
-// rate is a key in bytes per second, which package rebalance reads from the metadata. A lowest
+// rate returns a key in bytes per second, which package rebalance reads from the metadata. A lowest
 // value of -1 excludes 0 to 1023.
 func rate(name string, def, lowest int64, doc string) Key {
 	k := number(name, Long, def, lowest, math.MaxInt64, discard[int64], doc)
@@ -164,7 +164,7 @@ type Voter struct {
 	Addr string // host:port
 }
 
-// voters is a key whose value lists the nodes that form a cluster.
+// voters returns a key whose value lists the nodes that form a cluster.
 func voters(name, doc string) Key {
 	return Key{Name: name, Type: List, Doc: doc, Valid: "ID@host:port, ...", set: func(c *Config, value string) error {
 		c.ClusterVoters = nil

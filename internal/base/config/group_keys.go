@@ -123,7 +123,7 @@ var groupKeys = slices.SortedFunc(slices.Values(slices.Concat(shareGroupKeys, st
 	forGroup(consumerGroupKeys, "consumer.session.timeout.ms"),
 })), func(a, b Key) int { return strings.Compare(a.Name, b.Name) })
 
-// forGroupWithoutEffect is the key of a group whose default is a broker key without effect.
+// forGroupWithoutEffect is like forGroup, for a broker key that has no effect.
 func forGroupWithoutEffect(name string, t Type, def, valid string) Key {
 	broker := "group." + name
 	k := inert(name, t, def, valid).because(named(withoutEffect, broker).NoEffect)
@@ -133,7 +133,7 @@ func forGroupWithoutEffect(name string, t Type, def, valid string) Key {
 
 var groupIndex = index(groupKeys)
 
-// forGroup is the key of a group whose default is a broker key.
+// forGroup returns a group key whose default comes from a broker key.
 func forGroup(brokerKeys []Key, name string) Key {
 	k := named(brokerKeys, "group."+name)
 	doc, _, _ := strings.Cut(k.Doc, " A group's own ")

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// groupLimit is a broker key that limits a key of share groups or streams groups, such as
+// groupLimit returns a broker key that limits a key of share groups or streams groups, such as
 // group.share.min.session.timeout.ms for share.session.timeout.ms. Unlike in Kafka, it does not
 // limit the broker's default: older releases started with any combination.
 func groupLimit(name string, def, lowest, highest int64) Key {

@@ -7,7 +7,7 @@ import (
 
 const userOption = "user_"
 
-// jaas is a key whose value is a login module in the syntax of Java's JAAS, as Kafka has it in
+// jaas returns a key whose value is a login module in the syntax of Java's JAAS, as Kafka has it in
 // server.properties.
 func jaas(name, doc string) Key {
 	return Key{Name: name, Type: Password, Doc: doc, set: func(c *Config, value string) error {

@@ -86,7 +86,7 @@ type integer interface {
 	~int | ~int8 | ~int16 | ~int32 | ~int64
 }
 
-// number is a key with an integer value.
+// number returns a key with an integer value.
 func number[T integer](name string, t Type, def, lowest, highest int64, field func(*Config) *T, doc string) Key {
 	return scaled(name, t, def, lowest, highest, 1, field, doc)
 }
@@ -135,7 +135,7 @@ func numberRange(lowest, highest int64, t Type) string {
 	}
 }
 
-// duration is a key in milliseconds.
+// duration returns a key in milliseconds.
 func duration(name string, t Type, def, lowest int64, field func(*Config) *time.Duration, doc string) Key {
 	return scaled(name, t, def, lowest, math.MaxInt64, int64(time.Millisecond), field, doc)
 }
@@ -154,7 +154,7 @@ func boolean(name string, def bool, field func(*Config) *bool, doc string) Key {
 	}}
 }
 
-// never is a boolean key of Kafka that enables an unsupported feature: only false is valid.
+// never returns a boolean key of Kafka that enables an unsupported feature: only false is valid.
 func never(name, doc, why string) Key {
 	return Key{Name: name, Type: Boolean, Default: "false", Valid: "false", Doc: doc, set: func(_ *Config, value string) error {
 		switch strings.ToLower(value) {
@@ -167,7 +167,7 @@ func never(name, doc, why string) Key {
 	}}
 }
 
-// text is a key with any value that check accepts. check may be nil.
+// text returns a key with any value that check accepts. check may be nil.
 func text(name, def string, field func(*Config) *string, check func(string) error, doc string) Key {
 	return Key{Name: name, Type: String, Default: def, Doc: doc, set: func(c *Config, value string) error {
 		if check != nil {
@@ -180,7 +180,7 @@ func text(name, def string, field func(*Config) *string, check func(string) erro
 	}}
 }
 
-// oneOf is a key with named values. The first is the default.
+// oneOf returns a key with named values. The first is the default.
 func oneOf[T any](name string, names []string, values []T, field func(*Config) *T, doc string) Key {
 	return Key{Name: name, Type: String, Default: names[0], Valid: strings.Join(names, ", "), Doc: doc,
 		set: func(c *Config, value string) error {

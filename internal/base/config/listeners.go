@@ -61,7 +61,7 @@ func KafkaListener(name string) string {
 // the schemes.
 var listenerName = lazyRegexp(`^[A-Z][A-Z0-9_.-]*$`)
 
-// listeners is a key whose value lists the listeners for Kafka clients.
+// listeners returns a key whose value lists the listeners for Kafka clients.
 func listeners(name, def, doc string) Key {
 	return Key{Name: name, Type: List, Default: def, Doc: doc,
 		Valid: "[NAME=][tls://, sasl://, sasl+tls://]host:port, ...", set: func(c *Config, value string) error {

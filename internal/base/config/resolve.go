@@ -40,7 +40,8 @@ func TopicKey(name string) *Key { return topicIndex[name] }
 // BrokerKey returns the broker key with that name, or nil.
 func BrokerKey(name string) *Key { return brokerIndex[name] }
 
-// forTopic is a broker key that sets the default of a topic key. Its value is multiplied by unit.
+// forTopic returns a broker key that sets the default of a topic key. Its value is multiplied by
+// unit.
 func forTopic(name, topicKey string, unit int64) Key {
 	t := named(topicKeys, topicKey)
 	k := Key{Name: name, Type: t.Type, Default: t.Default, Valid: t.Valid, Topic: topicKey, Own: t.Own, NoEffect: t.NoEffect,

@@ -252,7 +252,8 @@ func keysAddress(value string) error {
 	return fmt.Errorf("%q is not an https:// address or a file:/PATH", value)
 }
 
-// pluginOf is a key of Kafka for a plug-in class, of which only one class has an equivalent here.
+// pluginOf returns a key of Kafka for a plug-in class, of which only one class has an equivalent
+// here.
 func pluginOf(name, class string) Key {
 	return Key{Name: name, Type: Class, Doc: "Only " + class + ", which OAUTHBEARER always uses: there are no plug-ins.",
 		Valid: class, set: func(_ *Config, value string) error {

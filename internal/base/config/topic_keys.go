@@ -187,8 +187,8 @@ func compressionLevel(name string, def, lowest, highest int64, field func(*Confi
 	return k
 }
 
-// throttledReplicas is a key that `kafka-reassign-partitions --throttle` sets. Package rebalance
-// reads it from the metadata.
+// throttledReplicas returns a key that `kafka-reassign-partitions --throttle` sets. Package
+// rebalance reads it from the metadata.
 func throttledReplicas(name, doc string) Key {
 	k := text(name, "", discard[string], nil, doc).level(1).valid("partition:broker, ... or *")
 	k.Type = List

@@ -43,8 +43,8 @@ func parseWithoutEffect(list string) []Key {
 	return keys
 }
 
-// inert is a key whose value is only checked, by its type and by valid: a range such as 1..10 or
-// 0.., words such as a|b, or empty.
+// inert returns a key whose value is only checked, by its type and by valid: a range such as 1..10
+// or 0.., words such as a|b, or empty.
 func inert(name string, t Type, def, valid string) Key {
 	lowest, highest, ranged := strings.Cut(valid, "..")
 	var k Key

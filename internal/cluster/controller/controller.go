@@ -20,7 +20,7 @@ import (
 	"chronik/internal/storage/wal"
 )
 
-// callsMax is the number of calls that may wait for the loop at a time.
+// callsMax is the maximum number of calls that may wait for the loop at a time.
 const callsMax = 10_000
 
 // Controller is the metadata.Store of this node. While this node leads, the Controller also writes

@@ -14,7 +14,7 @@ import (
 	"chronik/internal/cluster/peer"
 )
 
-// campaignsMax is the number of campaigns of one voter before it leaves elections to Raft's
+// campaignsMax is the maximum number of campaigns of one voter before it leaves elections to Raft's
 // timeouts.
 const campaignsMax = 20
 

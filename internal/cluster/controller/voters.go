@@ -188,8 +188,9 @@ func (p *planner) departure() bool {
 	return false
 }
 
-// exchange removes voter v and, unless to is nil, adds to in the same change. A sole voter is the
-// leader and can leave only once another voter leads, so a later change removes it.
+// exchange removes the voter v. If the broker to is not nil, the same change makes it a voter. A
+// sole voter is the leader and can leave only once another voter leads, so a later change removes
+// it.
 func (p *planner) exchange(v metadata.Voter, to *metadata.Broker, reason string) {
 	if to != nil {
 		p.change(raftpb.ConfChangeAddNode, RaftID(to.Directory))

@@ -11,7 +11,7 @@ import (
 // ClaimLevel is the lowest cluster level at which the metadata contain claims.
 const ClaimLevel compat.Level = 8
 
-// claimsMax is the number of claims that an image keeps.
+// claimsMax is the maximum number of claims that an image keeps.
 const claimsMax = 64
 
 // Claim announces a claim object, with which a node takes the cluster's directory in the bucket.

@@ -32,7 +32,7 @@ func (t *Topic) TopicPartition(index int32) kafka.TopicPartition {
 // partition is cheap in a topic with thousands.
 type Partitions struct{ v vector[*Partition] }
 
-// PartitionsOf returns Partitions; partitions[i].Index must be i.
+// PartitionsOf builds Partitions from a slice, in which partitions[i].Index must be i.
 func PartitionsOf(partitions ...*Partition) Partitions { return Partitions{vectorOf(partitions)} }
 
 // Len returns the number of partitions.

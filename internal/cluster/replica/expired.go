@@ -34,7 +34,7 @@ func (e Expired) String() string {
 	return s
 }
 
-// maxLoggedID is the number of bytes of a client ID that are kept and logged.
+// maxLoggedID is the maximum number of bytes of a client ID that are kept and logged.
 const maxLoggedID = 100
 
 // expiredKey is the key by which the warning is rate-limited.

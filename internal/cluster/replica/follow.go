@@ -13,7 +13,7 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// batchesMax is the number of event batches that are applied together.
+// batchesMax is the maximum number of event batches that are applied together.
 const batchesMax = 256
 
 // follow is the manager's loop. It takes the available batches, applies the newest image to the

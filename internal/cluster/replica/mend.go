@@ -19,8 +19,8 @@ import (
 const (
 	// mendBytesMax is the size of the largest range that is mended.
 	mendBytesMax = 8 << 20
-	// mendRangesMax is the number of ranges that are mended in one attempt. With more ranges, a
-	// truncation is faster.
+	// mendRangesMax is the maximum number of ranges that are mended in one attempt. With more
+	// ranges, a truncation is faster.
 	mendRangesMax = 1024
 	// intactBytes is the number of bytes that a leader verifies for one request.
 	intactBytes = 16 << 20

@@ -12,8 +12,8 @@ import (
 // flushBytes is the number of buffered bytes that are written before more is read.
 const flushBytes = 256 << 10
 
-// roomMin is the least room in a window for which a read is worthwhile, unless nothing is in
-// flight.
+// roomMin is the least free space in a window that is worth a read. It does not apply if nothing is
+// in flight.
 const roomMin = 4 << 10
 
 // firstBytes limits the first read of a partition in a session. That read shows the bytes per

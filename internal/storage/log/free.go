@@ -28,8 +28,8 @@ const (
 	// freeWithin is the time in which all waiting blocks should be freed. The more bytes wait, the
 	// shorter the pauses.
 	freeWithin = 10 * time.Second
-	// freeMax is the number of files that can wait to be freed in steps. Further files are deleted
-	// at once.
+	// freeMax is the maximum number of files that can wait to be freed in steps. Further files are
+	// deleted at once.
 	freeMax = 128
 )
 

@@ -19,7 +19,7 @@ const (
 	// ownWithin is the longest delay between the start of an append and the modification time that
 	// it sets. A later modification time means that another program wrote to the file.
 	ownWithin = quietAfter / 2
-	// verifiedMax is the number of separate verified ranges that a segment remembers.
+	// verifiedMax is the maximum number of separate verified ranges that a segment remembers.
 	verifiedMax = 16
 )
 

@@ -97,7 +97,7 @@ type Header struct {
 	Value []byte `json:"value"`
 }
 
-// ValueMax is the number of bytes of a value that a search returns.
+// ValueMax is the maximum number of bytes of a value that a search returns.
 const ValueMax = 1 << 20
 
 // recordOf copies a record.

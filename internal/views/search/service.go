@@ -91,7 +91,7 @@ type Service struct {
 	stopped chan struct{} // closed when Run returns
 }
 
-// searchesMax is the number of searches that a node coordinates at the same time.
+// searchesMax is the maximum number of searches that a node coordinates at the same time.
 const searchesMax = 16
 
 // New returns a service. It answers searches at once; Run builds indexes.

@@ -6,8 +6,8 @@ import (
 	"chronik/internal/views/search/text"
 )
 
-// BlocksMax is the number of blocks of a file. A builder needs 8 KiB for each, and up to 16 KiB for
-// the values of its fields.
+// BlocksMax is the maximum number of blocks of a file. A builder needs 8 KiB for each, and up to 16
+// KiB for the values of its fields.
 const BlocksMax = 1024
 
 // blockMax is the size of keys and values at which a block ends although its filter is not full, in

@@ -13,8 +13,9 @@ const (
 	// word of prefixLong bytes has only the short prefix.
 	prefixShort = 3
 	prefixLong  = 5
-	// pairsMax is the number of bits that pairs of words may set. Logs have few different pairs.
-	// Prose has so many that they would double the index, and its words alone exclude most blocks.
+	// pairsMax is the maximum number of bits that pairs of words may set. Logs have few different
+	// pairs. Prose has so many that they would double the index, and its words alone exclude most
+	// blocks.
 	pairsMax = filterFull / 4
 )
 

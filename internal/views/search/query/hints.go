@@ -11,7 +11,7 @@ import (
 	"chronik/internal/views/search/text"
 )
 
-// hintsMax is the number of hints for one query.
+// hintsMax is the maximum number of hints for one query.
 const hintsMax = 5
 
 // Hints returns warnings about parts of the query that are valid, but look like the syntax of

@@ -84,8 +84,8 @@ func missing(ctx context.Context, b bucket.Bucket, dir string) error {
 		"to begin the table anew, delete its directory", Location(b, dir), hint)
 }
 
-// hintedMax is the number of versions after the hint that LoadHinted probes one by one. The hint
-// can be far behind if the store does not let it be overwritten.
+// hintedMax is the maximum number of versions after the hint that LoadHinted probes one by one. The
+// hint can be far behind if the store does not let it be overwritten.
 const hintedMax = 20
 
 // LoadHinted is a cheaper Load for readers, which starts from the version hint. The result was the

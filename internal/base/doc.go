@@ -1,4 +1,4 @@
-// Package base holds what all other wings use. Nothing in it knows of a cluster.
+// Package base holds the shared building blocks. Nothing in it knows of a cluster.
 //
 //   - kafka, wire, record: Kafka's types and errors, its frames, and record batches
 //   - config, acl, compat: all keys; ACLs; the levels at which releases work together

@@ -1,4 +1,4 @@
-// Package cluster holds what makes nodes a cluster. In a failover, the controller fences the silent
+// Package cluster joins the nodes into one cluster. In a failover, the controller fences the silent
 // broker and elects leaders, the metadata carry that to all nodes, and each replica takes its role.
 //
 //   - metadata, controller: the replicated state of the cluster, and the decisions that change it

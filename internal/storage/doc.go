@@ -1,4 +1,4 @@
-// Package storage holds what keeps records on one node's disk. An append goes from store to the
+// Package storage keeps records on the disk of a single node. An append goes from store to the
 // partition's log and to the wal, and is durable when the wal has synced its group.
 //
 //   - wal: a write-ahead log with group commit

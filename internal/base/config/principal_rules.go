@@ -71,9 +71,9 @@ func parsePrincipalRules(value string) (PrincipalRules, error) {
 	return rules, nil
 }
 
-// template converts a replacement string from Java's syntax to that of package regexp. In $N, as
-// many digits count as still name an existing group. A reference to a group that does not exist
-// stays literal text.
+// template converts a replacement string from Java's syntax to that of package regexp. As in Java,
+// $12 means group 12 if that exists, and otherwise group 1 followed by "2". A reference to a group
+// that does not exist stays literal text.
 func template(java string, groups int) string {
 	var b strings.Builder
 	for i := 0; i < len(java); i++ {

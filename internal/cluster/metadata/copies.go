@@ -28,7 +28,7 @@ func (img *Image) BacksUp() bool {
 	return img.level >= BackupLevel && isTrue(img.Config(Resource{Type: BrokerResource})[BackupKey])
 }
 
-// Copies reports whether the bucket gets a copy of a topic, which may be nil.
+// Copies reports whether the bucket gets a copy of a topic. It accepts a nil topic.
 func (img *Image) Copies(t *Topic) bool {
 	if t == nil || t.Internal || !img.BacksUp() || t.Tiered() {
 		return false

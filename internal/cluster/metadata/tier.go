@@ -39,10 +39,10 @@ func (t Tier) String() string {
 		t.Start, t.End, t.Objects, t.Bytes, t.Manifest, t.Generation)
 }
 
-// Empty reports whether the tier, which may be nil, has no records.
+// Empty reports whether the tier has no records. A nil tier is empty.
 func (t *Tier) Empty() bool { return t == nil || t.Start == t.End }
 
-// Range returns the offsets of the tier, which may be nil.
+// Range returns the offsets of the tier. It accepts a nil tier.
 func (t *Tier) Range() (start, end kafka.Offset) {
 	if t == nil {
 		return 0, 0

@@ -42,8 +42,8 @@ const (
 	// repairRetry and repairRetryMax bound the delay before a failed repair is retried.
 	repairRetry    = 5 * time.Second
 	repairRetryMax = 10 * time.Minute
-	// repairIdle is the delay as a multiple of the failed attempt's duration, because the attempt
-	// may have made the leader read its log.
+	// After a failed repair, the replica waits at least repairIdle times as long as the attempt
+	// took, because the attempt may have made the leader read its log.
 	repairIdle = 10
 )
 

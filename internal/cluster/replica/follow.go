@@ -287,8 +287,8 @@ func (m *Manager) forget(id kafka.TopicPartition, moved bool) {
 	}
 }
 
-// remove deletes the files of a forgotten partition. If the node stops first, the next start
-// deletes them.
+// remove deletes the files of a partition that the manager no longer has. If the node stops first,
+// the next start deletes them.
 func (m *Manager) remove(id kafka.TopicPartition) {
 	defer m.endRemoving(id)
 	if err := m.store.remove(m.ctx, id); err != nil && m.ctx.Err() == nil {

@@ -247,7 +247,7 @@ func (in *inbound) refused(m refuse) {
 	in.src.retryLaterLocked(f)
 }
 
-// moved follows on the other connection.
+// moved handles a Move frame: the partition continues on the other connection.
 func (in *inbound) moved(m move) {
 	in.src.mu.Lock()
 	defer in.src.mu.Unlock()

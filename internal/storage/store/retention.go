@@ -247,7 +247,7 @@ func (p *Partition) mayExpire(c *config.Topic) bool {
 // tierRange is the part of a log that is in the bucket. It is immutable.
 type tierRange struct{ Start, End kafka.Offset }
 
-// Empty reports whether the range, which may be nil, has no records.
+// Empty reports whether the range has no records. A nil range is empty.
 func (t *tierRange) Empty() bool { return t == nil || t.Start == t.End }
 
 // SetTier records that the bucket has the offsets in [start, end). It never blocks.

@@ -66,8 +66,8 @@ func (t *translator) issuerAuthorities(prefix, from string, module Setting) bool
 	return true
 }
 
-// ofListener moves a setting of a single listener to a name in which the listener is in lower case.
-// Settings that are not about security apply to all listeners.
+// ofListener normalizes the name of a setting for a single listener: the listener's name becomes
+// lower case. Settings that are not about security apply to all listeners.
 func (t *translator) ofListener(name string, prefixes []string) {
 	setting := t.own[name]
 	delete(t.own, name)

@@ -191,7 +191,7 @@ func (f *Filter) rebase(b Batch, records []byte, n int, base int64) ([]byte, err
 	return f.moved, nil
 }
 
-// rebuild appends a batch with the identity of b and other records.
+// rebuild appends a batch that has the given records, and the offsets and producer of b.
 func (f *Filter) rebuild(dst []byte, b Batch, records []byte, n int, horizon, largest int64) ([]byte, error) {
 	start := len(dst)
 	dst = append(dst, b[:HeaderSize]...)

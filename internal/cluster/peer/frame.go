@@ -94,7 +94,7 @@ func (r *frameReader) ready() bool {
 	return len(read) >= headerSize && uint64(len(read)-headerSize) >= uint64(binary.LittleEndian.Uint32(read[4:]))
 }
 
-// own returns the last body in memory that the caller may keep.
+// own returns the body of the last frame in memory that belongs to the caller.
 func (r *frameReader) own(body []byte) []byte {
 	if len(body) > 0 && len(r.large) == len(body) && &r.large[0] == &body[0] {
 		r.large = nil

@@ -42,8 +42,8 @@ const (
 	// repairRetry and repairRetryMax bound the delay before a failed repair is retried.
 	repairRetry    = 5 * time.Second
 	repairRetryMax = 10 * time.Minute
-	// After a failed repair, the replica waits at least repairIdle times as long as the attempt
-	// took, because the attempt may have made the leader read its log.
+	// repairIdle is the ratio of the delay to the duration of the failed attempt, within those
+	// bounds. A slow attempt may have made the leader read its log.
 	repairIdle = 10
 )
 

@@ -159,7 +159,7 @@ func (s *Streams) check(now time.Time, l *limit) (wait time.Duration, normal flo
 	return wait, normal
 }
 
-// hurryFor is how long a call of Hurry lasts.
+// hurryFor is how long the effect of a call of Hurry lasts.
 const hurryFor = 2 * time.Second
 
 // Hurry lifts the automatic limit for lagging replicas, on all nodes, for hurryFor. A node that

@@ -55,7 +55,7 @@ type Head struct {
 type Range struct {
 	Head
 	Blocks []Block
-	// Schemas is [Builder.Schemas].
+	// Schemas lists the schemas with which the records were decoded; see [Builder.Schemas].
 	Schemas []byte
 
 	file  vfs.File

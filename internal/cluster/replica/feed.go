@@ -100,9 +100,9 @@ func (f Feed) check() error {
 // epochs from the batches, and from r.Epochs those that begin in gaps. The log then ends at r.Next,
 // even if the batches have gaps. Errors:
 //
-//  - OFFSET_OUT_OF_RANGE: this log does not end at r.From.
-//  - FENCED_LEADER_EPOCH: a batch has a lower leader epoch than the record before it.
-//  - UNKNOWN_LEADER_EPOCH: a batch has a higher epoch than this leader.
+//   - OFFSET_OUT_OF_RANGE: this log does not end at r.From.
+//   - FENCED_LEADER_EPOCH: a batch has a lower leader epoch than the record before it.
+//   - UNKNOWN_LEADER_EPOCH: a batch has a higher epoch than this leader.
 func (f Feed) Append(r log.CompactedRange) error {
 	p := f.p
 	p.ordered.Take()

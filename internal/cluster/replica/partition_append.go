@@ -186,9 +186,9 @@ func (p *Partition) resignLeadership(ctx context.Context) {
 // disk, for AcksAll once they are on the disks of all in-sync replicas. The records may still
 // become committed after any of these errors:
 //
-//  - NOT_LEADER_OR_FOLLOWER: this node has stopped leading.
-//  - NOT_ENOUGH_REPLICAS_AFTER_APPEND: the in-sync set has become too small for AcksAll.
-//  - REQUEST_TIMED_OUT: the deadline has passed. A zero deadline never does.
+//   - NOT_LEADER_OR_FOLLOWER: this node has stopped leading.
+//   - NOT_ENOUGH_REPLICAS_AFTER_APPEND: the in-sync set has become too small for AcksAll.
+//   - REQUEST_TIMED_OUT: the deadline has passed. A zero deadline never does.
 func (p *Partition) Wait(ctx context.Context, acks Acks, a Appended, deadline time.Time) error {
 	p.mu.Lock()
 	w, err := p.awaitLocked(acks, a, deadline, nil)

@@ -85,11 +85,11 @@ func (c *partitionChange) fittest(s State, of []kafka.BrokerID) kafka.BrokerID {
 
 // setPartitionLeader elects a leader. Errors are those of Kafka's ElectLeaders:
 //
-//  - PREFERRED_LEADER_NOT_AVAILABLE: the preferred replica (the first) was requested and cannot
-//    lead.
-//  - ELIGIBLE_LEADERS_NOT_AVAILABLE: no replica can lead.
-//  - ELECTION_NOT_NEEDED: the partition has the requested leader, or it has a leader and the
-//    command named none.
+//   - PREFERRED_LEADER_NOT_AVAILABLE: the preferred replica (the first) was requested and cannot
+//     lead.
+//   - ELIGIBLE_LEADERS_NOT_AVAILABLE: no replica can lead.
+//   - ELECTION_NOT_NEEDED: the partition has the requested leader, or it has a leader and the
+//     command named none.
 func (s State) setPartitionLeader(c metadata.SetPartitionLeader) (Decision, error) {
 	topic, p, err := s.find(c.Partition)
 	if err != nil {

@@ -47,8 +47,8 @@ const (
 	repairIdle = 10
 )
 
-// checkDamage is called regularly. Other replicas may have returned, or retention may have deleted
-// the damage.
+// checkDamage schedules another repair of a damaged replica when its retry is due. Other replicas
+// may have returned meanwhile, or retention may have deleted the damage.
 func (p *Partition) checkDamage(now time.Time) {
 	if !p.damaged.Load() {
 		return

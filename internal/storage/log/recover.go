@@ -151,8 +151,9 @@ func (l *Log) FinishRecovery() error {
 	return nil
 }
 
-// removeStrays removes segment files that do not belong to the log, and temporary files. The
-// removal of a segment is synced, because replay may have moved the synced state past the file.
+// removeStrays removes temporary files, and segment files that do not belong to the log. It syncs
+// the removal of a segment. Otherwise a power loss could bring the file back below the next
+// checkpoint, where it would count as part of the log.
 func (l *Log) removeStrays(keep map[string]bool) error {
 	names, err := l.o.FS.ReadDir(l.o.Dir)
 	if err != nil {

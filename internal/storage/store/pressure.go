@@ -215,8 +215,9 @@ func (p *Partition) mayShorten() bool {
 	return p.leads.Load() && c.CleanupPolicy.Delete && !c.CleanupPolicy.Compact && !c.KeepsAll
 }
 
-// shorten deletes about the given number of bytes, at least one segment, but nothing younger than
-// floor milliseconds, and nothing after the tier's range unless that range is empty.
+// shorten deletes old segments to free about wanted bytes, but at least one segment. It keeps
+// records that are younger than floor milliseconds. If the partition has a tier, it also keeps the
+// records that are not in the bucket yet.
 func (p *Partition) shorten(wanted, floor int64, tier *tierRange) (freed int64, err error) {
 	l, err := p.opened()
 	if err != nil {

@@ -12,8 +12,8 @@ import (
 // reassignLevel is the lowest cluster level at which the metadata can hold reassignments.
 const reassignLevel = 2
 
-// reassignPartitions starts, changes and cancels moves of replicas (KIP-455). It refuses single
-// partitions, never the whole command, and answers with one error per partition, nil if the move is
+// reassignPartitions starts, changes and cancels moves of replicas (KIP-455). Each partition
+// succeeds or fails on its own. It answers with one error per partition, nil if the move is
 // accepted. Error codes are Kafka's.
 func (s State) reassignPartitions(c metadata.ReassignPartitions) (Decision, error) {
 	if s.Image.Level() < reassignLevel {

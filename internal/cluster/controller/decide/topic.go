@@ -12,9 +12,9 @@ import (
 // created.
 const metadataTopic = "__cluster_metadata"
 
-// createTopics refuses single topics, never the whole command. Checks, their order and error codes
-// are those of Kafka's controller. A topic that exists with the requested ID counts as created: an
-// earlier attempt succeeded.
+// createTopics creates topics, each of which succeeds or fails on its own. Checks, their order and
+// error codes are those of Kafka's controller. A topic that exists with the requested ID counts as
+// created: an earlier attempt succeeded.
 func (s State) createTopics(c CreateTopics) Decision {
 	results := make([]metadata.CreateTopicResult, len(c.Topics))
 	ids := make([]kafka.TopicID, len(c.Topics))

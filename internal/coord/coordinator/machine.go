@@ -44,7 +44,7 @@ type Replayed struct {
 type Tx struct {
 	// Now is the time of the operation.
 	Now time.Time
-	// Partition is that of the machine, and Epoch its leader epoch.
+	// Partition is the machine's partition, and Epoch its leader epoch.
 	Partition int32
 	Epoch     kafka.LeaderEpoch
 	// First is the offset of the operation's first record.

@@ -61,9 +61,8 @@ func (p *Placement[M]) led(topic *metadata.Topic, at *metadata.Partition) {
 	}
 }
 
-// Partition returns the partition of a key. It also updates the runtime for that partition, so that
-// after a barrier an operation runs on the state of the image even if Follow has not processed its
-// events.
+// Partition returns the partition of a key, and starts or stops its shard according to the current
+// image. So after a barrier an operation finds the right shard even if Follow lags behind.
 func (p *Placement[M]) Partition(key string) (*metadata.Partition, error) {
 	topic := p.Store.Image().Topic(p.Runtime.opts.Topic)
 	if topic == nil || topic.Partitions.Len() == 0 {
@@ -143,8 +142,8 @@ func DoFor[M Machine, R any](p *Placement[M], key string, op func(m M, tx *Tx, p
 	return Do(p.Runtime, at.Index, op)
 }
 
-// DoLed runs an operation in each partition that this node leads according to the metadata, in
-// that leader epoch or a later one. It returns the results that there are, and the first error.
+// DoLed runs an operation in each partition that this node leads according to the metadata, in that
+// leader epoch or a later one. It returns the results of those that succeed, and the first error.
 func DoLed[M Machine, R any](ctx context.Context, p *Placement[M], op func(m M, tx *Tx, p *Promise[R])) (all []R, failed error) {
 	topic := p.Store.Image().Topic(p.Runtime.opts.Topic)
 	if topic == nil {

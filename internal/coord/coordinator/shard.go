@@ -15,6 +15,13 @@ import (
 
 // shard is the coordinator of one partition in one leader epoch. Its goroutine owns all fields
 // except mu.
+//
+// Operations change the machine at once, but their answers wait for the commit, even those of
+// reads. Suppose that a consumer commits offset 50, and an OffsetFetch arrives while that record is
+// still being replicated. The machine already says 50. If the read were answered now and this node
+// failed, the next coordinator could say 40 again. So the read's answer is parked with the newest
+// uncommitted batch. If there is no such batch, no commit can prove that this node still leads, and
+// the read needs a valid lease instead.
 type shard[M Machine] struct {
 	rt        *Runtime[M]
 	partition int32

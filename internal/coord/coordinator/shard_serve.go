@@ -49,6 +49,9 @@ const pauseMin = time.Second
 // extendTimers extends all timers by the time in which no operations could run, because the open
 // batch was full and nothing was committed, or because the process was suspended. Heartbeats could
 // not arrive during that time.
+//
+// For example, commits stall for 50 s while sessions last 45 s. Without the extension, all members
+// would be removed when the stall ends, although their heartbeats are waiting in the queue.
 func (s *shard[M]) extendTimers() {
 	now := s.rt.opts.Clock.Now()
 	since := s.blocked

@@ -14,9 +14,10 @@ import (
 	"chronik/internal/coord/coordinator"
 )
 
-// While a cluster publishes its records, each commit marker names its transaction by a
-// record.Decision. Package publish asks for the transactions whose markers are all written, and
-// notes them in the bucket once their partitions are published (a cut).
+// While a cluster publishes its records to the bucket, each commit marker identifies its
+// transaction with a record.Decision: the position of the commit in __transaction_state. Package
+// publish asks the coordinators up to which position all commits have their markers, and stores
+// these positions in the bucket once the partitions are published. That is a cut.
 
 // decisionTag is the tagged field with the decision, in the records of a committed transaction and
 // in its WriteTxnMarkers. Kafka ignores it.
@@ -38,7 +39,8 @@ func DecisionIn(tags *kmsg.Tags) (d record.Decision) {
 	return d
 }
 
-// place returns the place of the next record; the zero value if decisions are not named.
+// place returns the position of the next record in __transaction_state; the zero value if this
+// cluster writes no cuts, so that markers carry no decision.
 func (m *Machine) place(tx *coordinator.Tx) record.Decision {
 	if m.cluster == nil {
 		return record.Decision{}
@@ -50,14 +52,15 @@ func (m *Machine) place(tx *coordinator.Tx) record.Decision {
 	return record.Decision{Cluster: cluster, Partition: tx.Partition, Epoch: tx.Epoch, Offset: tx.Offset()}
 }
 
-// Each coordinator names its own part of a cut, and they cannot do so at the same instant. Suppose
-// that coordinator 1 answers, then commits transaction A, a consumer reads A and commits
-// transaction B, and only then coordinator 2 answers. The cut would have B without A. So each
-// coordinator notes its end (Hold), and keeps back the markers of later commits until all others
-// have noted theirs (Decided). Nobody can read A before it has markers.
+// Each coordinator contributes its own position to a cut, and they cannot all do so at the same
+// instant. Suppose that coordinator 1 answers, then commits transaction A, a consumer reads A and
+// commits transaction B, and only then coordinator 2 answers. The cut would contain B without A. So
+// each coordinator records its log end (Hold), and holds back the markers of later commits until
+// all coordinators have recorded theirs (Decided). Nobody can read A before it has markers.
 
 const (
-	// holdMax is how long markers are kept back. After that time the cut fails, not the clients.
+	// holdMax is how long markers are held back. After that the cut is given up, so that clients do
+	// not wait.
 	holdMax = 500 * time.Millisecond
 	// decidedMax is how long Decided waits for markers.
 	decidedMax = 5 * time.Second
@@ -75,7 +78,8 @@ type cut struct {
 	promise *coordinator.Promise[record.Decision]
 }
 
-// Hold notes the end of the partition for a round, and keeps back the markers of later commits.
+// Hold records the partition's log end for a round of a cut, and holds back the markers of later
+// commits.
 func (m *Machine) Hold(tx *coordinator.Tx, round string) {
 	m.release(tx)
 	m.holding = &cut{round: round, end: m.place(tx), open: map[string]bool{}}
@@ -109,8 +113,8 @@ func (m *Machine) release(tx *coordinator.Tx) {
 	tx.Cancel(holdKey)
 }
 
-// Decided ends the hold of a round. It answers with the end that Hold has noted, once all
-// transactions that were committed before that place have their markers.
+// Decided ends the hold of a round. It answers with the log end that Hold recorded, once the
+// markers of all transactions committed before that position are written.
 func (m *Machine) Decided(tx *coordinator.Tx, round string, p *coordinator.Promise[record.Decision]) {
 	c := m.holding
 	if c == nil || c.round != round {
@@ -168,7 +172,7 @@ func (s *Service) Decided(ctx context.Context, round string) ([]record.Decision,
 	})
 }
 
-// cluster returns the Cluster of new decisions; 0 if they are not named.
+// cluster returns the Cluster field for new decisions; 0 if this cluster writes no cuts.
 func (s *Service) cluster() uint64 {
 	if img := s.opts.Store.Image(); img.Cuts(s.opts.Config.Load().RegionPublishInterval) {
 		return record.ClusterSum(img.ClusterID())

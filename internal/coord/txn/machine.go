@@ -29,7 +29,8 @@ type Machine struct {
 	logger *slog.Logger
 	byID   map[string]*transaction
 	count  uint64 // counts deferred operations, for the keys of their timers
-	// cluster returns the Cluster of new decisions; nil, or 0, if they are not named.
+	// cluster returns the Cluster field for new decisions. If it is nil or returns 0, markers carry
+	// no decision.
 	cluster func() uint64
 	holding *cut   // nil unless markers are kept back
 	awaited []*cut // calls of Decided that wait for markers

@@ -25,7 +25,7 @@ type Markers struct {
 	ID       string
 	Producer kafka.Producer
 	Commit   bool
-	Decision record.Decision // zero if the transaction has no name
+	Decision record.Decision // zero unless the cluster writes cuts; see decided.go
 	Version  Version
 	Topics   []Topic
 	// Coordinator is the partition of __transaction_state, and Epoch its leader epoch. Partitions
@@ -36,12 +36,12 @@ type Markers struct {
 	from *Machine
 }
 
-// abandoned reports whether the machine that has sent the markers is unloaded. Such markers are not
-// sent any more, and their answers do not count: the next machine sends its own.
+// abandoned reports whether the machine that sent the markers has been unloaded. Such markers are
+// not retried, and their responses are ignored: the next machine sends its own.
 //
-// A partition cannot tell the markers of a producer with one epoch apart. If the next machine ended
-// transaction 1 upon an answer to its predecessor, its own marker could arrive after the records of
-// transaction 2, and commit or abort them in this partition alone.
+// A partition cannot tell apart two markers with the same producer ID and epoch. If the next
+// machine completed transaction 1 on a response meant for its predecessor, its own marker could
+// arrive after the records of transaction 2, and commit or abort them in this partition alone.
 func (m *Markers) abandoned() bool { return m.from != nil && m.from.unloaded.Load() }
 
 func (m *Markers) message() kmsg.WriteTxnMarkersRequestMarker {
@@ -72,7 +72,7 @@ func (m *Machine) sendMarkers(tx *coordinator.Tx, t *transaction) {
 }
 
 // sender sends the markers of decided transactions to the leaders of their partitions until all are
-// written. Markers for one broker share a request if others are in flight.
+// written. Once a broker has requestsMax requests in flight, further markers share the next one.
 type sender struct {
 	node    kafka.BrokerID
 	store   metadata.Store
@@ -88,8 +88,8 @@ type sender struct {
 	}
 }
 
-// lane separates retried markers from new markers. The partitions of retried markers may lack
-// replicas for a long time, and a request with such markers waits for those partitions.
+// lane separates a broker's retried markers from its new ones. A retried marker's partition may
+// lack replicas for a long time, and would delay all other markers in the same request.
 type lane struct {
 	broker kafka.BrokerID
 	again  bool

@@ -72,9 +72,9 @@ func NewService(o Options) *Service {
 	return s
 }
 
-// nextID returns a new producer ID; false if none is reserved. A transaction in the last epoch of
-// its producer needs a new ID to end, and there may be no client whose InitProducerId would reserve
-// a block.
+// nextID returns a new producer ID. If none is reserved, it returns false and reserves a block in
+// the background. It cannot leave that to the next InitProducerId, which may never come: a producer
+// that has used up its epochs needs a new ID just to end its transaction.
 func (s *Service) nextID() (kafka.ProducerID, bool) {
 	id, ok := s.opts.IDs.Take()
 	if !ok {

@@ -46,6 +46,13 @@ const (
 const epochLast kafka.ProducerEpoch = math.MaxInt16 - 1
 
 // transaction is the state of one transactional ID.
+//
+// The producer's epoch fences old clients, but a retry must not look like an old client. Suppose
+// that a client with epoch 7 sends InitProducerId and gets epoch 8, but the response is lost. Its
+// retry names epoch 7 again. That equals lastEpoch, so it gets epoch 8 once more instead of
+// PRODUCER_FENCED. If a new client, which names no epoch, had raised the epoch to 8, lastEpoch
+// would be unset and the same request would be fenced. When the epochs run out, the producer gets a
+// new ID, and previous serves the same purpose for the ID.
 type transaction struct {
 	id       string
 	producer kafka.Producer
@@ -57,7 +64,7 @@ type transaction struct {
 	timeout   int32            // milliseconds
 	status    Status
 	version   Version
-	decision  record.Decision // names the transaction from its commit until it is complete; may be zero
+	decision  record.Decision // position of the commit, kept until the markers are written; may be zero
 	topics    []Topic
 	started   int64 // milliseconds; -1 without a transaction
 	updated   int64
@@ -77,7 +84,7 @@ func newTransaction(id string, producer kafka.ProducerID) *transaction {
 // preparing reports whether the outcome is decided and markers are missing.
 func (t *transaction) preparing() bool { return t.status == PrepareCommit || t.status == PrepareAbort }
 
-// Topic has partitions of a topic in a transaction.
+// Topic lists a transaction's partitions in one topic.
 type Topic struct {
 	Name       string
 	Partitions []int32 // sorted

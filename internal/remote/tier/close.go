@@ -12,14 +12,16 @@ import (
 	"chronik/internal/cluster/peer"
 )
 
-// A topic that is to be kept must stand still before it is deleted, and between two transactions.
-// If partition 0 were uploaded while partition 1 still took records, a transaction in both would be
-// restored in part. But if both just refused all records, a transaction that has written to one and
-// needs the other would stay open, and nothing after its first record can be uploaded.
+// A topic that will stay restorable after its deletion must first stop changing, at a point between
+// transactions. If partition 0 were uploaded while partition 1 still accepted records, a
+// transaction in both would be restored in part. But if both simply refused all records, a
+// transaction that has written to one and still needs the other would stay open, and nothing after
+// its first record could be uploaded.
 //
-// So the leaders are asked in rounds. In each, they refuse all producers but those that had an open
-// transaction in any partition in the round before. A producer that is once seen between two
-// transactions cannot begin another. When none is left, the leaders upload their logs.
+// So the leaders are called in rounds. In each round they accept records only from producers that
+// had an open transaction in any partition in the previous round. A producer that is once seen
+// between two transactions thus cannot begin another. When none is left, the leaders upload their
+// logs.
 
 type closeRequest struct {
 	Topic     kafka.TopicID      `json:"topic"`
@@ -36,8 +38,9 @@ type closeResponse struct {
 
 var closeRPC = peer.RPC[*closeRequest, *closeResponse]{Method: peer.CloseTier, Request: peer.JSON[closeRequest](), Response: peer.JSON[closeResponse]()}
 
-// Close prepares the deletion of a topic that is to be kept: its leaders upload all that they have
-// acknowledged, and refuse new records for d. attempt is a random number for this deletion.
+// Close prepares the deletion of a topic that is to stay restorable: its leaders upload all
+// acknowledged records, and refuse new ones for d. attempt is a random number that identifies this
+// deletion.
 func (m *Manager) Close(ctx context.Context, topic *metadata.Topic, attempt uint64, d time.Duration) error {
 	r := closeRequest{Attempt: attempt, Millis: d.Milliseconds()}
 	for {
@@ -56,7 +59,7 @@ func (m *Manager) Close(ctx context.Context, topic *metadata.Topic, attempt uint
 	}
 }
 
-// Reopen ends the Close of an attempt.
+// Reopen undoes the Close with the same attempt number.
 func (m *Manager) Reopen(ctx context.Context, topic *metadata.Topic, attempt uint64) error {
 	_, err := m.closeRound(ctx, topic, closeRequest{Attempt: attempt})
 	return err

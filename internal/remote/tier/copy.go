@@ -18,7 +18,7 @@ import (
 
 // A copy (metadata.Tier.Copy) grows segment by segment, like any tier. But the disks have all of
 // its records, so the leader can also rewrite it: upload the log from its start, and replace all
-// objects with one commit. That is the remedy for everything that makes a copy unfit:
+// objects with one commit. That repairs each of these conditions:
 //
 //   - Compaction has made the log much smaller than the copy.
 //   - Compaction has overtaken the copy, so that the next segments may lack deletions.
@@ -31,7 +31,7 @@ import (
 // deferFor is how long compaction waits for a rewrite that makes no progress.
 const deferFor = time.Minute
 
-// rewrite is a copy that is not committed yet.
+// rewrite is a replacement for a copy, which is being uploaded and is not committed yet.
 type rewrite struct {
 	why     string
 	end     kafka.Offset // it covers the segments up to this offset
@@ -40,12 +40,12 @@ type rewrite struct {
 	failing bool // the bucket has refused the last upload
 }
 
-// compacted is store.Compacted.
-func (r *turn) compacted() kafka.Offset { return store.Compacted(r.log, r.p.LocalStart()) }
+// compacted returns store.Compacted for the partition's log.
+func (r *pass) compacted() kafka.Offset { return store.Compacted(r.log, r.p.LocalStart()) }
 
-// keepCopy does what a copy needs before it can be continued. busy is true if it has done a step,
-// and waits if a step has to wait.
-func (r *turn) keepCopy(ctx context.Context) (busy, waits bool, err error) {
+// keepCopy maintains a copy before more segments are added: it removes, trims or rewrites the copy
+// as needed. busy is true if it has done a step, and waits if the next step has to wait.
+func (r *pass) keepCopy(ctx context.Context) (busy, waits bool, err error) {
 	tier, start := r.tier(), r.p.LocalStart()
 	switch {
 	case !tier.Served().Empty() || r.config.KeepsAll && !r.copies:
@@ -59,8 +59,8 @@ func (r *turn) keepCopy(ctx context.Context) (busy, waits bool, err error) {
 	case tier.Copy && (start > tier.End || r.tiered && start > tier.Start):
 		return true, false, r.followStart(ctx, tier)
 	case tier.Empty() && r.copies:
-		// A restore takes the objects that its backup lacks for the uploads of a tiered topic,
-		// unless the backup says that the topic is copied.
+		// Back up the topic's configuration first. If the backup did not show that the topic is
+		// copied, a restore would mistake the copy's objects for uploads of a tiered topic.
 		img := r.m.o.Metadata.Image()
 		if topic := img.TopicByID(r.id.Topic); topic != nil {
 			if err := r.m.o.Save(ctx, max(topic.ConfigOffset, img.ConfigChangedAt(metadata.Resource{Type: metadata.BrokerResource}))); err != nil {
@@ -87,8 +87,9 @@ func (r *turn) keepCopy(ctx context.Context) (busy, waits bool, err error) {
 	return false, false, nil
 }
 
-// followStart removes the records from a copy that retention or a client has deleted on the disks.
-func (r *turn) followStart(ctx context.Context, tier metadata.Tier) error {
+// followStart trims a copy to the log start, which retention or DeleteRecords has advanced on the
+// disks.
+func (r *pass) followStart(ctx context.Context, tier metadata.Tier) error {
 	start := r.p.LocalStart()
 	if start <= tier.Start || !r.copies && !r.tiered {
 		return nil
@@ -97,7 +98,7 @@ func (r *turn) followStart(ctx context.Context, tier metadata.Tier) error {
 }
 
 // plan returns the rewrite that is due; nil if there is none.
-func (r *turn) plan(ctx context.Context, tier metadata.Tier) (*rewrite, error) {
+func (r *pass) plan(ctx context.Context, tier metadata.Tier) (*rewrite, error) {
 	compacted := r.compacted()
 	w := &rewrite{end: max(compacted, tier.End), deletes: r.log.DeletesRemovedBelow()}
 	if r.m.o.Metadata.Image().Borrows(r.id) {
@@ -135,7 +136,7 @@ func (r *turn) plan(ctx context.Context, tier metadata.Tier) (*rewrite, error) {
 }
 
 // check compares a copy with the log and the bucket. missing is the key of an object that is gone.
-func (r *turn) check(ctx context.Context, tier metadata.Tier) (differs bool, missing string, err error) {
+func (r *pass) check(ctx context.Context, tier metadata.Tier) (differs bool, missing string, err error) {
 	if differs = r.p.LogEnd() < tier.End; differs || tier.Empty() {
 		return differs, "", nil
 	}
@@ -171,8 +172,9 @@ func (m *Manager) missing(ctx context.Context, id kafka.TopicPartition, tier met
 	return missing, last, err
 }
 
-// mend returns once the copy of a partition that this node leads has all its objects. Without this
-// call, the leader looks for them only twice a day.
+// mend checks that the bucket has all objects of a partition's copy, and otherwise waits until the
+// copy is rewritten. This node must lead the partition. Without mend, the leader notices a lost
+// object only at its next periodic check.
 func (m *Manager) mend(ctx context.Context, id kafka.TopicPartition) error {
 	tier := m.o.Metadata.Image().TierOf(id)
 	if !tier.Copy || tier.Empty() {
@@ -199,10 +201,10 @@ func (m *Manager) mend(ctx context.Context, id kafka.TopicPartition) error {
 }
 
 // continueRewrite uploads the next object of the rewrite, or commits it.
-func (r *turn) continueRewrite(ctx context.Context, tier metadata.Tier) (busy, waits bool, err error) {
+func (r *pass) continueRewrite(ctx context.Context, tier metadata.Tier) (busy, waits bool, err error) {
 	w, from := r.rewrite, r.p.LocalStart()
 	if n := len(w.objects); r.log.DeletesRemovedBelow() != w.deletes || n > 0 && w.objects[n-1].End < from {
-		r.dropRewrite() // the uploaded objects may have records whose deletion the next ones lack
+		r.dropRewrite() // compaction may have removed tombstones for records that are already uploaded
 		return true, false, nil
 	} else if n > 0 {
 		from = w.objects[n-1].End
@@ -235,27 +237,27 @@ func (r *turn) continueRewrite(ctx context.Context, tier metadata.Tier) (busy, w
 }
 
 // deferCompaction keeps the log as it is while a rewrite makes progress.
-func (r *turn) deferCompaction() {
+func (r *pass) deferCompaction() {
 	if r.rewrite != nil && !r.rewrite.failing {
 		r.p.DeferCompaction(deferFor)
 	}
 }
 
 // dropRewrite gives up the rewrite, if there is one.
-func (r *turn) dropRewrite() {
+func (r *pass) dropRewrite() {
 	if r.rewrite != nil {
 		r.remove(r.rewrite.objects)
 		r.endRewrite()
 	}
 }
 
-func (r *turn) endRewrite() {
+func (r *pass) endRewrite() {
 	r.rewrite = nil
 	r.p.DeferCompaction(0)
 }
 
 // replace commits the objects of a rewrite as the next generation of the copy.
-func (r *turn) replace(ctx context.Context, tier metadata.Tier, w *rewrite) error {
+func (r *pass) replace(ctx context.Context, tier metadata.Tier, w *rewrite) error {
 	old, err := r.manifest(ctx, tier)
 	if lost := (*lostManifest)(nil); errors.As(err, &lost) {
 		r.sweepAt, err = r.m.now(), nil // a listing finds the old objects

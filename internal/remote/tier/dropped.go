@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	// dropRetry is the time between two looks for objects of a deleted topic. After a failure, the
-	// next look follows soon.
+	// dropRetry is the time between two listings of a deleted topic's objects. A failed listing is
+	// retried sooner.
 	dropRetry = 10 * time.Minute
 	// dropSettle is the time after which no upload of a deleted topic can be in progress any more.
 	dropSettle = time.Hour
@@ -22,10 +22,11 @@ const (
 
 // dropping is the controller's state for a deleted topic.
 type dropping struct {
-	next time.Time // of the next look for objects
-	// objects that no fork uses in img are deleted once a backup has img; nil before the next look
+	next time.Time // of the next listing
+	// Once a backup includes img, the objects that no fork in img uses are deleted. img is nil
+	// until the next listing is due.
 	img   *metadata.Image
-	forks int // that had records in the topic's objects at the last look
+	forks int // forks that shared the topic's objects at the last listing
 }
 
 // dropTopics removes the objects of deleted topics while this node is the controller. The metadata
@@ -89,7 +90,7 @@ func (m *Manager) dropNext(ctx context.Context, img *metadata.Image, d metadata.
 	m.warnDrop(ctx, d, err)
 }
 
-// warnDrop logs a failure, which the next look retries.
+// warnDrop logs a failure. The caller tries again later.
 func (m *Manager) warnDrop(ctx context.Context, d metadata.DroppedTier, err error) {
 	if err == nil || ctx.Err() != nil {
 		return

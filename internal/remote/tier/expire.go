@@ -17,7 +17,7 @@ import (
 
 // expire applies the retention of the whole log to the objects: first the tier's start moves, then
 // the objects are deleted. Only committed objects count, and the local records that follow them.
-func (r *turn) expire(ctx context.Context) error {
+func (r *pass) expire(ctx context.Context) error {
 	tier, c := r.tier(), r.config
 	switch {
 	case tier.Copy:
@@ -38,7 +38,7 @@ func (r *turn) expire(ctx context.Context) error {
 }
 
 // trim removes the records below start from the tier, and then the objects that have expired.
-func (r *turn) trim(ctx context.Context, tier metadata.Tier, start kafka.Offset, limit retention) error {
+func (r *pass) trim(ctx context.Context, tier metadata.Tier, start kafka.Offset, limit retention) error {
 	m, err := r.manifest(ctx, tier)
 	if err != nil {
 		return err
@@ -59,7 +59,7 @@ func (r *turn) trim(ctx context.Context, tier metadata.Tier, start kafka.Offset,
 			}
 			if !limit.expires(&o, last) {
 				r.head = o
-				r.head.MaxTimestamp = last // so that the next turns need no request
+				r.head.MaxTimestamp = last // so that the next passes need no request
 				break
 			}
 		}
@@ -93,9 +93,9 @@ func (l *retention) expires(o *format.Object, lastTime int64) bool {
 	return l.bytes >= 0 && l.excess >= o.Bytes || l.millis >= 0 && l.now.UnixMilli()-lastTime > l.millis && !l.held(o.End)
 }
 
-// lastTime returns the largest timestamp of an object's records. If some have none, the time of the
-// upload counts, too.
-func (r *turn) lastTime(ctx context.Context, o *format.Object) (int64, error) {
+// lastTime returns the time from which an object's retention is measured: the largest timestamp of
+// its records, or the upload time if that is later and some records have no timestamp.
+func (r *pass) lastTime(ctx context.Context, o *format.Object) (int64, error) {
 	if o.MaxTimestamp >= 0 && !o.Untimed || r.config.RetentionMillis < 0 {
 		return o.MaxTimestamp, nil
 	}
@@ -106,8 +106,8 @@ func (r *turn) lastTime(ctx context.Context, o *format.Object) (int64, error) {
 	return max(o.MaxTimestamp, info.Modified.UnixMilli()), err
 }
 
-// move changes the tier without an upload.
-func (r *turn) move(ctx context.Context, from, to metadata.Tier, reason string) error {
+// move commits a change of the tier that adds no uploaded segment, such as a new start.
+func (r *pass) move(ctx context.Context, from, to metadata.Tier, reason string) error {
 	err := r.change(ctx, metadata.ChangeTier{Base: from.Manifest, Tier: to, Reason: reason})
 	if errors.Is(err, errRefused) {
 		if !r.leads() {
@@ -118,10 +118,10 @@ func (r *turn) move(ctx context.Context, from, to metadata.Tier, reason string) 
 	return err
 }
 
-// withdraw removes all records from the bucket, because remote.storage.enable ended. The tier then
-// is empty and ends at the first offset that all replicas have, where the log starts from now on.
-// So everything can be uploaded if the topic gets remote storage again.
-func (r *turn) withdraw(ctx context.Context, tier metadata.Tier) error {
+// withdraw removes all records from the bucket after remote.storage.enable was turned off. The tier
+// is left empty, at the first offset that all replicas have on disk, which becomes the log start.
+// So the whole log can be uploaded if remote storage is turned on again.
+func (r *pass) withdraw(ctx context.Context, tier metadata.Tier) error {
 	if !r.config.RemoteDeleteOnDisable {
 		return nil
 	}
@@ -146,7 +146,7 @@ func (r *turn) withdraw(ctx context.Context, tier metadata.Tier) error {
 }
 
 // removeAll schedules the deletion of all objects of a replaced manifest, which may be nil.
-func (r *turn) removeAll(ctx context.Context, m *format.Manifest) error {
+func (r *pass) removeAll(ctx context.Context, m *format.Manifest) error {
 	if m == nil {
 		return nil
 	}
@@ -167,7 +167,7 @@ const deleteMax = 1000
 
 // remove schedules the deletion of objects that the tier no longer contains. Objects of other
 // topics, objects that forks use, and objects with kept records stay.
-func (r *turn) remove(objects []format.Object) {
+func (r *pass) remove(objects []format.Object) {
 	img := r.m.o.Metadata.Image()
 	if img.TopicByID(r.id.Topic) == nil { // dropTopics decides, because the topic may be kept
 		return
@@ -183,7 +183,7 @@ func (r *turn) remove(objects []format.Object) {
 	r.deleteAfter(0, keys...)
 }
 
-func (r *turn) delete(ctx context.Context, keys []string) error {
+func (r *pass) delete(ctx context.Context, keys []string) error {
 	for part := range slices.Chunk(keys, deleteMax) {
 		if err := r.m.fenced(); err != nil {
 			return err
@@ -196,7 +196,7 @@ func (r *turn) delete(ctx context.Context, keys []string) error {
 	return nil
 }
 
-// shared reports whether a fork has records in the object with a name.
+// shared reports whether a fork uses records in the named object.
 func shared(shares []metadata.OffsetRange, name format.Name) bool {
 	return slices.ContainsFunc(shares, func(s metadata.OffsetRange) bool { return name.Start < s.End && s.Start < name.End })
 }

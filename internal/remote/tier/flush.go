@@ -81,7 +81,7 @@ func (m *Manager) led(id kafka.TopicPartition) (Partition, kafka.LeaderEpoch) {
 	return nil, 0
 }
 
-// hurry gives a partition its turn at once, unless its last turn failed.
+// hurry queues a pass for a partition at once, unless its last pass failed.
 func (m *Manager) hurry(id kafka.TopicPartition) Status {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -33,7 +33,8 @@ func (m *Manager) FlushTopic(ctx context.Context, topic *metadata.Topic) error {
 // Saved returns once a backup has all changes of the metadata so far.
 func (m *Manager) Saved(ctx context.Context) error { return m.o.Flushed(ctx) }
 
-// eachLeader calls f for the partitions of a topic concurrently, and sums up the errors.
+// eachLeader calls f for the partitions of a topic concurrently. It returns the first error, with
+// the number of further failures.
 func eachLeader(topic *metadata.Topic, f func(kafka.TopicPartition) error) error {
 	var failed atomic.Int32
 	var group errgroup.Group

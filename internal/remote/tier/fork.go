@@ -22,11 +22,11 @@ type Fork struct {
 	Source *metadata.Topic
 	Name   string
 	ID     kafka.TopicID
-	// Before is a time in milliseconds since 1970: the fork ends before the first batch with a
-	// record of that time or later. Transactions that are open there count as aborted.
+	// Before is a time in milliseconds since 1970. The fork ends before the first batch that has a
+	// timestamp at or after it. Transactions that are open at that point count as aborted.
 	Before int64
-	// Upload uploads the records that a partition has now. It is called for partitions whose part
-	// in the bucket does not reach the time.
+	// Upload flushes a partition to the bucket. It is called if the partition's uploaded records
+	// all precede Before.
 	Upload func(context.Context, kafka.TopicPartition) error
 }
 
@@ -135,8 +135,8 @@ func (p *forkedPartition) fork(ctx context.Context) (metadata.Tier, error) {
 	return p.write(ctx, tier, undecided)
 }
 
-// find loads the source's tier and returns the end of its records before the time. found is false
-// if later records may follow the tier.
+// find loads the source's tier and returns the offset at which the fork ends. found is false if all
+// uploaded records precede Fork.Before, so that the true end may lie beyond the tier.
 func (p *forkedPartition) find(ctx context.Context) (end kafka.Offset, found bool, err error) {
 	meta := p.m.o.Metadata.Image().Partition(p.from)
 	switch {
@@ -156,7 +156,7 @@ func (p *forkedPartition) find(ctx context.Context) (end kafka.Offset, found boo
 	return p.search(ctx)
 }
 
-// search is find for the tier and the manifest that p has.
+// search is like find, but uses the tier and manifest that are already loaded.
 func (p *forkedPartition) search(ctx context.Context) (end kafka.Offset, found bool, err error) {
 	for o, err := range p.objects(ctx, p.f.Before) {
 		if err != nil {
@@ -177,8 +177,8 @@ func (p *forkedPartition) search(ctx context.Context) (end kafka.Offset, found b
 	return p.tier.End, false, nil
 }
 
-// objects yields the source's objects, except those in older manifests without a record whose
-// timestamp is at least millis.
+// objects yields the source's objects. It skips older manifests in which all timestamps are below
+// millis.
 func (p *forkedPartition) objects(ctx context.Context, millis int64) iter.Seq2[format.Object, error] {
 	return func(yield func(format.Object, error) bool) {
 		m := *p.manifest
@@ -233,8 +233,8 @@ func (p *forkedPartition) batches(ctx context.Context, o *format.Object, millis 
 	}
 }
 
-// latest returns the largest timestamp of an object's batches before its end; NoTimestamp if there
-// is none.
+// latest returns the largest timestamp in an object below o.End, where a fork may have cut it
+// short; NoTimestamp if there is none.
 func (p *forkedPartition) latest(ctx context.Context, o *format.Object) (int64, error) {
 	r := bucket.NewReader(ctx, p.m.o.Bucket, o.Key)
 	s, err := format.Open(r, o.Size)

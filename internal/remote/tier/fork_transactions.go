@@ -11,13 +11,13 @@ import (
 	"chronik/internal/remote/format"
 )
 
-// transactionMargin is the time by which the clocks of nodes may differ, and a transaction may
-// outlast its limit.
+// transactionMargin allows for clock skew between nodes, and for transactions that outlast their
+// timeout.
 const transactionMargin = time.Minute
 
 // undecided returns the transactions that are open at an offset. None is older than
-// transaction.max.timeout.ms, so that only the last objects matter. Markers tell which objects
-// these are: producers can give their records any timestamp.
+// transaction.max.timeout.ms, so it reads objects backwards only that far. It takes the age of an
+// object from its transaction markers, because producers can give records any timestamp.
 func (p *forkedPartition) undecided(ctx context.Context, end kafka.Offset) ([]format.Undecided, error) {
 	var objects []format.Object
 	for o, err := range p.objects(ctx, math.MinInt64) {
@@ -34,8 +34,8 @@ func (p *forkedPartition) undecided(ctx context.Context, end kafka.Offset) ([]fo
 	c := p.m.o.Config.Load()
 	longest := (c.Transactions.MaxTimeout + transactionMargin).Milliseconds()
 	topic, _ := c.ResolveTopic(p.f.Source.Config) // has defaults for unknown keys
-	// The transactions began after from. The record at the offset may have a timestamp in the
-	// future, or wait for a transaction before it is uploaded.
+	// No open transaction began before from. The margin is wide because the record at end may have
+	// a timestamp in the future, or its upload may have waited for a transaction.
 	from := max(min(p.f.Before, p.m.now().UnixMilli())-2*longest, 0) - topic.TimestampAfterMaxMillis
 	open, endedLater := map[kafka.ProducerID]kafka.Offset{}, map[kafka.ProducerID]int64{}
 	for _, o := range slices.Backward(objects) {
@@ -68,8 +68,8 @@ func (p *forkedPartition) undecided(ctx context.Context, end kafka.Offset) ([]fo
 	return all, nil
 }
 
-// transactions reads an object up to an offset. It returns where the transactions without a marker
-// begin in it, and the time of each producer's last marker.
+// transactions reads an object up to an offset. It returns the first offset of each transaction
+// that has no marker there, and the time of each producer's last marker.
 func (p *forkedPartition) transactions(ctx context.Context, o *format.Object, end kafka.Offset) (open map[kafka.ProducerID]kafka.Offset,
 	ended map[kafka.ProducerID]int64, err error) {
 	open, ended = map[kafka.ProducerID]kafka.Offset{}, map[kafka.ProducerID]int64{}

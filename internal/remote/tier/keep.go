@@ -13,14 +13,15 @@ import (
 	"chronik/internal/remote/format"
 )
 
-// The metadata say which deleted offsets are kept (metadata.Tier.Kept), and that alone protects
-// their objects. The leader adds what the metadata have no room for: a note for each rise of the
-// start, with its time and its objects.
+// With backup.keep.ms, deleted records stay restorable ("kept") for a while. The metadata record
+// which offsets are kept (metadata.Tier.Kept), and that alone protects their objects. The details
+// go to the bucket: each time the log start advances, the leader writes a note with the time and
+// the affected objects.
 //
-// For example, DeleteRecords moves the start from 0 to 700 at noon. The leader writes a note
-// "700, noon" with the objects below 700, before any manifest without them is committed. At noon of
-// the next day, it releases the offsets below 700 in the metadata, and then deletes the note and
-// the objects. A restore in between joins the notes and the manifest (restore.go).
+// For example, DeleteRecords moves the start from 0 to 700 at noon. The leader writes a note "700,
+// noon" that lists the objects below 700, before it commits any manifest without them. At noon the
+// next day, it releases the offsets below 700 in the metadata, and then deletes the note and the
+// objects. A restore in between joins the notes and the manifest (restore.go).
 
 // logStart returns the first offset of a log with a tier.
 func logStart(tier metadata.Tier, p Partition) kafka.Offset {
@@ -30,8 +31,8 @@ func logStart(tier metadata.Tier, p Partition) kafka.Offset {
 	return tier.Start
 }
 
-// keep notes new deletions, and releases old ones.
-func (r *turn) keep(ctx context.Context) error {
+// keep writes notes for new deletions, and releases those that are older than backup.keep.ms.
+func (r *pass) keep(ctx context.Context) error {
 	tier := r.tier()
 	if err := r.note(ctx, tier, tier.Start); err != nil {
 		return err
@@ -55,7 +56,7 @@ func (r *turn) keep(ctx context.Context) error {
 }
 
 // dropNotes deletes the notes of released records, and their objects.
-func (r *turn) dropNotes(ctx context.Context) error {
+func (r *pass) dropNotes(ctx context.Context) error {
 	floor, prefix := r.tier().KeptStart(), format.NotePrefix(r.directory(), r.id)
 	for ; len(r.notes) > 0 && r.notes[0].Start <= floor; r.notes = r.notes[1:] {
 		key := prefix + r.notes[0].Name()
@@ -75,9 +76,9 @@ func isLost(err error) bool {
 	return errors.As(err, &lost)
 }
 
-// note writes notes for the objects of a tier with records below start that have none yet. start is
-// the tier's start, or is about to be.
-func (r *turn) note(ctx context.Context, tier metadata.Tier, start kafka.Offset) (err error) {
+// note writes notes for the tier's objects below start that no note lists yet. start is the tier's
+// current start, or the one about to be committed.
+func (r *pass) note(ctx context.Context, tier metadata.Tier, start kafka.Offset) (err error) {
 	keeps := r.m.o.Metadata.Image().Keep() > 0
 	if tier.Kept == 0 && (!keeps || tier.Empty() || start == tier.Start) {
 		return nil
@@ -98,7 +99,7 @@ func (r *turn) note(ctx context.Context, tier metadata.Tier, start kafka.Offset)
 		return nil
 	}
 	m, err := r.m.objectsIn(ctx, r.id, tier, noted, start)
-	if isLost(err) { // the time still counts
+	if isLost(err) { // write an empty note, to record the time
 		m, err = &format.Manifest{}, nil
 	}
 	if err != nil {
@@ -114,7 +115,7 @@ func (r *turn) note(ctx context.Context, tier metadata.Tier, start kafka.Offset)
 	return r.writeNote(ctx, start, m)
 }
 
-func (r *turn) writeNote(ctx context.Context, start kafka.Offset, m *format.Manifest) error {
+func (r *pass) writeNote(ctx context.Context, start kafka.Offset, m *format.Manifest) error {
 	m.Cluster, m.Topic, m.TopicID, m.Partition = r.directory(), r.p.Topic(), r.id.Topic.Hex(), r.id.Partition
 	m.LeaderEpoch, m.Written = r.epoch, r.m.now().UnixMilli()
 	b, id := m.Encode()
@@ -141,8 +142,9 @@ func (m *Manager) notes(ctx context.Context, id kafka.TopicPartition) (notes []f
 	return notes, nil
 }
 
-// objectsIn returns a manifest without older ones, with the objects of a tier that have offsets in
-// [from, to). The manifest of a tier may begin before the tier, even if the tier is empty.
+// objectsIn returns a flat manifest of the tier's objects that overlap the offsets [from, to).
+// These may lie below the tier's start: a manifest keeps listing deleted objects, even if the tier
+// is empty.
 func (m *Manager) objectsIn(ctx context.Context, id kafka.TopicPartition, tier metadata.Tier, from, to kafka.Offset) (*format.Manifest, error) {
 	if tier.Manifest == [16]byte{} {
 		return &format.Manifest{}, nil

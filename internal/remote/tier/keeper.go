@@ -19,7 +19,8 @@ type Keeper struct {
 	released func()
 }
 
-// Hold sets whether followers keep the records that their leaders have only in the bucket.
+// Hold sets whether followers keep their local copies of records that the leader has already
+// removed from its disk after an upload.
 func (k *Keeper) Hold(hold bool) {
 	if k.holds.Swap(hold) && !hold {
 		k.released()

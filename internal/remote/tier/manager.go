@@ -71,25 +71,26 @@ type ManagerOptions struct {
 	Written    func() int64 // bytes that producers and leaders have written to this node so far; nil if it does not matter
 	// DiskFull reports whether this node's disk is nearly full; nil for never.
 	DiskFull func() bool
-	// Fenced returns an error unless the node has proof that its cluster owns the directory in the
-	// bucket; after an error, nothing may be written or deleted there. Barred returns the same
-	// error only if waiting does not help. A nil function never fails.
+	// Fenced returns an error unless this node has proof that its cluster owns the directory in the
+	// bucket. After an error, nothing may be written or deleted there. Barred returns the same
+	// error, but only if it will not go away by itself. Either may be nil, which means no error.
 	Fenced, Barred func() error
-	// Confirm asks the bucket who owns the directory. It returns nil if the cluster was still the
-	// owner after all earlier writes had arrived. The field may be nil.
+	// Confirm reads the directory's owner from the bucket. A nil error means that this cluster
+	// still owned it after all earlier writes had completed. Confirm may be nil.
 	Confirm func(context.Context) error
-	// Saved returns the offset of the metadata in the cluster's newest backup. Nothing is deleted
-	// that these metadata may name, because the cluster could be restored from them. Saved is nil
-	// if there are no backups.
+	// Saved returns the metadata offset of the cluster's newest backup. Objects that this backup
+	// may refer to are not deleted, because a restore would need them. Saved is nil if there are no
+	// backups.
 	Saved func() metadata.Offset
-	// Save returns once a backup has the metadata up to an offset. Only copies need it.
+	// Save returns once a backup includes the metadata up to an offset. It is called only for
+	// copies.
 	Save func(context.Context, metadata.Offset) error
 	// Flushed saves a backup after FlushTopic.
 	Flushed func(context.Context) error
 	// Load does a step of preparing a partition whose tier is Loading, and reports whether the
 	// partition is ready.
 	Load func(context.Context, kafka.TopicPartition, kafka.LeaderEpoch) (ready bool, err error)
-	// Held is as in store.Options.
+	// Held tells retention which records share groups still need; see store.Options.
 	Held   func(id kafka.TopicPartition, end kafka.Offset) kafka.Offset
 	Peers  peer.Endpoint // nil on a node without a cluster listener
 	Clock  clock.Clock
@@ -97,13 +98,13 @@ type ManagerOptions struct {
 }
 
 const (
-	// checkInterval is the time between two looks for closed segments.
+	// checkInterval is the time between two checks for closed segments.
 	checkInterval = time.Second
-	// turnRetryMin is the first pause after a failure. It doubles up to
+	// passRetryMin is the first pause after a failure. It doubles up to
 	// remote.log.manager.task.interval.ms.
-	turnRetryMin = time.Second
-	// uploadAgeMax is the age at which an uploaded object is not committed any more, so that a
-	// listing can recognize abandoned objects.
+	passRetryMin = time.Second
+	// uploadAgeMax is the age after which an uploaded object is no longer committed. A sweep can
+	// therefore assume that a much older object without a manifest is abandoned.
 	uploadAgeMax = 12 * time.Hour
 	// abandonedAge is the age at which an object that no manifest lists is deleted.
 	abandonedAge = 24 * time.Hour
@@ -120,8 +121,8 @@ const (
 // Manager uploads closed segments of the partitions that this node leads, and removes expired
 // objects from the bucket. On the controller's node it also removes the objects of deleted topics.
 //
-// One goroutine looks for work. A limited number of workers do the work. Each handles one partition
-// at a time, and at most one segment before the next partition has its turn.
+// One goroutine looks for work, and a limited number of workers do it. A worker makes one pass over
+// a partition, which uploads at most one segment, and then takes the next partition in the queue.
 type Manager struct {
 	o         ManagerOptions
 	log       *slog.Logger
@@ -134,7 +135,7 @@ type Manager struct {
 	uploading   atomic.Int32 // segments
 	urgentUntil atomic.Int64 // nanoseconds since 1970
 	publishing  atomic.Int64 // since when publishing works, likewise; or notPublishing
-	// The numbers of the last cut that has begun, and of the last written one; see BeginCut.
+	// The numbers of the last cut that has begun, and of the last one written; see BeginCut.
 	cutBegun, cutWritten atomic.Int64
 	published            atomic.Pointer[map[kafka.TopicPartition]kafka.Offset] // see Published
 
@@ -158,11 +159,11 @@ type task struct {
 	p        Partition
 	epoch    kafka.LeaderEpoch
 	queued   bool         // in the queue or running
-	seen     bool         // led, as of the last look
+	seen     bool         // led, as of the last schedule call
 	flush    bool         // somebody waits for an upload
-	doubted  atomic.Bool  // somebody has missed an object of the copy
-	flushing bool         // the running turn began because of a flush
-	start    kafka.Offset // of the log, as of the last look while deletions are kept
+	doubted  atomic.Bool  // mend has found an object of the copy missing
+	flushing bool         // the running pass began because of a flush
+	start    kafka.Offset // last seen log start; tracked only while deletions are kept
 	status   Status
 
 	retryAt  time.Time
@@ -170,13 +171,14 @@ type task struct {
 	progress     // belongs to the goroutine that runs the task, and to Manager.mu while it is not queued
 }
 
-// progress is the state that a task keeps between turns.
+// progress is the state that a task keeps between passes.
 type progress struct {
-	// the log end at which there was nothing to upload; NoOffset if there was something
+	// idleEnd is the log end at which the last pass found nothing to upload; NoOffset if work
+	// remains.
 	idleEnd kafka.Offset
-	checkAt time.Time // the next look at retention
+	checkAt time.Time // when to apply retention next
 	sweepAt time.Time // the next listing
-	// the first object that has not expired, with the time that counts for retention
+	// head caches the first unexpired object. Its MaxTimestamp is the result of lastTime.
 	head    format.Object
 	written *written     // an object that is not committed
 	stamp   int64        // the time in the last manifest, so that no two are equal
@@ -184,18 +186,18 @@ type progress struct {
 	// lostSince is when the bucket was first seen to lack a manifest; zero if no manifest is
 	// missing.
 	lostSince time.Time
-	// The transactions of the records below inCut are in a cut, and those below nextCut will be in
-	// the one with the number awaitedCut, if that is not 0.
+	// All transactions below inCut are in a written cut. If awaitedCut is not 0, those below
+	// nextCut will be in the cut with that number.
 	inCut, nextCut kafka.Offset
 	awaitedCut     int64
 	awaitedSince   time.Time
 
-	kind    [2]bool  // RemoteStorage and Copied, as of the last turn
+	kind    [2]bool  // RemoteStorage and Copied, as of the last pass
 	checked bool     // the copy was compared with the log and the bucket since the last listing
 	rewrite *rewrite // nil unless the copy is being replaced
 
 	notes  []format.Note // ascending by start; see keep.go
-	listed bool          // notes has those of earlier leaders
+	listed bool          // notes includes those that earlier leaders wrote
 }
 
 // NewManager returns a manager that handles the calls of other nodes, and uploads nothing before
@@ -224,7 +226,7 @@ func (m *Manager) watch(ctx context.Context) {
 	for {
 		select {
 		case <-t.C():
-			m.look()
+			m.schedule()
 		case <-ctx.Done():
 			return
 		}
@@ -243,8 +245,8 @@ func (m *Manager) saved(at metadata.Offset) bool { return m.o.Saved == nil || m.
 
 func (m *Manager) now() time.Time { return m.o.Clock.Now() }
 
-// look queues the partitions that have something to do.
-func (m *Manager) look() {
+// schedule queues the partitions that have something to do.
+func (m *Manager) schedule() {
 	img, now := m.o.Metadata.Image(), m.now()
 	if m.o.Written != nil {
 		m.traffic.measure(now, m.o.Written())
@@ -289,7 +291,7 @@ func (m *Manager) taskLocked(img *metadata.Image, p Partition, now time.Time) *t
 		m.mu.tasks[id] = t
 	}
 	t.seen = true
-	if p.Config().Undoable && !t.queued { // the time of a deletion is the time of its note
+	if p.Config().Undoable && !t.queued { // write the note soon, because its time counts as the deletion's
 		if start := logStart(img.TierOf(id), p); start != t.start {
 			t.start, t.checkAt = start, time.Time{}
 		}
@@ -297,7 +299,7 @@ func (m *Manager) taskLocked(img *metadata.Image, p Partition, now time.Time) *t
 	return t
 }
 
-// spread returns a time below limit that depends on the partition.
+// spread returns a pseudo-random duration below limit that is fixed for the partition.
 func spread(id kafka.TopicPartition, limit time.Duration) time.Duration {
 	n := uint64(id.Partition)
 	for _, b := range id.Topic {
@@ -337,7 +339,7 @@ func (m *Manager) work(ctx context.Context) {
 		m.mu.queue = m.mu.queue[1:]
 		t.flushing, t.flush = t.flush, false
 		m.mu.Unlock()
-		more, err := m.turn(ctx, t)
+		more, err := m.pass(ctx, t)
 		m.mu.Lock()
 		t.queued = false
 		m.finishLocked(ctx, t, err)
@@ -348,7 +350,7 @@ func (m *Manager) work(ctx context.Context) {
 	}
 }
 
-// finishLocked records the result of a turn.
+// finishLocked records the result of a pass.
 func (m *Manager) finishLocked(ctx context.Context, t *task, err error) {
 	now, before := m.now(), t.status.Err
 	t.status.Err = err
@@ -359,11 +361,11 @@ func (m *Manager) finishLocked(ctx context.Context, t *task, err error) {
 	if t.failures == 0 {
 		t.status.Since = now
 	}
-	// only once: if the first scrub finds nothing, a second would not either
+	// Scrub only once: if the first scrub finds no damage, a second would not either.
 	if !errors.Is(before, kafka.ErrCorruptMessage) {
 		t.p.ScrubIfCorrupt(err)
 	}
-	pause := pace.Backoff(turnRetryMin, m.o.Config.Load().RemoteTaskInterval, t.failures)
+	pause := pace.Backoff(passRetryMin, m.o.Config.Load().RemoteTaskInterval, t.failures)
 	t.failures++
 	t.retryAt = now.Add(pause/2 + spread(t.p.ID(), max(pause/2, 1)))
 	m.stats.failures.Add(1)

@@ -73,7 +73,7 @@ func (c *manifests) readAs(ctx context.Context, key string, id format.ID) (*form
 func (c *manifests) create(ctx context.Context, cluster string, p kafka.TopicPartition, m *format.Manifest) (format.ID, error) {
 	b, id := m.Encode()
 	key := format.ManifestKey(cluster, p, id)
-	// an existing object is equal: the name follows from the content
+	// An object with this key has the same content, because the key is derived from the content.
 	if err := bucket.Ensure(ctx, c.bucket, key, b); err != nil {
 		return id, err
 	}
@@ -109,7 +109,8 @@ func (c *manifests) forget(key string) {
 	}
 }
 
-// all yields the objects of a manifest in order. It reads older manifests when their turn comes.
+// all yields the objects of a manifest in order. It reads each older manifest only when it gets
+// there.
 func (c *manifests) all(ctx context.Context, m *format.Manifest) iter.Seq2[format.Object, error] {
 	return func(yield func(format.Object, error) bool) {
 		for _, part := range m.Older {

@@ -10,23 +10,24 @@ import (
 	"chronik/internal/base/pace"
 )
 
-// While producers write, uploads leave the disk, the network and the processors to the producers.
-// The segments of partitions that grow alike are closed at the same time, so uploads would come in
-// bursts; uploads are spread instead, as long as they keep up.
+// While producers write, uploads are throttled to leave them the disk, the network and the
+// processors. Partitions that grow at the same rate close their segments at the same time, so
+// unthrottled uploads would come in bursts. For example, while logs grow by 40 MB/s, uploads are
+// limited to 50 MB/s; once they fall behind, the limit rises to 120 MB/s.
 const (
-	// steadyRate, in bytes per second, and steadyShare of the rate at which the node's logs are
-	// written: the higher one is the limit for uploads that keep up.
+	// Uploads that keep up are limited to steadyRate bytes per second, or to steadyShare times the
+	// node's write rate if that is higher.
 	steadyRate, steadyShare = 8 << 20, 1.25
 	// urgentRate and urgentShare are the same limits for uploads that are behind. With a second
 	// region, records are uploaded twice.
 	urgentRate, urgentShare = 32 << 20, 3
-	// urgentFor is how long all uploads are urgent after one was urgent. Uploads take turns, so a
-	// slow one would hold up the others.
+	// urgentFor is how long all uploads get the higher limit after one has needed it. They share
+	// one limiter, so a slow upload would hold up an urgent one.
 	urgentFor = time.Second
-	// steadyMax is the number of uploads that may be slow at the same time. More would take all of
-	// the bucket's memory for parts, and leave none for tables and backups.
+	// steadyMax is the number of concurrent uploads above which the higher limit applies. More slow
+	// uploads would hold all of the bucket's part buffers, and leave none for tables and backups.
 	steadyMax = 3
-	// creditMax is the time for which an unused rate remains. It makes up for timers that fire
+	// creditMax is how much unused time the limiter carries over, to make up for timers that fire
 	// late.
 	creditMax = 5 * time.Millisecond
 )
@@ -47,8 +48,8 @@ func (m *Manager) rate(urgent bool) int64 {
 	return min(rate, max(steadyRate, int64(steadyShare*float64(written))))
 }
 
-// awaited reports whether a flush waits for the turn of a partition, or other partitions wait for
-// their turns.
+// awaited reports whether anyone waits for a partition's pass to end: a flush, or another partition
+// in the queue.
 func (m *Manager) awaited(id kafka.TopicPartition) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -60,7 +61,7 @@ func (m *Manager) awaited(id kafka.TopicPartition) bool {
 type traffic struct {
 	rate atomic.Int64
 
-	// Used only by Manager.look.
+	// Used only by Manager.schedule.
 	at    time.Time
 	total int64
 }

@@ -9,16 +9,17 @@ import (
 )
 
 const (
-	// publishMargin is added to the time in which all nodes publish what was committed: for the
-	// bucket, and for their clocks.
+	// publishMargin is added to the time that all nodes need to publish a commit. It allows for the
+	// bucket's latency and for clock skew.
 	publishMargin = 2 * time.Second
 	// publishRetry is the longest pause of a publisher after a failure.
 	publishRetry = 10 * time.Second
-	// unpublishedMax is how long a segment waits for a publisher that fails, while disks fill.
+	// unpublishedMax is the longest time that a segment's upload waits for a failing publisher. The
+	// disks fill meanwhile.
 	unpublishedMax = 10 * time.Minute
 
-	// overdueCut is added to three intervals for the time after which a cut is overdue. A failover
-	// takes less.
+	// A cut is overdue after three publish intervals plus overdueCut, which is longer than a
+	// failover.
 	overdueCut = 20 * time.Second
 
 	notPublishing = -1
@@ -34,22 +35,21 @@ func (m *Manager) Publishes(works bool) {
 	}
 }
 
-// BeginCut tells the Manager that a cut begins (package publish), which gets all transactions that
-// are committed by now. The caller calls written once the cut is in the bucket.
+// BeginCut tells the Manager that a cut begins (package publish), which will contain all
+// transactions committed so far. The caller calls written once the cut is in the bucket.
 func (m *Manager) BeginCut() (written func()) {
 	number := m.cutBegun.Add(1)
 	return func() { m.cutWritten.Store(number) }
 }
 
-// Published tells the Manager where the packs of the copied partitions end. NoOffset means that
-// they continue only once the copy has caught up. No cut can be written until then, so such a copy
-// waits for nothing.
+// Published tells the Manager where the packs of each copied partition end. NoOffset means that the
+// packs wait for the copy to catch up. Such a copy must not wait for packs or cuts in return.
 func (m *Manager) Published(ends map[kafka.TopicPartition]kafka.Offset) { m.published.Store(&ends) }
 
-// awaitsCut reports whether the records before an offset, which is at most the last stable offset,
-// may belong to a transaction that no cut has yet. Only a full disk ends the wait, because an
-// upload cannot be taken back.
-func (r *turn) awaitsCut(end kafka.Offset) bool {
+// awaitsCut reports whether the records below end may belong to a transaction that is in no cut
+// yet. end is at most the last stable offset. Only a full disk ends the wait (see starves), because
+// an upload cannot be undone.
+func (r *pass) awaitsCut(end kafka.Offset) bool {
 	if r.awaitedCut != 0 && r.m.cutWritten.Load() >= r.awaitedCut {
 		r.inCut, r.awaitedCut = r.nextCut, 0
 	}
@@ -59,10 +59,11 @@ func (r *turn) awaitsCut(end kafka.Offset) bool {
 	return end > r.inCut
 }
 
-// starves reports whether the wait for a cut must end, although that may split a transaction in a
-// restore. A cut needs writes of markers and of the coordinators, which a full disk refuses until
-// uploads have freed it. After an outage of the bucket, each would wait for the other for ever.
-func (r *turn) starves(every time.Duration) bool {
+// starves reports whether to stop waiting for a cut, although a restore may then split a
+// transaction. A cut needs writes of markers and coordinator records, which a full disk refuses
+// until uploads have freed space. After an outage of the bucket, uploads and cuts would otherwise
+// wait for each other forever.
+func (r *pass) starves(every time.Duration) bool {
 	if r.m.o.DiskFull == nil || !r.m.o.DiskFull() || r.since(r.awaitedSince) < 3*every+overdueCut {
 		return false
 	}
@@ -71,10 +72,13 @@ func (r *turn) starves(every time.Duration) bool {
 	return true
 }
 
-// ahead reports whether a closed segment may have the end of a transaction that other nodes have
-// not published for a second region yet. If this cluster were lost now, the following cluster would
-// find the transaction committed in the tier, and nowhere else.
-func (r *turn) ahead(s log.Sealed) bool {
+// ahead reports whether a closed segment must wait, because it may have the commit marker of a
+// transaction that other nodes have not published yet.
+//
+// Suppose that a transaction writes to partitions A and B, A's segment is uploaded with the marker,
+// and the cluster is lost before B's leader publishes. A standby cannot change uploaded objects, so
+// it would see the transaction committed in A and missing in B.
+func (r *pass) ahead(s log.Sealed) bool {
 	every := r.m.o.Metadata.Image().PublishInterval(r.m.o.Config.Load().RegionPublishInterval)
 	if every == 0 {
 		return false
@@ -89,10 +93,10 @@ func (r *turn) ahead(s log.Sealed) bool {
 		}
 	}
 	if r.m.o.Metadata.Image().Cuts(every) {
-		return r.awaitsCut(s.End) && store.HasMarkers(r.log) && (r.copies || !r.starves(every)) // a copy frees no disk
+		return r.awaitsCut(s.End) && store.HasMarkers(r.log) && (r.copies || !r.starves(every)) // uploading a copy frees no disk space
 	}
 	age := r.since(r.log.LastWritten(s.Segment))
-	// An outage of the bucket, or of the cluster, has stopped the other nodes as well.
+	// After an outage of the bucket or the cluster, the other nodes need time to catch up too.
 	began := r.m.publishing.Load()
 	resumes := began == notPublishing || r.since(time.Unix(0, began)) < 2*min(every, publishRetry)+publishMargin
 	if age >= 2*every+publishMargin && (!resumes || age >= unpublishedMax) {

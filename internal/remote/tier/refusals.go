@@ -10,7 +10,7 @@ import (
 // bucket. They begin and end independently. The zero value refuses nothing.
 type Refusals struct {
 	Replaced   Refusal // another cluster has taken over the directory in the bucket
-	Superseded Refusal // the bucket has other records at the next offsets
+	Superseded Refusal // a newer history of this cluster has written to the bucket
 }
 
 // A Refusal holds the error for clients while its reason lasts.

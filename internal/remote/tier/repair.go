@@ -15,20 +15,18 @@ import (
 	"chronik/internal/remote/format"
 )
 
-// lostManifest is the error of a manifest that the bucket does not have any more, or has with other
-// content.
+// lostManifest is the error for a manifest that is missing from the bucket or damaged.
 type lostManifest struct{ error }
 
 func (e *lostManifest) Unwrap() error { return e.error }
 
-// repairAfter is the time for which a manifest has to be lost before it is replaced. A store that
-// fails may deny for a while that it has an object.
+// repairAfter is how long a manifest must be missing before it is rebuilt. A failing store may
+// report existing objects as missing for a while.
 const repairAfter = time.Minute
 
-// repair replaces a lost manifest by a new one, which it derives from the names and the ends of the
-// objects. Without a manifest, nothing more could be uploaded or deleted, and no consumer could
-// read from the bucket.
-func (r *turn) repair(ctx context.Context, lost *lostManifest) error {
+// repair rebuilds a lost manifest from the keys and footers of the partition's objects. Without a
+// manifest, nothing more could be uploaded or deleted, and no consumer could read from the bucket.
+func (r *pass) repair(ctx context.Context, lost *lostManifest) error {
 	now := r.m.now()
 	if r.lostSince.IsZero() {
 		r.lostSince = now
@@ -78,8 +76,8 @@ type segment struct {
 	object *format.Object // nil until its end was read
 }
 
-// rediscover returns the objects of the tier.
-func (r *turn) rediscover(ctx context.Context, tier metadata.Tier, lost error) ([]format.Object, error) {
+// rediscover finds the tier's objects by listing the bucket.
+func (r *pass) rediscover(ctx context.Context, tier metadata.Tier, lost error) ([]format.Object, error) {
 	all, err := r.segments(ctx, tier)
 	if err != nil {
 		return nil, err
@@ -110,7 +108,7 @@ func (r *turn) rediscover(ctx context.Context, tier metadata.Tier, lost error) (
 }
 
 // segments lists the objects with records of the tier, in the order of their starts.
-func (r *turn) segments(ctx context.Context, tier metadata.Tier) ([]*segment, error) {
+func (r *pass) segments(ctx context.Context, tier metadata.Tier) ([]*segment, error) {
 	var all []*segment
 	for o, err := range r.m.o.Bucket.List(ctx, format.PartitionPrefix(r.directory(), r.id), "") {
 		if err != nil {
@@ -125,8 +123,8 @@ func (r *turn) segments(ctx context.Context, tier metadata.Tier) ([]*segment, er
 	return all, nil
 }
 
-// open reads the end of an object. If the object is damaged, s.object stays nil.
-func (r *turn) open(ctx context.Context, s *segment) error {
+// open reads an object's footer. If the object is damaged, s.object stays nil.
+func (r *pass) open(ctx context.Context, s *segment) error {
 	if s.object != nil {
 		return nil
 	}
@@ -145,11 +143,11 @@ func (r *turn) open(ctx context.Context, s *segment) error {
 	return nil
 }
 
-// chain returns the objects that follow one another up to the end of the tier, and where their
-// records begin. Failed uploads may have left others: of two objects that begin at the same offset,
-// the later leader's object counts.
+// chain returns the contiguous objects that lead up to the end of the tier, and their first offset.
+// Failed uploads may have left other objects: if two begin at the same offset, the one with the
+// higher leader epoch wins.
 func chain(all []*segment, tier metadata.Tier) (chosen []*segment, from kafka.Offset) {
-	// by start: objects from which the chain to the tier's end is complete
+	// best has, by start offset, the objects from which a gapless chain reaches the tier's end.
 	best := map[kafka.Offset]*segment{}
 	for _, s := range slices.Backward(all) {
 		if other := best[s.Start]; (s.End == tier.End || best[s.End] != nil) && (other == nil || s.Epoch > other.Epoch) {
@@ -168,8 +166,9 @@ func chain(all []*segment, tier metadata.Tier) (chosen []*segment, from kafka.Of
 	return chosen, from
 }
 
-// list writes a manifest with more objects than base, and returns the tier that names it.
-func (r *turn) list(
+// list writes a manifest with the objects of base plus objects, and returns a tier that refers to
+// it.
+func (r *pass) list(
 	ctx context.Context, base format.Manifest, start, end kafka.Offset, objects ...format.Object,
 ) (next metadata.Tier, err error) {
 	r.stamp = max(r.stamp+1, r.m.now().UnixMilli())
@@ -192,7 +191,7 @@ func (r *turn) list(
 }
 
 // repaired replaces a manifest if an error says that the bucket has lost it.
-func (r *turn) repaired(ctx context.Context, err error) error {
+func (r *pass) repaired(ctx context.Context, err error) error {
 	lost := (*lostManifest)(nil)
 	if !errors.As(err, &lost) {
 		r.lostSince = time.Time{}

@@ -13,12 +13,12 @@ import (
 	"chronik/internal/remote/format"
 )
 
-// Restore describes a fork of what is kept of a topic, which may be deleted. Fork.Upload may be
-// nil.
+// Restore describes a fork of a topic's restorable records. The topic may have been deleted.
+// Fork.Upload may be nil.
 type Restore struct {
 	Fork
-	// Undeletes is true if the fork gets all kept records, and false if it begins where the log
-	// began at Fork.Before.
+	// Undeletes is true if the fork includes all deleted records that are still kept. If false, the
+	// fork begins at the log start that the source had at the time Fork.Before.
 	Undeletes bool
 	Copy      bool // the new topic has no tiered storage
 	DryRun    bool // nothing is written
@@ -27,15 +27,16 @@ type Restore struct {
 // Restored is a partition of a restore.
 type Restored struct {
 	Tier metadata.Tier
-	// Missing is the number of offsets that were asked for, but are not in the bucket, or are
-	// before a gap.
+	// Missing counts the requested offsets that cannot be restored: they are not in the bucket, or
+	// a gap separates them from the newer records.
 	Missing kafka.Offset
-	// Compacted is true if the records lack values that were overwritten or deleted only later.
+	// Compacted is true if compaction has removed values that were still current at the time to
+	// restore.
 	Compacted bool
 	Oldest    int64 // the largest timestamp of the first object; 0 or less if there is none
 }
 
-// Restore is like Fork. The tiers are Loading.
+// Restore is like Fork, but the returned tiers have Loading set.
 func (m *Manager) Restore(ctx context.Context, r Restore) ([]Restored, error) {
 	return eachPartition(ctx, m, &r.Fork, func(p *forkedPartition, ctx context.Context) (Restored, error) {
 		got, found, err := p.findKept(ctx, &r)
@@ -131,11 +132,12 @@ func askedStart(r *Restore, old metadata.Tier, notes []format.Note) kafka.Offset
 	return start
 }
 
-// runs returns the objects from an offset on that the bucket still has, in ascending manifests
-// without gaps.
+// runs returns the objects from start on that are still in the bucket, as one manifest for each
+// contiguous run, in ascending order.
 //
-// A copy may have been rewritten since a note. If compaction has meanwhile removed tombstones that
-// follow the note's objects, these objects would bring deleted keys back, so a new run begins.
+// A copy may have been rewritten since a note was written. If compaction has meanwhile removed
+// tombstones that followed the note's objects, joining old and new objects would bring deleted keys
+// back, so a new run begins there.
 func (p *forkedPartition) runs(ctx context.Context, old metadata.Tier, notes []format.Note, start kafka.Offset) (runs []*format.Manifest, err error) {
 	sources, err := p.manifestsFrom(ctx, old, notes, start)
 	if err != nil {
@@ -151,7 +153,8 @@ func (p *forkedPartition) runs(ctx context.Context, old metadata.Tier, notes []f
 	var run *format.Manifest
 	for _, m := range sources {
 		for _, o := range m.Objects {
-			// Objects of other topics are held only until the first rewrite.
+			// Objects shared with another topic are not in the listing. They are protected only
+			// until the first rewrite.
 			held := sizes[o.Key] == o.Size || !strings.HasPrefix(o.Key, prefix) && old.Generation == 0
 			switch {
 			case !held || o.End <= start || o.End > old.End:
@@ -198,8 +201,8 @@ func (p *forkedPartition) manifestsFrom(ctx context.Context, old metadata.Tier, 
 	return all, err
 }
 
-// load is the turn of a partition whose topic is being restored.
-func (r *turn) load(ctx context.Context, topic *metadata.Topic) (more bool, err error) {
+// load is the pass of a partition whose topic is being restored.
+func (r *pass) load(ctx context.Context, topic *metadata.Topic) (more bool, err error) {
 	tier := r.tier()
 	if !tier.Loading {
 		return false, nil
@@ -207,7 +210,7 @@ func (r *turn) load(ctx context.Context, topic *metadata.Topic) (more bool, err 
 	if ready, err := r.m.o.Load(ctx, r.id, r.epoch); err != nil || !ready {
 		return err == nil, err
 	}
-	if first := topic.Partitions.At(0).Tier; r.id.Partition > 0 && first != nil && first.Loading { // its leader restores the groups
+	if first := topic.Partitions.At(0).Tier; r.id.Partition > 0 && first != nil && first.Loading { // finish after partition 0, whose leader restores the groups
 		return false, nil
 	}
 	next := tier

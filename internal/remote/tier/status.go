@@ -38,10 +38,12 @@ func (m *Manager) Status(id kafka.TopicPartition) (s Status, ok bool) {
 	return Status{}, false
 }
 
-// obstacleAfter is longer than a change of a leader or a coordinator takes.
+// obstacleAfter is how long passes must fail before Obstacle reports it. A change of leader or
+// coordinator takes less.
 const obstacleAfter = 15 * time.Second
 
-// Obstacle returns the error with which the turns of a topic's partition keep failing on this node.
+// Obstacle returns the error of one of a topic's partitions on this node whose passes keep failing;
+// nil if there is none.
 func (m *Manager) Obstacle(topic kafka.TopicID) error {
 	now := m.now()
 	m.mu.Lock()
@@ -61,7 +63,7 @@ type Stats struct {
 	Bytes    int64 // of record batches in them
 	Lost     int64 // uploaded, but overtaken by another change
 	Deleted  int64
-	Failures int64 // turns of partitions that ended with an error
+	Failures int64 // passes of partitions that ended with an error
 
 	Pending int64 // bytes that are not in the bucket, with the active segments
 	Failing int   // partitions whose last attempt failed

@@ -15,17 +15,17 @@ import (
 // sweep lists the partition's objects and schedules the deletion of leftovers from failed uploads
 // and deletions.
 //
-// Committed objects follow one another. So an object that begins before the end of the tier and is
-// not in its manifest will never be in a manifest: it can be deleted at once. An object that begins
-// at the tier's end or later may be the next to be committed, unless it is older than any upload
-// can be. Objects of a later leader epoch are left alone, because this node may be the last to
-// notice that it does not lead.
-func (r *turn) sweep(ctx context.Context) error {
+// Committed objects are contiguous. Suppose that the tier ends at offset 1000. An object that
+// begins at 800 and is not in the manifest can never be committed, so it is deleted at once. An
+// object that begins at 1000 may be an upload about to be committed, so it stays until it is older
+// than any upload can be. Objects of a later leader epoch are left alone, because this node may
+// have lost the leadership without knowing it yet.
+func (r *pass) sweep(ctx context.Context) error {
 	if err := r.m.o.Metadata.Barrier(ctx); err != nil {
 		return err
 	}
 	tier := r.tier()
-	img := r.m.o.Metadata.Image() // after the tier: a later fork shares nothing before its start
+	img := r.m.o.Metadata.Image() // read after the tier: a newer fork shares nothing below tier.Start
 	m, err := r.manifest(ctx, tier)
 	if err == nil {
 		err = r.note(ctx, tier, tier.Start) // the manifests of an empty tier are left over
@@ -62,10 +62,10 @@ func (r *turn) sweep(ctx context.Context) error {
 	return nil
 }
 
-// announce logs the deletion of records that a replaced cluster has uploaded and this cluster has
-// not taken. A cluster that still ran may have uploaded them after the restore has chosen its
-// objects.
-func (r *turn) announce(key string) {
+// announce logs a warning if key has records that the cluster before a restore uploaded, and that
+// this cluster does not use. The old cluster may have kept running, and uploaded them after the
+// restore had chosen its objects.
+func (r *pass) announce(key string) {
 	name, _ := format.ParseKey(key)
 	if !name.Manifest && name.End > r.tier().Start && name.Epoch+metadata.PromotedEpochs/2 < r.epoch {
 		r.m.log.Warn("deleting an object of a replaced cluster that this one does not use", "topic", r.p.Topic(), "partition", r.id.Partition, "object", key)
@@ -74,7 +74,7 @@ func (r *turn) announce(key string) {
 
 // sweeper decides which objects are left over.
 type sweeper struct {
-	r         *turn
+	r         *pass
 	tier      metadata.Tier
 	manifest  *format.Manifest
 	used      map[string]bool // manifests in use, and objects whose deletion is scheduled
@@ -118,12 +118,12 @@ func (s *sweeper) abandonedManifest(ctx context.Context, key string) (bool, erro
 	if bucket.IsError(err) && !errors.Is(err, bucket.ErrNotFound) {
 		return false, err
 	}
-	// a manifest that cannot be decoded may come from a later release
+	// A manifest that cannot be decoded stays: it may come from a later release.
 	return err == nil && m.LeaderEpoch <= s.r.epoch, nil
 }
 
-// listed reports whether the tier contains an object that begins at start. The calls come in the
-// order of the starts.
+// listed reports whether the tier's manifest has the object with this key and start offset. Calls
+// must come in ascending order of start.
 func (s *sweeper) listed(ctx context.Context, key string, start kafka.Offset) (bool, error) {
 	if s.part == nil || start < s.from || start >= s.to {
 		s.part, s.from, s.to = s.manifest, 0, s.tier.End

@@ -21,7 +21,7 @@ type written struct {
 	began time.Time // of the upload
 }
 
-// superseded is an object that the current metadata do not name.
+// superseded is an object that the current metadata no longer refer to, and that awaits deletion.
 type superseded struct {
 	key   string
 	until time.Time       // the object stays at least until this time
@@ -33,10 +33,10 @@ func (s *superseded) due(m *Manager, now time.Time) bool {
 }
 
 // upload uploads and commits the next closed segment below the last stable offset. It continues
-// exactly where the tier ends, also if an earlier leader's segment ended within one of this node's.
-// more is true if a segment was committed; waits is true if a closed segment has to stay here for
-// now.
-func (r *turn) upload(ctx context.Context) (more, waits bool, err error) {
+// exactly where the tier ends, even in the middle of a segment: an earlier leader's segments may
+// have had other boundaries. more is true if a segment was committed; waits is true if a closed
+// segment cannot be uploaded yet.
+func (r *pass) upload(ctx context.Context) (more, waits bool, err error) {
 	if r.copies || r.tier().Copy {
 		if busy, waits, err := r.keepCopy(ctx); busy || waits || err != nil {
 			return busy && err == nil, waits, err
@@ -46,7 +46,7 @@ func (r *turn) upload(ctx context.Context) (more, waits bool, err error) {
 		r.report(0)
 		return false, false, nil
 	}
-	if r.written != nil { // the last turn may have failed because it wrote to a vanished mount
+	if r.written != nil { // the last pass may have failed because it wrote to a vanished mount
 		if _, err := r.m.o.Bucket.Stat(ctx, r.written.Key); errors.Is(err, bucket.ErrNotFound) {
 			r.written = nil
 		} else if err != nil {
@@ -70,11 +70,11 @@ func (r *turn) upload(ctx context.Context) (more, waits bool, err error) {
 
 // since returns the time since a segment was written. A time in the future means that the clock was
 // set back; the segment does not wait for that time.
-func (r *turn) since(written time.Time) time.Duration { return r.m.now().Sub(written).Abs() }
+func (r *pass) since(written time.Time) time.Duration { return r.m.now().Sub(written).Abs() }
 
 // sealIdle closes the active segment if nothing was written to it for segment.ms. Otherwise the
 // last records before a pause would stay out of the bucket until the next record arrives.
-func (r *turn) sealIdle() error {
+func (r *pass) sealIdle() error {
 	if !r.uploads() {
 		return nil
 	}
@@ -86,7 +86,7 @@ func (r *turn) sealIdle() error {
 }
 
 // uploads reports whether the topic's segments go to the bucket.
-func (r *turn) uploads() bool {
+func (r *pass) uploads() bool {
 	c, tier := r.config, r.tier()
 	if r.copies {
 		return tier.Served().Empty() // otherwise the tier is being withdrawn
@@ -95,7 +95,7 @@ func (r *turn) uploads() bool {
 }
 
 // next returns the closed segment, or the rest of it, that follows the tier.
-func (r *turn) next() (log.Sealed, bool, error) {
+func (r *pass) next() (log.Sealed, bool, error) {
 	tier, start := r.tier(), r.p.LocalStart()
 	from := tier.End
 	if tier.Empty() {
@@ -109,8 +109,8 @@ func (r *turn) next() (log.Sealed, bool, error) {
 	return r.log.SealedFrom(from)
 }
 
-// report publishes how many bytes are not in the bucket.
-func (r *turn) report(pending int64) {
+// report sets the number of pending bytes in the partition's status.
+func (r *pass) report(pending int64) {
 	r.m.mu.Lock()
 	defer r.m.mu.Unlock()
 	if t := r.m.mu.tasks[r.id]; t != nil {
@@ -118,8 +118,9 @@ func (r *turn) report(pending int64) {
 	}
 }
 
-// reportUncut publishes whether the next segment waits for other nodes to publish.
-func (r *turn) reportUncut(waits bool) {
+// reportUncut sets in the partition's status whether its next segment waits for other nodes to
+// publish.
+func (r *pass) reportUncut(waits bool) {
 	r.m.mu.Lock()
 	defer r.m.mu.Unlock()
 	if t := r.m.mu.tasks[r.id]; t != nil {
@@ -128,7 +129,7 @@ func (r *turn) reportUncut(waits bool) {
 }
 
 // write creates the object of a closed segment.
-func (r *turn) write(ctx context.Context, s log.Sealed) (*written, error) {
+func (r *pass) write(ctx context.Context, s log.Sealed) (*written, error) {
 	began := r.m.now()
 	producers, err := r.log.ProducersAt(s.End)
 	if err != nil {
@@ -155,7 +156,7 @@ func (r *turn) write(ctx context.Context, s log.Sealed) (*written, error) {
 
 // commit adds the written object to the partition's manifest and commits the manifest. done is
 // false if the tier was changed meanwhile, so that the object does not continue the tier.
-func (r *turn) commit(ctx context.Context) (done bool, err error) {
+func (r *pass) commit(ctx context.Context) (done bool, err error) {
 	o := r.written
 	for {
 		tier := r.tier()
@@ -175,7 +176,7 @@ func (r *turn) commit(ctx context.Context) (done bool, err error) {
 			err = r.m.o.Confirm(ctx)
 		}
 		if err != nil {
-			return false, err // the object stays for the next turn
+			return false, err // the object stays for the next pass
 		}
 		err = r.change(ctx, metadata.ChangeTier{Base: tier.Manifest, Tier: next, Reason: "uploaded a segment"})
 		switch {
@@ -191,7 +192,7 @@ func (r *turn) commit(ctx context.Context) (done bool, err error) {
 			return false, errNotLeader
 		case errors.Is(err, errRefused):
 			r.discard(ctx, format.ManifestKey(r.directory(), r.id, next.Manifest))
-			if r.tier() == tier { // not because of the tier: try again later
+			if r.tier() == tier { // refused although the tier is unchanged: try again later
 				r.abandon(ctx, o.Key)
 				return false, err
 			}
@@ -204,7 +205,7 @@ func (r *turn) commit(ctx context.Context) (done bool, err error) {
 
 // extend writes the manifest with one more object. It returns the old manifest, and the tier that
 // names the new manifest.
-func (r *turn) extend(ctx context.Context, tier metadata.Tier, o format.Object) (old *format.Manifest, next metadata.Tier, err error) {
+func (r *pass) extend(ctx context.Context, tier metadata.Tier, o format.Object) (old *format.Manifest, next metadata.Tier, err error) {
 	if old, err = r.manifest(ctx, tier); err != nil {
 		return nil, next, err
 	}
@@ -219,7 +220,7 @@ func (r *turn) extend(ctx context.Context, tier metadata.Tier, o format.Object) 
 
 // removeBelow deletes the objects of a replaced manifest that end at or before the start of the
 // tier.
-func (r *turn) removeBelow(start kafka.Offset, old *format.Manifest) {
+func (r *pass) removeBelow(start kafka.Offset, old *format.Manifest) {
 	var gone []format.Object
 	for _, o := range old.Objects {
 		if o.End <= start {
@@ -233,7 +234,7 @@ func (r *turn) removeBelow(start kafka.Offset, old *format.Manifest) {
 }
 
 // retire schedules the deletion of a tier's manifest that was replaced.
-func (r *turn) retire(old metadata.Tier) {
+func (r *pass) retire(old metadata.Tier) {
 	if old.Manifest == [16]byte{} {
 		return
 	}
@@ -242,9 +243,9 @@ func (r *turn) retire(old metadata.Tier) {
 	r.deleteAfter(supersededAge, key)
 }
 
-// deleteAfter schedules the deletion of objects that the current metadata do not name. They are
-// deleted after age has passed, once no backup needs them.
-func (r *turn) deleteAfter(age time.Duration, keys ...string) {
+// deleteAfter schedules the deletion of objects that the current metadata no longer refer to. They
+// are deleted after age has passed, once no backup needs them.
+func (r *pass) deleteAfter(age time.Duration, keys ...string) {
 	until, since := r.m.now().Add(age), r.m.o.Metadata.Image().Offset()
 	i := sort.Search(len(r.retired), func(i int) bool { return r.retired[i].until.After(until) })
 	added := make([]superseded, len(keys))
@@ -254,8 +255,8 @@ func (r *turn) deleteAfter(age time.Duration, keys ...string) {
 	r.retired = slices.Insert(r.retired, i, added...)
 }
 
-// dropRetired deletes objects whose time has come.
-func (r *turn) dropRetired(ctx context.Context) error {
+// dropRetired deletes the objects that deleteAfter has scheduled and that are due.
+func (r *pass) dropRetired(ctx context.Context) error {
 	n, now := 0, r.m.now()
 	var keys []string
 	for n < len(r.retired) && r.retired[n].due(r.m, now) {
@@ -270,14 +271,14 @@ func (r *turn) dropRetired(ctx context.Context) error {
 }
 
 // abandon deletes the written object, which is certain not to be committed.
-func (r *turn) abandon(ctx context.Context, key string) {
+func (r *pass) abandon(ctx context.Context, key string) {
 	r.written = nil
 	r.m.stats.lost.Add(1)
 	r.discard(ctx, key)
 }
 
 // discard deletes an object that no manifest will name. If that fails, a listing finds it later.
-func (r *turn) discard(ctx context.Context, key string) {
+func (r *pass) discard(ctx context.Context, key string) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), discardMax)
 	defer cancel()
 	if err := r.m.o.Bucket.Delete(ctx, key); err != nil {
@@ -285,5 +286,5 @@ func (r *turn) discard(ctx context.Context, key string) {
 	}
 }
 
-// discardMax limits the deletion of an object that is not used. It also runs while the node stops.
+// discardMax is the timeout of discard, which also runs while the node stops.
 const discardMax = 2 * time.Second

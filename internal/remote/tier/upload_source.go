@@ -10,20 +10,20 @@ import (
 )
 
 const (
-	// coldAge is the time after its last write from which a segment is probably not cached any
-	// more, and not kept in the cache.
+	// coldAge is the age at which a segment is assumed to have left the page cache. The upload of
+	// an older segment drops the pages that it reads.
 	coldAge = 5 * time.Minute
 	// dropBytes is the size of the steps in which a cold segment is dropped from the page cache.
 	dropBytes = 8 << 20
-	// deferBytes is the progress of a rewrite for which compaction waits again.
+	// deferBytes is how far a rewrite must advance to postpone compaction again.
 	deferBytes = 256 << 10
 )
 
-// source passes an object to the bucket at the configured rate, as long as this node leads the
-// partition.
+// source is the io.Reader of an upload. It keeps to the rate limit, and fails once this node no
+// longer leads the partition.
 type source struct {
 	ctx         context.Context
-	r           *turn
+	r           *pass
 	w           *format.Writer
 	segment     log.Sealed
 	cold        bool

@@ -49,8 +49,8 @@ type VerifyOptions struct {
 	Topic string // empty for all
 	Read  bool   // read all objects and compare their checksums
 	From  string // Verified.Next of the previous part
-	// Enough is the time after which the part ends. It may take longer by the time for one object
-	// or one listing.
+	// Enough is the time after which Verify returns a partial result. It finishes the current
+	// object or listing first.
 	Enough time.Duration
 }
 
@@ -220,7 +220,7 @@ func (c *verifier) tier(id kafka.TopicPartition) metadata.Tier {
 	return metadata.Tier{}
 }
 
-// withKept adds the partition's own objects with deleted records that can be restored.
+// withKept adds the partition's own objects that hold deleted but restorable records.
 func (c *verifier) withKept(ctx context.Context, id kafka.TopicPartition, tier metadata.Tier, objects []format.Object) ([]format.Object, error) {
 	p := &forkedPartition{m: c.m, from: id}
 	notes, err := p.keptNotes(ctx, tier)
@@ -293,8 +293,7 @@ func (c *verifier) object(ctx context.Context, id kafka.TopicPartition, o *forma
 	return nil
 }
 
-// missingOrDamaged reports whether an error is about the object itself: that it is missing, or else
-// damaged. Other errors are temporary.
+// missingOrDamaged classifies an error. If both results are false, the object is damaged.
 func missingOrDamaged(err error) (missing, temporary bool) {
 	e := (*bucket.Error)(nil)
 	if !errors.As(err, &e) {
@@ -344,7 +343,7 @@ func (m *Manager) verifyContent(ctx context.Context, o *format.Object) error {
 	return nil
 }
 
-// strangers reports objects of topics that neither exist nor wait for their deletion.
+// strangers reports objects whose topic neither exists nor is listed as deleted.
 func (c *verifier) strangers(ctx context.Context) error {
 	prefix := format.ClusterPrefix(c.img.BucketDirectory())
 	for after := ""; ; {

@@ -36,7 +36,7 @@ type world struct {
 	faults     buckettest.Faults
 	controller *testController
 	topic      atomic.Pointer[config.Topic]
-	next       atomic.Pointer[config.Topic] // replaces topic while a turn opens the log
+	next       atomic.Pointer[config.Topic] // replaces topic while a pass opens the log
 	live       *config.Live
 	nodes      []*testNode
 	id         kafka.TopicPartition

@@ -14,8 +14,8 @@ import (
 	"chronik/internal/storage/store"
 )
 
-// turn is one run of a task: a partition that this node leads in an epoch.
-type turn struct {
+// pass is one run of a task, for a partition that this node leads in an epoch.
+type pass struct {
 	*progress
 	m      *Manager
 	p      Partition
@@ -28,13 +28,13 @@ type turn struct {
 	log    store.Reader
 }
 
-// errNotLeader ends a turn.
+// errNotLeader ends a pass.
 var errNotLeader = errors.New("this node does not lead the partition any more")
 
-// turn does the work that is due for a partition, but uploads one object at most. more says that
-// there is another object to upload.
-func (m *Manager) turn(ctx context.Context, t *task) (more bool, err error) {
-	r := &turn{progress: &t.progress, m: m, p: t.p, id: t.p.ID(), epoch: t.epoch, config: t.p.Config()}
+// pass does the work that is due for a partition, but uploads at most one object. more is true if
+// another object may be ready.
+func (m *Manager) pass(ctx context.Context, t *task) (more bool, err error) {
+	r := &pass{progress: &t.progress, m: m, p: t.p, id: t.p.ID(), epoch: t.epoch, config: t.p.Config()}
 	end, img := t.p.LogEnd(), m.o.Metadata.Image()
 	r.checked = !t.doubted.Swap(false) && r.checked
 	topic := img.TopicByID(r.id.Topic)
@@ -47,7 +47,7 @@ func (m *Manager) turn(ctx context.Context, t *task) (more bool, err error) {
 		return more, r.ended(ctx, err)
 	}
 	if r.stable, err = t.p.LastStable(t.epoch); err != nil {
-		return false, nil // the next look finds the new leader's task
+		return false, nil // not the leader in this epoch; schedule replaces the task
 	}
 	if r.log, err = t.p.Log(); err != nil {
 		return false, err
@@ -56,10 +56,9 @@ func (m *Manager) turn(ctx context.Context, t *task) (more bool, err error) {
 	return more, r.ended(ctx, r.repaired(ctx, err))
 }
 
-// run does the work of a turn. end is the log end before the turn. A failure before the upload does
-// not prevent the upload: a full disk, on which no segment can be closed, has space again once the
-// closed segments are in the bucket.
-func (r *turn) run(ctx context.Context, t *task, end kafka.Offset) (more bool, err error) {
+// run does the work of a pass. end is the log end before the pass. Earlier failures do not prevent
+// the upload: on a full disk no segment can be closed, and only uploads free space.
+func (r *pass) run(ctx context.Context, t *task, end kafka.Offset) (more bool, err error) {
 	m := r.m
 	var failed error
 	if now := m.now(); !now.Before(t.checkAt) {
@@ -89,32 +88,32 @@ func (r *turn) run(ctx context.Context, t *task, end kafka.Offset) (more bool, e
 	return more, nil
 }
 
-// ended returns nil for errors that only say that the turn is over.
-func (r *turn) ended(ctx context.Context, err error) error {
+// ended returns nil if err only means that the leadership or ctx has ended.
+func (r *pass) ended(ctx context.Context, err error) error {
 	if errors.Is(err, errNotLeader) || ctx.Err() != nil {
 		return nil
 	}
 	return err
 }
 
-// leads reports whether this node still leads in the epoch of the turn.
-func (r *turn) leads() bool {
+// leads reports whether this node still leads in the epoch of the pass.
+func (r *pass) leads() bool {
 	_, epoch, led := r.p.Leader()
 	return led && epoch == r.epoch
 }
 
-// reconfigured reports whether the topic's configuration has changed during the turn, which may
-// have waited long for the bucket.
-func (r *turn) reconfigured() bool { return *r.p.Config() != *r.config }
+// reconfigured reports whether the topic's configuration has changed during the pass, which may
+// have waited a long time for the bucket.
+func (r *pass) reconfigured() bool { return *r.p.Config() != *r.config }
 
 // tier returns the partition's current tier; the zero value if there is none.
-func (r *turn) tier() metadata.Tier { return r.m.o.Metadata.Image().TierOf(r.id) }
+func (r *pass) tier() metadata.Tier { return r.m.o.Metadata.Image().TierOf(r.id) }
 
 // directory returns the cluster's directory in the bucket.
-func (r *turn) directory() string { return r.m.o.Metadata.Image().BucketDirectory() }
+func (r *pass) directory() string { return r.m.o.Metadata.Image().BucketDirectory() }
 
 // manifest returns the manifest of a tier; an empty manifest if the tier has no records.
-func (r *turn) manifest(ctx context.Context, tier metadata.Tier) (*format.Manifest, error) {
+func (r *pass) manifest(ctx context.Context, tier metadata.Tier) (*format.Manifest, error) {
 	if tier.Empty() {
 		return &format.Manifest{}, nil
 	}
@@ -124,13 +123,17 @@ func (r *turn) manifest(ctx context.Context, tier metadata.Tier) (*format.Manife
 // Results of change.
 var (
 	errRefused = errors.New("the tier was changed by another leader or request")
-	// errUnknown means that a change may have been committed: nothing that it names may be deleted.
+	// errUnknown means that the change may have been committed, so its objects must not be deleted.
 	errUnknown = errors.New("it is unknown whether the change of the tier was committed")
 )
 
-// change commits a tier. If an outcome is unknown it repeats the command until the outcome is known
-// or the leader epoch ends.
-func (r *turn) change(ctx context.Context, cmd metadata.ChangeTier) error {
+// change commits a tier. If the outcome is unknown, it repeats the command until the outcome is
+// known or the leader epoch ends.
+//
+// Callers must tell errRefused from errUnknown. Suppose that the commit of an upload times out but
+// takes effect. Replicas may then delete their segments. If the caller treated the timeout as a
+// refusal and deleted the object, the only remaining copy of these records would be gone.
+func (r *pass) change(ctx context.Context, cmd metadata.ChangeTier) error {
 	cmd.Partition, cmd.LeaderEpoch = r.id, r.epoch
 	if old := r.tier(); cmd.Tier.Manifest != old.Manifest { // the new manifest lacks deleted objects
 		if err := r.note(ctx, old, max(old.Start, cmd.Tier.Start)); err != nil {
@@ -148,12 +151,13 @@ func (r *turn) change(ctx context.Context, cmd metadata.ChangeTier) error {
 		case refuses(err) && sameRange(r.tier(), cmd.Tier):
 			return nil // an earlier attempt was committed
 		case refuses(err) && doubts > 0, errors.Is(err, kafka.ErrUnknownTopicID) && r.config.Undoable:
-			// A later change may build on an earlier attempt, and a deleted topic may keep it.
+			// An earlier attempt may have been committed and since been changed again, or be part
+			// of a deleted topic that is still restorable.
 			return fmt.Errorf("%w: %w", errUnknown, err)
 		case refuses(err):
 			return fmt.Errorf("%w: %w", errRefused, err)
 		}
-		pause := pace.Backoff(turnRetryMin, 10*turnRetryMin, doubts)
+		pause := pace.Backoff(passRetryMin, 10*passRetryMin, doubts)
 		if !r.leads() || !clock.Sleep(ctx, r.m.o.Clock, pause) {
 			return fmt.Errorf("%w: %w", errUnknown, err)
 		}

@@ -13,9 +13,9 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// A store replicates objects in any order, so a backup may arrive before the objects of its tiers.
-// A partition keeps its tier until these objects have arrived: otherwise it would drop its own copy
-// of these records, and a promotion would not report them as lost.
+// A replicated bucket receives objects in any order, so a backup may arrive before the objects that
+// its tiers refer to. A standby's partition keeps its old tier until they have arrived. Otherwise
+// it would delete its local copy of these records, and a promotion would not report them as lost.
 
 const (
 	// arrivalMax is the time after which an object counts as lost, so that it does not hold up
@@ -27,7 +27,7 @@ const (
 	arrivalChecks = 32
 )
 
-// awaited is the oldest tier of a partition that was not complete.
+// awaited is the oldest tier of a partition whose objects have not all arrived.
 type awaited struct {
 	tier  *metadata.Tier
 	since time.Time
@@ -82,8 +82,8 @@ func (f *Follower) holdBack(ctx context.Context, c *copier) error {
 	return nil
 }
 
-// holdAll keeps the tiers as they were when this cluster took over the directory: the promotion
-// ends transactions according to them. A tier grows only by the objects found at the takeover, and
+// holdAll freezes the tiers once this cluster has taken over the directory, because the promotion
+// ends transactions based on them. A tier may still grow by the objects found at the takeover, but
 // only if all earlier objects have arrived.
 func (f *Follower) holdAll(c *copier, img *metadata.Image) {
 	f.awaited = nil
@@ -102,10 +102,10 @@ func (f *Follower) holdAll(c *copier, img *metadata.Image) {
 	}
 }
 
-// check returns the key of an object that is missing from the newest tier of a partition; empty if
-// that tier can be used. If an object is missing, usable is an earlier tier that is complete by
-// now, or nil, and next is the tier to wait for. With steady uploads, the newest tier may never be
-// complete.
+// check returns the key of an object that a partition's newest tier needs and the bucket lacks;
+// empty if that tier can be used. Otherwise usable is an earlier tier that is complete by now, or
+// nil, and next is the tier to wait for. Waiting only for the newest tier would not work: under
+// steady uploads it may never be complete.
 func (f *Follower) check(
 	ctx context.Context, id kafka.TopicPartition, own *metadata.Tier, newest awaited,
 ) (key string, usable *metadata.Tier, next awaited, err error) {

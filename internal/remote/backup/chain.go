@@ -41,8 +41,8 @@ type Entry struct {
 	Transactions string `json:"transactions,omitempty"`
 	// Retention is the default for topics that do not configure retention; nil if it is unknown.
 	Retention *Retention `json:"retention,omitempty"`
-	// Claim is the ID of the claim whose record is the last one of the image; empty if there is
-	// none.
+	// Claim is the ID of the claim that was the last change to the image; empty if the last change
+	// was something else.
 	Claim string `json:"claim,omitempty"`
 	// Restoring is the number of the backup from which the cluster is being restored; 0 if it is
 	// complete.
@@ -66,9 +66,8 @@ func (c *chain) prefix() string { return c.directory + backupsElement }
 
 func (c *chain) key(number int64) string { return fmt.Sprintf("%s%020d", c.prefix(), number) }
 
-// newest returns the last backup, nil if there is none. known is a backup that was found before, or
-// nil. If known is set, the store lists only later backups, and newest returns known if there are
-// none.
+// newest returns the last backup; nil if there is none. known is a backup found earlier, or nil. It
+// shortens the listing, and is returned if there is no later backup.
 func (c *chain) newest(ctx context.Context, known *Entry) (*Entry, error) {
 	number, after := int64(0), ""
 	if known != nil {
@@ -99,7 +98,7 @@ func (c *chain) newest(ctx context.Context, known *Entry) (*Entry, error) {
 	return c.entry(ctx, number)
 }
 
-// latest is newest for a directory that must have a backup.
+// latest is like newest, but returns an error if there is no backup.
 func (c *chain) latest(ctx context.Context, known *Entry) (*Entry, error) {
 	e, err := c.newest(ctx, known)
 	if err == nil && e == nil {
@@ -173,8 +172,8 @@ func decodeEntry(b []byte) (e *Entry, rest []byte, err error) {
 	return e, rest, nil
 }
 
-// add writes the next backup. It returns the entry that has the number: another writer's entry if
-// that writer was first.
+// add writes a backup and returns the entry that is stored under its number. That is another
+// writer's entry if that writer was first.
 func (c *chain) add(ctx context.Context, e Entry, img *metadata.Image) (*Entry, error) {
 	snapshot := img.EncodeSnapshot()
 	e.Version, e.Offset, e.Topics, e.Partitions = version, img.Offset(), img.TopicCount(), img.PartitionCount()

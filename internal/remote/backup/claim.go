@@ -16,18 +16,22 @@ import (
 	"chronik/internal/remote/bucket"
 )
 
-// Copies of a cluster's disks have the ID of the cluster, so the owners of a backup cannot tell
-// them apart. Claims do. A claim is a small numbered object with a random ID that was committed to
-// the metadata first. A number is written once, and only the history whose metadata have the ID of
-// the newest claim may use the directory. A crash or a lost response changes nothing about this
-// rule.
+// A copy of a cluster's disks has the same cluster ID as the original, so Entry.Owners cannot tell
+// the two histories apart. Claims can. A claim is a small numbered object with a random ID, which
+// is committed to the metadata before the object is written. Each number is written once, and only
+// the history whose metadata contain the newest claim's ID may use the directory.
+//
+// For example, the disks are snapshotted at claim 7, and the cluster goes on to write claim 8.
+// Nodes started from the snapshot do not find the ID of claim 8 in their metadata, and are fenced.
+// Without claims they would take the original's newer objects for leftovers and delete them. Since
+// the ID is committed first, a crash or a lost response cannot make a cluster fence itself.
 
 const (
 	claimBytesMax = 4 << 10
 	// claimsKept is the least number of claims that stay in the bucket.
 	claimsKept = 10
-	// commitMax limits the wait for the record of a claim. The last node of a cluster that stops
-	// has no quorum, and saves its backup without a new claim.
+	// commitMax is the timeout for committing a claim to the metadata. When a cluster shuts down,
+	// its last node has no quorum, and saves its backup without a new claim.
 	commitMax = 2 * time.Second
 )
 
@@ -41,8 +45,9 @@ type claim struct {
 	Node    kafka.BrokerID `json:"node"`
 	Written int64          `json:"written"` // milliseconds since 1970
 	Backup  int64          `json:"backup"`  // the number of the newest backup at that time
-	// Settled is false while the original cluster may still run and take the directory back: the
-	// writer has started from a disk that was not closed, which may be a snapshot.
+	// Settled is false while the claim is on probation. Its writer started after an unclean
+	// shutdown, so it may be running on a snapshot, and the original cluster may still take the
+	// directory back.
 	Settled bool `json:"settled"`
 
 	damaged error // why the object cannot be decoded; then only Number is set
@@ -130,7 +135,8 @@ func claimID(text string) (id [16]byte, ok bool) {
 	return id, err == nil && len(b) == len(id)
 }
 
-// recordOf returns the record of a claim; false if the claim is not of the image's history.
+// recordOf returns a claim's metadata record; false if img lacks it, so that the claim is from
+// another history.
 func recordOf(img *metadata.Image, id string) (metadata.Claim, bool) {
 	if id, ok := claimID(id); ok {
 		return img.Claim(id)
@@ -174,8 +180,8 @@ func (s *Service) commit(ctx context.Context, cmd metadata.ClaimBucket) (string,
 	return hex.EncodeToString(cmd.Claim.ID[:]), nil
 }
 
-// claim writes the claim after the newest one that this node has seen. It fails if another history
-// has the newest claim afterwards.
+// claim writes the next claim, numbered after the newest that this node has seen. It fails if the
+// newest claim then turns out to be from another history.
 func (s *Service) claim(ctx context.Context, c *chain, settled, forced bool) error {
 	next := claim{Version: version, Number: 1, Node: s.o.NodeID, Written: s.o.Clock.Now().UnixMilli(), Settled: settled}
 	if h := s.history(); h.claim != nil {
@@ -198,7 +204,7 @@ func (s *Service) claim(ctx context.Context, c *chain, settled, forced bool) err
 		return err
 	}
 	// Success alone is no proof: the number may have been written and pruned during a long pause.
-	if _, err := s.look(ctx, c, 0); err != nil {
+	if _, err := s.check(ctx, c, 0); err != nil {
 		return err
 	}
 	if err := s.Fenced(); err != nil || next.Number%claimsKept != 0 {
@@ -207,19 +213,20 @@ func (s *Service) claim(ctx context.Context, c *chain, settled, forced bool) err
 	return all.prune(ctx, next.Number)
 }
 
-// claimForBackup claims the directory for the current metadata. So a copy that was made before the
-// changes in a backup cannot use the directory after that backup.
+// claimForBackup writes a new claim before a backup, if the metadata have changed since the last
+// claim. This fences copies of the disks that lack those changes.
 func (s *Service) claimForBackup(ctx context.Context, c *chain) error {
 	img := s.o.Store.Image()
 	if img.Level() >= metadata.ClaimLevel && s.history().claimed < img.Offset() {
-		// Without a quorum, readers compare the backup with their metadata instead.
+		// Without a quorum there is no claim. Readers then compare the backup itself with their
+		// metadata.
 		if err := s.claim(ctx, c, s.settles(), false); !errors.Is(err, errNoQuorum) {
 			return err
 		}
 	}
-	// A claim ends with a look, too. A backup in a mount that has vanished since the last look
-	// would vouch for objects that are not there.
-	if _, err := s.look(ctx, c, 0); err != nil {
+	// Check the bucket, as s.claim would have done. If its mount has vanished since the last check,
+	// the backup would refer to objects that are not there.
+	if _, err := s.check(ctx, c, 0); err != nil {
 		return err
 	}
 	return s.history().err

@@ -10,17 +10,17 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// Claim makes this history of the cluster the owner of the directory, although another history or a
-// restored cluster has written there, or objects are missing. It does nothing if this history is
+// Claim forces this history of the cluster to be the directory's owner, even if another history or
+// a restored cluster has written there, or objects are missing. It does nothing if this history is
 // the owner already. With validateOnly, it returns before its first change.
 func (s *Service) Claim(ctx context.Context, validateOnly bool) error {
-	if err := s.turn.TakeOrEnd(ctx); err != nil {
+	if err := s.writing.TakeOrEnd(ctx); err != nil {
 		return fmt.Errorf("wait for the bucket: %w", err)
 	}
-	defer s.turn.Free()
+	defer s.writing.Free()
 	img := s.o.Store.Image()
 	c := &chain{s.o.Bucket, img.BucketDirectory()}
-	last, err := s.look(ctx, c, 0)
+	last, err := s.check(ctx, c, 0)
 	switch {
 	case err != nil:
 		return err
@@ -41,13 +41,13 @@ func (s *Service) Claim(ctx context.Context, validateOnly bool) error {
 		return err
 	}
 	s.o.Logger.Warn("claiming the directory in the bucket at an operator's request", "directory", c.directory, "problem", s.history().err)
-	if err := s.looking.TakeOrEnd(ctx); err != nil {
+	if err := s.checking.TakeOrEnd(ctx); err != nil {
 		return err
 	}
 	s.mu.Lock()
 	s.mu.history.complete = true
 	s.mu.Unlock()
-	s.looking.Free()
+	s.checking.Free()
 	if img.Level() >= metadata.ClaimLevel {
 		if err := s.overtake(ctx, c, last); err != nil {
 			return err
@@ -99,11 +99,11 @@ func (s *Service) takeBack(ctx context.Context, c *chain, last *Entry) (*Entry, 
 		return nil, err
 	}
 	signal(s.changed)
-	return s.look(ctx, c, 0)
+	return s.check(ctx, c, 0)
 }
 
-// abandoned returns an error if the owner of the directory seems to run. The owner's nodes write a
-// report in each interval, once the restore has ended.
+// abandoned returns an error if the directory's owner seems to be running: it has written a backup
+// or a report recently. Once their restore has ended, its nodes write a report in each interval.
 func (s *Service) abandoned(ctx context.Context, c *chain, last *Entry) error {
 	all, err := reports(ctx, c.bucket, c.directory)
 	if err != nil {
@@ -123,8 +123,8 @@ func (s *Service) abandoned(ctx context.Context, c *chain, last *Entry) error {
 	return nil
 }
 
-// overtake raises the leader epochs until one more rise puts them well above the epochs in last, a
-// backup of another history that may have raised its epochs too. last may be nil.
+// overtake raises this cluster's leader epochs until one more raise puts them well above those in
+// last. last is a backup of another history, whose epochs may have been raised too; it may be nil.
 func (s *Service) overtake(ctx context.Context, c *chain, last *Entry) error {
 	if last == nil {
 		return nil
@@ -149,10 +149,11 @@ func (s *Service) overtake(ctx context.Context, c *chain, last *Entry) error {
 	return nil
 }
 
-// outrun is what levels without claims have instead: it skips far more producer IDs than the
-// history of the backup last will allocate. That history then recognizes each later backup as
-// foreign. The other evidence does not last: after a rollback, the abandoned history has the higher
-// offsets and epochs, and its next start replaces its registrations. last may be nil.
+// outrun marks this history as the newer one below metadata.ClaimLevel, where there are no claims.
+// It skips far more producer IDs than the history that wrote last will ever allocate, so that
+// history recognizes all later backups as foreign. No other evidence lasts: after a rollback the
+// abandoned history has the higher offsets and epochs, and its next start replaces its
+// registrations. last may be nil.
 func (s *Service) outrun(ctx context.Context, c *chain, last *Entry) error {
 	if last == nil || s.o.Store.Image().Level() < metadata.RegionLevel {
 		return nil
@@ -164,7 +165,8 @@ func (s *Service) outrun(ctx context.Context, c *chain, last *Entry) error {
 	return s.o.Store.SkipProducerIDs(ctx, other.NextProducerID()+producerIDRoom)
 }
 
-// raiseEpochs commits a forced claim that gets no object.
+// raiseEpochs raises the leader epochs by committing a forced claim. It writes nothing to the
+// bucket.
 func (s *Service) raiseEpochs(ctx context.Context) error {
 	cmd := metadata.ClaimBucket{Claim: metadata.Claim{Number: 1}, Forced: true}
 	if claims := s.o.Store.Image().Claims(); len(claims) > 0 {

@@ -11,14 +11,15 @@ import (
 )
 
 const (
-	// claimPause is the least time between two claims that no backup needs.
+	// claimPause is the least time between two claims, except those written for a backup.
 	claimPause = 2 * time.Second
-	// probationMargin is added to the time in which a running original looks at the bucket.
+	// probationMargin is added to the time within which a running original cluster checks the
+	// bucket.
 	probationMargin = 2 * time.Second
 )
 
-// keepClaim renews the claim between backups, on the controller's node: soon after an upload or a
-// start, so that earlier copies of the disks are recognized, and against a copy that has started
+// keepClaim renews the claim between backups, on the controller's node. It does so soon after an
+// upload or a node's start, which fences earlier copies of the disks, and when a copy has started
 // beside this cluster.
 func (s *Service) keepClaim(ctx context.Context) {
 	for ctx.Err() == nil {
@@ -67,30 +68,30 @@ func (s *Service) claimDue() bool {
 }
 
 func (s *Service) renewClaim(ctx context.Context) error {
-	if err := s.turn.TakeOrEnd(ctx); err != nil {
+	if err := s.writing.TakeOrEnd(ctx); err != nil {
 		return err
 	}
-	defer s.turn.Free()
+	defer s.writing.Free()
 	c := &chain{s.o.Bucket, s.o.Store.Image().BucketDirectory()}
-	if _, err := s.look(ctx, c, freshFor); err != nil || !s.claimDue() {
+	if _, err := s.check(ctx, c, freshFor); err != nil || !s.claimDue() {
 		return err
 	}
 	if errors.Is(s.history().err, errContested) {
-		return s.object(ctx, c)
+		return s.contest(ctx, c)
 	}
 	return s.claim(ctx, c, s.settles(), false)
 }
 
-// object takes the directory back from a copy whose claim is not settled.
-func (s *Service) object(ctx context.Context, c *chain) error {
+// contest takes the directory back from a copy of this cluster whose claim is not settled.
+func (s *Service) contest(ctx context.Context, c *chain) error {
 	h := s.history()
-	if !errors.Is(h.err, errContested) { // another look has ended meanwhile
+	if !errors.Is(h.err, errContested) { // another check has ended meanwhile
 		return s.Fenced()
 	}
 	s.o.Logger.Error("a copy of this cluster has started with the same bucket; taking the directory back. Stop the copy", "directory", c.directory)
 	defer signal(s.changed) // the copy may have written the newest backup
-	// The start of the copy has raised its leader epochs. Unless this cluster's epochs rise above
-	// them, the copy's uploads, packs and table commits count as the later ones.
+	// The copy raised its leader epochs when it started. Force this cluster's epochs above them, or
+	// the copy's uploads, packs and table commits would count as newer.
 	err := s.claim(ctx, c, true, s.contested != h.claim.Number)
 	if !errors.Is(err, errNoQuorum) {
 		s.contested = h.claim.Number
@@ -98,9 +99,13 @@ func (s *Service) object(ctx context.Context, c *chain) error {
 	return err
 }
 
-// settles reports whether this node's next claim is final. A snapshot of a running node looks like
-// the disk of a killed node, so after such a start the original cluster gets time to object. An
-// orderly restart does not end that time.
+// settles reports whether this node's next claim is final.
+//
+// A snapshot of a running node looks like the disk of a crashed node. So after an unclean start,
+// claims stay on probation for one and a half backup intervals plus a margin. If the original
+// cluster is alive, it sees the claim within that time and takes the directory back. Meanwhile this
+// cluster deletes nothing that its backups have released (see Deletable). A clean restart does not
+// end the probation.
 func (s *Service) settles() bool {
 	h := s.history()
 	probation := s.o.Config.Load().BackupInterval*3/2 + probationMargin
@@ -108,7 +113,7 @@ func (s *Service) settles() bool {
 	return !doubtful || h.settled || h.owned && s.o.Clock.Now().Sub(h.ownedAt) >= probation
 }
 
-// signal never blocks: signals collapse.
+// signal sends on c without blocking. Signals that are not yet received merge into one.
 func signal(c chan<- struct{}) {
 	select {
 	case c <- struct{}{}:

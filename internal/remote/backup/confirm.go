@@ -13,7 +13,7 @@ import (
 // that takes the directory over later.
 func (s *Service) Confirm(ctx context.Context) error {
 	c := &chain{s.o.Bucket, s.o.Store.Image().BucketDirectory()}
-	if _, err := s.look(ctx, c, 0); err != nil {
+	if _, err := s.check(ctx, c, 0); err != nil {
 		return err
 	}
 	s.mu.Lock()
@@ -46,21 +46,21 @@ func (s *Service) interval() time.Duration {
 	return c.BackupInterval
 }
 
-// thrifty reports whether the steps are frequent only because of metadata.BackupKey. They then look
-// at the bucket only before they write, so that an idle cluster pays nothing for that key.
-func (s *Service) thrifty() bool {
+// backupOnly reports whether steps are frequent only because of metadata.BackupKey. Such steps read
+// the bucket only before they write, so that an idle cluster makes no extra requests.
+func (s *Service) backupOnly() bool {
 	c := s.o.Config.Load()
 	return c.RegionPublishInterval == 0 && 4*s.interval() <= c.BackupInterval && s.Fenced() == nil
 }
 
-// newest returns the last backup in the directory, and an error if another cluster owns the
-// directory. It does not ask the bucket if Confirm has done so a moment ago.
+// newest returns the last backup in the directory. owned is an error if another cluster owns the
+// directory. If Confirm has just read the bucket, newest reuses its result.
 func (s *Service) newest(ctx context.Context, c *chain) (last *Entry, owned, err error) {
-	// Copies of the cluster rely on the original looking at the bucket within one and a half
-	// intervals.
+	// A copy's probation assumes that the original checks the bucket every one and a half
+	// intervals; see settles.
 	every := s.o.Config.Load().BackupInterval
 	limit := min(s.interval(), every/4)
-	if s.thrifty() {
+	if s.backupOnly() {
 		limit = every + every/4
 	}
 	s.mu.Lock()
@@ -71,7 +71,7 @@ func (s *Service) newest(ctx context.Context, c *chain) (last *Entry, owned, err
 	if recent {
 		return last, owned, nil
 	}
-	if last, err = s.look(ctx, c, 0); err != nil {
+	if last, err = s.check(ctx, c, 0); err != nil {
 		return nil, nil, err
 	}
 	s.mu.Lock()

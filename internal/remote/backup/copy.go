@@ -25,8 +25,8 @@ type copier struct {
 	from   *source
 	result *Result
 	static *config.Config // of this node; nil for the defaults
-	// held are the tiers that partitions get while the objects of the backup's tier have not all
-	// arrived. A nil tier means that the partition keeps its current tier.
+	// held overrides the backup's tier for partitions whose objects have not all arrived. A nil
+	// value leaves the partition's current tier in place.
 	held map[kafka.TopicPartition]*metadata.Tier
 	// follows is true if this cluster follows the source, and false in a restore.
 	follows bool
@@ -61,8 +61,9 @@ func (c *copier) changes(have, want map[string]string) map[string]*string {
 	return values
 }
 
-// config copies the configuration of all brokers and of groups. The configuration of single brokers
-// is skipped: it belongs to the other cluster's nodes, as its logouts belong to its sessions.
+// config copies the cluster-wide broker settings and the configuration of groups. It skips the
+// settings of single brokers and the logouts, which belong to the other cluster's nodes and
+// sessions.
 func (c *copier) config(ctx context.Context) error {
 	brokers := metadata.Resource{Type: metadata.BrokerResource}
 	resources := map[metadata.Resource]bool{brokers: true}
@@ -97,10 +98,10 @@ func (c *copier) setConfig(ctx context.Context, resource metadata.Resource, name
 	return c.result.fail("configuration of "+name, c.store.SetConfig(ctx, metadata.SetConfig{Resource: resource, Values: values, Reason: c.reason()}, false))
 }
 
-// access copies rules, users, tokens and quotas. Super users of a followed cluster become super
-// users of this cluster only at its promotion.
+// access copies ACLs, users, tokens and quotas. A followed cluster's super users are added only
+// when this cluster is promoted.
 func (c *copier) access(ctx context.Context) error {
-	for _, step := range []func(context.Context) error{c.rules, c.users, c.tokens, c.superUsers, c.quotas} {
+	for _, step := range []func(context.Context) error{c.acls, c.users, c.tokens, c.superUsers, c.quotas} {
 		if err := step(ctx); err != nil {
 			return err
 		}
@@ -108,7 +109,7 @@ func (c *copier) access(ctx context.Context) error {
 	return nil
 }
 
-func (c *copier) rules(ctx context.Context) error {
+func (c *copier) acls(ctx context.Context) error {
 	change := metadata.ChangeACLs{Reason: c.reason()}
 	want, have := map[acl.Rule]bool{}, map[acl.Rule]bool{}
 	for rule := range c.store.Image().ACLs().Rules() {
@@ -231,8 +232,8 @@ func (c *copier) topics(ctx context.Context) error {
 	return nil
 }
 
-// nameTaken returns why a topic with records in the bucket cannot be restored; nil if it can, or
-// has been.
+// nameTaken returns a message if a topic with records in the bucket cannot be restored because
+// another topic has its name; otherwise nil.
 func (s *source) nameTaken(img *metadata.Image, topic *metadata.Topic) []string {
 	if img.Topic(topic.Name) == nil || img.TopicByID(topic.ID) != nil || !s.img.HasTier(topic) {
 		return nil
@@ -255,7 +256,7 @@ func (c *copier) createTopic(ctx context.Context, img *metadata.Image, topic *me
 			tier.Copy = tier.Copy || p.Tier == nil && !topic.Tiered() && c.from.img.BacksUp()
 			cmd.Tiers = append(cmd.Tiers, tier)
 		}
-	} else { // without its records, it is another topic
+	} else { // its records are not restored, so it gets a new ID
 		_, _ = rand.Read(cmd.ID[:]) // never fails
 	}
 	results := c.store.CreateTopics(ctx, []metadata.CreateTopic{cmd}, false)
@@ -266,8 +267,8 @@ func (c *copier) createTopic(ctx context.Context, img *metadata.Image, topic *me
 	return c.result.fail("topic "+topic.Name, results[0].Err)
 }
 
-// producerIDs skips the producer IDs of the other cluster: its records contain them. A cluster that
-// follows also leaves room for IDs that the followed cluster allocates later.
+// producerIDs skips the producer IDs that the other cluster has allocated, because they occur in
+// the copied records. It also leaves room for IDs that a followed cluster allocates later.
 func (c *copier) producerIDs(ctx context.Context) error {
 	next := c.from.img.NextProducerID()
 	if c.store.Image().Level() >= metadata.RegionLevel {

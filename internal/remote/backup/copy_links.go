@@ -6,8 +6,8 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// links copies the links to other Kafka clusters, so that their topics stay closed to clients and
-// continue once this cluster follows no other. Backups do not have the logins of links.
+// links copies the links to other Kafka clusters. Their topics thus stay closed to producers, and
+// the links resume once this cluster is promoted. Backups do not include the credentials of links.
 func (c *copier) links(ctx context.Context) error {
 	img := c.store.Image()
 	inherit := func(name string, state *metadata.InheritLink) error {
@@ -47,8 +47,8 @@ func (c *copier) links(ctx context.Context) error {
 	return nil
 }
 
-// isCopy reports whether a topic was created from the backup. A cluster that is restored may have
-// had another topic of that name.
+// isCopy reports whether the topic here was created from the backup. A cluster that is being
+// restored may already have had a topic of that name.
 func (c *copier) isCopy(img *metadata.Image, here, there *metadata.Topic) bool {
 	created := here.Partitions.At(0).Creation()
 	return here.ID == there.ID || !img.Restores() || created != nil && created.Reason == c.reason()

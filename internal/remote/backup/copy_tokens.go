@@ -8,9 +8,9 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// tokens copies delegation tokens. A user that keeps its own password gets none: they would give
-// the other cluster's user of that name the rights of this one. A following cluster has no other
-// tokens, because it could not expire them.
+// tokens copies delegation tokens. It skips the tokens of a user who has a different password here:
+// they would let the other cluster's user of that name log in as the local one. A standby removes
+// all tokens that it did not copy, because it could not expire them.
 func (c *copier) tokens(ctx context.Context) error {
 	img := c.store.Image()
 	keeps := c.keeps

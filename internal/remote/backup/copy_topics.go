@@ -7,7 +7,7 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// This file updates the topics that a following cluster has already.
+// This file updates the topics that a standby has already created.
 
 // deleteTopics deletes topics that the followed cluster no longer has. Topics without records in
 // the bucket are only placeholders for later records, and have different IDs in the two clusters.
@@ -75,7 +75,7 @@ func (c *copier) changeTopic(ctx context.Context, here, there *metadata.Topic) e
 	return c.result.fail("partitions of "+there.Name, c.store.MirrorPartitions(ctx, change))
 }
 
-// keptTopics lets this cluster restore the same deleted topics as the other cluster.
+// keptTopics copies the list of deleted topics that can still be restored.
 func (c *copier) keptTopics(ctx context.Context) error {
 	var changes []metadata.KeepTopic
 	img := c.store.Image()
@@ -105,17 +105,17 @@ func (c *copier) keptTopics(ctx context.Context) error {
 	return nil
 }
 
-// droppedTiers takes over the deletions in the bucket that the other cluster has not finished. Only
-// deleting a topic starts such a deletion, so droppedTiers creates and deletes a topic with the
-// same ID. Nothing uses the bucket meanwhile, because this cluster does not own the directory yet,
-// or is being restored.
+// droppedTiers takes over the removal of deleted topics' objects, where the other cluster has not
+// finished it. Only the deletion of a topic starts such a removal, so droppedTiers creates and
+// deletes a topic with the same ID. That is safe: this cluster does not write to the bucket while
+// it follows another one or is being restored.
 func (c *copier) droppedTiers(ctx context.Context) error {
 	if err := c.keptTopics(ctx); err != nil {
 		return err
 	}
 	for d := range c.from.img.DroppedTiers() {
 		missing := func(fork *metadata.Topic) bool { return c.store.Image().TopicOrKept(fork.ID) == nil }
-		// nothing would protect the records of a missing fork
+		// Skip a topic with a fork that is missing here: nothing would protect the fork's objects.
 		if d.Kept != nil || c.store.Image().HasDroppedTier(d.Topic) || slices.ContainsFunc(c.from.img.ForksOf(d.Topic), missing) {
 			continue
 		}

@@ -21,7 +21,7 @@ const admitMax = 3 * time.Second
 
 // CustodyOptions configure a Custody.
 type CustodyOptions struct {
-	// SharingOptions lack Uses and Changed, which the Custody provides.
+	// Leave Uses and Changed unset: the Custody provides them.
 	SharingOptions
 	FS  vfs.FS
 	Dir string // the data directory
@@ -32,7 +32,15 @@ type CustodyOptions struct {
 	Refuse func(error)
 }
 
-// Custody passes the node's knowledge of who owns the bucket to the replicas.
+// Custody decides whether this node's replicas may delete their local copies of uploaded records.
+//
+// An upload is only as good as the bucket that the next reader has. Suppose that node 1 uploads
+// offsets 0 to 999 to a directory that is mistakenly local to its machine. The commit reaches all
+// nodes, and local retention would delete those offsets everywhere, although nodes 2 and 3 cannot
+// read the object. So replicas keep everything until there are two proofs: that this cluster owns
+// the directory (Service.Proven), and that all live brokers see the same bucket (Sharing.Unanimous;
+// a standby does without it). If the bucket has a newer history of this cluster, Custody also makes
+// the node refuse records for tiered topics.
 type Custody struct {
 	o       CustodyOptions
 	sharing *Sharing

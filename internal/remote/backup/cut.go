@@ -14,14 +14,14 @@ import (
 	"chronik/internal/remote/format"
 )
 
-// Cut names the transactions of which the bucket has everything: their records and markers in all
-// published partitions, and their offsets. A follower or a restore commits exactly these. Package
-// publish writes cuts.
+// Cut identifies the transactions that are completely in the bucket: their records and markers in
+// all published partitions, and their offsets. A standby or a restore commits exactly these.
+// Package publish writes cuts.
 type Cut struct {
 	Version int   `json:"version"`
 	Number  int64 `json:"number"` // a cut has all transactions of those with lower numbers
-	// Began is a time before which all acknowledged commits are in the cut, in milliseconds since
-	// 1970. It is only reported: no outcome of a transaction depends on it.
+	// Began is when the cut began, in milliseconds since 1970: it has all commits acknowledged
+	// before then. It is only reported, and decides no transaction's outcome.
 	Began   int64            `json:"began"`
 	Decided record.Decisions `json:"decided"`
 	// Packs has the time of the last pack that the cut needs, by node. A replicated bucket may get
@@ -33,8 +33,8 @@ type Cut struct {
 // Has reports whether a transaction is in the cut, which may be nil.
 func (c *Cut) Has(d record.Decision) bool { return c != nil && c.Decided.Has(d) }
 
-// CutsPrefix begins the keys of a cluster's cuts. They are among its packs, so that one listing
-// finds both.
+// CutsPrefix returns the key prefix of a cluster's cuts. It is below the prefix of the packs, so
+// that one listing finds both.
 func CutsPrefix(directory, cluster string) string {
 	return format.PacksPrefix(directory, cluster) + "cuts/"
 }
@@ -78,8 +78,8 @@ func ReadCut(ctx context.Context, b bucket.Bucket, key string) (*Cut, error) {
 	return c, nil
 }
 
-// limit returns reports with the offsets that the groups have if only the transactions of the cut
-// are committed. c may be nil.
+// limit returns copies of the reports in which offsets committed by transactions outside the cut
+// are rolled back. c may be nil.
 func (c *Cut) limit(all []*Report) []*Report {
 	var limited []*Report
 	if c != nil && !c.abandoned(all) {
@@ -115,7 +115,8 @@ func (c *Cut) abandoned(all []*Report) bool {
 	return !last.Cuts && (c == nil || last.Written > c.Began)
 }
 
-// accountTransactions says what is not known about the transactions of the replaced cluster.
+// accountTransactions adds warnings to r about transactions that may have been restored only in
+// part.
 func (s *source) accountTransactions(r *Result, done Outcome) {
 	const partly = "may be committed in only some of their partitions"
 	note := func(format string, args ...any) { r.Notes = append(r.Notes, fmt.Sprintf(format, args...)) }

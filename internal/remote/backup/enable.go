@@ -7,9 +7,9 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// enable gives the cluster metadata.BackupKey and metadata.KeepKey of this node's file, unless the
-// cluster has these keys. Only the metadata count, so that all nodes, and a restore, agree on which
-// topics are copied and what is kept.
+// enable copies metadata.BackupKey and metadata.KeepKey from this node's configuration file to the
+// metadata, unless they are set there. Only the metadata count, so that all nodes, and a restore,
+// agree on which topics are copied and how long deletions are kept.
 func (s *Service) enable(ctx context.Context) error {
 	img, all := s.o.Store.Image(), metadata.Resource{Type: metadata.BrokerResource}
 	if s.o.Static == nil || img.Level() < metadata.BackupLevel || img.Follows() != "" {

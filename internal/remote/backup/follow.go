@@ -15,21 +15,22 @@ import (
 	"chronik/internal/remote/bucket"
 )
 
-// Follower reads the backups of a cluster that this cluster follows, and brings this cluster to
-// their state. One goroutine uses it.
+// Follower reads the backups of a followed cluster, and makes this cluster's metadata match them.
+// It is not safe for concurrent use.
 type Follower struct {
 	// Keeps reports whether a user keeps the credentials that were set in this cluster.
 	Keeps func(user string) bool
 	// Static is the node's configuration without dynamic keys; nil for the defaults.
 	Static *config.Config
 	Clock  clock.Clock
-	// Lacks returns the key of an object that a tier needs for its records from an offset on, and
-	// that is not in the bucket; empty if there is none. It is called concurrently. nil: all
-	// objects count as present.
+	// Lacks returns the key of a missing object that a tier needs for its records from an offset
+	// on; empty if none is missing. It is called concurrently. If Lacks is nil, all objects count
+	// as present.
 	Lacks func(ctx context.Context, id kafka.TopicPartition, tier metadata.Tier, from kafka.Offset) (string, error)
 	// Find compares the objects in the bucket with a backup; nil to trust the backup.
 	Find Finder
-	// Cut has the transactions whose offsets count, from the next Read on; nil for none.
+	// Cut selects the transactions whose offset commits count, from the next Read on; nil selects
+	// none.
 	Cut *Cut
 
 	store     metadata.Store
@@ -71,7 +72,7 @@ func (f *Follower) Image() *metadata.Image {
 	return f.from.img
 }
 
-// Read reads the newest backup and the newest reports of the nodes, as far as they have changed.
+// Read reads the newest backup and each node's newest report, if they have changed.
 func (f *Follower) Read(ctx context.Context) error {
 	newest, err := f.chain.latest(ctx, f.Entry())
 	if err != nil {
@@ -118,7 +119,7 @@ func (f *Follower) readReports(ctx context.Context) ([]*Report, error) {
 		r := f.reports[key]
 		if r == nil {
 			r, err = readReport(ctx, f.chain.bucket, key)
-			// replaced meanwhile: the next Read finds the newer report
+			// The report was replaced meanwhile. The next Read finds the newer one.
 			if errors.Is(err, bucket.ErrNotFound) {
 				continue
 			}
@@ -161,7 +162,7 @@ func (f *Follower) Copy(ctx context.Context) (failed []string, err error) {
 	return c.result.Failed, nil
 }
 
-// errPromoted ends a copy that a slow node began before another node promoted the cluster.
+// errPromoted stops a slow node that is still copying after another node has promoted the cluster.
 var errPromoted = errors.New("this cluster does not follow the other one any more")
 
 // stillFollows prevents copies after a promotion, which would undo the changes that clients have
@@ -186,9 +187,9 @@ func (f *Follower) Log(id kafka.TopicPartition) (l Log, written int64, ok bool) 
 }
 
 // Groups returns the groups whose offsets have changed since the last call, limited to topics that
-// were copied from the followed cluster. end returns the end of the records in this cluster:
-// offsets above it are lowered to it, and their time by a millisecond, so that they count as older
-// than the same offset later. Forget makes Groups return a group again.
+// were copied from the followed cluster. end returns a partition's end in this cluster. An offset
+// above it is lowered to it, and dated a millisecond earlier, so that the true offset wins once its
+// records have arrived. Forget makes Groups return a group again.
 func (f *Follower) Groups(end func(kafka.TopicPartition) (kafka.Offset, bool)) []Group {
 	if f.from == nil {
 		return nil
@@ -210,7 +211,8 @@ func (f *Follower) Groups(end func(kafka.TopicPartition) (kafka.Offset, bool)) [
 	return changed
 }
 
-// Damaged returns which reports of nodes are damaged. The offsets of their groups are not known.
+// Damaged returns an error message for each damaged report. The offsets of the groups in these
+// reports are unknown.
 func (f *Follower) Damaged() []string { return f.damaged }
 
 // SharesLeft says why this cluster does not get the backup's share groups; nil if it does.
@@ -222,9 +224,9 @@ func (f *Follower) Repeat() { clear(f.committed) }
 // Forget makes Groups return a group again.
 func (f *Follower) Forget(group Text) { delete(f.committed, group) }
 
-// TakeOver makes this cluster the owner of the directory. Until Finish, another cluster would be
-// restored from the last backup of the followed cluster. It fails if a newer backup exists than the
-// last one that was read.
+// TakeOver makes this cluster the owner of the directory. It fails if the followed cluster has
+// written a backup since the last Read. Until Finish, a restore from the directory still uses the
+// followed cluster's last backup.
 func (f *Follower) TakeOver(ctx context.Context, now int64) error {
 	last, img := f.from.entry, f.store.Image()
 	next := Entry{Number: last.Number + 1, Cluster: img.ClusterID(), Owners: append(slices.Clone(last.Owners), img.ClusterID()), Written: now,
@@ -240,7 +242,7 @@ type Outcome struct {
 	// Partial are the topics with transactions that may be committed in only some partitions.
 	Partial []string
 	// Decided is the time before which all acknowledged transactions are complete, in milliseconds
-	// since 1970; nil if the packs say nothing of transactions.
+	// since 1970; nil if the packs have no transaction states.
 	Decided  *int64
 	Failed   []string
 	Finished int64 // milliseconds since 1970
@@ -282,8 +284,8 @@ type Ownership struct {
 	// Source is the cluster that has written the records: the owner, or the cluster that the owner
 	// is about to replace.
 	Source string
-	// Transactions is the ID of the source's topic with the states of transactions; zero if packs
-	// do not have them.
+	// Transactions is the topic ID of the source's __transaction_state; zero if packs do not
+	// include that topic.
 	Transactions kafka.TopicID
 	// Saved is the time of the source's last backup, in milliseconds since 1970.
 	Saved int64

@@ -48,24 +48,24 @@ type Objects struct {
 	From      kafka.Offset `json:"from"`
 	To        kafka.Offset `json:"to"`
 	Reason    string       `json:"reason,omitempty"` // why they are skipped
-	// Stale objects were never part of the log: their writer had lost the leadership before.
+	// Stale objects were never part of the log, because a former leader wrote them.
 	Stale bool `json:"stale,omitempty"`
 }
 
-// Search asks which objects a directory has beyond a backup.
+// Search is a request to find the objects in a directory that are newer than a backup.
 type Search struct {
 	Directory string
 	Image     *metadata.Image // of the backup
 	Saved     int64           // when the backup was written, in milliseconds since 1970
-	// Write permits writing the manifests of the found tiers. Without Write, these manifests do not
-	// exist.
+	// Write makes the search store the manifests of the tiers that it finds. Otherwise it is a dry
+	// run.
 	Write bool
 }
 
 // Finder answers a Search.
 type Finder func(context.Context, Search) (*Found, error)
 
-// search returns the objects that the bucket has beyond the source. If take is false, all are
+// search returns the objects that are newer than the source's backup. If take is false, all are
 // reported as skipped.
 func (s *source) search(ctx context.Context, find Finder, directory string, take, write bool) (*Found, error) {
 	if find == nil {
@@ -94,15 +94,15 @@ func foundKey(directory, cluster string) string {
 	return directory + "/restores/" + cluster + ".found.json"
 }
 
-// FinalPacksKey returns the key of the list of the packs with which a cluster replaces another one.
+// FinalPacksKey returns the key of the object that lists the packs used by a cluster's promotion.
 func FinalPacksKey(directory, cluster string) string {
 	return directory + "/restores/" + cluster + ".packs.json"
 }
 
-// find sets the objects that a promotion takes beyond the backup. They are chosen once, after this
-// cluster has become the owner and before logs are completed: the other cluster may upload more
-// until it notices the takeover, and a tier must not grow over the markers that end its
-// transactions here.
+// find sets f.found to the objects newer than the backup that a promotion adopts. The choice is
+// made once and stored in the bucket, after the takeover and before open transactions are ended. It
+// must not change later: the other cluster may upload more until it notices the takeover, and a
+// tier must not grow over the offsets of the markers that this cluster appends.
 func (f *Follower) find(ctx context.Context, from *source) error {
 	img, b := f.store.Image(), f.chain.bucket
 	if f.found != nil || img.Promotes() == "" {
@@ -130,10 +130,11 @@ func (f *Follower) find(ctx context.Context, from *source) error {
 	return nil
 }
 
-// decide searches, and writes the object that find reads.
+// decide searches for newer objects, and stores the result under key for find.
 func (f *Follower) decide(ctx context.Context, from *source, key string) ([]byte, error) {
 	img, b := f.store.Image(), f.chain.bucket
-	// an older release may have begun the promotion
+	// If the final packs are already listed, an older release began this promotion: adopt no
+	// objects.
 	_, err := b.Stat(ctx, FinalPacksKey(f.chain.directory, img.ClusterID()))
 	if err != nil && !errors.Is(err, bucket.ErrNotFound) {
 		return nil, err

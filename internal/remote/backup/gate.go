@@ -10,7 +10,8 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// Gate is a metadata.Store that refuses changes to the items that a cluster copies from backups.
+// Gate is a metadata.Store that can refuse changes to everything that a standby copies from
+// backups.
 type Gate struct {
 	metadata.Store
 	// Refuse returns an error if the named items must not change now.

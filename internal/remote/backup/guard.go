@@ -11,11 +11,12 @@ import (
 	"chronik/internal/remote/bucket"
 )
 
-// freshFor is how long a look at the bucket permits writes and deletions.
+// freshFor is how long after a check of the directory's owner this node may write and delete.
 const freshFor = time.Second
 
-// Guarded returns the bucket for all other writers of the node. Each write and each deletion first
-// reads who owns the directory, unless that has just been done, and fails like [Service.Fenced].
+// Guarded returns the bucket that the rest of the node must use for writing. Each write and
+// deletion first checks who owns the directory, unless a recent check has, and returns the error of
+// [Service.Fenced].
 func (s *Service) Guarded() bucket.Bucket { return guarded{s.o.Bucket, s} }
 
 type guarded struct {
@@ -24,14 +25,14 @@ type guarded struct {
 }
 
 func (g guarded) permit(ctx context.Context, maxAge time.Duration) error {
-	if _, err := g.s.look(ctx, &chain{g.Bucket, g.s.o.Store.Image().BucketDirectory()}, maxAge); err != nil {
+	if _, err := g.s.check(ctx, &chain{g.Bucket, g.s.o.Store.Image().BucketDirectory()}, maxAge); err != nil {
 		return err
 	}
 	return g.s.Fenced()
 }
 
 func (g guarded) permitWrite(ctx context.Context) error {
-	// A node that publishes looks at the bucket after each pack anyway.
+	// A publishing node checks the owner after each pack anyway.
 	err := g.permit(ctx, max(freshFor, min(2*g.s.publishInterval(), time.Minute)))
 	if err == nil {
 		g.s.unclaimed.Store(true)
@@ -74,8 +75,8 @@ func (g guarded) Download(ctx context.Context, key string, offset, length int64)
 	return bucket.Download(ctx, g.Bucket, key, offset, length)
 }
 
-// Deletable returns a metadata offset: objects that the metadata no longer name at this offset may
-// be deleted. It equals Saved once no other history can take the directory back.
+// Deletable returns a metadata offset. Objects that were already unreferenced at this offset may be
+// deleted. It is 0 while this cluster's claim is on probation, and equal to Saved afterwards.
 func (s *Service) Deletable() metadata.Offset {
 	h := s.history()
 	if !h.settled && s.o.Store.Image().Level() >= metadata.ClaimLevel {
@@ -84,9 +85,9 @@ func (s *Service) Deletable() metadata.Offset {
 	return h.saved()
 }
 
-// Proven reports whether the bucket, when it last answered, was this cluster's. Only then may
-// replicas delete their copies of uploaded records. A cluster that follows another cluster needs
-// only that cluster's backups.
+// Proven reports whether this cluster owned its directory at the last successful check. Only then
+// may replicas delete their copies of uploaded records. For a standby it suffices that the bucket
+// has the followed cluster's backups.
 func (s *Service) Proven() bool {
 	img := s.o.Store.Image()
 	s.mu.Lock()
@@ -100,8 +101,8 @@ func (s *Service) Proven() bool {
 	return s.ownedLocked() == nil && !s.restoringLocked()
 }
 
-// Problem returns why this cluster cannot use the bucket until an operator acts; nil if there is no
-// such reason. A failure of the store is not such a reason.
+// Problem returns an error that keeps this cluster from using the bucket and that only an operator
+// can fix; nil if there is none. Outages of the store do not count.
 func (s *Service) Problem() error {
 	img := s.o.Store.Image()
 	s.mu.Lock()
@@ -125,7 +126,7 @@ func misconfigured(err error) bool {
 		errors.Is(err, bucket.ErrNoDirectory)
 }
 
-// Barred returns the error of Fenced if waiting does not help; otherwise nil.
+// Barred returns the error of Fenced, unless that error may go away by itself.
 func (s *Service) Barred() error {
 	if err := s.Fenced(); needsOperator(err) || errors.Is(err, ErrFenced) || errors.Is(err, errMinority) {
 		return err
@@ -141,5 +142,5 @@ func (s *Service) shared() error {
 	return s.o.Shared()
 }
 
-// Wake makes Run look at the bucket soon.
+// Wake makes Run check the bucket soon.
 func (s *Service) Wake() { signal(s.changed) }

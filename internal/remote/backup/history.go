@@ -34,8 +34,9 @@ const (
 		"If the objects are lost, run `chronik tier claim`"
 )
 
-// history is what a node has found out about the writers of its directory that have the ID of its
-// cluster.
+// history is the result of comparing the directory's newest claim and backup with this cluster's
+// metadata. It shows whether they were written by this history of the cluster, or by a copy with
+// the same cluster ID.
 type history struct {
 	directory string
 	err       error // why this cluster must not use the directory
@@ -48,8 +49,8 @@ type history struct {
 	complete bool            // the bucket was seen to have the last uploads
 	emptied  bool            // the bucket had backups, and has none any more
 
-	// owned says that this process has seen a claim that was made after its start, ownedAt since
-	// when, and settled that such a claim was settled.
+	// owned is set once this process has seen a claim of its own history made after its start, and
+	// ownedAt is when. settled is set once such a claim was settled.
 	owned   bool
 	ownedAt time.Time
 	settled bool
@@ -70,21 +71,21 @@ func (s *Service) history() history {
 	return s.mu.history
 }
 
-// look reads the newest backup and the newest claim, unless a look has begun less than maxAge
-// before the call, and returns the backup. Fenced then reports the conclusion.
-func (s *Service) look(ctx context.Context, c *chain, maxAge time.Duration) (*Entry, error) {
+// check reads the newest backup and claim from the bucket, and returns the backup. It reuses the
+// result of a check that began less than maxAge ago. Fenced then reports the conclusion.
+func (s *Service) check(ctx context.Context, c *chain, maxAge time.Duration) (*Entry, error) {
 	since := s.o.Clock.Now().Add(-maxAge)
-	if err := s.looking.TakeOrEnd(ctx); err != nil {
+	if err := s.checking.TakeOrEnd(ctx); err != nil {
 		return nil, err
 	}
-	defer s.looking.Free()
+	defer s.checking.Free()
 	began := s.o.Clock.Now()
 	s.mu.Lock()
-	h, looked := s.mu.history, s.mu.looked
+	h, checked := s.mu.history, s.mu.checked
 	s.mu.Unlock()
 	if h.directory != c.directory {
 		h = history{directory: c.directory}
-	} else if looked.After(since) && !looked.After(began) {
+	} else if checked.After(since) && !checked.After(began) {
 		return s.known(c.directory), nil
 	}
 	last, err := c.newest(ctx, s.known(c.directory))
@@ -98,17 +99,18 @@ func (s *Service) look(ctx context.Context, c *chain, maxAge time.Duration) (*En
 		return nil, err
 	}
 	s.mu.Lock()
-	s.mu.history, s.mu.looked = h, began
+	s.mu.history, s.mu.checked = h, began
 	s.learnLocked(c.directory, last)
 	s.mu.Unlock()
 	s.announce(before, &h)
 	return last, nil
 }
 
-// added notes the backup under the number that this node has tried to write; own says that the
-// backup has this node's image. It returns ErrFenced if another cluster owns the directory.
+// added records the outcome of writing a backup. written is the backup now stored under that
+// number, and own is true if this node wrote it. added returns ErrFenced if another cluster owns
+// the directory.
 func (s *Service) added(ctx context.Context, c *chain, written *Entry, own bool) error {
-	if err := s.looking.TakeOrEnd(ctx); err != nil {
+	if err := s.checking.TakeOrEnd(ctx); err != nil {
 		return err
 	}
 	s.mu.Lock()
@@ -119,15 +121,15 @@ func (s *Service) added(ctx context.Context, c *chain, written *Entry, own bool)
 	}
 	judged := own && h.err == nil
 	s.mu.Unlock()
-	s.looking.Free()
+	s.checking.Free()
 	if judged || lost != nil {
 		return lost
 	}
-	_, err := s.look(ctx, c, 0)
+	_, err := s.check(ctx, c, 0)
 	return err
 }
 
-// announce notifies the code that depends on the conclusion of a look.
+// announce notifies the code that depends on the result of a check.
 func (s *Service) announce(before error, h *history) {
 	if errors.Is(h.err, errContested) || h.owned && !h.settled {
 		signal(s.renew)
@@ -205,7 +207,7 @@ func (s *Service) judgeClaim(ctx context.Context, h *history, newest *claim) err
 	return nil
 }
 
-// awaitRecord returns once this node has the record of a claim, or all committed metadata.
+// awaitRecord returns once this node's image has a claim's record, or is known to be up to date.
 func (s *Service) awaitRecord(ctx context.Context, id string) error {
 	if _, ok := recordOf(s.o.Store.Image(), id); ok {
 		return nil
@@ -213,7 +215,8 @@ func (s *Service) awaitRecord(ctx context.Context, id string) error {
 	return s.catchUp(ctx)
 }
 
-// catchUpMax limits the wait for a quorum before another history is assumed.
+// catchUpMax is the timeout of the barrier that precedes the verdict that a claim or backup is from
+// another history.
 const catchUpMax = 5 * time.Second
 
 func (s *Service) catchUp(ctx context.Context) error {
@@ -225,7 +228,8 @@ func (s *Service) catchUp(ctx context.Context) error {
 	return nil
 }
 
-// judgeBackup is called if there is no claim, or the newest one is of this history.
+// judgeBackup decides whether the newest backup is from this history. It is called only if the
+// newest claim is, or if there is no claim.
 func (s *Service) judgeBackup(ctx context.Context, c *chain, h *history, last *Entry) (err error) {
 	if last == nil {
 		h.backup, h.foreign = nil, ""
@@ -241,8 +245,8 @@ func (s *Service) judgeBackup(ctx context.Context, c *chain, h *history, last *E
 	if why == "" && s.differed && !h.certain {
 		why = "it differed at an earlier start"
 	}
-	// A claim replaces the backups before it, and the backups of histories whose claims it has
-	// superseded.
+	// A foreign backup is harmless if this history's newest claim is later than it, or than the
+	// claim that it was written under.
 	replaced := h.claim != nil && (last.Number <= h.claim.Backup || last.Claim != "")
 	differs := why != "" && !replaced
 	if differs {
@@ -252,7 +256,7 @@ func (s *Service) judgeBackup(ctx context.Context, c *chain, h *history, last *E
 	if differs == s.differed || s.o.SetDiffered == nil {
 		return nil
 	}
-	if err := s.o.SetDiffered(differs); err != nil { // the next look tries again
+	if err := s.o.SetDiffered(differs); err != nil { // the next check tries again
 		s.o.Logger.Warn("cannot note on the disk whether the bucket has another history", "error", err)
 		return nil
 	}
@@ -260,8 +264,9 @@ func (s *Service) judgeBackup(ctx context.Context, c *chain, h *history, last *E
 	return nil
 }
 
-// foreign returns why a backup is not of this history; empty if nothing shows that. certain means
-// that the backup has a claim of this history, or the registration of this process.
+// foreign returns why a backup is not from this history; empty if there is no such evidence.
+// certain means that it is proven to be from this history: it has one of our claims, or this
+// process's registration.
 func (s *Service) foreign(ctx context.Context, c *chain, e *Entry) (why string, certain bool, err error) {
 	if e.Claim != "" {
 		if err := s.awaitRecord(ctx, e.Claim); err != nil {

@@ -9,9 +9,9 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// divergence returns why the metadata img cannot have followed from the metadata of a backup; empty
-// if they can. saved is nil if the backup is damaged. divergence recognizes other histories at
-// older releases and levels, which have no claims.
+// divergence returns why img cannot be a later state of the metadata in a backup; empty if it can
+// be. saved is the backup's image, or nil if that is damaged. This detects other histories in
+// backups without a claim, such as those of older releases and levels.
 func divergence(e *Entry, saved, img *metadata.Image) string {
 	if e.Offset > img.Offset() {
 		return fmt.Sprintf("it has the metadata up to offset %d, and this cluster fewer", e.Offset)
@@ -40,8 +40,8 @@ func divergence(e *Entry, saved, img *metadata.Image) string {
 	return ""
 }
 
-// changedOtherwise reports whether the last change of p up to the metadata offset at differs from
-// the last change of was. Each start of the partition's leader is such a change.
+// changedOtherwise reports whether p and was disagree on the partition's last change up to the
+// metadata offset at. Each restart of the partition's leader is such a change.
 func changedOtherwise(was, p *metadata.Partition, at metadata.Offset) bool {
 	for _, change := range slices.Backward(p.History) {
 		if change.Offset <= at && len(was.History) > 0 {
@@ -52,7 +52,7 @@ func changedOtherwise(was, p *metadata.Partition, at metadata.Offset) bool {
 	return false
 }
 
-// later reports whether tier a is ahead of b, so that b cannot have followed from a.
+// later reports whether tier a is ahead of b, so that b cannot be a later state of a.
 func later(a, b *metadata.Tier) bool {
 	if a == nil || b == nil {
 		return a != nil

@@ -12,9 +12,9 @@ import (
 	"chronik/internal/coord/group"
 )
 
-// Node is the state of this node that the metadata lack: the ends of its logs, and the offsets of
-// its groups. A node without a bucket needs a Node, too, because it may coordinate a restored
-// group.
+// Node gives backups access to state that is not in the metadata: the ends of this node's logs, and
+// the offsets of its groups. A node without a bucket needs one too, because it may coordinate a
+// restored group.
 type Node struct {
 	ID       kafka.BrokerID
 	Store    metadata.Store
@@ -53,8 +53,8 @@ func (n *Node) Report(ctx context.Context) (Local, bool) {
 	return local, leased && n.Replicas.LeaseValid()
 }
 
-// OffsetsWithin returns the groups of a cut with the transactions in a set, and the partitions of
-// __consumer_offsets that they are from.
+// OffsetsWithin returns the offsets of this node's groups as of a cut that has the transactions in
+// set, and the partitions of __consumer_offsets that it has read.
 func (n *Node) OffsetsWithin(ctx context.Context, set record.Decisions) (groups []Group, partitions []int32, err error) {
 	views, partitions, err := n.Groups.OffsetsWithin(ctx, set)
 	for _, v := range views {

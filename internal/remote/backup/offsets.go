@@ -25,7 +25,7 @@ var followRPC = peer.RPC[*Group, peer.None]{
 	Method: peer.FollowOffsets, Request: peer.JSON[Group](), Response: peer.Empty,
 }
 
-// Serve handles the calls of Restore and Follow on other nodes.
+// Serve registers the handlers for calls that Restore and Follow make from other nodes.
 func (n *Node) Serve() {
 	if n.Peers == nil {
 		return

@@ -26,7 +26,8 @@ type Overview struct {
 type Saved struct {
 	Directory string
 	Entry     *Entry // the newest backup
-	// the backup that a restore uses: an earlier backup while a restore is in progress
+	// Source is the backup that a restore uses. It is older than Entry while a restore is in
+	// progress.
 	Source  *Entry
 	Objects bool // objects of topics exist; they may be newer than the backup
 	// Restored is the result of this cluster's restore from the directory; nil if it has not
@@ -67,7 +68,7 @@ func (s *Service) Plan(ctx context.Context, directory string) (*Result, error) {
 	}
 	img := s.o.Store.Image()
 	r := from.result(directory, target{img: img, static: s.o.Static})
-	if img.Follows() != "" && !img.Restores() { // a cluster that follows replaces what is in the way
+	if img.Follows() != "" && !img.Restores() { // a standby replaces conflicting topics and schemas
 		return r, nil
 	}
 	for topic := range from.topics() {

@@ -32,8 +32,8 @@ type Report struct {
 	Written int64          `json:"written"`           // milliseconds since 1970
 	Logs    []Log          `json:"logs"`              // of the partitions that the node leads, or did a moment ago
 	Groups  []Group        `json:"groups"`            // that the node coordinates, or did a moment ago
-	// Cuts says that the cluster writes cuts. Unpublished says that it would if the node published:
-	// the node uploads transactions that no cut has.
+	// Cuts is true if the cluster writes cuts. Unpublished is true if the cluster could, but this
+	// node does not publish: it then uploads transactions that are in no cut.
 	Cuts        bool `json:"cuts,omitempty"`
 	Unpublished bool `json:"unpublished,omitempty"`
 }
@@ -52,7 +52,7 @@ type Log struct {
 type Group struct {
 	ID      Text     `json:"id"`
 	Offsets []Offset `json:"offsets"`
-	Shares  []Offset `json:"shares,omitempty"` // apart, so that older releases ignore them
+	Shares  []Offset `json:"shares,omitempty"` // a separate field, so that older releases ignore them
 }
 
 // Offset is a committed offset.
@@ -62,10 +62,11 @@ type Offset struct {
 	Offset    kafka.Offset `json:"offset"`
 	Metadata  Text         `json:"metadata,omitempty"`
 	Committed int64        `json:"committed"` // milliseconds since 1970
-	// State is an encoded share.State, which counts below Offset; nil for a committed offset.
+	// State is an encoded share.State, of which only the part below Offset applies; nil for a
+	// consumer group's offset.
 	State []byte `json:"state,omitempty"`
-	// Decision names the transaction that has committed the offset, or is zero. If a cut lacks that
-	// transaction, Before counts instead, which may be nil.
+	// Decision identifies the transaction that committed the offset, or is zero. If a restore's cut
+	// lacks that transaction, it uses Before instead, which may be nil.
 	Decision record.Decision `json:"decision,omitzero"`
 	Before   *Offset         `json:"before,omitempty"`
 }
@@ -101,8 +102,8 @@ func nodePrefix(directory string, node kafka.BrokerID) string {
 	return fmt.Sprintf("%s%s%010d/", directory, reportsElement, node)
 }
 
-// writeReport writes a report, deletes the node's earlier reports, and returns the key. last is the
-// key of the only earlier report; empty if it is not known.
+// writeReport writes a report, deletes the node's earlier reports, and returns the new key. last is
+// the key of the node's only earlier report, which saves a listing; empty if it is unknown.
 func writeReport(ctx context.Context, b bucket.Bucket, directory string, r *Report, last string) (key string, err error) {
 	r.Version = version
 	content, err := compress(r)
@@ -233,8 +234,8 @@ type merged struct {
 	shares  bool                      // some offsets are states of share groups
 }
 
-// merge combines reports. Where two nodes know a partition, the later leader counts, and for a
-// group the last commit of each partition.
+// merge combines reports. If two have the same partition, the higher leader epoch wins. If two have
+// the same offset of a group, the later commit wins.
 func merge(all []*Report) *merged {
 	m := &merged{logs: map[place]Log{}, names: map[string]string{}, offsets: map[Text]map[place]Offset{}}
 	for _, r := range all {

@@ -18,7 +18,8 @@ import (
 type Local struct {
 	Logs   []Log   // of the partitions that the node leads
 	Groups []Group // that the node coordinates
-	// Loaded reports whether Groups would have a group if it existed.
+	// Loaded reports whether this node coordinates a group ID and has loaded its shard. If so, a
+	// group that is not in Groups has no state to save.
 	Loaded func(group string) bool
 	// Elsewhere reports whether another node coordinates a group.
 	Elsewhere func(group string) bool
@@ -39,12 +40,13 @@ type reported struct {
 	postponed bool                // the node could not report its logs and groups
 }
 
-// handOverMin is the least time for which a node still reports a group that another one
-// coordinates.
+// handOverMin is the least time for which a node keeps reporting a group or log that has moved to
+// another node.
 const handOverMin = 5 * time.Minute
 
-// report writes the report of this node, once in backup.interval.ms, when the offsets of groups
-// have changed, or when more logs have records. It takes at most a tenth of the time.
+// report writes this node's report every backup.interval.ms, and sooner if group offsets have
+// changed or more logs have records. It skips calls so that reporting takes at most a tenth of the
+// time.
 func (s *Service) report(ctx context.Context, directory string) error {
 	began, last := s.o.Clock.Now(), &s.reported
 	passed := began.Sub(last.at)
@@ -52,7 +54,7 @@ func (s *Service) report(ctx context.Context, directory string) error {
 		return nil
 	}
 	local, ok := s.o.Report(ctx)
-	if last.postponed = !ok; !ok { // the last report is all that a restore has if the rest of the cluster is lost
+	if last.postponed = !ok; !ok { // keep the last report: a restore needs it if the rest of the cluster is lost
 		return nil
 	}
 	if err := s.recall(ctx, directory); err != nil {
@@ -74,7 +76,7 @@ func (s *Service) report(ctx context.Context, directory string) error {
 	if passed < s.o.Config.Load().BackupInterval && sum == last.sum && len(r.Logs) <= len(last.logs) && cuts == last.cuts {
 		return nil
 	}
-	if s.thrifty() {
+	if s.backupOnly() {
 		if err := s.Confirm(ctx); err != nil {
 			return err
 		}
@@ -131,9 +133,8 @@ func (s *Service) recall(ctx context.Context, directory string) error {
 	return nil
 }
 
-// unreported returns the groups of the last report that may be in no newer report: this node still
-// loads them, they have no coordinator, or their new coordinator may not have written its report
-// yet.
+// unreported returns the groups to carry over from the last report, because no other report may
+// have them: they are still loading here, have no coordinator, or have just moved to another node.
 func (s *Service) unreported(local *Local, now time.Time) (kept []Group) {
 	handOver := max(handOverMin, 3*s.o.Config.Load().BackupInterval)
 	left := map[Text]time.Time{}
@@ -152,8 +153,8 @@ func (s *Service) unreported(local *Local, now time.Time) (kept []Group) {
 	return kept
 }
 
-// withFormer returns logs plus the logs of this node's last report that may be in no newer report:
-// they have no leader, or the new leader may not have written its report yet.
+// withFormer adds the logs to carry over from the last report, because no other report may have
+// them: they have no leader, or have just moved to another node.
 func (s *Service) withFormer(logs []Log, now time.Time) []Log {
 	img, handOver := s.o.Store.Image(), max(handOverMin, 3*s.o.Config.Load().BackupInterval)
 	led, former := make(map[place]bool, len(logs)), map[place]time.Time{}

@@ -33,7 +33,7 @@ type source struct {
 	limited   bool                              // cut decides which offsets count
 	cut       *Cut                              // nil if there is none
 	uncut     bool                              // the cluster wrote no cuts when it was lost
-	silent    bool                              // a node did not publish then, and uploaded without cuts
+	silent    bool                              // some node was not publishing then, and uploaded without waiting for cuts
 }
 
 // Packed describes a partition's records in packs, according to the newest pack of one node.
@@ -43,14 +43,14 @@ type Packed struct {
 	Written    int64        // the time, in milliseconds since 1970
 }
 
-// end returns where a partition ends in the packs that continue its tier, and what is known of its
-// log.
+// end returns the offset up to which a partition's tier and packs are contiguous. It also returns
+// the latest known bounds of the original log, and when they were reported.
 func (s *source) end(id kafka.TopicPartition, tier metadata.Tier) (end kafka.Offset, l Log, written int64) {
 	at := place{id.Topic.Hex(), id.Partition}
 	end, l, written = tier.End, s.known.logs[at], s.times[at]
 	packs := s.packs[id]
 	slices.SortFunc(packs, func(a, b Packed) int { return cmp.Compare(a.Start, b.Start) })
-	var last Packed // of the last leader; earlier leaders only guess at its log
+	var last Packed // from the latest leader; earlier leaders have outdated bounds
 	for _, p := range packs {
 		if p.Start <= max(end, p.Log.Start) {
 			end = max(end, p.End)
@@ -98,8 +98,8 @@ func (c *chain) source(ctx context.Context, number int64) (*source, error) {
 	return s, nil
 }
 
-// report merges the reports of the nodes into s. Reports of removed nodes do not count, except
-// those of a replaced cluster whose groups this cluster may not have saved yet.
+// report merges the nodes' reports into s. It ignores the reports of removed nodes, except those of
+// a predecessor cluster whose groups the source may not have saved yet.
 func (s *source) report(all []*Report) {
 	replaced := func(r *Report) bool { return r.Cluster != "" && r.Cluster != s.saved.Cluster }
 	all = slices.DeleteFunc(all, func(r *Report) bool {
@@ -128,8 +128,8 @@ func (s *source) report(all []*Report) {
 	}
 }
 
-// inspect returns a backup, extended by the newer data in the bucket as far as this cluster can use
-// it.
+// inspect returns a backup, extended by as much of the bucket's newer data as this cluster's level
+// can use.
 func (s *Service) inspect(ctx context.Context, c *chain, number int64) (*source, error) {
 	from, err := c.source(ctx, number)
 	if err != nil {
@@ -147,7 +147,7 @@ func (s *Service) inspect(ctx context.Context, c *chain, number int64) (*source,
 	if from.packs, err = s.o.Published(ctx, c.directory, from.saved.Owner()); err != nil || at >= metadata.RestoreLevel || s.o.Store.Image().Follows() != "" {
 		return from, err
 	}
-	for _, packs := range from.packs { // the packs only tell which records are lost
+	for _, packs := range from.packs { // at this level, packs are used only to report lost records
 		for i := range packs {
 			packs[i].Start, packs[i].End = 0, 0
 		}
@@ -168,10 +168,11 @@ func (s *source) topics() func(yield func(*metadata.Topic) bool) {
 	}
 }
 
-// beginRestore lets package standby restore the cluster, which owns the directory: the cluster
-// follows the lost cluster and is promoted, so that it also gets the records in packs.
+// beginRestore hands the restore to package standby, once this cluster owns the directory. It
+// configures the cluster to follow the lost cluster and be promoted at once, which also recovers
+// the records in packs.
 func (s *Service) beginRestore(ctx context.Context, c *chain) error {
-	// read first: a restore that has ended since has changed the configuration
+	// Read the image first. If the restore ends meanwhile, Base makes the change below fail.
 	img := s.o.Store.Image()
 	last, err := c.newest(ctx, nil)
 	if err == nil {
@@ -190,8 +191,8 @@ func (s *Service) beginRestore(ctx context.Context, c *chain) error {
 		metadata.FollowsKey: &c.directory, metadata.PromoteKey: new(from.Owner()), metadata.RestoresKey: new("true")}}, false)
 }
 
-// restore creates what a backup contains and this cluster lacks. It can be repeated. Below
-// metadata.RestoreLevel, it does without packs.
+// restore creates the items of a backup that this cluster lacks. It can be repeated. It is used
+// below metadata.RestoreLevel, and ignores the records in packs.
 func (s *Service) restore(ctx context.Context, c *chain, number int64) error {
 	from, err := s.inspect(ctx, c, number)
 	if err != nil {
@@ -226,8 +227,8 @@ func writeResult(ctx context.Context, c *chain, cluster string, r *Result) error
 
 func resultKey(directory, cluster string) string { return directory + "/restores/" + cluster + ".json" }
 
-// fail notes an item that could not be restored. A temporary error instead ends the restore, which
-// is then repeated.
+// fail adds a permanent error to r.Failed and returns nil. It returns a retriable error instead, so
+// that the restore is repeated.
 func (r *Result) fail(what string, err error) error {
 	if err == nil {
 		return nil
@@ -256,8 +257,8 @@ func (s *Service) restoreGroups(ctx context.Context, from *source, r *Result) er
 	return nil
 }
 
-// groups returns the groups with their offsets in the topics that img has from the source, sorted.
-// keep may change an offset, and returns false to drop it.
+// groups returns the source's groups, sorted, with their offsets in the topics that were restored
+// into img. keep may change an offset, and returns false to drop it.
 func (s *source) groups(img *metadata.Image, keep func(kafka.TopicPartition, *Offset) bool) (all []Group) {
 	for _, id := range slices.Sorted(maps.Keys(s.known.offsets)) {
 		g := Group{ID: id}

@@ -25,8 +25,8 @@ type Result struct {
 	// Failed are the items that could not be restored.
 	Failed   []string `json:"failed"`
 	Finished int64    `json:"finished"` // milliseconds since 1970; 0 for a plan, or while it runs
-	// Reported is the time up to which Lost is complete, in milliseconds since 1970; 0 if a node
-	// has left no report.
+	// Reported is the time of the oldest node report that Lost is based on, in milliseconds since
+	// 1970. Later records may be lost without being listed. It is 0 if a node has left no report.
 	Reported int64     `json:"reported,omitempty"`
 	Empty    []string  `json:"empty,omitempty"`   // topics whose records were not in the bucket
 	Dropped  []Dropped `json:"dropped,omitempty"` // by group
@@ -35,7 +35,7 @@ type Result struct {
 	// Aborted are the topics with committed transactions that were not published completely.
 	Aborted []string `json:"aborted,omitempty"`
 	// Ends are the ends of the tiered logs that the cluster has taken over; nil in a plan, and in
-	// the results of releases without level 8.
+	// results written by releases before level 8.
 	Ends []Log `json:"ends,omitzero"`
 }
 
@@ -48,8 +48,8 @@ type Lost struct {
 	Reported  int64        `json:"reported"` // when the original leader reported To, in milliseconds since 1970
 }
 
-// Dropped names the topics in which the offsets of a group are not restored, because the records of
-// these topics are not.
+// Dropped lists the topics in which a group's offsets are not restored, because the topics' records
+// are not in the bucket.
 type Dropped struct {
 	Group  Text     `json:"group"`
 	Topics []string `json:"topics"`
@@ -185,8 +185,9 @@ func (s *source) nameOf(id, name string) string {
 	return nameOr(cmp.Or(name, s.known.names[id]), id)
 }
 
-// accountNewer adds the records of partitions that the backup does not have yet, as far as reports
-// and packs name them. Partitions that were named before the backup was written have been deleted.
+// accountNewer lists as lost the records of partitions that are newer than the backup, and known
+// only from reports and packs. A partition last reported before the backup was written is not
+// newer, but deleted.
 func (s *source) accountNewer(r *Result) {
 	all := slices.Collect(maps.Keys(s.packs))
 	for at := range s.known.logs {
@@ -205,7 +206,7 @@ func (s *source) accountNewer(r *Result) {
 	}
 }
 
-// accountGroups counts the groups that continue, and names the offsets that are dropped.
+// accountGroups counts the restored groups, and lists the offsets that are dropped.
 func (s *source) accountGroups(r *Result, ends map[place]kafka.Offset) {
 	for _, id := range slices.Sorted(maps.Keys(s.known.offsets)) {
 		var dropped []string
@@ -270,7 +271,8 @@ func (s *source) replicas(topic *metadata.Topic, to target) int {
 	return min(n, to.img.BrokerCount())
 }
 
-// replicaNotes names the topics that have few replicas, or another number than before.
+// replicaNotes returns warnings about topics that have a single replica, or a different number of
+// replicas than before.
 func (s *source) replicaNotes(to target) (notes []string) {
 	var more, fewer, single []string
 	for topic := range s.topics() {

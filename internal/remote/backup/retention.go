@@ -19,9 +19,9 @@ func retentionOf(c *config.Config) *Retention {
 	return &Retention{c.Topic.RetentionMillis, c.Topic.RetentionBytes}
 }
 
-// withRetention returns the other cluster's configuration of all brokers, plus its default
-// retention where that retention keeps more records than the static configuration of this node.
-// Otherwise this cluster would delete the only copy of old records.
+// withRetention returns the other cluster's cluster-wide settings, plus its default retention where
+// that is longer or larger than this node's static default. Otherwise this cluster would delete the
+// only copy of old records.
 func withRetention(dynamic map[string]string, there *Retention, static *config.Config) map[string]string {
 	if there == nil {
 		return dynamic

@@ -17,7 +17,8 @@ import (
 const SaveLevel compat.Level = 8
 
 const (
-	// saveAttempts is how often a node tries to write an object whose key other writers take first.
+	// saveAttempts limits the attempts to write an object when other writers keep taking its key
+	// first.
 	saveAttempts = 10
 	// savePause lets the clock advance, because a report is named after its time.
 	savePause = 5 * time.Millisecond
@@ -28,8 +29,8 @@ var (
 	errNoLease   = errors.New("this node is cut off from its cluster")
 )
 
-// SaveMetadata returns once a backup has the metadata that this node has now. Any node can write
-// it: its image has only committed changes, and no number is written twice.
+// SaveMetadata returns once a backup includes this node's current metadata. Any node may write that
+// backup, because images have only committed changes and no number is written twice.
 func (s *Service) SaveMetadata(ctx context.Context) error {
 	want := s.o.Store.Image().Offset()
 	return s.atOnce(ctx, errOvertaken, func(c *chain) error {
@@ -61,7 +62,7 @@ func (s *Service) SaveReport(ctx context.Context) error {
 }
 
 // atOnce calls write between two steps of Run, if this cluster may write to its directory. It
-// repeats write if the error matches the parameter again.
+// retries while write returns the error again.
 func (s *Service) atOnce(ctx context.Context, again error, write func(*chain) error) (err error) {
 	img := s.o.Store.Image()
 	switch {
@@ -70,15 +71,15 @@ func (s *Service) atOnce(ctx context.Context, again error, write func(*chain) er
 	case img.Follows() != "":
 		return errRestoring
 	}
-	if err := s.turn.TakeOrEnd(ctx); err != nil {
+	if err := s.writing.TakeOrEnd(ctx); err != nil {
 		return fmt.Errorf("wait for the bucket: %w", err)
 	}
-	defer s.turn.Free()
+	defer s.writing.Free()
 	c := &chain{s.o.Bucket, img.BucketDirectory()}
 	for range saveAttempts {
-		// after a stop, it would be too late to object
+		// Contest a copy's claim now: this node may be stopping, and get no other chance.
 		if err = s.Confirm(ctx); errors.Is(err, errContested) {
-			err = s.object(ctx, c)
+			err = s.contest(ctx, c)
 		}
 		if err = cmp.Or(err, s.Fenced()); err != nil {
 			return err

@@ -65,8 +65,8 @@ func (s *Service) answerSaveReport(ctx context.Context, _ peer.Identity, _ peer.
 	return peer.None{}, s.SaveReport(ctx)
 }
 
-// SaveFlushed saves the metadata that name the objects of a flush, and the nodes' reports, which a
-// restore also needs.
+// SaveFlushed follows a flush. It saves the metadata, which refer to the new objects, and the
+// nodes' reports, which a restore also needs.
 func (s *Service) SaveFlushed(ctx context.Context) error {
 	if err := s.saveCommitted(ctx); err != nil {
 		return kafka.ErrKafkaStorageError.With("the records are uploaded, but the backup that names them is not: %v", err)

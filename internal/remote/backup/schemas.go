@@ -40,8 +40,9 @@ func (s *Service) Schemas() *Schemas {
 	return &Schemas{s.Guarded(), func() string { return s.o.Store.Image().BucketDirectory() }, s.Fenced}
 }
 
-// schemasTaken says why the cluster of img cannot take over the schemas in a directory, whose
-// backup is saved. Restored records would be decoded with other schemas, or with none.
+// schemasTaken returns why this cluster (img) cannot take over the schemas in a directory, whose
+// backup is saved; nil if it can. Restored records would otherwise be decoded with the wrong
+// schemas, or with none.
 func (s *Service) schemasTaken(ctx context.Context, img, saved *metadata.Image, directory string) ([]string, error) {
 	const name = metadata.SchemasTopic
 	own, theirs := img.Topic(name), saved.Topic(name)

@@ -21,7 +21,7 @@ import (
 	"chronik/internal/remote/bucket"
 )
 
-// Options of a Service.
+// Options configure a Service.
 type Options struct {
 	NodeID kafka.BrokerID
 	Store  metadata.Store
@@ -30,8 +30,7 @@ type Options struct {
 	Peers  peer.Endpoint // nil on a node without a cluster listener
 	// Static is the node's configuration without dynamic keys; nil for the defaults.
 	Static *config.Config
-	// Report returns the logs and groups of this node; false while it is cut off from the cluster,
-	// and so serves none.
+	// Report returns this node's logs and groups; false while the node is cut off from the cluster.
 	Report func(ctx context.Context) (Local, bool)
 	// Commit stores the offsets of a group without members, on any node.
 	Commit func(ctx context.Context, g Group) error
@@ -48,14 +47,13 @@ type Options struct {
 	// Shared returns an error unless most voters have the same bucket; if nil, the bucket counts as
 	// shared.
 	Shared func() error
-	// Unclean means that the last process of this data directory did not stop in order.
+	// Unclean is true if the previous process on this data directory did not shut down cleanly.
 	Unclean bool
-	// Differed means that the newest backup was of another history when a process of this data
-	// directory last looked; SetDiffered stores it. Later changes of the metadata may hide the
-	// difference.
+	// Differed is true if the last check before this start found a backup from another history.
+	// SetDiffered persists it, because later changes of the metadata can hide the evidence.
 	Differed    bool
 	SetDiffered func(bool) error
-	// Changed is called when Proven or Problem may have another result; it may be nil.
+	// Changed is called when the result of Proven or Problem may have changed. It may be nil.
 	Changed func()
 	Clock   clock.Clock
 	Logger  *slog.Logger
@@ -74,16 +72,16 @@ type Service struct {
 		last      *Entry // the newest backup; nil if there is none
 		confirmed int64  // when Confirm read last, in milliseconds since 1970
 		history   history
-		looked    time.Time // when the last complete look began
+		checked   time.Time // when the last complete check began
 	}
-	looking        clock.Slot    // held by a look, which would overwrite other changes of the history
-	differed       bool          // see Options; guarded by looking
+	checking       clock.Slot    // held by check, which would overwrite concurrent changes of mu.history
+	differed       bool          // see Options; guarded by checking
 	changed, renew chan struct{} // wake Run and keepClaim
 	urgent         atomic.Int64  // offset of the metadata that the next claim has to include soon
 	unclaimed      atomic.Bool   // objects were written since the last claim
-	turn           clock.Slot    // guards the following fields
+	writing        clock.Slot    // guards the following fields
 	reported       reported
-	contested      int64    // the number of the last claim of a copy for which the leader epochs rose
+	contested      int64    // number of the last foreign claim for which contest raised the leader epochs
 	wrote          struct { // the last backup that this node has written
 		at   time.Time
 		took time.Duration
@@ -95,19 +93,19 @@ var ErrFenced = errors.New("another cluster was restored from this one and owns 
 
 var (
 	errOwnerUnknown = errors.New("it is not known which cluster owns the directory in the bucket")
-	// errRestoring protects objects of topics that do not exist yet: forks share them with topics
-	// that were restored before.
+	// errRestoring blocks writes and deletions during a restore. Otherwise the objects that a
+	// restored topic shares with a fork could be deleted before the fork is restored.
 	errRestoring = errors.New("the cluster is being restored from the bucket")
 )
 
 const (
-	// knownFor is the least time for which the last known owner of the directory is trusted. A
-	// cluster that could not reach the bucket for longer may have lost the directory.
+	// knownFor is the least time for which the result of an ownership check stays valid. A cluster
+	// that could not reach the bucket for longer may have lost the directory.
 	knownFor = 5 * time.Minute
 	// retryPause is the longest pause after a failure.
 	retryPause = 5 * time.Second
-	// slowBackup is the time beyond which backups are written less often, so that they take at most
-	// a tenth of the time.
+	// If a backup takes longer than slowBackup, backups are spaced out to take at most a tenth of
+	// the time.
 	slowBackup = 100 * time.Millisecond
 	// takeOverPause is the time after which a cluster whose restore has not finished may lose the
 	// directory to another cluster.
@@ -154,8 +152,8 @@ func (s *Service) ownedLocked() error {
 	return nil
 }
 
-// lostLocked is ownedLocked for callers that refuse records once the directory is lost: a cluster
-// that has not taken the directory over yet has lost nothing.
+// lostLocked is like ownedLocked, but returns ErrFenced only if this cluster once owned the
+// directory. A cluster that has yet to take it over gets errRestoring, and keeps accepting records.
 func (s *Service) lostLocked() error {
 	err := s.ownedLocked()
 	if err != nil && !slices.Contains(s.mu.last.Owners, s.o.Store.Image().ClusterID()) {
@@ -176,7 +174,7 @@ func (s *Service) Saved() metadata.Offset {
 }
 
 // Failure returns the error of the last attempt to save or restore, and since when attempts have
-// failed; nil if the attempt succeeded, or another node of the cluster was faster.
+// failed. Losing a race with another node of the cluster is not a failure.
 func (s *Service) Failure() (since time.Time, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -197,20 +195,20 @@ func (s *Service) Run(ctx context.Context) {
 	watch.Go(func() { s.watchTopics(ctx, topics, s.changed) })
 	watch.Go(func() { s.watchUploads(ctx, uploads) })
 	watch.Go(func() { s.keepClaim(ctx) })
-	for ctx.Err() == nil && s.turn.TakeOrEnd(ctx) == nil {
+	for ctx.Err() == nil && s.writing.TakeOrEnd(ctx) == nil {
 		err := s.step(ctx)
 		s.note(ctx, err)
 		pause := s.interval()
 		if err != nil && !errors.Is(err, ErrFenced) || s.reported.postponed {
 			pause = min(pause, retryPause)
 		}
-		s.turn.Free()
+		s.writing.Free()
 		pace.SleepOrWake(ctx, s.o.Clock, pause, s.changed)
 	}
 }
 
-// WatchDirectory signals that the configuration of all brokers has changed, and so maybe the
-// directory in the bucket.
+// WatchDirectory signals changed whenever the cluster-wide broker settings change, since they
+// include the directory in the bucket.
 func WatchDirectory(ctx context.Context, cursor *metadata.Cursor, changed chan<- struct{}) {
 	for batch := range cursor.Batches(ctx) {
 		if slices.ContainsFunc(batch.Events, func(event metadata.Event) bool {
@@ -222,7 +220,7 @@ func WatchDirectory(ctx context.Context, cursor *metadata.Cursor, changed chan<-
 	}
 }
 
-// note logs an error once, and logs when it has ended.
+// note records the result of a step. It logs each new error once, and the recovery.
 func (s *Service) note(ctx context.Context, err error) {
 	s.mu.Lock()
 	before := s.mu.failed
@@ -257,7 +255,7 @@ func (s *Service) step(ctx context.Context) error {
 		return fmt.Errorf("%w. %s", owned, replacedAdvice)
 	}
 	if owned == nil && (last == nil || last.Restoring == 0) && img.Follows() == "" {
-		// Wake is called after the comparison
+		// Custody calls Wake once the nodes have compared their buckets.
 		if err := s.Fenced(); errors.Is(err, errNotCompared) {
 			return nil
 		} else if err != nil {
@@ -265,7 +263,7 @@ func (s *Service) step(ctx context.Context) error {
 		}
 	}
 	if s.o.Store.Controller() == s.o.NodeID && img.Follows() == "" {
-		if s.thrifty() && s.Saved() < img.Offset() { // another node may have written the next backup
+		if s.backupOnly() && s.Saved() < img.Offset() { // another node may have written the next backup
 			if err := s.Confirm(ctx); err != nil {
 				return err
 			}
@@ -344,10 +342,10 @@ func (s *Service) lead(ctx context.Context, c *chain, last *Entry) error {
 	return err
 }
 
-// restored reports whether this cluster has replaced the cluster that owned its directory: then it
-// has tiers, and the bucket has the result. If the newest backup does not say so, it is a backup of
-// the replaced cluster that arrived late in a replicated bucket. Restoring that backup would undo
-// all later changes. A restore that is not complete has no result, but perhaps tiers.
+// restored reports whether this cluster has already completed a restore in the directory: it has
+// tiers, and the bucket has its result. A newest backup from another cluster must then have arrived
+// late in a replicated bucket, and restoring it would undo all later changes. Tiers alone prove
+// nothing, because an unfinished restore may have created some.
 func restored(ctx context.Context, c *chain, img *metadata.Image) (bool, error) {
 	if !hasTiers(img) {
 		return false, nil
@@ -371,8 +369,8 @@ func hasTiers(img *metadata.Image) bool {
 }
 
 // takeOver makes this cluster the owner of the directory by writing next. If another new cluster
-// was faster, this cluster returns to its own directory, so that its next attempt does not take the
-// directory away from the other cluster.
+// was faster, this cluster switches back to its own directory, so that a retry does not take the
+// directory from the winner.
 func (s *Service) takeOver(ctx context.Context, c *chain, last *Entry, next Entry) error {
 	var err error
 	if last.Restoring != 0 && next.Written-last.Written < takeOverPause.Milliseconds() {

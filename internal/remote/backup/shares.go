@@ -23,8 +23,8 @@ func lastChange(offsets ...[]Offset) int64 {
 	return last
 }
 
-// splitShares moves the states of a share group from Offsets to Shares. Reports have both kinds if
-// the name was used for a group of another type: the later kind counts.
+// splitShares moves a share group's states from Offsets to Shares. If the group ID was reused for
+// another type of group, the reports have both kinds, and the newer kind wins.
 func (g *Group) splitShares() {
 	g.Shares = slices.DeleteFunc(slices.Clone(g.Offsets), func(o Offset) bool { return o.State == nil })
 	g.Offsets = slices.DeleteFunc(g.Offsets, func(o Offset) bool { return o.State != nil })
@@ -43,9 +43,9 @@ func (s *source) sharesLeft(img *metadata.Image) []string {
 	return nil
 }
 
-// makeRoom deletes a group of this node that cannot hold what the followed cluster has under its
-// name, because only one of them is a share group. It returns false if the group stays: it has
-// members, or was used later.
+// makeRoom deletes the local group with g's ID if exactly one of the two is a share group, so that
+// g can be stored. It returns false if the local group must stay: it has members, or was changed
+// more recently.
 func (n *Node) makeRoom(ctx context.Context, g Group) (bool, error) {
 	v, exists, err := n.Groups.View(ctx, string(g.ID))
 	if err != nil || !exists || (v.Type == group.ShareType) == (g.Shares != nil) {

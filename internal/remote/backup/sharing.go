@@ -29,28 +29,32 @@ type SharingOptions struct {
 	Peers peer.Endpoint
 	// Uses reports whether this node has proof that its bucket is the cluster's.
 	Uses func() bool
-	// Changed is called when Majority or Unanimous may have another result.
+	// Changed is called when the result of Majority or Unanimous may have changed.
 	Changed func()
 	Clock   clock.Clock
 	Logger  *slog.Logger
 }
 
-// Sharing finds out which brokers have the bucket of this node. Names cannot tell: one directory
-// may have two names, and two directories the same name. So the node writes a probe, an object with
-// a random key, and asks each new process of the other nodes to look for it.
+// Sharing finds out which brokers use the same bucket as this node.
+//
+// Comparing names does not work: /mnt/bucket may be a local directory on each node, and one shared
+// directory may be mounted at two paths. So the node writes a probe, an object with a random key,
+// and asks the other brokers whether they see it. It asks again whenever a broker restarts. Writes
+// need a majority of the voters (Majority), so that two buckets cannot both get uploads. Deleting
+// local copies needs all live brokers (Unanimous).
 type Sharing struct {
 	o    SharingOptions
 	wake chan struct{}
 	mu   struct {
 		sync.Mutex
-		// sights has the last answer of each broker. An answer counts until the broker's next
+		// results has the last answer of each broker. An answer counts until the broker's next
 		// process has answered.
-		sights map[kafka.BrokerID]sight
+		results map[kafka.BrokerID]probeResult
 	}
 }
 
-// sight is what is known of another broker's bucket.
-type sight struct {
+// probeResult is what a probe has shown about another broker's bucket.
+type probeResult struct {
 	incarnation [16]byte
 	shares      bool
 	problem     string // why the broker does not share the bucket
@@ -66,7 +70,7 @@ var probeRPC = peer.RPC[*probeRequest, *probeAnswer]{
 type (
 	probeRequest struct {
 		Key string `json:"key,omitempty"`
-		// Refused is, instead of a key, why the sender does not start.
+		// Refused is sent instead of Key by a node that refuses to start. It is the reason.
 		Refused string `json:"refused,omitempty"`
 	}
 	probeAnswer struct {
@@ -86,7 +90,8 @@ var (
 )
 
 const (
-	// probePrefix names no directory: NFS remembers for a minute that a directory did not exist.
+	// probePrefix puts probes at the top level. They avoid a directory of their own, because NFS
+	// caches for a minute that a directory does not exist.
 	probePrefix   = "check-"
 	probeMax      = 10 * time.Second // for a round of questions
 	probePauseMin = 100 * time.Millisecond
@@ -97,16 +102,16 @@ const (
 // NewSharing returns a Sharing; Run starts it.
 func NewSharing(o SharingOptions) *Sharing {
 	s := &Sharing{o: o, wake: make(chan struct{}, 1)}
-	s.mu.sights = map[kafka.BrokerID]sight{}
+	s.mu.results = map[kafka.BrokerID]probeResult{}
 	if o.Peers != nil {
 		probeRPC.Handle(o.Peers, s.serveProbe)
 	}
 	return s
 }
 
-// Admit returns an error if this node must not start: topics use the bucket, and the node has none,
-// or a different bucket than a node that is known to have the right one. It tells the other nodes
-// why.
+// Admit returns an error if this node must not start: topics use the bucket, but this node has
+// none, or has a different one than a node with proof of ownership. It also sends the reason to the
+// other nodes.
 func (s *Sharing) Admit(ctx context.Context) error {
 	img := s.o.Store.Image()
 	topic := UsesBucket(img)
@@ -119,9 +124,9 @@ func (s *Sharing) Admit(ctx context.Context) error {
 	} else if err := s.probe(ctx, s.unsure(img, true)); err != nil {
 		s.o.Logger.Debug("cannot compare the bucket with those of the other nodes; retrying", "error", err)
 	}
-	sights := s.sights()
-	for _, id := range slices.Sorted(maps.Keys(sights)) {
-		if v := sights[id]; !v.shares && v.uses && v.final && refusal == "" {
+	results := s.results()
+	for _, id := range slices.Sorted(maps.Keys(results)) {
+		if v := results[id]; !v.shares && v.uses && v.final && refusal == "" {
 			refusal = v.problem
 		}
 	}
@@ -130,7 +135,7 @@ func (s *Sharing) Admit(ctx context.Context) error {
 	}
 	for b := range img.Brokers() {
 		if b.ID != s.o.NodeID && s.o.Peers != nil {
-			// only so that their status shows the refusal
+			// The call only makes the refusal appear in their status, so errors do not matter.
 			_, _ = probeRPC.Call(ctx, s.o.Peers, b.ID, &probeRequest{Refused: refusal})
 		}
 	}
@@ -185,21 +190,21 @@ func (s *Sharing) watch(ctx context.Context, cursor *metadata.Cursor) {
 	}
 }
 
-func (s *Sharing) sights() map[kafka.BrokerID]sight {
+func (s *Sharing) results() map[kafka.BrokerID]probeResult {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return maps.Clone(s.mu.sights)
+	return maps.Clone(s.mu.results)
 }
 
-// unsure returns the brokers to ask: those whose process has not found a probe. A broker that has
-// missed a probe is asked again, because a directory may be mounted later.
+// unsure returns the brokers to ask: those whose current process has not found a probe yet. A
+// broker that has missed one is asked again, because its directory may be mounted later.
 func (s *Sharing) unsure(img *metadata.Image, fenced bool) (ask []*metadata.Broker) {
 	if s.o.Peers == nil || img.Level() < metadata.TierLevel || img.Follows() != "" && img.Promotes() == "" { // a follower may be unable to write
 		return nil
 	}
-	sights := s.sights()
+	results := s.results()
 	for b := range img.Brokers() {
-		v := sights[b.ID]
+		v := results[b.ID]
 		if b.ID != s.o.NodeID && (fenced || !b.Fenced) && (!v.shares || v.incarnation != b.Incarnation) {
 			ask = append(ask, b)
 		}
@@ -237,8 +242,8 @@ func (s *Sharing) ask(ctx context.Context, b *metadata.Broker, key string) error
 	if err != nil {
 		return err
 	}
-	v := sight{incarnation: b.Incarnation, shares: a.Found, uses: a.Uses, final: a.Error == ""}
-	switch before := s.sights()[b.ID]; {
+	v := probeResult{incarnation: b.Incarnation, shares: a.Found, uses: a.Uses, final: a.Error == ""}
+	switch before := s.results()[b.ID]; {
 	case a.Found:
 	case a.Passing && before.shares && before.incarnation == b.Incarnation: // the broker has probed this node meanwhile
 		return errors.New(a.Error)
@@ -255,25 +260,26 @@ func (s *Sharing) ask(ctx context.Context, b *metadata.Broker, key string) error
 	return nil
 }
 
-// askOld looks for a report of a broker whose release does not answer probes.
+// askOld handles a broker whose release does not answer probes. It counts as sharing the bucket if
+// it has written a report there.
 func (s *Sharing) askOld(ctx context.Context, b *metadata.Broker) error {
 	for _, err := range s.o.Bucket.List(ctx, nodePrefix(s.o.Store.Image().BucketDirectory(), b.ID), "") {
 		if err == nil {
-			s.note(b.ID, sight{incarnation: b.Incarnation, shares: true})
+			s.note(b.ID, probeResult{incarnation: b.Incarnation, shares: true})
 		}
 		return err
 	}
-	if !s.sights()[b.ID].shares {
-		s.note(b.ID, sight{incarnation: b.Incarnation, problem: fmt.Sprintf("broker %d has written nothing to %s, the bucket of broker %d: "+
+	if !s.results()[b.ID].shares {
+		s.note(b.ID, probeResult{incarnation: b.Incarnation, problem: fmt.Sprintf("broker %d has written nothing to %s, the bucket of broker %d: "+
 			"set the key bucket to the same store on all nodes", b.ID, s.o.Bucket.Name(), s.o.NodeID)})
 	}
 	return nil
 }
 
-func (s *Sharing) note(id kafka.BrokerID, v sight) {
+func (s *Sharing) note(id kafka.BrokerID, v probeResult) {
 	s.mu.Lock()
-	before := s.mu.sights[id]
-	s.mu.sights[id] = v
+	before := s.mu.results[id]
+	s.mu.results[id] = v
 	s.mu.Unlock()
 	if v.final && v.problem != "" && v.problem != before.problem {
 		s.o.Logger.Error("the nodes do not have the same bucket; replicas keep their copies of uploaded records", "error", v.problem)
@@ -284,7 +290,7 @@ func (s *Sharing) serveProbe(ctx context.Context, from peer.Identity, r *probeRe
 	var a probeAnswer
 	switch {
 	case r.Refused != "" && len(r.Refused) <= refusalMax:
-		s.note(from.Broker, sight{incarnation: from.Incarnation, problem: r.Refused, final: true})
+		s.note(from.Broker, probeResult{incarnation: from.Incarnation, problem: r.Refused, final: true})
 		signal(s.wake)
 	case !strings.HasPrefix(r.Key, probePrefix):
 		return nil, fmt.Errorf("%.100q is not the key of a probe", r.Key)
@@ -294,26 +300,26 @@ func (s *Sharing) serveProbe(ctx context.Context, from peer.Identity, r *probeRe
 		_, err := s.o.Bucket.Stat(ctx, r.Key)
 		a = probeAnswer{Bucket: s.o.Bucket.Name(), Found: err == nil, Uses: s.o.Uses() && s.Majority() == nil}
 		if err != nil && !errors.Is(err, bucket.ErrNotFound) {
-			// the same text for all senders
+			// Mask the random key, so that all senders report the same message.
 			a.Error = strings.ReplaceAll(err.Error(), r.Key, probePrefix+"*")
 			a.Passing = errors.Is(err, bucket.ErrUnavailable) || ctx.Err() != nil
 		}
 		if a.Found {
-			s.note(from.Broker, sight{incarnation: from.Incarnation, shares: true})
+			s.note(from.Broker, probeResult{incarnation: from.Incarnation, shares: true})
 			s.o.Changed()
 		}
 	}
 	return &a, nil
 }
 
-// Majority returns an error unless most voters are known to have the bucket of this node. Two
-// buckets cannot both have a majority.
+// Majority returns an error unless most voters are known to use this node's bucket. Two buckets
+// cannot both have a majority.
 func (s *Sharing) Majority() error {
-	voters, sights := s.o.Store.Image().Voters(), s.sights()
+	voters, results := s.o.Store.Image().Voters(), s.results()
 	sharing, differing := 0, 0
 	var problem string
 	for _, voter := range voters {
-		switch v := sights[voter.ID]; {
+		switch v := results[voter.ID]; {
 		case voter.ID == s.o.NodeID || v.shares:
 			sharing++
 		case v.final && v.problem != "":
@@ -331,25 +337,25 @@ func (s *Sharing) Majority() error {
 	return fmt.Errorf("broker %d writes nothing, because %w: %s", s.o.NodeID, errMinority, problem)
 }
 
-// Unanimous reports whether most voters and all live brokers have the bucket of this node, so that
-// each of them can read the records that a replica deletes.
+// Unanimous reports whether most voters and all live brokers use this node's bucket, so that each
+// can read the records that a replica deletes locally.
 func (s *Sharing) Unanimous() bool {
-	sights := s.sights()
+	results := s.results()
 	for b := range s.o.Store.Image().Brokers() {
-		if b.ID != s.o.NodeID && !b.Fenced && !sights[b.ID].shares {
+		if b.ID != s.o.NodeID && !b.Fenced && !results[b.ID].shares {
 			return false
 		}
 	}
 	return s.Majority() == nil
 }
 
-// Problems returns which brokers have another bucket. A missing or failing bucket is a problem only
-// if a topic needs it: nodes get their first bucket one after another.
+// Problems describes the brokers that use another bucket. A missing or failing bucket is a problem
+// only once a topic needs it, because nodes are given their first bucket one at a time.
 func (s *Sharing) Problems() (problems []string) {
-	img, sights := s.o.Store.Image(), s.sights()
+	img, results := s.o.Store.Image(), s.results()
 	topic := sync.OnceValue(func() string { return UsesBucket(img) })
 	for b := range img.Brokers() {
-		switch v := sights[b.ID]; {
+		switch v := results[b.ID]; {
 		case v.final && v.problem != "", v.problem != "" && topic() != "":
 			problems = append(problems, v.problem)
 		case (v.final && !v.shares || b.ID == s.o.NodeID && s.o.Bucket == nil) && topic() != "":

@@ -49,8 +49,8 @@ func TestNodeReturnsWithFailingBucket(t *testing.T) {
 					t.Fatal(err)
 				}
 				problems := strings.Join(first.Problems(), "; ")
-				if strings.Contains(problems, "broker 2 cannot read its bucket") != (b == wrong) || first.sights()[2].shares != (b == right) {
-					t.Errorf("start %d: problems %q, known of node 2: %+v", i, problems, first.sights()[2])
+				if strings.Contains(problems, "broker 2 cannot read its bucket") != (b == wrong) || first.results()[2].shares != (b == right) {
+					t.Errorf("start %d: problems %q, known of node 2: %+v", i, problems, first.results()[2])
 				}
 			}
 		})

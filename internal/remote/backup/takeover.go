@@ -8,9 +8,10 @@ import (
 	"chronik/internal/remote/bucket"
 )
 
-// A cluster that has replaced another cluster has the newest records on its disks, and in the packs
-// of the other cluster. It then uploads them to its tiers, saves a backup, and writes an object
-// that marks them as saved. Until then those packs stay, and a restore of this cluster uses them.
+// Right after a promotion or restore, the newest records are only on the new cluster's disks and in
+// the old cluster's packs. The new cluster then uploads them to its tiers, saves a backup, and
+// writes an object under savedKey. Until that object exists, the old packs stay, and a restore of
+// the new cluster uses them.
 
 func savedKey(directory, cluster string) string {
 	return directory + "/restores/" + cluster + ".saved.json"

@@ -10,14 +10,15 @@ import (
 )
 
 const (
-	// topicsDelay lets the changes that belong to a new topic, and its first records, come first.
+	// topicsDelay postpones the backup after a change of a topic, so that it includes related
+	// changes and the topic's first records.
 	topicsDelay = time.Second
 	// topicsPause is the least time between two backups because of topics.
 	topicsPause = 5 * time.Second
 )
 
-// watchTopics signals soon after a topic was created or configured. The objects of a topic do not
-// say how it is configured, and without objects, a restore could not even name the topic.
+// watchTopics requests a backup soon after a topic was created or configured. Only backups have a
+// topic's configuration, and a restore would not even know of a new topic that has no objects.
 func (s *Service) watchTopics(ctx context.Context, cursor *metadata.Cursor, changed chan<- struct{}) {
 	var last time.Time
 	var signaled metadata.Offset

@@ -14,26 +14,31 @@ import (
 )
 
 const (
-	// groupPeriod is the time over which packs are deleted together.
+	// groupPeriod is the time span of a group: the packs that are deleted together.
 	groupPeriod = 5 * time.Minute
-	// settledMin is the time for which packs stay after the tier has their records, because a
-	// follower may still need them.
+	// settledMin is how long packs stay after the tier has their records, because a standby may
+	// still be reading them.
 	settledMin = 10 * time.Minute
-	// uploadAge is the age at which the tier has to upload the records of packs. This limits the
-	// number of packs.
+	// uploadAge is the age of a pack at which the upload of its records to the tier is forced. This
+	// limits the number of packs.
 	uploadAge = time.Hour
 	// uploadsAtOnce limits the segments that one round closes.
 	uploadsAtOnce = 20
-	// sweepInterval is the time between two looks for packs that no node takes care of.
+	// sweepInterval is the time between two searches for packs whose writer no longer deletes them.
 	sweepInterval = 10 * time.Minute
 	// deleteMax is the number of objects that one request deletes.
 	deleteMax = 1000
 )
 
-// group is a number of successive packs of this node.
+// group is a run of this node's packs that are deleted together.
+//
+// A pack may be the bucket's only copy of its records. Suppose that a group has a partition's
+// offsets up to 500. It is deleted only after three steps: the tier reaches 500; a backup of the
+// metadata includes that tier, since a restore finds tiers through the backup; and settledMin has
+// passed, so that a standby that is reading the packs can finish.
 type group struct {
 	first, last int64 // the times of the first and the last pack
-	// where the tier has to end before the packs are deleted
+	// needs has the offset that each partition's tier must reach before the packs are deleted.
 	needs     map[kafka.TopicPartition]kafka.Offset
 	since     metadata.Offset // offset of metadata whose tiers meet needs; 0 until they do
 	settled   time.Time       // when a backup had these metadata; zero if none has
@@ -123,8 +128,8 @@ func covered(img *metadata.Image, id kafka.TopicPartition, end kafka.Offset) boo
 	return !uploads(img, id) || img.TierOf(id).End >= end
 }
 
-// upload lets the tier upload the records of old packs that this node leads. Their segments may
-// otherwise stay open for days.
+// upload closes the segments that have the records of an old group, in the partitions that this
+// node leads, so that they go to the tier. They could otherwise stay open for days.
 func (r *Publisher) upload(g *group) {
 	now := r.now()
 	if now.UnixMilli()-g.first < uploadAge.Milliseconds() || now.Sub(g.uploading) < settledMin {
@@ -179,8 +184,8 @@ func (r *Publisher) delete(ctx context.Context, keys []string) error {
 	return nil
 }
 
-// parseKey parses the key of a pack. The cuts of earlier owners of the directory are deleted like
-// their packs, so it returns them as packs, with their number as the time.
+// parseKey parses the key of a pack. It also accepts the cuts of the directory's earlier owners,
+// with the cut's number as the time, so that they are deleted like those owners' packs.
 func (r *Publisher) parseKey(key string) (format.PackObject, bool) {
 	if cluster, number, ok := backup.ParseCutKey(r.place.directory, key); ok {
 		return format.PackObject{Key: key, Cluster: cluster, Time: number}, cluster != r.place.cluster
@@ -194,9 +199,9 @@ type sighting struct {
 	metadata metadata.Offset
 }
 
-// sweep deletes the packs of nodes that do not publish any more, once the tier has their records.
-// It also deletes the packs of earlier owners of the directory, once this cluster has saved the
-// records that it took over.
+// sweep deletes the packs of nodes that no longer publish, once the tier has their records. It also
+// deletes the packs of the directory's earlier owners, once this cluster has uploaded the records
+// that it took from them.
 func (r *Publisher) sweep(ctx context.Context) error {
 	now, img := r.now(), r.o.Metadata.Image()
 	newest := map[string]format.PackObject{} // by prefix of the node

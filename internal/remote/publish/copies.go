@@ -14,9 +14,10 @@ import (
 // errAwaitsCopy means that a partition is published once its copy has caught up.
 var errAwaitsCopy = errors.New("its records are being copied to the bucket")
 
-// awaitsCopy reports whether the packs cannot continue at an offset, or should not. Packs have no
-// compacted records, because these may lack deletions. And if the packs begin at that offset, they
-// leave a large backlog to the copy: it would be uploaded twice, and delay all other partitions.
+// awaitsCopy reports whether publishing from an offset must wait for the partition's copy. There
+// are two reasons. Packs never contain compacted ranges, which may lack tombstones. And if the
+// packs would begin with a large backlog, the copy uploads it instead: in packs it would be
+// uploaded twice, and delay all other partitions.
 func awaitsCopy(l store.Reader, logStart, from kafka.Offset, begins bool) bool {
 	if store.Compacted(l, logStart) > from {
 		return true
@@ -45,7 +46,8 @@ func (r *Publisher) tellCopies() {
 	r.o.Published(ends)
 }
 
-// forgetCopies is called while nothing is published. The copies and their packs are deleted then.
+// forgetCopies drops the progress of copied partitions while publishing is off, since their copies
+// and packs are then deleted.
 func (r *Publisher) forgetCopies() {
 	r.mu.Lock()
 	maps.DeleteFunc(r.mu.partitions, func(_ kafka.TopicPartition, x *progress) bool { return x.copied })
@@ -67,18 +69,19 @@ func (l uncompacted) ReadCopy(dst []byte, from kafka.Offset, maxBytes int, limit
 	return b, next, err
 }
 
-// thrifty reports whether this node publishes only because of metadata.BackupKey. No second region
+// backupOnly reports whether this node publishes only because of metadata.BackupKey. No standby
 // then measures its lag by the packs, so an idle node writes none.
-func (r *Publisher) thrifty() bool { return r.o.Config.Load().RegionPublishInterval == 0 }
+func (r *Publisher) backupOnly() bool { return r.o.Config.Load().RegionPublishInterval == 0 }
 
-// idleAfter is the number of rounds that say the same before a node becomes idle. Transactions
-// without a name count as complete only in the packs after them.
+// idleAfter is the number of rounds without a change after which a node writes no more packs. One
+// would not do: a transaction whose marker has no decision is known to be complete only from later
+// packs.
 const idleAfter = 3
 
 // idle reports whether a round can do without a pack, because the last one still describes the
 // logs.
 func (r *Publisher) idle() bool {
-	if !r.thrifty() {
+	if !r.backupOnly() {
 		return false
 	}
 	r.mu.Lock()
@@ -87,7 +90,8 @@ func (r *Publisher) idle() bool {
 	if !same {
 		r.unchanged = 0
 	}
-	// The newest group is never deleted, so a pack without records has to begin the next one.
+	// The newest group is never deleted. An empty pack starts a new group, so that the last one
+	// with records can go.
 	n := len(r.groups)
 	rotate := n > 0 && len(r.groups[n-1].needs) > 0 && r.now().UnixMilli()-r.groups[n-1].first >= groupPeriod.Milliseconds()
 	return r.unchanged >= idleAfter && !rotate

@@ -37,12 +37,12 @@ import (
 // before that marker for a later cut, and a promotion replaces it by one that aborts.
 
 const (
-	// noticeMax limits the steps in which nodes only take note.
+	// noticeMax is the timeout of the steps that need no I/O on the nodes: begin, end and status.
 	noticeMax = 2 * time.Second
-	// stepMax limits the other steps, in addition to an interval.
+	// stepMax is the timeout of the other steps. The publish step gets one publish interval more.
 	stepMax = 15 * time.Second
-	// cutsKept is the number of cuts that stay. In a replicated bucket, the packs of the newest
-	// ones may be missing.
+	// cutsKept is the number of cuts that stay in the bucket. A replicated bucket may still lack
+	// the packs of the newest cuts, and a standby then uses an older one.
 	cutsKept = 120
 )
 
@@ -89,7 +89,8 @@ func (c *cutter) round(ctx context.Context) error {
 		if err != nil {
 			end.Error = err.Error()
 		} else if a := begun[node]; a != nil && a.Error != "" {
-			// The node may have begun after others have decided, with segments that the cut lacks.
+			// This node may have run the begin step late, and be waiting with segments whose
+			// transactions are not in the cut.
 			end.Error = fmt.Sprintf("node %d: %s", node, a.Error)
 		}
 		return end
@@ -97,8 +98,9 @@ func (c *cutter) round(ctx context.Context) error {
 	return err
 }
 
-// findLast reads the number of the newest cut, before a round begins. If the next number is still
-// free in the end, no cut was written meanwhile, and so the new one has all that earlier ones have.
+// findLast reads the number of the newest cut before a round begins. If the next number is still
+// free when the round ends, no other node has written a cut meanwhile, so the new cut includes all
+// earlier ones.
 func (c *cutter) findLast(ctx context.Context) error {
 	if c.last != nil {
 		return nil
@@ -153,7 +155,8 @@ func (c *cutter) decide(ctx context.Context, round string, begun map[kafka.Broke
 	return all, nil
 }
 
-// publish completes a cut, once all partitions with its records and offsets are answered for.
+// publish runs the publish step and adds its results to next. It fails unless a leader has answered
+// for every published partition, and for every partition of __consumer_offsets.
 func (c *cutter) publish(ctx context.Context, next *backup.Cut) error {
 	o := &c.r.o
 	if err := o.Cuts.Barrier(ctx); err != nil { // the transactions may have written to new partitions
@@ -206,11 +209,11 @@ func lacking(topic *metadata.Topic, index int32, answers map[kafka.BrokerID]*ans
 	return fmt.Errorf("node %d leads %s/%d: %s", leader, topic.Name, index, why)
 }
 
-// write creates a cut, unless the last one says the same and is recent.
+// write creates a cut, unless the last cut is equal and recent.
 func (c *cutter) write(ctx context.Context, next *backup.Cut) error {
 	o, img := &c.r.o, c.r.o.Metadata.Image()
 	if slices.Equal(next.Decided, c.last.Decided) && reflect.DeepEqual(next.Groups, c.last.Groups) &&
-		(c.r.thrifty() || next.Began-c.last.Began < o.Config.Load().BackupInterval.Milliseconds()) {
+		(c.r.backupOnly() || next.Began-c.last.Began < o.Config.Load().BackupInterval.Milliseconds()) {
 		return nil
 	}
 	if err := backup.WriteCut(ctx, o.Bucket, img.BucketDirectory(), img.ClusterID(), next); err != nil {
@@ -256,7 +259,7 @@ func (c *cutter) deleteOld(ctx context.Context) error {
 	return c.r.delete(ctx, keys)
 }
 
-// each lets all live nodes take a step, and returns their answers, also those of failures.
+// each runs a step on all live nodes and returns their answers, including those with errors.
 func (c *cutter) each(ctx context.Context, s *step, limit time.Duration) map[kafka.BrokerID]*answer {
 	return c.eachOwn(ctx, limit, func(kafka.BrokerID) *step { return s })
 }

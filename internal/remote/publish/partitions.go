@@ -11,13 +11,13 @@ import (
 	"chronik/internal/remote/format"
 )
 
-// progress says how far a partition is published.
+// progress is how far a partition is published.
 type progress struct {
 	id    kafka.TopicPartition
 	p     Partition // nil if this node does not lead the partition any more
 	epoch kafka.LeaderEpoch
 	ended time.Time // of the leadership, if p is nil
-	// decides is true if the partition holds the states of transactions; see func decides.
+	// decides is true for partitions of __transaction_state; see func decides.
 	decides bool
 	copied  bool // the tier is a copy, or will be one
 	// awaitsCopy is true if start and end are not known, because the copy has to catch up first.
@@ -27,14 +27,14 @@ type progress struct {
 	confirmed time.Time
 
 	known bool // start and end are known
-	// the packs, including those of earlier leaders, have the records from start to end that the
-	// tier lacks
+	// The records from start to end are in the tier or in packs, which earlier leaders may have
+	// written.
 	start, end kafka.Offset
 	next       kafka.Offset // the value of end once the next pack is written
 	target     kafka.Offset // the end that the current round has to reach
 	unread     bool         // the log could not be read in the current round
-	// inherited is the end of the records that earlier leaders may have committed. The high
-	// watermark of a new leader is lower at first.
+	// inherited is the offset up to which earlier leaders may have committed records. A new
+	// leader's high watermark starts below it.
 	inherited kafka.Offset
 
 	tier metadata.Tier
@@ -43,8 +43,9 @@ type progress struct {
 		at  metadata.Offset
 	}
 	saved kafka.Offset // the end of the tier in a backup
-	// since is the metadata offset of the tier that the packs continue. Their records do not count
-	// as published before a backup has that tier.
+	// since is the metadata offset at which this leader chose where its packs begin. The packs
+	// count as published only once a backup includes that offset, and so the tier that they
+	// continue.
 	since     metadata.Offset
 	logStart  kafka.Offset
 	uploading time.Time    // when the tier was last told to upload the records
@@ -60,9 +61,9 @@ func Publishes(c *config.Topic) bool {
 	return c.RemoteStorage && !c.RemoteCopyDisabled && !c.CleanupPolicy.Compact || c.Copied
 }
 
-// decides reports whether a topic has the states of transactions. They are published with the
-// records, because they say which transactions are committed, and in which partitions. Only recent
-// states count, and they never go to the tier.
+// decides reports whether a topic is __transaction_state. It is published too, because it shows
+// which transactions are committed, and in which partitions. Only its recent records matter, so it
+// has no tier.
 func decides(topic string) bool { return topic == kafka.TransactionStateTopic }
 
 // follow finds out which partitions this node leads, and their offsets.
@@ -88,8 +89,8 @@ func (r *Publisher) follow(img *metadata.Image, now time.Time) {
 		}
 		x.decides, x.copied = decides(p.Topic()), p.Config().Copied
 		tier := img.TierOf(id)
-		// The next epoch of the same leader continues its log. A tier that ends earlier than before
-		// was deleted, and with it the records in packs.
+		// Progress stays valid in the next epoch of the same leader. It is lost if the tier has
+		// shrunk: the tier was deleted then, and the packs' records with it.
 		if x.p == nil || epoch != x.epoch && epoch != x.epoch+1 || tier.End < x.tier.End {
 			x.known = false
 		}
@@ -115,7 +116,8 @@ func (r *Publisher) follow(img *metadata.Image, now time.Time) {
 	}
 }
 
-// setTier notes the tier, and which end of it a backup has.
+// setTier stores the current tier, and advances x.saved once a backup includes an earlier tier's
+// end.
 func (r *Publisher) setTier(x *progress, img *metadata.Image, tier metadata.Tier) {
 	x.tier = tier
 	if x.seen.at > 0 && r.o.Backups.Deletable() >= x.seen.at {
@@ -142,8 +144,9 @@ func uploads(img *metadata.Image, id kafka.TopicPartition) bool {
 	return tiered(img, id) && img.Uploads(img.TopicByID(id.Topic))
 }
 
-// completed returns the tiered partitions that a round has published up to their high watermark,
-// in the leader epoch of the metadata with which it began, or a later one.
+// completed returns the tiered partitions that this round has published up to their high watermark.
+// img is the image from the start of the round; partitions led in an older epoch than img's are
+// left out.
 func (r *Publisher) completed(img *metadata.Image) (all []kafka.TopicPartition) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -177,5 +180,5 @@ func (x *progress) packEnd() format.PackEnd {
 	return format.PackEnd{Partition: x.id, LeaderEpoch: x.epoch, LogStart: x.logStart, Start: start, End: x.next, HighWatermark: high}
 }
 
-// byTime orders packs of a node, and of several nodes.
+// byTime orders packs by time.
 func byTime(a, b format.PackObject) int { return cmp.Compare(a.Time, b.Time) }

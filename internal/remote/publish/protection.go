@@ -12,7 +12,7 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// State says how far a topic would survive the loss of the cluster.
+// State says how much of a topic would survive the loss of the cluster.
 type State string
 
 // The states of a topic.
@@ -35,7 +35,7 @@ type Protection struct {
 // Unconfirmed is the age of a topic with a partition that its leader has not published yet.
 const Unconfirmed time.Duration = math.MaxInt64
 
-// Ages returns the age of each published topic, as far as this node leads its partitions.
+// Ages returns Protection.Age for each published topic, over the partitions that this node leads.
 func (r *Publisher) Ages() map[kafka.TopicID]time.Duration {
 	ages := map[kafka.TopicID]time.Duration{}
 	r.eachAge(func(id kafka.TopicPartition, age time.Duration) { ages[id.Topic] = max(ages[id.Topic], age) })
@@ -57,9 +57,9 @@ func (r *Publisher) eachAge(f func(kafka.TopicPartition, time.Duration)) {
 	}
 }
 
-// savedUntil returns the time before which everything that was committed in a partition is in the
-// bucket; zero if it is not known. A transaction counts only once it is in a cut. led is false if
-// the partition had another leader in the last round.
+// savedUntil returns the time before which all of a partition's commits are in the bucket; zero if
+// that is unknown. A transaction counts only once it is in a cut. led is false if this node did not
+// lead the partition in the last round.
 func (r *Publisher) savedUntil(id kafka.TopicPartition, cuts bool) (until time.Time, led bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -78,12 +78,13 @@ func (r *Publisher) savedUntil(id kafka.TopicPartition, cuts bool) (until time.T
 // awaitPoll is the time between two checks of Await.
 const awaitPoll = 50 * time.Millisecond
 
-// Await waits until the bucket has what was committed before a time, in a partition that this node
-// leads and in transactions. It gives up at the limit or three intervals after that time.
+// Await waits until the bucket has all records and transactions that were committed before a time,
+// for a partition that this node leads. It gives up limit after that time, or three intervals after
+// it if that is sooner.
 //
-// DeleteRecords calls it. Kafka Streams deletes the records that it has processed. If the deletion
-// reached the bucket before the transaction that processed them, a restore would abort that
-// transaction, and lack the records to repeat it.
+// DeleteRecords calls it, because Kafka Streams deletes the records that it has processed. If the
+// deletion reached the bucket before the transaction that processed them, a restore would abort
+// that transaction, and lack the records to repeat it.
 func (r *Publisher) Await(ctx context.Context, id kafka.TopicPartition, before time.Time, limit time.Duration) {
 	for r.now().Sub(before).Abs() < min(limit, 3*r.interval()) {
 		if until, led := r.savedUntil(id, r.cuts()); !led || until.After(before) || !clock.Sleep(ctx, r.o.Clock, awaitPoll) {

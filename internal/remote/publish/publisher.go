@@ -45,8 +45,8 @@ type Backups interface {
 	Fenced() error
 	// Confirm reads from the bucket whether this cluster owns its directory.
 	Confirm(ctx context.Context) error
-	// Deletable returns the offset of the metadata in the newest backup, as far as objects may be
-	// deleted: packs are deleted only when other objects may be deleted, too.
+	// Deletable returns the metadata offset of the newest backup, or 0 while nothing in the bucket
+	// may be deleted.
 	Deletable() metadata.Offset
 }
 
@@ -58,15 +58,17 @@ type Options struct {
 	Partitions iter.Seq[Partition] // at least the partitions that this node leads
 	Broker     kafka.BrokerID
 	Config     *config.Live
-	// Upload lets the tier upload the records of a partition soon.
+	// Upload closes a partition's active segment, so that its records soon go to the tier.
 	Upload func(id kafka.TopicPartition) error
-	// Save returns once a backup has the metadata up to an offset. Only copies need it.
+	// Save returns once a backup includes the metadata up to an offset. It is called only for
+	// copies.
 	Save func(context.Context, metadata.Offset) error
 	// Published is tier.Manager.Published; it may be nil.
 	Published func(map[kafka.TopicPartition]kafka.Offset)
 	// Obstacle is tier.Manager.Obstacle; it may be nil.
 	Obstacle func(kafka.TopicID) error
-	// Works receives the outcome of each round; it may be nil. Uploads must not overtake packs.
+	// Works is told whether each round succeeded, so that uploads do not overtake packs. It may be
+	// nil.
 	Works func(bool)
 	// Pace waits until n more bytes may be written to the bucket.
 	Pace func(ctx context.Context, n int64) error
@@ -79,7 +81,7 @@ type Options struct {
 }
 
 const (
-	// lookInterval is the longest time until a change of the interval has an effect.
+	// lookInterval is the longest delay before a new publish interval takes effect.
 	lookInterval = time.Second
 	// retryPause is the longest pause after a failure.
 	retryPause = 10 * time.Second
@@ -122,7 +124,7 @@ type Publisher struct {
 	}
 }
 
-// place says where packs are written.
+// place is the directory and cluster ID in the keys of packs.
 type place struct{ directory, cluster string }
 
 // New returns a Publisher; Run starts it.
@@ -172,7 +174,7 @@ func (r *Publisher) Run(ctx context.Context) {
 	}
 }
 
-// takeAsked returns the steps that wait for a round.
+// takeAsked removes and returns the publish steps of cuts that wait for the next round.
 func (r *Publisher) takeAsked(now time.Time) (asked []chan<- outcome) {
 	cuts := r.cuts()
 	r.mu.Lock()
@@ -230,7 +232,8 @@ func (r *Publisher) round(ctx context.Context, publish bool) error {
 	return r.clean(ctx, publish)
 }
 
-// publishAll writes the packs of a round, and confirms that they count.
+// publishAll writes the packs of a round, and then checks that this cluster still owns the
+// directory. Only then do the packs count as published.
 func (r *Publisher) publishAll(ctx context.Context, img *metadata.Image, began time.Time) (complete bool, err error) {
 	unchanged := r.unchanged
 	r.unchanged = 0
@@ -310,7 +313,7 @@ func (r *Publisher) fence(publish bool, err error) {
 	r.mu.refusal = refusal
 }
 
-// note publishes the result of a round, and logs errors once.
+// note stores the result of a round for Status, and logs failures at a limited rate.
 func (r *Publisher) note(ctx context.Context, publish bool, err error) {
 	if ctx.Err() != nil {
 		return

@@ -15,12 +15,12 @@ import (
 	"chronik/internal/storage/store"
 )
 
-// skipBytes limits how much of the tier a new leader publishes again. At this size or more it skips
-// these records. A following cluster then continues at the end of the tier, which costs it the
-// records before that end.
+// skipBytes limits how many bytes a new leader publishes although the tier already has them.
+// Publishing them lets a standby continue its logs without a gap. From this size on they are
+// skipped: the standby then restarts its log at the tier's end, and drops its local records.
 const skipBytes = 64 << 20
 
-// begin reads the packs that this node has published earlier, once for each place.
+// begin loads this node's state from its earlier packs, at startup and whenever the place changes.
 func (r *Publisher) begin(ctx context.Context, at place) error {
 	if r.place == at {
 		return nil
@@ -78,7 +78,7 @@ func (r *Publisher) open(ctx context.Context, o format.PackObject) (*format.Pack
 	return nil, nil
 }
 
-// resolve decides where the first packs of new leaders begin.
+// resolve finds the offset at which to continue each partition that this node has begun to lead.
 func (r *Publisher) resolve(ctx context.Context, img *metadata.Image) error {
 	r.mu.Lock()
 	unknown := r.sortedLocked(func(x *progress) bool { return x.p != nil && !x.known })
@@ -86,7 +86,8 @@ func (r *Publisher) resolve(ctx context.Context, img *metadata.Image) error {
 	if len(unknown) == 0 {
 		return nil
 	}
-	// A restore finds the uploads of a tier that its backup lacks, but not those of a copy.
+	// Save a backup first. A restore discovers a tier's uploads that are newer than the backup, but
+	// not a copy's.
 	if slices.ContainsFunc(unknown, func(x *progress) bool { return x.copied }) {
 		if err := r.o.Save(ctx, img.Offset()); err != nil {
 			return err
@@ -100,8 +101,8 @@ func (r *Publisher) resolve(ctx context.Context, img *metadata.Image) error {
 		return err
 	}
 	for _, x := range unknown {
-		// `chronik tier claim` makes the epochs leap. Earlier packs may be gone then: the bucket
-		// was lost, or belonged to another cluster.
+		// Ignore packs from before a jump of the leader epochs by `chronik tier claim`. They may be
+		// incomplete: the bucket was lost, or belonged to another cluster.
 		ends := slices.DeleteFunc(published[x.id], func(e format.PackEnd) bool { return x.epoch-e.LeaderEpoch >= metadata.PromotedEpochs })
 		start, end, inherited, err := x.continuation(ends)
 		if x.awaitsCopy = errors.Is(err, errAwaitsCopy); err != nil {
@@ -112,7 +113,7 @@ func (r *Publisher) resolve(ctx context.Context, img *metadata.Image) error {
 		x.start, x.end, x.next, x.known = start, end, end, true
 		x.since, x.inherited = img.Offset(), inherited
 		r.mu.Unlock()
-		// other nodes wrote the packs, but now this node makes sure that the tier gets the records
+		// Other nodes wrote these packs, but this node now has to get their records into the tier.
 		if end > x.tier.End {
 			r.group().need(x.id, end)
 		}
@@ -120,7 +121,8 @@ func (r *Publisher) resolve(ctx context.Context, img *metadata.Image) error {
 	return nil
 }
 
-// readEnds adds the ends in each node's newest pack to the partitions in published.
+// readEnds reads each node's newest pack, and appends its ends to the partitions that are keys of
+// published.
 func (r *Publisher) readEnds(ctx context.Context, img *metadata.Image, published map[kafka.TopicPartition][]format.PackEnd) error {
 	for attempt := 0; ; attempt++ {
 		packs, err := format.ListPacks(ctx, r.o.Bucket, r.place.directory, r.place.cluster)
@@ -205,8 +207,8 @@ func (x *progress) continuation(published []format.PackEnd) (start, end, inherit
 	return start, end, endOfEpoch(l.EndOffsetForEpoch(x.epoch-1), bounds.LocalStart), nil
 }
 
-// continueDecisions is continuation for states of transactions. Without packs, only new states are
-// published.
+// continueDecisions is like continuation, for __transaction_state. If no pack has the partition,
+// publishing starts at the high watermark.
 func (x *progress) continueDecisions(published []format.PackEnd, l store.Reader, bounds replica.Snapshot) (start, end kafka.Offset) {
 	start = bounds.HighWatermark
 	for _, e := range published { // a leader that did not know the end reports 0

@@ -36,8 +36,7 @@ func (r *Publisher) Failure() error {
 	return r.mu.failed
 }
 
-// overdueMin is the least time after which unpublished records are a problem of the cluster. A
-// failover takes less.
+// overdueMin is the least delay of publishing that is reported as a problem. A failover takes less.
 const overdueMin = 20 * time.Second
 
 // Problem says why records or transactions have not been published for several intervals; empty if

@@ -18,7 +18,7 @@ type CutOptions struct {
 	// Barrier returns once this node has all metadata that were committed before the call.
 	Barrier      func(context.Context) error
 	SaveMetadata func(context.Context) error
-	// Begin notes the segments that wait for a cut. written lets the tier upload them.
+	// Begin is tier.Manager.BeginCut. Calling written releases the segments that wait for this cut.
 	Begin func() (written func())
 	// Hold and Decided are the methods of txn.Service.
 	Hold    func(ctx context.Context, round string) error
@@ -44,11 +44,11 @@ type step struct {
 	Error   string           `json:"error,omitempty"`   // of end: why there is no cut
 }
 
-// answer is the result of a step. What it lists counts in spite of an error.
+// answer is a node's result for a step. Its other fields are valid even if Error is set.
 type answer struct {
 	Decided []record.Decision `json:"decided,omitempty"`
-	// Partitions are published, or are those of __consumer_offsets whose groups are in Groups. The
-	// keys are topic IDs, hexadecimal.
+	// Partitions lists, by hexadecimal topic ID, the partitions that the node has published, and
+	// those of __consumer_offsets that Groups covers.
 	Partitions map[string][]int32 `json:"partitions,omitempty"`
 	Pack       int64              `json:"pack,omitempty"` // the time of the last pack with these partitions
 	Groups     []backup.Group     `json:"groups,omitempty"`
@@ -85,7 +85,7 @@ func (r *Publisher) call(ctx context.Context, node kafka.BrokerID, s *step) *ans
 	return a
 }
 
-// take takes a step on this node.
+// take runs a step on this node.
 func (r *Publisher) take(ctx context.Context, _ peer.Identity, s *step) (*answer, error) {
 	if s.Name == stepStatus {
 		return r.answerStatus(), nil
@@ -166,8 +166,8 @@ func (r *Publisher) publishCut(ctx context.Context, decided record.Decisions, a 
 
 // outcome is the result of a round of this node.
 type outcome struct {
-	// published are the partitions that have everything in the bucket that was committed when the
-	// round began.
+	// published are the partitions whose records are in the bucket up to the high watermark at the
+	// start of the round.
 	published []kafka.TopicPartition
 	pack      int64 // the time of the last pack
 	err       error

@@ -14,13 +14,13 @@ import (
 	"chronik/internal/remote/format"
 )
 
-// packBytes is the size at which the next pack begins. With its last batch and its index, a pack is
-// small enough for one request: a store writes an object of several parts twice.
+// packBytes is the size at which the next pack begins. It leaves room for a last batch and the
+// index within one PUT request: stores write the data of multipart uploads twice.
 const packBytes = bucket.PartSize * 3 / 4
 
-// publish writes packs until they have the records that were committed when the round began. It
-// writes at least one pack, so that the lag of a follower is known, unless this node leads nothing.
-// complete is false if a partition's log could not be read.
+// publish writes packs until they have all records that were committed when the round began. If
+// this node leads any partition, it writes at least one pack, from which a standby measures its
+// lag. complete is false if some partition could not be published fully.
 func (r *Publisher) publish(ctx context.Context, img *metadata.Image, began time.Time) (complete bool, err error) {
 	r.mu.Lock()
 	led := r.sortedLocked(func(x *progress) bool { return x.p != nil })
@@ -46,7 +46,7 @@ func (r *Publisher) publish(ctx context.Context, img *metadata.Image, began time
 			turn = 0
 		}
 		r.writer.Reset()
-		// The partitions take turns, so that none waits for a busier one.
+		// Fill packs round-robin, so that no partition waits for a busier one.
 		for share := packBytes / max(len(waiting), 1); turn < len(waiting) && r.writer.Len() < packBytes; turn++ {
 			if err := r.add(waiting[turn], min(share, packBytes-r.writer.Len())); err != nil {
 				waiting[turn].target, waiting[turn].unread, complete = waiting[turn].end, true, false
@@ -159,7 +159,7 @@ func (r *Publisher) write(ctx context.Context, img *metadata.Image, millis int64
 	return nil
 }
 
-// paced is content that is read, and so sent, at the rate of uploads.
+// paced is a reader that keeps to the rate limit of uploads.
 type paced struct {
 	*bytes.Reader
 	ctx  context.Context
@@ -181,8 +181,8 @@ func (p *paced) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// deleteOver deletes packs without records that newer packs replace. It is called after confirming
-// that this cluster still owns the directory, so a cluster that takes over later lists the newer
+// deleteOver deletes empty packs that newer packs have superseded. Call it only after confirming
+// that this cluster still owns the directory: a cluster that takes over later then sees the newer
 // packs.
 func (r *Publisher) deleteOver(ctx context.Context) {
 	if len(r.over) == 0 {
@@ -194,8 +194,8 @@ func (r *Publisher) deleteOver(ctx context.Context) {
 	r.over = nil
 }
 
-// saysLess reports whether the previous pack said that a partition is completely published, and the
-// new pack does not. Followers then still need the previous pack: it shows that transactions are
+// saysLess reports whether some partition was fully published in the previous pack, but is not in
+// the new one. A standby then still needs the previous pack, as proof that transactions are
 // complete up to its time.
 func saysLess(now, before []format.PackEnd) bool {
 	for _, old := range before {

@@ -38,8 +38,8 @@ func (r *reader) append(ctx context.Context, p *led, e *format.PackEntry, batche
 	return err == nil
 }
 
-// failed notes why a partition does not continue. Unless the log differs from the followed
-// cluster's, the next look tries again.
+// failed records why a partition cannot continue. The next poll tries again, unless the log has
+// diverged from the followed cluster's.
 func (r *reader) failed(p *led, err error) {
 	if errors.Is(err, kafka.ErrFencedLeaderEpoch) {
 		r.broken[p.ID()] = &brokenLog{p.epoch, err}

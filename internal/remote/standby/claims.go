@@ -9,9 +9,9 @@ import (
 	"chronik/internal/remote/format"
 )
 
-// claims say up to which times partitions are published, in ascending order of the leader epochs.
-// They do not depend on the order in which the packs were read, nor on which of them is the newest:
-// all nodes have to decide alike, including a node that has just started, or that looks less often.
+// claims tracks, for each partition and leader epoch in ascending order, the time up to which the
+// partition is published. The result does not depend on the order in which packs are read: all
+// nodes must reach the same decisions, including one that has just started or polls less often.
 type claims map[kafka.TopicPartition][]claim
 
 // claim sums up the packs of one leader for a partition.
@@ -21,7 +21,7 @@ type claim struct {
 	until int64 // records committed before this time are published; 0 if it is not known
 }
 
-// claimsMax limits the leaders of a partition that count.
+// claimsMax is the number of most recent leader epochs that are tracked for a partition.
 const claimsMax = 16
 
 func (c claims) add(p *format.Pack) {
@@ -43,8 +43,8 @@ func (c claims) add(p *format.Pack) {
 	}
 }
 
-// until returns the time before which everything that was committed in a partition is published. A
-// leader that does not know its successor yet cannot vouch for the time after the successor began.
+// until returns the time before which all of a partition's commits are published. A leader's packs
+// count only up to its successor's first pack, because it may not have known that it was replaced.
 func (c claims) until(id kafka.TopicPartition) int64 {
 	until, next := int64(0), int64(math.MaxInt64)
 	for _, x := range slices.Backward(c[id]) {

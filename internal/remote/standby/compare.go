@@ -10,10 +10,10 @@ import (
 	"chronik/internal/remote/format"
 )
 
-// compare returns FENCED_LEADER_EPOCH if the followed cluster has a different record at the last
-// offset of this log, because it lost records in an unclean election or was restored. before is the
-// leader epoch of that record in the followed cluster, if the entry has it. The comparison is only
-// needed if the followed cluster's leader has changed since: an epoch belongs to one log.
+// compare returns FENCED_LEADER_EPOCH if the followed cluster has a different record at this log's
+// last offset, because it lost records in an unclean election or was restored. before is that
+// record's leader epoch in the followed cluster, if the entry includes the record. Logs can diverge
+// only when the leader epoch changes, so other entries need no comparison.
 func (r *reader) compare(ctx context.Context, p *led, e *format.PackEntry, before kafka.LeaderEpoch) error {
 	end, here := p.LogEnd(), p.LastEpoch()
 	if end <= p.LocalStart() || here == kafka.NoLeaderEpoch || e.LeaderEpoch <= here {
@@ -28,14 +28,14 @@ func (r *reader) compare(ctx context.Context, p *led, e *format.PackEntry, befor
 	return difference(end-1, before, here)
 }
 
-// compareEnds finds the logs in which the followed cluster has lost records and has written fewer
-// new ones. Then there is nothing to append, so compare is not called.
+// compareEnds detects diverged logs that compare misses: if the followed cluster has lost records
+// and written fewer new ones, its log is the shorter one, and there is nothing to append.
 func (r *reader) compareEnds(ctx context.Context, all map[kafka.TopicPartition]*led) error {
 	compared := map[kafka.TopicPartition]kafka.EpochOffset{}
 	defer func() { r.compared = compared }()
 	for id, p := range all {
 		c := &p.claim
-		// skipped: thousands of idle logs would each need the tier
+		// Skip idle logs. There may be thousands, and each would need a read from the tier.
 		idle := c.Start >= c.End && c.End == p.LogEnd()
 		if idle || c.End <= p.LocalStart() || c.End > p.LogEnd() || c.LeaderEpoch <= p.LastEpoch() || !r.usable(p) {
 			continue
@@ -71,9 +71,9 @@ func difference(offset kafka.Offset, there, here kafka.LeaderEpoch) error {
 		"To keep its records, promote this cluster; to continue without them, run `chronik region discard`", offset, there, here)
 }
 
-// epochThere returns the leader epoch that a record has in the followed cluster; NoLeaderEpoch if
-// neither the tier nor a pack has it. The tier counts first: packs of a leader that was lost in an
-// unclean election can exist for longer than those of its successor.
+// epochThere returns a record's leader epoch in the followed cluster; NoLeaderEpoch if neither the
+// tier nor a pack has the record. The tier takes precedence, because after an unclean election the
+// old leader's packs can outlive those of its successor.
 func (r *reader) epochThere(ctx context.Context, p *led, offset kafka.Offset) (kafka.LeaderEpoch, error) {
 	l := p.RemoteLog()
 	if tier := r.s.o.Store.Image().TierOf(p.ID()); tier.Copy {

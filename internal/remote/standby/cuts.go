@@ -41,11 +41,11 @@ func listPublished(ctx context.Context, b bucket.Bucket, directory, cluster stri
 	return all, nil
 }
 
-// packsStay is the least time for which packs exist.
+// packsStay is the least time for which packs stay in the bucket.
 const packsStay = 10 * time.Minute
 
-// newestCut returns the newest cut whose packs are listed, if it is newer than known, and otherwise
-// known, which may be nil. damaged are the keys of newer cuts that cannot be read.
+// newestCut returns the newest cut whose packs have all arrived, or known if there is no newer such
+// cut. known may be nil. damaged lists the keys of newer cuts that cannot be read.
 func (p *published) newestCut(ctx context.Context, b bucket.Bucket, known *backup.Cut, now time.Time) (c *backup.Cut, damaged []string, err error) {
 	newest := map[kafka.BrokerID]int64{}
 	for _, o := range p.packs {
@@ -73,9 +73,9 @@ func (p *published) newestCut(ctx context.Context, b bucket.Bucket, known *backu
 	return known, damaged, nil
 }
 
-// arrived reports whether the packs of a cut are there, given the time of each node's newest pack.
-// All packs of a node are deleted some time after it has stopped to publish, once the tiers have
-// their records.
+// arrived reports whether the packs that a cut needs are in the bucket, given the time of each
+// node's newest pack. If a node has no packs at all and the needed one is old, they count as
+// arrived: they were deleted after the tiers got their records.
 func arrived(c *backup.Cut, newest map[kafka.BrokerID]int64, now time.Time) bool {
 	for node, needed := range c.Packs {
 		if have, ok := newest[node]; have < needed && (ok || now.Sub(time.UnixMilli(needed)) < packsStay) {
@@ -85,8 +85,8 @@ func arrived(c *backup.Cut, newest map[kafka.BrokerID]int64, now time.Time) bool
 	return true
 }
 
-// currentCut returns the cut up to which this node commits transactions, and whether it is the one
-// of the promotion.
+// currentCut returns the cut up to which this node commits transactions, and whether it is the
+// promotion's final cut.
 func (s *Service) currentCut() (c *backup.Cut, final bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

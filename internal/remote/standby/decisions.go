@@ -18,18 +18,24 @@ import (
 	"chronik/internal/remote/format"
 )
 
-// The leaders of the partitions of a transaction publish at different times. So that a promotion
-// leaves each transaction in all of its partitions or in none, a marker that commits a transaction
-// is appended only when everything that the transaction wrote is published.
+// The partitions of a transaction are published by different leaders, at different times. A
+// promotion must still leave each transaction committed in all of its partitions or in none. So a
+// standby appends a commit marker only once the whole transaction is published.
 //
-// From metadata.CutLevel on, the marker names its transaction, and the newest cut says whether that
-// is so. Markers without a name are matched to the states in the packs (unnamed.go).
+// Suppose that a transaction wrote to partitions A and B, and only A's pack has arrived. The
+// standby appends A's records up to the marker, and A's log waits there. If B's pack arrives, the
+// marker follows. If the standby is promoted first, it appends an abort marker at that offset
+// instead. Had it appended the commit, consumers would see half of the transaction.
+//
+// From metadata.CutLevel on, a marker "names" its transaction with a record.Decision, and the
+// newest cut says whether that transaction is fully published. Unnamed markers are matched by time
+// to the transaction states in the packs (unnamed.go).
 
-// decisions are the committed transactions of the followed cluster.
+// decisions tracks which of the followed cluster's committed transactions are fully published.
 type decisions struct {
 	cluster uint64      // the record.ClusterSum of the cluster that wrote the packs
 	cut     *backup.Cut // nil if there is none
-	named   bool        // a transaction with a name was seen
+	named   bool        // a marker or state with a record.Decision was seen
 	// last has the last named transaction of each coordinator in each topic.
 	last map[place]record.Decision
 	// loaded is like last, for the markers that this node has loaded from copies.
@@ -54,11 +60,12 @@ type place struct {
 }
 
 const (
-	// clocksMax is how far the clocks of the followed cluster's nodes may be apart, as far as the
-	// reported times and unnamed transactions are concerned.
+	// clocksMax is the assumed maximum clock skew between the followed cluster's nodes. Only
+	// reported times and unnamed transactions depend on it.
 	clocksMax = time.Second
-	// decisionsBefore is how far back from the newest pack a starting node reads packs for
-	// transactions. Earlier transactions are complete by now, unless a partition is not published.
+	// decisionsBefore is how much history before the newest pack a starting node reads to learn
+	// transaction states. Earlier transactions are complete by now, unless a partition is not being
+	// published.
 	decisionsBefore = 2 * time.Minute
 	// overdueAfter is how long unnamed transactions wait for a partition that is not published.
 	// Packs with their states exist for at least that long.
@@ -86,20 +93,21 @@ func markerIn(codecs *record.Codecs, b record.Batch) (m marker, ok bool, err err
 	return marker{kafka.Producer{ID: b.ProducerID(), Epoch: b.ProducerEpoch()}, end.Decision, millis}, ok && end.Type == record.ControlCommit, err
 }
 
-// commits reports whether a marker can be appended.
+// commits reports whether a commit marker may be appended, because its transaction is fully
+// published.
 func (d *decisions) commits(m marker) bool {
 	switch {
 	case m.decision.IsZero():
 		return !d.states || d.beforeCuts(m.millis) || m.millis <= d.limit(m.producer)
-	case m.decision.Cluster != d.cluster: // the followed cluster has taken the outcome from another one
+	case m.decision.Cluster != d.cluster: // from before the followed cluster's own promotion, which decided it
 		return true
 	}
 	d.named = true
 	return d.cut.Has(m.decision)
 }
 
-// beforeCuts reports whether an unnamed transaction of that time is from before the cluster began
-// to write cuts. The first cut has waited for it.
+// beforeCuts reports whether an unnamed transaction with this time precedes the current cut. It is
+// then fully published, because a cut waits for all earlier commits.
 func (d *decisions) beforeCuts(millis int64) bool {
 	return d.cut != nil && millis <= d.cut.Began+clocksMax.Milliseconds()
 }
@@ -134,8 +142,8 @@ func (d *decisions) sum() {
 	d.least = max(d.least, d.overdue())
 }
 
-// complete returns the time up to which this cluster has everything, if it has a pack that was
-// written at a time; 0 if there is no such time.
+// complete returns the time up to which this cluster has all records and transactions, given that
+// it has applied a pack written at the time written; 0 if there is no such time.
 func (d *decisions) complete(written int64) int64 {
 	if d.states {
 		written = min(written, d.stated, d.settledUntil())

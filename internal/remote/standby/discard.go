@@ -39,8 +39,8 @@ func (r *reader) truncate(ctx context.Context, p *led, from kafka.Offset) error 
 		Partitions: []metadata.MirrorPartition{{Index: p.ID().Partition, LeaderEpoch: p.epoch + 1}}})
 }
 
-// commonEnd returns the offset up to which a log matches the followed cluster's log: below it, the
-// records of both have the same leader epochs.
+// commonEnd returns the offset at which a log diverges from the followed cluster's log, by
+// comparing leader epochs.
 func (r *reader) commonEnd(ctx context.Context, p *led) (kafka.Offset, error) {
 	l, err := p.Log()
 	if err != nil {

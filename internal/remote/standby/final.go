@@ -14,16 +14,19 @@ import (
 	"chronik/internal/remote/format"
 )
 
-// finalPacks lists the packs that a promotion uses. The nodes of the replaced cluster may write
-// more until they notice the takeover, and all nodes here have to decide alike which transactions
-// are committed.
+// finalPacks lists the packs and the cut that a promotion uses. The controller's node stores the
+// list in the bucket once, and all nodes read it from there.
+//
+// The replaced cluster may keep publishing until it notices the takeover. If each node listed the
+// packs itself, node 1 might see cut 41 and abort a transaction, while node 2 sees cut 42 a second
+// later and commits it in another partition.
 type finalPacks struct {
 	Version int         `json:"version"`
 	Packs   []finalPack `json:"packs"` // in the order of their times
 	// Inherited is set if the replaced cluster had itself taken these packs over from an earlier
 	// owner.
 	Inherited *inherited `json:"inherited,omitempty"`
-	// Cut has the named transactions that are committed; nil for none. Damaged are the keys of
+	// Cut selects the named transactions to commit; nil selects none. Damaged lists the keys of
 	// newer cuts that could not be read.
 	Cut     *backup.Cut `json:"cut,omitempty"`
 	Damaged []string    `json:"damaged,omitempty"`
@@ -38,10 +41,10 @@ type finalPack struct {
 
 // inherited describes the packs of an earlier owner of the directory.
 type inherited struct {
-	// Transactions is the ID of that owner's topic with the states of transactions, hexadecimal.
+	// Transactions is the hexadecimal topic ID of that owner's __transaction_state.
 	Transactions string `json:"transactions"`
-	// Ends are where the replaced cluster continued with records of its own; nil if it took all
-	// records.
+	// Ends are the offsets at which the replaced cluster began to write its own records; nil if it
+	// took over all records in the packs.
 	Ends []backup.Log `json:"ends"`
 	ends map[place]kafka.Offset
 }
@@ -80,8 +83,9 @@ func (s *Service) choosePacks(ctx context.Context, directory, cluster string) er
 	return bucket.Ensure(ctx, s.o.Bucket, key, content)
 }
 
-// packsOf returns the packs with a cluster's newest records. With inherit, these are the packs that
-// the cluster has taken over, if it has neither saved their records nor published packs of its own.
+// packsOf returns the packs with a cluster's newest records. If inherit is set, and the cluster has
+// neither published packs nor uploaded the records from its own promotion, these are its
+// predecessor's packs.
 func packsOf(ctx context.Context, b bucket.Bucket, directory, cluster string, inherit bool) (*finalPacks, error) {
 	all, err := listPublished(ctx, b, directory, cluster)
 	if err != nil {
@@ -99,11 +103,12 @@ func packsOf(ctx context.Context, b bucket.Bucket, directory, cluster string, in
 	return final, nil
 }
 
-// inherit returns the packs that a cluster has taken over and still needs. If there are any, it
-// sets Inherited, and the cut with which the cluster took them.
+// inherit returns the predecessor's packs that a cluster took over and still needs. If there are
+// any, it sets f.Inherited, and f.Cut to the cut of that promotion.
 func (f *finalPacks) inherit(ctx context.Context, b bucket.Bucket, directory, cluster string) ([]format.PackObject, error) {
 	result, unsaved, err := backup.Takeover(ctx, b, directory, cluster)
-	// it is not known which records it took
+	// Without Ends, a result that lists lost records does not show which records the cluster took
+	// over.
 	if err != nil || !unsaved || result.Ends == nil && len(result.Lost) > 0 {
 		return nil, err
 	}

@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	// listedMax is the number of a partition's objects after which the listing skips ahead to about
-	// the same number of newest objects.
+	// listedMax limits the listing of a partition with many objects. After this many, it skips
+	// ahead to roughly the same number of newest objects.
 	listedMax = 1000
 	// findsAtOnce is the number of partitions whose objects are read at a time.
 	findsAtOnce = 32
@@ -35,8 +35,8 @@ type listing struct {
 	beyond    []segment              // that end after tier
 	manifests []bucket.Object
 	jumped    bool // the listing has left out objects
-	// the last range in present stands for the omitted objects, and ends where the next object
-	// begins
+	// open is true right after the listing has skipped ahead. The last range in present then stands
+	// for the skipped objects, and the next object sets its end.
 	open bool
 
 	name    string // of the topic
@@ -118,8 +118,8 @@ func newListing(img *metadata.Image, id kafka.TopicPartition) *listing {
 	return l
 }
 
-// partitionsMax is above the number of partitions that a topic can have. It keeps a stray object
-// from making a topic with billions of them.
+// partitionsMax exceeds any real partition count. It keeps a stray object from creating a topic
+// with billions of partitions.
 const partitionsMax = 1_000_000
 
 // listFrom lists the objects after a key. It returns the key after which to continue, if any.

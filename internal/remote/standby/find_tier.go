@@ -27,11 +27,11 @@ const (
 	skipWithdrawn = "the topic had no remote storage any more when the backup was written"
 )
 
-// continueTier finds the objects that follow the saved tier.
+// continueTier finds the objects that were uploaded after the backup and continue its tier.
 //
 // An object has only records below the last stable offset, so it is valid whether or not its upload
-// was committed. But an object from an earlier leader epoch than the backup's was never committed
-// and never will be, and may come from a cluster that was replaced.
+// was committed. The exception is an object from an earlier leader epoch than the backup's: it was
+// never committed, and may come from a cluster that was replaced.
 func (l *listing) continueTier(ctx context.Context, b bucket.Bucket, q backup.Search) error {
 	if l.tier.Copy || q.Image.Copies(l.topic) { // its objects may be from a rewrite; the packs have their records
 		return nil
@@ -115,8 +115,8 @@ func (l *listing) chain(ctx context.Context, b bucket.Bucket, later []*format.Ma
 	})
 	at, epoch := l.tier.End, l.epoch
 	for _, s := range l.beyond {
-		// Uploads to an empty tier begin where the log does. Only a manifest can tell that from a
-		// gap.
+		// The first upload to an empty tier begins at the log start, which may be above the tier's
+		// end. Only a manifest can tell that from a missing object.
 		begins := l.tier.Empty() && len(objects) == 0 && s.Start > at &&
 			slices.ContainsFunc(later, func(m *format.Manifest) bool { return m.Start() == s.Start })
 		if s.Start != at && !begins || s.Epoch < epoch {
@@ -149,7 +149,7 @@ func openSegment(ctx context.Context, b bucket.Bucket, s segment) (*format.Segme
 	return nil, ctx.Err()
 }
 
-// skip notes the objects and manifests with records from an offset on.
+// skip reports the records from an offset on as present in the bucket but not restored.
 func (l *listing) skip(from kafka.Offset, later []*format.Manifest, reason string) {
 	end, stale := from, from
 	for _, m := range later {
@@ -174,8 +174,8 @@ func (l *listing) skip(from kafka.Offset, later []*format.Manifest, reason strin
 	}
 }
 
-// extend makes the manifest of the saved tier with more objects. Its content, and so its name,
-// follows from the objects alone, so that another attempt writes the same manifest.
+// extend builds a manifest that adds objects to the saved tier. The result is deterministic, so
+// that a retry writes the same manifest under the same key.
 func (l *listing) extend(ctx context.Context, b bucket.Bucket, q backup.Search, base *format.Manifest, objects []format.Object) error {
 	t := backup.FoundTier{Topic: l.id.Topic.Hex(), Partition: l.id.Partition, From: objects[0].Start, Start: l.tier.Start, LeaderEpoch: l.epoch}
 	if l.tier.Empty() {

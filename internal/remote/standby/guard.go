@@ -20,8 +20,8 @@ type followed struct{}
 
 func (followed) Feeds(img *metadata.Image, topic *metadata.Topic) bool { return img.Mirrors(topic) }
 
-// Refusal is retriable during a restore, and between the promotion of this cluster and the
-// partition's next leader epoch.
+// Refusal returns the error for clients that write to a mirrored topic. It is retriable during a
+// restore, and between a promotion and the partition's next leader epoch.
 func (followed) Refusal(img *metadata.Image, topic string) error {
 	if img.Follows() == "" || img.Restores() {
 		return kafka.ErrNotLeaderOrFollower
@@ -30,9 +30,9 @@ func (followed) Refusal(img *metadata.Image, topic string) error {
 		"change %s there, or promote this cluster with `chronik region promote`", topic)
 }
 
-// Guard returns the metadata for requests of clients. While this cluster follows another cluster,
-// the guard refuses changes to anything that is copied from there. Replicas, nodes and the
-// configuration of single brokers belong to this cluster.
+// Guard wraps the metadata store for client requests. While this cluster follows another one, the
+// guard refuses changes to anything that is copied from there. Replica assignments, nodes and the
+// settings of single brokers are local, and can still be changed.
 func Guard(s metadata.Store, static *config.Config) metadata.Store {
 	g := &guard{keeps: keeps(s, static)}
 	g.Gate = backup.Gate{Store: s, Refuse: g.refuse}
@@ -49,13 +49,13 @@ func keeps(s metadata.Store, static *config.Config) func(user string) bool {
 	}
 }
 
-// ownKeys are the keys of all brokers that do not come from the followed cluster.
+// ownKeys are the cluster-wide broker settings that a standby does not copy.
 var ownKeys = map[string]bool{
 	metadata.FollowsKey: true, metadata.PromoteKey: true, metadata.RestoresKey: true,
 	metadata.DiscardsKey: true, metadata.SuperUsersKey: true,
 }
 
-// guard is a Gate with exceptions for what belongs to this cluster.
+// guard is a Gate that lets changes to local settings, internal topics and super users through.
 type guard struct {
 	backup.Gate
 	keeps func(user string) bool

@@ -18,7 +18,7 @@ type gap struct {
 	since time.Time
 }
 
-// gapAfter is the least age of a gap that is reported. Each new topic is a gap for an interval.
+// gapAfter is how long a gap must last before it is reported. Every new topic causes a short one.
 const gapAfter = time.Minute
 
 // noteApplied updates the times up to which this node has everything that the followed cluster has
@@ -62,8 +62,8 @@ func (r *reader) published(img *metadata.Image, id kafka.TopicPartition) bool {
 	return id.Topic == r.own.Transactions || img.Partition(id) != nil && img.Uploads(img.TopicByID(id.Topic))
 }
 
-// publishedUntil returns the time before which all records of the partitions in the packs are
-// published, whichever nodes have led them.
+// publishedUntil returns the time before which all partitions in the packs are fully published,
+// across changes of their leaders.
 func (r *reader) publishedUntil(img *metadata.Image) int64 {
 	millis := int64(math.MaxInt64)
 	for id, until := range r.decided.until {

@@ -22,14 +22,14 @@ type leader struct {
 	failed  []string         // items that could not be copied
 	listed  bool             // the final packs are chosen
 	final   bool             // the offsets of groups are those of the final cut
-	// since when no log differs from the followed cluster's, while records are discarded; zero if a
-	// log differs
+	// same is the time since which no log has diverged, while a discard is in progress; zero if one
+	// has.
 	same    time.Time
 	asked   time.Time // since when the cluster is to be promoted; zero if it is not
 	renewed time.Time // when the offsets of all groups were last committed
 }
 
-func (l *leader) look(ctx context.Context, img *metadata.Image) error {
+func (l *leader) poll(ctx context.Context, img *metadata.Image) error {
 	s := l.s
 	directory := img.Follows()
 	if directory == "" || s.o.Store.Controller() != s.o.NodeID {
@@ -79,10 +79,10 @@ func (l *leader) look(ctx context.Context, img *metadata.Image) error {
 	return l.promote(ctx, img, nodes)
 }
 
-// sameFor is how long no log may differ before the removal of records ends.
+// sameFor is how long all logs must match the followed cluster's before a discard ends.
 const sameFor = 10 * time.Second
 
-// discarded ends the removal of records once no log differs any more.
+// discarded clears metadata.DiscardsKey once all logs match the followed cluster's again.
 func (l *leader) discarded(ctx context.Context, img *metadata.Image, status *Status, problems []string) error {
 	now := l.s.o.Clock.Now()
 	switch {
@@ -106,8 +106,8 @@ func (l *leader) publish(status *Status) {
 	l.s.mu.status = status
 }
 
-// renewEvery is the time after which the offsets of unchanged groups are committed again: a group
-// may have had members here, or its offsets may be about to expire.
+// renewEvery is the interval at which the offsets of unchanged groups are copied again. An earlier
+// copy may have been skipped because the group had members here, or be about to expire.
 const renewEvery = 10 * time.Minute
 
 // groups commits offsets of groups that have changed.
@@ -130,8 +130,8 @@ func (l *leader) groups(ctx context.Context, nodes []*NodeStatus) error {
 	return nil
 }
 
-// leaders returns the state of each partition as its current leader reports it. A former leader may
-// still report its last look.
+// leaders returns each partition's state as reported in the highest leader epoch. A former leader
+// may still report the result of its last poll.
 func leaders(nodes []*NodeStatus) map[kafka.TopicPartition]Partition {
 	led := map[kafka.TopicPartition]Partition{}
 	for _, n := range nodes {

@@ -14,19 +14,19 @@ import (
 	"chronik/internal/storage/log"
 )
 
-// A topic without tiered storage has all its records on the disks, here as in the followed cluster.
-// So a log that ends before its copy (metadata.Tier.Copy) gets the batches of the copy's objects,
-// and then continues with the packs.
+// A topic without tiered storage keeps all its records on the disks, on a standby too. So a log
+// that ends before its copy in the bucket (metadata.Tier.Copy) first loads the copy's objects, and
+// then continues with the packs.
 //
 // The copy of a compacted log may lack tombstones. Suppose that this log ends at offset 40 and has
 // a key that offset 50 deleted, and the copy was rewritten after compaction had removed offset 50.
-// The key would stay for ever. Such a log is emptied and loaded from its start, unless the packs
+// The key would stay forever. Such a log is emptied and loaded from its start, unless the packs
 // still have its next records.
 
 const (
 	// loadBytes is how much of an object is read at once, unless a batch is larger.
 	loadBytes = 8 << 20
-	// loadReads limits the reads for one partition in a look, so that the others get their packs.
+	// loadReads limits the reads for one partition in a poll, so that the others get their packs.
 	loadReads = 16
 	// loadsAtOnce is the number of partitions that are loaded at a time.
 	loadsAtOnce = 4
@@ -43,15 +43,15 @@ type load struct {
 	skipped  bool         // the log lacks an object, and so the leader epochs of its offsets
 	codecs   record.Codecs
 
-	// The result of the last look.
+	// The result of the last poll.
 	moved   bool
 	lost    []string          // keys of objects that were skipped
 	commits []record.Decision // the named transactions whose markers were appended
 	err     error
 }
 
-// load continues the logs that end before their copies, and reports whether one has grown. The
-// errors of a partition concern only that partition.
+// load appends records from the copies to the logs that end before them, and reports whether any
+// log has grown. An error in one partition does not stop the others.
 func (r *reader) load(ctx context.Context, img *metadata.Image, all map[kafka.TopicPartition]*led) (moved bool, err error) {
 	loads := map[kafka.TopicPartition]*load{}
 	var group errgroup.Group
@@ -81,7 +81,7 @@ func (r *reader) load(ctx context.Context, img *metadata.Image, all map[kafka.To
 	r.loads = loads
 	for id, l := range loads {
 		if moved, r.lost = moved || l.moved, append(r.lost, l.lost...); l.moved {
-			all[id].found = false // it was found for the former end of the log
+			all[id].found = false // found was computed for the previous log end
 		}
 		for _, name := range l.commits {
 			r.decided.noteLoaded(all[id].Topic(), name)
@@ -136,7 +136,8 @@ func (r *reader) loadSome(ctx context.Context, directory string, p *led, l *load
 		if l.moved = true; len(next.Batches) > 0 {
 			l.end, l.stuck = next.Next, r.s.o.Clock.Now()
 		}
-		// keep reading from running ahead of the disks; after an error it runs ahead anyway
+		// Wait for the replicas, so that reading does not run ahead of the disks. Errors only end
+		// the wait.
 		_ = p.feed().Await(ctx, next.Next, r.s.o.Clock.Now().Add(appendWait))
 	}
 	return nil
@@ -153,8 +154,8 @@ func (l *load) noteCommits(batches []byte) error {
 	return nil
 }
 
-// next returns the part of the copy that continues the log; nil if the log is left to the packs, or
-// is being emptied.
+// next returns the part of the copy that continues the log; nil if the packs will continue it
+// instead, or if it is being emptied.
 func (r *reader) next(ctx context.Context, directory string, p *led, l *load) (*log.CompactedRange, error) {
 	end := p.LogEnd()
 	if l.tier.Empty() {

@@ -10,12 +10,12 @@ import (
 	"chronik/internal/remote/format"
 )
 
-// wrongMax is how often an object must be read with wrong content before it counts as damaged: the
-// content may have been corrupted between the store and this node.
+// wrongMax is the number of corrupt reads after which an object counts as damaged. A single read
+// may have been corrupted in transit.
 const wrongMax = 3
 
-// isDamaged is called with the name of an object, or of a part of one, that had the wrong content.
-// It reports whether the object counts as damaged; otherwise, the caller reads it again.
+// isDamaged counts a corrupt read of the named object, or part of one, and reports whether it now
+// counts as damaged. If not, the caller reads it again.
 func (r *reader) isDamaged(name string) bool {
 	if r.wrong == nil {
 		r.wrong = map[string]int{}
@@ -24,7 +24,7 @@ func (r *reader) isDamaged(name string) bool {
 	return r.wrong[name] >= wrongMax
 }
 
-// open returns the index of a pack. If the index is damaged, the next look skips the pack: older
+// open returns the index of a pack. If the index is damaged, the next poll skips the pack: older
 // packs and the tier must suffice.
 func (r *reader) open(ctx context.Context, o format.PackObject) (*format.Pack, error) {
 	if p := r.packs[o.Key]; p != nil {
@@ -82,7 +82,8 @@ func (r *reader) apply(ctx context.Context, objects []format.PackObject, all map
 	}
 	use := objects[first:]
 	kept := map[string]*format.Pack{}
-	// the other packs are read again if a partition gets its leader here
+	// Cache only the needed and the newest indexes. Others are read again if this node becomes the
+	// leader of another partition.
 	for _, o := range objects[max(0, min(first, len(objects)-64)):] {
 		if p := r.packs[o.Key]; p != nil {
 			kept[o.Key] = p
@@ -95,9 +96,9 @@ func (r *reader) apply(ctx context.Context, objects []format.PackObject, all map
 	return r.applyPacks(ctx, use, all)
 }
 
-// applyPacks appends the entries of open packs, and returns the number of bytes that are left. It
-// keeps that number in the node's status up to date: after an outage applyPacks runs for a long
-// time.
+// applyPacks appends the entries of open packs, and returns the number of bytes still to append. It
+// updates that number in the node's status as it goes, because catching up after an outage takes
+// long.
 func (r *reader) applyPacks(ctx context.Context, objects []format.PackObject, all map[kafka.TopicPartition]*led) (behind int64, err error) {
 	lacking := make([]int64, len(objects))
 	for i, o := range objects {
@@ -119,7 +120,7 @@ func (r *reader) applyPacks(ctx context.Context, objects []format.PackObject, al
 	return behind, nil
 }
 
-// lacking returns the size of the entries of an open pack that logs do not have completely.
+// lacking returns the total size of an open pack's entries that are not fully appended yet.
 func (r *reader) lacking(o format.PackObject, all map[kafka.TopicPartition]*led) (bytes int64) {
 	if pack := r.packs[o.Key]; pack != nil {
 		for i := range pack.Entries {
@@ -154,8 +155,9 @@ func (r *reader) noteStarts(ctx context.Context, objects []format.PackObject, al
 	return nil
 }
 
-// valid returns the part of an entry's batches that no later leader has written anew, and where it
-// ends. After an unclean election, the rest is lost in the followed cluster.
+// valid cuts off an entry's batches at the first offset that a later leader has also written, and
+// returns the remaining batches and their end. The followed cluster lost the cut-off records if
+// that election was unclean.
 func (r *reader) valid(e *format.PackEntry, batches []byte) ([]byte, kafka.Offset) {
 	end := e.End
 	for _, s := range r.starts[e.Partition] {

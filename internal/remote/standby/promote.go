@@ -12,7 +12,7 @@ import (
 	"chronik/internal/remote/backup"
 )
 
-// promotePoll is the longest pause between two looks while the cluster is being promoted.
+// promotePoll is the longest pause between two polls while the cluster is being promoted.
 const promotePoll = 200 * time.Millisecond
 
 // promote replaces the followed cluster by this cluster. Each step is derived from the bucket and
@@ -76,9 +76,9 @@ func (l *leader) promote(ctx context.Context, img *metadata.Image, nodes []*Node
 	return nil
 }
 
-// keepDeletions raises the starts of the tiers to the log starts that the packs name: the tiers are
-// copied from a backup, which may be older. A leader deletes the records after a tier once the tier
-// is empty; done is false until then.
+// keepDeletions applies the deletions that the replaced cluster made after its last backup: it
+// raises each tier's start to the log start in the packs. Deleted records beyond a tier are removed
+// by the leader once the tier is empty; done is false until then.
 func (l *leader) keepDeletions(ctx context.Context, img *metadata.Image, nodes []*NodeStatus) (done bool, err error) {
 	led := leaders(nodes)
 	done = true
@@ -104,8 +104,8 @@ func (l *leader) keepDeletions(ctx context.Context, img *metadata.Image, nodes [
 	return done, nil
 }
 
-// damagedPacks says which packs could not be read. A node's newest pack may be the only object that
-// says how many records there were.
+// damagedPacks returns a warning for each pack that could not be read. A node's newest pack may be
+// the only evidence of how many records there were.
 func damagedPacks(nodes []*NodeStatus) (failed []string) {
 	for _, n := range nodes {
 		for _, key := range n.Damaged {

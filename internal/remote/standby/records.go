@@ -25,7 +25,7 @@ const (
 	// restartAfter is the time after which a partition continues at the end of the tier if the pack
 	// with its next records is missing. A replicated bucket may have it later.
 	restartAfter = 10 * time.Second
-	// missingFor is the time for which a promotion waits for such packs.
+	// missingFor is how long a promotion waits for missing packs and objects.
 	missingFor = time.Minute
 )
 
@@ -37,15 +37,15 @@ type reader struct {
 	objects  []format.PackObject                          // the packs that count, as of the last listing
 	packs    map[string]*format.Pack                      // by key: packs that may be needed again
 	damaged  map[string]bool                              // keys of packs that cannot be read
-	lost     []string                                     // keys of damaged packs
+	lost     []string                                     // keys of damaged objects, for the result of a promotion
 	wrong    map[string]int                               // see isDamaged
 	applied  map[kafka.BrokerID]int64                     // see NodeStatus
 	own      backup.Ownership                             // as last read
-	gap      gap                                          // that holds back applied
+	gap      gap                                          // keeps applied from advancing
 	waiting  map[kafka.TopicPartition]time.Time           // since when the next records are missing
 	late     map[kafka.TopicPartition]time.Time           // since when a promotion waits for the missing records
 	broken   map[kafka.TopicPartition]*brokenLog          // logs that cannot continue
-	compared map[kafka.TopicPartition]kafka.EpochOffset   // ends in the followed cluster that compareEnds has found here, too
+	compared map[kafka.TopicPartition]kafka.EpochOffset   // log ends that compareEnds has already verified
 	decided  *decisions                                   // transactions
 	held     map[kafka.TopicPartition]marker              // logs that wait for the other partitions of a transaction
 	loads    map[kafka.TopicPartition]*load               // of the logs that end before their copies
@@ -78,7 +78,7 @@ func (p *led) feed() replica.Feed { return p.Feed(p.epoch) }
 
 func (p *led) behind() bool { return p.claim.End > p.LogEnd() }
 
-func (r *reader) look(ctx context.Context, img *metadata.Image) error {
+func (r *reader) poll(ctx context.Context, img *metadata.Image) error {
 	if img.Follows() == "" || r.packs == nil {
 		r.final, r.tiered, r.chosen, r.aborted = false, false, nil, map[string]bool{}
 		r.source, r.packs, r.damaged, r.lost = "", map[string]*format.Pack{}, map[string]bool{}, nil
@@ -142,7 +142,7 @@ func (r *reader) look(ctx context.Context, img *metadata.Image) error {
 	return err
 }
 
-// list returns the packs that count, in the order of their times, and sets final.
+// list returns the packs to apply, in the order of their times, and sets r.final.
 func (r *reader) list(ctx context.Context, img *metadata.Image) (objects []format.PackObject, err error) {
 	directory := img.Follows()
 	if img.Promotes() != "" || r.source == "" {
@@ -215,9 +215,9 @@ func (r *reader) listFinal(ctx context.Context, img *metadata.Image) ([]format.P
 	return r.chosen.objects(), r.chosen.Cut, nil
 }
 
-// owner reads the ownership of the directory, and notes whether the packs have the states of
-// transactions. Below metadata.RestoreLevel these states do not count: older nodes of this cluster
-// would decide otherwise.
+// owner reads who owns the directory, and whether the packs include __transaction_state. Below
+// metadata.RestoreLevel that topic is ignored, because nodes of older releases would reach
+// different decisions.
 func (r *reader) owner(ctx context.Context, img *metadata.Image) (backup.Ownership, error) {
 	own, err := backup.ReadOwnership(ctx, r.s.o.Bucket, img.Follows())
 	if err != nil {
@@ -239,8 +239,8 @@ func (r *reader) led() map[kafka.TopicPartition]*led {
 	return all
 }
 
-// claims reads the newest pack of each node, and sets the claims of the partitions from them. It
-// returns the packs of nodes that lead a partition.
+// claims reads each node's newest pack, and sets the claim of each led partition from them. It
+// returns the packs of the nodes that lead a partition in the followed cluster.
 func (r *reader) claims(ctx context.Context, objects []format.PackObject, all map[kafka.TopicPartition]*led) (map[kafka.BrokerID]*format.Pack, error) {
 	newest := map[kafka.BrokerID]format.PackObject{}
 	for _, o := range objects {

@@ -48,7 +48,8 @@ func (r *reader) restart(ctx context.Context, img *metadata.Image, all map[kafka
 		if tier := img.TierOf(id); tier.Copy {
 			start = max(start, tier.Start)
 		}
-		// otherwise there would be a gap after the tier, and no upload could continue it
+		// Delete no further than the tier's end. No upload could continue a tier that is followed
+		// by a gap.
 		if t := p.Tier(); !t.Empty() {
 			start = min(start, t.End)
 		}

@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	// takenOver names the work of a saver.
+	// takenOver is the saver's name in logs and status messages.
 	takenOver = "records that were taken over"
 	// savesAtOnce is the number of partitions that are flushed at a time.
 	savesAtOnce = 32
@@ -23,15 +23,15 @@ const (
 	saveLimit = 10 * time.Minute
 )
 
-// saver lets a cluster that has replaced another cluster upload the records that it took from
-// packs, and save its groups. Clients do not wait for the saver, which runs on the controller's
-// node.
+// saver runs on the controller's node after a promotion. It uploads the records that came from the
+// replaced cluster's packs, and saves the groups' offsets, so that those packs can be deleted.
+// Clients do not wait for it.
 type saver struct {
 	s    *Service
 	done string // the directory in which nothing is left to save
 }
 
-func (v *saver) look(ctx context.Context, img *metadata.Image) error {
+func (v *saver) poll(ctx context.Context, img *metadata.Image) error {
 	o, directory := &v.s.o, img.BucketDirectory()
 	if img.Follows() != "" || directory == img.ClusterID() || directory == v.done || o.Store.Controller() != o.NodeID ||
 		errors.Is(o.Fenced(), backup.ErrFenced) {

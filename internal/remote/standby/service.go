@@ -22,7 +22,7 @@ import (
 	"chronik/internal/remote/bucket"
 )
 
-// Options of a Service.
+// Options configure a Service.
 type Options struct {
 	NodeID kafka.BrokerID
 	Store  metadata.Store
@@ -43,7 +43,7 @@ type Options struct {
 	Flush func(ctx context.Context, id kafka.TopicPartition) error
 	// Save writes a backup of the metadata, and the reports of all nodes.
 	Save func(ctx context.Context) error
-	// Poll is the longest time between two looks at the bucket; 0 means 5 s.
+	// Poll is the longest time between two polls of the bucket; 0 means 5 s.
 	Poll   time.Duration
 	Clock  clock.Clock
 	Logger *slog.Logger
@@ -55,7 +55,7 @@ type Service struct {
 	every atomic.Int64 // time.Duration between the newest packs of a node; 0 if it is unknown
 	mu    struct {
 		sync.Mutex
-		node   NodeStatus // as of the last look at the packs
+		node   NodeStatus // as of the last poll of the packs
 		status *Status    // of the cluster, on the controller's node; nil elsewhere
 		failed map[string]string
 		cut    *backup.Cut // see currentCut
@@ -64,8 +64,8 @@ type Service struct {
 }
 
 const (
-	// defaultPoll is the longest time between two looks at the bucket. Looks are as frequent as the
-	// packs of the followed cluster, but at least pollMin apart.
+	// defaultPoll is the longest time between two polls of the bucket. Polls are as frequent as the
+	// followed cluster's packs, but at least pollMin apart.
 	defaultPoll = 5 * time.Second
 	pollMin     = time.Second
 	// retryPause is the pause after a failure.
@@ -88,19 +88,19 @@ func (s *Service) Run(ctx context.Context) {
 	var done sync.WaitGroup
 	defer done.Wait()
 	l := &leader{s: s}
-	done.Go(func() { s.repeat(ctx, "metadata", l.look) })
+	done.Go(func() { s.repeat(ctx, "metadata", l.poll) })
 	v := &saver{s: s}
-	done.Go(func() { s.repeat(ctx, takenOver, v.look) })
+	done.Go(func() { s.repeat(ctx, takenOver, v.poll) })
 	r := &reader{s: s}
-	s.repeat(ctx, "records", r.look)
+	s.repeat(ctx, "records", r.poll)
 }
 
-// errAgain ends a look after which there is more to do at once.
+// errAgain ends a poll and starts the next one at once.
 var errAgain = errors.New("more to do")
 
-// repeat calls look at the interval of the packs, and at once if the configuration of the cluster
+// repeat calls poll at the interval of the packs, and at once if the cluster's configuration
 // changes.
-func (s *Service) repeat(ctx context.Context, what string, look func(context.Context, *metadata.Image) error) {
+func (s *Service) repeat(ctx context.Context, what string, poll func(context.Context, *metadata.Image) error) {
 	changed := make(chan struct{}, 1)
 	var watch sync.WaitGroup
 	defer watch.Wait()
@@ -108,7 +108,7 @@ func (s *Service) repeat(ctx context.Context, what string, look func(context.Con
 	watch.Go(func() { backup.WatchDirectory(ctx, cursor, changed) })
 	for ctx.Err() == nil {
 		img := s.o.Store.Image()
-		err := look(ctx, img)
+		err := poll(ctx, img)
 		pause := s.o.Poll
 		if every := time.Duration(s.every.Load()); every > 0 {
 			pause = min(pause, max(every, pollMin))
@@ -129,9 +129,9 @@ func (s *Service) repeat(ctx context.Context, what string, look func(context.Con
 	}
 }
 
-// publishInterval returns the followed cluster's publish interval; 0 unless its metadata have it.
-// The times of packs overstate it, because each pack replaces its predecessor if the predecessor
-// has no records.
+// publishInterval returns the followed cluster's publish interval; 0 unless it is set in the
+// metadata. An estimate from the times of packs can be too high, because empty packs are deleted
+// when the next one is written.
 func publishInterval(img *metadata.Image) time.Duration {
 	all := img.Config(metadata.Resource{Type: metadata.BrokerResource})
 	millis, err := strconv.ParseInt(all["region.publish.interval.ms"], 10, 32)
@@ -141,7 +141,7 @@ func publishInterval(img *metadata.Image) time.Duration {
 	return time.Duration(millis) * time.Millisecond
 }
 
-// note logs an error once, and logs when it has ended.
+// note records the result of a poll. It logs each new error once, and the recovery.
 func (s *Service) note(ctx context.Context, what string, err error) {
 	if ctx.Err() != nil {
 		return

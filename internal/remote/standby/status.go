@@ -18,14 +18,14 @@ import (
 // NodeStatus is what one node knows of the followed cluster.
 type NodeStatus struct {
 	Node kafka.BrokerID `json:"node"`
-	// Applied has, for each node of the followed cluster that leads partitions, the time of its
-	// newest pack whose records this node has, in milliseconds since 1970.
+	// Applied has, for each leader in the followed cluster, the time of its newest pack that this
+	// node has fully applied, in milliseconds since 1970.
 	Applied map[kafka.BrokerID]int64 `json:"applied"`
 	// Behind are the bytes in packs that this node still has to append.
 	Behind     int64       `json:"behind"`
 	Partitions []Partition `json:"partitions"` // that the node leads
 	Error      string      `json:"error,omitempty"`
-	// Damaged are the keys of packs that a promotion has to do without.
+	// Damaged lists the keys of packs that a promotion had to skip.
 	Damaged []string `json:"damaged,omitempty"`
 	// Aborted are the topics in which a promotion aborts transactions that were committed.
 	Aborted []string `json:"aborted,omitempty"`
@@ -46,10 +46,10 @@ type Partition struct {
 	HighWatermark kafka.Offset         `json:"highWatermark"`
 	// Known is the end in the followed cluster as of its newest pack; 0 if there is none.
 	Known kafka.Offset `json:"known"`
-	// Complete: the promotion has nothing more to do here.
+	// Complete is true once the partition is ready for the promotion.
 	Complete bool   `json:"complete,omitempty"`
 	Waits    string `json:"waits,omitempty"` // why the partition does not continue
-	// Differs: this log has records that the followed cluster has lost.
+	// Differs is true if this log has records that the followed cluster has lost.
 	Differs bool `json:"differs,omitempty"`
 	// Start is the offset below which the followed cluster has deleted the records, limited to the
 	// records that this node has. LocalStart is the first offset in the local files.
@@ -61,7 +61,7 @@ type Partition struct {
 type Status struct {
 	Follows string `json:"follows"` // the directory
 	Cluster string `json:"cluster"` // the ID of the cluster that owns the directory
-	// when that cluster's metadata were last saved, in milliseconds since 1970
+	// Saved is when that cluster's metadata were last saved, in milliseconds since 1970.
 	Saved   int64 `json:"saved"`
 	Updated int64 `json:"updated"` // the time of this status
 	// Applied is the time up to which all published records are here; 0 if the other cluster
@@ -91,7 +91,7 @@ type Behind struct {
 // lacks.
 func (b *Behind) Missing() int64 { return int64(max(0, b.Known-b.End)) }
 
-// statusRPC asks for one of two types, so the request says how to decode the JSON of the response.
+// statusRPC returns the JSON of a NodeStatus or a Status, depending on the request.
 var statusRPC = peer.RPC[[]byte, []byte]{Method: peer.RegionStatus, Request: peer.Raw, Response: peer.Raw}
 
 // The requests of statusRPC.
@@ -207,7 +207,7 @@ func (n *NodeStatus) AppliedUntil() (millis int64, published bool) {
 	return appliedBy([]*NodeStatus{n})
 }
 
-// Waits returns what a partition that this node leads waits for.
+// Waits returns why a partition that this node leads makes no progress; nil if it does.
 func (s *Service) Waits(id kafka.TopicPartition) []string {
 	for _, p := range s.Local().Partitions {
 		if p.Index == id.Partition && kafka.TopicID(p.Topic) == id.Topic && p.Waits != "" {

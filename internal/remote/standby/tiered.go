@@ -13,22 +13,22 @@ import (
 	"chronik/internal/remote/format"
 )
 
-// A promotion aborts transactions that are not published completely, because a node of the followed
-// cluster could not publish. But the tier may have the marker that commits one of them, and the
-// tier does not change any more. Such a transaction is committed in all partitions that have its
-// marker, and the result says so. With cuts, this happens only after publishing was turned off, or
-// if a copy could not wait for a cut because the cut waited for the copy: in its first upload, and
-// after compaction had overtaken it.
+// A promotion aborts the transactions that the followed cluster did not publish completely. But the
+// commit marker of such a transaction may already be in a tier, which cannot be changed. The
+// transaction then stays committed in all partitions that have its marker, and the result lists
+// their topics. With cuts, this happens only if publishing was turned off, or if a copy was
+// uploaded without waiting for a cut: at its first upload, or after compaction had overtaken it.
 
-// noteLoaded notes a transaction that a copy commits.
+// noteLoaded records that a commit marker was loaded from a copy.
 func (d *decisions) noteLoaded(topic string, name record.Decision) {
 	if at := (place{topic, name.Partition}); name.Cluster == d.cluster && !name.Before(d.loaded[at]) {
 		d.loaded[at] = name
 	}
 }
 
-// learnCopied finds the copies that commit transactions beyond the cut, or whose first upload has
-// not ended. The other partitions of their transactions may have got less far, or farther.
+// learnCopied marks a topic's transactions as possibly partial if its copy has commit markers
+// beyond the cut, or its first upload did not finish. The other partitions of those transactions
+// may end earlier or later.
 func (r *reader) learnCopied(img *metadata.Image, all map[kafka.TopicPartition]*led) {
 	if !r.final || !r.decided.states {
 		return
@@ -47,7 +47,8 @@ func (r *reader) learnCopied(img *metadata.Image, all map[kafka.TopicPartition]*
 	}
 }
 
-// learnTiered finds these transactions, once, when all nodes use the same packs.
+// learnTiered finds the incomplete transactions whose commit markers are in a tier. It runs once,
+// after the final packs are chosen.
 func (r *reader) learnTiered(ctx context.Context) error {
 	if !r.final || r.tiered || !r.decided.states {
 		return nil
@@ -75,7 +76,8 @@ func (r *reader) learnTiered(ctx context.Context) error {
 	return nil
 }
 
-// learnMarkers settles the transactions whose markers are in an entry and in the tier.
+// learnMarkers handles the commit markers that are both in a pack's entry and in the tier. Their
+// transactions count as committed, even if incomplete.
 func (r *reader) learnMarkers(ctx context.Context, img *metadata.Image, o format.PackObject, e *format.PackEntry) error {
 	p := img.Partition(e.Partition)
 	if p == nil || p.Tier.Empty() || !slices.ContainsFunc(e.Markers, func(m format.PackMarker) bool { return m.Commit && m.Offset < p.Tier.End }) {

@@ -22,8 +22,8 @@ func (r *reader) complete(ctx context.Context, objects []format.PackObject, all 
 	var markers map[kafka.Producer]bool
 	for id, p := range all {
 		if p.ahead {
-			// the log continues at the end of the tier: the markers there may have ended its
-			// transactions
+			// The log will restart at the tier's end, and markers in the tier may have ended its
+			// open transactions.
 			continue
 		}
 		if since, waits := r.late[id]; p.behind() && r.usable(p) && !(waits && r.s.o.Clock.Now().Sub(since) > missingFor) {
@@ -73,9 +73,9 @@ func (r *reader) complete(ctx context.Context, objects []format.PackObject, all 
 	return nil
 }
 
-// markers returns the unnamed transactions that are committed in a partition, by the producer of
-// their markers. If a transaction was committed in one partition, its other partitions get a commit
-// marker, too. A named transaction is committed only if all of its markers are published.
+// markers returns the producers that have a commit marker in some partition, so that their unnamed
+// transactions are committed in the other partitions too. With cuts it returns none: a named
+// transaction is committed only if all of its markers are published.
 func (r *reader) markers(ctx context.Context, objects []format.PackObject) (map[kafka.Producer]bool, error) {
 	decided := map[kafka.Producer]bool{}
 	if r.decided.cut != nil || r.decided.named {
@@ -124,9 +124,8 @@ func (r *reader) holds(p *led) bool {
 	return ok
 }
 
-// settle returns the batches before the first marker of a transaction that is not published
-// completely, and where they end. Once the followed cluster publishes no more, such transactions
-// are aborted instead.
+// settle returns the batches before the first commit marker whose transaction is not fully
+// published, and their end. During a promotion it replaces such markers with abort markers instead.
 func (r *reader) settle(p *led, batches []byte, end kafka.Offset) ([]byte, kafka.Offset, error) {
 	for rest := batches; len(rest) > 0; {
 		b, next, err := record.Next(rest)

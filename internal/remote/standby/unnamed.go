@@ -27,7 +27,7 @@ type decision struct {
 	at      int64   // when it was committed, in milliseconds since 1970
 	done    int64   // when all markers were written; 0 if that is not known
 	places  []place // the partitions that it wrote to
-	alone   bool    // no other transaction has its epoch
+	alone   bool    // no other transaction has its producer epoch (KIP-890)
 	settled bool    // everything that it wrote is published
 }
 
@@ -56,8 +56,8 @@ func (d *decisions) addUnnamed(v *kmsg.TxnMetadataValue) {
 	d.unnamed[producer] = slices.Insert(list, i, one)
 }
 
-// settle finds transactions of which everything is published, and forgets the transactions that no
-// marker can need any more.
+// settle marks the unnamed transactions that are fully published, and forgets those that no future
+// marker can refer to.
 func (d *decisions) settle(img *metadata.Image) {
 	for producer, list := range d.unnamed {
 		last := -1 // all transactions up to this one are settled
@@ -77,8 +77,8 @@ func (d *decisions) settle(img *metadata.Image) {
 	}
 }
 
-// publishedIn reports whether the partitions of a transaction are published far enough. They need
-// its markers, too, unless the epoch tells which transaction is open in them.
+// publishedIn reports whether all partitions of a transaction are published far enough: up to its
+// markers, or only up to its commit if the producer epoch identifies it (KIP-890).
 func (d *decisions) publishedIn(img *metadata.Image, x *decision) bool {
 	needed := x.done
 	if x.alone {
@@ -92,7 +92,8 @@ func (d *decisions) publishedIn(img *metadata.Image, x *decision) bool {
 	})
 }
 
-// limit returns the time up to which the markers of a producer commit.
+// limit returns the latest timestamp that a producer's unnamed commit marker may have to be
+// appended.
 func (d *decisions) limit(producer kafka.Producer) int64 {
 	list, margin := d.unnamed[producer], clocksMax.Milliseconds()
 	next := slices.IndexFunc(list, func(x *decision) bool { return !x.settled })
@@ -106,7 +107,8 @@ func (d *decisions) limit(producer kafka.Producer) int64 {
 	case next == 0:
 		return min(d.least, list[0].at-margin)
 	}
-	// The next transaction may not be in the packs. It was committed after the states that are.
+	// The packs may lack the next transaction. If so, it was committed after the newest published
+	// states.
 	before, after := list[len(list)-1], max(d.stated, d.overdue())+margin
 	if next > 0 {
 		before, after = list[next-1], list[next].at
@@ -126,7 +128,7 @@ func (d *decisions) settledUntil() int64 {
 	return millis
 }
 
-// force settles the transaction of a marker, and the earlier ones of its producer.
+// force marks a marker's transaction as settled, along with its producer's earlier ones.
 func (d *decisions) force(m marker) {
 	list := d.unnamed[m.producer]
 	i := 0
@@ -140,9 +142,10 @@ func (d *decisions) force(m marker) {
 	d.unnamed[m.producer] = list[i:]
 }
 
-// ended returns how the transaction that is open in a partition has ended; known is false if the
-// states in the packs do not tell. The marker of a transaction has the next epoch of the producer
-// (KIP-890). Other transactions are settled only with all their markers, so an open one is aborted.
+// ended returns the outcome of the transaction that is open in a partition; known is false if the
+// states in the packs do not show it. With KIP-890, its marker has the producer's next epoch. A
+// transaction of an older client is settled only once all its markers are published, so one that is
+// still open is aborted.
 func (d *decisions) ended(producer kafka.Producer, at place) (commit, known bool) {
 	list := d.unnamed[kafka.Producer{ID: producer.ID, Epoch: producer.Epoch + 1}]
 	if len(list) == 0 {

@@ -145,10 +145,9 @@ func javaLen(s string) int {
 	return n
 }
 
-// validateConsumerCommit checks who commits offsets of a consumer group: a member, or an
-// administrator while the group is empty. An earlier member epoch is valid for partitions that the
-// member has received in that epoch or before (KIP-1251), because a heartbeat can overtake a
-// commit.
+// validateConsumerCommit checks who may commit offsets for a consumer group: a member, or an
+// administrator while the group is empty. A heartbeat can overtake a commit, so an earlier member
+// epoch is accepted for partitions that the member already had in that epoch (KIP-1251).
 func (m *Machine) validateConsumerCommit(g *consumerGroup, r *Commit) error {
 	if r.Generation < 0 && len(g.members) == 0 {
 		return nil

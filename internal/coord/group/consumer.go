@@ -28,9 +28,11 @@ const (
 )
 
 // consumerGroup is a group of the consumer protocol (KIP-848). During a migration it also has
-// members of the classic protocol. The group epoch increases with every change that requires a new
-// target assignment. The target epoch is the group epoch of the present target assignment, and a
-// member's epoch is the epoch of the last target that the member has reached.
+// members of the classic protocol.
+//
+// There are three epochs. The group epoch rises with every change that requires a new target
+// assignment. The target epoch is the group epoch for which the current target was computed. A
+// member's epoch is that of the last target for which it has given up all other partitions.
 type consumerGroup struct {
 	id          string
 	epoch       int32
@@ -54,8 +56,8 @@ type consumerGroup struct {
 	// sizes. Such a member is removed at its next heartbeat.
 	unstorable map[string]int
 
-	stale  bool   // the subscribed topics may have changed
-	rights Rights // limit the matches of regular expressions; unknown after a replay
+	stale       bool        // the subscribed topics may have changed
+	permissions Permissions // limit the matches of regular expressions; unknown after a replay
 }
 
 // consumerMember is a member of a consumer group. It is immutable.

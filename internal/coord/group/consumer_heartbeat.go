@@ -17,16 +17,16 @@ import (
 // machine keeps its strings.
 type ConsumerHeartbeatRequest struct {
 	*kmsg.ConsumerGroupHeartbeatRequest
-	ClientID   string
-	ClientHost string // in Kafka's format: "/127.0.0.1"
-	Rights     Rights
+	ClientID    string
+	ClientHost  string // in Kafka's format: "/127.0.0.1"
+	Permissions Permissions
 }
 
-// Rights decide which topics a regular expression can match. The zero value allows all.
-type Rights struct {
-	// Rules identifies the rules of access control. When Rules changes, the group resolves its
+// Permissions limit the topics that a regular expression can match. The zero value allows all.
+type Permissions struct {
+	// ACLs identifies a version of the cluster's ACLs. When it changes, the group resolves its
 	// regular expressions again.
-	Rules       any
+	ACLs        any
 	MayDescribe func(topic string) bool
 }
 
@@ -83,8 +83,8 @@ func (m *Machine) ConsumerHeartbeat(tx *coordinator.Tx, r *ConsumerHeartbeatRequ
 		upgrade(tx)
 	}
 	m.consumers[g.id] = g
-	if j.next.regex != "" && r.Rights.Rules != g.rights.Rules { // as in Kafka, the rights of one member apply to the group
-		g.rights, g.stale = r.Rights, true
+	if j.next.regex != "" && r.Permissions.ACLs != g.permissions.ACLs { // as in Kafka, the permissions of one member apply to the group
+		g.permissions, g.stale = r.Permissions, true
 	}
 	before, after := m.advance(tx, g, j)
 	if err := m.removeUnstorable(tx, g, after, limits.RecordMaxBytes); err != nil {
@@ -224,8 +224,8 @@ func (g *consumerGroup) dynamic(r *ConsumerHeartbeatRequest) (*consumerMember, e
 	return mb, nil
 }
 
-// staticFor returns the member with the request's group.instance.id, as same if the request comes
-// from that member, or as replaced if the request takes its place.
+// staticFor returns the member with the request's group.instance.id. The result is in same if the
+// request comes from that member, and in replaced if the sender takes its place.
 func (g *consumerGroup) staticFor(r *ConsumerHeartbeatRequest) (same, replaced *consumerMember, err error) {
 	current := g.members[g.static[*r.InstanceID]]
 	switch {

@@ -58,8 +58,8 @@ func (m *Machine) fence(tx *coordinator.Tx, g *consumerGroup, removed []*consume
 	for _, mb := range removed {
 		m.forgetMember(tx, g, mb)
 	}
-	// The epoch comes first: if the records exceed a batch and a failover keeps only some, the
-	// group must still get a new target.
+	// Write the epoch first. If the records span several batches and a failover keeps only some,
+	// the next coordinator must still compute a new target.
 	m.raise(tx, g, why)
 	for _, mb := range removed {
 		tombstones(tx, g, mb)
@@ -126,8 +126,7 @@ func (m *Machine) watchRevocation(tx *coordinator.Tx, g *consumerGroup, before, 
 	}
 }
 
-// fenceAfter removes a member after d, provided that the callback still is nil or returns true at
-// that time.
+// fenceAfter removes a member after d. If still is not nil, it must return true at that time.
 func (m *Machine) fenceAfter(tx *coordinator.Tx, key coordinator.TimerKey, group, member string, d time.Duration, why string,
 	still func(*consumerMember) bool) {
 	tx.After(key, d, func(tx *coordinator.Tx) {

@@ -9,6 +9,13 @@ import (
 
 // reconciliation computes one step of a member towards its target assignment. It has no side
 // effects.
+//
+// Members move independently, so a partition must be revoked before it is granted. Suppose that A
+// has partitions 0 and 1 in epoch 4, and B joins; the target of epoch 5 gives partition 1 to B. B
+// enters epoch 5 at once, but with nothing (memberUnreleased). A is told to keep only partition 0,
+// and stays in epoch 4 (memberUnrevoked) until a heartbeat reports that it has stopped reading
+// partition 1. Only B's next heartbeat after that gets it. Granting it earlier would let both
+// process the same records and overwrite each other's commits.
 type reconciliation struct {
 	targetEpoch int32
 	target      assign.Assignment

@@ -204,8 +204,8 @@ func (g *consumerGroup) tombstones(tx *coordinator.Tx) {
 	tx.Append(tombstone(epochKind, g.id))
 }
 
-// markRecord stores newPartitions.mark. The record is encoded as a regular expression of a group
-// with an empty name; no such group exists, so other versions ignore the record.
+// markRecord stores newPartitions.mark. It is encoded as a regular expression of the group with the
+// empty name. That group cannot exist, so other releases ignore the record.
 func markRecord(at kafka.Offset, millis int64) coordinator.Record {
 	return regexRecord("", "", resolvedRegex{version: int64(at), time: millis})
 }

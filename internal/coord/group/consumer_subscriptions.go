@@ -164,10 +164,10 @@ func (m *Machine) resolve(tx *coordinator.Tx, g *consumerGroup, pattern string) 
 // matching returns the topics that match a regular expression and that the group may read.
 func (m *Machine) matching(g *consumerGroup, pattern string) []string {
 	topics := m.patterns.Resolve(pattern, m.topics())
-	if g.rights.MayDescribe == nil {
+	if g.permissions.MayDescribe == nil {
 		return topics
 	}
-	return slices.DeleteFunc(slices.Clone(topics), func(topic string) bool { return !g.rights.MayDescribe(topic) })
+	return slices.DeleteFunc(slices.Clone(topics), func(topic string) bool { return !g.permissions.MayDescribe(topic) })
 }
 
 // resolveAll updates the topics of all regular expressions and returns a description of the change;

@@ -141,8 +141,8 @@ func (m *Machine) raise(tx *coordinator.Tx, g *consumerGroup, why Rebalance) {
 }
 
 // refresh resolves the subscriptions again and starts a new group epoch if the result has changed.
-// If only racks have changed, the new epoch waits until the last move of the subscribed topics has
-// ended, so that the group rebalances once instead of for each partition.
+// If only racks have changed, it waits until no replica of the subscribed topics is moving, so that
+// the group rebalances once instead of once for each partition.
 func (m *Machine) refresh(tx *coordinator.Tx, g *consumerGroup) {
 	changed := m.resolveAll(tx, g)
 	hashes := m.hashTopics(g)
@@ -154,8 +154,8 @@ func (m *Machine) refresh(tx *coordinator.Tx, g *consumerGroup) {
 	m.raise(tx, g, Rebalance{Cause: "topics changed", Reason: changed})
 }
 
-// dropLegacy removes the record of the subscribed topics that Kafka wrote before 4.1, as the epoch
-// record has their hash.
+// dropLegacy removes the record of subscribed topics that Kafka wrote before 4.1. The hash in the
+// epoch record replaces it.
 func (m *Machine) dropLegacy(tx *coordinator.Tx, g *consumerGroup) {
 	if g.legacy {
 		g.legacy = false

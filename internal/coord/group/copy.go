@@ -14,12 +14,12 @@ import (
 type Copy struct {
 	Group  string
 	Topics []CommitTopic
-	// Current reports whether the offsets of a topic still count. It runs on the shard, in order
-	// with other commits, and must not block.
+	// Current reports whether a topic's offsets should still be copied. It runs on the shard, in
+	// order with other commits, and must not block.
 	Current func(kafka.TopicID) bool
 }
 
-// NotCopied has the topics in which a group has kept its own offsets.
+// NotCopied lists the topics in which a copy left the group's local offsets unchanged.
 type NotCopied struct {
 	InUse []string // members read them here
 	Ahead []string // a client has committed a higher offset here
@@ -29,8 +29,8 @@ type NotCopied struct {
 // The group may still run at the source, so the offset must not expire here.
 const renewals = 10
 
-// Copy stores offsets of a link's source. An offset that a client has committed here only moves
-// forward: its consumer has moved, and the source's offset is what it has left behind.
+// Copy stores offsets from a link's source. It never lowers an offset that a client has committed
+// here: that consumer has moved to this cluster, and its offset at the source is outdated.
 func (m *Machine) Copy(tx *coordinator.Tx, r *Copy) (left NotCopied, err error) {
 	retention := m.limits().OffsetsRetention
 	c := &Commit{Group: r.Group, Generation: -1, RetentionMillis: -1, Copied: true, linked: true}

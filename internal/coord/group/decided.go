@@ -10,11 +10,13 @@ import (
 	"chronik/internal/coord/coordinator"
 )
 
-// A restore keeps the transactions of a cut (package publish), and needs the offsets that exactly
-// these have committed. Later transactions may have replaced them by the time the cut is known. So
-// an offset keeps its last versions while commit markers name their transactions.
+// A restore commits exactly the transactions of a cut (package publish), so it needs the offsets as
+// of that cut. Suppose that transaction 1 commits offset 100 and is in the cut, and transaction 2
+// commits 200 before the cut's offsets are collected. Saving 200 would skip records whose output
+// the restore aborts. So while the cluster writes cuts, an offset keeps its recent versions, each
+// with the record.Decision that identifies ("names") its transaction.
 
-// versions are the last values of an offset that named transactions have committed.
+// versions are the recent values that transactions have committed for an offset.
 type versions struct {
 	plain   *committed // the value before the first of these transactions; nil if there was none
 	all     []version  // the last one is the current value
@@ -35,7 +37,8 @@ const versionsKept = 15 * time.Second
 func (c *committed) succeed(have *committed, by record.Decision, millis int64) {
 	v := &versions{}
 	if have != nil {
-		// A restore takes the later of two commits, and coordinators may disagree about the time.
+		// Keep commit times increasing: a restore picks the later commit, and the clocks of
+		// coordinators may differ.
 		c.commitTime = max(c.commitTime, have.commitTime+1)
 		if v = have.versions; v == nil {
 			v = &versions{plain: new(*have)}
@@ -48,8 +51,8 @@ func (c *committed) succeed(have *committed, by record.Decision, millis int64) {
 	c.versions, c.transacted = v, true
 }
 
-// within returns the value that an offset has if only the transactions of a set are committed; nil
-// if it has none then. ok is false if that value is not kept any more.
+// within returns the offset's value as of a cut with the transactions in set; nil if it had none
+// then. ok is false if that version was already dropped.
 func (c *committed) within(set record.Decisions) (value *committed, ok bool) {
 	if c.versions == nil {
 		return c, true
@@ -73,8 +76,8 @@ func (c *committed) view(topic string) OffsetView {
 	return o
 }
 
-// OffsetsWithin returns the offsets that named transactions have ever committed, with the values
-// that they have if only the transactions of a set are committed. The views have no other content.
+// OffsetsWithin returns the values, as of a cut with the transactions in set, of all offsets that
+// named transactions have committed. The views contain nothing else.
 func (m *Machine) OffsetsWithin(set record.Decisions) (all []View, err error) {
 	for _, id := range m.groupIDs() {
 		v := View{Group: id}
@@ -97,8 +100,8 @@ func (m *Machine) OffsetsWithin(set record.Decisions) (all []View, err error) {
 	return all, nil
 }
 
-// OffsetsWithin returns the result of Machine.OffsetsWithin for the partitions that this node leads
-// according to its metadata, and these partitions.
+// OffsetsWithin calls Machine.OffsetsWithin in each partition that this node leads according to its
+// metadata. It also returns those partitions.
 func (s *Service) OffsetsWithin(ctx context.Context, set record.Decisions) (all []View, partitions []int32, err error) {
 	type shard struct {
 		partition int32

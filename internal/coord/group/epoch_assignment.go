@@ -80,7 +80,7 @@ func (a epochAssignment) equal(b epochAssignment) bool {
 	})
 }
 
-// samePartitions is equal without the epochs.
+// samePartitions is like equal, but ignores the epochs.
 func (a epochAssignment) samePartitions(b epochAssignment) bool {
 	return slices.EqualFunc(a, b, func(x, y epochTopic) bool { return x.topic == y.topic && slices.Equal(x.partitions, y.partitions) })
 }

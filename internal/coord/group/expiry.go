@@ -14,9 +14,9 @@ import (
 //   - since the commit, if a stable group does not subscribe to the topic, or the consumer is not a
 //     member of a group.
 //
-// The offset expires when the topic's retention.ms and then offsets.retention.minutes have passed
-// since then. The offset does not expire if the topic has unlimited retention or this node still
-// has the record, which may be much newer than the commit.
+// It expires once it has been unused for the topic's retention.ms plus offsets.retention.minutes.
+// The offset does not expire if the topic has unlimited retention or this node still has the
+// record, which may be much newer than the commit.
 //
 // Commits of versions 2 to 4 can have an expiry time of their own. Offsets of a rebalancing classic
 // group do not expire. A group without members and offsets is removed.

@@ -12,11 +12,11 @@ import (
 	"chronik/internal/coord/group/assign"
 )
 
-// A migration replaces the records of a group in one batch, unless they exceed the maximum size of
-// a batch. In that case a failover can keep only the first records. So the record of the classic
-// group decides: that record is removed last in an upgrade and written first in a downgrade. A
-// coordinator that finds both keeps the classic group, which has all members, and removes the
-// records of the consumer group; see loadConsumers.
+// A migration replaces the records of a group in one batch. If they are too large for one, a
+// failover can keep only the first records. So the classic group's record decides which type the
+// group has: an upgrade removes it last, and a downgrade writes it first. A coordinator that finds
+// both types keeps the classic group, which has all members, and removes the records of the
+// consumer group; see loadConsumers.
 
 // The values of group.consumer.migration.policy.
 const (
@@ -179,9 +179,9 @@ func (m *Machine) downgrade(tx *coordinator.Tx, g *consumerGroup, removed []*con
 	return true
 }
 
-// downgradeFor is downgrade for a classic member that replaces the last member of the consumer
-// protocol, which is a static member. The group rebalances only if the subscription differs. It
-// returns nil if the downgrade is not allowed.
+// downgradeFor is like downgrade, for the case that a classic member takes over the
+// group.instance.id of the last consumer-protocol member. The group rebalances only if the
+// subscription differs. It returns nil if the downgrade is not allowed.
 func (m *Machine) downgradeFor(tx *coordinator.Tx, g *consumerGroup, replaced *consumerMember, j memberUpdate) *kmsg.JoinGroupResponse {
 	targets := maps.Clone(g.targets)
 	targets[j.next.id] = g.targets[replaced.id]

@@ -12,16 +12,18 @@ import (
 )
 
 // A partition that is created after a group has subscribed to its topic is read from offset 0,
-// whatever auto.offset.reset is: with "latest" a consumer would skip the records written before the
-// consumer discovered the partition. The coordinator commits offset 0 when the partition appears in
+// whatever auto.offset.reset is. Suppose that a topic grows from 4 to 8 partitions, and producers
+// write 500 records to partition 7 before the consumers refresh their metadata. With "latest",
+// these records would be skipped. So the coordinator commits offset 0 when the partition appears in
 // the metadata, or when a client fetches its committed offset, whichever is first. An existing
 // committed offset is never replaced.
 
 // newPartitions determines which partitions are new to the groups of a machine. It depends only on
 // the order of metadata changes, not on time.
 type newPartitions struct {
-	// known is the latest view of the metadata for whose partitions all groups have start offsets,
-	// except for the topics in pending; nil until the machine is loaded.
+	// known is the latest view of the metadata that is fully processed: all groups have start
+	// offsets for its partitions, except in the topics in pending. It is nil until the machine is
+	// loaded.
 	known Topics
 	// pending has the topics for which groups still need start offsets, with their first new
 	// partition.
@@ -210,9 +212,9 @@ func (m *Machine) commitPending(tx *coordinator.Tx, after string) {
 	}
 }
 
-// subscribing must be called before a group subscribes to topics. It commits the start offsets of
-// new partitions for the groups that already read the topics, because no existing partition counts
-// as new for the new subscriber.
+// subscribing must be called before a group subscribes to topics. It first commits the pending
+// start offsets of the groups that already read them, so that no existing partition counts as new
+// for the new subscriber.
 func (m *Machine) subscribing(tx *coordinator.Tx, names []string) {
 	topics := m.topics()
 	if m.newPartitions.known == nil || !slices.ContainsFunc(names, func(name string) bool {

@@ -15,8 +15,8 @@ type otherGroup interface {
 	summary() summary
 	// view returns the group with its members, without offsets and history.
 	view(topics Topics) View
-	// loaded starts the timers after a replay. It returns false if the records were only what
-	// compaction has left of a removed group.
+	// loaded starts the timers after a replay. It returns false if the replayed records were only
+	// remnants of a removed group that compaction has left.
 	loaded(m *Machine, tx *coordinator.Tx) bool
 	// topicsChanged reports topics that were created, extended or deleted; nil stands for all.
 	topicsChanged(names []string)
@@ -24,7 +24,7 @@ type otherGroup interface {
 	tombstones(tx *coordinator.Tx)
 }
 
-// summary is what lists show of an otherGroup.
+// summary has the fields of an otherGroup that group listings show.
 type summary struct {
 	groupType string // also the protocol type
 	state     string
@@ -45,8 +45,9 @@ type committer interface {
 	subscribed() []string
 }
 
-// replayedOther returns the group to which a replayed value belongs. The value proves that any
-// group of another type with this ID was removed before, even if compaction has left some of it.
+// replayedOther returns the group that a replayed record belongs to, and creates it if necessary.
+// It drops any group of another type with this ID: that group must have been removed earlier, even
+// if compaction has left some of its records.
 func replayedOther[G otherGroup](m *Machine, id string, create func(id string) G) G {
 	g, ok := m.others[id].(G)
 	if !ok {
@@ -84,8 +85,8 @@ func (m *Machine) deleteOther(tx *coordinator.Tx, id string) error {
 	return nil
 }
 
-// yieldToClassic removes a group that a classic group may replace, and reports whether the ID is
-// free of other types then.
+// yieldToClassic removes an empty streams group so that a classic group can take its ID. It returns
+// false if a share or streams group keeps the ID.
 func (m *Machine) yieldToClassic(tx *coordinator.Tx, r *JoinRequest) bool {
 	g, ok := m.others[r.Group].(committer)
 	if !ok || g.summary().members > 0 {

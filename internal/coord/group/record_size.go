@@ -59,7 +59,8 @@ func (s *Service) bounds() *bounds {
 	if topic != nil {
 		resolved, _ = c.ResolveTopic(topic.Config) // unknown keys were logged
 	}
-	// An append, which may begin with a batch of other operations, must fit in a segment.
+	// An append must fit in a segment, and may have a batch of other operations before the large
+	// record.
 	largest := int(min(resolved.MaxMessageBytes, resolved.SegmentBytes-coordinator.BatchBytesMax))
 	b := &bounds{config: c, topic: topic, record: largest - recordOverhead, batch: largest}
 	s.cachedBounds.Store(b)

@@ -7,7 +7,7 @@ import (
 	"chronik/internal/coord/coordinator"
 )
 
-// answering is do for operations that have their result when they return.
+// answering queues an operation that returns its result at once, instead of keeping the promise.
 func answering[R any](s *Service, group string, op func(m *Machine, tx *coordinator.Tx) (R, error)) *coordinator.Promise[R] {
 	return coordinator.DoFor(s.placement, group, func(m *Machine, tx *coordinator.Tx, p *coordinator.Promise[R]) {
 		if v, err := op(m, tx); err != nil {

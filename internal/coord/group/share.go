@@ -43,8 +43,9 @@ func (s *Service) shareLimits(group string) ShareLimits {
 	}
 }
 
-// shareGroup is a share group (KIP-932). Its epochs are those of a consumerGroup, but members share
-// partitions, so each takes its target at its next heartbeat. The group never expires.
+// shareGroup is a share group (KIP-932). Its epochs work like those of a consumerGroup, but members
+// share partitions, so nothing has to be revoked first: each member gets its target at its next
+// heartbeat. The group never expires.
 type shareGroup struct {
 	id          string
 	epoch       int32 // 0 during a replay, until the group's own record
@@ -55,7 +56,7 @@ type shareGroup struct {
 	topics      map[kafka.TopicID]*shareTopic
 
 	holdsByDefault bool    // see config.HoldIfNew
-	demands        Demands // of the last look; not stored
+	demands        Demands // from the last survey; not stored
 }
 
 // shareMember is a member of a share group. Its slices are immutable.
@@ -69,7 +70,8 @@ type shareMember struct {
 	previousEpoch int32
 	assigned      assign.Assignment
 	target        assign.Assignment
-	// helps has the partitions beyond the target, with the time of their last backlog.
+	// helps has the partitions that the member gets in addition to its target, each with the last
+	// time that it had a backlog; see share_help.go.
 	helps map[kafka.TopicPartition]time.Time
 }
 

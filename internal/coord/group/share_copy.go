@@ -9,18 +9,19 @@ import (
 	"chronik/internal/coord/share"
 )
 
-// ShareCopy has states of a share group from another cluster. It has no leader epochs: those of
-// another cluster could fence the leaders of this one.
+// ShareCopy has a share group's states from another cluster. It omits their leader epochs, which
+// could fence this cluster's leaders.
 type ShareCopy struct {
 	Group  string
 	States []CopiedShare // by topic
-	// Linked is true for the source of a link, which only tells starts, and false for a backup.
+	// Linked is true if the states come from a link's source, which provides only start offsets,
+	// and false if they come from a backup.
 	Linked bool
-	// Current is Copy.Current.
+	// Current works like Copy.Current.
 	Current func(kafka.TopicID) bool
 }
 
-// CopiedShare is a state of a ShareCopy.
+// CopiedShare is the state of one partition in a ShareCopy.
 type CopiedShare struct {
 	Partition kafka.TopicPartition
 	State     share.State
@@ -28,10 +29,10 @@ type CopiedShare struct {
 	Initial   bool  // only for a partition that has no start yet
 }
 
-// CopyShares stores states from another cluster, and creates their group if necessary. They replace
-// earlier copies and the starts that first fetches have chosen. A state that clients have changed
-// here yields only while no member reads the topic: to a later state of a backup, or to a higher
-// start at a link's source.
+// CopyShares stores states from another cluster, and creates their group if necessary. A copy
+// replaces an earlier copy, or a start offset chosen by a first fetch. It replaces a state that
+// clients have changed here only while no member reads the topic, and only if it is newer (from a
+// backup) or starts at a higher offset (from a link).
 func (m *Machine) CopyShares(tx *coordinator.Tx, r *ShareCopy) (left NotCopied, err error) {
 	origin, topics, limit := byBackup, m.topics(), m.limits().RecordMaxBytes
 	if r.Linked {

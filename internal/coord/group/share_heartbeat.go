@@ -140,8 +140,8 @@ func (mb *shareMember) causes(cause string) Rebalance {
 	return Rebalance{Cause: cause, Member: mb.id, Client: clientOf(mb.clientID, mb.clientHost)}
 }
 
-// raiseShare starts a group epoch. Its record precedes that of the cause: if a failover keeps only
-// the first records, the group must still get a new target.
+// raiseShare starts a group epoch. Call it before writing the change that causes it: if a failover
+// keeps only the first records, the next coordinator must still compute a new target.
 func (m *Machine) raiseShare(tx *coordinator.Tx, g *shareGroup, why Rebalance) {
 	g.epoch++
 	g.hash, g.stale = hashShared(g.input(m.topics()).Topics), false

@@ -11,23 +11,26 @@ import (
 	"chronik/internal/coord/group/assign"
 )
 
-// The assignor shares a partition only as far as needed to give each member one, which keeps
-// sessions and fetches few. A burst in one partition would then wait for one member. So the
-// coordinator asks the leaders for their backlogs, twice in each heartbeat interval, and a member
-// that has none in its partitions also gets a partition that has one. The leader keeps the order
-// of keys, no matter who fetches.
+// The assignor gives a partition no more members than are needed for every member to have one,
+// which keeps the number of sessions and fetches low. With 8 members and 8 partitions, a burst in
+// one partition would then be left to one member while 7 are idle. So twice in each heartbeat
+// interval, the coordinator asks the partition leaders for their backlogs. A member whose own
+// partitions have no backlog is also assigned one that has: it "helps" there. The leader keeps the
+// order of keys, no matter who fetches.
 
-// helpLinger is how long a member keeps such a partition without a backlog, for the next burst.
+// helpLinger is how long a member keeps helping in a partition after its backlog has ended, in case
+// of another burst.
 const helpLinger = time.Minute
 
-// Demand has the records of a share partition that a further member could get at once.
+// Demand describes the records of a share partition that an additional member could get at once.
 type Demand struct {
 	Ready     int64        // before Next
 	Next, End kafka.Offset // the range that the leader has not taken from the log yet
 	Locked    bool         // members hold other records
 }
 
-// backlog returns the number of records, if some have waited since an earlier look.
+// backlog returns the number of waiting records, or 0 unless records were already waiting at the
+// earlier survey.
 func (d Demand) backlog(earlier Demand) int64 {
 	if d.Ready > 0 && earlier.Ready > 0 || d.Next < min(d.End, earlier.End) {
 		return d.Ready + int64(d.End-d.Next)
@@ -35,10 +38,10 @@ func (d Demand) backlog(earlier Demand) int64 {
 	return 0
 }
 
-// Demands are by partition, and lack those whose leaders do not respond.
+// Demands has the Demand of each partition whose leader has responded.
 type Demands map[kafka.TopicPartition]Demand
 
-// watchDemands looks at a group's backlogs for as long as a member could help another.
+// watchDemands surveys a group's backlogs periodically, as long as some member could help another.
 func (m *Machine) watchDemands(tx *coordinator.Tx, g *shareGroup, every time.Duration) {
 	timer := coordinator.TimerKey{Kind: "demands", A: g.id}
 	if m.survey == nil || len(g.members) < 2 || tx.Scheduled(timer) {
@@ -52,7 +55,7 @@ func (m *Machine) watchDemands(tx *coordinator.Tx, g *shareGroup, every time.Dur
 	})
 }
 
-// divided reports whether the target of a member lacks a partition of its topics.
+// divided reports whether some member's target lacks a partition of its subscribed topics.
 func (g *shareGroup) divided(topics Topics) bool {
 	for _, mb := range g.members { // in any order
 		n := 0
@@ -66,7 +69,7 @@ func (g *shareGroup) divided(topics Topics) bool {
 	return false
 }
 
-// help changes which members help in which partitions. They learn of it with their heartbeats.
+// help decides which members help in which partitions. They learn of it at their next heartbeats.
 func (m *Machine) help(tx *coordinator.Tx, g *shareGroup, now Demands) {
 	backlogs, helpers := map[kafka.TopicPartition]int64{}, map[kafka.TopicPartition]int64{}
 	for tp, d := range now { // in any order
@@ -105,7 +108,7 @@ func (m *Machine) help(tx *coordinator.Tx, g *shareGroup, now Demands) {
 			changed = true
 		}
 	}
-	if changed { // by the epoch, a lost response is noticed; this is no rebalance for the history
+	if changed { // a new epoch lets a lost response be noticed; the history does not list it
 		g.epoch++
 		tx.Append(g.epochRecord())
 	}
@@ -124,7 +127,8 @@ func (mb *shareMember) startHelp(tp kafka.TopicPartition, now time.Time) {
 	mb.helps[tp] = now
 }
 
-// resumeHelp restores helps after a replay: they are what an assignment has beyond its target.
+// resumeHelp restores helps after a replay, from the assigned partitions that are not in the
+// target.
 func (mb *shareMember) resumeHelp(now time.Time) {
 	for _, t := range mb.assigned {
 		for _, p := range t.Partitions {

@@ -80,7 +80,7 @@ func (f *fields) partition() kafka.TopicPartition {
 	return kafka.TopicPartition{Topic: f.Uuid(), Partition: f.Int32()}
 }
 
-// stateOverhead is the most that a value has apart from the encoded state, in bytes.
+// stateOverhead is the maximum size of a state's record value without the encoded state, in bytes.
 const stateOverhead = 37
 
 // store sets the encoded state, which it copies, and writes the record.

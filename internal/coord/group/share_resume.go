@@ -12,8 +12,9 @@ import (
 	"chronik/internal/coord/share"
 )
 
-// A new leader loads a state at a member's first fetch. Dead letters must not wait for a member, so
-// the coordinator reminds leaders of them.
+// A new partition leader loads a share state only at a member's first fetch. Pending dead letters
+// must be written even if no member fetches, so the coordinator reminds the leader at this
+// interval.
 
 const remindInterval = 3 * time.Second
 
@@ -21,7 +22,7 @@ var resumeShareRPC = peer.RPC[share.Load, []byte]{
 	Method: peer.ResumeShare, Malformed: kafka.ErrInvalidRequest, Request: peer.Binary(encodeLoad, decodeLoad), Response: peer.Raw,
 }
 
-// watchLetters looks at a group's states until none waits for dead letters.
+// watchLetters sends reminders for a group until none of its states has pending dead letters.
 func (m *Machine) watchLetters(tx *coordinator.Tx, group string) {
 	timer := coordinator.TimerKey{Kind: "dead letters", A: group}
 	if m.remind == nil || tx.Scheduled(timer) {

@@ -17,10 +17,11 @@ import (
 	"chronik/internal/coord/share"
 )
 
-// The coordinator's side of share.Retention. A shard is in the list of a topic (see
-// metadata.QueuesResource) before a client learns that a group of the shard reads that topic.
+// This file is the coordinator's side of share.Retention. The metadata list, for each topic, the
+// shards whose share groups read it (metadata.QueuesResource), so that retention knows whom to ask.
+// A shard is added to that list before any client learns that its group reads the topic.
 
-// listRetry is the pause after a failure to list the topics of a shard.
+// listRetry is the pause after a failure to add a shard to the lists of its topics.
 const listRetry = time.Second
 
 // startsRequest is described in docs/internals/format/share-state.md.
@@ -39,8 +40,8 @@ func (g *shareGroup) holds(l ShareLimits) bool {
 	return l.Hold == config.HoldAlways || l.Hold == config.HoldIfNew && g.holdsByDefault
 }
 
-// shareStarts returns the progress of the share groups that have a start in a partition, or may
-// choose one among its present records.
+// shareStarts returns the progress of the share groups that need records of a partition: those with
+// a start offset in it, and those that may still start at one of its existing records.
 func (m *Machine) shareStarts(tp kafka.TopicPartition) (all []share.Progress) {
 	name, _ := m.topics().ByID(tp.Topic)
 	for id, other := range m.others { // in any order
@@ -100,7 +101,7 @@ func (m *Machine) sharedTopics() (ids []kafka.TopicID) {
 	return slices.Compact(ids)
 }
 
-// list adds a shard to the lists of topics.
+// list adds a shard to each topic's list in the metadata.
 func (s *Service) list(ctx context.Context, shard int32, ids []kafka.TopicID) error {
 	for _, id := range ids {
 		img := s.opts.Store.Image()
@@ -115,7 +116,8 @@ func (s *Service) list(ctx context.Context, shard int32, ids []kafka.TopicID) er
 	return nil
 }
 
-// listing is answering for an operation after which a share group may read further topics.
+// listing is like answering, for an operation that may make a share group read more topics. It adds
+// the shard to their lists before the answer is delivered.
 func listing[R any](s *Service, group string, op func(*Machine, *coordinator.Tx) (R, error)) *coordinator.Promise[R] {
 	return coordinator.DoFor(s.placement, group, func(m *Machine, tx *coordinator.Tx, p *coordinator.Promise[R]) {
 		result, err := op(m, tx)
@@ -151,8 +153,8 @@ func listing[R any](s *Service, group string, op func(*Machine, *coordinator.Tx)
 	})
 }
 
-// listAll lists the topics of a shard in the background: those from before the level was raised,
-// and those that an earlier coordinator has not got to.
+// listAll adds a shard to the lists of all its topics, in the background. That covers topics from
+// before the cluster's level was raised, and those that an earlier coordinator did not finish.
 func (s *Service) listAll(shard int32) {
 	s.running.Go(func(ctx context.Context) {
 		for s.opts.Store.Image().Level() >= metadata.QueuesLevel && slices.Contains(s.runtime.Led(), shard) {

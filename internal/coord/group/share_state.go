@@ -14,8 +14,8 @@ import (
 
 // shareTopic is a topic that a share group reads or has read.
 type shareTopic struct {
-	// firstAdded is the number of partitions when the group began to read. Later partitions start
-	// at offset 0, which so needs neither a member nor a coordinator when they are added.
+	// firstAdded is the topic's partition count when the group began to read it. Partitions from
+	// this index on start at offset 0, so nothing has to be written when they are added.
 	firstAdded int32
 	states     map[int32]*shareState
 }
@@ -24,13 +24,20 @@ func newShareTopic(partitions int32) *shareTopic {
 	return &shareTopic{firstAdded: partitions, states: map[int32]*shareState{}}
 }
 
-// shareState is the durable state of a share partition, with its fences; see share.Store.
+// shareState is the durable state of a share partition; see share.Store.
+//
+// Only the partition's current leader may write it. Each load gives the state a new random id,
+// which writes must present, along with an increasing sequence. Suppose that node 1 has a write in
+// flight when node 2 becomes the leader, loads the state and finishes offsets 100 to 199. Node 1's
+// write then arrives with the old id and is refused; otherwise it would bring those records back.
+// leaderEpoch and attempt likewise keep a delayed load from taking the id away from the current
+// leader.
 type shareState struct {
 	key         []byte // of the record
 	id          uint64
 	sequence    uint64
 	leaderEpoch kafka.LeaderEpoch
-	attempt     uint64 // of the last load; not stored, because a delayed call goes to this node
+	attempt     uint64 // of the last load; not stored, since delayed loads cannot reach another coordinator
 	written     int64  // when the state last changed, in milliseconds since 1970
 	origin      stateOrigin
 	encoded     []byte // a valid share.State; immutable
@@ -76,7 +83,8 @@ func (g *shareGroup) ensureTopic(tx *coordinator.Tx, id kafka.TopicID, partition
 	return g.topics[id]
 }
 
-// ensureState returns the state of a partition. The caller stores a new one.
+// ensureState returns the state of a partition, and creates it if necessary. The caller must store
+// a new state.
 func (g *shareGroup) ensureState(t *shareTopic, tp kafka.TopicPartition) *shareState {
 	if t.states[tp.Partition] == nil {
 		t.states[tp.Partition] = &shareState{key: g.stateKey(tp)}
@@ -91,7 +99,7 @@ func (m *Machine) fenceWriters(s *shareState) {
 	s.id, s.sequence = max(binary.BigEndian.Uint64(sum[:]), 1), 0
 }
 
-// partitionsWith returns the number of partitions of a topic; false unless it has the partition.
+// partitionsWith returns the partition count of tp's topic, and whether tp exists.
 func partitionsWith(topics Topics, tp kafka.TopicPartition) (int32, bool) {
 	name, ok := topics.ByID(tp.Topic)
 	n := topics.Partitions(name)
@@ -158,7 +166,7 @@ func (m *Machine) writeShares(tx *coordinator.Tx, r shareWrites) ([]int16, error
 		case len(s.key)+stateOverhead+len(w.encoded) > limit:
 			codes[i] = kafka.ErrMessageTooLarge.Code
 		default:
-			if s.sequence = w.sequence; !bytes.Equal(s.encoded, w.encoded) { // else the leader checks its fence
+			if s.sequence = w.sequence; !bytes.Equal(s.encoded, w.encoded) { // an unchanged state only confirms that the leader is not fenced
 				s.written, s.origin = tx.Millis(), byClient
 			}
 			s.store(tx, w.encoded)

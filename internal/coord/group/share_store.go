@@ -46,7 +46,7 @@ func callCoordinator[Req, Resp any](
 	case to == kafka.NoLeader || s.opts.Peers == nil:
 		return none, kafka.ErrCoordinatorNotAvailable.With("group %s has no coordinator", group)
 	default:
-		ctx, cancel := context.WithCancel(ctx) // a silent node may have a successor
+		ctx, cancel := context.WithCancel(ctx) // time out: a silent coordinator may have been replaced
 		defer cancel()
 		defer s.opts.Clock.AfterFunc(s.opts.Config.Load().OffsetsCommitTimeout, cancel).Stop()
 		return rpc.Call(ctx, s.opts.Peers, to, req)
@@ -78,7 +78,7 @@ func (s shareStore) loadHere(ctx context.Context, _ peer.Identity, l share.Load)
 	return listing(s.Service, l.Group, load).Wait(ctx)
 }
 
-// Write encodes the writes also for this node's shards, which may read them after ctx has ended.
+// Write encodes the writes even for a local shard, which may still read them after ctx has ended.
 func (s shareStore) Write(ctx context.Context, group string, writes []share.Write) []error {
 	codes, err := callCoordinator(ctx, s.Service, group, writeSharesRPC, encodeWrites(group, writes), s.writeHere)
 	if err == nil && len(codes) != len(writes) {

@@ -22,7 +22,7 @@ const (
 )
 
 // streamsGroup is the group of a Kafka Streams application (KIP-1071). Its epochs work like those
-// of a consumerGroup, but it assigns tasks. Each kind of record has fields of its own, so a replay
+// of a consumerGroup, but it assigns tasks. No field is stored in two kinds of records, so a replay
 // depends only on the last record of each key.
 type streamsGroup struct {
 	id string
@@ -47,7 +47,7 @@ type streamsEpoch struct {
 	shutdown string // the member that has asked all members to stop; "" for none
 }
 
-// streamsInputs are what a target assignment depends on, apart from the members.
+// streamsInputs are the inputs of a target assignment other than the members.
 type streamsInputs struct {
 	hash      int64 // of the IDs and partition counts of the topology's topics
 	validated int32 // the topology's epoch if the topics fit it, otherwise -1
@@ -136,8 +136,8 @@ func (g *streamsGroup) subscribed() []string {
 	return g.topology.Inputs()
 }
 
-// validateCommit accepts an earlier member epoch for the tasks that the member has had since then,
-// because a heartbeat can overtake a commit.
+// validateCommit accepts an earlier member epoch for the tasks that the member already had in that
+// epoch, because a heartbeat can overtake a commit.
 func (g *streamsGroup) validateCommit(_ *Machine, r *Commit) error {
 	if r.Generation < 0 && len(g.members) == 0 {
 		return nil

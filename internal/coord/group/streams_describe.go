@@ -75,7 +75,7 @@ func (g *streamsGroup) describeTopology(topics Topics) *kmsg.StreamsGroupDescrib
 	return &kmsg.StreamsGroupDescribeResponseGroupTopology{Epoch: g.topology.Epoch, Subtopologies: rows}
 }
 
-// fittingTopics is what a streams group in state NotReady waits for.
+// fittingTopics is the text in View.WaitsFor of a streams group in state NotReady.
 const fittingTopics = "topics that fit its topology"
 
 func (g *streamsGroup) view(topics Topics) View {

@@ -20,8 +20,8 @@ type endpoint struct {
 // endpoints tell the members of a streams group where the state of each partition is. They are
 // immutable.
 type endpoints struct {
-	// epoch is a checksum of rows, 0 if there are none. Clients only send it back, and a counter
-	// would repeat its values after a failover.
+	// epoch is a checksum of rows; 0 if there are none. Clients only echo it, so it need not
+	// increase, and a counter would repeat its values after a failover.
 	epoch int32
 	// rows has one row for all threads of a process, because clients keep one for each endpoint.
 	rows []kmsg.StreamsGroupHeartbeatResponsePartitionsByUserEndpoint

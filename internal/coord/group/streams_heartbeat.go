@@ -61,7 +61,7 @@ func (m *Machine) StreamsHeartbeat(tx *coordinator.Tx, r *StreamsHeartbeatReques
 	}
 	before := g.progress[r.MemberID]
 	m.reconcileStreams(tx, g, u.member, r.owned)
-	m.expelAfter(tx, g, sessionKey(g.id, r.MemberID), c.SessionTimeout, "session expired")
+	m.removeStreamsMemberAfter(tx, g, sessionKey(g.id, r.MemberID), c.SessionTimeout, "session expired")
 
 	p, resp := g.progress[r.MemberID], kmsg.NewPtrStreamsGroupHeartbeatResponse()
 	resp.MemberID, resp.MemberEpoch, resp.HeartbeatIntervalMillis = r.MemberID, p.Epoch, int32(c.HeartbeatInterval.Milliseconds())
@@ -150,8 +150,8 @@ func (m *Machine) startStreams(tx *coordinator.Tx, g *streamsGroup, t *streams.T
 	}
 }
 
-// applyStreams applies an update. The epoch's record comes first: if a failover keeps only some of
-// the records, the group must still get a new target.
+// applyStreams applies an update. It writes the epoch first: if a failover keeps only some of the
+// records, the next coordinator must still compute a new target.
 func (m *Machine) applyStreams(tx *coordinator.Tx, g *streamsGroup, u *streamsUpdate) {
 	mb, before := u.member, g.streamsEpoch
 	old := g.members[mb.Member]

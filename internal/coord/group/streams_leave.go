@@ -17,14 +17,14 @@ func (m *Machine) streamsLeave(tx *coordinator.Tx, g *streamsGroup, r *StreamsHe
 	if r.ShutdownApplication {
 		g.shutdown = cmp.Or(g.shutdown, r.MemberID)
 	}
-	m.expel(tx, g, r.MemberID, "member left")
+	m.removeStreamsMember(tx, g, r.MemberID, "member left")
 	resp := kmsg.NewPtrStreamsGroupHeartbeatResponse()
 	resp.MemberID, resp.MemberEpoch, resp.Status = r.MemberID, epochLeave, []streams.Status{}
 	return StreamsAnswer{StreamsGroupHeartbeatResponse: resp}, nil
 }
 
-// expel removes a member of a streams group and frees its tasks.
-func (m *Machine) expel(tx *coordinator.Tx, g *streamsGroup, member, cause string) {
+// removeStreamsMember removes a member of a streams group and frees its tasks.
+func (m *Machine) removeStreamsMember(tx *coordinator.Tx, g *streamsGroup, member, cause string) {
 	mb := g.members[member]
 	g.epoch++
 	tx.Append(g.epochRecord())
@@ -38,7 +38,8 @@ func (m *Machine) expel(tx *coordinator.Tx, g *streamsGroup, member, cause strin
 	}
 }
 
-// forget removes the records of a member. The first tombstone decides.
+// forget removes the records of a member. Once the first tombstone is committed, a replay treats
+// the member as removed.
 func (g *streamsGroup) forget(tx *coordinator.Tx, member string) {
 	for _, kind := range []int16{streamsMemberKind, streamsTargetKind, streamsProgressKind} {
 		tx.Append(tombstone(kind, g.id, member))
@@ -53,19 +54,19 @@ func (g *streamsGroup) tombstones(tx *coordinator.Tx) {
 	}
 }
 
-// expelAfter removes the member of a timer after d.
-func (m *Machine) expelAfter(tx *coordinator.Tx, g *streamsGroup, key coordinator.TimerKey, d time.Duration, cause string) {
+// removeStreamsMemberAfter removes the member that key names once d has passed.
+func (m *Machine) removeStreamsMemberAfter(tx *coordinator.Tx, g *streamsGroup, key coordinator.TimerKey, d time.Duration, cause string) {
 	tx.After(key, d, func(tx *coordinator.Tx) {
 		mb := g.members[key.B]
 		m.logger.Info(cause, "group", g.id, "groupEpoch", g.epoch, "member", mb.Member, "client", clientOf(mb.clientID, mb.clientHost), "after", d)
-		m.expel(tx, g, mb.Member, cause)
+		m.removeStreamsMember(tx, g, mb.Member, cause)
 	})
 }
 
 // watchTasks sets the rebalance timeout for a member that has to give up tasks.
 func (m *Machine) watchTasks(tx *coordinator.Tx, g *streamsGroup, member string) {
 	if key := revokeKey(g.id, member); g.progress[member].State == streams.Unrevoked {
-		m.expelAfter(tx, g, key, millis(g.members[member].rebalanceTimeout), "member did not revoke tasks in time")
+		m.removeStreamsMemberAfter(tx, g, key, millis(g.members[member].rebalanceTimeout), "member did not revoke tasks in time")
 	} else {
 		tx.Cancel(key)
 	}

@@ -56,8 +56,8 @@ func (g *streamsGroup) drop(kind int16, member string) {
 	}
 }
 
-// loaded also removes what an interrupted operation has left, which would otherwise become part of
-// a later member or group with the same ID.
+// loaded also removes the records left by an interrupted operation. They would otherwise become
+// part of a later member or group with the same ID.
 func (g *streamsGroup) loaded(m *Machine, tx *coordinator.Tx) bool {
 	exists := g.topology != nil && g.epoch > streamsFirstEpoch
 	session := m.limits().Streams(g.id).SessionTimeout
@@ -67,7 +67,7 @@ func (g *streamsGroup) loaded(m *Machine, tx *coordinator.Tx) bool {
 			continue
 		}
 		g.holders.Add(g.members[id].Holder, g.progress[id])
-		m.expelAfter(tx, g, sessionKey(g.id, id), session, "session expired")
+		m.removeStreamsMemberAfter(tx, g, sessionKey(g.id, id), session, "session expired")
 		m.watchTasks(tx, g, id)
 	}
 	if !exists {
@@ -142,7 +142,7 @@ func (f *fields) streamsMember(id string) *streamsMember {
 
 func (f *fields) tasks() streams.Tasks {
 	tasks := streams.Tasks{}
-	// A warm-up task, which no release writes, is a standby task with another purpose.
+	// The third array has warm-up tasks. No release writes any; read them as standby tasks.
 	for _, role := range []streams.Role{streams.Active, streams.Standby, streams.Standby} {
 		f.items(func() {
 			subtopology, partitions := f.CompactString(), f.ints()

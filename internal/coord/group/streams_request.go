@@ -91,8 +91,8 @@ func (r *StreamsHeartbeatRequest) Topics() []string {
 	return r.topology.Topics()
 }
 
-// member returns the member after the request; old itself, which is nil for a new member, if the
-// request changes nothing.
+// member returns the member as the request changes it, or old itself if nothing changes. old is nil
+// for a new member.
 func (r *StreamsHeartbeatRequest) member(old *streamsMember) *streamsMember {
 	mb := *cmp.Or(old, &streamsMember{})
 	mb.Member, mb.clientID, mb.clientHost, mb.rack = r.MemberID, r.ClientID, r.ClientHost, cmp.Or(r.RackID, mb.rack)

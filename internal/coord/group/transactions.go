@@ -12,9 +12,12 @@ import (
 )
 
 // Offsets that are committed in a transaction (TxnOffsetCommit, KIP-447) are written to the log at
-// once, in batches of their producer. They take effect with the commit marker, which the shard
-// writes in an operation. If a partition has several committed offsets, the last one in the log
-// wins, rather than the offset that took effect last, so that a replay gives the same result.
+// once, in batches of their producer. They take effect with the commit marker.
+//
+// If a partition has several commits, the last one in the log wins, not the last one to take
+// effect. Suppose that a transaction writes offset 100, a plain commit then writes 120, and then
+// the transaction commits. The offset stays 120. That is also the record that compaction keeps, so
+// a replay gives the same result.
 
 // transactions has the open transactions that commit offsets in this partition of
 // __consumer_offsets.
@@ -32,8 +35,8 @@ type groupPartition struct {
 	topicPartition
 }
 
-// producer has the same epochs as the producer's state in the partition's log, so that no operation
-// writes a batch that the log would reject.
+// producer mirrors the epochs in the log's own producer state, so that no operation writes a batch
+// that the log would reject.
 type producer struct {
 	epoch            kafka.ProducerEpoch
 	coordinatorEpoch int32
@@ -132,7 +135,8 @@ func (m *Machine) validateTxnCommit(tx *coordinator.Tx, r *Commit) error {
 	case g == nil:
 		return kafka.ErrIllegalGeneration
 	case r.Generation < 0 && (g.state == Empty || r.MemberID == "" && r.InstanceID == nil):
-		// a consumer without group membership, perhaps with group.instance.id
+		// The commit comes from a consumer without group membership, which may still have a
+		// group.instance.id.
 		return nil
 	}
 	if err := g.validate(r.MemberID, r.InstanceID); err != nil {

@@ -29,7 +29,8 @@ type View struct {
 	Shares     []ShareView  // of a share group, by topic and partition
 	History    []Rebalance  // oldest first
 	WaitsFor   []string     // what the group waits for, as sentences
-	// Pending has the partitions, as TOPIC/PARTITION, whose offsets are in an open transaction.
+	// Pending lists, by producer, the partitions (as TOPIC/PARTITION) whose offsets are in an open
+	// transaction.
 	Pending map[kafka.ProducerID][]string
 
 	revoked []string // the topics of the partitions that members must revoke
@@ -57,8 +58,8 @@ type OffsetView struct {
 	Committed time.Time
 	Metadata  string // from the client
 	Linked    bool   // copied from the source of a link, not committed by a client here
-	// Decision names the transaction that has committed the offset, or is zero. Before is then the
-	// last value that no such transaction has committed; nil if there is none.
+	// Decision identifies the transaction that committed the offset, or is zero. If it is set,
+	// Before is the last value committed without a decision; nil if there is none.
 	Decision record.Decision
 	Before   *OffsetView
 }
@@ -93,7 +94,8 @@ func (m *Machine) View(id string, now time.Time) (v View, ok bool) {
 	return v, true
 }
 
-// pendingOf returns View.Pending by group: of one, or with nil of all.
+// pendingOf returns View.Pending by group ID: for the group named by only, or for all if only is
+// nil.
 func (t *transactions) pendingOf(only *string) map[string]map[kafka.ProducerID][]string {
 	all := map[string]map[kafka.ProducerID][]string{}
 	for id, p := range t.producers {
@@ -115,8 +117,8 @@ func (t *transactions) pendingOf(only *string) map[string]map[kafka.ProducerID][
 	return all
 }
 
-// Views returns the state of all groups, sorted by ID, without history and waits. Of members,
-// only the number and the assignments count; those of a share group are empty.
+// Views returns the state of all groups, sorted by ID, without History and WaitsFor. Members have
+// only their assignments filled in, and those of share groups not even these.
 func (m *Machine) Views() []View {
 	ids, limits, pending := m.groupIDs(), m.limits(), m.txns.pendingOf(nil)
 	all := slices.Grow([]View(nil), len(ids))
@@ -301,7 +303,7 @@ func (g *consumerGroup) view(topics Topics, fallback string) View {
 	return v
 }
 
-// awaited returns what the group waits for from a member.
+// awaited describes why the group is waiting for a member.
 func (g *consumerGroup) awaited(mb *consumerMember, topics Topics) string {
 	switch {
 	case mb.away():

@@ -9,8 +9,8 @@ import (
 // toRevoke precedes the partitions in a sentence about a member.
 const toRevoke = "to revoke "
 
-// KeepTopics removes all other topics from the view. If the group has such a topic, the view also
-// loses the free texts that could name it.
+// KeepTopics removes the topics that keep rejects from the view. If there are any, it also clears
+// the free texts that could name them.
 func (v *View) KeepTopics(keep func(topic string) bool) {
 	removed := false
 	remove := func(topic string) bool {

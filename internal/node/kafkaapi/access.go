@@ -8,9 +8,9 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// access decides what the client of a request may do. The read side fixes the principal and the
-// rules, so that a request is judged by one state of the metadata. The zero value allows
-// everything: there is no access control.
+// access decides what the client of a request may do. The read side captures the principal and the
+// ACLs, so that the whole request is checked against one version of the metadata. The zero value
+// allows everything: there is no access control.
 type access struct {
 	by        *acl.Authorizer
 	rules     *acl.Set
@@ -20,7 +20,7 @@ type access struct {
 	denied    *denial   // set if there is an audit log
 }
 
-// Ask is a right that an API requires of a client, on one or several resources of a type.
+// Ask is a permission that an API requires: an operation on a type of resource.
 type Ask struct {
 	Operation acl.Operation
 	Resource  acl.Resource
@@ -116,7 +116,7 @@ func (a *access) refusal(o acl.Operation, resource acl.Resource, name string) er
 	return err.With("%s lacks the right %s on %s", a.principal, o, on)
 }
 
-// checkConfig checks the right to an operation on the configuration of a resource.
+// checkConfig checks the permission for an operation on the configuration of a resource.
 func (a *access) checkConfig(o acl.Operation, kind kmsg.ConfigResourceType, name string) error {
 	switch kind {
 	case kmsg.ConfigResourceTypeTopic:

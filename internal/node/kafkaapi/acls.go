@@ -26,7 +26,7 @@ func (h *Handlers) checkACLs(r *Request, o acl.Operation) error {
 
 // describeACLs (key 29).
 //
-//	1   prefixed rules (KIP-290)
+//	1   prefixed ACLs (KIP-290)
 //	3   resource type USER
 func (h *Handlers) describeACLs(ctx context.Context, r *Request) kmsg.Response {
 	req := r.Body.(*kmsg.DescribeACLsRequest)
@@ -35,7 +35,7 @@ func (h *Handlers) describeACLs(ctx context.Context, r *Request) kmsg.Response {
 		Host: req.Host, Operation: req.Operation, Permission: req.PermissionType}
 	err := cmp.Or(h.checkACLs(r, acl.Describe), invalid(filter.Check()))
 	if err == nil {
-		err = h.barrier(ctx) // a rule that another node accepted must be in the response
+		err = h.barrier(ctx) // an ACL that another node accepted must be in the response
 	}
 	if err != nil {
 		resp.ErrorCode, resp.ErrorMessage = kafka.CodeOf(err), kafka.Message(err)
@@ -66,8 +66,8 @@ func invalid(err error) error {
 	return kafka.ErrInvalidRequest.With("%v", err)
 }
 
-// createACLs (key 30). Valid rules are created even if other rules are refused. A rule that exists
-// counts as created.
+// createACLs (key 30). Valid ACLs are created even if others are refused. An ACL that already
+// exists counts as created.
 func (h *Handlers) createACLs(ctx context.Context, r *Request) kmsg.Response {
 	req := r.Body.(*kmsg.CreateACLsRequest)
 	resp := req.ResponseKind().(*kmsg.CreateACLsResponse)
@@ -106,13 +106,13 @@ func (h *Handlers) changeACLs(ctx context.Context, cmd metadata.ChangeACLs) erro
 	return h.clientError("change access control", h.Store.ChangeACLs(ctx, cmd))
 }
 
-// deleteACLs (key 31) deletes all rules that a filter matches, and returns them.
+// deleteACLs (key 31) deletes all ACLs that a filter matches, and returns them.
 func (h *Handlers) deleteACLs(ctx context.Context, r *Request) kmsg.Response {
 	req := r.Body.(*kmsg.DeleteACLsRequest)
 	resp := req.ResponseKind().(*kmsg.DeleteACLsResponse)
 	refused := h.checkACLs(r, acl.Alter)
 	if refused == nil {
-		refused = h.barrier(ctx) // a rule that another node accepted must be deleted, too
+		refused = h.barrier(ctx) // an ACL that another node accepted must be deleted, too
 	}
 	cmd := metadata.ChangeACLs{Reason: reason(r, "DeleteAcls")}
 	rules := h.Store.Image().ACLs()

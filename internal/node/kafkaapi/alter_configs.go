@@ -76,7 +76,7 @@ func (h *Handlers) changeConfigs(ctx context.Context, r *Request, changes []conf
 		c := &changes[i]
 		c.h, c.access, c.validateOnly, c.reason = h, &r.access, validateOnly, reason(r, api)
 		if c.changesSuperUsers() || c.changesAddresses() {
-			c.principal, errs[i] = r.access.principal, r.access.checkCluster(acl.Alter) // as for rules and passwords
+			c.principal, errs[i] = r.access.principal, r.access.checkCluster(acl.Alter) // as for ACLs and passwords
 		}
 		if errs[i] == nil {
 			errs[i] = r.access.checkConfig(acl.AlterConfigs, c.key.kind, c.key.name)

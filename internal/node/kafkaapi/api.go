@@ -26,9 +26,9 @@ type Request struct {
 	// write. Without Ready, the server sends the encoded responses before running the reply.
 	Ready func() bool
 
-	// Pending may be set by a handler instead of Ready, if the reply waits for one event after
-	// another. The server then runs the reply only once the reply would no longer wait, so that no
-	// goroutine of the connection has to block.
+	// Pending may be set by a handler instead of Ready, if its reply waits for a sequence of
+	// events. The server then runs the reply only when it would not block, so that the connection
+	// needs no waiting goroutine.
 	Pending Pending
 
 	// Detached may be set by a handler that has copied everything that it needs from Body. The
@@ -48,8 +48,9 @@ type Request struct {
 	// the client has exceeded its quota, so that the response must be empty.
 	Fetchable func(maxBytes int) int
 
-	// TellsPending may be set by the server. A Fetch then responds with REQUEST_TIMED_OUT for
-	// records that have not arrived from the bucket, so an empty response means there are none.
+	// TellsPending may be set by the server. A Fetch then returns REQUEST_TIMED_OUT while records
+	// are being downloaded from the bucket, so that an empty response always means there are no
+	// records.
 	TellsPending bool
 
 	// OverQuota may be set by the server. A Produce then appends nothing, and returns this error.
@@ -104,21 +105,21 @@ type Conn struct {
 	SoftwareVersion string
 	Principal       string // "User:ANONYMOUS" without authentication
 	Login           Login  // nil for calls within the node, as for HTTP
-	Own             bool   // the node itself is the client, and has all rights
-	host            string // Remote in the form that access rules use
+	Own             bool   // the node itself is the client, and has all permissions
+	host            string // Remote in the form that ACLs use
 
 	// deferredProduces counts Produce requests that append on the write side. Later Produce
 	// requests of the connection queue behind them.
 	deferredProduces atomic.Int32
-	// drain is the state of giveWay. Only replies use it.
+	// drain is the connection's state for pacing backlog reads; see giveWay. Only replies use it.
 	drain drain
 	// alive is the result of lifetime. Only replies and End use it.
 	alive context.Context
 	end   context.CancelFunc
 }
 
-// lifetime returns a context that ends with End. The context of replies ends earlier, while
-// acknowledgements may still be queued.
+// lifetime returns a context that ends when End is called. The context of a reply ends earlier,
+// when share acknowledgements may still be queued.
 func (c *Conn) lifetime() context.Context {
 	if c.alive == nil {
 		c.alive, c.end = context.WithCancel(context.Background())
@@ -151,8 +152,8 @@ type Response struct {
 	Close   bool // close the connection after the response, if there is one
 }
 
-// handler is the first half of a request. It fixes the request's order and must not wait for other
-// nodes, commits or data.
+// handler is the first half of a request. It runs on the read side, in request order, and must not
+// wait for other nodes, commits or data.
 type handler func(h *Handlers, ctx context.Context, r *Request) Reply
 
 // ready returns a reply that does not block.
@@ -160,8 +161,8 @@ func ready(m kmsg.Response) Reply {
 	return func(context.Context) Response { return Response{Message: m} }
 }
 
-// inReply returns the handler of a request that fixes no order: respond runs in the reply, and may
-// block.
+// inReply returns a handler for a request that needs no work on the read side: respond runs in the
+// reply, and may block.
 func inReply(respond func(*Handlers, context.Context, *Request) kmsg.Response) handler {
 	return func(h *Handlers, _ context.Context, r *Request) Reply {
 		return func(ctx context.Context) Response { return Response{Message: respond(h, ctx, r)} }

@@ -82,24 +82,24 @@ func (h *Handlers) apiVersions(_ context.Context, r *Request) Reply {
 		return ready(resp)
 	}
 	return func(ctx context.Context) Response {
-		h.knowRights(ctx)
+		h.awaitACLs(ctx)
 		return Response{Message: resp}
 	}
 }
 
-// knowRightsMillis limits the delay of a new connection.
-const knowRightsMillis = 1000
+// awaitACLsMillis limits the delay of a new connection.
+const awaitACLsMillis = 1000
 
-// knowRights waits until this node knows the users and rules that other nodes have accepted.
+// awaitACLs waits until this node has the users and ACLs that other nodes have accepted.
 // ApiVersions is a connection's first request, so a client can connect to any node right after its
-// user was created or got a right. Without a controller, knowRights does not wait.
-func (h *Handlers) knowRights(ctx context.Context) {
+// user or ACL was created. Without a controller, awaitACLs does not wait.
+func (h *Handlers) awaitACLs(ctx context.Context) {
 	if h.Store.Controller() == kafka.NoLeader {
 		return
 	}
-	ctx, cancel := h.within(ctx, knowRightsMillis)
+	ctx, cancel := h.within(ctx, awaitACLsMillis)
 	defer cancel()
-	_ = h.Store.Barrier(ctx) // on error the present rights apply
+	_ = h.Store.Barrier(ctx) // on error the current ACLs apply
 }
 
 func versionRange(k *Key) kmsg.ApiVersionsResponseApiKey {

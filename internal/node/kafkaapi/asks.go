@@ -2,9 +2,9 @@ package kafkaapi
 
 import "chronik/internal/base/acl"
 
-// asks has the rights that each API asks a client for. An API may need only some of its rights, and
-// the rights on cluster-wide operations are often alternatives; Apache Kafka's handler of the key
-// is the definition. TestAsks compares the table with the handlers.
+// asks lists the permissions that each API may check. A request may need only some of them, and
+// those on the cluster are often alternatives; Apache Kafka's handler is the reference. TestAsks
+// compares the table with the handlers.
 var asks = map[int16][]Ask{
 	0:  {{acl.Write, acl.Topic}, {acl.Write, acl.TransactionalID}},
 	1:  {{acl.Read, acl.Topic}},
@@ -48,7 +48,7 @@ var asks = map[int16][]Ask{
 	41: {{acl.Describe, acl.DelegationToken}, {acl.DescribeTokens, acl.User}},
 	42: {{acl.Delete, acl.Group}},
 	43: {{acl.Alter, acl.Cluster}},
-	// the last right is for super.users and advertised.listeners
+	// Alter on the cluster is for super.users and advertised.listeners
 	44: {{acl.AlterConfigs, acl.Topic}, {acl.AlterConfigs, acl.Group}, {acl.Describe, acl.Topic},
 		{acl.AlterConfigs, acl.Cluster}, {acl.Alter, acl.Cluster}},
 	45: {{acl.Alter, acl.Cluster}},
@@ -84,5 +84,5 @@ var asks = map[int16][]Ask{
 	92: {{acl.Delete, acl.Group}, {acl.Read, acl.Topic}},
 }
 
-// Asks returns the rights that the API asks for.
+// Asks returns the permissions that the API may check.
 func (k *Key) Asks() []Ask { return asks[k.Key] }

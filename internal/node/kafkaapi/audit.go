@@ -18,16 +18,15 @@ import (
 	"chronik/internal/node/auditlog"
 )
 
-// denial is the last right that the client of a request lacked. The denial counts as a refusal only
-// if the response has an error for it, because lists silently omit the resources that a client may
+// denial is the last permission that a request's client lacked. It is audited as a refusal only if
+// the response has a matching error, because listings silently omit the resources that a client may
 // not see.
 type denial struct {
 	acl.Request
 	any bool
 }
 
-// audited runs a request and adds the request's changes, or the right that the client lacked, to
-// the audit log.
+// audited runs a request, and writes its changes or the denied permission to the audit log.
 func (h *Handlers) audited(ctx context.Context, k *Key, r *Request) Reply {
 	denied := &denial{}
 	r.access.denied = denied
@@ -116,8 +115,8 @@ func errorCodes(v reflect.Value, codes map[int16]bool) {
 	}
 }
 
-// changesOf describes what a request changes; nil if it changes nothing. Passwords are left out, as
-// are the values of all keys except topic keys and super.users.
+// changesOf describes a request's changes for the audit log; nil if it changes nothing. It leaves
+// out passwords, and the values of most configuration keys; see configText.
 func changesOf(body kmsg.Request) []string {
 	for _, describe := range []func(kmsg.Request, func(string, ...any)){topicChanges, accessChanges, clusterChanges} {
 		var list []string
@@ -180,7 +179,7 @@ func topicChanges(body kmsg.Request, add func(string, ...any)) {
 	}
 }
 
-// accessChanges describes changes of rules, users and quotas.
+// accessChanges describes changes of ACLs, users and quotas.
 func accessChanges(body kmsg.Request, add func(string, ...any)) {
 	switch req := body.(type) {
 	case *kmsg.CreateACLsRequest:
@@ -297,8 +296,8 @@ func textOr(s *string, other string) string {
 	return *s
 }
 
-// configText describes a change of a key. It includes the value only for topic keys, none of which
-// is a secret, and for super.users: a client may set a password by mistake.
+// configText describes a change of a key. A client may put a password into any key by mistake, so
+// the value is included only for topic keys, super.users and advertised.listeners.
 func configText(kind kmsg.ConfigResourceType, resource, key string, value *string) string {
 	text := fmt.Sprintf("%s %s: %s", strings.ToLower(kind.String()), resource, key)
 	ofTopic := kind == kmsg.ConfigResourceTypeTopic && config.TopicKey(key) != nil

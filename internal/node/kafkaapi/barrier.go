@@ -23,6 +23,12 @@ type barriers struct {
 
 // barrier waits until this node has applied all metadata committed so far. Concurrent calls share
 // the controller's rounds. After an error, unknown topics may exist, and the client must retry.
+//
+// Each node applies metadata at its own pace. Suppose that a client creates a topic through node 1
+// and produces to node 2 a millisecond later. Node 2 may not know the topic yet, and
+// UNKNOWN_TOPIC_OR_PARTITION would make the client fail or back off. So handlers wait for a
+// barrier, and look again, before they report that something does not exist. Requests for things
+// that exist do not pay for it.
 func (h *Handlers) barrier(ctx context.Context) error {
 	if err := h.noController(); err != nil {
 		return err

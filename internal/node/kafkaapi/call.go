@@ -14,7 +14,7 @@ func NewestVersion(key int16) int16 {
 }
 
 // CheckAccess returns an error if the client may not run an operation on a resource. It is for
-// checks that run no request.
+// callers that need a permission check without a Kafka request.
 func (h *Handlers) CheckAccess(conn *Conn, o acl.Operation, resource acl.Resource, name string) error {
 	may := h.access(conn)
 	return may.check(o, resource, name)

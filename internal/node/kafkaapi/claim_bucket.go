@@ -9,9 +9,9 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// ClaimKey is a broker key that, like [FlushKey], is a request and stores nothing. The value true
-// makes the cluster the owner of its directory in the bucket, if another history or missing objects
-// have fenced the cluster from the bucket.
+// ClaimKey is a broker key that, like [FlushKey], triggers an action and is not stored. Setting it
+// to true forces the cluster to be the owner of its directory in the bucket, after another history
+// or missing objects have fenced it.
 const ClaimKey = "bucket.claim"
 
 func (c *configChange) claims() bool {

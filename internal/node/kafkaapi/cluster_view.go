@@ -24,7 +24,7 @@ type view struct {
 	listener string
 	local    Address // the address that the client dialled
 
-	// For Metadata responses: this node, and the result of lostFollowers.
+	// self is this node, and lost the result of lostFollowers. They are set for Metadata responses.
 	self kafka.BrokerID
 	lost map[kafka.BrokerID]bool
 }
@@ -110,8 +110,8 @@ type leaderHint struct {
 	epoch kafka.LeaderEpoch
 }
 
-// leaderHint returns the partition's leader. ok is false if the leader is uncertain: the client
-// would retry at once, so this node names itself only once it has taken over.
+// leaderHint returns the partition's leader. ok is false if the leader is uncertain. A client
+// retries at once on a hint, so this node names itself only after it has taken over.
 func (h *Handlers) leaderHint(conn *Conn, topic string, partition int32) (leaderHint, bool) {
 	image := h.Store.Image()
 	t := image.Topic(topic)

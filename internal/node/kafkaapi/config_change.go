@@ -127,8 +127,9 @@ func (c *configChange) commit(ctx context.Context) error {
 	return c.h.Store.SetConfig(ctx, cmd, c.validateOnly)
 }
 
-// allOrNothing reports whether half of the request could do harm: delete records that the whole
-// would keep, subscribe all clients, or let a queue give up on records sooner than intended.
+// allOrNothing reports whether applying only the valid keys could do harm: it could delete records
+// that the full request would keep, subscribe all clients to metrics, or make a queue give up on
+// records too soon.
 func (c *configChange) allOrNothing() bool {
 	return c.key.kind == kmsg.ConfigResourceTypeClientMetrics || c.key.kind == kmsg.ConfigResourceTypeGroupConfig ||
 		slices.ContainsFunc(c.refused, func(r refusal) bool { return config.DecidesWhatIsKept(r.key) })

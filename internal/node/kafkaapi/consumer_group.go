@@ -27,7 +27,7 @@ func (h *Handlers) consumerGroupHeartbeat(_ context.Context, r *Request) Reply {
 	}
 	heartbeat := &group.ConsumerHeartbeatRequest{
 		ConsumerGroupHeartbeatRequest: req, ClientID: r.ClientID,
-		ClientHost: clientHost(r.Conn), Rights: r.access.topicRights(),
+		ClientHost: clientHost(r.Conn), Permissions: r.access.topicPermissions(),
 	}
 	queue := func() *coordinator.Promise[*kmsg.ConsumerGroupHeartbeatResponse] {
 		return h.Groups.ConsumerHeartbeat(heartbeat)
@@ -44,18 +44,18 @@ func (h *Handlers) consumerGroupHeartbeat(_ context.Context, r *Request) Reply {
 	}
 }
 
-// topicRights returns which topics the client may find with a regular expression.
-func (a *access) topicRights() group.Rights {
+// topicPermissions returns which topics the client may match with a regular expression.
+func (a *access) topicPermissions() group.Permissions {
 	if a.by == nil {
-		return group.Rights{}
+		return group.Permissions{}
 	}
 	kept := *a
 	kept.denied = nil // the group keeps this copy after the request has ended
-	return group.Rights{Rules: a.rules, MayDescribe: func(topic string) bool { return kept.may(acl.Describe, acl.Topic, topic) }}
+	return group.Permissions{ACLs: a.rules, MayDescribe: func(topic string) bool { return kept.may(acl.Describe, acl.Topic, topic) }}
 }
 
-// checkHeartbeat checks the rights to read as a member of the group and to see the topics that the
-// member subscribes to by name.
+// checkHeartbeat checks that the client may read the group, and describe the topics that it
+// subscribes to by name.
 func (a *access) checkHeartbeat(group string, topics []string) error {
 	if err := a.check(acl.Read, acl.Group, group); err != nil {
 		return err

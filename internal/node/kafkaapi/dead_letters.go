@@ -12,7 +12,8 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// setByEntry is stored with a group's configuration; see docs/internals/format/dead-letter.md.
+// setByEntry is a hidden entry in a group's configuration, with the host and principal of the
+// client that configured its dead letters. See MayCopy and docs/internals/format/dead-letter.md.
 const setByEntry = "chronik.dead.letters.set.by"
 
 func deadLetterTopic(group map[string]string) string {
@@ -30,8 +31,8 @@ func DeadLetterTopics(img *metadata.Image) iter.Seq2[string, string] {
 	}
 }
 
-// DeletionNotes says what the deletion of a topic means for the groups that write dead letters to
-// it. It names only the groups that visible accepts.
+// DeletionNotes returns a warning for each group that writes dead letters to a topic that is to be
+// deleted. It names only the groups that visible accepts.
 func (h *Handlers) DeletionNotes(topic string, visible func(group string) bool) (notes []string) {
 	effect := "keeps its dead records, and stops once they fill its window; create the topic again, or change " +
 		config.DeadLetterTopicKey + " with `chronik group config`"
@@ -85,13 +86,13 @@ func (c *configChange) setBy(current, next map[string]string) string {
 	return c.access.host + " " + c.access.principal
 }
 
-// asksForCopies reports whether the request names the key for copies. One that replaces all keys
-// may only repeat what another user has set.
+// asksForCopies reports whether the request explicitly sets config.DeadLetterCopyKey. A request
+// that replaces all keys does not count, since it may only repeat another user's setting.
 func (c *configChange) asksForCopies() bool {
 	return !c.replace && slices.ContainsFunc(c.operations, func(o configOperation) bool { return o.name == config.DeadLetterCopyKey })
 }
 
-// noteSetBy replaces whatever the client's request does to setByEntry.
+// noteSetBy sets setByEntry in changes, and discards any value that the client sent for it.
 func (c *configChange) noteSetBy(current, next map[string]string, changes map[string]*string) {
 	switch by := c.setBy(current, next); by {
 	case current[setByEntry]:
@@ -103,9 +104,13 @@ func (c *configChange) noteSetBy(current, next map[string]string, changes map[st
 	}
 }
 
-// MayCopy reports whether the dead letters of a group with this configuration may have copies of a
-// topic's records. They may not if the client who asked for them would thereby read a topic without
-// the right. That cannot be checked when it asks, because members choose the topics later.
+// MayCopy reports whether the dead letters of a group with this configuration may include copies of
+// the source topic's records.
+//
+// Otherwise copies would bypass ACLs. A user who may configure a group and read topic "dead", but
+// not "payments", could direct the group's dead letters to "dead" and read payments there. So there
+// are no copies if the user who configured them may read the dead-letter topic but not the source.
+// This cannot be checked when the configuration is set, because members choose their topics later.
 func (h *Handlers) MayCopy(group map[string]string, source string) bool {
 	host, principal, ok := strings.Cut(group[setByEntry], " ")
 	a := access{by: h.Authorizer, rules: h.Store.Image().ACLs(), principal: principal, host: host}

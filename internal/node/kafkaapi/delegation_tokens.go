@@ -96,7 +96,7 @@ func (h *Handlers) createDelegationToken(ctx context.Context, r *Request) kmsg.R
 
 func (h *Handlers) createToken(ctx context.Context, r *Request, names metadata.Token, lifetimeMillis int64) (*metadata.Token, error) {
 	issuer, err := h.issuer(ctx, r)
-	salts := h.Store.Image().Salts(names.Requester) // first: they must not be newer than the login
+	salts := h.Store.Image().Salts(names.Requester) // read first, so that they are not newer than the login
 	if err = cmp.Or(err, r.Conn.Login.CheckDelegation(), auth.CheckOwner(names.Owner)); err != nil {
 		return nil, err
 	}

@@ -133,7 +133,8 @@ func (h *Handlers) resolveDeletions(ctx context.Context, a *access, topics []del
 	all := a.mayCluster(acl.Delete)
 	visible := func(name string) bool { return all || a.may(acl.Describe, acl.Topic, name) }
 	missing := func(d deletion) bool { return d.find(img) == nil && (d.name == nil || visible(*d.name)) }
-	// The topic may have been created through another node. A purge must not miss what is kept.
+	// The topic may have been created through another node. A purge also needs the current list of
+	// restorable topics.
 	if slices.ContainsFunc(topics, func(d deletion) bool { return d.purge || missing(d) }) {
 		_ = barrier.wait(ctx, h)
 		img = h.Store.Image()

@@ -11,12 +11,13 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// checkTag is chronik's own field of a DeleteTopics request, with the IDs of topics. Kafka has no
-// dry run for it. The IDs are not in its list of topics, so an earlier release deletes nothing.
+// checkTag is chronik's own tagged field for a dry run of DeleteTopics, which Kafka lacks. It has
+// the IDs of the topics. The request's list of topics stays empty, so an earlier release that
+// ignores the tag deletes nothing.
 const checkTag = 10_001
 
-// CheckDeletions returns a request whose response says what their deletion would get for each
-// topic. That of an earlier release has no topics.
+// CheckDeletions returns a dry-run request. Its response has the result that deleting each topic
+// would have. An earlier release responds with no topics.
 func CheckDeletions(ids []kafka.TopicID) *kmsg.DeleteTopicsRequest {
 	var value []byte
 	for _, id := range ids {

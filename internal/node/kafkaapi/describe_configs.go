@@ -68,8 +68,8 @@ func (h *Handlers) describeConfigs(ctx context.Context, r *Request) kmsg.Respons
 }
 
 // asksForHTTPAddress reports whether a client requests only the address of a broker's HTTP API or
-// schema registry. Like the addresses in Metadata, these need no right: a user who may only read
-// topics needs them to search and to decode records.
+// schema registry. Like the addresses in Metadata, these need no permission: a user who may only
+// read topics needs them to search and to decode records.
 func asksForHTTPAddress(r *kmsg.DescribeConfigsRequestResource) bool {
 	return r.ResourceType == kmsg.ConfigResourceTypeBroker && len(r.ConfigNames) == 1 &&
 		(r.ConfigNames[0] == "http" || r.ConfigNames[0] == "schemas")
@@ -203,9 +203,9 @@ func withClusterDefault(img *metadata.Image, e config.Entry) config.Entry {
 	return e
 }
 
-// effective fills in the values that do not follow from the strongest source alone: the super users
-// combine the cluster's list and this node's list, and the node chooses the ports of HTTP and of
-// the schema registry if the configured ones are 0.
+// effective fills in the values that are not simply taken from the highest-priority source. The
+// super users are the union of the cluster's and this node's lists, and a port of 0 for HTTP or the
+// schema registry is replaced by the actual port.
 func (h *Handlers) effective(e config.Entry) config.Entry {
 	switch {
 	case e.Key.Name == metadata.SuperUsersKey:

@@ -10,15 +10,16 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// A client whose broker fails queries another broker for the new leader, often before the
-// controller has elected a leader. A response that names the failed broker costs the client its
-// connection timeout (10 s in franz-go and Java). Such responses therefore wait for the election.
+// When a broker fails, its clients ask another broker for the new leader, often before the
+// election. A response that still names the failed broker costs the client its connection timeout
+// (10 s in franz-go and Java), although the election takes about 2 s at most. So such responses
+// wait for the election.
 
 const (
-	// electionMillis bounds the wait of one request: the time of a lease, or of a controller's
-	// election and the rest of a lease.
+	// electionMillis limits the wait of one request. It covers the expiry of a broker's lease, or
+	// the election of a controller plus the rest of a lease.
 	electionMillis = 2500
-	// electionPoll is the interval at which a broker that is reachable again is noticed.
+	// electionPoll is how often a waiting request checks whether the broker is reachable again.
 	electionPoll = 50 * time.Millisecond
 )
 
@@ -41,8 +42,8 @@ func (h *Handlers) unreachableBrokers(img *metadata.Image) map[kafka.BrokerID]bo
 	return unreachable
 }
 
-// cutOff reports whether this node reaches no majority of the voters. It then learns of no
-// election, and a client is better off asking another node soon.
+// cutOff reports whether this node cannot reach a majority of the voters. It would not learn of an
+// election then, so clients should not wait here.
 func (h *Handlers) cutOff(img *metadata.Image) bool {
 	lost := 0
 	for _, voter := range img.Voters() {
@@ -54,8 +55,8 @@ func (h *Handlers) cutOff(img *metadata.Image) bool {
 }
 
 // lostFollowers returns the unreachable brokers if this node is cut off and its lease has ended;
-// otherwise nil. The node can serve no request for a partition that has one of them in sync, and
-// the majority has probably elected another leader. A client that was sent here would lose a
+// otherwise nil. This node cannot serve a partition that has one of them in its ISR, and the
+// majority has probably elected another leader. A client that was directed here would lose a
 // request timeout before it asked another node.
 func (h *Handlers) lostFollowers(img *metadata.Image) map[kafka.BrokerID]bool {
 	if h.LeaseValid == nil || h.LeaseValid() || !h.cutOff(img) {

@@ -179,8 +179,8 @@ func (f *fetch) resolve() {
 }
 
 // maybeStale reports whether an error may disappear once this node has applied all committed
-// metadata. A leader that does not know its successor yet lacks the newest offsets, and a consumer
-// that gets OFFSET_OUT_OF_RANGE for such an offset skips or repeats records.
+// metadata. That includes OFFSET_OUT_OF_RANGE: a replaced leader that does not know it yet lacks
+// the newest offsets, and the error would make the consumer skip or repeat records.
 func (f *fetch) maybeStale() bool {
 	for i := range f.entries {
 		e := &f.entries[i]

@@ -11,11 +11,16 @@ import (
 	"chronik/internal/base/pace"
 )
 
-// A consumer of a backlog takes as much of the processors and of the disk as it can get, and
-// producers wait for both. So while the node's logs are written, the responses to such consumers
-// are delayed to a rate that they share (docs/deploy/sizing.md).
+// A consumer that reads a backlog takes all the CPU and disk bandwidth that it can get, which
+// raises the latency of producers. So while producers write, responses to such consumers are
+// delayed to a shared rate (docs/deploy/sizing.md).
+//
+// That rate alone could keep a consumer behind forever. On 2 processors it is 100 MB/s; if
+// producers write 80 MB/s, two consumers would get only 50 MB/s each. So each consumer may always
+// read twice as fast as the node is written, here 160 MB/s.
 const (
-	// backlogMin is the number of bytes that must remain in the partitions of a fetch.
+	// backlogMin is the number of unread bytes, over all partitions of a fetch, from which it
+	// counts as reading a backlog.
 	backlogMin = 64 << 20
 	// backlogRate is the shared rate for each processor, in bytes per second.
 	backlogRate = 50e6
@@ -32,8 +37,8 @@ const (
 	// writingMin is the rate, in bytes per second, from which producers count as active. A consumer
 	// does not reach it with its own commits.
 	writingMin = 256 << 10
-	// writingWindow is the time over which that rate is measured. After writingStale without a
-	// fetch of a backlog, the measurement begins anew, and so does a drain.
+	// writingWindow is the time over which the write rate is measured. After writingStale without a
+	// backlog fetch, the measurement and each connection's drain start over.
 	writingWindow = 250 * time.Millisecond
 	writingStale  = 2 * time.Second
 )
@@ -70,17 +75,17 @@ func (f *fetch) giveWay(ctx context.Context) bool {
 	return clock.Sleep(ctx, f.h.Clock, f.h.backlogs.delay(&f.conn.drain, now, f.h.Written(), bytes, read, most))
 }
 
-// drain counts the bytes of a backlog that a connection may read regardless of the shared rate. A
-// rate would not do: a consumer cannot keep up with a burst of writes, and has to make up for it
-// afterwards.
+// drain tracks the bytes that a connection may read regardless of the shared rate: drainFactor for
+// each byte written. It counts bytes rather than a rate, so that a consumer that falls behind in a
+// burst of writes can make up for it afterwards.
 type drain struct {
 	at      time.Time // of the last fetch of a backlog
 	written int64     // to the node's logs at that time
-	credit  float64   // negative for the bytes that the writes during the last delay are to cover
+	credit  float64   // in bytes; negative if the last response was sent ahead of the writes that cover it
 }
 
-// delay returns the delay of a response whose bytes took the time read. written is the total of the
-// node's logs.
+// delay returns how long to delay a response of this many bytes. read is the time that reading it
+// took, most is the longest allowed delay, and written is the total written to the node's logs.
 func (b *backlogs) delay(d *drain, now time.Time, written, bytes int64, read, most time.Duration) time.Duration {
 	lacking := float64(bytes) - d.credit - drainFactor*float64(written-d.written)
 	if now.Sub(d.at) >= writingStale {
@@ -90,20 +95,20 @@ func (b *backlogs) delay(d *drain, now time.Time, written, bytes int64, read, mo
 	rate := b.writeRate(now, written)
 	least := pace.Rate{PerSecond: drainFactor * rate}
 	if rate >= writingMin {
-		delay = max(0, min(b.turn(now, bytes, read), least.Time(lacking), most))
+		delay = max(0, min(b.charge(now, bytes, read), least.Time(lacking), most))
 	}
 	*d = drain{at: now, written: written, credit: -min(lacking, least.PerSecond*delay.Seconds())}
 	b.delayed.Add(int64(delay))
 	return delay
 }
 
-// turn charges a response to the shared rate, and returns the time until the earlier responses are
-// paid off.
-func (b *backlogs) turn(now time.Time, bytes int64, read time.Duration) time.Duration {
+// charge charges a response to the shared rate, and returns the time until the earlier responses
+// are paid off.
+func (b *backlogs) charge(now time.Time, bytes int64, read time.Duration) time.Duration {
 	cost := max(float64(bytes)/(backlogRate*float64(runtime.GOMAXPROCS(0))), read.Seconds()/backlogReadShare)
 	seconds := pace.Rate{PerSecond: 1, Credit: time.Millisecond}
 	debt := b.limiter.Reserve(now, seconds, cost)
-	b.limiter.Forgive(backlogDelayMax.Seconds()) // responses may leave before their turn
+	b.limiter.Forgive(backlogDelayMax.Seconds()) // cap the debt: responses may leave before it is paid
 	return min(seconds.Time(debt), backlogDelayMax)
 }
 

@@ -99,11 +99,11 @@ func TestBacklogsShareSlowDisk(t *testing.T) {
 	const read = 10 * time.Millisecond
 	for i := range 100 { // as many consumers at once
 		want := min(time.Duration(i)*4*read, backlogDelayMax)
-		if got := b.turn(now, 1000, read); (got - want).Abs() > 2*time.Millisecond {
+		if got := b.charge(now, 1000, read); (got - want).Abs() > 2*time.Millisecond {
 			t.Fatalf("consumer %d waits for %v, want %v", i, got, want)
 		}
 	}
-	if got := b.turn(now.Add(backlogDelayMax), 1000, read); got > time.Millisecond {
+	if got := b.charge(now.Add(backlogDelayMax), 1000, read); got > time.Millisecond {
 		t.Errorf("a debt of %v has outlasted the longest delay", got)
 	}
 }

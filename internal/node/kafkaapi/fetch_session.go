@@ -50,8 +50,8 @@ type fetchSession struct {
 	newPartitionsSince time.Time        // when a topic got partitions that the client may not know; zero for none
 	created            time.Time
 	lastUsed           time.Time
-	// evictable is set if the session was old enough at its last use to be replaced by a larger
-	// session.
+	// evictable is set if, at its last use, the session was old enough for a larger session to
+	// replace it.
 	evictable bool
 }
 

@@ -67,13 +67,13 @@ func (f *fetch) pending() bool {
 	return false
 }
 
-// quietWaits is how long partitions must have been silent, as a multiple of the client's maximum
-// wait, to count as no longer written. With 1, a client that reads the same records twice would
-// wait only once.
+// A partition counts as idle once nothing was written for quietWaits times the client's maximum
+// wait. With a factor of 1, a client that reads the same records twice would wait only the first
+// time.
 const quietWaits = 4
 
-// recordsAreOld reports whether the records found are much older than the client's maximum wait, so
-// that waiting for more is pointless: the client reads the end of a log that is no longer written.
+// recordsAreOld reports whether all partitions are idle, so that waiting for more records than were
+// found is pointless.
 func (f *fetch) recordsAreOld(wait time.Duration) bool {
 	if !f.hasRecords() {
 		return false

@@ -9,11 +9,10 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// FlushKey is a topic key with which a client requests an upload instead of changing the
-// configuration: IncrementalAlterConfigs with the value true closes the active segments of the
-// topic's partitions, and returns once the segments are in the bucket. The key is not stored. A
-// flush thus needs the same rights as a configuration change, and every Kafka client can request
-// one.
+// FlushKey is a topic key that triggers an upload and is not stored. IncrementalAlterConfigs with
+// the value true closes the active segments of the topic's partitions, and returns once they are in
+// the bucket. A flush thus needs the same permission as a configuration change, and every Kafka
+// client can request one.
 const FlushKey = "remote.log.flush"
 
 // flushes reports whether the change is a request to flush.

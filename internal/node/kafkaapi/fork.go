@@ -38,9 +38,9 @@ type fork struct {
 	restored *v1.RestoredTopicView // the result
 }
 
-// forkOf turns a request for a fork into a request for a topic like the source, without the keys
-// for forks. The fork is nil for any other request. The records of a fork do not expire unless the
-// request says so: many records are older than the source's retention.
+// forkOf rewrites a request for a fork into a request for a topic configured like the source, and
+// returns the fork; nil for any other request. A fork has unlimited retention unless the request
+// sets one, because its records may already be older than the source's retention.
 func (h *Handlers) forkOf(img *metadata.Image, r *Request, t *kmsg.CreateTopicsRequestTopic) (*fork, error) {
 	given := map[string]*string{}
 	for _, c := range t.Configs {
@@ -96,8 +96,8 @@ func (h *Handlers) forkTime(topic, key string, at *string) (int64, error) {
 	return before, err
 }
 
-// inherit gives a request the partitions of the source, and those of its keys that are not given.
-// whole includes the retention and the table.
+// inherit copies the source's partition count into a request, and the configuration keys that the
+// request does not give. The retention and table keys are copied only if whole is set.
 func inherit(t *kmsg.CreateTopicsRequestTopic, source *metadata.Topic, given map[string]*string, whole bool) error {
 	if t.NumPartitions != -1 && int(t.NumPartitions) != source.Partitions.Len() {
 		return kafka.ErrInvalidPartitions.With("a fork has as many partitions as its source: topic %s has %d, not %d",
@@ -106,7 +106,8 @@ func inherit(t *kmsg.CreateTopicsRequestTopic, source *metadata.Topic, given map
 	values := map[string]string{}
 	if maps.Copy(values, source.Config); !whole {
 		values["retention.ms"], values["retention.bytes"] = "-1", "-1"
-		// A second table of the whole history would outlive the fork.
+		// Do not inherit the table: it would hold a second copy of all records, and outlive the
+		// fork.
 		delete(values, "chronik.table")
 	}
 	maps.DeleteFunc(values, func(key, _ string) bool { return strings.HasSuffix(key, ".throttled.replicas") }) // these keys name brokers
@@ -134,8 +135,8 @@ const forkAttempts = 5
 // has written.
 const unforkMax = time.Second
 
-// createForks creates topics, and forks one after another. forks has one element for each command,
-// nil for a topic that is not a fork.
+// createForks creates the plain topics together, and the forks one after another. forks has one
+// element for each command, nil for a plain topic.
 func (h *Handlers) createForks(ctx context.Context, commands []metadata.CreateTopic, forks []*fork, validateOnly bool) []metadata.CreateTopicResult {
 	results := make([]metadata.CreateTopicResult, len(commands))
 	var plain []metadata.CreateTopic

@@ -38,7 +38,8 @@ type Handlers struct {
 	HTTPPort int32          // the node's HTTP port; 0 without HTTP
 	Clock    clock.Clock
 	Logger   *slog.Logger
-	// SchemasAddress is the key schemas as [https://]host:port; empty without that listener.
+	// SchemasAddress is the schema registry's address as [https://]host:port; empty without that
+	// listener.
 	SchemasAddress string
 	// Volume returns the size of the data directory's file system and its free space, in bytes.
 	Volume func() (total, usable int64, err error)

@@ -46,8 +46,8 @@ func (h *Handlers) metadata(ctx context.Context, r *Request) kmsg.Response {
 	v := h.view(r.Conn)
 	v.self, v.lost = h.NodeID, h.lostFollowers(v.img)
 	for b := range v.img.Brokers() {
-		// This node is listed even while fenced. After a failure of all nodes this node may know
-		// only one other broker, which stays down; a client that receives only that broker never
+		// This node lists itself even while fenced. After all nodes have failed, the only other
+		// broker that it knows may stay down, and a client that is given only that broker never
 		// reconnects.
 		if addr, rack, ok := v.address(b.ID); ok && (!b.Fenced || b.ID == h.NodeID || h.stillListed(r.Conn, b)) {
 			mb := kmsg.NewMetadataResponseBroker()
@@ -169,7 +169,7 @@ func (a *requestedTopics) code(absent int16) int16 {
 
 // findTopics returns the requested topics. As in Kafka, names are ignored if any topic is requested
 // by ID.
-func findTopics(img *metadata.Image, rights *access, req *kmsg.MetadataRequest) (a requestedTopics) {
+func findTopics(img *metadata.Image, perms *access, req *kmsg.MetadataRequest) (a requestedTopics) {
 	seen := map[string]bool{}
 	byID := false
 	for i := range req.Topics {
@@ -185,7 +185,7 @@ func findTopics(img *metadata.Image, rights *access, req *kmsg.MetadataRequest) 
 			a.unknownIDs = append(a.unknownIDs, id)
 		case topic != nil && !seen[topic.Name]:
 			seen[topic.Name] = true
-			if rights.may(acl.Describe, acl.Topic, topic.Name) {
+			if perms.may(acl.Describe, acl.Topic, topic.Name) {
 				a.names = append(a.names, topic.Name)
 			} else {
 				a.hide(kmsg.MetadataResponseTopic{TopicID: id})
@@ -195,7 +195,7 @@ func findTopics(img *metadata.Image, rights *access, req *kmsg.MetadataRequest) 
 	for i := range req.Topics {
 		if name := req.Topics[i].Topic; !byID && name != nil && !seen[*name] {
 			seen[*name] = true
-			if !rights.may(acl.Describe, acl.Topic, *name) {
+			if !perms.may(acl.Describe, acl.Topic, *name) {
 				a.hide(kmsg.MetadataResponseTopic{Topic: name})
 				continue
 			}

@@ -124,7 +124,8 @@ func (c *commit) response(ctx context.Context, h *Handlers, p *coordinator.Promi
 	return Response{Message: c.resp}
 }
 
-// fill sets the rows of the known partitions to codes, or all of them to failed unless that is 0.
+// fill sets the error codes of the known partitions from codes. If failed is not 0, all get failed
+// instead.
 func (c *commit) fill(codes [][]int16, failed int16) {
 	for i, rows := range c.into {
 		for j, row := range rows {

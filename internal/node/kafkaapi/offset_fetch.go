@@ -149,7 +149,8 @@ func (f *groupFetch) start(h *Handlers, named mentions) {
 	}
 }
 
-// sentMetadata is like mentions, for offsets with metadata: 4 bytes of a request ask for 4 KiB.
+// sentMetadata is like mentions, for offsets with metadata. Without a limit, every 4 bytes of a
+// request could add 4 KiB to the response.
 type sentMetadata map[groupPartition]int
 
 type groupPartition struct {

@@ -41,7 +41,7 @@ func (h *Handlers) offsetForLeaderEpoch(ctx context.Context, r *Request) kmsg.Re
 	return resp
 }
 
-// epochMillis bounds the wait for the ends of all epochs that only the bucket knows. Then the
+// epochMillis limits the wait for epoch ends that must be read from the bucket. After that the
 // client gets OFFSET_NOT_AVAILABLE and asks again.
 const epochMillis = 10_000
 

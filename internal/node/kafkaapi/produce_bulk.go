@@ -8,12 +8,12 @@ import (
 	"chronik/internal/base/wire"
 )
 
-// A decoded Produce request points into its frame. A large request gives the frame back after its
-// appends instead of after its acknowledgement, so that the requests of a connection pass through
-// one buffer, which stays in the processor's cache.
+// A decoded Produce request points into its frame. A large request releases the frame right after
+// its appends, without waiting for the acknowledgement. All requests of a connection can then reuse
+// one buffer, which stays in the CPU cache.
 
-// copyNamesOfBulk reports whether the request is large, and if so copies its strings. That comes
-// first, because the audit log and the response keep them.
+// copyNamesOfBulk reports whether the request is large, and if so copies its strings out of the
+// frame. Call it before the appends, because the audit log and the response keep the strings.
 func (p *produce) copyNamesOfBulk() bool {
 	bytes := 0
 	for i := range p.req.Topics {

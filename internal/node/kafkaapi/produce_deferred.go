@@ -13,6 +13,10 @@ import (
 // a moment ago. Kafka returns an error, and the client retries after a pause. Here the write side
 // waits for a barrier and appends then. Later requests of the connection queue behind the deferred
 // request, which keeps their order; a retrying client cannot guarantee that.
+//
+// For example, requests 1 and 2 of a connection are for a topic created a millisecond ago, and its
+// metadata arrive between them. If request 1 were refused and request 2 appended, the retry of
+// request 1 would land after request 2.
 
 // partitionIndex is the position of a partition in the request.
 type partitionIndex struct{ topic, partition int }

@@ -12,9 +12,10 @@ import (
 	"chronik/internal/coord/schemas/validate"
 )
 
-// A topic with schema validation has its records checked against the schemas that this node has. A
-// batch with an ID that does not belong there is refused only after the node has caught up with the
-// registry. That waits, so it runs on the write side.
+// On a topic with schema validation, records are checked against the schemas that this node has. If
+// a batch names a schema ID that is not valid for the topic, the schema may just have been
+// registered through another node. So the batch is refused only after this node has caught up with
+// the registry. That blocks, so it runs on the write side.
 
 // errUnsure means that the node must catch up with the schema registry before the append.
 var errUnsure = errors.New("a schema is unknown")
@@ -83,8 +84,8 @@ func (h *Handlers) lacksRegistry(img *metadata.Image, name, value string) bool {
 	return config.EnablesValidation(name, value) && h.Static.Schemas == "" && img.Topic(metadata.SchemasTopic) == nil
 }
 
-// checkValidation refuses the value of a topic key if it asks for a validation that no record could
-// pass, or that would not take place.
+// checkValidation refuses to enable schema validation where no record could pass it, or where it
+// would not be enforced.
 func (h *Handlers) checkValidation(img *metadata.Image, topic, name, value string) error {
 	switch {
 	case config.EnablesValidation(name, value) && (kafka.IsInternalTopic(topic) || topic == metadata.SchemasTopic):

@@ -21,8 +21,8 @@ func SetRelease(p *kmsg.AlterPartitionAssignmentsRequestTopicPartition) {
 	p.UnknownTags.Set(releaseTag, nil)
 }
 
-// placementOf returns who has chosen the replicas. A move with a base comes from the cluster's own
-// plan for a new replication factor.
+// placementOf returns whether a move counts as placed by an operator. A move with a base epoch does
+// not: it comes from chronik's own plan for a new replication factor.
 func placementOf(p *kmsg.AlterPartitionAssignmentsRequestTopicPartition, base kafka.PartitionEpoch) metadata.Placement {
 	placement := metadata.Place
 	if base != metadata.AnyPartitionEpoch {

@@ -59,8 +59,9 @@ func (h *Handlers) shareLimits(r *Request, req *kmsg.ShareFetchRequest) (*share.
 	if r.Fetchable != nil && f.MaxRecords > 0 && f.MaxBytes > 0 {
 		f.MaxBytes = r.Fetchable(f.MaxBytes)
 	}
-	// A client that asks for no bytes, or is above its quota, acquires nothing, but its
-	// acknowledgements count. Unlike in Fetch, that includes the first batch, as in Kafka.
+	// A client that asks for no bytes, or is above its quota, acquires no records, but its
+	// acknowledgements count. As in Kafka, and unlike in Fetch, there is no exception for the first
+	// batch.
 	if f.MaxBytes <= 0 {
 		f.MaxRecords = 0
 	}

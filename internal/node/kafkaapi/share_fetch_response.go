@@ -24,8 +24,8 @@ func shareTopics(result *share.Response) (topics [][]*share.PartitionResponse) {
 }
 
 // shareLeader returns the current leader if a result says that this node is not the leader, and
-// adds its endpoint to nodes (KIP-951). Without an error it returns zeros, as Kafka does. Beside an
-// error, franz-go would take zeros for broker 0, and stop fetching the partition.
+// adds its endpoint to nodes (KIP-951). It returns zeros only if there is no error, as Kafka does.
+// With an error, franz-go would read zeros as broker 0, and stop fetching the partition.
 func (h *Handlers) shareLeader(conn *Conn, p *share.PartitionResponse, nodes *[]nodeEndpoint) (id, epoch int32) {
 	err := errors.Join(p.FetchErr, p.AcknowledgeErr)
 	if err == nil {

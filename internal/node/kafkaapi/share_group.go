@@ -17,7 +17,7 @@ import (
 // checkShares returns an error if the cluster's level has no share groups.
 func (h *Handlers) checkShares() error { return group.CheckShares(h.Store.Image()) }
 
-// checkShareGroup is checkShares with a check of the client's right on a group.
+// checkShareGroup calls checkShares, and checks the client's permission on a group.
 func (h *Handlers) checkShareGroup(r *Request, op acl.Operation, id string) error {
 	if err := h.checkShares(); err != nil {
 		return err

@@ -55,7 +55,7 @@ func (h *Handlers) describeShareGroupOffsets(ctx context.Context, r *Request) km
 	return resp
 }
 
-// shareLags has the rows of a response that need the bounds of each partition.
+// shareLags lists, by partition, the response rows whose lag needs that partition's bounds.
 type shareLags map[kafka.TopicPartition][]shareLag
 
 type shareLag struct {
@@ -63,7 +63,8 @@ type shareLag struct {
 	state share.State
 }
 
-// shareOffsets returns the starts of one group; with nil, in all topics that the client may see.
+// shareOffsets returns one group's start offsets. If asked is nil, it returns those of all topics
+// that the client may see.
 func (h *Handlers) shareOffsets(a *access, asked []shareOffsetsAsk, views []group.ShareView, lags shareLags) (rows []shareOffsetsTopic) {
 	all, known := asked == nil, map[kafka.TopicPartition]*group.ShareView{}
 	for i, v := range views {

@@ -80,8 +80,8 @@ func (h *Handlers) streamsGroupHeartbeat(_ context.Context, r *Request) Reply {
 	}
 }
 
-// createInternalTopics creates the missing topics of a streams group with the rights and the quota
-// of a member, and returns the failures. The next heartbeat tries again.
+// createInternalTopics creates the missing topics of a streams group with the member's permissions
+// and quota, and returns the failures. The next heartbeat tries again.
 func (h *Handlers) createInternalTopics(ctx context.Context, r *Request, answer *group.StreamsAnswer) (failures []string) {
 	fail := func(topic string, err error) {
 		if !errors.Is(err, kafka.ErrTopicAlreadyExists) { // another member was faster

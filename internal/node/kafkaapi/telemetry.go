@@ -22,9 +22,10 @@ func (h *Handlers) NewTelemetry(codecs *record.Codecs) *telemetry.Receiver {
 	})
 }
 
-// hidesTelemetry reports whether ApiVersions leaves out a key of KIP-714, as Kafka does without a
-// plug-in: a Java client that sees the keys asks, and logs a line, every five minutes. The requests
-// are served regardless, because clients remember the keys. Without HTTP, nothing shows metrics.
+// hidesTelemetry reports whether ApiVersions omits a KIP-714 API, which it does if there is no
+// subscription, or no HTTP listener to show the metrics. Kafka does the same without a plug-in;
+// otherwise a Java client would ask, and log a line, every five minutes. The requests are still
+// served, because clients remember the APIs.
 func (h *Handlers) hidesTelemetry(img *metadata.Image, key kmsg.Key) bool {
 	return (key == kmsg.GetTelemetrySubscriptions || key == kmsg.PushTelemetry) && (h.HTTPPort == 0 || telemetry.ConfigsOf(img) == nil)
 }

@@ -39,8 +39,8 @@ func (h *Handlers) initProducerID(ctx context.Context, r *Request) kmsg.Response
 // producerIDMillis bounds an InitProducerId request.
 const producerIDMillis = 5_000
 
-// checkProducer checks the right to use the transactional ID or, without one, to produce at all: a
-// producer is idempotent by default, so the right to write to a topic is enough (KIP-679).
+// checkProducer checks the permission to use the transactional ID or, without one, to produce at
+// all. Producers are idempotent by default, so Write on any topic is enough (KIP-679).
 func (a *access) checkProducer(transactionalID *string) error {
 	if transactionalID != nil {
 		return a.check(acl.Write, acl.TransactionalID, *transactionalID)
@@ -51,8 +51,8 @@ func (a *access) checkProducer(transactionalID *string) error {
 	return a.refusal(acl.IdempotentWrite, acl.Cluster, "")
 }
 
-// checkTransaction checks the rights to use the transactional ID and to commit offsets of the
-// group.
+// checkTransaction checks the permissions to use the transactional ID and to commit the group's
+// offsets.
 func (a *access) checkTransaction(transactionalID, group string) error {
 	if err := a.check(acl.Write, acl.TransactionalID, transactionalID); err != nil {
 		return err
@@ -165,7 +165,8 @@ func (h *Handlers) addPartitionsToTxn(_ context.Context, r *Request) Reply {
 	}
 }
 
-// linkRefusal keeps linked topics out of transactions, which could not end there.
+// linkRefusal returns an error for a topic that a link still feeds. Such a topic must not join a
+// transaction, because its marker could not be written.
 func (h *Handlers) linkRefusal(name string) error {
 	img := h.Store.Image()
 	if topic := img.Topic(name); topic != nil {

@@ -32,7 +32,8 @@ const (
 	resultTag = 10_000 // of a topic in a response to CreateTopics or DeleteTopics, with JSON
 )
 
-// SetPurge makes a deletion final, and lets it name topics that are deleted already.
+// SetPurge makes a deletion final. The request may then also name topics that are already deleted
+// but restorable.
 func SetPurge(req *kmsg.DeleteTopicsRequest) { req.UnknownTags.Set(purgeTag, []byte{}) }
 
 func purges(req *kmsg.DeleteTopicsRequest) (set bool) {
@@ -48,7 +49,8 @@ func setResult(tags *kmsg.Tags, view any) {
 	tags.Set(resultTag, value)
 }
 
-// ResultOf returns what a response says of a restored or deleted topic; nil if it says nothing.
+// ResultOf returns the details of a restored or deleted topic from a response's tagged fields; nil
+// if there are none.
 func ResultOf[T v1.RestoredTopicView | v1.TopicDeletionView](tags *kmsg.Tags) (view *T) {
 	tags.Each(func(tag uint32, value []byte) {
 		if tag == resultTag && json.Unmarshal(value, &view) != nil {
@@ -74,7 +76,7 @@ func (h *Handlers) restoreOf(img *metadata.Image, r *Request, t *kmsg.CreateTopi
 	}
 	if err := r.access.check(acl.Read, acl.Topic, name); err != nil && name == *given[RestoreOfKey] {
 		return nil, err
-	} else if err != nil { // which would tell the name
+	} else if err != nil { // this error would reveal the topic's name
 		return nil, kafka.ErrTopicAuthorizationFailed.With("not authorized to read topic %s", *given[RestoreOfKey])
 	}
 	switch {
@@ -130,8 +132,8 @@ func (h *Handlers) prepareRestore(ctx context.Context, cmd *metadata.CreateTopic
 	return nil
 }
 
-// deleteKeeping deletes a topic so that it can be restored. If the bucket cannot get all of the
-// topic, the topic stays: whoever deletes it counts on the undo.
+// deleteKeeping deletes a topic so that it can be restored. If the topic cannot be uploaded
+// completely, it is not deleted, because the user relies on being able to undo.
 func (h *Handlers) deleteKeeping(ctx context.Context, topic *metadata.Topic, timeout time.Duration) error {
 	if h.Undo == nil {
 		return errNoBucketHere(h.NodeID)
@@ -155,7 +157,8 @@ func (h *Handlers) deleteKeeping(ctx context.Context, topic *metadata.Topic, tim
 	}
 }
 
-// purge deletes a topic for good, which may be deleted already, and says where its records stay.
+// purge permanently deletes a topic, which may already be deleted but restorable. The notes say
+// where copies of its records remain.
 func (h *Handlers) purge(ctx context.Context, id kafka.TopicID) (notes []string, err error) {
 	if h.Store.Image().TopicByID(id) != nil {
 		if err := h.deleteOne(ctx, id); err != nil {
@@ -176,8 +179,8 @@ func (h *Handlers) purge(ctx context.Context, id kafka.TopicID) (notes []string,
 // purgeSaveMillis limits how long a purge waits for the backup that no longer has its topics.
 const purgeSaveMillis = 5000
 
-// savePurges keeps a restore of the cluster from bringing purged topics back, or says that it
-// would.
+// savePurges saves a backup, so that a restore of the cluster does not bring purged topics back. If
+// that fails, it adds a warning to the results.
 func (h *Handlers) savePurges(ctx context.Context, topics []deletion) {
 	inBucket := func(d deletion) bool {
 		return d.purge && d.valid && d.err == nil && h.Store.Image().HasDroppedTier(d.id)
@@ -196,9 +199,10 @@ func (h *Handlers) savePurges(ctx context.Context, topics []deletion) {
 	}
 }
 
-// awaitUpload puts the records that DeleteRecords is about to delete into the bucket, if deletions
-// are kept. It returns the offset, with the high watermark in place of -1. The disks do not depend
-// on the bucket, so the deletion continues after half of its timeout, unless the node is stopping.
+// awaitUpload uploads the records that DeleteRecords is about to delete, if deletions are
+// restorable. It returns the offset, with the high watermark in place of -1. Freeing disk space
+// must not depend on the bucket, so after half of the timeout the deletion proceeds anyway, unless
+// the node is stopping.
 func (h *Handlers) awaitUpload(ctx context.Context, topic string, partition int32, offset kafka.Offset, timeoutMillis int32) (kafka.Offset, error) {
 	img := h.Store.Image()
 	t := img.Topic(topic)
@@ -219,7 +223,7 @@ func (h *Handlers) awaitUpload(ctx context.Context, topic string, partition int3
 	}
 	waiting, cancel := h.within(ctx, timeoutMillis/2)
 	defer cancel()
-	// The flush follows a change of the leader, which may be one to this node again.
+	// FlushPartition retries across leader changes, even if this node becomes the leader again.
 	if err := h.Tier.FlushPartition(waiting, id); ctx.Err() != nil {
 		return offset, kafka.ErrNotLeaderOrFollower.With("%s-%d: the wait for the bucket was interrupted", topic, partition)
 	} else if err != nil {

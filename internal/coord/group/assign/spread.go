@@ -6,11 +6,15 @@ import "slices"
 // partitions local. With more racks, a partition is local only if its rack has capacity.
 const improveRacks = 64
 
-// spread chooses the rack of each partition: as many partitions as possible are local, and each
-// rack gets the fair share of its members. This is a maximum flow from partitions to racks,
-// computed with augmenting paths over the racks, of which there are few. A larger share stays with
-// the rack that reserved it. The search starts from the partitions that members keep, so that few
-// partitions move.
+// spread chooses the rack of each partition, so that as many partitions as possible are local, and
+// each rack gets the fair share of its members.
+//
+// A greedy choice is not enough. Suppose that racks a and b can each take one partition. Partition
+// 0 has replicas in both, and partition 1 only in a. If 0 goes to a, 1 must be read across racks;
+// moving 0 to b makes both local. This is a maximum flow from partitions to racks, computed with
+// augmenting paths over the racks, of which there are few. A larger share stays with the rack that
+// reserved it. The search starts from the partitions that members keep, so that few partitions
+// move.
 type spread struct {
 	*homogeneous
 	rack     []int32 // by partition; none until the partition is placed

@@ -80,8 +80,8 @@ func newAssignment(members []Member) *assignment {
 	return a
 }
 
-// place assigns tasks, after which the threads have total tasks. It prefers threads that had a task
-// in one of the roles, in this order, as long as they have less than their share.
+// place assigns tasks, which brings the total over all threads to total. It prefers threads that
+// had the task before, trying the roles in order, as long as they are below their fair share.
 func (a *assignment) place(tasks []Task, total int, roles ...Role) {
 	share, larger := total/len(a.threads), total%len(a.threads) // larger threads may get share+1
 	for _, th := range a.threads {
@@ -89,7 +89,7 @@ func (a *assignment) place(tasks []Task, total int, roles ...Role) {
 			larger--
 		}
 	}
-	// In this order a thread that keeps only some tasks keeps some of each subtopology.
+	// Sort by partition, so that a thread that must give up tasks keeps some of each subtopology.
 	slices.SortStableFunc(tasks, func(x, y Task) int { return cmp.Compare(x.Partition, y.Partition) })
 	for _, role := range roles {
 		var rest []Task

@@ -74,7 +74,7 @@ func (t *Topology) Layout(partitions func(topic string) int32) *Layout {
 }
 
 // inputCounts returns the partition counts of source and repartition topics. Unless the application
-// has set its count, a repartition topic is as wide as the input of its first writer.
+// sets it, a repartition topic gets the count of its first writer's input.
 func (t *Topology) inputCounts(partitions func(topic string) int32) map[string]int32 {
 	counts := map[string]int32{}
 	var writers []*Subtopology
@@ -114,8 +114,9 @@ func (t *Topology) widestInput(s *Subtopology, counts map[string]int32) (n int32
 	return n
 }
 
-// copartition gives the topics of a join one partition count in counts. Source topics and
-// repartition topics with a set count must agree, and decide; otherwise the widest topic does.
+// copartition gives all topics of a join the same partition count in counts. Source topics, and
+// repartition topics with an explicit count, must agree and determine it. If there are none, the
+// largest count wins.
 func copartition(s *Subtopology, g CopartitionGroup, counts map[string]int32, partitions func(string) int32) *Status {
 	var fixed, flexible []string
 	var n int32

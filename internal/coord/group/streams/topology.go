@@ -17,7 +17,8 @@ const (
 	TopicsMax        = 20_000 // counting each use of a topic
 )
 
-// IDMaxBytes bounds the ID of a subtopology, which each use of a [Task] as a key hashes.
+// IDMaxBytes limits the length of a subtopology's ID, which is hashed whenever a [Task] is a map
+// key.
 const IDMaxBytes = 255
 
 // The parts of a topology, as members send them.

@@ -21,9 +21,9 @@ import (
 	"chronik/internal/node/quota"
 )
 
-// connection is a client connection. The read loop owns the fields from reader to session, and the
-// goroutine that has the turn owns the fields from current to linger. Both share the atomics with
-// each other and with the sweeper.
+// connection is a client connection. The read loop owns the fields from reader to session. The
+// current owner of the write side (handoff.go) owns the fields from current to linger. Both share
+// the atomics with each other and with the sweeper.
 type connection struct {
 	server   *Server
 	listener *listener
@@ -37,7 +37,7 @@ type connection struct {
 	cancel   context.CancelFunc
 	queue    chan *inflight
 	wakeFunc func()        // the method value of wake
-	blocking chan struct{} // passes the turn to the write loop
+	blocking chan struct{} // passes the write side to the write loop
 
 	reader   *wire.FrameReader
 	frame    wire.Frame
@@ -55,7 +55,7 @@ type connection struct {
 	smallFetch bool        // the last Fetch response had few bytes beside records
 	linger     clock.Timer // closes the socket some time after the last response; nil before
 
-	turns         atomic.Int32                      // 0 if no goroutine has the turn; otherwise raised when there may be more to do
+	wakeups       atomic.Int32                      // 0 while the write side has no owner; see handoff.go
 	writes        atomic.Bool                       // the write loop was started
 	finished      atomic.Bool                       // the last response was written
 	authenticated atomic.Bool                       // set once, on a listener with SASL
@@ -90,7 +90,7 @@ type inflight struct {
 	produce       kmsg.ProduceRequest // request.Body points here for Produce, so that the memory is reused
 }
 
-// timing holds the data from which the latency of a response is computed.
+// timing is the API key and start time of a request, for its latency.
 type timing struct {
 	key   int16
 	began time.Time

@@ -8,9 +8,9 @@ import (
 	"chronik/internal/base/wire"
 )
 
-// Encoded responses above countedBytes count against ResponsesInFlightBytes until they are written,
-// except sections of files. Beyond this limit, the sweeper disconnects clients that do not read
-// their responses, and replies whose responses may be large wait.
+// Encoded responses above countedBytes count against ResponsesInFlightBytes until they are written;
+// file sections do not. While that limit is exceeded, replies that may produce large responses
+// wait, and the sweeper disconnects clients that do not read theirs.
 
 // responsesPoll is the interval at which waiting replies check the limit.
 const responsesPoll = 100 * time.Millisecond
@@ -34,8 +34,8 @@ func (c *connection) awaitResponses(it *inflight) {
 	}
 }
 
-// encodersMax bounds the responses that may be large and are encoded concurrently, because a
-// response counts against the limit only once it is encoded.
+// encodersMax limits how many potentially large responses are encoded at once. A response counts
+// against the memory limit only after it is encoded.
 const encodersMax = 4
 
 // encodeSlot waits for a slot to encode a response that may be large, and returns the function that
@@ -76,9 +76,9 @@ func (s *Server) responsesOver() bool {
 	return s.responses.Used() > s.opts.Limits.ResponsesInFlightBytes
 }
 
-// responseGrows reports whether the size of responses depends on the cluster or the request.
-// Records of a Fetch are not copied, so the connection's last Fetch response predicts the size of
-// the next response.
+// responseGrows reports whether an API's response may be large, because its size depends on the
+// cluster or the request. For Fetch, whose records are not copied, it goes by the connection's
+// previous response.
 func (c *connection) responseGrows(key int16) bool {
 	switch key {
 	case produceKey, apiVersionsKey, offsetCommitKey, findCoordinatorKey, joinGroupKey, heartbeatKey, leaveGroupKey, syncGroupKey, initProducerIDKey,
@@ -131,8 +131,9 @@ func (c *connection) reservePayload(key int16, p *wire.Payload) (release func())
 }
 
 // decodedMemory is the budget for decoded requests, which stay in memory until their responses are
-// encoded. A quarter of the budget is reserved for small requests on connections without other
-// requests in progress, so that small requests are served while large requests wait.
+// encoded. A quarter of it is reserved for small requests on otherwise idle connections. Without
+// that, a few large requests could use up the budget, and heartbeats would wait behind them until
+// their sessions expired.
 type decodedMemory struct {
 	large *wire.Budget // for all requests
 	small *wire.Budget
@@ -145,7 +146,7 @@ func newDecodedMemory(limit int64) decodedMemory {
 	return decodedMemory{large: wire.NewBudget(largeDecoded(limit)), small: wire.NewBudget(limit - largeDecoded(limit))}
 }
 
-// largeDecoded is the part of a limit that one request can have, in bytes.
+// largeDecoded returns the part of limit that is open to all requests, in bytes.
 func largeDecoded(limit int64) int64 { return limit - limit/4 }
 
 func (d *decodedMemory) used() int64 { return d.large.Used() + d.small.Used() }

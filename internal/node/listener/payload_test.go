@@ -87,7 +87,7 @@ func TestFileSectionsAreCopied(t *testing.T) {
 	})
 }
 
-// When a file turns out to be too short, the length of the response has been sent, so that the
+// When a file wakeups out to be too short, the length of the response has been sent, so that the
 // connection must be closed.
 func TestShortFileClosesConnection(t *testing.T) {
 	onEachNetwork(t, func(t *testing.T, nw network) {

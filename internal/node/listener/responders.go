@@ -5,8 +5,8 @@ import (
 	"sync"
 )
 
-// responders are the goroutines that take the turn of connections whose replies have stopped
-// waiting, such as all Produce requests of a group commit. They never block.
+// responders are the goroutines that take over the write side of connections whose replies have
+// become ready, such as all Produce requests of a group commit. They never block.
 type responders struct {
 	mu struct {
 		sync.Mutex
@@ -40,7 +40,7 @@ func (r *responders) close() {
 	r.done.Wait()
 }
 
-// add hands over the turn of a connection.
+// add hands a connection's write side to a responder.
 func (r *responders) add(c *connection) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -60,7 +60,7 @@ func (r *responders) run() {
 	for n := r.take(&share); n > 0; n = r.take(&share) {
 		for i, c := range share[:n] {
 			share[i] = nil
-			c.takeTurn(false)
+			c.respondReady(false)
 		}
 	}
 }

@@ -9,9 +9,10 @@ import (
 // sweepInterval is the interval at which all connections are checked.
 const sweepInterval = time.Second
 
-// These limits apply while other requests wait for memory. After frameGrace, a partially received
-// request must arrive at a pace that completes it within frameEnd. A client whose unread responses
-// or queued requests occupy memory must read responsePace bytes in each responseGrace.
+// These limits apply only while other requests wait for memory, so that slow clients cannot hold
+// it. After frameGrace, a partially received request must arrive fast enough to be complete within
+// frameEnd. A client whose unread responses or queued requests occupy memory must read responsePace
+// bytes in each responseGrace.
 const (
 	frameGrace    = 2 * time.Second
 	frameEnd      = 10 * time.Second

@@ -17,9 +17,13 @@ import (
 )
 
 const (
-	// pauseMax bounds the time in which a connection is not read, so that the client's next request
-	// does not time out. While a client would have to pause for longer than pauseMax, requests that
-	// would use more of the quota are refused; otherwise the quota would not hold.
+	// pauseMax limits how long a connection is not read, so that the client's next request does not
+	// time out.
+	//
+	// A shorter pause alone would not enforce the quota. Suppose that a client with a quota of 1
+	// MB/s owes a pause of 100 s. It is paused for 30 s, and could then send another large request.
+	// So while a client owes more than pauseMax, requests that would use more of the quota are
+	// refused.
 	pauseMax = 30 * time.Second
 	// throttleMax bounds the throttle time in a response, because removing a quota cannot shorten a
 	// time that the client has already received.
@@ -91,8 +95,8 @@ func (c *connection) limitFetch(it *inflight) func(maxBytes int) int {
 var strictMutations = map[int16]int16{19: 6, 20: 5, 37: 3} // CreateTopics, DeleteTopics, CreatePartitions
 
 // limitMutations returns the function that charges the client for created and deleted partitions.
-// Clients that do not understand the error pause instead, as long as pausing can enforce the quota.
-// The function runs on the write side.
+// Old clients, which do not understand THROTTLING_QUOTA_EXCEEDED, are paused instead, as long as
+// that enforces the quota. The function runs on the write side.
 func (c *connection) limitMutations(it *inflight, strict bool) func(partitions int) error {
 	return func(partitions int) error {
 		now := c.server.opts.Clock.Now()

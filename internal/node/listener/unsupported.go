@@ -95,7 +95,7 @@ func (c *connection) unsupported(it *inflight, h *wire.Header) ([]byte, error) {
 	return body, nil
 }
 
-// echo adds an item to the response for each item of the request, with its name.
+// echo adds an item to the response for each item of the request, with the same identifying fields.
 func echo(request, response reflect.Value) {
 	for i := range response.NumField() {
 		to := response.Field(i)
@@ -124,7 +124,7 @@ func echo(request, response reflect.Value) {
 	}
 }
 
-// identity are the fields that name an item.
+// identity lists the fields that identify an item.
 var identity = []string{"Topic", "TopicID", "Partition", "Group", "ResourceType", "ResourceName", "MemberID", "Name"}
 
 func identify(from, to reflect.Value) {

@@ -2,18 +2,24 @@ package listener
 
 import "chronik/internal/node/kafkaapi"
 
-// A connection's responses are sent by one goroutine at a time, which has the turn: the read loop
-// after a request, a responder after a reply has stopped waiting, or the write loop, which alone
-// may block. Work that arrives meanwhile is left to the goroutine that has the turn. So most
-// Produce requests need no goroutine but the read loop and a responder, which responds to all
-// requests of a group commit.
+// One goroutine at a time owns a connection's write side and sends its responses. The ownership is
+// handed around: to the read loop after a request, to a responder when a waiting reply becomes
+// ready, or to the write loop, which is the only one that may block.
+//
+// A write loop for each connection would be simpler. But when one group commit acknowledges the
+// Produce requests of 1,000 connections, it would wake 1,000 goroutines for one small write each.
+// Here a few responders do these writes.
+//
+// connection.wakeups counts the calls for work. The goroutine that raises it from 0 becomes the
+// owner; the others leave their work to the owner. The owner resets it to 0 only if it has not
+// changed since the owner last checked the replies, so no wakeup is lost.
 
-// wake makes sure that a goroutine looks at the connection's replies. It does not block.
+// wake makes sure that some goroutine checks the connection's replies. It does not block.
 func (c *connection) wake() {
 	switch {
-	case c.turns.Add(1) > 1:
+	case c.wakeups.Add(1) > 1:
 	case c.raw == nil: // any write may block
-		c.passTurn()
+		c.handOff()
 	default:
 		c.server.responders.add(c)
 	}
@@ -31,30 +37,31 @@ func (c *connection) enqueue(it *inflight) {
 			c.queue <- it
 		}
 	}
-	if c.turns.Add(1) == 1 {
-		c.takeTurn(false)
+	if c.wakeups.Add(1) == 1 {
+		c.respondReady(false)
 	}
 }
 
-// takeTurn responds until all replies wait. If the next step may block and mayBlock is false, it
-// passes the turn to the write loop.
-func (c *connection) takeTurn(mayBlock bool) {
+// respondReady, called by the owner of the write side, responds until all replies wait, and then
+// gives up the ownership. If a step may block and mayBlock is false, it hands off to the write
+// loop.
+func (c *connection) respondReady(mayBlock bool) {
 	for {
-		turns := c.turns.Load()
+		wakeups := c.wakeups.Load()
 		if !c.advance(mayBlock) {
-			c.passTurn()
+			c.handOff()
 			return
 		}
-		if c.turns.CompareAndSwap(turns, 0) {
+		if c.wakeups.CompareAndSwap(wakeups, 0) {
 			return
 		}
 	}
 }
 
-// passTurn passes the turn to the write loop.
-func (c *connection) passTurn() {
+// handOff passes the write side to the write loop.
+func (c *connection) handOff() {
 	c.startWriting()
-	c.blocking <- struct{}{} // does not block: only the goroutine that has the turn sends
+	c.blocking <- struct{}{} // does not block: only the owner of the write side sends
 }
 
 // startWriting starts the write loop, which many producer connections need only when they end.
@@ -65,11 +72,11 @@ func (c *connection) startWriting() {
 	}
 }
 
-// writeLoop takes the turns that may block. It ends after the last response.
+// writeLoop owns the write side whenever a step may block. It ends after the last response.
 func (c *connection) writeLoop() {
 	defer c.server.goroutines.Done()
 	for range c.blocking {
-		if c.takeTurn(true); c.finished.Load() {
+		if c.respondReady(true); c.finished.Load() {
 			break
 		}
 	}

@@ -16,7 +16,7 @@ import (
 // The kinds of events.
 const (
 	Change      = "change"       // a request that changes the cluster, whether or not it succeeded
-	Refusal     = "refusal"      // a request without the necessary right
+	Refusal     = "refusal"      // a request without the necessary permission
 	FailedLogin = "failed_login" // an authentication that failed
 	Lost        = "lost"         // events are missing because the file was not written fast enough
 )
@@ -31,7 +31,7 @@ type Event struct {
 	ClientID  string    `json:"client_id,omitempty"`
 	API       string    `json:"api,omitempty"`      // Kafka's name of the request
 	Request   string    `json:"request,omitempty"`  // Refusal over HTTP: method and path
-	Right     string    `json:"right,omitempty"`    // Refusal: the missing right, such as WRITE
+	Right     string    `json:"right,omitempty"`    // Refusal: the missing permission, such as WRITE
 	Resource  string    `json:"resource,omitempty"` // Refusal: such as "topic orders"
 	Changes   []string  `json:"changes,omitempty"`
 	Errors    []string  `json:"errors,omitempty"`    // names of the errors in the response
@@ -43,8 +43,8 @@ type Event struct {
 const (
 	// queued is the maximum number of events that wait for the file.
 	queued = 4096
-	// different is the maximum number of different refusals and failed logins in a minute. Further
-	// events are treated as equal to each other.
+	// different is the maximum number of distinct refusals and failed logins that are tracked in a
+	// minute. Any further ones count as repetitions of one event.
 	different = 10_000
 )
 

@@ -17,7 +17,7 @@ import (
 // Anonymous is Kafka's name for the principal of clients without authentication.
 const Anonymous = "User:ANONYMOUS"
 
-// Principal returns the name of a user in access rules and logs.
+// Principal returns the name of a user in ACLs and logs.
 func Principal(user string) string { return "User:" + user }
 
 // Options configure an Authenticator.
@@ -148,9 +148,9 @@ func printable(user string) bool {
 // maxUser is the length limit of user names, in bytes.
 const maxUser = 1024
 
-// ClusterSecret returns the cluster's secret. Below the cluster level that introduces the secret,
-// the IDs of the data directories serve instead: the IDs never change, and clients need the right
-// to describe the cluster to learn them.
+// ClusterSecret returns the cluster's secret. Below the cluster level that introduces it, the IDs
+// of the data directories are used instead: they never change, and only clients with Describe on
+// the cluster can learn them.
 func ClusterSecret(img *metadata.Image) []byte {
 	if secret := img.Secret(); secret != nil {
 		return secret

@@ -12,7 +12,8 @@ import (
 )
 
 // FromCertificate returns the principal of a client with a verified certificate. As in Kafka, all
-// certificates without a subject (RFC 5280, 4.1.2.6) are "User:", unless a rule names them.
+// certificates without a subject (RFC 5280, 4.1.2.6) are "User:", unless a principal mapping rule
+// matches.
 func FromCertificate(c *x509.Certificate, rules config.PrincipalRules) (string, error) {
 	full, err := distinguishedName(c.RawSubject)
 	if err != nil {
@@ -37,8 +38,8 @@ type attribute struct {
 // attributesSET makes package asn1 parse a set.
 type attributesSET []attribute
 
-// keywords are the attributes that Java writes by name (RFC 2253); access rules of Kafka contain
-// such names.
+// keywords are the attributes that Java writes by name (RFC 2253). Kafka's ACLs contain principals
+// in that form.
 var keywords = map[string]string{
 	"2.5.4.3": "CN", "2.5.4.6": "C", "2.5.4.7": "L", "2.5.4.8": "ST", "2.5.4.9": "STREET", "2.5.4.10": "O", "2.5.4.11": "OU",
 	"0.9.2342.19200300.100.1.1": "UID", "0.9.2342.19200300.100.1.25": "DC",

@@ -18,7 +18,8 @@ import (
 // A login with a delegation token is SCRAM with the extension tokenauth=true. The user is the
 // token's ID, and the password its HMAC in base64.
 
-// delegatedIterations are the fewest that clients accept: the password is random.
+// delegatedIterations is the lowest iteration count that clients accept. That suffices because the
+// password is random.
 const delegatedIterations = 4096
 
 // barrierLimit bounds the wait for a token that another node may have created or renewed.
@@ -91,7 +92,8 @@ func (s *Session) CheckDelegation() error {
 	return nil
 }
 
-// CheckOwner refuses a name that a login with a delegation token could not have.
+// CheckOwner returns an error if user cannot own a delegation token, because it is not a valid
+// login name.
 func CheckOwner(user string) error {
 	if !printable(user) {
 		return kafka.ErrInvalidRequest.With("the owner of a delegation token needs a name of 1 to %d bytes without control characters", maxUser)

@@ -6,8 +6,8 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// Grant ties a login to the credential that the login used. A nil Grant, which users in the
-// configuration have, is never revoked.
+// Grant ties a login to the credential that it used, so that the login ends when the credential is
+// removed. Users from the configuration file have a nil Grant, which is never revoked.
 type Grant struct {
 	exists func() bool
 	what   string // the credential, for the log

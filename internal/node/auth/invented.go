@@ -12,10 +12,13 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// formOf returns the form that clients see of a user's credentials. An unknown user gets one of the
-// existing forms, drawn in proportion to the known users with that form, in such a way that adding
-// a user changes the form of few unknown users. Both mechanisms are drawn together, because clients
-// can compare them.
+// formOf returns the iteration counts and salt lengths that a user's SCRAM challenges show.
+//
+// SCRAM reveals them before the client has proven anything. If all real users had 4,096 iterations
+// and unknown names got 8,192, anyone could test which users exist. So an unknown user gets one of
+// the existing forms, chosen deterministically in proportion to the users that have it, and so that
+// adding a user changes the choice for few names. Both mechanisms are chosen together, because
+// clients can compare them.
 func (a *Authenticator) formOf(img *metadata.Image, user string) metadata.UserForm {
 	chosen, least := metadata.UserForm{SHA256: usualForm, SHA512: usualForm}, math.Inf(1)
 	for f, users := range img.UserForms() {
@@ -31,9 +34,9 @@ func (a *Authenticator) formOf(img *metadata.Image, user string) metadata.UserFo
 	return chosen
 }
 
-// invented returns a credential that no password matches. Like a stored credential, it is the same
-// for a user on every call; if the form changes, so does the salt, as with a new password. A
-// mechanism that the user lacks takes the form of the other mechanism.
+// invented returns a fake credential that no password matches. Like a real one, it is the same on
+// every call, and its salt changes only if its form does, as with a new password. If the user has
+// only the other mechanism, the fake takes that mechanism's form.
 func (m *scramMechanism) invented(user string, of metadata.UserForm) metadata.ScramCredential {
 	form := cmp.Or(of.SHA256, of.SHA512)
 	if m.name == config.ScramSHA512 {

@@ -24,8 +24,8 @@ func NewCredentials(user, password string) ([]metadata.ScramChange, error) {
 	return all, err
 }
 
-// CheckNewUser refuses a name with which a user could not log in, or would not get the rights that
-// rules with this name grant.
+// CheckNewUser refuses a name with which a user could not log in, or that ACLs would not match as
+// intended.
 func CheckNewUser(name string) error {
 	if !printable(name) {
 		return errors.New("want 1 to 1024 bytes without control characters")

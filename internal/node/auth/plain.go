@@ -35,9 +35,9 @@ func parsePlain(message []byte) (authorizationID, user, password string, ok bool
 	return string(parts[0]), string(parts[1]), string(parts[2]), true
 }
 
-// passwordOf returns the credential that a user's password is checked with; an invented one for an
-// unknown user. If a user has two credentials, that is the SCRAM-SHA-256 credential: if both were
-// accepted, a replaced password could stay valid.
+// passwordOf returns the credential against which a user's password is checked; a fake one for an
+// unknown user. If the user has both mechanisms, only SCRAM-SHA-256 counts. Accepting either would
+// keep an old password valid after only one was changed.
 func (a *Authenticator) passwordOf(user string) (*scramMechanism, account) {
 	img := a.opts.Image()
 	m, form := a.scram[config.ScramSHA256], a.formOf(img, user)

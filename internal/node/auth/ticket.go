@@ -14,11 +14,12 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// Ticket is a login that a browser keeps for the cluster, encrypted and authenticated with the
-// cluster's secret, so that each node accepts it and none stores it.
+// Ticket is a console login that the browser keeps in a cookie. It is encrypted and authenticated
+// with the cluster's secret, so that every node accepts it and none has to store it.
 //
-// A ticket has evidence that the node checks at each use. It therefore ends with its credential,
-// and the secret alone, which is in each backup, does not suffice to forge one.
+// The secret alone is not enough to forge a ticket, which matters because every backup contains it.
+// A ticket also carries evidence, a [Proof] of the password or a token, which the node checks on
+// each use. For the same reason, a ticket stops working when its credential changes.
 type Ticket struct {
 	Expires  time.Time
 	User     string // empty if Evidence is a token

@@ -20,14 +20,15 @@ import (
 	"chronik/internal/node/kafkaapi"
 )
 
-// applyClient is the client ID, and applyPrincipal the principal, of the changes in logs.
+// applyClient and applyPrincipal are the client ID and principal under which changes from
+// apply.file are logged.
 const (
 	applyClient    = "apply.file"
 	applyPrincipal = "Node:" + applyClient
 )
 
-// Inside is the node as [Deps.Apply] uses it. Requests need no login and have all rights: who can
-// set apply.file can also set super.users.
+// Inside gives [Deps.Apply] access to the node. Its requests need no login and have all
+// permissions: whoever can set apply.file can also set super.users.
 type Inside struct {
 	File   string
 	Clock  clock.Clock
@@ -36,7 +37,7 @@ type Inside struct {
 	b *Broker
 }
 
-// applying is how far the node is with apply.file; see [Inside.Report].
+// applying is the node's progress with apply.file; see [Inside.Report].
 type applying struct {
 	problem atomic.Pointer[health.Finding]
 	digest  atomic.Value // string; see Inside.Identify
@@ -52,9 +53,9 @@ func (a *applying) status() (digest string, problem *health.Finding) {
 // errUnformed marks the failures of [Inside.Formed].
 var errUnformed = errors.New("the cluster is not complete")
 
-// Applied is Ready that also waits until the node has applied all of apply.file once. A later
-// failure does not count: a typo in the file must not take all nodes out of a load balancer. The
-// error does not quote the file, because a probe needs no login.
+// Applied is like Ready, but also requires that the node has applied all of apply.file once. A
+// later failure does not count: a typo in the file must not take all nodes out of a load balancer.
+// The error does not quote the file, because a probe needs no login.
 func (b *Broker) Applied() error {
 	switch err := b.Ready(); {
 	case err != nil || b.cfg.ApplyFile == "" || b.applying.done.Load():
@@ -145,7 +146,7 @@ func (in *Inside) Resize(ctx context.Context, name string, replicas int) error {
 // "" if the file is not valid.
 func (in *Inside) Identify(digest string) { in.b.applying.digest.Store(digest) }
 
-// Report shows in the node's health why the file is not applied; nil means that it is.
+// Report sets the error that health checks show for apply.file; nil means that the file is applied.
 func (in *Inside) Report(since time.Time, err error) {
 	a := &in.b.applying
 	a.failed.Store(err != nil && !errors.Is(err, errUnformed))

@@ -74,8 +74,8 @@ type Deps struct {
 	// FirstUser is the first user of a new cluster; nil for none. A single node also adds the user
 	// at a later start if there is no super user.
 	FirstUser *controller.FirstUser
-	// ResetFirstUser restores the password and all rights of FirstUser. It works only on a single
-	// node.
+	// ResetFirstUser restores the password and all permissions of FirstUser. It works only on a
+	// single node.
 	ResetFirstUser bool
 	// OpenFiles raises the process's limit of open files to wanted, or as far as permitted, and
 	// returns the limit; nil means no limit.
@@ -133,7 +133,7 @@ type Broker struct {
 	custody    *backup.Custody
 	local      *backup.Node
 	publisher  *publish.Publisher // nil without a bucket
-	mirror     *standby.Service   // nil without a bucket
+	standby    *standby.Service   // nil without a bucket
 	linked     *link.Service
 	search     *search.Service
 	letters    *deadletter.Writer
@@ -168,8 +168,8 @@ type Broker struct {
 
 	stops       []func(context.Context) error // see onStop
 	stopStreams func()
-	// background is the work that stops right after the last request. Its parts wait for each other
-	// and for the bucket, so they are interrupted together.
+	// background runs the services that stop right after the last request. They wait for each other
+	// and for the bucket, so they are all interrupted at once.
 	background service.Group
 }
 

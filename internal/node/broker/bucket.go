@@ -20,8 +20,8 @@ import (
 const (
 	// cacheDir is the directory for records from the bucket, below the data directory.
 	cacheDir = "bucket-cache"
-	// fenceCheckMax limits how long a start waits for the bucket to say whether another cluster has
-	// taken over this cluster's directory.
+	// fenceCheckMax limits how long startup waits to check whether another cluster has taken over
+	// this cluster's directory in the bucket.
 	fenceCheckMax = 3 * time.Second
 )
 
@@ -178,24 +178,24 @@ func (b *Broker) startStandby(context.Context) error {
 	if b.bucket == nil {
 		return nil
 	}
-	b.mirror = standby.New(standby.Options{
+	b.standby = standby.New(standby.Options{
 		NodeID: b.id, Store: b.controller, Bucket: b.bucket, Remote: b.remote, Static: b.cfg, Memory: b.cfg.Memory, Peers: b.endpoint(),
 		Partitions: b.replicas.Partitions, Commit: b.local.Follow,
 		Fenced: b.backups.Fenced, Flush: b.uploads.FlushPartition, Save: b.backups.SaveAll,
 		Poll: b.deps.MirrorPoll, Clock: b.deps.Clock, Logger: b.logger("region"),
 	})
-	b.background.Go(b.mirror.Run)
+	b.background.Go(b.standby.Run)
 	return nil
 }
 
-// Region returns how this cluster follows another one.
-func (b *Broker) Region(ctx context.Context) (*standby.Status, error) { return b.mirror.Status(ctx) }
+// Region returns the status of this cluster as a standby.
+func (b *Broker) Region(ctx context.Context) (*standby.Status, error) { return b.standby.Status(ctx) }
 
 // BucketProblems returns why nodes cannot use the bucket until an operator acts, as far as this
 // node knows. BucketProblems must not be called before Start has returned.
 func (b *Broker) BucketProblems() []string { return b.custody.Problems() }
 
-// bucketAndRegionProblems adds to BucketProblems why records are not published.
+// bucketAndRegionProblems returns BucketProblems, or else why records are not being published.
 func (b *Broker) bucketAndRegionProblems() []string {
 	problems := b.BucketProblems()
 	if b.publisher != nil && len(problems) == 0 { // otherwise these are the cause

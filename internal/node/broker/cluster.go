@@ -211,11 +211,11 @@ const (
 	electionTime = 2 * time.Second
 )
 
-// connectionLost reports whether a broker has recently disconnected or become silent, which this
-// node notices before the controller fences the broker. A broker that is still unfenced after a
-// lease and an election is lost to this node only, and clients may use it. That time begins when
-// this node notices the loss: if it was stalled itself, it has heard of nobody for long, and its
-// image is as old.
+// connectionLost reports whether a broker has recently disconnected or become silent. This node
+// notices that before the controller fences the broker. If the broker is still unfenced after a
+// lease and an election, only this node has lost it, and clients may use it again. That time counts
+// from when this node noticed the loss, not from the last message: this node may itself have been
+// stalled, with an equally old image.
 func (b *Broker) connectionLost(id kafka.BrokerID) bool {
 	if b.peers == nil {
 		return false

@@ -24,7 +24,8 @@ func (b *Broker) openDeadLetters(context.Context) error {
 	return nil
 }
 
-// callForDeadLetters does not pass the listener, which would apply the default quotas of clients.
+// callForDeadLetters runs a request for the dead-letter writer. It bypasses the listener, which
+// would apply the default client quotas.
 func (b *Broker) callForDeadLetters(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
 	if state := b.state.Load(); state != nil { // the handlers may be incomplete
 		return nil, errors.New("the node is starting or stopping")

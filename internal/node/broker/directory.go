@@ -49,16 +49,17 @@ func (b *Broker) checkMounted() error {
 // NewData reports whether Start created the data directory or found it empty.
 func (b *Broker) NewData() bool { return b.newData }
 
-// PredatesVariables reports whether a release that did not read KAFKA_* variables has created the
-// data directory. Variables that such a node has ignored could change its ID or delete its records.
+// PredatesVariables reports whether the data directory was created by a release that ignored
+// KAFKA_* environment variables. Applying such variables now could change the node's ID or delete
+// its records.
 func PredatesVariables(fsys vfs.FS, dir string) bool {
 	_, noMetadata := fsys.Stat(path.Join(dir, metadataDirName))
 	_, noMark := fsys.Stat(path.Join(dir, variablesName))
 	return noMetadata == nil && noMark != nil
 }
 
-// markForVariables marks a directory until it has metadata, so that a first start that is killed
-// does not leave a directory that predates the variables.
+// markForVariables marks a directory that has no metadata yet as created by a release that reads
+// KAFKA_* variables. It does so before the metadata are created, in case the first start is killed.
 func (b *Broker) markForVariables() {
 	if _, err := b.deps.FS.Stat(b.metadataDir()); !errors.Is(err, fs.ErrNotExist) {
 		return
@@ -72,8 +73,8 @@ func (b *Broker) markForVariables() {
 // data directory. Later starts then need them, even if this start has failed.
 func (b *Broker) RecordedProtection() bool { return b.recorded }
 
-// writePid writes the process file, for scripts. The directory is protected by a lock instead, so
-// that a node on a full disk starts without this file.
+// writePid writes the process file, for scripts. A failure is only logged, so that a node can start
+// on a full disk; a lock, not this file, protects the directory.
 func (b *Broker) writePid() {
 	b.removePid()
 	f, err := b.deps.FS.Create(b.pidFile())
@@ -97,9 +98,9 @@ func (b *Broker) readPid() string {
 
 func (b *Broker) removePid() { _ = b.deps.FS.Remove(b.pidFile()) }
 
-// lockedByOther reports whether a process holds the data directory. The process file does not tell:
-// a crash leaves it behind, and a copy of the directory has it. The test takes the lock for a
-// moment, which could fail a start in that moment, so it is only for directories with that file.
+// lockedByOther reports whether another process holds the data directory's lock. The process file
+// is no proof, since it survives a crash and is part of a copied directory. The test briefly takes
+// the lock, which could fail a concurrent start, so call it only if that file exists.
 func (b *Broker) lockedByOther() bool {
 	lock, err := b.deps.FS.Lock(path.Join(b.cfg.DataDir, lockName))
 	if err == nil {

@@ -68,8 +68,9 @@ func (b *Broker) startHTTP(ctx context.Context, listeners []listener.ListenerOpt
 	return nil
 }
 
-// httpChanges returns who may make changes over HTTP. Releases before the key accepted only tokens,
-// and their operators may have opened the port to others, so their directories keep that default.
+// httpChanges returns who may make changes over HTTP. Releases without the key http.changes
+// required a token, and their operators may have opened the port to others. So data directories
+// created by these releases keep that default.
 func (b *Broker) httpChanges() config.HTTPChanges {
 	exists := func(name string) bool {
 		_, err := b.deps.FS.Stat(path.Join(b.cfg.DataDir, name))
@@ -111,8 +112,8 @@ func issuers(listeners []listener.ListenerOptions) (all []*auth.Authenticator) {
 	return all
 }
 
-// enableTLS gives an HTTP server the node's certificate. clientCA is the file with the authorities
-// of clients' certificates; empty for none.
+// enableTLS gives an HTTP server the node's certificate. clientCA is the CA file for client
+// certificates; empty for none.
 func (b *Broker) enableTLS(o *httpapi.Options, clientCA string) error {
 	files := listener.TLSOptions{
 		CertFile: b.cfg.TLSCert, KeyFile: b.cfg.TLSKey, MinVersion: b.cfg.TLSMin,

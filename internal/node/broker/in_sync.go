@@ -14,8 +14,11 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// Two rules keep a rolling restart from taking partitions below min.insync.replicas. InSync tells
-// whoever restarts the nodes when to go on, and BeginStop helps if that was too early.
+// Two mechanisms keep a rolling restart from taking partitions below min.insync.replicas. Suppose
+// that a partition has 3 replicas and needs 2. Node 1 has restarted and serves clients, but is
+// still catching up. If node 2 stops now, only one in-sync replica is left, and producers with
+// acks=all fail. So InSync reports node 1 as not ready until it has caught up. If node 2 is stopped
+// anyway, BeginStop delays its shutdown for a while.
 
 // recovery tracks the replicas of a node that have not been in sync since its start.
 type recovery struct {
@@ -26,9 +29,9 @@ type recovery struct {
 	connected atomic.Bool // all live nodes have been connected
 }
 
-// InSync is Ready that also waits until each of the node's replicas has been in sync once, and the
-// other nodes have connected. A replica that falls behind later does not count: a burst of writes
-// must not take all nodes out of a load balancer.
+// InSync is like Ready, but also requires that each of the node's replicas has been in sync once,
+// and that the other nodes have connected. A replica that falls behind later does not count: a
+// burst of writes must not take all nodes out of a load balancer.
 func (b *Broker) InSync() error {
 	if err := b.Ready(); err != nil {
 		return err
@@ -40,9 +43,9 @@ func (b *Broker) InSync() error {
 	return b.checkConnected(img)
 }
 
-// checkConnected returns an error until each live node has connected to this one. A follower gets
-// in sync over its own connections, while DNS may still give its former address to the others.
-// Those could neither elect a controller with it nor copy from it.
+// checkConnected returns an error until each live node has connected to this one. Being in sync
+// does not prove that: a follower opens its own connections, while DNS may still give the others
+// its old address. They could then neither elect a controller with this node nor replicate from it.
 func (b *Broker) checkConnected(img *metadata.Image) error {
 	if b.peers == nil || b.recovery.connected.Load() {
 		return nil
@@ -86,22 +89,24 @@ func (r *recovery) check(img *metadata.Image, id kafka.BrokerID) error {
 	return nil
 }
 
-// lags reports whether the broker has a replica outside the in-sync set that no move is adding.
+// lags reports whether the broker has an out-of-sync replica of p. A replica that a reassignment is
+// adding does not count.
 func lags(p *metadata.Partition, id kafka.BrokerID) bool {
 	return !slices.Contains(p.ISR, id) && slices.Contains(p.Settled(p.Replicas), id)
 }
 
 const (
-	// awaitReplicasMax bounds the wait for a replica that does not get in sync at all.
+	// awaitReplicasMax limits the wait, in case a replica never catches up.
 	awaitReplicasMax  = 30 * time.Second
 	awaitReplicasPoll = 100 * time.Millisecond
-	// awaitReplicasQuiet is the wait after which an operator wonders why the node does not stop.
+	// awaitReplicasQuiet is how long the node waits before it warns that it has not stopped yet.
 	awaitReplicasQuiet = 50 * awaitReplicasPoll
 )
 
-// BeginStop makes the node not ready, and waits while partitions need it until other replicas have
-// caught up: for at most 30 s, or until ctx ends. Only the first call has an effect. Close begins
-// with such a call, so BeginStop is for a caller who gives the wait a time of its own.
+// BeginStop marks the node as not ready, and waits for other replicas to catch up in partitions
+// that would otherwise fall below min.insync.replicas: for at most 30 s, or until ctx ends. Only
+// the first call has an effect. Close calls it too; call it directly to give the wait its own
+// timeout.
 func (b *Broker) BeginStop(ctx context.Context) {
 	if b.stopping {
 		return
@@ -133,8 +138,9 @@ func (b *Broker) BeginStop(ctx context.Context) {
 	}
 }
 
-// running returns the other brokers that are connected and do not stop. A fenced or slow one
-// counts: on a busy machine that state passes, and this node may not have learned of its end yet.
+// running returns the other brokers that are connected and not shutting down. Fenced and slow
+// brokers are included: on a busy machine these states pass quickly, and this node's image may be
+// out of date.
 func (b *Broker) running() (ids []kafka.BrokerID) {
 	for other := range b.controller.Image().Brokers() {
 		if s, _ := b.peers.Status(other.ID); s.Connected && !s.Left && !other.InControlledShutdown {
@@ -145,7 +151,7 @@ func (b *Broker) running() (ids []kafka.BrokerID) {
 }
 
 // neededUntilCaughtUp counts the partitions that would have too few in-sync replicas without the
-// broker, and have a replica that is catching up on a running one.
+// broker, and have a replica that is catching up on a running broker.
 func neededUntilCaughtUp(img *metadata.Image, id kafka.BrokerID, running []kafka.BrokerID) (count int) {
 	for topic, p := range img.Partitions() {
 		catchesUp := func(other kafka.BrokerID) bool { return lags(p, other) }

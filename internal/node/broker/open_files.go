@@ -35,7 +35,7 @@ func openFilesWanted(c *config.Config) int {
 }
 
 // shareFiles divides a limit of open files. Segments get files.open.max. If that would leave too
-// few for clients, segments get as little as half of the files that the node itself does not need.
+// few for clients, their share shrinks, down to half of what remains after the node's own needs.
 func shareFiles(limit int, c *config.Config) (openFiles, error) {
 	if limit < filesMin {
 		return openFiles{}, fmt.Errorf("the limit of open files is %d, and a node needs at least %d: "+

@@ -9,7 +9,8 @@ import (
 	"chronik/internal/node/traffic"
 )
 
-// Only the HTTP API shows the timeline and the traffic, so a node without it keeps neither.
+// Only the HTTP API shows the timeline and the traffic, so a node without an HTTP listener records
+// neither.
 
 // startTimeline runs before the controller, so that the timeline has the records that the
 // controller replays.

@@ -27,8 +27,8 @@ import (
 	"chronik/internal/views/table"
 )
 
-// Parts are the services of a node, for the tests of features. Those that the node does not run
-// are nil.
+// Parts exposes a node's services to the tests of features. Services that the node does not run are
+// nil.
 type Parts struct {
 	Live            *config.Live
 	Handlers        *kafkaapi.Handlers
@@ -56,7 +56,7 @@ type Parts struct {
 
 	// LeaseValid reports whether the node may serve reads and acks=1 as a leader.
 	LeaseValid func() bool
-	// Running returns the other brokers that are connected and do not stop.
+	// Running returns the other brokers that are connected and not shutting down.
 	Running func() []kafka.BrokerID
 }
 
@@ -67,7 +67,7 @@ func (b *Broker) Parts() Parts {
 		Controller: b.controller, Peers: b.peers, ClusterListener: b.clusterListener, Replicas: b.replicas, Bounds: b.bounds,
 		Groups: b.groups, Shares: b.shares, Letters: b.letters, Registry: b.schemas,
 		Bucket: b.bucket, Remote: b.remote, Uploads: b.uploads, Backups: b.backups, Local: b.local,
-		Publisher: b.publisher, Mirror: b.mirror, Linked: b.linked, Search: b.search, Tables: b.tables,
+		Publisher: b.publisher, Mirror: b.standby, Linked: b.linked, Search: b.search, Tables: b.tables,
 		LeaseValid: b.leaseValid, Running: b.running,
 	}
 }

@@ -51,8 +51,8 @@ func (b *Broker) openSchemas(ctx context.Context, listeners []listener.ListenerO
 	return nil
 }
 
-// schemasClientCA returns the authorities of the certificates that log in at the registry: those of
-// Kafka's clients, or else those of the HTTP API.
+// schemasClientCA returns the CA file for client certificates at the registry: that of a Kafka
+// listener, or else that of the HTTP API.
 func (b *Broker) schemasClientCA() string {
 	for i, l := range b.cfg.Kafka {
 		s := b.cfg.SecurityOf(i)
@@ -82,7 +82,8 @@ func (b *Broker) startSchemas(ctx context.Context) error {
 	return nil
 }
 
-// serveSchemas serves the REST API. Until now, requests wait briefly and then get status 503.
+// serveSchemas starts serving the registry's REST API. Earlier requests wait briefly and then get
+// status 503.
 func (b *Broker) serveSchemas(context.Context) error {
 	if b.schemaServer == nil {
 		return nil

@@ -35,8 +35,8 @@ func (b *Broker) authenticator(s config.Security) *auth.Authenticator {
 		DelegationSecret: b.cfg.Delegation.Secret, Barrier: func(ctx context.Context) error { return b.controller.Barrier(ctx) }})
 }
 
-// shortSecretBytes is the length below which a secret of tokens causes a warning. A token's holder
-// has its ID and HMAC, and so can test guesses offline.
+// shortSecretBytes is the length below which the secret for delegation tokens causes a warning. A
+// token's holder has its ID and HMAC, and so can test guesses offline.
 const shortSecretBytes = 16
 
 func (b *Broker) startTokenSweep(ctx context.Context) error {

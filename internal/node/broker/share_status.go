@@ -5,7 +5,8 @@ import (
 	"chronik/internal/node/lag"
 )
 
-// serveShareStatus tells coordinators about the locks on this node, even without an HTTP listener.
+// serveShareStatus answers coordinators' queries about the share locks on this node, even if it has
+// no HTTP listener.
 func (b *Broker) serveShareStatus() *lag.Leaders {
 	logs := bounds.Options{}.OnReplicas(b.replicas)
 	return lag.NewLeaders(lag.LeadersOptions{

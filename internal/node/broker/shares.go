@@ -21,7 +21,7 @@ func (b *Broker) startShares(ctx context.Context) error {
 	})
 	b.handlers.Shares = b.shares
 	b.groups.OnReminder(func(key share.Key) {
-		// The dead letters of a partition that follows another cluster are that cluster's job.
+		// For a partition that follows another cluster, that cluster writes the dead letters.
 		if p, err := b.replicas.Partition(key.Partition); err == nil && p.Source() == nil {
 			b.shares.Resume(key)
 		}
@@ -37,7 +37,8 @@ func (b *Broker) startShares(ctx context.Context) error {
 	return nil
 }
 
-// held is store.Options.Held. The store runs before the node can ask coordinators.
+// held implements store.Options.Held. The store starts before the node can ask coordinators, so
+// b.retention may still be nil.
 func (b *Broker) held(id kafka.TopicPartition, end kafka.Offset) kafka.Offset {
 	if r := b.retention.Load(); r != nil {
 		return r.Held(context.Background(), id, end)
@@ -54,8 +55,8 @@ func (b *Broker) ownLogStart(id kafka.TopicPartition) (start kafka.Offset, leads
 	return p.LogStart(), leads
 }
 
-// shareBarrier fails during a restore, which creates the topics before it copies the groups'
-// states: a queue would start over.
+// shareBarrier is a barrier that fails during a restore. A restore creates the topics before it
+// copies the groups' states, so a queue that loaded its state then would start over.
 func (b *Broker) shareBarrier(ctx context.Context) error {
 	err := b.controller.Barrier(ctx)
 	if err == nil && b.controller.Image().Restores() {

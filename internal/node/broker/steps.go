@@ -127,7 +127,7 @@ func (b *Broker) openMetadata(ctx context.Context) (err error) {
 	if err := b.store.SetClusterID(b.controller.Image().ClusterID()); err != nil {
 		return err
 	}
-	if err := b.protection.CheckRules(b.controller.Image()); err != nil {
+	if err := b.protection.CheckACLs(b.controller.Image()); err != nil {
 		return err
 	}
 	if err := b.handlers.RefreshConfig(); err != nil {
@@ -174,8 +174,8 @@ func (b *Broker) controllerOptions() controller.Options {
 	return o
 }
 
-// voterLost returns how long a voter may be down before another broker gets its vote: as long as
-// its replicas stay.
+// voterLost returns how long a voter may be down before another broker replaces it. That is the
+// same time after which its replicas are moved.
 func (b *Broker) voterLost() time.Duration {
 	c := b.live.Load()
 	if !c.Rebalance {
@@ -273,7 +273,7 @@ func (b *Broker) serve(ctx context.Context) error {
 			NodeID: b.id, Metadata: b.controller, API: b.handlers, Server: b.server, Store: b.store, Replicas: b.replicas,
 			Groups: b.groups, Bounds: b.bounds, Transactions: b.txns, Balancer: b.balancer, Streams: b.streams,
 			Tier: b.uploads, TierReader: b.remote, Search: b.search, Records: b.records(), LeaseValid: b.leaseValid, Now: b.deps.Clock.Now,
-			Peers: b.peers, Certificates: b.certificates(), Backups: b.backups, Mirror: b.mirror, Publisher: b.publisher, Tables: b.tables,
+			Peers: b.peers, Certificates: b.certificates(), Backups: b.backups, Mirror: b.standby, Publisher: b.publisher, Tables: b.tables,
 			BucketProblems: b.bucketAndRegionProblems, Schemas: b.schemas, SchemaServer: b.schemaServer,
 			Links: b.linked, Timeline: b.timeline, Rates: b.startRates(ctx), ApplyFile: b.applying.status,
 			ShareLeaders: shareLeaders, Retention: b.retention.Load(),

@@ -65,8 +65,9 @@ func (b *Broker) startTables(ctx context.Context) error {
 // tableSchemas is the cluster's registry, for the tables of a node without schema.registry.url.
 type tableSchemas struct{ b *Broker }
 
-// Schema does not say that a schema is missing if the whole registry is: values would remain bytes
-// for good only because this node lacks the address of another registry.
+// Schema reports a missing registry as an error, not as a missing schema. Otherwise the table would
+// store values as raw bytes permanently, only because this node lacks the address of an external
+// registry.
 func (t tableSchemas) Schema(ctx context.Context, id serde.ID) (*schema.Source, error) {
 	if t.b.cfg.Schemas == "" && !schemas.Exists(t.b.controller.Image()) {
 		return nil, errors.New(table.NeedsRegistry)

@@ -22,7 +22,8 @@ type cluster struct{ o *Options }
 func (c cluster) Self() kafka.BrokerID   { return c.o.Node }
 func (c cluster) Image() *metadata.Image { return c.o.Image() }
 
-// Require allows everything: as in Kafka, a topic admits dead letters by its configuration.
+// Require allows everything. As in Kafka, a topic's configuration, not an ACL, decides whether it
+// accepts dead letters.
 func (cluster) Require(acl.Operation, acl.Resource, string) error { return nil }
 
 func (c cluster) BatchBytes(t *metadata.Topic) int {
@@ -30,7 +31,7 @@ func (c cluster) BatchBytes(t *metadata.Topic) int {
 	return int(resolved.MaxMessageBytes)
 }
 
-// Call gets only Produce requests for other nodes.
+// Call runs a request on a node. Only Produce requests are sent to other nodes.
 func (c cluster) Call(ctx context.Context, node kafka.BrokerID, req kmsg.Request) (kmsg.Response, error) {
 	if node == c.o.Node {
 		return c.o.Call(ctx, req)

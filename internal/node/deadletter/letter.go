@@ -8,7 +8,7 @@ import (
 	"chronik/internal/coord/share"
 )
 
-// Letter is what the headers of a dead letter say; see docs/internals/format/dead-letter.md.
+// Letter is the content of a dead letter's headers; see docs/internals/format/dead-letter.md.
 type Letter struct {
 	Topic      string `json:"topic"`
 	Partition  int32  `json:"partition"`
@@ -19,12 +19,14 @@ type Letter struct {
 	// The other fields are empty in the letters of Apache Kafka.
 	TopicID string `json:"topic_id"`
 	Copy    Copy   `json:"copy"`
-	// Timestamp is that of the record, in decimal; empty if it could not be read. It tells records
-	// apart that had the same offset. A hash would let readers test guesses of withheld content.
+	// Timestamp is the source record's timestamp, in decimal; empty if it could not be read. It
+	// distinguishes records that had the same offset. A hash would do that too, but would let
+	// readers test guesses about content that was not copied.
 	Timestamp string `json:"record_timestamp"`
 }
 
-// InvalidTime reports whether the record died of its not-before header.
+// InvalidTime reports whether the record became a dead letter because of an invalid not-before
+// header.
 func (l *Letter) InvalidTime() bool { return l.Cause == causes[share.InvalidTime] }
 
 // Copy says whether a letter has the key, value and headers of its record, or why not.

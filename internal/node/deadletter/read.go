@@ -19,12 +19,13 @@ const (
 	readBytes = 64 << 10 // small, because most runs have one record
 	// downloadMax is how long a read waits for the bucket. The download continues after it.
 	downloadMax = 5 * time.Second
-	// headerBytes is the memory of a record.Header, and letterBytes that of a letter without names.
+	// headerBytes is the size of a record.Header in memory, and letterBytes that of a letter
+	// without its group and topic names.
 	headerBytes, letterBytes = 40, 768
 )
 
-// bundle collects the letters that are produced together. It passes over the offsets of its runs in
-// order, and stops when it is full.
+// bundle collects the letters that are produced together. It goes through the offsets of its runs
+// in order, and stops when it is full.
 type bundle struct {
 	runs      []share.Run // what it has not passed yet
 	common    Letter
@@ -36,7 +37,7 @@ type bundle struct {
 
 func (b *bundle) open() bool { return len(b.runs) > 0 && b.bytes < bundleBytes }
 
-// wants reports whether the bundle takes an offset below end.
+// wants reports whether the bundle has room, and its next offset is below end.
 func (b *bundle) wants(end kafka.Offset) bool { return b.open() && b.runs[0].First < end }
 
 func (b *bundle) pass() {
@@ -86,8 +87,8 @@ func (b *bundle) addView(v *record.View) {
 	b.bytes += size
 }
 
-// fill reads the source until the bundle is closed. It also reads if nothing is copied, to tell
-// markers from records and to find their timestamps.
+// fill reads the source until the bundle is full or complete. It reads even if records are not
+// copied, to skip transaction markers and to get the timestamps.
 func (w *Writer) fill(ctx context.Context, source kafka.TopicPartition, b *bundle) error {
 	p, err := w.o.Replicas.Partition(source)
 	if err != nil {

@@ -36,7 +36,8 @@ type Options struct {
 	Codecs   *record.Codecs
 	Clock    clock.Clock
 	Peers    peer.Endpoint // nil on a single node
-	// Call runs a request on this node in its newest version, with all rights and without quotas.
+	// Call runs a request on this node in its newest version, with all permissions and without
+	// quotas.
 	Call func(context.Context, kmsg.Request) (kmsg.Response, error)
 	// MayCopy reports whether a group with this configuration may copy the records of a topic.
 	MayCopy func(group map[string]string, source string) bool
@@ -106,7 +107,8 @@ func (w *Writer) begin(ctx context.Context, key share.Key, runs []share.Run) (*b
 		runs: runs, target: target.Name, partition: key.Partition.Partition % int32(target.Partitions.Len()),
 		common: Letter{Topic: source.Name, TopicID: source.ID.String(), Partition: key.Partition.Partition, Group: key.Group, Copy: Full},
 	}
-	// The producer would wait for such a partition, in a slot that other groups need.
+	// Fail at once. The producer would wait for such a partition, and hold a slot that other groups
+	// need.
 	if p := target.Partitions.At(b.partition); p.Leader == kafka.NoLeader || len(p.ISR) < img.MinInsyncReplicas(target, len(p.Replicas)) {
 		return nil, kafka.ErrNotEnoughReplicas.With("the dead-letter topic lacks a leader or in-sync replicas: see `chronik explain %s/%d`",
 			b.target, b.partition)
@@ -186,8 +188,9 @@ func (w *Writer) write(ctx context.Context, source kafka.TopicPartition, b *bund
 	return kafka.NoOffset, nil
 }
 
-// unwritten returns the letters that have failed. Those that were too large lose their copies; any
-// other failure is also an error.
+// unwritten returns the letters that were not written. Those that were too large are returned
+// without their copy of the record, to be sent again. Any other failure is also returned as an
+// error.
 func unwritten(letters []producer.Record, results []producer.Result) ([]producer.Record, error) {
 	var rest []producer.Record
 	for i, r := range results {

@@ -5,6 +5,6 @@
 // neither the secret nor a password is stored there or passes between nodes, and a node can tell
 // that its secret is not the token's.
 //
-// Package kafkaapi checks the rights of clients, and package auth their logins. Start reading at
-// issuer.go.
+// Package kafkaapi checks the permissions of clients, and package auth their logins. Start reading
+// at issuer.go.
 package delegation

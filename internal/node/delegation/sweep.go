@@ -22,7 +22,8 @@ func (i Issuer) Sweep(ctx context.Context, self kafka.BrokerID, log *slog.Logger
 	}
 }
 
-// removeExpired lets the controller choose the tokens, because a renewal may be on its way.
+// removeExpired asks the controller to remove expired tokens. The controller chooses them, because
+// this node may not have seen a renewal yet.
 func (i Issuer) removeExpired(ctx context.Context) error {
 	now, expired := i.Clock.Now(), 0
 	for _, t := range i.Store.Image().Tokens() {

@@ -34,8 +34,8 @@ type Facts struct {
 // checkPause is the longest pause between two checks across which a problem counts as the same.
 const checkPause = 30 * time.Second
 
-// Checker remembers when it first saw the problems whose start no component records. The zero value
-// is ready, and safe for concurrent use.
+// Checker remembers when it first saw each problem, for problems whose start is not recorded
+// elsewhere. The zero value is ready, and safe for concurrent use.
 type Checker struct {
 	mu struct {
 		sync.Mutex
@@ -85,7 +85,7 @@ func (c *Checker) Check(f Facts) api.HealthView {
 	return v
 }
 
-// explain returns the problems that a fault stands for, as far as they concern the client.
+// explain turns a fault into the problems that the client may see.
 func (f *Facts) explain(fault Fault) []api.HealthProblem {
 	p := api.HealthProblem{Kind: fault.kind, Severity: api.HealthWarning}
 	switch fault.kind {
@@ -134,8 +134,9 @@ func (f *Facts) explain(fault Fault) []api.HealthProblem {
 
 var errUnasked = errors.New("it has become live during the check")
 
-// withSlowNodes adds the nodes that the controller keeps from leading, unless their reports already
-// name the disk. In that case the metadata tell the time.
+// withSlowNodes adds a problem for each node that the controller keeps from leading because its
+// disk is slow. If the node has reported that itself, only the start time is taken from the
+// metadata.
 func (f *Facts) withSlowNodes(reported []api.HealthProblem) []api.HealthProblem {
 	for b := range f.Image.Brokers() {
 		if !b.Slow {
@@ -179,8 +180,9 @@ func (f *Facts) differentFiles() []api.HealthProblem {
 	}}
 }
 
-// date gives the problems without a time that of the first check in an unbroken series. Problems of
-// partitions in a client's own topics are not remembered, because they differ between clients.
+// date fills in missing start times, with the first of the consecutive checks that have seen the
+// problem. Checks limited to a client's own topics are not remembered, because their results differ
+// between clients.
 func (c *Checker) date(problems []api.HealthProblem, now time.Time, ownTopics bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -205,8 +207,8 @@ func (c *Checker) date(problems []api.HealthProblem, now time.Time, ownTopics bo
 	c.mu.seen = seen
 }
 
-// restrict removes what a client without the right to describe the cluster may not know or do.
-// Causes name other clients, files and buckets.
+// restrict removes the details and advice that a client without Describe on the cluster may not
+// see. Causes can name other clients, files and buckets.
 func restrict(problems []api.HealthProblem) {
 	for i := range problems {
 		p := &problems[i]

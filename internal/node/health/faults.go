@@ -7,8 +7,8 @@ import (
 	"chronik/internal/node/api"
 )
 
-// The kinds of faults. They are also kinds of problems, except that problems tell the kinds of
-// partitions apart.
+// The kinds of faults. They are also kinds of problems, except that faults of partitions are split
+// into several kinds of problems.
 const (
 	kindNoController = "no_controller"
 	kindFenced       = "node_fenced"
@@ -24,8 +24,8 @@ type Fault struct {
 	node kafka.BrokerID
 }
 
-// Faults returns what keeps a cluster from being whole. responds reports whether a live broker has
-// responded.
+// Faults returns the problems that a cluster's status shows. responds reports whether a live broker
+// has responded.
 func Faults(v *api.ClusterView, responds func(*api.BrokerView) bool) (all []Fault) {
 	if v.Controller < 0 {
 		all = append(all, Fault{Text: "no controller", kind: kindNoController})

@@ -69,8 +69,8 @@ func lacks(c *metadata.Change, replicas []kafka.BrokerID) bool {
 	return slices.ContainsFunc(replicas, func(id kafka.BrokerID) bool { return !slices.Contains(c.ISR, id) })
 }
 
-// streak returns the first change since which a condition has held, and the change before it. Each
-// is nil if the partition's history does not have it.
+// streak returns the first change of the latest run of changes that satisfy holds, and the change
+// before that run. Each is nil if it is not in the partition's history.
 func streak(p *metadata.Partition, holds func(*metadata.Change) bool) (first, before *metadata.Change) {
 	for i := len(p.History) - 1; i >= 0; i-- {
 		if !holds(&p.History[i]) {
@@ -81,7 +81,7 @@ func streak(p *metadata.Partition, holds func(*metadata.Change) bool) (first, be
 	return first, nil
 }
 
-// earlier reports whether a is known, and before b or b unknown.
+// earlier reports whether a is before b. An unknown (zero) time counts as later than any other.
 func earlier(a, b time.Time) bool { return !a.IsZero() && (b.IsZero() || a.Before(b)) }
 
 func list(ids []kafka.BrokerID) string {

@@ -10,7 +10,7 @@ import (
 	"chronik/internal/node/api"
 )
 
-// Report is what a node says about itself. Nodes send it to each other as JSON.
+// Report has the problems that a node has found on itself. Nodes send it to each other as JSON.
 type Report struct {
 	api.NodeHealth
 	OwnTopics      bool                `json:"own_topics"` // as in api.HealthView
@@ -131,7 +131,8 @@ func (b *Builder) Add(f Finding) {
 	if !f.Kind.ofPartitions {
 		return
 	}
-	// Internal topics come first by name, but an operator wants to know which applications suffer.
+	// List users' topics before internal ones, which would sort first: an operator wants to know
+	// which applications are affected.
 	at := slices.IndexFunc(p.Examples, func(name string) bool { return name[0] == '_' })
 	if at < 0 || strings.HasPrefix(f.Topic, "_") {
 		at = len(p.Examples)

@@ -6,7 +6,8 @@ import (
 	"chronik/internal/coord/group"
 )
 
-// Demands returns what further members could get of each partition of a share group.
+// Demands returns, for each partition of a share group, the records that additional members could
+// get.
 func (l *Leaders) Demands(ctx context.Context, v group.View) group.Demands {
 	demands := group.Demands{}
 	for _, q := range findQueues(ctx, l.Shares, []group.View{v}, l.o.Clock.Now()) {
@@ -19,7 +20,7 @@ func (l *Leaders) Demands(ctx context.Context, v group.View) group.Demands {
 
 func (q *queue) demand() group.Demand {
 	d := group.Demand{Locked: q.Locked > 0}
-	if q.Awaited || q.End < 0 { // a fetch that waits proves that there is nothing to get
+	if q.Awaited || q.End < 0 { // a waiting fetch proves that no record is available
 		return d
 	}
 	d.Ready = max(0, q.Unfinished-q.Locked-q.Delayed-q.Archiving-q.BehindKey)

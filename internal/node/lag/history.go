@@ -15,8 +15,8 @@ const (
 	step = 10 * time.Second // between samples
 	// idleMax is how long a group is sampled after the last request for it.
 	idleMax = 2 * time.Hour
-	// groupsMax limits the groups that are sampled, each with up to 9 KB. The group whose last
-	// request is the oldest makes room.
+	// groupsMax limits the groups that are sampled, each with up to 9 KB. Beyond it, the least
+	// recently requested group is dropped.
 	groupsMax = 500
 )
 
@@ -25,7 +25,8 @@ type HistoryOptions struct {
 	Clock clock.Clock
 	// Go runs a function in a goroutine whose context ends when the node stops.
 	Go func(func(context.Context)) bool
-	// Measure returns the lag of those of the groups that this node coordinates.
+	// Measure returns the lag of the given groups. It omits those that this node does not
+	// coordinate.
 	Measure func(ctx context.Context, groups map[string]bool) []api.GroupSummary
 }
 
@@ -52,7 +53,7 @@ type sample struct {
 // NewHistory returns a History without groups.
 func NewHistory(o HistoryOptions) *History { return &History{o: o} }
 
-// Watch begins or prolongs the sampling of groups, whose current lag is a sample.
+// Watch starts or extends the sampling of groups, and records their current lag as a sample.
 func (h *History) Watch(groups ...api.GroupSummary) {
 	now := h.o.Clock.Now()
 	h.mu.Lock()
@@ -121,7 +122,7 @@ func (h *History) Of(group string) (v api.LagHistory, ok bool) {
 }
 
 func (h *History) run(ctx context.Context) {
-	// Each sample is in the middle of a step of the rings, so that jitter leaves no step empty.
+	// Sample in the middle of each ring step, so that jitter leaves no step empty.
 	for clock.Sleep(ctx, h.o.Clock, step-time.Duration(h.o.Clock.Now().Add(-step/2).UnixNano())%step) {
 		wanted := h.wanted()
 		if len(wanted) == 0 {

@@ -30,7 +30,7 @@ type Led struct {
 	Window *Window      `json:"window,omitempty"` // nil unless the share partition is in use
 }
 
-// statusRPC has nil for the partitions that the node does not lead; see
+// statusRPC returns a Led for each key, or nil if the node does not lead its partition; see
 // docs/internals/format/peer.md.
 var statusRPC = peer.RPC[[]share.Key, *[]*Led]{
 	Method: peer.ShareStatus, Malformed: kafka.ErrInvalidRequest,
@@ -65,8 +65,8 @@ type LeadersOptions struct {
 	Clock      clock.Clock
 }
 
-// Leaders asks the leaders of share partitions for what the coordinator does not store, such as
-// locks. It is safe for concurrent use.
+// Leaders asks the leaders of share partitions for state that the coordinator does not have, such
+// as locks. It is safe for concurrent use.
 type Leaders struct{ o LeadersOptions }
 
 // NewLeaders returns Leaders that also respond to other nodes.
@@ -95,7 +95,7 @@ func (l *Leaders) here(keys []share.Key) []*Led {
 	return all
 }
 
-// Shares returns nil for the share partitions whose leaders do not respond.
+// Shares returns the leaders' responses by key. A key whose leader does not respond maps to nil.
 func (l *Leaders) Shares(ctx context.Context, keys []share.Key) map[share.Key]*Led {
 	img, byLeader := l.o.Image(), map[kafka.BrokerID][]share.Key{}
 	for _, key := range keys {
@@ -122,7 +122,8 @@ func (l *Leaders) Shares(ctx context.Context, keys []share.Key) map[share.Key]*L
 	return all
 }
 
-// ask returns the responses for the first keys, as far as the leader responds.
+// ask returns a leader's responses for keys. If it stops responding, the result covers only the
+// first keys.
 func (l *Leaders) ask(ctx context.Context, leader kafka.BrokerID, keys []share.Key) (all []*Led) {
 	if leader == l.o.Node {
 		return l.here(keys)

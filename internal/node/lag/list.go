@@ -13,8 +13,8 @@ import (
 	"chronik/internal/node/api"
 )
 
-// stepTime limits each of the two steps of a list that read logs. Afterwards, markers count as lag,
-// or the lag in seconds is unknown.
+// stepTime limits each of the two steps of List that read logs. If a step times out, markers count
+// as lag, or the lag in seconds is unknown.
 const stepTime = 80 * time.Millisecond
 
 // Query selects a page of groups.
@@ -128,9 +128,13 @@ func (l *list) addToTopics(v *group.View) {
 	}
 }
 
-// settle sorts the entries and returns the range of the page. Counting can only lower a group's
-// lag, so the order is final once the groups up to the end of the page are counted. Groups that
-// have read everything share their spans, which keeps the rounds few.
+// settle sorts the entries and returns the range of the page.
+//
+// Exact lag is expensive, because markers and aborted records must be subtracted. So entries are
+// sorted by an upper bound, and only those up to the end of the page are counted exactly. If that
+// lowers a group from 1,000 to 10, it drops down, another moves up and is counted in the next
+// round. Counting never raises a lag, so the order is final once the page has only counted groups.
+// Groups that have read everything share their spans, which keeps the rounds few.
 func (l *list) settle(ctx context.Context) (from, to int) {
 	ctx, cancel := context.WithTimeout(ctx, stepTime)
 	defer cancel()
@@ -153,7 +157,7 @@ func (l *list) settle(ctx context.Context) (from, to int) {
 	}
 }
 
-// sort sorts the entries by their lag as far as it is counted, and returns the range of the page.
+// sort sorts the entries by their lag as counted so far, and returns the range of the page.
 func (l *list) sort() (from, to int) {
 	for i := range l.entries {
 		e := &l.entries[i]
@@ -166,7 +170,7 @@ func (l *list) sort() (from, to int) {
 	return from, min(from+l.query.Limit, len(l.entries))
 }
 
-// largest returns the group with the largest lag in a topic, as far as the lag is counted.
+// largest returns the group with the largest lag in a topic, as counted so far.
 func (l *list) largest(topic string) (first entry) {
 	for i, e := range l.topics[topic] {
 		e.key = api.PageKey{Rank: l.total(e.backlog), Name: e.view.Group}

@@ -17,7 +17,7 @@ import (
 	"chronik/internal/node/api"
 )
 
-// Finder is a *[bounds.Finder] with *[Leaders].
+// Finder combines the methods of *[bounds.Finder] and *[Leaders].
 type Finder interface {
 	Find(context.Context, []kafka.TopicPartition) map[kafka.TopicPartition]bounds.Bounds
 	Skipped(context.Context, []bounds.Span) map[bounds.Span]int64
@@ -25,7 +25,7 @@ type Finder interface {
 	Shares(context.Context, []share.Key) map[share.Key]*Led
 }
 
-// Logs holds the facts about partitions from which one request computes lag.
+// Logs caches the partition data that one request needs to compute lag.
 type Logs struct {
 	img     *metadata.Image
 	finder  Finder
@@ -144,12 +144,12 @@ func (l *Logs) unread(o *group.OffsetView) (s bounds.Span, known bool) {
 	return bounds.Span{}, known
 }
 
-// backlog is what a group has not committed.
+// backlog describes the records that a group has not committed.
 type backlog struct {
 	spans   []bounds.Span // none is empty
 	partial bool          // the end of a partition is unknown
 
-	// Only of a share group, whose spans follow its windows:
+	// These fields are for share groups, whose spans begin after their windows.
 	unfinished int64         // records in the windows
 	oldest     []bounds.Span // from the first of them that is not delayed
 }

@@ -13,8 +13,8 @@ import (
 	"chronik/internal/coord/share"
 )
 
-// A healthy queue always has locks, and records behind others with their key. These are reported
-// only from the following limits on, or in a full window.
+// A healthy queue always has locks, and records that wait behind others with the same key. These
+// are reported only above the following limits, or if the window is full.
 const (
 	lockOld   = 5 * time.Second
 	hotKeyMin = 10 // records behind their key, for each locked record
@@ -49,9 +49,9 @@ func (e *explanation) say(u urgency, format string, args ...any) {
 	e.waits = append(e.waits, wait{u, fmt.Sprintf(format, args...)})
 }
 
-// QueueWaits returns what holds a share group up, each with the next step, as sentences that
-// complete "waits for". Without causes, they do not say why dead letters fail, which can name
-// their topic. Call Count first.
+// QueueWaits returns the reasons why a share group makes no progress, each with advice, as
+// sentences that complete "waits for". Unless causes is set, they omit why dead letters fail, which
+// could reveal the dead-letter topic. Call Count first.
 func (l *Logs) QueueWaits(v *group.View, now time.Time, causes bool) (sentences []string) {
 	e := explanation{view: v, now: now, causes: causes}
 	locked := slices.ContainsFunc(v.Offsets, func(o group.OffsetView) bool { return l.queueOf(v, &o).Locked > 0 })
@@ -129,8 +129,8 @@ func someOf(names []string) string {
 	return strings.Join(names, ", ")
 }
 
-// idle reports whether no member works on the partition, for another reason than a full window.
-// Without a window, no member has a session with the leader.
+// idle reports whether no member works on the partition, although its window is not full. If the
+// leader has no window, no member has a session with it.
 func (q *queue) idle() bool {
 	return q.Locked == 0 && q.Full == "" && (q.led.Window == nil || q.Unfetched)
 }

@@ -13,8 +13,8 @@ import (
 	"chronik/internal/node/api"
 )
 
-// AddStarts gives a share group the first unfinished offset of each partition as its committed
-// offset, and no others. The other functions of this package need that.
+// AddStarts replaces a share group's v.Offsets with the first unfinished offset of each partition.
+// Call it before the other functions of this package.
 func AddStarts(v *group.View) {
 	if v.Type == group.ShareType {
 		v.Offsets = nil
@@ -131,7 +131,8 @@ func (l *Logs) fillQueue(row *api.GroupOffset, v *group.View, o group.OffsetView
 	}
 }
 
-// nextDue returns a time that JSON can represent, whatever a producer has put in a header.
+// nextDue returns q.NextDue, capped to a year that JSON can represent. A producer can put any time
+// in the header.
 func (q *queue) nextDue() time.Time {
 	last := time.Date(9999, 12, 31, 0, 0, 0, 0, time.UTC)
 	return time.UnixMilli(min(q.NextDue, last.UnixMilli())).UTC()
@@ -170,8 +171,9 @@ func (l *Logs) FailingDeadLetters(v *group.View) (n int64, known bool) {
 	return n, known || n > 0
 }
 
-// Endangered returns the topics in which retention does not wait for a share group, and a record
-// has waited, or has still to wait, for half of the retention time.
+// Endangered returns the topics in which retention may delete a share group's unfinished records:
+// retention does not wait for the group, and a record has waited, or is delayed, for half of the
+// retention time.
 func Endangered(v *group.View, offsets []api.GroupOffset, now time.Time, retention func(topic string) time.Duration) (topics []string) {
 	longest := map[string]time.Duration{}
 	for _, s := range v.Shares {

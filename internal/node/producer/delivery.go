@@ -54,9 +54,9 @@ type queue struct {
 	batch   int
 	unknown bool  // an attempt may have appended the current batch
 	cause   error // why the last attempt has failed
-	// limit bounds the records of new batches after some were refused; 0 for no limit. A leader
-	// names only the first invalid records of a batch, so the rest of a large one would be sent
-	// many times.
+	// limit caps the records in new batches after a batch was rejected; 0 for no limit. A leader
+	// names only the first few invalid records, so the rest of a large batch would be sent many
+	// times.
 	limit int
 }
 
@@ -181,7 +181,8 @@ func (d *delivery) send(ctx context.Context, leader kafka.BrokerID, c *call) {
 	}
 	for i, q := range c.queues {
 		if throttled, ok := errors.AsType[*kafka.Error](err); ok && is(throttled, kafka.ErrThrottlingQuotaExceeded) {
-			// A client can repeat a request that has had no effect, but not the rest of one.
+			// Give up only if nothing was written yet: a client can retry a whole request, but not
+			// a part of one.
 			if q.cause = throttled; !d.begun && !q.unknown {
 				d.abandon(q)
 			}
@@ -230,8 +231,8 @@ func (d *delivery) settle(q *queue, answer *kmsg.ProduceResponseTopicPartition) 
 	}
 }
 
-// reject fails the records that a leader has named, or else the whole batch. The other records get
-// the sequence numbers, which the refused batch has not used.
+// reject fails the records that a leader has named as invalid, or the whole batch if it named none.
+// The remaining records reuse the batch's sequence numbers.
 func (d *delivery) reject(q *queue, cause *kafka.Error, named []kmsg.ProduceResponseTopicPartitionErrorRecord) {
 	batch, found := q.waiting[:q.batch], false
 	for _, e := range named {
@@ -264,7 +265,7 @@ func (d *delivery) abandon(q *queue) {
 	q.waiting = nil
 }
 
-// Retriable reports whether the cause of an error may pass without a change of the request.
+// Retriable reports whether the same request may succeed later.
 func Retriable(err error) bool {
 	return is(err, kafka.ErrNotLeaderOrFollower, kafka.ErrLeaderNotAvailable, kafka.ErrNetwork,
 		kafka.ErrNotEnoughReplicas, kafka.ErrNotEnoughReplicasAfterAppend, kafka.ErrRequestTimedOut,

@@ -55,14 +55,15 @@ func (e *Encoder) EncodeStandard(r *record.Record, json []byte) error {
 	return serde.EncodeStandard(r, e.ref.Part, serde.ID{Number: uint32(e.ID)}, e.parsed, json, e.ref.Message)
 }
 
-// Keep is like Encode, but keeps the bytes that were printed beside the text; see [serde.Keep].
+// Keep is like Encode, but reuses the original bytes that were printed with the JSON text; see
+// [serde.Keep].
 func (e *Encoder) Keep(r *record.Record, json, printed []byte) bool {
 	return serde.Keep(r, e.ref.Part, serde.ID{Number: uint32(e.ID)}, e.parsed, json, e.ref.Message, printed)
 }
 
 // Registrant is a client of the schema registry.
 type Registrant interface {
-	// May reports whether the client has a right.
+	// May reports whether the client has a permission.
 	May(o acl.Operation, resource acl.Resource, name string) bool
 	// Require is like May, but returns an error.
 	Require(o acl.Operation, resource acl.Resource, name string) error
@@ -81,8 +82,8 @@ func NewEncoders(registry *schemas.Service, c clock.Clock) *Encoders {
 	return &Encoders{registry, serde.NewCodec(registry, c, time.Second)}
 }
 
-// Find returns the encoder of a schema. The client needs the same rights as at the registry's API.
-// Errors of the registry are *schemas.Error.
+// Find returns the encoder of a schema. The client needs the same permissions as in the registry's
+// API. Errors of the registry are *schemas.Error.
 func (s *Encoders) Find(ctx context.Context, client Registrant, ref SchemaRef) (*Encoder, error) {
 	var v schemas.Version
 	var err error
@@ -135,8 +136,8 @@ func (ref *SchemaRef) subject(s schema.Schema) string {
 	return ref.Topic + "-" + s.Records()[0]
 }
 
-// byID returns a version with an ID: that of the reference's subject, or else any that the client
-// may see.
+// byID returns a version with the reference's schema ID: the one in the reference's subject, or
+// else any that the client may see.
 func (s *Encoders) byID(ctx context.Context, client Registrant, ref SchemaRef) (schemas.Version, error) {
 	sees := func(subject string) bool {
 		resource, name := schemas.ResourceOf(subject)

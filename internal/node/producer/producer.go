@@ -67,9 +67,9 @@ type Result struct {
 type Request struct {
 	Topic   string
 	Records []Record
-	// Create creates a missing topic, if a Kafka producer with the client's rights would.
+	// Create creates a missing topic, if a Kafka producer with the client's permissions would.
 	Create bool
-	// DryRun checks the client's right, the topic and the partitions, and writes nothing.
+	// DryRun checks the client's permission, the topic and the partitions, and writes nothing.
 	DryRun bool
 }
 
@@ -77,7 +77,7 @@ type Request struct {
 type Cluster interface {
 	Self() kafka.BrokerID
 	Image() *metadata.Image
-	// Require returns an error unless the client has a right.
+	// Require returns an error unless the client has a permission.
 	Require(o acl.Operation, resource acl.Resource, name string) error
 	// Call runs a request on a node. The errors peer.ErrNotSent and THROTTLING_QUOTA_EXCEEDED
 	// prove that the request has not run.
@@ -143,8 +143,8 @@ func findTopic(ctx context.Context, c Cluster, req Request) (*metadata.Topic, er
 	return nil, kafka.ErrLeaderNotAvailable.With("this node knows no topic %s, and reaches no controller", req.Topic)
 }
 
-// assign returns the results of records that are not written yet, with their partitions. Records
-// without a key share one partition, which keeps them in one batch and in order.
+// assign chooses each record's partition, and returns the initial results. Records without a key
+// share one partition, which keeps them in one batch and in order.
 func assign(topic *metadata.Topic, records []Record) ([]Result, error) {
 	count := int32(topic.Partitions.Len())
 	results := make([]Result, len(records))

@@ -20,9 +20,9 @@ import (
 // settings that turn it off explicitly.
 var ErrUnprotected = errors.New("see docs/operate/security.md")
 
-// filePrefix begins the names of empty files in the data directory, one for each protection
-// that the node last ran with. The metadata cannot replace these files, because many open clusters
-// have users.
+// filePrefix begins the names of empty files in the data directory, one for each protection that
+// the node last ran with. The metadata could not show this: many unprotected clusters have users
+// too.
 const filePrefix = "protected."
 
 // Node is the configuration and the data directory of a node.
@@ -32,7 +32,11 @@ type Node struct {
 	Logger *slog.Logger
 }
 
-// protection is a part of the configuration that must not get lost by omission.
+// protection is a security feature that must not be turned off just by omitting its setting.
+//
+// Suppose that a node with SASL is restarted with the wrong configuration file. With the defaults
+// it would start, and serve all its records without a login. So the node records each protection in
+// its data directory, and refuses to start without it unless a setting turns it off explicitly.
 type protection struct {
 	name    string
 	on      bool   // the protection is on in this configuration
@@ -113,10 +117,10 @@ func (n Node) Record() {
 	}
 }
 
-// CheckRules returns an error if the metadata show that the cluster has access control, and this
-// node's configuration does not mention access control. The check covers nodes that join, and
-// directories of releases that did not record their protection.
-func (n Node) CheckRules(img *metadata.Image) error {
+// CheckACLs returns an error if the metadata show that the cluster uses access control, but this
+// node's configuration does not mention it. That covers new nodes that join, and data directories
+// from releases that did not record their protections.
+func (n Node) CheckACLs(img *metadata.Image) error {
 	rules := img.ACLs()
 	var has string
 	switch {

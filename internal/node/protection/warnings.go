@@ -9,8 +9,8 @@ import (
 	"chronik/internal/node/auth"
 )
 
-// WarnClusterPort logs that the cluster port is a way around the users and rules of the cluster.
-// The node calls WarnClusterPort once the metadata are loaded.
+// WarnClusterPort warns if the cluster port lets clients bypass authentication and ACLs. The node
+// calls it once the metadata are loaded.
 func (n Node) WarnClusterPort(img *metadata.Image) {
 	restricted := n.restrictsClients() || img.ScramCredentialCount() > 0 || img.ACLs().Len() > 0
 	if restricted && n.Config.OmitsClusterTLS() && !Loopback(n.Config.ClusterAddr()) {
@@ -67,8 +67,8 @@ func (n Node) WarnOpen(img *metadata.Image) {
 	}
 }
 
-// warnSchemas warns about a schema registry that other hosts reach. The registry admits clients
-// without a login only if the Kafka listeners do, so it loses no protection that they keep.
+// warnSchemas warns if other hosts can reach the schema registry. That is no error: the registry
+// admits clients without a login only if the Kafka listeners do.
 func (n Node) warnSchemas() {
 	switch c := n.Config; {
 	case c.Schemas == "" || Loopback(c.Schemas):

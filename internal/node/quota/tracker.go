@@ -106,9 +106,8 @@ func (t *Tracker) Changed(c *Client, q *metadata.Quotas) bool {
 	return false
 }
 
-// Update forgets the clients' use in excess of quotas that were removed or changed, so that the
-// excess does not count if such a quota is set again. It does nothing if q is the same as in the
-// last call.
+// Update forgets the excess use of quotas that were removed or changed, so that it does not count
+// if such a quota is set again. It does nothing if q is the same as in the last call.
 func (t *Tracker) Update(q *metadata.Quotas, now time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -140,8 +139,8 @@ func (t *Tracker) Left(c *Client, r Resource, now time.Time) float64 {
 	return t.left(&c.limits[r], now)
 }
 
-// Wait returns how long the client must wait before it can use an amount of a resource at once, or
-// what its quota allows in a second if that is less. The client must have a quota for the resource.
+// Wait returns how long the client must wait before it can use amount at once. amount is capped at
+// one second's quota. The client must have a quota for the resource.
 func (t *Tracker) Wait(c *Client, r Resource, amount float64, now time.Time) time.Duration {
 	l := &c.limits[r]
 	return l.over(t.add(l, 0, now) + min(amount, l.rate))

@@ -7,13 +7,16 @@ import (
 	"chronik/internal/base/pace"
 )
 
-// burst is the time whose quota a client can use at once, as with Kafka's defaults of
-// quota.window.num and quota.window.size.seconds.
+// burst is how many seconds' worth of its quota a client can use at once. It matches Kafka's
+// defaults of quota.window.num and quota.window.size.seconds.
 const burst = 10 * time.Second
 
-// usage is a leaky bucket: the level rises with the use and falls with the rate of the quota. Above
-// burst, the client pauses. Kafka sums up the use of the last ten seconds instead, and so forgets
-// large requests before they are paid for.
+// usage is a leaky bucket: the level rises with use, and falls at the quota's rate. While it is
+// above burst, the client pauses.
+//
+// For example, an idle client with 1 MB/s sends 25 MB. The first 10 MB are free, and it pauses for
+// 15 s. Kafka sums up the last ten seconds instead, and so forgets large requests before they are
+// paid for.
 type usage struct {
 	mu      sync.Mutex
 	level   pace.Limiter

@@ -52,10 +52,10 @@ func cell(text *string, encoded string, decoded []byte) string {
 	return inert(encoded)
 }
 
-// inert keeps a spreadsheet from running a part of a cell as a formula. One that splits at
-// semicolons or tabs ignores our quotes, so for it a cell also begins after these and after a line
-// end: a;=1+1 becomes a;'=1+1. An apostrophe at such a place gets one, too, so that a program can
-// undo the change.
+// inert escapes a cell so that a spreadsheet cannot run any part of it as a formula. A spreadsheet
+// that splits at semicolons or tabs ignores our quotes, and starts a new cell after these
+// characters and after line ends. So a;=1+1 becomes a;'=1+1. An existing apostrophe in such a place
+// is doubled, so that a program can undo the escaping.
 func inert(cell string) string {
 	const separators = ";\t\r\n"
 	var safe strings.Builder

@@ -27,13 +27,12 @@ type Registry interface {
 const (
 	catchUpMax = 2 * time.Second // records are shown as bytes rather than late
 	jsonMax    = 16 << 20        // of a decoded key or value
-	// recordBytes and headerBytes are what the JSON of a record and of a header count besides their
-	// data.
+	// recordBytes and headerBytes estimate the JSON overhead of a record and of a header.
 	recordBytes, headerBytes = 200, 24
 )
 
-// registryState remembers that a reader has caught up with the registry, which makes "unknown
-// schema" final for the records that were committed before.
+// registryState remembers that a reader has caught up with the registry. After that, an unknown
+// schema in an already committed record is not worth another wait.
 type registryState struct {
 	sync.Mutex
 	attempt func() error // nil before the first
@@ -114,8 +113,8 @@ func (r *Reader) describePart(ctx context.Context, v *record.View, p serde.Part,
 	return d
 }
 
-// decode returns a key or value as JSON, with the ID of its schema. All results are zero for one
-// that names no schema.
+// decode returns a key or value as JSON, with the ID of its schema. All results are zero if it has
+// no schema ID.
 func (r *Reader) decode(ctx context.Context, v *record.View, p serde.Part) (id string, text []byte, err error) {
 	f, ok := serde.UnframeView(v, p)
 	if !ok || !r.o.HasRegistry() {
@@ -136,7 +135,8 @@ func (r *Reader) decode(ctx context.Context, v *record.View, p serde.Part) (id s
 	case guid == (schemas.GUID{}):
 		return id, nil, serde.ErrNotFound
 	}
-	// A record can name any ID, so the writer of one topic would get the fields of all schemas.
+	// Check the permission: a record can carry any ID, so anyone who can write one topic could
+	// otherwise learn the fields of all schemas.
 	if r.topic.SeesSchema != nil {
 		if sees, err := r.topic.SeesSchema(ctx, subject, f.ID); !sees {
 			return id, nil, cmp.Or(err, errHiddenSchema)

@@ -1,6 +1,6 @@
 // Package records reads the records of a topic for the HTTP API: as pages, one by one, as an export
 // and as a live stream. It is a client of Kafka's API (ListOffsets and Fetch) without a group or a
-// session, so the rights of its user and all storage tiers apply as for a consumer.
+// session, so its user's ACLs and all storage tiers apply as for a consumer.
 //
 // A [Range] has the offsets that remain to be read, and is what a cursor encodes: the node keeps
 // nothing between requests. Reading ends by position, never by waiting for a record, because the

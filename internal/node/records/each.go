@@ -25,7 +25,8 @@ func (r *Reader) Each(ctx context.Context, g *Range, visit func(partition int32,
 	r.patience = lasting
 	s, more := &scanner{Reader: r}, true
 	for _, p := range parts {
-		// Retention may move the start until the first record is read; later it would leave a hole.
+		// Records that retention deletes before the first one is read are skipped. Later deletions
+		// would leave a hole, and are an error.
 		begun := false
 		err := s.forward(ctx, p, func(v *record.View) bool {
 			if !begun {

@@ -25,8 +25,9 @@ const (
 // and one after each quiet period, is empty. If rate is above 0, about as many offsets are read in
 // a second, and older ones are skipped.
 //
-// Follow asks the leaders for the ends of their partitions, less often while nothing arrives. In
-// contrast to a waiting Fetch, that holds nothing on other nodes and needs no care in a failover.
+// Follow asks the leaders for the ends of their partitions, less often while nothing arrives.
+// Unlike a long-polling Fetch, this holds no state on other nodes, and a failover needs no special
+// handling.
 func (r *Reader) Follow(
 	ctx context.Context, g *Range, rate int64, send func(e *api.RecordsEvent, cursor string) error,
 ) error {
@@ -59,7 +60,7 @@ type follower struct {
 	health map[int32]*health
 }
 
-// health is what a stream remembers about a partition.
+// health is the state that a stream keeps about a partition's availability.
 type health struct {
 	end     kafka.Offset // the last that was seen
 	failing time.Time    // since when; zero if the partition answers
@@ -99,7 +100,7 @@ func (f *follower) round(ctx context.Context) (offsets int64, err error) {
 	return offsets, err
 }
 
-// skip leaves only the newest offsets of the parts if they have more than the rate allows.
+// skip drops all but the newest offsets of the parts, if they have more than the rate allows.
 func (f *follower) skip(parts []*part) {
 	if f.rate == 0 {
 		return
@@ -114,7 +115,8 @@ func (f *follower) skip(parts []*part) {
 	}
 }
 
-// read returns the error of send; other errors are the part's.
+// read adds one fetch of a part to the stream. It returns only errors of send; others are stored in
+// p.err.
 func (f *follower) read(ctx context.Context, p *part) (err error) {
 	_, p.err = f.step(ctx, p, fetchMax, func(v *record.View) bool {
 		one, size := f.describe(ctx, p.Partition, v)

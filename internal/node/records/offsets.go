@@ -27,9 +27,9 @@ type part struct {
 	err        error
 }
 
-// resolve finds the offsets of a range that can be read now, and fixes the bounds of its spans that
-// must not move between requests. A partition that fails has its own error; the result is an error
-// only if it is fatal. Unless starts is set, it asks only for the starts that it needs.
+// resolve finds the offsets of a range that can be read now, and pins the bounds that must not move
+// between requests. A partition's error is stored in its part; resolve returns only fatal errors.
+// Unless starts is set, it asks for log start offsets only where it needs them.
 func (r *Reader) resolve(ctx context.Context, g *Range, starts bool) ([]*part, error) {
 	g.grow(r.topic.Partitions())
 	parts := make([]*part, len(g.Spans))
@@ -39,7 +39,8 @@ func (r *Reader) resolve(ctx context.Context, g *Range, starts bool) ([]*part, e
 	those := func(wanted func(*part) bool) []*part {
 		return slices.DeleteFunc(slices.Clone(parts), func(p *part) bool { return p.err != nil || !wanted(p) })
 	}
-	// The end comes first: if no record has a time yet, that holds for all below this end.
+	// Ask for the end before searching by time. If the search then finds no record, there is none
+	// below this end.
 	r.list(ctx, parts, latest, func(p *part, o kafka.Offset) {
 		if p.end = o; p.From == AtEnd {
 			p.From = o

@@ -72,7 +72,7 @@ func (r *Reader) Page(ctx context.Context, g *Range, limits Limits) (*api.Record
 	return view, nil
 }
 
-// after returns the range of the records that parts do not have yet.
+// after returns the range of the records that will be appended after the parts' current ends.
 func after(parts []*part, all bool) *Range {
 	g := &Range{All: all, Since: NoTime, Until: NoTime}
 	for _, p := range parts {
@@ -118,8 +118,9 @@ func (r *Reader) collect(ctx context.Context, parts []*part, newest bool, best *
 	scanners.Wait()
 }
 
-// settle returns the records that were read but not selected to the part, moves the span, and
-// completes read, which has the part's offsets from before the scan.
+// settle moves a part's span past the records that the page has selected, so that those read but
+// not selected are read again next time. It also completes read, which has the part's offsets from
+// before the scan.
 func (p *part) settle(read *api.PartitionRead, newest bool, left map[int32]kafka.Offset) {
 	read.Start, read.End, read.Deleted = p.start, p.end, p.deleted
 	if p.err != nil {
@@ -142,10 +143,13 @@ func (p *part) settle(read *api.PartitionRead, newest bool, left map[int32]kafka
 	read.To, p.From = p.from, p.from
 }
 
-// rank is the place of a record in a page; the lowest comes first. time is the highest timestamp
-// that the scan of the partition has met. So ranks rise along each partition, and sorting by them
-// gives the same order as a merge, which would need a batch of every partition in memory. In a
-// backward scan, time and offset are negated.
+// rank is the position of a record in a page; the lowest comes first.
+//
+// A page must merge partitions by timestamp but keep each in offset order, and timestamps can go
+// backwards. So time is the highest timestamp seen so far in the partition: records with the
+// timestamps 10, 30 and 20 rank as 10, 30 and 30. Ranks thus rise along each partition, and keeping
+// the lowest ones gives the same page as a merge, without holding a batch of every partition in
+// memory. In a backward scan, time and offset are negated.
 type rank struct {
 	time      int64
 	partition int32

@@ -12,15 +12,16 @@ import (
 )
 
 const (
-	// Open is a bound of a span that the range's times, or else the partition's ends, decide.
+	// Open marks a span's bound that is not fixed yet. It comes from the range's times, or else
+	// from the partition's start or end.
 	Open kafka.Offset = -1
-	// AtEnd starts a span where the partition ends when it is first reached.
+	// AtEnd makes a span start at the partition's end, as of the first read.
 	AtEnd kafka.Offset = -2
-	// NoTime is a missing time of a range.
+	// NoTime means that a range has no time limit on that side.
 	NoTime int64 = -1
 )
 
-// Range is what remains to be read of a topic. Reading shrinks it.
+// Range describes the records of a topic that remain to be read. Reading shrinks it.
 type Range struct {
 	Newest bool // read backwards
 	All    bool // partitions that are added later belong to the range

@@ -26,7 +26,7 @@ type Options struct {
 	HasRegistry func() bool
 }
 
-// Service has what the readers of a node share.
+// Service holds the state that a node's readers share.
 type Service struct {
 	o       Options
 	schemas *serde.Codec // by GUIDs, whose meaning never changes
@@ -38,7 +38,7 @@ func New(o Options) *Service {
 	return &Service{o: o, schemas: serde.NewCodec(o.Registry, o.Clock, time.Minute), large: wire.NewBudget(o.Memory.Scale(largeBytes))}
 }
 
-// Topic is a topic as one client reaches it.
+// Topic is one client's access to a topic.
 type Topic struct {
 	Name string
 	ID   kafka.TopicID
@@ -69,16 +69,17 @@ type Reader struct {
 // Reader returns a reader of committed, whole records.
 func (s *Service) Reader(t Topic) *Reader { return &Reader{Service: s, topic: t, patience: brief} }
 
-// patience is the time for which a failed call is repeated.
+// patience sets how long failed calls are retried.
 type patience struct {
 	leader time.Duration
 	slow   time.Duration // for the bucket and for the client's quota
 }
 
 var (
-	// brief suits a client that waits for a response: it covers the election after a node's death.
+	// brief is for a client that waits for a response. It covers the election after a node has
+	// failed.
 	brief = patience{leader: time.Second, slow: 20 * time.Second}
-	// lasting suits an export, whose progress would be lost.
+	// lasting is for an export, which would lose its progress on an error.
 	lasting = patience{leader: 30 * time.Second, slow: time.Minute}
 )
 
@@ -92,7 +93,7 @@ var (
 	errBucket   = errors.New("the records have not arrived from the bucket yet")
 )
 
-// fatal reports whether an error concerns the whole topic and will not pass.
+// fatal reports whether an error concerns the whole topic and is permanent.
 func fatal(err error) bool {
 	return errors.Is(err, kafka.ErrTopicAuthorizationFailed) || errors.Is(err, ErrDeleted)
 }

@@ -118,10 +118,12 @@ func (s *scanner) step(ctx context.Context, p *part, size int, visit visitor) (m
 	return true, nil
 }
 
-// backward visits the records of a part from the newest to the oldest, and lowers p.to over what it
-// has read. Kafka reads only forwards, so backward reads windows of offsets that end at p.to. They
-// grow while they hold little, which crosses gaps quickly. A window that holds too much is given
-// up, and the search continues by bisection above it.
+// backward visits the records of a part from the newest to the oldest, and lowers p.to as it goes.
+//
+// Fetch reads only forwards, so backward reads windows of offsets that end at p.to. Their width has
+// to be guessed: after compaction a million offsets may hold no record, while elsewhere ten hold
+// megabytes. So a window grows while it returns little. One that returns too much is abandoned, and
+// the search bisects the range above its start.
 func (s *scanner) backward(ctx context.Context, p *part, visit visitor) error {
 	width, size, dense := kafka.Offset(1), fetchMin, kafka.NoOffset
 	for p.from < p.to {

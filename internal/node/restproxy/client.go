@@ -35,7 +35,7 @@ type Client interface {
 	Closing() <-chan struct{}
 }
 
-// Body is the body of a request. Read fails if too many bytes have not been released.
+// Body is the body of a request. Read fails once too many bytes were read and not released.
 type Body interface {
 	io.Reader
 	Release()
@@ -72,7 +72,8 @@ func readBody(c Client, into any, invalid code) error {
 	if err != nil {
 		return err
 	}
-	// Decoded records can be 30 times as large as their text. These lists take no memory.
+	// Count the records first, because decoded records can be 30 times as large as their text.
+	// Lists of empty structs take no memory.
 	var lists struct{ Records, Entries []struct{} }
 	text = textfile.TrimMark(text)
 	if e, malformed := errors.AsType[*json.SyntaxError](json.Unmarshal(text, &lists)); malformed {
@@ -155,8 +156,8 @@ func serialize(r *record.Record, part serde.Part, format string, e *producer.Enc
 	return nil
 }
 
-// respell returns valid JSON with its strings escaped as Confluent's proxy does it. Clients differ
-// in what they escape, and the bytes of a key decide its partition.
+// respell re-escapes the strings in valid JSON the way Confluent's proxy does. Clients differ in
+// what they escape, and the bytes of a key decide its partition.
 func respell(text []byte) (out []byte) {
 	for {
 		start := bytes.IndexByte(text, '"')

@@ -26,13 +26,15 @@ type Ask func(ctx context.Context, node kafka.BrokerID, req kmsg.Request) (kmsg.
 // AnyNode is the node of a request that every node answers.
 const AnyNode kafka.BrokerID = -1
 
-// Change is what holds for a topic before and after a change. After is nil if the topic is deleted.
+// Change has a topic's retention settings before and after a change. After is nil if the topic is
+// deleted.
 type Change struct{ Before, After Keeping }
 
-// countMax limits how long a silent leader delays a change, which may be what frees a full disk.
+// countMax limits how long an unresponsive leader delays a change, which may be needed to free a
+// full disk.
 const countMax = 3 * time.Second
 
-// partition is what a leader says about a log.
+// partition has the offsets and size of a log, as its leader reports them.
 type partition struct {
 	start, end int64
 	young      int64 // the first offset within the new retention.ms
@@ -47,7 +49,8 @@ type partitionName struct {
 	index int32
 }
 
-// Count returns what each change deletes now, without reasons.
+// Count returns how many records and bytes each change would delete now. It does not fill in the
+// reasons.
 func Count(ctx context.Context, ask Ask, changes map[string]Change, now time.Time) map[string]api.Loss {
 	losses := map[string]api.Loss{}
 	if len(changes) == 0 { // no names would request all topics
@@ -74,7 +77,7 @@ func Count(ctx context.Context, ask Ask, changes map[string]Change, now time.Tim
 	return losses
 }
 
-// in returns what the change deletes in a partition.
+// in returns the records and bytes that the change would delete in a partition.
 func (c Change) in(p *partition) api.Loss {
 	if p.err != nil {
 		return api.Loss{Unknown: p.err.Error()}
@@ -111,7 +114,7 @@ func (c Change) in(p *partition) api.Loss {
 	return l
 }
 
-// leader is a node with those of its partitions that changes affect.
+// leader is a node, with the affected partitions that it leads.
 type leader struct {
 	ask        Ask
 	node       kafka.BrokerID
@@ -146,7 +149,8 @@ func findLeaders(ctx context.Context, ask Ask, changes map[string]Change) (map[i
 
 func (l *leader) describe(ctx context.Context, now time.Time) {
 	const latest, earliest = -1, -2
-	// The end comes before the time: if no record is young, that holds for all below this end.
+	// Ask for the end before searching by time. If the search then finds no record, all below this
+	// end are too old.
 	l.list(ctx, false, func(Change) int64 { return earliest }, func(p *partition, o int64) { p.start = o })
 	l.list(ctx, false, func(Change) int64 { return latest }, func(p *partition, o int64) { p.end, p.onDisk = max(o, p.start), o })
 	l.list(ctx, true, func(Change) int64 { return latest }, func(p *partition, o int64) { p.held = min(max(o, p.start), p.end) })

@@ -20,11 +20,12 @@ var Keys = []string{
 	metadata.RemoteStorageKey,
 }
 
-// Keeping has the values of Keys that hold for a topic.
+// Keeping has a topic's effective values of Keys.
 type Keeping map[string]string
 
-// Of returns what would hold for a topic with these values of its own and of the cluster.
-// synonyms are those of the topic's keys now. cluster is nil if the cluster's values stay.
+// Of returns the effective values that a topic would have with these topic and cluster settings.
+// synonyms are the current synonyms of the topic's keys. cluster is nil if the cluster's settings
+// do not change.
 func Of(synonyms map[string][]config.Synonym, own, cluster map[string]string) Keeping {
 	k := Keeping{}
 	for _, key := range Keys {
@@ -100,7 +101,8 @@ func (k Keeping) goes(after Keeping, key, effect string) string {
 
 func isTrue(value string) bool { return strings.EqualFold(value, "true") }
 
-// BackupLosses returns what a change of a key deletes in the bucket. Unset values are empty.
+// BackupLosses describes the data in the bucket that a change of a key would delete. An empty value
+// means that the key is not set.
 func BackupLosses(key, old, value string) []string {
 	before, after := Keeping{key: strings.TrimSpace(old)}, Keeping{key: strings.TrimSpace(cmp.Or(value, "0"))}
 	switch off := strings.EqualFold(after[key], "false"); {

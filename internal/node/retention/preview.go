@@ -15,8 +15,8 @@ import (
 	"chronik/internal/node/api"
 )
 
-// Preview returns what it deletes to set keys of a topic, or to remove those whose value is nil.
-// The result is nil if the topic then keeps all that it keeps today.
+// Preview returns the records that would be deleted by setting a topic's keys to values; a nil
+// value removes its key. The result is nil if the change deletes nothing.
 func Preview(ctx context.Context, ask Ask, topic string, values map[string]*string, now time.Time) *api.Loss {
 	if !slices.ContainsFunc(slices.Collect(maps.Keys(values)), func(key string) bool {
 		return slices.Contains(Keys, key) || key == metadata.TopicBackupKey

@@ -28,7 +28,8 @@ func (c *call) visible(versions []schemas.Version) []schemas.Version {
 	return slices.DeleteFunc(versions, func(v schemas.Version) bool { return !c.sees(v.Subject) })
 }
 
-// requireUse checks a version that the client has found by its ID. The error names no subject.
+// requireUse checks that the client may see a version that it has looked up by ID. The error does
+// not reveal the subject.
 func (c *call) requireUse(v schemas.Version) error {
 	if c.require(acl.Describe, v.Subject) != nil {
 		return forbidden.With("The client lacks the right DESCRIBE on all topics whose subjects have the schema %s.", c.args[0])
@@ -47,8 +48,8 @@ func (c *call) requireReferences(subject string, r *schemas.Request) error {
 	return nil
 }
 
-// read calls f with the subject in the path, once the client has the right to read that. With
-// anywhere, the subject may be in another context.
+// read calls f with the subject in the path, if the client may read it. If anywhere is set, the
+// subject may be in another context.
 func (c *call) read(anywhere bool, f func(v schemas.View, subject string) error) error {
 	return c.registry.Read(c.ctx, func(v schemas.View) error {
 		subject := v.Resolve(c.scope())
@@ -64,7 +65,7 @@ func (c *call) read(anywhere bool, f func(v schemas.View, subject string) error)
 	})
 }
 
-// subjectFor returns the subject in the path, once the client has a right on that.
+// subjectFor returns the subject in the path, or an error if the client lacks the permission on it.
 func (c *call) subjectFor(o acl.Operation) (subject string, err error) {
 	err = c.registry.Read(c.ctx, func(v schemas.View) error {
 		subject = v.Resolve(c.scope())

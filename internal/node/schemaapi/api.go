@@ -22,7 +22,7 @@ type Options struct {
 	Version   string
 }
 
-// The limits of requests. That of connections is the server's.
+// The limits of requests. The server limits the connections.
 const (
 	bodyMax = 1 << 20  // bytes
 	listMax = 64 << 20 // bytes of a list of schemas
@@ -93,7 +93,7 @@ func (a *API) serve(w http.ResponseWriter, r *http.Request, client httpapi.Clien
 	}
 }
 
-// dispatch responds unless it returns an error.
+// dispatch runs a call and sends its response. If it returns an error, it has sent nothing.
 func (a *API) dispatch(w http.ResponseWriter, c *call) error {
 	route, err := a.find(w, c)
 	if err != nil {
@@ -142,7 +142,8 @@ func (a *API) respond(w http.ResponseWriter, status int, body []byte) {
 	_, _ = w.Write(body) // fails if the client has gone
 }
 
-// errorOf returns the error for the client. All others are those of a context.
+// errorOf converts an error for the client. Any error that is not a *schemas.Error comes from an
+// ended context.
 func errorOf(err error) *schemas.Error {
 	if e, ok := errors.AsType[*schemas.Error](err); ok {
 		return e

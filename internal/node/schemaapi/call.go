@@ -33,7 +33,7 @@ type call struct {
 	out    []byte
 }
 
-// writer returns what makes the call's change.
+// writer returns the registry's writer, or its dry-run version.
 func (c *call) writer() schemas.Writer {
 	if c.dryRun != "" {
 		return schemas.DryRun{Service: c.registry, Step: c.dryRun == dryRunStep}
@@ -130,7 +130,8 @@ func (c *call) reply(value any) error {
 	return nil
 }
 
-// modern reports whether the client ignores fields that it does not know. Old Java clients fail.
+// modern reports whether the client has declared that it ignores unknown fields. Old Java clients
+// fail on them.
 func (c *call) modern() bool {
 	values := c.r.Header[acceptsAllFields]
 	return len(values) > 0 && strings.EqualFold(values[0], "true")
@@ -140,7 +141,7 @@ func (c *call) modern() bool {
 // before version 6.2. Others, such as franz-go, expect the GUID of a version without asking for it.
 func (c *call) fromJava() bool { return strings.HasPrefix(c.r.UserAgent(), "Java/") }
 
-// fields select what a response says about a version, in addition to its schema.
+// fields selects the properties of a version that a response has in addition to its schema.
 type fields uint8
 
 const (

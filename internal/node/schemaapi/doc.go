@@ -1,9 +1,9 @@
 // Package schemaapi is the REST API of Confluent's Schema Registry, over package schemas
-// (docs/features/schemas.md). It is the guest of an httpapi.Server, which has the listener, TLS and
+// (docs/features/schemas.md). It runs in an httpapi.Server, which provides the listener, TLS and
 // logins.
 //
-// A handler reads the parameters, checks the client's rights (access.go), calls the registry and
-// appends the response to a pooled buffer. The package owns no state but counters and slots.
+// A handler reads the parameters, checks the client's permissions (access.go), calls the registry
+// and appends the response to a pooled buffer. The package owns no state but counters and slots.
 //
 // Start reading at routes.go, then api.go.
 package schemaapi

@@ -9,7 +9,7 @@ import (
 	"chronik/internal/coord/schemas"
 )
 
-// cost is what a route may take.
+// cost classifies a route by the time and memory that it may need.
 type cost int
 
 const (
@@ -25,8 +25,9 @@ type route struct {
 	handle func(*call) error
 }
 
-// Below these segments, a route checks its change and makes none. They are not parameters, which an
-// earlier release or another registry would ignore.
+// A route below one of these path segments validates its change without making it. They are not
+// query parameters, because an earlier release or another registry would ignore those and make the
+// change.
 const (
 	dryRun     = "dry-run"
 	dryRunStep = "dry-run-step" // see schemas.DryRun

@@ -15,7 +15,7 @@ import (
 // server.
 
 // readSetting calls f with the subject or context in the path. All clients may read the settings of
-// contexts, since these hold for their subjects.
+// contexts, because they apply to the clients' own subjects.
 func (c *call) readSetting(f func(v schemas.View, scope string, inherited bool) error) error {
 	scope := c.scope()
 	if _, name := schemas.Split(scope); name != "" {
@@ -46,7 +46,8 @@ func (c *call) setConfig() error {
 	if err := cmp.Or(c.decode(&patch), c.require(acl.AlterConfigs, c.scope())); err != nil {
 		return err
 	}
-	// An alias leads the changes of other clients to its target.
+	// An alias redirects other clients' writes, so this client needs the permission on the target
+	// too.
 	if alias := patch.Alias(); alias != "" {
 		context, _ := schemas.Split(c.scope())
 		if err := c.require(acl.AlterConfigs, schemas.Qualify(context, alias)); err != nil {
@@ -105,7 +106,7 @@ func (c *call) setMode() error {
 		return c.reply(given)
 	}
 	body := modeBody{schemas.Mode(strings.ToUpper(string(*given.Mode)))}
-	if body.Mode == schemas.Import { // the IDs are those of all subjects, and the highest one ends them
+	if body.Mode == schemas.Import { // IDs are shared by all subjects, and importing the highest one would exhaust them
 		if err := c.require(acl.AlterConfigs, ""); err != nil {
 			return err
 		}
@@ -138,7 +139,8 @@ func (c *call) deleteContext() error {
 	return c.audit(c.writer().DeleteContext(c.ctx, name), "delete context %s", name)
 }
 
-// getAssociations says that a topic has none, so that serializers derive the subject from its name.
+// getAssociations responds that a topic has no associations, so that serializers derive the subject
+// from its name.
 func (c *call) getAssociations() error { return c.reply([]struct{}{}) }
 
 func (c *call) getRoot() error { return c.reply(struct{}{}) }

@@ -24,11 +24,12 @@ type instance struct {
 	weight       int    // of the report
 }
 
-// usage is what one principal has of the node's limits.
+// usage is one principal's share of the node's limits.
 type usage struct{ instances, series int }
 
-// roomOf returns how much more of a limit a principal may use. It may have three quarters of what
-// the others leave, so a newcomer finds room, and a large user's series yield at its next pushes.
+// roomOf returns how much more of a limit a principal may use. A principal gets at most three
+// quarters of what the others leave free. With a limit of 1,000, the first can take 750, and a
+// newcomer still finds room for 188. The first one's share then shrinks at its next pushes.
 func roomOf(own, total, limit int) int {
 	left := limit - (total - own)
 	return left - left/4 - own
@@ -109,7 +110,8 @@ func (r *Receiver) instanceLocked(c Client, t Terms, now time.Time) *instance {
 }
 
 // evictLocked removes an instance that has closed or never pushed, so that short-lived clients
-// neither displace the others nor keep them out. Only on a full node may it be another principal's.
+// neither displace the others nor keep them out. It evicts another principal's instance only if the
+// node is full.
 func (r *Receiver) evictLocked(principal string) bool {
 	tries, full := 0, len(r.mu.instances) >= r.instancesMax
 	for key, in := range r.mu.instances {
@@ -168,5 +170,6 @@ func (r *Receiver) storeLocked(in *instance, c Client, d *decoder) {
 	stats.Pushes++
 }
 
-// clip returns a short, valid copy of a text that identifies nothing.
+// clip returns a short, valid UTF-8 copy of s. It is not for identifiers, which it could make
+// equal.
 func clip(s string) string { return strings.Clone(validText(s[:min(len(s), nameMaxBytes)])) }

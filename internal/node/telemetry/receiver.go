@@ -19,8 +19,8 @@ const (
 	instancesMax      = 16_384  // of a node, as in Kafka
 	seriesMax         = 100_000 // of a node
 	instanceSeriesMax = 10_000
-	// memoryPerSeries is the part of a node's memory limit that admits one series. Most of the cost
-	// of a series arises during a scrape.
+	// Each memoryPerSeries bytes of a node's memory limit allow one series. Most of a series' cost
+	// arises during a scrape.
 	memoryPerSeries = 32 << 10
 	decodersMax     = 2 // pushes that are decoded at a time
 	// lingerMin is the shortest time for which values are kept, so that a scrape sees them.
@@ -76,8 +76,9 @@ func (r *Receiver) terms(c Client, id InstanceID) Terms {
 	return s.terms(c, id)
 }
 
-// Subscribe returns what a client is to send. A zero id gets a new one. The error is
-// THROTTLING_QUOTA_EXCEEDED if the client asks again within its interval without a reason.
+// Subscribe returns the metrics that a client should push, and how often. It generates an instance
+// ID if id is zero. The error is THROTTLING_QUOTA_EXCEEDED if the client asks again within its
+// interval without having been told to.
 func (r *Receiver) Subscribe(c Client, id InstanceID) (Terms, error) {
 	if id.IsZero() {
 		id = kafka.NewTopicID()

@@ -141,8 +141,9 @@ func (b *budget) take(s Series) bool {
 	return true
 }
 
-// merge returns the series of an instance after the decoded push. A gauge that the push lacks is
-// gone. A sum stays while there is room, because franz-go leaves out sums that have not changed.
+// merge returns an instance's series after the decoded push. A gauge that is missing from the push
+// is dropped. A missing sum is kept if there is room, because franz-go omits sums that have not
+// changed.
 func (d *decoder) merge(old []Series, room *budget) (merged []Series) {
 	for _, s := range d.series {
 		if i, found := slices.BinarySearchFunc(old, s, compareSeries); found && s.delta {

@@ -49,7 +49,7 @@ type Client struct {
 	Principal                     string
 	ID                            string // client.id
 	SoftwareName, SoftwareVersion string
-	Host                          string // as in access rules
+	Host                          string // as in ACLs
 	Port                          uint16
 }
 
@@ -144,7 +144,7 @@ func (s *subscription) matches(c Client, id InstanceID) bool {
 	return true
 }
 
-// Terms are what all subscriptions together ask of one instance.
+// Terms are the combined subscriptions of one instance.
 type Terms struct {
 	Instance InstanceID
 	// ID is the protocol's subscription ID. It is derived from the other fields, so a client can

@@ -143,7 +143,8 @@ func (t *Timeline) clusterEventLocked(before *metadata.Image, of metadata.Event)
 	}
 }
 
-// stateKind returns nil for a fenced broker, whose other states end with the fence.
+// stateKind returns the event kind for a broker's state; nil for a fenced broker, since fencing
+// ends its other states.
 func stateKind(b *metadata.Broker) *kind {
 	switch {
 	case b.Fenced:

@@ -22,14 +22,14 @@ const (
 	examplesMax = 5
 	textMax     = 300 // bytes of a cause or a change of configuration, which clients can choose
 
-	// An event joins an entry of its kind among the last foldDepth, if it follows the entry's last
-	// event within foldPause and the first within foldSpan.
+	// An event is folded into one of the last foldDepth entries of its kind, if it comes within
+	// foldPause of that entry's last event and within foldSpan of its first.
 	foldDepth = 32
 	foldPause = 5 * time.Second
 	foldSpan  = time.Minute
 
-	// controllerCheck is the interval at which the controller is checked while no metadata arrive,
-	// as none do without a controller.
+	// controllerCheck is how often the controller's status is polled while no metadata arrive.
+	// Without a controller, none would.
 	controllerCheck = 15 * time.Second
 )
 
@@ -40,7 +40,7 @@ type Metadata interface {
 	Status() controller.Status
 }
 
-// Timeline is the last entries. Its methods are safe for concurrent use.
+// Timeline holds the most recent entries. Its methods are safe for concurrent use.
 type Timeline struct {
 	metadata Metadata
 	clock    clock.Clock
@@ -66,7 +66,7 @@ type event struct {
 	subject string // a topic or a partition; empty for events that do not fold
 }
 
-// entry is its first event, and the later events that are like it.
+// entry is an event, together with the similar events that were folded into it.
 type entry struct {
 	event
 	last     time.Time
@@ -167,7 +167,8 @@ func (t *Timeline) similarLocked(e *event) *entry {
 		if have.kind != e.kind || have.node != e.node || have.detail != e.detail || !sameCause(have.cause, e.cause) {
 			continue
 		}
-		// A subject that returns has had another event in between, which folding would hide.
+		// If the same subject appears again, something else happened to it in between, and folding
+		// would hide that.
 		if e.time.Sub(have.last).Abs() > foldPause || e.time.Sub(have.time) > foldSpan || slices.Contains(have.examples, e.subject) {
 			return nil
 		}

@@ -8,9 +8,10 @@ import (
 	"chronik/internal/node/api"
 )
 
-// MergeClients returns the first topics of several lists, each with its first writers and groups.
-// A list may name a topic more than once. Because everything is cut in the order of names, merging
-// the results of several nodes gives the same as merging all that the nodes know.
+// MergeClients merges lists of topics, and keeps the first topicsMax topics by name, each with its
+// first clientsMax writers and groups. A list may name a topic more than once. Since all lists are
+// truncated in name order, merging the truncated lists of several nodes gives the same result as
+// merging their full lists.
 func MergeClients(lists []api.ClientsView, topicsMax, clientsMax int) api.ClientsView {
 	v := api.ClientsView{Topics: []api.TopicClients{}, Missing: []string{}}
 	topics, more := map[string]*api.TopicClients{}, false

@@ -14,7 +14,8 @@ import (
 )
 
 const (
-	// writerSlots is the size of the table of writers, which holds half as many without losses.
+	// writerSlots is the size of the hash table of writers. It holds half that many writers without
+	// dropping any.
 	writerSlots = 1 << 15
 	// probes is the number of adjacent slots in which a writer can be.
 	probes = 32
@@ -145,7 +146,7 @@ func (m *Meter) Writers(now time.Time) iter.Seq2[Writer, time.Time] {
 	}
 }
 
-// Overflowed reports whether Writers lacks some, because there are too many.
+// Overflowed reports whether Writers is incomplete because the table was full.
 func (m *Meter) Overflowed(now time.Time) bool {
 	lost := m.lost.Load()
 	return lost != 0 && lost >= now.Add(-history.Span).Unix()

@@ -111,7 +111,7 @@ func (r *reader) ReadAt(p []byte, offset int64) (int, error) {
 	return r.bucket.ReadAt(r.ctx, r.key, p, offset)
 }
 
-// Downloader is a Bucket that returns a range of an object with one request, while it arrives.
+// Downloader is a Bucket that can stream a range of an object with one request.
 type Downloader interface {
 	Download(ctx context.Context, key string, offset, length int64) io.ReadCloser
 }

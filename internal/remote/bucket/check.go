@@ -10,7 +10,7 @@ import (
 	"github.com/minio/minio-go/v7"
 )
 
-// checkPrefix has the keys of objects that are written only to test the store.
+// checkPrefix is the key prefix of objects that are written only to test the store.
 const checkPrefix = "check/"
 
 // Verify returns an error if the bucket cannot be used: it creates an object, checks that it cannot
@@ -40,8 +40,8 @@ func overwrites(b Bucket) error {
 		Advice: "use a store with conditional writes, or accept this one with bucket.conditional.writes=false"}
 }
 
-// check tests before the first write that the store does not overwrite objects, neither with one
-// request nor with the end of an upload.
+// check tests, before the first write, that the store refuses to overwrite objects, both with a
+// single PUT and with a multipart upload.
 func (s *s3Bucket) check(ctx context.Context) error {
 	if s.overwriting {
 		return nil
@@ -55,7 +55,8 @@ func (s *s3Bucket) check(ctx context.Context) error {
 	}
 	google := strings.HasSuffix(s.client.EndpointURL().Hostname(), ".googleapis.com")
 	err := s.probe(ctx, google)
-	// Google Cloud Storage has other names behind proxies and private endpoints.
+	// Behind a proxy or a private endpoint, Google Cloud Storage cannot be recognized by its host
+	// name, so try its conditions too.
 	if !google && conditionFails(err) {
 		if other := s.probe(ctx, true); other == nil || errors.Is(other, ErrUnavailable) {
 			err = other

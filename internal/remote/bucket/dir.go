@@ -60,8 +60,8 @@ func (d *dir) makeDir(name string) error {
 	return err
 }
 
-// unlessMissing returns nil for a name that is missing in the bucket's directory, and
-// ErrNoDirectory for one that is missing with that directory. It returns other errors unchanged.
+// unlessMissing ignores a not-exist error, unless the bucket's directory itself is missing: then it
+// returns ErrNoDirectory. It returns other errors unchanged.
 func (d *dir) unlessMissing(err error) error {
 	if errors.Is(err, fs.ErrNotExist) {
 		return d.present()
@@ -157,7 +157,7 @@ func copyExactly(ctx context.Context, f vfs.File, content io.Reader, size int64)
 	}
 }
 
-// publish gives a file its name, durably.
+// publish renames a finished file to its final name, durably.
 func (d *dir) publish(temp, name string, rename func(oldName, newName string) error) error {
 	for attempt := 0; ; attempt++ {
 		err := d.makeDir(path.Dir(name))

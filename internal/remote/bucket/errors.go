@@ -57,8 +57,8 @@ func (e *Error) Error() string {
 	return b.String()
 }
 
-// IsError reports whether an operation on a bucket has failed. Other errors of a decoder that reads
-// from a bucket mean that the content is damaged.
+// IsError reports whether err comes from a failed bucket operation. If a decoder that reads from a
+// bucket returns any other error, the content is damaged.
 func IsError(err error) bool {
 	_, ok := errors.AsType[*Error](err)
 	return ok

@@ -36,8 +36,8 @@ const (
 	retryMax     = 5 * time.Second
 )
 
-// s3Bucket is a bucket in an S3-compatible store. The library's own retries and checksums are off:
-// the former lose track of conditional writes, the latter are unknown to many stores.
+// s3Bucket is a bucket in an S3-compatible store. It turns off the library's retries, which lose
+// track of conditional writes, and its checksums, which many stores do not support.
 type s3Bucket struct {
 	client      *minio.Core
 	credentials *credentials.Credentials
@@ -85,7 +85,8 @@ func openS3(c Config, name, prefix string) (*s3Bucket, error) {
 	if err != nil {
 		return nil, &Error{Op: "open", Bucket: s.Name(), Kind: ErrMisconfigured, Err: err}
 	}
-	// The library defaults to dual-stack hosts, which rules for private endpoints do not name.
+	// The library defaults to dual-stack host names, which the network rules of private endpoints
+	// do not cover.
 	s.client.SetS3EnableDualstack(strings.Contains(host, "dualstack."))
 	s.client.SetAppInfo("chronik", "1")
 	return s, nil

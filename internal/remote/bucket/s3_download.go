@@ -115,8 +115,8 @@ func (d *download) request() error {
 	return nil
 }
 
-// restMax is how much of a response is read when it is not needed any more, because that costs less
-// than a new connection.
+// restMax is how much of an abandoned response is read and discarded, which costs less than a new
+// connection.
 const restMax = 256 << 10
 
 func (d *download) Close() error {

@@ -24,10 +24,9 @@ const (
 	googlePrefix = "X-Goog-"
 )
 
-// toGoogle translates a conditional PUT for Google Cloud Storage, which ignores If-None-Match
-// there. The store refuses a request that has its own condition beside headers of S3, and S3's
-// signature needs such headers. So the request gets Google's form of the signature, with the same
-// HMAC key.
+// toGoogle translates a conditional PUT for Google Cloud Storage, which ignores If-None-Match on a
+// PUT. It has its own header for the condition, but refuses it alongside the X-Amz- headers that
+// S3's signature needs. So the request is signed in Google's form, with the same HMAC key.
 func toGoogle(r *http.Request, keys credentials.Value, now time.Time) {
 	date := now.UTC().Format("20060102T150405Z")
 	const payload = "UNSIGNED-PAYLOAD"
@@ -128,7 +127,7 @@ func (s *streamed) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// end returns the content to the caller of Create, and its error if it had one.
+// end stops the transport from reading the content, and returns the content's error, if any.
 func (s *streamed) end() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

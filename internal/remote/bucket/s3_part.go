@@ -103,9 +103,9 @@ func (s *s3Bucket) fill(p *part, content io.Reader) error {
 	return nil
 }
 
-// body returns the content of a part for a request. It is sent as slowly as it was read. So a limit
-// for the content also spreads the work of the network and of the store, which would delay other
-// requests if it came in one burst.
+// body returns a reader that sends a part as slowly as its content was read. A rate limit on the
+// content thus also spreads the load on the network and the store; a burst would delay other
+// requests.
 func (s *s3Bucket) body(ctx context.Context, p *part) io.Reader {
 	content := bytes.NewReader(p.content)
 	if int64(len(p.content)) <= smallMax {

@@ -109,7 +109,8 @@ func (s *s3Bucket) list(ctx context.Context, prefix, after string, page int) ite
 	}
 }
 
-// Sweep leaves uploads without a time, which SeaweedFS lists: they may be running.
+// Sweep skips uploads without a start time, as SeaweedFS lists them, because they may still be
+// running.
 func (s *s3Bucket) Sweep(ctx context.Context, prefix string, before time.Time) (int, error) {
 	swept := 0
 	var key, id string // the last upload of the previous page

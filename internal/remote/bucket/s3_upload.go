@@ -51,7 +51,7 @@ func (w *write) upload(ctx context.Context, content io.Reader, size int64) error
 	}
 	var id string
 	err := w.s.try(ctx, "create", w.key, func() (err error) {
-		// Only the end of the upload has a condition.
+		// Only the request that completes a multipart upload can be conditional.
 		id, err = w.s.client.NewMultipartUpload(ctx, w.s.name, w.full, minio.PutObjectOptions{UserMetadata: w.options().UserMetadata})
 		return err
 	})
@@ -122,8 +122,8 @@ func gone(err error) bool {
 	return errors.As(err, &r) && r.Code == minio.NoSuchUpload
 }
 
-// complete makes an object of the parts. The parts are gone if an earlier request has done so and
-// its response was lost.
+// complete joins the parts into the object. If the upload is gone, an earlier attempt may have
+// completed it and lost its response.
 func (w *write) complete(ctx context.Context, id string, parts []minio.CompletePart) error {
 	for r := (retries{}); ; {
 		_, err := w.s.client.CompleteMultipartUpload(ctx, w.s.name, w.full, id, parts, w.options())

@@ -15,7 +15,7 @@ import (
 	"github.com/minio/minio-go/v7"
 )
 
-// writerKey is the metadata of an object that identifies the Create that made it.
+// writerKey is the object metadata key with the ID of the write that created the object.
 const writerKey = "chronik-writer"
 
 func (s *s3Bucket) Create(ctx context.Context, key string, content io.Reader, size int64) error {
@@ -42,6 +42,11 @@ func (s *s3Bucket) Create(ctx context.Context, key string, content io.Reader, si
 }
 
 // write is the creation of one object.
+//
+// A conditional PUT cannot simply be retried. Suppose that it succeeds, but the response is lost.
+// The retry gets 412 Precondition Failed, exactly as if another node had been first, and callers
+// use that result to decide who owns a backup's number. So each write stores a random ID in the
+// object's metadata. After a 412, it reads the ID back, and succeeds if it is its own.
 type write struct {
 	s         *s3Bucket
 	key, full string
@@ -79,8 +84,8 @@ func (w *write) once(ctx context.Context, p *part) error {
 	}
 }
 
-// free returns ErrExists if the object exists and the store has no conditional writes. Another node
-// can create it in between.
+// free returns ErrExists if the object exists. It stands in for the condition on stores without
+// conditional writes; another node can still create the object after the check.
 func (w *write) free(ctx context.Context) error {
 	if !w.s.overwriting {
 		return nil

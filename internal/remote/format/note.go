@@ -8,15 +8,16 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// A Note says when the start of a partition's tier has risen. Its object is a manifest with the
-// objects of the deleted records, which the tier's own manifests will stop listing.
+// A Note records when a partition's tier start advanced. Its object is a manifest of the deleted
+// records' objects, which the tier's own manifests will stop listing.
 type Note struct {
 	Start kafka.Offset // the new start
 	Time  int64        // milliseconds since 1970
 	ID    ID           // of the manifest
 }
 
-// KeptPrefix begins the keys of what is needed only to undo deletions in a topic.
+// KeptPrefix returns the key prefix of the objects that are needed only to undo a topic's
+// deletions.
 func KeptPrefix(cluster string, topic kafka.TopicID) string {
 	return cluster + "/kept/" + topic.Hex() + "/"
 }

@@ -113,14 +113,14 @@ type PackMarker struct {
 	Commit        bool
 }
 
-// PackEnd says which records of a partition are in packs. Only the ends in the newest pack of a
-// node count.
+// PackEnd describes which records of a partition are in packs. Only the ends in a node's newest
+// pack are current.
 type PackEnd struct {
 	Partition   kafka.TopicPartition
 	LeaderEpoch kafka.LeaderEpoch // in which the node leads the partition, or led it last
 	LogStart    kafka.Offset      // of the whole log, including the records in the bucket
-	// The packs in the bucket, also those of earlier leaders, have all records from Start to before
-	// End, except those in the tier of the newest backup.
+	// Each record in [Start, End) is in a pack, possibly of an earlier leader, or in the tier of
+	// the newest backup.
 	Start, End kafka.Offset
 	// HighWatermark is at least End. The records between End and HighWatermark are not published
 	// yet.

@@ -39,9 +39,9 @@ func (s *Segment) decodeAborted(b []byte) error {
 	return nil
 }
 
-// The index has an entry for each IndexStep bytes of batches: it describes the batches that begin
-// in this step. So the size of the index follows from the size of the batches. This is needed
-// because the object's size must be known before the batches are read.
+// The index has one entry for every IndexStep bytes of batches, which describes the batches that
+// begin there. The index's size thus depends only on the size of the batches. That matters because
+// an upload must declare the object's size before the batches are read.
 func indexEntries(bytes int64) int64 { return (bytes + IndexStep - 1) / IndexStep }
 
 func appendIndex(b []byte, steps []Interval) []byte {

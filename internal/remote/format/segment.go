@@ -159,8 +159,8 @@ func Open(r io.ReaderAt, size int64) (*Segment, error) {
 	return s, nil
 }
 
-// Object describes the object under a key, for a manifest. Whether it has records of transactions,
-// or batches without a timestamp, is not known, so Transactions and Untimed are both set.
+// Object returns the manifest entry for the object with this key. The index does not show whether
+// it has transactions or batches without a timestamp, so Transactions and Untimed are both set.
 func (s *Segment) Object(key string, size int64) Object {
 	return Object{Key: key, Start: s.Start, End: s.End, Bytes: s.Bytes, Size: size, MaxTimestamp: s.MaxTimestamp,
 		Epochs: s.Epochs, Aborted: len(s.Aborted) > 0, Transactions: true, Untimed: true}
@@ -176,8 +176,8 @@ func (s *Segment) ReadProducers(r io.ReaderAt) ([]byte, error) {
 	return s.sections[sectionProducers].check(b, sectionProducers)
 }
 
-// readTail returns the last n bytes of an object of size bytes. known are its last bytes that were
-// read before.
+// readTail returns the last n bytes of an object of size bytes. known has the bytes at its end that
+// were already read.
 func readTail(r io.ReaderAt, size int64, known []byte, n int64) ([]byte, error) {
 	missing := n - int64(len(known))
 	if missing <= 0 {

@@ -20,10 +20,10 @@ import (
 	"chronik/internal/remote/bucket"
 )
 
-// cache keeps parts of objects: the newest in memory, the others in files. It forgets the least
-// recently used ones. A part that a consumer has read to the end while it was in memory is not
-// written to a file, so that a fast consumer does not cost the disk anything. The cache is empty at
-// each start, because nothing is synced.
+// cache keeps parts of objects: the newest in memory, the others in files. It evicts the least
+// recently used ones. A part that a consumer has read to the end while it was in memory is never
+// written to a file, so that a fast consumer causes no disk writes. The cache is empty at each
+// start, because nothing is synced.
 type cache struct {
 	fs     vfs.FS
 	dir    string
@@ -85,17 +85,18 @@ const placeStep = 16 << 10
 const (
 	// cacheLeast is the default of Options.CacheMinBytes.
 	cacheLeast = 64 << 20
-	// freeShare times disk.free.min.bytes stay free. Below that, the store shortens the retention.
+	// The cache leaves freeShare times disk.free.min.bytes of the disk free. With less, the store
+	// would shorten local retention.
 	freeShare = 5
 	// memoryBytes limits the size of the parts in memory.
 	memoryBytes = 64 << 20
 	// sentMax is the number of files in responses beyond which records are copied.
 	sentMax = 64
-	// heldMax is the number of responses from memory beyond which parts move to files, because a
-	// response keeps the whole part until the client has taken it.
+	// heldMax limits the responses that are sent from memory. Beyond it, parts move to files,
+	// because a response pins its whole part until the client has read it.
 	heldMax = 16
-	// wantedFor is how long a part that nobody has used counts as downloaded ahead. Its consumer
-	// may have gone away.
+	// wantedFor is how long an unused part counts against the read-ahead limit. After that, its
+	// consumer is assumed to be gone.
 	wantedFor = 30 * time.Second
 )
 
@@ -238,7 +239,7 @@ func (c *cache) fit() {
 	c.parts.setLimit(max(limit, c.least))
 }
 
-// expect counts a part as downloaded ahead, until it is used or too late.
+// expect counts a part against the read-ahead limit, until it is used or wantedFor has passed.
 func (c *cache) expect(p *cachedPart) {
 	c.unread.Add(p.taken)
 	c.memory.Lock()
@@ -271,8 +272,8 @@ func (c *cache) use(p *cachedPart) bool {
 	return first
 }
 
-// crowded reports whether so much was downloaded ahead that more would not stay in memory until
-// readers use it.
+// crowded reports whether read-ahead should pause, because more parts would be evicted from memory
+// before they are used.
 func (c *cache) crowded() bool {
 	full := func() bool {
 		return c.unread.Load()+c.coming.Load()*3/2 > c.memoryMax()*3/4 // parts do not fill their buffers

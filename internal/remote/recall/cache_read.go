@@ -18,7 +18,7 @@ import (
 	"chronik/internal/cluster/replica"
 )
 
-// cut says what to read from a part; see replica.RemoteRead.
+// cut selects the batches to read from a part; see replica.RemoteRead.
 type cut struct {
 	from, limit kafka.Offset
 	maxBytes    int64
@@ -107,7 +107,7 @@ func (c *cache) verify(f vfs.File, p *cachedPart) error {
 	if err != nil {
 		return err
 	}
-	// The page cache is asked first: another reader clears intact before it brings pages in.
+	// Check the page cache before intact: another reader clears intact before it loads pages.
 	if f.Cached(0, p.size) && p.modified.Load() == modified.UnixNano() {
 		if last := p.intact.Load(); last != 0 && now-last < int64(intactFor) {
 			return nil
@@ -129,7 +129,7 @@ func (c *cache) verify(f vfs.File, p *cachedPart) error {
 	return nil
 }
 
-// sent is a file or block in a response.
+// sent counts a file or block that a response uses, until it is closed.
 type sent struct {
 	io.Closer
 	count *atomic.Int64

@@ -20,8 +20,8 @@ type catalog struct {
 	older     lru[string, *format.Manifest]    // by key
 }
 
-// head is the newest manifest of a partition that was needed. It remains valid for the offsets that
-// it lists until they expire or the tier is emptied, so an upload does not make readers of old
+// head is the most recently loaded manifest of a partition. It stays valid for the offsets that it
+// lists until they expire or the tier is emptied, so a new upload does not make readers of old
 // records load another manifest. Only a lost object causes a reload.
 type head struct {
 	id         format.ID

@@ -135,11 +135,10 @@ func between(batches []byte, from, to kafka.Offset) []byte {
 	return batches[first:end]
 }
 
-// withoutProducers removes markers and the batches of aborted transactions in place, and the
-// producers from the other batches. A restored topic gets its records from objects of another
-// topic, and producers begin anew in it: their first batches would pass for duplicates of old ones,
-// and nothing would ever end a transaction that is open at the cut. end follows the last batch that
-// stays.
+// withoutProducers removes markers and aborted batches in place, and strips the producer IDs from
+// the other batches. end is the offset after the last remaining batch. A restored topic must have
+// no producer state: a producer's first batches could be mistaken for duplicates of old ones, and a
+// transaction that was open at the restore's end would never be closed.
 func withoutProducers(batches []byte, aborted []log.AbortedTransaction) (_ []byte, end kafka.Offset) {
 	kept, until := batches[:0], map[kafka.ProducerID]kafka.Offset{} // the last offset of an aborted transaction
 	for len(batches) > 0 {
@@ -160,8 +159,9 @@ func withoutProducers(batches []byte, aborted []log.AbortedTransaction) (_ []byt
 	return kept, end
 }
 
-// placeholder returns a commit marker of no producer. A log must end with a batch, or no consumer
-// advances to its end, and with a record, for those consumers that count markers.
+// placeholder returns a commit marker without a producer, to end a log whose last batches were
+// removed. Consumers advance to the log end only over a batch, and some only over one with a
+// record.
 func placeholder(offset kafka.Offset, epoch kafka.LeaderEpoch, millis int64) record.Batch {
 	m := record.Batch(record.AppendEndTransaction(nil, -1, -1, record.EndTransaction{Type: record.ControlCommit}, millis))
 	m.SetBaseOffset(offset)

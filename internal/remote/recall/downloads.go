@@ -64,11 +64,11 @@ const (
 	// jobsMax limits the jobs that wait or have failed. Further jobs are not started: the client
 	// asks again.
 	jobsMax = 10_000
-	// reportedFailures is the number of attempts after which clients get an error, if the failure
-	// will not disappear by itself.
+	// reportedFailures is the number of attempts after which a permanent failure is reported to
+	// clients.
 	reportedFailures = 2
-	// damagedFailures is the same for damaged objects. Consumers may end after CORRUPT_MESSAGE, so
-	// the attempts must outlast a temporary fault of the store.
+	// damagedFailures replaces reportedFailures for damaged objects. CORRUPT_MESSAGE can end a
+	// consumer, so the attempts must outlast a temporary fault of the store.
 	damagedFailures = 6
 )
 
@@ -196,7 +196,7 @@ func (d *downloads) finish(ctx context.Context, j *job, err error) {
 	} else {
 		j.state = jobFailed
 		if errors.Is(before, bucket.ErrUnavailable) && !errors.Is(err, bucket.ErrUnavailable) {
-			j.failures = 0 // the time for which the store was away says nothing about the object
+			j.failures = 0 // failures while the store was unavailable do not count against the object
 		}
 		j.failures++
 		j.retry = d.o.Clock.Now().Add(pace.Backoff(downloadRetryMin, downloadRetryMax, j.failures-1))
@@ -225,8 +225,8 @@ func (d *downloads) progress(key string) {
 // one, and doubles when the reader has to wait for a distant store.
 const aheadMax = 4
 
-// aheadFor returns how many spans to download ahead of a reader, given n so far: more if the reader
-// has had to wait for a running job.
+// aheadFor returns the new number of spans to read ahead, given the current number n. It grows if
+// the reader had to wait for a running job.
 func (d *downloads) aheadFor(key string, n int) int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -256,8 +256,8 @@ func (d *downloads) warn(j *job, err error) {
 	}
 }
 
-// clientError returns the error that clients get after a failure. While the bucket is away they
-// wait. Consumers retry after KAFKA_STORAGE_ERROR.
+// clientError returns the error for clients after a job has failed. While the bucket is
+// unavailable, they keep waiting instead. Consumers retry after KAFKA_STORAGE_ERROR.
 func (d *downloads) clientError(j *job) error {
 	var damaged *damagedError
 	isDamaged := errors.As(j.err, &damaged)

@@ -11,8 +11,7 @@ import (
 	"chronik/internal/remote/format"
 )
 
-// loader brings the content of objects to this node: their indexes to memory, and their verified
-// parts to the cache.
+// loader downloads the indexes of objects into memory, and their verified parts into the cache.
 type loader struct {
 	o         *Options
 	downloads *downloads
@@ -29,7 +28,7 @@ type request struct {
 	whole bool // the reader probably goes on to the end of the object
 }
 
-// segment returns the index from the end of an object.
+// segment returns an object's index, which is stored at its end.
 func (l *loader) segment(o *format.Object, wake chan<- struct{}) (*format.Segment, error) {
 	if s, ok := l.segments.get(o.Key); ok {
 		return s, nil
@@ -176,8 +175,8 @@ func (l *loader) fetch(ctx context.Context, q request) error {
 	}
 }
 
-// spansAhead returns how many spans to download ahead of a reader, given n so far. With a near
-// store, more spans would only take memory.
+// spansAhead returns the new number of spans to read ahead, given the current number n. A store
+// with low latency needs only one.
 func (l *loader) spansAhead(name string, n int) int {
 	if l.streams.near() {
 		return 1
@@ -200,8 +199,8 @@ func (l *loader) fetchPart(ctx context.Context, content io.Reader, p part) (*blo
 	return buf, nil
 }
 
-// arriving is how much is read at a time, so that it is verified while it is in the processor's
-// caches.
+// arriving is the size of each read from the store. It is small, so that the bytes are verified
+// while they are in the CPU cache.
 const arriving = 128 << 10
 
 // fetchInterval reads an interval to its place in the part, and verifies it.

@@ -7,9 +7,9 @@ import (
 	"chronik/internal/remote/format"
 )
 
-// part is a range of an object that is verified, cached and sent at once: whole intervals, as many
-// as fit into partBytes. Parts are small so that their memory stays in the processor's caches. One
-// request downloads all parts of a span.
+// part is the unit in which an object is verified, cached and sent: as many whole intervals as fit
+// into partBytes. Parts are small so that they stay in the CPU cache. The unit of a download is a
+// span of about 8 parts.
 type part struct {
 	object      *format.Object
 	segment     *format.Segment

@@ -26,8 +26,8 @@ func (r *Reader) Producers(img *metadata.Image, l replica.RemoteLog) replica.Rea
 	return (&producers{r: r, log: l, since: r.o.Clock.Now()}).attempt
 }
 
-// forked reports whether the tier ends with records of another topic: producers begin anew in a
-// fork.
+// forked reports whether the tier ends with records shared from another topic. Their producer state
+// does not apply to the fork.
 func forked(img *metadata.Image, l replica.RemoteLog) bool {
 	topic, i := img.TopicByID(l.Partition.Topic), int(l.Partition.Partition)
 	return topic != nil && l.Tier.Generation == 0 && slices.ContainsFunc(topic.Shares, func(s metadata.Share) bool {

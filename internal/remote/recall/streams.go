@@ -11,15 +11,17 @@ import (
 	"chronik/internal/remote/bucket"
 )
 
-// A store serves a whole object for a fraction of what the same bytes cost in ranges: it sends the
-// file without copying it. So a consumer that reads on gets one request for the rest of an object.
-// The spans are still separate downloads, each begun when the consumer has reached the previous
-// span. Between two spans the request is idle, and the connection's buffers fill up. If the
-// consumer stays away, the request ends.
+// Serving a whole object costs a store much less than serving the same bytes in ranges, because it
+// can send the file without copying. So a sequential consumer gets one request for the rest of an
+// object. For an object of 128 MiB, that is one request instead of 16.
+//
+// Each span of 8 MiB is still a separate download, which begins when the consumer reaches the
+// previous span. In between, the request is idle and TCP holds the store back. If the consumer does
+// not return within streamIdle, the request ends.
 
 const (
-	// streamIdle is how long a request waits for the next span. A consumer that needs longer for a
-	// span gets ranges.
+	// streamIdle is how long a request stays open for the next span. A slower consumer gets a range
+	// request for each span.
 	streamIdle = 2 * time.Second
 	// streamsIdleMax is the number of idle requests beyond which the oldest one ends, because each
 	// can fill some MB of the kernel's buffers.
@@ -172,11 +174,11 @@ func (s *streams) close() {
 }
 
 const (
-	// nearDelay is the time to the first byte of a response up to which a store is near: one
-	// connection is as fast as several.
+	// A store counts as near if a response begins within nearDelay. One connection is then as fast
+	// as several.
 	nearDelay = 5 * time.Millisecond
-	// nearFor is how long one such response counts. While a store is busy, all responses take
-	// longer, and parallel ranges would only add to its work.
+	// nearFor is how long a store counts as near after one fast response. It is long because a busy
+	// store responds slowly, and parallel ranges would only add to its load.
 	nearFor = time.Hour
 )
 
@@ -197,7 +199,7 @@ func (s *streams) responded(delay time.Duration) {
 	s.fast = s.clock.Now()
 }
 
-// timed is an io.ReaderAt for the end of an object, that notes how long each read takes.
+// timed is an io.ReaderAt that reports the duration of each read to streams.
 type timed struct {
 	io.ReaderAt
 	of *streams

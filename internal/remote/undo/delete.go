@@ -48,13 +48,12 @@ func New(o Options) *Service {
 	return s
 }
 
-// reopenMax limits how long a deletion that has failed waits for the leaders to accept records
-// again. They do so anyway when its time is over.
+// reopenMax limits how long a failed deletion waits for the leaders to accept records again. They
+// do so anyway once the deletion's timeout has passed.
 const reopenMax = time.Second
 
-// Save puts everything into the bucket that a restore of a topic needs. The caller then has the
-// rest of timeout to delete the topic; producers wait meanwhile. See tier.Manager.Close for
-// attempt.
+// Save uploads everything that a restore of a topic needs. The caller must delete the topic before
+// timeout ends; producers are refused until then. See tier.Manager.Close for attempt.
 func (s *Service) Save(ctx context.Context, topic *metadata.Topic, attempt uint64, timeout time.Duration) (err error) {
 	if topic.Loading() { // it has no records of its own yet
 		return nil
@@ -89,8 +88,8 @@ func Kept(img *metadata.Image) (kept []metadata.DroppedTier) {
 	return kept
 }
 
-// Named returns the topics that a name stands for: the one that exists, and then those of Kept. If
-// there is none, the name may be the ID of such a topic.
+// Named returns the topics with a name: the existing one first, then the deleted ones from Kept. If
+// there is none, name is tried as a topic ID.
 func Named(img *metadata.Image, name string) (all []Origin) {
 	if topic := img.Topic(name); topic != nil {
 		all = append(all, Origin{Topic: topic})
@@ -108,8 +107,8 @@ func Named(img *metadata.Image, name string) (all []Origin) {
 	return all
 }
 
-// Purged returns the topic that a purge of a name erases; nil if there is none. A purge is final,
-// so a name that stands for several topics is an error.
+// Purged returns the topic that a purge of name would erase; nil if there is none. A purge is
+// final, so an ambiguous name is an error.
 func Purged(img *metadata.Image, name string) (*metadata.Topic, error) {
 	all := Named(img, name)
 	if len(all) == 0 {

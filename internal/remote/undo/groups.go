@@ -36,7 +36,8 @@ type savedOffset struct {
 	State     []byte       `json:"state,omitempty"` // a share.State, which counts up to Offset
 }
 
-// topicGroups is the content of an object, and the message of both calls.
+// topicGroups has the offsets of all groups in a topic. It is both stored in the bucket and sent
+// between nodes.
 type topicGroups struct {
 	Name   string        `json:"name"`
 	ID     kafka.TopicID `json:"id"`
@@ -117,9 +118,9 @@ func (s *Service) answerSurvey(ctx context.Context, _ peer.Identity, r *topicGro
 // groupsBytesMax limits the object with the groups of a topic: millions of offsets.
 const groupsBytesMax = 256 << 20
 
-// lastGroups returns the prefix of a topic's objects with groups, and the highest of their numbers;
-// 0 if there is none. Objects cannot be replaced, so each attempt to delete the topic writes the
-// next one.
+// lastGroups returns the key prefix of a topic's saved group offsets, and the highest object number
+// below it; 0 if there is none. Objects cannot be replaced, so each attempt to delete the topic
+// writes the next number.
 func (s *Service) lastGroups(ctx context.Context, id kafka.TopicID) (prefix string, last int, err error) {
 	prefix = format.KeptPrefix(s.o.Store.Image().BucketDirectory(), id) + "groups/"
 	for o, err := range s.o.Bucket.List(ctx, prefix, "") {
@@ -193,7 +194,8 @@ func (s *Service) answerGroup(ctx context.Context, _ peer.Identity, r *topicGrou
 	if err := s.o.Store.Barrier(ctx); err != nil {
 		return none, err
 	}
-	// The name may have gone to another topic meanwhile, or clients may have moved on in this one.
+	// Commit nothing if another topic has taken the name, or if the restore has ended and clients
+	// may have committed newer offsets.
 	if t := s.o.Store.Image().Topic(r.Name); t != nil && (t.ID != r.ID || !t.Loading()) {
 		return none, nil
 	}

@@ -38,7 +38,8 @@ type load struct {
 	copy  *recall.Copy
 }
 
-// Load is tier.ManagerOptions.Load. A topic with tiered storage needs no records on the disks.
+// Load implements tier.ManagerOptions.Load. It appends a restored topic's records to the local log,
+// unless the topic has tiered storage.
 func (s *Service) Load(ctx context.Context, id kafka.TopicPartition, epoch kafka.LeaderEpoch) (ready bool, err error) {
 	p, err := s.o.Replicas.Partition(id)
 	if err != nil {

@@ -23,13 +23,13 @@ type Origin struct {
 	Others  []Origin  // the other topics with that name
 }
 
-// Find returns what a restore of a name refers to; ok is false if there is nothing. The name may be
-// the ID of a topic.
+// Find returns the topic that a restore of name refers to; ok is false if there is none. name may
+// also be a topic ID.
 //
-// A name can have had several topics. With a time, the one of that time counts. Otherwise it is the
-// latest one that has lost records. So a topic that a client has created again right after the
-// deletion does not hide the deleted one. A restored topic does hide those that it was restored
-// from.
+// Several topics may have had the name. If a time is given, Find picks the topic that existed then.
+// Otherwise it picks the newest one that has lost records. Suppose that "orders" is deleted by
+// mistake, and a producer auto-creates it a second later. The new topic has lost nothing, so the
+// restore finds the deleted one. A restored topic does hide those that it was restored from.
 func Find(img *metadata.Image, name string, at int64) (o Origin, ok bool) {
 	all := Named(img, name)
 	if len(all) == 0 {
@@ -61,20 +61,20 @@ func (o Origin) hasLost() bool {
 	return false
 }
 
-// Whole reports whether the restore undoes the deletion of a topic, which then comes back with its
-// retention. All other restores are about records that the retention may have deleted.
+// Whole reports whether the restore undoes a topic's deletion, so that the topic keeps its
+// retention settings. Other restores bring back records that this retention might delete again.
 func (o Origin) Whole() bool { return !o.Deleted.IsZero() && o.At == Latest }
 
-// Plan is what a restore brings back.
+// Plan describes the records and groups that a restore brings back.
 type Plan struct {
 	Partitions []tier.Restored
 	Groups     int      // that get offsets
 	Notes      []string // what differs from what one may expect
 }
 
-// Prepare makes a command create a restored topic. Unless it is a dry run, it writes the topic's
-// manifests, which tier.Manager.Unfork deletes, and commits the offsets of its groups: a consumer
-// that waits for the topic must never find it without them.
+// Prepare completes cmd so that it creates a restored topic. Unless it is a dry run, it also writes
+// the topic's manifests, which tier.Manager.Unfork deletes, and commits its groups' offsets. These
+// come before the topic, so that a waiting consumer never finds the topic without them.
 func (s *Service) Prepare(ctx context.Context, o Origin, cmd *metadata.CreateTopic, dryRun bool) (*Plan, error) {
 	r := tier.Restore{
 		Fork:      tier.Fork{Source: o.Topic, Name: cmd.Name, ID: cmd.ID, Before: o.At},

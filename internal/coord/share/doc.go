@@ -5,12 +5,12 @@
 // Owner of state: a window has the unfinished records of one share partition, without a clock,
 // goroutines or I/O. A partition guards its window with a mutex, for one leader epoch. Service.mu
 // guards the sessions and the set of partitions, and is taken before a partition's mutex. A group
-// takes memory on a node only while it has sessions or unfinished writes there.
+// uses memory on a node only while it has sessions or unfinished writes there.
 //
 // Invariants:
 //
 //   - A fetch gets records only if the coordinator has committed a load or a write that this leader
-//     sent shortly before the fetch arrived or woke, or later. The next leader outwaits that time.
+//     sent shortly before the fetch arrived or woke, or later. The next leader waits that long.
 //   - A window changes at once, and an answer waits until the change is committed. A failed write
 //     is repeated, never undone. After a refused write the window is dropped.
 //   - An offset has at most one lock. Locks are deadlines in the window, and are not stored.

@@ -14,15 +14,15 @@ import (
 	"chronik/internal/storage/log"
 )
 
-// excerpt describes a range of the log completely: an offset outside of the batches has nothing to
-// deliver.
+// excerpt describes a range of the log completely: an offset in the range that is in none of the
+// batches has nothing to deliver.
 type excerpt struct {
 	offsets
 	batches   []batch
 	inspected []offsets // the ranges that records describes completely
 	records   []inspection
 
-	// Memory for the next use.
+	// Buffers that are reused by the next scan.
 	spans    []span
 	buffer   []byte // bytes of a file
 	position int    // of buffer
@@ -38,14 +38,14 @@ type batch struct {
 // Section is a range of the bytes of replica.Records.
 type Section struct{ Position, Length int }
 
-// inspection is what delays and order need of a record.
+// inspection has the fields of a record that delays and key order depend on.
 type inspection struct {
 	offset    kafka.Offset
 	key       uint64
 	notBefore int64 // 0 without the header, or invalidTime
 }
 
-// scanner makes excerpts.
+// scanner builds excerpts from the results of reads.
 type scanner struct {
 	rules  *config.ShareGroups
 	codecs *record.Codecs
@@ -53,8 +53,8 @@ type scanner struct {
 	now    time.Time
 }
 
-// scan describes the result of a read for a plan. Of batches that the plan does not inspect, it
-// reads only the headers.
+// scan fills e from the result of a plan's read. It decodes records only in the ranges that the
+// plan inspects, and elsewhere reads only batch headers.
 func (s *scanner) scan(e *excerpt, p plan, read *replica.FetchResult) error {
 	e.offsets = offsets{p.first, max(p.first, read.Next)}
 	e.batches, e.inspected, e.records, e.buffer = e.batches[:0], e.inspected[:0], e.records[:0], e.buffer[:0]
@@ -177,9 +177,11 @@ func (e *excerpt) used() (sections []Section, size int) {
 }
 
 const (
-	// MaxDelay is how far ahead the time in a header may be. It catches microseconds.
+	// MaxDelay is how far in the future a not-before header may be. The limit catches times given
+	// in microseconds.
 	MaxDelay = 366 * 24 * time.Hour
-	// minMillis, in 1973, catches seconds and durations.
+	// minMillis, in 1973, is the earliest valid time. The limit catches times given in seconds, and
+	// durations.
 	minMillis   = 1e11
 	invalidTime = -1
 )

@@ -9,9 +9,10 @@ import (
 )
 
 const (
-	// loadWait is how long a fetch waits for states and tiered records, also beyond its MaxWait.
+	// loadWait is how long a fetch waits for share states and tiered records to load, even beyond
+	// its MaxWait.
 	loadWait = time.Second
-	// confirmInterval is how long a window in use goes without a write.
+	// confirmInterval is the longest time that a window in use goes without a write; see prepare.
 	confirmInterval = 30 * time.Second
 )
 
@@ -33,11 +34,12 @@ type fetch struct {
 
 	since      time.Time // of the request, or of the event that ended its wait
 	confirming bool      // records wait for a write; see confirmedFor
-	// yielding keeps the later partitions of a round from delivering before that write. Otherwise
-	// the partition that a slow member acknowledges would be the only one with a recent write, for
-	// ever. They still read, and ask for their own writes, so that one commit serves all.
+	// yielding is set once a partition waits for such a write. The later partitions of the round
+	// then deliver nothing either. Otherwise the partition that a slow member has just acknowledged
+	// would always be the only one with a recent write, and the others would starve. They still
+	// read, and request their own writes, so that one commit serves all.
 	yielding bool
-	cramped  bool // a batch has not fitted: only the first one of a response may have any size
+	cramped  bool // a batch did not fit; only a response's first batch may exceed MaxBytes
 }
 
 // run acquires records, and waits if there are none.
@@ -123,19 +125,19 @@ func (f *fetch) watch(p *partition) {
 func (f *fetch) passedOver() bool { return f.yielding || f.cramped }
 
 // round visits each partition once. So that none starves, it begins with the first one that was
-// passed over, or else after the last one that had records. Unless it is late, it waits for
-// MinBytes.
+// passed over, or else after the last one that had records. Unless late is set, it acquires nothing
+// until MinBytes are available.
 func (f *fetch) round(ctx context.Context, late bool) {
 	r := f.request.Fetch
 	f.loading, f.confirming, f.yielding = false, false, false
 	if r.MinBytes > 1 && !late {
-		found, turn := 0, f.session.turn
+		found, next := 0, f.session.next
 		f.each(func(p *partition) error {
 			n, err := f.available(p, r.MinBytes-found)
 			found += n
 			return err
 		})
-		f.session.turn, f.yielding = turn, false // an estimate passes no partition over
+		f.session.next, f.yielding = next, false // an estimate passes no partition over
 		if found < r.MinBytes {
 			return
 		}
@@ -145,7 +147,7 @@ func (f *fetch) round(ctx context.Context, late bool) {
 
 // each calls visit for the partitions that are ready, and reports the errors of all.
 func (f *fetch) each(visit func(*partition) error) {
-	first, opened := f.session.turn, make([]*partition, 0, 16)
+	first, opened := f.session.next, make([]*partition, 0, 16)
 	for i := range f.entries {
 		at := (first + i) % len(f.entries)
 		e, before, passed := f.entries[at], f.records, f.passedOver()
@@ -160,9 +162,9 @@ func (f *fetch) each(visit func(*partition) error) {
 			opened = append(opened, e.partition)
 		}
 		if !passed && f.records > before {
-			f.session.turn = at + 1
+			f.session.next = at + 1
 		} else if !passed && f.passedOver() {
-			f.session.turn = at
+			f.session.next = at
 		}
 		switch {
 		case f.records > before: // clients ignore records beside an error; the next fetch meets it again
@@ -178,8 +180,8 @@ func (f *fetch) each(visit func(*partition) error) {
 // prepare opens an entry's partition, and reports whether it can deliver.
 //
 // A window learns of a reset, a deletion or a copied state only when a write is refused, and a
-// stray session can keep the window in memory meanwhile. So a member that is new to a window waits
-// for one write, and an idle window writes now and then.
+// stray session can keep the outdated window in memory. So a member that is new to a window waits
+// for one write, and an idle window writes every confirmInterval.
 func (f *fetch) prepare(e *entry) (ready bool, err error) {
 	if err := f.request.Check(e.id); err != nil {
 		if f.refused++; e.partition != nil {
@@ -219,8 +221,8 @@ func (f *fetch) prepare(e *entry) (ready bool, err error) {
 	return true, nil
 }
 
-// fail reports a partition's error. Only a change of the leader ends the wait: clients repeat a
-// fetch at once.
+// fail reports a partition's error. Only a change of the leader ends the fetch's wait: on other
+// errors, clients would fetch again at once, in a tight loop.
 func (f *fetch) fail(e *entry, err error) {
 	switch kafka.CodeOf(err) {
 	case kafka.ErrNotLeaderOrFollower.Code, kafka.ErrFencedLeaderEpoch.Code:

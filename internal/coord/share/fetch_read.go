@@ -14,9 +14,11 @@ const (
 	// readBytes is the size of one read. The log verifies all of it, although few records may be
 	// needed.
 	readBytes = 1 << 20
-	// readsMax bounds one turn at a partition, which may have only delayed or aborted records.
+	// readsMax limits the reads in one visit of a partition, which may have only delayed or aborted
+	// records.
 	readsMax = 16
-	// unreadableAfter is more than a download from the bucket takes.
+	// unreadableAfter is how long reads must stall before Status reports it. A download from the
+	// bucket takes less.
 	unreadableAfter = 5 * time.Second
 )
 
@@ -73,7 +75,7 @@ func (p *partition) noteRead(stalled bool, since time.Time) {
 	}
 }
 
-// plan is window.plan for the records that the log has now.
+// plan calls window.plan, and limits the result to the records that the log has now.
 func (f *fetch) plan(p *partition, from kafka.Offset, n int64) (next plan, ok bool, err error) {
 	bounds, err := p.log.Snapshot(p.epoch)
 	if err != nil {
@@ -117,7 +119,7 @@ func (f *fetch) take(ctx context.Context, p *partition, next plan, read replica.
 	err := scanner.scan(e, next, &read)
 	if err == nil {
 		err = p.change(func(w *window) {
-			if w.rules != next.rules { // the excerpt may lack what the new keys need
+			if w.rules != next.rules { // the excerpt may lack what the new settings need
 				e.end = e.first
 				signal(f.wake)
 				return

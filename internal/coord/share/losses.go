@@ -19,7 +19,7 @@ type Loss struct {
 	First, Last time.Time // of their deletions
 }
 
-// trim makes a loaded window follow the start of its log.
+// trim drops the offsets below the log start from a loaded window.
 func (p *partition) trim() {
 	bounds, err := p.log.Snapshot(p.epoch)
 	if err != nil {

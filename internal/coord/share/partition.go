@@ -15,7 +15,7 @@ type partition struct {
 	key     Key
 	log     Log
 	epoch   kafka.LeaderEpoch
-	// reading makes fetches take turns, because they would all read the same records.
+	// reading serializes fetches, because concurrent ones would all read the same records.
 	// Acknowledgements do not wait for it.
 	reading clock.Slot
 
@@ -40,7 +40,7 @@ type partition struct {
 		stalled     time.Time // since when each fetch has met a record that it could not read
 		unreadable  bool
 
-		storing, lettering  bool // a goroutine has this job
+		storing, lettering  bool // a goroutine is writing the state, or dead letters
 		storeErr, letterErr error
 	}
 }
@@ -86,8 +86,9 @@ func (p *partition) dropLocked(err error) {
 
 var errLoading = kafka.ErrInvalidRecordState.With("the member holds no locks on this leader, which will deliver the records again")
 
-// change calls f with the window at the current time, and starts what follows from the change. The
-// caller then calls Service.store, once for all partitions of a request.
+// change advances the window to the current time and calls f with it. It then wakes fetches, starts
+// dead letters and sets the timer as needed. The caller must call Service.store afterwards, once
+// for all partitions of a request.
 func (p *partition) change(f func(*window)) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -118,7 +119,7 @@ func (p *partition) change(f func(*window)) error {
 	return nil
 }
 
-// update is change outside of a request.
+// update is like change, but also stores the window. It is for changes outside of a request.
 func (p *partition) update(f func(*window)) (ok bool) {
 	if p.check() != nil || p.change(f) != nil {
 		return false
@@ -127,7 +128,7 @@ func (p *partition) update(f func(*window)) (ok bool) {
 	return true
 }
 
-// setTimerLocked makes the window advance when a lock or a delay ends. A timer that fires in vain
+// setTimerLocked makes the window advance when a lock or a delay ends. A timer that fires too early
 // does no harm, so it is never postponed.
 func (p *partition) setTimerLocked() {
 	wait, ok := p.mu.window.nextEvent()

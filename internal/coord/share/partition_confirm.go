@@ -7,22 +7,24 @@ import (
 	"chronik/internal/base/clock"
 )
 
-// confirmedFor is how long a leader may deliver after it has begun a write that the coordinator
-// then commits. The next leader waits as long after its load, which ends such writes. A busy queue
-// writes more often anyway.
+// confirmedFor is how long a leader may deliver records after sending a write that the coordinator
+// then commits. The next leader's load fences such writes, and that leader then waits for
+// confirmedFor too. So two leaders never deliver at the same time. A busy queue writes more often
+// anyway.
 //
-// The broker's lease does not suffice: a leader keeps it when it is replaced while it lives, or is
-// taken for dead, and would deliver records that its successor has finished.
+// The broker's lease does not suffice. A leader that is replaced while it is alive, or is wrongly
+// taken for dead, still has its lease, and would deliver records that its successor has finished.
 const confirmedFor = 100 * time.Millisecond
 
-// needsWriteLocked reports whether the window has records to deliver, and a later leader may have
-// been serving at this time.
+// needsWriteLocked reports whether the window has records to deliver, but its last committed write
+// is too old to rule out a newer leader at the given time.
 func (p *partition) needsWriteLocked(at time.Time) bool {
 	w := p.mu.window
 	return at.Sub(p.mu.confirmed) >= confirmedFor && w.survey().wanted < len(w.spans)
 }
 
-// awaitsWriteLocked reports whether the fetch needs a write, and asks for one, which wakes it.
+// awaitsWriteLocked reports whether the fetch must wait for a write. If so, it requests one, whose
+// commit wakes the fetch.
 func (f *fetch) awaitsWriteLocked(p *partition) bool {
 	if !p.needsWriteLocked(f.since) {
 		return false
@@ -36,8 +38,9 @@ func (f *fetch) awaitsWriteLocked(p *partition) bool {
 	return true
 }
 
-// outwaitPredecessors follows a load, and returns once earlier leaders deliver nothing more.
-func (p *partition) outwaitPredecessors(ctx context.Context) error {
+// awaitEarlierLeaders is called after a load. It returns once earlier leaders can deliver nothing
+// more.
+func (p *partition) awaitEarlierLeaders(ctx context.Context) error {
 	if p.epoch > 0 && !clock.Sleep(ctx, p.service.opts.Clock, confirmedFor) {
 		return ctx.Err()
 	}

@@ -13,7 +13,8 @@ func (p *partition) writeLetters(ctx context.Context) {
 			runs, version, topic = w.archiving(), w.version, w.rules.DeadLetterTopic
 			p.mu.lettering = len(runs) > 0
 		})
-		// Before the cause is stored, another leader could deliver a record that has a dead letter.
+		// Store the cause first. Otherwise the next leader could deliver a record that already has
+		// a dead letter.
 		if len(runs) == 0 || p.awaitStored(ctx, version) != nil {
 			return
 		}

@@ -11,7 +11,8 @@ import (
 	"chronik/internal/cluster/replica"
 )
 
-// quietFailures is the number of failures in a row that a change of the coordinator explains.
+// quietFailures is the number of consecutive failures that are not logged, because a change of the
+// coordinator can cause that many.
 const quietFailures = 10
 
 // pause waits before the next attempt, and reports whether ctx has not ended.
@@ -51,7 +52,7 @@ func (p *partition) load(ctx context.Context) {
 
 func (p *partition) tryLoad(ctx context.Context) error {
 	o := &p.service.opts
-	if err := o.Barrier(ctx); err != nil { // the group's keys may be milliseconds old
+	if err := o.Barrier(ctx); err != nil { // the group's settings may be milliseconds old
 		return err
 	}
 	bounds, err := p.log.Snapshot(p.epoch)
@@ -72,7 +73,7 @@ func (p *partition) tryLoad(ctx context.Context) error {
 		}
 	}
 	if err == nil {
-		err = p.outwaitPredecessors(ctx)
+		err = p.awaitEarlierLeaders(ctx)
 	}
 	if err != nil {
 		return err
@@ -167,7 +168,8 @@ func (s *Service) write(ctx context.Context, partitions []*partition) {
 	}
 }
 
-// nextWrite returns the current state, or ends the job of storing.
+// nextWrite returns a write of the current state. If there is nothing to write, it clears storing
+// and returns false.
 func (p *partition) nextWrite() (Write, bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -16,11 +16,11 @@ import (
 )
 
 const (
-	// startsTimeout limits how long a coordinator delays retention. After a failure it is not asked
-	// for startsPause, or it would delay each partition.
+	// startsTimeout limits how long a coordinator can delay retention. After a failure it is not
+	// asked again for startsPause; otherwise every partition would wait for the timeout.
 	startsTimeout, startsPause = time.Second, 3 * time.Second
-	// lookInterval is the longest time between two looks for deleted records.
-	lookInterval = 5 * time.Second
+	// scanInterval is the longest time between two scans for deleted records.
+	scanInterval = 5 * time.Second
 	// askedSlack is added to two checks of retention for the time after which a hold has ended if
 	// nothing has tried to delete its records again, as after a rise of retention.ms.
 	askedSlack = time.Minute
@@ -54,10 +54,11 @@ type RetentionOptions struct {
 // Retention makes retention by time and compaction wait for share groups, and notices when their
 // records are deleted anyway.
 //
-// It keeps no starts: a reset can lower them, so each deletion asks the coordinators. Nothing
-// therefore has to survive a restart or reach the next leader, and followers only follow the
-// leader's log start; for a compaction, each replica asks. A topic that no share group has read
-// costs one look at the metadata.
+// It does not cache the groups' start offsets. Suppose that a group is at offset 900 and an
+// operator resets it to 100: a cached 900 would let retention delete records that the group now
+// needs. So each deletion asks the coordinators. Nothing then has to survive a restart or reach the
+// next leader, and followers just follow the leader's log start. Before a compaction, each replica asks for itself. A topic that no share group has
+// read costs one lookup in the metadata.
 type Retention struct {
 	o       RetentionOptions
 	notices clock.LogLimit[warning]
@@ -76,15 +77,15 @@ type Hold struct {
 	asked time.Time    // when their deletion was last tried
 }
 
-// NewRetention returns a Retention that notices nothing before Run.
+// NewRetention returns a Retention. It detects deleted records only once Run is called.
 func NewRetention(o RetentionOptions) *Retention {
 	r := &Retention{o: o}
 	r.mu.failed, r.mu.unread = map[int32]time.Time{}, map[kafka.TopicPartition]Hold{}
 	return r
 }
 
-// Held returns the first offset below end that retention by time and compaction must keep, or end.
-// Without proof, it returns 0.
+// Held returns the first offset below end that retention by time and compaction must keep, or end. If it cannot
+// find out, it returns 0, which keeps everything.
 func (r *Retention) Held(ctx context.Context, id kafka.TopicPartition, end kafka.Offset) kafka.Offset {
 	return r.held(ctx, id, end, r.o.Clock.Now())
 }
@@ -184,19 +185,19 @@ func (r *Retention) ask(ctx context.Context, shard int32, id kafka.TopicPartitio
 	return nil, fmt.Errorf("ask the leader of %s-%d: %w", kafka.OffsetsTopic, shard, err)
 }
 
-// Unread returns the partitions that keep expired records for a group of which no member reads the
-// topic, sorted. Nothing ends such a hold but an operator.
+// Unread returns the partitions that keep expired records for a group in which no member reads the
+// topic, sorted. Only an operator can end such a hold.
 func (r *Retention) Unread() []Hold {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return slices.SortedFunc(maps.Values(r.mu.unread), func(a, b Hold) int { return a.Partition.Compare(b.Partition) })
 }
 
-// Run makes share groups count their deleted records, also without a member, until ctx ends.
+// Run makes share groups count their deleted records, even if they have no members, until ctx ends.
 func (r *Retention) Run(ctx context.Context) {
 	var counted map[kafka.TopicPartition]kafka.Offset
-	for clock.Sleep(ctx, r.o.Clock, max(time.Second, min(r.o.Interval, lookInterval))) {
-		counted = r.look(ctx, counted)
+	for clock.Sleep(ctx, r.o.Clock, max(time.Second, min(r.o.Interval, scanInterval))) {
+		counted = r.scan(ctx, counted)
 		for _, h := range r.Unread() { // the next check of retention may be minutes away
 			wanted := r.o.Clock.Now().Sub(h.asked)-askedSlack-r.o.Interval < r.o.Interval
 			if start, leads := r.o.LogStart(h.Partition); leads && start < h.end && wanted {
@@ -210,9 +211,9 @@ func (r *Retention) Run(ctx context.Context) {
 	}
 }
 
-// look resumes the share partitions that start below their logs. It takes and returns the log
-// starts that no group is behind.
-func (r *Retention) look(ctx context.Context, before map[kafka.TopicPartition]kafka.Offset) map[kafka.TopicPartition]kafka.Offset {
+// scan resumes the share partitions whose start is below their log's start. It returns the log
+// starts that all groups have reached. before is the previous result, which saves asking again.
+func (r *Retention) scan(ctx context.Context, before map[kafka.TopicPartition]kafka.Offset) map[kafka.TopicPartition]kafka.Offset {
 	img, counted := r.o.Image(), map[kafka.TopicPartition]kafka.Offset{}
 	for topic := range img.QueueTopics() {
 		for index := range int32(topic.Partitions.Len()) {
@@ -225,7 +226,7 @@ func (r *Retention) look(ctx context.Context, before map[kafka.TopicPartition]ka
 	return counted
 }
 
-// reached reports whether all groups have reached a log start, and resumes the others.
+// reached reports whether all groups have reached a log start, and resumes those that have not.
 func (r *Retention) reached(ctx context.Context, img *metadata.Image, id kafka.TopicPartition, logStart kafka.Offset) bool {
 	all, err := r.starts(ctx, img, id)
 	reached := err == nil

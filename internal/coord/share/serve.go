@@ -112,8 +112,8 @@ func (s *Service) Serve(ctx context.Context, r *Request) (*Response, error) {
 	return response, nil
 }
 
-// acknowledgeTimeout outlasts a change of the coordinator, and ends before clients give up on the
-// connection, which would release all their records.
+// acknowledgeTimeout is longer than a change of the coordinator, and shorter than the time after
+// which clients close the connection, which would release all their records.
 const acknowledgeTimeout = 5 * time.Second
 
 func (s *Service) acknowledge(ctx context.Context, r *Request, m *member, response *Response) {
@@ -125,7 +125,8 @@ func (s *Service) acknowledge(ctx context.Context, r *Request, m *member, respon
 		if p != nil {
 			var version uint64
 			dropped := p.change(func(w *window) {
-				// An ignored acknowledgement waits, too: the start may not be stored yet.
+				// Even an ignored acknowledgement waits for the store: the start that made it
+				// obsolete may not be committed yet.
 				if err = w.acknowledge(m, request.Acknowledgements); err == nil && !onlyRenews(request.Acknowledgements) {
 					version = w.version
 				}

@@ -33,7 +33,7 @@ type Options struct {
 	Log         func(kafka.TopicPartition) (Log, error)
 	Store       Store
 	DeadLetters DeadLetters
-	// Config returns the current keys of a group. After Barrier, it knows all earlier changes.
+	// Config returns a group's current settings. After Barrier, they include all earlier changes.
 	Config  func(group string) config.ShareGroups
 	Barrier func(context.Context) error
 	// ConfigVersion changes whenever a result of Config may have changed.
@@ -64,7 +64,7 @@ type Service struct {
 	}
 }
 
-// queue is what a node has of one group.
+// queue has one group's sessions and partitions on this node.
 type queue struct {
 	sessions   map[string]*session // by member
 	partitions map[kafka.TopicPartition]*partition
@@ -158,8 +158,9 @@ var errUnused = kafka.ErrNotLeaderOrFollower.With("the group has no session on t
 // dropIfUnused drops a partition without sessions and without work.
 func (s *Service) dropIfUnused(p *partition) { s.dropUnused(p, false) }
 
-// dropUnused lets only the loader drop a partition that is loading: a load in flight would fence
-// the partition's successor.
+// dropUnused drops a partition without sessions and without work. A partition that is still loading
+// is dropped only if loader is set: its load in flight could otherwise fence the partition that
+// replaces it.
 func (s *Service) dropUnused(p *partition, loader bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -30,7 +30,7 @@ type session struct {
 
 	// fetching guards the following, and the fields of the entries.
 	fetching clock.Slot
-	turn     int // the entry that the next fetch reads first
+	next     int // the entry that the next fetch reads first
 }
 
 // entry is a partition of a session.
@@ -52,7 +52,7 @@ func (s *session) hasEnded() bool {
 	}
 }
 
-// enter returns the session of a request with its partitions, and uses up the request's epoch.
+// enter returns a request's session with its partitions, and advances the session's epoch.
 func (s *Service) enter(r *Request, maxSessions int) (*session, []*entry, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -131,7 +131,7 @@ func (s *Service) closeSession(closed *session) {
 	s.store(partitions...)
 }
 
-// growth returns by how many partitions a fetch enlarges the session at most. s may be nil.
+// growth returns the most partitions that a fetch can add to the session. s may be nil.
 func (s *session) growth(r *Request) (n int) {
 	if s == nil {
 		return len(r.Partitions)

@@ -22,7 +22,7 @@ type Key struct {
 // Cause is the reason why a group gave up on a record. The numbers are part of the format.
 type Cause uint8
 
-// The causes. Released, LockExpired and SessionEnded end the last delivery that the limit allows.
+// The causes. Released, LockExpired and SessionEnded say how the last allowed delivery ended.
 const (
 	NoCause      Cause = 0
 	Rejected     Cause = 1
@@ -46,8 +46,8 @@ type Run struct {
 // Len returns the number of offsets.
 func (r Run) Len() int64 { return int64(r.End - r.First) }
 
-// State is all that is durable of a share partition. An offset below End is finished unless a run
-// has it; no offset from End on is finished. State{End: n} starts at offset n.
+// State is the durable state of a share partition. An offset below End is finished unless it is in
+// a run; no offset from End on is finished. State{End: n} starts at offset n.
 type State struct {
 	End  kafka.Offset
 	Runs []Run // ascending, and below End
@@ -72,8 +72,8 @@ func (s State) Lag(logStart, logEnd kafka.Offset) int64 {
 	return int64(lag)
 }
 
-// Below returns the state for a log that has lost its records from end on, so that the records
-// that get these offsets next are delivered.
+// Below returns the state truncated at end, for a log that has lost its records from there on. New
+// records that get these offsets are then delivered.
 func (s State) Below(end kafka.Offset) State {
 	below := State{End: min(s.End, end), Dead: s.Dead}
 	for _, r := range s.Runs {

@@ -7,7 +7,7 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// Limit names what keeps a share partition from taking further records from its log.
+// Limit names the limit that keeps a share partition from taking more records from its log.
 type Limit string
 
 // The limits.
@@ -19,10 +19,11 @@ const (
 // MaxDelayedRuns limits the runs of delayed records of a share partition.
 const MaxDelayedRuns = 10_000
 
-// unfetchedAfter is longer than the pauses of a member that polls.
+// unfetchedAfter is the time without a fetch after which Status.Unfetched is set. A polling
+// member's pauses are shorter.
 const unfetchedAfter = 5 * time.Second
 
-// Status is what the leader knows of a share partition that is in use.
+// Status is the leader's view of a share partition that is in use.
 type Status struct {
 	Key
 	State State
@@ -133,7 +134,8 @@ func (w *window) status() Status {
 		status.Blocker = w.blocker()
 	}
 	for i := range w.spans {
-		// Until a fetch inspects it, only the first record of such a run is known to be due.
+		// In a run with different not-before times, only the first record is known to be due until
+		// a fetch inspects the rest.
 		if s := &w.spans[i]; s.scheduled() && !w.delayed(s) && s.latest > w.millis {
 			status.Delayed, status.Full = status.Delayed+s.Len()-1, ""
 		}
@@ -151,7 +153,7 @@ func (w *window) status() Status {
 	return status
 }
 
-// blocker needs a current survey.
+// blocker returns Status.Blocker. The survey must be current.
 func (w *window) blocker() *Run {
 	delayed := map[uint64]*span{}
 	for i := range w.spans {

@@ -23,8 +23,8 @@ type Load struct {
 	Key
 	// LeaderEpoch is stored with the state. A lower one is refused from then on.
 	LeaderEpoch kafka.LeaderEpoch
-	// Attempt rises with each load of a process, and so within a leader epoch. A load that was
-	// delayed on its way is refused, because it would fence its own repetition.
+	// Attempt increases with each load in a process, and so within a leader epoch. A delayed load
+	// with a lower Attempt is refused, because it would fence the retry that replaced it.
 	Attempt uint64
 	// Initial is the start of a partition that has no state yet. With NoOffset, none is created.
 	Initial kafka.Offset

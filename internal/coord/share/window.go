@@ -9,7 +9,17 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// window has the unfinished offsets of a share partition below end.
+// window holds the unfinished offsets of a share partition. All of them are below end, the next
+// offset to take from the log.
+//
+// A consumer group's progress is one offset, but members of a queue finish records in any order.
+// Suppose that member A locks 100 to 109 and B locks 110 to 119. B accepts all of its records,
+// while A releases 104 and accepts the rest. The window is then one span, [104, 105), with one
+// delivery, and end is 120. An offset below end that is in no span is finished. Neighbours with the
+// same history share a span, so the state grows with the number of holes, not of records.
+//
+// Locks are not stored. After a failover the next leader has the same spans without locks, and
+// delivers them again; an interrupted delivery does not count against the delivery limit.
 type window struct {
 	rules    config.ShareGroups
 	now      time.Time
@@ -21,11 +31,12 @@ type window struct {
 	dead  int64
 	// version counts the changes that must be stored; stored is the last committed one.
 	version, stored uint64
-	// finishedKeys hold back their successors until the version is stored: another leader would
-	// deliver the finished record again.
+	// finishedKeys are the keys of finished records whose version is not stored yet. Later records
+	// with these keys must wait: after a failover the finished record would be delivered again, out
+	// of order.
 	finishedKeys []finishedKey
-	// overrun is the largest recent delivery of several records whose lock has expired, and
-	// overrunAt the time of the last one.
+	// overrun is the size of the largest recent multi-record delivery whose lock expired, and
+	// overrunAt is when the last one expired.
 	overrun   int64
 	overrunAt time.Time
 
@@ -35,16 +46,17 @@ type window struct {
 	spare    []span              // memory for splitAll
 }
 
-// span is a run with what only the leader knows of it.
+// span is a Run plus the state that only the leader has, such as its lock.
 type span struct {
 	Run
 	lock *lock
 	key  uint64 // hash of the key of a single record; 0 if the span is not ordered
-	// latest is the highest time in the headers of a delayed span that may still grow.
+	// latest is the highest not-before time in a delayed span that more records may still join;
+	// otherwise 0.
 	latest int64
 	// cohort is the number of records in the first delivery.
 	cohort int32
-	// inspected is set once key and header are known.
+	// inspected is set once the record's key and not-before header have been read.
 	inspected bool
 	// behind is set if an earlier unfinished record has, or may have, the same key.
 	behind bool
@@ -57,7 +69,8 @@ func (s *span) free() bool { return s.lock == nil && s.Cause == NoCause }
 // times, so the run is inspected again when it is due.
 func (r Run) scheduled() bool { return r.NotBefore != 0 && r.Deliveries == 0 }
 
-// member holds locks. It outlives a session that is replaced, but not one that ends.
+// member identifies the holder of locks. A session that replaces another one keeps its member, and
+// so its locks.
 type member struct{ id string }
 
 // lock is shared by the spans of one delivery, and does not change after it.
@@ -79,7 +92,7 @@ func newWindow(s State, rules config.ShareGroups, now time.Time, c *counters) *w
 	return w
 }
 
-// state returns what is stored. A delivery counts only once it has ended.
+// state returns the durable part of the window. A delivery in progress is not counted.
 func (w *window) state() State {
 	state := State{End: w.end, Dead: w.dead}
 	for i := range w.spans {
@@ -100,7 +113,7 @@ func (r Run) continuedBy(next Run) bool {
 	return r.End == next.First && r.NotBefore == next.NotBefore && r.Deliveries == next.Deliveries && r.Cause == next.Cause
 }
 
-// committed notes that the coordinator has a version.
+// committed records that the coordinator has committed a version.
 func (w *window) committed(version uint64) {
 	w.stored = max(w.stored, version)
 	if len(w.finishedKeys) > 0 {
@@ -109,7 +122,7 @@ func (w *window) committed(version uint64) {
 	}
 }
 
-// configure applies the group's current keys.
+// configure applies the group's current settings.
 func (w *window) configure(rules config.ShareGroups) {
 	if rules == w.rules {
 		return
@@ -131,7 +144,7 @@ func (w *window) configure(rules config.ShareGroups) {
 	w.liftDelays()
 }
 
-// liftDelays ends or shortens the delays that the group's keys no longer ask for.
+// liftDelays ends or shortens the delays that the group's settings no longer call for.
 func (w *window) liftDelays() {
 	for i := range w.spans {
 		s := &w.spans[i]
@@ -166,7 +179,7 @@ func (w *window) advance(now time.Time) {
 	w.sweep()
 }
 
-// overrunKept is how long Status has an overrun, in durations of a lock.
+// overrunKept is how long Status reports an overrun, in multiples of the lock duration.
 const overrunKept = 10
 
 func (w *window) recentOverrun(now time.Time) int64 {
@@ -188,7 +201,8 @@ func (w *window) search(offset kafka.Offset) int {
 	return sort.Search(len(w.spans), func(i int) bool { return w.spans[i].End > offset })
 }
 
-// split is search, after it has divided the span that has the offset.
+// split divides the span that contains offset, so that a span begins there, and returns the result
+// of search.
 func (w *window) split(offset kafka.Offset) int {
 	i := w.search(offset)
 	if i == len(w.spans) || w.spans[i].First >= offset {
@@ -209,7 +223,7 @@ func (w *window) within(first, end kafka.Offset) []span {
 	return w.spans[i:j]
 }
 
-// finish empties a span. The operation ends with a sweep.
+// finish marks a span as finished by emptying it. The caller must call sweep afterwards.
 func (w *window) finish(s *span) {
 	w.version++
 	if s.key != 0 {
@@ -235,12 +249,13 @@ func appendSpan(spans []span, s *span) []span {
 	return append(spans, *s)
 }
 
-// scheduleSlack is by how much a time in a header may lie before an earlier record's time in the
-// same span, in milliseconds; the record is then as much late. It lets records with one delay form
-// one span although the clocks and buffers of their producers differ.
+// scheduleSlack is how much earlier than its predecessors a record's not-before time may be for it
+// to join their span, in milliseconds. The record is then late by up to that much. Without slack,
+// records with the same delay would form many spans, because their producers' clocks and buffers
+// differ.
 const scheduleSlack = 1000
 
-// join extends s by the next span, if no difference is lost.
+// join extends s by the next span if nothing distinguishes them, and reports whether it did.
 func (s *span) join(next *span) bool {
 	if s.End != next.First || s.key != 0 || next.key != 0 || s.inspected != next.inspected {
 		return false

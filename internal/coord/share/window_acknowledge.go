@@ -42,7 +42,7 @@ func checkForm(acks []Acknowledgement, renews bool) error {
 	return nil
 }
 
-// offsets is a range.
+// offsets is the range [first, end).
 type offsets struct{ first, end kafka.Offset }
 
 // byType returns the acknowledged ranges from start on, each with its type.

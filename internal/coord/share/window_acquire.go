@@ -8,7 +8,8 @@ type Acquired struct {
 	Deliveries  int16
 }
 
-// claim is one delivery from one partition. It may take several reads.
+// claim is one delivery from one partition while it is being assembled, which may take several
+// reads.
 type claim struct {
 	member    *member
 	left      int64 // records
@@ -72,9 +73,12 @@ func (w *window) acquireBatch(c *claim, b *batch) {
 	}
 }
 
-// isolate shortens the delivery of records that have failed repeatedly, so that one record that
-// crashes its consumer does not take the others to the delivery limit. From half of the limit on,
-// each delivery has half as many records; the last has one.
+// isolate shrinks the delivery of records that have failed repeatedly.
+//
+// Suppose that one record in a delivery of 500 crashes its consumer. All 500 are delivered again
+// together, and would reach the delivery limit together. So from half of the limit on, each
+// delivery has half as many records as the one before, and the last allowed delivery has a single
+// record. Only the record that causes the crash then fails its last attempt.
 func (w *window) isolate(c *claim, s *span) {
 	limit, deliveries := w.rules.DeliveryLimit, int(s.Deliveries)
 	halvings := deliveries - max(2, (limit+1)/2) + 1

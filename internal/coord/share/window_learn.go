@@ -17,11 +17,12 @@ type plan struct {
 	localStart kafka.Offset
 }
 
-// inspectAhead is the least number of new offsets in a plan that inspects them: few of them may be
-// deliverable.
+// inspectAhead is the least number of new offsets that a plan reads if it must inspect them,
+// because only a few may turn out to be deliverable.
 const inspectAhead = 500
 
-// plan returns what to read for up to n records from an offset on; ok is false for nothing.
+// plan returns the range to read in order to deliver up to n records from an offset on; ok is false
+// if there is none.
 func (w *window) plan(from kafka.Offset, n int64) (p plan, ok bool) {
 	add := func(first kafka.Offset, length int64, inspect bool) {
 		if !ok {
@@ -48,8 +49,8 @@ func (w *window) plan(from kafka.Offset, n int64) (p plan, ok bool) {
 	return p, ok
 }
 
-// trim follows the start of the log, and returns the number of unfinished offsets that are gone.
-// They are dead, but get no dead letters, which would have nothing to send back.
+// trim drops the offsets below logStart, and returns how many were unfinished. They count as dead,
+// but get no dead letters, since their content is gone.
 func (w *window) trim(logStart kafka.Offset) (removed int64) {
 	if logStart <= w.start() {
 		return 0
@@ -67,8 +68,8 @@ func (w *window) trim(logStart kafka.Offset) (removed int64) {
 	return removed
 }
 
-// absent finishes offsets at which the log has nothing to deliver, and returns their number. Locks
-// and dead letters take their course.
+// absent finishes offsets at which the log has nothing to deliver, and returns their number. It
+// leaves alone spans that are locked or wait for dead letters.
 func (w *window) absent(first, end kafka.Offset) (n int64) {
 	spans := w.within(first, end)
 	for i := range spans {
@@ -82,8 +83,8 @@ func (w *window) absent(first, end kafka.Offset) (n int64) {
 	return n
 }
 
-// learn takes what a read has found into the window. It returns the offset of a record with an
-// invalid time, or NoOffset.
+// learn updates the window from an excerpt of the log. It returns the offset of a record with an
+// invalid not-before time, or NoOffset.
 func (w *window) learn(e *excerpt) (invalid kafka.Offset) {
 	invalid = kafka.NoOffset
 	if e.end > w.end {
@@ -112,8 +113,8 @@ func (w *window) learn(e *excerpt) (invalid kafka.Offset) {
 	return invalid
 }
 
-// inspect replaces a span, as far as end, by spans that know their keys and times. Its result is
-// that of learn.
+// inspect replaces the part of span i below end with spans that have their records' keys and
+// not-before times. Its result is like that of learn.
 func (w *window) inspect(i int, end kafka.Offset, e *excerpt) (invalid kafka.Offset) {
 	invalid = kafka.NoOffset
 	previous := max(0, i-1) // a delayed span may grow

@@ -6,7 +6,7 @@ import (
 	"chronik/internal/base/clock"
 )
 
-// totals are derived from the spans. They are kept until the window changes, because each waiting
+// totals summarize the spans. They are cached until the window changes, because every waiting
 // member asks for them.
 type totals struct {
 	locked, archiving, delayed, waiting int64 // offsets
@@ -79,12 +79,13 @@ func (w *window) markBehind() {
 
 func (w *window) delayed(s *span) bool { return s.NotBefore > w.millis }
 
-// deliverable needs a current survey.
+// deliverable reports whether a span can be delivered now. The survey must be current.
 func (w *window) deliverable(s *span) bool {
 	return s.free() && !w.delayed(s) && !s.behind && !w.needsInspection(s) && (s.Deliveries > 0 || w.locksLeft() > 0)
 }
 
-// locksLeft limits first deliveries, of which the window has any number after a long delay.
+// locksLeft returns how many more records may be locked for their first delivery. The window's size
+// alone is no limit: when a long delay ends, any number of records can become due.
 func (w *window) locksLeft() int64 {
 	if w.totals.backoffRuns >= MaxDelayedRuns {
 		return 0
@@ -92,7 +93,7 @@ func (w *window) locksLeft() int64 {
 	return int64(w.rules.MaxLocks) - w.totals.locked - w.totals.archiving
 }
 
-// inspects reports whether the group's keys need more of the log than the headers of batches.
+// inspects reports whether the group's settings require reading records, not just batch headers.
 func (w *window) inspects() bool { return w.rules.OrderByKey || w.rules.NotBeforeHeader != "" }
 
 func (w *window) needsInspection(s *span) bool {
@@ -104,11 +105,11 @@ func (w *window) timed(s *span) bool {
 	return w.rules.NotBeforeHeader != "" && s.Deliveries == 0 && s.free()
 }
 
-// spansLeft limits inspection, which can make a span of each record of a batch.
+// spansLeft returns how many more spans inspection may create. It can create one for each record.
 func (w *window) spansLeft() int { return MaxDelayedRuns + 2*w.rules.MaxLocks - len(w.spans) }
 
-// inspectable reports whether a span needs inspection, and there is memory for the result. Spans at
-// the front and spans that are due need no room, because their delivery makes it.
+// inspectable reports whether a span needs inspection, and there is room for the resulting spans.
+// The first span and spans that are due may exceed the limit, because delivering them frees room.
 func (w *window) inspectable(i int) bool {
 	s := &w.spans[i]
 	if !w.needsInspection(s) {

@@ -14,10 +14,10 @@ import (
 	"chronik/internal/coord/schemas"
 )
 
-// Outcome is what has become of a topic, a group or a schema of the source.
+// Outcome says whether a topic, group or schema of the source was copied.
 type Outcome string
 
-// The outcomes, in the order of an account.
+// The outcomes, in the order in which an account lists them.
 const (
 	Copied  Outcome = "copied"
 	LeftOut Outcome = "left out" // by a rule
@@ -27,7 +27,7 @@ const (
 
 const partTopics = "topics"
 
-// Item is a line of an account. Without names, it is about all of its part.
+// Item is a line of an account. If it has no names, it applies to its whole part.
 type Item struct {
 	Part    string
 	Outcome Outcome
@@ -35,7 +35,7 @@ type Item struct {
 	Names   []string // sorted
 }
 
-// accountant sorts all that a source has into items.
+// accountant classifies the source's topics, groups and schemas into items.
 type accountant struct {
 	*copier
 	status *Status
@@ -50,8 +50,9 @@ func (a *accountant) add(part string, o Outcome, why string, names ...string) {
 	a.names[key] = append(a.names[key], names...)
 }
 
-// Account names each topic, group and schema that the source shows, once. Only the offsets in the
-// given topics count, or without any, those in all topics of the link.
+// Account lists each visible topic, group and schema of the source exactly once, with its outcome.
+// For groups it considers only offsets in the given topics, or in all of the link's topics if none
+// are given.
 func (s *Service) Account(ctx context.Context, link string, topics []string) ([]Item, error) {
 	ctx, cancel := context.WithTimeout(ctx, inspectMax)
 	defer cancel()
@@ -142,7 +143,8 @@ func (a *accountant) forGroups(ctx context.Context, topics []string) {
 	}
 	slices.Sort(linked)
 	slices.Sort(fed)
-	// An open topic takes no offsets, so it no longer matters that the source hides them.
+	// No offsets are copied after a topic's cutover, so it no longer matters if they cannot be
+	// read.
 	unread := func(err error) Outcome {
 		if fed == nil {
 			return LeftOut
@@ -235,7 +237,7 @@ func (a *accountant) forSchemas(ctx context.Context) {
 		a.add(partSchemas, LeftOut, "--skip schemas")
 		return
 	}
-	m, found, err := a.planSchemas(ctx, newEstate(a.o.Store.Image(), a.link, nil))
+	m, found, err := a.planSchemas(ctx, newOwnership(a.o.Store.Image(), a.link, nil))
 	if err != nil {
 		outcome := Pending
 		if schemas.CodeOf(err) == schemas.NotPermitted || lasting(err) {
@@ -278,7 +280,7 @@ func (a *accountant) forSchemas(ctx context.Context) {
 	}
 }
 
-// failures returns what an account has not copied by accident, or "".
+// failures describes the items that should have been copied but were not; "" if there are none.
 func failures(items []Item) string {
 	var all []string
 	for _, it := range items {

@@ -17,24 +17,26 @@ import (
 
 // Keys in the notes of a topic.
 const (
-	// returnNote has a returning. It never changes.
+	// returnNote holds a returning as JSON. It never changes once written.
 	returnNote = "return"
-	// sentNote has the ends of the source's partitions after the last record of a return. It is
-	// missing while the return runs.
+	// sentNote holds the ends of the source's partitions after the last returned record. It is
+	// absent while the return runs.
 	sentNote = "sent"
-	// liftedNote has the fence that a return has removed, until a cancellation has restored it.
+	// liftedNote holds the fence that a return has removed, so that a cancellation can restore it.
 	liftedNote = "lifted"
 )
 
-// returning is what makes a return repeatable: the source drops a batch that arrives twice from one
-// producer, and that producer's records show how far an earlier attempt came.
+// returning is the state that lets an interrupted return continue without duplicates. All attempts
+// use the same producer, so the source drops a batch that arrives twice, and that producer's
+// records after Ends show how far earlier attempts got.
 type returning struct {
 	Producer kafka.Producer `json:"producer"`
 	Ends     []kafka.Offset `json:"ends"` // of the source's partitions before the first record
 }
 
-// Back takes the next steps to return open topics to the source: it bars clients, waits for their
-// transactions, removes the fence, produces the committed records, and commits the groups' offsets.
+// Back takes the next steps of a return, which moves topics back to the source after their cutover.
+// It blocks clients here, waits for their transactions, removes the source's fence, produces the
+// committed records there, and commits the groups' offsets.
 func (s *Service) Back(ctx context.Context, r Request) (*Progress, error) {
 	return s.advance(ctx, r, (*steps).back)
 }
@@ -88,8 +90,8 @@ func (c *steps) back(ctx context.Context) error {
 	return err
 }
 
-// fenceAgain restores the fences after a refusal. The source lacks records until the operator acts,
-// and no other producer may write before them.
+// fenceAgain restores the source's fences after a return was refused. The source still lacks
+// records until the operator acts, and no other producer may write there first.
 func (c *steps) fenceAgain(ctx context.Context) {
 	topics, err := c.topics(c.s.o.Store.Image())
 	if err == nil {
@@ -102,7 +104,7 @@ func (c *steps) fenceAgain(ctx context.Context) {
 	}
 }
 
-// send takes the steps for which the source has no fence.
+// send removes the source's fence, and runs the steps of a return that write there.
 func (c *steps) send(ctx context.Context, status *Status, catalog *Catalog, topics []linkedTopic) error {
 	for _, n := range partitionsOf(topics...) {
 		if catalog.Topics[n.Topic].Partitions[n.Index].Leader < 0 && !c.s.jobs.has(c.jobKey("back", topics...)) {
@@ -123,7 +125,7 @@ func (c *steps) send(ctx context.Context, status *Status, catalog *Catalog, topi
 	return c.move(ctx, topics, metadata.LinkReturned, nil)
 }
 
-// quiet returns why the records or the offsets of groups can still change.
+// quiet returns an error while the topics' records or group offsets can still change here.
 func (c *steps) quiet(ctx context.Context, status *Status, topics []linkedTopic) error {
 	for _, n := range partitionsOf(topics...) {
 		if p, ok := status.Partitions[n]; !ok || p.LastStable < p.End {
@@ -140,7 +142,8 @@ func (c *steps) quiet(ctx context.Context, status *Status, topics []linkedTopic)
 	return err
 }
 
-// cleaned says where deletions may be missing in what a return sends, or returns "".
+// cleaned describes where compaction has removed tombstones that a return would have to send; "" if
+// nowhere.
 func (c *steps) cleaned(ctx context.Context, topics []linkedTopic) (string, error) {
 	nodes, err := c.s.survey(ctx, surveyRequest{Topics: namesOf(topics)})
 	if err != nil || nodes.Cleaned == nil {
@@ -150,8 +153,9 @@ func (c *steps) cleaned(ctx context.Context, topics []linkedTopic) (string, erro
 		"so the source may keep keys that were deleted here: %s", someOf(nodes.Cleaned)), nil
 }
 
-// reopen opens the topics first, because the source may be lost. It then fences the source again,
-// and notes its ends, so that the link finds the records of other producers.
+// reopen cancels a return. It opens the topics first, because the source may be unreachable. It
+// then fences the source again and records its ends, so that the link can detect records of other
+// producers.
 func (c *steps) reopen(ctx context.Context, status *Status, topics []linkedTopic) error {
 	if barred := inState(topics, metadata.LinkReturning, metadata.LinkReturned); len(barred) > 0 && c.DryRun {
 		c.did("would open for writing again: %s", some(namesOf(barred)))
@@ -245,7 +249,7 @@ func noteOfEnds(t linkedTopic, ends map[Name]kafka.Offset) string {
 	return string(note)
 }
 
-// returnable returns the source's topics if they can take the records.
+// returnable returns the source's topics, or an error if they cannot accept the returned records.
 func (c *steps) returnable(ctx context.Context, topics []linkedTopic) (*Catalog, error) {
 	if err := c.connect(ctx); err != nil {
 		return nil, err
@@ -267,7 +271,7 @@ func (c *steps) returnable(ctx context.Context, topics []linkedTopic) (*Catalog,
 	return catalog, nil
 }
 
-// lift removes the fences, and first notes them for a cancellation.
+// lift removes the source's fences, after recording them for a cancellation.
 func (c *steps) lift(ctx context.Context, topics []linkedTopic) error {
 	var changes []metadata.ChangeLinkedTopic
 	for _, t := range topics {

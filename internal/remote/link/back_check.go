@@ -16,7 +16,7 @@ import (
 	"chronik/internal/coord/schemas"
 )
 
-// checkReturn finds what would fail or do harm, while clients can still write here.
+// checkReturn checks whether a return would fail or do harm, while clients can still write here.
 func (c *steps) checkReturn(ctx context.Context, img *metadata.Image, topics []linkedTopic) error {
 	cleaned, err := c.cleaned(ctx, topics)
 	if err != nil {
@@ -45,8 +45,8 @@ func (c *steps) checkReturn(ctx context.Context, img *metadata.Image, topics []l
 	return c.warnOfSizes(ctx, topics)
 }
 
-// grownBeforeReturn says where other producers have written at the source, or returns "". A copy
-// of this cluster is such a producer.
+// grownBeforeReturn describes where other producers have written at the source since the cutover;
+// "" if nowhere. A copy of this cluster counts as such a producer.
 func (c *steps) grownBeforeReturn(ctx context.Context, img *metadata.Image, topics []linkedTopic) (string, error) {
 	ends, err := c.source.Offsets(ctx, Latest, partitionsOf(topics...))
 	var where []string
@@ -65,8 +65,8 @@ func (c *steps) grownBeforeReturn(ctx context.Context, img *metadata.Image, topi
 		"and if a copy of this cluster has returned them, the source gets them twice", some(where)), err
 }
 
-// checkGroupsThere refuses groups whose offsets the source would not take, and says which groups
-// have members there, or returns "".
+// checkGroupsThere returns an error if the source would refuse a group's offsets. It also describes
+// the groups that have members there; "" if none has.
 func (c *steps) checkGroupsThere(ctx context.Context, topics []linkedTopic) (string, error) {
 	offsets, err := c.ownGroups(ctx, topics)
 	if err != nil || len(offsets) == 0 {
@@ -127,15 +127,15 @@ func appendDenied(ids []string, resp *kmsg.DescribeGroupsResponse) []string {
 	return ids
 }
 
-// checkWriting says where the source would refuse the link's records, or returns "". A fence hides
-// the login's rights, which then follow from the other rules. What these do not tell shows at the
-// first record, and the fence is set again.
+// checkWriting describes where the source would refuse the link's records; "" if nowhere. A fence
+// hides the login's permissions, so they are inferred from the other ACLs. If that is wrong, the
+// first record is refused, and the fence is restored.
 func (c *steps) checkWriting(ctx context.Context, topics []linkedTopic) (string, error) {
 	may, err := c.source.mayWrite(ctx, namesOf(topics))
 	if err != nil {
 		return "", err
 	}
-	rules, _ := c.source.topicRules(ctx) // without them, only the login's rights tell
+	rules, _ := c.source.topicRules(ctx) // without them, only the login's permissions tell
 	mayAlter := c.source.mayAlter(ctx) == nil
 	var stay, barred []string
 	for _, t := range topics {
@@ -161,7 +161,8 @@ func (c *steps) checkWriting(ctx context.Context, topics []linkedTopic) (string,
 	return "", nil
 }
 
-// checkWritingAgain keeps the fences of a return that has begun while the source would refuse it.
+// checkWritingAgain repeats checkWriting for a return that has begun, so that the fences stay while
+// the source would refuse its records.
 func (c *steps) checkWritingAgain(ctx context.Context, topics []linkedTopic) error {
 	topics = slices.DeleteFunc(topics, func(t linkedTopic) bool { return t.Notes[fenceNote] == "" })
 	if len(topics) == 0 || c.Force {
@@ -180,7 +181,7 @@ func (c *steps) warnOfSchemas(ctx context.Context) {
 	if copier := c.s.newCopier(c.link, c.source); !ScopeOf(c.link).skips(partSchemas) {
 		ctx, cancel := context.WithTimeout(ctx, callMax/3)
 		defer cancel()
-		if m, _, err := copier.planSchemas(ctx, &estate{moved: true}); err == nil && m != nil {
+		if m, _, err := copier.planSchemas(ctx, &ownership{moved: true}); err == nil && m != nil {
 			theirs = copier.registry.Foreign
 		}
 	}
@@ -191,7 +192,7 @@ func (c *steps) warnOfSchemas(ctx context.Context) {
 	}
 }
 
-// warnOfSizes names the topics that may have records which the source refuses.
+// warnOfSizes warns about topics whose records may be too large for the source.
 func (c *steps) warnOfSizes(ctx context.Context, topics []linkedTopic) error {
 	configs, err := c.source.TopicConfigs(ctx, namesOf(topics))
 	var smaller []string

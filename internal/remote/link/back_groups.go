@@ -23,9 +23,10 @@ type groupOffset struct {
 	copied          bool // from the source, which has lost it since
 }
 
-// ownGroups returns the offsets in the topics that go back, ascending in each partition: those that
-// clients have committed here, and copies for which the source has no offset. A source drops a
-// group some days after its last member. Other copies stay out: they would undo a reset there.
+// ownGroups returns the offsets to commit at the source, ascending in each partition. These are the
+// offsets that clients have committed here, and copied offsets that the source no longer has: it
+// drops a group some days after its last member. Other copied offsets are left out, because they
+// would undo a reset at the source.
 func (c *steps) ownGroups(ctx context.Context, topics []linkedTopic) (map[Name][]*groupOffset, error) {
 	nodes, err := c.s.survey(ctx, surveyRequest{Groups: true, Topics: namesOf(topics)})
 	if err != nil {
@@ -77,7 +78,7 @@ func (c *steps) addDropped(ctx context.Context, all map[Name][]*groupOffset, cop
 		switch {
 		case errors.Is(g.err, errNoAPI):
 			continue
-		case errors.Is(g.err, kerr.GroupAuthorizationFailed): // as if it had none, for which checkGroupsThere names the right
+		case errors.Is(g.err, kerr.GroupAuthorizationFailed): // as if it had none, for which checkGroupsThere names the permission
 		case g.err != nil:
 			return fmt.Errorf("read the offsets of group %q at the source: %w", g.id, g.err)
 		}

@@ -31,8 +31,13 @@ const (
 		"IDEMPOTENT_WRITE on the cluster), and remove a fence that the link has not made"
 )
 
-// sender returns one partition. Produce chooses the offsets and refuses markers, so the offsets
-// differ from the first marker, aborted record or gap on.
+// sender produces one partition's records back to the source.
+//
+// The source assigns the offsets, and only committed records are sent. Suppose that offsets 100 and
+// 101 here are a transaction, 102 is its marker, and 103 is the next record. At the source that
+// record gets offset 102. So offsets differ after the first marker, aborted record or gap, and the
+// sender translates the groups' offsets as it passes them: a group at 103 here must continue at 102
+// there, or it would skip a record.
 type sender struct {
 	own      cursor
 	sent     cursor // at the source, over what it has got since the return began
@@ -139,7 +144,7 @@ func (d *sender) place(here, there kafka.Offset) {
 	d.records, d.end = d.records+1, there+1
 }
 
-// others notes that other producers have written the offsets from one up to another.
+// others records that other producers have written the offsets [from, to) at the source.
 func (d *sender) others(from, to kafka.Offset) {
 	switch n := len(d.foreign); {
 	case from >= to:
@@ -206,7 +211,7 @@ func (d *sender) run(ctx context.Context) error {
 	return nil
 }
 
-// skipSent passes the records that an earlier attempt has sent.
+// skipSent skips the records that an earlier attempt has sent.
 func (d *sender) skipSent(ctx context.Context) (err error) {
 	sent := &d.sent
 	if sent.to, err = sent.side.end(ctx, sent.name, readUncommitted); err != nil {
@@ -240,8 +245,9 @@ func (d *sender) skipSent(ctx context.Context) (err error) {
 
 var errOvertaken = errors.New("the source has another batch in that place of the sequence; comparing again")
 
-// send produces the next batch. The records of an earlier attempt tell the sequence number. Once
-// the source has removed them, it may expect any number, and only a new epoch begins with 0.
+// send produces the next batch. Its sequence number follows from the records of earlier attempts.
+// If the source has removed some of them, the expected number is unknown, so send starts a new
+// producer epoch, which begins at 0.
 func (d *sender) send(ctx context.Context, b *record.Builder) (kafka.Offset, error) {
 	for d.holes && d.producer.Epoch < math.MaxInt16 {
 		d.producer.Epoch, d.sequence = d.producer.Epoch+1, 0

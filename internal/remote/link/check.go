@@ -20,8 +20,8 @@ import (
 	"chronik/internal/coord/share"
 )
 
-// inspectMax is how long a check waits for the parts that run together. A request over HTTP has
-// 20 s, and what the source has not said by then is a finding.
+// inspectMax is the timeout for the concurrent parts of a check. An HTTP request has 20 s; a part
+// that times out becomes a finding.
 const inspectMax = 10 * time.Second
 
 // Report is the result of a check. Negative numbers are unknown.
@@ -31,14 +31,14 @@ type Report struct {
 	Version   string // of Kafka, guessed from the requests that the source knows
 	Topics    []TopicReport
 	Need
-	// What the source has of the other parts.
+	// The numbers of groups, ACLs, quotas and subjects at the source.
 	Groups, Rules, Quotas, Subjects int
-	// Users can log in at the source, or have rules there, and have no password here.
+	// Users are those that can log in or have ACLs at the source, but have no password here.
 	Users    []string
 	Findings []Finding // the most severe first
 }
 
-// inspection is one look at a source. Its parts run together, and each sets other fields.
+// inspection is one check of a source. Its parts run concurrently, and each sets different fields.
 type inspection struct {
 	*copier
 	Report
@@ -54,10 +54,12 @@ func (c *inspection) report(found findings) {
 	c.Findings = append(c.Findings, found...)
 }
 
-func (c *inspection) estate() *estate { return newEstate(c.o.Store.Image(), c.link, c.planned) }
+func (c *inspection) ownership() *ownership {
+	return newOwnership(c.o.Store.Image(), c.link, c.planned)
+}
 
-// Check says whether a link could move what it selects. It changes neither cluster. A link that
-// exists under that name stands for what is copied already. sent is as for Try.
+// Check reports whether a link could copy everything that it selects. It changes neither cluster.
+// If a link with that name exists, its topics count as already copied. sent is as for Try.
 func (s *Service) Check(ctx context.Context, l metadata.Link, sent login.Properties) (*Report, error) {
 	if err := decide.CheckLink(&l); err != nil { // the name may become a path
 		return nil, err
@@ -140,12 +142,12 @@ func (c *inspection) checkNames() (found findings) {
 }
 
 func (c *inspection) checkGroupsLeft(ctx context.Context) findings {
-	return c.source.groupsLeft(ctx, ScopeOf(c.link), c.estate().topics.linked)
+	return c.source.groupsLeft(ctx, ScopeOf(c.link), c.ownership().topics.linked)
 }
 
-// checkAccess checks groups, then the rules, which may apply to those, then their users.
+// checkAccess checks the groups, then the ACLs, which may refer to them, and then the ACLs' users.
 func (c *inspection) checkAccess(ctx context.Context) (found findings) {
-	e, scope, reading := c.estate(), ScopeOf(c.link), map[string][]string{}
+	e, scope, reading := c.ownership(), ScopeOf(c.link), map[string][]string{}
 	if !scope.skips(partGroups) {
 		found = c.checkGroups(ctx, e, reading)
 	}
@@ -159,7 +161,7 @@ func (c *inspection) checkAccess(ctx context.Context) (found findings) {
 }
 
 // checkGroups adds the groups that read the link's topics to reading.
-func (c *inspection) checkGroups(ctx context.Context, e *estate, reading map[string][]string) (found findings) {
+func (c *inspection) checkGroups(ctx context.Context, e *ownership, reading map[string][]string) (found findings) {
 	groups, err := c.source.groups(ctx, ScopeOf(c.link))
 	if err != nil {
 		return unreadable(partGroups, err)
@@ -193,8 +195,8 @@ func (c *inspection) checkGroups(ctx context.Context, e *estate, reading map[str
 	return found
 }
 
-// checkRules also returns the principals of the rules that would be added.
-func (c *inspection) checkRules(ctx context.Context, e *estate, reading map[string][]string) (principals []string, found findings) {
+// checkRules checks the source's ACLs, and returns the principals of those that would be added.
+func (c *inspection) checkRules(ctx context.Context, e *ownership, reading map[string][]string) (principals []string, found findings) {
 	access := c.o.Config.Load().Access
 	theirs, err := c.source.rules(ctx)
 	switch {
@@ -267,7 +269,7 @@ func (c *inspection) checkQuotas(ctx context.Context) (found findings) {
 	if err != nil {
 		return unreadable(partQuotas, err)
 	}
-	e := c.estate()
+	e := c.ownership()
 	planQuotas(e, theirs, left)
 	found.addAll(Warning, partQuotas, "not copied, because %s: %s", left)
 	if c.Quotas = len(theirs); len(theirs) > 0 && e.img.BrokerCount() != c.Brokers {
@@ -280,7 +282,7 @@ func (c *inspection) checkSchemas(ctx context.Context) findings {
 	if ScopeOf(c.link).skips(partSchemas) {
 		return nil
 	}
-	m, found, err := c.planSchemas(ctx, c.estate())
+	m, found, err := c.planSchemas(ctx, c.ownership())
 	if err != nil {
 		return unreadable(partSchemas, err)
 	}

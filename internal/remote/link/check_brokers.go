@@ -10,7 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kversion"
 )
 
-// comparedKeys are the keys of brokers whose values clients notice.
+// comparedKeys are the broker settings whose differences clients would notice.
 var comparedKeys = []string{
 	"auto.create.topics.enable", "delete.topic.enable", "num.partitions", "log.cleanup.policy", "log.message.timestamp.type", "message.max.bytes",
 	"group.min.session.timeout.ms", "group.max.session.timeout.ms", "group.max.size", "offset.metadata.max.bytes", "offsets.retention.minutes",
@@ -20,7 +20,8 @@ var comparedKeys = []string{
 // checkBrokers compares the features and the settings of the two clusters.
 func (c *inspection) checkBrokers(ctx context.Context) (found findings) {
 	if v, err := c.source.versions(ctx); err == nil {
-		// For other products, the guess is the newest release of which no request is missing.
+		// For other products than Kafka, the guess is the newest release whose requests are all
+		// supported.
 		if guess := v.VersionGuess(); strings.HasPrefix(guess, "v") || strings.HasPrefix(guess, "at least") {
 			c.Version = guess
 		}

@@ -16,8 +16,8 @@ import (
 // probeMax is how long a node tries to reach a source. It leaves time for the response.
 const probeMax = inspectMax - 2*time.Second
 
-// probe asks a node whether it could fetch for a link. A sent login is equal on all nodes, and does
-// not travel before the link exists, so that only a node's own login is tried.
+// probe asks a node whether it could fetch for a link. Only a node's own login is tested: a sent
+// login is the same on all nodes, and is not distributed before the link exists.
 type probe struct {
 	Link     string   `json:"link"`
 	Seeds    []string `json:"seeds"`

@@ -35,7 +35,7 @@ type TopicReport struct {
 	Policy     string
 }
 
-// Need is what the first copy takes. Negative numbers are unknown.
+// Need estimates the space and time that the first copy takes. Negative numbers are unknown.
 type Need struct {
 	Bytes       int64 // of one replica of all topics
 	Replicas    int
@@ -49,7 +49,7 @@ type Need struct {
 	Seconds int64
 }
 
-// sampled is what a sample has read of a topic.
+// sampled counts the data that a sample has read from a topic.
 type sampled struct{ bytes, offsets, converted int64 }
 
 // checkSizes measures the planned topics, and compares them with this cluster's disks.
@@ -239,8 +239,8 @@ func (c *Catalog) byLeader(from []position) map[kafka.BrokerID][]position {
 	return all
 }
 
-// unreadable returns the topics on which the login lacks READ. Only a fetch tells, because rights
-// may also come from roles and policies.
+// unreadable returns the topics on which the login lacks READ. Only a fetch can tell, because
+// permissions may also come from roles and policies.
 func (s *Source) unreadable(ctx context.Context, catalog *Catalog, topics []metadata.FollowTopic) (denied []string) {
 	var from []position
 	for _, f := range topics {

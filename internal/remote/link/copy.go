@@ -15,14 +15,14 @@ import (
 )
 
 const (
-	// copyShare is the inverse of the share of time that the copy of one part may take.
+	// Copying one part takes at most 1/copyShare of the time.
 	copyShare = 50
 	// copyPollsMax limits the pause between two copies of a part, in polls.
 	copyPollsMax = 24
 )
 
-// copier copies what a link has besides records. It remembers only what saves work, so that another
-// node can take over at any time.
+// copier copies everything of a link except records: schemas, configuration, offsets, ACLs and
+// quotas. Its state is only a cache, so another node can take over at any time.
 type copier struct {
 	*Service
 	link   *metadata.Link
@@ -38,11 +38,11 @@ func (s *Service) newCopier(l *metadata.Link, source *Source) *copier {
 	return &copier{Service: s, link: l, source: source, due: map[string]time.Time{}, groups: map[string]uint64{}}
 }
 
-// copiedParts are in the order of their copy. Validation of topics needs the schemas, and rules for
-// all groups may need the groups.
+// copiedParts lists the parts in the order in which they are copied. Topics with validation need
+// the schemas, and ACLs for all groups may need the groups.
 var copiedParts = []struct {
 	name string
-	copy func(*copier, context.Context, *estate) (findings, error)
+	copy func(*copier, context.Context, *ownership) (findings, error)
 }{
 	{partSchemas, (*copier).copySchemas},
 	{partConfig, (*copier).copyConfigs},
@@ -67,7 +67,7 @@ func (s *Service) copyParts(ctx context.Context, r *running, source *Source) {
 		var found findings
 		var err error
 		// Clients that have moved may still register their schemas at the source.
-		if e := newEstate(s.o.Store.Image(), r.link, nil); !e.moved || len(e.topics.linked) > 0 || part.name == partSchemas {
+		if e := newOwnership(s.o.Store.Image(), r.link, nil); !e.moved || len(e.topics.linked) > 0 || part.name == partSchemas {
 			found, err = part.copy(c, ctx, e)
 		}
 		c.due[part.name] = began.Add(min(copyShare*s.o.Clock.Now().Sub(began), copyPollsMax*s.o.Poll))
@@ -76,7 +76,7 @@ func (s *Service) copyParts(ctx context.Context, r *running, source *Source) {
 	}
 }
 
-// stopCopying forgets what this node has found as the controller.
+// stopCopying drops the findings that this node has collected as the controller.
 func (s *Service) stopCopying(ctx context.Context, r *running) {
 	if r.copier == nil {
 		return
@@ -101,8 +101,9 @@ func (s *Service) keepFindings(r *running, part string, found findings) {
 	}
 }
 
-// findingsLocked returns what the link leaves out: by accident, and by design. What matters
-// most comes first, since the status shows only the first lines.
+// findingsLocked returns the things that the link does not copy: problems for failures, and notes
+// for those left out by design. The most important come first, since the status shows only the
+// first lines.
 func (r *running) findingsLocked() (problems, notes []string) {
 	for _, part := range []string{leftTopics, leftGroups, partGroups, partRules, partQuotas, partSchemas, partConfig} {
 		for _, f := range r.found[part] {
@@ -116,15 +117,15 @@ func (r *running) findingsLocked() (problems, notes []string) {
 	return problems, notes
 }
 
-// CopySettings copies schemas, configuration, rules and quotas now, as a cutover needs it. It
-// returns what stays out by accident. Any node can call it, and repeat it.
+// CopySettings copies schemas, configuration, ACLs and quotas now, for a cutover. It returns the
+// items that failed. Any node can call it, and repeat it.
 func (s *Service) CopySettings(ctx context.Context, l *metadata.Link, source *Source) (problems []string) {
 	c := s.newCopier(l, source)
 	for _, part := range copiedParts {
 		if part.name == partGroups || part.name == leftGroups || ScopeOf(l).skips(part.name) {
 			continue
 		}
-		found, err := part.copy(c, ctx, newEstate(s.o.Store.Image(), l, nil))
+		found, err := part.copy(c, ctx, newOwnership(s.o.Store.Image(), l, nil))
 		if err != nil {
 			found.add(Warning, part.name, "not copied: %v", err)
 		}
@@ -151,11 +152,11 @@ func (s *Source) versions(ctx context.Context) (*kversion.Versions, error) {
 	return kversion.FromApiVersionsResponse(resp), nil
 }
 
-// errNoAPI means that the source lacks a request: it is old, or a service that is managed
-// otherwise.
+// errNoAPI means that the source does not support a request: it is an old release, or a managed
+// service with its own administration.
 var errNoAPI = errors.New("the source lacks the request")
 
-// whyFailed names the missing right or request behind an error.
+// whyFailed adds the missing permission or unsupported request to an error.
 func (s *Source) whyFailed(ctx context.Context, key kmsg.Key, right string, err error) error {
 	if errors.Is(err, kerr.ClusterAuthorizationFailed) {
 		return fmt.Errorf("the login lacks %s on the source's cluster", right)

@@ -29,9 +29,9 @@ var keptKeys = []string{
 const (
 	beforeKey = "message.timestamp.before.max.ms"
 	afterKey  = "message.timestamp.after.max.ms"
-	// differenceKey is both of these before Kafka 3.6, and their default until Kafka 4.
+	// differenceKey covers both of these before Kafka 3.6, and is their default until Kafka 4.
 	differenceKey = "message.timestamp.difference.max.ms"
-	// configNote has the configuration that the link has last given a topic, as JSON.
+	// configNote holds the configuration that the link last applied to a topic, as JSON.
 	configNote = "config"
 )
 
@@ -85,7 +85,7 @@ func (s *Source) TopicConfigs(ctx context.Context, topics []string) (map[string]
 	return all, nil
 }
 
-// ownKey returns why a key is this cluster's decision; "" if it is not.
+// ownKey returns why a topic key is not copied from the source; "" if it is copied.
 func ownKey(key string) string {
 	switch k := config.TopicKey(key); {
 	case k == nil:
@@ -125,8 +125,9 @@ func (c SourceConfig) translated() map[string]string {
 	return values
 }
 
-// topicConfig returns the configuration of a linked topic, and adds what it leaves out to left.
-// This cluster's retention must not delete what the source keeps, so there is none without it.
+// topicConfig returns the configuration for a linked topic, and adds the omitted keys to left. It
+// fails if the source's configuration cannot be read, because this cluster's default retention
+// might delete records that the source keeps.
 func (s *Service) topicConfig(l *metadata.Link, topic string, there SourceConfig, left tally) (map[string]string, error) {
 	if there.Err != nil {
 		return nil, fmt.Errorf("cannot read its configuration, which needs DESCRIBE_CONFIGS at the source: %w", there.Err)
@@ -167,7 +168,7 @@ func reasonOf(err error) string {
 	return err.Error()
 }
 
-// fitTiering removes the keys, given for all topics of a link, that one topic cannot have.
+// fitTiering removes the link-wide tiering keys that do not apply to this topic.
 func fitTiering(values map[string]string) {
 	if strings.Contains(values["cleanup.policy"], "compact") {
 		delete(values, metadata.RemoteStorageKey)
@@ -189,7 +190,7 @@ func noteOf(values map[string]string) string {
 	return string(text)
 }
 
-func (c *copier) copyConfigs(ctx context.Context, e *estate) (found findings, err error) {
+func (c *copier) copyConfigs(ctx context.Context, e *ownership) (found findings, err error) {
 	configs, err := c.source.TopicConfigs(ctx, e.topics.linked)
 	if err != nil {
 		return nil, err
@@ -222,7 +223,8 @@ func (c *copier) copyConfigs(ctx context.Context, e *estate) (found findings, er
 	return found, nil
 }
 
-// changeConfig sets the keys that have changed at the source, so that changes made here last.
+// changeConfig sets only the keys that have changed at the source, so that local changes to other
+// keys stay.
 func (c *copier) changeConfig(ctx context.Context, id kafka.TopicID, there *SourceTopic, want map[string]string) error {
 	img := c.o.Store.Image()
 	topic, t := img.TopicByID(id), img.LinkedTopic(id)
@@ -252,7 +254,8 @@ func replaced(img *metadata.Image, id kafka.TopicPartition) bool {
 	return cause == metadata.StopRecreated || cause == metadata.StopDiffers || cause == metadata.StopTruncated
 }
 
-// changedKeys returns the changes that the source has made since a note, and their result here.
+// changedKeys returns the keys that have changed at the source since note was written, and the
+// resulting local configuration.
 func changedKeys(have map[string]string, note string, want map[string]string) (values map[string]*string, next map[string]string) {
 	var before map[string]string
 	_ = json.Unmarshal([]byte(note), &before) // without a note, all keys count as changed

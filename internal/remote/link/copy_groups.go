@@ -24,16 +24,17 @@ import (
 const (
 	// offsetsPerCall is the number of offsets after which a call to a coordinator is full.
 	offsetsPerCall = 2000
-	// lastCopyTries, with their pauses, last as long as an election.
+	// lastCopyTries is the number of attempts at a cutover's last copy of offsets. With their
+	// pauses, they outlast an election.
 	lastCopyTries = 10
-	// renewPolls is the time after which unchanged offsets go to their coordinators again, which
-	// keep them from expiring.
+	// renewPolls is the number of polls after which unchanged offsets are copied again, so that
+	// they do not expire here.
 	renewPolls = 60
 )
 
-// CopyGroups copies the source's committed offsets in the named topics, as far as these are fed.
-// The warnings name the groups that may not continue here where they stopped at the source. An
-// error means that some offsets were not copied. Any node can call it, and repeat it.
+// CopyGroups copies the source's committed offsets in those of the named topics that the link still
+// feeds. The warnings name the groups that may not resume here exactly where they stopped at the
+// source. An error means that some offsets were not copied. Any node can call it, and repeat it.
 func (s *Service) CopyGroups(ctx context.Context, link *metadata.Link, source *Source, topics []string) (warnings []string, err error) {
 	if ScopeOf(link).skips(partGroups) {
 		return nil, nil
@@ -50,7 +51,7 @@ func (s *Service) CopyGroups(ctx context.Context, link *metadata.Link, source *S
 var errDenied = errors.New(whyUnread(kerr.GroupAuthorizationFailed))
 
 func (c *copier) copyGroupsLast(ctx context.Context, topics []string) (warnings []string, err error) {
-	e := newEstate(c.o.Store.Image(), c.link, nil)
+	e := newOwnership(c.o.Store.Image(), c.link, nil)
 	topics = slices.DeleteFunc(slices.Sorted(slices.Values(topics)), func(name string) bool { return !has(e.topics.linked, name) })
 	if len(topics) == 0 {
 		return nil, nil
@@ -132,7 +133,8 @@ func (c *copier) readGroupsLast(ctx context.Context, topics []string) ([]*source
 	if err != nil {
 		return nil, fmt.Errorf("%w; to do without the offsets of groups, run `chronik link update --skip groups`", err)
 	}
-	// A list silently lacks the groups whose coordinator moves, but earlier copies have named them.
+	// The source's list silently omits groups whose coordinator is moving, so add those known from
+	// earlier copies.
 	nodes, err := c.survey(ctx, surveyRequest{Groups: true})
 	if err != nil {
 		return nil, err
@@ -158,7 +160,8 @@ func (c *copier) readGroupsLast(ctx context.Context, topics []string) ([]*source
 	if err := c.source.readStates(ctx, groups); err != nil {
 		return nil, err
 	}
-	// A group that still runs nearly always has an open transaction, and is named anyway.
+	// An active group nearly always has offsets in an open transaction. Read its last stable ones;
+	// it gets a warning anyway.
 	c.source.readOffsets(ctx, slices.DeleteFunc(slices.Clone(groups), func(g *sourceGroup) bool {
 		return !g.hasMembers() || !errors.Is(g.err, kerr.UnstableOffsetCommit)
 	}), topics, false)
@@ -166,8 +169,9 @@ func (c *copier) readGroupsLast(ctx context.Context, topics []string) ([]*source
 	return groups, nil
 }
 
-// copyGroups leaves sealed topics to the cutover, whose copy an older one must not overtake.
-func (c *copier) copyGroups(ctx context.Context, e *estate) (found findings, err error) {
+// copyGroups copies the offsets of groups periodically. It skips sealed topics: the cutover copies
+// their offsets, and an older copy must not overwrite those.
+func (c *copier) copyGroups(ctx context.Context, e *ownership) (found findings, err error) {
 	topics := slices.DeleteFunc(slices.Clone(e.topics.linked), func(name string) bool {
 		return !e.img.LinkedTopic(e.img.Topic(name).ID).State.Fetches()
 	})
@@ -225,8 +229,8 @@ func hashOffsets(img *metadata.Image, offsets []committed) uint64 {
 
 // offsetsCall has offsets for one coordinator.
 type offsetsCall struct {
-	// Image is the metadata offset at which the source was read. The offsets of a topic count while
-	// it has the ID and the state that it had then.
+	// Image is the metadata offset at which the source was read. A topic's offsets are committed
+	// only if it still has the ID and link state that it had then.
 	Image  metadata.Offset        `json:"image"`
 	Topics map[string]copiedTopic `json:"topics"`
 	Groups []groupOffsets         `json:"groups"`
@@ -295,7 +299,7 @@ func (c *copier) commitOffsets(ctx context.Context, img *metadata.Image, groups 
 	return results, nil
 }
 
-// clamp cuts the offsets at the ends of the copy: beyond, a consumer would be reset.
+// clamp lowers offsets to the ends of the copied logs. A consumer beyond the end would be reset.
 func (g *sourceGroup) clamp(img *metadata.Image, status *Status) (r groupResult) {
 	kept := g.offsets[:0]
 	for _, o := range g.offsets {

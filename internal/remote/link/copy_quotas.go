@@ -58,13 +58,13 @@ entries:
 	return all, nil
 }
 
-func (c *copier) copyQuotas(ctx context.Context, _ *estate) (found findings, err error) {
+func (c *copier) copyQuotas(ctx context.Context, _ *ownership) (found findings, err error) {
 	left := tally{}
 	theirs, err := c.source.quotas(ctx, left)
 	if err != nil {
 		return unreadable(partQuotas, err), nil
 	}
-	e := newEstate(c.o.Store.Image(), c.link, nil)
+	e := newOwnership(c.o.Store.Image(), c.link, nil)
 	change, next := planQuotas(e, theirs, left)
 	found.addAll(Warning, partQuotas, "not copied, because %s: %s", left)
 	return found, c.commitAccess(ctx, e, change, next)
@@ -75,9 +75,10 @@ func hashQuota(e metadata.QuotaEntity, key string, value float64) [8]byte {
 		key, strconv.FormatFloat(value, 'g', -1, 64))
 }
 
-// planQuotas adds the quotas that this cluster lacks, and changes those that the link has made.
-// Once a cutover has begun, it only adds: a low quota is a way to stop the source's producers.
-func planQuotas(e *estate, theirs quotas, left tally) (change metadata.CopyAccess, next ledger) {
+// planQuotas adds the quotas that this cluster lacks, and updates those that the link has created.
+// Once a cutover has begun it only adds, because an operator may lower a quota at the source to
+// stop its producers.
+func planQuotas(e *ownership, theirs quotas, left tally) (change metadata.CopyAccess, next ledger) {
 	copied, ours := e.ledger(partQuotas), e.img.Quotas()
 	next, values := ledger{}, map[metadata.QuotaEntity]map[string]*float64{}
 	set := func(entity metadata.QuotaEntity, key string, value *float64) {

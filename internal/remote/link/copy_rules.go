@@ -13,10 +13,10 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// rulesMax limits the rules that narrowing may give, at what the metadata can have.
+// rulesMax limits the ACLs that narrowing may produce to the most that the metadata can hold.
 const rulesMax = 100_000
 
-// rules returns the source's rules, or SECURITY_DISABLED if it has no authorizer.
+// rules returns the source's ACLs, or SECURITY_DISABLED if it has no authorizer.
 func (s *Source) rules(ctx context.Context) (all []acl.Rule, err error) {
 	ctx, cancel := context.WithTimeout(ctx, requestMax)
 	defer cancel()
@@ -52,14 +52,14 @@ func unreadable(part string, err error) (found findings) {
 	return found
 }
 
-func (c *copier) copyRules(ctx context.Context, _ *estate) (findings, error) {
+func (c *copier) copyRules(ctx context.Context, _ *ownership) (findings, error) {
 	theirs, err := c.source.rules(ctx)
 	if errors.Is(err, kerr.SecurityDisabled) {
 		return nil, nil
 	} else if err != nil {
 		return unreadable(partRules, err), nil
 	}
-	e := newEstate(c.o.Store.Image(), c.link, nil) // has the state of each topic whose fence is in theirs
+	e := newOwnership(c.o.Store.Image(), c.link, nil) // has the state of each topic whose fence is in theirs
 	p, err := c.planRules(ctx, e, theirs, nil)
 	if err != nil {
 		return nil, err
@@ -67,22 +67,23 @@ func (c *copier) copyRules(ctx context.Context, _ *estate) (findings, error) {
 	return p.found, c.commitAccess(ctx, e, p.change, p.next)
 }
 
-// rulePlan makes this cluster's rules follow the source's.
+// rulePlan computes the changes that make this cluster's ACLs match the source's.
 type rulePlan struct {
-	*estate
+	*ownership
 	change metadata.CopyAccess
 	next   ledger
 	found  findings
 
 	have     *acl.Set
 	copied   ledger
-	lockable bool // a first rule for a resource takes it from everybody else
+	lockable bool // the first ACL on a resource locks out everybody else
 	left     tally
 	noted    tally
 }
 
-// planRules changes nothing. planned are groups that the link has yet to copy, with their topics.
-func (s *Service) planRules(ctx context.Context, e *estate, theirs []acl.Rule, planned map[string][]string) (*rulePlan, error) {
+// planRules plans the copy of ACLs, and changes nothing. planned lists the groups that the link has
+// yet to copy, with their topics.
+func (s *Service) planRules(ctx context.Context, e *ownership, theirs []acl.Rule, planned map[string][]string) (*rulePlan, error) {
 	access := s.o.Config.Load().Access
 	p := newRulePlan(e, access.Control && access.AllowUncovered)
 	if slices.ContainsFunc(theirs, func(r acl.Rule) bool { return !p.has(r) && !p.ofCutover(r) }) {
@@ -104,8 +105,8 @@ func (s *Service) planRules(ctx context.Context, e *estate, theirs []acl.Rule, p
 	return p, p.follow(theirs)
 }
 
-func newRulePlan(e *estate, lockable bool) *rulePlan {
-	return &rulePlan{estate: e, change: metadata.CopyAccess{Kind: partRules}, next: ledger{},
+func newRulePlan(e *ownership, lockable bool) *rulePlan {
+	return &rulePlan{ownership: e, change: metadata.CopyAccess{Kind: partRules}, next: ledger{},
 		have: e.img.ACLs(), copied: e.ledger(partRules), lockable: lockable, left: tally{}, noted: tally{}}
 }
 
@@ -113,7 +114,7 @@ func hashRule(r acl.Rule) [8]byte {
 	return hashOf(fmt.Sprintf("%d %d %d %d", r.Resource, r.Pattern, r.Operation, r.Permission), r.Name, r.Principal, r.Host)
 }
 
-// has reports whether this cluster has the rule, or had it from the link.
+// has reports whether this cluster has the ACL, or once got it from the link.
 func (p *rulePlan) has(r acl.Rule) bool { return p.have.Has(r) || p.copied[hashRule(r)] }
 
 func (p *rulePlan) want(r acl.Rule) {
@@ -164,11 +165,11 @@ func (p *rulePlan) follow(theirs []acl.Rule) error {
 	return nil
 }
 
-// add adds a rule that this cluster lacks, as far as it concerns what the link feeds.
+// add adds an ACL that this cluster lacks, narrowed if necessary to the linked topics and groups.
 func (p *rulePlan) add(r acl.Rule) {
 	const shared = "they would apply to this cluster's own "
-	// Own clients without any rule may use names that the link cannot know: transactional IDs, and
-	// groups that have no offsets yet.
+	// A first wide ACL could lock out this cluster's own clients. They may use names that the link
+	// cannot know: transactional IDs, and groups that have no offsets yet.
 	locks := p.lockable && p.shared() && isWide(r)
 	switch of := map[acl.Resource]names{acl.Topic: p.topics, acl.Group: p.groups}[r.Resource]; {
 	case len(covered(r, of.own)) > 0, locks && r.Resource == acl.Group:
@@ -203,8 +204,8 @@ func forEveryone(r acl.Rule) bool {
 	return r.Resource == acl.Topic && r.Principal == acl.AnyPrincipal && r.Host == acl.Any
 }
 
-// ofCutover reports whether a cutover may have made the rule: the denial, or what lets the readers
-// of a topic without other rules go on.
+// ofCutover reports whether a cutover may have created the ACL: the DENY of its fence, or the ALLOW
+// that keeps a topic without other ACLs readable.
 func (p *rulePlan) ofCutover(r acl.Rule) bool {
 	topic := p.img.Topic(r.Name)
 	if !forEveryone(r) || isWide(r) || topic == nil {
@@ -214,14 +215,15 @@ func (p *rulePlan) ofCutover(r acl.Rule) bool {
 	return t != nil && t.State != metadata.LinkFollowing
 }
 
-// ofFence is like ofCutover, and also finds an operator's fence, which may be for many topics.
+// ofFence is like ofCutover, but also matches a fence that an operator has set, which may cover
+// many topics.
 func (p *rulePlan) ofFence(r acl.Rule, there map[acl.Rule]bool) bool {
 	if p.ofCutover(r) {
 		return true
 	}
 	denial := r
 	denial.Operation, denial.Permission = acl.Write, acl.Deny
-	// Without the denial, these would let everyone write.
+	// Without the fence's DENY, which is not copied, these would let everyone write.
 	opens := r.Permission == acl.Allow && (r.Operation == acl.All || r.Operation == acl.Write)
 	if !forEveryone(r) || !there[denial] || isWide(r) && r != denial && !opens {
 		return false
@@ -230,7 +232,7 @@ func (p *rulePlan) ofFence(r acl.Rule, there map[acl.Rule]bool) bool {
 	return true
 }
 
-// inUse reports whether clients that have moved may rely on the rule.
+// inUse reports whether clients that have already migrated may rely on the ACL.
 func (p *rulePlan) inUse(r acl.Rule) bool {
 	if r.Resource != acl.Topic {
 		return p.moved
@@ -243,13 +245,13 @@ func (p *rulePlan) inUse(r acl.Rule) bool {
 
 func isWide(r acl.Rule) bool { return r.Pattern == acl.Prefixed || r.Name == acl.Any }
 
-// grantOf returns a rule without the names that it applies to.
+// grantOf returns an ACL without its resource name and pattern.
 func grantOf(r acl.Rule) acl.Rule {
 	r.Pattern, r.Name = 0, ""
 	return r
 }
 
-// covered returns the names to which a rule applies.
+// covered returns the names to which an ACL applies.
 func covered(r acl.Rule, sorted []string) []string {
 	switch {
 	case r.Pattern == acl.Prefixed:
@@ -262,7 +264,7 @@ func covered(r acl.Rule, sorted []string) []string {
 	return nil
 }
 
-// uncovered returns the linked topics to which no rule would apply.
+// uncovered returns the linked topics to which no ACL would apply.
 func (p *rulePlan) uncovered() []string {
 	after := p.have.With(p.change.Add, p.change.Remove)
 	bare := slices.DeleteFunc(slices.Clone(p.topics.linked), func(name string) bool {

@@ -14,14 +14,14 @@ import (
 	"chronik/internal/coord/schemas"
 )
 
-// registry is the source's schema registry, as far as its topic was read.
+// registry has the source's schemas, as read from its registry's topic so far.
 type registry struct {
 	*schemas.Foreign
 	topic kafka.TopicID
 	next  kafka.Offset
 }
 
-func (c *copier) copySchemas(ctx context.Context, e *estate) (findings, error) {
+func (c *copier) copySchemas(ctx context.Context, e *ownership) (findings, error) {
 	m, found, err := c.planSchemas(ctx, e)
 	if err != nil || m == nil {
 		return found, err
@@ -29,8 +29,9 @@ func (c *copier) copySchemas(ctx context.Context, e *estate) (findings, error) {
 	return found, c.o.Schemas.Merge(ctx, m)
 }
 
-// planSchemas changes nothing. The plan is nil if there is nothing to read.
-func (c *copier) planSchemas(ctx context.Context, e *estate) (m *schemas.Merger, found findings, err error) {
+// planSchemas plans the copy of schemas, and changes nothing. The plan is nil if there is nothing
+// to read.
+func (c *copier) planSchemas(ctx context.Context, e *ownership) (m *schemas.Merger, found findings, err error) {
 	name := ScopeOf(c.link).schemasTopic()
 	catalog, err := c.source.Catalog(ctx, []string{name})
 	if err != nil {

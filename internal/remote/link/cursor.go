@@ -19,8 +19,9 @@ const cursorBytes = 1 << 20
 
 type abortedTransaction = kmsg.FetchResponseTopicPartitionAbortedTransaction
 
-// cursor moves over a range of a partition. It stops at all records, also at markers and aborted
-// ones: a read_committed fetch returns them too, so one pass serves both isolation levels.
+// cursor iterates over a range of a partition. It stops at every record, including markers and
+// aborted records. A read_committed fetch returns those too, so one pass serves both isolation
+// levels.
 type cursor struct {
 	side        *side
 	name        Name
@@ -91,7 +92,7 @@ func (c *cursor) nextBatch() error {
 	return nil
 }
 
-// fetch moves next forward.
+// fetch reads the next batches, and advances next.
 func (c *cursor) fetch(ctx context.Context) error {
 	c.batch = nil
 	at, empty := max(c.next, c.from), 0

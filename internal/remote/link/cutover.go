@@ -15,7 +15,7 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// Cutover is where the records of this cluster's own clients begin in a partition.
+// Cutover has the offset at which this cluster's own records begin in a partition.
 type Cutover struct {
 	Topic     string
 	Partition int32
@@ -23,12 +23,20 @@ type Cutover struct {
 }
 
 // cutover is one call of Service.Cutover.
+//
+// Producers must not write to both clusters, so a topic is opened here only after the source has
+// stopped changing and the copy is complete. Suppose that both clusters end at offset 1000, but a
+// producer's batch is still being replicated at the source. If the topic were opened now, offset
+// 1000 would be two different records, and the source's one would be lost. So the cutover first
+// fences the source with an ACL, waits until its ends have stood still, and seals the topics, which
+// stops the copying. It compares the ends once more before it opens them.
 type cutover struct {
 	*steps
-	// ends are those of the source at the last look, and still is since when they have not moved.
+	// ends are the source's ends at the last check, and still is the time since which they have not
+	// moved.
 	ends   map[Name]kafka.Offset
 	still  time.Time
-	waited bool // this call has waited for its second look
+	waited bool // this call has waited for its second check
 }
 
 // Cutover takes the next steps to open topics for writing, all at once:
@@ -100,7 +108,7 @@ func (c *cutover) next(ctx context.Context) error {
 
 var errPartitions = errors.New("the source has new partitions")
 
-// sourceEnds returns the source's high watermarks, unless the copy cannot reach them.
+// sourceEnds returns the source's high watermarks, or an error if the copy cannot reach them.
 func (c *cutover) sourceEnds(ctx context.Context, status *Status, topics []linkedTopic) (map[Name]kafka.Offset, error) {
 	if status.Link.Paused {
 		return nil, refusal("link %s is paused; continue it with `chronik link update %[1]s --paused=false`", c.Link)
@@ -134,8 +142,8 @@ func (c *cutover) sourceEnds(ctx context.Context, status *Status, topics []linke
 	return c.source.Offsets(ctx, Latest, partitionsOf(topics...))
 }
 
-// behind returns why the copy is not complete; nil if all in-sync replicas have all that the source
-// has. The copy then has the source's open transactions, too.
+// behind returns why the copy is not complete; nil if all in-sync replicas have all of the source's
+// records, including those of open transactions.
 func behind(status *Status, topics []linkedTopic, ends map[Name]kafka.Offset) error {
 	for _, n := range partitionsOf(topics...) {
 		switch p, ok := status.Partitions[n]; {
@@ -174,14 +182,15 @@ func (c *cutover) drain(ctx context.Context, status *Status, topics []linkedTopi
 	switch rest := min(holdMax/2, c.s.o.Poll) - now.Sub(c.still); { // each seal begins a leader epoch
 	case rest <= 0:
 		return c.move(ctx, topics, metadata.LinkSealed, nil)
-	case !c.waited && clock.Sleep(ctx, c.s.o.Clock, rest): // the first look may have taken all of holdMax
+	case !c.waited && clock.Sleep(ctx, c.s.o.Clock, rest): // the first check may have taken all of holdMax
 		c.waited = true
 		return errAgain
 	}
 	return errors.New("the source has got records a moment ago; stop its producers")
 }
 
-// open relies on the ends in status. They cannot move, and a later leader epoch fails the change.
+// open opens the sealed topics at the ends in status. Sealed logs cannot grow, and the change fails
+// if a leader epoch has changed.
 func (c *cutover) open(ctx context.Context, status *Status, topics []linkedTopic, ends map[Name]kafka.Offset) error {
 	c.Step = StepDrain
 	for _, n := range partitionsOf(topics...) {
@@ -313,7 +322,8 @@ func (c *cutover) verifyRest(topics []linkedTopic, when string) error {
 	return nil
 }
 
-// rehearse makes the checks of a cutover, and says what it would do and wait for.
+// rehearse is the dry run of a cutover. It makes the same checks, and reports the steps that would
+// be taken and anything that they would wait for.
 func (c *cutover) rehearse(ctx context.Context, status *Status, topics []linkedTopic, ends map[Name]kafka.Offset) error {
 	if !c.NoVerify && !c.s.jobs.has(c.jobKey(early)) { // a refusal should not follow hours of reading
 		if err := c.foresee(ctx, status, topics, ends); err != nil {
@@ -363,8 +373,8 @@ func (c *cutover) foresee(ctx context.Context, status *Status, topics []linkedTo
 	return c.warnOfOlder(ctx, status, topics)
 }
 
-// rehearseGroups refuses what the last copy of the offsets would, and names the groups that still
-// read the topics at the source.
+// rehearseGroups returns the error that the last copy of offsets would get, and warns about groups
+// that still read the topics at the source.
 func (c *cutover) rehearseGroups(ctx context.Context, topics []linkedTopic) error {
 	if ScopeOf(c.link).skips(partGroups) {
 		return nil
@@ -384,7 +394,8 @@ func (c *cutover) rehearseGroups(ctx context.Context, topics []linkedTopic) erro
 	return err
 }
 
-// cancel changes the states first, so that no cutover that is under way opens unfenced topics.
+// cancel ends a cutover. It changes the topics' states before it removes the fence, so that a
+// concurrent cutover cannot open unfenced topics.
 func (c *cutover) cancel(ctx context.Context, topics []linkedTopic) error {
 	if begun := inState(topics, metadata.LinkDraining, metadata.LinkSealed); len(begun) > 0 && c.DryRun {
 		c.did("would follow the source again: %s", some(namesOf(begun)))

@@ -17,17 +17,17 @@ import (
 // Fence says how a cutover keeps producers from writing at the source.
 type Fence string
 
-// The first rule for a topic locks all readers out of a cluster that allows everything that no rule
-// covers (allow.everyone.if.no.acl.found). FenceAllow keeps that access.
+// On a source with allow.everyone.if.no.acl.found, the first ACL on a topic locks out all its
+// readers. FenceAllow keeps their access.
 const (
 	FenceAuto  Fence = "auto"           // as the source needs; none if the source does not permit any
 	FenceDeny  Fence = "deny"           // DENY WRITE for everyone
-	FenceAllow Fence = "deny-and-allow" // also ALLOW ALL for everyone, on topics without rules
+	FenceAllow Fence = "deny-and-allow" // also ALLOW ALL for everyone, on topics without ACLs
 	FenceNone  Fence = "none"
 )
 
-// fenceNote is the key of the rules that a cutover adds for a topic, as FenceDeny or FenceAllow. It
-// is noted first, so that no rule is at the source without the note.
+// fenceNote is the key of the note that records a topic's fence, FenceDeny or FenceAllow. The note
+// is written before the ACLs, so that none is left at the source without a record of it.
 const fenceNote = "fence"
 
 const (
@@ -35,7 +35,7 @@ const (
 	allowAllKey = "allow.everyone.if.no.acl.found"
 )
 
-// fenceRules returns the rules that a cutover has noted for a topic.
+// fenceRules returns the ACLs of the fence in a topic's notes.
 func fenceRules(topic string, notes map[string]string) (rules []kmsg.CreateACLsRequestCreation) {
 	rule := func(p kmsg.ACLPermissionType, o kmsg.ACLOperation) kmsg.CreateACLsRequestCreation {
 		return kmsg.CreateACLsRequestCreation{
@@ -71,7 +71,7 @@ func (c *steps) planFence(ctx context.Context, topics []linkedTopic) (plan map[s
 	for _, t := range topics {
 		switch covered, fenced := coverage(rules, t.Name); {
 		case fenced:
-		case t.Notes[fenceNote] != "": // the rules may be there in part
+		case t.Notes[fenceNote] != "": // only some of its ACLs may exist
 			plan[t.Name] = Fence(t.Notes[fenceNote])
 		default:
 			if plan[t.Name] = FenceDeny; !covered {
@@ -100,8 +100,8 @@ func (c *steps) planFence(ctx context.Context, topics []linkedTopic) (plan map[s
 	return plan, nil
 }
 
-// unfenced turns the error of a source that permits no fence into a warning, unless the operator
-// has asked for a fence.
+// unfenced turns a source's refusal to create a fence into a warning, unless the operator has
+// explicitly asked for a fence.
 func (c *steps) unfenced(err error) error {
 	var why string
 	switch {
@@ -119,7 +119,7 @@ func (c *steps) unfenced(err error) error {
 	return nil
 }
 
-// fence adds the missing rules at the source.
+// fence creates the missing fence ACLs at the source.
 func (c *steps) fence(ctx context.Context, topics []linkedTopic) error {
 	plan, err := c.planFence(ctx, topics)
 	if err != nil || len(plan) == 0 {
@@ -157,7 +157,7 @@ func (c *steps) fence(ctx context.Context, topics []linkedTopic) error {
 	return nil
 }
 
-// unfence removes the rules that a cutover has added, and then their notes.
+// unfence removes the ACLs that a cutover has created, and then their notes.
 func (c *steps) unfence(ctx context.Context, topics []linkedTopic) error {
 	req := kmsg.NewPtrDeleteACLsRequest()
 	var notes []metadata.ChangeLinkedTopic
@@ -207,7 +207,7 @@ func (c *steps) unfence(ctx context.Context, topics []linkedTopic) error {
 	return c.s.changeTopics(ctx, c.Link, notes)
 }
 
-// topicRules returns the source's rules for topics.
+// topicRules returns the source's ACLs on topics.
 func (s *Source) topicRules(ctx context.Context) ([]kmsg.DescribeACLsResponseResource, error) {
 	req := kmsg.NewPtrDescribeACLsRequest()
 	req.ResourceType, req.ResourcePatternType = kmsg.ACLResourceTypeTopic, kmsg.ACLResourcePatternTypeAny
@@ -223,7 +223,7 @@ func (s *Source) topicRules(ctx context.Context) ([]kmsg.DescribeACLsResponseRes
 	return resp.Resources, kerr.ErrorForCode(resp.ErrorCode)
 }
 
-// coverage reports whether any rule applies to a topic, and whether one is a fence.
+// coverage reports whether any ACL applies to a topic, and whether one of them is a fence.
 func coverage(rules []kmsg.DescribeACLsResponseResource, topic string) (covered, fenced bool) {
 	for _, r := range rules {
 		if appliesTo(r, topic) {
@@ -244,8 +244,9 @@ func isFence(a kmsg.DescribeACLsResponseResourceACL) bool {
 	return a.Principal == everyone && a.Host == "*" && a.PermissionType == kmsg.ACLPermissionTypeDeny && a.Operation == kmsg.ACLOperationWrite
 }
 
-// noteIgnoredFences names the fences that the link's own login passes, as a sample of the source's
-// clients. The brokers must have had the time to learn of them.
+// noteIgnoredFences warns about fences that do not stop the link's own login, since they may not
+// stop other clients either. Call it only after the source's brokers have had time to learn of the
+// fences.
 func (c *steps) noteIgnoredFences(ctx context.Context, topics []linkedTopic) {
 	topics = slices.DeleteFunc(slices.Clone(topics), func(t linkedTopic) bool { return t.Notes[fenceNote] == "" })
 	if len(topics) == 0 {
@@ -258,8 +259,8 @@ func (c *steps) noteIgnoredFences(ctx context.Context, topics []linkedTopic) {
 	}
 }
 
-// mayAlter returns CLUSTER_AUTHORIZATION_FAILED if the source says that the login cannot add rules.
-// Before Kafka 2.8, only the attempt tells.
+// mayAlter returns CLUSTER_AUTHORIZATION_FAILED if the source reports that the login cannot create
+// ACLs. Before Kafka 2.8, only trying shows that.
 func (s *Source) mayAlter(ctx context.Context) error {
 	req := kmsg.NewPtrDescribeClusterRequest()
 	req.IncludeClusterAuthorizedOperations = true
@@ -270,8 +271,8 @@ func (s *Source) mayAlter(ctx context.Context) error {
 	return nil
 }
 
-// fenceOfBare returns the fence for topics without rules. A guess could lock readers out, or let
-// everyone read.
+// fenceOfBare returns the right fence for topics without ACLs. It does not guess: the wrong fence
+// would lock readers out, or let everyone read.
 func (s *Source) fenceOfBare(ctx context.Context, topics []string) (Fence, error) {
 	brokers, err := (&kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{}}).RequestWith(ctx, s.Client)
 	if err != nil || len(brokers.Brokers) == 0 {

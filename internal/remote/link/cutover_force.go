@@ -21,7 +21,7 @@ type abortResponse struct {
 
 var abortRPC = peer.RPC[*abortRequest, *abortResponse]{Method: peer.LinkAbort, Request: peer.JSON[abortRequest](), Response: peer.JSON[abortResponse]()}
 
-// force opens topics as they are, without the source.
+// force opens topics as they are, without contacting the source.
 func (c *cutover) force(ctx context.Context, status *Status, topics []linkedTopic) error {
 	c.Step = StepOpen
 	c.warn("the source was not asked: records and offsets of groups that the link had not copied yet are missing here")
@@ -86,8 +86,8 @@ func (c *cutover) abort(ctx context.Context, leader kafka.BrokerID, r *abortRequ
 	return nil
 }
 
-// serveAbort appends the markers in this leader's own epoch. A former leader may have more of the
-// source's records, and truncates them where that epoch begins.
+// serveAbort appends abort markers in this leader's own epoch. A former leader that has copied more
+// records truncates them where that epoch begins.
 func (s *Service) serveAbort(ctx context.Context, _ peer.Identity, r *abortRequest) (*abortResponse, error) {
 	p, t := s.leading(r.Partition, r.LeaderEpoch), s.o.Store.Image().LinkedTopic(r.Partition.Topic)
 	if p == nil || t == nil || t.State != metadata.LinkSealed {
@@ -114,7 +114,7 @@ func (s *Service) serveAbort(ctx context.Context, _ peer.Identity, r *abortReque
 	if len(resp.Aborted) > 0 {
 		s.o.Logger.Warn("a forced cutover has aborted transactions", "link", t.Link, "aborted", resp.Aborted)
 	}
-	// The next look finds out whether the markers are committed.
+	// Ignore errors: the next check finds out whether the markers are committed.
 	_ = p.Feed(r.LeaderEpoch).Await(ctx, markers.Next, s.o.Clock.Now().Add(holdMax))
 	return resp, nil
 }

@@ -27,8 +27,8 @@ func (s *Service) watch(ctx context.Context, l *metadata.Link, source *Source) (
 	return grown, err
 }
 
-// knownEnds returns where the source's partitions end unless other producers have written there;
-// false from the first record of a return until its end is noted.
+// knownEnds returns the ends that the source's partitions should have if no other producer has
+// written there. ok is false while a return is sending records.
 func knownEnds(img *metadata.Image, t linkedTopic) (ends []kafka.Offset, ok bool) {
 	if t.Notes[returnNote] != "" {
 		err := json.Unmarshal([]byte(t.Notes[sentNote]), &ends)

@@ -14,22 +14,22 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// Plan is what a link has to create so that this cluster has all that the link selects.
+// Plan lists the topics and partitions that a link still has to create.
 type Plan struct {
 	Follow []metadata.FollowTopic
 	// Problems say which selected topics cannot be copied, and why.
 	Problems []string
-	// Findings are about the rest that the link copies. Only Put sets them.
+	// Findings concern the other parts that the link copies. Only Put sets them.
 	Findings []Finding
 
 	configs map[string]SourceConfig // of the new topics
 	left    tally                   // what their configurations leave out
 }
 
-// notCreated begins the cause of a problem that only the attempt to follow a plan shows.
+// notCreated begins the text of a problem that appears only when a plan is carried out.
 const notCreated = "cannot be created here: "
 
-// byCause returns the topics of problems.
+// byCause groups the topics of problems by their cause.
 func byCause(problems []string) tally {
 	all := tally{}
 	for _, p := range problems {
@@ -41,7 +41,8 @@ func byCause(problems []string) tally {
 	return all
 }
 
-// discover creates what is missing. Nothing is remembered between two calls.
+// discover creates the selected topics and partitions that are missing here. It keeps no state
+// between calls.
 func (s *Service) discover(ctx context.Context, l *metadata.Link, source *Source) (problems []string, left findings, err error) {
 	catalog, err := source.Catalog(ctx, nil)
 	if err != nil {
@@ -56,7 +57,7 @@ func (s *Service) discover(ctx context.Context, l *metadata.Link, source *Source
 	}
 	errs := make([]error, len(plan.Follow))
 	var group errgroup.Group
-	group.SetLimit(choresMax) // commands that wait together share one entry
+	group.SetLimit(changesMax) // commands that wait together share one entry
 	for i := range plan.Follow {
 		group.Go(func() error {
 			errs[i] = s.Change(ctx, metadata.ChangeLink{Link: l.Name, Reason: "as in the source of link " + l.Name, Follow: &plan.Follow[i]}, false)

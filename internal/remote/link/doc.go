@@ -9,7 +9,7 @@
 // and appends (session.go, receive.go), unless a partition has to stop (stops.go). Secrets are
 // files on the nodes (logins.go).
 //
-// The controller's node also copies schemas, configuration, offsets of groups, rules and quotas
+// The controller's node also copies schemas, configuration, offsets of groups, ACLs and quotas
 // (copy.go). A check plans the same copies, and carries out none (check.go).
 //
 // An operator's client drives a verification or a cutover by repeating one call (steps.go). Each
@@ -29,7 +29,7 @@
 //     after it was sealed (open.go). It is never fed again.
 //   - A topic of this cluster is replaced only if its leaders have found it empty while they barred
 //     clients.
-//   - A copy changes only rules and quotas that the link has made, and removes no schema or offset.
+//   - A copy changes only ACLs and quotas that the link has made, and removes no schema or offset.
 //     What it leaves out is a finding in the status.
 //   - A node sends a login only to the addresses that came with it, and uses its own files and
 //     roles only if a file of its operator says so.

@@ -15,27 +15,27 @@ import (
 )
 
 const (
-	// turnPause is the least time between two turns, each of which looks at all partitions.
-	turnPause = 50 * time.Millisecond
-	// idlePause is the time between two turns while all partitions are being fetched.
+	// passPause is the least time between two passes of the fetcher over all partitions.
+	passPause = 50 * time.Millisecond
+	// idlePause is the time between two passes while all partitions are being fetched.
 	idlePause = time.Minute
 	// backoffMax is the longest time until a partition is tried again.
 	backoffMax = 5 * time.Second
-	// choresMax limits the changes of logs and of the metadata that wait at the same time.
-	choresMax = 32
+	// changesMax limits the concurrent changes of logs or of the metadata.
+	changesMax = 32
 	// reportsMax limits the reports in one command.
 	reportsMax = 1000
 )
 
-// fetcher gives the partitions of one link that this node leads to sessions. Sessions give a
+// fetcher assigns the partitions of one link that this node leads to sessions. A session gives a
 // partition back after any error, and the fetcher compares it with the source again.
 type fetcher struct {
 	s       *Service
 	r       *running
 	wake    chan struct{}
 	limiter pace.Limiter
-	working sync.WaitGroup // sessions and chores
-	// adopted is the last image whose partitions were all adopted; only for run.
+	working sync.WaitGroup // sessions and trims
+	// adopted is the last image that adopt has applied completely. Only run uses it.
 	adopted *metadata.Image
 
 	mu struct {
@@ -43,7 +43,7 @@ type fetcher struct {
 		partitions map[kafka.TopicPartition]*partition
 		sessions   map[kafka.BrokerID]*session
 		rate       pace.Rate // this node's share
-		chores     int
+		trims      int
 		bytes      int64 // appended
 	}
 }
@@ -61,15 +61,15 @@ func (f *fetcher) run(ctx context.Context, source *Source) {
 	for ctx.Err() == nil {
 		pause := idlePause
 		complete := f.adopt(f.s.o.Store.Image())
-		due, waiting := f.sort(ctx)
+		due, waiting := f.schedule(ctx)
 		if len(due) > 0 {
 			f.s.note(ctx, f.r, "fetch", f.prepare(ctx, source, due))
 		}
 		f.s.note(ctx, f.r, "report to the controller", f.report(ctx))
 		if !complete || waiting || len(due) > 0 {
-			pause = 4 * turnPause
+			pause = 4 * passPause
 		}
-		if clock.Sleep(ctx, f.s.o.Clock, turnPause) {
+		if clock.Sleep(ctx, f.s.o.Clock, passPause) {
 			pace.SleepOrWake(ctx, f.s.o.Clock, pause, f.wake)
 		}
 	}
@@ -135,9 +135,9 @@ func (s *Service) leading(id kafka.TopicPartition, epoch kafka.LeaderEpoch) *rep
 	return p
 }
 
-// sort starts chores, and returns the partitions that can be given to a session now. waiting means
-// that there is more to do later.
-func (f *fetcher) sort(ctx context.Context) (due []*partition, waiting bool) {
+// schedule starts the trims that are due, and returns the partitions that can be assigned to a
+// session now. waiting is true if there will be more to do later.
+func (f *fetcher) schedule(ctx context.Context) (due []*partition, waiting bool) {
 	now := f.now()
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -152,11 +152,11 @@ func (f *fetcher) sort(ctx context.Context) (due []*partition, waiting bool) {
 			waiting = true
 		case p.state.Stopped():
 		case p.beginAt != kafka.NoOffset:
-			f.choreLocked(ctx, p, p.beginAt)
+			f.startTrimLocked(ctx, p, p.beginAt)
 			waiting = true
-		case p.stint != nil:
-			if to := min(p.trimTo, p.stint.end); to > 0 && to > p.LogStart() {
-				f.choreLocked(ctx, p, to)
+		case p.fetchState != nil:
+			if to := min(p.trimTo, p.fetchState.end); to > 0 && to > p.LogStart() {
+				f.startTrimLocked(ctx, p, to)
 				waiting = true
 			}
 		case p.HighWatermark() < p.LogEnd(): // the log must not run ahead of its replicas
@@ -168,12 +168,13 @@ func (f *fetcher) sort(ctx context.Context) (due []*partition, waiting bool) {
 	return due, waiting
 }
 
-// choreLocked makes a log begin at an offset, unless too many chores are under way.
-func (f *fetcher) choreLocked(ctx context.Context, p *partition, start kafka.Offset) {
-	if f.mu.chores >= choresMax {
+// startTrimLocked moves a log's start to an offset in the background, unless changesMax trims are
+// running.
+func (f *fetcher) startTrimLocked(ctx context.Context, p *partition, start kafka.Offset) {
+	if f.mu.trims >= changesMax {
 		return
 	}
-	f.mu.chores++
+	f.mu.trims++
 	p.busy = true
 	skips := p.beginAt != kafka.NoOffset
 	f.working.Go(func() {
@@ -187,7 +188,7 @@ func (f *fetcher) choreLocked(ctx context.Context, p *partition, start kafka.Off
 		}
 		f.mu.Lock()
 		defer f.mu.Unlock()
-		f.mu.chores--
+		f.mu.trims--
 		if p.busy = false; skips {
 			p.beginAt = kafka.NoOffset
 		}
@@ -249,10 +250,10 @@ func (f *fetcher) report(ctx context.Context) error {
 	return nil
 }
 
-// releaseLocked takes a partition from its session.
+// releaseLocked removes a partition from its session.
 func (f *fetcher) releaseLocked(p *partition) {
-	if t := p.stint; t != nil {
-		p.synced, p.stint = p.syncedLocked(), nil
+	if t := p.fetchState; t != nil {
+		p.synced, p.fetchState = p.syncedLocked(), nil
 		t.session.removeLocked(t)
 		signal(f.wake)
 	}
@@ -264,11 +265,11 @@ func (f *fetcher) failLocked(p *partition, err error) {
 	if !errors.Is(err, context.Canceled) {
 		p.waits = err.Error()
 	}
-	p.retryAt = f.now().Add(pace.Backoff(turnPause, backoffMax, min(p.fails, 16)))
+	p.retryAt = f.now().Add(pace.Backoff(passPause, backoffMax, min(p.fails, 16)))
 	p.fails++
 }
 
-// reportLocked makes a partition wait for the controller.
+// reportLocked stops fetching a partition until the controller has processed the report.
 func (f *fetcher) reportLocked(p *partition, r *metadata.LinkReport) {
 	f.releaseLocked(p)
 	if p.report = r; r.Stop != nil {

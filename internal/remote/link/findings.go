@@ -29,7 +29,7 @@ func (f *findings) add(s Severity, about, format string, args ...any) {
 	*f = append(*f, Finding{s, about, fmt.Sprintf(format, args...)})
 }
 
-// tally collects names by a statement that holds for them, so that thousands make one finding.
+// tally groups names by a statement about them, so that thousands of names yield one finding.
 type tally map[string][]string
 
 func (t tally) add(statement, name string) { t[statement] = append(t[statement], name) }

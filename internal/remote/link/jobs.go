@@ -15,7 +15,7 @@ import (
 const (
 	// jobsMax limits the jobs that run on a node.
 	jobsMax = 4
-	// jobIdleMax is the time after which a job ends if nobody has asked for it.
+	// jobIdleMax is the time after which a job is cancelled if no call has asked for its result.
 	jobIdleMax = 30 * time.Second
 )
 
@@ -42,8 +42,8 @@ type job struct {
 	err    error
 }
 
-// jobKey returns the key of a job of this request. A job's result counts only for the user with
-// whose rights it has read, and only until one of the topics changes its state.
+// jobKey returns the key of a job of this request. It includes the user, with whose permissions the
+// job reads, and the topics' states, so that a result is not reused after they change.
 func (c *steps) jobKey(what string, topics ...linkedTopic) string {
 	key := fmt.Appendf(nil, "%q %q %s %t %s", what, c.User, c.Link, c.DryRun, c.Topics)
 	for _, t := range topics {
@@ -52,7 +52,7 @@ func (c *steps) jobKey(what string, topics ...linkedTopic) string {
 	return string(key)
 }
 
-// job gives work its own connection and progress.
+// job wraps work so that it runs with its own connection and Progress.
 func (c *steps) job(work func(ctx context.Context, own *steps, j *job) error) func(context.Context, *job) error {
 	own := &steps{s: c.s, Request: c.Request, link: c.link, Progress: Progress{Step: c.Step}}
 	return func(ctx context.Context, j *job) error {

@@ -22,7 +22,8 @@ const (
 	leftGroups = "names of groups"
 )
 
-// topicsLeft names the source's topics that the link does not select, and that no link has copied.
+// topicsLeft lists the source's topics that the link does not select, and that no other link has
+// copied.
 func topicsLeft(img *metadata.Image, l *metadata.Link, catalog *Catalog) (found findings) {
 	left, scope := tally{}, ScopeOf(l)
 	for name, t := range catalog.Topics {
@@ -34,8 +35,8 @@ func topicsLeft(img *metadata.Image, l *metadata.Link, catalog *Catalog) (found 
 	return found
 }
 
-// ruleFor returns why a link need not create a topic of the source; "" if it has to. A usual rule
-// leaves nothing behind that clients could miss.
+// ruleFor returns why a link skips a topic of the source; "" if it does not. usual is true if
+// clients cannot miss the topic, as with internal topics.
 func ruleFor(img *metadata.Image, l *metadata.Link, scope Scope, t *SourceTopic) (rule string, usual bool) {
 	switch other, patterns := linkOf(img, t.Name), (&metadata.Link{Topics: l.Topics}); {
 	case t.Internal, kafka.IsInternalTopic(t.Name):
@@ -64,7 +65,7 @@ func linkOf(img *metadata.Image, name string) *metadata.Link {
 	return nil
 }
 
-// contested names the planned topics that another link to the same source may create first.
+// contested warns about planned topics that another link to the same source may create first.
 func contested(img *metadata.Image, l *metadata.Link, plan *Plan) (found findings) {
 	rivals := tally{}
 	for other := range img.Links() {
@@ -78,7 +79,7 @@ func contested(img *metadata.Image, l *metadata.Link, plan *Plan) (found finding
 	return found
 }
 
-func (c *copier) nameGroupsLeft(ctx context.Context, e *estate) (findings, error) {
+func (c *copier) nameGroupsLeft(ctx context.Context, e *ownership) (findings, error) {
 	found := c.source.groupsLeft(ctx, ScopeOf(c.link), e.topics.linked)
 	for i := 0; e.moved && i < len(found); i++ { // the operator may be taking the source down
 		found[i].Severity = Notice
@@ -86,15 +87,16 @@ func (c *copier) nameGroupsLeft(ctx context.Context, e *estate) (findings, error
 	return found, nil
 }
 
-// warnOfGroupsLeft is the last word on these groups, since an open topic takes no offsets.
+// warnOfGroupsLeft warns about groups whose offsets are not copied. It is the last chance: no
+// offsets are copied after a cutover.
 func (c *steps) warnOfGroupsLeft(ctx context.Context, topics []linkedTopic) {
 	for _, f := range c.source.groupsLeft(ctx, ScopeOf(c.link), namesOf(topics)) {
 		c.warn("%s: %s", f.About, f.Text)
 	}
 }
 
-// groupsLeft names the groups whose offsets in the topics, which are sorted, the link does not try
-// to copy.
+// groupsLeft lists the groups that have offsets in the topics, but that the link's scope excludes.
+// topics must be sorted.
 func (s *Source) groupsLeft(ctx context.Context, scope Scope, topics []string) (found findings) {
 	if scope.skips(partGroups) {
 		found.add(Notice, partGroups, "no offsets are copied, because of --skip groups")
@@ -135,7 +137,8 @@ func (s *Source) groupsLeft(ctx context.Context, scope Scope, topics []string) (
 }
 
 // hidesGroups reports whether the login lacks DESCRIBE on the cluster, without which the list of
-// groups is silently incomplete. DescribeAcls needs the same right, and says so in every release.
+// groups is silently incomplete. It tries DescribeAcls, which needs the same permission and returns
+// an error in every release.
 func (s *Source) hidesGroups(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, requestMax)
 	defer cancel()

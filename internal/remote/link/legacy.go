@@ -24,7 +24,7 @@ const (
 const legacyMax = responseMax
 
 // wholeBatches returns the complete batches of a response in format 2, and the number of messages
-// that had an older format. Without those, the result is a part of data.
+// that it has converted from older formats. If there were none, the result is a slice of data.
 func wholeBatches(codecs *record.Codecs, data []byte) (batches []byte, converted int, err error) {
 	batches = data[:0]
 	for rest := data; ; {

@@ -212,7 +212,8 @@ func (g *logins) used(name string) bool {
 	return false
 }
 
-// loginRequest has a new public key, so that the login is not readable on a network without TLS.
+// loginRequest asks another node for a login. It has a one-time public key, so that the response
+// cannot be read on a network without TLS.
 type loginRequest struct {
 	Login string `json:"login"`
 	Key   []byte `json:"key"`

@@ -7,9 +7,10 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// Open opens sealed topics for writing, all in one change of the metadata. It does not look at the
+// Open opens sealed topics for writing, all in one change of the metadata. It does not contact the
 // source: the caller has compared the ends of the sealed logs with it. INVALID_UPDATE_VERSION means
-// that a leader is not ready, so that a later call may succeed. Topics that are open are skipped.
+// that a leader is not ready, and a later call may succeed. Topics that are already open are
+// skipped.
 func (s *Service) Open(ctx context.Context, link string, topics []string) error {
 	status, err := s.Status(ctx, link)
 	if err != nil {

@@ -16,9 +16,10 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// candidate is a partition on its way to a session, unless err or report is set.
+// candidate is a partition that is being compared with the source. It joins a session unless err or
+// report is set.
 type candidate struct {
-	*stint
+	*fetchState
 	leader kafka.BrokerID
 	err    error
 	report *metadata.LinkReport
@@ -36,7 +37,7 @@ func (f *fetcher) prepare(ctx context.Context, source *Source, due []*partition)
 	catalog, err := source.Catalog(ctx, slices.Compact(topics))
 	all := make([]*candidate, len(due))
 	for i, p := range due {
-		all[i] = &candidate{stint: &stint{partition: p, end: p.LogEnd(), lastEpoch: p.LastEpoch()}, err: err}
+		all[i] = &candidate{fetchState: &fetchState{partition: p, end: p.LogEnd(), lastEpoch: p.LastEpoch()}, err: err}
 		if err == nil {
 			all[i].locate(catalog.Topics[p.name.Topic])
 		}
@@ -54,13 +55,13 @@ func (f *fetcher) prepare(ctx context.Context, source *Source, due []*partition)
 		default:
 			p.outside, p.sourceEnd = false, kafka.NoOffset
 			p.synced = later(p.synced, later(p.topic.Created, p.acceptedAt()))
-			if c.last != nil && c.last.MaxTimestamp() > 0 { // what the log lacks was written later
+			if c.last != nil && c.last.MaxTimestamp() > 0 { // missing records were written after the last batch
 				p.lastTimestamp = c.last.MaxTimestamp()
 				if written := time.UnixMilli(p.lastTimestamp); written.Before(f.now()) {
 					p.synced = later(p.synced, written)
 				}
 			}
-			f.sessionLocked(ctx, source, c.leader).addLocked(c.stint)
+			f.sessionLocked(ctx, source, c.leader).addLocked(c.fetchState)
 		}
 	}
 	return err

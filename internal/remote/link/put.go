@@ -67,13 +67,13 @@ func (s *Service) Put(ctx context.Context, l metadata.Link, sent login.Propertie
 		}
 	}
 	if err = s.Change(ctx, cmd, validateOnly); err == nil && plan != nil {
-		// Only now, since another link may have been created meanwhile.
+		// Check this last, since another link may have been created meanwhile.
 		plan.Findings = append(contested(s.o.Store.Image(), &l, plan), plan.Findings...)
 	}
 	return plan, err
 }
 
-// tryPlan also sets the link's cluster ID.
+// tryPlan connects to the source, plans the link, and sets its cluster ID.
 func (s *Service) tryPlan(ctx context.Context, l *metadata.Link, sent login.Properties) (*Plan, error) {
 	source, catalog, err := s.Try(ctx, l, sent)
 	if err != nil {

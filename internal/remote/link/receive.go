@@ -62,10 +62,11 @@ func (s *session) receive(resp *kmsg.FetchResponse, began time.Time) (pieces []p
 	return pieces, size, nil
 }
 
-// passGapsLocked follows a response that had room for any batch, and has none. Older releases of
-// Kafka can compact the last batch of a log away (KAFKA-17076), so that no record arrives below the
-// high watermark. The next record would pass such a gap; only a cutover cannot wait for that, and
-// its verification reads the range again.
+// passGapsLocked is called after a response without any records, although it had room for a batch.
+// Older releases of Kafka can compact away a log's last batch (KAFKA-17076), which leaves no record
+// below the high watermark. Normally the next record closes such a gap. A cutover cannot wait for
+// one, so while a topic drains, the log skips to the source's end; the cutover's verification reads
+// that range again.
 func (s *session) passGapsLocked(now time.Time) (pieces []piece) {
 	for name, t := range s.behind {
 		if linked := s.f.s.o.Store.Image().LinkedTopic(t.topic.ID); linked == nil || linked.State != metadata.LinkDraining {
@@ -85,10 +86,11 @@ func (s *session) passGapsLocked(now time.Time) (pieces []piece) {
 	return pieces
 }
 
-func (s *session) receiveLocked(t *stint, a *arrived, began time.Time) (r compactedRange, ok bool) {
+func (s *session) receiveLocked(t *fetchState, a *arrived, began time.Time) (r compactedRange, ok bool) {
 	f, p := s.f, t.partition
-	// chronik gives this error once to each new member of a session, if the topic has got
-	// partitions lately. The leader epoch in the fetch makes it safe to ask again.
+	// Tolerate one NOT_LEADER_OR_FOLLOWER. A chronik source returns it once to make clients refresh
+	// their metadata after a topic has got partitions. The leader epoch in the fetch makes a retry
+	// safe.
 	if t.doubted = !t.doubted && t.sourceEpoch >= 0 && errors.Is(a.err, kerr.NotLeaderForPartition); t.doubted {
 		return r, false
 	}
@@ -139,10 +141,10 @@ func ownRetention(l *metadata.Link) bool {
 	return l.TopicConfig["retention.ms"] != "" || l.TopicConfig["retention.bytes"] != ""
 }
 
-// mustBegin reports whether the log has to move up to the copy's start before it takes batches, and
-// sets beginAt once that is known: the first batch may begin below the start. A log that began with
-// a gap could not be uploaded.
-func (t *stint) mustBegin(batches []byte) bool {
+// mustBegin reports whether the log's start must be moved up to where the copy begins before
+// batches can be appended. A log that began with a gap could not be uploaded. It sets beginAt once
+// that offset is known: the first batch may begin below the configured start.
+func (t *fetchState) mustBegin(batches []byte) bool {
 	start := t.state.Start
 	if start == 0 || t.end > start {
 		return false
@@ -159,8 +161,9 @@ func (t *stint) mustBegin(batches []byte) bool {
 	return true
 }
 
-// take returns the batches that continue the log, and advances the stint. It patches their epochs.
-func (t *stint) take(batches []byte, now time.Time) (compactedRange, *metadata.LinkReport) {
+// take returns the batches that continue the log, and advances t.end. It fills in missing leader
+// epochs.
+func (t *fetchState) take(batches []byte, now time.Time) (compactedRange, *metadata.LinkReport) {
 	r, epoch, cleaned := compactedRange{From: t.end, Next: t.end}, t.lastEpoch, false
 	var timestamp int64
 	for rest := batches; len(rest) > 0; {
@@ -204,9 +207,10 @@ func (t *stint) take(batches []byte, now time.Time) (compactedRange, *metadata.L
 	return r, nil
 }
 
-// compare returns how the source's batch at the log's last offset differs from the log's, or "".
-// Each side compacts on its own, which removes a batch or keeps its offsets and its producer.
-func (t *stint) compare(b record.Batch) string {
+// compare returns how the source's batch at the log's last offset differs from the local one, or
+// "". Each side compacts on its own, which either removes a batch or keeps its offsets and
+// producer.
+func (t *fetchState) compare(b record.Batch) string {
 	own, compacted := t.last, t.Config().CleanupPolicy.Compact
 	switch {
 	case compacted && (b.BaseOffset() >= t.end || b.Count() == 0):
@@ -223,13 +227,17 @@ func (t *stint) compare(b record.Batch) string {
 	return ""
 }
 
-// checkPause is called when the source has compacted records that the log lacks. A tombstone or
-// marker that was written after synced stays for delete.retention.ms. Later it may be gone, while
-// this log still has the deleted value or the open transaction.
+// checkPause is called when the source has compacted records that this log does not have yet. It
+// stops the partition if tombstones may have been missed.
 //
-// With this rule the log has the deletions of all its records, so that its replicas need no
+// Suppose that delete.retention.ms is one day, and the link was paused for two. A key that this log
+// has was deleted at the source during the pause, and compaction has since removed the tombstone.
+// The copy would keep the key forever; a removed marker would likewise leave a transaction open.
+// Anything written after synced stays for delete.retention.ms, so a shorter lag is safe.
+//
+// With this rule the log has the tombstones of all its records, so its replicas need no
 // log.CompactedRange.Deletes.
-func (t *stint) checkPause(now time.Time) *metadata.LinkReport {
+func (t *fetchState) checkPause(now time.Time) *metadata.LinkReport {
 	c, behind := t.Config(), now.Sub(t.synced)
 	if !c.CleanupPolicy.Compact || behind.Milliseconds() <= c.DeleteRetentionMillis || t.end < t.state.AcceptedTo ||
 		t.end <= max(t.LocalStart(), t.state.Start) {

@@ -94,7 +94,7 @@ func TestEpochsNeverFall(t *testing.T) {
 			b.Add(0, nil, nil)
 			batches = append(batches, b.Build()...)
 		}
-		s := &stint{partition: &partition{epoch: 100}, lastEpoch: kafka.NoLeaderEpoch}
+		s := &fetchState{partition: &partition{epoch: 100}, lastEpoch: kafka.NoLeaderEpoch}
 		return s.take(batches, s.synced)
 	}
 	r, report := take(-1, 7, -1)

@@ -11,8 +11,8 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// Recopy deletes a topic that follows a link, which then copies it anew. The warnings name the
-// records and the offsets of groups that go with the topic, and that the source does not have.
+// Recopy deletes a linked topic, so that the link copies it again. The warnings list the records
+// and group offsets that are lost with it, because the source does not have them.
 func (s *Service) Recopy(ctx context.Context, link, name string, validateOnly bool) (warnings []string, err error) {
 	topic, t, err := Linked(s.o.Store.Image(), link, name)
 	if err != nil {
@@ -78,7 +78,8 @@ func (s *Service) replaceable(ctx context.Context, t linkedTopic) (warnings []st
 	return source.onlyHere(ctx, status, catalog, []linkedTopic{t})
 }
 
-// onlyHere names the copied records that the source no longer has, before their topics are deleted.
+// onlyHere lists the copied records that the source no longer has, as warnings before their topics
+// are deleted.
 func (s *Source) onlyHere(ctx context.Context, status *Status, catalog *Catalog, topics []linkedTopic) (warnings []string, err error) {
 	var lost []string
 	var names []Name
@@ -108,19 +109,20 @@ func (s *Source) onlyHere(ctx context.Context, status *Status, catalog *Catalog,
 // Removal is the result of the deletion of a link.
 type Removal struct {
 	Topics []string // that are deleted
-	// Warnings name what is lost with the topics, and what nothing reports once the link is gone.
+	// Warnings list the data that is lost with the topics, and the problems that will no longer be
+	// reported once the link is gone.
 	Warnings []string
 	Account  []Item // nil if the source does not respond
 }
 
-// Delete removes a link. With withTopics, which gives a migration up, it deletes the topics that
-// are not open. Otherwise it refuses while the link has failed to copy something.
+// Delete removes a link. With withTopics it abandons the migration, and also deletes the topics
+// that were not cut over. Otherwise it refuses while the link has failed to copy something.
 func (s *Service) Delete(ctx context.Context, link string, withTopics, validateOnly bool) (r Removal, err error) {
 	cmd := metadata.ChangeLink{Link: link, Reason: "link " + link + " deleted", Delete: &metadata.DeleteLink{Topics: withTopics}}
 	if err := s.Change(ctx, cmd, true); err != nil {
 		return r, err
 	}
-	if r.Account, r.Warnings, err = s.lastLook(ctx, link); err != nil { // the source may be switched off
+	if r.Account, r.Warnings, err = s.finalAccount(ctx, link); err != nil { // the source may be switched off
 		r.Warnings = append(r.Warnings, "cannot tell which records only one of the clusters has: "+text(err))
 	}
 	if failed := failures(r.Account); failed != "" && !withTopics {
@@ -145,8 +147,8 @@ func (s *Service) Delete(ctx context.Context, link string, withTopics, validateO
 	return r, s.Change(ctx, cmd, validateOnly)
 }
 
-// lastLook names the records that only one cluster has when a link is deleted.
-func (s *Service) lastLook(ctx context.Context, link string) (account []Item, warnings []string, err error) {
+// finalAccount lists the records that only one of the clusters has when a link is deleted.
+func (s *Service) finalAccount(ctx context.Context, link string) (account []Item, warnings []string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, inspectMax)
 	defer cancel()
 	status, source, catalog, err := s.visit(ctx, link)

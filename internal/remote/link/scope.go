@@ -13,7 +13,7 @@ import (
 	"chronik/internal/coord/schemas"
 )
 
-// What a link copies besides topics, by the names in Scope.Skip.
+// The parts that a link copies besides topics, as named in Scope.Skip.
 const (
 	partGroups  = "groups"
 	partRules   = "acls"
@@ -25,13 +25,14 @@ const (
 // scopeOption is the key of the scope in metadata.Link.Options.
 const scopeOption = "scope"
 
-// Scope says what a link copies besides topics. The zero value means everything.
+// Scope selects the parts that a link copies besides topics. The zero value selects everything.
 type Scope struct {
 	Skip   []string `json:"skip,omitempty"`
 	Groups []string `json:"groups,omitempty"` // patterns of group IDs; without any, all groups
 	// SchemasTopic is the topic of the source's registry, if that is not _schemas.
 	SchemasTopic string `json:"schemas_topic,omitempty"`
-	// SchemaContext gets the schemas of the source's default context, if not this cluster's does.
+	// SchemaContext is the context here that gets the schemas of the source's default context;
+	// empty for the default context.
 	SchemaContext string `json:"schema_context,omitempty"`
 }
 

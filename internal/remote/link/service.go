@@ -25,7 +25,7 @@ import (
 	"chronik/internal/coord/schemas"
 )
 
-// Options of a Service.
+// Options configure a Service.
 type Options struct {
 	NodeID   kafka.BrokerID
 	Store    metadata.Store
@@ -45,7 +45,7 @@ type Options struct {
 	Dial   func(ctx context.Context, network, address string) (net.Conn, error)
 	Codecs *record.Codecs
 	Memory memory.Limit
-	// Poll is the time between two looks at the topics of a source; 0 means 5 s.
+	// Poll is the time between two polls of a source's topics; 0 means 5 s.
 	Poll   time.Duration
 	Clock  clock.Clock
 	Logger *slog.Logger
@@ -70,7 +70,7 @@ type Service struct {
 	}
 }
 
-// running is a link on this node. It ends when the link changes.
+// running is the state of a link on this node. It is replaced when the link changes.
 type running struct {
 	link    *metadata.Link
 	fetcher *fetcher
@@ -135,8 +135,8 @@ func (s *Service) Run(ctx context.Context) {
 	}
 }
 
-// reconcile starts and stops links, and reports whether it has. A cluster that follows another one
-// gets the records of linked topics from there.
+// reconcile starts and stops links to match the image, and reports whether anything changed. A
+// standby runs no links: it gets their records from the cluster that it follows.
 func (s *Service) reconcile(ctx context.Context, img *metadata.Image) (changed bool) {
 	s.mu.Lock()
 	before := s.mu.running // only this goroutine replaces the map, and nobody changes it
@@ -168,7 +168,7 @@ func (s *Service) reconcile(ctx context.Context, img *metadata.Image) (changed b
 	return changed
 }
 
-// connecting is the activity without which a node fetches nothing.
+// connecting is the name of the activity that connects to the source.
 const connecting = "connect"
 
 // releasing lets clients write the empty topics again that a link without a source cannot take.
@@ -203,7 +203,7 @@ func (s *Service) run(ctx context.Context, r *running) {
 	}
 }
 
-// lead does the work that one node does for the whole link.
+// lead does the link's cluster-wide work, which only the controller's node does.
 func (s *Service) lead(ctx context.Context, r *running, source *Source) {
 	var problems []string
 	var left findings
@@ -231,7 +231,7 @@ func (s *Service) lead(ctx context.Context, r *running, source *Source) {
 	}
 }
 
-// note keeps the error of an activity for the status, and logs its begin and its end.
+// note records an activity's error for the status, and logs when it begins and ends.
 func (s *Service) note(ctx context.Context, r *running, what string, err error) {
 	if ctx.Err() != nil {
 		return

@@ -18,16 +18,18 @@ import (
 const (
 	// fetchWait is how long the source holds a fetch without records. New partitions wait for it.
 	fetchWait = 500 * time.Millisecond
-	// linkBytes is divided among a link's sessions on a node to give the size of a response, within
-	// the next two bounds. A session holds three responses at most.
+	// The size of a fetch response is linkBytes divided by the link's sessions on this node, within
+	// the next two bounds. A session holds at most three responses.
 	linkBytes     = 32 << 20
 	fetchBytesMin = 64 << 10
 	fetchBytesMax = 8 << 20
-	// uncommittedMax is the number of responses by which a session may be ahead of the replicas.
+	// uncommittedMax is how many responses a session may append before its replicas have committed
+	// the first.
 	uncommittedMax = 4
 	// commitMax is how long a session waits for replicas before it gives their partitions back.
 	commitMax = 5 * time.Second
-	// gapResponses is the number of responses without any record that show a gap at a log's end.
+	// gapResponses is the number of empty responses after which a gap at the end of a log is
+	// assumed.
 	gapResponses = 10
 )
 
@@ -35,62 +37,63 @@ type compactedRange = log.CompactedRange
 
 // session fetches from one broker of the source, in a fetch session (KIP-227): requests and
 // responses name only the partitions that have changed. One goroutine fetches while a second one
-// appends the previous response. The fields from stints on are guarded by fetcher.mu.
+// appends the previous response. The fields from states on are guarded by fetcher.mu.
 type session struct {
 	f      *fetcher
 	source *Source
 	broker kafka.BrokerID
 
-	stints  map[Name]*stint
+	states  map[Name]*fetchState
 	names   map[kafka.TopicID]string
-	changed map[Name]*stint        // since the last request
+	changed map[Name]*fetchState   // since the last request
 	removed map[Name]kafka.TopicID // likewise
-	known   map[Name]*stint        // for which the source has an offset
-	behind  map[Name]*stint        // compacted, and below the source's end
+	known   map[Name]*fetchState   // for which the source has an offset
+	behind  map[Name]*fetchState   // compacted, and below the source's end
 	id      int32                  // 0 if the source has no session
 	epoch   int32                  // of the next request
 	byName  bool                   // a topic has no ID
-	// answered is when the last request began that got a response.
+	// answered is the start time of the last request that got a response.
 	answered time.Time
 }
 
-// piece is what one response adds to a partition.
+// piece has the batches that one response adds to a partition.
 type piece struct {
-	*stint
+	*fetchState
 	compactedRange
 }
 
 func (f *fetcher) sessionLocked(ctx context.Context, source *Source, broker kafka.BrokerID) *session {
 	s := f.mu.sessions[broker]
 	if s == nil {
-		s = &session{f: f, source: source, broker: broker, stints: map[Name]*stint{}, names: map[kafka.TopicID]string{},
-			changed: map[Name]*stint{}, removed: map[Name]kafka.TopicID{}, known: map[Name]*stint{}, behind: map[Name]*stint{}}
+		s = &session{f: f, source: source, broker: broker, states: map[Name]*fetchState{}, names: map[kafka.TopicID]string{},
+			changed: map[Name]*fetchState{}, removed: map[Name]kafka.TopicID{}, known: map[Name]*fetchState{}, behind: map[Name]*fetchState{}}
 		f.mu.sessions[broker] = s
 		f.working.Go(func() { s.run(ctx) })
 	}
 	return s
 }
 
-func (s *session) addLocked(t *stint) {
-	t.partition.stint, t.session = t, s
-	s.stints[t.name], s.changed[t.name], s.names[t.sourceID] = t, t, t.name.Topic
+func (s *session) addLocked(t *fetchState) {
+	t.partition.fetchState, t.session = t, s
+	s.states[t.name], s.changed[t.name], s.names[t.sourceID] = t, t, t.name.Topic
 	if _, again := s.removed[t.name]; again || t.sourceID.IsZero() && !s.byName {
 		s.epoch = 0 // the source would be silent about a partition that it has described before
 	}
 	s.byName = s.byName || t.sourceID.IsZero()
 }
 
-func (s *session) removeLocked(t *stint) {
+func (s *session) removeLocked(t *fetchState) {
 	if s.known[t.name] != nil {
 		s.removed[t.name] = t.sourceID
 	}
-	delete(s.stints, t.name)
+	delete(s.states, t.name)
 	delete(s.changed, t.name)
 	delete(s.known, t.name)
 	delete(s.behind, t.name)
 }
 
-// run ends when the session has no partitions. An error takes all of them.
+// run fetches until the session has no partitions. An error of the whole session releases all of
+// them.
 func (s *session) run(ctx context.Context) {
 	f := s.f
 	responses, done := make(chan []piece, 1), make(chan struct{})
@@ -117,7 +120,7 @@ func (s *session) run(ctx context.Context) {
 		f.mu.Lock()
 		rate := f.mu.rate
 		if err != nil {
-			for _, t := range s.stints {
+			for _, t := range s.states {
 				f.failLocked(t.partition, fmt.Errorf("fetch from broker %d of the source: %w", s.broker, err))
 			}
 		}
@@ -128,7 +131,7 @@ func (s *session) run(ctx context.Context) {
 		f.limiter.Reserve(f.now(), rate, float64(size))
 		pause := f.limiter.Delay(f.now(), rate)
 		if size == 0 && err == nil { // for sources that do not wait
-			pause = max(pause, turnPause-f.now().Sub(began))
+			pause = max(pause, passPause-f.now().Sub(began))
 		}
 		if pause > 0 {
 			clock.Sleep(ctx, f.s.o.Clock, pause)
@@ -146,7 +149,7 @@ func (s *session) request() kmsg.Request {
 	f := s.f
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if len(s.stints) == 0 {
+	if len(s.states) == 0 {
 		delete(f.mu.sessions, s.broker)
 		return nil
 	}
@@ -159,7 +162,7 @@ func (s *session) request() kmsg.Request {
 	req.SessionID, req.SessionEpoch = s.id, s.epoch
 	send := s.changed
 	if s.epoch == 0 {
-		send = s.stints // in random order, so that no partition starves without a session
+		send = s.states // in random order, so that no partition starves without a session
 		clear(s.removed)
 	}
 	at := map[string]int{}

@@ -19,8 +19,8 @@ import (
 	"chronik/internal/coord/share"
 )
 
-// The offsets of a share group are its starts. Kafka's API does not tell which later records are
-// finished, so these are delivered again.
+// For a share group, the link copies only the start offsets. Kafka's API does not show which later
+// records are finished, so those are delivered again.
 
 func (g *sourceGroup) isShare() bool { return g.kind == group.ShareType }
 
@@ -104,7 +104,7 @@ func (s *Service) shareCopy(call *offsetsCall, g groupOffsets, current func(kafk
 	return r
 }
 
-// groupKeys returns the keys that are set on a group itself.
+// groupKeys returns the settings that are set explicitly on a group.
 func (s *Source) groupKeys(ctx context.Context, id string) (map[string]string, error) {
 	req := kmsg.NewPtrDescribeConfigsRequest()
 	req.Resources = []kmsg.DescribeConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: id}}
@@ -126,8 +126,8 @@ func (s *Source) groupKeys(ctx context.Context, id string) (map[string]string, e
 	return values, kerr.ErrorForCode(resp.Resources[0].ErrorCode)
 }
 
-// copyShareKeys copies the keys of the share groups that read linked topics, and adds what it
-// leaves out to left. It returns those groups, except the ones whose keys could not be copied.
+// copyShareKeys copies the settings of the share groups that read linked topics, and adds omitted
+// ones to left. It returns the groups whose settings were copied.
 func (c *copier) copyShareKeys(ctx context.Context, groups []*sourceGroup, left tally) (copied []*sourceGroup) {
 	ctx, cancel := context.WithTimeout(ctx, 4*requestMax)
 	defer cancel()
@@ -149,9 +149,9 @@ func (c *copier) copyShareKeys(ctx context.Context, groups []*sourceGroup, left 
 	return copied
 }
 
-// startAtEnds gives the groups that start at the latest offset the ends of sealed partitions in
-// which they have no start. Kafka stores none for an idle partition, and the first fetch here would
-// skip what producers have written since the cutover.
+// startAtEnds handles share groups that start at the latest offset. In sealed partitions where they
+// have no start, it sets one at the log end. Kafka stores no start for an idle partition, and the
+// first fetch here would otherwise skip the records written since the cutover.
 func (c *copier) startAtEnds(img *metadata.Image, groups []*sourceGroup) {
 	for _, g := range groups {
 		own := c.o.Store.Image().Config(metadata.Resource{Type: metadata.GroupResource, Name: g.id}) // newer than img
@@ -183,8 +183,8 @@ func (s *Service) dropInvalidKeys(id string, values map[string]string, left tall
 	})
 }
 
-// changeGroupKeys is changeConfig for a group. Each of its topics has a note of the keys that the
-// link has last given it, since topics are cut over one by one.
+// changeGroupKeys is like changeConfig, for a group. The settings last applied are noted in each of
+// the group's topics, because topics can be cut over one by one.
 func (c *copier) changeGroupKeys(ctx context.Context, g *sourceGroup, want map[string]string) error {
 	img, name, note := c.o.Store.Image(), "group "+g.id, noteOf(want)
 	change := metadata.ChangeLink{Link: c.link.Name, Reason: "as in the source of link " + c.link.Name}

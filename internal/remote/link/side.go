@@ -15,12 +15,12 @@ import (
 	"chronik/internal/base/pace"
 )
 
-// sidePatience is how long a job repeats a request. It covers the restart of a broker.
+// sidePatience is how long a job retries a request. It covers the restart of a broker.
 const sidePatience = 2 * time.Minute
 
 var errNoAnswer = errors.New("the response lacks the partition")
 
-// side is one of the two clusters, as a job reaches it over Kafka's protocol.
+// side is a job's client for one of the two clusters.
 type side struct {
 	s    *Service
 	name string // for messages
@@ -31,7 +31,7 @@ type side struct {
 	spend func(ctx context.Context, bytes int)
 }
 
-// here returns this cluster. Its topics keep the IDs that they have now.
+// here returns the side for this cluster. It pins the topics' current IDs.
 func (s *Service) here(call Call, j *job) *side {
 	first := s.o.Store.Image()
 	locate := func(_ context.Context, n Name, _ bool) (kafka.BrokerID, kafka.TopicID, error) {
@@ -46,7 +46,8 @@ func (s *Service) here(call Call, j *job) *side {
 	return &side{s: s, name: "this cluster", locate: locate, call: call, spend: spend}
 }
 
-// there returns the source, at the link's rate. Its topics keep the IDs that they have in catalog.
+// there returns the side for the source, limited to the link's rate. It pins the topic IDs in
+// catalog.
 func (s *Service) there(source *Source, catalog *Catalog) *side {
 	var mu sync.Mutex
 	newer := map[string]*SourceTopic{}

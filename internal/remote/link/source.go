@@ -103,11 +103,11 @@ func (s *Service) dialer(conf *tls.Config) func(ctx context.Context, network, ad
 	}
 }
 
-// Catalog is what the source says about its topics.
+// Catalog is the source's metadata: its brokers and topics.
 type Catalog struct {
 	ClusterID string
 	Brokers   int
-	// FirstBroker is the ID of one of them.
+	// FirstBroker is the ID of one of the brokers.
 	FirstBroker int32
 	Addresses   []string // of all brokers
 	Topics      map[string]*SourceTopic
@@ -202,8 +202,8 @@ const (
 	Earliest int64 = -2
 )
 
-// Offsets returns the log starts or the high watermarks of partitions. The result lacks those for
-// which the source has named no offset; the error is one of the reasons.
+// Offsets returns the log starts or the high watermarks of partitions. Partitions without an answer
+// are omitted, and the error is the cause for one of them.
 func (s *Source) Offsets(ctx context.Context, position int64, partitions []Name) (map[Name]kafka.Offset, error) {
 	return s.offsetsAs(ctx, asConsumer, position, partitions)
 }
@@ -211,8 +211,9 @@ func (s *Source) Offsets(ctx context.Context, position int64, partitions []Name)
 // Replica IDs in ListOffsets. A debugging tool gets the log's end instead of the high watermark.
 const asConsumer, asDebugger int32 = -1, -2
 
-// settled returns an error if a leader has records beyond ends. A slow replica may hold the high
-// watermark for longer than a cutover waits, and their producers are acknowledged afterwards.
+// settled returns an error if a source leader has records beyond ends, the high watermarks. A slow
+// replica can hold back the high watermark for longer than a cutover waits, and these records would
+// be acknowledged after the cutover.
 func (s *Source) settled(ctx context.Context, partitions []Name, ends map[Name]kafka.Offset) error {
 	logEnds, err := s.offsetsAs(ctx, asDebugger, Latest, partitions)
 	for _, n := range partitions {

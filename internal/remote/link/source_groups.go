@@ -145,7 +145,7 @@ func (g *sourceGroup) take(resp *kmsg.OffsetFetchResponseGroup, topics []string)
 	slices.SortFunc(g.offsets, compareOffsets)
 }
 
-// readStates sets the states that the list of groups has lacked.
+// readStates fills in the states of groups, if the source's list did not include them.
 func (s *Source) readStates(ctx context.Context, groups []*sourceGroup) error {
 	ctx, cancel := context.WithTimeout(ctx, requestMax)
 	defer cancel()

@@ -14,15 +14,15 @@ import (
 // mskAddress matches the brokers of Amazon MSK, also the serverless and the public ones.
 const mskAddress = `(?i)\.kafka(-serverless)?\.[a-z0-9-]+\.amazonaws\.com(\.cn)?:\d+$`
 
-// usesIAM reports whether clients of the source may log in with AWS IAM, so that no rule binds
-// them. A cluster of MSK can offer that beside the link's kind of login.
+// usesIAM reports whether the source's clients may log in with AWS IAM, to which ACLs do not apply.
+// An MSK cluster can offer that even if the link uses another kind of login.
 func (s *Source) usesIAM() bool {
 	settings, err := login.Parse(s.properties)
 	return err == nil && strings.EqualFold(settings.Mechanism, login.MSKIAM) ||
 		slices.ContainsFunc(s.link.Bootstrap, regexp.MustCompile(mskAddress).MatchString)
 }
 
-// principal returns the login as rules name it; "" if only the source knows that.
+// principal returns the login's principal as ACLs name it; "" if only the source knows it.
 func (s *Source) principal() string {
 	switch settings, err := login.Parse(s.properties); {
 	case err != nil || settings.Delegated:
@@ -34,8 +34,8 @@ func (s *Source) principal() string {
 	return ""
 }
 
-// mayWrite says for which topics the login has WRITE now. It lacks those of which the source does
-// not say, as before Kafka 2.3.
+// mayWrite reports for each topic whether the login has WRITE now. Topics for which the source does
+// not report that, as before Kafka 2.3, are omitted.
 func (s *Source) mayWrite(ctx context.Context, topics []string) (map[string]bool, error) {
 	req := kmsg.NewPtrMetadataRequest()
 	req.AllowAutoTopicCreation, req.IncludeTopicAuthorizedOperations = false, true
@@ -55,9 +55,9 @@ func (s *Source) mayWrite(ctx context.Context, topics []string) (map[string]bool
 	return may, nil
 }
 
-// rulesBarWrites reports whether the rules keep a login that reads a topic from writing it, even
-// without the fence. That is certain only if they are what lets it read: a source can also have
-// roles. The principal "" may be any.
+// rulesBarWrites reports whether the ACLs would keep a login from writing a topic, even without the
+// fence. That is certain only if they are also what lets it read, because a source can have roles
+// too. An empty principal matches any.
 func rulesBarWrites(rules []kmsg.DescribeACLsResponseResource, topic, principal string) bool {
 	var reads, writes, denied bool
 	for _, r := range rules {

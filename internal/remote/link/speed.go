@@ -12,7 +12,8 @@ import (
 const (
 	// speedSamples is the number of polls over which rates are averaged: a minute by default.
 	speedSamples = 12
-	// keepingUp is the backlog, in time to copy it, of a node that follows a busy source closely.
+	// keepingUp is the backlog, measured as the time to copy it, below which a node counts as
+	// keeping up with a busy source.
 	keepingUp = 5 * time.Second
 )
 
@@ -104,7 +105,8 @@ func (f *fetcher) offsetBytesLocked() float64 {
 	return float64(bytes) / float64(max(1, offsets))
 }
 
-// offsetBytes returns the average size of an offset, or usual if the partition has fetched none.
+// offsetBytes returns the partition's average bytes per offset, or usual if it has fetched nothing
+// yet.
 func (p *partition) offsetBytes(usual float64) float64 {
 	if p.offsets == 0 {
 		return usual

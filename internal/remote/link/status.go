@@ -17,7 +17,7 @@ import (
 // nodeMax is how long another node may take to respond.
 const nodeMax = 5 * time.Second
 
-// NodeStatus is what one node knows about a link. Nodes exchange it as JSON.
+// NodeStatus is one node's view of a link. Nodes exchange it as JSON.
 type NodeStatus struct {
 	Node kafka.BrokerID `json:"node"`
 	// Bytes were appended since the node started or the link last changed.
@@ -47,7 +47,7 @@ type PartitionStatus struct {
 	SourceEnd    kafka.Offset `json:"source_end"`
 	// Fetching means that the log was compared with the source, and is being fetched.
 	Fetching bool `json:"fetching,omitempty"`
-	// Synced is a time at which the source had no record that was not fetched since, in
+	// Synced is the latest time up to which all of the source's records are known to be fetched, in
 	// milliseconds since 1970. During the first copy it is the time at which the copy began.
 	Synced int64 `json:"synced,omitempty"`
 	// LastTimestamp is the largest timestamp of the last batch; 0 if it is unknown.
@@ -64,7 +64,7 @@ func (p *PartitionStatus) Lag() int64 {
 	return int64(max(0, p.SourceEnd-max(p.HighWatermark, p.SourceStart)))
 }
 
-// Status is a link as all nodes see it.
+// Status is the state of a link, combined from all nodes.
 type Status struct {
 	Image      *metadata.Image
 	Link       *metadata.Link
@@ -85,7 +85,7 @@ func (s *Service) serveStatus(_ context.Context, _ peer.Identity, r *statusReque
 	return s.Local(r.Link), nil
 }
 
-// Local returns what this node knows about a link. It uses no network.
+// Local returns this node's view of a link. It uses no network.
 func (s *Service) Local(link string) *NodeStatus {
 	n, img := &NodeStatus{Node: s.o.NodeID}, s.o.Store.Image()
 	s.mu.Lock()
@@ -165,7 +165,7 @@ func (s *Service) partitionStatus(topic *metadata.Topic, m *metadata.Partition, 
 	return status, true
 }
 
-// describe also covers a fetcher that has never run.
+// describe adds the fetcher's state to status, or the reason why the fetcher has never run.
 func (r *running) describe(id kafka.TopicPartition, state metadata.LinkState, status *PartitionStatus, usual float64) {
 	r.fetcher.describe(id, status, usual)
 	r.mu.Lock()
@@ -175,7 +175,8 @@ func (r *running) describe(id kafka.TopicPartition, state metadata.LinkState, st
 	}
 }
 
-// describe adds what the fetcher knows. usual is the size of an offset in other partitions.
+// describe adds the fetcher's state to status. usual is the average bytes per offset in other
+// partitions.
 func (f *fetcher) describe(id kafka.TopicPartition, status *PartitionStatus, usual float64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -184,7 +185,7 @@ func (f *fetcher) describe(id kafka.TopicPartition, status *PartitionStatus, usu
 		return
 	}
 	status.SourceStart, status.SourceStable, status.SourceEnd = p.sourceStart, p.sourceStable, p.sourceEnd
-	status.Fetching = p.stint != nil && p.stint.last == nil && p.sourceEnd != kafka.NoOffset
+	status.Fetching = p.fetchState != nil && p.fetchState.last == nil && p.sourceEnd != kafka.NoOffset
 	status.LastTimestamp, status.Converted, status.Waits = max(0, p.lastTimestamp), p.converted, p.waits
 	if synced := p.syncedLocked(); !synced.IsZero() {
 		status.Synced = synced.UnixMilli()
@@ -242,7 +243,8 @@ func (s *Service) Status(ctx context.Context, link string) (*Status, error) {
 	return status, nil
 }
 
-// nextSteps explains the states that only a command ends. That command may have been interrupted.
+// nextSteps returns advice for topics in states that only an operator's command can end, since that
+// command may have been interrupted.
 func nextSteps(img *metadata.Image, link string) (notes []string) {
 	const cutover = "; unless `chronik link cutover` still runs, repeat it, or take it back with --cancel"
 	named := tally{}

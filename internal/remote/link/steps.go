@@ -21,13 +21,14 @@ import (
 const (
 	// callMax limits one call of Verify, Cutover or Back.
 	callMax = 15 * time.Second
-	// holdMax is how long such a call waits before it says what it waits for.
+	// holdMax is how long such a call waits for a step before it returns with the reason for the
+	// wait.
 	holdMax = 2 * time.Second
-	// lookPause is the time between two looks at what a call waits for.
-	lookPause = 200 * time.Millisecond
+	// pollPause is the time between two checks while a call waits.
+	pollPause = 200 * time.Millisecond
 )
 
-// Call runs a request of Kafka's API on a node of this cluster, with the operator's rights.
+// Call runs a request of Kafka's API on a node of this cluster, with the operator's permissions.
 type Call func(ctx context.Context, node kafka.BrokerID, req kmsg.Request) (kmsg.Response, error)
 
 // Request asks for a verification, a cutover or a return. The caller repeats it, at any node, until
@@ -35,15 +36,15 @@ type Call func(ctx context.Context, node kafka.BrokerID, req kmsg.Request) (kmsg
 type Request struct {
 	Link   string
 	Topics []string // for Verify, all if it is empty
-	User   string   // the principal whose rights Call has
+	User   string   // the principal whose permissions Call has
 	Call   Call
 	// MayRead returns why User cannot read a topic here. It is valid only during the call.
 	MayRead func(topic string) error
 	DryRun  bool
 	Run     string // Progress.Run of the previous call
 	Cancel  bool   // Cutover and Back: return to the state before
-	// Force lets Cutover do without the source, and abort open transactions. It lets Back accept
-	// the harm that checkReturn finds.
+	// Force lets Cutover proceed without the source, and abort open transactions. It lets Back
+	// proceed despite the harm that checkReturn finds.
 	Force bool
 
 	// Only for Cutover:
@@ -99,8 +100,8 @@ func (t linkedTopic) id() kafka.TopicID { return t.Topic.ID }
 // errAgain means that the next step can begin at once.
 var errAgain = errors.New("the state of the topics has changed")
 
-// advance calls next until it succeeds, fails for good or has taken holdMax. next derives the step
-// from the metadata each time, so that nothing is lost with this node.
+// advance calls next until it succeeds, fails permanently or has taken holdMax. next derives the
+// step from the metadata each time, so another node can continue if this one fails.
 func (s *Service) advance(ctx context.Context, r Request, next func(*steps, context.Context) error) (_ *Progress, err error) {
 	ctx, cancel := context.WithTimeout(ctx, callMax)
 	defer cancel()
@@ -129,13 +130,14 @@ func (s *Service) advance(ctx context.Context, r Request, next func(*steps, cont
 		default:
 			c.Waits = text(err)
 		}
-		if s.o.Clock.Now().Sub(began) >= holdMax || !clock.Sleep(ctx, s.o.Clock, min(lookPause, s.o.Poll)) {
+		if s.o.Clock.Now().Sub(began) >= holdMax || !clock.Sleep(ctx, s.o.Clock, min(pollPause, s.o.Poll)) {
 			return &c.Progress, nil
 		}
 	}
 }
 
-// leftBehind says what a refusal leaves unfinished, since it replaces the call's progress.
+// leftBehind describes the changes made so far and the state they leave. It is appended to a
+// refusal, which is returned instead of the call's progress.
 func (c *steps) leftBehind() (said string) {
 	if c.Did != nil && !c.DryRun {
 		said = ". Done so far: " + strings.Join(c.Did, "; ")
@@ -151,9 +153,9 @@ func (c *steps) leftBehind() (said string) {
 	return said
 }
 
-// uncancelled ends a command that would otherwise begin anew after a cancellation. waiting are the
-// topics in the state from which the command begins. They leave it together, and Run identifies
-// them as the command's first call has seen them.
+// uncancelled returns an error if the command was cancelled since its first call; the repeated
+// calls would otherwise start it again. waiting are the topics in the command's starting state. Run
+// identifies them as the first call saw them.
 func (c *steps) uncancelled(waiting []linkedTopic) error {
 	fields := make([]string, 0, 2*len(waiting))
 	for _, t := range waiting {
@@ -167,10 +169,10 @@ func (c *steps) uncancelled(waiting []linkedTopic) error {
 	return nil
 }
 
-// refusal returns an error that waiting does not cure.
+// refusal returns a permanent error.
 func refusal(format string, args ...any) error { return kafka.ErrPolicyViolation.With(format, args...) }
 
-// lasting reports whether waiting does not cure an error of either cluster.
+// lasting reports whether an error of either cluster is permanent.
 func lasting(err error) bool {
 	code := kafka.CodeOf(err)
 	if e, ok := errors.AsType[*kerr.Error](err); ok {
@@ -183,7 +185,7 @@ func lasting(err error) bool {
 	}, func(e *kerr.Error) bool { return e.Code == code })
 }
 
-// text returns the message of an error without the name of a code that this package has chosen.
+// text returns an error's message without the name of its Kafka error code.
 func text(err error) string {
 	if e, ok := errors.AsType[*kafka.Error](err); ok && e.Msg != "" {
 		return strings.Replace(err.Error(), e.Name+": ", "", 1)
@@ -248,8 +250,8 @@ func (c *steps) look(ctx context.Context) (*Status, []linkedTopic, error) {
 	return status, topics, err
 }
 
-// awaitLeaders returns an error until the leaders know that the topics are open: clients do not
-// repeat a write that they refuse. It gives up on a partition without a leader.
+// awaitLeaders returns an error until the leaders know that the topics are open, because clients do
+// not retry a write that a leader refuses. It does not wait for a partition without a leader.
 func (c *steps) awaitLeaders(status *Status, topics []linkedTopic) error {
 	for _, t := range inState(topics, metadata.LinkOpen) {
 		for _, n := range partitionsOf(t) {
@@ -320,7 +322,7 @@ func partitionsOf(topics ...linkedTopic) (all []Name) {
 	return all
 }
 
-// some lists the first names.
+// some joins the first few names for a message.
 func some(names []string) string {
 	const shown = 10
 	if len(names) > shown {

@@ -19,14 +19,16 @@ func stopReport(cause metadata.StopCause, from, to kafka.Offset, format string, 
 	return &metadata.LinkReport{Stop: &metadata.LinkStop{Cause: cause, From: from, To: to, Text: fmt.Sprintf(format, args...)}}
 }
 
-// endsInOwnEpoch reports whether the last record has a leader epoch of this cluster, which the
-// source has not reached. A restore can have the records after a cutover without the cutover.
-func (t *stint) endsInOwnEpoch() bool {
+// endsInOwnEpoch reports whether the last record has one of this cluster's own leader epochs,
+// beyond the source's. That happens if a restore has the records written after a cutover, but
+// metadata from before it.
+func (t *fetchState) endsInOwnEpoch() bool {
 	return t.sourceEpoch >= 0 && t.lastEpoch > max(t.sourceEpoch, metadata.LinkEpochs)
 }
 
-// stop returns the report that stops the partition. Its advice must not delete own records.
-func (t *stint) stop(cause metadata.StopCause, from, to kafka.Offset, format string, args ...any) *metadata.LinkReport {
+// stop returns the report that stops the partition. If the log has records of this cluster's own
+// clients, the report does not advise deleting it.
+func (t *fetchState) stop(cause metadata.StopCause, from, to kafka.Offset, format string, args ...any) *metadata.LinkReport {
 	if t.endsInOwnEpoch() {
 		other := ""
 		if t.topic.SourceID.IsZero() {
@@ -39,19 +41,19 @@ func (t *stint) stop(cause metadata.StopCause, from, to kafka.Offset, format str
 	return stopReport(cause, from, to, format, args...)
 }
 
-func (t *stint) truncated(from, to kafka.Offset) *metadata.LinkReport {
+func (t *fetchState) truncated(from, to kafka.Offset) *metadata.LinkReport {
 	return t.stop(metadata.StopTruncated, from, to, "the source has lost offsets %d to %d, which were copied; "+
 		"remove them here with `chronik link resume %s/%d --discard`", from, to-1, t.name.Topic, t.name.Index)
 }
 
-func (t *stint) differs(at kafka.Offset, how string) *metadata.LinkReport {
+func (t *fetchState) differs(at kafka.Offset, how string) *metadata.LinkReport {
 	return t.stop(metadata.StopDiffers, 0, at, "the source has other records than this copy at offset %d: %s; "+
 		"copy the topic anew with `chronik link resume %s --recopy`", at, how, t.name.Topic)
 }
 
-// lost returns the report for offsets that the source has deleted before they were copied. Nobody
-// can miss them if the copy has not begun yet, or if their only reader has deleted them.
-func (t *stint) lost(from, to kafka.Offset) *metadata.LinkReport {
+// lost returns the report for offsets that the source deleted before they were copied. They can be
+// skipped without asking if the copy has not begun yet, or if their only reader has deleted them.
+func (t *fetchState) lost(from, to kafka.Offset) *metadata.LinkReport {
 	r := t.stop(metadata.StopLost, from, to, "the source has deleted offsets %d to %d before they were copied; go on without them "+
 		"and without the older records with `chronik link resume %s/%d --skip`", from, to-1, t.name.Topic, t.name.Index)
 	needless := t.fresh && t.end <= t.state.Start ||
@@ -66,7 +68,8 @@ func (t *stint) lost(from, to kafka.Offset) *metadata.LinkReport {
 //
 // The markers of open transactions may be among the skipped offsets, so ABORT markers take their
 // place. They apply only to records that are deleted: if such a transaction goes on at the source,
-// its next batch begins it anew here. The report is set if the markers do not fit.
+// its next batch begins it anew here. The report is set if there are fewer skipped offsets than
+// markers.
 func (p *partition) skip(to kafka.Offset) (*metadata.LinkReport, error) {
 	r := compactedRange{From: p.LogEnd(), Next: to}
 	if r.From >= to {
@@ -99,9 +102,9 @@ func (p *partition) openTransactions() ([]log.ProducerState, error) {
 	return slices.DeleteFunc(producers, func(s log.ProducerState) bool { return s.TransactionStart == kafka.NoOffset }), err
 }
 
-// advise completes StopCompacted, which cannot be accepted with an open transaction: if the source
-// has removed its ABORT marker, the producer's next COMMIT would commit the aborted records here.
-// The empty range tells the controller so.
+// advise completes the report of a StopCompacted. An operator must not accept that stop while a
+// transaction is open: if the source has removed its ABORT marker, the producer's next COMMIT would
+// commit the aborted records here. An empty range tells the controller so.
 func (p *partition) advise(stop metadata.LinkStop) *metadata.LinkStop {
 	if stop.Cause != metadata.StopCompacted {
 		return &stop

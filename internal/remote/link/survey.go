@@ -16,10 +16,11 @@ import (
 	"chronik/internal/coord/group"
 )
 
-// survey is what the nodes know and the metadata lack.
+// survey collects state from the nodes that is not in the metadata.
 type survey struct {
 	Disks []disk `json:"disks"`
-	// OmitACL are the nodes without the key acl. They would not start in a cluster with rules.
+	// OmitACL lists the nodes whose configuration lacks the key acl. They would refuse to start
+	// once the cluster has ACLs.
 	OmitACL []kafka.BrokerID `json:"omit_acl"`
 	// Groups has the topics in which each group has offsets.
 	Groups map[string][]string `json:"groups"`

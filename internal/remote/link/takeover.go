@@ -12,8 +12,8 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// A file of `chronik apply` or an early consumer can create a topic here before the link does. If
-// that topic has never had a record, the link replaces it:
+// `chronik apply` or an early consumer can create a topic here before the link does. If that topic
+// has never had a record, the link replaces it:
 //
 //  1. It claims the topic. That bars clients, and begins a leader epoch in each partition.
 //  2. Each leader says that its log ends at offset 0 in that epoch. A record that was admitted
@@ -50,14 +50,15 @@ func (s *Service) logEnds(topics []kafka.TopicID) (ends []logEnd) {
 }
 
 var (
-	// The topic may have moved here with a link that is deleted.
+	// The advice does not suggest deleting the topic: it may have migrated here through a link that
+	// was since deleted.
 	errUsed     = errors.New("this cluster has another topic of that name, whose records the source may lack; leave the name out with --exclude")
 	errUnproven = errors.New("this cluster has another topic of that name, which the link takes over if it is empty; " +
 		"to tell that, all its replicas have to be in sync, and their leaders to respond")
 )
 
-// emptiness returns, for each topic, nil if the leaders of the image's epochs have never had a
-// record. It waits a moment for leaders that begin an epoch.
+// emptiness returns, for each topic, nil if its leaders in the image's epochs confirm that it has
+// never had a record. It briefly waits for leaders that are starting an epoch.
 func (s *Service) emptiness(ctx context.Context, img *metadata.Image, ids []kafka.TopicID) map[kafka.TopicID]error {
 	results := map[kafka.TopicID]error{}
 	for began := s.o.Clock.Now(); len(ids) > 0; {
@@ -71,7 +72,7 @@ func (s *Service) emptiness(ctx context.Context, img *metadata.Image, ids []kafk
 			results[id] = judgeEnds(img.TopicByID(id), ends)
 			return results[id] != errUnproven
 		})
-		if len(ids) > 0 && (s.o.Clock.Now().Sub(began) >= holdMax || !clock.Sleep(ctx, s.o.Clock, lookPause/4)) {
+		if len(ids) > 0 && (s.o.Clock.Now().Sub(began) >= holdMax || !clock.Sleep(ctx, s.o.Clock, pollPause/4)) {
 			break
 		}
 	}
@@ -95,8 +96,8 @@ func judgeEnds(topic *metadata.Topic, ends map[kafka.TopicPartition][]logEnd) (e
 	return err
 }
 
-// inTheWay returns the topics of this cluster that have the name of a selected one and no link,
-// each with the reason why it stays, or nil.
+// inTheWay returns this cluster's unlinked topics that have the name of a selected topic. The value
+// is why the topic cannot be replaced; nil if it can.
 func (s *Service) inTheWay(ctx context.Context, img *metadata.Image, l *metadata.Link, catalog *Catalog) map[kafka.TopicID]error {
 	var ids []kafka.TopicID
 	internal := map[kafka.TopicID]error{}
@@ -120,8 +121,8 @@ func (s *Service) inTheWay(ctx context.Context, img *metadata.Image, l *metadata
 	return all
 }
 
-// claim takes the first two steps for the topics that the plan replaces, and removes those from the
-// plan that are not proven to be empty. The next plan names them.
+// claim runs steps 1 and 2 for the topics that the plan replaces, and removes from the plan those
+// not proven to be empty. The next plan reports them.
 func (s *Service) claim(ctx context.Context, link string, plan *Plan) error {
 	var ids []kafka.TopicID
 	for _, f := range plan.Follow {
@@ -158,8 +159,8 @@ func (s *Service) release(ctx context.Context, link string) error {
 	return s.Change(ctx, metadata.ChangeLink{Link: link, Reason: "released by link " + link, Claim: &[]kafka.TopicID{}}, false)
 }
 
-// replacing lets a new topic replace an empty one, of which it keeps the keys that the source and
-// the link do not set.
+// replacing sets up f to replace an empty topic. It keeps that topic's settings, unless the source
+// or the link sets them.
 func (s *Service) replacing(f *metadata.FollowTopic, here *metadata.Topic) error {
 	config := map[string]string{}
 	maps.Copy(config, here.Config)

@@ -37,14 +37,15 @@ type Compared struct {
 	Difference string // the first one; empty if the sides are equal
 }
 
-// verifiedNote is the key of a verified in the notes of a topic.
+// verifiedNote is the key of the note that holds a topic's verified, as JSON.
 const verifiedNote = "verified"
 
-// verified says how far a topic was equal to its source, so that a cutover reads only the rest.
+// verified records how far a topic was found equal to its source, so that a cutover reads only the
+// rest.
 type verified struct {
 	To []kafka.Offset `json:"to"` // by partition
-	// Stopped is the time of the last stop or order of a partition. Records may have been replaced
-	// since, if that time has changed.
+	// Stopped is the last time that a partition was stopped or resumed by an operator. If it has
+	// changed, records may have been replaced since the verification.
 	Stopped time.Time `json:"stopped"`
 }
 
@@ -77,7 +78,7 @@ func (s *Service) Verify(ctx context.Context, r Request) (*Progress, error) {
 	})
 }
 
-// depth says what a verification reads again of that which an earlier one has compared.
+// depth selects which already verified records a verification reads again.
 type depth int
 
 const (
@@ -136,7 +137,8 @@ func (c *steps) compareAll(ctx context.Context, j *job, again depth) error {
 	return err
 }
 
-// markStops makes a stop a difference: the records before it are equal, but the rest never arrives.
+// markStops reports each stopped partition as different: its records so far are equal, but the rest
+// will never arrive.
 func markStops(img *metadata.Image, all []Compared) {
 	for i := range all {
 		r := &all[i]
@@ -146,8 +148,8 @@ func markStops(img *metadata.Image, all []Compared) {
 	}
 }
 
-// ranges returns what to compare, in the order of partitionsOf. It asks the source after this
-// cluster, so that a source that ends earlier has lost records.
+// ranges returns the offset ranges to compare, in the order of partitionsOf. It reads this
+// cluster's ends before the source's, so a source that ends earlier must have lost records.
 func (c *steps) ranges(ctx context.Context, status *Status, catalog *Catalog, topics []linkedTopic) (all []Compared, err error) {
 	configs, err := c.source.TopicConfigs(ctx, namesOf(topics))
 	if err != nil {
@@ -224,7 +226,7 @@ func (c *steps) noteVerified(ctx context.Context, before *metadata.Image, topics
 			for _, r := range own {
 				v.To = append(v.To, r.To)
 			}
-			note, _ = json.Marshal(v) // numbers and a time of this era
+			note, _ = json.Marshal(v) // cannot fail: only numbers and a valid time
 		}
 		if t.LinkedTopic = c.s.o.Store.Image().LinkedTopic(t.id()); t.LinkedTopic != nil && t.State.Fed() {
 			changes = append(changes, noting(t, verifiedNote, string(note)))

@@ -43,8 +43,8 @@ func compare(ctx context.Context, here, there *side, r *Compared, known kafka.Of
 		whole = *r
 	}
 	if r.Compacted {
-		// The same records lead from equal states to equal states. But a gap on both sides may hide
-		// a tombstone for a value that one side has from before.
+		// If the states were equal before and the new records are equal, the states still are. But
+		// a gap on both sides may hide a tombstone for a value that only one side still has.
 		if r.From > whole.From {
 			if c := newComparison(here, there, r); c.run(ctx) == nil && r.Records+c.markers == int64(r.To-r.From) {
 				return nil
@@ -122,7 +122,7 @@ func (c *comparison) both() error {
 	return nil
 }
 
-// appendRecord appends all that a consumer sees of a record.
+// appendRecord appends all fields of a record that a consumer can see.
 func appendRecord(dst []byte, c *cursor) []byte {
 	dst = binary.BigEndian.AppendUint64(dst, uint64(c.Offset))
 	dst = binary.BigEndian.AppendUint64(dst, uint64(c.Timestamp))

@@ -15,10 +15,13 @@ const (
 	keyBytes  = 32
 )
 
-// lastValues has the state of the keys of a compacted partition in both clusters. Each cluster
-// compacts on its own, so their records may differ, but not the last value of a key.
+// lastValues compares a compacted partition in both clusters by the last value of each key.
 //
-// If the keys do not fit, half of them are left to another pass.
+// Each cluster compacts on its own, so equal topics can have different records. If key k was
+// written at offsets 5 and 9, one side may have both records and the other only 9; that is no
+// difference. But if 9 is a tombstone that only the source ever had, and it has since removed both,
+// k has a value only here, and that is one. If the keys do not fit in memory, half of them are left
+// for another pass.
 type lastValues struct {
 	seed    maphash.Seed
 	keysMax int
@@ -27,7 +30,7 @@ type lastValues struct {
 	later   []keyShare
 }
 
-// keyShare is the keys whose hashes end in certain bits.
+// keyShare selects the keys whose hashes end in certain bits.
 type keyShare struct{ mask, bits uint64 }
 
 // keyState is the offset of a key's last record on any side, shifted left by 3, with flags.
@@ -102,8 +105,8 @@ func (l *lastValues) compare(ctx context.Context, here, there *side, r *Compared
 	return nil
 }
 
-// dropRewritten forgets the keys that have a record after the range, for which compaction may have
-// removed the older ones.
+// dropRewritten forgets the keys that were written again after the compared range, because
+// compaction may have removed their older records.
 func (l *lastValues) dropRewritten(ctx context.Context, s *side, r *Compared) (err error) {
 	c := &cursor{side: s, name: Name{r.Topic, r.Partition}, from: r.To, compacted: true}
 	if len(l.byHash) > 0 {

@@ -12,23 +12,30 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// estate separates what a link feeds from what this cluster uses itself, which no copy may change.
-type estate struct {
+// ownership divides this cluster's topics and groups into those that a link feeds and the cluster's
+// own. Copying must never affect the latter.
+//
+// Suppose that this cluster already has a topic "payments", and the source has an ACL that lets
+// User:reports read all topics. Copied as it is, that ACL would open "payments" to that user. So an
+// ACL that covers own topics or groups is narrowed to the linked ones, or left out and reported.
+type ownership struct {
 	img    *metadata.Image
 	link   *metadata.Link // as in img, if it exists
 	topics names
 	groups names // only after addGroups
-	// moved means that the cutover of a topic has begun. From then on, what the source loses
-	// may be the work of an operator who takes the source down.
+	// moved is true once the cutover of any topic has begun. From then on, something that
+	// disappears at the source may have been removed by an operator who is shutting the source
+	// down.
 	moved bool
 }
 
-// names are sorted. A topic that was opened is own, and so is a group that reads an own topic.
+// names are sorted lists of topics or groups. A topic counts as own after its cutover, and so does
+// a group that reads an own topic.
 type names struct{ linked, own []string }
 
-// newEstate returns the estate of a link, as if the link also fed the planned topics.
-func newEstate(img *metadata.Image, l *metadata.Link, planned []string) *estate {
-	e := &estate{img: img, link: l, topics: names{linked: slices.Clone(planned)}}
+// newOwnership returns the ownership for a link, as if the link also fed the planned topics.
+func newOwnership(img *metadata.Image, l *metadata.Link, planned []string) *ownership {
+	e := &ownership{img: img, link: l, topics: names{linked: slices.Clone(planned)}}
 	if now := img.Link(l.Name); now != nil && now.Created.Equal(l.Created) {
 		e.link = now
 	}
@@ -46,11 +53,12 @@ func newEstate(img *metadata.Image, l *metadata.Link, planned []string) *estate 
 	return e
 }
 
-// shared reports whether this cluster has clients besides those that move in with the link.
-func (e *estate) shared() bool { return len(e.topics.own) > 0 }
+// shared reports whether this cluster has topics of its own, and so clients besides those that
+// migrate with the link.
+func (e *ownership) shared() bool { return len(e.topics.own) > 0 }
 
-// addGroups sorts groups in, given with the topics in which they have offsets.
-func (e *estate) addGroups(groups map[string][]string) {
+// addGroups classifies groups as own or linked, by the topics in which they have offsets.
+func (e *ownership) addGroups(groups map[string][]string) {
 	for _, id := range slices.Sorted(maps.Keys(groups)) {
 		switch {
 		case slices.ContainsFunc(groups[id], func(topic string) bool { return has(e.topics.own, topic) }):
@@ -66,7 +74,7 @@ func has(sorted []string, name string) bool {
 	return ok
 }
 
-// withPrefix returns a part of sorted.
+// withPrefix returns the names in sorted that begin with prefix.
 func withPrefix(sorted []string, prefix string) []string {
 	from, _ := slices.BinarySearch(sorted, prefix)
 	n, _ := slices.BinarySearchFunc(sorted[from:], prefix, func(name, prefix string) int {
@@ -78,11 +86,11 @@ func withPrefix(sorted []string, prefix string) []string {
 	return sorted[from : from+n]
 }
 
-// ledger has the hashes of the rules or quotas that a link has made here. The link changes only
-// those, and does not make one again that an operator has removed.
+// ledger has the hashes of the ACLs or quotas that a link has created in this cluster. The link
+// changes only those, and does not recreate one that an operator has removed.
 type ledger map[[8]byte]bool
 
-func (e *estate) ledger(kind string) ledger {
+func (e *ownership) ledger(kind string) ledger {
 	l := ledger{}
 	all, _ := base64.RawStdEncoding.DecodeString(e.link.Options[metadata.LinkCopiedPrefix+kind]) // from String
 	for ; len(all) >= 8; all = all[8:] {
@@ -91,7 +99,8 @@ func (e *estate) ledger(kind string) ledger {
 	return l
 }
 
-// hashOf is a format: ledgers are in the metadata.
+// hashOf returns the hash of an ACL or a quota. It must not change, because ledgers are stored in
+// the metadata.
 func hashOf(fields ...string) [8]byte {
 	var b []byte
 	for _, field := range fields {
@@ -109,8 +118,9 @@ func (l ledger) String() string {
 	return base64.RawStdEncoding.EncodeToString(all)
 }
 
-// commitAccess commits a change of rules or quotas with the next ledger, unless nothing changes.
-func (c *copier) commitAccess(ctx context.Context, e *estate, change metadata.CopyAccess, next ledger) error {
+// commitAccess commits a change of ACLs or quotas together with the next ledger, unless nothing
+// changes.
+func (c *copier) commitAccess(ctx context.Context, e *ownership, change metadata.CopyAccess, next ledger) error {
 	change.Base, change.Copied = e.link.Offset, next.String()
 	if len(change.Add)+len(change.Remove)+len(change.Quotas) == 0 && change.Copied == e.link.Options[metadata.LinkCopiedPrefix+change.Kind] {
 		return nil

@@ -16,13 +16,14 @@ import (
 	"chronik/internal/coord/coordinator"
 )
 
-// Compacted topics are not tiered, so the leader saves copies of the state in the bucket. A cluster
-// that follows another one applies each new copy to its own _schemas. A cluster that has replaced
-// another one inherits the last copy before it accepts a change.
+// Compacted topics are not tiered, so the leader saves copies of the state in the bucket. A standby
+// cluster applies each new copy to its own _schemas. A cluster that has replaced another one loads
+// the last copy (it "inherits" the schemas) before it accepts a change.
 
-// Archive has the copies of the registry in the cluster's directory of the bucket.
+// Archive stores copies of the registry in the cluster's directory of the bucket.
 type Archive interface {
-	// Save stores the state of a topic before an offset, as the leader of an epoch has it.
+	// Save stores the state that results from the topic's records before end. epoch is the leader
+	// epoch of the caller.
 	Save(ctx context.Context, topic kafka.TopicID, epoch kafka.LeaderEpoch, end kafka.Offset, records []coordinator.Record) error
 	// Newest returns the name of the newest copy; "" if there is none.
 	Newest(ctx context.Context) (string, error)
@@ -32,15 +33,19 @@ type Archive interface {
 	Owned(ctx context.Context) error
 }
 
-// idRoom is the number of IDs that a cluster skips after those of the copy that it inherits.
-// Clients cache IDs that the copy lacks, but there are fewer: a registry gives only idRoom/2 IDs
-// beyond mark.Saved. The other half is for a bucket whose replication lags.
+// idRoom is the number of IDs that a cluster skips when it inherits the schemas of another.
+//
+// The last copy in the bucket can be older than the lost cluster's registry. Suppose that the copy
+// ends at ID 500, and the cluster had assigned 501. Clients cache IDs for ever, so if the new
+// cluster gave 501 to another schema, they would decode its records with the wrong one. The new
+// cluster therefore begins at 1,000,501. That is enough, because a registry assigns at most
+// idRoom/2 IDs beyond mark.Saved. The other half is for a bucket whose replication lags.
 const idRoom = 1_000_000
 
 var errInheriting = errors.New("the schemas of the replaced cluster have not been read from the bucket yet")
 
-// inherits reports whether the bucket has the schemas of another cluster, which this one has
-// replaced or is replacing, and has yet to take over.
+// inherits reports whether this cluster replaces another one, and has not yet taken over its
+// schemas from the bucket.
 func inherits(img *metadata.Image, m mark) bool {
 	standby := img.Follows() != "" && !img.Restores()
 	return !standby && img.BucketDirectory() != img.ClusterID() && m.Heir != img.ClusterID()
@@ -52,7 +57,7 @@ func (s *Service) mark() mark {
 	return View{s}.lock().mark
 }
 
-// keeper is the memory of the goroutine that saves and loads copies.
+// keeper is the state of the goroutine that saves and loads copies.
 type keeper struct {
 	*Service
 	at     place
@@ -61,13 +66,15 @@ type keeper struct {
 }
 
 const (
-	// keepPoll is the time between two looks at the bucket, and between attempts.
+	// keepPoll is the time between two checks of the bucket, and between attempts.
 	keepPoll = time.Second
-	// keepShare is the inverse of the share of time that a busy registry spends on copies.
+	// keepShare limits the time spent on copies: after each one, the keeper pauses keepShare times
+	// as long as it took, up to a minute.
 	keepShare = 10
 )
 
-// keep saves or loads copies, whichever the metadata ask of this node.
+// keep saves copies if this cluster is active, and loads them if it is a standby or has replaced
+// another cluster.
 func (s *Service) keep(ctx context.Context) {
 	k := keeper{Service: s}
 	var warned clock.LogLimit[struct{}]
@@ -127,7 +134,8 @@ func (k *keeper) step(ctx context.Context) error {
 	return k.save(ctx)
 }
 
-// newest returns the newest copy. Unless this cluster follows another, that copy is the last one.
+// newest returns the name of the newest copy. Except on a standby, it fails while another cluster
+// may still save a newer one.
 func (k *keeper) newest(ctx context.Context, img *metadata.Image) (string, error) {
 	if k.opts.Archive == nil {
 		return "", nil
@@ -140,7 +148,7 @@ func (k *keeper) newest(ctx context.Context, img *metadata.Image) (string, error
 	return k.opts.Archive.Newest(ctx)
 }
 
-// entries returns the state as records that lead to it, in no order, and without the mark.
+// entries returns records that reproduce the state, in no order, and without the mark.
 func (s *state) entries() (all []entry) {
 	for context := range s.contexts {
 		all = append(all, contextEntry(context))
@@ -204,8 +212,8 @@ func (o *outcome) err() error {
 	return nil
 }
 
-// load applies the newest copy. It can be repeated: clients change nothing until it has written the
-// mark of the heir.
+// load applies the newest copy. It can be repeated, because clients can change nothing until it has
+// set mark.Heir.
 func (k *keeper) load(ctx context.Context, img *metadata.Image) error {
 	follows := img.Follows() != ""
 	name, err := k.newest(ctx, img)
@@ -277,8 +285,8 @@ func stateOf(records []coordinator.Record) (*state, error) {
 	return s, nil
 }
 
-// Conflicts returns the number of versions in a copy that a restore could not take over, because
-// this registry has given their IDs or numbers to other schemas.
+// Conflicts returns the number of versions in a copy that cannot be restored, because this registry
+// uses their IDs or version numbers for other schemas.
 func (s *Service) Conflicts(ctx context.Context, records []coordinator.Record) (int, error) {
 	theirs, err := stateOf(records)
 	if err != nil {
@@ -324,7 +332,7 @@ func difference(ours []entry, theirs *state, replace bool) (entries []entry, con
 			removals = append(removals, e.removal())
 		}
 	}
-	// By ID, so that a version follows those that it refers to.
+	// Sort by ID, so that a version comes after the versions that it refers to.
 	slices.SortStableFunc(entries, func(a, b entry) int { return int(a.id()) - int(b.id()) })
 	return append(removals, entries...), conflicts
 }

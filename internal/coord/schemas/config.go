@@ -12,7 +12,7 @@ import (
 // Level says with which earlier versions a new one must be compatible, and in which direction.
 type Level string
 
-// defaultLevel holds where nothing is configured.
+// defaultLevel applies where no level is configured.
 const defaultLevel Level = "BACKWARD"
 
 var levels = []Level{
@@ -131,13 +131,14 @@ func (m Mode) check(scope string) error {
 	return nil
 }
 
-// scopes returns where the settings of a subject or context are looked for, the nearest first.
+// scopes returns the places that can have settings for a subject or context, the most specific
+// first.
 func scopes(subject string) [3]string {
 	return [3]string{subject, Qualify(contextOf(subject), ""), everywhere}
 }
 
-// config returns the configuration that holds for a subject or a context: the nearest one, with the
-// rules of compatibility that it leaves open taken from the others.
+// config returns the configuration that applies to a subject or a context. It is the most specific
+// one; compatibility settings that it leaves unset come from the wider scopes.
 func (s *state) config(subject string) (c Config) {
 	found := false
 	for _, scope := range scopes(subject) {
@@ -153,7 +154,7 @@ func (s *state) config(subject string) (c Config) {
 	return c
 }
 
-// mode returns the mode that holds for a subject or a context.
+// mode returns the mode that applies to a subject or a context.
 func (s *state) mode(subject string) (m Mode) {
 	for _, scope := range scopes(subject) {
 		if own := s.modes[scope]; m == "" || own == ReadOnlyOverride {

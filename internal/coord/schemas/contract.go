@@ -42,8 +42,8 @@ type Rule struct {
 	Disabled  bool              `json:"disabled"`
 }
 
-// merge returns m with the entries of over. Sets are sorted and empty collections are nil, so that
-// equal metadata are deeply equal.
+// merge returns m with the entries of over added. Sets are sorted and empty collections are nil, so
+// that equal metadata are deeply equal.
 func (m *Metadata) merge(over *Metadata) *Metadata {
 	if m == nil && over == nil {
 		return nil
@@ -70,7 +70,7 @@ func (m *Metadata) withoutVersion() *Metadata {
 	return rest.merge(nil)
 }
 
-// merge returns the rules of r that over does not name, and then those of over.
+// merge returns the rules of r whose names are not in over, followed by the rules of over.
 func (r *RuleSet) merge(over *RuleSet) *RuleSet {
 	if r == nil && over == nil {
 		return nil
@@ -96,7 +96,8 @@ func mergeRules(rules, over []Rule) (merged []Rule) {
 	return merged
 }
 
-// check refuses rules that clients, or Confluent's registry in a copy of the topic, cannot read.
+// check refuses rules that clients cannot read, or that Confluent's registry could not load from a
+// copy of the topic.
 func (r *RuleSet) check() error {
 	if r = r.merge(nil); r == nil {
 		return nil

@@ -22,12 +22,12 @@ type Writer interface {
 // leader's machine on this node's view, without a transaction.
 type DryRun struct {
 	Service *Service
-	// Step leaves out the checks against the registry's content. It is for the steps of a plan,
-	// which may need earlier steps.
+	// Step skips the checks against the registry's content. It is set for a step of a plan, which
+	// may depend on earlier steps that a dry run has not carried out.
 	Step bool
 }
 
-// try returns why the registry takes no changes, or else the error of op.
+// try returns an error if the registry accepts no changes, and otherwise the error of op.
 func (d DryRun) try(ctx context.Context, op func(*machine) error) error {
 	s := d.Service
 	return s.Read(ctx, func(v View) error {
@@ -45,7 +45,7 @@ func (d DryRun) try(ctx context.Context, op func(*machine) error) error {
 	})
 }
 
-// Register returns the version that the schema would be.
+// Register returns the version that the schema would get.
 func (d DryRun) Register(ctx context.Context, subject string, r Request) (v Version, _ bool, err error) {
 	if err := checkSubject(subject); err != nil {
 		return v, false, err

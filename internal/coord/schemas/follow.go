@@ -24,14 +24,15 @@ type view struct {
 	changed chan struct{}     // closed and replaced at each change
 }
 
-// reader reads one topic from its beginning. Its state is private until it has reached the end.
+// reader reads _schemas from its beginning. Requests see its state only once it has reached the end
+// of the log.
 type reader struct {
 	readRequest
 	state *state
 	shown bool      // state is the view's
 	heard time.Time // of the last response
-	// led is the epoch of the leader that has sent the last response. After an unclean election,
-	// the log of a later leader may lack records that the reader has.
+	// led is the epoch of the leader that sent the last response. After an unclean election, the
+	// log of a later leader may lack records that the reader has applied.
 	led     kafka.LeaderEpoch
 	decoder decoder
 	codecs  record.Codecs
@@ -76,13 +77,15 @@ func (s *Service) follow(ctx context.Context) {
 }
 
 // mayMissTombstones reports whether compaction may have removed tombstones since the last response,
-// or may do so during the next request.
+// or may do so during the next request. The reader must then start again: a node that was cut off
+// for longer than delete.retention.ms would otherwise keep deleted versions for ever.
 func (s *Service) mayMissTombstones(r *reader) bool {
 	silence := s.opts.Clock.Now().Sub(r.heard)
 	return r.From > 0 && silence > 2*pollWait && silence > clock.Millis(s.topicConfig().DeleteRetentionMillis)/2
 }
 
-// mayMissTruncation reports whether a new leader cannot tell if its log continues the reader's.
+// mayMissTruncation reports whether the leader has changed while the reader does not know the epoch
+// of its last batch. The new leader then cannot check that its log continues what was read.
 func (r *reader) mayMissTruncation(at place) bool {
 	return r.From > 0 && r.Epoch == kafka.NoLeaderEpoch && r.led != at.epoch
 }
@@ -159,7 +162,7 @@ func (s *Service) skip(why error) {
 	}
 }
 
-// show applies entries, and makes the reader's state the view's.
+// show applies entries, and publishes the reader's state as the view.
 func (s *Service) show(r *reader, entries []entry) {
 	v := &s.view
 	v.Lock()
@@ -172,7 +175,7 @@ func (s *Service) show(r *reader, entries []entry) {
 	v.changed = make(chan struct{})
 }
 
-// reached returns once the view has the records of the log at a place before an offset.
+// reached waits until the view has applied all records before end, in the log that at describes.
 func (v *view) reached(ctx context.Context, at place, end kafka.Offset) error {
 	for {
 		v.RLock()
@@ -229,8 +232,9 @@ func (s *Service) refresh(ctx context.Context, limit time.Duration) error {
 
 // reachEnd returns once the view has all records that the leader has committed.
 //
-// A lease does not prove who leads: the controller may have moved the leadership from a live node,
-// which has not applied that change yet, for example because its disk is slow. Hence the barrier.
+// A lease does not prove who leads. The controller may have moved the leadership away from a live
+// node that has not applied that change yet, for example because its disk is slow. That node would
+// report an old end of the log, so reachEnd also passes a metadata barrier.
 func (s *Service) reachEnd(ctx context.Context, limit time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()

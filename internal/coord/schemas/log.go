@@ -13,8 +13,8 @@ import (
 	"chronik/internal/coord/coordinator"
 )
 
-// This file has the leader's access to the partition: for its machine, and for the views of all
-// nodes.
+// This file has the leader's access to the partition of _schemas. The leader's machine appends to
+// it, and the views of all nodes read it.
 
 func (s *Service) openLog(ctx context.Context, id kafka.TopicPartition, epoch kafka.LeaderEpoch) (coordinator.Log, error) {
 	if err := s.opts.Replicas.WaitApplied(ctx, s.opts.Store.Image().Offset()); err != nil {
@@ -28,8 +28,8 @@ func (s *Service) openLog(ctx context.Context, id kafka.TopicPartition, epoch ka
 }
 
 // exclusiveLog fails once the log has records that the machine has not seen, so that the shard
-// loads again. Clients can write to the topic until the moment of a takeover, which needs no new
-// leader epoch.
+// loads again. Another registry can write to the topic until the built-in one takes it over, and
+// that takeover does not change the leader epoch.
 type exclusiveLog struct {
 	coordinator.Log
 	end kafka.Offset // NoOffset before the first call of Offsets
@@ -92,8 +92,8 @@ func readRPC() peer.RPC[*readRequest, *page] {
 	}
 }
 
-// read returns a page from the leader. OFFSET_OUT_OF_RANGE means that the log no longer continues
-// what the caller has read.
+// read returns a page from the leader. OFFSET_OUT_OF_RANGE means that the leader's log does not
+// continue the records that the caller has read.
 func (s *Service) read(ctx context.Context, at place, r *readRequest) (*page, error) {
 	switch {
 	case at.leader == s.opts.NodeID:

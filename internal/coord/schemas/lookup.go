@@ -11,9 +11,9 @@ import (
 	"chronik/internal/coord/schemas/schema"
 )
 
-// This file decides whether a request is a version that its subject has already.
+// This file decides whether a subject already has the schema of a request.
 
-// layouts are the hashes of the texts by which a look-up finds a schema; see [schema.Identity].
+// layouts are hashes of a schema in several forms. A look-up compares them; see [schema.Identity].
 type layouts struct {
 	canonical, plain, normalized, indexes [md5.Size]byte
 	entries                               schema.Entries
@@ -53,8 +53,8 @@ func (want *layouts) finds(has *layouts, normalize bool, why purpose) bool {
 	}
 }
 
-// existing returns the newest version that is the proposed schema, and prefers those with its
-// spelling. With deleted, all count.
+// existing returns the newest version that equals the proposed schema, and prefers a version with
+// the same canonical text. With deleted, it also considers deleted versions.
 func (v View) existing(ctx context.Context, p *proposal, deleted bool, why purpose) (similar *Version, err error) {
 	candidates := p.live()
 	if deleted {
@@ -108,8 +108,9 @@ func sortedReferences(references []Reference) []Reference {
 	}))
 }
 
-// refersAs reports whether the proposal has the references of a version. One without any may have
-// their types in its text, as the classes that Avro generates do, or import built-in files.
+// refersAs reports whether the proposal has the same references as a version. A proposal without
+// references always matches: its text may contain the referenced types, as the classes that Avro
+// generates do, or may import only built-in files.
 func (p *proposal) refersAs(v Version) bool {
 	if len(p.asked.References) == 0 && p.mode != Import {
 		return true
@@ -131,7 +132,7 @@ func (p *proposal) refersAs(v Version) bool {
 		slices.Equal(comparable(v.References), comparable(p.asked.References))
 }
 
-// fits reports whether a version is the proposed one in all but its text.
+// fits reports whether a version matches the proposal in everything but its text.
 func (p *proposal) fits(v Version) bool {
 	r, c := p.asked, p.config
 	if v.Type != r.Type || !p.refersAs(v) || p.id != noID && p.id != v.ID || r.Version > 0 && r.Version != v.Version {

@@ -17,7 +17,8 @@ type machine struct {
 	decoder decoder
 	// recordMax returns the size of the largest record that the topic accepts, in bytes.
 	recordMax func() int
-	// archived means that the bucket has copies of the state, which limits the IDs; see idRoom.
+	// archived means that copies of the state are saved in the bucket. That limits how many new IDs
+	// may be assigned; see idRoom.
 	archived bool
 }
 
@@ -28,8 +29,8 @@ var errChanged = errors.New("the subject has changed during the check")
 var errUnsaved = errors.New("the registry gives no more IDs until its schemas are saved in the bucket; " +
 	"see the node's log and `chronik tier check`")
 
-// Replay skips invalid records, as the view does, which reports them: the topic may have had other
-// writers.
+// Replay skips invalid records, because the topic may have had other writers. The view skips them
+// too, and reports them.
 func (m *machine) Replay(rec coordinator.Replayed) error {
 	if rec.Control {
 		return nil
@@ -40,8 +41,9 @@ func (m *machine) Replay(rec coordinator.Replayed) error {
 	return nil
 }
 
-// Loaded writes the mark if compaction would remove what only the state knows: another registry
-// deletes versions without a mark, and Confluent's removes the mark when it starts.
+// Loaded writes the mark again if it is outdated or deleted, before compaction removes the records
+// that show the highest ID. Other registries delete versions without writing a mark, and
+// Confluent's deletes the mark when it starts.
 func (m *machine) Loaded(tx *coordinator.Tx) {
 	kept, gone := m.mark, map[string]int32{}
 	for context, id := range m.highest {
@@ -70,7 +72,8 @@ func (m *machine) write(tx *coordinator.Tx, entries ...entry) error {
 		return nil
 	}
 	for i, e := range entries {
-		// Compaction would keep the value under the other bytes, and bring back what is deleted.
+		// Another registry may have written this key with other bytes. Compaction would keep that
+		// record, and a deleted value would come back, so it gets a tombstone.
 		for _, spelling := range m.spellings[e.key] {
 			tx.Append(coordinator.Record{Key: []byte(spelling)})
 		}
@@ -129,7 +132,7 @@ func (m *machine) register(tx *coordinator.Tx, p *proposal) (Version, error) {
 	return v, m.write(tx, entries...)
 }
 
-// unchanged reports whether all that a proposal was checked against still holds.
+// unchanged reports whether the state that a proposal was checked against is still the same.
 func (m *machine) unchanged(p *proposal) bool {
 	same := func(now *Version, then Version) bool {
 		return now != nil && now.Version == then.Version && now.ID == then.ID && now.GUID == then.GUID &&
@@ -140,8 +143,8 @@ func (m *machine) unchanged(p *proposal) bool {
 		!slices.ContainsFunc(p.referenced, func(v Version) bool { return !same(m.version(v.key()), v) })
 }
 
-// idFor returns the ID that the client has chosen, or that the schema has in the context, or a new
-// one.
+// idFor returns the ID for a proposal: the one that the client has chosen, the one that the schema
+// already has in the context, or else a new one.
 func (m *machine) idFor(p *proposal) (int32, error) {
 	context, uses := contextOf(p.subject), m.guids[p.schema.GUID]
 	if p.id != noID {
@@ -252,8 +255,8 @@ func (m *machine) delete(tx *coordinator.Tx, subject string, d Deletion) (number
 	return numbers, m.write(tx, versionEntry(deleted))
 }
 
-// purge returns the records that delete versions permanently. The highest ID comes first, because
-// compaction removes all traces of the versions.
+// purge returns the records that delete versions permanently. It first saves the highest ID in the
+// mark, because compaction removes all traces of the versions.
 func (m *machine) purge(subject string, versions []*Version) (entries []entry) {
 	if context, kept := contextOf(subject), m.mark; kept.Highest[context] < m.highest[context] {
 		kept.Highest = union(kept.Highest, map[string]int32{context: m.highest[context]})

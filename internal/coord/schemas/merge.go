@@ -17,7 +17,9 @@ import (
 )
 
 const (
-	// foreignRoom is the number of IDs that this registry leaves to another one that is in use.
+	// foreignRoom is the number of IDs that a merge leaves free for the other registry, which may
+	// still be in use. If its highest ID is 700, this registry continues at 100,701, so that new
+	// schemas on the two sides do not get the same ID.
 	foreignRoom = 100_000
 	// mergeBytes is the size after which a merge continues with another change.
 	mergeBytes = 256 << 10
@@ -48,7 +50,8 @@ func CheckContext(name string) error {
 func (f *Foreign) Apply(offset kafka.Offset, rec coordinator.Record) {
 	e, err := f.decoder.decode(rec)
 	if err == nil && e.spelling != "" && !e.tombstone {
-		// Redpanda's nodes all write, and name the offset that they expect. Of two, the first wins.
+		// All nodes of Redpanda write to the topic, and each puts the offset that it expects into
+		// the key. A record at another offset has lost a race, and does not count.
 		var key struct{ Seq *kafka.Offset }
 		if json.Unmarshal(rec.Key, &key) == nil && key.Seq != nil && *key.Seq != offset {
 			return
@@ -72,11 +75,11 @@ func (f *Foreign) Apply(offset kafka.Offset, rec coordinator.Record) {
 	}
 }
 
-// Merger is what a registry lacks of another one.
+// Merger is the plan of a merge: the content of another registry that this one lacks.
 type Merger struct {
 	Subjects, Versions int // of the other registry
-	// Conflicts are the versions that stay out, and Settings the subjects and contexts whose
-	// configuration does, by the reason.
+	// Conflicts lists the versions that cannot be merged, and Settings the subjects and contexts
+	// whose configuration cannot. The key of both is the reason.
 	Conflicts, Settings map[string][]string
 	// Missing are the versions that the merge adds, and Present the rest.
 	Missing, Present []string
@@ -87,13 +90,14 @@ type Merger struct {
 // merge is a change with records of another registry.
 type merge struct {
 	Records []coordinator.Record `json:"records"`
-	// Highest are IDs, by context, up to which this registry gives none.
+	// Highest has an ID for each context. This registry assigns only higher ones from now on.
 	Highest map[string]int32 `json:"highest"`
 }
 
 // PlanMerge compares this registry with another one, and changes nothing. A merge adds versions
 // with their IDs, unless the ID, the version or the subject has another meaning here. It removes
-// nothing. With follow, it also deletes softly and changes configurations as the other one has.
+// nothing. With follow, it also copies the other registry's soft deletions and changes of
+// configuration.
 func (s *Service) PlanMerge(ctx context.Context, theirs *Foreign, follow bool) (*Merger, error) {
 	if at := s.place(); at.topic.IsZero() { // without starting the registry
 		return planMerge(newState(), theirs.state, follow), nil
@@ -132,8 +136,8 @@ func (v *Version) name() string {
 	return fmt.Sprintf("%s version %d (ID %d)", v.Subject, v.Version, v.ID)
 }
 
-// Unparsed names the versions of another registry that this one can only serve as text. They are
-// sorted. The error is that of ctx, with the names found so far.
+// Unparsed returns the sorted names of the versions in another registry that this one cannot parse,
+// and so can only serve as text. If ctx ends, it returns the names found so far and the error.
 func (s *Service) Unparsed(ctx context.Context, theirs *Foreign) (names []string, err error) {
 	for _, uses := range theirs.state.ids {
 		if ctx.Err() != nil {
@@ -172,7 +176,7 @@ func planMerge(ours, theirs *state, follow bool) *Merger {
 			}
 		}
 	}
-	// By ID, so that a version follows those that it refers to.
+	// Sort by ID, so that a version comes after the versions that it refers to.
 	slices.SortFunc(versions, func(a, b *Version) int { return cmp.Or(cmp.Compare(a.ID, b.ID), compareVersions(*a, *b)) })
 	m.Versions, m.change.Highest = len(versions), map[string]int32{}
 	for _, v := range versions {
@@ -199,8 +203,8 @@ func planMerge(ours, theirs *state, follow bool) *Merger {
 	return m
 }
 
-// hasOwn reports whether the subject's latest version is not the other registry's. A version that
-// is added to such a subject would change what its clients get.
+// hasOwn reports whether the subject's latest version here did not come from the other registry.
+// Merging a version into such a subject would change the latest version for its clients.
 func (s *state) hasOwn(subject string, theirs *state) bool {
 	v := s.version(versionKey{subject, Latest})
 	if v == nil {
@@ -212,7 +216,8 @@ func (s *state) hasOwn(subject string, theirs *state) bool {
 
 func (s *Schema) means(other *Schema) bool { return s.equal(other) || s.sameJSON(other) }
 
-// conflict returns why the state can neither take nor already has a version; "" if it can or has.
+// conflict returns why a version cannot be merged into the state; "" if it can, or is there
+// already.
 func (s *state) conflict(v *Version, ownSubject bool) string {
 	switch old, uses := s.version(v.key()), s.ids[v.idKey()]; {
 	case len(uses) > 0 && !uses[0].means(v.Schema):
@@ -265,7 +270,7 @@ func (s *Service) Merge(ctx context.Context, m *Merger) error {
 	return nil
 }
 
-// merge writes records of another registry. They were compared with an older state.
+// merge writes records of another registry. The state may have changed since the plan was made.
 func (m *machine) merge(tx *coordinator.Tx, c *merge) error {
 	var entries []entry
 	contexts, highest := map[string]bool{DefaultContext: true}, maps.Clone(c.Highest)

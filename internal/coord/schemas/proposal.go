@@ -29,7 +29,12 @@ type Request struct {
 
 const noID = -1
 
-// proposal is a parsed request, with the part of the state that it depends on.
+// proposal is a parsed request, with a copy of the state that it depends on.
+//
+// Parsing a schema and comparing it with thousands of versions is slow, so it happens outside the
+// shard. Meanwhile the subject can change: a proposal that was checked against version 3 must not
+// become version 5 without being checked against version 4. The machine therefore accepts a
+// proposal only if the copy still equals its state, and otherwise returns errChanged.
 type proposal struct {
 	subject    string
 	versions   []Version // all of the subject
@@ -124,7 +129,7 @@ func (v View) spell(p *proposal, source *schema.Source) (err error) {
 	return nil
 }
 
-// gather copies from the state all that a proposal depends on.
+// gather copies into a proposal the parts of the state that it depends on.
 func (v View) gather(p *proposal) (*schema.Source, error) {
 	s := v.lock()
 	defer v.unlock()

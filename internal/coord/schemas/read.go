@@ -9,8 +9,8 @@ import (
 	"chronik/internal/coord/schemas/schema"
 )
 
-// ByID returns a version with an ID. subject is the subject or the context in which the client has
-// met the ID, and may be empty. Among the versions with the ID it prefers those of subjects that
+// ByID returns a version with an ID. subject is the subject or the context in which the client
+// found the ID, and may be empty. If several versions have the ID, ByID prefers one whose subject
 // prefer accepts; prefer may be nil, and must not block. For a known ID of the subject, ByID
 // neither waits nor allocates.
 func (s *Service) ByID(ctx context.Context, id int32, subject string, prefer func(subject string) bool) (Version, error) {
@@ -135,12 +135,13 @@ func preferred(versions []*Version, prefer func(string) bool) *Version {
 	return versions[0]
 }
 
-// View reads what changes: subjects, versions and settings. See [Service.Read].
+// View reads the parts of the registry that can change: subjects, versions and settings. See
+// [Service.Read].
 type View struct{ s *Service }
 
-// Read calls read with all changes that were acknowledged before. While the leader does not
-// respond, read gets what this node has; but if read then misses something, Read waits for a leader
-// and calls it again.
+// Read calls read with a view that has all changes acknowledged before the call. If the leader does
+// not respond, read gets this node's older view. If read then fails to find something, Read waits
+// for a leader and calls it again.
 func (s *Service) Read(ctx context.Context, read func(View) error) error {
 	s.Start()
 	if err := s.checkLevel(ctx); err != nil {
@@ -229,7 +230,7 @@ func (v View) All(prefix string, deleted bool) []Version {
 	return sorted(all, deleted)
 }
 
-// Uses returns the versions with the ID of a version.
+// Uses returns all versions that share the ID of a version.
 func (v View) Uses(of Version, deleted bool) []Version {
 	uses := copies(v.lock().ids[of.idKey()])
 	v.unlock()
@@ -263,14 +264,15 @@ func (v View) Contexts() []string {
 	return append([]string{DefaultContext}, slices.Sorted(maps.Keys(s.contexts))...)
 }
 
-// HighestID returns the highest ID that the context of a subject has given.
+// HighestID returns the highest ID that has been assigned in the context of a subject.
 func (v View) HighestID(subject string) int32 {
 	s := v.lock()
 	defer v.unlock()
 	return s.highest[contextOf(subject)]
 }
 
-// Config returns the configuration of a subject or a context; with inherited, the one that holds.
+// Config returns the configuration of a subject or a context. With inherited, it includes the
+// settings of the wider scopes.
 func (v View) Config(scope string, inherited bool) (Config, error) {
 	s := v.lock()
 	defer v.unlock()
@@ -299,7 +301,7 @@ func (v View) Mode(scope string, inherited bool) (Mode, error) {
 	return own, nil
 }
 
-// Lookup returns the version of a subject that is a schema.
+// Lookup returns the version of a subject that equals the schema of a request.
 func (v View) Lookup(ctx context.Context, subject string, r Request, deleted bool) (Version, error) {
 	return v.lookup(ctx, subject, r, deleted, toFind)
 }

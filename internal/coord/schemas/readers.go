@@ -11,12 +11,12 @@ import (
 	"chronik/internal/coord/schemas/serde"
 )
 
-// This file has what search and tables need to decode records.
+// This file has the methods with which search and tables decode records.
 
 // Exists reports whether a cluster has a registry to read: its own, or the topic of another one.
 func Exists(img *metadata.Image) bool { return !placeOf(img).topic.IsZero() }
 
-// Schema implements serde.Registry. A number is that of the default context.
+// Schema implements serde.Registry. A numeric ID is looked up in the default context.
 func (s *Service) Schema(ctx context.Context, id serde.ID) (*schema.Source, error) {
 	v, err := s.find(ctx, func(state *state) *Version { return state.named(id, "", nil) })
 	if err != nil {
@@ -32,8 +32,8 @@ func (s *Service) Schema(ctx context.Context, id serde.ID) (*schema.Source, erro
 	return source, nil
 }
 
-// named returns a version with the ID that a key or value of a subject has; nil if there is none.
-// prefer is that of [Service.ByID].
+// named returns a version with an ID that was found in a key or value of a subject; nil if there is
+// none. For prefer, see [Service.ByID].
 func (s *state) named(id serde.ID, subject string, prefer func(string) bool) *Version {
 	switch {
 	case id.IsGUID():
@@ -44,16 +44,17 @@ func (s *state) named(id serde.ID, subject string, prefer func(string) bool) *Ve
 	return s.byID(int32(id.Number), subject, prefer)
 }
 
-// Visible reports whether the schema that an ID names in a key or value of a subject is in any
-// subject that sees accepts. sees must not block.
+// Visible reports whether the caller may see the schema with an ID: whether sees accepts any
+// subject that has the schema. subject is that of the key or value in which the ID was found. sees
+// must not block.
 func (s *Service) Visible(ctx context.Context, subject string, id serde.ID, sees func(string) bool) (bool, error) {
 	v, err := s.find(ctx, func(state *state) *Version { return state.named(id, subject, sees) })
 	return v.Schema != nil && sees(v.Subject), err
 }
 
-// Meaning returns the GUID of the schema that an ID names in a key or value of a subject, and
-// whether the subject has that schema. It does not wait. The GUID is zero for an unknown ID, which
-// is final only after [Service.CatchUp].
+// Meaning returns the GUID of the schema with an ID, and whether the schema belongs to subject, the
+// subject of the key or value in which the ID was found. It does not wait. The GUID is zero for an
+// unknown ID, which is final only after [Service.CatchUp].
 func (s *Service) Meaning(subject string, id serde.ID) (guid GUID, inSubject bool) {
 	state := View{s}.lock()
 	defer View{s}.unlock()

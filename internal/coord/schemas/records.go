@@ -46,16 +46,21 @@ func (k key) bytes() []byte {
 	return append(b, `,"magic":0}`...)
 }
 
-// mark is what the registry must remember beyond Confluent's records. It is the value of the key
+// mark is state that Confluent's records have no place for. It is stored as the value of the key
 // NOOP, which other registries skip.
+//
+// Its main use is that no ID is assigned twice. Suppose that the schema with the highest ID, 42, is
+// deleted permanently. After compaction the log shows no ID above 41, so the next schema would get
+// 42, which clients may have cached for the old one.
 type mark struct {
 	// Highest has the highest ID of contexts in which versions were deleted permanently.
 	Highest map[string]int32 `json:"highestIds,omitempty"`
-	// Floor is the highest ID that a cluster which this one has replaced can have given.
+	// Floor is the highest ID that the cluster replaced by this one may have assigned.
 	Floor int32 `json:"idFloor,omitempty"`
-	// Saved is an ID that a copy in the bucket has reached; see idRoom.
+	// Saved is an ID up to which the schemas are in a copy in the bucket; see idRoom.
 	Saved int32 `json:"idSaved,omitempty"`
-	// Copies means that the schemas are those of a followed cluster.
+	// Copies means that this cluster is a standby, and the schemas are copies of the active
+	// cluster's.
 	Copies bool `json:"copies,omitempty"`
 	// Heir is the ID of the cluster that has taken over the schemas in the bucket.
 	Heir string `json:"heir,omitempty"`
@@ -144,8 +149,8 @@ func (v *Version) value() []byte {
 	return append(strconv.AppendBool(append(b, `,"deleted":`...), v.Deleted), '}')
 }
 
-// AppendFields appends the fields of JSON that records and responses have for a schema, with text
-// as the schema's text.
+// AppendFields appends the JSON fields that describe a schema in records and in responses. text is
+// the value of the field "schema".
 func (s *Schema) AppendFields(b []byte, text string) []byte {
 	if s.Type != schema.Avro {
 		b = append(AppendString(append(b, `"schemaType":`...), string(s.Type)), ',')

@@ -96,9 +96,9 @@ func (s *Schema) setText(text []byte) {
 	s.Text, s.GUID = s.shared.Value(), s.guid(text)
 }
 
-// usualVersion decodes the value of a SCHEMA record in the layout of Version.value, without
-// metadata and rules, and returns nil for other values. Most of a log is such records, on which
-// encoding/json would spend most of the time of a load.
+// usualVersion is the fast path for the value of a SCHEMA record. It decodes the layout that
+// Version.value writes, without metadata and rules, and returns nil for other values. Most of a log
+// is such records, and encoding/json would dominate the time of a load.
 func (d *decoder) usualVersion(value []byte) *Version {
 	in := scanner{rest: value, text: d.text}
 	defer func() { d.text = in.text }()

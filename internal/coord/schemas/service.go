@@ -49,7 +49,7 @@ type Service struct {
 	runtime *coordinator.Runtime[*machine]
 	parsing chan struct{}   // has an element for each request that parses or compares schemas
 	paused  atomic.Int32    // requests that have given way; see giveWay
-	turns   []chan struct{} // by the hash of a subject: has an element while a registration is checked
+	locks   []chan struct{} // by the hash of a subject: has an element while a registration is checked
 
 	view    view
 	members sync.Map // subject → *members; see Belongs
@@ -83,7 +83,7 @@ func (s *Service) start() {
 	o := s.opts
 	s.parsing = make(chan struct{}, max(2, runtime.GOMAXPROCS(0)/2))
 	for range 64 {
-		s.turns = append(s.turns, make(chan struct{}, 1))
+		s.locks = append(s.locks, make(chan struct{}, 1))
 	}
 	s.view.changed = make(chan struct{})
 	s.runtime = coordinator.New(coordinator.Options[*machine]{
@@ -100,7 +100,8 @@ func (s *Service) start() {
 	s.started.Store(true)
 }
 
-// batchOverhead exceeds the bytes of a batch with one record beyond its key and value.
+// batchOverhead is an upper bound on the bytes that a batch of one record adds to its key and
+// value.
 const batchOverhead = 128
 
 func (s *Service) batchMax() int {
@@ -134,7 +135,7 @@ func (s *Service) place() place { return placeOf(s.opts.Store.Image()) }
 
 func (s *Service) leads(at place) bool { return at.owned && at.leader == s.opts.NodeID }
 
-// awaitMove returns true once the log is not at a place, and false when ctx ends.
+// awaitMove returns true once the topic or its leader differs from at, and false when ctx ends.
 func (s *Service) awaitMove(ctx context.Context, at place) bool {
 	for img := s.opts.Store.Image(); placeOf(img) == at; img = s.opts.Store.Image() {
 		if s.opts.Store.WaitApplied(ctx, img.Offset()+1) != nil {
@@ -144,8 +145,8 @@ func (s *Service) awaitMove(ctx context.Context, at place) bool {
 	return ctx.Err() == nil
 }
 
-// while returns a context that ends when the log moves, so that nobody waits for a silent leader
-// that has been replaced.
+// while returns a context that ends when the topic or its leader changes, so that nobody waits for
+// a silent leader that has been replaced.
 func (s *Service) while(ctx context.Context, at place, limit time.Duration) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	go func() {
@@ -199,8 +200,9 @@ func release(slots <-chan struct{}) { <-slots }
 // pausedMax limits the requests that keep a parsed schema without a slot for parsing.
 const pausedMax = 32
 
-// giveWay lends the caller's slot for parsing to the requests that wait for one. A request calls it
-// before each of the versions that it parses, which can be thousands. The error is that of ctx.
+// giveWay lets waiting requests use the caller's slot for parsing, and then takes a slot again. A
+// request calls it before each version that it parses, so that a subject with thousands of versions
+// does not hold up the others. It fails only if ctx ends.
 func (s *Service) giveWay(ctx context.Context) error {
 	if s.paused.Add(1) <= pausedMax {
 		release(s.parsing)

@@ -9,7 +9,7 @@ import (
 	"chronik/internal/coord/coordinator"
 )
 
-// state is the result of a sequence of records. Only Deleted of its versions ever changes.
+// state is the result of a sequence of records. Its versions are immutable, except for Deleted.
 type state struct {
 	subjects  map[string][]*Version // in the order of their numbers
 	ids       map[idKey][]*Version
@@ -197,7 +197,7 @@ func (s *state) versionsWithin(scope string) (all []*Version) {
 	return all
 }
 
-// highestID returns the highest ID that any context can have given.
+// highestID returns the highest ID that may have been assigned in any context.
 func (s *state) highestID() int32 {
 	return slices.Max(append(slices.Collect(maps.Values(s.highest)), s.mark.Floor))
 }

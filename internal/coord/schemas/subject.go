@@ -15,7 +15,7 @@ const (
 	DefaultContext = "."
 	// AllContexts is the prefix that matches the subjects of all contexts.
 	AllContexts = ":*:"
-	// everywhere has the configuration and the mode of contexts that have none.
+	// everywhere is the scope whose configuration and mode apply to contexts without their own.
 	everywhere = ":.__GLOBAL:"
 
 	subjectMax = 1024 // bytes
@@ -30,7 +30,7 @@ func Split(subject string) (context, name string) {
 	return context, name
 }
 
-// Qualify returns the one spelling of a subject. A subject without a context gets the given one.
+// Qualify returns the canonical name of a subject. A subject without a context gets the given one.
 func Qualify(context, subject string) string {
 	if strings.HasPrefix(subject, ":.") {
 		context, subject = Split(subject)
@@ -46,9 +46,9 @@ func contextOf(subject string) string {
 	return context
 }
 
-// ResourceOf returns the resource whose rules hold for a subject or a context. Kafka has no
-// resource type for them: T-key and T-value count as the topic T, other subjects as topics of their
-// own name, and contexts as the cluster.
+// ResourceOf returns the resource whose ACLs apply to a subject or a context. Kafka has no resource
+// type for them: T-key and T-value count as the topic T, other subjects as topics of their own
+// name, and contexts as the cluster.
 func ResourceOf(scope string) (acl.Resource, string) {
 	if _, name := Split(scope); name == "" {
 		return acl.Cluster, acl.ClusterName

@@ -39,7 +39,7 @@ func layoutsOfText(text string) *layouts {
 	return &layouts{canonical: sum, plain: sum, normalized: sum}
 }
 
-// layouts returns those of the proposed text.
+// layouts returns the layouts of the proposed text.
 func (p *proposal) layouts() *layouts {
 	if p.parsed == nil {
 		return layoutsOfText(p.asked.Text)

@@ -76,7 +76,7 @@ func (v View) usedAs(subject string, version int32) (doomed []Version, names []s
 	return copies(versions), names, err
 }
 
-// records returns the names of the records and messages that versions define.
+// records returns the names of the records and messages that the versions define.
 func (v View) records(ctx context.Context, versions []Version) (map[string]bool, error) {
 	if err := acquire(ctx, v.s.parsing); err != nil {
 		return nil, err
@@ -96,15 +96,15 @@ func (v View) records(ctx context.Context, versions []Version) (map[string]bool,
 	return names, nil
 }
 
-// usesSubject reports whether a strategy of the serializers gives a topic the subject. A subject
-// that is named after its record can be that of any topic.
+// usesSubject reports whether a serializer may use the subject for a topic, with any subject name
+// strategy. A subject that is named after its record can be used with any topic.
 func usesSubject(topic, subject string, records map[string]bool) bool {
 	rest, ok := strings.CutPrefix(subject, topic+"-")
 	return records[subject] || ok && (rest == "key" || rest == "value" || records[rest])
 }
 
-// topicsOf returns the topics whose records may use one of the subjects, with their forks, sorted
-// by name.
+// topicsOf returns the topics whose records may use one of the subjects, and the forks of those
+// topics, sorted by name.
 func topicsOf(img *metadata.Image, subjects []string, records map[string]bool) (topics []*metadata.Topic) {
 	uses := func(topic string) bool {
 		return slices.ContainsFunc(subjects, func(subject string) bool { return usesSubject(topic, subject, records) })
@@ -126,7 +126,7 @@ func topicsOf(img *metadata.Image, subjects []string, records map[string]bool) (
 	return topics
 }
 
-// withRecords returns a topic that has records, or else one of which that is not known. It returns
+// withRecords returns a topic that has records, or else one that could not be checked. It returns
 // nil if all are empty.
 func (s *Service) withRecords(ctx context.Context, topics []*metadata.Topic) (_ *metadata.Topic, known bool) {
 	var ids []kafka.TopicPartition

@@ -27,7 +27,7 @@ type Version struct {
 	*Schema
 }
 
-// Schema is what an ID stands for. It never changes.
+// Schema is the content that an ID stands for. It never changes.
 type Schema struct {
 	GUID       GUID
 	Type       schema.Type
@@ -67,7 +67,7 @@ func (s *Schema) sameJSON(other *Schema) bool {
 		json.Unmarshal([]byte(s.Text), &a) == nil && json.Unmarshal([]byte(other.Text), &b) == nil && reflect.DeepEqual(a, b)
 }
 
-// guid returns Confluent's hash of the schema. text is Text, and is appended to.
+// guid returns Confluent's hash of the schema. text must be a copy of Text; guid appends to it.
 func (s *Schema) guid(text []byte) GUID {
 	b := text
 	for _, r := range s.References {

@@ -41,7 +41,8 @@ func (c *change) repeatable() bool { return c.Delete == nil && !c.DeleteConfig &
 // outcome is the leader's response to a change.
 type outcome struct {
 	Error *Error `json:"error,omitempty"`
-	// Failure is why the change has no result yet. Unless Begun, it has had no effect.
+	// Failure says why the change has no result yet. Unless Begun is set, the change has had no
+	// effect.
 	Failure string `json:"failure,omitempty"`
 	Begun   bool   `json:"begun,omitempty"`
 
@@ -55,13 +56,14 @@ func writeRPC() peer.RPC[*change, *outcome] {
 	return peer.RPC[*change, *outcome]{Method: peer.WriteSchemas, Request: peer.JSON[change](), Response: peer.JSON[outcome]()}
 }
 
-// Register returns the version of a subject that is a schema, and adds it if there is none. added
-// is false if this node had the version before.
+// Register returns the version of a subject that equals a schema, and adds it if there is none.
+// added is false if this node had the version before.
 func (s *Service) Register(ctx context.Context, subject string, r Request) (v Version, added bool, err error) {
 	if err := checkSubject(subject); err != nil {
 		return v, false, err
 	}
-	// Serializers register at each start, also while the registry takes no changes.
+	// Serializers register their schema at each start. That must succeed for a known schema even
+	// while the registry accepts no changes.
 	err = s.Read(ctx, func(view View) (err error) {
 		v, err = view.lookup(ctx, subject, r, false, toRegister)
 		return err
@@ -129,8 +131,8 @@ func (s *Service) DeleteContext(ctx context.Context, context string) error {
 // writeMax is how long a change may take, with the wait for a leader.
 const writeMax = 15 * time.Second
 
-// write has the leader make a change, and returns once this node's view has the change. The outcome
-// is never nil.
+// write sends a change to the leader, and returns once this node's view has it. The outcome is
+// never nil.
 func (s *Service) write(ctx context.Context, c *change) (*outcome, error) {
 	s.Start()
 	ctx, cancel := context.WithTimeout(ctx, writeMax)
@@ -274,14 +276,14 @@ func (s *Service) delete(ctx context.Context, subject string, d Deletion) *outco
 	})
 }
 
-// register checks a schema outside the machine. Registrations of one subject take turns, because
-// each would make the checks of the others void.
+// register checks a schema outside the machine. Registrations for one subject run one at a time,
+// because each would invalidate the checks of the others.
 func (s *Service) register(ctx context.Context, subject string, r Request) *outcome {
-	turn := s.turns[crc32.ChecksumIEEE([]byte(subject))%uint32(len(s.turns))]
-	if err := acquire(ctx, turn); err != nil {
+	lock := s.locks[crc32.ChecksumIEEE([]byte(subject))%uint32(len(s.locks))]
+	if err := acquire(ctx, lock); err != nil {
 		return failed(err, false)
 	}
-	defer release(turn)
+	defer release(lock)
 	if err := s.refresh(ctx, catchUpMax); err != nil {
 		return failed(err, false)
 	}
@@ -300,7 +302,8 @@ func (s *Service) register(ctx context.Context, subject string, r Request) *outc
 	})
 }
 
-// prepare returns a proposal that has passed all checks, or the version that is the schema already.
+// prepare returns a proposal that has passed all checks, or the existing version that equals the
+// schema.
 func (v View) prepare(ctx context.Context, subject string, r Request) (p *proposal, known *Version, err error) {
 	if err := acquire(ctx, v.s.parsing); err != nil {
 		return nil, nil, err

@@ -59,7 +59,7 @@ func (t *transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	// Only the content of an object is requested without a query.
+	// The body for a GET without a query is an object, which may look like an error.
 	if response.StatusCode == http.StatusOK && (r.Method == http.MethodPost || r.URL.RawQuery != "") {
 		revealError(response)
 	}
@@ -101,7 +101,8 @@ func regionalHost(r *http.Request) (host, region string) {
 	return before + "." + region + ".amazonaws.com", region
 }
 
-// lateStatus has the statuses of errors that retrying the same request does not help with.
+// lateStatus maps the code of an error in a response with the status 200 to its real status. It has
+// the errors that a retry of the same request would not cure.
 var lateStatus = map[string]int{
 	"PreconditionFailed": http.StatusPreconditionFailed, "ConditionalRequestConflict": http.StatusConflict,
 	"AccessDenied": http.StatusForbidden, "NoSuchUpload": http.StatusNotFound, "NoSuchBucket": http.StatusNotFound,

@@ -81,7 +81,8 @@ func (d *decoder) union(dst []byte, n *node) []byte {
 	if !d.wraps || len(out) > d.end {
 		return out
 	}
-	// Looking at the text again takes from the limit, which nested unions would otherwise multiply.
+	// Reading the text a second time counts against the limit. Otherwise nested unions would
+	// multiply the work.
 	if d.end -= len(n.branches)/16 + (len(out)-len(dst))/256; !d.trial.needsWrapper(n, i, out[len(dst):]) {
 		return out
 	}

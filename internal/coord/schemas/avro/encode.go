@@ -25,7 +25,7 @@ func (s *Schema) AppendPayload(dst, text []byte, _ string) ([]byte, error) {
 }
 
 // AppendStandard is like AppendPayload for the JSON encoding of Avro's specification, as Java reads
-// it. A text that is not in that encoding may be in ours, if it has only one possible meaning.
+// it. It also accepts this package's own encoding, if the text has only one possible meaning.
 func (s *Schema) AppendStandard(dst, text []byte) ([]byte, error) {
 	v, err := parseValue(text)
 	if err != nil {
@@ -144,8 +144,8 @@ func (e *encoder) whole(number string) string {
 	return number
 }
 
-// doubts reports whether a string could be meant as the other form of a decimal. Ours has digits,
-// and Avro's a character for each byte: "09" is 9.00 or, as 0x3039, 123.45.
+// doubts reports whether a string is valid in both JSON forms of a decimal. This package writes
+// digits, and Avro writes a character for each byte: "09" is 9.00 or, as 0x3039, 123.45.
 func (e *encoder) doubts(n *node, text string) bool {
 	_, isNumber := n.logical.parseDecimal(text, n.size)
 	b, isBytes := new(logical).parseBytes(&value{kind: jsonString, text: text}, 0)

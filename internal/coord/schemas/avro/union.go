@@ -9,12 +9,13 @@ import (
 	"chronik/internal/coord/schemas/schema"
 )
 
-// This file decides which branch of a union a JSON value is, and when it has to say so.
+// This file decides which branch of a union a JSON value belongs to, and when the value must name
+// its branch with Avro's wrapper.
 //
-// A value without Avro's wrapper is of the branch that keeps it exactly, or else of the one that
-// accepts it. Of several such branches the first counts if one is primitive: 5 is the int of
-// ["int", "long"], and the long is printed as {"long": 5}. Named types and objects have no such
-// convention: of two records with the same fields, each needs its wrapper.
+// A value without a wrapper belongs to the branch that stores it exactly, or else to one that
+// accepts it. If several do and one of them is primitive, the first counts: 5 is the int of ["int",
+// "long"], and the long is printed as {"long": 5}. Named types and objects have no such convention:
+// of two records with the same fields, each needs its wrapper.
 
 func (e *encoder) union(dst []byte, n *node, v *value, depth int) ([]byte, *valueError) {
 	i := n.wrapped(v, e.standard)
@@ -136,7 +137,7 @@ func (n *node) named(name string, full bool) int {
 }
 
 // needsWrapper reports whether the JSON text of a union's branch could be read as another branch,
-// or as a wrapper. Once the encoder has no steps left, it says so without trying.
+// or as a wrapper. Once the encoder has no steps left, it returns true without trying.
 func (e *encoder) needsWrapper(n *node, index int, text []byte) bool {
 	b := n.branches[index]
 	switch {

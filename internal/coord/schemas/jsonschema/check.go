@@ -171,7 +171,8 @@ func (b *budget) checkValue(n *node, v any) *failure {
 	return nil
 }
 
-// measure returns what the bounds of a value limit.
+// measure returns the quantity that bounds apply to: the number itself, or the size of another
+// value.
 func (b *budget) measure(v any) decimal {
 	switch v := v.(type) {
 	case string:

@@ -5,9 +5,9 @@ import (
 	"slices"
 )
 
-// conjunction stands for the values that the own keywords of all its parts accept. It includes
-// what the parts have under all. Ignoring a part or a keyword only adds values, so a comparison may
-// use whichever it understands of a writer.
+// conjunction stands for the values that all its parts accept, each part by its own keywords. The
+// schemas in a part's field all are parts too. Ignoring a part or a keyword only adds values, so a
+// comparison may skip any of a writer's that it does not understand.
 type conjunction struct {
 	parts []*node
 	types types
@@ -71,7 +71,7 @@ func (c *comparison) property(w *conjunction, name string) *conjunction {
 	return c.and(nil, nodes...)
 }
 
-// some reports whether a part of w has a quality.
+// some reports whether has is true for a part of w.
 func (c *comparison) some(w *conjunction, has func(*node) bool) bool {
 	c.spend(1 + len(w.parts)/8)
 	return slices.ContainsFunc(w.parts, has)
@@ -128,7 +128,7 @@ func (c *comparison) accepts(w *conjunction, v any) bool {
 }
 
 // closure expresses the unevaluatedProperties and unevaluatedItems of n as additionalProperties and
-// items. It returns nil if what is evaluated depends on the value.
+// items. It returns nil if the set of evaluated properties or items depends on the value.
 func (c *comparison) closure(n *node) *node {
 	if known, ok := c.closures[n]; ok {
 		return known

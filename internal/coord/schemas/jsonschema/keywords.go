@@ -89,7 +89,7 @@ func (d *pending) invalid(key, want string) {
 	}
 }
 
-// invalidError builds its text late, since most such errors are never reported.
+// invalidError builds its text only when asked, since most such errors are never reported.
 type invalidError struct {
 	at   *place
 	want string
@@ -194,7 +194,8 @@ func (d *pending) applicator(key string, v any) bool {
 }
 
 // isConnectUnion reports whether Kafka Connect's converter has made the branches of a oneOf from
-// the members of a union. Its values can match several, such as integer and number.
+// the members of a union. A value of such a union can match several branches, such as integer and
+// number.
 func isConnectUnion(branches any) bool {
 	list, _ := branches.([]any)
 	return slices.ContainsFunc(list, func(branch any) bool {

@@ -65,13 +65,13 @@ type result struct {
 
 func (c *comparison) lenient() bool { return c.options.Lenient && !c.exact }
 
-// problem describes something that the reader demands and the writer does not guarantee.
+// problem describes a constraint that the reader demands and the writer does not guarantee.
 func (c *comparison) problem(rule, path, demand, fix string) problems {
 	detail := fmt.Sprintf("%s %s, so it refuses records that %s allows", c.reader, demand, c.writer)
 	return problems{{Rule: rule, Path: path, Detail: detail, Fix: fix}}
 }
 
-// keyword is the problem of a keyword whose fix is to undo the change.
+// keyword returns the problem for a changed keyword. Its fix is to undo the change.
 func (c *comparison) keyword(rule, keyword, demand string) problems {
 	return c.problem(rule, "/"+escape(keyword), demand, keep(keyword))
 }
@@ -121,8 +121,8 @@ func (c *comparison) compare(w *conjunction, r *node) problems {
 		known.asked = true
 		return slices.Clip(known.problems)
 	}
-	// A recursive schema meets the question again for a smaller value, and assumes that it passes.
-	// If it fails after all, the answers that were found meanwhile are void.
+	// With a recursive schema the same question comes up again for a nested value, and is then
+	// assumed to pass. If it fails after all, the answers found in the meantime are discarded.
 	answer, mark := &result{}, len(c.passed)
 	c.results[q] = answer
 	if answer.problems = c.decide(w, r); answer.problems == nil {

@@ -15,7 +15,7 @@ import (
 	"chronik/internal/coord/schemas/schema"
 )
 
-// layout is what the check of a payload needs to know about a message.
+// layout describes a message for the check of payloads.
 type layout struct {
 	descriptor protoreflect.MessageDescriptor
 	fields     map[protowire.Number]*fieldLayout
@@ -100,8 +100,9 @@ func wireType(k protoreflect.Kind) protowire.Type {
 // Check implements schema.Schema. It refuses wrong wire types, which Protobuf's decoders skip. It
 // allocates only for an error.
 //
-// Unknown fields pass: a program passes on those that it has read, and with use.latest.version it
-// may be ahead of the schema. A payload that has no other fields is taken for another message.
+// Unknown fields are accepted: a program forwards the fields that it has read, and with
+// use.latest.version it may be newer than the schema. A payload with only unknown fields is
+// refused, because it is probably another message.
 func (s *Schema) Check(payload []byte) error { return s.CheckMessage(SplitIndexes(payload)) }
 
 // CheckMessage is like Check for a payload in two parts.
@@ -110,8 +111,8 @@ func (s *Schema) CheckMessage(indexes, message []byte) error {
 	return err
 }
 
-// check returns what it has found out about a message. With decide, it is an error if the payload
-// could be several of the messages that the indexes can name.
+// check checks a message, and returns the checker with its findings. With decide, it is an error if
+// the payload fits several of the messages that the indexes can name.
 func (f *File) check(encoded, message []byte, decide bool) (c checker, err error) {
 	defer schema.Recover(&err)
 	indexes, err := decodeIndexes(make([]int, 0, 8), encoded)
@@ -183,7 +184,7 @@ func wireError(code int) error {
 	return fmt.Errorf("the payload is not Protobuf: %w", protowire.ParseError(code))
 }
 
-// message checks a message that fills b, or a group with that number, and returns what follows.
+// message checks a message that fills b, or a group with that number, and returns the rest of b.
 func (c *checker) message(l *layout, b []byte, group protowire.Number, depth int) (rest []byte, err error) {
 	if depth > schema.ValueDepthMax {
 		return nil, schema.Limit("the value is nested deeper than %d levels", schema.ValueDepthMax)
@@ -221,7 +222,7 @@ func (c *checker) message(l *layout, b []byte, group protowire.Number, depth int
 		}
 	}
 	if !known && unknown != 0 && !l.descriptor.ExtensionRanges().Has(unknown) {
-		return nil, fmt.Errorf("the message %s has no field with the number %d, nor any other field of the payload",
+		return nil, fmt.Errorf("the payload is not a %s: none of its field numbers, such as %d, is in the schema",
 			l.descriptor.FullName(), unknown)
 	}
 	if i := slices.Index(present, false); i >= 0 {

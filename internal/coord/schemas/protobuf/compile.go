@@ -22,8 +22,9 @@ const (
 	lookupsMax = 32 * schema.StepsMax
 )
 
-// compiler takes files through the stages of protocompile. Its own Compiler cannot be used: it has
-// no place for the repairs of dialect.go, and works on in goroutines after its caller has given up.
+// compiler takes files through the stages of protocompile. That library's Compiler cannot be used:
+// it has no hook for the repairs of dialect.go, and its goroutines keep working after the caller
+// has given up.
 type compiler struct {
 	set   map[string]*descriptorpb.FileDescriptorProto
 	texts map[string]string // sources or descriptors
@@ -142,7 +143,8 @@ func (c *compiler) hasMeta(d *descriptorpb.FileDescriptorProto) bool {
 	return slices.Contains(d.GetDependency(), metaFile) || d.GetPackage() == "confluent" && len(d.GetExtension()) > 0
 }
 
-// unlessJSONName drops the error that jsonNames has dealt with. It has no type of its own.
+// unlessJSONName drops the error about colliding JSON names, which jsonNames has repaired. That
+// error has no type of its own, so it is recognized by its text.
 func unlessJSONName(err reporter.ErrorWithPos) error {
 	if _, rest, _ := strings.Cut(err.Error(), ": default JSON name "); strings.Contains(rest, " with default JSON name ") {
 		return nil

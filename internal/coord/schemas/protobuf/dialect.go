@@ -25,8 +25,8 @@ func isMeta(name string) bool {
 	return false
 }
 
-// repair turns what Confluent's Java libraries write, and protoc refuses, into valid Protobuf. It
-// works on a file that is not linked yet, and estimates what linking will cost.
+// repair fixes the constructs that Confluent's Java libraries write and protoc refuses. It works on
+// a file that is not linked yet, and estimates the cost of linking it.
 type repair struct {
 	bare     bool // see compiler
 	usesMeta bool

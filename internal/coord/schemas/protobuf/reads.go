@@ -44,9 +44,10 @@ func (s *Schema) Reads(writer schema.Schema, o schema.Options) (_ []schema.Probl
 	return c.problems, nil
 }
 
-// fieldTypes returns the messages that the proposed schema reaches through the fields of those
-// that the earlier one has too, with the messages around them. A new one among them is a part of
-// known records, which old readers skip; any other is a kind of record that they cannot read.
+// fieldTypes returns the messages that serve as types of fields: those that the proposed schema
+// reaches from the messages common to both schemas, and the messages that enclose them. A new
+// message in this set is only a part of known records, and old readers skip it. Any other new
+// message is a new kind of record, which they cannot read.
 func fieldTypes(earlier, proposed *Schema) map[protoreflect.FullName]bool {
 	var queue []protoreflect.MessageDescriptor
 	for _, m := range messages(proposed.file.top().Messages(), nil) {

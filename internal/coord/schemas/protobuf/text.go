@@ -124,8 +124,8 @@ func (p *printer) findGroups(fields list[protoreflect.FieldDescriptor]) {
 }
 
 // keepsEntries reports whether the entries of a message's maps are printed as messages. That is
-// needed where they count in the message indexes of a later message. A normalized text does without
-// them if there is only one such message, which no index can mistake.
+// needed if they shift the message indexes of a later message. A normalized text omits them if only
+// one nested message is declared, because no index can then name the wrong one.
 func (p *printer) keepsEntries(m protoreflect.MessageDescriptor) bool {
 	o := p.schema.file.order(m.Messages())
 	return o.afterEntry && !p.noEntries && (!p.normalize || o.declared > 1)

@@ -1,5 +1,5 @@
 // Package schema defines what Avro, Protobuf and JSON Schema have in common: a [Schema] has a
-// canonical text, says whether it reads the data of another schema, and converts between its
+// canonical text, can tell whether it reads the data of another schema, and converts between its
 // payloads and JSON.
 //
 // The packages avro, protobuf and jsonschema each parse a [Source] into a Schema; package serde

@@ -45,7 +45,7 @@ func Recover(err *error) {
 	}
 }
 
-// Flatten returns the direct and indirect references, each after those that it needs itself. Of
+// Flatten returns the direct and indirect references, each after the references that it needs. Of
 // several with one name, only the first is returned. The error wraps ErrLimit if the texts or the
 // references exceed their limits.
 func (s *Source) Flatten() ([]Reference, error) {
@@ -121,8 +121,8 @@ func (f *flattener) visit(s *Source, depth int) (height int, err error) {
 	return height, nil
 }
 
-// Budget is the number of steps that the checks of several payloads have left. A step is about the
-// work for one byte of JSON. A check that exceeds the budget fails, and leaves it negative.
+// Budget is the number of steps left for checking several payloads. A step is about the work for
+// one byte of JSON. A check that exceeds the budget fails, and leaves it negative.
 type Budget int64
 
 // Unlimited is a budget that leaves only the limits of each payload.

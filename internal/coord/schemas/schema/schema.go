@@ -36,9 +36,10 @@ type Schema interface {
 	// Canonical returns the text that the registry stores and compares. Texts that differ only in
 	// their layout have the same canonical text.
 	Canonical() string
-	// Normalized is like Canonical, but also sorts what has no order and qualifies names.
+	// Normalized is like Canonical, but also qualifies names and sorts the parts whose order has no
+	// meaning.
 	Normalized() string
-	// Identity returns what a look-up compares.
+	// Identity returns the texts that a look-up compares.
 	Identity() Identity
 	// Format returns the text for the REST API's parameter format, or false for an unknown format.
 	Format(name string) (string, bool)
@@ -61,8 +62,8 @@ type Schema interface {
 	AppendPayload(dst, json []byte, message string) ([]byte, error)
 }
 
-// Identity has texts that are equal for all spellings of a schema that Confluent's registry takes
-// for the same. They are never stored, so they may change with a release.
+// Identity has texts that are equal for all spellings of a schema that Confluent's registry treats
+// as the same. They are never stored, so they may change with a release.
 type Identity struct {
 	Plain      string // for a request as it is
 	Normalized string // for a request with normalize

@@ -12,7 +12,7 @@ import (
 	"chronik/internal/coord/schemas/schema"
 )
 
-// Registry is where schemas come from.
+// Registry is the source of schemas.
 type Registry interface {
 	// Schema returns the schema with that ID. The error wraps ErrNotFound if there is none.
 	Schema(ctx context.Context, id ID) (*schema.Source, error)
@@ -27,7 +27,7 @@ var (
 	ErrNotLoaded = errors.New("the schema is not loaded")
 )
 
-// The bounds of a Cache. Beyond them it drops the schemas that were not used for the longest time.
+// The bounds of a Cache. Beyond them it drops the least recently used schemas.
 const (
 	CacheSchemasMax   = 1000
 	CacheTextBytesMax = 32 << 20 // with references

@@ -47,7 +47,7 @@ type ClientOptions struct {
 	Patience time.Duration
 	// Authorize adds credentials to a request; nil for none.
 	Authorize func(*http.Request) error
-	// Unauthorized is the next step after the status 401 or 403.
+	// Unauthorized is the advice that is added to the error for the status 401 or 403.
 	Unauthorized string
 	// Dial opens connections; nil for the default.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
@@ -96,7 +96,7 @@ func NewClient(c config.Registry) (*Client, error) {
 // Close closes the idle connections.
 func (c *Client) Close() { c.http.CloseIdleConnections() }
 
-// For returns a client that looks for numbers in the context of a subject.
+// For returns a client that looks up numeric IDs in the context of a subject.
 func (c *Client) For(subject string) *Client { return &Client{c.o, c.http, subject} }
 
 // Below returns a client whose paths begin with a prefix.
@@ -205,8 +205,8 @@ func (c *Client) Do(ctx context.Context, method, path string, request, response 
 	return err
 }
 
-// sendPatiently waits for a rate limit. Hosted registries allow fewer requests in a second than an
-// import needs.
+// sendPatiently sends a request, and repeats it after the status 429. Hosted registries allow fewer
+// requests in a second than an import needs.
 func (c *Client) sendPatiently(ctx context.Context, method, address string, body []byte) ([]byte, error) {
 	var waited time.Duration
 	for refusals := 0; ; refusals++ {

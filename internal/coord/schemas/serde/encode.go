@@ -36,9 +36,10 @@ func EncodeStandard(r *record.Record, p Part, id ID, s schema.Schema, text []byt
 	return err
 }
 
-// Keep is like Encode for a text that was printed beside the bytes of its key or value. If these
-// are that text in the schema s, it keeps their payload and returns true. JSON cannot tell all that
-// a payload has: unknown fields, the order of fields, the bits of a NaN, white space.
+// Keep is like Encode for a text that was printed together with the original bytes of the key or
+// value. If those bytes decode to the text with the schema s, Keep reuses their payload and returns
+// true. Encoding the text again would lose details that JSON cannot express: unknown fields, the
+// order of fields, the bits of a NaN, white space.
 func Keep(r *record.Record, p Part, id ID, s schema.Schema, text []byte, message string, printed []byte) bool {
 	f, ok := Unframe(&record.Record{Key: printed, Value: printed, Headers: r.Headers}, p)
 	if !ok {
@@ -68,7 +69,7 @@ func sameJSON(a, b []byte) bool {
 	return errA == nil && errB == nil && bytes.Equal(a, b)
 }
 
-// prefix returns what precedes a payload, with room for one of that size.
+// prefix returns the bytes that precede a payload, with capacity for a payload of that size.
 func (id ID) prefix(size int) []byte {
 	b := make([]byte, 0, prefixBytes+size)
 	if id.IsGUID() {

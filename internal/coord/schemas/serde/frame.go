@@ -75,7 +75,7 @@ const (
 // Frame is a key or value with the ID of its schema. It points into the record.
 type Frame struct {
 	ID ID
-	// Data is what follows the number, or the whole key or value if the ID is in a header.
+	// Data is the bytes after the numeric ID, or the whole key or value if the ID is in a header.
 	Data []byte
 
 	inHeader bool

@@ -16,10 +16,9 @@ func UnframeView(v *record.View, p Part) (Frame, bool) {
 	return UnframeBytes(v.Value, header)
 }
 
-// MaybeNumber reports whether the key or value may as well be a number of 8 bytes, which is a
-// common kind of key. Most such numbers begin with a zero byte, and the last three bytes of some
-// are a valid payload. Readers decode such a frame only if its schema is in the subject of its
-// topic.
+// MaybeNumber reports whether the key or value could also be a plain 8-byte number, a common kind
+// of key. Most such numbers begin with a zero byte, and so look like a schema ID followed by three
+// bytes of payload. Readers decode such a frame only if its schema is in the subject of its topic.
 func (f Frame) MaybeNumber() bool { return !f.inHeader && prefixBytes+len(f.Data) == 8 }
 
 // Subject returns the subject that serializers use for this part of a topic's records by default.

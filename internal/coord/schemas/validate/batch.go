@@ -28,7 +28,7 @@ type Batch struct {
 	first  cause // if failed
 	unsure bool
 
-	// Memory that the next batches use again.
+	// Buffers that later batches reuse.
 	name     []byte
 	subjects map[string]string // each to itself
 }
@@ -52,15 +52,16 @@ type passed struct {
 
 // The limits of the work for payloads, in the steps of [schema.Budget].
 const (
-	// A batch has batchSteps, and stepsPerByte for each byte that the producer has sent. They
-	// depend on that size so that compression multiplies the work no further.
+	// The budget of a batch is batchSteps, plus stepsPerByte for each byte that the producer has
+	// sent. The compressed size counts, so that a producer cannot multiply the work by compressing
+	// well.
 	batchSteps   = 16 << 20
 	stepsPerByte = 32
 	// RequestSteps is the work after which the other batches of a request must be sent again.
 	RequestSteps = 32 << 20
 )
 
-// Begin returns the inspector for a batch of a topic that has a size in bytes. The caller must call
+// Begin starts to validate one batch. size is the batch's length in bytes. The caller must call
 // End.
 func (v *Validator) Begin(topic string, rules *config.Validation, size int) *Batch {
 	b, ok := v.batches.Get().(*Batch)
@@ -169,7 +170,7 @@ func (b *Batch) check(p *part, data []byte, headers record.RawHeaders) error {
 	}
 }
 
-// findMessage spends the steps for the search of a Protobuf message by its indexes.
+// findMessage charges the budget for finding a Protobuf message by its indexes.
 func (b *Batch) findMessage(s schema.Schema) error {
 	const messagesPerStep = 4
 	if b.budget.Spend(len(s.Records())/messagesPerStep) != nil {
@@ -183,10 +184,12 @@ func (b *Batch) overBudget() error {
 		"send smaller batches, or simplify the schema", b.steps)
 }
 
-// The marks of a part are searched one by one, and the producer chooses the size of headers.
+// Limits on the marks of a part, because they are searched one by one and the producer chooses the
+// size of headers.
 const marksMax, markedHeaderMax = 32, 64
 
-// exempt lets all records pass that name their schema and message as one that has passed does.
+// exempt records the prefix or header of a record that has passed, so that other records with the
+// same one are not inspected.
 func (p *part) exempt(f *serde.Frame, data, header []byte) {
 	m := p.marks
 	if header != nil {

@@ -15,7 +15,7 @@ import (
 	"chronik/internal/coord/schemas/serde"
 )
 
-// Registry is a *[schemas.Service], which documents the methods.
+// Registry is implemented by *[schemas.Service], which documents the methods.
 type Registry interface {
 	Resolve(subject string) string
 	Belongs(subject string, id int32) bool
@@ -36,7 +36,7 @@ type Validator struct {
 	refused [causes]atomic.Int64
 	logged  clock.LogLimit[string] // by topic
 
-	turn  chan struct{} // has an element while a caller owns round
+	lock  chan struct{} // has an element while a caller owns round
 	round struct {
 		began time.Time
 		err   error
@@ -45,7 +45,7 @@ type Validator struct {
 
 // New returns a validator. It does nothing until a topic is validated.
 func New(r Registry, c clock.Clock, log *slog.Logger) *Validator {
-	return &Validator{registry: r, clock: c, log: log, turn: make(chan struct{}, 1)}
+	return &Validator{registry: r, clock: c, log: log, lock: make(chan struct{}, 1)}
 }
 
 const (
@@ -55,15 +55,15 @@ const (
 	roundMax = 2 * time.Second
 )
 
-// CatchUp returns nil once this node has all schemas that were registered before a time, which is
-// now if it is zero.
+// CatchUp returns nil once this node has all schemas that were registered before a time. The zero
+// time means now.
 func (v *Validator) CatchUp(ctx context.Context, before time.Time) error {
 	if before.IsZero() {
 		before = v.clock.Now()
 	}
 	select {
-	case v.turn <- struct{}{}:
-		defer func() { <-v.turn }()
+	case v.lock <- struct{}{}:
+		defer func() { <-v.lock }()
 	case <-ctx.Done():
 		return ctx.Err()
 	}
@@ -94,7 +94,8 @@ func (v *Validator) parsed(in string, id serde.ID) (schema.Schema, error) {
 		const retryAfter = time.Minute
 		cache, _ = v.caches.LoadOrStore(in, serde.NewCache(local{v.registry, in}, serde.Parse, v.clock, retryAfter))
 	}
-	// By the GUID, because an import can give a number another meaning. local never waits.
+	// The cache's key is the GUID, because an import can give a numeric ID another meaning. Get
+	// does not wait here: its registry is a local.
 	return cache.(*serde.Cache[schema.Schema]).Get(context.Background(), serde.ID{GUID: version.GUID})
 }
 

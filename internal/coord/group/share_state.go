@@ -130,7 +130,7 @@ func (m *Machine) LoadShare(tx *coordinator.Tx, l share.Load) (share.Loaded, err
 		return share.Loaded{}, kafka.ErrFencedLeaderEpoch.With("group %s reads partition %s in leader epoch %d, not %d",
 			g.id, l.Partition, s.leaderEpoch, l.LeaderEpoch)
 	case l.LeaderEpoch == s.leaderEpoch && l.Attempt < s.attempt:
-		return share.Loaded{}, kafka.ErrFencedStateEpoch.With("the leader has repeated this load")
+		return share.Loaded{}, kafka.ErrFencedStateEpoch.With("the leader has made a later attempt to load the state")
 	}
 	s.leaderEpoch, s.attempt = l.LeaderEpoch, l.Attempt
 	m.fenceWriters(s)

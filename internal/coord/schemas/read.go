@@ -281,7 +281,7 @@ func (v View) Config(scope string, inherited bool) (Config, error) {
 		return s.config(scope), nil
 	}
 	if !ok {
-		return own, ConfigNotFound.With("%s has no configuration of its own; defaultToGlobal=true gives the one that holds.", describe(scope))
+		return own, ConfigNotFound.With("%s has no configuration of its own; defaultToGlobal=true returns the inherited one.", describe(scope))
 	}
 	own.Level = s.config(scope).Level
 	return own, nil
@@ -296,7 +296,7 @@ func (v View) Mode(scope string, inherited bool) (Mode, error) {
 		return s.mode(scope), nil
 	}
 	if !ok {
-		return own, ModeNotFound.With("%s has no mode of its own; defaultToGlobal=true gives the one that holds.", describe(scope))
+		return own, ModeNotFound.With("%s has no mode of its own; defaultToGlobal=true returns the inherited one.", describe(scope))
 	}
 	return own, nil
 }

@@ -170,7 +170,7 @@ func (r *Retention) ask(ctx context.Context, shard int32, id kafka.TopicPartitio
 	failed := r.mu.failed[shard]
 	r.mu.Unlock()
 	if r.o.Clock.Now().Sub(failed).Abs() < startsPause {
-		return nil, fmt.Errorf("%s-%d has just failed to respond", kafka.OffsetsTopic, shard)
+		return nil, fmt.Errorf("the last request to the leader of %s-%d failed a moment ago", kafka.OffsetsTopic, shard)
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

@@ -82,7 +82,7 @@ func (n Node) Check() error {
 	// Only a new node is refused. An existing member must start, or its cluster could not be
 	// upgraded and restarted; see WarnClusterPort.
 	if _, err := n.FS.Stat(path.Join(n.Config.DataDir, store.IdentityName)); errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("clients need authentication or rights, but %s; %w", n.openClusterPort(), ErrUnprotected)
+		return fmt.Errorf("clients need authentication or permissions, but %s; %w", n.openClusterPort(), ErrUnprotected)
 	}
 	return nil
 }

@@ -167,7 +167,7 @@ func decodeEntry(b []byte) (e *Entry, rest []byte, err error) {
 	case e.Version != version:
 		return nil, nil, unsupportedVersion(e.Version)
 	case len(e.Owners) == 0 || e.Number <= 0 || e.Bytes < 0:
-		return nil, nil, errors.New("it lacks its number or its owner")
+		return nil, nil, errors.New("its header lacks the backup's number or owner")
 	}
 	return e, rest, nil
 }

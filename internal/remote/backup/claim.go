@@ -122,7 +122,7 @@ func decodeClaim(content []byte, number int64) *claim {
 	case c.Version != version:
 		err = unsupportedVersion(c.Version)
 	case c.Number != number || !valid:
-		err = errors.New("it lacks its number or its ID")
+		err = errors.New("the claim's number or ID is missing or wrong")
 	default:
 		return c
 	}

@@ -250,7 +250,7 @@ func (s *Service) judgeBackup(ctx context.Context, c *chain, h *history, last *E
 	replaced := h.claim != nil && (last.Number <= h.claim.Backup || last.Claim != "")
 	differs := why != "" && !replaced
 	if differs {
-		h.err = fmt.Errorf("%w: backup %d in %s/%s, of %s, is not of this one: %s. %s",
+		h.err = fmt.Errorf("%w: backup %d in %s/%s, of %s, is from another history: %s. %s",
 			ErrSuperseded, last.Number, s.o.Bucket.Name(), h.directory, timeOf(last.Written), why, supersededAdvice)
 	}
 	if differs == s.differed || s.o.SetDiffered == nil {

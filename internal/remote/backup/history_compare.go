@@ -14,7 +14,7 @@ import (
 // backups without a claim, such as those of older releases and levels.
 func divergence(e *Entry, saved, img *metadata.Image) string {
 	if e.Offset > img.Offset() {
-		return fmt.Sprintf("it has the metadata up to offset %d, and this cluster fewer", e.Offset)
+		return fmt.Sprintf("it has the metadata up to offset %d, which this cluster has not reached", e.Offset)
 	}
 	if saved == nil {
 		return ""

@@ -106,7 +106,7 @@ func (c *steps) senders(ctx context.Context, j *job, status *Status, catalog *Ca
 	for _, t := range topics {
 		var r returning
 		if err := json.Unmarshal([]byte(t.Notes[returnNote]), &r); err != nil {
-			return nil, refusal("topic %s has an unreadable note of its return: %v", t.Name, err)
+			return nil, refusal("cannot read the saved progress of the return of topic %s: %v", t.Name, err)
 		}
 		config := configs[t.Name].Values
 		largest, _ := strconv.Atoi(cmp.Or(config[sizeKey], t.Config[sizeKey])) // 0 if it is not set
@@ -243,7 +243,7 @@ func (d *sender) skipSent(ctx context.Context) (err error) {
 	return err
 }
 
-var errOvertaken = errors.New("the source has another batch in that place of the sequence; comparing again")
+var errOvertaken = errors.New("the source has another batch with that sequence number; comparing again")
 
 // send produces the next batch. Its sequence number follows from the records of earlier attempts.
 // If the source has removed some of them, the expected number is unknown, so send starts a new

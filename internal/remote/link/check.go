@@ -273,7 +273,7 @@ func (c *inspection) checkQuotas(ctx context.Context) (found findings) {
 	planQuotas(e, theirs, left)
 	found.addAll(Warning, partQuotas, "not copied, because %s: %s", left)
 	if c.Quotas = len(theirs); len(theirs) > 0 && e.img.BrokerCount() != c.Brokers {
-		found.add(Notice, partQuotas, "quotas hold for each broker: the source has %d, and this cluster %d", c.Brokers, e.img.BrokerCount())
+		found.add(Notice, partQuotas, "quotas apply to each broker: the source has %d brokers, and this cluster %d", c.Brokers, e.img.BrokerCount())
 	}
 	return found
 }

@@ -154,7 +154,7 @@ func (s *Source) versions(ctx context.Context) (*kversion.Versions, error) {
 
 // errNoAPI means that the source does not support a request: it is an old release, or a managed
 // service with its own administration.
-var errNoAPI = errors.New("the source lacks the request")
+var errNoAPI = errors.New("the source does not support the request")
 
 // whyFailed adds the missing permission or unsupported request to an error.
 func (s *Source) whyFailed(ctx context.Context, key kmsg.Key, right string, err error) error {

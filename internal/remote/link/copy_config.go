@@ -133,7 +133,7 @@ func (s *Service) topicConfig(l *metadata.Link, topic string, there SourceConfig
 		return nil, fmt.Errorf("cannot read its configuration, which needs DESCRIBE_CONFIGS at the source: %w", there.Err)
 	}
 	if len(there.Values) == 0 {
-		left.add("the source does not say its configuration, so that only the source's deletions apply", topic)
+		left.add("the source does not show its configuration, so only the source's deletions apply", topic)
 	}
 	values := there.translated()
 	if context := ScopeOf(l).SchemaContext; context != "" && slices.ContainsFunc(there.Set, func(key string) bool {

@@ -346,7 +346,7 @@ func (c *copier) callCoordinator(ctx context.Context, img *metadata.Image, node 
 	for i, g := range groups {
 		switch {
 		case err != nil || len(*answers) != len(groups):
-			g.err = fmt.Errorf("node %d does not take them: %v", node, err)
+			g.err = fmt.Errorf("cannot send the offsets to node %d: %v", node, err)
 		case (*answers)[i].Error != "":
 			g.err = errors.New((*answers)[i].Error)
 		default:

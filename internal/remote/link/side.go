@@ -139,7 +139,7 @@ func (d *side) offsetAt(ctx context.Context, leader kafka.BrokerID, n Name, posi
 	}
 	answer := resp.Topics[0].Partitions[0]
 	if err = kerr.ErrorForCode(answer.ErrorCode); err == nil && answer.Offset < 0 {
-		err = errors.New("the leader names no offset")
+		err = errors.New("the leader returned no offset")
 	}
 	return kafka.Offset(answer.Offset), err
 }

@@ -283,5 +283,5 @@ func (s *Service) ask(ctx context.Context, node kafka.BrokerID, link string) *No
 			return n
 		}
 	}
-	return &NodeStatus{Problems: []string{fmt.Sprintf("node %d does not say what it has: %v", node, err)}}
+	return &NodeStatus{Problems: []string{fmt.Sprintf("cannot get the status of node %d: %v", node, err)}}
 }

@@ -224,7 +224,7 @@ func (c *cutter) write(ctx context.Context, next *backup.Cut) error {
 	}
 	if c.last = next; next.Number%cutsKept == 0 {
 		if err := c.deleteOld(ctx); err != nil {
-			c.r.log.Debug("cannot delete old cuts; they go with later ones", "error", err)
+			c.r.log.Debug("cannot delete old cuts; a later deletion removes them", "error", err)
 		}
 	}
 	return nil

@@ -189,7 +189,7 @@ func (r *Publisher) deleteOver(ctx context.Context) {
 		return
 	}
 	if err := r.o.Bucket.Delete(ctx, r.over...); err != nil && !errors.Is(err, bucket.ErrNotFound) {
-		r.log.Debug("cannot delete packs without records; they go with later ones", "error", err)
+		r.log.Debug("cannot delete packs without records; a later deletion removes them", "error", err)
 	}
 	r.over = nil
 }

@@ -47,7 +47,7 @@ func (v *saver) poll(ctx context.Context, img *metadata.Image) error {
 		if err := v.save(ctx, img, result); err != nil {
 			return err
 		}
-		o.Logger.Info("the bucket has all that this cluster took over", "directory", directory)
+		o.Logger.Info("the records of the replaced cluster are saved in the bucket", "directory", directory)
 	}
 	v.done = directory
 	return nil

@@ -155,7 +155,7 @@ func (s *Service) note(ctx context.Context, what string, err error) {
 	s.mu.Unlock()
 	switch {
 	case what == takenOver && err != nil && before != err.Error():
-		s.o.Logger.Warn("cannot save what this cluster took over in the bucket; trying again", "error", err)
+		s.o.Logger.Warn("cannot save the records of the replaced cluster in the bucket; trying again", "error", err)
 	case what == takenOver:
 	case err != nil && before != err.Error():
 		s.o.Logger.Warn("cannot follow the other cluster; trying again", "what", what, "error", err)

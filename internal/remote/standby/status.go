@@ -170,7 +170,7 @@ func (s *Service) nodes(ctx context.Context, img *metadata.Image) (all []*NodeSt
 			mu.Lock()
 			defer mu.Unlock()
 			if err != nil {
-				problems = append(problems, fmt.Sprintf("node %d does not say what it has: %v", b.ID, err))
+				problems = append(problems, fmt.Sprintf("cannot get the status of node %d: %v", b.ID, err))
 				return
 			}
 			for i := range n.Partitions {

@@ -98,7 +98,7 @@ func (m *Manager) answerClose(ctx context.Context, _ peer.Identity, r *closeRequ
 	p.CloseFor(r.Attempt, time.Duration(r.Millis)*time.Millisecond, r.Allowed)
 	for r.Upload && p.Appending() {
 		if !clock.Sleep(ctx, m.o.Clock, time.Millisecond) {
-			return nil, kafka.ErrRequestTimedOut.With("an append to %s-%d does not end", p.Topic(), id.Partition)
+			return nil, kafka.ErrRequestTimedOut.With("an append to %s-%d has not finished in time", p.Topic(), id.Partition)
 		}
 	}
 	l, err := p.Log()
@@ -120,7 +120,7 @@ func (m *Manager) answerClose(ctx context.Context, _ peer.Identity, r *closeRequ
 	// Records that were deleted a moment ago must not come back with the topic.
 	for p.Config().Copied && m.o.Metadata.Image().TierOf(id).Start < p.LocalStart() {
 		if status := m.hurry(id); !clock.Sleep(ctx, m.o.Clock, flushPoll) {
-			return nil, kafka.ErrRequestTimedOut.With("%s-%d: the bucket does not know the start of the log yet; %s", p.Topic(), id.Partition, status.reason())
+			return nil, kafka.ErrRequestTimedOut.With("%s-%d: the deletion of its oldest records is not recorded for the backup yet; %s", p.Topic(), id.Partition, status.reason())
 		}
 	}
 	return got, nil

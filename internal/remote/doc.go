@@ -1,4 +1,4 @@
-// Package remote holds what uses an object store or another cluster. An upload starts in tier, has
+// Package remote holds the code that uses an object store or another cluster. An upload starts in tier, has
 // the layout of format, and goes to a bucket. A node without a bucket runs only link.
 //
 //   - bucket, format: S3-compatible stores and directories; the objects that hold records

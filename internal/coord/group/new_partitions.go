@@ -297,8 +297,9 @@ func (m *Machine) rejoinLater(tx *coordinator.Tx, g *classic, after time.Duratio
 }
 
 // unassigned returns the first topic in grown with an unassigned partition, and a member that reads
-// the topic. Fetch sessions make that client refresh its metadata (package kafkaapi), so that
-// member is the better leader. Both results are "" if there is no such topic.
+// the topic. That member should lead the next rebalance: it knows the new partition, because its
+// fetch session makes it refresh its metadata (package kafkaapi). Both results are "" if there is
+// no such topic.
 func (g *classic) unassigned(topics Topics) (topic, reader string) {
 	assigned, readers := map[string]map[int32]struct{}{}, map[string]string{}
 	for _, mb := range g.members {

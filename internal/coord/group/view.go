@@ -318,7 +318,7 @@ func (g *consumerGroup) awaited(mb *consumerMember, topics Topics) string {
 	return ""
 }
 
-// namesMax is the maximum number of partitions in a sentence.
+// namesMax is the maximum number of partitions or tasks that one text in View.WaitsFor lists.
 const namesMax = 10
 
 func partitionNames(h epochAssignment, topics Topics) string {

@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// toRevoke precedes the partitions in a sentence about a member.
+// toRevoke precedes the partitions in a member's WaitsFor text.
 const toRevoke = "to revoke "
 
 // KeepTopics removes the topics that keep rejects from the view. If there are any, it also clears

@@ -12,7 +12,7 @@ type members struct {
 	alias string // the subject that this one stands for, if any
 }
 
-// Belongs reports whether an ID is that of a version of a subject, which may be deleted softly. It
+// Belongs reports whether an ID belongs to a version of a subject, which may be deleted softly. It
 // does not wait, and after the first call for a subject that exists it neither locks nor allocates.
 // The result false is final only after [Service.CatchUp].
 func (s *Service) Belongs(subject string, id int32) bool {

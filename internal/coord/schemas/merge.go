@@ -38,7 +38,7 @@ type Foreign struct {
 // name.
 func NewForeign(context string) *Foreign { return &Foreign{context: context, state: newState()} }
 
-// CheckContext returns an error unless name is that of a context, such as ".old".
+// CheckContext returns an error unless name is a valid name for a context, such as ".old".
 func CheckContext(name string) error {
 	if !strings.HasPrefix(name, ".") || strings.Contains(name, ":") || checkSubject(Qualify(name, "x")) != nil {
 		return fmt.Errorf("%.100q is not the name of a context: want one like .old", name)

@@ -111,7 +111,7 @@ func (s State) AppendTo(b []byte) []byte {
 	return b
 }
 
-// DecodeState decodes what AppendTo has appended. It keeps nothing of b.
+// DecodeState is the inverse of AppendTo. The result does not refer to b.
 func DecodeState(b []byte) (State, error) {
 	c := cursor.BigEndian(b)
 	s := State{End: kafka.Offset(c.Uvarint()), Dead: int64(c.Uvarint())}

@@ -8,7 +8,7 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// plan says what to read from the log.
+// plan describes the next read from the log.
 type plan struct {
 	offsets
 	inspect []offsets // the records whose keys and headers are needed, ascending

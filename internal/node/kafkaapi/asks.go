@@ -2,9 +2,9 @@ package kafkaapi
 
 import "chronik/internal/base/acl"
 
-// asks lists the permissions that each API may check. A request may need only some of them, and
-// those on the cluster are often alternatives; Apache Kafka's handler is the reference. TestAsks
-// compares the table with the handlers.
+// asks lists the permissions that each API may check. A request may need only some of them, and a
+// permission on the cluster often replaces one on a topic or group; Apache Kafka's handler is the
+// reference. TestAsks compares the table with the handlers.
 var asks = map[int16][]Ask{
 	0:  {{acl.Write, acl.Topic}, {acl.Write, acl.TransactionalID}},
 	1:  {{acl.Read, acl.Topic}},

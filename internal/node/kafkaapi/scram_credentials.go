@@ -56,7 +56,8 @@ func (h *Handlers) describeUserScramCredentials(ctx context.Context, r *Request)
 	return resp
 }
 
-// endConnectionsTag is chronik's tagged field of AlterUserScramCredentials. It has no content.
+// endConnectionsTag is the tagged field of AlterUserScramCredentials that [EndConnections] sets. It
+// is chronik's own, and has no content.
 const endConnectionsTag = 10_000
 
 // EndConnections makes a request replace all credentials of its users at once, which ends their

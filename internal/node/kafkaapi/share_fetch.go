@@ -43,7 +43,7 @@ func (h *Handlers) shareFetch(_ context.Context, r *Request) Reply {
 	}
 }
 
-// shareLimits returns what a ShareFetch may acquire.
+// shareLimits returns the limits on the records that a ShareFetch acquires.
 func (h *Handlers) shareLimits(r *Request, req *kmsg.ShareFetchRequest) (*share.Fetch, error) {
 	if req.IsRenewAck && req.MaxBytes|req.MinBytes|req.MaxRecords|req.MaxWaitMillis != 0 {
 		return nil, kafka.ErrInvalidRequest.With("with IsRenewAck, MaxBytes, MinBytes, MaxRecords and MaxWaitMs must be 0")

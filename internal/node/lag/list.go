@@ -35,7 +35,8 @@ func (q *Query) Key(name string, lag int64) api.PageKey {
 	return api.PageKey{Name: name}
 }
 
-// filter returns the groups that match, each with the offsets that count. It changes views.
+// filter returns the groups that match the query, each reduced to the query's topics. It overwrites
+// the slice views.
 func (q *Query) filter(views []group.View) []group.View {
 	name, topics := strings.ToLower(q.Name), map[string]bool{}
 	for _, topic := range q.Topics {
@@ -71,7 +72,7 @@ type list struct {
 	topics  map[string][]entry
 }
 
-// List returns a page out of the groups of one coordinator. It changes views.
+// List returns a page out of the groups of one coordinator. It overwrites the slice views.
 func List(
 	ctx context.Context, img *metadata.Image, finder Finder, views []group.View, q *Query, now time.Time,
 ) api.GroupPage {

@@ -72,7 +72,7 @@ func (s *scanner) release() {
 	}
 }
 
-// forward visits the records of a part in order, and advances p.from over what it has read.
+// forward visits the records of a part in order, and advances p.from past the records read.
 func (s *scanner) forward(ctx context.Context, p *part, visit visitor) error {
 	for size := fetchMin; p.from < p.to; size = min(growth*size, fetchMax) {
 		if more, err := s.step(ctx, p, size, visit); err != nil || !more {

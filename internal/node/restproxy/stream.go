@@ -126,7 +126,8 @@ func (s *stream) serve(w io.Writer, c Client, topic string) (reported bool, err 
 	}
 }
 
-// writeLine writes a report with the separator of Confluent's proxy. Flush returns the errors.
+// writeLine writes a report with the line separator of Confluent's proxy. It ignores write errors,
+// because the caller's Flush returns them.
 func writeLine(w io.Writer, v any) {
 	line, _ := json.Marshal(v) // plain structs always encode
 	_, _ = w.Write(append(line, "\r\n"...))

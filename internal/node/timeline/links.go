@@ -18,7 +18,7 @@ var (
 	linkSkipped = kind{"link_skipped", partitions, warning, "Partition", "{What} skipped records that the source of link {detail} has deleted"}
 )
 
-// linkEventsLocked adds what has changed in a link.
+// linkEventsLocked adds the events for the changes of a link.
 func (t *Timeline) linkEventsLocked(before *metadata.Image, of metadata.LinkChanged) {
 	add := func(k *kind, subject, detail, cause string) {
 		t.addLocked(event{kind: k, time: of.Time, node: kafka.NoLeader, detail: of.Link + detail, cause: cause, subject: subject})

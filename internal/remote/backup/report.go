@@ -20,7 +20,7 @@ import (
 
 const (
 	reportsElement = "/nodes/"
-	// reportBytesMax limits a report in the bucket and when it is decompressed.
+	// reportBytesMax limits the size of a report, both compressed and decompressed.
 	reportBytesMax = 1 << 30
 )
 

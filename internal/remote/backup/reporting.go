@@ -25,7 +25,7 @@ type Local struct {
 	Elsewhere func(group string) bool
 }
 
-// reported is what a node remembers of its last report.
+// reported is a node's memory of its last report.
 type reported struct {
 	at        time.Time
 	took      time.Duration

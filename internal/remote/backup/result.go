@@ -63,7 +63,7 @@ type target struct {
 	logs map[kafka.TopicPartition]Log
 }
 
-// result returns what a restore has done, or would do.
+// result returns the result of a restore, or of its dry run.
 func (s *source) result(directory string, to target) *Result {
 	r := &Result{Version: version, Directory: directory, Backup: s.saved.Number, Saved: s.saved.Written, Lost: []Lost{}, Notes: slices.Clone(s.notes)}
 	if to.logs != nil {

@@ -30,7 +30,8 @@ type Options struct {
 	Peers  peer.Endpoint // nil on a node without a cluster listener
 	// Static is the node's configuration without dynamic keys; nil for the defaults.
 	Static *config.Config
-	// Report returns this node's logs and groups; false while the node is cut off from the cluster.
+	// Report returns the state of the partitions that this node leads and of the groups that it
+	// coordinates. The result is false while the node is cut off from the cluster.
 	Report func(ctx context.Context) (Local, bool)
 	// Commit stores the offsets of a group without members, on any node.
 	Commit func(ctx context.Context, g Group) error

@@ -25,7 +25,7 @@ const (
 	// tailBytes is how much Open reads first: nearly always enough for the footer and the sections
 	// that Open needs.
 	tailBytes = 192 << 10
-	// sectionBytesMax limits what one section takes in memory.
+	// sectionBytesMax limits the memory of one section.
 	sectionBytesMax = 128 << 20
 )
 
@@ -255,8 +255,8 @@ func (s *Segment) FindTime(millis int64) (i int, ok bool) {
 // covers the checksums of the batches, which the writer has verified.
 func (s *Segment) Check(i int, b []byte) error { return s.CheckSummed(i, b, Sum(0, b)) }
 
-// Sum adds bytes to the checksum of an interval, which is 0 at first. It costs much less while the
-// bytes are in the processor's caches.
+// Sum updates the checksum of an interval, which starts at 0, with the bytes b. Call it right after
+// reading b: it is much faster while b is in the processor's caches.
 func Sum(sum uint32, b []byte) uint32 { return crc32c.Update(sum, b) }
 
 // CheckSummed is Check for b with a known checksum.

@@ -43,7 +43,7 @@ type Writer struct {
 	read  int64        // bytes of batches that were read
 	steps []Interval
 	buf   []byte // the last read
-	rest  []byte // what Read returns next
+	rest  []byte // the bytes that Read returns next
 	ended bool   // rest is the end of the object
 
 	transactions bool // a batch belongs to a transaction

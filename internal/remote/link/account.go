@@ -20,9 +20,9 @@ type Outcome string
 // The outcomes, in the order in which an account lists them.
 const (
 	Copied  Outcome = "copied"
-	LeftOut Outcome = "left out" // by a rule
+	LeftOut Outcome = "left out" // on purpose
 	Pending Outcome = "pending"  // the link copies it without an operator's help
-	Failed  Outcome = "failed"   // also what the source hides, unless a rule leaves it out
+	Failed  Outcome = "failed"   // also items that the source hides, unless they are left out
 )
 
 const partTopics = "topics"

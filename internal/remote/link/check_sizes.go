@@ -44,7 +44,7 @@ type Need struct {
 	FreeBytes   int64 // of all nodes
 	// BytesPerSecond is the rate of a sample, or the link's limit if that is lower.
 	BytesPerSecond int64
-	// Growth is what the topics got per second in the last hour, in bytes.
+	// Growth is the bytes per second that were written to the topics in the last hour.
 	Growth  int64
 	Seconds int64
 }

@@ -296,7 +296,7 @@ const (
 	late  = "after the last write"
 )
 
-// verifyRest compares what no verification has compared yet.
+// verifyRest compares the records that have not been verified yet.
 func (c *cutover) verifyRest(topics []linkedTopic, when string) error {
 	if c.NoVerify {
 		return nil

@@ -252,7 +252,7 @@ func (c *steps) noteIgnoredFences(ctx context.Context, topics []linkedTopic) {
 	if len(topics) == 0 {
 		return
 	}
-	may, _ := c.source.mayWrite(ctx, namesOf(topics)) // the watch of open topics finds what passes
+	may, _ := c.source.mayWrite(ctx, namesOf(topics)) // the watch of open topics finds records that get past the fence
 	if passed := slices.DeleteFunc(namesOf(topics), func(name string) bool { return !may[name] }); len(passed) > 0 {
 		c.warn("the link's own login still may write at the source, so the fence does not stop clients like it, "+
 			"such as super users: %s", some(passed))

@@ -23,7 +23,7 @@ type arrived struct {
 	err       error
 }
 
-// receive returns what a response adds to the logs, and the size of its records.
+// receive returns the pieces that a response adds to the logs, and the size of its records.
 func (s *session) receive(resp *kmsg.FetchResponse, began time.Time) (pieces []piece, size int, err error) {
 	f := s.f
 	var all []arrived

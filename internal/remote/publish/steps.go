@@ -61,7 +61,7 @@ type answer struct {
 
 var stepRPC = peer.RPC[*step, *answer]{Method: peer.CutStep, Request: peer.JSON[step](), Response: peer.JSON[answer]()}
 
-// cutState is what a node knows of the cuts of its cluster.
+// cutState is a node's knowledge of the cluster's cuts.
 type cutState struct {
 	round   string // the last one that has begun
 	began   time.Time

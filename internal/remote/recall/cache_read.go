@@ -129,7 +129,7 @@ func (c *cache) verify(f vfs.File, p *cachedPart) error {
 	return nil
 }
 
-// sent counts a file or block that a response uses, until it is closed.
+// sent wraps a file or block that a response uses. Close decrements the count of such uses.
 type sent struct {
 	io.Closer
 	count *atomic.Int64

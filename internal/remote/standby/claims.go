@@ -14,7 +14,8 @@ import (
 // nodes must reach the same decisions, including one that has just started or polls less often.
 type claims map[kafka.TopicPartition][]claim
 
-// claim sums up the packs of one leader for a partition.
+// claim describes the period in which one leader has published a partition, as far as its packs
+// show.
 type claim struct {
 	epoch kafka.LeaderEpoch
 	first int64 // the time of the first of these packs, in milliseconds since 1970

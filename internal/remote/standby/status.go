@@ -15,7 +15,7 @@ import (
 	"chronik/internal/cluster/peer"
 )
 
-// NodeStatus is what one node knows of the followed cluster.
+// NodeStatus is one node's view of the followed cluster.
 type NodeStatus struct {
 	Node kafka.BrokerID `json:"node"`
 	// Applied has, for each leader in the followed cluster, the time of its newest pack that this

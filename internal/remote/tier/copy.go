@@ -236,7 +236,7 @@ func (r *pass) continueRewrite(ctx context.Context, tier metadata.Tier) (busy, w
 	return true, false, err
 }
 
-// deferCompaction keeps the log as it is while a rewrite makes progress.
+// deferCompaction postpones compaction while a rewrite of the copy is under way and not failing.
 func (r *pass) deferCompaction() {
 	if r.rewrite != nil && !r.rewrite.failing {
 		r.p.DeferCompaction(deferFor)

@@ -69,7 +69,7 @@ func (o Origin) Whole() bool { return !o.Deleted.IsZero() && o.At == Latest }
 type Plan struct {
 	Partitions []tier.Restored
 	Groups     int      // that get offsets
-	Notes      []string // what differs from what one may expect
+	Notes      []string // ways in which the result may surprise the user
 }
 
 // Prepare completes cmd so that it creates a restored topic. Unless it is a dry run, it also writes

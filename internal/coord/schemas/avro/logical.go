@@ -138,7 +138,7 @@ func (l *logical) appendBytes(dst, b []byte) []byte {
 	return append(dst, '"')
 }
 
-// parseBytes is the inverse of appendBytes. size is that of a fixed, or 0.
+// parseBytes is the inverse of appendBytes. size is the length of a fixed, or 0.
 func (l *logical) parseBytes(v *value, size int) (b []byte, ok bool) {
 	switch {
 	case l.isDecimal():

@@ -335,7 +335,7 @@ func (p *parser) fields(n *node, list *value, namespace string) error {
 	return nil
 }
 
-// defaultOf returns the default of a field, or nil. As in Java, that of a float may be in quotes.
+// defaultOf returns the default of a field, or nil. As in Java, a float's default may be quoted.
 func defaultOf(field *value, n *node) *value {
 	d := field.member("default")
 	if d != nil && d.kind == jsonString && (n.kind == kindFloat || n.kind == kindDouble) {

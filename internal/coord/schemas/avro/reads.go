@@ -108,7 +108,8 @@ func misreads(r, w *node) bool {
 	return r.kind != w.kind && strings.HasSuffix(a+b, "decimal")
 }
 
-// meaning returns the name of the logical type, also of the one that is printed as its bytes.
+// meaning returns the name of the logical type. It also recognizes big-decimal, which is otherwise
+// treated as plain bytes.
 func (n *node) meaning() string {
 	const big = "big-decimal"
 	if n.kind == kindBytes && slices.ContainsFunc(n.props, func(v value) bool { return v.key == "logicalType" && v.text == big }) {

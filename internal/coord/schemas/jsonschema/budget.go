@@ -7,7 +7,7 @@ import (
 )
 
 const (
-	stepsPerByte    = 64          // what each byte of a payload adds to the steps of its validation
+	stepsPerByte    = 64          // the steps that a validation may take for each byte of a payload
 	recursionMax    = 10_000      // schemas that apply within one another
 	backtrackingMax = time.Second // for all patterns of one payload that need backtracking
 	patternSizeMax  = 1 << 20     // instructions of all patterns of a schema

@@ -105,7 +105,7 @@ func wireType(k protoreflect.Kind) protowire.Type {
 // refused, because it is probably another message.
 func (s *Schema) Check(payload []byte) error { return s.CheckMessage(SplitIndexes(payload)) }
 
-// CheckMessage is like Check for a payload in two parts.
+// CheckMessage is like Check for the results of [SplitIndexes].
 func (s *Schema) CheckMessage(indexes, message []byte) error {
 	_, err := s.file.check(indexes, message, false)
 	return err
@@ -175,7 +175,7 @@ type checker struct {
 	path    []string // around the error, the innermost field first
 
 	root      protoreflect.MessageDescriptor
-	jsonBytes int  // about what JSON adds to the message
+	jsonBytes int  // an estimate of the bytes that JSON adds to the message
 	foreign   bool // an Any has a type that the schema lacks
 	unknown   bool // a field is not in the schema
 }

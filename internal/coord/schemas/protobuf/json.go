@@ -29,7 +29,7 @@ func (s *Schema) AppendJSON(dst, payload []byte) ([]byte, error) {
 	return s.AppendMessageJSON(dst, indexes, message, true)
 }
 
-// AppendMessageJSON is like AppendJSON for a payload in two parts. Without typed, it never names
+// AppendMessageJSON is like AppendJSON for the results of SplitIndexes. Without typed, it never names
 // the message.
 func (s *Schema) AppendMessageJSON(dst, indexes, message []byte, typed bool) (out []byte, err error) {
 	out = dst
@@ -134,7 +134,7 @@ func (s *Schema) typed(text []byte, name string) (protoreflect.MessageDescriptor
 	return named, text, err
 }
 
-// IsMessage reports whether a payload in two parts is the message with that name.
+// IsMessage reports whether a payload, split as by [SplitIndexes], is the message with that name.
 func (s *Schema) IsMessage(indexes, message []byte, name string) bool {
 	want, err := s.file.Message(name)
 	c, failed := s.file.check(indexes, message, true)

@@ -263,7 +263,7 @@ func (c *Client) send(ctx context.Context, method, address string, body []byte) 
 type Refusal struct {
 	Method, URL string `json:"-"`
 	Status      int    `json:"-"`
-	Code        int    `json:"error_code"` // 0 if the response is not that of a registry
+	Code        int    `json:"error_code"` // 0 if the response does not come from a registry
 	Message     string `json:"message"`
 
 	hint string

@@ -79,7 +79,7 @@ type Frame struct {
 	Data []byte
 
 	inHeader bool
-	indexes  []byte // what follows the ID in the header
+	indexes  []byte // the bytes after the ID in the header
 }
 
 // Unframe finds the ID of the schema of a key or value. A null has no schema. As in Confluent's
@@ -95,7 +95,7 @@ func Unframe(r *record.Record, p Part) (Frame, bool) {
 	return UnframeBytes(*data, nil)
 }
 
-// UnframeBytes is [Unframe] for a key or value and the header that counts, which is nil if there is
+// UnframeBytes is [Unframe] for a key or value and its last schema header, which is nil if there is
 // none.
 func UnframeBytes(data, header []byte) (f Frame, ok bool) {
 	numbered := func(b []byte) bool { return len(b) >= prefixBytes && b[0] == magicNumber }

@@ -194,7 +194,7 @@ func OffsetsTopic(c *config.Config, brokers int, reason string) metadata.CreateT
 	return cmd
 }
 
-// OnReplicas returns the function Options.Open for logs on this node's replicas.
+// OnReplicas returns a value for Options.Open that opens logs on this node's replicas.
 func OnReplicas(replicas *replica.Manager, store metadata.Store) func(context.Context, kafka.TopicPartition, kafka.LeaderEpoch) (coordinator.Log, error) {
 	return func(ctx context.Context, id kafka.TopicPartition, epoch kafka.LeaderEpoch) (coordinator.Log, error) {
 		if err := replicas.WaitApplied(ctx, store.Image().Offset()); err != nil {

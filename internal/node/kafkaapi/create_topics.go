@@ -204,7 +204,7 @@ func (h *Handlers) createTopicCommand(img *metadata.Image, cfg *config.Config, r
 	return cmd, err
 }
 
-// CheckTopicConfig returns why a new topic cannot have a configuration.
+// CheckTopicConfig returns an error if a configuration is not valid for a new topic.
 func (h *Handlers) CheckTopicConfig(topic string, values map[string]string) error {
 	return h.checkTopicConfig(h.Store.Image(), h.Config.Load(), topic, values)
 }

@@ -118,9 +118,9 @@ func (r *Reader) collect(ctx context.Context, parts []*part, newest bool, best *
 	scanners.Wait()
 }
 
-// settle moves a part's span past the records that the page has selected, so that those read but
-// not selected are read again next time. It also completes read, which has the part's offsets from
-// before the scan.
+// settle sets where the next page continues in a part. A scan may read more records than the page
+// takes; left has the first such offset of each partition, which the next page reads again. settle
+// also fills in read, the partition's summary in the response.
 func (p *part) settle(read *api.PartitionRead, newest bool, left map[int32]kafka.Offset) {
 	read.Start, read.End, read.Deleted = p.start, p.end, p.deleted
 	if p.err != nil {

@@ -59,7 +59,8 @@ func (k Keeping) limit(key string) int64 {
 	return math.MaxInt64
 }
 
-// Losses returns why a topic may lose records that it keeps now.
+// Losses returns a sentence for each way in which the settings after would delete records that k
+// keeps.
 func (k Keeping) Losses(after Keeping) (all []string) {
 	switch {
 	case !after.has("delete"):

@@ -29,8 +29,8 @@ type Follower struct {
 	Lacks func(ctx context.Context, id kafka.TopicPartition, tier metadata.Tier, from kafka.Offset) (string, error)
 	// Find compares the objects in the bucket with a backup; nil to trust the backup.
 	Find Finder
-	// Cut selects the transactions whose offset commits count, from the next Read on; nil selects
-	// none.
+	// Cut limits the transactional offset commits that Read applies to those of the cut's
+	// transactions. With nil it applies none. A change takes effect at the next Read.
 	Cut *Cut
 
 	store     metadata.Store

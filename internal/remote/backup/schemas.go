@@ -40,9 +40,9 @@ func (s *Service) Schemas() *Schemas {
 	return &Schemas{s.Guarded(), func() string { return s.o.Store.Image().BucketDirectory() }, s.Fenced}
 }
 
-// schemasTaken returns why this cluster (img) cannot take over the schemas in a directory, whose
-// backup is saved; nil if it can. Restored records would otherwise be decoded with the wrong
-// schemas, or with none.
+// schemasTaken returns the reasons why this cluster (img) cannot take over the schemas in a
+// directory; nil if it can. saved is the metadata of that directory's backup. Without its schemas,
+// restored records would be decoded wrongly or not at all.
 func (s *Service) schemasTaken(ctx context.Context, img, saved *metadata.Image, directory string) ([]string, error) {
 	const name = metadata.SchemasTopic
 	own, theirs := img.Topic(name), saved.Topic(name)

@@ -65,8 +65,8 @@ func (c *steps) grownBeforeReturn(ctx context.Context, img *metadata.Image, topi
 		"and if a copy of this cluster has returned them, the source gets them twice", some(where)), err
 }
 
-// checkGroupsThere returns an error if the source would refuse a group's offsets. It also describes
-// the groups that have members there; "" if none has.
+// checkGroupsThere returns an error if the source would refuse a group's offsets. The string is a
+// warning about the groups that have members at the source; "" if none has.
 func (c *steps) checkGroupsThere(ctx context.Context, topics []linkedTopic) (string, error) {
 	offsets, err := c.ownGroups(ctx, topics)
 	if err != nil || len(offsets) == 0 {

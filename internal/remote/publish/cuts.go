@@ -230,7 +230,7 @@ func (c *cutter) write(ctx context.Context, next *backup.Cut) error {
 	return nil
 }
 
-// numbers lists the cuts.
+// numbers returns the numbers of the cuts in the bucket.
 func (c *cutter) numbers(ctx context.Context) (all []int64, err error) {
 	img := c.r.o.Metadata.Image()
 	for o, err := range c.r.o.Bucket.List(ctx, backup.CutsPrefix(img.BucketDirectory(), img.ClusterID()), "") {

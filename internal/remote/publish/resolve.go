@@ -121,8 +121,8 @@ func (r *Publisher) resolve(ctx context.Context, img *metadata.Image) error {
 	return nil
 }
 
-// readEnds reads each node's newest pack, and appends its ends to the partitions that are keys of
-// published.
+// readEnds reads each node's newest pack. For each partition that is a key of published, it appends
+// the end offset that the pack states.
 func (r *Publisher) readEnds(ctx context.Context, img *metadata.Image, published map[kafka.TopicPartition][]format.PackEnd) error {
 	for attempt := 0; ; attempt++ {
 		packs, err := format.ListPacks(ctx, r.o.Bucket, r.place.directory, r.place.cluster)

@@ -1,5 +1,5 @@
-// Package remote holds the code that uses an object store or another cluster. An upload starts in tier, has
-// the layout of format, and goes to a bucket. A node without a bucket runs only link.
+// Package remote holds the code that uses an object store or another cluster. An upload starts in
+// tier, has the layout of format, and goes to a bucket. A node without a bucket runs only link.
 //
 //   - bucket, format: S3-compatible stores and directories; the objects that hold records
 //   - tier, recall: uploads of the older part of logs, or of whole copies; fetches from there

@@ -88,7 +88,8 @@ func judgeEnds(topic *metadata.Topic, ends map[kafka.TopicPartition][]logEnd) (e
 		if _, tierEnd := m.Tier.Range(); tierEnd > 0 || slices.ContainsFunc(said, func(e logEnd) bool { return e.End > 0 }) {
 			return errUsed
 		}
-		// After an unclean election, a replica that is out of sync can have records that the leader lacks.
+		// After an unclean election, a replica that is out of sync can have records that the leader
+		// lacks.
 		if len(m.ISR) < len(m.Replicas) || !slices.ContainsFunc(said, func(e logEnd) bool { return e.LeaderEpoch == m.LeaderEpoch }) {
 			err = errUnproven
 		}

@@ -29,8 +29,8 @@ func (s *Schema) AppendJSON(dst, payload []byte) ([]byte, error) {
 	return s.AppendMessageJSON(dst, indexes, message, true)
 }
 
-// AppendMessageJSON is like AppendJSON for the results of SplitIndexes. Without typed, it never names
-// the message.
+// AppendMessageJSON is like AppendJSON for the results of SplitIndexes. Without typed, it never
+// names the message.
 func (s *Schema) AppendMessageJSON(dst, indexes, message []byte, typed bool) (out []byte, err error) {
 	out = dst
 	defer schema.Recover(&err)

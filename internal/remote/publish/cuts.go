@@ -60,14 +60,14 @@ func (r *Publisher) runCuts(ctx context.Context) {
 		interval, now := r.interval(), r.now()
 		switch {
 		case !r.cuts() || r.o.Metadata.Controller() != r.o.Broker || errors.Is(r.o.Backups.Fenced(), backup.ErrFenced):
-			c, next = &cutter{r: r}, now.Add(lookInterval)
+			c, next = &cutter{r: r}, now.Add(pollInterval)
 		case !now.Before(next) || next.Sub(now) > interval:
 			next = now.Add(interval)
 			if err := c.round(ctx); err != nil {
 				c, next = &cutter{r: r}, now.Add(min(interval, retryPause))
 			}
 		}
-		clock.Sleep(ctx, r.o.Clock, min(next.Sub(r.now()), lookInterval))
+		clock.Sleep(ctx, r.o.Clock, min(next.Sub(r.now()), pollInterval))
 	}
 }
 

@@ -81,8 +81,8 @@ type Options struct {
 }
 
 const (
-	// lookInterval is the longest delay before a new publish interval takes effect.
-	lookInterval = time.Second
+	// pollInterval is the longest delay before a new publish interval takes effect.
+	pollInterval = time.Second
 	// retryPause is the longest pause after a failure.
 	retryPause = 10 * time.Second
 )
@@ -170,7 +170,7 @@ func (r *Publisher) Run(ctx context.Context) {
 			}
 			next = now.Add(pause)
 		}
-		pace.SleepOrWake(ctx, r.o.Clock, min(next.Sub(r.now()), lookInterval), r.wake) // the interval may change
+		pace.SleepOrWake(ctx, r.o.Clock, min(next.Sub(r.now()), pollInterval), r.wake) // the interval may change
 	}
 }
 

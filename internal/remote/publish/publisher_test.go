@@ -86,7 +86,7 @@ func TestFenced(t *testing.T) {
 		c := *w.live.Load()
 		c.RegionPublishInterval = 0
 		w.live.Advance(1, &c)
-		w.pass(2 * lookInterval)
+		w.pass(2 * pollInterval)
 		for _, n := range w.nodes {
 			if n.refusal.Load() != nil || n.publisher.Refusal() != nil {
 				t.Errorf("node %d refuses records, though it does not publish", n.Broker)

@@ -57,8 +57,8 @@ type RetentionOptions struct {
 // It does not cache the groups' start offsets. Suppose that a group is at offset 900 and an
 // operator resets it to 100: a cached 900 would let retention delete records that the group now
 // needs. So each deletion asks the coordinators. Nothing then has to survive a restart or reach the
-// next leader, and followers just follow the leader's log start. Before a compaction, each replica asks for itself. A topic that no share group has
-// read costs one lookup in the metadata.
+// next leader, and followers just follow the leader's log start. Before a compaction, each replica
+// asks for itself. A topic that no share group has read costs one lookup in the metadata.
 type Retention struct {
 	o       RetentionOptions
 	notices clock.LogLimit[warning]
@@ -84,8 +84,8 @@ func NewRetention(o RetentionOptions) *Retention {
 	return r
 }
 
-// Held returns the first offset below end that retention by time and compaction must keep, or end. If it cannot
-// find out, it returns 0, which keeps everything.
+// Held returns the first offset below end that retention by time and compaction must keep, or end.
+// If it cannot find out, it returns 0, which keeps everything.
 func (r *Retention) Held(ctx context.Context, id kafka.TopicPartition, end kafka.Offset) kafka.Offset {
 	return r.held(ctx, id, end, r.o.Clock.Now())
 }

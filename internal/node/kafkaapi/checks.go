@@ -71,8 +71,9 @@ func checkedTimeout(req *kmsg.InitProducerIDRequest) (millis int32, ok bool) {
 	return 0, false
 }
 
-// CheckRules returns a request whose one result says what the creation of rules would get. Without
-// rules, that is also the result of a deletion. The response of an earlier release has no result.
+// CheckRules returns a request whose one result is the outcome that creating the ACLs would have.
+// Without rules, that is also the result of a deletion. The response of an earlier release has no
+// result.
 func CheckRules(added []acl.Rule) *kmsg.CreateACLsRequest {
 	content, _ := json.Marshal(added) // texts and numbers
 	req := kmsg.NewPtrCreateACLsRequest()

@@ -26,7 +26,7 @@ func TestPayloads(t *testing.T) {
 		"":                             "message indexes",
 		"\xfe\xff\xff\xff\x0f":         "message indexes",
 		"\x02\x02":                     "no message with the indexes [1]",
-		"\x00\x48\x01":                 "no field with the number 9",
+		"\x00\x48\x01":                 "none of its field numbers, such as 9,",
 		"\x00\x1a\x02\x08\x01":         "field m.my_text: the wire type",
 		"\x00\x0a\xff\xff\xff\xff\x0f": "not Protobuf",
 		"\x00\x12\x03abc":              "not Protobuf",

@@ -187,7 +187,7 @@ func TestLinkWithAnOldSource(t *testing.T) {
 		unsure.Store(false)
 
 		r := l.checkAt(address, "")
-		if wantFindings(t, r.Findings, "note: quotas|lacks the request", "note: users|lacks the request", "no topic IDs", "open transaction"); !r.Possible || r.Groups != 4 {
+		if wantFindings(t, r.Findings, "note: quotas|does not support the request", "note: users|does not support the request", "no topic IDs", "open transaction"); !r.Possible || r.Groups != 4 {
 			t.Errorf("%+v", r)
 		}
 		l.target.Change(t, "POST /v1/links", fmt.Sprintf(`{"name":"old","source":[%q]}`, address))

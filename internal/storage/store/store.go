@@ -73,7 +73,11 @@ type Store struct {
 func (s *Store) Unclean() bool { return s.unclean }
 
 // Identity returns the identity of the data directory.
-func (s *Store) Identity() Identity { return s.identity }
+func (s *Store) Identity() Identity {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.identity
+}
 
 // CreatePartition creates a partition, or reconfigures the existing one. It does not wait for the
 // disk: the creation becomes durable no later than any operation on the partition.

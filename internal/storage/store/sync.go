@@ -204,7 +204,11 @@ func (p *Partition) syncPaced(l *log.Log) error {
 		if err != nil || !more || c.EndOffset >= end || c.Generation != generation {
 			return err
 		}
-		p.s.pause(rate.Time(float64(c.Position - before.Position)))
+		if rate.PerSecond > 0 {
+			// A segment that is gone or unreadable counts as empty, which only shortens the pause.
+			synced, _, _ := l.SealedFrom(before.EndOffset)
+			p.s.pause(rate.Time(float64(synced.Bytes)))
+		}
 	}
 }
 

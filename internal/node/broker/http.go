@@ -80,7 +80,7 @@ func (b *Broker) httpChanges() config.HTTPChanges {
 		return b.cfg.HTTPChanges
 	}
 	b.logger("http").Info("changes over HTTP and in the console need a token, as in the release that created the data directory; " +
-		"see http.changes in docs/operate/upgrade.md")
+		"see http.changes in CHANGELOG.md")
 	return config.ChangesTokens
 }
 

@@ -3,14 +3,9 @@ package tidy
 import (
 	"io/fs"
 	"os"
-	"path"
-	"slices"
 	"strings"
 	"testing"
 )
-
-// longGuides have yet to be divided into a guide and a reference page.
-var longGuides = []string{"upgrade.md"}
 
 // A guide can be read in a few minutes. Its code and output count as words.
 func TestGuidesAreShort(t *testing.T) {
@@ -22,9 +17,6 @@ func TestGuidesAreShort(t *testing.T) {
 			t.Fatalf("no guides in docs/%s: %v", part, err)
 		}
 		for _, name := range guides {
-			if slices.Contains(longGuides, path.Base(name)) {
-				continue
-			}
 			text, err := fs.ReadFile(files, name)
 			if err != nil {
 				t.Fatal(err)

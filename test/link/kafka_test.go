@@ -1,8 +1,10 @@
 package link
 
 import (
+	"bytes"
 	"context"
 	"fmt"
+	"io"
 	"net"
 	"os"
 	"os/exec"
@@ -38,6 +40,30 @@ type apache struct {
 	apps, internal, sasl, certs []string
 	certFile, keyFile           string // of the brokers and of the user CN=link
 	admin                       *kadm.Client
+	zooKeeper                   string // its address; empty without one
+}
+
+// awaitSessionEnd waits until ZooKeeper has forgotten the killed broker, which cannot start before.
+func (k *apache) awaitSessionEnd(t *testing.T) {
+	if k.zooKeeper == "" {
+		return
+	}
+	eventually(t, "the broker's session has ended", func(ctx context.Context) error {
+		conn, err := new(net.Dialer).DialContext(ctx, "tcp", k.zooKeeper)
+		if err != nil {
+			return err
+		}
+		defer conn.Close()
+		defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
+		if _, err := io.WriteString(conn, "dump"); err != nil {
+			return err
+		}
+		dump, err := io.ReadAll(conn)
+		if err == nil && !bytes.Contains(dump, []byte("Sessions with Ephemerals (0)")) {
+			err = fmt.Errorf("ZooKeeper has %q", dump)
+		}
+		return err
+	})
 }
 
 func libraries(t *testing.T, set string) string {
@@ -75,7 +101,9 @@ func startKafka(t *testing.T, set string, brokers int, options ...string) *apach
 		settings := append(k.settings(brokers), "log.dirs="+data, "advertised.listeners="+listeners)
 		if set == oldKafka {
 			_, port, _ := net.SplitHostPort(controllers[0])
-			node.StartJVM(t, "ZooKeeper", append(java, "-Dzookeeper.admin.enableServer=false", "org.apache.zookeeper.server.ZooKeeperServerMain",
+			k.zooKeeper = controllers[0]
+			node.StartJVM(t, "ZooKeeper", append(java, "-Dzookeeper.admin.enableServer=false", "-Dzookeeper.4lw.commands.whitelist=dump",
+				"org.apache.zookeeper.server.ZooKeeperServerMain",
 				writeFile(t, "clientPortAddress=127.0.0.1", "clientPort="+port, "dataDir="+t.TempDir(), "forceSync=no"))...)
 			settings = append(settings, "broker.id=1", "listeners="+listeners, "zookeeper.connect="+controllers[0], "zookeeper.session.timeout.ms=10000",
 				"zookeeper.connection.timeout.ms=120000", "authorizer.class.name=kafka.security.authorizer.AclAuthorizer")

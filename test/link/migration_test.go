@@ -59,6 +59,7 @@ func migrate(t *testing.T, k *apache) {
 			writers.await(t, 50)
 			c.awaitCopy(k, durable...)
 		}
+		k.awaitSessionEnd(t)
 		broker.Start()
 		member.Start()
 		k.awaitInSync()

@@ -12,6 +12,7 @@ import (
 	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/vfs"
+	"chronik/internal/cluster/controller/transport"
 	"chronik/internal/cluster/metadata"
 )
 
@@ -23,7 +24,7 @@ type VoterAddress struct {
 
 // BootstrapOptions of [Bootstrap].
 type BootstrapOptions struct {
-	Transport *PeerTransport
+	Transport *transport.Transport
 	FS        vfs.FS
 	Dir       string // the metadata WAL
 	// WALFileBytes as in Options.
@@ -77,10 +78,14 @@ func Bootstrap(ctx context.Context, o BootstrapOptions) (Start, error) {
 	}
 	o.Voters = slices.SortedFunc(slices.Values(o.Voters), func(a, b VoterAddress) int { return cmp.Compare(a.ID, b.ID) })
 	b := newBootstrap(o)
-	o.Transport.begin(b)
+	addresses := map[kafka.BrokerID]string{}
+	for _, v := range o.Voters {
+		addresses[v.ID] = v.Address
+	}
+	o.Transport.Begin(b, o.Join, addresses)
 	defer b.end()
 	if o.ClusterID != "" {
-		o.Transport.o.Peers.SetClusterID(o.ClusterID)
+		o.Transport.SetClusterID(o.ClusterID)
 		return Start{}, nil
 	}
 	r, err := readMetadata(&b.journal)
@@ -124,7 +129,7 @@ func voterList(voters []VoterAddress) string {
 }
 
 func newBootstrap(o BootstrapOptions) *bootstrap {
-	self := o.Transport.self
+	self := o.Transport.Self()
 	b := &bootstrap{
 		o:       o,
 		inbox:   newInbox(),
@@ -150,16 +155,6 @@ func newBootstrap(o BootstrapOptions) *bootstrap {
 		b.targets = append(b.targets, target{kafka.NoLeader, o.Join})
 	}
 	return b
-}
-
-// begin directs other nodes' Hello and Form requests to the bootstrap.
-func (t *PeerTransport) begin(b *bootstrap) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.mu.bootstrap, t.mu.join = b, b.o.Join
-	for _, v := range b.o.Voters {
-		t.mu.routes.override[v.ID] = v.Address
-	}
 }
 
 const (

@@ -8,6 +8,7 @@ import (
 	"fmt"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/controller/transport"
 	"chronik/internal/cluster/metadata"
 	pb "chronik/internal/cluster/metadata/metadatapb"
 	"chronik/internal/cluster/peer"
@@ -18,7 +19,7 @@ const challengeBytes = 16
 // form runs on the lowest voter when all others have answered that they are empty. The other voters
 // write the formation first; this node writes it when all of them have confirmed.
 func (b *bootstrap) form(ctx context.Context) {
-	voters, at := []metadata.Voter{b.self}, b.o.Transport.self.Release.Highest
+	voters, at := []metadata.Voter{b.self}, b.o.Transport.Self().Release.Highest
 	for i, t := range b.targets {
 		if t.id != kafka.NoLeader {
 			at = min(at, b.round.answers[i].from.Release.Highest)
@@ -42,7 +43,7 @@ func (b *bootstrap) form(ctx context.Context) {
 		b.calls.Go(func() {
 			within, cancel := context.WithTimeout(ctx, answerMax)
 			defer cancel()
-			_, _, err := formRPC.CallAddress(within, b.o.Transport.o.Peers, t.address, form)
+			err := b.o.Transport.Form(within, t.address, form)
 			b.inbox.post(func() {
 				if err != nil {
 					refused = true
@@ -62,7 +63,25 @@ func (b *bootstrap) form(ctx context.Context) {
 	}
 }
 
-// welcome answers a Hello.
+// Hello answers another node: as an empty node while Bootstrap runs, and later from the metadata.
+// In between, this node is starting.
+func (b *bootstrap) Hello(ctx context.Context, from peer.Identity, m *pb.Hello, img *metadata.Image) *pb.HelloAnswer {
+	starting := &pb.HelloAnswer{State: pb.HelloAnswer_STARTING}
+	switch {
+	case img == nil:
+		return inside(ctx, b, func() *pb.HelloAnswer { return b.welcome(b.calling, from, m) }, starting)
+	case img.ClusterID() != "":
+		return memberAnswer(img, from)
+	}
+	return starting
+}
+
+// Form answers the lowest voter. It refuses once Bootstrap has ended.
+func (b *bootstrap) Form(ctx context.Context, from peer.Identity, m *pb.Form) error {
+	return inside(ctx, b, func() error { return b.accept(from, m) }, transport.ErrNotForming)
+}
+
+// welcome answers a Hello while Bootstrap runs.
 func (b *bootstrap) welcome(ctx context.Context, from peer.Identity, m *pb.Hello) *pb.HelloAnswer {
 	switch {
 	case b.formation != nil:
@@ -129,20 +148,6 @@ func (b *bootstrap) accept(from peer.Identity, m *pb.Form) error {
 	return b.err
 }
 
-func (t *PeerTransport) onHello(ctx context.Context, from peer.Identity, m *pb.Hello) (*pb.HelloAnswer, error) {
-	t.mu.Lock()
-	c, b := t.mu.controller, t.mu.bootstrap
-	t.mu.Unlock()
-	answer := &pb.HelloAnswer{State: pb.HelloAnswer_STARTING}
-	switch {
-	case c != nil && c.Image().ClusterID() != "":
-		answer = memberAnswer(c.Image(), from)
-	case c == nil && b != nil:
-		answer = inside(ctx, b, func() *pb.HelloAnswer { return b.welcome(b.calling, from, m) }, answer)
-	}
-	return answer, nil
-}
-
 // memberAnswer answers a Hello on a member of a cluster.
 func memberAnswer(img *metadata.Image, to peer.Identity) *pb.HelloAnswer {
 	var members []metadata.Voter
@@ -162,15 +167,4 @@ func memberAnswer(img *metadata.Image, to peer.Identity) *pb.HelloAnswer {
 		answer.UsersMissing = firstUsers(img, answer.Formation)
 	}
 	return answer
-}
-
-func (t *PeerTransport) onForm(ctx context.Context, from peer.Identity, m *pb.Form) (peer.None, error) {
-	t.mu.Lock()
-	b := t.mu.bootstrap
-	t.mu.Unlock()
-	err := errors.New("this node is starting or belongs to a cluster")
-	if b != nil {
-		err = inside(ctx, b, func() error { return b.accept(from, m) }, err)
-	}
-	return peer.None{}, err
 }

@@ -146,7 +146,7 @@ func (b *bootstrap) ask(ctx context.Context) {
 
 // hello sends a Hello to one target.
 func (b *bootstrap) hello(ctx context.Context, t target, hello *pb.Hello) helloResult {
-	from, answer, err := helloRPC.CallAddress(ctx, b.o.Transport.o.Peers, t.address, hello)
+	from, answer, err := b.o.Transport.Hello(ctx, t.address, hello)
 	if err != nil {
 		return helloResult{err: err}
 	}
@@ -247,12 +247,8 @@ func (b *bootstrap) found(member *pb.HelloAnswer) {
 		b.o.Logger.Warn("this node was a member with another data directory; "+
 			"its new, empty one is filled from the other nodes. "+newDiskAdvice, "cluster", member.GetClusterId())
 	}
-	addresses, broker := map[kafka.BrokerID]string{}, map[uint64]kafka.BrokerID{}
-	for _, m := range members {
-		addresses[m.ID], broker[RaftID(m.Directory)] = m.Address, m.ID
-	}
-	b.o.Transport.o.Peers.SetClusterID(member.GetClusterId())
-	b.o.Transport.route(addresses, broker)
+	b.o.Transport.SetClusterID(member.GetClusterId())
+	b.o.Transport.Join(members)
 	b.result = &Start{join: true, clusterID: member.GetClusterId()}
 }
 
@@ -286,7 +282,7 @@ func (b *bootstrap) belong(clusterID string) error {
 			return err
 		}
 	}
-	b.o.Transport.o.Peers.SetClusterID(clusterID)
+	b.o.Transport.SetClusterID(clusterID)
 	return nil
 }
 

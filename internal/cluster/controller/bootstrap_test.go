@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"chronik/internal/cluster/controller/transport"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/cluster/peer"
 	"chronik/internal/testing/testkit"
@@ -121,7 +122,7 @@ func (f *fleet) replaced(m *machine, old [16]byte) {
 			done <- slices.Concat(cs.GetVoters(), cs.GetLearners(), cs.GetVotersOutgoing(), cs.GetLearnersNext())
 		})
 		members := <-done
-		return (old == m.p.directory || !slices.Contains(members, RaftID(old))) && slices.Contains(members, RaftID(m.p.directory))
+		return (old == m.p.directory || !slices.Contains(members, transport.RaftID(old))) && slices.Contains(members, transport.RaftID(m.p.directory))
 	})
 }
 

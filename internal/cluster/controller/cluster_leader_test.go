@@ -1,6 +1,10 @@
 package controller
 
-import "time"
+import (
+	"time"
+
+	"chronik/internal/cluster/controller/transport"
+)
 
 // leads makes the machine the leader.
 func (f *fleet) leads(m *machine) {
@@ -14,7 +18,7 @@ func (f *fleet) leads(m *machine) {
 		}
 		if !all {
 			c := f.leader().controller()
-			c.inbox.post(func() { c.loop.node.TransferLeader(RaftID(m.p.directory)) })
+			c.inbox.post(func() { c.loop.node.TransferLeader(transport.RaftID(m.p.directory)) })
 			time.Sleep(100 * time.Millisecond)
 		}
 		return all

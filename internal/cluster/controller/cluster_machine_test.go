@@ -18,6 +18,7 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/vfs"
 	"chronik/internal/cluster/controller/decide"
+	"chronik/internal/cluster/controller/transport"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/testing/vfstest"
 )
@@ -62,7 +63,7 @@ type machine struct {
 type process struct {
 	m         *machine
 	node      *memNode
-	transport *PeerTransport
+	transport *transport.Transport
 	ctx       context.Context
 	cancel    context.CancelFunc
 	ended     sync.WaitGroup
@@ -201,7 +202,7 @@ func (p *process) run() error {
 	self := peerIdentity(m, p, clusterID)
 	p.mu.Lock()
 	p.node = f.net.join(self)
-	p.transport = NewPeerTransport(PeerTransportOptions{Peers: p.node, Logger: log})
+	p.transport = transport.New(transport.Options{Peers: p.node, Logger: log})
 	p.mu.Unlock()
 	p.node.listen()
 	disk := m.disk()

@@ -52,7 +52,7 @@ func (n *memNet) set(f func()) {
 	f()
 }
 
-// memNode is a process in the network; it implements Peers.
+// memNode is a process in the network; it implements transport.Peers.
 type memNode struct {
 	net    *memNet
 	ctx    context.Context

@@ -15,6 +15,7 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/service"
 	"chronik/internal/cluster/controller/decide"
+	"chronik/internal/cluster/controller/transport"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/cluster/peer"
 	"chronik/internal/storage/wal"
@@ -47,7 +48,7 @@ var _ metadata.Store = (*Controller)(nil)
 // part in Raft during Run; calls before Run wait for it.
 func Open(o Options) (*Controller, error) {
 	o.setDefaults()
-	c := &Controller{o: o, id: RaftID(o.Directory), inbox: newInbox(), room: make(chan struct{}, callsMax)}
+	c := &Controller{o: o, id: transport.RaftID(o.Directory), inbox: newInbox(), room: make(chan struct{}, callsMax)}
 	j, r, err := openJournal(&c.o, c.durable, c.failed)
 	if err != nil {
 		return nil, err
@@ -120,7 +121,7 @@ func (c *Controller) restore(j *journal, r *recovered) error {
 	l.leaderSeen = c.o.Clock.Now()
 	if c.o.Transport != nil {
 		l.follow()
-		c.o.Transport.Attach(c)
+		c.o.Transport.Attach(receiver{c})
 	}
 	return nil
 }
@@ -173,25 +174,21 @@ func (c *Controller) failed(err error) {
 	c.inbox.post(func() { c.loop.fail(err) })
 }
 
-// sender classifies the sender of a Raft message.
-type sender int
+// receiver adds to the Controller the methods that only its Transport calls.
+type receiver struct{ *Controller }
 
-const (
-	senderUnknown sender = iota // the message has another recipient or a false sender
-	senderMember                // the sender considers itself a member
-	senderLeader                // the sender leads, in a term that is not outdated
-)
+func (c receiver) Leader() uint64 { return c.leader.Load() }
 
 // Receive takes a Raft message from another node's Transport.Send. It drops a message that is
 // addressed to an earlier data directory of this node, or whose sender's Raft ID does not match the
 // connection. Either could count as a vote that was never cast.
-func (c *Controller) Receive(from peer.Identity, message []byte) (sender, error) {
+func (c receiver) Receive(from peer.Identity, message []byte) (transport.Sender, error) {
 	m := &raftpb.Message{}
 	if err := proto.Unmarshal(message, m); err != nil {
-		return senderUnknown, fmt.Errorf("decode a Raft message of %d bytes: %w", len(message), err)
+		return transport.SenderUnknown, fmt.Errorf("decode a Raft message of %d bytes: %w", len(message), err)
 	}
-	if m.GetTo() != c.id || m.GetFrom() != RaftID(from.Directory) {
-		return senderUnknown, nil
+	if m.GetTo() != c.id || m.GetFrom() != transport.RaftID(from.Directory) {
+		return transport.SenderUnknown, nil
 	}
 	c.inbox.post(func() {
 		if c.loop.late(m.GetFrom(), from.Incarnation) {
@@ -215,10 +212,10 @@ func (c *Controller) Receive(from peer.Identity, message []byte) (sender, error)
 	switch m.GetType() {
 	case raftpb.MsgApp, raftpb.MsgHeartbeat, raftpb.MsgSnap:
 		if m.GetTerm() >= c.term.Load() {
-			return senderLeader, nil
+			return transport.SenderLeader, nil
 		}
 	}
-	return senderMember, nil
+	return transport.SenderMember, nil
 }
 
 // Image returns the newest image applied on this node.

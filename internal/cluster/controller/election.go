@@ -10,6 +10,7 @@ import (
 
 	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/controller/transport"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/cluster/peer"
 )
@@ -56,8 +57,8 @@ func (l *loop) late(from uint64, incarnation [16]byte) bool {
 	return dead && d.incarnation == incarnation && l.o.Clock.Now().Sub(d.at) < electionTicks*l.o.tick
 }
 
-// peerEvent handles a change of the connection to a peer. It does not block.
-func (c *Controller) peerEvent(e peer.Event) {
+// PeerEvent handles a change of the connection to a peer. It does not block.
+func (c receiver) PeerEvent(e peer.Event) {
 	switch {
 	case e.Proof() && e.Replaced != nil:
 		c.processDied(e.Broker, e.Identity.Incarnation, fmt.Sprintf("its connection closed, and another process answers at %s", e.Identity.Address))
@@ -70,7 +71,7 @@ func (c *Controller) peerEvent(e peer.Event) {
 }
 
 func (l *loop) peerEvent(e peer.Event) {
-	id := RaftID(e.Identity.Directory)
+	id := transport.RaftID(e.Identity.Directory)
 	switch {
 	case e.Identity.Directory == [16]byte{} || l.err != nil:
 	case e.Proof():
@@ -172,12 +173,12 @@ func (e *election) stop() {
 // brokerOf returns the broker with the Raft ID, NoLeader if it is unknown.
 func brokerOf(img *metadata.Image, id uint64) kafka.BrokerID {
 	for b := range img.Brokers() {
-		if RaftID(b.Directory) == id {
+		if transport.RaftID(b.Directory) == id {
 			return b.ID
 		}
 	}
 	for _, v := range img.Voters() {
-		if RaftID(v.Directory) == id {
+		if transport.RaftID(v.Directory) == id {
 			return v.ID
 		}
 	}

@@ -3,9 +3,7 @@ package controller
 import (
 	"context"
 	"crypto/rand"
-	"crypto/sha256"
 	"encoding/base64"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"slices"
@@ -13,23 +11,11 @@ import (
 	raftpb "go.etcd.io/raft/v3/raftpb"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/controller/transport"
 	"chronik/internal/cluster/metadata"
 	pb "chronik/internal/cluster/metadata/metadatapb"
 	"chronik/internal/storage/wal"
 )
-
-// RaftID derives a node's Raft ID from the random ID of its data directory. A node with a wiped
-// disk therefore returns as another Raft member, and no Raft ID is reused.
-//
-// Raft relies on members remembering their votes and entries. If broker 2 came back empty under its
-// old ID, it could vote twice in a term, or help to elect a leader that lacks an entry which only
-// brokers 1 and 2 had stored.
-func RaftID(directory [16]byte) uint64 {
-	sum := sha256.Sum256(directory[:])
-	id := binary.BigEndian.Uint64(sum[:8])
-	// 0 means no node, and Raft uses the highest IDs itself (LocalAppendThread, LocalApplyThread).
-	return max(1, id&^(1<<63))
-}
 
 // NewClusterID returns a random cluster ID in Kafka's form: 16 bytes in URL-safe base64.
 func NewClusterID() string {
@@ -71,7 +57,7 @@ func firstState(formation *pb.ClusterFormed) *recovered {
 	}}})
 	confState := &raftpb.ConfState{}
 	for _, v := range img.Formation() {
-		confState.Voters = append(confState.Voters, RaftID(v.Directory))
+		confState.Voters = append(confState.Voters, transport.RaftID(v.Directory))
 	}
 	slices.Sort(confState.Voters)
 	index, term := uint64(1), uint64(1)

@@ -12,6 +12,7 @@ import (
 
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/controller/decide"
+	"chronik/internal/cluster/controller/transport"
 	"chronik/internal/cluster/metadata"
 )
 
@@ -24,7 +25,7 @@ const confirmRetry = 300 * time.Millisecond
 // process has registered as the broker, BROKER_ID_NOT_REGISTERED that the broker was removed.
 func (c *Controller) Heartbeat(ctx context.Context, hb metadata.Heartbeat) (metadata.HeartbeatAnswer, error) {
 	hb.Damaged = hb.Damaged[:min(len(hb.Damaged), metadata.DamagedPartitionsMax)]
-	a, outcome := c.try(ctx, Command{Command: hb})
+	a, outcome := c.try(ctx, transport.Command{Command: hb})
 	if outcome != done {
 		return metadata.HeartbeatAnswer{}, a.Err
 	}
@@ -381,7 +382,7 @@ func (l *loop) decideOn(img *metadata.Image, command any) (decide.Decision, erro
 	case metadata.ChangeVoter:
 		changing := uint64(l.image.Offset()) < l.member.proposed || len(l.confState.GetVotersOutgoing()) > 0
 		return changeVoter(img, l.confState, l.caughtUp(), changing, c)
-	case describeQuorum:
+	case transport.DescribeQuorum:
 		q := l.quorum()
 		return decide.Decision{Answer: func(*metadata.Image) any { return q }}, nil
 	case metadata.RegisterBroker:

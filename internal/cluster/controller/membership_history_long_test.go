@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/controller/transport"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/testing/testkit"
 )
@@ -113,7 +114,7 @@ func (h *membershipHistory) end() {
 		m.inLoop(func(o *loop) {
 			var want []uint64
 			for b := range o.image.Brokers() {
-				want = append(want, RaftID(b.Directory))
+				want = append(want, transport.RaftID(b.Directory))
 			}
 			got := slices.Concat(o.confState.GetVoters(), o.confState.GetLearners())
 			slices.Sort(want)

@@ -9,6 +9,7 @@ import (
 	raftpb "go.etcd.io/raft/v3/raftpb"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/controller/transport"
 	"chronik/internal/cluster/metadata"
 )
 
@@ -52,7 +53,7 @@ type planner struct {
 func newPlanner(img *metadata.Image, cs *raftpb.ConfState, caughtUp map[uint64]bool, lost time.Time) *planner {
 	p := &planner{img: img, cs: cs, caughtUp: caughtUp, lost: lost, registered: map[uint64]*metadata.Broker{}}
 	for b := range img.Brokers() {
-		p.registered[RaftID(b.Directory)] = b
+		p.registered[transport.RaftID(b.Directory)] = b
 	}
 	return p
 }
@@ -113,7 +114,7 @@ func (p *planner) learners() bool {
 		}
 	}
 	for b := range p.img.Brokers() {
-		id := RaftID(b.Directory)
+		id := transport.RaftID(b.Directory)
 		if b.ClusterAddress == "" || slices.Contains(p.cs.GetVoters(), id) || slices.Contains(p.cs.GetLearners(), id) {
 			continue
 		}
@@ -129,7 +130,7 @@ func (p *planner) learners() bool {
 func (p *planner) candidates() []*metadata.Broker {
 	var list, draining []*metadata.Broker
 	for b := range p.img.Brokers() {
-		id := RaftID(b.Directory)
+		id := transport.RaftID(b.Directory)
 		switch {
 		case !slices.Contains(p.cs.GetLearners(), id) || p.img.Vote(b.ID) == metadata.VoteNever:
 		case b.Fenced || !p.caughtUp[id]: // live brokers have stored the cluster ID, so that a loss of their metadata is noticed
@@ -170,19 +171,19 @@ func (p *planner) replacement() bool {
 			reason = fmt.Sprintf("broker %d was removed from the cluster", v.ID)
 		case p.img.Vote(v.ID) == metadata.VoteNever:
 			reason = fmt.Sprintf("broker %d must not be a voter (%s)", v.ID, metadata.VoterKey)
-		case slices.Contains(p.cs.GetVoters(), RaftID(same.Directory)):
+		case slices.Contains(p.cs.GetVoters(), transport.RaftID(same.Directory)):
 			reason = fmt.Sprintf("broker %d votes with another data directory", v.ID)
 		}
 		switch {
 		case to != nil && (reason != "" || to == same || same.Fenced):
 			reason = fmt.Sprintf("broker %d replaces voter %d, whose data directory is gone", to.ID, v.ID)
-			p.change(raftpb.ConfChangeAddNode, RaftID(to.Directory))
+			p.change(raftpb.ConfChangeAddNode, transport.RaftID(to.Directory))
 		case reason == "" || len(p.cs.GetVoters()) == 1: // a live broker will become a voter again itself
 			continue
 		default:
 			to = nil
 		}
-		p.change(raftpb.ConfChangeRemoveNode, RaftID(v.Directory))
+		p.change(raftpb.ConfChangeRemoveNode, transport.RaftID(v.Directory))
 		p.plan.reason = reason
 		p.after(to, v)
 		return true
@@ -192,14 +193,14 @@ func (p *planner) replacement() bool {
 
 // gone returns the voters whose data directory is not registered.
 func (p *planner) gone() []metadata.Voter {
-	return slices.DeleteFunc(p.voters(), func(v metadata.Voter) bool { return p.registered[RaftID(v.Directory)] != nil })
+	return slices.DeleteFunc(p.voters(), func(v metadata.Voter) bool { return p.registered[transport.RaftID(v.Directory)] != nil })
 }
 
 // unknown removes a voter that the image does not have.
 func (p *planner) unknown() bool {
 	known := map[uint64]bool{}
 	for _, v := range p.voters() {
-		known[RaftID(v.Directory)] = true
+		known[transport.RaftID(v.Directory)] = true
 	}
 	for _, id := range slices.Sorted(slices.Values(p.cs.GetVoters())) {
 		if known[id] || len(p.cs.GetVoters()) == 1 {
@@ -231,7 +232,7 @@ func (p *planner) growth() bool {
 		return false
 	}
 	for _, b := range candidates[:missing] {
-		p.change(raftpb.ConfChangeAddNode, RaftID(b.Directory))
+		p.change(raftpb.ConfChangeAddNode, transport.RaftID(b.Directory))
 	}
 	p.plan.reason = fmt.Sprintf("%d brokers are live", live)
 	p.after(nil, metadata.Voter{ID: kafka.NoLeader}, candidates[:missing]...)
@@ -257,10 +258,10 @@ func (p *planner) voters() []metadata.Voter {
 func knownMembers(img *metadata.Image) map[uint64]metadata.Voter {
 	known := map[uint64]metadata.Voter{}
 	for _, v := range img.Voters() {
-		known[RaftID(v.Directory)] = v
+		known[transport.RaftID(v.Directory)] = v
 	}
 	for b := range img.Brokers() {
-		known[RaftID(b.Directory)] = voterOf(b)
+		known[transport.RaftID(b.Directory)] = voterOf(b)
 	}
 	return known
 }

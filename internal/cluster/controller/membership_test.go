@@ -13,6 +13,7 @@ import (
 
 	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/controller/transport"
 	"chronik/internal/cluster/metadata"
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
@@ -102,7 +103,7 @@ func raftIDs(disks string) []uint64 {
 	var list []uint64
 	for _, d := range strings.Fields(disks) {
 		_, directory := diskOf(d)
-		list = append(list, RaftID(directory))
+		list = append(list, transport.RaftID(directory))
 	}
 	return list
 }
@@ -158,7 +159,7 @@ func planText(p membershipPlan) string {
 		for disk := 'a'; disk <= 'c'; disk++ {
 			text := string(broker) + string(disk)
 			_, directory := diskOf(text)
-			name[RaftID(directory)] = text
+			name[transport.RaftID(directory)] = text
 		}
 	}
 	var words []string
@@ -170,7 +171,7 @@ func planText(p membershipPlan) string {
 	if p.voters != nil {
 		var list []string
 		for _, v := range p.voters {
-			list = append(list, name[RaftID(v.Directory)])
+			list = append(list, name[transport.RaftID(v.Directory)])
 		}
 		text += fmt.Sprint(": ", strings.Join(list, " "))
 	}

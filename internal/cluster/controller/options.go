@@ -1,8 +1,6 @@
 package controller
 
 import (
-	"context"
-	"errors"
 	"log/slog"
 	"time"
 
@@ -11,6 +9,7 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/vfs"
 	"chronik/internal/cluster/controller/decide"
+	"chronik/internal/cluster/controller/transport"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/cluster/peer"
 )
@@ -59,7 +58,7 @@ type Options struct {
 	// ClusterAddress is the host:port for other nodes; empty on a single node.
 	ClusterAddress string
 	// Transport reaches the other nodes; nil on a single node.
-	Transport Transport
+	Transport *transport.Transport
 	// Start is the result of Bootstrap; the zero value on a single node.
 	Start Start
 
@@ -73,28 +72,6 @@ type Options struct {
 	tick           time.Duration    // of Raft
 	entriesKept    uint64           // below the last snapshot, for followers that lag a little
 }
-
-// Transport carries messages between the controllers of a cluster. Raft messages may be lost,
-// repeated and reordered. Nodes are named by their Raft ID.
-type Transport interface {
-	// Attach sets the controller that receives messages and changes of connections.
-	Attach(c *Controller)
-	// Run does the background work. When ctx ends, it removes the controller, and returns when
-	// nothing is under way. Controller.Run calls it.
-	Run(ctx context.Context)
-	// Follow sets the brokers and voters to connect to, and their Raft IDs. It does not block.
-	Follow(img *metadata.Image)
-	// Send sends a Raft message. It does not block, and returns false if it drops the message.
-	Send(to uint64, message []byte) bool
-	// SendSnapshot sends a message with a snapshot, and calls delivered once with the result.
-	SendSnapshot(to uint64, message []byte, delivered func(ok bool))
-	// Forward runs a command on another node (Controller.Execute) and returns the answer; to is 0
-	// for any reachable member. errNotSent means that the command was not run. After any other
-	// error its outcome is unknown.
-	Forward(ctx context.Context, to uint64, command Command) (Answer, error)
-}
-
-var errNotSent = errors.New("the command was not sent")
 
 func (o *Options) setDefaults() {
 	if o.Limits.PartitionsPerRequest == 0 {

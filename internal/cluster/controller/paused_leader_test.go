@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/controller/transport"
 	"chronik/internal/cluster/metadata"
 )
 
@@ -54,7 +55,7 @@ func TestPausedLeaderFencesNobody(t *testing.T) {
 			go func() {
 				ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 				defer cancel()
-				errs <- old.controller().Execute(ctx, Command{Command: hb, ValidateOnly: inquiry}).Err
+				errs <- old.controller().Execute(ctx, transport.Command{Command: hb, ValidateOnly: inquiry}).Err
 			}()
 		}
 		synctest.Wait()

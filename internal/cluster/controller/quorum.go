@@ -9,18 +9,16 @@ import (
 	raftpb "go.etcd.io/raft/v3/raftpb"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/controller/transport"
 	"chronik/internal/cluster/metadata"
 )
-
-// describeQuorum is answered by the leader with a metadata.Quorum.
-type describeQuorum struct{}
 
 // DescribeQuorum returns the leader's view of the voters and learners.
 func (c *Controller) DescribeQuorum(ctx context.Context) (metadata.Quorum, error) {
 	if err := c.controllerRuns(votersLevel, kafka.ErrUnsupportedVersion); err != nil {
 		return metadata.Quorum{}, err
 	}
-	return ask[metadata.Quorum](ctx, c, describeQuorum{}, true)
+	return ask[metadata.Quorum](ctx, c, transport.DescribeQuorum{}, true)
 }
 
 // contact is what the leader knows from a member's messages.

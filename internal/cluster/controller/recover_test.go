@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"math/rand/v2"
 	"path"
 	"strings"
@@ -16,6 +17,7 @@ import (
 	raftpb "go.etcd.io/raft/v3/raftpb"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/controller/transport"
 	"chronik/internal/cluster/metadata"
 	pb "chronik/internal/cluster/metadata/metadatapb"
 	"chronik/internal/storage/wal"
@@ -64,7 +66,7 @@ func entryOf(t *testing.T, index, raftTerm, decidedTerm uint64, name string) *ra
 
 func appended(t *testing.T, term, commit uint64, entries ...*raftpb.Entry) []byte {
 	t.Helper()
-	vote := RaftID(directory)
+	vote := transport.RaftID(directory)
 	payload, err := appendAppend(nil, &raftpb.HardState{Term: &term, Vote: &vote, Commit: &commit}, entries)
 	if err != nil {
 		t.Fatal(err)
@@ -125,7 +127,7 @@ func TestInstalledSnapshotReplacesTheLog(t *testing.T) {
 	img := form("hand", 0, []metadata.Voter{{ID: 1, Directory: directory}}).image
 	img, _ = img.Apply(3, nil)
 	index, term := uint64(3), uint64(3)
-	meta := &raftpb.SnapshotMetadata{Index: &index, Term: &term, ConfState: &raftpb.ConfState{Voters: []uint64{RaftID(directory)}}}
+	meta := &raftpb.SnapshotMetadata{Index: &index, Term: &term, ConfState: &raftpb.ConfState{Voters: []uint64{transport.RaftID(directory)}}}
 	for _, flags := range []uint64{0, snapshotInstalled} {
 		begin2, err := appendSnapshotBegin(nil, flags, meta, &raftpb.HardState{Term: &term, Commit: &index})
 		if err != nil {
@@ -302,7 +304,7 @@ func TestHalfInstalledSnapshot(t *testing.T) {
 			return &raftpb.HardState{Term: &term, Vote: &vote, Commit: &commit}
 		}
 		index, term := uint64(41), uint64(9)
-		meta := &raftpb.SnapshotMetadata{Index: &index, Term: &term, ConfState: &raftpb.ConfState{Voters: []uint64{RaftID(directory)}}}
+		meta := &raftpb.SnapshotMetadata{Index: &index, Term: &term, ConfState: &raftpb.ConfState{Voters: []uint64{transport.RaftID(directory)}}}
 		half, err := appendSnapshotBegin(nil, snapshotInstalled, meta, hs(9, 41))
 		if err != nil {
 			t.Fatal(err)

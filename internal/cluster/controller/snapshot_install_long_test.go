@@ -7,6 +7,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"chronik/internal/cluster/controller/transport"
 )
 
 // TestLargeSnapshot: an image of several parts reaches a joining node, without delaying heartbeats.
@@ -22,7 +24,7 @@ func TestLargeSnapshot(t *testing.T) {
 			f.machines[0].topics(t, fmt.Sprint("large-", i), 10, 500)
 		}
 		leader, term := f.leader(), uint64(0)
-		if size := len(leader.controller().Image().EncodeSnapshot()); size < 3*partBytes {
+		if size := len(leader.controller().Image().EncodeSnapshot()); size < 3*transport.PartBytes {
 			t.Fatalf("the image has only %d bytes", size)
 		}
 		leader.controller().inbox.post(func() { term = leader.controller().loop.leading })

@@ -9,6 +9,7 @@ import (
 	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/controller/decide"
+	"chronik/internal/cluster/controller/transport"
 	"chronik/internal/cluster/metadata"
 )
 
@@ -25,23 +26,6 @@ func (c *Controller) Barrier(ctx context.Context) error {
 	case <-ctx.Done():
 		return kafka.ErrRequestTimedOut.With("no controller confirmed in time that this node's metadata are current: %v", ctx.Err())
 	}
-}
-
-// Command is a command on its way to the leader.
-type Command struct {
-	Command      any
-	ValidateOnly bool
-	// Relay means that the sender knows no leader, so the receiver forwards the command once more.
-	Relay bool
-	// Timeout is how long the sender waits; 0 for as long as the connection lasts.
-	Timeout time.Duration
-}
-
-// Answer is the result of a Command.
-type Answer struct {
-	Value  any
-	Err    error           // a *kafka.Error
-	Offset metadata.Offset // of the metadata that the answer depends on
 }
 
 // commandTimeout limits commands whose context has no deadline.
@@ -61,7 +45,7 @@ func (c *Controller) run(ctx context.Context, command any, validateOnly bool) (a
 	}
 	var doubt error // of the last attempt whose outcome is unknown
 	for again := false; ; again = true {
-		answer, outcome := c.try(ctx, Command{Command: command, ValidateOnly: validateOnly})
+		answer, outcome := c.try(ctx, transport.Command{Command: command, ValidateOnly: validateOnly})
 		if outcome == done {
 			if doubt != nil && errors.Is(answer.Err, kafka.ErrKafkaStorageError) {
 				return nil, doubt // this node's disk failed, maybe before the attempt
@@ -114,20 +98,20 @@ const (
 
 // try runs the command once. Unless the outcome is done, the answer has an error that says what
 // happened.
-func (c *Controller) try(ctx context.Context, command Command) (Answer, outcome) {
+func (c *Controller) try(ctx context.Context, command transport.Command) (transport.Answer, outcome) {
 	r, err := c.enqueue(&call{ctx: ctx, command: command.Command, validateOnly: command.ValidateOnly, done: make(chan result, 1)})
 	switch {
 	case err != nil:
-		return Answer{Err: err}, done // timed out, or this node is closing
+		return transport.Answer{Err: err}, done // timed out, or this node is closing
 	case r.forward != 0 || r.relay:
 		return c.forward(ctx, r, command)
 	case errors.Is(r.err, errLost):
-		return Answer{Err: r.err}, unknown
+		return transport.Answer{Err: r.err}, unknown
 	}
-	return Answer{Value: r.value, Err: r.err, Offset: r.offset}, done
+	return transport.Answer{Value: r.value, Err: r.err, Offset: r.offset}, done
 }
 
-func (c *Controller) forward(ctx context.Context, r result, command Command) (Answer, outcome) {
+func (c *Controller) forward(ctx context.Context, r result, command transport.Command) (transport.Answer, outcome) {
 	command.Timeout, command.Relay = 0, r.relay
 	if _, heartbeat := command.Command.(metadata.Heartbeat); heartbeat && r.relay { // see heartbeatResult
 		command.ValidateOnly = true
@@ -137,8 +121,8 @@ func (c *Controller) forward(ctx context.Context, r result, command Command) (An
 	}
 	answer, err := c.o.Transport.Forward(ctx, r.forward, command)
 	switch {
-	case errors.Is(err, errNotSent):
-		return Answer{Err: kafka.ErrNotController.With("cannot reach the controller: %v", err)}, nothing
+	case errors.Is(err, transport.ErrNotSent):
+		return transport.Answer{Err: kafka.ErrNotController.With("cannot reach the controller: %v", err)}, nothing
 	case err == nil && (errors.Is(answer.Err, kafka.ErrNotController) || errors.Is(answer.Err, kafka.ErrKafkaStorageError)):
 		return answer, nothing // a node whose disk has failed proposes nothing
 	case err == nil && errors.Is(answer.Err, kafka.ErrRequestTimedOut):
@@ -147,7 +131,7 @@ func (c *Controller) forward(ctx context.Context, r result, command Command) (An
 		err = c.WaitApplied(ctx, answer.Offset) // the caller reads its own writes
 	}
 	if err != nil {
-		return Answer{Err: kafka.ErrRequestTimedOut.With("the command was forwarded to the controller, but no answer arrived (%v); "+
+		return transport.Answer{Err: kafka.ErrRequestTimedOut.With("the command was forwarded to the controller, but no answer arrived (%v); "+
 			"the outcome is unknown", err)}, unknown
 	}
 	return answer, done
@@ -175,7 +159,7 @@ func repeatable(command any) bool {
 
 // Execute runs a command that another node forwarded. NOT_CONTROLLER means that this node does not
 // lead and the command was not run.
-func (c *Controller) Execute(ctx context.Context, f Command) Answer {
+func (c *Controller) Execute(ctx context.Context, f transport.Command) transport.Answer {
 	if f.Timeout > 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, f.Timeout)
@@ -184,14 +168,14 @@ func (c *Controller) Execute(ctx context.Context, f Command) Answer {
 	r, err := c.enqueue(&call{ctx: ctx, command: f.Command, validateOnly: f.ValidateOnly, local: !f.Relay, done: make(chan result, 1)})
 	switch {
 	case err != nil:
-		return Answer{Err: err}
+		return transport.Answer{Err: err}
 	case r.relay: // this node knows no leader, either
-		return Answer{Err: kafka.ErrNotController.With("node %d knows no controller", c.o.NodeID)}
+		return transport.Answer{Err: kafka.ErrNotController.With("node %d knows no controller", c.o.NodeID)}
 	case r.forward != 0:
 		answer, _ := c.forward(ctx, r, f)
 		return answer
 	}
-	return Answer{Value: r.value, Err: r.err, Offset: r.offset}
+	return transport.Answer{Value: r.value, Err: r.err, Offset: r.offset}
 }
 
 func (c *Controller) enqueue(call *call) (result, error) {

@@ -13,6 +13,7 @@ import (
 	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/controller/decide"
+	"chronik/internal/cluster/controller/transport"
 	"chronik/internal/cluster/metadata"
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
@@ -83,7 +84,7 @@ func changeVoter(img *metadata.Image, cs *raftpb.ConfState, caughtUp map[uint64]
 		wanted = raftpb.ConfChangeAddNode
 	}
 	if slices.ContainsFunc(p.plan.changes, func(s *raftpb.ConfChangeSingle) bool {
-		return s.GetNodeId() == RaftID(c.Directory) && s.GetType() == wanted
+		return s.GetNodeId() == transport.RaftID(c.Directory) && s.GetType() == wanted
 	}) {
 		return d, nil
 	}
@@ -102,7 +103,7 @@ func voteRecord(c metadata.ChangeVoter) *pb.Record {
 		vote, reason = metadata.VoteAlways, fmt.Sprintf("broker %d added to the voters", c.ID)
 	}
 	if c.Reason != "" {
-		reason += ": " + utf8Text(c.Reason)
+		reason += ": " + strings.ToValidUTF8(c.Reason, "?")
 	}
 	r := metadata.BrokerConfig(c.ID)
 	return &pb.Record{Reason: reason, Kind: &pb.Record_ConfigChanged{ConfigChanged: &pb.ConfigChanged{
@@ -140,10 +141,10 @@ func (p *planner) removal() bool {
 // addition adds a broker that is configured to be a voter.
 func (p *planner) addition() bool {
 	for b := range p.img.Brokers() {
-		if p.img.Vote(b.ID) != metadata.VoteAlways || slices.Contains(p.cs.GetVoters(), RaftID(b.Directory)) || !slices.Contains(p.lasting(), b) {
+		if p.img.Vote(b.ID) != metadata.VoteAlways || slices.Contains(p.cs.GetVoters(), transport.RaftID(b.Directory)) || !slices.Contains(p.lasting(), b) {
 			continue
 		}
-		p.change(raftpb.ConfChangeAddNode, RaftID(b.Directory))
+		p.change(raftpb.ConfChangeAddNode, transport.RaftID(b.Directory))
 		p.plan.reason = fmt.Sprintf("broker %d must be a voter (%s)", b.ID, metadata.VoterKey)
 		p.after(b, metadata.Voter{ID: kafka.NoLeader})
 		return true
@@ -156,7 +157,7 @@ func (p *planner) addition() bool {
 // the cluster would have no controller once that voter stops.
 func (p *planner) departure() bool {
 	for _, v := range p.present() {
-		b := p.registered[RaftID(v.Directory)]
+		b := p.registered[transport.RaftID(v.Directory)]
 		reason := ""
 		switch {
 		case p.img.Draining(v.ID):
@@ -193,7 +194,7 @@ func (p *planner) departure() bool {
 // it.
 func (p *planner) exchange(v metadata.Voter, to *metadata.Broker, reason string) {
 	if to != nil {
-		p.change(raftpb.ConfChangeAddNode, RaftID(to.Directory))
+		p.change(raftpb.ConfChangeAddNode, transport.RaftID(to.Directory))
 		reason += fmt.Sprintf("; broker %d votes in its place", to.ID)
 	}
 	if len(p.cs.GetVoters()) == 1 {
@@ -201,12 +202,12 @@ func (p *planner) exchange(v metadata.Voter, to *metadata.Broker, reason string)
 		p.after(to, metadata.Voter{ID: kafka.NoLeader})
 		return
 	}
-	p.change(raftpb.ConfChangeRemoveNode, RaftID(v.Directory))
+	p.change(raftpb.ConfChangeRemoveNode, transport.RaftID(v.Directory))
 	p.plan.reason = reason
 	p.after(to, v)
 }
 
 // present returns the voters whose data directory is registered.
 func (p *planner) present() []metadata.Voter {
-	return slices.DeleteFunc(p.voters(), func(v metadata.Voter) bool { return p.registered[RaftID(v.Directory)] == nil })
+	return slices.DeleteFunc(p.voters(), func(v metadata.Voter) bool { return p.registered[transport.RaftID(v.Directory)] == nil })
 }

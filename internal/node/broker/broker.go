@@ -22,6 +22,7 @@ import (
 	"chronik/internal/base/vfs"
 	"chronik/internal/cluster/bounds"
 	"chronik/internal/cluster/controller"
+	"chronik/internal/cluster/controller/transport"
 	"chronik/internal/cluster/membership"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/cluster/peer"
@@ -147,7 +148,7 @@ type Broker struct {
 	clusterListener net.Listener
 	clusterTLS      *peer.TLS // nil without TLS
 	peers           *peer.Node
-	transport       *controller.PeerTransport
+	transport       *transport.Transport
 	streams         *replication.Streams
 	agent           *membership.Agent
 	begin           controller.Start                        // the result of forming or joining the cluster

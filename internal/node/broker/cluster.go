@@ -11,6 +11,7 @@ import (
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/controller"
+	"chronik/internal/cluster/controller/transport"
 	"chronik/internal/cluster/membership"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/cluster/peer"
@@ -24,7 +25,7 @@ func (b *Broker) joinCluster(ctx context.Context) error {
 	if err := b.openPeers(ctx); err != nil || b.peers == nil {
 		return err
 	}
-	b.transport = controller.NewPeerTransport(controller.PeerTransportOptions{Peers: b.peers, Logger: b.logger("controller")})
+	b.transport = transport.New(transport.Options{Peers: b.peers, Clock: b.deps.Clock, Logger: b.logger("controller")})
 	b.streams = replication.New(replication.Options{
 		Peers: b.peers, BrokerEpoch: b.brokerEpoch, Clock: b.deps.Clock, Logger: b.logger("stream"),
 		Image: func() *metadata.Image { return b.controller.Image() }, Config: b.live, Syncs: b.store.Syncs, Memory: b.cfg.Memory,

@@ -164,7 +164,7 @@ func (b *Broker) controllerOptions() controller.Options {
 		FirstUser: b.deps.FirstUser, WALFileBytes: b.cfg.MetadataWALFileBytes, Release: b.deps.release(),
 		Clock: b.deps.Clock, Logger: b.logger("controller"), Fatal: b.fatal,
 	}
-	if b.peers != nil { // otherwise the interfaces must stay nil
+	if b.peers != nil {
 		o.Transport, o.Start, o.ClusterAddress, o.LastHeard = b.transport, b.begin, b.peers.Self().Address, b.peers.LastHeard
 		o.Peer = func(id kafka.BrokerID) (peer.Identity, bool) {
 			s, ok := b.peers.Status(id)

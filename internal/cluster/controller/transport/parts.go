@@ -1,4 +1,4 @@
-package controller
+package transport
 
 import (
 	"context"
@@ -10,8 +10,10 @@ import (
 	"chronik/internal/cluster/peer"
 )
 
+// PartBytes is the size above which a Raft message is sent in parts.
+const PartBytes = 256 << 10
+
 const (
-	partBytes      = 256 << 10 // of a Raft message; larger messages are sent in parts
 	partTimeout    = 5 * time.Second
 	messageBytes   = 1 << 30 // largest Raft message
 	partsReceiving = 4       // messages received at a time; a further one replaces the oldest
@@ -28,7 +30,7 @@ type parts struct {
 
 // sendParts sends a message in parts, each after the last one has been acknowledged. It returns
 // false if another message is being sent to the node; otherwise it calls delivered.
-func (t *PeerTransport) sendParts(to kafka.BrokerID, message []byte, delivered func(ok bool)) bool {
+func (t *Transport) sendParts(to kafka.BrokerID, message []byte, delivered func(ok bool)) bool {
 	t.mu.Lock()
 	busy := t.mu.sending[to]
 	if !busy {
@@ -49,10 +51,10 @@ func (t *PeerTransport) sendParts(to kafka.BrokerID, message []byte, delivered f
 	})
 }
 
-func (t *PeerTransport) sendAll(ctx context.Context, to kafka.BrokerID, transfer uint64, message []byte) error {
+func (t *Transport) sendAll(ctx context.Context, to kafka.BrokerID, transfer uint64, message []byte) error {
 	size := uint64(len(message))
 	for number := uint32(0); ; number++ {
-		n := min(len(message), partBytes)
+		n := min(len(message), PartBytes)
 		part := &pb.RaftPart{Transfer: transfer, Number: number, Last: n == len(message), Size: size, Data: message[:n]}
 		ctx, cancel := context.WithTimeout(ctx, partTimeout)
 		_, err := partRPC.Call(ctx, t.o.Peers, to, part)
@@ -67,7 +69,7 @@ func (t *PeerTransport) sendAll(ctx context.Context, to kafka.BrokerID, transfer
 }
 
 // onPart collects parts and delivers the complete message.
-func (t *PeerTransport) onPart(_ context.Context, from peer.Identity, part *pb.RaftPart) (peer.None, error) {
+func (t *Transport) onPart(_ context.Context, from peer.Identity, part *pb.RaftPart) (peer.None, error) {
 	message, err := t.gather(from, part)
 	if message != nil {
 		t.deliver(from, message)
@@ -76,7 +78,7 @@ func (t *PeerTransport) onPart(_ context.Context, from peer.Identity, part *pb.R
 }
 
 // gather adds a part and returns the message if it is complete.
-func (t *PeerTransport) gather(from peer.Identity, part *pb.RaftPart) ([]byte, error) {
+func (t *Transport) gather(from peer.Identity, part *pb.RaftPart) ([]byte, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	p := t.mu.receiving[from.Broker]
@@ -107,7 +109,7 @@ func (t *PeerTransport) gather(from peer.Identity, part *pb.RaftPart) ([]byte, e
 	return p.data, nil
 }
 
-func (t *PeerTransport) forgetOldestLocked() {
+func (t *Transport) forgetOldestLocked() {
 	var oldest *parts
 	var of kafka.BrokerID
 	for id, p := range t.mu.receiving {
@@ -119,7 +121,7 @@ func (t *PeerTransport) forgetOldestLocked() {
 }
 
 // forgetParts drops the unfinished message of a process that is gone.
-func (t *PeerTransport) forgetParts(from peer.Identity) {
+func (t *Transport) forgetParts(from peer.Identity) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if p := t.mu.receiving[from.Broker]; p != nil && p.from == from.Incarnation {

@@ -1,4 +1,4 @@
-package controller
+package transport
 
 import (
 	"bytes"
@@ -56,7 +56,7 @@ func wireCommands() []Command {
 			Values: map[string]*float64{"producer_byte_rate": new(1.5), "request_percentage": nil}},
 			{Entity: metadata.QuotaEntity{IP: metadata.QuotaPart{Name: "::1"}}, Values: map[string]*float64{}}}, Reason: "quota"}},
 		{Command: metadata.ChangeVoter{ID: 4, Directory: [16]byte{5}, Add: true, Reason: "vote"}},
-		{Command: describeQuorum{}},
+		{Command: DescribeQuorum{}},
 		{Command: metadata.ChangeTier{Partition: tp, LeaderEpoch: 6, Base: [16]byte{1}, Reason: "upload",
 			Tier: metadata.Tier{Start: 2, End: 1 << 40, Manifest: [16]byte{3}, Objects: 4, Bytes: 5, LeaderEpoch: 6, Generation: 7}}},
 		{Command: decide.ForgetTier{ID: kafka.TopicID{8}}},
@@ -202,6 +202,8 @@ func FuzzCommand(f *testing.F) {
 		}
 		f.Add(data)
 	}
+	formed := &pb.ClusterFormed{ClusterId: "fuzz", Voters: metadata.VoterMessages([]metadata.Voter{{ID: 1, Directory: [16]byte{7}}}), Level: int32(compat.Newest)}
+	img, _ := metadata.Empty().Apply(1, &pb.Entry{Term: 1, Records: []*pb.Record{{Kind: &pb.Record_ClusterFormed{ClusterFormed: formed}}}})
 	f.Fuzz(func(t *testing.T, data []byte) {
 		if c, err := decodeCommand(data); err == nil {
 			again, err := encodeCommand(c)
@@ -211,7 +213,6 @@ func FuzzCommand(f *testing.F) {
 			if twice, err := decodeCommand(again); err != nil || !reflect.DeepEqual(c, twice) {
 				t.Fatalf("%v\n%+v\n%+v", err, c, twice)
 			}
-			img := form("fuzz", compat.Newest, []metadata.Voter{{ID: 1, Directory: directory}}).image
 			s := decide.State{Image: img, Limits: decide.Limits{PartitionsPerRequest: 100, Partitions: 1000}}
 			if _, ok := c.Command.(metadata.Heartbeat); !ok {
 				_, _ = s.Decide(c.Command)
@@ -224,7 +225,7 @@ func FuzzCommand(f *testing.F) {
 		}
 		var part pb.RaftPart
 		if proto.Unmarshal(data, &part) == nil {
-			l := &PeerTransport{}
+			l := &Transport{}
 			l.mu.receiving = map[kafka.BrokerID]*parts{}
 			_, _ = l.gather(l.self, &part)
 		}

@@ -1,4 +1,4 @@
-package controller
+package transport
 
 import (
 	"encoding/json"
@@ -76,7 +76,7 @@ func encodeCommand(c Command) ([]byte, error) {
 	case metadata.ChangeTokens:
 		text, err = json.Marshal(k)
 		m.Kind = &pb.Command_ChangeTokens{ChangeTokens: text}
-	case describeQuorum:
+	case DescribeQuorum:
 		m.Kind = &pb.Command_DescribeQuorum{DescribeQuorum: &pb.DescribeQuorum{}}
 	default:
 		err = fmt.Errorf("commands of type %T cannot be forwarded", k)

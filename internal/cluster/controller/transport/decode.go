@@ -1,4 +1,4 @@
-package controller
+package transport
 
 import (
 	"bytes"
@@ -80,7 +80,7 @@ func decodeCommand(data []byte) (Command, error) {
 	case *pb.Command_ChangeTokens:
 		c.Command, err = commandOfJSON[metadata.ChangeTokens](k.ChangeTokens)
 	case *pb.Command_DescribeQuorum:
-		c.Command = describeQuorum{}
+		c.Command = DescribeQuorum{}
 	default:
 		err = errors.New("unknown command; all nodes of a cluster should run the same release")
 	}

@@ -1,0 +1,238 @@
+package transport
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/binary"
+	"maps"
+	"slices"
+	"time"
+
+	"go.etcd.io/raft/v3"
+
+	"chronik/internal/base/clock"
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+	pb "chronik/internal/cluster/metadata/metadatapb"
+	"chronik/internal/cluster/peer"
+)
+
+// RaftID derives a node's Raft ID from the random ID of its data directory. A node with a wiped
+// disk therefore returns as another Raft member, and no Raft ID is reused.
+//
+// Raft relies on members remembering their votes and entries. If broker 2 came back empty under its
+// old ID, it could vote twice in a term, or help to elect a leader that lacks an entry which only
+// brokers 1 and 2 had stored.
+func RaftID(directory [16]byte) uint64 {
+	sum := sha256.Sum256(directory[:])
+	id := binary.BigEndian.Uint64(sum[:8])
+	// 0 means no node, and Raft uses the highest IDs itself (LocalAppendThread, LocalApplyThread).
+	return max(1, id&^(1<<63))
+}
+
+// routes map Raft IDs to brokers and brokers to addresses.
+type routes struct {
+	broker    map[uint64]kafka.BrokerID // by Raft ID
+	member    map[kafka.BrokerID]route
+	override  map[kafka.BrokerID]string // configured addresses
+	learned   []learned                 // members that the image does not have, oldest first
+	forwarded int                       // commands forwarded to any member
+}
+
+// learned is a member that is missing from this node's image, and known only from its Raft
+// messages. Suppose that broker 4 joined and became the leader while this node was down. Without a
+// route back to broker 4, this node could never answer it, and so never receive the metadata that
+// name it.
+type learned struct {
+	raftID  uint64
+	broker  kafka.BrokerID
+	address string
+}
+
+// learnedMax bounds the number of learned members. A node that does not know of its own removal
+// keeps sending Raft messages, and is learned, too.
+const learnedMax = 8
+
+// route is the address in use for a broker. image is the address that the metadata had when the
+// route was set, so that a newly registered address is noticed.
+type route struct {
+	address, image string
+}
+
+// Follow connects to the brokers and voters of the image, each at its registered address. A
+// configured address takes precedence until the broker registers another one. It does not block.
+func (t *Transport) Follow(img *metadata.Image) {
+	members := map[kafka.BrokerID]string{}
+	broker := map[uint64]kafka.BrokerID{}
+	for _, v := range img.Voters() {
+		members[v.ID] = v.Address
+		broker[RaftID(v.Directory)] = v.ID
+	}
+	for b := range img.Brokers() {
+		if b.ClusterAddress != "" || members[b.ID] == "" {
+			members[b.ID] = b.ClusterAddress
+		}
+		broker[RaftID(b.Directory)] = b.ID
+	}
+	t.route(members, broker)
+	t.o.Peers.SetLevel(img.Level())
+	if id := img.ClusterID(); id != "" {
+		t.o.Peers.SetClusterID(id)
+	}
+}
+
+// Join connects to the members of a cluster whose metadata this node has not received yet.
+func (t *Transport) Join(members []metadata.Voter) {
+	addresses, broker := map[kafka.BrokerID]string{}, map[uint64]kafka.BrokerID{}
+	for _, m := range members {
+		addresses[m.ID], broker[RaftID(m.Directory)] = m.Address, m.ID
+	}
+	t.route(addresses, broker)
+}
+
+func (t *Transport) route(members map[kafka.BrokerID]string, broker map[uint64]kafka.BrokerID) {
+	set := map[kafka.BrokerID]string{}
+	var remove []kafka.BrokerID
+	t.mu.Lock()
+	r := &t.mu.routes
+	t.keepLearnedLocked(broker)
+	for _, s := range r.learned {
+		if members[s.broker] == "" {
+			members[s.broker] = s.address
+		}
+	}
+	next := map[kafka.BrokerID]route{}
+	for id, address := range members {
+		old, known := r.member[id]
+		switch {
+		case id == t.self.Broker || address == "":
+			continue
+		case known && old.image == address:
+			next[id] = old
+			continue
+		case !known && r.override[id] != "":
+			next[id] = route{address: r.override[id], image: address}
+		default:
+			next[id] = route{address: address, image: address}
+		}
+		set[id] = next[id].address
+	}
+	for id := range r.member {
+		if _, stays := next[id]; !stays {
+			remove = append(remove, id)
+		}
+	}
+	r.member, r.broker = next, broker
+	t.mu.Unlock()
+	slices.Sort(remove)
+	for _, id := range remove {
+		t.o.Peers.RemovePeer(id)
+	}
+	for _, id := range sortedKeys(set) {
+		t.o.Peers.SetPeer(id, set[id])
+	}
+}
+
+// keepLearnedLocked drops all learned members except the leader, which stays until the image
+// includes it. The others are learned again from their next message.
+func (t *Transport) keepLearnedLocked(known map[uint64]kafka.BrokerID) {
+	leader := uint64(0)
+	if c := t.mu.controller; c != nil {
+		leader = c.Leader()
+	}
+	t.mu.routes.learned = slices.DeleteFunc(t.mu.routes.learned, func(s learned) bool {
+		_, is := known[s.raftID]
+		return is || s.raftID != leader
+	})
+}
+
+// heard updates the routes after a message from a node. It corrects the broker's address to the one
+// in the node's handshake, and learns members that the image does not have.
+func (t *Transport) heard(from peer.Identity, as Sender) {
+	raftID := RaftID(from.Directory)
+	if as == SenderUnknown || from.Address == "" || from.Broker == t.self.Broker {
+		return
+	}
+	t.mu.Lock()
+	known, member := t.mu.routes.member[from.Broker]
+	id, ok := t.brokerOfLocked(raftID)
+	same := known.address == from.Address
+	changed := false
+	switch {
+	case ok:
+		changed = member && !same && id == from.Broker
+	case !member || same || as == SenderLeader:
+		t.learnLocked(learned{raftID, from.Broker, from.Address})
+		changed = !same
+	}
+	if changed {
+		t.mu.routes.member[from.Broker] = route{address: from.Address, image: known.image}
+	}
+	t.mu.Unlock()
+	if changed {
+		t.o.Logger.Info("cluster address of a broker changed", "broker", from.Broker, "address", from.Address, "previous", known.address)
+		t.o.Peers.SetPeer(from.Broker, from.Address)
+	}
+}
+
+func (t *Transport) learnLocked(s learned) {
+	r := &t.mu.routes
+	if len(r.learned) >= learnedMax {
+		r.learned = slices.Delete(r.learned, 0, 1)
+	}
+	r.learned = append(r.learned, s)
+	if r.member == nil {
+		r.member = map[kafka.BrokerID]route{}
+	}
+}
+
+func (t *Transport) brokerOf(raftID uint64) (kafka.BrokerID, bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.brokerOfLocked(raftID)
+}
+
+func (t *Transport) brokerOfLocked(raftID uint64) (kafka.BrokerID, bool) {
+	if id, ok := t.mu.routes.broker[raftID]; ok {
+		return id, true
+	}
+	for _, s := range t.mu.routes.learned {
+		if s.raftID == raftID {
+			return s.broker, true
+		}
+	}
+	return kafka.NoLeader, false
+}
+
+// members returns the known brokers in ascending order, and the number of earlier calls.
+func (t *Transport) members() ([]kafka.BrokerID, int) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	n := t.mu.routes.forwarded
+	t.mu.routes.forwarded = n%(1<<30) + 1
+	return sortedKeys(t.mu.routes.member), n
+}
+
+func sortedKeys[V any](m map[kafka.BrokerID]V) []kafka.BrokerID { return slices.Sorted(maps.Keys(m)) }
+
+const (
+	seekInterval = 2 * time.Second // between two contacts to the address in cluster.join
+	seekTimeout  = 8 * time.Second // for the answer
+)
+
+// seek contacts the address in cluster.join while this node knows no leader. If all nodes have new
+// addresses, as recreated containers do, no node is reachable at its address in the metadata. Nodes
+// that are connected learn the other addresses from each other.
+func (t *Transport) seek(ctx context.Context, c Receiver, join string) {
+	for clock.Sleep(ctx, t.o.Clock, seekInterval) {
+		if c.Leader() != raft.None {
+			continue
+		}
+		ctx, cancel := context.WithTimeout(ctx, seekTimeout)
+		member, _, err := t.Hello(ctx, join, &pb.Hello{})
+		cancel()
+		if err == nil && member.ClusterID != "" && member.ClusterID == t.o.Peers.Self().ClusterID {
+			t.heard(member, SenderMember)
+		}
+	}
+}

@@ -3,8 +3,14 @@ package controller
 import (
 	"cmp"
 	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
 
 	"chronik/internal/cluster/controller/decide"
+	"chronik/internal/cluster/controller/formation"
 	"chronik/internal/cluster/metadata"
 )
 
@@ -53,4 +59,33 @@ func (c *Controller) runAccess(ctx context.Context, command any, validateOnly bo
 	value, err := c.run(ctx, command, validateOnly)
 	errs, _ := value.([]error)
 	return errs, err
+}
+
+// ResetFirstUser sets the user's password and makes it a super user, if the cluster has no super
+// user or always is set. Call it before the node serves clients, and only on a single node. A nil
+// user changes nothing.
+func (c *Controller) ResetFirstUser(ctx context.Context, u *formation.FirstUser, always bool, logger *slog.Logger) error {
+	who := c.Image().ACLs().SuperUsers()
+	if u == nil || len(who) > 0 && !always {
+		return nil
+	}
+	credentials, err := u.Credentials()
+	if err != nil {
+		return err
+	}
+	reason := "first user " + u.Name
+	errs, err := c.ChangeScramCredentials(ctx, metadata.ChangeScramCredentials{Changes: credentials, Reason: reason})
+	if err = errors.Join(append(errs, err)...); err != nil {
+		return fmt.Errorf("set the password of %s: %w", u.Name, err)
+	}
+	if principal := "User:" + u.Name; !slices.Contains(who, principal) {
+		list := strings.Join(append(who, principal), ";")
+		err = c.SetConfig(ctx, metadata.SetConfig{Resource: metadata.Resource{Type: metadata.BrokerResource},
+			Values: map[string]*string{metadata.SuperUsersKey: &list}, Reason: reason}, false)
+	}
+	if err != nil {
+		return fmt.Errorf("make %s a super user: %w", u.Name, err)
+	}
+	logger.Warn("the password of the first user was set, and it may do everything", "user", u.Name)
+	return nil
 }

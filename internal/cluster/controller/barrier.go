@@ -129,7 +129,7 @@ func (l *loop) serveBarriers() {
 	}
 	if wait := barrierInterval - now.Sub(b.began); !b.began.IsZero() && wait > 0 {
 		b.timer = l.o.Clock.AfterFunc(wait, func() {
-			l.inbox.post(func() { b.timer = nil })
+			l.inbox.Post(func() { b.timer = nil })
 		})
 		return
 	}

@@ -18,7 +18,7 @@ func (f *fleet) leads(m *machine) {
 		}
 		if !all {
 			c := f.leader().controller()
-			c.inbox.post(func() { c.loop.node.TransferLeader(transport.RaftID(m.p.directory)) })
+			c.inbox.Post(func() { c.loop.node.TransferLeader(transport.RaftID(m.p.directory)) })
 			time.Sleep(100 * time.Millisecond)
 		}
 		return all

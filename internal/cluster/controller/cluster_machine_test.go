@@ -18,6 +18,7 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/vfs"
 	"chronik/internal/cluster/controller/decide"
+	"chronik/internal/cluster/controller/formation"
 	"chronik/internal/cluster/controller/transport"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/testing/vfstest"
@@ -28,7 +29,7 @@ type fleet struct {
 	t        testing.TB
 	seed     uint64
 	net      *memNet
-	voters   []VoterAddress
+	voters   []formation.VoterAddress
 	machines []*machine
 	tick     time.Duration
 	snapshot int64         // snapshotBytes
@@ -36,7 +37,7 @@ type fleet struct {
 	liveness decide.LivenessOptions
 	lost     time.Duration // VoterLost
 
-	firstUser *FirstUser // of all nodes
+	firstUser *formation.FirstUser // of all nodes
 	// serve runs once a process has opened its controller; nil for process.serve.
 	serve func(p *process, c *Controller, directory [16]byte) error
 
@@ -49,7 +50,7 @@ type machine struct {
 	f       *fleet
 	id      kafka.BrokerID
 	address string
-	voters  []VoterAddress // its configuration
+	voters  []formation.VoterAddress // its configuration
 	join    string
 	fs      *vfstest.Mem
 	disks   int
@@ -81,7 +82,7 @@ type process struct {
 func newFleet(t testing.TB, seed uint64, size int) *fleet {
 	f := &fleet{t: t, seed: seed, net: newMemNet(seed), tick: 100 * time.Millisecond, snapshot: 64 << 10, clusters: map[string]bool{}}
 	for i := range size {
-		f.voters = append(f.voters, VoterAddress{ID: kafka.BrokerID(i + 1), Address: fmt.Sprintf("node%d:9291", i+1)})
+		f.voters = append(f.voters, formation.VoterAddress{ID: kafka.BrokerID(i + 1), Address: fmt.Sprintf("node%d:9291", i+1)})
 	}
 	for _, v := range f.voters {
 		f.add(v.ID, f.voters, "")
@@ -89,7 +90,7 @@ func newFleet(t testing.TB, seed uint64, size int) *fleet {
 	return f
 }
 
-func (f *fleet) add(id kafka.BrokerID, voters []VoterAddress, join string) *machine {
+func (f *fleet) add(id kafka.BrokerID, voters []formation.VoterAddress, join string) *machine {
 	m := &machine{f: f, id: id, address: fmt.Sprintf("node%d:9291", id), voters: voters, join: join, fs: vfstest.NewMem(0), release: compat.This("today")}
 	f.machines = append(f.machines, m)
 	return m
@@ -206,7 +207,8 @@ func (p *process) run() error {
 	p.mu.Unlock()
 	p.node.listen()
 	disk := m.disk()
-	start, err := Bootstrap(p.ctx, BootstrapOptions{Transport: p.transport, FS: disk, Dir: "/data/metadata", WALFileBytes: 64 << 10, ClusterID: clusterID,
+	start, err := formation.Bootstrap(p.ctx, formation.Options{Transport: p.transport, ClusterID: clusterID,
+		Log:    FormationLog(Options{FS: disk, Dir: "/data/metadata", WALFileBytes: 64 << 10, Logger: log}),
 		Voters: m.voters, Join: m.join, FirstUser: f.firstUser, Logger: log, SetClusterID: func(id string) error { return m.setIdentity(directory, id) }})
 	if err != nil {
 		return err

@@ -131,7 +131,7 @@ func TestNoDecisionBeforeOwnEntry(t *testing.T) {
 		for _, m := range f.machines {
 			got := make(chan seen, 1)
 			l := m.controller().loop
-			m.controller().inbox.post(func() { got <- seen{len(l.commands.proposals), l.leading, l.imageTerm} })
+			m.controller().inbox.Post(func() { got <- seen{len(l.commands.proposals), l.leading, l.imageTerm} })
 			if s := <-got; s.leading != s.term && s.proposals > 0 {
 				t.Fatalf("node %d proposed %d entries in term %d after applying entries up to term %d", m.id, s.proposals, s.leading, s.term)
 			}

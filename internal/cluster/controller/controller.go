@@ -15,6 +15,7 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/service"
 	"chronik/internal/cluster/controller/decide"
+	"chronik/internal/cluster/controller/inbox"
 	"chronik/internal/cluster/controller/transport"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/cluster/peer"
@@ -31,7 +32,7 @@ type Controller struct {
 	o         Options
 	id        uint64 // Raft ID
 	bus       *metadata.Bus
-	inbox     *inbox
+	inbox     *inbox.Inbox
 	room      chan struct{}            // a token for each call under way
 	leader    atomic.Uint64            // Raft ID; 0 if unknown
 	term      atomic.Uint64            // the last term in which a leader was known
@@ -48,7 +49,7 @@ var _ metadata.Store = (*Controller)(nil)
 // part in Raft during Run; calls before Run wait for it.
 func Open(o Options) (*Controller, error) {
 	o.setDefaults()
-	c := &Controller{o: o, id: transport.RaftID(o.Directory), inbox: newInbox(), room: make(chan struct{}, callsMax)}
+	c := &Controller{o: o, id: transport.RaftID(o.Directory), inbox: inbox.New(), room: make(chan struct{}, callsMax)}
 	j, r, err := openJournal(&c.o, c.durable, c.failed)
 	if err != nil {
 		return nil, err
@@ -61,18 +62,18 @@ func Open(o Options) (*Controller, error) {
 
 // restore builds the loop from the recovered metadata.
 func (c *Controller) restore(j *journal, r *recovered) error {
-	formed := r.image == nil && !c.o.Start.join
+	formed := r.image == nil && !c.o.Start.Join
 	switch {
 	case r.image == nil && c.o.Joined:
 		return fmt.Errorf("metadata missing in %s, but the data directory belongs to cluster %s: %s", c.o.Dir, c.o.ClusterID, restoreAdvice)
 	case formed && r.joining:
 		return fmt.Errorf("the node with metadata in %s was joining a cluster: set cluster.join to the address of a member", c.o.Dir)
 	case formed:
-		formation, err := c.o.formAlone()
+		first, err := c.o.formAlone()
 		if err != nil {
 			return err
 		}
-		*r = *firstState(formation)
+		*r = *firstState(first)
 	case r.image == nil:
 		*r = *joining(r.hardState)
 	}
@@ -134,7 +135,7 @@ func (c *Controller) mine(r *recovered) error {
 	cs := r.meta.GetConfState()
 	members := slices.Concat(cs.GetVoters(), cs.GetLearners(), cs.GetVotersOutgoing(), cs.GetLearnersNext())
 	// A node that was removed from the cluster is not a member and may become one again.
-	if !slices.Contains(members, c.id) && len(r.entries) == 0 && !c.o.Start.join && !c.o.Joined {
+	if !slices.Contains(members, c.id) && len(r.entries) == 0 && !c.o.Start.Join && !c.o.Joined {
 		return fmt.Errorf("the metadata in %s belong to another data directory (Raft ID %x is not one of %x); do not copy data directories",
 			c.o.Dir, c.id, members)
 	}
@@ -166,12 +167,12 @@ func (c *Controller) Close() error {
 
 // durable receives the journal's progress. It does not block.
 func (c *Controller) durable(count int64) {
-	c.inbox.post(func() { c.loop.durable(count) })
+	c.inbox.Post(func() { c.loop.durable(count) })
 }
 
 // failed receives the journal's error. It does not block.
 func (c *Controller) failed(err error) {
-	c.inbox.post(func() { c.loop.fail(err) })
+	c.inbox.Post(func() { c.loop.fail(err) })
 }
 
 // receiver adds to the Controller the methods that only its Transport calls.
@@ -190,7 +191,7 @@ func (c receiver) Receive(from peer.Identity, message []byte) (transport.Sender,
 	if m.GetTo() != c.id || m.GetFrom() != transport.RaftID(from.Directory) {
 		return transport.SenderUnknown, nil
 	}
-	c.inbox.post(func() {
+	c.inbox.Post(func() {
 		if c.loop.late(m.GetFrom(), from.Incarnation) {
 			return
 		}

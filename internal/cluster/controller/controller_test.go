@@ -260,7 +260,7 @@ func TestBarrierIsShared(t *testing.T) {
 		defer mustClose(t, c)
 		register(t, c, 1)
 		first := make(chan uint64, 1)
-		c.inbox.post(func() { first <- c.loop.barrier.round })
+		c.inbox.Post(func() { first <- c.loop.barrier.round })
 		before := <-first
 		start := time.Now()
 		var wait sync.WaitGroup
@@ -273,7 +273,7 @@ func TestBarrierIsShared(t *testing.T) {
 		}
 		wait.Wait()
 		rounds := make(chan uint64, 1)
-		c.inbox.post(func() { rounds <- c.loop.barrier.round })
+		c.inbox.Post(func() { rounds <- c.loop.barrier.round })
 		if got, most := <-rounds-before, uint64(time.Since(start)/barrierInterval)+2; got > most {
 			t.Fatalf("%d rounds, want at most %d", got, most)
 		}

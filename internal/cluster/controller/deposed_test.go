@@ -138,7 +138,7 @@ func TestMembershipChangeIsRetried(t *testing.T) {
 				case <-stop:
 					return
 				case <-time.After(100 * time.Microsecond):
-					c.inbox.post(func() { c.loop.commands.speculative = nil }) // as after a proposal that Raft dropped
+					c.inbox.Post(func() { c.loop.commands.speculative = nil }) // as after a proposal that Raft dropped
 				}
 			}
 		})

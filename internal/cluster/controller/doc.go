@@ -25,16 +25,16 @@
 //   - A broker's epoch is the offset of its registration. A leader epoch belongs to one process.
 //
 //   - One list of voters leads to one cluster, and a wiped disk is another member of Raft
-//     (bootstrap.go, formation.go).
+//     (package formation, transport.RaftID).
 //
 //   - Membership changes are proposed one at a time, by a leader that knows what is committed
 //     (membership.go). After each, a majority of the voters is up and has the metadata
 //     (membership_plan.go, voters.go).
 //
-// [PeerTransport] is the [Transport] over package peer. It sends Raft messages, and forwards
-// commands to the leader (store.go, command_*.go). transport_seek.go finds the other nodes if all
-// addresses have changed. election.go elects a new controller as soon as the old one is known to be
-// dead. commit_votes.go keeps elections possible during a change of the voters.
+// Package formation finds or forms the cluster before [Open]. Package transport sends Raft messages
+// and forwards commands to the leader (store.go). Neither imports this package. election.go elects
+// a new controller as soon as the old one is known to be dead. commit_votes.go keeps elections
+// possible during a change of the voters.
 //
 // Start reading at controller.go, then loop.go and propose.go.
 // docs/internals/format/metadata-wal.md describes the format.

@@ -67,7 +67,7 @@ func (c receiver) PeerEvent(e peer.Event) {
 	case e.Kind == peer.Up:
 		c.processAlive(e.Broker, e.Identity.Incarnation)
 	}
-	c.inbox.post(func() { c.loop.peerEvent(e) })
+	c.inbox.Post(func() { c.loop.peerEvent(e) })
 }
 
 func (l *loop) peerEvent(e peer.Event) {
@@ -123,7 +123,7 @@ func (l *loop) armCampaign(wait time.Duration) {
 		l.campaign()
 		return
 	}
-	l.election.timer = l.o.Clock.AfterFunc(wait, func() { l.inbox.post(l.campaign) })
+	l.election.timer = l.o.Clock.AfterFunc(wait, func() { l.inbox.Post(l.campaign) })
 }
 
 // campaign requests votes, repeatedly until there is a leader.

@@ -9,13 +9,14 @@ import (
 	"time"
 
 	"chronik/internal/base/compat"
+	"chronik/internal/cluster/controller/formation"
 	"chronik/internal/cluster/metadata"
 )
 
 // firstAdmin returns a first user with one credential.
-func firstAdmin() *FirstUser {
+func firstAdmin() *formation.FirstUser {
 	user := metadata.ScramUser{Name: "admin", Mechanism: metadata.ScramSHA256}
-	return &FirstUser{Name: "admin", Credentials: func() ([]metadata.ScramChange, error) {
+	return &formation.FirstUser{Name: "admin", Credentials: func() ([]metadata.ScramChange, error) {
 		return []metadata.ScramChange{{User: user, Credential: metadata.NewScramCredential(user.Mechanism, []byte("salt"), []byte("salted password"), 4096)}}, nil
 	}}
 }
@@ -129,7 +130,7 @@ func TestFirstUserWithoutPassword(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet(t, 8, 1)
 		defer f.close()
-		f.firstUser = &FirstUser{Name: "admin", Credentials: func() ([]metadata.ScramChange, error) { return nil, errors.New("no such file") }}
+		f.firstUser = &formation.FirstUser{Name: "admin", Credentials: func() ([]metadata.ScramChange, error) { return nil, errors.New("no such file") }}
 		p := f.machines[0].start()
 		time.Sleep(time.Second)
 		if text := p.failure(); !strings.Contains(text, "user admin: no such file") || f.machines[0].registered() {

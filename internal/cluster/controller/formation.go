@@ -2,58 +2,35 @@ package controller
 
 import (
 	"context"
-	"crypto/rand"
-	"encoding/base64"
 	"errors"
 	"fmt"
 	"slices"
 
 	raftpb "go.etcd.io/raft/v3/raftpb"
 
-	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/controller/formation"
 	"chronik/internal/cluster/controller/transport"
 	"chronik/internal/cluster/metadata"
 	pb "chronik/internal/cluster/metadata/metadatapb"
 	"chronik/internal/storage/wal"
 )
 
-// NewClusterID returns a random cluster ID in Kafka's form: 16 bytes in URL-safe base64.
-func NewClusterID() string {
-	b := kafka.NewUUID()
-	return base64.RawURLEncoding.EncodeToString(b[:])
-}
-
-// newSecret returns random bytes for the cluster's secret, or nil if the cluster already has a
-// secret.
-func newSecret(img *metadata.Image) []byte {
-	if img.Secret() != nil {
-		return nil
-	}
-	secret := make([]byte, metadata.SecretBytes)
-	_, _ = rand.Read(secret) // never fails
-	return secret
-}
-
 // formAlone returns the formation of a cluster that consists of this node.
 func (o *Options) formAlone() (*pb.ClusterFormed, error) {
-	clusterID, voters := o.ClusterID, o.voters
-	if clusterID == "" {
-		clusterID = NewClusterID()
-	}
+	voters := o.voters
 	if voters == nil {
 		voters = []metadata.Voter{{ID: o.NodeID, Directory: o.Directory, Address: o.ClusterAddress}}
 	}
-	formation := &pb.ClusterFormed{ClusterId: clusterID, Voters: metadata.VoterMessages(voters), Level: int32(o.Release.Highest)}
-	return formation, o.FirstUser.addTo(formation)
+	return formation.New(o.ClusterID, voters, o.Release.Highest, o.FirstUser)
 }
 
 // firstState returns the first state of a cluster: a snapshot at index 1 with the cluster's ID,
 // level, voters and first user, the same on all voters. The snapshot has term 1, in which no
 // election takes place.
-func firstState(formation *pb.ClusterFormed) *recovered {
+func firstState(formed *pb.ClusterFormed) *recovered {
 	img, _ := metadata.Empty().Apply(1, &pb.Entry{Term: 1, Records: []*pb.Record{{
 		Reason: "cluster formed",
-		Kind:   &pb.Record_ClusterFormed{ClusterFormed: formation},
+		Kind:   &pb.Record_ClusterFormed{ClusterFormed: formed},
 	}}})
 	confState := &raftpb.ConfState{}
 	for _, v := range img.Formation() {
@@ -78,26 +55,33 @@ func joining(earlier *raftpb.HardState) *recovered {
 	return &recovered{image: metadata.Empty(), meta: &raftpb.SnapshotMetadata{ConfState: &raftpb.ConfState{}}, hardState: hardState}
 }
 
-// readMetadata recovers the metadata WAL of a node that is not running.
-func readMetadata(o *Options) (*recovered, error) {
-	j, r, err := openJournal(o, func(int64) {}, func(error) {})
-	if err != nil {
-		return nil, err
-	}
-	return r, j.close()
+// FormationLog returns the metadata WAL as formation.Bootstrap needs it, before Open. It uses the
+// options FS, Dir, WALFileBytes, Clock and Logger.
+func FormationLog(o Options) formation.Log {
+	o.setDefaults()
+	return formationLog{&o}
 }
 
-// writeFormation writes the first state of a cluster durably to an empty metadata WAL.
-func writeFormation(o *Options, formation *pb.ClusterFormed) error {
-	j, r, err := openJournal(o, func(int64) {}, func(error) {})
+type formationLog struct{ o *Options }
+
+func (l formationLog) Read() (img *metadata.Image, joining bool, err error) {
+	j, r, err := openJournal(l.o, func(int64) {}, func(error) {})
+	if err != nil {
+		return nil, false, err
+	}
+	return r.image, r.joining, j.close()
+}
+
+func (l formationLog) Write(formed *pb.ClusterFormed) error {
+	j, r, err := openJournal(l.o, func(int64) {}, func(error) {})
 	if err != nil {
 		return err
 	}
 	if r.image != nil {
-		return errors.Join(fmt.Errorf("the metadata WAL in %s is not empty", o.Dir), j.close())
+		return errors.Join(fmt.Errorf("the metadata WAL in %s is not empty", l.o.Dir), j.close())
 	}
 	var last wal.LSN
-	err = appendFormation(firstState(formation), func(payload []byte) (err error) {
+	err = appendFormation(firstState(formed), func(payload []byte) (err error) {
 		last, err = j.write(payload)
 		return err
 	})

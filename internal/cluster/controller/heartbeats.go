@@ -2,6 +2,7 @@ package controller
 
 import (
 	"context"
+	"crypto/rand"
 	"encoding/binary"
 	"fmt"
 	"log/slog"
@@ -43,7 +44,7 @@ func (c *Controller) SyncAge() time.Duration { return c.loop.journal.syncAge() }
 // was refused or answered by another incarnation. cause is a human-readable description.
 // processDied does not block.
 func (c *Controller) processDied(id kafka.BrokerID, incarnation [16]byte, cause string) {
-	c.inbox.post(func() {
+	c.inbox.Post(func() {
 		l := c.loop
 		l.enqueueOwn(l.liveness.ProcessDied(l.o.Clock.Now(), l.newest(), id, incarnation, cause))
 	})
@@ -51,7 +52,7 @@ func (c *Controller) processDied(id kafka.BrokerID, incarnation [16]byte, cause 
 
 // processAlive reports a new connection to a process. It does not block.
 func (c *Controller) processAlive(id kafka.BrokerID, incarnation [16]byte) {
-	c.inbox.post(func() { c.loop.liveness.ProcessAlive(id, incarnation) })
+	c.inbox.Post(func() { c.loop.liveness.ProcessAlive(id, incarnation) })
 }
 
 // confirmations holds the answers that wait until a quorum has confirmed this node's leadership, in
@@ -393,4 +394,15 @@ func (l *loop) decideOn(img *metadata.Image, command any) (decide.Decision, erro
 		s.Releases, s.Secret = l.o.releases(img), newSecret(img)
 	}
 	return s.Decide(command)
+}
+
+// newSecret returns random bytes for the cluster's secret, or nil if the cluster already has a
+// secret.
+func newSecret(img *metadata.Image) []byte {
+	if img.Secret() != nil {
+		return nil
+	}
+	secret := make([]byte, metadata.SecretBytes)
+	_, _ = rand.Read(secret) // never fails
+	return secret
 }

@@ -29,7 +29,7 @@ func TestHungDiskHistories(t *testing.T) {
 				case what == 1 || other == hung || len(l.machines) < 5:
 					for _, m := range l.machines {
 						c := m.controller()
-						c.inbox.post(func() { c.loop.giveUpLeadership("the test") })
+						c.inbox.Post(func() { c.loop.giveUpLeadership("the test") })
 					}
 				default:
 					other.kill(nil)

@@ -93,7 +93,7 @@ func TestLateLoopGivesGrace(t *testing.T) {
 		began := l.image().Offset()
 		c := l.leader().controller()
 		for range 5 {
-			c.inbox.post(func() { time.Sleep(800 * time.Millisecond) })
+			c.inbox.Post(func() { time.Sleep(800 * time.Millisecond) })
 			time.Sleep(3 * time.Second)
 		}
 		for b := range l.image().Brokers() {

@@ -10,6 +10,7 @@ import (
 
 	"chronik/internal/base/clock"
 	"chronik/internal/cluster/controller/decide"
+	"chronik/internal/cluster/controller/inbox"
 	"chronik/internal/cluster/metadata"
 )
 
@@ -26,7 +27,7 @@ type loop struct {
 	o       *Options
 	id      uint64 // Raft ID
 	bus     *metadata.Bus
-	inbox   *inbox
+	inbox   *inbox.Inbox
 	journal *journal
 	storage *storage
 	node    *raft.RawNode
@@ -75,12 +76,12 @@ type write struct {
 
 // run is the loop. The end of ctx closes the inbox, and the loop ends after the remaining events.
 func (l *loop) run(ctx context.Context) {
-	context.AfterFunc(ctx, l.inbox.close)
+	context.AfterFunc(ctx, l.inbox.Close)
 	l.armTick()
 	l.step()
 	var events []func()
 	for open := true; open; {
-		events, open = l.inbox.take(events)
+		events, open = l.inbox.Take(events)
 		for i, event := range events {
 			events[i] = nil
 			event()
@@ -120,7 +121,7 @@ func (l *loop) step() {
 
 func (l *loop) armTick() {
 	l.ticked = l.o.Clock.Now()
-	l.tick = l.o.Clock.AfterFunc(l.o.tick, func() { l.inbox.post(l.onTick) })
+	l.tick = l.o.Clock.AfterFunc(l.o.tick, func() { l.inbox.Post(l.onTick) })
 }
 
 // onTick advances Raft's clock. It also measures how late the tick is, so that other nodes are not

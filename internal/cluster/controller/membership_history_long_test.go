@@ -332,7 +332,7 @@ func (h *membershipHistory) nemesis() {
 	case what == 9 && m.controller() != nil:
 		h.note("hand over the leadership on %d", m.id)
 		c := m.controller()
-		c.inbox.post(func() { c.loop.giveUpLeadership("the test") })
+		c.inbox.Post(func() { c.loop.giveUpLeadership("the test") })
 	case what == 10 && len(voters) >= 3:
 		h.wipe(m)
 	case what == 11:

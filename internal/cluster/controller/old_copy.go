@@ -6,6 +6,7 @@ import (
 
 	raftpb "go.etcd.io/raft/v3/raftpb"
 
+	"chronik/internal/cluster/controller/formation"
 	"chronik/internal/cluster/metadata"
 )
 
@@ -71,8 +72,6 @@ func (l *loop) servedBefore(img *metadata.Image) error {
 	return oldCopy(l.o.Dir, fmt.Sprintf("this node served with its registration at entry %d", b.Epoch))
 }
 
-const newDiskAdvice = "If its disk is only not mounted, stop the node, mount the disk and start it again"
-
 // noteNewDisks warns when a broker registers with another data directory: its disk was replaced or
 // is missing.
 func (l *loop) noteNewDisks(events []metadata.Event) {
@@ -86,7 +85,7 @@ func (l *loop) noteNewDisks(events []metadata.Event) {
 		}
 		if old := l.image.Broker(e.Broker.ID); old != nil && old.Directory != e.Broker.Directory {
 			l.o.Logger.Warn("broker registered with another data directory; its replicas are filled from the other nodes. "+
-				newDiskAdvice, "broker", e.Broker.ID)
+				formation.NewDiskAdvice, "broker", e.Broker.ID)
 		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/vfs"
 	"chronik/internal/cluster/controller/decide"
+	"chronik/internal/cluster/controller/formation"
 	"chronik/internal/cluster/controller/transport"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/cluster/peer"
@@ -54,13 +55,13 @@ type Options struct {
 	// cannot read. The process must stop.
 	Fatal func(error)
 	// FirstUser of the cluster, if this node forms one alone; nil for none.
-	FirstUser *FirstUser
+	FirstUser *formation.FirstUser
 	// ClusterAddress is the host:port for other nodes; empty on a single node.
 	ClusterAddress string
 	// Transport reaches the other nodes; nil on a single node.
 	Transport *transport.Transport
-	// Start is the result of Bootstrap; the zero value on a single node.
-	Start Start
+	// Start is the result of formation.Bootstrap; the zero value on a single node.
+	Start formation.Start
 
 	// WALFileBytes is the size of each file of the metadata WAL, 4 MiB by default.
 	WALFileBytes int64

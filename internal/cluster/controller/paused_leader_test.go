@@ -15,7 +15,7 @@ import (
 // pause stops a machine's loop, as SIGSTOP does with a process. Events are handled after resume.
 func (m *machine) pause() (resume func()) {
 	stopped := make(chan struct{})
-	m.controller().inbox.post(func() { <-stopped })
+	m.controller().inbox.Post(func() { <-stopped })
 	return func() { close(stopped) }
 }
 
@@ -123,6 +123,6 @@ func TestLeaderWithFailedDisk(t *testing.T) {
 func (m *machine) inLoop(f func(l *loop)) {
 	done := make(chan struct{})
 	c := m.controller()
-	c.inbox.post(func() { f(c.loop); close(done) })
+	c.inbox.Post(func() { f(c.loop); close(done) })
 	<-done
 }

@@ -88,7 +88,7 @@ func (l *loop) send(m *raftpb.Message) {
 		if ok {
 			status = raft.SnapshotFinish
 		}
-		l.inbox.post(func() { l.node.ReportSnapshot(to, status) })
+		l.inbox.Post(func() { l.node.ReportSnapshot(to, status) })
 	})
 }
 

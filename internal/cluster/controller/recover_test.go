@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"math/rand/v2"
 	"path"
 	"strings"
@@ -43,8 +42,8 @@ func handWritten(t *testing.T, payloads ...[]byte) *vfstest.Mem {
 	return fs
 }
 
-// formation returns the payloads of a new cluster's first snapshot.
-func formation(t *testing.T) (begin, chunk, end []byte) {
+// firstSnapshot returns the payloads of a new cluster's first snapshot.
+func firstSnapshot(t *testing.T) (begin, chunk, end []byte) {
 	t.Helper()
 	r := form("hand", 0, []metadata.Voter{{ID: 1, Directory: directory}})
 	begin, err := appendSnapshotBegin(nil, 0, r.meta, r.hardState)
@@ -78,7 +77,7 @@ func appended(t *testing.T, term, commit uint64, entries ...*raftpb.Entry) []byt
 // Open and by Inspect.
 func TestTermsMustMatch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		begin, chunk, end := formation(t)
+		begin, chunk, end := firstSnapshot(t)
 		fs := handWritten(t, begin, chunk, end,
 			appended(t, 3, 1, entryOf(t, 2, 3, 3, "right"), entryOf(t, 3, 3, 2, "wrong")),
 			appended(t, 3, 3, entryOf(t, 4, 3, 3, "later")))
@@ -103,7 +102,7 @@ func TestTermsMustMatch(t *testing.T) {
 
 // TestReplacedEntries: an append replaces the log from the index of its first entry on.
 func TestReplacedEntries(t *testing.T) {
-	begin, chunk, end := formation(t)
+	begin, chunk, end := firstSnapshot(t)
 	fs := handWritten(t, begin, chunk, end,
 		appended(t, 2, 1, entryOf(t, 2, 2, 2, "kept"), entryOf(t, 3, 2, 2, "replaced"), entryOf(t, 4, 2, 2, "replaced-too")),
 		appended(t, 3, 1, entryOf(t, 3, 3, 3, "instead")))
@@ -123,7 +122,7 @@ func TestReplacedEntries(t *testing.T) {
 // TestInstalledSnapshotReplacesTheLog: a snapshot from another node replaces entries after its
 // index, too.
 func TestInstalledSnapshotReplacesTheLog(t *testing.T) {
-	begin, chunk, end := formation(t)
+	begin, chunk, end := firstSnapshot(t)
 	img := form("hand", 0, []metadata.Voter{{ID: 1, Directory: directory}}).image
 	img, _ = img.Apply(3, nil)
 	index, term := uint64(3), uint64(3)
@@ -148,7 +147,7 @@ func TestInstalledSnapshotReplacesTheLog(t *testing.T) {
 }
 
 func TestRecoveryRefusesDamage(t *testing.T) {
-	begin, chunk, end := formation(t)
+	begin, chunk, end := firstSnapshot(t)
 	broken := bytes.Clone(chunk)
 	broken[len(broken)-1] ^= 1
 	newer := bytes.Clone(begin)
@@ -183,7 +182,7 @@ func TestRecoveryRefusesDamage(t *testing.T) {
 // TestHalfFormed: a node that died while it formed its cluster forms a new one.
 func TestHalfFormed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		begin, chunk, _ := formation(t)
+		begin, chunk, _ := firstSnapshot(t)
 		for n := range 2 {
 			fs := handWritten(t, [][]byte{begin, chunk}[:n+1]...)
 			c := mustOpen(t, Options{FS: fs})
@@ -309,7 +308,7 @@ func TestHalfInstalledSnapshot(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		begin, chunk, end := formation(t)
+		begin, chunk, end := firstSnapshot(t)
 		entryIndex, entryTerm := uint64(2), uint64(2)
 		entries, err := appendAppend(nil, hs(2, 2), []*raftpb.Entry{{Index: &entryIndex, Term: &entryTerm}})
 		if err != nil {

@@ -27,7 +27,7 @@ func TestLargeSnapshot(t *testing.T) {
 		if size := len(leader.controller().Image().EncodeSnapshot()); size < 3*transport.PartBytes {
 			t.Fatalf("the image has only %d bytes", size)
 		}
-		leader.controller().inbox.post(func() { term = leader.controller().loop.leading })
+		leader.controller().inbox.Post(func() { term = leader.controller().loop.leading })
 		f.add(4, nil, "node2:9291").start()
 		f.formed()
 		f.converged()
@@ -38,7 +38,7 @@ func TestLargeSnapshot(t *testing.T) {
 		f.converged()
 		now := uint64(0)
 		done := make(chan struct{})
-		leader.controller().inbox.post(func() { now = leader.controller().loop.leading; close(done) })
+		leader.controller().inbox.Post(func() { now = leader.controller().loop.leading; close(done) })
 		<-done
 		if now != term {
 			t.Fatalf("the leadership changed from term %d to %d", term, now)

@@ -5,9 +5,10 @@ import (
 	"iter"
 	"math"
 
+	raftpb "go.etcd.io/raft/v3/raftpb"
+
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/storage/wal"
-	raftpb "go.etcd.io/raft/v3/raftpb"
 )
 
 // snapshotWindow is the number of chunks of a snapshot that are written before the loop waits for
@@ -130,8 +131,8 @@ func (l *loop) installSnapshot(snap *raftpb.Snapshot) {
 		l.fail(err)
 		return
 	}
-	if id := img.ClusterID(); l.o.Start.clusterID != "" && id != l.o.Start.clusterID {
-		l.fail(fmt.Errorf("received metadata of cluster %s while joining cluster %s", id, l.o.Start.clusterID))
+	if id := img.ClusterID(); l.o.Start.ClusterID != "" && id != l.o.Start.ClusterID {
+		l.fail(fmt.Errorf("received metadata of cluster %s while joining cluster %s", id, l.o.Start.ClusterID))
 		return
 	}
 	if err := l.servedBefore(img); err != nil {

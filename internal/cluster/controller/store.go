@@ -17,7 +17,7 @@ import (
 // Errors are retriable.
 func (c *Controller) Barrier(ctx context.Context) error {
 	done := make(chan error, 1)
-	if !c.inbox.post(func() { c.loop.barrier.waiting = append(c.loop.barrier.waiting, waiter{ctx, done}) }) {
+	if !c.inbox.Post(func() { c.loop.barrier.waiting = append(c.loop.barrier.waiting, waiter{ctx, done}) }) {
 		return errClosing
 	}
 	select {
@@ -191,7 +191,7 @@ func (c *Controller) enqueue(call *call) (result, error) {
 		}
 		defer func() { <-c.room }()
 	}
-	if !c.inbox.post(func() { c.loop.receive(call) }) {
+	if !c.inbox.Post(func() { c.loop.receive(call) }) {
 		return result{}, errClosing
 	}
 	select {

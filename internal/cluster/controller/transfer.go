@@ -29,7 +29,7 @@ type transfer struct {
 // means that this node still leads.
 func (c *Controller) TransferLeadership(ctx context.Context, reason string) error {
 	done := make(chan error, 1)
-	if !c.inbox.post(func() { c.loop.handOver(reason, func(err error) { done <- err }) }) {
+	if !c.inbox.Post(func() { c.loop.handOver(reason, func(err error) { done <- err }) }) {
 		return nil
 	}
 	select {

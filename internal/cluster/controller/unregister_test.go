@@ -40,7 +40,7 @@ func TestLearnerUnregisteredWhileCutOff(t *testing.T) {
 		if err := l.machines[0].controller().UnregisterBroker(t.Context(), 4); err != nil {
 			t.Fatal(err)
 		}
-		l.machines[0].controller().inbox.post(func() { l.machines[0].controller().loop.giveUpLeadership("the test") })
+		l.machines[0].controller().inbox.Post(func() { l.machines[0].controller().loop.giveUpLeadership("the test") })
 		l.eventually("another leader", time.Minute, func() bool { return l.machines[0].controller().Controller() > 1 })
 		time.Sleep(3 * time.Second)
 		l.net.set(func() { clear(l.net.cut) })

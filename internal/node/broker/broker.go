@@ -22,6 +22,7 @@ import (
 	"chronik/internal/base/vfs"
 	"chronik/internal/cluster/bounds"
 	"chronik/internal/cluster/controller"
+	"chronik/internal/cluster/controller/formation"
 	"chronik/internal/cluster/controller/transport"
 	"chronik/internal/cluster/membership"
 	"chronik/internal/cluster/metadata"
@@ -74,7 +75,7 @@ type Deps struct {
 	MirrorPoll time.Duration
 	// FirstUser is the first user of a new cluster; nil for none. A single node also adds the user
 	// at a later start if there is no super user.
-	FirstUser *controller.FirstUser
+	FirstUser *formation.FirstUser
 	// ResetFirstUser restores the password and all permissions of FirstUser. It works only on a
 	// single node.
 	ResetFirstUser bool
@@ -151,7 +152,7 @@ type Broker struct {
 	transport       *transport.Transport
 	streams         *replication.Streams
 	agent           *membership.Agent
-	begin           controller.Start                        // the result of forming or joining the cluster
+	begin           formation.Start                         // the result of forming or joining the cluster
 	opened          atomic.Pointer[replica.Manager]         // the field replicas, for the agent's goroutine
 	cancelHandOver  atomic.Pointer[context.CancelCauseFunc] // see watchQuorum
 

@@ -11,6 +11,7 @@ import (
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/controller"
+	"chronik/internal/cluster/controller/formation"
 	"chronik/internal/cluster/controller/transport"
 	"chronik/internal/cluster/membership"
 	"chronik/internal/cluster/metadata"
@@ -33,14 +34,14 @@ func (b *Broker) joinCluster(ctx context.Context) error {
 	b.peers.Watch(func(peer.Event) { b.watchQuorum() })
 	b.run(ctx, b.peers.Run)
 	b.stopStreams = b.run(ctx, b.streams.Run) // in use once the replicas run, and stopped before them
-	var voters []controller.VoterAddress
+	var voters []formation.VoterAddress
 	for _, v := range b.cfg.ClusterVoters {
-		voters = append(voters, controller.VoterAddress{ID: kafka.BrokerID(v.ID), Address: v.Addr})
+		voters = append(voters, formation.VoterAddress{ID: kafka.BrokerID(v.ID), Address: v.Addr})
 	}
-	start, err := controller.Bootstrap(ctx, controller.BootstrapOptions{
-		Transport: b.transport, FS: b.deps.FS, Dir: b.metadataDir(), ClusterID: b.store.Identity().ClusterID,
+	start, err := formation.Bootstrap(ctx, formation.Options{
+		Transport: b.transport, Log: controller.FormationLog(b.controllerOptions()), ClusterID: b.store.Identity().ClusterID,
 		Voters: voters, Join: b.cfg.ClusterJoin, FirstUser: b.deps.FirstUser,
-		WALFileBytes: b.cfg.MetadataWALFileBytes, SetClusterID: b.store.SetClusterID, Clock: b.deps.Clock, Logger: b.logger("controller"),
+		SetClusterID: b.store.SetClusterID, Clock: b.deps.Clock, Logger: b.logger("controller"),
 	})
 	if err != nil {
 		return fmt.Errorf("form or join the cluster: %w", err)

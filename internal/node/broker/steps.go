@@ -142,7 +142,7 @@ func (b *Broker) openMetadata(ctx context.Context) (err error) {
 	if err := b.register(ctx); err != nil {
 		return err
 	}
-	return b.deps.FirstUser.Reset(ctx, b.controller, b.deps.ResetFirstUser && !b.newData, b.log)
+	return b.controller.ResetFirstUser(ctx, b.deps.FirstUser, b.deps.ResetFirstUser && !b.newData, b.log)
 }
 
 func (b *Broker) controllerOptions() controller.Options {

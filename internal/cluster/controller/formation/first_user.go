@@ -1,13 +1,9 @@
-package controller
+package formation
 
 import (
 	"bytes"
-	"context"
-	"errors"
 	"fmt"
-	"log/slog"
 	"slices"
-	"strings"
 
 	"chronik/internal/base/compat"
 	"chronik/internal/cluster/controller/decide"
@@ -70,33 +66,4 @@ func firstUsers(img *metadata.Image, formation *pb.ClusterFormed) (missing bool)
 	}
 	formation.SuperUsers = img.Config(metadata.Resource{Type: metadata.BrokerResource})[metadata.SuperUsersKey]
 	return false
-}
-
-// Reset sets the user's password and makes it a super user, if the cluster has no super user or
-// always is set. Call it before the node serves clients, and only on a single node. A nil user
-// changes nothing.
-func (u *FirstUser) Reset(ctx context.Context, c *Controller, always bool, logger *slog.Logger) error {
-	who := c.Image().ACLs().SuperUsers()
-	if u == nil || len(who) > 0 && !always {
-		return nil
-	}
-	credentials, err := u.Credentials()
-	if err != nil {
-		return err
-	}
-	reason := "first user " + u.Name
-	errs, err := c.ChangeScramCredentials(ctx, metadata.ChangeScramCredentials{Changes: credentials, Reason: reason})
-	if err = errors.Join(append(errs, err)...); err != nil {
-		return fmt.Errorf("set the password of %s: %w", u.Name, err)
-	}
-	if principal := "User:" + u.Name; !slices.Contains(who, principal) {
-		list := strings.Join(append(who, principal), ";")
-		err = c.SetConfig(ctx, metadata.SetConfig{Resource: metadata.Resource{Type: metadata.BrokerResource},
-			Values: map[string]*string{metadata.SuperUsersKey: &list}, Reason: reason}, false)
-	}
-	if err != nil {
-		return fmt.Errorf("make %s a super user: %w", u.Name, err)
-	}
-	logger.Warn("the password of the first user was set, and it may do everything", "user", u.Name)
-	return nil
 }

@@ -1,12 +1,14 @@
-package controller
+package formation
 
 import (
 	"bytes"
 	"context"
 	"crypto/rand"
+	"encoding/base64"
 	"errors"
 	"fmt"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/controller/transport"
 	"chronik/internal/cluster/metadata"
@@ -15,6 +17,22 @@ import (
 )
 
 const challengeBytes = 16
+
+// New returns the formation of a cluster: the record that its metadata begin with. If clusterID is
+// empty, the cluster gets a random ID. user may be nil.
+func New(clusterID string, voters []metadata.Voter, at compat.Level, user *FirstUser) (*pb.ClusterFormed, error) {
+	if clusterID == "" {
+		clusterID = newClusterID()
+	}
+	formation := &pb.ClusterFormed{ClusterId: clusterID, Voters: metadata.VoterMessages(voters), Level: int32(at)}
+	return formation, user.addTo(formation)
+}
+
+// newClusterID returns a random cluster ID in Kafka's form: 16 bytes in URL-safe base64.
+func newClusterID() string {
+	b := kafka.NewUUID()
+	return base64.RawURLEncoding.EncodeToString(b[:])
+}
 
 // form runs on the lowest voter when all others have answered that they are empty. The other voters
 // write the formation first; this node writes it when all of them have confirmed.
@@ -26,8 +44,8 @@ func (b *bootstrap) form(ctx context.Context) {
 			voters = append(voters, metadata.Voter{ID: t.id, Directory: b.round.answers[i].from.Directory, Address: t.address})
 		}
 	}
-	formation := &pb.ClusterFormed{ClusterId: NewClusterID(), Voters: metadata.VoterMessages(voters), Level: int32(at)}
-	if err := b.o.FirstUser.addTo(formation); err != nil {
+	formation, err := New("", voters, at, b.o.FirstUser)
+	if err != nil {
 		b.err = err
 		return
 	}
@@ -44,7 +62,7 @@ func (b *bootstrap) form(ctx context.Context) {
 			within, cancel := context.WithTimeout(ctx, answerMax)
 			defer cancel()
 			err := b.o.Transport.Form(within, t.address, form)
-			b.inbox.post(func() {
+			b.inbox.Post(func() {
 				if err != nil {
 					refused = true
 					b.o.Logger.Warn("voter did not confirm the new cluster; trying again", "voter", t.String(), "error", err)
@@ -153,7 +171,7 @@ func memberAnswer(img *metadata.Image, to peer.Identity) *pb.HelloAnswer {
 	var members []metadata.Voter
 	for b := range img.Brokers() {
 		if b.ClusterAddress != "" {
-			members = append(members, voterOf(b))
+			members = append(members, metadata.Voter{ID: b.ID, Directory: b.Directory, Address: b.ClusterAddress})
 		}
 	}
 	answer := &pb.HelloAnswer{

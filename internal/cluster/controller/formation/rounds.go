@@ -1,4 +1,4 @@
-package controller
+package formation
 
 import (
 	"cmp"
@@ -14,6 +14,7 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/pace"
 	"chronik/internal/cluster/controller/decide"
+	"chronik/internal/cluster/controller/inbox"
 	"chronik/internal/cluster/metadata"
 	pb "chronik/internal/cluster/metadata/metadatapb"
 	"chronik/internal/cluster/peer"
@@ -22,14 +23,13 @@ import (
 // bootstrap is the state of one Bootstrap. The fields from mustJoin on belong to Bootstrap's
 // goroutine; other goroutines post to the inbox.
 type bootstrap struct {
-	o       BootstrapOptions
+	o       Options
 	self    metadata.Voter
 	list    string // the configured voters
 	voter   bool   // this node is a configured voter
 	lowest  bool   // this node is the voter with the lowest ID
 	targets []target
-	journal Options
-	inbox   *inbox
+	inbox   *inbox.Inbox
 	over    chan struct{} // closed when Bootstrap returns
 	calls   sync.WaitGroup
 	calling context.Context // of all calls
@@ -76,12 +76,12 @@ func (b *bootstrap) run(ctx context.Context) (Start, error) {
 	b.calling = calling
 	defer b.calls.Wait()
 	defer cancel()
-	stop := context.AfterFunc(ctx, b.inbox.close)
+	stop := context.AfterFunc(ctx, b.inbox.Close)
 	defer stop()
-	b.timer = b.o.Clock.AfterFunc(0, func() { b.inbox.post(func() { b.ask(calling) }) })
+	b.timer = b.o.Clock.AfterFunc(0, func() { b.inbox.Post(func() { b.ask(calling) }) })
 	defer func() { b.timer.Stop() }()
 	for {
-		events, open := b.inbox.take(nil)
+		events, open := b.inbox.Take(nil)
 		if !open {
 			return Start{}, fmt.Errorf("no cluster found: %s: %w", b.waitingFor(), ctx.Err())
 		}
@@ -100,13 +100,13 @@ func (b *bootstrap) run(ctx context.Context) (Start, error) {
 // end stops the bootstrap. Hello and Form requests are then answered with "this node is starting".
 func (b *bootstrap) end() {
 	close(b.over)
-	b.inbox.close()
+	b.inbox.Close()
 }
 
 // inside runs f on Bootstrap's goroutine and returns its result; fallback if Bootstrap has ended.
 func inside[T any](ctx context.Context, b *bootstrap, f func() T, fallback T) T {
 	result := make(chan T, 1)
-	if !b.inbox.post(func() { result <- f() }) {
+	if !b.inbox.Post(func() { result <- f() }) {
 		return fallback
 	}
 	select {
@@ -137,9 +137,9 @@ func (b *bootstrap) ask(ctx context.Context) {
 			defer cancel()
 			result := b.hello(within, t, hello)
 			if result.err != nil && within.Err() != nil {
-				b.inbox.post(func() { b.timeouts = timeouts + 1 })
+				b.inbox.Post(func() { b.timeouts = timeouts + 1 })
 			}
-			b.inbox.post(func() { b.answered(ctx, number, i, result) })
+			b.inbox.Post(func() { b.answered(ctx, number, i, result) })
 		})
 	}
 }
@@ -217,8 +217,11 @@ func (b *bootstrap) soon(ctx context.Context) {
 
 func (b *bootstrap) arm(ctx context.Context, wait time.Duration) {
 	b.timer.Stop()
-	b.timer = b.o.Clock.AfterFunc(wait, func() { b.inbox.post(func() { b.ask(ctx) }) })
+	b.timer = b.o.Clock.AfterFunc(wait, func() { b.inbox.Post(func() { b.ask(ctx) }) })
 }
+
+// NewDiskAdvice ends the warnings about a broker that returns with another data directory.
+const NewDiskAdvice = "If its disk is only not mounted, stop the node, mount the disk and start it again"
 
 // found handles the answer of a member: this node becomes a voter if the cluster was formed with
 // it, and otherwise joins.
@@ -245,11 +248,11 @@ func (b *bootstrap) found(member *pb.HelloAnswer) {
 	b.o.Logger.Info("joining the cluster", "cluster", member.GetClusterId(), "members", len(members))
 	if slices.ContainsFunc(members, func(m metadata.Voter) bool { return m.ID == b.self.ID && m.Directory != b.self.Directory }) {
 		b.o.Logger.Warn("this node was a member with another data directory; "+
-			"its new, empty one is filled from the other nodes. "+newDiskAdvice, "cluster", member.GetClusterId())
+			"its new, empty one is filled from the other nodes. "+NewDiskAdvice, "cluster", member.GetClusterId())
 	}
 	b.o.Transport.SetClusterID(member.GetClusterId())
 	b.o.Transport.Join(members)
-	b.result = &Start{join: true, clusterID: member.GetClusterId()}
+	b.result = &Start{Join: true, ClusterID: member.GetClusterId()}
 }
 
 // listed reports whether the voters include this node with its current data directory.
@@ -262,7 +265,7 @@ func (b *bootstrap) listed(voters []metadata.Voter) bool {
 func (b *bootstrap) write(formation *pb.ClusterFormed) {
 	err := metadata.CheckFormation(formation)
 	if err == nil {
-		err = writeFormation(&b.journal, formation)
+		err = b.o.Log.Write(formation)
 	}
 	if err == nil {
 		b.formation = formation

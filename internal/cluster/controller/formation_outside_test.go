@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/controller/formation"
 	"chronik/internal/testing/testkit"
 )
 
@@ -40,7 +41,7 @@ func TestSingleVoterWithJoin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet(t, 22, 1)
 		defer f.close()
-		late := f.add(2, []VoterAddress{{ID: 2, Address: "node2:9291"}}, "node1:9291")
+		late := f.add(2, []formation.VoterAddress{{ID: 2, Address: "node2:9291"}}, "node1:9291")
 		late.start()
 		time.Sleep(time.Minute)
 		if late.controller() != nil {
@@ -70,7 +71,7 @@ func growthHistory(t *testing.T, seed uint64) {
 		first.start()
 		f.formed()
 	}
-	list := []VoterAddress{f.voters[0], {ID: 2, Address: "node2:9291"}, {ID: 3, Address: "node3:9291"}}
+	list := []formation.VoterAddress{f.voters[0], {ID: 2, Address: "node2:9291"}, {ID: 3, Address: "node3:9291"}}
 	first.voters = list // from its next start on
 	for id := range kafka.BrokerID(4) {
 		f.add(id+2, list, "")

@@ -2,7 +2,6 @@ package controller
 
 import (
 	"context"
-	"log/slog"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -11,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/controller/formation"
 	"chronik/internal/cluster/metadata"
 	pb "chronik/internal/cluster/metadata/metadatapb"
 	"chronik/internal/cluster/peer"
@@ -140,24 +140,13 @@ func delayedForm(t *testing.T, wiped bool) {
 	f.converged()
 }
 
-// TestMemberWithoutAddress: a node that has run alone answers without members until it has
-// registered again. The answer is valid, and the node that asked waits.
-func TestMemberWithoutAddress(t *testing.T) {
-	var log strings.Builder
-	b := &bootstrap{o: BootstrapOptions{Logger: slog.New(slog.NewTextHandler(&log, nil))}}
-	b.found(&pb.HelloAnswer{State: pb.HelloAnswer_MEMBER, ClusterId: "alone"})
-	if b.result != nil || b.err != nil || !strings.Contains(log.String(), "as a single node") {
-		t.Errorf("result %v, error %v, log: %s", b.result, b.err, &log)
-	}
-}
-
 // TestListsDiffer: nodes with different lists of voters do not form a cluster, and report the
 // difference.
 func TestListsDiffer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet(t, 13, 3)
 		defer f.close()
-		other := append([]VoterAddress(nil), f.voters...)
+		other := append([]formation.VoterAddress(nil), f.voters...)
 		other[1].Address = "elsewhere:9291"
 		f.machines[2].voters = other
 		f.startAll()
@@ -188,7 +177,7 @@ func TestTwoClaimTheLowestID(t *testing.T) {
 		impostor := f.net.join(peer.Identity{Broker: 1, Directory: [16]byte{66}, Incarnation: [16]byte{66}, Address: "impostor:9291"})
 		impostor.listen()
 		defer impostor.die()
-		hello, err := proto.Marshal(&pb.Hello{Voters: voterList(f.voters)})
+		hello, err := proto.Marshal(&pb.Hello{Voters: "1@node1:9291,2@node2:9291,3@node3:9291"})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -298,7 +287,7 @@ func TestForeignCluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet(t, 16, 3)
 		defer f.close()
-		stranger := f.add(9, []VoterAddress{{ID: 9, Address: "node9:9291"}}, "")
+		stranger := f.add(9, []formation.VoterAddress{{ID: 9, Address: "node9:9291"}}, "")
 		stranger.start()
 		f.eventually("the other cluster", 10*time.Second, stranger.registered)
 		if err := stranger.stop(); err != nil {

@@ -1,4 +1,4 @@
-package controller
+package formation
 
 import (
 	"cmp"
@@ -11,9 +11,10 @@ import (
 
 	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
-	"chronik/internal/base/vfs"
+	"chronik/internal/cluster/controller/inbox"
 	"chronik/internal/cluster/controller/transport"
 	"chronik/internal/cluster/metadata"
+	pb "chronik/internal/cluster/metadata/metadatapb"
 )
 
 // VoterAddress is a configured voter of a new cluster.
@@ -22,13 +23,19 @@ type VoterAddress struct {
 	Address string // host:port for other nodes
 }
 
-// BootstrapOptions of [Bootstrap].
-type BootstrapOptions struct {
+// Log is the metadata WAL of a node whose controller is not open yet.
+type Log interface {
+	// Read returns the stored metadata, nil if there are none. joining means that an earlier
+	// process began to join a cluster.
+	Read() (img *metadata.Image, joining bool, err error)
+	// Write stores the first state of a cluster durably. It fails if there are metadata already.
+	Write(formation *pb.ClusterFormed) error
+}
+
+// Options of [Bootstrap].
+type Options struct {
 	Transport *transport.Transport
-	FS        vfs.FS
-	Dir       string // the metadata WAL
-	// WALFileBytes as in Options.
-	WALFileBytes int64
+	Log       Log
 	// ClusterID is stored in the data directory; empty if the directory has never belonged to a
 	// cluster.
 	ClusterID string
@@ -47,29 +54,28 @@ type BootstrapOptions struct {
 	Logger       *slog.Logger
 }
 
-// Start is the result of Bootstrap, for Open.
+// Start is the result of Bootstrap, for controller.Open.
 type Start struct {
-	join bool // this node has no metadata and receives them from other nodes
-	// clusterID is the ID of the cluster to join. Metadata of any other cluster are refused.
-	clusterID string
+	Join bool // this node has no metadata and receives them from other nodes
+	// ClusterID is the ID of the cluster to join. Metadata of any other cluster are refused.
+	ClusterID string
 }
 
-// Bootstrap determines which cluster this node belongs to. Call it before Open. While it waits for
-// other nodes, Bootstrap logs their names; if ctx ends, the error names them, too.
+// Bootstrap determines which cluster this node belongs to. Call it before controller.Open. While it
+// waits for other nodes, Bootstrap logs their names; if ctx ends, the error names them, too.
 //
 //   - A node with metadata belongs to the cluster of these metadata.
-//   - A node without configured peers forms a cluster of one node (in Open).
+//   - A node without configured peers forms a cluster of one node (in controller.Open).
 //   - An empty node that finds a member joins its cluster. If the cluster was formed with this data
 //     directory as a voter, the node becomes that voter; it has never voted.
 //   - An empty voter forms the cluster only if it has the lowest ID and all others answer that they
 //     are empty and have the same list. The others write the formation (the first snapshot) first,
-//     the lowest voter
-//     last.
+//     the lowest voter last.
 //
 // A majority of empty voters is not enough. Suppose that two of three disks are replaced while the
 // third node is down: the two empty nodes would form a second cluster, without the data.
 // docs/internals/decisions/forming-a-cluster.md explains why one list never leads to two clusters.
-func Bootstrap(ctx context.Context, o BootstrapOptions) (Start, error) {
+func Bootstrap(ctx context.Context, o Options) (Start, error) {
 	if o.Clock == nil {
 		o.Clock = clock.System{}
 	}
@@ -88,14 +94,14 @@ func Bootstrap(ctx context.Context, o BootstrapOptions) (Start, error) {
 		o.Transport.SetClusterID(o.ClusterID)
 		return Start{}, nil
 	}
-	r, err := readMetadata(&b.journal)
+	img, joining, err := o.Log.Read()
 	switch {
 	case err != nil:
 		return Start{}, err
-	case r.image != nil: // an earlier process ended before it stored the cluster ID
-		return Start{}, b.belong(r.image.ClusterID())
+	case img != nil: // an earlier process ended before it stored the cluster ID
+		return Start{}, b.belong(img.ClusterID())
 	}
-	b.mustJoin = r.joining
+	b.mustJoin = joining
 	if len(b.targets) == 0 {
 		if b.mustJoin {
 			return Start{}, fmt.Errorf("this node stopped while joining a cluster and has no metadata: set cluster.join to the address of a member, " +
@@ -128,18 +134,16 @@ func voterList(voters []VoterAddress) string {
 	return strings.Join(list, ",")
 }
 
-func newBootstrap(o BootstrapOptions) *bootstrap {
+func newBootstrap(o Options) *bootstrap {
 	self := o.Transport.Self()
 	b := &bootstrap{
-		o:       o,
-		inbox:   newInbox(),
-		over:    make(chan struct{}),
-		self:    metadata.Voter{ID: self.Broker, Directory: self.Directory, Address: self.Address},
-		list:    voterList(o.Voters),
-		journal: Options{FS: o.FS, Dir: o.Dir, WALFileBytes: o.WALFileBytes, Clock: o.Clock, Logger: o.Logger},
-		asked:   map[kafka.BrokerID][16]byte{},
+		o:     o,
+		inbox: inbox.New(),
+		over:  make(chan struct{}),
+		self:  metadata.Voter{ID: self.Broker, Directory: self.Directory, Address: self.Address},
+		list:  voterList(o.Voters),
+		asked: map[kafka.BrokerID][16]byte{},
 	}
-	b.journal.setDefaults()
 	for i, v := range o.Voters {
 		if v.ID == self.Broker {
 			b.voter = true

@@ -32,9 +32,11 @@
 //     (membership_plan.go, voters.go).
 //
 // Package formation finds or forms the cluster before [Open]. Package transport sends Raft messages
-// and forwards commands to the leader (store.go). Neither imports this package. election.go elects
-// a new controller as soon as the old one is known to be dead. commit_votes.go keeps elections
-// possible during a change of the voters.
+// and forwards commands to the leader. Neither imports this package.
+//
+// store.go has the commands of metadata.Store, and command.go runs and retries them. election.go
+// elects a new controller as soon as the old one is known to be dead. commit_votes.go keeps
+// elections possible during a change of the voters.
 //
 // Start reading at controller.go, then loop.go and propose.go.
 // docs/internals/format/metadata-wal.md describes the format.

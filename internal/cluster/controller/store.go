@@ -4,12 +4,14 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"time"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
 
-	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/controller/decide"
-	"chronik/internal/cluster/controller/transport"
+	"chronik/internal/cluster/controller/formation"
 	"chronik/internal/cluster/metadata"
 )
 
@@ -25,180 +27,6 @@ func (c *Controller) Barrier(ctx context.Context) error {
 		return err
 	case <-ctx.Done():
 		return kafka.ErrRequestTimedOut.With("no controller confirmed in time that this node's metadata are current: %v", ctx.Err())
-	}
-}
-
-// commandTimeout limits commands whose context has no deadline.
-const commandTimeout = 30 * time.Second
-
-// retryPause is the time between two attempts to run a command.
-const retryPause = 20 * time.Millisecond
-
-// run runs a command on the controller and waits until this node has applied the result.
-// validateOnly decides without writing. If an attempt had no effect, run retries, possibly with the
-// next controller. If the effect is unknown, run retries only repeatable commands.
-func (c *Controller) run(ctx context.Context, command any, validateOnly bool) (any, error) {
-	if _, bounded := ctx.Deadline(); !bounded {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, commandTimeout)
-		defer cancel()
-	}
-	var doubt error // of the last attempt whose outcome is unknown
-	for again := false; ; again = true {
-		answer, outcome := c.try(ctx, transport.Command{Command: command, ValidateOnly: validateOnly})
-		if outcome == done {
-			if doubt != nil && errors.Is(answer.Err, kafka.ErrKafkaStorageError) {
-				return nil, doubt // this node's disk failed, maybe before the attempt
-			}
-			if _, tier := command.(metadata.ChangeTier); tier && doubt != nil && answer.Err != nil {
-				return nil, doubt // the first attempt may have succeeded, and later changes may build on it
-			}
-			return answer.Value, answer.Err
-		}
-		if outcome == unknown {
-			doubt = answer.Err
-		}
-		if outcome == unknown && !validateOnly && !repeatable(command) {
-			return nil, answer.Err
-		}
-		// After a loss of leadership retry at once: the loop keeps the command until there is
-		// another leader.
-		if hasten := outcome == unknown && !again; !hasten && !clock.Sleep(ctx, c.o.Clock, retryPause) {
-			if doubt != nil {
-				return nil, doubt // an earlier attempt may have succeeded
-			}
-			return nil, kafka.ErrRequestTimedOut.With("no controller ran the command in time; last error: %v", answer.Err)
-		}
-	}
-}
-
-// do is like run, for a command that has no answer.
-func (c *Controller) do(ctx context.Context, command any, validateOnly bool) error {
-	_, err := c.run(ctx, command, validateOnly)
-	return err
-}
-
-// ask is like run, for a command whose answer is a T.
-func ask[T any](ctx context.Context, c *Controller, command any, validateOnly bool) (answer T, err error) {
-	value, err := c.run(ctx, command, validateOnly)
-	if err != nil {
-		return answer, err
-	}
-	return value.(T), nil
-}
-
-// outcome says whether an attempt to run a command has taken effect.
-type outcome int
-
-const (
-	done    outcome = iota // the answer is final
-	nothing                // the command was not run and will not be
-	unknown                // the command may have been run, or may still be
-)
-
-// try runs the command once. Unless the outcome is done, the answer has an error that says what
-// happened.
-func (c *Controller) try(ctx context.Context, command transport.Command) (transport.Answer, outcome) {
-	r, err := c.enqueue(&call{ctx: ctx, command: command.Command, validateOnly: command.ValidateOnly, done: make(chan result, 1)})
-	switch {
-	case err != nil:
-		return transport.Answer{Err: err}, done // timed out, or this node is closing
-	case r.forward != 0 || r.relay:
-		return c.forward(ctx, r, command)
-	case errors.Is(r.err, errLost):
-		return transport.Answer{Err: r.err}, unknown
-	}
-	return transport.Answer{Value: r.value, Err: r.err, Offset: r.offset}, done
-}
-
-func (c *Controller) forward(ctx context.Context, r result, command transport.Command) (transport.Answer, outcome) {
-	command.Timeout, command.Relay = 0, r.relay
-	if _, heartbeat := command.Command.(metadata.Heartbeat); heartbeat && r.relay { // see heartbeatResult
-		command.ValidateOnly = true
-	}
-	if deadline, bounded := ctx.Deadline(); bounded {
-		command.Timeout = max(time.Millisecond, time.Until(deadline))
-	}
-	answer, err := c.o.Transport.Forward(ctx, r.forward, command)
-	switch {
-	case errors.Is(err, transport.ErrNotSent):
-		return transport.Answer{Err: kafka.ErrNotController.With("cannot reach the controller: %v", err)}, nothing
-	case err == nil && (errors.Is(answer.Err, kafka.ErrNotController) || errors.Is(answer.Err, kafka.ErrKafkaStorageError)):
-		return answer, nothing // a node whose disk has failed proposes nothing
-	case err == nil && errors.Is(answer.Err, kafka.ErrRequestTimedOut):
-		return answer, unknown
-	case err == nil:
-		err = c.WaitApplied(ctx, answer.Offset) // the caller reads its own writes
-	}
-	if err != nil {
-		return transport.Answer{Err: kafka.ErrRequestTimedOut.With("the command was forwarded to the controller, but no answer arrived (%v); "+
-			"the outcome is unknown", err)}, unknown
-	}
-	return answer, done
-}
-
-// repeatable reports whether a command is safe to run again when the outcome of the first attempt
-// is unknown. Such a command is idempotent, carries a random ID by which the first attempt is
-// recognized, or does no harm if it runs twice.
-func repeatable(command any) bool {
-	switch c := command.(type) {
-	// With a base offset, a second attempt fails if the first has changed the resource. The caller
-	// then computes its change again.
-	case metadata.SetConfig:
-		return c.Base > 0
-	case metadata.ChangeLink:
-		return c.Repeatable()
-	case decide.CreateTopics, metadata.RegisterBroker, decide.AllocateProducerIDs,
-		decide.SkipProducerIDs, decide.RaiseLevel, metadata.ChangeTier, decide.ForgetTier,
-		metadata.ClaimBucket, metadata.ChangeTokens, metadata.KeepTopic,
-		metadata.MirrorPartitions, decide.Promote:
-		return true
-	}
-	return false
-}
-
-// Execute runs a command that another node forwarded. NOT_CONTROLLER means that this node does not
-// lead and the command was not run.
-func (c *Controller) Execute(ctx context.Context, f transport.Command) transport.Answer {
-	if f.Timeout > 0 {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, f.Timeout)
-		defer cancel()
-	}
-	r, err := c.enqueue(&call{ctx: ctx, command: f.Command, validateOnly: f.ValidateOnly, local: !f.Relay, done: make(chan result, 1)})
-	switch {
-	case err != nil:
-		return transport.Answer{Err: err}
-	case r.relay: // this node knows no leader, either
-		return transport.Answer{Err: kafka.ErrNotController.With("node %d knows no controller", c.o.NodeID)}
-	case r.forward != 0:
-		answer, _ := c.forward(ctx, r, f)
-		return answer
-	}
-	return transport.Answer{Value: r.value, Err: r.err, Offset: r.offset}
-}
-
-func (c *Controller) enqueue(call *call) (result, error) {
-	timedOut := func() error {
-		return kafka.ErrRequestTimedOut.With("the metadata change was not confirmed in time (%v); the outcome is unknown", call.ctx.Err())
-	}
-	// Heartbeats are exempt from callsMax, because each broker has only a few under way.
-	if _, heartbeat := call.command.(metadata.Heartbeat); !heartbeat {
-		select {
-		case c.room <- struct{}{}:
-		case <-call.ctx.Done():
-			return result{}, timedOut()
-		}
-		defer func() { <-c.room }()
-	}
-	if !c.inbox.Post(func() { c.loop.receive(call) }) {
-		return result{}, errClosing
-	}
-	select {
-	case r := <-call.done:
-		return r, nil
-	case <-call.ctx.Done():
-		return result{}, timedOut()
 	}
 }
 
@@ -316,4 +144,133 @@ func (c *Controller) ChangeLink(ctx context.Context, cmd metadata.ChangeLink, va
 		}
 	}
 	return c.do(ctx, cmd, validateOnly)
+}
+
+// ChangeACLs adds and removes ACLs.
+func (c *Controller) ChangeACLs(ctx context.Context, cmd metadata.ChangeACLs) error {
+	_, err := c.runAccess(ctx, cmd, false)
+	return err
+}
+
+// ChangeScramCredentials changes credentials. errs has one entry per change, nil if the change was
+// accepted. A non-nil err means that no change was accepted.
+func (c *Controller) ChangeScramCredentials(ctx context.Context, cmd metadata.ChangeScramCredentials) (errs []error, err error) {
+	if cmd.EndConnections { // a controller of an older release would ignore the field
+		if err := c.Barrier(ctx); err != nil {
+			return nil, err
+		}
+		if err := decide.CheckEndConnections(c.Image().Level()); err != nil {
+			return nil, err
+		}
+	}
+	return c.runAccess(ctx, cmd, false)
+}
+
+// ChangeQuotas changes client quotas. errs has one entry per change, nil if the change was
+// accepted. A non-nil err means that no change was accepted.
+func (c *Controller) ChangeQuotas(ctx context.Context, cmd metadata.ChangeQuotas, validateOnly bool) (errs []error, err error) {
+	return c.runAccess(ctx, cmd, validateOnly)
+}
+
+// ChangeTokens changes delegation tokens.
+func (c *Controller) ChangeTokens(ctx context.Context, cmd metadata.ChangeTokens) error {
+	if c.Image().Level() < metadata.TokenLevel { // an older release has no such command
+		if err := cmp.Or(c.Barrier(ctx), c.Image().CheckTokenLevel()); err != nil {
+			return err
+		}
+	}
+	return c.do(ctx, cmd, false)
+}
+
+// runAccess runs a command that changes ACLs, credentials or quotas. It checks the cluster level
+// first, because a controller of an older release does not know these commands.
+func (c *Controller) runAccess(ctx context.Context, command any, validateOnly bool) ([]error, error) {
+	if c.Image().Level() < decide.AccessLevel && c.Barrier(ctx) == nil && c.Image().Level() < decide.AccessLevel {
+		return nil, decide.AccessUnsupported(c.Image().Level())
+	}
+	value, err := c.run(ctx, command, validateOnly)
+	errs, _ := value.([]error)
+	return errs, err
+}
+
+// ResetFirstUser sets the user's password and makes it a super user, if the cluster has no super
+// user or always is set. Call it before the node serves clients, and only on a single node. A nil
+// user changes nothing.
+func (c *Controller) ResetFirstUser(ctx context.Context, u *formation.FirstUser, always bool, logger *slog.Logger) error {
+	who := c.Image().ACLs().SuperUsers()
+	if u == nil || len(who) > 0 && !always {
+		return nil
+	}
+	credentials, err := u.Credentials()
+	if err != nil {
+		return err
+	}
+	reason := "first user " + u.Name
+	errs, err := c.ChangeScramCredentials(ctx, metadata.ChangeScramCredentials{Changes: credentials, Reason: reason})
+	if err = errors.Join(append(errs, err)...); err != nil {
+		return fmt.Errorf("set the password of %s: %w", u.Name, err)
+	}
+	if principal := "User:" + u.Name; !slices.Contains(who, principal) {
+		list := strings.Join(append(who, principal), ";")
+		err = c.SetConfig(ctx, metadata.SetConfig{Resource: metadata.Resource{Type: metadata.BrokerResource},
+			Values: map[string]*string{metadata.SuperUsersKey: &list}, Reason: reason}, false)
+	}
+	if err != nil {
+		return fmt.Errorf("make %s a super user: %w", u.Name, err)
+	}
+	logger.Warn("the password of the first user was set, and it may do everything", "user", u.Name)
+	return nil
+}
+
+// ChangeTier commits an upload or a new start of a partition's tier.
+func (c *Controller) ChangeTier(ctx context.Context, cmd metadata.ChangeTier) error {
+	if err := c.checkTierLevel(ctx); err != nil {
+		return err
+	}
+	return c.do(ctx, cmd, false)
+}
+
+// ForgetTier removes a deleted topic from the image's dropped tiers.
+func (c *Controller) ForgetTier(ctx context.Context, id kafka.TopicID) error {
+	if err := c.checkTierLevel(ctx); err != nil {
+		return err
+	}
+	return c.do(ctx, decide.ForgetTier{ID: id}, false)
+}
+
+// KeepTopic deletes a topic so that it can be restored, or changes such a deleted topic.
+func (c *Controller) KeepTopic(ctx context.Context, cmd metadata.KeepTopic) error {
+	return c.do(ctx, cmd, false)
+}
+
+// ClaimBucket adds a claim to the image's claims.
+func (c *Controller) ClaimBucket(ctx context.Context, cmd metadata.ClaimBucket) error {
+	return c.do(ctx, cmd, false)
+}
+
+// checkTierLevel checks the cluster level before a command with tiers is sent, because a controller
+// of an older release would silently ignore these fields.
+func (c *Controller) checkTierLevel(ctx context.Context) error {
+	if c.Image().Level() < metadata.TierLevel && c.Barrier(ctx) == nil && c.Image().Level() < metadata.TierLevel {
+		return decide.TierUnsupported(c.Image().Level())
+	}
+	return nil
+}
+
+// MirrorPartitions changes partitions while this cluster follows another one.
+func (c *Controller) MirrorPartitions(ctx context.Context, cmd metadata.MirrorPartitions) error {
+	return c.do(ctx, cmd, false)
+}
+
+// Promote makes this cluster stop following the directory of another cluster.
+func (c *Controller) Promote(ctx context.Context, directory string) error {
+	return c.do(ctx, decide.Promote{Directory: directory}, false)
+}
+
+// SkipProducerIDs makes all later allocations of producer IDs start at above or higher.
+func (c *Controller) SkipProducerIDs(ctx context.Context, above kafka.ProducerID) error {
+	if c.Image().NextProducerID() >= above {
+		return nil
+	}
+	return c.do(ctx, decide.SkipProducerIDs{Above: above}, false)
 }

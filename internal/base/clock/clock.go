@@ -1,6 +1,7 @@
 package clock
 
 import (
+	"context"
 	"math"
 	"time"
 )
@@ -72,4 +73,17 @@ func AddMillis(a, b int64) int64 {
 		return math.MinInt64
 	}
 	return a + b
+}
+
+// Sleep waits for d on the clock, or until ctx ends. It reports whether ctx has not ended.
+func Sleep(ctx context.Context, c Clock, d time.Duration) bool {
+	if d > 0 {
+		t := c.NewTimer(d)
+		defer t.Stop()
+		select {
+		case <-t.C():
+		case <-ctx.Done():
+		}
+	}
+	return ctx.Err() == nil
 }

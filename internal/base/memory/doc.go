@@ -2,5 +2,5 @@
 //
 // Each package defines its budgets for a node with plenty of memory, and shrinks them with
 // [Limit.Scale]. The limit is read once, at the start, and reaches the packages in config.Config.
-// Start reading at limit.go; cgroup.go reads the limit from Linux.
+// [OfCgroup] reads it from Linux.
 package memory

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"syscall"
 
+	"chronik/internal/base/crc32c"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 	"chronik/internal/base/vfs"
@@ -188,4 +189,17 @@ func (r *batchReader) nextVerified() (record.Batch, int64, error) {
 // rewind makes the next call return the batch at position again.
 func (s *scanner) rewind(position int64, offset kafka.Offset) {
 	s.position, s.expect = position, offset
+}
+
+// crcFromHeader is the position in a batch at which the bytes covered by its CRC field begin.
+const crcFromHeader = 21
+
+// crcOfBatch returns the CRC of all bytes of a batch, whose CRC field must be valid. For a large
+// batch, it avoids reading the records: it combines the CRC field with the CRC of the bytes that
+// the field does not cover.
+func crcOfBatch(b record.Batch) uint32 {
+	if len(b) < 4096 {
+		return crc32c.Sum(b)
+	}
+	return crc32c.Combine(crc32c.Sum(b[:crcFromHeader]), b.CRC(), int64(len(b)-crcFromHeader))
 }

@@ -12,6 +12,7 @@ import (
 	"chronik/internal/base/record"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/cluster/peer"
+	"chronik/internal/cluster/replica"
 )
 
 // Bounds are the log start offset and the high watermark of a partition.
@@ -258,4 +259,32 @@ func (f *Finder) Run(ctx context.Context) {
 		}
 		f.mu.Unlock()
 	}
+}
+
+// OnReplicas returns o with the functions Local, Led and Replica for this node's replicas.
+func (o Options) OnReplicas(replicas *replica.Manager) Options {
+	o.Local = func(id kafka.TopicPartition) (Bounds, bool) {
+		p, err := replicas.Partition(id)
+		if err != nil {
+			return Bounds{}, false
+		}
+		end, known := p.KnownHighWatermark()
+		return Bounds{Start: p.LogStart(), End: end}, known
+	}
+	o.Led = func(id kafka.TopicPartition) (Bounds, bool) {
+		p, err := replicas.Partition(id)
+		if err != nil {
+			return Bounds{}, false
+		}
+		s, err := p.Bounds(kafka.NoLeaderEpoch)
+		return Bounds{Start: s.LogStart, End: s.LogEnd}, err == nil
+	}
+	o.Replica = func(id kafka.TopicPartition) (Replica, error) {
+		p, err := replicas.Partition(id)
+		if err != nil {
+			return nil, err
+		}
+		return p, nil
+	}
+	return o
 }

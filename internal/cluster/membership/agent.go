@@ -2,6 +2,7 @@ package membership
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -203,4 +204,76 @@ func (a *Agent) beatOf(s *state) metadata.Heartbeat {
 		Ready:        s.ready,
 		ShuttingDown: s.shuttingDown,
 	}
+}
+
+// Controller is the part of *controller.Controller that an agent needs.
+type Controller interface {
+	Image() *metadata.Image
+	WaitApplied(ctx context.Context, offset metadata.Offset) error
+	RegisterBroker(ctx context.Context, cmd metadata.RegisterBroker) (kafka.BrokerEpoch, error)
+	// Heartbeat does not retry: it fails if the controller cannot be reached.
+	Heartbeat(ctx context.Context, beat metadata.Heartbeat) (metadata.HeartbeatAnswer, error)
+}
+
+// Options of an [Agent].
+type Options struct {
+	Controller Controller
+	// Registration is sent unchanged. Its Incarnation must match the Incarnation in the process's
+	// peer.Identity.
+	Registration metadata.RegisterBroker
+
+	// Lease bounds the lease that the controller grants (broker.lease.ms); default 2 s. Interval is
+	// the time between heartbeats; default 500 ms.
+	Lease    time.Duration
+	Interval time.Duration
+
+	// SyncAge returns how long the oldest running sync on this node's disk has taken; nil for
+	// always 0. It must not block.
+	SyncAge func() time.Duration
+	// DiskFull reports whether this node's disk is nearly full; nil for never. It must not
+	// block.
+	DiskFull func() bool
+	// Damaged returns the damaged replicas of this node; nil for none. It must not block. Call
+	// Agent.Changed when the result changes.
+	Damaged func() []kafka.TopicPartition
+
+	Clock  clock.Clock
+	Logger *slog.Logger
+	// Fatal is called at most once, if the process cannot continue under this broker ID and must
+	// exit with the error.
+	Fatal func(error)
+}
+
+// Register registers this process and waits until this node has applied the registration. It
+// retries until the context ends, unless the registration is invalid, or another process still has
+// this broker ID after three leases.
+func (a *Agent) Register(ctx context.Context) error {
+	began := a.o.Clock.Now()
+	for try := 1; ; try++ {
+		epoch, err := a.o.Controller.RegisterBroker(ctx, a.o.Registration)
+		if err == nil {
+			a.epoch.Store(int64(epoch))
+			if err = a.o.Controller.WaitApplied(ctx, metadata.Offset(epoch)); err == nil {
+				a.o.Logger.Info("registered", "broker", a.id, "epoch", epoch)
+				return nil
+			}
+			return fmt.Errorf("broker %d is registered, but this node has not received the metadata up to offset %d: %w", a.id, epoch, err)
+		}
+		taken := errors.Is(err, kafka.ErrDuplicateBrokerRegistration) && a.o.Clock.Now().Sub(began) < 3*a.o.Lease
+		if !taken && !temporary(err) {
+			return fmt.Errorf("register broker %d: %w", a.id, err)
+		}
+		if try == 1 || try%20 == 0 {
+			a.o.Logger.Warn("registration failed; retrying", "broker", a.id, "error", err)
+		}
+		if !clock.Sleep(ctx, a.o.Clock, min(time.Second, urgent*time.Duration(try))) {
+			return fmt.Errorf("register broker %d: %w", a.id, errors.Join(err, ctx.Err()))
+		}
+	}
+}
+
+// temporary reports whether an error is temporary, so that a retry may succeed.
+func temporary(err error) bool {
+	var e *kafka.Error
+	return !errors.As(err, &e) || errors.Is(err, kafka.ErrNotController) || errors.Is(err, kafka.ErrRequestTimedOut)
 }

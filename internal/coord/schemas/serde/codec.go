@@ -1,12 +1,18 @@
 package serde
 
 import (
+	"bytes"
 	"context"
+	"encoding/binary"
+	"encoding/json"
 	"errors"
+	"slices"
 	"time"
 
 	"chronik/internal/base/clock"
 	"chronik/internal/base/record"
+	"chronik/internal/coord/schemas/avro"
+	"chronik/internal/coord/schemas/protobuf"
 	"chronik/internal/coord/schemas/schema"
 )
 
@@ -48,4 +54,85 @@ func (c *Codec) Encode(ctx context.Context, r *record.Record, p Part, id ID, jso
 		return err
 	}
 	return Encode(r, p, id, s, json, message)
+}
+
+// Encode sets the key or value of a record to a JSON text in the encoding of the schema s. A number
+// goes into the prefix, a GUID into a header. message names a Protobuf message; if it is empty, the
+// text may name one, or else the first one is used. After an error the record is unchanged.
+func Encode(r *record.Record, p Part, id ID, s schema.Schema, text []byte, message string) error {
+	encoded, err := s.AppendPayload(id.prefix(len(text)), text, message)
+	if err == nil {
+		p.set(r, id, s, encoded)
+	}
+	return err
+}
+
+// EncodeStandard is like Encode, but reads Avro in the JSON encoding of its specification.
+func EncodeStandard(r *record.Record, p Part, id ID, s schema.Schema, text []byte, message string) error {
+	a, ok := s.(*avro.Schema)
+	if !ok {
+		return Encode(r, p, id, s, text, message)
+	}
+	encoded, err := a.AppendStandard(id.prefix(len(text)), text)
+	if err == nil {
+		p.set(r, id, s, encoded)
+	}
+	return err
+}
+
+// Keep is like Encode for a text that was printed together with the original bytes of the key or
+// value. If those bytes decode to the text with the schema s, Keep reuses their payload and returns
+// true. Encoding the text again would lose details that JSON cannot express: unknown fields, the
+// order of fields, the bits of a NaN, white space.
+func Keep(r *record.Record, p Part, id ID, s schema.Schema, text []byte, message string, printed []byte) bool {
+	f, ok := Unframe(&record.Record{Key: printed, Value: printed, Headers: r.Headers}, p)
+	if !ok {
+		return false
+	}
+	decoded, err := f.AppendJSON(nil, s)
+	if err != nil || !sameJSON(decoded, text) || f.Check(s) != nil {
+		return false
+	}
+	indexes, payload := []byte(nil), f.Data
+	if s, ok := s.(*protobuf.Schema); ok {
+		if indexes, payload = f.Message(); message != "" && !s.IsMessage(indexes, payload, message) {
+			return false
+		}
+	}
+	p.set(r, id, s, append(append(id.prefix(len(indexes)+len(payload)), indexes...), payload...))
+	return true
+}
+
+// sameJSON reports whether two texts differ only in white space and in the escapes for HTML.
+func sameJSON(a, b []byte) bool {
+	if bytes.Equal(a, b) {
+		return true
+	}
+	a, errA := json.Marshal(json.RawMessage(a))
+	b, errB := json.Marshal(json.RawMessage(b))
+	return errA == nil && errB == nil && bytes.Equal(a, b)
+}
+
+// prefix returns the bytes that precede a payload, with capacity for a payload of that size.
+func (id ID) prefix(size int) []byte {
+	b := make([]byte, 0, prefixBytes+size)
+	if id.IsGUID() {
+		return b
+	}
+	return binary.BigEndian.AppendUint32(append(b, magicNumber), id.Number)
+}
+
+// set sets the part of a record to a payload with its prefix.
+func (p Part) set(r *record.Record, id ID, s schema.Schema, encoded []byte) {
+	data, header := p.of(r)
+	r.Headers = slices.DeleteFunc(slices.Clone(r.Headers), func(h record.Header) bool { return h.Key == header })
+	if id.IsGUID() {
+		var indexes []byte
+		if _, ok := s.(*protobuf.Schema); ok {
+			indexes, encoded = protobuf.SplitIndexes(encoded)
+		}
+		value := slices.Concat([]byte{magicGUID}, id.GUID[:], indexes)
+		r.Headers = append(r.Headers, record.Header{Key: header, Value: value})
+	}
+	*data = encoded
 }

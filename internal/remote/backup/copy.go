@@ -288,3 +288,88 @@ func (c *copier) producerIDs(ctx context.Context) error {
 // producerIDRoom is the number of producer IDs that the followed cluster can allocate before this
 // one skips more.
 const producerIDRoom kafka.ProducerID = 1 << 40
+
+// links copies the links to other Kafka clusters. Their topics thus stay closed to producers, and
+// the links resume once this cluster is promoted. Backups do not include the credentials of links.
+func (c *copier) links(ctx context.Context) error {
+	img := c.store.Image()
+	inherit := func(name string, state *metadata.InheritLink) error {
+		return c.result.fail("link "+name, c.store.ChangeLink(ctx, metadata.ChangeLink{Link: name, Reason: c.reason(), Inherit: state}, false))
+	}
+	if img.Follows() == "" {
+		return nil
+	}
+	for l := range img.Links() {
+		if c.follows && !img.Restores() && c.from.img.Link(l.Name) == nil {
+			if err := inherit(l.Name, &metadata.InheritLink{}); err != nil {
+				return err
+			}
+		}
+	}
+	for l := range c.from.img.Links() {
+		if own := img.Link(l.Name); own != nil && img.Restores() && own.ClusterID != l.ClusterID {
+			c.result.Failed = append(c.result.Failed, "link "+l.Name+": this cluster has another link of that name")
+			continue
+		}
+		state := &metadata.InheritLink{Link: new(*l)}
+		state.Link.OwnProducerIDs = max(1, l.OwnProducerIDs) // this cluster has allocated IDs of its own
+		for there, linked := range c.from.img.LinkedTopics(l.Name) {
+			if here := img.Topic(there.Name); here != nil && c.isCopy(img, here, there) {
+				t := metadata.InheritedTopic{Topic: *linked}
+				t.Topic.ID = here.ID
+				for p := range there.Partitions.All() {
+					t.Partitions = append(t.Partitions, c.from.img.LinkedPartition(there.TopicPartition(p.Index)))
+				}
+				state.Topics = append(state.Topics, t)
+			}
+		}
+		if err := inherit(l.Name, state); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// isCopy reports whether the topic here was created from the backup. A cluster that is being
+// restored may already have had a topic of that name.
+func (c *copier) isCopy(img *metadata.Image, here, there *metadata.Topic) bool {
+	created := here.Partitions.At(0).Creation()
+	return here.ID == there.ID || !img.Restores() || created != nil && created.Reason == c.reason()
+}
+
+// tokens copies delegation tokens. It skips the tokens of a user who has a different password here:
+// they would let the other cluster's user of that name log in as the local one. A standby removes
+// all tokens that it did not copy, because it could not expire them.
+func (c *copier) tokens(ctx context.Context) error {
+	img := c.store.Image()
+	keeps := c.keeps
+	if !c.follows {
+		keeps = func(user string) bool { return !bytes.Equal(img.Salts(user), c.from.img.Salts(user)) }
+	}
+	var removed []string
+	for id, t := range img.Tokens() {
+		if c.follows && (keeps(t.Owner) || c.from.img.Token(id) == nil) {
+			removed = append(removed, id)
+		}
+	}
+	var copied []metadata.Token
+	for id, t := range c.from.img.Tokens() {
+		old := img.Token(id)
+		if (old == nil || c.follows && old.ExpiryMillis != t.ExpiryMillis) && !keeps(t.Owner) {
+			copied = append(copied, *t)
+		}
+	}
+	var changes []metadata.ChangeTokens
+	for part := range slices.Chunk(removed, metadata.TokensPerChange) {
+		changes = append(changes, metadata.ChangeTokens{Remove: part, Reason: c.reason()})
+	}
+	for part := range slices.Chunk(copied, metadata.TokensPerChange/10) { // a token can have 8 KiB
+		changes = append(changes, metadata.ChangeTokens{Copy: part, Reason: c.reason()})
+	}
+	for _, change := range changes {
+		if err := c.store.ChangeTokens(ctx, change); err != nil {
+			return c.result.fail("delegation tokens", err)
+		}
+	}
+	return nil
+}

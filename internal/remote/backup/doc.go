@@ -1,6 +1,6 @@
 // Package backup saves the state that tiering does not upload, so that a cluster can be restored
 // from the bucket alone: the metadata, the committed offsets of groups, and the states of share
-// groups (shares.go).
+// groups (offsets.go).
 //
 // The controller's node writes the metadata as a numbered object whenever the metadata have changed
 // (chain.go). A number is written once, and each object names the clusters that have owned the

@@ -4,9 +4,17 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"iter"
+	"strings"
 	"time"
+	"unicode/utf8"
+
+	"chronik/internal/base/clock"
+	"chronik/internal/base/config"
+	"chronik/internal/base/memory"
+	"chronik/internal/base/vfs"
 )
 
 // PartSize is the size of the parts in which large objects are written, in bytes. Reads are fastest
@@ -122,4 +130,149 @@ func Download(ctx context.Context, b Bucket, key string, offset, length int64) i
 		return d.Download(ctx, key, offset, length)
 	}
 	return io.NopCloser(io.NewSectionReader(NewReader(ctx, b, key), offset, length))
+}
+
+const (
+	keyMaxBytes     = 900 // S3 allows 1,024 with the prefix
+	elementMaxBytes = 255 // of a file name
+)
+
+// CheckKey returns an error if a key is not valid in every kind of bucket.
+func CheckKey(key string) error {
+	switch {
+	case key == "":
+		return errors.New("the key is empty")
+	case len(key) > keyMaxBytes:
+		return fmt.Errorf("the key has %d bytes, limit %d", len(key), keyMaxBytes)
+	case !utf8.ValidString(key) || strings.ContainsAny(key, "\x00\\"):
+		return fmt.Errorf("invalid character in key %q", key)
+	}
+	for element := range strings.SplitSeq(key, "/") {
+		switch {
+		case element == "" || element[0] == '.':
+			return fmt.Errorf("key %q has an element that is empty or begins with a dot", key)
+		case len(element) > elementMaxBytes:
+			return fmt.Errorf("key %q has an element of %d bytes, limit %d", key, len(element), elementMaxBytes)
+		}
+	}
+	return nil
+}
+
+// Foreign reports whether a key is one that consoles, file systems and file managers add to a
+// bucket. Listings omit such objects.
+func Foreign(key string) bool {
+	if CheckKey(key) != nil {
+		return true
+	}
+	for element := range strings.SplitSeq(key, "/") {
+		switch element {
+		case "lost+found", "Thumbs.db", "desktop.ini", "@eaDir":
+			return true
+		}
+	}
+	return strings.HasSuffix(key, "_$folder$") // Hadoop's folders
+}
+
+// The kinds of errors.
+var (
+	ErrExists        = errors.New("the object exists")
+	ErrNotFound      = errors.New("no such object")
+	ErrChanged       = errors.New("the object was overwritten") // by another program: chronik never does so
+	ErrUnavailable   = errors.New("the store is not available")
+	ErrNotPermitted  = errors.New("permission denied")
+	ErrMisconfigured = errors.New("the bucket is misconfigured")
+	ErrTooLarge      = errors.New("the object is too large")
+	ErrContent       = errors.New("the content could not be read") // from the reader passed to Create
+)
+
+// contentError is an error of the content that is written, as opposed to one of the store.
+type contentError struct{ error }
+
+func (e *contentError) Unwrap() error { return e.error }
+
+var errLonger = &contentError{errors.New("it is longer than its size")}
+
+// keyError is an invalid key.
+type keyError struct{ error }
+
+// Error is a failed operation.
+type Error struct {
+	Op     string // such as "create"
+	Bucket string
+	Key    string // "" if it concerns the whole bucket
+	Kind   error  // one of the above
+	Err    error  // the cause; may be nil
+	Advice string // the next step; may be empty
+	// RetryAfter is how long the store asks to wait, 0 if it does not say.
+	RetryAfter time.Duration
+}
+
+func (e *Error) Error() string {
+	var b strings.Builder
+	fmt.Fprintf(&b, "%s %s", e.Op, e.Bucket)
+	if e.Key != "" {
+		b.WriteString("/" + e.Key)
+	}
+	fmt.Fprintf(&b, ": %v", e.Kind)
+	if e.Err != nil {
+		fmt.Fprintf(&b, ": %v", e.Err)
+	}
+	if e.Advice != "" {
+		b.WriteString("; " + e.Advice)
+	}
+	return b.String()
+}
+
+// IsError reports whether err comes from a failed bucket operation. If a decoder that reads from a
+// bucket returns any other error, the content is damaged.
+func IsError(err error) bool {
+	_, ok := errors.AsType[*Error](err)
+	return ok
+}
+
+// Unwrap makes errors.Is true for the kind and the cause.
+func (e *Error) Unwrap() []error {
+	if e.Err == nil {
+		return []error{e.Kind}
+	}
+	return []error{e.Kind, e.Err}
+}
+
+// Config says where the bucket is. Its fields are those of [config.Store].
+type Config struct {
+	URL         string // s3://NAME/PREFIX or file:///DIRECTORY
+	Endpoint    string
+	Region      string
+	Instance    bool
+	CA          string
+	Overwriting bool         // the store cannot refuse to overwrite an object
+	Memory      memory.Limit // lowers the number of parts in memory
+
+	FS    vfs.FS      // for directories; the operating system's if nil
+	Clock clock.Clock // the system's if nil
+}
+
+// ConfigFrom returns the configuration of a node's bucket.
+func ConfigFrom(c *config.Config) Config {
+	s := c.Store
+	return Config{URL: c.Bucket, Endpoint: s.Endpoint, Region: s.Region, Instance: s.Instance, CA: s.CA, Overwriting: !s.Conditional, Memory: c.Memory}
+}
+
+// Open opens a bucket. It sends no request, so it succeeds while the store is not available, or a
+// directory not mounted.
+func Open(c Config) (Bucket, error) {
+	if c.FS == nil {
+		c.FS = vfs.OS{}
+	}
+	if c.Clock == nil {
+		c.Clock = clock.System{}
+	}
+	name, location, err := config.ParseBucket(c.URL)
+	switch {
+	case err != nil:
+		return nil, &Error{Op: "open", Bucket: "the bucket", Kind: ErrMisconfigured, Err: err}
+	case name == "":
+		return &dir{fs: c.FS, root: location}, nil
+	}
+	return openS3(c, name, location)
 }

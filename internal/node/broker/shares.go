@@ -1,13 +1,21 @@
 package broker
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"net/netip"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/bounds"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/coord/share"
+	"chronik/internal/node/deadletter"
+	"chronik/internal/node/kafkaapi"
+	"chronik/internal/node/lag"
 )
 
 func (b *Broker) startShares(ctx context.Context) error {
@@ -69,4 +77,41 @@ func (b *Broker) shareBarrier(ctx context.Context) error {
 func (b *Broker) shareConfig(group string) config.ShareGroups {
 	own := b.controller.Image().Config(metadata.Resource{Type: metadata.GroupResource, Name: group})
 	return b.live.Load().ResolveShareGroup(own)
+}
+
+// serveShareStatus answers coordinators' queries about the share locks on this node, even if it has
+// no HTTP listener.
+func (b *Broker) serveShareStatus() *lag.Leaders {
+	logs := bounds.Options{}.OnReplicas(b.replicas)
+	return lag.NewLeaders(lag.LeadersOptions{
+		Node: b.id, Image: b.controller.Image, Local: logs.Local, Led: logs.Led, Status: b.shares.Status,
+		Peers: b.endpoint(), Clock: b.deps.Clock,
+	})
+}
+
+// deadLetterClient is the client ID of dead letters in logs and statistics.
+const deadLetterClient = "dead-letters"
+
+// openDeadLetters creates the writer of dead letters, which also serves other nodes.
+func (b *Broker) openDeadLetters(context.Context) error {
+	b.letters = deadletter.New(deadletter.Options{
+		Node: b.id, Image: b.controller.Image, Config: b.live, Replicas: b.replicas, Codecs: b.codecs,
+		Clock: b.deps.Clock, Peers: b.endpoint(), Call: b.callForDeadLetters, MayCopy: b.handlers.MayCopy,
+	})
+	return nil
+}
+
+// callForDeadLetters runs a request for the dead-letter writer. It bypasses the listener, which
+// would apply the default client quotas.
+func (b *Broker) callForDeadLetters(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
+	if state := b.state.Load(); state != nil { // the handlers may be incomplete
+		return nil, errors.New("the node is starting or stopping")
+	}
+	req.SetVersion(kafkaapi.NewestVersion(req.Key()))
+	conn := &kafkaapi.Conn{Own: true, Principal: "Node:" + deadLetterClient, Listener: b.cfg.Kafka[0].Name, Remote: netip.IPv6Loopback()}
+	r := &kafkaapi.Request{Key: req.Key(), Version: req.GetVersion(), ClientID: deadLetterClient, Conn: conn, Body: req}
+	if resp := b.handlers.Dispatch(ctx, r)(ctx).Message; resp != nil {
+		return resp, nil
+	}
+	return nil, cmp.Or(ctx.Err(), errors.New("the request has no response"))
 }

@@ -2,10 +2,13 @@ package kafkaapi
 
 import (
 	"context"
+	"encoding/binary"
+	"encoding/json"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/acl"
+	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 )
@@ -144,4 +147,77 @@ func appendReassignments(
 		return rows
 	}
 	return append(rows, row)
+}
+
+// baseTag is chronik's own tagged field (KIP-482) of a partition in AlterPartitionReassignments:
+// the partition epoch that the move is based on, as INT32. Kafka has no such field, and numbers its
+// tags from 0. Older releases ignore the field.
+const baseTag = 10_000
+
+// SetBase makes a move conditional: it is refused with INVALID_UPDATE_VERSION unless the partition
+// still has this epoch.
+func SetBase(p *kmsg.AlterPartitionAssignmentsRequestTopicPartition, base kafka.PartitionEpoch) {
+	if base != metadata.AnyPartitionEpoch {
+		p.UnknownTags.Set(baseTag, binary.BigEndian.AppendUint32(nil, uint32(base)))
+	}
+}
+
+// baseOf returns the epoch of [SetBase], or metadata.AnyPartitionEpoch.
+func baseOf(p *kmsg.AlterPartitionAssignmentsRequestTopicPartition) (base kafka.PartitionEpoch, err error) {
+	base = metadata.AnyPartitionEpoch
+	p.UnknownTags.Each(func(tag uint32, value []byte) {
+		switch {
+		case tag != baseTag:
+		case len(value) != 4:
+			err = kafka.ErrInvalidRequest.With("the tagged field %d has %d bytes; want a partition epoch of 4 bytes", baseTag, len(value))
+		default:
+			base = kafka.PartitionEpoch(binary.BigEndian.Uint32(value))
+		}
+	})
+	return base, err
+}
+
+// releaseTag is chronik's own tagged field of a partition in AlterPartitionReassignments. It has no
+// content.
+const releaseTag = 10_001
+
+// SetRelease makes the request release a placed partition instead of moving it. Brokers that do not
+// know the field refuse the empty list of replicas.
+func SetRelease(p *kmsg.AlterPartitionAssignmentsRequestTopicPartition) {
+	p.Replicas = []int32{}
+	p.UnknownTags.Set(releaseTag, nil)
+}
+
+// placementOf returns whether a move counts as placed by an operator. A move with a base epoch does
+// not: it comes from chronik's own plan for a new replication factor.
+func placementOf(p *kmsg.AlterPartitionAssignmentsRequestTopicPartition, base kafka.PartitionEpoch) metadata.Placement {
+	placement := metadata.Place
+	if base != metadata.AnyPartitionEpoch {
+		placement = metadata.KeepPlacement
+	}
+	p.UnknownTags.Each(func(tag uint32, _ []byte) {
+		if tag == releaseTag {
+			placement = metadata.Release
+		}
+	})
+	return placement
+}
+
+// PlacedKey is a read-only topic key with the partitions that an operator has placed, as a JSON
+// array of their numbers. DescribeConfigs returns the key only on explicit request.
+const PlacedKey = "chronik.placed.partitions"
+
+func placedPartitions(t *metadata.Topic) config.Entry {
+	placed := []int32{}
+	for p := range t.Partitions.All() {
+		if p.Placed() {
+			placed = append(placed, p.Index)
+		}
+	}
+	value, err := json.Marshal(placed)
+	if err != nil {
+		panic(err) // cannot happen: numbers always encode
+	}
+	k := &config.Key{Name: PlacedKey, Type: config.String, Doc: "The partitions whose replicas an operator has placed."}
+	return config.Entry{Key: k, Value: string(value), Set: true, Source: config.FromDefault}
 }

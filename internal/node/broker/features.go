@@ -5,10 +5,15 @@ import (
 	"errors"
 	"path"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"chronik/internal/coord/schemas"
 	"chronik/internal/coord/schemas/schema"
 	"chronik/internal/coord/schemas/serde"
 	"chronik/internal/node/records"
+	"chronik/internal/node/timeline"
+	"chronik/internal/node/traffic"
+	"chronik/internal/remote/link"
 	"chronik/internal/views/search"
 	"chronik/internal/views/table"
 )
@@ -73,4 +78,39 @@ func (t tableSchemas) Schema(ctx context.Context, id serde.ID) (*schema.Source, 
 		return nil, errors.New(table.NeedsRegistry)
 	}
 	return t.b.schemas.Schema(ctx, id)
+}
+
+// linksDir is the directory for the logins of links, below the data directory.
+const linksDir = "links"
+
+// startLinks copies topics from other Kafka clusters if the metadata say so.
+func (b *Broker) startLinks(context.Context) error {
+	b.linked = link.New(link.Options{
+		NodeID: b.id, Store: b.controller, Replicas: b.replicas, CheckTopic: b.handlers.CheckTopicConfig, Peers: b.endpoint(),
+		Groups: b.groups, Schemas: b.schemas, Config: b.live, Setting: b.handlers.Setting, Volume: b.handlers.Volume,
+		FS: b.deps.FS, Dir: path.Join(b.cfg.DataDir, linksDir), Dial: b.deps.Dial, Codecs: b.codecs, Memory: b.cfg.Memory,
+		Poll: b.deps.MirrorPoll, Clock: b.deps.Clock, Logger: b.logger("link"),
+	})
+	b.background.Go(b.linked.Run)
+	return nil
+}
+
+// Only the HTTP API shows the timeline and the traffic, so a node without an HTTP listener records
+// neither.
+
+// startTimeline runs before the controller, so that the timeline has the records that the
+// controller replays.
+func (b *Broker) startTimeline(ctx context.Context) {
+	if b.admin != nil {
+		b.timeline = timeline.New(b.controller, b.deps.Clock)
+		b.run(ctx, b.timeline.Run)
+	}
+}
+
+// startRates begins to count the traffic of clients. It runs before the first request.
+func (b *Broker) startRates(ctx context.Context) *traffic.Rates {
+	b.handlers.Traffic = traffic.NewMeter()
+	rates := traffic.NewRates(b.handlers.Traffic, func() []int64 { return b.server.Latency(int16(kmsg.Produce)) }, b.deps.Clock)
+	b.run(ctx, rates.Run)
+	return rates
 }

@@ -1,0 +1,110 @@
+package kafkaapi
+
+import (
+	"context"
+	"encoding/json"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/base/config"
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/remote/tier"
+)
+
+// FlushKey is a topic key that triggers an upload and is not stored. IncrementalAlterConfigs with
+// the value true closes the active segments of the topic's partitions, and returns once they are in
+// the bucket. A flush thus needs the same permission as a configuration change, and every Kafka
+// client can request one.
+const FlushKey = "remote.log.flush"
+
+// flushes reports whether the change is a request to flush.
+func (c *configChange) flushes() bool {
+	return c.key.kind == kmsg.ConfigResourceTypeTopic && !c.replace && c.changes(FlushKey)
+}
+
+func (c *configChange) flush(ctx context.Context) error {
+	o := c.operations[0]
+	if len(c.operations) > 1 || o.op != kmsg.IncrementalAlterConfigOpSet || o.value == nil || !strings.EqualFold(*o.value, "true") {
+		return kafka.ErrInvalidRequest.With("%s uploads the topic's records and stores nothing: it must be the only key, with the value true", FlushKey)
+	}
+	topic := c.h.Store.Image().Topic(c.key.name)
+	switch {
+	case topic == nil:
+		return kafka.ErrUnknownTopicOrPartition.With("unknown topic %q", c.key.name)
+	case c.h.FlushTier == nil:
+		return kafka.ErrInvalidRequest.With("this node has no bucket: set its key bucket")
+	case c.validateOnly:
+		return nil
+	}
+	return c.h.FlushTier(ctx, topic)
+}
+
+// ClaimKey is a broker key that, like [FlushKey], triggers an action and is not stored. Setting it
+// to true forces the cluster to be the owner of its directory in the bucket, after another history
+// or missing objects have fenced it.
+const ClaimKey = "bucket.claim"
+
+func (c *configChange) claims() bool {
+	return c.key.kind == kmsg.ConfigResourceTypeBroker && !c.replace && c.changes(ClaimKey)
+}
+
+func (c *configChange) claim(ctx context.Context) error {
+	o := c.operations[0]
+	switch {
+	case len(c.operations) > 1 || o.op != kmsg.IncrementalAlterConfigOpSet || o.value == nil || !strings.EqualFold(*o.value, "true"):
+		return kafka.ErrInvalidRequest.With("%s claims the bucket and stores nothing: it must be the only key, with the value true", ClaimKey)
+	case c.h.ClaimBucket == nil:
+		return kafka.ErrInvalidRequest.With("this node has no bucket: set its key bucket")
+	}
+	if err := c.h.ClaimBucket(ctx, c.validateOnly); err != nil {
+		return kafka.ErrPolicyViolation.With("the bucket was not claimed: %v", err)
+	}
+	return nil
+}
+
+// TierStatusKey is a read-only topic key with the state of tiered storage as JSON, a [TierStatus].
+// DescribeConfigs returns the key only on explicit request. Each broker describes the partitions
+// that it leads.
+const TierStatusKey = "remote.log.status"
+
+// TierStatus is the value of TierStatusKey.
+type TierStatus struct {
+	// ForkOf is the name of the topic that this topic was forked from, or that topic's ID if it was
+	// deleted.
+	ForkOf     string             `json:"fork_of,omitempty"`
+	Partitions []tier.Description `json:"partitions"`
+}
+
+func (h *Handlers) tierStatus(img *metadata.Image, t *metadata.Topic) config.Entry {
+	s := TierStatus{ForkOf: ForkSource(img, t), Partitions: []tier.Description{}}
+	for m := range t.Partitions.All() {
+		if int32(m.Leader) != int32(h.NodeID) {
+			continue
+		}
+		if p, err := h.Replicas.Partition(t.TopicPartition(m.Index)); err == nil {
+			if d, ok := h.Tier.Describe(p); ok {
+				s.Partitions = append(s.Partitions, d)
+			}
+		}
+	}
+	value, err := json.Marshal(&s)
+	if err != nil {
+		panic(err) // plain structs
+	}
+	k := &config.Key{Name: TierStatusKey, Type: config.String, Doc: "What is in the bucket, of the partitions that this broker leads."}
+	return config.Entry{Key: k, Value: string(value), Set: true, Source: config.FromDefault}
+}
+
+// ForkSource returns the name of the topic that a fork was made from, or its ID if it was deleted;
+// empty if t is not a fork.
+func ForkSource(img *metadata.Image, t *metadata.Topic) string {
+	if t.ForkOf.IsZero() {
+		return ""
+	}
+	if source := img.TopicByID(t.ForkOf); source != nil {
+		return source.Name
+	}
+	return t.ForkOf.String()
+}

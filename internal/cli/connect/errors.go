@@ -5,6 +5,8 @@ import (
 	"fmt"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+
+	"chronik/internal/base/acl"
 )
 
 // refusalError is an error code with the broker's message in place of the general description.
@@ -49,4 +51,23 @@ func RefusedBy(code int16, text *string) error {
 		return err
 	}
 	return refusalError{err, *text}
+}
+
+// NeedError is the error of a step, with the right that the step needs.
+type NeedError struct {
+	error
+	Right    string // as `chronik acl` takes it
+	Resource acl.Resource
+	Name     string
+}
+
+func (e *NeedError) Unwrap() error { return e.error }
+
+// Needs notes the right to name if err is a refusal by access control. It is for commands that need
+// different rights on resources of one type. It returns nil for nil.
+func Needs(err error, right string, resource acl.Resource, name string) error {
+	if err == nil {
+		return nil
+	}
+	return &NeedError{err, right, resource, name}
 }

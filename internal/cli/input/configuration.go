@@ -1,7 +1,11 @@
 package input
 
 import (
+	"errors"
+	"io/fs"
 	"os"
+	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -9,8 +13,11 @@ import (
 
 	"chronik/internal/base/config"
 	"chronik/internal/base/textfile"
+	"chronik/internal/base/vfs"
 	"chronik/internal/cli/exit"
 	"chronik/internal/cli/output"
+	"chronik/internal/node/broker"
+	"chronik/internal/storage/store"
 )
 
 // ConfigSources reads the sources of the configuration.
@@ -69,4 +76,52 @@ func withFile(src config.Sources) (config.Sources, error) {
 		}
 	}
 	return src, nil
+}
+
+// host is the [config.Host] of this process.
+type host struct{}
+
+func (host) Name() string {
+	name, _ := os.Hostname() // the configuration refuses an empty name where it needs one
+	return name
+}
+
+func (host) ReadFile(name string) ([]byte, error) {
+	text, err := os.ReadFile(name)
+	if err != nil {
+		return nil, err
+	}
+	return textfile.Decode(text)
+}
+
+func (host) PredatesVariables(dir string) bool { return broker.PredatesVariables(vfs.OS{}, dir) }
+
+// otherImages are the data directories of Apache's and Confluent's images, and of Bitnami's.
+var otherImages = []string{"/var/lib/kafka/data", "/bitnami/kafka/data", "/tmp/kraft-combined-logs", "/tmp/kafka-logs"}
+
+// earlierDefault is the data directory of earlier images with a command that lacks --data.
+const earlierDefault = "/chronik-data"
+
+// Volume prefers a directory that has a node's data, and then a volume that was mounted for Kafka.
+// The image's own volume comes last: it always exists, but is anonymous unless the user mounts one.
+func (host) Volume(own string, logDirs []string) string {
+	mounted := mountedForKafka(logDirs, vfs.VolumeOf)
+	for _, dir := range slices.Concat(mounted, logDirs, []string{earlierDefault, own}) {
+		// A directory that cannot be read may have data: the start then says whose it is.
+		if _, err := os.Stat(filepath.Join(dir, store.IdentityName)); err == nil || errors.Is(err, fs.ErrPermission) {
+			return dir
+		}
+	}
+	return append(mounted, own)[0]
+}
+
+// mountedForKafka returns the directories for Kafka's data that are on volumes. A volume on /tmp
+// counts only for logDirs: containers with a read-only root have one, which ends with their pod.
+func mountedForKafka(logDirs []string, volumeOf func(dir string) string) (mounted []string) {
+	for _, dir := range slices.Concat(logDirs, otherImages) {
+		if volume := volumeOf(dir); volume != "" && (volume != "/tmp" || slices.Contains(logDirs, dir)) {
+			mounted = append(mounted, dir)
+		}
+	}
+	return mounted
 }

@@ -6,11 +6,14 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"log/slog"
 	"math"
 	"os"
 	"os/signal"
+	"os/user"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -263,4 +266,86 @@ func newLogger(cfg *config.Config, stderr io.Writer) *slog.Logger {
 		out = slog.NewJSONHandler(stderr, opts)
 	}
 	return slog.New(loglevel.New(level).Handler(out))
+}
+
+// stopper is the part of a broker.Broker that stops it.
+type stopper interface {
+	BeginStop(context.Context)
+	Close(context.Context) error
+}
+
+var errLate = exit.With(exit.Cut, errors.New("stopped after shutdown.max.ms; no acknowledged record is lost"))
+
+// stopNode closes the node. A second signal or a fatal error stops it immediately.
+func stopNode(cfg *config.Config, node stopper, logger *slog.Logger, signals <-chan os.Signal, fatal <-chan error) error {
+	ended := make(chan error, 2)
+	go func() {
+		// The default is too short to also copy what a restarted node has missed. A limit that the
+		// user has chosen covers the whole stop, because a supervisor's deadline may follow it.
+		if _, chosen := cfg.Given()[config.ShutdownLimitKey]; !chosen {
+			node.BeginStop(context.Background())
+		}
+		late := clock.System{}.AfterFunc(cfg.ShutdownLimit+cfg.ShutdownLimit/2, func() { ended <- errLate })
+		defer late.Stop()
+		ended <- closeNode(cfg, node, logger)
+	}()
+	select {
+	case err := <-ended:
+		return err
+	case <-signals:
+		return exit.With(exit.Cut, errors.New("stopped immediately by a second signal; no acknowledged record is lost"))
+	case err := <-fatal:
+		return fatalExit(err)
+	}
+}
+
+// closeNode returns after shutdown.max.ms, unless a part of the node ignores that limit.
+func closeNode(cfg *config.Config, node stopper, logger *slog.Logger) error {
+	ctx, cancel := context.WithTimeout(context.Background(), cfg.ShutdownLimit)
+	defer cancel()
+	switch err := node.Close(ctx); {
+	case errors.Is(err, context.DeadlineExceeded):
+		logger.Warn("requests aborted at shutdown", "error", err)
+		return exit.With(exit.Cut, errors.New("stopped after shutdown.max.ms with requests in progress; no acknowledged record is lost"))
+	case err != nil:
+		return fmt.Errorf("stop: %w", err)
+	}
+	return nil
+}
+
+// withOwner adds to a denied access the owner of the file, or of the nearest directory above it
+// that the process can see, unless the owner is self.
+func withOwner(err error, self int) error {
+	var denied *fs.PathError
+	if !errors.As(err, &denied) || !errors.Is(denied, fs.ErrPermission) {
+		return err
+	}
+	name := denied.Path
+	var stat syscall.Stat_t
+	for syscall.Stat(name, &stat) != nil {
+		if name == filepath.Dir(name) {
+			return err
+		}
+		name = filepath.Dir(name)
+	}
+	if int(stat.Uid) == self {
+		return err
+	}
+	if abs, err := filepath.Abs(name); err == nil {
+		name = abs
+	}
+	advice := "start the node as the owner, or change the owner"
+	if os.Getenv(config.EnvImageData) != "" {
+		advice = fmt.Sprintf("the image does not run as root, as earlier images did. Give the files to its user, for a volume with "+
+			"`docker run --rm -v VOLUME:/data busybox chown -R %d:%d /data`, or run the container with --user %d",
+			self, os.Getegid(), stat.Uid)
+	}
+	return fmt.Errorf("%w: %s belongs to user %s, and this process runs as %s: %s", err, name, userName(int(stat.Uid)), userName(self), advice)
+}
+
+func userName(id int) string {
+	if u, err := user.LookupId(strconv.Itoa(id)); err == nil {
+		return u.Username
+	}
+	return strconv.Itoa(id)
 }

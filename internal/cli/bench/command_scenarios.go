@@ -1,0 +1,188 @@
+package bench
+
+import (
+	"encoding/json"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"chronik/internal/base/units"
+	"chronik/internal/cli/connect"
+	"chronik/internal/cli/exit"
+	"chronik/internal/cli/input"
+)
+
+func newMembersCommand() *cobra.Command {
+	o := MembersOptions{}
+	var asJSON bool
+	var atMost time.Duration
+	cmd := &cobra.Command{
+		Use:   "members",
+		Short: "Measure rebalances of a classic group with many members",
+		Long: `Members joins many members, each on its own connection, to one classic consumer
+group at once. Then another member joins, and leaves. Each time, it measures how
+long it takes until all members have an assignment in the same generation.
+Members learn of a rebalance from their next heartbeat.`,
+		Example: "  chronik bench members\n  chronik bench members --members 5000 --heartbeat 1s --at-most 10s",
+		Args:    cobra.NoArgs,
+	}
+	c := connect.AddFlags(cmd)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		o.Bootstrap = c.Brokers()
+		if o.Members < 1 {
+			return exit.Usagef("--members %d: want at least 1", o.Members)
+		}
+		if err := plainOnly(cmd, c); err != nil {
+			return err
+		}
+		o.Progress = progressOf(cmd)
+		r, err := Members(cmd.Context(), o)
+		if err != nil {
+			return c.Explain(err)
+		}
+		if asJSON {
+			err = json.NewEncoder(cmd.OutOrStdout()).Encode(r)
+		} else {
+			err = r.WriteTable(cmd.OutOrStdout())
+		}
+		if worst := max(r.Storm, r.Late, r.Leave); err == nil && atMost > 0 && worst > atMost {
+			err = fmt.Errorf("the slowest step took %v, more than --at-most %v", worst, atMost)
+		}
+		return err
+	}
+	f := cmd.Flags()
+	f.IntVar(&o.Members, "members", 1000, "number of members")
+	f.DurationVar(&o.Heartbeat, "heartbeat", 3*time.Second, "heartbeat interval of the members")
+	f.DurationVar(&o.Session, "session", 45*time.Second, "session timeout of the members")
+	f.DurationVar(&o.Patience, "patience", time.Minute, "time limit for a step; also the members' rebalance timeout")
+	f.DurationVar(&atMost, "at-most", 0, "fail if a step takes longer")
+	f.BoolVar(&asJSON, "json", false, "print JSON")
+	return cmd
+}
+
+func newScaleCommand() *cobra.Command {
+	o := ScaleOptions{}
+	var backlog float64
+	cmd := &cobra.Command{
+		Use:   "scale",
+		Short: "Measure what many partitions, connections and consumers cost",
+		Long: `Scale starts nodes on free ports and measures
+
+  partitions   memory, idle CPU time and failover of three nodes with many
+               partitions
+  recovery     the start after kill -9 with new records in many partitions
+  connections  memory and latency of a node with many connections
+  fan-out      many consumers of one partition
+  backlog      producers while a consumer reads old records
+
+It takes several minutes. docs/deploy/sizing.md has the results and what follows
+from them.`,
+		Example: "  chronik bench scale\n  chronik bench scale --only partitions --partitions 10000 --profiles profiles",
+		Args:    cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if o.Partitions < 1 || o.Dirty < 1 || o.Connections < 1 || o.Consumers < 1 || backlog <= 0 {
+				return exit.Usagef("--partitions, --dirty, --connections, --consumers and --backlog must be positive")
+			}
+			if len(o.parts()) == 0 {
+				return exit.Usagef("--only %q: want partitions, recovery, connections, fan-out or backlog", o.Only)
+			}
+			idle := []string{"partitions", "dirty", "connections", "consumers", "backlog", "settle"}
+			for _, part := range o.parts() {
+				idle = slices.DeleteFunc(idle, func(name string) bool { return slices.Contains(strings.Fields(part.flags), name) })
+			}
+			if err := refuse(cmd, "with --only "+o.Only, idle...); err != nil {
+				return err
+			}
+			self, err := os.Executable()
+			if err != nil {
+				return err
+			}
+			o.Binary, o.Out, o.Backlog = self, cmd.OutOrStdout(), int64(backlog*1e9)
+			o.Progress = progressOf(cmd)
+			return Scale(cmd.Context(), o)
+		},
+	}
+	f := cmd.Flags()
+	f.StringVar(&o.Only, "only", "", "only the parts whose name contains this `TEXT`")
+	f.StringVar(&o.Dir, "dir", ".", "directory for temporary data")
+	f.IntVar(&o.Partitions, "partitions", 50_000, "partitions of three replicas")
+	f.IntVar(&o.Dirty, "dirty", 10_000, "partitions with new records when the node is killed")
+	f.IntVar(&o.Connections, "connections", 10_000, "connections to one node")
+	f.IntVar(&o.Consumers, "consumers", 100, "consumers of one partition")
+	f.Float64Var(&backlog, "backlog", 10, "size of the backlog in `GB`")
+	input.WithUnit(f, units.Gigabytes, "backlog")
+	f.DurationVar(&o.Settle, "settle", 30*time.Second, "time without load before idle nodes are measured")
+	f.StringVar(&o.Profiles, "profiles", "", "save heap and CPU profiles of the first node in this `DIRECTORY`")
+	return cmd
+}
+
+func newSchemasCommand() *cobra.Command {
+	o := SchemasOptions{}
+	cmd := &cobra.Command{
+		Use:   "schemas",
+		Short: "Measure the schema registry's start, look-ups and validation",
+		Long: `Schemas starts a node on free ports, fills its registry and restarts it. It then
+compares look-ups by ID with /healthz, and topics that validate IDs with others.`,
+		Example: "  chronik bench schemas\n  chronik bench schemas --schemas 1000 --rounds 9",
+		Args:    cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if o.Schemas == 0 {
+				return exit.Usagef("--schemas 0: want more than 0")
+			}
+			self, err := os.Executable()
+			if err != nil {
+				return err
+			}
+			o.Binary, o.Out, o.Progress = self, cmd.OutOrStdout(), progressOf(cmd)
+			return Schemas(cmd.Context(), o)
+		},
+	}
+	f := cmd.Flags()
+	f.StringVar(&o.Dir, "dir", ".", "directory for temporary data")
+	f.IntVar(&o.Schemas, "schemas", 100_000, "number of schemas in the registry")
+	f.IntVar(&o.Rounds, "rounds", 5, "number of rounds of each row")
+	f.DurationVar(&o.Duration, "duration", time.Second, "duration of each measurement")
+	return cmd
+}
+
+func newSearchCommand() *cobra.Command {
+	o := SearchOptions{}
+	cmd := &cobra.Command{
+		Use:   "search",
+		Short: "Measure searches, and what the index costs producers",
+		Long: `Search starts a node on free ports. It produces JSON records to topics with and
+without an index in turn, and then searches --records of them.`,
+		Example: "  chronik bench search\n  chronik bench search --only cost --rounds 9\n  chronik bench search --only queries --records 1000000",
+		Args:    cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if o.Records < 100_000 || o.Rounds < 1 || o.Duration <= 0 {
+				return exit.Usagef("--records must be at least 100000, --rounds and --duration must be positive")
+			}
+			if o.Only != "" && o.Only != "cost" && o.Only != "queries" {
+				return exit.Usagef("--only: want cost or queries")
+			}
+			idle := map[string][]string{"cost": {"records"}, "queries": {"rounds", "duration"}}
+			if err := refuse(cmd, "with --only "+o.Only, idle[o.Only]...); err != nil {
+				return err
+			}
+			self, err := os.Executable()
+			if err != nil {
+				return err
+			}
+			o.Binary, o.Out = self, cmd.OutOrStdout()
+			o.Progress = progressOf(cmd)
+			return Search(cmd.Context(), o)
+		},
+	}
+	f := cmd.Flags()
+	f.StringVar(&o.Only, "only", "", "only the `PART` cost or queries")
+	f.StringVar(&o.Dir, "dir", ".", "directory for temporary data")
+	f.Int64Var(&o.Records, "records", 10_000_000, "number of records to search")
+	f.IntVar(&o.Rounds, "rounds", 5, "number of rounds with and without an index")
+	f.DurationVar(&o.Duration, "duration", 3*time.Second, "duration of each measurement")
+	return cmd
+}

@@ -4,13 +4,17 @@ import (
 	"context"
 	"crypto/tls"
 	"net"
+	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/record"
+	"chronik/internal/testing/testkit"
 	"chronik/internal/testing/txntest"
 )
 
@@ -95,5 +99,92 @@ func AddOffsets(t *testing.T, client *kgo.Client, commit *kmsg.TxnOffsetCommitRe
 	add.TransactionalID, add.Group, add.ProducerID, add.ProducerEpoch = commit.TransactionalID, commit.Group, commit.ProducerID, commit.ProducerEpoch
 	if resp, err := add.RequestWith(t.Context(), client); err != nil || resp.ErrorCode != 0 {
 		t.Fatalf("AddOffsetsToTxn: %+v, %v", resp, err)
+	}
+}
+
+// Ask sends one request to one node, without retries.
+func Ask[R kmsg.Response](t *testing.T, client *kgo.Client, node int, req kmsg.Request) R {
+	t.Helper()
+	ctx := testkit.Context(t, time.Minute)
+	resp, err := client.Broker(node).Request(ctx, req)
+	if err != nil {
+		t.Fatalf("%T at node %d: %v", req, node, err)
+	}
+	return resp.(R)
+}
+
+// CreateRequest returns a request for a topic with the default number of replicas.
+func CreateRequest(topic string, partitions int32) *kmsg.CreateTopicsRequest {
+	req := kmsg.NewPtrCreateTopicsRequest()
+	one := kmsg.NewCreateTopicsRequestTopic()
+	one.Topic, one.NumPartitions, one.ReplicationFactor = topic, partitions, -1
+	req.Topics = append(req.Topics, one)
+	return req
+}
+
+// ProduceOnce returns a request with one record for the first partition.
+func ProduceOnce(topic string, id [16]byte, value string) *kmsg.ProduceRequest {
+	b := record.NewBuilder()
+	b.Add(time.Now().UnixMilli(), nil, []byte(value))
+	req := kmsg.NewPtrProduceRequest()
+	req.Acks, req.TimeoutMillis = -1, 10_000
+	one := kmsg.NewProduceRequestTopic()
+	one.Topic, one.TopicID = topic, id
+	p := kmsg.NewProduceRequestTopicPartition()
+	p.Records = b.Build()
+	one.Partitions = append(one.Partitions, p)
+	req.Topics = append(req.Topics, one)
+	return req
+}
+
+// CreateTopic creates a topic with one replica.
+func CreateTopic(t *testing.T, adm *kadm.Client, topic string, partitions int32) {
+	t.Helper()
+	if _, err := adm.CreateTopic(testkit.Context(t, time.Minute), partitions, 1, nil, topic); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// CreateReplicated creates a topic with three partitions and three replicas.
+func CreateReplicated(t *testing.T, adm *kadm.Client, topic string) {
+	t.Helper()
+	if _, err := adm.CreateTopic(testkit.Context(t, time.Minute), 3, 3, nil, topic); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// CreateTiered creates a topic whose closed segments leave the nodes as soon as they are in the
+// bucket.
+func CreateTiered(t *testing.T, client *kgo.Client, topic string, replicas int16) {
+	t.Helper()
+	set := map[string]*string{"remote.storage.enable": kmsg.StringPtr("true"), "segment.bytes": kmsg.StringPtr("1048576"), "local.retention.bytes": kmsg.StringPtr("1"), "retention.ms": kmsg.StringPtr("-1")}
+	if _, err := kadm.NewClient(client).CreateTopic(testkit.Context(t, time.Minute), 1, replicas, set, topic); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// SetQueueKeys sets keys of a group, given as KEY=VALUE.
+func SetQueueKeys(t *testing.T, client *kgo.Client, group string, keys ...string) {
+	t.Helper()
+	resource := kmsg.IncrementalAlterConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: group}
+	for _, pair := range keys {
+		key, value, _ := strings.Cut(pair, "=")
+		resource.Configs = append(resource.Configs, kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: key, Value: &value})
+	}
+	req := kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{resource}}
+	if resp, err := req.RequestWith(testkit.Context(t, time.Minute), client); err != nil {
+		t.Fatal(err)
+	} else if r := resp.Resources[0]; r.ErrorCode != 0 {
+		t.Fatal(*r.ErrorMessage)
+	}
+}
+
+// Throttles counts the responses that told a client to wait.
+type Throttles struct{ atomic.Int32 }
+
+// OnBrokerThrottle implements kgo.HookBrokerThrottle.
+func (n *Throttles) OnBrokerThrottle(_ kgo.BrokerMetadata, wait time.Duration, _ bool) {
+	if wait > 0 {
+		n.Add(1)
 	}
 }

@@ -2,10 +2,14 @@ package sim
 
 import (
 	"context"
+	"errors"
+	"io"
+	"iter"
 	"math/rand/v2"
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -13,6 +17,7 @@ import (
 
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/remote/backup"
+	"chronik/internal/remote/bucket"
 	"chronik/internal/testing/buckettest"
 )
 
@@ -350,4 +355,28 @@ func (r *regions) checkOffsets(last map[int]int) {
 				writer, last[writer], number, err)
 		}
 	}
+}
+
+// severable is one node's way to the bucket.
+type severable struct {
+	bucket.Bucket
+	severed atomic.Bool
+}
+
+func (s *severable) err(op, key string) error {
+	return &bucket.Error{Op: op, Key: key, Kind: bucket.ErrUnavailable, Err: errors.New("this node cannot reach the bucket")}
+}
+
+func (s *severable) Create(ctx context.Context, key string, content io.Reader, size int64) error {
+	if s.severed.Load() {
+		return s.err("create", key)
+	}
+	return s.Bucket.Create(ctx, key, content, size)
+}
+
+func (s *severable) List(ctx context.Context, prefix, after string) iter.Seq2[bucket.Object, error] {
+	if s.severed.Load() {
+		return func(yield func(bucket.Object, error) bool) { yield(bucket.Object{}, s.err("list", prefix)) }
+	}
+	return s.Bucket.List(ctx, prefix, after)
 }

@@ -1,11 +1,17 @@
 package testkit
 
 import (
+	"context"
 	"iter"
 	"os"
+	"regexp"
+	"runtime/pprof"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
+
+	"chronik/internal/base/service"
 )
 
 // Seeds yields the seeds that a test of random histories runs: 1 to n, or 1 to short with -short.
@@ -61,3 +67,29 @@ func Eventually(t testing.TB, what string, condition func() bool) {
 		time.Sleep(min(max(2*time.Millisecond, 3*time.Since(began)), 100*time.Millisecond))
 	}
 }
+
+// Run runs a service until stop is called, or else until the cleanup of the test.
+func Run(t testing.TB, run func(context.Context)) (stop func()) {
+	stop = service.Start(t.Context(), run)
+	t.Cleanup(stop)
+	return stop
+}
+
+// Stacks returns the stacks of all goroutines that run the project's code, listing equal stacks
+// once, so that a test that times out shows what it waited for.
+func Stacks() string {
+	var all, ours strings.Builder
+	if err := pprof.Lookup("goroutine").WriteTo(&all, 1); err != nil {
+		return err.Error()
+	}
+	for stack := range strings.SplitSeq(all.String(), "\n\n") {
+		if strings.Contains(stack, "chronik/internal/") {
+			ours.WriteString(addresses.ReplaceAllString(stack, ""))
+			ours.WriteString("\n\n")
+		}
+	}
+	return ours.String()
+}
+
+// addresses are the machine addresses in a goroutine profile.
+var addresses = regexp.MustCompile(`(?m)(^#)?\t?0x[0-9a-f]+\t?|( @( 0x[0-9a-f]+)+)`)

@@ -94,6 +94,8 @@ func delayedForm(t *testing.T, wiped bool) {
 	defer f.close()
 	var delayed []func() error
 	f.net.hold = func(from, to kafka.BrokerID, m peer.Method, again func() error) bool {
+		f.net.mu.Lock() // the Forms are sent concurrently
+		defer f.net.mu.Unlock()
 		if m == peer.Form && len(delayed) < 2 {
 			delayed = append(delayed, again)
 			return true

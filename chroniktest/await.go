@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"chronik/internal/base/kafka"
-	"chronik/internal/node/api"
+	"chronik/internal/node/http/api"
 )
 
 // patience limits each wait. It is long, because tests run on busy machines.

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"testing"
 
-	"chronik/internal/node/api"
+	"chronik/internal/node/http/api"
 	"chronik/internal/testing/testkit"
 	"chronik/test/node"
 )

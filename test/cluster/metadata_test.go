@@ -21,7 +21,7 @@ import (
 	"chronik/internal/base/vfs"
 	"chronik/internal/cluster/controller"
 	"chronik/internal/cluster/metadata"
-	"chronik/internal/node/api"
+	"chronik/internal/node/http/api"
 	"chronik/internal/testing/testkit"
 	"chronik/test/node"
 )

@@ -25,7 +25,7 @@ import (
 
 	"chronik/internal/base/clock"
 	"chronik/internal/cli/connect"
-	"chronik/internal/node/api"
+	"chronik/internal/node/http/api"
 	"chronik/internal/testing/testkit"
 )
 

@@ -43,9 +43,9 @@ Public Suffix List, as compiled into golang.org/x/net/publicsuffix
 	{prefix: "github.com/bufbuild/protocompile/internal/featuresext/"},
 	// The console has no library, font or set of icons from elsewhere. Its static files are named
 	// one by one, so that a new one is noticed.
-	{prefix: "chronik/internal/node/console/static/console.css"},
-	{prefix: "chronik/internal/node/console/static/console.js"},
-	{prefix: "chronik/internal/node/console/static/logo.svg"},
-	{prefix: "chronik/internal/node/console/templates/"},
-	{prefix: "chronik/internal/node/httpapi/openapi.json.gz"},
+	{prefix: "chronik/internal/node/http/console/static/console.css"},
+	{prefix: "chronik/internal/node/http/console/static/console.js"},
+	{prefix: "chronik/internal/node/http/console/static/logo.svg"},
+	{prefix: "chronik/internal/node/http/console/templates/"},
+	{prefix: "chronik/internal/node/http/httpapi/openapi.json.gz"},
 }

@@ -8,7 +8,7 @@ module.exports = [
   js.configs.recommended,
   { files: ["test/**", "tools/**"], languageOptions: { sourceType: "commonjs", globals: globals.node } },
   {
-    files: ["internal/node/console/static/*.js"],
+    files: ["internal/node/http/console/static/*.js"],
     languageOptions: { sourceType: "script", globals: globals.browser },
     rules: {
       eqeqeq: "error",

@@ -13,7 +13,7 @@ import (
 	"chronik/internal/cli/output"
 	"chronik/internal/cli/schema"
 	"chronik/internal/cli/state"
-	"chronik/internal/node/api"
+	"chronik/internal/node/http/api"
 	"chronik/internal/node/retention"
 )
 

@@ -16,7 +16,7 @@ import (
 	aclcommand "chronik/internal/cli/acl"
 	"chronik/internal/cli/connect"
 	"chronik/internal/cluster/metadata"
-	"chronik/internal/node/kafkaapi"
+	"chronik/internal/node/kafka/kafkaapi"
 )
 
 // rights are the rules and the super users of a cluster, or a change of them.

@@ -17,7 +17,7 @@ import (
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/output"
 	"chronik/internal/cli/state"
-	"chronik/internal/node/kafkaapi"
+	"chronik/internal/node/kafka/kafkaapi"
 	"chronik/internal/node/retention"
 )
 

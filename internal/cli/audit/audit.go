@@ -19,7 +19,7 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/output"
-	"chronik/internal/node/api"
+	"chronik/internal/node/http/api"
 )
 
 // Command returns `chronik audit`.

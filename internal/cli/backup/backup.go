@@ -15,7 +15,7 @@ import (
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/output"
 	"chronik/internal/cluster/metadata"
-	"chronik/internal/node/api"
+	"chronik/internal/node/http/api"
 )
 
 // Command returns `chronik backup`.

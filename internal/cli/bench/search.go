@@ -11,7 +11,7 @@ import (
 	"net/url"
 	"time"
 
-	"chronik/internal/node/api"
+	"chronik/internal/node/http/api"
 )
 
 // SearchOptions configure Search.

@@ -13,7 +13,7 @@ import (
 	"chronik/internal/cli/exit"
 	"chronik/internal/cli/output"
 	"chronik/internal/cluster/metadata"
-	"chronik/internal/node/api"
+	"chronik/internal/node/http/api"
 )
 
 func newDrain(c *connect.ClusterFlags) *cobra.Command {

@@ -7,7 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/kafka"
-	"chronik/internal/node/api"
+	"chronik/internal/node/http/api"
 )
 
 // TestDrainEnds: a command that waits for a drain ends when the node is empty, and also when it

@@ -19,7 +19,7 @@ import (
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/output"
 	"chronik/internal/coord/coordinator"
-	"chronik/internal/node/api"
+	"chronik/internal/node/http/api"
 )
 
 // watchMoves prints the progress until done returns true or an error.

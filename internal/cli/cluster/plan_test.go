@@ -8,7 +8,7 @@ import (
 
 	"chronik/internal/base/kafka"
 	"chronik/internal/cli/connect"
-	"chronik/internal/node/api"
+	"chronik/internal/node/http/api"
 )
 
 // TestPlanWithoutMoves: "nothing to move" is said only if nothing has to.

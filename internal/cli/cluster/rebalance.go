@@ -19,7 +19,7 @@ import (
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/exit"
 	"chronik/internal/cli/output"
-	"chronik/internal/node/api"
+	"chronik/internal/node/http/api"
 )
 
 // enableKey is the key of all brokers that lets the cluster start moves by itself.

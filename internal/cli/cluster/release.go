@@ -17,8 +17,8 @@ import (
 	"chronik/internal/cli/exit"
 	"chronik/internal/cli/output"
 	"chronik/internal/cluster/metadata"
-	"chronik/internal/node/api"
-	"chronik/internal/node/kafkaapi"
+	"chronik/internal/node/http/api"
+	"chronik/internal/node/kafka/kafkaapi"
 )
 
 func newRelease(c *connect.ClusterFlags) *cobra.Command {

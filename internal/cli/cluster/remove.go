@@ -20,7 +20,7 @@ import (
 	"chronik/internal/cli/output"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/cluster/rebalance"
-	"chronik/internal/node/api"
+	"chronik/internal/node/http/api"
 )
 
 // removal removes a node from the cluster, after its replicas have moved to other nodes.

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"chronik/internal/node/api"
+	"chronik/internal/node/http/api"
 )
 
 // TestRemovalRefused: a removal begins only if it cannot lose data or the controller, and the error

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"chronik/internal/base/kafka"
-	"chronik/internal/node/api"
+	"chronik/internal/node/http/api"
 )
 
 func TestMayNotShrink(t *testing.T) {

@@ -18,8 +18,8 @@ import (
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/exit"
 	"chronik/internal/cli/output"
-	"chronik/internal/node/api"
-	"chronik/internal/node/health"
+	"chronik/internal/node/http/api"
+	"chronik/internal/node/observe/health"
 )
 
 func newStatus(c *connect.ClusterFlags) *cobra.Command {

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"chronik/internal/base/kafka"
-	"chronik/internal/node/api"
+	"chronik/internal/node/http/api"
 )
 
 // Nodes whose HTTP API serves only their own machines, which is the default, respond over Kafka.

@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"chronik/internal/cli/connect"
-	"chronik/internal/node/api"
+	"chronik/internal/node/http/api"
 	"chronik/internal/testing/clitest"
 )
 

@@ -22,7 +22,7 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/cli/exit"
 	"chronik/internal/cli/input"
-	"chronik/internal/node/api"
+	"chronik/internal/node/http/api"
 )
 
 // NodeTimeout is the time in which each node must respond. It is shorter than --timeout, so that

@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"chronik/internal/base/config"
-	"chronik/internal/node/api"
+	"chronik/internal/node/http/api"
 )
 
 // envHTTPToken has the token for nodes that require one (http.reads.authorize). It takes precedence

@@ -18,7 +18,7 @@ import (
 	"chronik/internal/cli/fetch"
 	"chronik/internal/cli/input"
 	"chronik/internal/cli/output"
-	"chronik/internal/node/api"
+	"chronik/internal/node/http/api"
 )
 
 type consumeFlags struct {

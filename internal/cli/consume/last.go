@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/cli/fetch"
-	"chronik/internal/node/api"
+	"chronik/internal/node/http/api"
 )
 
 // last returns N of --from -N, and 0 for other starts.

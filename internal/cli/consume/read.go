@@ -20,7 +20,7 @@ import (
 	"chronik/internal/cli/exit"
 	"chronik/internal/cli/fetch"
 	"chronik/internal/cli/output"
-	"chronik/internal/node/api"
+	"chronik/internal/node/http/api"
 )
 
 // unread has the unread ranges of all partitions that are not finished.

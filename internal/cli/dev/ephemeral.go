@@ -19,7 +19,7 @@ import (
 
 	"chronik/internal/base/clock"
 	"chronik/internal/cli/devcluster"
-	"chronik/internal/node/api"
+	"chronik/internal/node/http/api"
 )
 
 const (

@@ -17,7 +17,7 @@ import (
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/devcluster"
 	"chronik/internal/cli/output"
-	"chronik/internal/node/api"
+	"chronik/internal/node/http/api"
 )
 
 const (

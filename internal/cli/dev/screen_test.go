@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"chronik/internal/cli/devcluster"
-	"chronik/internal/node/api"
+	"chronik/internal/node/http/api"
 )
 
 func TestDevPanelFits(t *testing.T) {

@@ -6,7 +6,7 @@ import (
 
 	"chronik/internal/base/kafka"
 	"chronik/internal/cli/output"
-	"chronik/internal/node/api"
+	"chronik/internal/node/http/api"
 )
 
 // A node that is starting reports no state of its replicas, like a node without a replica.

@@ -16,7 +16,7 @@ import (
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/exit"
 	"chronik/internal/cli/output"
-	"chronik/internal/node/api"
+	"chronik/internal/node/http/api"
 )
 
 func explainGroup(cmd *cobra.Command, c *connect.ClusterFlags, name string) error {

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"chronik/internal/node/api"
+	"chronik/internal/node/http/api"
 )
 
 // The lag of a group without committed offsets is unknown, not 0.

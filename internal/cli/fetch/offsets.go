@@ -18,7 +18,7 @@ import (
 	"chronik/internal/cli/exit"
 	"chronik/internal/cli/input"
 	"chronik/internal/cli/output"
-	"chronik/internal/node/api"
+	"chronik/internal/node/http/api"
 )
 
 // leaderPatience is the part of --timeout for which a description waits for partitions without a

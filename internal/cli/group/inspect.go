@@ -18,7 +18,7 @@ import (
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/fetch"
 	"chronik/internal/cli/output"
-	"chronik/internal/node/api"
+	"chronik/internal/node/http/api"
 )
 
 // groupDescription is a group, of any type, in the output of `group describe --json`.

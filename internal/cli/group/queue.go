@@ -13,7 +13,7 @@ import (
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/fetch"
 	"chronik/internal/cli/output"
-	"chronik/internal/node/api"
+	"chronik/internal/node/http/api"
 )
 
 // queueSource gets from the nodes' HTTP API what Kafka's API does not tell about share groups.

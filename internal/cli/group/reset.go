@@ -21,7 +21,7 @@ import (
 	"chronik/internal/cli/fetch"
 	"chronik/internal/cli/input"
 	"chronik/internal/cli/output"
-	"chronik/internal/node/api"
+	"chronik/internal/node/http/api"
 )
 
 func newReset(c *connect.Flags) *cobra.Command {

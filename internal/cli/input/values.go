@@ -12,7 +12,7 @@ import (
 	"chronik/internal/base/units"
 	"chronik/internal/cli/exit"
 	"chronik/internal/cli/output"
-	"chronik/internal/node/api"
+	"chronik/internal/node/http/api"
 )
 
 // KeyValues parses the KEY=VALUE arguments of a flag. Durations and sizes may have units.

@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"chronik/internal/cli/output"
-	"chronik/internal/node/api"
+	"chronik/internal/node/http/api"
 )
 
 // account asks what has become of all that the source has. It waits for up to patience for what

@@ -7,7 +7,7 @@ import (
 
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/output"
-	"chronik/internal/node/api"
+	"chronik/internal/node/http/api"
 )
 
 func newBack(c *connect.ClusterFlags) *cobra.Command {

@@ -10,7 +10,7 @@ import (
 
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/output"
-	"chronik/internal/node/api"
+	"chronik/internal/node/http/api"
 )
 
 func newCutover(c *connect.ClusterFlags) *cobra.Command {

@@ -12,7 +12,7 @@ import (
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/input"
 	"chronik/internal/cli/output"
-	"chronik/internal/node/api"
+	"chronik/internal/node/http/api"
 )
 
 func newResume(c *connect.ClusterFlags) *cobra.Command {

@@ -14,7 +14,7 @@ import (
 	"chronik/internal/base/units"
 	"chronik/internal/cli/exit"
 	"chronik/internal/cli/output"
-	"chronik/internal/node/api"
+	"chronik/internal/node/http/api"
 )
 
 // sourceFlags say how the nodes log in at the source.

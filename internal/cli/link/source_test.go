@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"chronik/internal/node/api"
+	"chronik/internal/node/http/api"
 )
 
 func TestFlagsOfANewLink(t *testing.T) {

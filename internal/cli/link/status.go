@@ -13,7 +13,7 @@ import (
 
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/output"
-	"chronik/internal/node/api"
+	"chronik/internal/node/http/api"
 )
 
 // Without --all, the status fits on a screen.

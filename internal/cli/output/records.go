@@ -9,7 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"chronik/internal/cli/exit"
-	"chronik/internal/node/api"
+	"chronik/internal/node/http/api"
 )
 
 // RecordPrinter returns a function that prints records in the given format.

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"chronik/internal/node/api"
+	"chronik/internal/node/http/api"
 )
 
 // Counted returns a number with a noun, such as "2 topics".

@@ -16,7 +16,7 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 	"chronik/internal/cli/connect"
-	"chronik/internal/node/kafkaapi"
+	"chronik/internal/node/kafka/kafkaapi"
 )
 
 // checkTransactions returns why sender.fence would fail. It asks any node, because the search for a

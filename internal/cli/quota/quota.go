@@ -14,7 +14,7 @@ import (
 	"chronik/internal/base/units"
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/exit"
-	"chronik/internal/node/api"
+	"chronik/internal/node/http/api"
 )
 
 // Command returns `chronik quota`.

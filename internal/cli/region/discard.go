@@ -14,7 +14,7 @@ import (
 	"chronik/internal/cli/process"
 	"chronik/internal/cli/takeover"
 	"chronik/internal/cluster/metadata"
-	"chronik/internal/node/api"
+	"chronik/internal/node/http/api"
 )
 
 func newDiscard(c *connect.ClusterFlags) *cobra.Command {

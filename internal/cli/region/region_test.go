@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"chronik/internal/node/api"
+	"chronik/internal/node/http/api"
 )
 
 func TestRegionLag(t *testing.T) {

@@ -13,7 +13,7 @@ import (
 	"chronik/internal/cli/process"
 	"chronik/internal/cli/takeover"
 	"chronik/internal/cluster/metadata"
-	"chronik/internal/node/api"
+	"chronik/internal/node/http/api"
 )
 
 // Command returns `chronik restore`.

@@ -21,7 +21,7 @@ import (
 	"chronik/internal/cli/exit"
 	"chronik/internal/cli/input"
 	"chronik/internal/cli/output"
-	"chronik/internal/node/api"
+	"chronik/internal/node/http/api"
 	searchquery "chronik/internal/views/search/query"
 )
 

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"chronik/internal/node/api"
+	"chronik/internal/node/http/api"
 	"chronik/internal/remote/backup"
 )
 

@@ -13,7 +13,7 @@ import (
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/output"
 	"chronik/internal/cli/process"
-	"chronik/internal/node/api"
+	"chronik/internal/node/http/api"
 	"chronik/internal/remote/backup"
 )
 

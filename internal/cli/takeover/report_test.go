@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"chronik/internal/node/api"
+	"chronik/internal/node/http/api"
 	"chronik/internal/remote/backup"
 )
 

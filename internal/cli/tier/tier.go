@@ -15,8 +15,8 @@ import (
 
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/output"
-	"chronik/internal/node/api"
-	"chronik/internal/node/kafkaapi"
+	"chronik/internal/node/http/api"
+	"chronik/internal/node/kafka/kafkaapi"
 )
 
 // Command returns `chronik tier`.

@@ -18,8 +18,8 @@ import (
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/input"
 	"chronik/internal/cli/output"
-	"chronik/internal/node/api"
-	"chronik/internal/node/kafkaapi"
+	"chronik/internal/node/http/api"
+	"chronik/internal/node/kafka/kafkaapi"
 	"chronik/internal/node/retention"
 )
 

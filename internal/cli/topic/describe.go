@@ -20,7 +20,7 @@ import (
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/fetch"
 	"chronik/internal/cli/output"
-	"chronik/internal/node/kafkaapi"
+	"chronik/internal/node/kafka/kafkaapi"
 	"chronik/internal/remote/tier"
 )
 

@@ -12,8 +12,8 @@ import (
 	"chronik/internal/cli/fetch"
 	"chronik/internal/cli/input"
 	"chronik/internal/cli/output"
-	"chronik/internal/node/api"
-	"chronik/internal/node/kafkaapi"
+	"chronik/internal/node/http/api"
+	"chronik/internal/node/kafka/kafkaapi"
 )
 
 // forkJSON is the output of `topic fork --json`.

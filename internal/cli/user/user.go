@@ -24,7 +24,7 @@ import (
 	"chronik/internal/cli/output"
 	"chronik/internal/cli/secure"
 	"chronik/internal/node/auth"
-	"chronik/internal/node/kafkaapi"
+	"chronik/internal/node/kafka/kafkaapi"
 )
 
 // scramIterations is the cost of guessing a password. Apache Kafka's default is the minimum, 4096.

@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/cluster/bounds"
-	"chronik/internal/node/api"
+	"chronik/internal/node/http/api"
 	"chronik/internal/testing/nodetest"
 	"chronik/internal/testing/testkit"
 )

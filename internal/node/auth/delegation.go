@@ -12,7 +12,7 @@ import (
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
-	"chronik/internal/node/delegation"
+	"chronik/internal/node/kafka/delegation"
 )
 
 // A login with a delegation token is SCRAM with the extension tokenauth=true. The user is the

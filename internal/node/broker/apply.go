@@ -15,9 +15,9 @@ import (
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/cluster/rebalance"
 	"chronik/internal/coord/schemas/serde"
-	"chronik/internal/node/api"
-	"chronik/internal/node/health"
-	"chronik/internal/node/kafkaapi"
+	"chronik/internal/node/http/api"
+	"chronik/internal/node/kafka/kafkaapi"
+	"chronik/internal/node/observe/health"
 )
 
 // applyClient and applyPrincipal are the client ID and principal under which changes from

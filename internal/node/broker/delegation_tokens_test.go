@@ -23,7 +23,7 @@ import (
 	"chronik/internal/base/acl"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/node/auth"
-	"chronik/internal/node/kafkaapi"
+	"chronik/internal/node/kafka/kafkaapi"
 	"chronik/internal/testing/nodetest"
 	"chronik/internal/testing/testkit"
 )

@@ -14,8 +14,8 @@ import (
 	"chronik/internal/base/config"
 	"chronik/internal/base/vfs"
 	"chronik/internal/node/auth"
-	"chronik/internal/node/httpapi"
-	"chronik/internal/node/listener"
+	"chronik/internal/node/http/httpapi"
+	"chronik/internal/node/kafka/listener"
 	"chronik/internal/node/protection"
 	"chronik/internal/storage/store"
 )

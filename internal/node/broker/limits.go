@@ -7,7 +7,7 @@ import (
 	"chronik/internal/base/config"
 	"chronik/internal/base/memory"
 	"chronik/internal/cluster/metadata"
-	"chronik/internal/node/listener"
+	"chronik/internal/node/kafka/listener"
 )
 
 // openFiles divides the process's limit of open files, so that client connections never take

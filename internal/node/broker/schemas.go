@@ -11,9 +11,9 @@ import (
 	"chronik/internal/coord/schemas"
 	"chronik/internal/coord/schemas/serde"
 	"chronik/internal/coord/schemas/validate"
-	"chronik/internal/node/httpapi"
-	"chronik/internal/node/listener"
-	"chronik/internal/node/schemaapi"
+	"chronik/internal/node/http/httpapi"
+	"chronik/internal/node/http/schemaapi"
+	"chronik/internal/node/kafka/listener"
 )
 
 // openSchemas opens the port of the schema registry, if the node has one.

@@ -6,8 +6,8 @@ import (
 	"chronik/internal/base/config"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/node/auth"
-	"chronik/internal/node/delegation"
-	"chronik/internal/node/listener"
+	"chronik/internal/node/kafka/delegation"
+	"chronik/internal/node/kafka/listener"
 )
 
 // listeners returns the Kafka listeners, each with its own TLS files and authentication.

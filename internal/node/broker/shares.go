@@ -14,8 +14,8 @@ import (
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/coord/share"
 	"chronik/internal/node/deadletter"
-	"chronik/internal/node/kafkaapi"
-	"chronik/internal/node/lag"
+	"chronik/internal/node/kafka/kafkaapi"
+	"chronik/internal/node/observe/lag"
 )
 
 func (b *Broker) startShares(ctx context.Context) error {

@@ -9,7 +9,7 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"chronik/internal/node/api"
+	"chronik/internal/node/http/api"
 )
 
 // NewTable begins a CSV file for spreadsheets, whose rows are those of [Row] and [ErrorRow].

@@ -13,7 +13,7 @@ import (
 	"chronik/internal/base/record"
 	"chronik/internal/coord/schemas"
 	"chronik/internal/coord/schemas/serde"
-	"chronik/internal/node/api"
+	"chronik/internal/node/http/api"
 )
 
 // Registry is the cluster's schema registry. *[schemas.Service] implements it and documents the

@@ -11,7 +11,7 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/pace"
 	"chronik/internal/base/record"
-	"chronik/internal/node/api"
+	"chronik/internal/node/http/api"
 )
 
 const (

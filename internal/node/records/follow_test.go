@@ -14,7 +14,7 @@ import (
 
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
-	"chronik/internal/node/api"
+	"chronik/internal/node/http/api"
 )
 
 // following is a stream in a synctest bubble.

@@ -13,7 +13,7 @@ import (
 
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
-	"chronik/internal/node/api"
+	"chronik/internal/node/http/api"
 )
 
 // scannersMax is the number of partitions that a page reads at the same time.

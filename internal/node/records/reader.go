@@ -15,7 +15,7 @@ import (
 	"chronik/internal/base/record"
 	"chronik/internal/base/wire"
 	"chronik/internal/coord/schemas/serde"
-	"chronik/internal/node/api"
+	"chronik/internal/node/http/api"
 )
 
 // Options configure a Service.

@@ -17,8 +17,8 @@ import (
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
-	"chronik/internal/node/api"
-	"chronik/internal/node/kafkaapi"
+	"chronik/internal/node/http/api"
+	"chronik/internal/node/kafka/kafkaapi"
 )
 
 // Ask sends a request to a node, or to any node for AnyNode.

@@ -12,7 +12,7 @@ import (
 
 	"chronik/internal/base/acl"
 	"chronik/internal/cluster/metadata"
-	"chronik/internal/node/api"
+	"chronik/internal/node/http/api"
 	"chronik/internal/testing/nodetest"
 	"chronik/internal/testing/testkit"
 )

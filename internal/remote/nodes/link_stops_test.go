@@ -18,7 +18,7 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 	"chronik/internal/cluster/metadata"
-	"chronik/internal/node/api"
+	"chronik/internal/node/http/api"
 	"chronik/internal/storage/log"
 	"chronik/internal/testing/nodetest"
 	"chronik/internal/testing/testkit"

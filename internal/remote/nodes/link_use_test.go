@@ -17,8 +17,8 @@ import (
 
 	"chronik/internal/base/config"
 	"chronik/internal/base/vfs"
-	"chronik/internal/node/api"
-	"chronik/internal/node/httpapi"
+	"chronik/internal/node/http/api"
+	"chronik/internal/node/http/httpapi"
 	"chronik/internal/testing/nodetest"
 	"chronik/internal/testing/testkit"
 	"chronik/internal/testing/vfstest"

@@ -17,7 +17,7 @@ import (
 
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
-	"chronik/internal/node/api"
+	"chronik/internal/node/http/api"
 	"chronik/internal/remote/bucket"
 	"chronik/internal/remote/undo"
 	"chronik/internal/testing/buckettest"

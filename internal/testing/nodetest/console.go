@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"chronik/internal/node/console"
+	"chronik/internal/node/http/console"
 	"chronik/internal/testing/testkit"
 )
 

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"chronik/internal/node/api"
+	"chronik/internal/node/http/api"
 	"chronik/internal/testing/testkit"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	"chronik/internal/base/clock"
 	"chronik/internal/cluster/metadata"
-	"chronik/internal/node/api"
+	"chronik/internal/node/http/api"
 	"chronik/internal/testing/buckettest"
 	"chronik/internal/testing/sim/simnet"
 )

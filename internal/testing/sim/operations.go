@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/compat"
-	"chronik/internal/node/kafkaapi"
+	"chronik/internal/node/kafka/kafkaapi"
 )
 
 // oldLevel is the highest level of the release from which runs upgrade: the first level at which

@@ -16,7 +16,7 @@ import (
 
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
-	"chronik/internal/node/kafkaapi"
+	"chronik/internal/node/kafka/kafkaapi"
 )
 
 // placer is an operator who empties a node with Kafka's requests while automatic moves are on.

@@ -13,7 +13,7 @@ import (
 
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
-	"chronik/internal/node/kafkaapi"
+	"chronik/internal/node/kafka/kafkaapi"
 	"chronik/internal/remote/backup"
 	"chronik/internal/testing/buckettest"
 )

@@ -21,7 +21,9 @@ var wings = []struct {
 	{"coord", "coordinator share group txn schemas nodes"},
 	{"remote", "bucket format recall backup tier publish standby undo link nodes"},
 	{"views", "search table"},
-	{"node", "api history traffic telemetry timeline health records auditlog delegation auth protection quota kafkaapi retention listener producer deadletter restproxy console lag httpapi schemaapi broker"},
+	{"node", "http/api observe/history observe/traffic observe/telemetry observe/timeline observe/health records " +
+		"observe/auditlog kafka/delegation auth protection kafka/quota kafka/kafkaapi retention kafka/listener " +
+		"producer deadletter http/restproxy http/console observe/lag http/httpapi http/schemaapi broker"},
 	{"cli", "exit output input process connect fetch subject state devcluster secure takeover " +
 		"cluster topic produce consume search schema table group queue txn acl user quota cert apply start dev " +
 		"health explain audit log telemetry tier backup restore region link bench verify ."},
@@ -88,7 +90,7 @@ func TestAPIIsALeaf(t *testing.T) {
 	for _, s := range sources(t) {
 		for _, imported := range s.imports() {
 			dir, ours := strings.CutPrefix(imported, module+"/")
-			if s.dir == "internal/node/api" && !s.test && ours && !strings.HasPrefix(dir, "internal/base/") {
+			if s.dir == "internal/node/http/api" && !s.test && ours && !strings.HasPrefix(dir, "internal/base/") {
 				t.Errorf("%s imports %s, which is not in the wing base", s.path, imported)
 			}
 		}
@@ -103,7 +105,7 @@ func TestWingsAreDescribed(t *testing.T) {
 			t.Fatal(err)
 		}
 		for name := range strings.FieldsSeq(w.packages) {
-			if name != "." && !regexp.MustCompile(`\b`+name+`\b`).Match(text) {
+			if name != "." && !regexp.MustCompile(`\b`+path.Base(name)+`\b`).Match(text) {
 				t.Errorf("internal/%s/doc.go does not name %s", w.name, name)
 			}
 		}
@@ -112,13 +114,13 @@ func TestWingsAreDescribed(t *testing.T) {
 
 // reserved lists imports and the packages that may use them.
 var reserved = map[string][]string{
-	"net":                   {"internal/base/wire", "internal/cluster/peer", "internal/remote/link", "internal/base/vfs", "internal/node/listener", "internal/node/httpapi", "internal/node/broker", "internal/cli", "internal/testing/sim", "internal/node/api", "internal/coord/schemas", "internal/testing/clitest", "internal/testing/nodetest"},
-	"os":                    {"internal/base/wire", "internal/base/certs", "internal/node/auditlog", "internal/node/auth", "internal/cluster/peer", "internal/base/vfs", "internal/node/listener", "internal/node/httpapi", "internal/node/broker", "internal/cli", "internal/testing/seeded", "internal/testing/sim", "internal/testing/testkit", "internal/testing/vfstest", "internal/testing/clitest", "internal/testing/nodetest"},
-	"net/http":              {"internal/node/api", "internal/node/console", "internal/node/httpapi", "internal/node/schemaapi", "internal/node/restproxy", "internal/cli", "internal/node/auth", "internal/remote/bucket", "internal/views/table", "internal/coord/schemas", "internal/testing/sim", "internal/testing/clitest", "internal/testing/nodetest"},
+	"net":                   {"internal/base/wire", "internal/cluster/peer", "internal/remote/link", "internal/base/vfs", "internal/node/kafka/listener", "internal/node/http/httpapi", "internal/node/broker", "internal/cli", "internal/testing/sim", "internal/node/http/api", "internal/coord/schemas", "internal/testing/clitest", "internal/testing/nodetest"},
+	"os":                    {"internal/base/wire", "internal/base/certs", "internal/node/observe/auditlog", "internal/node/auth", "internal/cluster/peer", "internal/base/vfs", "internal/node/kafka/listener", "internal/node/http/httpapi", "internal/node/broker", "internal/cli", "internal/testing/seeded", "internal/testing/sim", "internal/testing/testkit", "internal/testing/vfstest", "internal/testing/clitest", "internal/testing/nodetest"},
+	"net/http":              {"internal/node/http/api", "internal/node/http/console", "internal/node/http/httpapi", "internal/node/http/schemaapi", "internal/node/http/restproxy", "internal/cli", "internal/node/auth", "internal/remote/bucket", "internal/views/table", "internal/coord/schemas", "internal/testing/sim", "internal/testing/clitest", "internal/testing/nodetest"},
 	"go.etcd.io/raft/v3":    {"internal/cluster/controller"},
 	"github.com/spf13":      {"internal/cli"},
 	"github.com/knadh":      {"internal/cli", "internal/base/config"},
-	"github.com/prometheus": {"internal/node/httpapi"},
+	"github.com/prometheus": {"internal/node/http/httpapi"},
 	"unsafe":                {"internal/base/vfs", "internal/base/wire"},
 	"testing":               {"internal/testing/testkit", "internal/testing/txntest", "internal/testing/clustertest", "internal/testing/clitest", "internal/testing/nodetest"},
 }

@@ -16,7 +16,7 @@ import (
 	"chronik/internal/base/acl"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
-	"chronik/internal/node/kafkaapi"
+	"chronik/internal/node/kafka/kafkaapi"
 	"chronik/internal/testing/testkit"
 	"chronik/test/oracle/pair"
 )

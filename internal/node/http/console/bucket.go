@@ -1,0 +1,89 @@
+package console
+
+import (
+	"slices"
+
+	"chronik/internal/node/http/api"
+)
+
+func bucketRoutes() []route {
+	return []route{
+		{path: "backups", section: "backups", page: backupsPage},
+		{path: "backup", section: "backups", page: restorePlanPage},
+		{path: "region", section: "region", page: regionPage},
+	}
+}
+
+func backupsPage(r *request) (*page, error) {
+	var view struct {
+		api.BackupsView
+		Protection api.ProtectionView
+		Rows       []api.TopicProtectionView
+		Pager      pager
+		Failure    string // why the bucket cannot be listed
+	}
+	err := r.get(v1("backups", "topics"), &view.Protection)
+	if switchedOff(err) {
+		return &page{Title: "Backups", Template: "no-bucket", Data: "With a bucket, the cluster continuously saves its metadata and the offsets of groups there, " +
+			"and with chronik backup on the records of all topics. A new cluster can be restored from the bucket alone."}, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	if err := r.get(v1("backups"), &view.BackupsView); err != nil { // the topics matter most while the bucket fails
+		view.Failure = err.Error()
+	}
+	var exposed, protected []api.TopicProtectionView
+	for _, t := range view.Protection.Topics {
+		if t.State == api.TopicProtected {
+			protected = append(protected, t)
+		} else {
+			exposed = append(exposed, t)
+		}
+	}
+	view.Rows, view.Pager = paginate(r, append(exposed, protected...))
+	return &page{Title: "Backups", Subtitle: "What would survive the loss of the cluster.", Template: "backups", Data: view,
+		Command: command("backup", "status")}, nil
+}
+
+// restorePlanPage shows what a restore from a directory would do.
+func restorePlanPage(r *request) (*page, error) {
+	directory := r.param("directory")
+	if directory == "" {
+		return nil, badField("directory", "required; choose one in the list of backups")
+	}
+	var view struct {
+		api.RestoreView
+		Rows  []api.LostView
+		Pager pager
+		Empty string
+	}
+	if err := r.get(link(v1("backups"), "directory", directory), &view.RestoreView); err != nil {
+		return nil, err
+	}
+	view.Rows, view.Pager = paginate(r, view.Lost)
+	view.Empty = abridged(join(view.EmptyTopics), 2000)
+	return &page{
+		Title: "What a restore would bring back", Crumbs: []anchor{{Label: "Backups", URL: "backups"}}, Template: "backup", Data: view,
+		Subtitle: "A dry run for " + directory + ". To restore, run the command below without --dry-run against a new cluster with the same bucket.",
+		Command:  commandOn("restore", directory, "--dry-run"),
+	}, nil
+}
+
+func regionPage(r *request) (*page, error) {
+	var view struct {
+		api.RegionView
+		Rows  []api.RegionPartitionView
+		Pager pager
+	}
+	err := r.get(v1("region"), &view.RegionView)
+	if switchedOff(err) {
+		return &page{Title: "Second region", Template: "no-bucket", Data: "A cluster in another region can follow this one through the bucket, " +
+			"with the same topics, offsets and groups, and replace it with one command."}, nil
+	}
+	behind := slices.DeleteFunc(slices.Clone(view.Partitions), func(p api.RegionPartitionView) bool {
+		return p.Missing == 0 && p.Waits == "" && !p.Differs
+	})
+	view.Rows, view.Pager = paginate(r, behind)
+	return &page{Title: "Second region", Template: "region", Data: view, Command: command("region", "status")}, err
+}

@@ -1,0 +1,227 @@
+package console
+
+import (
+	"errors"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+
+	"chronik/internal/node/http/api"
+)
+
+// Path is where the console is mounted.
+const Path = "/console/"
+
+// SessionCookie is the name of the cookie that holds the result of [Node.Login].
+const SessionCookie = "chronik-session"
+
+// ErrLoginNeeded leads a visitor to the login page.
+var ErrLoginNeeded = errors.New("log in to use the console")
+
+// Node identifies visitors. An error of a method is shown to the visitor, with the status of
+// an [api.StatusError] if it is one.
+type Node interface {
+	// Visitor identifies the browser by its session cookie or its certificate, or as anonymous.
+	Visitor(r *http.Request) (Visitor, error)
+	// Login checks a user's password, or a token (user is empty), and returns the value of a
+	// session cookie.
+	Login(r *http.Request, user, secret string) (session string, err error)
+	// Logout ends the sessions of the request's cookies, also for their copies.
+	Logout(r *http.Request) error
+}
+
+// Visitor is who uses the console.
+type Visitor interface {
+	// Name is empty for an anonymous visitor.
+	Name() string
+	// ReadOnly returns why the visitor can change nothing here; "" if the ACLs decide.
+	ReadOnly() string
+	// Handler runs a request to /v1 as the visitor, inside the process. The request has the
+	// browser's context, Host, RemoteAddr and TLS state, and none of its credentials. The
+	// handler logs its own panics.
+	http.Handler
+}
+
+const (
+	policy        = "default-src 'self'; frame-ancestors 'none'; form-action 'self'; base-uri 'none'"
+	formMaxBytes  = 8 << 20
+	loginMaxBytes = 64 << 10 // of the form that everyone may send
+)
+
+type console struct {
+	node      Node
+	version   string
+	origins   *http.CrossOriginProtection
+	routes    map[string]route
+	templates *templates
+	sent      sentForms
+}
+
+// New returns the handler of [Path], with and without the last slash. The handler builds its routes
+// and parses its templates at the first request.
+func New(node Node, version string) http.Handler {
+	get := sync.OnceValue(func() *console { return newConsole(node, version, allRoutes()) })
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { get().ServeHTTP(w, r) })
+}
+
+func newConsole(node Node, version string, routes []route) *console {
+	c := &console{
+		node: node, version: version, origins: http.NewCrossOriginProtection(),
+		routes: map[string]route{}, templates: parseTemplates(),
+	}
+	for _, r := range routes {
+		c.routes[r.path] = r
+	}
+	return c
+}
+
+func (c *console) ServeHTTP(w http.ResponseWriter, hr *http.Request) {
+	h := w.Header()
+	h.Set("Content-Security-Policy", policy)
+	h.Set("X-Content-Type-Options", "nosniff")
+	h.Set("Referrer-Policy", "same-origin")
+	h.Set("Cross-Origin-Opener-Policy", "same-origin")
+	h.Set("Cross-Origin-Resource-Policy", "same-origin")
+	h.Set("Cache-Control", "no-store")
+
+	path, below := strings.CutPrefix(hr.URL.Path, Path)
+	r := &request{Request: hr, console: c, path: path}
+	var err error
+	switch {
+	case !below:
+		redirect(w, "console/")
+	case strings.HasPrefix(path, "static/"):
+		err = serveStatic(w, r)
+	case strings.Contains(path, "/"):
+		err = r.notFound()
+	default:
+		err = c.serve(w, r)
+	}
+	if err != nil {
+		r.fail(w, err)
+	}
+}
+
+func (c *console) serve(w http.ResponseWriter, r *request) error {
+	if err := c.origins.Check(r.Request); err != nil {
+		return statusError(http.StatusForbidden, "the request comes from another site: %v; "+
+			"a proxy must pass on the header Host, or the node needs the key http.public.url", err)
+	}
+	switch r.path {
+	case "login":
+		return c.login(w, r)
+	case "logout":
+		return c.logout(w, r)
+	}
+	visitor, err := c.node.Visitor(r.Request)
+	if errors.Is(err, ErrLoginNeeded) {
+		login := link("login", "next", r.with())
+		if r.Method == http.MethodPost {
+			login = link(login, "unsent", true)
+		}
+		redirect(w, login)
+		return nil
+	} else if err != nil {
+		return orStatus(err, http.StatusForbidden)
+	}
+	r.visitor = visitor
+	if err := r.parseForm(w, formMaxBytes); err != nil {
+		return err
+	}
+
+	route, found := c.routes[r.path]
+	r.section = route.section
+	switch {
+	case !found:
+		return r.notFound()
+	case route.action != nil && r.Method == http.MethodPost:
+	case r.Method != http.MethodGet && r.Method != http.MethodHead:
+		return wrongMethod(w, r, "GET, HEAD")
+	}
+	if route.raw != nil {
+		return route.raw(w, r)
+	}
+	var p *page
+	if route.action != nil {
+		p, err = runAction(r, route.action)
+	} else {
+		p, err = route.page(r)
+	}
+	if err != nil {
+		return err
+	}
+	r.render(w, p)
+	return nil
+}
+
+// redirect leaves the location relative. http.Redirect would make it absolute, without the prefix
+// of a proxy.
+func redirect(w http.ResponseWriter, location string) {
+	w.Header().Set("Location", location)
+	w.WriteHeader(http.StatusSeeOther)
+}
+
+func wrongMethod(w http.ResponseWriter, r *request, allowed string) error {
+	w.Header().Set("Allow", allowed)
+	return statusError(http.StatusMethodNotAllowed, "this page does not support %s", r.Method)
+}
+
+// orStatus gives err a status unless it has one.
+func orStatus(err error, status int) error {
+	if api.Status(err) != 0 {
+		return err
+	}
+	return statusError(status, "%v", err)
+}
+
+// route is one URL of the console. Exactly one of page, action and raw is set.
+type route struct {
+	path    string // without a slash; "" is the first page
+	section string // the path of the entry of the navigation that the route belongs to
+	page    func(*request) (*page, error)
+	action  func(*request) (*form, error)
+	// raw serves a stream, a download or a redirect. An error leads to the error page, so raw
+	// returns none once it has written.
+	raw func(http.ResponseWriter, *request) error
+}
+
+func allRoutes() []route {
+	return slices.Concat(
+		overviewRoutes(), nodeRoutes(), topicRoutes(), recordRoutes(), produceRoutes(), groupRoutes(),
+		explainRoutes(), schemaRoutes(), tableRoutes(), bucketRoutes(), linkRoutes(), accessRoutes(),
+	)
+}
+
+// section is an entry of the navigation.
+type section struct {
+	Heading string // starts a new group of entries
+	Path    string
+	Label   string
+	Key     string // "g" and this key open the section
+	Icon    string // an SVG path in a square of 16
+}
+
+var sections = []section{
+	{"", "", "Overview", "o", "M1.5 8.5h3l2-5.5 3 10 2-4.5h3"},
+	{"", "timeline", "Timeline", "e", "M8 1.8a6.2 6.2 0 1 0 .01 0M8 4.5V8l2.5 1.5"},
+	{"", "clients", "Clients", "c", "M1.5 6h4v4h-4zM10.5 2h4v4h-4zM10.5 10h4v4h-4zM5.5 8H8m2.5-4H8v8h2.5"},
+	{"", "client-metrics", "Client metrics", "v", "M2 2v12h12M5.5 11V8M9 11V4M12.5 11V6.5"},
+
+	{"Data", "topics", "Topics", "t", "M2 4h12M2 8h12M2 12h7"},
+	{"", "trace", "Trace", "k", "M7 2a5 5 0 1 0 .01 0M10.7 10.7 14 14"},
+	{"", "groups", "Groups", "g", "M6 2.5a2.5 2.5 0 1 0 .01 0M1.5 14a4.5 4.5 0 0 1 9 0M11 3a2.3 2.3 0 0 1 0 4.4M12.5 10.3q2 1.2 2 3.7"},
+	{"", "transactions", "Transactions", "x", "M2 5h11l-2.5-2.5M14 11H3l2.5 2.5"},
+	{"", "schemas", "Schemas", "s", "M6 2Q4 2 4 4v2q0 2-2 2 2 0 2 2v2q0 2 2 2M10 2q2 0 2 2v2q0 2 2 2-2 0-2 2v2q0 2-2 2"},
+	{"", "tables", "Tables", "i", "M2 3h12v10H2zM2 6.5h12M6.5 6.5V13"},
+
+	{"Cluster", "nodes", "Nodes", "n", "M2 2.5h12V7H2zM2 9h12v4.5H2zM4.5 4.75h.5M4.5 11.25h.5"},
+	{"", "moves", "Moves", "m", "M2 3v10M5 8h9l-3-3m3 3-3 3"},
+	{"", "backups", "Backups", "b", "M1.5 3h13v3h-13zM3 6v7.5h10V6M6.5 9h3"},
+	{"", "region", "Second region", "r", "M8 1.8a6.2 6.2 0 1 0 .01 0M2 8h12M8 2q-5 6 0 12 5-6 0-12"},
+	{"", "links", "Links", "l", "M10 2.5h4v11h-4M1.5 8h9L8 5.5M10.5 8 8 10.5"},
+
+	{"Access", "users", "Users", "u", "M8 2a2.8 2.8 0 1 0 .01 0M2.5 14.5a5.5 4.5 0 0 1 11 0"},
+	{"", "acls", "ACLs", "a", "M8 1.5 2.5 3.5V8q0 4.5 5.5 6.5 5.5-2 5.5-6.5V3.5zM5.8 8l1.6 1.6 3-3.2"},
+	{"", "quotas", "Quotas", "q", "M3 13a6.4 6.4 0 1 1 10 0M8 9.5 10.8 6"},
+}

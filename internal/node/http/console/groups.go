@@ -1,0 +1,339 @@
+package console
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"chronik/internal/node/http/api"
+)
+
+func groupRoutes() []route {
+	return []route{
+		{path: "groups", section: "groups", page: groupsPage},
+		{path: "topic-groups", section: "topics", page: topicGroupsPage},
+		{path: "group", section: "groups", page: groupPage},
+		{path: "group-members", section: "groups", page: groupMembersPage},
+		{path: "group-reset", section: "groups", action: resetGroup},
+		{path: "group-delete", section: "groups", action: deleteGroup},
+		{path: "transactions", section: "transactions", page: transactionsPage},
+	}
+}
+
+// listFilter is the data of the template "list-filter": the parameters q, state and sort.
+type listFilter struct {
+	Label, Name, Topic string
+	State, Sort        field
+}
+
+func newListFilter(r *request, label string, states, orders []option) listFilter {
+	return listFilter{
+		Label: label, Name: r.param("q"), Topic: r.param("topic"),
+		State: field{Name: "state", Label: "State", Value: r.param("state"), Options: append([]option{{"", "All states"}}, states...)},
+		Sort:  field{Name: "sort", Label: "Order", Value: cmp.Or(r.param("sort"), orders[0].Value), Options: orders},
+	}
+}
+
+// Set reports whether the filter may hide rows.
+func (f listFilter) Set() bool { return f.Name != "" || f.State.Value != "" }
+
+// path returns the path of /v1 with the page's rows.
+func (f listFilter) path(r *request, list string) string {
+	return link(v1(list), "name", f.Name, "state", f.State.Value, "sort", f.Sort.Value, "topic", f.Topic,
+		"after", r.param("after"), "limit", pageRows)
+}
+
+// groupList is the data of the template "groups".
+type groupList struct {
+	Filter  listFilter
+	Err     error // only on the tab of a topic
+	Missing []string
+	Rows    []groupListRow
+	Largest int64 // lag on this page
+	Pager   pager
+}
+
+type groupListRow struct {
+	api.GroupSummary
+	Badge badge
+}
+
+// SomeTopics returns the topics that a row has room for, and MoreTopics the number of the others.
+func (g groupListRow) SomeTopics() []string { return g.Topics[:min(3, len(g.Topics))] }
+func (g groupListRow) MoreTopics() int      { return len(g.Topics) - len(g.SomeTopics()) }
+
+func loadGroups(r *request) *groupList {
+	states := []option{
+		{"stable", "Stable"}, {"empty", "Empty"}, {"preparingrebalance", "PreparingRebalance"},
+		{"completingrebalance", "CompletingRebalance"}, {"assigning", "Assigning"}, {"reconciling", "Reconciling"},
+		{"notready", "NotReady"},
+	}
+	list := &groupList{Filter: newListFilter(r, "Name of a group", states, []option{{"lag", "Largest lag first"}, {"name", "By name"}})}
+	var found api.GroupPage
+	list.Err = r.get(list.Filter.path(r, "consumer-groups"), &found)
+	for _, g := range found.Groups {
+		list.Rows, list.Largest = append(list.Rows, groupListRow{g, groupBadge(g.State)}), max(list.Largest, g.Lag)
+	}
+	list.Missing, list.Pager = found.Missing, r.pagerAfter(found.Next, counted(found.Total, "group"))
+	return list
+}
+
+func groupBadge(state string) badge {
+	switch state {
+	case "Stable":
+		return badge{"ok", state}
+	case "Empty":
+		return badge{"", state}
+	}
+	return badge{"warn", state}
+}
+
+func groupsPage(r *request) (*page, error) {
+	list := loadGroups(r)
+	return &page{Title: "Groups", Template: "groups", Data: list, Command: command("group", "lag")}, list.Err
+}
+
+func topicGroupsPage(r *request) (*page, error) {
+	topic, err := topicParam(r)
+	if err != nil {
+		return nil, err
+	}
+	list := loadGroups(r)
+	if len(list.Rows) == 0 { // perhaps because there is no such topic
+		if err := r.get(v1("topics", topic), nil); err != nil && !refused(err) {
+			return nil, err
+		}
+	}
+	p := topicFrame(r, topic, "groups", list)
+	p.Command = command("group", "lag", "--partitions")
+	return p, nil
+}
+
+// groupFrame gets the group that the URL names, and returns a page about it without Data.
+func groupFrame(r *request, template string) (*page, *api.GroupView, error) {
+	name, g := r.param("group"), new(api.GroupView)
+	if err := r.get(v1("consumer-groups", name), g); err != nil {
+		return nil, nil, err
+	}
+	tab := func(label, path string) anchor {
+		return anchor{Label: label, URL: link(path, "group", name), Current: r.path == path}
+	}
+	return &page{
+		Title: cmp.Or(g.Group, `""`), Template: template, Crumbs: []anchor{{Label: "Groups", URL: "groups"}},
+		Tabs: []anchor{tab("Lag", "group"), tab("Members", "group-members"), tab("Explain", "explain-group")},
+		Buttons: []anchor{
+			{Label: "Reset offsets", URL: link("group-reset", "group", name)},
+			{Label: "Delete", URL: link("group-delete", "group", name), Tone: "danger"},
+		},
+	}, g, nil
+}
+
+// groupDetail is the data of the tabs of a group.
+type groupDetail struct {
+	*api.GroupView
+	Badge badge
+	Pager pager
+
+	// Only on the tab Lag:
+	History    part[api.LagHistory]
+	Charts     []chart
+	Partitions []groupPartition
+	Largest    int64  // lag of a partition
+	ByLag      bool   // the order of Partitions
+	OtherOrder string // a URL
+
+	Assignments []memberAssignment  // only on the tab Members
+	Rebalances  []api.RebalanceView // only on the tab Explain; the newest first
+}
+
+// groupPartition is a partition that is committed or assigned.
+type groupPartition struct {
+	api.GroupOffset
+	Member      *api.GroupMember // nil for none
+	Uncommitted int64            // see api.GroupRow
+}
+
+func groupPage(r *request) (*page, error) {
+	p, g, err := groupFrame(r, "group")
+	if err != nil {
+		return nil, err
+	}
+	view := &groupDetail{GroupView: g, Badge: groupBadge(g.State), ByLag: r.param("sort") == "lag"}
+	view.History = load[api.LagHistory](r, v1("lag", g.ExactName()))
+	if view.History.Err == nil {
+		view.Charts = lagCharts(&view.History.Value, time.Now())
+	}
+	all := partitionsOfGroup(g)
+	for _, one := range all {
+		view.Largest = max(view.Largest, one.Lag)
+	}
+	if view.OtherOrder = r.with("sort", "lag", "page", ""); view.ByLag {
+		view.OtherOrder = r.with("sort", "", "page", "")
+		slices.SortStableFunc(all, func(a, b groupPartition) int { return cmp.Compare(b.Lag+b.Uncommitted, a.Lag+a.Uncommitted) })
+	}
+	view.Partitions, view.Pager = paginate(r, all)
+	p.Data, p.Command = view, commandOn("group lag", g.ExactName(), "--partitions")
+	return p, nil
+}
+
+func partitionsOfGroup(g *api.GroupView) []groupPartition {
+	type place struct {
+		topic     string
+		partition int32
+	}
+	rows := map[place]groupPartition{}
+	for _, o := range g.Offsets {
+		rows[place{o.Topic, o.Partition}] = groupPartition{GroupOffset: o}
+	}
+	for _, r := range g.WithoutCommit {
+		rows[place{r.Topic, r.Partition}] = groupPartition{Uncommitted: int64(r.End - r.Start), GroupOffset: api.GroupOffset{
+			Topic: r.Topic, Partition: r.Partition, Offset: -1, Start: r.Start, End: r.End, Lag: -1,
+		}}
+	}
+	for i := range g.MemberRows {
+		for topic, partitions := range g.MemberRows[i].Partitions {
+			for _, n := range partitions {
+				row, known := rows[place{topic, n}]
+				if !known {
+					row.GroupOffset = api.GroupOffset{Topic: topic, Partition: n, Offset: -1, Start: -1, End: -1, Lag: -1}
+				}
+				row.Member = &g.MemberRows[i]
+				rows[place{topic, n}] = row
+			}
+		}
+	}
+	return slices.SortedFunc(maps.Values(rows), func(a, b groupPartition) int {
+		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
+	})
+}
+
+// lagCharts returns the charts of a history. They span less than an hour while the history is
+// short.
+func lagCharts(h *api.LagHistory, now time.Time) []chart {
+	span := time.Hour
+	for _, shorter := range []time.Duration{30 * time.Minute, 10 * time.Minute, 2 * time.Minute} {
+		if now.Sub(h.Since) < shorter {
+			span = shorter
+		}
+	}
+	step := max(time.Duration(h.Interval*float64(time.Second)), time.Second)
+	last := int(span / step)
+	records, ages := slices.Repeat([]float64{math.NaN()}, last+1), slices.Repeat([]float64{math.NaN()}, last+1)
+	for _, s := range h.Samples {
+		i := min(last, last-int(now.Truncate(step).Sub(s.Time.Truncate(step))/step)) // the coordinator's clock may be ahead
+		if i < 0 {
+			continue
+		}
+		if records[i] = float64(s.Lag); s.Seconds != nil {
+			ages[i] = *s.Seconds
+		}
+	}
+	return []chart{
+		lineChart("Lag in records", span, compact, series{Values: records}),
+		lineChart("Age of the oldest unread record", span, seconds, series{Values: ages}),
+	}
+}
+
+// memberAssignment is a member with some of its topics.
+type memberAssignment struct {
+	api.GroupMember
+	Topics      []topicRanges
+	MoreTopics  int
+	Count       int   // of partitions
+	Lag         int64 // in its partitions
+	Uncommitted int64 // see api.GroupRow
+}
+
+type topicRanges struct{ Topic, Ranges string }
+
+// memberTopicsMax is the number of topics that a member's row names.
+const memberTopicsMax = 8
+
+func groupMembersPage(r *request) (*page, error) {
+	p, g, err := groupFrame(r, "group-members")
+	if err != nil {
+		return nil, err
+	}
+	lags, uncommitted := map[string]int64{}, map[string]int64{}
+	for _, one := range partitionsOfGroup(g) {
+		if one.Member != nil {
+			lags[one.Member.ID] += max(one.Lag, 0)
+			uncommitted[one.Member.ID] += one.Uncommitted
+		}
+	}
+	members, pages := paginate(r, g.MemberRows)
+	view := &groupDetail{GroupView: g, Badge: groupBadge(g.State), Pager: pages}
+	for _, m := range members {
+		row := memberAssignment{GroupMember: m, Lag: lags[m.ID], MoreTopics: max(0, len(m.Partitions)-memberTopicsMax)}
+		row.Uncommitted = uncommitted[m.ID]
+		for i, topic := range slices.Sorted(maps.Keys(m.Partitions)) {
+			if row.Count += len(m.Partitions[topic]); i < memberTopicsMax {
+				row.Topics = append(row.Topics, topicRanges{topic, partitionRanges(m.Partitions[topic])})
+			}
+		}
+		view.Assignments = append(view.Assignments, row)
+	}
+	p.Data, p.Command = view, commandOn("group describe", g.ExactName())
+	return p, nil
+}
+
+// partitionRanges returns sorted partitions as "0–3, 7".
+func partitionRanges(partitions []int32) string {
+	const rangesMax = 24
+	var ranges []string
+	for i := 0; i < len(partitions); i++ {
+		if len(ranges) == rangesMax {
+			return fmt.Sprintf("%s and %d more", strings.Join(ranges, ", "), len(partitions)-i)
+		}
+		first := partitions[i]
+		for i+1 < len(partitions) && partitions[i+1] == partitions[i]+1 {
+			i++
+		}
+		if ranges = append(ranges, fmt.Sprint(first)); partitions[i] > first {
+			ranges[len(ranges)-1] += fmt.Sprint("–", partitions[i])
+		}
+	}
+	return strings.Join(ranges, ", ")
+}
+
+// transactionList is the data of the template "transactions".
+type transactionList struct {
+	Filter  listFilter
+	Missing []string
+	Rows    []transactionListRow
+	Pager   pager
+}
+
+type transactionListRow struct {
+	api.TransactionRow
+	Badge badge
+}
+
+func transactionsPage(r *request) (*page, error) {
+	var states []option
+	for _, name := range []string{"Ongoing", "PrepareCommit", "PrepareAbort", "CompleteCommit", "CompleteAbort", "Empty"} {
+		states = append(states, option{strings.ToLower(name), name})
+	}
+	list := &transactionList{
+		Filter: newListFilter(r, "Transactional ID", states, []option{{"age", "Longest open first"}, {"name", "By ID"}}),
+	}
+	list.Filter.Topic = ""
+	var found api.TransactionPage
+	if err := r.get(list.Filter.path(r, "transactions"), &found); err != nil {
+		return nil, err
+	}
+	for _, t := range found.Transactions {
+		list.Rows = append(list.Rows, transactionListRow{t, transactionBadge(t.State)})
+	}
+	list.Missing, list.Pager = found.Missing, r.pagerAfter(found.Next, counted(found.Total, "transactional ID"))
+	return &page{Title: "Transactions", Template: "transactions", Data: list, Command: command("txn", "list")}, nil
+}
+
+func transactionBadge(state string) badge {
+	tones := map[string]string{"Ongoing": "info", "PrepareCommit": "warn", "PrepareAbort": "warn", "CompleteCommit": "ok"}
+	return badge{tones[state], state}
+}

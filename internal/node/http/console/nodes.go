@@ -1,0 +1,219 @@
+package console
+
+import (
+	"net/http"
+	"slices"
+	"strconv"
+	"sync"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/node/http/api"
+)
+
+func nodeRoutes() []route {
+	return []route{
+		{path: "nodes", section: "nodes", page: nodesPage},
+		{path: "node", section: "nodes", page: nodePage},
+		{path: "node-drain", section: "nodes", action: drainNode},
+		{path: "node-undrain", section: "nodes", action: undrainNode},
+		{path: "node-remove", section: "nodes", action: removeNode},
+		{path: "moves", section: "moves", page: movesPage},
+		{path: "move-start", section: "moves", action: startMove},
+		{path: "move-cancel", section: "moves", action: cancelMove},
+		{path: "moves-stop", section: "moves", action: stopRebalance},
+		{path: "moves-start", section: "moves", action: startRebalance},
+		{path: "moves-release", section: "moves", action: releasePlaced},
+	}
+}
+
+// nodeRow is what three routes say about a node.
+type nodeRow struct {
+	api.BrokerView
+	Status badge
+	Roles  []badge
+	Health *api.NodeHealth // nil if the node has not responded
+	Rate   *api.RatePoint  // likewise
+}
+
+func nodeRows(c *api.ClusterView, h *api.HealthView, rates *api.RatesView) (rows []nodeRow) {
+	for _, b := range c.Brokers {
+		row := nodeRow{BrokerView: b, Status: badge{"ok", "live"}}
+		if i := slices.IndexFunc(h.Nodes, func(n api.NodeHealth) bool { return n.ID == b.ID }); i >= 0 {
+			row.Health = &h.Nodes[i]
+		}
+		if i := slices.IndexFunc(rates.Nodes, func(n api.NodeRates) bool { return n.ID == b.ID }); i >= 0 {
+			row.Rate = &rates.Nodes[i].Last
+		}
+		switch problems := problemsOf(h, b.ID); {
+		case b.State != api.StateLive:
+			row.Status = badge{"bad", "down"}
+		case row.Health == nil:
+			row.Status = badge{"warn", "no answer"}
+		case len(problems) > 0:
+			row.Status = badge{severityTone(problems[0].Severity), counted(len(problems), "problem")}
+		}
+		for _, role := range []struct {
+			is bool
+			badge
+		}{
+			{b.ID == c.Controller, badge{"", "controller"}}, {b.Draining && b.Replicas > 0, badge{"info", "draining"}},
+			{b.Draining && b.Replicas == 0, badge{"info", "drained"}}, {b.Cordoned, badge{"info", "cordoned"}},
+			{b.Emptied, badge{"info", "emptied"}},
+		} {
+			if role.is {
+				row.Roles = append(row.Roles, role.badge)
+			}
+		}
+		rows = append(rows, row)
+	}
+	return rows
+}
+
+func problemsOf(h *api.HealthView, id kafka.BrokerID) []api.HealthProblem {
+	return slices.DeleteFunc(slices.Clone(h.Problems), func(p api.HealthProblem) bool { return p.Node == nil || *p.Node != id })
+}
+
+// Disk returns the used share of the node's disk; nil if that is unknown.
+func (n nodeRow) Disk() *bar {
+	h := n.Health
+	if h == nil || h.DiskBytes == 0 {
+		return nil
+	}
+	tone := ""
+	if h.FreeBytes < h.DiskBytes/10 {
+		tone = "warn"
+	}
+	return new(newBar(h.DiskBytes-h.FreeBytes, h.DiskBytes, tone))
+}
+
+// loadNodes asks the nodes for their health and their rates at the same time, so that a silent node
+// delays the page only once.
+func loadNodes(r *request, ratesOf string) (h part[api.HealthView], rates part[api.RatesView]) {
+	var loading sync.WaitGroup
+	loading.Go(func() { rates = load[api.RatesView](r, link(v1("rates"), "node", ratesOf)) })
+	h = load[api.HealthView](r, v1("health"))
+	loading.Wait()
+	return h, rates
+}
+
+func nodesPage(r *request) (*page, error) {
+	var view struct {
+		Cluster api.ClusterView
+		Rows    []nodeRow
+		Err     error
+	}
+	p := &page{Title: "Nodes", Template: "nodes", Data: &view, Command: command("cluster", "status")}
+	if err := r.get(v1("cluster"), &view.Cluster); refused(err) {
+		return operatorsOnly(p), nil
+	} else if err != nil {
+		return nil, err
+	}
+	h, rates := loadNodes(r, "")
+	view.Rows, view.Err = nodeRows(&view.Cluster, &h.Value, &rates.Value), h.Err
+	return p, nil
+}
+
+// nodeParameter returns the parameter "node" in the form that /v1 and commands take.
+func nodeParameter(r *request) (kafka.BrokerID, string, error) {
+	id, err := number[kafka.BrokerID](r, "node")
+	if err != nil || id == nil || *id < 0 {
+		return 0, "", badField("node", "want the ID of a node")
+	}
+	return *id, strconv.Itoa(int(*id)), nil
+}
+
+func nodePage(r *request) (*page, error) {
+	id, name, err := nodeParameter(r)
+	if err != nil {
+		return nil, err
+	}
+	var cluster api.ClusterView
+	if err := r.get(v1("cluster"), &cluster); err != nil {
+		return nil, err
+	}
+	if cluster.Broker(id) == nil {
+		return nil, statusError(http.StatusNotFound, "there is no node %d", id)
+	}
+	var view struct {
+		nodeRow
+		Problems []healthProblem
+		Charts   []chart
+		Events   []timelineRow
+		MayStop  part[api.MayStopView]
+		Errs     []error
+	}
+	var loading sync.WaitGroup
+	loading.Go(func() { view.MayStop = load[api.MayStopView](r, v1("may-stop", id)) })
+	h, rates := loadNodes(r, name)
+	events := load[api.TimelineView](r, link(v1("timeline"), "node", id, "limit", overviewRows))
+	loading.Wait()
+	rows := nodeRows(&cluster, &h.Value, &rates.Value)
+	view.nodeRow = rows[slices.IndexFunc(rows, func(row nodeRow) bool { return row.ID == id })]
+	view.Problems, view.Charts = healthProblems(problemsOf(&h.Value, id)), rateCharts(&rates.Value)
+	view.Events = timelineRows(events.Value.Entries)
+	view.Errs = slices.DeleteFunc([]error{h.Err, rates.Err, events.Err}, func(err error) bool { return err == nil })
+	p := &page{Title: "Node " + name, Crumbs: []anchor{{Label: "Nodes", URL: "nodes"}}, Template: "node", Data: &view}
+	if len(cluster.Brokers) > 1 {
+		drain := anchor{Label: "Drain", URL: link("node-drain", "node", id)}
+		if view.Draining {
+			drain = anchor{Label: "Undrain", URL: link("node-undrain", "node", id)}
+		}
+		p.Buttons = []anchor{drain, {Label: "Remove", URL: link("node-remove", "node", id), Tone: "danger"}}
+	}
+	return p, nil
+}
+
+// nodeForm returns the form of an action on the node in the URL, and the node's ID.
+func nodeForm(r *request, verb, intro string) (*form, string, error) {
+	_, name, err := nodeParameter(r)
+	back := link("node", "node", name)
+	return &form{
+		Title: verb + " node " + name, Verb: verb, Intro: intro, Back: back,
+		Crumbs: []anchor{{Label: "Nodes", URL: "nodes"}, {Label: "Node " + name, URL: back}},
+	}, name, err
+}
+
+func drainNode(r *request) (*form, error) {
+	f, node, err := nodeForm(r, "Drain", "A draining node keeps working. Once it is empty, it can be stopped and removed.")
+	f.Change = func() (change, error) {
+		return change{
+			Method: "PUT", Path: v1("nodes", node, "drain"), Command: command("cluster", "drain", node),
+			Will: "All replicas of node " + node + " will move to other nodes.", Did: "Node " + node + " is draining.",
+			Result: new(moveResult), Details: "move-result", Next: anchor{Label: "Follow the moves", URL: "moves"},
+		}, nil
+	}
+	return f, err
+}
+
+func undrainNode(r *request) (*form, error) {
+	f, node, err := nodeForm(r, "Undrain", "")
+	f.Change = func() (change, error) {
+		return change{
+			Method: "DELETE", Path: v1("nodes", node, "drain"), Command: command("cluster", "undrain", node),
+			Will: "Node " + node + " will get its share of the replicas again.", Did: "Node " + node + " may have replicas again.",
+		}, nil
+	}
+	return f, err
+}
+
+func removeNode(r *request) (*form, error) {
+	f, node, err := nodeForm(r, "Remove", "Drain the node and stop it first. A removed node joins again if it is started.")
+	f.Danger = true
+	f.Fields = []field{{
+		Name: "lost", Kind: "checkbox", Label: "The node has failed permanently",
+		Help: "Remove it although it has replicas; other nodes replace them. A node with the only copy of a partition is never removed.",
+	}}
+	f.Change = func() (change, error) {
+		c := change{
+			Method: "DELETE", Path: v1("nodes", node), Command: command("cluster", "remove", node),
+			Will: "Node " + node + " will leave the cluster.", Did: "Node " + node + " was removed.",
+			Next: anchor{Label: "Show the nodes", URL: "nodes"},
+		}
+		if r.param("lost") == "true" {
+			c.Path, c.Command = link(c.Path, "lost", true), command("cluster", "remove", node, "--lost")
+			c.Will += " Its replicas will be rebuilt from the other nodes."
+		}
+		return c, nil
+	}
+	return f, err
+}

@@ -1,0 +1,190 @@
+package console
+
+import (
+	"math"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"chronik/internal/node/http/api"
+)
+
+func overviewRoutes() []route {
+	return []route{
+		{path: "", section: "", page: overviewPage},
+		{path: "timeline", section: "timeline", page: timelinePage},
+		{path: "clients", section: "clients", page: clientsPage},
+		{path: "client-metrics", section: "client-metrics", page: clientMetricsPage},
+		{path: "client-instance", section: "client-metrics", page: clientInstancePage},
+	}
+}
+
+// overviewRows is the length of the lists on the first page.
+const overviewRows = 5
+
+type overviewView struct {
+	Health   part[api.HealthView]
+	Cluster  part[api.ClusterView]
+	Rates    part[api.RatesView]
+	Timeline part[api.TimelineView]
+	Lags     part[api.GroupPage]
+	Topics   part[api.TopicPage] // only for a visitor who may not describe the cluster
+}
+
+func overviewPage(r *request) (*page, error) {
+	v := &overviewView{}
+	var loading sync.WaitGroup
+	defer loading.Wait()
+	loading.Go(func() {
+		v.Lags = load[api.GroupPage](r, link(v1("consumer-groups"), "sort", "lag", "limit", overviewRows))
+	})
+	// The page refreshes itself, so it must not ask for what it knows will be refused: each refusal
+	// is a line in the audit log.
+	switch v.Health = load[api.HealthView](r, v1("health")); {
+	case refused(v.Health.Err):
+		return &page{Title: "Overview", Template: "empty", Data: newEmpty("You have no rights in this cluster yet",
+			"Ask its operator for the right to read or write a topic, or to describe the cluster.")}, nil
+	case v.Health.Value.OwnTopics:
+		v.Topics = load[api.TopicPage](r, link(v1("topic-summaries"), "limit", 2*overviewRows))
+	default:
+		v.Rates = load[api.RatesView](r, v1("rates"))
+		v.Cluster = load[api.ClusterView](r, v1("cluster"))
+		v.Timeline = load[api.TimelineView](r, link(v1("timeline"), "limit", overviewRows))
+		v.Timeline.Value.Entries = v.Timeline.Value.Entries[:min(len(v.Timeline.Value.Entries), overviewRows)]
+	}
+	p := &page{Title: "Overview", Template: "overview", Data: v}
+	if !v.Health.Value.OwnTopics {
+		p.Command = command("cluster", "status", "--check")
+	}
+	return p, nil
+}
+
+// verdict is the answer to "is all well?".
+type verdict struct {
+	Tone, Title, Text string
+	Problems          []healthProblem
+}
+
+func (v *overviewView) Verdict() verdict {
+	h, c := &v.Health.Value, &v.Cluster.Value
+	if v.Health.Err != nil {
+		return verdict{Tone: "warn", Title: "The health of the cluster is unknown", Text: sentence(v.Health.Err)}
+	}
+	answer := verdict{Tone: severityTone(h.Status), Problems: healthProblems(h.Problems)}
+	switch n := len(h.Problems); {
+	case h.Status == api.HealthCritical:
+		answer.Title, answer.Text = "Clients are affected", counted(n, "problem")+", the most urgent first."
+	case n > 0:
+		answer.Title, answer.Text = "The cluster needs attention", counted(n, "problem")+" to look into."
+	case h.OwnTopics:
+		answer.Title, answer.Text = "All is well with your topics", "Their partitions have leaders, and all replicas are in sync."
+	case v.Cluster.Err != nil:
+		answer.Title = "All is well"
+	default:
+		nodes, partitions := "The node is live", ""
+		if len(c.Brokers) > 1 {
+			nodes = "All " + counted(len(c.Brokers), "node") + " are live"
+		}
+		if c.Partitions > 0 {
+			partitions = ", every partition has a leader, and all replicas are in sync"
+		}
+		answer.Title, answer.Text = "All is well", nodes+partitions+"."
+	}
+	if h.OwnTopics {
+		answer.Text += " You see only what concerns your topics."
+	}
+	return answer
+}
+
+func severityTone(severity string) string {
+	switch severity {
+	case api.HealthOK:
+		return "ok"
+	case api.HealthCritical:
+		return "bad"
+	}
+	return "warn"
+}
+
+type healthProblem struct {
+	api.HealthProblem
+	Tone  string
+	Links []anchor
+	More  int // partitions without a link
+}
+
+func healthProblems(problems []api.HealthProblem) (all []healthProblem) {
+	for _, p := range problems {
+		all = append(all, healthProblem{
+			HealthProblem: p, Tone: severityTone(p.Severity),
+			Links: exampleLinks(p.Examples), More: p.Partitions - len(p.Examples),
+		})
+	}
+	return all
+}
+
+// exampleLinks links topics, and partitions given as TOPIC/PARTITION.
+func exampleLinks(names []string) (links []anchor) {
+	for _, name := range names {
+		target := link("topic", "topic", name)
+		if topic, partition, ok := strings.Cut(name, "/"); ok {
+			target = link("explain", "topic", topic, "partition", partition)
+		}
+		links = append(links, anchor{Label: name, URL: target})
+	}
+	return links
+}
+
+func (v *overviewView) Nodes() []nodeRow {
+	return nodeRows(&v.Cluster.Value, &v.Health.Value, &v.Rates.Value)
+}
+
+func (v *overviewView) Charts() []chart { return rateCharts(&v.Rates.Value) }
+
+func (v *overviewView) Events() []timelineRow { return timelineRows(v.Timeline.Value.Entries) }
+
+// LargestLag scales the bars of the lags.
+func (v *overviewView) LargestLag() (most int64) {
+	for _, g := range v.Lags.Value.Groups {
+		most = max(most, g.Lag)
+	}
+	return most
+}
+
+// rateCharts shows the last hour, or a shorter time that has all points.
+func rateCharts(v *api.RatesView) []chart {
+	if len(v.Points) == 0 || v.StepSeconds <= 0 {
+		return nil
+	}
+	step, end := time.Duration(v.StepSeconds)*time.Second, v.Points[len(v.Points)-1].Time
+	spans := []time.Duration{2 * time.Minute, 4 * time.Minute, 10 * time.Minute, 30 * time.Minute, time.Hour}
+	i, _ := slices.BinarySearch(spans, end.Sub(v.Points[0].Time))
+	span := spans[min(i, len(spans)-1)]
+	of := func(name string, value func(*api.RatePoint) float64) series {
+		s := series{Name: name, Values: slices.Repeat([]float64{math.NaN()}, int(span/step)+1)}
+		for _, p := range v.Points {
+			if at := len(s.Values) - 1 - int(end.Sub(p.Time)/step); at >= 0 {
+				s.Values[at] = value(&p)
+			}
+		}
+		return s
+	}
+	measured := func(latency float64) float64 {
+		if latency == 0 { // no requests
+			return math.NaN()
+		}
+		return latency
+	}
+	return []chart{
+		lineChart("Bytes per second", span, size,
+			of("In", func(p *api.RatePoint) float64 { return p.BytesIn }),
+			of("Out", func(p *api.RatePoint) float64 { return p.BytesOut })),
+		lineChart("Records per second", span, compact,
+			of("In", func(p *api.RatePoint) float64 { return p.RecordsIn }),
+			of("Out", func(p *api.RatePoint) float64 { return p.RecordsOut })),
+		lineChart("Produce latency", span, seconds,
+			of("p50", func(p *api.RatePoint) float64 { return measured(p.ProduceP50) }),
+			of("p99", func(p *api.RatePoint) float64 { return measured(p.ProduceP99) })),
+	}
+}

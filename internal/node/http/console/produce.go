@@ -1,0 +1,159 @@
+package console
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/base64"
+	"encoding/hex"
+	"encoding/json"
+	"net/http"
+	"strings"
+	"unicode/utf8"
+
+	"chronik/internal/base/shell"
+	"chronik/internal/node/http/api"
+)
+
+func produceRoutes() []route {
+	return []route{{path: "produce", section: "topics", action: produceRecord}}
+}
+
+func produceRecord(r *request) (*form, error) {
+	topic := r.param("topic")
+	formats := func(text string) []option {
+		return []option{
+			{"text", text}, {"schema", "JSON, encoded with a schema"}, {"hex", "Bytes in hexadecimal"},
+			{"base64", "Bytes in base64"},
+		}
+	}
+	// A topic with a subject expects encoded records. Without a registry, there is no such hint.
+	usual := map[string]string{}
+	for _, s := range load[api.SubjectPage](r, link(v1("subjects"), "topic", topic)).Value.Subjects {
+		usual[strings.TrimPrefix(s.Subject, topic+"-")] = "schema"
+	}
+	return &form{
+		Title: "Produce a record", Verb: "Produce", Direct: true,
+		Back: link("records", "topic", topic), Crumbs: topicCrumbs(topic),
+		Fields: []field{
+			{Name: "key", Label: "Key", Help: "Leave it empty for a null key."},
+			{Name: "key_format", Label: "The key is", Kind: "select", Value: usual["key"], Options: formats("Text")},
+			{Name: "value", Label: "Value", Kind: "textarea", Placeholder: `{"id": 4711}`},
+			{
+				Name: "value_format", Label: "The value is", Kind: "select", Value: usual["value"],
+				Options: append(formats("Text or JSON, as it is"), option{"null", "Null, which deletes the key in a compacted topic"}),
+			},
+			{
+				Name: "schema", Label: "Schema of the value", Placeholder: topic + "-value",
+				Help: "Only for a value that is encoded: SUBJECT, SUBJECT@VERSION or an ID. A key uses " + topic + "-key.",
+			},
+			{Name: "headers", Label: "Headers", Kind: "textarea", Placeholder: "name=value", Help: "One on each line."},
+			{Name: "partition", Label: "Partition", Kind: "number", Help: "Leave it empty to let the key decide."},
+		},
+		Change: func() (change, error) { return planProduce(r, topic) },
+	}, nil
+}
+
+// produced is the data of the template "produce-details".
+type produced struct {
+	api.ProducedView
+	Topic, Again string `json:"-"`
+}
+
+func planProduce(r *request, topic string) (c change, err error) {
+	var body api.NewRecord
+	path, flags := v1("topics", topic, "records"), []string{"--format", "json"}
+	schema := strings.TrimSpace(r.param("schema"))
+	if r.param("key") != "" {
+		if body.Key, body.KeyBase64, err = formPart(r, "key"); err != nil {
+			return c, err
+		}
+		if r.param("key_format") == "schema" {
+			path, flags = link(path, "key_schema", topic+"-key"), append(flags, "--key-schema", topic+"-key")
+		}
+	}
+	if body.Value, body.ValueBase64, err = formPart(r, "value"); err != nil {
+		return c, err
+	}
+	if r.param("value_format") == "schema" {
+		schema = cmp.Or(schema, topic+"-value")
+		path, flags = link(path, "schema", schema), append(flags, "--schema", schema)
+	} else if schema != "" {
+		return c, badField("schema", `it is used only if the value is "JSON, encoded with a schema"`)
+	}
+	if body.Headers, err = formHeaders(r.param("headers")); err != nil {
+		return c, err
+	}
+	if body.Partition, err = number[int32](r, "partition"); err != nil {
+		return c, err
+	}
+	c = change{
+		Method: http.MethodPost, Path: path, Body: body, Details: "produce-details",
+		Result: &produced{Topic: topic, Again: link("produce", "topic", topic)},
+		Did:    "The record is durable on all in-sync replicas.",
+		Next:   anchor{Label: "Show the records", URL: link("records", "topic", topic)},
+	}
+	if line := plainJSON(body); len(line) <= pageBytes {
+		c.Command = `printf '%s\n' ` + shell.Word(string(line)) + " | " + commandOn("produce", topic, flags...)
+	}
+	return c, nil
+}
+
+// formPart returns the key or the value of the form as a JSON string or null, or else in base64.
+func formPart(r *request, name string) (text json.RawMessage, encoded string, err error) {
+	given := strings.ReplaceAll(r.param(name), "\r\n", "\n") // as a browser sends every line end
+	digits := strings.Join(strings.Fields(given), "")
+	var data []byte
+	switch format := r.param(name + "_format"); format {
+	case "", "text", "schema":
+		if data = []byte(given); utf8.Valid(data) {
+			return plainJSON(given), "", nil
+		}
+	case "null":
+		if given != "" {
+			return nil, "", badField(name, "a null %s has no text: empty the field, or choose another format", name)
+		}
+		return json.RawMessage("null"), "", nil
+	case "hex":
+		if data, err = hex.DecodeString(digits); err != nil {
+			return nil, "", badField(name, "want pairs of hexadecimal digits, such as 00 ff 1a")
+		}
+	case "base64":
+		if data, err = base64.StdEncoding.DecodeString(digits); err != nil {
+			return nil, "", badField(name, "%v", err)
+		}
+	default:
+		return nil, "", badField(name+"_format", "%q is not a format", format)
+	}
+	if len(data) == 0 {
+		return plainJSON(""), "", nil
+	}
+	return nil, base64.StdEncoding.EncodeToString(data), nil
+}
+
+// formHeaders returns lines of the form NAME=VALUE as a list, in which names can repeat.
+func formHeaders(text string) (json.RawMessage, error) {
+	var headers []api.FoundHeader
+	for line := range strings.Lines(text) {
+		if line = strings.TrimRight(line, "\r\n"); strings.TrimSpace(line) == "" {
+			continue
+		}
+		name, value, ok := strings.Cut(line, "=")
+		if !ok || name == "" {
+			return nil, badField("headers", "%.40q: want NAME=VALUE", line)
+		}
+		headers = append(headers, api.HeaderOf([]byte(name), []byte(value)))
+	}
+	if headers == nil {
+		return nil, nil
+	}
+	return plainJSON(headers), nil
+}
+
+// plainJSON is json.Marshal for a command line, in which <, > and & should stay readable.
+func plainJSON(v any) []byte {
+	var text bytes.Buffer
+	e := json.NewEncoder(&text)
+	e.SetEscapeHTML(false)
+	_ = e.Encode(v) // strings and plain structs
+	return bytes.TrimSpace(text.Bytes())
+}

@@ -1,0 +1,341 @@
+package console
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/shell"
+	"chronik/internal/node/http/api"
+)
+
+func recordRoutes() []route {
+	return []route{
+		{path: "records", section: "topics", page: recordsPage},
+		{path: "records-live", section: "topics", raw: liveRecords},
+		{path: "records-export", section: "topics", raw: exportRecords},
+		{path: "records-copy", section: "topics", action: copyRecords},
+		{path: "record", section: "topics", page: recordPage},
+		{path: "record-download", section: "topics", raw: downloadPart},
+		{path: "trace", section: "trace", page: tracePage},
+	}
+}
+
+const (
+	// liveRate is the number of records per second that a live list gets; more cannot be read.
+	liveRate = 100
+	// coveredMax is the number of partitions whose offsets or problems a page lists.
+	coveredMax = 50
+)
+
+// recordFilter is the toolbar of a list of records.
+type recordFilter struct {
+	Topic, Query, Partition string
+	From, Before            string // an offset or a time
+	Uncommitted, Live       bool
+}
+
+func filterOf(r *request) recordFilter {
+	trimmed := func(name string) string { return strings.TrimSpace(r.param(name)) }
+	from := trimmed("from")
+	if from == "start" {
+		from = "0"
+	}
+	return recordFilter{
+		Topic: r.param("topic"), Query: trimmed("q"), Partition: trimmed("partition"), From: from,
+		Before: trimmed("before"), Uncommitted: r.param("uncommitted") == "true", Live: r.param("live") == "true",
+	}
+}
+
+// toolbarNames are the labels of the toolbar's fields, by the parameters of /v1 that they become.
+var toolbarNames = map[string]string{
+	"offset": "From", "since": "From", "end_offset": "Before", "until": "Before", "query": "Search",
+}
+
+func isOffset(text string) bool {
+	p, err := api.ParsePosition(text, time.Time{})
+	return err == nil && p.Kind == api.AtOffset
+}
+
+// commandTime returns a time of a form for a command, which would read it in its local zone.
+func commandTime(text string) string {
+	text, _ = api.WithZone(strings.TrimPrefix(text, "@"), time.UTC) // its clocks never change
+	return text
+}
+
+// path returns a path of /v1 below the topic, with the filter's parameters.
+func (f recordFilter) path(last string) string {
+	from, before, isolation := "since", "until", ""
+	if isOffset(f.From) {
+		from = "offset"
+	}
+	if isOffset(f.Before) {
+		before = "end_offset"
+	}
+	if f.Uncommitted {
+		isolation = "read_uncommitted"
+	}
+	return link(v1("topics", f.Topic, last),
+		"partition", f.Partition, from, f.From, before, f.Before, "isolation", isolation)
+}
+
+// command returns the command that prints the same records; "" if there is none.
+func (f recordFilter) command(more ...string) string {
+	var flags []string
+	switch {
+	case f.Before != "":
+		return ""
+	case f.From == "0":
+		flags = []string{"--from", "start"}
+	case isOffset(f.From):
+		flags = []string{"--from", f.From}
+	case f.From != "":
+		flags = []string{"--from", "@" + commandTime(f.From)}
+	case !f.Live:
+		flags = []string{fmt.Sprint("--from=", -pageRows)}
+	}
+	if f.Partition != "" {
+		flags = append(flags, "--partition", strings.ReplaceAll(f.Partition, " ", ""))
+	}
+	if f.Uncommitted {
+		flags = append(flags, "--isolation", "uncommitted")
+	}
+	return commandOn("consume", f.Topic, slices.Concat(flags, more, []string{"--format", "json"})...)
+}
+
+// recordList is the data of the templates of a list of records.
+type recordList struct {
+	Filter    recordFilter
+	Modes     []anchor
+	Exports   []anchor
+	Copy      string // the URL of the action
+	Stream    string // the URL of the live rows
+	Err       error  // why there is no list
+	Rows      []recordRow
+	ShowTopic bool
+	Notices   []string
+	Covered   []api.PartitionRead
+	Unlisted  int // partitions that Covered leaves out
+	Empty     empty
+	Pager     pager
+}
+
+func recordsPage(r *request) (*page, error) {
+	f := filterOf(r)
+	view := &recordList{Filter: f}
+	p := topicFrame(r, f.Topic, "records", view)
+	start := link("records", "topic", f.Topic, "partition", f.Partition, "uncommitted", r.param("uncommitted"))
+	view.Modes = []anchor{
+		{Label: "Newest", URL: link(start, "q", f.Query), Current: f.From == "" && !f.Live},
+		{Label: "Oldest", URL: link(start, "q", f.Query, "from", 0), Current: f.From != "" && !f.Live},
+		{Label: "Live", URL: link(start, "live", true), Current: f.Live},
+	}
+	switch {
+	case f.Live && f.Query+f.From+f.Before != "":
+		view.Err = statusError(http.StatusBadRequest, "a live list has neither a query nor a range")
+	case f.Query != "":
+		p.Command, view.Err = view.search(r)
+	default:
+		p.Command, view.Err = f.command(), view.read(r)
+	}
+	// A mistake in the toolbar, such as a partition that does not exist, must leave the toolbar.
+	if api.Status(view.Err) == http.StatusNotFound && f.Partition == "" {
+		return nil, view.Err
+	}
+	if name := fieldOf(view.Err); toolbarNames[name] != "" {
+		view.Err = badField(toolbarNames[name], "%s", strings.TrimPrefix(view.Err.Error(), name+": "))
+	}
+	if view.Err != nil {
+		p.Status, p.Command = statusOf(view.Err), ""
+	}
+	return p, nil
+}
+
+// read fills the list with a page of /v1.
+func (l *recordList) read(r *request) error {
+	f, cursor := l.Filter, r.param("cursor")
+	var got api.RecordsView
+	if err := r.get(link(f.path("records"), "cursor", cursor, "limit", pageRows, "cut", rowBytes), &got); err != nil {
+		return err
+	}
+	for i := range got.Records {
+		l.Rows = append(l.Rows, rowOf(&got.Records[i], f.Uncommitted))
+	}
+	l.describe(&got, cursor != "")
+	if f.Live {
+		l.Stream = link("records-live", "topic", f.Topic, "uncommitted", r.param("uncommitted"), "cursor", got.Newer)
+		l.Covered = nil
+		return nil
+	}
+	l.Pager.Summary = counted(len(l.Rows), "record")
+	if cursor != "" {
+		l.Pager.First = r.with("cursor", "")
+	}
+	if got.More {
+		l.Pager.Next = r.with("cursor", got.Next)
+	}
+	l.Exports = exportsOf(r)
+	l.Copy = link("records-copy", "topic", f.Topic)
+	if len(got.Partitions) == 1 && len(l.Rows) > 0 {
+		only := got.Partitions[0]
+		l.Copy = link(l.Copy, "partition", only.Partition, "offset", only.From, "last", only.To-1)
+	}
+	return nil
+}
+
+// describe says what a page covers, what it lacks, and why it may be empty.
+func (l *recordList) describe(got *api.RecordsView, later bool) {
+	f, stored, end := l.Filter, false, kafka.Offset(0)
+	for _, p := range got.Partitions {
+		end = max(end, p.End)
+		switch stored = stored || p.End != p.Start; {
+		case p.Error != "":
+			l.note("Partition %d is missing from this list: %s", p.Partition, p.Error)
+		case p.Deleted > 0 && (later || f.From != "0"):
+			l.note("Partition %d now starts at offset %d; the offsets before it were deleted", p.Partition, p.Start)
+		}
+		if p.From < p.To && len(l.Covered) < coveredMax {
+			l.Covered = append(l.Covered, p)
+		} else if p.From < p.To {
+			l.Unlisted++
+		}
+	}
+	if got.Limit == "time" {
+		l.note("Reading took too long, so this page may be incomplete. The next page continues it")
+	}
+	// /v1 takes any end_offset, as programs use a large one for no end.
+	if p, _ := api.ParsePosition(f.Before, time.Now()); p.Kind == api.AtOffset && p.CheckReach(end, false, time.Now()) != nil {
+		l.note("The offset %s is far beyond the end; for milliseconds since 1970, write @%[1]s", f.Before)
+	}
+	switch {
+	case got.More:
+		l.Empty = newEmpty("No records on this page", "Continue with the next page.")
+	case stored && (later || f.From+f.Before != ""):
+		l.Empty = newEmpty("No records in this range", "Choose an earlier start or a later end.")
+	case stored:
+		l.Empty = newEmpty("No committed records", "The offsets hold only aborted transactions and markers, or were compacted.")
+	default:
+		l.Empty = newEmpty("No records", "Write one with the button Produce, or in a terminal:",
+			"echo hello | "+commandOn("produce", f.Topic))
+	}
+}
+
+func (l *recordList) note(format string, args ...any) {
+	const noticesMax = 5
+	if len(l.Notices) < noticesMax {
+		l.Notices = append(l.Notices, fmt.Sprintf(format, args...))
+	} else if len(l.Notices) == noticesMax {
+		l.Notices = append(l.Notices, "There are more such problems")
+	}
+}
+
+// liveRows is the data of the template "record-event".
+type liveRows struct {
+	Rows    []recordRow
+	Notices []string
+	Skipped int64
+}
+
+func liveRecords(w http.ResponseWriter, r *request) error {
+	f := filterOf(r)
+	path := link(f.path("stream"), "cursor", r.param("cursor"), "rate", liveRate, "cut", rowBytes)
+	return r.relay(w, path, func(_ string, data []byte) (string, any) {
+		var e api.RecordsEvent
+		if err := json.Unmarshal(data, &e); err != nil {
+			e.Error = err.Error()
+		}
+		view := liveRows{Notices: e.Warnings, Skipped: e.Skipped}
+		if e.Error != "" {
+			view.Notices = append(view.Notices, "The live list has ended: "+e.Error)
+		}
+		for i := len(e.Records) - 1; i >= 0; i-- {
+			view.Rows = append(view.Rows, rowOf(&e.Records[i], f.Uncommitted))
+		}
+		// An event has one partition after the other.
+		slices.SortStableFunc(view.Rows, func(a, b recordRow) int { return cmp.Compare(b.Timestamp, a.Timestamp) })
+		return "record-event", view
+	})
+}
+
+func copyRecords(r *request) (*form, error) {
+	topic := r.param("topic")
+	return &form{
+		Title: "Copy records", Verb: "Copy records", Back: link("records", "topic", topic), Crumbs: topicCrumbs(topic),
+		Intro: "The copies get the same keys, values and headers, byte for byte. Only committed records are copied.",
+		Fields: []field{
+			{Name: "partition", Label: "Partition", Kind: "number", Value: "0", Required: true},
+			{Name: "offset", Label: "First offset", Kind: "number", Required: true},
+			{Name: "last", Label: "Last offset", Kind: "number", Help: "Leave it empty to copy one record."},
+			{Name: "to", Label: "To the topic", Required: true},
+			{Name: "to_partition", Label: "To the partition", Kind: "number", Help: "Leave it empty to let the keys decide."},
+			{
+				Name: "keep_timestamps", Label: "Keep the timestamps", Kind: "checkbox",
+				Help: "Retention then counts from the time of the originals.",
+			},
+		},
+		Change: func() (change, error) { return planCopy(r, topic) },
+	}, nil
+}
+
+func topicCrumbs(topic string) []anchor {
+	return []anchor{{Label: "Topics", URL: "topics"}, {Label: topic, URL: link("records", "topic", topic)}}
+}
+
+func planCopy(r *request, topic string) (change, error) {
+	body := api.CopyRequest{To: strings.TrimSpace(r.param("to")), KeepTimestamps: r.param("keep_timestamps") == "true"}
+	var failed [4]error
+	body.Partition, failed[0] = number[int32](r, "partition")
+	body.Offset, failed[1] = number[int64](r, "offset")
+	body.EndOffset, failed[2] = number[int64](r, "last")
+	body.ToPartition, failed[3] = number[int32](r, "to_partition")
+	if err := cmp.Or(failed[:]...); err != nil {
+		return change{}, err
+	}
+	if body.EndOffset != nil {
+		if body.Offset != nil && *body.EndOffset < *body.Offset {
+			return change{}, badField("last", "it is below the first offset")
+		}
+		*body.EndOffset++
+	}
+	path, result, previewed := v1("topics", topic, "copy"), new(api.CopyView), map[string]string{}
+	run := func(dryRun bool) error {
+		if dryRun {
+			err := r.send(http.MethodPost, link(path, "dry_run", true), body, result)
+			if result.Last != nil {
+				previewed["previewed_end"] = fmt.Sprint(*result.Last + 1)
+			}
+			return err
+		}
+		// The range may have got more records since the dry run.
+		end, err := number[int64](r, "previewed_end")
+		if err != nil {
+			return err
+		}
+		body.EndOffset = cmp.Or(end, body.EndOffset)
+		return r.send(http.MethodPost, path, body, result)
+	}
+	return change{
+		Run: run, Result: result, Previewed: previewed, Details: "copy-details",
+		Command: curl(r, path, body), Will: "The copies will be appended to " + body.To + ".",
+		Did:  "The copies are durable in " + body.To + ".",
+		Next: anchor{Label: "Show " + body.To, URL: link("records", "topic", body.To)},
+	}, nil
+}
+
+// curl returns the command that posts body to a path of /v1, for what no command of chronik does.
+// Like those commands it has the default address: the browser's may be a proxy with a path prefix.
+func curl(r *request, path string, body any) string {
+	line, address := "curl ", "127.0.0.1:6092"
+	if name := r.visitor.Name(); name != "" {
+		line += "-u " + shell.Word(name) + " "
+	}
+	if r.TLS != nil {
+		address = "https://" + address
+	}
+	return line + "--json " + shell.Word(string(plainJSON(body))) + " " + shell.Word(address+path)
+}

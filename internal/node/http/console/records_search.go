@@ -1,0 +1,184 @@
+package console
+
+import (
+	"encoding/base64"
+	"fmt"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+
+	"chronik/internal/node/http/api"
+)
+
+// searchPagesMax is the number of pages of a search.
+const searchPagesMax = 20
+
+// search fills the list with the records that match the filter's query, and returns the command.
+func (l *recordList) search(r *request) (command string, err error) {
+	f := l.Filter
+	// A search has no cursor, so a page repeats the search and leaves out the pages before it.
+	number, _ := strconv.Atoi(r.param("page")) // anything else is the first page
+	number = min(max(number, 1), searchPagesMax)
+	path, command, err := f.search(number * pageRows)
+	if err != nil {
+		return "", err
+	}
+	if err := l.find(r, path, r.with("page", number+1)); err != nil {
+		return "", err
+	}
+	if l.Rows = l.Rows[min((number-1)*pageRows, len(l.Rows)):]; number > 1 {
+		l.Pager.First, l.Pager.Previous = r.with("page", ""), r.with("page", number-1)
+	}
+	l.Exports = exportsOf(r)
+	return command, nil
+}
+
+// search returns the path of /v1 and the command that find the filter's first records.
+func (f recordFilter) search(limit int) (path, command string, err error) {
+	since, order, flags := f.From, "newest", []string{"--limit", fmt.Sprint(limit)}
+	if f.From != "" {
+		order, flags = "oldest", append(flags, "--oldest")
+	}
+	if since == "0" {
+		since = ""
+	}
+	switch {
+	case isOffset(since) || isOffset(f.Before):
+		return "", "", statusError(http.StatusBadRequest, "a search takes times, not offsets: 2h, 2026-12-24T08:00Z, or @ with milliseconds since 1970")
+	case f.Uncommitted:
+		return "", "", statusError(http.StatusBadRequest, "a search finds only committed records")
+	}
+	query := f.Query
+	if f.Partition != "" {
+		var each []string
+		for p := range strings.SplitSeq(f.Partition, ",") {
+			if p = strings.TrimSpace(p); !isOffset(p) {
+				return "", "", badField("partition", "%q is not a partition number", p)
+			}
+			each = append(each, "partition:"+p)
+		}
+		query = "(" + query + ") AND (" + strings.Join(each, " OR ") + ")"
+	}
+	path = link(v1("search"), "topic", f.Topic, "query", query, "since", since, "until", f.Before, "order", order, "limit", limit)
+	return path, searchCommand("search", append(flags, timeFlags(since, f.Before)...), f.Topic, query), nil
+}
+
+func timeFlags(since, until string) (flags []string) {
+	if since != "" {
+		flags = append(flags, "--since", commandTime(since))
+	}
+	if until != "" {
+		flags = append(flags, "--until", commandTime(until))
+	}
+	return flags
+}
+
+// searchCommand is like commandOn for several arguments.
+func searchCommand(name string, flags []string, args ...string) string {
+	for _, arg := range args {
+		if strings.HasPrefix(arg, "-") {
+			return command(slices.Concat([]string{name}, flags, []string{"--"}, args)...)
+		}
+	}
+	return command(slices.Concat([]string{name}, args, flags)...)
+}
+
+// find fills the list with the result of a search or a trace. next is the URL of the next page; ""
+// if the list has no pages.
+func (l *recordList) find(r *request, path, next string) error {
+	var got api.SearchView
+	if err := r.get(path, &got); err != nil {
+		return err
+	}
+	for i := range got.Records {
+		l.Rows = append(l.Rows, foundRow(&got.Records[i], l.ShowTopic))
+	}
+	for _, m := range got.Missing {
+		l.note("A part of partition %d of %s was not searched: %s", m.Partition, m.Topic, m.Reason)
+	}
+	for _, hint := range got.Hints {
+		l.note("%s", hint)
+	}
+	offsets := int64(0)
+	for _, c := range got.Covered {
+		offsets += int64(c.To - c.From)
+	}
+	l.Pager.Summary = fmt.Sprintf("%s found among %s in %s.",
+		counted(len(l.Rows), "record"), counted(offsets, "offset"), millis(got.Milliseconds))
+	if n := len(l.Rows); got.More && next != "" && n > 0 && n%pageRows == 0 && n < searchPagesMax*pageRows {
+		l.Pager.Next = next
+	} else if got.More {
+		l.Pager.Summary += " There may be more: narrow the query or the times."
+	}
+	if len(got.WithoutIndex) > 0 && got.Milliseconds > 1000 {
+		l.Pager.Summary += " The key chronik.search=true gives a topic an index, which makes searches fast."
+	}
+	l.Empty = newEmpty("No record matches",
+		`Queries look like this: timeout AND customer:42, key=4711, amount:>100, "connection refused", header.trace-id:ab12.`)
+	return nil
+}
+
+func foundRow(f *api.FoundRecord, showTopic bool) recordRow {
+	part := func(text *string, encoded, decoded string, size int) shown {
+		data := bytesOf(text, encoded)
+		info := api.PartInfo{Type: api.TypeOf(data), Size: max(size, len(data)), Cut: size > len(data)}
+		if decoded != "" {
+			info.Type = api.TypeSchema
+		}
+		return brief(info, data, []byte(decoded))
+	}
+	return recordRow{
+		Topic: f.Topic, ShowTopic: showTopic, Partition: f.Partition, Offset: f.Offset, Timestamp: f.Timestamp,
+		URL: recordURL(f.Topic, f.Partition, f.Offset, false), Headers: len(f.Headers) > 0,
+		Key: part(f.Key, f.KeyBase64, f.KeyDecoded, 0), Value: part(f.Value, f.ValueBase64, f.ValueDecoded, f.ValueSize),
+	}
+}
+
+// bytesOf is the inverse of api.Text.
+func bytesOf(text *string, encoded string) []byte {
+	if text != nil {
+		return []byte(*text)
+	}
+	if encoded == "" {
+		return nil
+	}
+	data, _ := base64.StdEncoding.DecodeString(encoded) // encoded by /v1
+	return data
+}
+
+// traceRows is the number of records of a trace.
+const traceRows = 100
+
+func tracePage(r *request) (*page, error) {
+	view := struct {
+		*recordList
+		Key, Query, Since, Until string
+		Asked                    bool
+	}{
+		recordList: &recordList{ShowTopic: true}, Key: r.param("key"), Query: strings.TrimSpace(r.param("q")),
+		Since: strings.TrimSpace(r.param("since")), Until: strings.TrimSpace(r.param("until")),
+	}
+	p := &page{
+		Title: "Trace", Template: "trace", Data: &view,
+		Subtitle: "Follow a key through all topics that you may read, the oldest record first.",
+	}
+	query := view.Query
+	if view.Key != "" {
+		query = `key="` + strings.NewReplacer(`\`, `\\`, `"`, `\"`).Replace(view.Key) + `"`
+		if view.Query != "" {
+			query += " AND (" + view.Query + ")"
+		}
+	}
+	if view.Asked = query != ""; !view.Asked {
+		return p, nil
+	}
+	path := link(v1("trace"), "query", query, "since", view.Since, "until", view.Until, "limit", traceRows)
+	view.Err = view.find(r, path, "")
+	if view.Err != nil {
+		p.Status = statusOf(view.Err)
+	} else {
+		p.Command = searchCommand("trace", timeFlags(view.Since, view.Until), query)
+	}
+	return p, nil
+}

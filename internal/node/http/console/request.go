@@ -1,0 +1,192 @@
+package console
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"strings"
+
+	"chronik/internal/node/http/api"
+)
+
+// request is a browser's request. Its methods may be called concurrently.
+type request struct {
+	*http.Request
+	console *console
+	path    string  // of the route
+	section string  // of the route
+	visitor Visitor // nil until the visitor is known
+}
+
+func (r *request) parseForm(w http.ResponseWriter, maxBytes int64) error {
+	r.Body = http.MaxBytesReader(w, r.Body, maxBytes)
+	if err := r.ParseForm(); err != nil {
+		return statusError(http.StatusBadRequest, "cannot read the request: %v", err)
+	}
+	return nil
+}
+
+func (r *request) notFound() error {
+	return statusError(http.StatusNotFound, "the console has no page %q", abridged(r.path, 200))
+}
+
+// root returns the URL of the first page. Only the error page can be in another directory.
+func (r *request) root() string {
+	depth := strings.Count(r.URL.EscapedPath(), "/") - strings.Count(Path, "/")
+	return cmp.Or(strings.Repeat("../", max(depth, 0)), "./")
+}
+
+// param returns a value of the posted form, or else of the URL's query.
+func (r *request) param(name string) string { return r.Form.Get(name) }
+
+// with returns the URL of this page with other parameters, given as names and values. An empty
+// value removes the parameter.
+func (r *request) with(pairs ...any) string {
+	return link(cmp.Or(r.path, "./")+"?"+r.URL.Query().Encode(), pairs...)
+}
+
+// link sets parameters, given as names and values, in the URL of a page or in a path of /v1. Empty
+// values are left out.
+func link(path string, pairs ...any) string {
+	path, given, _ := strings.Cut(path, "?")
+	query, _ := url.ParseQuery(given) // encoded by this package
+	for i := 0; i < len(pairs); i += 2 {
+		name := pairs[i].(string)
+		if value := fmt.Sprint(pairs[i+1]); value != "" {
+			query.Set(name, value)
+		} else {
+			query.Del(name)
+		}
+	}
+	if len(query) == 0 {
+		return path
+	}
+	return path + "?" + query.Encode()
+}
+
+// v1 returns the path below /v1 with the given segments, which may be any names.
+func v1(segments ...any) string {
+	var path strings.Builder
+	path.WriteString("/v1")
+	for _, s := range segments {
+		path.WriteString("/" + api.PathSegment(fmt.Sprint(s)))
+	}
+	return path.String()
+}
+
+// part is data that a page can do without. The template "problem" shows Err.
+type part[T any] struct {
+	Value T
+	Err   error
+}
+
+// load gets a path of /v1 as a part.
+func load[T any](r *request, path string) (p part[T]) {
+	p.Err = r.get(path, &p.Value)
+	return p
+}
+
+// get decodes the response to a GET of /v1 into out. api.Status returns the status of an error.
+func (r *request) get(path string, out any) error { return r.send(http.MethodGet, path, nil, out) }
+
+// send calls /v1 with body as JSON, and decodes the response into out. Both may be nil.
+func (r *request) send(method, path string, body, out any) (err error) {
+	// Pages call /v1 from goroutines of their own, in which a panic would stop the node.
+	defer func() {
+		if recover() != nil {
+			err = errors.New("the request has failed; the node's log has the reason")
+		}
+	}()
+	call, err := r.newCall(method, path, body)
+	if err != nil {
+		return err
+	}
+	response := &recorder{header: http.Header{}}
+	r.visitor.ServeHTTP(response, call)
+	if err := response.refusal(); err != nil || out == nil {
+		return err
+	}
+	decoder := json.NewDecoder(&response.body)
+	decoder.UseNumber() // a float64 would round large integers
+	if err := decoder.Decode(out); err != nil {
+		return fmt.Errorf("decode the response to %s %s: %w", method, path, err)
+	}
+	return nil
+}
+
+func (r *request) newCall(method, path string, body any) (*http.Request, error) {
+	var content io.Reader = http.NoBody
+	if body != nil {
+		encoded, err := json.Marshal(body)
+		if err != nil {
+			return nil, statusError(http.StatusBadRequest, "cannot encode the request: %v", err)
+		}
+		content = bytes.NewReader(encoded)
+	}
+	call, err := http.NewRequestWithContext(r.Context(), method, path, content)
+	if err != nil {
+		return nil, err
+	}
+	if body != nil {
+		call.Header.Set("Content-Type", "application/json")
+	}
+	call.Host, call.RemoteAddr, call.TLS = r.Host, r.RemoteAddr, r.TLS
+	return call, nil
+}
+
+// recorder keeps a response of /v1.
+type recorder struct {
+	header http.Header
+	status int
+	body   bytes.Buffer
+}
+
+func (w *recorder) Header() http.Header    { return w.header }
+func (w *recorder) WriteHeader(status int) { w.status = cmp.Or(w.status, status) }
+
+func (w *recorder) Write(p []byte) (int, error) {
+	w.WriteHeader(http.StatusOK)
+	return w.body.Write(p)
+}
+
+// refusal returns the error that the response reports; nil for a success.
+func (w *recorder) refusal() error {
+	if w.status < http.StatusMultipleChoices {
+		return nil
+	}
+	var p api.Problem
+	if json.Unmarshal(w.body.Bytes(), &p) != nil || p.Error == "" {
+		p.Error = "the node responded with " + http.StatusText(w.status)
+	}
+	return &fieldError{p.Field, &api.StatusError{Status: w.status, Text: p.Error}}
+}
+
+// fieldError is an error that may concern one field of a form.
+type fieldError struct {
+	field string
+	error
+}
+
+func (e *fieldError) Unwrap() error { return e.error }
+
+// badField refuses the value of a field or a parameter.
+func badField(name, format string, args ...any) error {
+	return &fieldError{name, statusError(http.StatusBadRequest, "%s: %s", name, fmt.Sprintf(format, args...))}
+}
+
+// fieldOf returns the field that an error concerns; "" for none.
+func fieldOf(err error) string {
+	if e, ok := errors.AsType[*fieldError](err); ok {
+		return e.field
+	}
+	return ""
+}
+
+func statusError(status int, format string, args ...any) error {
+	return &api.StatusError{Status: status, Text: fmt.Sprintf(format, args...)}
+}

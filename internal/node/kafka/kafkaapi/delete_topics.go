@@ -1,0 +1,322 @@
+package kafkaapi
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/base/acl"
+	"chronik/internal/base/clock"
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/controller/decide"
+	"chronik/internal/cluster/metadata"
+	v1 "chronik/internal/node/http/api"
+	"chronik/internal/remote/undo"
+)
+
+// deleteTopics (key 20).
+//
+//	5   error messages, THROTTLING_QUOTA_EXCEEDED (KIP-599)
+//	6   topic IDs
+func (h *Handlers) deleteTopics(ctx context.Context, r *Request) kmsg.Response {
+	req := r.Body.(*kmsg.DeleteTopicsRequest)
+	ctx, cancel := h.within(ctx, req.TimeoutMillis)
+	defer cancel()
+	resp := req.ResponseKind().(*kmsg.DeleteTopicsResponse)
+	topics, checked := requestedDeletions(req), checkedDeletions(req)
+	if checked != nil {
+		topics = checked
+	}
+	if enabled := h.Config.Load().DeleteTopics; enabled && checked != nil {
+		topics = h.resolveDeletions(ctx, &r.access, topics)
+		h.checkDeletions(ctx, topics)
+	} else if enabled {
+		for i := range topics {
+			topics[i].purge = purges(req)
+		}
+		topics = h.resolveDeletions(ctx, &r.access, topics)
+		h.chargeDeletions(r, topics)
+		h.delete(ctx, topics, max(time.Duration(req.TimeoutMillis)*time.Millisecond, minWait))
+		visible := func(group string) bool { return r.access.may(acl.DescribeConfigs, acl.Group, group) }
+		for i := range topics {
+			if d := &topics[i]; d.valid && d.err == nil && h.Store.Image().Topic(*d.name) == nil {
+				d.result.Notes = append(d.result.Notes, h.DeletionNotes(*d.name, visible)...)
+			}
+		}
+	} else {
+		for i := range topics {
+			topics[i].err = kafka.ErrTopicDeletionDisabled.With("delete.topic.enable is false on this broker")
+			if r.Version < 3 {
+				topics[i].err = kafka.ErrInvalidRequest.With("delete.topic.enable is false on this broker")
+			}
+		}
+	}
+	resp.Topics = make([]kmsg.DeleteTopicsResponseTopic, 0, len(topics))
+	for i := range topics {
+		t := kmsg.NewDeleteTopicsResponseTopic()
+		t.Topic, t.TopicID = topics[i].name, topics[i].id
+		t.ErrorCode, t.ErrorMessage = kafka.CodeOf(topics[i].err), kafka.Message(topics[i].err)
+		if t.Topic == nil && r.Version < 6 {
+			t.Topic = kmsg.StringPtr("")
+		}
+		if v := &topics[i].result; v.KeptUntil != nil || v.Notes != nil {
+			setResult(&t.UnknownTags, v)
+		}
+		resp.Topics = append(resp.Topics, t)
+	}
+	return resp
+}
+
+// deletion is a requested topic and its result.
+type deletion struct {
+	name   *string
+	id     kafka.TopicID
+	err    error
+	valid  bool
+	purge  bool
+	result v1.TopicDeletionView
+}
+
+func (d *deletion) find(img *metadata.Image) *metadata.Topic {
+	switch {
+	case d.name == nil && d.purge:
+		return img.TopicOrKept(d.id)
+	case d.name == nil:
+		return img.TopicByID(d.id)
+	case d.purge:
+		topic, _ := undo.Purged(img, *d.name) // see ambiguous
+		return topic
+	}
+	return img.Topic(*d.name)
+}
+
+// ambiguous returns the error for a purge of a name that several topics have had.
+func (d *deletion) ambiguous(img *metadata.Image) (err error) {
+	if d.purge && d.name != nil {
+		_, err = undo.Purged(img, *d.name)
+	}
+	return err
+}
+
+// missing returns the error for a topic that does not exist. staleErr is the reason why the
+// metadata may be stale.
+func (d *deletion) missing(staleErr error) error {
+	switch {
+	case staleErr != nil:
+		return staleErr
+	case d.name != nil:
+		return kafka.ErrUnknownTopicOrPartition.With("unknown topic %s", *d.name)
+	}
+	return kafka.ErrUnknownTopicID.With("unknown topic ID %s", d.id)
+}
+
+func requestedDeletions(req *kmsg.DeleteTopicsRequest) []deletion {
+	var topics []deletion
+	for i := range req.TopicNames {
+		topics = append(topics, deletion{name: &req.TopicNames[i]})
+	}
+	for i := range req.Topics {
+		topics = append(topics, deletion{name: req.Topics[i].Topic, id: req.Topics[i].TopicID})
+	}
+	return topics
+}
+
+// resolveDeletions looks up names and IDs. Duplicates are reported once, with an error.
+//
+// A topic that the client may not describe gets the same answer whether or not it exists.
+func (h *Handlers) resolveDeletions(ctx context.Context, a *access, topics []deletion) []deletion {
+	img := h.Store.Image()
+	var barrier barrierOnce
+	all := a.mayCluster(acl.Delete)
+	visible := func(name string) bool { return all || a.may(acl.Describe, acl.Topic, name) }
+	missing := func(d deletion) bool { return d.find(img) == nil && (d.name == nil || visible(*d.name)) }
+	// The topic may have been created through another node. A purge also needs the current list of
+	// restorable topics.
+	if slices.ContainsFunc(topics, func(d deletion) bool { return d.purge || missing(d) }) {
+		_ = barrier.wait(ctx, h)
+		img = h.Store.Image()
+	}
+	names, ids := map[string]int{}, map[kafka.TopicID]int{}
+	for i := range topics {
+		switch d := &topics[i]; {
+		case d.name != nil && d.id.IsZero():
+			names[*d.name]++
+		case d.name == nil && !d.id.IsZero():
+			ids[d.id]++
+		}
+	}
+	both := map[kafka.TopicID]bool{} // requested by name and by ID: not deleted, and reported by name only, as in Kafka
+	for name, n := range names {
+		if topic := img.Topic(name); n == 1 && topic != nil && ids[topic.ID] > 0 && visible(name) {
+			both[topic.ID] = true
+		}
+	}
+	var out []deletion
+	for _, d := range topics {
+		switch {
+		case d.name == nil && d.id.IsZero():
+			d.err = kafka.ErrInvalidRequest.With("a topic has neither name nor ID")
+		case d.name != nil && !d.id.IsZero():
+			d.err = kafka.ErrInvalidRequest.With("topic %s has both a name and an ID; send one of them", *d.name)
+		case d.name != nil && names[*d.name] != 1:
+			if names[*d.name] == 0 {
+				continue // reported already
+			}
+			d.err = kafka.ErrInvalidRequest.With("duplicate topic %s (%d times)", *d.name, names[*d.name])
+			names[*d.name] = 0
+		case d.name == nil && ids[d.id] != 1:
+			if ids[d.id] == 0 {
+				continue
+			}
+			d.err = kafka.ErrInvalidRequest.With("duplicate topic ID %s (%d times)", d.id, ids[d.id])
+			ids[d.id] = 0
+		default:
+			topic := d.find(img)
+			switch {
+			case d.name != nil && (topic == nil || topic.Name == *d.name) && !visible(*d.name): // otherwise the name is an ID
+				d.err = a.refusal(acl.Describe, acl.Topic, *d.name)
+			case topic == nil:
+				d.err = d.missing(barrier.err)
+			case both[topic.ID] && d.name == nil:
+				continue
+			case both[topic.ID]:
+				d.id = topic.ID
+				d.err = kafka.ErrInvalidRequest.With("topic %s is requested by name and by ID", topic.Name)
+			case !all && !a.may(acl.Delete, acl.Topic, topic.Name):
+				if visible(topic.Name) {
+					d.name = &topic.Name
+				}
+				d.err = kafka.ErrTopicAuthorizationFailed.With("%s lacks the right DELETE on the topic", a.principal)
+			default:
+				d.err = d.ambiguous(img)
+				d.name, d.id, d.valid = &topic.Name, topic.ID, d.err == nil
+			}
+		}
+		out = append(out, d)
+	}
+	return out
+}
+
+// chargeDeletions charges the client for the partitions of the topics.
+func (h *Handlers) chargeDeletions(r *Request, topics []deletion) {
+	img := h.Store.Image()
+	for i := range topics {
+		d := &topics[i]
+		if topic := img.TopicByID(d.id); d.valid && topic != nil {
+			d.err = r.mutate(topic.Partitions.Len())
+			d.valid = d.err == nil
+		}
+	}
+}
+
+// refreshDeletions waits for the current metadata, and fails the deletions if ctx ends first. Stale
+// metadata may lack backup.keep.ms, and a topic would then be deleted for good.
+func (h *Handlers) refreshDeletions(ctx context.Context, topics []deletion) {
+	refresh := sync.OnceValue(func() error { return h.repeat(ctx, func() error { return h.Store.Barrier(ctx) }) })
+	for i := range topics {
+		if d := &topics[i]; d.valid {
+			d.err = h.clientError("delete topic "+*d.name, refresh())
+			d.valid = d.err == nil
+		}
+	}
+}
+
+func (h *Handlers) delete(ctx context.Context, topics []deletion, timeout time.Duration) {
+	h.refreshDeletions(ctx, topics)
+	concurrently(len(topics), func(i int) {
+		d, img := &topics[i], h.Store.Image()
+		var err error
+		switch topic := img.TopicByID(d.id); {
+		case !d.valid:
+			return
+		case d.purge:
+			d.result.Notes, err = h.purge(ctx, d.id)
+		case topic != nil && img.Keeps(topic) && img.Follows() == "":
+			err = h.deleteKeeping(ctx, topic, timeout)
+			if kept := h.Store.Image().Dropped(d.id); err == nil && kept.Kept != nil {
+				d.result.KeptUntil = new(kept.Since.Add(img.Keep()).UTC())
+			}
+		default:
+			err = h.deleteOne(ctx, d.id)
+		}
+		d.err = h.clientError("delete topic "+*d.name, err)
+	})
+	h.savePurges(ctx, topics)
+	if err := h.waitApplied(ctx); err != nil {
+		h.Logger.Warn("deleted topics not removed yet", "error", err)
+	}
+}
+
+// deleteOne deletes a topic. If the outcome is unknown, it retries until ctx ends; an unknown topic
+// ID then means success.
+func (h *Handlers) deleteOne(ctx context.Context, id kafka.TopicID) error {
+	tries := 0
+	return h.repeat(ctx, func() error {
+		err := h.Store.DeleteTopic(ctx, id)
+		if tries++; tries > 1 && errors.Is(err, kafka.ErrUnknownTopicID) {
+			return nil
+		}
+		return err
+	})
+}
+
+// repeat runs a command until its outcome is known or ctx ends.
+func (h *Handlers) repeat(ctx context.Context, command func() error) error {
+	for {
+		err := command()
+		if !errors.Is(err, kafka.ErrRequestTimedOut) && !errors.Is(err, kafka.ErrNotController) || !clock.Sleep(ctx, h.Clock, creationPause) {
+			return err
+		}
+	}
+}
+
+// checkTag is chronik's own tagged field for a dry run of DeleteTopics, which Kafka lacks. It has
+// the IDs of the topics. The request's list of topics stays empty, so an earlier release that
+// ignores the tag deletes nothing.
+const checkTag = 10_001
+
+// CheckDeletions returns a dry-run request. Its response has the result that deleting each topic
+// would have. An earlier release responds with no topics.
+func CheckDeletions(ids []kafka.TopicID) *kmsg.DeleteTopicsRequest {
+	var value []byte
+	for _, id := range ids {
+		value = append(value, id[:]...)
+	}
+	req := kmsg.NewPtrDeleteTopicsRequest()
+	req.UnknownTags.Set(checkTag, value)
+	return req
+}
+
+// checkedDeletions returns the topics of CheckDeletions; nil for another request.
+func checkedDeletions(req *kmsg.DeleteTopicsRequest) (topics []deletion) {
+	req.UnknownTags.Each(func(tag uint32, value []byte) {
+		for id := range slices.Chunk(value, len(kafka.TopicID{})) {
+			if tag == checkTag && len(id) == len(kafka.TopicID{}) {
+				topics = append(topics, deletion{id: kafka.TopicID(id)})
+			}
+		}
+	})
+	return topics
+}
+
+func (h *Handlers) checkDeletions(ctx context.Context, topics []deletion) {
+	h.refreshDeletions(ctx, topics)
+	for i := range topics {
+		if d := &topics[i]; d.valid {
+			d.err = h.clientError("delete topic "+*d.name, RefusedDeletion(h.Store.Image(), d.id))
+		}
+	}
+}
+
+// RefusedDeletion returns why the controller would not delete a topic, or nil.
+func RefusedDeletion(img *metadata.Image, id kafka.TopicID) error {
+	if followed := img.Follows(); followed != "" {
+		return kafka.ErrPolicyViolation.With("this cluster follows cluster %s: delete the topic there", followed)
+	}
+	_, err := decide.State{Image: img}.Decide(decide.DeleteTopic{ID: id})
+	return err
+}

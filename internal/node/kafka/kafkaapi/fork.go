@@ -1,0 +1,201 @@
+package kafkaapi
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/base/acl"
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+	v1 "chronik/internal/node/http/api"
+	"chronik/internal/remote/tier"
+	"chronik/internal/remote/undo"
+)
+
+// CreateTopics with these keys in a topic's configuration creates a fork: a topic that begins with
+// the records of another topic. The keys are not stored. Without ForkAtKey, the fork has all
+// records up to now.
+const (
+	ForkOfKey = "fork.of" // the name of the source
+	ForkAtKey = "fork.at" // the fork has the records before this time; see api.ParseTime
+)
+
+// clockDifferenceMax is how far the clock of a client may be ahead.
+const clockDifferenceMax = time.Minute
+
+// fork describes the records that a fork begins with.
+type fork struct {
+	source   *metadata.Topic
+	before   int64                 // milliseconds since 1970
+	origin   *undo.Origin          // nil unless the topic is restored
+	restored *v1.RestoredTopicView // the result
+}
+
+// forkOf rewrites a request for a fork into a request for a topic configured like the source, and
+// returns the fork; nil for any other request. A fork has unlimited retention unless the request
+// sets one, because its records may already be older than the source's retention.
+func (h *Handlers) forkOf(img *metadata.Image, r *Request, t *kmsg.CreateTopicsRequestTopic) (*fork, error) {
+	given := map[string]*string{}
+	for _, c := range t.Configs {
+		given[c.Name] = c.Value
+	}
+	name, at := given[ForkOfKey], given[ForkAtKey]
+	switch {
+	case given[RestoreOfKey] != nil || given[RestoreAtKey] != nil:
+		return h.restoreOf(img, r, t, given)
+	case name == nil && at == nil:
+		return nil, nil
+	case name == nil:
+		return nil, kafka.ErrInvalidConfig.With("topic %s: %s needs %s", t.Topic, ForkAtKey, ForkOfKey)
+	}
+	if err := r.access.check(acl.Read, acl.Topic, *name); err != nil {
+		return nil, err
+	}
+	f := &fork{source: img.Topic(*name)}
+	switch {
+	case img.Follows() != "": // a fork would write to the other cluster's directory
+		return nil, kafka.ErrPolicyViolation.With("this cluster follows cluster %s: fork topics there", img.Follows())
+	case f.source == nil:
+		return nil, kafka.ErrUnknownTopicOrPartition.With("unknown topic %s", *name)
+	case f.source.Internal:
+		return nil, kafka.ErrInvalidTopic.With("topic %s is internal and cannot be forked", *name)
+	case h.Tier == nil || !f.source.Tiered():
+		return nil, kafka.ErrInvalidRequest.With("the records of topic %s are not in a bucket, so no other topic can share them; set its key %s=true",
+			*name, metadata.RemoteStorageKey)
+	}
+	if v := given[metadata.RemoteStorageKey]; v != nil && !strings.EqualFold(strings.TrimSpace(*v), "true") {
+		return nil, kafka.ErrInvalidConfig.With("topic %s: a fork has its records in the bucket, so %s must be true", t.Topic, metadata.RemoteStorageKey)
+	}
+	var err error
+	if f.before, err = h.forkTime(t.Topic, ForkAtKey, at); err != nil {
+		return nil, err
+	}
+	return f, inherit(t, f.source, given, false)
+}
+
+// forkTime returns the time of a key, which may be nil.
+func (h *Handlers) forkTime(topic, key string, at *string) (int64, error) {
+	if at == nil {
+		return math.MaxInt64, nil
+	}
+	now := h.Clock.Now()
+	before, err := v1.ParseTime(*at, now)
+	if err != nil {
+		err = kafka.ErrInvalidConfig.With("topic %s: %s %q is not a time: %v", topic, key, *at, err)
+	} else if before > now.Add(clockDifferenceMax).UnixMilli() {
+		err = kafka.ErrInvalidRequest.With("topic %s: %s is in the future: it is %s now; leave it out to get all records up to now",
+			topic, key, now.UTC().Format(time.RFC3339))
+	}
+	return before, err
+}
+
+// inherit copies the source's partition count into a request, and the configuration keys that the
+// request does not give. The retention and table keys are copied only if whole is set.
+func inherit(t *kmsg.CreateTopicsRequestTopic, source *metadata.Topic, given map[string]*string, whole bool) error {
+	if t.NumPartitions != -1 && int(t.NumPartitions) != source.Partitions.Len() {
+		return kafka.ErrInvalidPartitions.With("a fork has as many partitions as its source: topic %s has %d, not %d",
+			source.Name, source.Partitions.Len(), t.NumPartitions)
+	}
+	values := map[string]string{}
+	if maps.Copy(values, source.Config); !whole {
+		values["retention.ms"], values["retention.bytes"] = "-1", "-1"
+		// Do not inherit the table: it would hold a second copy of all records, and outlive the
+		// fork.
+		delete(values, "chronik.table")
+	}
+	maps.DeleteFunc(values, func(key, _ string) bool { return strings.HasSuffix(key, ".throttled.replicas") }) // these keys name brokers
+	t.Configs = slices.DeleteFunc(t.Configs, func(c kmsg.CreateTopicsRequestTopicConfig) bool {
+		return slices.Contains([]string{ForkOfKey, ForkAtKey, RestoreOfKey, RestoreAtKey}, c.Name)
+	})
+	for _, key := range slices.Sorted(maps.Keys(values)) {
+		if _, set := given[key]; !set {
+			c := kmsg.NewCreateTopicsRequestTopicConfig()
+			c.Name, c.Value = key, new(values[key])
+			t.Configs = append(t.Configs, c)
+		}
+	}
+	if len(t.ReplicaAssignment) == 0 {
+		t.NumPartitions = int32(source.Partitions.Len())
+	}
+	return nil
+}
+
+// forkAttempts limits how often a fork is prepared, because the source's oldest records may expire
+// during an attempt.
+const forkAttempts = 5
+
+// unforkMax limits how long the response waits for the deletion of the manifests that a failed fork
+// has written.
+const unforkMax = time.Second
+
+// createForks creates the plain topics together, and the forks one after another. forks has one
+// element for each command, nil for a plain topic.
+func (h *Handlers) createForks(ctx context.Context, commands []metadata.CreateTopic, forks []*fork, validateOnly bool) []metadata.CreateTopicResult {
+	results := make([]metadata.CreateTopicResult, len(commands))
+	var plain []metadata.CreateTopic
+	var slots []int
+	for i, f := range forks {
+		if f != nil {
+			results[i].Err = h.Tier.MayFork()
+		}
+		switch {
+		case results[i].Err != nil:
+		case f != nil && !validateOnly:
+			results[i] = h.createFork(ctx, commands[i], f)
+		case f != nil && f.origin != nil:
+			if results[i].Err = h.prepareRestore(ctx, &commands[i], f, true); results[i].Err != nil {
+				continue
+			}
+			fallthrough
+		default:
+			plain, slots = append(plain, commands[i]), append(slots, i)
+		}
+	}
+	if len(plain) > 0 {
+		for n, result := range h.createAll(ctx, plain, validateOnly) {
+			results[slots[n]] = result
+		}
+	}
+	return results
+}
+
+func (h *Handlers) createFork(ctx context.Context, cmd metadata.CreateTopic, f *fork) (result metadata.CreateTopicResult) {
+	if f.origin != nil { // before groups get offsets in a topic that cannot be created
+		if result = h.createAll(ctx, []metadata.CreateTopic{cmd}, true)[0]; result.Err != nil {
+			return result
+		}
+	}
+	cmd.ForkOf = f.source.ID
+	for range forkAttempts {
+		var err error
+		if f.origin != nil {
+			err = h.prepareRestore(ctx, &cmd, f, false)
+		} else {
+			cmd.Tiers, err = h.Tier.Fork(ctx, tier.Fork{Source: f.source, Name: cmd.Name, ID: cmd.ID, Before: f.before, Upload: h.FlushPartition})
+		}
+		if err == nil {
+			result = h.createAll(ctx, []metadata.CreateTopic{cmd}, false)[0]
+			err = result.Err
+		}
+		if err == nil || errors.Is(err, kafka.ErrRequestTimedOut) && result.Err != nil { // the fork may exist
+			return result
+		}
+		result = metadata.CreateTopicResult{Err: err}
+		cleanup, cancel := context.WithTimeout(context.WithoutCancel(ctx), unforkMax)
+		removed := h.Tier.Unfork(cleanup, cmd.ID)
+		if cancel(); removed != nil {
+			h.Logger.Warn("cannot delete the manifests of a fork that was not created", "topic", cmd.Name, "topicId", cmd.ID, "error", removed)
+		}
+		if !errors.Is(err, kafka.ErrInvalidUpdateVersion) {
+			return result
+		}
+	}
+	return result
+}

@@ -1,0 +1,100 @@
+package kafkaapi
+
+import (
+	"context"
+	"log/slog"
+	"time"
+
+	"chronik/internal/base/acl"
+	"chronik/internal/base/clock"
+	"chronik/internal/base/config"
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/bounds"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/cluster/replica"
+	"chronik/internal/coord/group"
+	"chronik/internal/coord/schemas/validate"
+	"chronik/internal/coord/share"
+	"chronik/internal/coord/txn"
+	"chronik/internal/node/observe/auditlog"
+	"chronik/internal/node/observe/telemetry"
+	"chronik/internal/node/observe/traffic"
+	"chronik/internal/remote/tier"
+	"chronik/internal/remote/undo"
+)
+
+// Handlers implements the APIs. All exported fields are set before the first request.
+type Handlers struct {
+	NodeID   kafka.BrokerID
+	Store    metadata.Store
+	Replicas *replica.Manager
+	Groups   *group.Service
+	Shares   *share.Service
+	Txns     *txn.Service
+	Markers  *txn.Writer
+	IDs      *txn.ProducerIDs
+	Static   *config.Config // configuration at start
+	Config   *config.Live   // current configuration
+	HTTPPort int32          // the node's HTTP port; 0 without HTTP
+	Clock    clock.Clock
+	Logger   *slog.Logger
+	// SchemasAddress is the schema registry's address as [https://]host:port; empty without that
+	// listener.
+	SchemasAddress string
+	// Volume returns the size of the data directory's file system and its free space, in bytes.
+	Volume func() (total, usable int64, err error)
+	// Written returns the number of bytes appended to the node's logs so far. nil means none.
+	Written func() int64
+	// Unreachable reports whether a broker has disconnected or is silent. nil means never.
+	Unreachable func(id kafka.BrokerID) bool
+	// LeaseValid reports whether this node may serve without a quorum. nil means always.
+	LeaseValid func() bool
+	// Bounds returns the bounds of the partitions whose leaders respond.
+	Bounds func(context.Context, []kafka.TopicPartition) map[kafka.TopicPartition]bounds.Bounds
+	// APIs is Table(). It is a field because the table itself refers to the handlers.
+	APIs []Key
+	// Tier moves segments to the bucket; nil without a bucket.
+	Tier *tier.Manager
+	// Undo restores deleted topics and records; nil without a bucket.
+	Undo *undo.Service
+	// FlushTier uploads all records of a topic to the bucket, and FlushPartition the records of one
+	// partition; both are nil without a bucket.
+	FlushTier      func(ctx context.Context, topic *metadata.Topic) error
+	FlushPartition func(ctx context.Context, id kafka.TopicPartition) error
+	// AwaitSaved is publish.Publisher.Await; nil without a bucket.
+	AwaitSaved func(ctx context.Context, id kafka.TopicPartition, before time.Time, limit time.Duration)
+	// ClaimBucket makes this cluster the owner of its directory in the bucket; nil without a
+	// bucket.
+	ClaimBucket func(ctx context.Context, validateOnly bool) error
+	// Retention knows what share groups keep; nil if they keep nothing.
+	Retention *share.Retention
+	// Validator checks the records of topics with schema validation.
+	Validator *validate.Validator
+	// Authorizer decides what clients may do; nil allows everything. See NewAuthorizer.
+	Authorizer *acl.Authorizer
+	Audit      *auditlog.Log  // nil for none
+	Traffic    *traffic.Meter // nil for none
+	Telemetry  *telemetry.Receiver
+
+	fetchSessions fetchSessions
+	fetchEntries  fetchEntries
+	fetchFailures clock.LogLimit[kafka.TopicPartition]
+	tokenFailures clock.LogLimit[int16]
+	backlogs      backlogs
+	barriers      barriers
+	asked         func(Ask) // for tests
+}
+
+// Dispatch starts the request and returns its reply for the connection's write side. The caller has
+// checked key and version against [Table].
+func (h *Handlers) Dispatch(ctx context.Context, r *Request) Reply {
+	k := lookup(r.Key)
+	if k == nil {
+		return func(context.Context) Response { return Response{Close: true} }
+	}
+	r.access = h.access(r.Conn)
+	if h.Audit != nil {
+		return h.audited(ctx, k, r)
+	}
+	return k.handle(h, ctx, r)
+}

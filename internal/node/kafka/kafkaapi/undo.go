@@ -1,0 +1,234 @@
+package kafkaapi
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/base/acl"
+	"chronik/internal/base/clock"
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+	v1 "chronik/internal/node/http/api"
+	"chronik/internal/remote/undo"
+)
+
+// CreateTopics with these keys in a topic's configuration restores a topic; see undo.Find. The keys
+// are not stored.
+const (
+	RestoreOfKey = "restore.of" // the name of the source, or the ID of a deleted topic
+	RestoreAtKey = "restore.at" // see api.ParseTime
+)
+
+// These are chronik's own tagged fields, like baseTag.
+const (
+	purgeTag  = 10_000 // of a DeleteTopics request, without content
+	resultTag = 10_000 // of a topic in a response to CreateTopics or DeleteTopics, with JSON
+)
+
+// SetPurge makes a deletion final. The request may then also name topics that are already deleted
+// but restorable.
+func SetPurge(req *kmsg.DeleteTopicsRequest) { req.UnknownTags.Set(purgeTag, []byte{}) }
+
+func purges(req *kmsg.DeleteTopicsRequest) (set bool) {
+	req.UnknownTags.Each(func(tag uint32, _ []byte) { set = set || tag == purgeTag })
+	return set
+}
+
+func setResult(tags *kmsg.Tags, view any) {
+	value, err := json.Marshal(view)
+	if err != nil {
+		panic(err) // plain structs
+	}
+	tags.Set(resultTag, value)
+}
+
+// ResultOf returns the details of a restored or deleted topic from a response's tagged fields; nil
+// if there are none.
+func ResultOf[T v1.RestoredTopicView | v1.TopicDeletionView](tags *kmsg.Tags) (view *T) {
+	tags.Each(func(tag uint32, value []byte) {
+		if tag == resultTag && json.Unmarshal(value, &view) != nil {
+			view = nil
+		}
+	})
+	return view
+}
+
+// restoreOf is forkOf for a restore.
+func (h *Handlers) restoreOf(img *metadata.Image, r *Request, t *kmsg.CreateTopicsRequestTopic, given map[string]*string) (*fork, error) {
+	if given[RestoreOfKey] == nil || given[ForkOfKey] != nil || given[ForkAtKey] != nil {
+		return nil, kafka.ErrInvalidConfig.With("topic %s: a restore needs %s, and takes no keys of forks", t.Topic, RestoreOfKey)
+	}
+	name := *given[RestoreOfKey]
+	at, err := h.forkTime(t.Topic, RestoreAtKey, given[RestoreAtKey])
+	if err != nil {
+		return nil, err
+	}
+	origin, found := undo.Find(img, name, at)
+	if found {
+		name = origin.Topic.Name
+	}
+	if err := r.access.check(acl.Read, acl.Topic, name); err != nil && name == *given[RestoreOfKey] {
+		return nil, err
+	} else if err != nil { // this error would reveal the topic's name
+		return nil, kafka.ErrTopicAuthorizationFailed.With("not authorized to read topic %s", *given[RestoreOfKey])
+	}
+	switch {
+	case img.Follows() != "":
+		return nil, kafka.ErrPolicyViolation.With("this cluster follows cluster %s: restore topics there", img.Follows())
+	case img.Keep() == 0:
+		return nil, kafka.ErrInvalidRequest.With("this cluster keeps nothing that was deleted, because %s is 0; `chronik backup on` sets it", metadata.KeepKey)
+	case h.Undo == nil:
+		return nil, errNoBucketHere(h.NodeID)
+	case !found:
+		return nil, kafka.ErrUnknownTopicOrPartition.With("no topic %s exists or is kept; `chronik backup status` lists the deleted topics", name)
+	case origin.Deleted.IsZero() && !img.Keeps(origin.Topic):
+		return nil, kafka.ErrInvalidRequest.With("the records of topic %s are not in the bucket; `chronik backup status` says why", name)
+	case img.Topic(t.Topic) != nil:
+		return nil, kafka.ErrTopicAlreadyExists.With("topic %s exists, and a restore overwrites nothing; choose another name with --as", t.Topic)
+	case t.Topic == origin.Topic.ID.String():
+		return nil, kafka.ErrInvalidRequest.With("this is the ID of topic %s; choose a name with --as", name)
+	case kafka.IsInternalTopic(t.Topic) || t.Topic == metadata.SchemasTopic:
+		return nil, kafka.ErrInvalidTopic.With("topic %s is internal; choose another name with --as", t.Topic)
+	}
+	if len(t.ReplicaAssignment) == 0 && t.ReplicationFactor == -1 {
+		t.ReplicationFactor = int16(min(origin.Topic.Partitions.At(0).ReplicationFactor(), len(slices.Collect(img.Brokers()))))
+	}
+	return &fork{source: origin.Topic, origin: &origin}, inherit(t, origin.Topic, given, origin.Whole())
+}
+
+func errNoBucketHere(node kafka.BrokerID) error {
+	return kafka.ErrInvalidRequest.With("node %d has no bucket; set its key bucket, or ask another node", node)
+}
+
+// prepareRestore completes the command that creates a restored topic, and describes the result.
+func (h *Handlers) prepareRestore(ctx context.Context, cmd *metadata.CreateTopic, f *fork, dryRun bool) error {
+	plan, err := h.Undo.Prepare(ctx, *f.origin, cmd, dryRun)
+	if known := (*kafka.Error)(nil); err != nil && !errors.As(err, &known) {
+		return kafka.ErrKafkaStorageError.With("cannot read what the bucket keeps of topic %s: %v", f.source.Name, err)
+	} else if err != nil {
+		return err
+	}
+	v := &v1.RestoredTopicView{Source: f.source.Name, SourceID: f.source.ID.String(), Groups: plan.Groups, Notes: append([]string{}, plan.Notes...)}
+	if !f.origin.Deleted.IsZero() {
+		v.Deleted = new(f.origin.Deleted.UTC())
+	}
+	c, _ := h.Config.Load().ResolveTopic(cmd.Config) // checked before
+	expires := false
+	for i, p := range plan.Partitions {
+		v.Partitions = append(v.Partitions, v1.RestoredPartition{Partition: int32(i), Start: int64(p.Tier.Start), End: int64(p.Tier.End)})
+		expires = expires || p.Oldest > 0 && h.Clock.Now().UnixMilli()-p.Oldest > c.RetentionMillis
+	}
+	if expires && c.CleanupPolicy.Delete && c.RetentionMillis >= 0 {
+		v.Notes = append(v.Notes, "some records are older than retention.ms, and expire at once; to keep them, restore with retention.ms=-1")
+	}
+	f.restored = v
+	return nil
+}
+
+// deleteKeeping deletes a topic so that it can be restored. If the topic cannot be uploaded
+// completely, it is not deleted, because the user relies on being able to undo.
+func (h *Handlers) deleteKeeping(ctx context.Context, topic *metadata.Topic, timeout time.Duration) error {
+	if h.Undo == nil {
+		return errNoBucketHere(h.NodeID)
+	}
+	saving, cancel := h.within(ctx, int32(timeout.Milliseconds()*3/4)) // the rest is for the controller
+	defer cancel()
+	for attempt := rand.Uint64(); ; {
+		if err := h.Undo.Save(saving, topic, attempt, timeout); err != nil && h.Store.Image().TopicByID(topic.ID) != nil {
+			code := kafka.ErrRequestTimedOut
+			if errors.Is(err, kafka.ErrPolicyViolation) {
+				code = kafka.ErrPolicyViolation
+			}
+			return code.With("topic %s is not deleted, because it could not be restored completely: %s. "+
+				"Try again, or delete it for good with `chronik topic delete --purge`", topic.Name, *kafka.Message(err))
+		}
+		err := h.repeat(ctx, func() error { return h.Store.KeepTopic(ctx, metadata.KeepTopic{ID: topic.ID, Epochs: topic.Epochs()}) })
+		if !errors.Is(err, kafka.ErrInvalidUpdateVersion) || !clock.Sleep(ctx, h.Clock, creationPause) {
+			return err
+		}
+		topic = cmp.Or(h.Store.Image().TopicByID(topic.ID), topic)
+	}
+}
+
+// purge permanently deletes a topic, which may already be deleted but restorable. The notes say
+// where copies of its records remain.
+func (h *Handlers) purge(ctx context.Context, id kafka.TopicID) (notes []string, err error) {
+	if h.Store.Image().TopicByID(id) != nil {
+		if err := h.deleteOne(ctx, id); err != nil {
+			return nil, err
+		}
+	}
+	if h.Store.Image().Dropped(id).Kept != nil {
+		if err := h.repeat(ctx, func() error { return h.Store.KeepTopic(ctx, metadata.KeepTopic{ID: id, Release: true}) }); err != nil {
+			return nil, err
+		}
+	}
+	if len(h.Store.Image().ForksOf(id)) > 0 {
+		notes = append(notes, "records stay in the bucket for as long as forks or restored topics share them")
+	}
+	return notes, nil
+}
+
+// purgeSaveMillis limits how long a purge waits for the backup that no longer has its topics.
+const purgeSaveMillis = 5000
+
+// savePurges saves a backup, so that a restore of the cluster does not bring purged topics back. If
+// that fails, it adds a warning to the results.
+func (h *Handlers) savePurges(ctx context.Context, topics []deletion) {
+	inBucket := func(d deletion) bool {
+		return d.purge && d.valid && d.err == nil && h.Store.Image().HasDroppedTier(d.id)
+	}
+	if h.Tier == nil || !slices.ContainsFunc(topics, inBucket) {
+		return
+	}
+	ctx, cancel := h.within(ctx, purgeSaveMillis)
+	defer cancel()
+	if err := h.Tier.Saved(ctx); err != nil {
+		for i, d := range topics {
+			if inBucket(d) {
+				topics[i].result.Notes = append(d.result.Notes, "it stays in the bucket until this cluster can write there; see `chronik backup status`")
+			}
+		}
+	}
+}
+
+// awaitUpload uploads the records that DeleteRecords is about to delete, if deletions are
+// restorable. It returns the offset, with the high watermark in place of -1. Freeing disk space
+// must not depend on the bucket, so after half of the timeout the deletion proceeds anyway, unless
+// the node is stopping.
+func (h *Handlers) awaitUpload(ctx context.Context, topic string, partition int32, offset kafka.Offset, timeoutMillis int32) (kafka.Offset, error) {
+	img := h.Store.Image()
+	t := img.Topic(topic)
+	if t == nil || h.Tier == nil {
+		return offset, nil
+	}
+	id := t.TopicPartition(partition)
+	p, err := h.Replicas.Partition(id)
+	if err != nil || !p.Config().Undoable || !p.Config().CleanupPolicy.Delete || p.Source() != nil {
+		return offset, nil
+	}
+	s, err := p.Bounds(kafka.NoLeaderEpoch)
+	if err == nil && offset == -1 {
+		offset = s.HighWatermark
+	}
+	if err != nil || offset > s.HighWatermark || offset <= s.LogStart || offset <= img.TierOf(id).End && !img.Borrows(id) {
+		return offset, nil
+	}
+	waiting, cancel := h.within(ctx, timeoutMillis/2)
+	defer cancel()
+	// FlushPartition retries across leader changes, even if this node becomes the leader again.
+	if err := h.Tier.FlushPartition(waiting, id); ctx.Err() != nil {
+		return offset, kafka.ErrNotLeaderOrFollower.With("%s-%d: the wait for the bucket was interrupted", topic, partition)
+	} else if err != nil {
+		h.Logger.Warn("deleting records that are not in the bucket, and cannot be restored", "topic", topic, "partition", partition,
+			"to", int64(offset), "error", err)
+	}
+	return offset, nil
+}

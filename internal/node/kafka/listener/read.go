@@ -1,0 +1,281 @@
+package listener
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/base/wire"
+	"chronik/internal/node/auth"
+	"chronik/internal/node/kafka/kafkaapi"
+)
+
+const (
+	produceKey     = 0
+	apiVersionsKey = 18
+	// minProduceVersion is the lowest supported version of Produce. Lower versions are advertised,
+	// because old versions of librdkafka do not compress otherwise (KAFKA-18659), but the response
+	// is UNSUPPORTED_VERSION.
+	minProduceVersion = 3
+)
+
+// pausedFrame is the largest request, in bytes, that is kept in memory during a pause.
+const pausedFrame = 16 << 10
+
+// readLoop reads and dispatches requests until the connection is closed or a request is invalid:
+// the bytes after an invalid request may not be a request.
+func (c *connection) readLoop() {
+	for !c.draining.Load() {
+		c.awaitQuota()
+		c.limitFrames()
+		if err := c.reader.Next(&c.frame, c.ctx.Done()); err != nil {
+			c.readEnded(err)
+			return
+		}
+		c.read.Add(1)
+		if len(c.frame.Bytes) <= pausedFrame { // a response may have caused a pause meanwhile
+			c.awaitQuota()
+		}
+		c.endIfRevoked()
+		if c.broken.Load() { // further requests are discarded; see end
+			c.frame.Release()
+			continue
+		}
+		if err := c.accept(); err != nil {
+			c.refuse(err)
+			c.frame.Release()
+			c.done.Add(1)
+			return
+		}
+		if c.session != nil && c.session.Failed() {
+			return
+		}
+	}
+}
+
+// refuse counts and logs an invalid request.
+func (c *connection) refuse(err error) {
+	if errors.Is(err, auth.ErrExpired) {
+		c.log(slog.LevelInfo, "connection closed", err)
+		return
+	}
+	c.server.counters.refused.Add(1)
+	var header *wire.Header
+	if h, _ := wire.ParseHeader(c.frame.Bytes); len(c.frame.Bytes) >= wire.MinHeader {
+		header = &h
+	}
+	c.logRefusal(header, "connection closed: request refused", err)
+}
+
+// refusal identifies refused requests, to log repeated refusals less often.
+type refusal struct {
+	client       string
+	key, version int16
+	error        string // with the address; only without a request header
+}
+
+// maxLoggedID is the logged part of a client ID, in bytes.
+const maxLoggedID = 100
+
+// logRefusal logs a refused request; repetitions are logged at debug level. h is nil if there is no
+// request header.
+func (c *connection) logRefusal(h *wire.Header, message string, err error) {
+	kind := refusal{client: c.clientID, key: -1, error: fmt.Sprint(c.api.Remote, err)}
+	if h != nil {
+		kind = refusal{client: string(h.ClientID), key: h.Key, version: h.Version}
+	}
+	kind.client = kind.client[:min(len(kind.client), maxLoggedID)]
+	level := slog.LevelDebug
+	suppressed, ok := c.server.refusals.Allow(kind, c.server.opts.Clock.Now())
+	if ok {
+		level = slog.LevelWarn
+	}
+	attributes := []any{"client", kind.client, "remote", c.api.Remote, "listener", c.api.Listener, "error", err}
+	if h != nil {
+		attributes = append(attributes, "api", wire.KeyName(h.Key), "key", h.Key, "version", h.Version)
+	}
+	if suppressed > 0 {
+		attributes = append(attributes, "suppressed", suppressed)
+	}
+	c.server.opts.Logger.Log(c.ctx, level, message, attributes...)
+}
+
+// limitFrames accepts only small requests before authentication.
+func (c *connection) limitFrames() {
+	if c.session == nil {
+		return
+	}
+	limit := c.server.opts.Limits.RequestBytes
+	if c.api.Principal == "" {
+		limit = min(limit, c.server.opts.Limits.PreAuthRequestBytes)
+	}
+	c.reader.SetLimit(limit)
+}
+
+// accept checks, decodes and dispatches c.frame, and takes ownership of the frame unless the result
+// is an error.
+func (c *connection) accept() error {
+	if c.session != nil && c.session.ExpectsToken() {
+		return c.acceptToken()
+	}
+	h, err := wire.ParseHeader(c.frame.Bytes)
+	if err != nil && len(c.frame.Bytes) < wire.MinHeader {
+		return err
+	}
+	minVersion, maxVersion, known := c.server.opts.Handlers.Lookup(h.Key)
+	if h.Key == produceKey {
+		minVersion = max(minVersion, minProduceVersion)
+	}
+	supported := known && h.Version >= minVersion && h.Version <= maxVersion
+	if c.session != nil && !isSASL(h.Key) {
+		if err := c.session.Admit(h.Key, supported); err != nil {
+			return err
+		}
+	}
+	if !supported {
+		return c.acceptUnsupported(&h, known, minVersion, maxVersion)
+	}
+	if err != nil {
+		return err
+	}
+	cost, err := wire.Check(h.Key, h.Version, h.Body, &c.server.guard)
+	if err != nil {
+		return err
+	}
+	it, size := c.server.newInflight(h.Key), len(c.frame.Bytes)
+	if err := c.decode(it, &h, cost); err != nil {
+		return err
+	}
+	c.charge(it, size)
+	if c.session != nil && isSASL(h.Key) {
+		it.reply = c.authenticate(&it.request)
+	} else {
+		it.reply = c.server.opts.Handlers.Dispatch(c.ctx, &it.request)
+		c.chargeTime(it)
+	}
+	if it.request.Detached {
+		it.request.Body = nil
+		it.frame.Release()
+		it.releaseDecoded()
+	} else if it.request.Stored && !it.frame.Oversize() {
+		it.frame.Release()
+	}
+	c.enqueue(it)
+	return nil
+}
+
+// decode decodes a request that has passed wire.Check.
+func (c *connection) decode(it *inflight, h *wire.Header, cost wire.Cost) error {
+	it.began = c.server.opts.Clock.Now()
+	it.request.Received = it.began
+	it.key, it.version, it.correlationID = h.Key, h.Version, h.CorrelationID
+	if cost.Decoded > 0 {
+		if err := c.reserveDecoded(it, cost.Decoded); err != nil {
+			return err
+		}
+	}
+	body := it.request.Body
+	body.SetVersion(h.Version)
+	read, keepsFrame := body.ReadFrom, cost.HoldsFrame
+	if h.Key == produceKey { // strings point into the frame, too
+		read, keepsFrame = it.produce.UnsafeReadFrom, true
+	}
+	if err := read(h.Body); err != nil {
+		it.releaseDecoded()
+		return err
+	}
+	it.request.Key, it.request.Version = h.Key, h.Version
+	it.request.ClientID, it.request.Conn = c.intern(h.ClientID), &c.api
+	if keepsFrame {
+		it.frame = c.frame
+		c.frame = wire.Frame{}
+	} else {
+		c.frame.Release()
+	}
+	return nil
+}
+
+// reserveDecoded reserves memory for a decoded request, until releaseDecoded.
+func (c *connection) reserveDecoded(it *inflight, n int64) error {
+	from, waited, err := c.server.decoded.acquire(n, c.read.Load() == c.done.Load()+1, c.ctx.Done())
+	if err == nil {
+		it.decoded, it.decodedFrom = n, from
+	}
+	if waited { // the wait for memory does not count against the client's timeout
+		it.request.Received = c.server.opts.Clock.Now()
+	}
+	return err
+}
+
+func (it *inflight) releaseDecoded() {
+	if it.decodedFrom != nil {
+		it.decodedFrom.Release(it.decoded)
+		it.decodedFrom, it.decoded = nil, 0
+	}
+}
+
+// intern avoids an allocation for each request: the client ID of a connection rarely changes.
+func (c *connection) intern(id []byte) string {
+	if c.clientID != string(id) {
+		c.clientID = string(id)
+	}
+	return c.clientID
+}
+
+// readEnded handles an error of reader.Next.
+func (c *connection) readEnded(err error) {
+	var size *wire.FrameSizeError
+	switch {
+	case c.draining.Load():
+		return // queued requests still get their responses
+	case errors.As(err, &size):
+		c.refuse(err)
+		return
+	case errors.Is(err, io.EOF), errors.Is(err, net.ErrClosed), errors.Is(err, wire.ErrCanceled), c.broken.Load():
+	default:
+		c.log(slog.LevelDebug, "read from client failed", err)
+	}
+	c.abort()
+}
+
+func (c *connection) log(level slog.Level, message string, err error) {
+	c.server.opts.Logger.Log(c.ctx, level, message, "remote", c.api.Remote, "listener", c.api.Listener,
+		"client", c.clientID, "error", err)
+}
+
+// newInflight returns an inflight with an empty request. An inflight for Produce is reused after
+// recycle.
+func (s *Server) newInflight(key int16) *inflight {
+	if key != produceKey {
+		return &inflight{request: kafkaapi.Request{Body: kmsg.RequestForKey(key)}}
+	}
+	it, _ := s.produces.Get().(*inflight)
+	if it == nil {
+		it = &inflight{}
+	}
+	it.request.Body = &it.produce
+	return it
+}
+
+// recycle releases the resources of a request once its response is encoded.
+func (s *Server) recycle(it *inflight) {
+	it.frame.Release()
+	it.releaseDecoded()
+	if it.request.Body != kmsg.Request(&it.produce) {
+		return
+	}
+	topics := it.produce.Topics
+	if cap(topics) > maxRecycledTopics {
+		return
+	}
+	clear(topics[:cap(topics)]) // the topics point into the frame
+	it.request.Reset()
+	*it = inflight{request: it.request, produce: kmsg.ProduceRequest{Topics: topics[:0]}}
+	s.produces.Put(it)
+}
+
+const maxRecycledTopics = 64

@@ -1,0 +1,259 @@
+package listener
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"net"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+
+	"chronik/internal/base/clock"
+	"chronik/internal/base/config"
+	"chronik/internal/base/wire"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/node/auth"
+	"chronik/internal/node/kafka/kafkaapi"
+	"chronik/internal/node/kafka/quota"
+	"chronik/internal/node/observe/auditlog"
+)
+
+// Server is the node's Kafka listeners and their connections.
+type Server struct {
+	opts      Options
+	ctx       context.Context // of Run; used only by the goroutines that Run starts
+	listeners []*listener
+	tls       []*tlsFiles // of the TLS listeners
+
+	guard      wire.GuardLimits
+	frames     *wire.Frames
+	decoded    decodedMemory
+	responses  *wire.Budget
+	encoding   chan struct{} // slots for encoding responses that may be large
+	produces   sync.Pool     // *inflight
+	responders responders
+	counters   counters
+	quotas     *quota.Tracker
+	draining   chan struct{} // closed when no more requests are read
+	refusals   clock.LogLimit[refusal]
+	failures   clock.LogLimit[failure]
+
+	goroutines sync.WaitGroup
+	mu         struct {
+		sync.Mutex
+		connections map[uint64]*connection // by ID
+		byIP        map[netip.Addr]int     // number of connections
+		lastID      uint64
+		closing     bool
+	}
+}
+
+// New opens the listening sockets, so that a port in use is reported here. Connections are accepted
+// by Run.
+func New(opts Options) (*Server, error) {
+	if opts.Limits.WriteStall == 0 {
+		opts.Limits.WriteStall = opts.Limits.Idle
+	}
+	if err := checkSchemas(opts.Handlers); err != nil {
+		return nil, err
+	}
+	s := &Server{
+		opts:      opts,
+		frames:    wire.NewFrames(opts.Limits.RequestsInFlightBytes),
+		decoded:   newDecodedMemory(opts.Limits.DecodedInFlightBytes),
+		responses: wire.NewBudget(opts.Limits.ResponsesInFlightBytes),
+		encoding:  make(chan struct{}, encodersMax),
+		guard:     wire.DefaultGuardLimits(),
+		quotas:    quota.New(),
+		draining:  make(chan struct{}),
+	}
+	s.guard.MaxDecoded = min(s.guard.MaxDecoded, largeDecoded(opts.Limits.DecodedInFlightBytes)) // a larger request would wait forever
+	if opts.Limits.Oversize {
+		s.frames.AdmitOversize(int64(opts.Limits.RequestBytes))
+	}
+	if most := s.frames.MaxFrame(); int64(opts.Limits.RequestBytes) > most {
+		return nil, fmt.Errorf("socket.request.max.bytes=%d is too large for requests.in.flight.max.bytes=%d, which reserves a part for small requests: "+
+			"raise the latter, or lower the former to %d", opts.Limits.RequestBytes, opts.Limits.RequestsInFlightBytes, most)
+	}
+	s.responders.init()
+	s.mu.connections, s.mu.byIP = map[uint64]*connection{}, map[netip.Addr]int{}
+	if err := s.listen(); err != nil {
+		s.closeListeners()
+		return nil, err
+	}
+	return s, nil
+}
+
+// checkSchemas returns an error if an advertised version has no schema for wire.Check.
+func checkSchemas(h Handlers) error {
+	for key := range int16(1 << 10) {
+		_, maxVersion, ok := h.Lookup(key)
+		if !ok {
+			continue
+		}
+		if _, walked, known := wire.Versions(key); !known || walked < maxVersion {
+			return fmt.Errorf("API key %d is advertised up to version %d, but internal/base/wire has no schema for it", key, maxVersion)
+		}
+	}
+	return nil
+}
+
+// Addrs returns the addresses that the listeners are bound to, in the order of Options.Listeners.
+func (s *Server) Addrs() []net.Addr {
+	addrs := make([]net.Addr, len(s.listeners))
+	for i, l := range s.listeners {
+		addrs[i] = l.Addr()
+	}
+	return addrs
+}
+
+// Run accepts and serves connections until ctx ends, and then closes them at once. Call Shutdown
+// first to let requests finish.
+func (s *Server) Run(ctx context.Context) {
+	s.ctx = ctx
+	s.responders.start()
+	s.goroutines.Add(1 + len(s.listeners))
+	go s.sweep()
+	for _, l := range s.listeners {
+		go s.accept(l)
+	}
+	<-ctx.Done()
+	for _, c := range s.stopAccepting() {
+		c.abort()
+	}
+	s.goroutines.Wait()
+	s.responders.close()
+}
+
+// Shutdown closes the listening sockets, stops reading requests, and waits until the requests in
+// progress have their responses. After half of the time until ctx ends, or after two seconds, it
+// cancels the contexts of replies that still wait, and writes their responses. It returns an error
+// if connections remain when ctx ends.
+func (s *Server) Shutdown(ctx context.Context) error {
+	for _, c := range s.stopAccepting() {
+		c.drain()
+	}
+	wait := repliesWait
+	if deadline, ok := ctx.Deadline(); ok {
+		wait = min(wait, deadline.Sub(s.opts.Clock.Now())/2)
+	}
+	impatient := s.opts.Clock.NewTimer(wait)
+	defer impatient.Stop()
+	poll := s.opts.Clock.NewTicker(5 * time.Millisecond)
+	defer poll.Stop()
+	for len(s.open()) > 0 {
+		select {
+		case <-poll.C():
+		case <-impatient.C():
+			for _, c := range s.open() {
+				c.cancel()
+			}
+		case <-ctx.Done():
+			return fmt.Errorf("connections closed before all responses were sent: %w", ctx.Err())
+		}
+	}
+	return nil
+}
+
+// repliesWait is the time in which replies may finish during a shutdown before their contexts are
+// canceled.
+const repliesWait = 2 * time.Second
+
+// stopAccepting closes the listening sockets and returns the open connections.
+func (s *Server) stopAccepting() []*connection {
+	s.mu.Lock()
+	if !s.mu.closing {
+		close(s.draining)
+	}
+	s.mu.closing = true
+	s.mu.Unlock()
+	s.closeListeners()
+	return s.open()
+}
+
+func (s *Server) closeListeners() {
+	for _, l := range s.listeners {
+		if err := l.Close(); err != nil && !errors.Is(err, net.ErrClosed) {
+			s.opts.Logger.Warn("listening socket not closed", "listener", l.Name, "error", err)
+		}
+	}
+}
+
+func (s *Server) open() []*connection {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Collect(maps.Values(s.mu.connections))
+}
+
+// Handlers process requests.
+type Handlers interface {
+	// Lookup returns the advertised versions of an API key.
+	Lookup(key int16) (minVersion, maxVersion int16, ok bool)
+	// Dispatch runs the first half of a request and returns the second half. Dispatch is called in
+	// the order of the connection's requests, and must not wait for other nodes, commits or data.
+	// The server calls every Reply exactly once, so that the Reply can release resources; if the
+	// connection is closed, the context has ended.
+	Dispatch(ctx context.Context, r *kafkaapi.Request) kafkaapi.Reply
+}
+
+// Options configure a Server.
+type Options struct {
+	Listeners []ListenerOptions
+	Handlers  Handlers
+	Clock     clock.Clock
+	Logger    *slog.Logger
+	// Listen opens a listening socket; nil means net.Listen.
+	Listen func(network, address string) (net.Listener, error)
+	Limits Limits
+	// ConnectionLimits returns the current limits, which may change at run time.
+	ConnectionLimits func() ConnectionLimits
+	// Quotas returns the current client quotas; may be nil.
+	Quotas func() *metadata.Quotas
+	// Audit gets failed authentications; nil for none.
+	Audit *auditlog.Log
+}
+
+// ListenerOptions configure one listener.
+type ListenerOptions struct {
+	Name           string                // as configured, such as "tls://0.0.0.0:9093"
+	Address        string                // host:port
+	TLS            *TLSOptions           // nil without TLS
+	PrincipalRules config.PrincipalRules // of client certificates
+	Auth           *auth.Authenticator   // authenticates SASL clients; nil without SASL
+}
+
+// TLSOptions configure TLS. Changed files are reloaded.
+type TLSOptions struct {
+	CertFile     string // PEM, the chain
+	KeyFile      string // PEM
+	ClientCAFile string // PEM; the authorities that sign client certificates
+	ClientAuth   config.ClientAuth
+	MinVersion   uint16 // of TLS, as in crypto/tls; 0 for 1.2
+	MaxVersion   uint16 // 0 for the newest
+}
+
+// Limits bound the resources that clients can use, except the number of connections. The
+// configuration has their defaults.
+type Limits struct {
+	RequestBytes          int32 // size of one request
+	PreAuthRequestBytes   int32 // size of one request before authentication, on listeners with SASL
+	RequestsInFlightBytes int64 // frames of all requests in progress
+	// Oversize admits requests above RequestsInFlightBytes, one at a time.
+	Oversize bool
+	// SocketBufferBytes limits each of the kernel's buffers of a connection; 0 lets them grow.
+	SocketBufferBytes    int
+	DecodedInFlightBytes int64 // memory allocated to decode the requests in progress
+	// ResponsesInFlightBytes limits encoded responses above 4 KiB. Beyond the limit, slow readers
+	// are disconnected.
+	ResponsesInFlightBytes int64
+	QueuedReplies          int // per connection
+	// Idle is how long a connection may have no request in progress; negative for no limit.
+	Idle time.Duration
+	// WriteStall is the time within which a client must read some of its response; 0 means Idle.
+	WriteStall time.Duration
+	Handshake  time.Duration // time for the TLS handshake, and for a client to authenticate
+}

@@ -1,0 +1,258 @@
+package health
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/node/http/api"
+)
+
+// Facts are the state of the cluster as one node sees it.
+type Facts struct {
+	Now     time.Time
+	Cluster api.ClusterView
+	Image   *metadata.Image
+	// ControllerSince is when the node learned of the controller or lost it; zero if it has never
+	// known one.
+	ControllerSince time.Time
+	Reports         map[kafka.BrokerID]Report
+	Silent          map[kafka.BrokerID]error // why other nodes have no report
+	Differences     []api.Difference
+	// Visible reports whether the client may describe a topic; nil for a client that may describe
+	// the cluster.
+	Visible func(topic string) bool
+}
+
+// checkPause is the longest pause between two checks across which a problem counts as the same.
+const checkPause = 30 * time.Second
+
+// Checker remembers when it first saw each problem, for problems whose start is not recorded
+// elsewhere. The zero value is ready, and safe for concurrent use.
+type Checker struct {
+	mu struct {
+		sync.Mutex
+		seen map[problemKey]sighting
+	}
+}
+
+type problemKey struct {
+	kind, summary string
+}
+
+type sighting struct{ first, last time.Time }
+
+// Check returns the problems of the cluster.
+func (c *Checker) Check(f Facts) api.HealthView {
+	v := api.HealthView{
+		Status: api.HealthOK, Node: f.Cluster.Node, Time: f.Now.UTC(), OwnTopics: f.Visible != nil,
+		Problems: []api.HealthProblem{}, Nodes: []api.NodeHealth{},
+	}
+	var reported []api.HealthProblem
+	bucket := slices.Clone(f.Cluster.BucketProblems)
+	for _, id := range slices.Sorted(maps.Keys(f.Reports)) {
+		r := f.Reports[id]
+		reported, bucket = append(reported, r.Problems...), append(bucket, r.BucketProblems...)
+		if !v.OwnTopics {
+			v.Nodes = append(v.Nodes, r.NodeHealth)
+		}
+	}
+	slices.Sort(bucket)
+	f.Cluster.BucketProblems = slices.Compact(bucket)
+	for _, fault := range Faults(&f.Cluster, func(b *api.BrokerView) bool { _, ok := f.Reports[b.ID]; return ok }) {
+		v.Problems = append(v.Problems, f.explain(fault)...)
+	}
+	if !v.OwnTopics {
+		reported = append(f.withSlowNodes(reported), f.differentSettings()...)
+	}
+	v.Problems = append(v.Problems, reported...)
+	c.date(v.Problems, f.Now, v.OwnTopics)
+	if v.OwnTopics {
+		restrict(v.Problems)
+	}
+	// "critical" sorts before "warning".
+	slices.SortStableFunc(v.Problems, func(a, b api.HealthProblem) int { return cmp.Compare(a.Severity, b.Severity) })
+	if len(v.Problems) > 0 {
+		v.Status = v.Problems[0].Severity
+	}
+	return v
+}
+
+// explain turns a fault into the problems that the client may see.
+func (f *Facts) explain(fault Fault) []api.HealthProblem {
+	p := api.HealthProblem{Kind: fault.kind, Severity: api.HealthWarning}
+	switch fault.kind {
+	case kindPartitions:
+		problems := partitionProblems(f.Image, f.Visible)
+		for i := range problems {
+			// Without a controller, the leaders' leases end.
+			if p := &problems[i]; p.Kind == underReplicated.name && f.Cluster.Controller >= 0 {
+				p.Next = "Clients can read and write. " + p.Next
+			}
+		}
+		return problems
+	case kindNoController:
+		p.Severity, p.Summary, p.Since = api.HealthCritical, "There is no controller", f.ControllerSince
+		p.AtLeast = true // the node notices the loss only after a timeout
+		p.Why = fmt.Sprintf("Node %d reaches no majority of the voters %s. Without a controller, no leader is elected "+
+			"and metadata cannot change; the other facts here may be out of date.", f.Cluster.Node, list(f.Cluster.Voters))
+		p.Next = fmt.Sprintf("Start or reconnect voters until %d of them reach each other.", len(f.Cluster.Voters)/2+1)
+		p.Command = "chronik cluster status"
+	case kindSilent:
+		p.Node, p.Summary = &fault.node, fmt.Sprintf("Node %d could not be checked", fault.node)
+		p.Why = fmt.Sprint(cmp.Or(f.Silent[fault.node], errUnasked))
+		p.Next = "Start the node if it has stopped. Otherwise check that the other nodes reach it, " +
+			"and that it runs this release with the key http."
+		p.Command = "chronik cluster status"
+	case kindFenced:
+		b := f.Image.Broker(fault.node)
+		if f.Visible != nil || b == nil {
+			return nil
+		}
+		p.Node, p.Summary, p.Why = &fault.node, fmt.Sprintf("Node %d is down", b.ID), b.Reason
+		// A registration may have replaced the time at which the broker was fenced.
+		if p.Since, p.AtLeast = b.Since, int64(b.StateOffset) == int64(b.Epoch); p.AtLeast {
+			p.Summary = fmt.Sprintf("Node %d does not serve yet", b.ID)
+		}
+		p.Next = "Start the node, or read its log if it runs. If it is lost for good, remove it."
+	case kindBucket:
+		if f.Visible != nil {
+			return nil
+		}
+		p.Summary, p.Why = "The bucket cannot be used", fault.Text
+		p.Next, p.Command = "Correct the bucket or its credentials; until then, disks fill up.", "chronik tier check"
+	}
+	return []api.HealthProblem{p}
+}
+
+var errUnasked = errors.New("it has become live during the check")
+
+// withSlowNodes adds a problem for each node that the controller keeps from leading because its
+// disk is slow. If the node has reported that itself, only the start time is taken from the
+// metadata.
+func (f *Facts) withSlowNodes(reported []api.HealthProblem) []api.HealthProblem {
+	for b := range f.Image.Brokers() {
+		if !b.Slow {
+			continue
+		}
+		i := slices.IndexFunc(reported, func(p api.HealthProblem) bool {
+			return (p.Kind == DiskFull.name || p.Kind == DiskSlow.name) && p.Node != nil && *p.Node == b.ID
+		})
+		if i < 0 {
+			i, reported = len(reported), append(reported, api.HealthProblem{
+				Kind: DiskSlow.name, Severity: api.HealthWarning, Node: new(b.ID), Why: b.Reason, Next: DiskSlow.next,
+				Summary: fmt.Sprintf("Node %d has handed over its partitions because of its disk", b.ID),
+			})
+		}
+		reported[i].Since, reported[i].AtLeast = b.Since, true
+	}
+	return reported
+}
+
+// differentFiles returns a problem if the nodes that have an apply.file disagree about its content.
+func (f *Facts) differentFiles() []api.HealthProblem {
+	nodes := map[string][]kafka.BrokerID{}
+	for _, id := range slices.Sorted(maps.Keys(f.Reports)) {
+		if digest := f.Reports[id].ApplyDigest; digest != "" {
+			nodes[digest] = append(nodes[digest], id)
+		}
+	}
+	if len(nodes) < 2 {
+		return nil
+	}
+	var groups []string
+	for _, ids := range nodes {
+		groups = append(groups, "("+list(ids)+")")
+	}
+	slices.Sort(groups)
+	return []api.HealthProblem{{
+		Kind: "apply_files_differ", Severity: api.HealthWarning, Summary: "The nodes have different files in apply.file",
+		Why: "Nodes with equal files: " + strings.Join(groups, ", ") +
+			". Where the files disagree, the node that starts or reads its file last wins.",
+		Next: "Give all nodes the same file. A changed ConfigMap needs about a minute to reach all pods.",
+	}}
+}
+
+// date fills in missing start times, with the first of the consecutive checks that have seen the
+// problem. Checks limited to a client's own topics are not remembered, because their results differ
+// between clients.
+func (c *Checker) date(problems []api.HealthProblem, now time.Time, ownTopics bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	seen := map[problemKey]sighting{}
+	if ownTopics { // such a check does not show that other problems have ended
+		maps.Copy(seen, c.mu.seen)
+		maps.DeleteFunc(seen, func(_ problemKey, s sighting) bool { return now.Sub(s.last) > checkPause })
+	}
+	for i := range problems {
+		p := &problems[i]
+		if p.Since.IsZero() {
+			p.Since, p.AtLeast = now, true
+			if key := (problemKey{p.Kind, p.Summary}); !ownTopics || p.Kind == kindSilent {
+				if s, ok := c.mu.seen[key]; ok && now.Sub(s.last) <= checkPause {
+					p.Since = s.first
+				}
+				seen[key] = sighting{p.Since, now}
+			}
+		}
+		p.Since = p.Since.UTC()
+	}
+	c.mu.seen = seen
+}
+
+// restrict removes the details and advice that a client without Describe on the cluster may not
+// see. Causes can name other clients, files and buckets.
+func restrict(problems []api.HealthProblem) {
+	for i := range problems {
+		p := &problems[i]
+		p.Why, p.Next, p.Command = "", "Tell the operator of the cluster.", ""
+	}
+}
+
+// The kinds of faults. They are also kinds of problems, except that faults of partitions are split
+// into several kinds of problems.
+const (
+	kindNoController = "no_controller"
+	kindFenced       = "node_fenced"
+	kindSilent       = "node_silent"
+	kindPartitions   = "partitions"
+	kindBucket       = "bucket"
+)
+
+// Fault is a problem that the state of the cluster shows.
+type Fault struct {
+	Text string
+	kind string
+	node kafka.BrokerID
+}
+
+// Faults returns the problems that a cluster's status shows. responds reports whether a live broker
+// has responded.
+func Faults(v *api.ClusterView, responds func(*api.BrokerView) bool) (all []Fault) {
+	if v.Controller < 0 {
+		all = append(all, Fault{Text: "no controller", kind: kindNoController})
+	}
+	for _, b := range v.Brokers {
+		switch {
+		case b.State != api.StateLive:
+			all = append(all, Fault{fmt.Sprintf("broker %d is %s", b.ID, b.State), kindFenced, b.ID})
+		case !responds(&b):
+			all = append(all, Fault{fmt.Sprintf("broker %d does not respond", b.ID), kindSilent, b.ID})
+		}
+	}
+	if v.Offline > 0 || v.UnderReplicated > 0 {
+		text := fmt.Sprintf("%d partitions without a leader, %d under-replicated", v.Offline, v.UnderReplicated)
+		all = append(all, Fault{Text: text, kind: kindPartitions})
+	}
+	for _, problem := range v.BucketProblems {
+		all = append(all, Fault{Text: problem, kind: kindBucket})
+	}
+	return all
+}

@@ -1,0 +1,100 @@
+package health
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/node/http/api"
+)
+
+// The kinds of problems that the metadata of partitions show. A partition has only the first that
+// applies.
+var (
+	offline = Kind{"partitions_offline", api.HealthCritical, "{partitions} {is} offline", true,
+		"Start a node that has all records of the partitions. Until then, clients cannot read or write them.", explainCommand}
+	underMinInsync = Kind{"partitions_under_min_insync", api.HealthCritical,
+		"{partitions} {is} below min.insync.replicas", true,
+		"Bring back the missing replicas. Until then, writes with acks=all are refused.", explainCommand}
+	underReplicated = Kind{"partitions_under_replicated", api.HealthWarning, "{partitions} {is} under-replicated", true,
+		"Replicas catch up by themselves once their nodes run; if they do not, find out what they wait for.",
+		explainCommand}
+)
+
+func partitionProblems(img *metadata.Image, visible func(topic string) bool) []api.HealthProblem {
+	b := NewBuilder(kafka.NoLeader, visible)
+	for t, p := range img.Partitions() {
+		replicas, isr := p.Settled(p.Replicas), p.Settled(p.ISR)
+		if p.Leader != kafka.NoLeader && len(isr) == len(replicas) {
+			continue
+		}
+		missing := slices.DeleteFunc(slices.Clone(replicas), func(id kafka.BrokerID) bool { return slices.Contains(isr, id) })
+		f := Finding{Topic: t.Name, Partition: p.Index}
+		var first, before *metadata.Change
+		switch {
+		case p.Leader == kafka.NoLeader:
+			f.Kind = &offline
+			first, before = streak(p, func(c *metadata.Change) bool { return c.Leader == kafka.NoLeader })
+			f.AtLeast = before == nil
+		case img.UnderMinInsync(t, p):
+			f.Kind = &underMinInsync
+			least := img.MinInsyncReplicas(t, len(replicas))
+			first, before = streak(p, func(c *metadata.Change) bool {
+				return c.Leader != kafka.NoLeader && len(c.ISR) < least && lacks(c, missing)
+			})
+			f.AtLeast = before == nil || len(before.ISR) < least
+			// min.insync.replicas may have been lower then.
+			if first != nil && first.Offset < max(t.ConfigOffset, img.ConfigChangedAt(metadata.Resource{Type: metadata.BrokerResource})) {
+				f.Why, first = first.Reason, nil
+			}
+		default:
+			f.Kind = &underReplicated
+			first, before = streak(p, func(c *metadata.Change) bool { return lacks(c, missing) })
+			f.AtLeast = before == nil || len(before.ISR) < len(replicas)
+		}
+		if first != nil {
+			f.Since, f.Why = first.Time, first.Reason
+		}
+		b.Add(f)
+	}
+	return b.Problems()
+}
+
+// lacks reports whether one of the replicas was out of sync after a change.
+func lacks(c *metadata.Change, replicas []kafka.BrokerID) bool {
+	return slices.ContainsFunc(replicas, func(id kafka.BrokerID) bool { return !slices.Contains(c.ISR, id) })
+}
+
+// streak returns the first change of the latest run of changes that satisfy holds, and the change
+// before that run. Each is nil if it is not in the partition's history.
+func streak(p *metadata.Partition, holds func(*metadata.Change) bool) (first, before *metadata.Change) {
+	for i := len(p.History) - 1; i >= 0; i-- {
+		if !holds(&p.History[i]) {
+			return first, &p.History[i]
+		}
+		first = &p.History[i]
+	}
+	return first, nil
+}
+
+// earlier reports whether a is before b. An unknown (zero) time counts as later than any other.
+func earlier(a, b time.Time) bool { return !a.IsZero() && (b.IsZero() || a.Before(b)) }
+
+func list(ids []kafka.BrokerID) string {
+	var names []string
+	for _, id := range ids {
+		names = append(names, strconv.Itoa(int(id)))
+	}
+	return strings.Join(names, ", ")
+}
+
+func counted(n int, noun string) string {
+	if n == 1 {
+		return "1 " + noun
+	}
+	return fmt.Sprintf("%d %ss", n, noun)
+}

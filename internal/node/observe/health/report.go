@@ -1,0 +1,167 @@
+package health
+
+import (
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/node/http/api"
+)
+
+// Report has the problems that a node has found on itself. Nodes send it to each other as JSON.
+type Report struct {
+	api.NodeHealth
+	OwnTopics      bool                `json:"own_topics"` // as in api.HealthView
+	Problems       []api.HealthProblem `json:"problems"`   // Since is zero if unknown
+	BucketProblems []string            `json:"bucket_problems"`
+	// ApplyDigest identifies the content of apply.file; "" without a valid file.
+	ApplyDigest string `json:"apply_digest,omitempty"`
+}
+
+// Kind is a kind of problems, with its texts.
+type Kind struct {
+	name, severity string
+	summary        string // with placeholders; see Builder.Problems
+	ofPartitions   bool
+	next, command  string
+}
+
+const (
+	explainCommand = "chronik explain {example}"
+	examplesMax    = 5
+)
+
+// The kinds of problems that only a node itself knows.
+var (
+	NoLease = Kind{"node_cut_off", api.HealthCritical, "Node {node} has lost contact with the controller", false,
+		"Check the network between the nodes, and whether the machine pauses.", "chronik cluster status"}
+	DiskFull = Kind{"disk_full", api.HealthCritical, "The disk of node {node} is full", false,
+		"Enlarge the disk, shorten the retention of large topics, or add a node.", ""}
+	DiskLow  = Kind{"disk_low", api.HealthWarning, "The disk of node {node} is filling up", false, DiskFull.next, ""}
+	DiskSlow = Kind{"disk_slow", api.HealthWarning, "The disk of node {node} is slow", false,
+		"Check the disk and what else uses it. The node leads again once its disk is fast and has space.", ""}
+	Damaged = Kind{"damage", api.HealthWarning, "{partitions} on node {node} {is} damaged", true,
+		"The node repairs them from other replicas. Follow the repair, and check the disk.", "chronik audit"}
+	DamagedAlone = Kind{"damage_without_replica", api.HealthCritical,
+		"{partitions} on node {node} {is} damaged, with no other replica", true,
+		"Consumers cannot read the damaged offsets. Restore the files, or move the consumers past them.", "chronik audit"}
+	Differs = Kind{"replicas_differ", api.HealthWarning, "{partitions} led by node {node} had replicas with different records", true,
+		"The wrong copy is repaired if most replicas agree. Compare the replicas again.", "chronik audit"}
+	Uncleanable = Kind{"compaction", api.HealthWarning, "Compaction fails on node {node}", false,
+		"Read the node's log; repair damage first.", ""}
+	Uploads = Kind{"uploads", api.HealthWarning, "Node {node} cannot upload {partitions}", true,
+		"Restore access to the bucket; until then, the records stay on the disk.", "chronik tier check"}
+	Backups = Kind{"backups", api.HealthWarning, "Backups fail on node {node}", false,
+		"Restore access to the bucket; until then, a restore loses recent changes.", "chronik tier check"}
+	Tables = Kind{"tables", api.HealthWarning, "Node {node} cannot continue a table", false,
+		"Remove the cause; the table then catches up.", "chronik table list"}
+	Region = Kind{"region", api.HealthWarning, "Node {node} does not keep the second region up to date", false,
+		"Check the access of both regions to the bucket.", "chronik region status"}
+	Replaced = Kind{"region_replaced", api.HealthCritical, "Node {node} refuses writes, because another cluster has taken over", false,
+		"Move the clients to the promoted cluster.", "chronik region status"}
+	LinkStopped = Kind{"link_stopped", api.HealthWarning, "{partitions} led by node {node} stopped following a link", true,
+		"Decide how to go on before the source deletes more records.", "chronik link status"}
+	LinkWaits = Kind{"link_waits", api.HealthWarning, "Node {node} cannot copy {partitions} from the source of a link", true,
+		"Check the source, the network and the link's login; the node tries again.", "chronik link status"}
+	LinkFails = Kind{"link", api.HealthWarning, "A link has problems on node {node}", false,
+		"Remove the cause; the node tries again.", "chronik link status"}
+	Expiring = Kind{"certificate_expiring", api.HealthWarning, "A certificate of node {node} expires soon", false,
+		"Replace the file; no restart is needed.", ""}
+	Expired = Kind{"certificate_expired", api.HealthCritical, "A certificate of node {node} has expired", false,
+		"Replace the file; no restart is needed. Until then, new connections fail.", ""}
+	IgnoresRules = Kind{"acls_ignored", api.HealthWarning, "Node {node} ignores the cluster's ACLs", false,
+		"Set acl=true on the node, and restart it.", ""}
+	Unapplied = Kind{"apply_file", api.HealthWarning, "Node {node} has not applied all of apply.file", false,
+		"Correct the file, or remove the cause; the node tries again.", ""}
+	Transactions = Kind{"transactions", api.HealthWarning, "Open transactions hold up read_committed consumers of {partitions}", true,
+		"If the producer is gone, abort its transaction or wait for its timeout.", "chronik txn list"}
+	DeadLetters = Kind{"dead_letters", api.HealthWarning, "Node {node} cannot write dead letters of {partitions}", true,
+		"Remove the cause; the node keeps the records and tries again.", "chronik group lag"}
+	DeadLetterTopic = Kind{"dead_letter_topic", api.HealthWarning, "The dead-letter topic of a share group takes no letters", false,
+		"Repair the topic, or change the group's errors.deadletterqueue.topic.name; until then, dead records fill its window.", ""}
+	QueueLoss = Kind{"queue_loss", api.HealthWarning, "Unfinished records of share groups were deleted from {partitions} on node {node}", true,
+		"Add members, or raise the topic's retention; delete a group that is no longer used. This notice ends after an hour.", "chronik group lag"}
+	QueueHold = Kind{"queue_hold", api.HealthWarning, "Node {node} keeps expired records of {partitions} for share groups without members", true,
+		"Start a member, delete the group, or set its chronik.share.hold.retention=false; until then, the topic grows.", "chronik group lag"}
+	Unchecked = Kind{"unchecked", api.HealthWarning, "Node {node} could not check its transactions", false,
+		"Look again in a moment: the coordinator may be loading them.", "chronik txn list"}
+)
+
+// Finding is one occurrence of a problem.
+type Finding struct {
+	Kind      *Kind
+	Topic     string // empty for a problem of the whole node
+	Partition int32  // only for the kinds that count partitions
+	Since     time.Time
+	AtLeast   bool // the problem may have begun before Since, which is zero if unknown
+	Why       string
+}
+
+// Builder folds findings into one problem for each kind.
+type Builder struct {
+	node     kafka.BrokerID
+	visible  func(topic string) bool
+	kinds    []*Kind
+	problems []api.HealthProblem // by the index in kinds
+}
+
+// NewBuilder returns a builder for the problems of a node. If visible is not nil, the builder keeps
+// only findings in the topics that visible accepts.
+func NewBuilder(node kafka.BrokerID, visible func(topic string) bool) *Builder {
+	return &Builder{node: node, visible: visible}
+}
+
+// Add adds a finding. The problem has the time and the cause of its oldest finding.
+func (b *Builder) Add(f Finding) {
+	if b.visible != nil && (f.Topic == "" || !b.visible(f.Topic)) {
+		return
+	}
+	i := slices.Index(b.kinds, f.Kind)
+	if i < 0 {
+		i = len(b.kinds)
+		b.kinds, b.problems = append(b.kinds, f.Kind), append(b.problems, api.HealthProblem{Why: f.Why})
+	}
+	p := &b.problems[i]
+	if earlier(f.Since, p.Since) {
+		p.Since, p.Why = f.Since, f.Why
+	}
+	p.AtLeast = p.AtLeast || f.AtLeast || f.Since.IsZero()
+	if !f.Kind.ofPartitions {
+		return
+	}
+	// List users' topics before internal ones, which would sort first: an operator wants to know
+	// which applications are affected.
+	at := slices.IndexFunc(p.Examples, func(name string) bool { return name[0] == '_' })
+	if at < 0 || strings.HasPrefix(f.Topic, "_") {
+		at = len(p.Examples)
+	}
+	if p.Partitions++; at < examplesMax {
+		p.Examples = slices.Insert(p.Examples, at, f.Topic+"/"+strconv.Itoa(int(f.Partition)))
+		p.Examples = p.Examples[:min(len(p.Examples), examplesMax)]
+	}
+}
+
+// Problems returns the problems in the order of their first findings.
+func (b *Builder) Problems() []api.HealthProblem {
+	for i, k := range b.kinds {
+		p := &b.problems[i]
+		is, example := "are", ""
+		if p.Partitions == 1 {
+			is = "is"
+		}
+		if len(p.Examples) > 0 {
+			if example = p.Examples[0]; example[0] == '-' {
+				example = "-- " + example
+			}
+		}
+		fill := strings.NewReplacer("{node}", strconv.Itoa(int(b.node)), "{partitions}", counted(p.Partitions, "partition"),
+			"{is}", is, "{example}", example).Replace
+		p.Kind, p.Severity, p.Summary, p.Next, p.Command = k.name, k.severity, fill(k.summary), k.next, fill(k.command)
+		if b.node != kafka.NoLeader {
+			p.Node = new(b.node)
+		}
+	}
+	return b.problems
+}

@@ -1,0 +1,293 @@
+package lag
+
+import (
+	"cmp"
+	"context"
+	"iter"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/bounds"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/coord/group"
+	"chronik/internal/coord/share"
+	"chronik/internal/node/http/api"
+)
+
+// Finder combines the methods of *[bounds.Finder] and *[Leaders].
+type Finder interface {
+	Find(context.Context, []kafka.TopicPartition) map[kafka.TopicPartition]bounds.Bounds
+	Skipped(context.Context, []bounds.Span) map[bounds.Span]int64
+	FirstTimes(context.Context, []bounds.Span) map[bounds.Span]int64
+	Shares(context.Context, []share.Key) map[share.Key]*Led
+}
+
+// Logs caches the partition data that one request needs to compute lag.
+type Logs struct {
+	img     *metadata.Image
+	finder  Finder
+	bounds  map[kafka.TopicPartition]bounds.Bounds
+	skipped map[bounds.Span]int64 // has each span that Count has tried
+	times   map[bounds.Span]int64
+	queues  map[queueName]*queue
+}
+
+// Find finds the bounds of the partitions that groups have committed or assigned.
+func Find(ctx context.Context, img *metadata.Image, finder Finder, now time.Time, views ...group.View) *Logs {
+	ids := map[kafka.TopicPartition]bool{}
+	for i := range views {
+		for _, o := range views[i].Offsets {
+			if topic := img.Topic(o.Topic); topic != nil && views[i].Type != group.ShareType {
+				ids[topic.TopicPartition(o.Partition)] = true
+			}
+		}
+		for _, id := range withoutCommit(img, &views[i]) {
+			ids[id] = true
+		}
+	}
+	l := &Logs{img: img, finder: finder, skipped: map[bounds.Span]int64{}}
+	var queues sync.WaitGroup // a silent leader delays the request only once
+	if slices.ContainsFunc(views, func(v group.View) bool { return len(v.Shares) > 0 }) {
+		queues.Go(func() { l.queues = findQueues(ctx, finder.Shares, views, now) })
+	}
+	l.bounds = finder.Find(ctx, slices.Collect(maps.Keys(ids)))
+	queues.Wait()
+	return l
+}
+
+// withoutCommit yields the partitions that a group reads and for which it has no offset, with the
+// names of their topics.
+func withoutCommit(img *metadata.Image, v *group.View) iter.Seq2[string, kafka.TopicPartition] {
+	return func(yield func(string, kafka.TopicPartition) bool) {
+		for name, p := range reading(img, v) {
+			at, found := slices.BinarySearchFunc(v.Offsets, p, func(o group.OffsetView, p int32) int {
+				return cmp.Or(cmp.Compare(o.Topic, name), cmp.Compare(o.Partition, p))
+			})
+			topic := img.Topic(name)
+			if found && v.Offsets[at].Offset >= 0 || topic == nil || topic.Partitions.At(p) == nil {
+				continue
+			}
+			if !yield(name, topic.TopicPartition(p)) {
+				return
+			}
+		}
+	}
+}
+
+// reading yields the assigned partitions of a group. A queue has all partitions of the topics in
+// which it has started, also without members; it gets a start in each only with the first fetch.
+func reading(img *metadata.Image, v *group.View) iter.Seq2[string, int32] {
+	assigned := func(yield func(string, int32) bool) {
+		for i := range v.Members {
+			for name, partitions := range v.Members[i].Partitions {
+				for _, p := range partitions {
+					if !yield(name, p) {
+						return
+					}
+				}
+			}
+		}
+	}
+	if v.Type != group.ShareType {
+		return assigned
+	}
+	return func(yield func(string, int32) bool) {
+		for name := range byTopic(v.Offsets) {
+			topic := img.Topic(name)
+			for p := 0; topic != nil && p < topic.Partitions.Len(); p++ {
+				if !yield(name, int32(p)) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// WithoutCommit returns the logs of the partitions that a group reads, and has no offset for.
+func (l *Logs) WithoutCommit(v *group.View) (all []api.LogRange) {
+	for topic, id := range withoutCommit(l.img, v) {
+		r := api.LogRange{Topic: topic, Partition: id.Partition, Start: kafka.NoOffset, End: kafka.NoOffset}
+		if b, known := l.bounds[id]; known {
+			r.Start, r.End = b.Start, b.End
+		}
+		all = append(all, r)
+	}
+	slices.SortFunc(all, func(a, b api.LogRange) int {
+		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
+	})
+	return slices.Compact(all)
+}
+
+// Uncommitted returns the number of offsets in the logs of WithoutCommit.
+func (l *Logs) Uncommitted(v *group.View) (n int64) {
+	for _, r := range l.WithoutCommit(v) {
+		n += int64(r.End - r.Start)
+	}
+	return n
+}
+
+// unread returns the span after a committed offset, which is empty without lag. known is false if
+// the end of the partition is unknown.
+func (l *Logs) unread(o *group.OffsetView) (s bounds.Span, known bool) {
+	topic := l.img.Topic(o.Topic)
+	if topic == nil || o.Offset < 0 {
+		return bounds.Span{}, true
+	}
+	id := topic.TopicPartition(o.Partition)
+	b, known := l.bounds[id]
+	if from := max(o.Offset, b.Start); known && from < b.End {
+		return bounds.Span{ID: id, From: from, To: b.End}, true
+	}
+	return bounds.Span{}, known
+}
+
+// backlog describes the records that a group has not committed.
+type backlog struct {
+	spans   []bounds.Span // none is empty
+	partial bool          // the end of a partition is unknown
+
+	// These fields are for share groups, whose spans begin after their windows.
+	unfinished int64         // records in the windows
+	oldest     []bounds.Span // from the first of them that is not delayed
+}
+
+func (l *Logs) backlogOf(v *group.View, offsets []group.OffsetView) (b backlog) {
+	for i := range offsets {
+		if q := l.queueOf(v, &offsets[i]); q != nil {
+			b.addQueue(q)
+			continue
+		}
+		s, known := l.unread(&offsets[i])
+		if b.partial = b.partial || !known; s.From < s.To {
+			b.spans = append(b.spans, s)
+		}
+	}
+	return b
+}
+
+func (l *Logs) spansOf(views []group.View) (spans []bounds.Span) {
+	for i := range views {
+		spans = append(spans, l.backlogOf(&views[i], views[i].Offsets).spans...)
+	}
+	return spans
+}
+
+// Count takes markers and aborted records out of the lag of groups.
+func (l *Logs) Count(ctx context.Context, views ...group.View) { l.count(ctx, l.spansOf(views)) }
+
+// count counts the spans that are not counted yet, and reports whether there were any.
+func (l *Logs) count(ctx context.Context, spans []bounds.Span) bool {
+	var fresh []bounds.Span
+	for _, s := range spans {
+		if _, counted := l.skipped[s]; !counted {
+			fresh, l.skipped[s] = append(fresh, s), 0
+		}
+	}
+	if len(fresh) > 0 {
+		maps.Copy(l.skipped, l.finder.Skipped(ctx, fresh))
+	}
+	return len(fresh) > 0
+}
+
+// Time finds the lag of groups in seconds. Call Count first.
+func (l *Logs) Time(ctx context.Context, views ...group.View) {
+	var spans []bounds.Span
+	for i := range views {
+		b := l.backlogOf(&views[i], views[i].Offsets)
+		spans = append(append(spans, b.oldest...), b.spans...)
+	}
+	lagging := slices.DeleteFunc(spans, func(s bounds.Span) bool { return l.records(s) == 0 })
+	l.times = l.finder.FirstTimes(ctx, lagging)
+}
+
+func (l *Logs) total(b backlog) int64 { return b.unfinished + l.records(b.spans...) }
+
+func (l *Logs) age(now time.Time, b backlog) *float64 {
+	return l.seconds(now, slices.Concat(b.oldest, b.spans)...)
+}
+
+// records returns the lag in spans.
+func (l *Logs) records(spans ...bounds.Span) (n int64) {
+	for _, s := range spans {
+		n += int64(s.To-s.From) - l.skipped[s]
+	}
+	return n
+}
+
+// seconds returns the age of the oldest record in spans; nil if it is unknown, or before Time.
+func (l *Logs) seconds(now time.Time, spans ...bounds.Span) *float64 {
+	if l.times == nil {
+		return nil
+	}
+	oldest := now.UnixMilli()
+	for _, s := range spans {
+		if millis, known := l.times[s]; known {
+			oldest = min(oldest, millis)
+		} else if l.records(s) > 0 {
+			return nil
+		}
+	}
+	return new(float64(now.UnixMilli()-oldest) / 1000)
+}
+
+// Offsets returns the committed offsets of a group with their lag.
+func (l *Logs) Offsets(v *group.View, now time.Time) []api.GroupOffset {
+	rows := make([]api.GroupOffset, 0, len(v.Offsets))
+	for _, o := range v.Offsets {
+		row := api.GroupOffset{
+			Topic: o.Topic, Partition: o.Partition, Offset: o.Offset, Time: o.Committed,
+			Start: kafka.NoOffset, End: kafka.NoOffset, Lag: -1,
+		}
+		if v.Type == group.ShareType {
+			l.fillQueue(&row, v, o, now)
+		} else if topic := l.img.Topic(o.Topic); topic != nil {
+			if b, ok := l.bounds[topic.TopicPartition(o.Partition)]; ok {
+				s, _ := l.unread(&o)
+				row.Start, row.End, row.Lag = b.Start, b.End, api.Lag(o.Offset, b.Start, b.End)-l.skipped[s]
+				if row.Lag >= 0 {
+					row.LagSeconds = l.seconds(now, s)
+				}
+			}
+		}
+		rows = append(rows, row)
+	}
+	return rows
+}
+
+// Summary returns a group with its total lag. The caller sets the coordinator.
+func (l *Logs) Summary(v *group.View, now time.Time) api.GroupSummary {
+	b := l.backlogOf(v, v.Offsets)
+	s := api.GroupSummary{LagPartial: b.partial, Topics: []string{}, GroupRow: api.GroupRow{
+		Group: v.Group, Type: v.Type, State: v.State, Epoch: v.Epoch, Members: len(v.Members), Lag: l.total(b),
+		Uncommitted: l.Uncommitted(v),
+	}}
+	_, s.GroupBase64 = api.Text([]byte(v.Group))
+	for topic := range byTopic(v.Offsets) {
+		s.Topics = append(s.Topics, topic)
+	}
+	if !b.partial && len(v.Offsets) > 0 && (s.Lag > 0 || s.Uncommitted == 0) {
+		s.LagSeconds = l.age(now, b)
+	}
+	if v.Type == group.ShareType {
+		s.Queue = new(l.queueCounts(v, v.Offsets...))
+	}
+	return s
+}
+
+// byTopic yields the offsets of each topic of a view.
+func byTopic(offsets []group.OffsetView) iter.Seq2[string, []group.OffsetView] {
+	return func(yield func(string, []group.OffsetView) bool) {
+		for from, i := 0, 1; i <= len(offsets); i++ {
+			if i < len(offsets) && offsets[i].Topic == offsets[from].Topic {
+				continue
+			}
+			if !yield(offsets[from].Topic, offsets[from:i]) {
+				return
+			}
+			from = i
+		}
+	}
+}

@@ -1,0 +1,222 @@
+package lag
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/bounds"
+	"chronik/internal/coord/group"
+	"chronik/internal/coord/share"
+	"chronik/internal/node/http/api"
+)
+
+// AddStarts replaces a share group's v.Offsets with the first unfinished offset of each partition.
+// Call it before the other functions of this package.
+func AddStarts(v *group.View) {
+	if v.Type == group.ShareType {
+		v.Offsets = nil
+	}
+	for _, s := range v.Shares {
+		v.Offsets = append(v.Offsets,
+			group.OffsetView{Topic: s.Topic, Partition: s.Partition, Offset: s.State.Start(), Committed: s.Written})
+	}
+}
+
+// queue is a share partition.
+type queue struct {
+	Window // from the leader if it has one, otherwise from the coordinator
+	id     kafka.TopicPartition
+	led    *Led  // nil if the leader does not respond
+	dead   int64 // from the coordinator, so that it does not fall after a failover
+}
+
+type queueName struct {
+	group, topic string
+	partition    int32
+}
+
+func findQueues(
+	ctx context.Context, ask func(context.Context, []share.Key) map[share.Key]*Led, views []group.View, now time.Time,
+) map[queueName]*queue {
+	keyOf := func(v *group.View, s *group.ShareView) share.Key {
+		return share.Key{Group: v.Group, Partition: kafka.TopicPartition{Topic: s.TopicID, Partition: s.Partition}}
+	}
+	var keys []share.Key
+	for i := range views {
+		for _, s := range views[i].Shares {
+			keys = append(keys, keyOf(&views[i], &s))
+		}
+	}
+	found, queues := ask(ctx, keys), map[queueName]*queue{}
+	for i := range views {
+		for _, s := range views[i].Shares {
+			key := keyOf(&views[i], &s)
+			q := &queue{id: key.Partition, led: found[key], dead: s.State.Dead}
+			switch {
+			case q.led == nil:
+				q.Window = storedWindow(s.State, 0, now)
+			case q.led.Window == nil:
+				q.Window = storedWindow(s.State, q.led.Start, now)
+			default:
+				q.Window = *q.led.Window
+			}
+			queues[queueName{key.Group, s.Topic, s.Partition}] = q
+		}
+	}
+	return queues
+}
+
+// queueOf returns nil unless the group is a share group.
+func (l *Logs) queueOf(v *group.View, o *group.OffsetView) *queue {
+	return l.queues[queueName{v.Group, o.Topic, o.Partition}]
+}
+
+// untouched returns the span after the window. The leader must have responded.
+func (q *queue) untouched() bounds.Span {
+	return bounds.Span{ID: q.id, From: min(max(q.End, q.led.Start), q.led.End), To: q.led.End}
+}
+
+func (b *backlog) addQueue(q *queue) {
+	if q.led == nil {
+		b.partial = true
+		return
+	}
+	b.unfinished += q.Unfinished
+	if s := q.untouched(); s.From < s.To {
+		b.spans = append(b.spans, s)
+	}
+	if q.Oldest != nil {
+		b.oldest = append(b.oldest, bounds.Span{ID: q.id, From: q.Oldest.Offset, To: q.led.End})
+	}
+}
+
+// waiting returns the records that wait for a member. The leader must have responded.
+func (l *Logs) waiting(q *queue) int64 {
+	return l.records(q.untouched()) + q.Unfinished - q.Locked - q.Delayed - q.Archiving
+}
+
+func (l *Logs) queueCounts(v *group.View, offsets ...group.OffsetView) (c api.QueueCounts) {
+	waiting, locked, known := int64(0), int64(0), true
+	for i := range offsets {
+		q := l.queueOf(v, &offsets[i])
+		c.Delayed, c.Archiving, c.Dead = c.Delayed+q.Delayed, c.Archiving+q.Archiving, c.Dead+q.dead
+		if known = known && q.led != nil; known {
+			waiting, locked = waiting+l.waiting(q), locked+q.Locked
+		}
+	}
+	if known {
+		c.Waiting, c.Locked = &waiting, &locked
+	}
+	return c
+}
+
+// fillQueue completes the row of a share partition.
+func (l *Logs) fillQueue(row *api.GroupOffset, v *group.View, o group.OffsetView, now time.Time) {
+	q := l.queueOf(v, &o)
+	row.Offset, row.Queue = q.Start, &api.QueuePartition{
+		QueueCounts: l.queueCounts(v, o), Next: q.End, Unfinished: q.Unfinished, BehindKey: q.BehindKey,
+		Full: string(q.Full), DeadLettersFail: q.DeadLetterError != "",
+	}
+	if q.NextDue != 0 {
+		row.Queue.NextDue = new(q.nextDue())
+	}
+	if q.led != nil {
+		var b backlog
+		b.addQueue(q)
+		row.Start, row.End, row.Lag, row.LagSeconds = q.led.Start, q.led.End, l.total(b), l.age(now, b)
+		row.Queue.Oldest = q.oldestRecord(v)
+	}
+}
+
+// nextDue returns q.NextDue, capped to a year that JSON can represent. A producer can put any time
+// in the header.
+func (q *queue) nextDue() time.Time {
+	last := time.Date(9999, 12, 31, 0, 0, 0, 0, time.UTC)
+	return time.UnixMilli(min(q.NextDue, last.UnixMilli())).UTC()
+}
+
+func (q *queue) oldestRecord(v *group.View) *api.QueueRecord {
+	o := q.Oldest
+	if o == nil {
+		return nil
+	}
+	r := &api.QueueRecord{Offset: o.Offset, Deliveries: o.Deliveries}
+	if len(o.Member) == 0 {
+		return r
+	}
+	r.Lock = &api.QueueLock{
+		Member: string(o.Member), Since: time.UnixMilli(o.Acquired).UTC(), Until: time.UnixMilli(o.Deadline).UTC(),
+	}
+	for i := range v.Members {
+		if m := &v.Members[i]; m.ID == r.Lock.Member {
+			r.Lock.Client, r.Lock.Host = m.Client, m.Host
+		}
+	}
+	return r
+}
+
+// FailingDeadLetters returns the number of a share group's partitions whose dead letters cannot be
+// written. known is false if there are none among the leaders that respond, but some do not.
+func (l *Logs) FailingDeadLetters(v *group.View) (n int64, known bool) {
+	known = true
+	for i := range v.Offsets {
+		q := l.queueOf(v, &v.Offsets[i])
+		if known = known && q.led != nil; q.DeadLetterError != "" {
+			n++
+		}
+	}
+	return n, known || n > 0
+}
+
+// Endangered returns the topics in which retention may delete a share group's unfinished records:
+// retention does not wait for the group, and a record has waited, or is delayed, for half of the
+// retention time.
+func Endangered(v *group.View, offsets []api.GroupOffset, now time.Time, retention func(topic string) time.Duration) (topics []string) {
+	longest := map[string]time.Duration{}
+	for _, s := range v.Shares {
+		if !s.Holds {
+			longest[s.Topic] = max(longest[s.Topic], 0)
+			for _, r := range s.State.Runs {
+				longest[s.Topic] = max(longest[s.Topic], time.UnixMilli(r.NotBefore).Sub(now))
+			}
+		}
+	}
+	for _, o := range offsets {
+		if wait, ok := longest[o.Topic]; ok && o.LagSeconds != nil {
+			longest[o.Topic] = max(wait, time.Duration(*o.LagSeconds*float64(time.Second)))
+		}
+	}
+	for _, topic := range slices.Sorted(maps.Keys(longest)) {
+		if longest[topic] > retention(topic)/2 {
+			topics = append(topics, topic)
+		}
+	}
+	return topics
+}
+
+// Demands returns, for each partition of a share group, the records that additional members could
+// get.
+func (l *Leaders) Demands(ctx context.Context, v group.View) group.Demands {
+	demands := group.Demands{}
+	for _, q := range findQueues(ctx, l.Shares, []group.View{v}, l.o.Clock.Now()) {
+		if q.led != nil {
+			demands[q.id] = q.demand()
+		}
+	}
+	return demands
+}
+
+func (q *queue) demand() group.Demand {
+	d := group.Demand{Locked: q.Locked > 0}
+	if q.Awaited || q.End < 0 { // a waiting fetch proves that no record is available
+		return d
+	}
+	d.Ready = max(0, q.Unfinished-q.Locked-q.Delayed-q.Archiving-q.BehindKey)
+	if s := q.untouched(); q.Full == "" {
+		d.Next, d.End = s.From, s.To
+	}
+	return d
+}

@@ -152,9 +152,12 @@ func (s *Store) scrubPass(request *scrubRequest) (all bool) {
 	c, now, state := &s.scrub, s.o.Clock.Now(), s.ScrubState()
 	state.Running, state.Started, state.Bytes, state.Read, state.from = true, now, 0, 0, c.bytes.Load()
 	for _, p := range list {
-		if l := p.log.Load(); l != nil {
-			state.Bytes += l.Size()
+		// Closed logs count too: after a restart, they are most of the data.
+		bytes, err := p.Bytes()
+		if err != nil {
+			s.o.Logger.Warn("cannot read the size of a partition to pace the scrub", "partition", p.name(), "error", err)
 		}
+		state.Bytes += bytes
 	}
 	c.rate = pace.Rate{PerSecond: float64(s.scrubRate(request, state.Bytes))}
 	c.limiter.Forgive(0)

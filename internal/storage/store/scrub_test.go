@@ -312,6 +312,40 @@ func TestScrubRate(t *testing.T) {
 	})
 }
 
+// TestScrubRateOfClosedLogs: a pass is spread over the interval also after a restart, when no log
+// is open.
+func TestScrubRateOfClosedLogs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		fs, interval := vfstest.NewMem(0), time.Second
+		options := func(o *testOptions) {
+			o.NoBackground, o.Config.Topic.SegmentBytes = true, 1<<20
+			o.Config.ScrubBytesPerSecond, o.Config.ScrubInterval = 1<<50, interval
+		}
+		s := openStore(t, fs, options)
+		p := create(t, s, 1)
+		for range 40 {
+			produce(t, p, 0, 100_000, "v")
+		}
+		waitDurable(t, p)
+		if err := s.Close(); err != nil {
+			t.Fatal(err)
+		}
+		s = openStore(t, fs, options)
+		if s.Partition(id(1)).log.Load() != nil {
+			t.Fatal("the log is open")
+		}
+		begun := time.Now()
+		s.scrubPass(nil)
+		took, read := time.Since(begun), s.Stats().Scrubbed
+		if planned := s.ScrubState().Bytes; planned != read || read < 4_000_000 || took > interval*11/10 {
+			t.Errorf("read %d of %d bytes in %v; the interval is %v", read, planned, took, interval)
+		}
+		if err := s.Close(); err != nil {
+			t.Fatal(err)
+		}
+	})
+}
+
 // scrubChunkOfLog is the number of bytes that a log reads at a time.
 const scrubChunkOfLog = 1<<20 + 200_000
 

@@ -16,18 +16,14 @@ import (
 // ACLs returns the cluster's ACLs.
 func (img *Image) ACLs() *acl.Set { return img.acls }
 
-// RuleMessages converts ACLs to their messages.
-func RuleMessages(rules []acl.Rule) []*pb.AclRule {
-	var messages []*pb.AclRule
-	for _, r := range rules {
-		messages = append(messages, &pb.AclRule{ResourceType: int32(r.Resource), PatternType: int32(r.Pattern), Name: r.Name, Principal: r.Principal,
-			Host: r.Host, Operation: int32(r.Operation), PermissionType: int32(r.Permission)})
-	}
-	return messages
+// ACLMessage converts an ACL.
+func ACLMessage(r acl.Rule) *pb.AclRule {
+	return &pb.AclRule{ResourceType: int32(r.Resource), PatternType: int32(r.Pattern), Name: r.Name, Principal: r.Principal,
+		Host: r.Host, Operation: int32(r.Operation), PermissionType: int32(r.Permission)}
 }
 
-// RulesOf is the inverse of RuleMessages. It fails if an ACL is not valid.
-func RulesOf(messages []*pb.AclRule) ([]acl.Rule, error) {
+// ACLsOf converts the messages of ACLs. It fails if an ACL is not valid.
+func ACLsOf(messages []*pb.AclRule) ([]acl.Rule, error) {
 	var rules []acl.Rule
 	for _, m := range messages {
 		for _, number := range []int32{m.GetResourceType(), m.GetPatternType(), m.GetOperation(), m.GetPermissionType()} {
@@ -45,18 +41,18 @@ func RulesOf(messages []*pb.AclRule) ([]acl.Rule, error) {
 	return rules, nil
 }
 
-func checkRules(m *pb.AclsChanged) error {
-	_, err := RulesOf(m.GetRemoved())
+func checkACLs(m *pb.AclsChanged) error {
+	_, err := ACLsOf(m.GetRemoved())
 	if err == nil {
-		_, err = RulesOf(m.GetAdded())
+		_, err = ACLsOf(m.GetAdded())
 	}
 	return err
 }
 
 // aclsChanged replaces the whole set of ACLs at once, so that no request sees half of a change.
 func (f *fold) aclsChanged(m *pb.AclsChanged) {
-	removed, _ := RulesOf(m.GetRemoved()) // both were checked when the entry was decoded or decided
-	added, _ := RulesOf(m.GetAdded())
+	removed, _ := ACLsOf(m.GetRemoved()) // both were checked when the entry was decoded or decided
+	added, _ := ACLsOf(m.GetAdded())
 	f.img.acls = f.img.acls.With(added, removed)
 }
 

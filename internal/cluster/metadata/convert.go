@@ -1,6 +1,7 @@
 package metadata
 
 import (
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"maps"
@@ -23,23 +24,26 @@ func BrokerNumbers(ids []kafka.BrokerID) []int32 { return converted[int32](ids) 
 
 // converted returns the integers as another type of the same size; nil if there are none.
 func converted[To, From ~int32 | ~int64](from []From) []To {
+	return ConvertAll(from, func(n From) To { return To(n) })
+}
+
+// ConvertAll converts each element of a list; nil if there are none.
+func ConvertAll[From, To any](from []From, convert func(From) To) []To {
 	if len(from) == 0 {
 		return nil
 	}
 	to := make([]To, len(from))
-	for i, n := range from {
-		to[i] = To(n)
+	for i := range from {
+		to[i] = convert(from[i])
 	}
 	return to
 }
 
 // ConfigEntries returns a configuration sorted by key.
 func ConfigEntries(config map[string]string) []*pb.ConfigEntry {
-	var entries []*pb.ConfigEntry
-	for _, key := range slices.Sorted(maps.Keys(config)) {
-		entries = append(entries, &pb.ConfigEntry{Key: key, Value: config[key]})
-	}
-	return entries
+	return ConvertAll(slices.Sorted(maps.Keys(config)), func(key string) *pb.ConfigEntry {
+		return &pb.ConfigEntry{Key: key, Value: config[key]}
+	})
 }
 
 // ConfigOf is the inverse of ConfigEntries.
@@ -88,6 +92,22 @@ func withHistory(p *Partition) *pb.Partition {
 
 // timeOf returns UTC, so that images compare equal on all nodes.
 func timeOf(millis int64) time.Time { return time.UnixMilli(millis).UTC() }
+
+// MillisOrZero returns a time in milliseconds since 1970; 0 for the zero time.
+func MillisOrZero(t time.Time) int64 {
+	if t.IsZero() {
+		return 0
+	}
+	return t.UnixMilli()
+}
+
+// TimeOrZero is the inverse of MillisOrZero.
+func TimeOrZero(millis int64) time.Time {
+	if millis == 0 {
+		return time.Time{}
+	}
+	return timeOf(millis)
+}
 
 // BrokerMessage converts a broker's registration.
 func BrokerMessage(b *Broker) *pb.BrokerRegistered {
@@ -140,20 +160,16 @@ func releaseOf(m *pb.Release) compat.Release {
 
 // BrokerReleases converts releases for LevelRaised, sorted by broker ID.
 func BrokerReleases(releases map[kafka.BrokerID]compat.Release) []*pb.BrokerRelease {
-	var messages []*pb.BrokerRelease
-	for _, id := range slices.Sorted(maps.Keys(releases)) {
-		messages = append(messages, &pb.BrokerRelease{Id: int32(id), Release: releaseMessage(releases[id])})
-	}
-	return messages
+	return ConvertAll(slices.Sorted(maps.Keys(releases)), func(id kafka.BrokerID) *pb.BrokerRelease {
+		return &pb.BrokerRelease{Id: int32(id), Release: releaseMessage(releases[id])}
+	})
 }
 
 // VoterMessages converts voters.
 func VoterMessages(voters []Voter) []*pb.Voter {
-	var messages []*pb.Voter
-	for _, v := range voters {
-		messages = append(messages, &pb.Voter{Id: int32(v.ID), Directory: slices.Clone(v.Directory[:]), ClusterAddress: v.Address})
-	}
-	return messages
+	return ConvertAll(voters, func(v Voter) *pb.Voter {
+		return &pb.Voter{Id: int32(v.ID), Directory: slices.Clone(v.Directory[:]), ClusterAddress: v.Address}
+	})
 }
 
 // VotersOf is the inverse of VoterMessages. It checks messages from other nodes: directory IDs have
@@ -166,20 +182,14 @@ func VotersOf(messages []*pb.Voter) ([]Voter, error) {
 }
 
 func votersOf(messages []*pb.Voter) []Voter {
-	var voters []Voter
-	for _, m := range messages {
-		voters = append(voters, Voter{ID: kafka.BrokerID(m.GetId()), Directory: [16]byte(m.GetDirectory()), Address: m.GetClusterAddress()})
-	}
-	return voters
+	return ConvertAll(messages, func(m *pb.Voter) Voter {
+		return Voter{ID: kafka.BrokerID(m.GetId()), Directory: [16]byte(m.GetDirectory()), Address: m.GetClusterAddress()}
+	})
 }
 
 // TopicMessages returns a topic in its snapshot form.
 func TopicMessages(topic *Topic) (*pb.SnapshotTopic, []*pb.Partition) {
-	var partitions []*pb.Partition
-	for p := range topic.Partitions.All() {
-		partitions = append(partitions, withHistory(p))
-	}
-	return topicMessage(topic), partitions
+	return topicMessage(topic), ConvertAll(slices.Collect(topic.Partitions.All()), withHistory)
 }
 
 func topicMessage(topic *Topic) *pb.SnapshotTopic {
@@ -197,10 +207,7 @@ func topicMessage(topic *Topic) *pb.SnapshotTopic {
 
 // TopicOf is the inverse of TopicMessages. It fails if the messages do not describe a valid topic.
 func TopicOf(m *pb.SnapshotTopic, partitions []*pb.Partition) (*Topic, error) {
-	if len(m.GetId()) != 16 {
-		return nil, fmt.Errorf("topic %q: ID has %d bytes, want 16", m.GetName(), len(m.GetId()))
-	}
-	if err := errors.Join(checkTiers(partitions), checkFork(m.GetForkOf(), m.GetShares())); err != nil {
+	if err := errors.Join(CheckID("ID", m.GetId()), checkTiers(partitions), checkFork(m.GetForkOf(), m.GetShares())); err != nil {
 		return nil, fmt.Errorf("topic %q: %w", m.GetName(), err)
 	}
 	var parts common
@@ -232,4 +239,83 @@ func RegistrationOf(m *pb.BrokerRegistered) (*Broker, error) {
 		return nil, err
 	}
 	return brokerOf(m, 0, time.Time{}), nil
+}
+
+// common interns equal values: a cluster has thousands of partitions, but few distinct replica
+// lists and causes. It is used while an entry is applied or a snapshot is read. The zero value is
+// empty.
+type common struct {
+	brokers map[string][]kafka.BrokerID
+	causes  map[causeKey]*Cause
+	key     []byte
+}
+
+type causeKey struct {
+	offset Offset
+	millis int64
+	reason string
+}
+
+// commonMax bounds the different values that common remembers.
+const commonMax = 64 << 10
+
+// brokerIDs is like BrokerIDs, but the result is shared and must not be modified.
+func (c *common) brokerIDs(numbers []int32) []kafka.BrokerID {
+	if len(numbers) == 0 {
+		return nil
+	}
+	c.key = c.key[:0]
+	for _, n := range numbers {
+		c.key = binary.LittleEndian.AppendUint32(c.key, uint32(n))
+	}
+	ids, known := c.brokers[string(c.key)]
+	if !known {
+		if c.brokers == nil || len(c.brokers) >= commonMax {
+			c.brokers = map[string][]kafka.BrokerID{}
+		}
+		ids = BrokerIDs(numbers)
+		c.brokers[string(c.key)] = ids
+	}
+	return ids
+}
+
+func (c *common) cause(offset Offset, at time.Time, reason string) *Cause {
+	key := causeKey{offset, at.UnixMilli(), reason}
+	cause := c.causes[key]
+	if cause == nil {
+		if c.causes == nil || len(c.causes) >= commonMax {
+			c.causes = map[causeKey]*Cause{}
+		}
+		cause = &Cause{Offset: offset, Time: at, Reason: reason}
+		c.causes[key] = cause
+	}
+	return cause
+}
+
+func (c *common) partition(index int32, m *pb.Partition) *Partition {
+	p := &Partition{
+		Index:          index,
+		Replicas:       c.brokerIDs(m.GetReplicas()),
+		ISR:            c.brokerIDs(m.GetIsr()),
+		ELR:            c.brokerIDs(m.GetElr()),
+		Leader:         kafka.BrokerID(m.GetLeaderPlusOne() - 1),
+		LeaderEpoch:    kafka.LeaderEpoch(m.GetLeaderEpoch()),
+		PartitionEpoch: kafka.PartitionEpoch(m.GetPartitionEpoch()),
+		Reassignment:   reassignmentOf(m.GetReassignment()),
+		Tier:           tierOf(m.GetTier()),
+		PlacedFrom:     c.brokerIDs(m.GetPlacedFrom()),
+		created:        Offset(m.GetCreated()),
+	}
+	if n := len(m.GetHistory()); n > 0 {
+		p.History = make([]Change, 0, n)
+	}
+	for _, h := range m.GetHistory() {
+		p.History = append(p.History, Change{
+			Cause:       c.cause(Offset(h.GetOffset()), timeOf(h.GetTimeMs()), h.GetReason()),
+			Leader:      kafka.BrokerID(h.GetLeaderPlusOne() - 1),
+			LeaderEpoch: kafka.LeaderEpoch(h.GetLeaderEpoch()),
+			ISR:         c.brokerIDs(h.GetIsr()),
+		})
+	}
+	return p
 }

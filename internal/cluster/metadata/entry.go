@@ -35,25 +35,27 @@ func DecodeEntry(data []byte) (*pb.Entry, error) {
 	return e, nil
 }
 
-func check(r *pb.Record) error {
-	id := func(what string, b []byte) error {
-		if len(b) != 16 {
-			return fmt.Errorf("%s has %d bytes, want 16", what, len(b))
-		}
-		return nil
+// CheckID returns an error unless a field of a message has the 16 bytes of an ID.
+func CheckID(what string, id []byte) error {
+	if len(id) != 16 {
+		return fmt.Errorf("%s has %d bytes, want 16", what, len(id))
 	}
+	return nil
+}
+
+func check(r *pb.Record) error {
 	switch k := r.GetKind().(type) {
 	case *pb.Record_TopicCreated:
-		return errors.Join(id("topic ID of "+k.TopicCreated.GetName(), k.TopicCreated.GetId()), checkTiers(k.TopicCreated.GetPartitions()),
+		return errors.Join(CheckID("topic ID of "+k.TopicCreated.GetName(), k.TopicCreated.GetId()), checkTiers(k.TopicCreated.GetPartitions()),
 			checkFork(k.TopicCreated.GetForkOf(), k.TopicCreated.GetShares()))
 	case *pb.Record_TopicDeleted:
-		return id("topic ID", k.TopicDeleted.GetId())
+		return CheckID("topic ID", k.TopicDeleted.GetId())
 	case *pb.Record_PartitionChanged:
-		return errors.Join(id("topic ID", k.PartitionChanged.GetTopicId()), checkTier(k.PartitionChanged.GetWhole().GetTier()))
+		return errors.Join(CheckID("topic ID", k.PartitionChanged.GetTopicId()), checkTier(k.PartitionChanged.GetWhole().GetTier()))
 	case *pb.Record_TierChanged:
-		return errors.Join(id("topic ID", k.TierChanged.GetTopicId()), checkTier(k.TierChanged.GetTier()))
+		return errors.Join(CheckID("topic ID", k.TierChanged.GetTopicId()), checkTier(k.TierChanged.GetTier()))
 	case *pb.Record_TierForgotten:
-		return id("topic ID", k.TierForgotten.GetTopicId())
+		return CheckID("topic ID", k.TierForgotten.GetTopicId())
 	case *pb.Record_TierDropped:
 		_, err := DroppedOf(k.TierDropped)
 		return err
@@ -66,24 +68,23 @@ func check(r *pb.Record) error {
 	case *pb.Record_VotersChanged:
 		return checkVoters(k.VotersChanged.GetVoters())
 	case *pb.Record_AclsChanged:
-		return checkRules(k.AclsChanged)
+		return checkACLs(k.AclsChanged)
 	case *pb.Record_ScramCredentialChanged:
 		return checkScram(k.ScramCredentialChanged.GetCredential())
 	case *pb.Record_QuotaChanged:
 		return checkQuota(k.QuotaChanged)
 	case *pb.Record_BucketClaimed:
-		return id("ID of a claim", k.BucketClaimed.GetId())
+		return CheckID("ID of a claim", k.BucketClaimed.GetId())
 	case *pb.Record_SecretCreated:
 		return checkSecret(k.SecretCreated.GetSecret())
 	case *pb.Record_TopicLinked:
 		return checkLinkedTopic(k.TopicLinked)
 	case *pb.Record_PartitionLinked:
-		return id("topic ID", k.PartitionLinked.GetTopicId())
+		return CheckID("topic ID", k.PartitionLinked.GetTopicId())
 	case *pb.Record_TokenChanged:
 		return checkToken(k.TokenChanged)
-	case *pb.Record_LinkChanged, *pb.Record_LinkRemoved, *pb.Record_TokenRemoved:
-		return nil
-	case *pb.Record_ConfigChanged, *pb.Record_BrokerFencing, *pb.Record_BrokerRemoved,
+	case *pb.Record_LinkChanged, *pb.Record_LinkRemoved, *pb.Record_TokenRemoved,
+		*pb.Record_ConfigChanged, *pb.Record_BrokerFencing, *pb.Record_BrokerRemoved,
 		*pb.Record_ProducerIdsAllocated, *pb.Record_LeaderEpochsRaised:
 		return nil
 	default:

@@ -1,6 +1,9 @@
 package metadata
 
 import (
+	"iter"
+	"maps"
+	"slices"
 	"time"
 
 	"chronik/internal/base/compat"
@@ -109,3 +112,104 @@ type (
 		Old, New *Image
 	}
 )
+
+// Difference yields the events that lead from one image to a later one, for subscribers that
+// receive a SnapshotInstalled: first removals, then brokers, configurations, and topics by name.
+// All events have the later image's offset. Topics that the images share cost one comparison of
+// pointers.
+func Difference(before, after *Image) iter.Seq[Event] {
+	return func(yield func(Event) bool) {
+		d := difference{before: before, after: after}
+		d.meta = EventMeta{Offset: after.offset, Reason: "difference of two images"}
+		more := true // subscribers read all events, so an early end need not save work
+		d.emit = func(e Event) { more = more && yield(e) }
+		if before.level != after.level {
+			d.emit(LevelRaised{d.meta, after.level})
+		}
+		for topic := range before.Topics() {
+			if after.TopicByID(topic.ID) == nil {
+				d.emit(TopicDeleted{d.meta, topic})
+			}
+		}
+		if !slices.Equal(before.voters, after.voters) {
+			d.emit(VotersChanged{d.meta, after.voters})
+		}
+		d.brokers()
+		d.configs()
+		for topic := range after.Topics() {
+			d.topic(before.TopicByID(topic.ID), topic)
+		}
+		d.links()
+	}
+}
+
+type difference struct {
+	before, after *Image
+	meta          EventMeta
+	emit          func(Event)
+}
+
+func (d *difference) brokers() {
+	for b := range d.before.Brokers() {
+		if d.after.Broker(b.ID) == nil {
+			d.emit(BrokerRemoved{d.meta, b.ID})
+		}
+	}
+	for b := range d.after.Brokers() {
+		old := d.before.Broker(b.ID)
+		if old == nil || old.Epoch != b.Epoch {
+			d.emit(BrokerRegistered{d.meta, b})
+			continue
+		}
+		for _, e := range brokerStateEvents(d.meta, old, b) {
+			d.emit(e)
+		}
+	}
+}
+
+func (d *difference) configs() {
+	resources := slices.AppendSeq(slices.Collect(d.before.ConfiguredResources()), d.after.ConfiguredResources())
+	slices.SortFunc(resources, d.after.configs.compare)
+	for _, r := range slices.Compact(resources) {
+		if !maps.Equal(d.before.Config(r), d.after.Config(r)) {
+			d.emit(ConfigChanged{d.meta, r})
+		}
+	}
+}
+
+func (d *difference) topic(old, topic *Topic) {
+	switch {
+	case old == topic:
+		return
+	case old == nil:
+		d.emit(TopicCreated{d.meta, topic})
+		old = &Topic{}
+	case !maps.Equal(old.Config, topic.Config):
+		d.emit(ConfigChanged{d.meta, Resource{Type: TopicResource, Name: topic.Name}})
+	}
+	for p := range topic.Partitions.All() {
+		d.partition(topic, old.Partitions.At(p.Index), p)
+	}
+}
+
+func (d *difference) partition(topic *Topic, old, p *Partition) {
+	if old == p {
+		return
+	}
+	if old == nil || !slices.Equal(old.Replicas, p.Replicas) || !old.Reassignment.Equal(p.Reassignment) ||
+		!slices.Equal(old.PlacedFrom, p.PlacedFrom) {
+		d.emit(PartitionAssigned{d.meta, topic, p})
+	}
+	if old == nil {
+		return
+	}
+	if old.Leader != p.Leader || old.LeaderEpoch != p.LeaderEpoch {
+		d.emit(PartitionLeaderChanged{d.meta, topic, p})
+	}
+	if !old.Tier.Equal(p.Tier) {
+		d.emit(TierChanged{d.meta, topic, p})
+	}
+	if !slices.Equal(old.ISR, p.ISR) || !slices.Equal(old.ELR, p.ELR) {
+		d.emit(ISRUpdated{d.meta, topic, p})
+	}
+}

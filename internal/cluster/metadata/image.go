@@ -298,7 +298,7 @@ func (img *Image) DefaultMinInsyncReplicas() int {
 func (img *Image) MinInsyncReplicas(topic *Topic, replicas int) int {
 	for _, value := range []string{
 		topic.Config[MinInsyncReplicasKey],
-		img.Config(Resource{Type: BrokerResource})[MinInsyncReplicasKey],
+		img.Config(allBrokers)[MinInsyncReplicasKey],
 	} {
 		if n, err := strconv.Atoi(value); err == nil && n > 0 {
 			return min(n, replicas)

@@ -1,10 +1,9 @@
 package metadata
 
 import (
+	"cmp"
 	"errors"
-	"fmt"
 	"slices"
-	"time"
 
 	"chronik/internal/base/kafka"
 	pb "chronik/internal/cluster/metadata/metadatapb"
@@ -38,7 +37,7 @@ func (img *Image) putLink(m *pb.Link, offset Offset) string {
 	img.links.byName = img.links.byName.with(m.GetName(), &Link{
 		Name: m.GetName(), Bootstrap: m.GetBootstrap(), ClusterID: m.GetClusterId(), Topics: m.GetTopics(), Exclude: m.GetExclude(),
 		BytesPerSecond: m.GetBytesPerSecond(), Paused: m.GetPaused(), Login: m.GetLogin(),
-		TopicConfig: ConfigOf(m.GetTopicConfig()), Options: ConfigOf(m.GetOptions()), Created: timeOrZero(m.GetCreatedMs()),
+		TopicConfig: ConfigOf(m.GetTopicConfig()), Options: ConfigOf(m.GetOptions()), Created: TimeOrZero(m.GetCreatedMs()),
 		OwnProducerIDs: kafka.ProducerID(m.GetOwnProducerIds()), ProducerIDFloor: kafka.ProducerID(m.GetProducerIdFloor()), Offset: offset,
 	})
 	return m.GetName()
@@ -51,7 +50,7 @@ func (img *Image) putLinkedTopic(m *pb.LinkedTopic) string {
 	}
 	img.links.topics = img.links.topics.with(id, &LinkedTopic{
 		ID: id, Link: m.GetLink(), SourceID: kafka.TopicID(m.GetSourceId()), State: LinkState(m.GetState()),
-		Created: timeOrZero(m.GetCreatedMs()), Since: timeOrZero(m.GetSinceMs()), Notes: ConfigOf(m.GetNotes()),
+		Created: TimeOrZero(m.GetCreatedMs()), Since: TimeOrZero(m.GetSinceMs()), Notes: ConfigOf(m.GetNotes()),
 	})
 	return m.GetLink()
 }
@@ -65,7 +64,7 @@ func (img *Image) putLinkedPartition(m *pb.LinkedPartition) string {
 	p := LinkedPartition{
 		Start: kafka.Offset(m.GetStart()), Order: LinkOrder(m.GetOrder()), Skipped: m.GetSkipped(),
 		Stop:       LinkStop{StopCause(m.GetStopCause()), kafka.Offset(m.GetStopFrom()), kafka.Offset(m.GetStopTo()), m.GetStopText()},
-		AcceptedTo: kafka.Offset(m.GetAcceptedTo()), Cutover: kafka.Offset(m.GetCutover()), Since: timeOrZero(m.GetSinceMs()),
+		AcceptedTo: kafka.Offset(m.GetAcceptedTo()), Cutover: kafka.Offset(m.GetCutover()), Since: TimeOrZero(m.GetSinceMs()),
 	}
 	if p == (LinkedPartition{}) {
 		img.links.partitions = img.links.partitions.without(id)
@@ -91,7 +90,7 @@ func LinkMessage(l *Link) *pb.Link {
 	return &pb.Link{
 		Name: l.Name, Bootstrap: l.Bootstrap, ClusterId: l.ClusterID, Topics: l.Topics, Exclude: l.Exclude,
 		BytesPerSecond: l.BytesPerSecond, Paused: l.Paused, Login: l.Login,
-		TopicConfig: ConfigEntries(l.TopicConfig), Options: ConfigEntries(l.Options), CreatedMs: millisOrZero(l.Created),
+		TopicConfig: ConfigEntries(l.TopicConfig), Options: ConfigEntries(l.Options), CreatedMs: MillisOrZero(l.Created),
 		OwnProducerIds: int64(l.OwnProducerIDs), ProducerIdFloor: int64(l.ProducerIDFloor),
 	}
 }
@@ -100,7 +99,7 @@ func LinkMessage(l *Link) *pb.Link {
 func LinkedTopicMessage(t *LinkedTopic) *pb.LinkedTopic {
 	return &pb.LinkedTopic{
 		TopicId: slices.Clone(t.ID[:]), Link: t.Link, SourceId: slices.Clone(t.SourceID[:]), State: string(t.State),
-		CreatedMs: millisOrZero(t.Created), SinceMs: millisOrZero(t.Since), Notes: ConfigEntries(t.Notes),
+		CreatedMs: MillisOrZero(t.Created), SinceMs: MillisOrZero(t.Since), Notes: ConfigEntries(t.Notes),
 	}
 }
 
@@ -109,29 +108,12 @@ func LinkedPartitionMessage(id kafka.TopicPartition, p LinkedPartition) *pb.Link
 	return &pb.LinkedPartition{
 		TopicId: id.Topic[:], Index: id.Partition, Start: int64(p.Start), Order: string(p.Order), Skipped: p.Skipped,
 		StopCause: string(p.Stop.Cause), StopFrom: int64(p.Stop.From), StopTo: int64(p.Stop.To), StopText: p.Stop.Text,
-		AcceptedTo: int64(p.AcceptedTo), Cutover: int64(p.Cutover), SinceMs: millisOrZero(p.Since),
+		AcceptedTo: int64(p.AcceptedTo), Cutover: int64(p.Cutover), SinceMs: MillisOrZero(p.Since),
 	}
-}
-
-func millisOrZero(t time.Time) int64 {
-	if t.IsZero() {
-		return 0
-	}
-	return t.UnixMilli()
-}
-
-func timeOrZero(millis int64) time.Time {
-	if millis == 0 {
-		return time.Time{}
-	}
-	return timeOf(millis)
 }
 
 func checkLinkedTopic(m *pb.LinkedTopic) error {
-	if len(m.GetTopicId()) != 16 || len(m.GetSourceId()) != 16 {
-		return fmt.Errorf("IDs of a linked topic have %d and %d bytes, want 16", len(m.GetTopicId()), len(m.GetSourceId()))
-	}
-	return nil
+	return cmp.Or(CheckID("ID of a linked topic", m.GetTopicId()), CheckID("ID of a linked topic's source", m.GetSourceId()))
 }
 
 func (w *chunkWriter) addLinks(img *Image) {
@@ -159,8 +141,8 @@ func (r *SnapshotReader) linkItem(item *pb.SnapshotItem) error {
 		}
 		r.img.putLinkedTopic(k.LinkedTopic)
 	case *pb.SnapshotItem_LinkedPartition:
-		if n := len(k.LinkedPartition.GetTopicId()); n != 16 {
-			return fmt.Errorf("topic ID of a linked partition has %d bytes, want 16", n)
+		if err := CheckID("topic ID of a linked partition", k.LinkedPartition.GetTopicId()); err != nil {
+			return err
 		}
 		r.img.putLinkedPartition(k.LinkedPartition)
 	default:

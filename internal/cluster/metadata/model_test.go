@@ -281,7 +281,7 @@ func dumpImage(img *Image) string {
 		}
 	}
 	for r := range img.ACLs().Rules() {
-		lines = append(lines, RuleMessages([]acl.Rule{r})[0].String()+" rule")
+		lines = append(lines, ConvertAll([]acl.Rule{r}, ACLMessage)[0].String()+" rule")
 	}
 	for u, c := range img.ScramCredentials() {
 		lines = append(lines, fmt.Sprint("credential ", u.Name, ScramNumber(u.Mechanism), " ", c.Salt, c.StoredKey, c.ServerKey, c.Iterations))

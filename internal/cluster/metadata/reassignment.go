@@ -1,10 +1,7 @@
 package metadata
 
 import (
-	"fmt"
 	"slices"
-	"strconv"
-	"strings"
 
 	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
@@ -88,41 +85,6 @@ func (img *Image) UnderMinInsync(topic *Topic, p *Partition) bool {
 	return len(p.Settled(p.ISR)) < img.MinInsyncReplicas(topic, len(p.Settled(p.Replicas)))
 }
 
-// DrainKey is the configuration key of a broker whose replicas are to move to other brokers.
-const DrainKey = "broker.drain"
-
-// Draining reports whether the broker's replicas are to move to other brokers. A draining broker
-// gets no new replicas.
-func (img *Image) Draining(id kafka.BrokerID) bool {
-	value := img.Config(BrokerConfig(id))[DrainKey]
-	return strings.EqualFold(strings.TrimSpace(value), "true")
-}
-
-// DrainToKey is the configuration key of a draining broker that names the broker that is to take
-// over its replicas and its vote.
-const DrainToKey = "broker.drain.to"
-
-// DrainTo returns the broker that is to take the replicas and the vote of a draining broker where
-// possible; kafka.NoLeader for any.
-func (img *Image) DrainTo(id kafka.BrokerID) kafka.BrokerID {
-	to, err := strconv.ParseInt(strings.TrimSpace(img.Config(BrokerConfig(id))[DrainToKey]), 10, 32)
-	if err != nil || to < 0 {
-		return kafka.NoLeader
-	}
-	return kafka.BrokerID(to)
-}
-
-// RebalanceKey is the cluster-wide broker configuration key that controls whether replicas move
-// without a request.
-const RebalanceKey = "rebalance.enable"
-
-// MovesStopped reports whether an operator has stopped automatic moves at run time. The value that
-// the brokers were started with does not count.
-func (img *Image) MovesStopped() bool {
-	value := img.Config(Resource{Type: BrokerResource})[RebalanceKey]
-	return strings.EqualFold(strings.TrimSpace(value), "false")
-}
-
 // ReassignmentMessage returns the reassignment as records and snapshots hold it; nil for nil.
 func ReassignmentMessage(r *Reassignment) *pb.Reassignment {
 	if r == nil {
@@ -167,24 +129,6 @@ func (p *Partition) Target() []kafka.BrokerID {
 
 // Vacated returns the brokers from which an operator has moved the partition away.
 func (p *Partition) Vacated() []kafka.BrokerID { return without(p.PlacedFrom, p.Target()) }
-
-// EmptiedKey is the configuration key of a broker whose last replica an operator has moved away.
-const EmptiedKey = "broker.emptied"
-
-// Emptied reports whether the broker gets replicas only if no other broker can take them.
-func (img *Image) Emptied(id kafka.BrokerID) bool {
-	return strings.EqualFold(strings.TrimSpace(img.Config(BrokerConfig(id))[EmptiedKey]), "true")
-}
-
-// EmptiedAdvice returns a message suffix that names emptied brokers and explains how to release
-// them; "" if there are none.
-func EmptiedAdvice(ids ...kafka.BrokerID) string {
-	var advice strings.Builder
-	for _, id := range ids {
-		fmt.Fprintf(&advice, "; an operator has emptied broker %d: to allow replicas there, run 'chronik cluster release --node %[1]d'", id)
-	}
-	return advice.String()
-}
 
 // Placement says what a [Reassign] means for [Partition.Placed].
 type Placement int8

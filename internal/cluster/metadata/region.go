@@ -26,15 +26,15 @@ const (
 
 // Follows returns the directory in the bucket of the cluster that this one follows; "" if it
 // follows none.
-func (img *Image) Follows() string { return img.Config(Resource{Type: BrokerResource})[FollowsKey] }
+func (img *Image) Follows() string { return img.Config(allBrokers)[FollowsKey] }
 
 // Promotes returns the ID of the cluster that this one is about to replace; "" if it is not being
 // promoted.
-func (img *Image) Promotes() string { return img.Config(Resource{Type: BrokerResource})[PromoteKey] }
+func (img *Image) Promotes() string { return img.Config(allBrokers)[PromoteKey] }
 
 // Restores reports whether this cluster is being restored from the directory that it follows.
 func (img *Image) Restores() bool {
-	return img.Config(Resource{Type: BrokerResource})[RestoresKey] != ""
+	return img.Config(allBrokers)[RestoresKey] != ""
 }
 
 // DiscardReason is the reason of leader epochs in which replicas remove records that the followed
@@ -43,7 +43,7 @@ const DiscardReason = "discarding records that the followed cluster has lost"
 
 // Discards reports whether this cluster removes the records that the followed cluster has lost.
 func (img *Image) Discards() bool {
-	return img.Config(Resource{Type: BrokerResource})[DiscardsKey] != ""
+	return img.Config(allBrokers)[DiscardsKey] != ""
 }
 
 // Mirrors reports whether the records of a topic come from a followed cluster. Nobody else writes

@@ -1,10 +1,6 @@
 package metadata
 
-import (
-	"strings"
-
-	"chronik/internal/base/compat"
-)
+import "chronik/internal/base/compat"
 
 const (
 	// SchemasTopic is the log of a schema registry: of the built-in one, or of another that runs as
@@ -18,7 +14,7 @@ const (
 
 // ClaimsSchemas reports whether a topic's configuration has SchemasKey=true.
 func ClaimsSchemas(config map[string]string) bool {
-	return strings.EqualFold(strings.TrimSpace(config[SchemasKey]), "true")
+	return isTrue(config[SchemasKey])
 }
 
 // HoldsSchemas reports whether the topic is the log of the built-in schema registry.

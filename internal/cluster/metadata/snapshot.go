@@ -7,7 +7,6 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"chronik/internal/base/acl"
 	"chronik/internal/base/compat"
 	"chronik/internal/base/crc32c"
 	pb "chronik/internal/cluster/metadata/metadatapb"
@@ -120,9 +119,7 @@ func (w *chunkWriter) addImage(img *Image) {
 		Tokens:           int64(img.tokens.byID.len()),
 	}
 	header.Voters, header.Formation = VoterMessages(img.voters), VoterMessages(img.formation)
-	for _, c := range img.claims {
-		header.Claims = append(header.Claims, ClaimMessage(c))
-	}
+	header.Claims = ConvertAll(img.claims, ClaimMessage)
 	for _, id := range img.deleted {
 		header.DeletedTopics = append(header.DeletedTopics, id[:])
 	}
@@ -142,7 +139,7 @@ func (w *chunkWriter) addImage(img *Image) {
 		w.add(&pb.SnapshotItem{Item: &pb.SnapshotItem_Config{Config: config}})
 	}
 	for r := range img.acls.Rules() {
-		w.add(&pb.SnapshotItem{Item: &pb.SnapshotItem_Acl{Acl: RuleMessages([]acl.Rule{r})[0]}})
+		w.add(&pb.SnapshotItem{Item: &pb.SnapshotItem_Acl{Acl: ACLMessage(r)}})
 	}
 	for u, c := range img.credentials.all() {
 		w.add(&pb.SnapshotItem{Item: &pb.SnapshotItem_ScramCredential{ScramCredential: ScramMessage(u, c)}})

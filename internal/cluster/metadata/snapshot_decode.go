@@ -156,7 +156,7 @@ func (r *SnapshotReader) item(item *pb.SnapshotItem) error {
 	case *pb.SnapshotItem_Partition:
 		return r.partition(k.Partition)
 	case *pb.SnapshotItem_Acl:
-		rules, err := RulesOf([]*pb.AclRule{k.Acl})
+		rules, err := ACLsOf([]*pb.AclRule{k.Acl})
 		r.rules = append(r.rules, rules...)
 		return err
 	case *pb.SnapshotItem_ScramCredential:

@@ -298,3 +298,31 @@ type HeartbeatAnswer struct {
 	// has applied it.
 	Offset Offset
 }
+
+// ChangeVoter makes a broker a voter of the controller, or removes it from the voters for good
+// (KIP-853). Directory is the broker's registered directory or, for a removal, the voter's
+// directory.
+type ChangeVoter struct {
+	ID        kafka.BrokerID
+	Directory [16]byte
+	Add       bool
+	Reason    string
+}
+
+// Quorum is the state of the controller's voters and learners, as their leader knows it.
+type Quorum struct {
+	Leader    kafka.BrokerID
+	Term      uint64
+	Committed Offset
+	Members   []QuorumMember // sorted by ID
+}
+
+// QuorumMember is a broker that receives the metadata.
+type QuorumMember struct {
+	Voter
+	Votes bool
+	End   Offset // the last offset that the member is known to have; 0 if unknown
+	// Heard is the time of the member's last message, and CaughtUp the last time at which the
+	// member had all metadata; zero if unknown.
+	Heard, CaughtUp time.Time
+}

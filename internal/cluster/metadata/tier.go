@@ -24,10 +24,10 @@ type Tier struct {
 	// Generation counts how often all of the partition's objects were deleted or replaced while its
 	// log lived on. In a later generation, the same offsets may be uploaded again in other objects.
 	Generation int32
-	// Copy is true for the backup of a log that stays whole on the disks; see copies.go.
+	// Copy is true for the backup of a log that stays whole on the disks; see backup.go.
 	Copy bool
 	// Kept is the number of offsets before Start whose records are deleted, but can be restored;
-	// see kept.go.
+	// see backup.go.
 	Kept kafka.Offset
 	// Loading is true in a restored topic until its replicas have loaded the records that they need
 	// from the bucket.
@@ -262,7 +262,7 @@ const BucketDirectoryKey = "bucket.directory"
 // or, in a restored or following cluster, the ID of the original cluster. The directory does not
 // change while there are tiers.
 func (img *Image) BucketDirectory() string {
-	config := img.Config(Resource{Type: BrokerResource})
+	config := img.Config(allBrokers)
 	if dir := cmp.Or(config[FollowsKey], config[BucketDirectoryKey]); dir != "" {
 		return dir
 	}

@@ -86,11 +86,9 @@ func checkTiers(partitions []*pb.Partition) error {
 
 // ShareMessages converts the shares of a fork.
 func ShareMessages(shares []Share) []*pb.Share {
-	var messages []*pb.Share
-	for _, s := range shares {
-		messages = append(messages, &pb.Share{TopicId: slices.Clone(s.Topic[:]), Ends: converted[int64](s.Ends)})
-	}
-	return messages
+	return ConvertAll(shares, func(s Share) *pb.Share {
+		return &pb.Share{TopicId: slices.Clone(s.Topic[:]), Ends: converted[int64](s.Ends)}
+	})
 }
 
 // SharesFrom is the inverse of ShareMessages. It checks messages from other nodes.
@@ -102,11 +100,9 @@ func SharesFrom(messages []*pb.Share) ([]Share, error) {
 }
 
 func sharesOf(messages []*pb.Share) []Share {
-	var shares []Share
-	for _, m := range messages {
-		shares = append(shares, Share{Topic: kafka.TopicID(m.GetTopicId()), Ends: converted[kafka.Offset](m.GetEnds())})
-	}
-	return shares
+	return ConvertAll(messages, func(m *pb.Share) Share {
+		return Share{Topic: kafka.TopicID(m.GetTopicId()), Ends: converted[kafka.Offset](m.GetEnds())}
+	})
 }
 
 // checkFork checks where the records of a fork come from. A topic that is not a fork has neither

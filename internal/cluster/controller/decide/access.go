@@ -70,7 +70,8 @@ func (s State) changeACLs(c metadata.ChangeACLs) (Decision, error) {
 	}
 	return Decision{Records: []*pb.Record{{
 		Reason: reasonOr(c.Reason, "access control changed"),
-		Kind:   &pb.Record_AclsChanged{AclsChanged: &pb.AclsChanged{Removed: metadata.RuleMessages(removed), Added: metadata.RuleMessages(added)}},
+		Kind: &pb.Record_AclsChanged{AclsChanged: &pb.AclsChanged{
+			Removed: metadata.ConvertAll(removed, metadata.ACLMessage), Added: metadata.ConvertAll(added, metadata.ACLMessage)}},
 	}}}, nil
 }
 

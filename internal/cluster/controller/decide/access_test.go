@@ -77,7 +77,7 @@ func accessLine(r *pb.Record) string {
 	case *pb.Record_AclsChanged:
 		line := "acls-changed"
 		for sign, messages := range map[string][]*pb.AclRule{"-": k.AclsChanged.GetRemoved(), "+": k.AclsChanged.GetAdded()} {
-			rules, err := metadata.RulesOf(messages)
+			rules, err := metadata.ACLsOf(messages)
 			if err != nil {
 				return err.Error()
 			}

@@ -93,10 +93,10 @@ func decodeAnswer(data []byte) (Answer, error) {
 		return Answer{}, fmt.Errorf("decode an answer of %d bytes: %w", len(data), err)
 	}
 	a := Answer{Offset: metadata.Offset(m.GetOffset()), Err: errorOf(m.GetErrorCode(), m.GetErrorText())}
-	var err error
+	var d decoder
 	switch v := m.GetValue().(type) {
 	case *pb.Answer_CreateTopics:
-		a.Value, err = createTopicResultsOf(v.CreateTopics)
+		a.Value = metadata.ConvertAll(v.CreateTopics.GetTopics(), d.createdTopic)
 	case *pb.Answer_ProducerId:
 		a.Value = kafka.ProducerID(v.ProducerId)
 	case *pb.Answer_BrokerEpoch:
@@ -113,29 +113,26 @@ func decodeAnswer(data []byte) (Answer, error) {
 		}
 		a.Value = errs
 	case *pb.Answer_DescribeQuorum:
-		a.Value, err = quorumOf(v.DescribeQuorum)
+		q := v.DescribeQuorum
+		a.Value = metadata.Quorum{Leader: kafka.BrokerID(q.GetLeader()), Term: q.GetTerm(), Committed: metadata.Offset(q.GetCommitted()),
+			Members: metadata.ConvertAll(q.GetMembers(), d.quorumMember)}
 	case *pb.Answer_Level:
 		a.Value = compat.Level(v.Level)
 	}
-	if err != nil {
-		return Answer{}, fmt.Errorf("decode an answer: %w", err)
+	if d.err != nil {
+		return Answer{}, fmt.Errorf("decode an answer: %w", d.err)
 	}
 	return a, nil
 }
 
-func createTopicResultsOf(m *pb.CreateTopicsAnswer) ([]metadata.CreateTopicResult, error) {
-	results := []metadata.CreateTopicResult{}
-	for _, t := range m.GetTopics() {
-		r := metadata.CreateTopicResult{Err: errorOf(t.GetErrorCode(), t.GetErrorText())}
-		if t.GetTopic() != nil {
-			var err error
-			if r.Topic, err = metadata.TopicOf(t.GetTopic(), t.GetPartitions()); err != nil {
-				return nil, err
-			}
-		}
-		results = append(results, r)
+func (d *decoder) createdTopic(m *pb.CreateTopicsAnswer_Topic) metadata.CreateTopicResult {
+	r := metadata.CreateTopicResult{Err: errorOf(m.GetErrorCode(), m.GetErrorText())}
+	if m.GetTopic() != nil {
+		var err error
+		r.Topic, err = metadata.TopicOf(m.GetTopic(), m.GetPartitions())
+		d.fail(err)
 	}
-	return results, nil
+	return r
 }
 
 func quorumMessage(q metadata.Quorum) *pb.DescribeQuorumAnswer {
@@ -143,36 +140,14 @@ func quorumMessage(q metadata.Quorum) *pb.DescribeQuorumAnswer {
 	for _, at := range q.Members {
 		member := metadata.VoterMessages([]metadata.Voter{at.Voter})[0]
 		m.Members = append(m.Members, &pb.DescribeQuorumAnswer_Member{Member: member, Votes: at.Votes, End: int64(at.End),
-			HeardMs: millisOf(at.Heard), CaughtUpMs: millisOf(at.CaughtUp)})
+			HeardMs: metadata.MillisOrZero(at.Heard), CaughtUpMs: metadata.MillisOrZero(at.CaughtUp)})
 	}
 	return m
 }
 
-func quorumOf(m *pb.DescribeQuorumAnswer) (metadata.Quorum, error) {
-	q := metadata.Quorum{Leader: kafka.BrokerID(m.GetLeader()), Term: m.GetTerm(), Committed: metadata.Offset(m.GetCommitted())}
-	for _, member := range m.GetMembers() {
-		v := member.GetMember()
-		if len(v.GetDirectory()) != 16 {
-			return q, fmt.Errorf("directory ID of member %d has %d bytes, want 16", v.GetId(), len(v.GetDirectory()))
-		}
-		q.Members = append(q.Members, metadata.QuorumMember{
-			Voter: metadata.Voter{ID: kafka.BrokerID(v.GetId()), Directory: [16]byte(v.GetDirectory()), Address: v.GetClusterAddress()},
-			Votes: member.GetVotes(), End: metadata.Offset(member.GetEnd()), Heard: timeOf(member.GetHeardMs()), CaughtUp: timeOf(member.GetCaughtUpMs())})
-	}
-	return q, nil
-}
-
-// millisOf returns a time in milliseconds since 1970; 0 for the zero time.
-func millisOf(t time.Time) int64 {
-	if t.IsZero() {
-		return 0
-	}
-	return t.UnixMilli()
-}
-
-func timeOf(millis int64) time.Time {
-	if millis == 0 {
-		return time.Time{}
-	}
-	return time.UnixMilli(millis).UTC()
+func (d *decoder) quorumMember(m *pb.DescribeQuorumAnswer_Member) metadata.QuorumMember {
+	v := m.GetMember()
+	voter := metadata.Voter{ID: kafka.BrokerID(v.GetId()), Directory: d.id("directory ID of a member", v.GetDirectory()), Address: v.GetClusterAddress()}
+	return metadata.QuorumMember{Voter: voter, Votes: m.GetVotes(), End: metadata.Offset(m.GetEnd()),
+		Heard: metadata.TimeOrZero(m.GetHeardMs()), CaughtUp: metadata.TimeOrZero(m.GetCaughtUpMs())}
 }

@@ -2,6 +2,7 @@ package transport
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -28,134 +29,156 @@ func decodeCommand(data []byte) (Command, error) {
 	if ms := m.GetTimeoutMs(); ms > 0 && ms < math.MaxInt64/int64(time.Millisecond) {
 		c.Timeout = time.Duration(ms) * time.Millisecond
 	}
-	var err error
-	switch k := m.GetKind().(type) {
+	var d decoder
+	if c.Command = d.command(m); d.err != nil {
+		return Command{}, fmt.Errorf("decode a command: %w", d.err)
+	}
+	return c, nil
+}
+
+// decoder converts messages and keeps the first error. After an error its results are meaningless,
+// but no method panics, so a caller checks err once at the end.
+type decoder struct{ err error }
+
+func (d *decoder) fail(err error) { d.err = cmp.Or(d.err, err) }
+
+// checked returns what one of package metadata's checking converters makes of a message.
+func checked[M, T any](d *decoder, convert func(M) (T, error), m M) T {
+	v, err := convert(m)
+	d.fail(err)
+	return v
+}
+
+func (d *decoder) id(what string, field []byte) (id [16]byte) {
+	d.fail(metadata.CheckID(what, field))
+	copy(id[:], field)
+	return id
+}
+
+func (d *decoder) topicID(field []byte) kafka.TopicID { return d.id("topic ID", field) }
+
+// partitionMessage is any message that names a partition.
+type partitionMessage interface {
+	GetTopicId() []byte
+	GetIndex() int32
+}
+
+func (d *decoder) partition(m partitionMessage) kafka.TopicPartition {
+	return kafka.TopicPartition{Topic: d.topicID(m.GetTopicId()), Partition: m.GetIndex()}
+}
+
+// tier converts a tier that must be present.
+func (d *decoder) tier(m *pb.Tier) metadata.Tier {
+	if t := checked(d, metadata.TierOf, m); t != nil {
+		return *t
+	}
+	d.fail(errors.New("the tier is missing"))
+	return metadata.Tier{}
+}
+
+func (d *decoder) command(c *pb.Command) any {
+	switch k := c.GetKind().(type) {
 	case *pb.Command_CreateTopics:
-		c.Command, err = createTopicsOf(k.CreateTopics)
+		return decide.CreateTopics{Topics: metadata.ConvertAll(k.CreateTopics.GetTopics(), d.newTopic)}
 	case *pb.Command_DeleteTopic:
-		c.Command, err = deleteTopicOf(k.DeleteTopic)
+		return decide.DeleteTopic{ID: d.topicID(k.DeleteTopic.GetId()), Reason: k.DeleteTopic.GetReason()}
 	case *pb.Command_CreatePartitions:
-		c.Command = createPartitionsOf(k.CreatePartitions)
+		m := k.CreatePartitions
+		return metadata.CreatePartitions{Topic: m.GetTopic(), Count: m.GetCount(),
+			Assignment: assignmentOf(m.GetAssignment(), m.GetAssigned()), Reason: m.GetReason()}
 	case *pb.Command_SetConfig:
-		c.Command, err = setConfigOf(k.SetConfig)
+		return d.setConfig(k.SetConfig)
 	case *pb.Command_AllocateProducerIds:
-		c.Command = producerIDsOf(k.AllocateProducerIds)
+		if above := k.AllocateProducerIds.GetAbove(); above > 0 {
+			return decide.SkipProducerIDs{Above: kafka.ProducerID(above)}
+		}
+		return decide.AllocateProducerIDs{}
 	case *pb.Command_RegisterBroker:
-		c.Command, err = registerBrokerOf(k.RegisterBroker)
+		return d.registerBroker(k.RegisterBroker)
 	case *pb.Command_UnregisterBroker:
-		c.Command = decide.UnregisterBroker{ID: kafka.BrokerID(k.UnregisterBroker.GetId())}
+		return decide.UnregisterBroker{ID: kafka.BrokerID(k.UnregisterBroker.GetId())}
 	case *pb.Command_ReassignPartitions:
-		c.Command, err = reassignOf(k.ReassignPartitions)
+		m := k.ReassignPartitions
+		return metadata.ReassignPartitions{Partitions: metadata.ConvertAll(m.GetPartitions(), d.reassign),
+			KeepReplicationFactor: m.GetKeepReplicationFactor(), Reason: m.GetReason()}
 	case *pb.Command_SetPartitionLeader:
-		c.Command, err = setPartitionLeaderOf(k.SetPartitionLeader)
+		m := k.SetPartitionLeader
+		return metadata.SetPartitionLeader{Partition: d.partition(m), Leader: kafka.BrokerID(m.GetLeader()),
+			Base: kafka.PartitionEpoch(m.GetBase()), Unclean: m.GetUnclean(), Reason: m.GetReason()}
 	case *pb.Command_UpdateIsr:
-		c.Command, err = updateISROf(k.UpdateIsr)
+		return d.updateISR(k.UpdateIsr)
 	case *pb.Command_Heartbeat:
-		c.Command, err = heartbeatOf(k.Heartbeat)
-	case *pb.Command_ChangeAcls:
-		c.Command, err = changeACLsOf(k.ChangeAcls)
-	case *pb.Command_ChangeScramCredentials:
-		c.Command = changeScramOf(k.ChangeScramCredentials)
-	case *pb.Command_ChangeQuotas:
-		c.Command = changeQuotasOf(k.ChangeQuotas)
+		return d.heartbeat(k.Heartbeat)
 	case *pb.Command_RaiseLevel:
-		c.Command = decide.RaiseLevel{To: compat.Level(k.RaiseLevel.GetLevel())}
+		return decide.RaiseLevel{To: compat.Level(k.RaiseLevel.GetLevel())}
 	case *pb.Command_ChangeVoter:
-		c.Command, err = changeVoterOf(k.ChangeVoter)
-	case *pb.Command_ChangeTier:
-		c.Command, err = changeTierOf(k.ChangeTier)
-	case *pb.Command_ClaimBucket:
-		c.Command, err = claimBucketOf(k.ClaimBucket)
-	case *pb.Command_ForgetTier:
-		id, invalid := topicIDOf(k.ForgetTier.GetTopicId())
-		c.Command, err = decide.ForgetTier{ID: id}, invalid
-	case *pb.Command_KeepTopic:
-		c.Command, err = keepTopicOf(k.KeepTopic)
-	case *pb.Command_MirrorPartitions:
-		c.Command, err = mirrorPartitionsOf(k.MirrorPartitions)
-	case *pb.Command_Promote:
-		c.Command = decide.Promote{Directory: k.Promote.GetDirectory()}
-	case *pb.Command_ChangeLink:
-		c.Command, err = commandOfJSON[metadata.ChangeLink](k.ChangeLink)
-	case *pb.Command_ChangeTokens:
-		c.Command, err = commandOfJSON[metadata.ChangeTokens](k.ChangeTokens)
+		m := k.ChangeVoter
+		return metadata.ChangeVoter{ID: kafka.BrokerID(m.GetId()), Directory: d.id("directory ID of a voter", m.GetDirectory()),
+			Add: m.GetAdd(), Reason: m.GetReason()}
 	case *pb.Command_DescribeQuorum:
-		c.Command = DescribeQuorum{}
-	default:
-		err = errors.New("unknown command; all nodes of a cluster should run the same release")
+		return DescribeQuorum{}
 	}
-	if err != nil {
-		return Command{}, fmt.Errorf("decode a command: %w", err)
-	}
-	return c, nil
+	return d.featureCommand(c)
 }
 
-func createPartitionsOf(m *pb.CreatePartitions) metadata.CreatePartitions {
-	return metadata.CreatePartitions{Topic: m.GetTopic(), Count: m.GetCount(),
-		Assignment: assignmentOf(m.GetAssignment(), m.GetAssigned()), Reason: m.GetReason()}
-}
-
-func changeQuotasOf(cmd *pb.ChangeQuotas) metadata.ChangeQuotas {
-	change := metadata.ChangeQuotas{Reason: cmd.GetReason()}
-	for _, m := range cmd.GetQuotas() {
-		entity, values := metadata.QuotaOf(m)
-		change.Changes = append(change.Changes, metadata.QuotaChange{Entity: entity, Values: values})
-	}
-	return change
-}
-
-func topicIDOf(id []byte) (kafka.TopicID, error) {
-	if len(id) != 16 {
-		return kafka.TopicID{}, fmt.Errorf("topic ID has %d bytes, want 16", len(id))
-	}
-	return kafka.TopicID(id), nil
-}
-
-func topicPartitionOf(id []byte, index int32) (kafka.TopicPartition, error) {
-	topic, err := topicIDOf(id)
-	return kafka.TopicPartition{Topic: topic, Partition: index}, err
-}
-
-func createTopicsOf(m *pb.CreateTopics) (decide.CreateTopics, error) {
-	var c decide.CreateTopics
-	for _, t := range m.GetTopics() {
-		id, err := topicIDOf(t.GetId())
-		if err != nil {
-			return c, err
+// featureCommand converts the commands of access control, the bucket and links.
+func (d *decoder) featureCommand(c *pb.Command) any {
+	switch k := c.GetKind().(type) {
+	case *pb.Command_ChangeAcls:
+		m := k.ChangeAcls
+		return metadata.ChangeACLs{Remove: checked(d, metadata.ACLsOf, m.GetRemoved()),
+			Add: checked(d, metadata.ACLsOf, m.GetAdded()), Reason: m.GetReason()}
+	case *pb.Command_ChangeScramCredentials:
+		m := k.ChangeScramCredentials
+		return metadata.ChangeScramCredentials{Changes: metadata.ConvertAll(m.GetCredentials(), scramChangeOf),
+			EndConnections: m.GetEndConnections(), Reason: m.GetReason()}
+	case *pb.Command_ChangeQuotas:
+		m := k.ChangeQuotas
+		return metadata.ChangeQuotas{Changes: metadata.ConvertAll(m.GetQuotas(), quotaChangeOf), Reason: m.GetReason()}
+	case *pb.Command_ChangeTokens:
+		return checked(d, commandOfJSON[metadata.ChangeTokens], k.ChangeTokens)
+	case *pb.Command_ChangeTier:
+		m := k.ChangeTier
+		return metadata.ChangeTier{Partition: d.partition(m), LeaderEpoch: kafka.LeaderEpoch(m.GetLeaderEpoch()),
+			Base: d.id("ID of the base manifest", m.GetBase()), Tier: d.tier(m.GetTier()),
+			Release: kafka.Offset(m.GetRelease()), Reason: m.GetReason()}
+	case *pb.Command_ClaimBucket:
+		return metadata.ClaimBucket{Claim: checked(d, metadata.ClaimOf, k.ClaimBucket.GetClaim()), Forced: k.ClaimBucket.GetForced()}
+	case *pb.Command_ForgetTier:
+		return decide.ForgetTier{ID: d.topicID(k.ForgetTier.GetTopicId())}
+	case *pb.Command_KeepTopic:
+		m := k.KeepTopic
+		keep := metadata.KeepTopic{ID: d.topicID(m.GetTopicId()), Epochs: m.GetEpochs(), Release: m.GetRelease()}
+		if m.GetDeleted() != nil {
+			keep.Deleted = new(checked(d, metadata.DroppedOf, m.GetDeleted()))
 		}
-		if rf := t.GetReplicationFactor(); rf != int32(int16(rf)) {
-			return c, fmt.Errorf("topic %q: replication factor %d is out of range", t.GetName(), rf)
-		}
-		topic := metadata.CreateTopic{
-			Name: t.GetName(), ID: id, Partitions: t.GetPartitions(), ReplicationFactor: int16(t.GetReplicationFactor()),
-			Assignment: assignmentOf(t.GetAssignment(), t.GetAssigned()), Internal: t.GetInternal(), Reason: t.GetReason(),
-		}
-		topic.Config = metadata.ConfigOf(t.GetConfig())
-		if err := startOf(t, &topic); err != nil {
-			return c, fmt.Errorf("topic %q: %w", t.GetName(), err)
-		}
-		c.Topics = append(c.Topics, topic)
+		return keep
+	case *pb.Command_MirrorPartitions:
+		m := k.MirrorPartitions
+		return metadata.MirrorPartitions{Topic: d.topicID(m.GetTopicId()),
+			Partitions: metadata.ConvertAll(m.GetPartitions(), d.mirrorPartition), Reason: m.GetReason()}
+	case *pb.Command_Promote:
+		return decide.Promote{Directory: k.Promote.GetDirectory()}
+	case *pb.Command_ChangeLink:
+		return checked(d, commandOfJSON[metadata.ChangeLink], k.ChangeLink)
 	}
-	return c, nil
+	d.fail(errors.New("unknown command; all nodes of a cluster should run the same release"))
+	return nil
 }
 
-// startOf decodes the initial tiers and shares of a forked or restored topic.
-func startOf(m *pb.CreateTopics_Topic, topic *metadata.CreateTopic) error {
-	for _, t := range m.GetTiers() {
-		tier, err := metadata.TierOf(t)
-		if err != nil {
-			return err
-		}
-		topic.Tiers = append(topic.Tiers, *tier)
+func (d *decoder) newTopic(m *pb.CreateTopics_Topic) metadata.CreateTopic {
+	if rf := m.GetReplicationFactor(); rf != int32(int16(rf)) {
+		d.fail(fmt.Errorf("topic %q: replication factor %d is out of range", m.GetName(), rf))
 	}
-	var err error
+	t := metadata.CreateTopic{
+		Name: m.GetName(), ID: d.topicID(m.GetId()), Partitions: m.GetPartitions(), ReplicationFactor: int16(m.GetReplicationFactor()),
+		Assignment: assignmentOf(m.GetAssignment(), m.GetAssigned()), Config: metadata.ConfigOf(m.GetConfig()), Internal: m.GetInternal(),
+		Tiers: metadata.ConvertAll(m.GetTiers(), d.tier), Shares: checked(d, metadata.SharesFrom, m.GetShares()), Reason: m.GetReason(),
+	}
 	if len(m.GetForkOf()) > 0 {
-		if topic.ForkOf, err = topicIDOf(m.GetForkOf()); err != nil {
-			return err
-		}
+		t.ForkOf = d.topicID(m.GetForkOf())
 	}
-	topic.Shares, err = metadata.SharesFrom(m.GetShares())
-	return err
+	return t
 }
 
 func assignmentOf(lists []*pb.BrokerList, assigned bool) [][]kafka.BrokerID {
@@ -169,176 +192,75 @@ func assignmentOf(lists []*pb.BrokerList, assigned bool) [][]kafka.BrokerID {
 	return assignment
 }
 
-func setConfigOf(m *pb.SetConfig) (metadata.SetConfig, error) {
+func (d *decoder) setConfig(m *pb.SetConfig) metadata.SetConfig {
 	if t := m.GetResourceType(); t != int32(int8(t)) {
-		return metadata.SetConfig{}, fmt.Errorf("resource type %d is out of range", t)
+		d.fail(fmt.Errorf("resource type %d is out of range", t))
 	}
 	c := metadata.SetConfig{
 		Resource: metadata.Resource{Type: metadata.ResourceType(m.GetResourceType()), Name: m.GetResourceName()},
 		Replace:  m.GetReplace(), Base: metadata.Offset(m.GetBase()), Reason: m.GetReason(), SuperUserRemains: m.GetSuperUserRemains(),
 	}
-	set := func(key string, value *string) {
-		if c.Values == nil {
-			c.Values = map[string]*string{}
-		}
-		c.Values[key] = value
+	if len(m.GetSet())+len(m.GetRemoved()) > 0 {
+		c.Values = map[string]*string{}
 	}
 	for _, e := range m.GetSet() {
-		set(e.GetKey(), new(e.GetValue()))
+		c.Values[e.GetKey()] = new(e.GetValue())
 	}
 	for _, key := range m.GetRemoved() {
-		set(key, nil)
-	}
-	return c, nil
-}
-
-func registerBrokerOf(m *pb.RegisterBroker) (metadata.RegisterBroker, error) {
-	b, err := metadata.RegistrationOf(m.GetRegistration())
-	if err != nil {
-		return metadata.RegisterBroker{}, err
-	}
-	return metadata.RegisterBroker{ID: b.ID, Incarnation: b.Incarnation, Directory: b.Directory, Rack: b.Rack, Endpoints: b.Endpoints,
-		ClusterAddress: b.ClusterAddress, Unclean: m.GetUnclean(), Release: b.Release}, nil
-}
-
-func reassignOf(m *pb.ReassignPartitions) (metadata.ReassignPartitions, error) {
-	c := metadata.ReassignPartitions{KeepReplicationFactor: m.GetKeepReplicationFactor(), Reason: m.GetReason()}
-	for _, p := range m.GetPartitions() {
-		tp, err := topicPartitionOf(p.GetTopicId(), p.GetIndex())
-		if err != nil {
-			return c, err
-		}
-		r := metadata.Reassign{Partition: tp, Base: kafka.PartitionEpoch(p.GetBase()), Placement: metadata.Placement(p.GetPlacement())}
-		if !p.GetCancel() {
-			r.Replicas = append([]kafka.BrokerID{}, metadata.BrokerIDs(p.GetReplicas())...)
-		}
-		c.Partitions = append(c.Partitions, r)
-	}
-	return c, nil
-}
-
-func changeACLsOf(m *pb.ChangeAcls) (metadata.ChangeACLs, error) {
-	c := metadata.ChangeACLs{Reason: m.GetReason()}
-	var err error
-	if c.Remove, err = metadata.RulesOf(m.GetRemoved()); err == nil {
-		c.Add, err = metadata.RulesOf(m.GetAdded())
-	}
-	return c, err
-}
-
-func changeScramOf(m *pb.ChangeScramCredentials) metadata.ChangeScramCredentials {
-	c := metadata.ChangeScramCredentials{Reason: m.GetReason(), EndConnections: m.GetEndConnections()}
-	for _, credential := range m.GetCredentials() {
-		user, value := metadata.ScramOf(credential)
-		c.Changes = append(c.Changes, metadata.ScramChange{User: user, Credential: value})
+		c.Values[key] = nil
 	}
 	return c
 }
 
-func changeVoterOf(m *pb.ChangeVoter) (metadata.ChangeVoter, error) {
-	if len(m.GetDirectory()) != 16 {
-		return metadata.ChangeVoter{}, fmt.Errorf("directory ID of voter %d has %d bytes, want 16", m.GetId(), len(m.GetDirectory()))
+func (d *decoder) registerBroker(m *pb.RegisterBroker) metadata.RegisterBroker {
+	b := checked(d, metadata.RegistrationOf, m.GetRegistration())
+	if b == nil {
+		return metadata.RegisterBroker{}
 	}
-	return metadata.ChangeVoter{ID: kafka.BrokerID(m.GetId()), Directory: [16]byte(m.GetDirectory()), Add: m.GetAdd(), Reason: m.GetReason()}, nil
+	return metadata.RegisterBroker{ID: b.ID, Incarnation: b.Incarnation, Directory: b.Directory, Rack: b.Rack, Endpoints: b.Endpoints,
+		ClusterAddress: b.ClusterAddress, Unclean: m.GetUnclean(), Release: b.Release}
 }
 
-func setPartitionLeaderOf(m *pb.SetPartitionLeader) (metadata.SetPartitionLeader, error) {
-	tp, err := topicPartitionOf(m.GetTopicId(), m.GetIndex())
-	return metadata.SetPartitionLeader{Partition: tp, Leader: kafka.BrokerID(m.GetLeader()), Base: kafka.PartitionEpoch(m.GetBase()),
-		Unclean: m.GetUnclean(), Reason: m.GetReason()}, err
+func (d *decoder) reassign(m *pb.ReassignPartitions_Partition) metadata.Reassign {
+	r := metadata.Reassign{Partition: d.partition(m), Base: kafka.PartitionEpoch(m.GetBase()), Placement: metadata.Placement(m.GetPlacement())}
+	if !m.GetCancel() {
+		r.Replicas = append([]kafka.BrokerID{}, metadata.BrokerIDs(m.GetReplicas())...)
+	}
+	return r
 }
 
-func updateISROf(m *pb.UpdateISR) (metadata.UpdateISR, error) {
-	tp, err := topicPartitionOf(m.GetTopicId(), m.GetIndex())
-	c := metadata.UpdateISR{Partition: tp, LeaderEpoch: kafka.LeaderEpoch(m.GetLeaderEpoch()), Base: kafka.PartitionEpoch(m.GetBase()),
-		Reason: m.GetReason()}
+func (d *decoder) updateISR(m *pb.UpdateISR) metadata.UpdateISR {
+	c := metadata.UpdateISR{Partition: d.partition(m), LeaderEpoch: kafka.LeaderEpoch(m.GetLeaderEpoch()),
+		Base: kafka.PartitionEpoch(m.GetBase()), Reason: m.GetReason()}
 	for _, member := range m.GetIsr() {
 		c.ISR = append(c.ISR, metadata.ISRMember{Broker: kafka.BrokerID(member.GetBroker()), Epoch: kafka.BrokerEpoch(member.GetEpoch())})
 	}
-	return c, err
+	return c
 }
 
-func changeTierOf(m *pb.ChangeTier) (metadata.ChangeTier, error) {
-	tp, err := topicPartitionOf(m.GetTopicId(), m.GetIndex())
-	if err != nil {
-		return metadata.ChangeTier{}, err
+func (d *decoder) heartbeat(m *pb.Heartbeat) metadata.Heartbeat {
+	h := metadata.Heartbeat{Broker: kafka.BrokerID(m.GetBroker()), Epoch: kafka.BrokerEpoch(m.GetEpoch()),
+		Incarnation: d.id("incarnation of a broker", m.GetIncarnation()), Applied: metadata.Offset(m.GetApplied()), Ready: m.GetReady(),
+		ShuttingDown: m.GetShuttingDown(), SyncAge: time.Duration(m.GetSyncAgeNs()), DiskFull: m.GetDiskFull()}
+	for _, p := range m.GetDamaged() {
+		h.Damaged = append(h.Damaged, d.partition(p))
 	}
-	if len(m.GetBase()) != 16 || m.GetTier() == nil {
-		return metadata.ChangeTier{}, fmt.Errorf("change of a tier: "+
-			"the manifest ID that it is based on has %d bytes, want 16, or the tier is missing", len(m.GetBase()))
-	}
-	tier, err := metadata.TierOf(m.GetTier())
-	if err != nil {
-		return metadata.ChangeTier{}, err
-	}
-	return metadata.ChangeTier{
-		Partition: tp, LeaderEpoch: kafka.LeaderEpoch(m.GetLeaderEpoch()),
-		Base: [16]byte(m.GetBase()), Tier: *tier, Release: kafka.Offset(m.GetRelease()), Reason: m.GetReason(),
-	}, nil
+	return h
 }
 
-func claimBucketOf(m *pb.ClaimBucket) (metadata.ClaimBucket, error) {
-	claim, err := metadata.ClaimOf(m.GetClaim())
-	return metadata.ClaimBucket{Claim: claim, Forced: m.GetForced()}, err
+func (d *decoder) mirrorPartition(m *pb.MirrorPartition) metadata.MirrorPartition {
+	return metadata.MirrorPartition{Index: m.GetIndex(), Tier: checked(d, metadata.TierOf, m.GetTier()),
+		LeaderEpoch: kafka.LeaderEpoch(m.GetLeaderEpoch())}
 }
 
-func deleteTopicOf(m *pb.DeleteTopic) (decide.DeleteTopic, error) {
-	id, err := topicIDOf(m.GetId())
-	return decide.DeleteTopic{ID: id, Reason: m.GetReason()}, err
+func scramChangeOf(m *pb.ScramCredential) metadata.ScramChange {
+	user, credential := metadata.ScramOf(m)
+	return metadata.ScramChange{User: user, Credential: credential}
 }
 
-func keepTopicOf(m *pb.KeepTopic) (c metadata.KeepTopic, err error) {
-	c.Epochs, c.Release = m.GetEpochs(), m.GetRelease()
-	if c.ID, err = topicIDOf(m.GetTopicId()); err == nil && m.GetDeleted() != nil {
-		c.Deleted = new(metadata.DroppedTier)
-		*c.Deleted, err = metadata.DroppedOf(m.GetDeleted())
-	}
-	return c, err
-}
-
-func heartbeatOf(m *pb.Heartbeat) (metadata.Heartbeat, error) {
-	if len(m.GetIncarnation()) != 16 {
-		return metadata.Heartbeat{}, fmt.Errorf("heartbeat of broker %d: incarnation has %d bytes, want 16", m.GetBroker(), len(m.GetIncarnation()))
-	}
-	damaged, err := topicPartitionsOf(m.GetDamaged())
-	return metadata.Heartbeat{Broker: kafka.BrokerID(m.GetBroker()), Epoch: kafka.BrokerEpoch(m.GetEpoch()), Incarnation: [16]byte(m.GetIncarnation()),
-		Applied: metadata.Offset(m.GetApplied()), Ready: m.GetReady(), ShuttingDown: m.GetShuttingDown(),
-		SyncAge: time.Duration(m.GetSyncAgeNs()), Damaged: damaged, DiskFull: m.GetDiskFull()}, err
-}
-
-func topicPartitionsOf(m []*pb.TopicPartition) ([]kafka.TopicPartition, error) {
-	var partitions []kafka.TopicPartition
-	for _, p := range m {
-		tp, err := topicPartitionOf(p.GetTopicId(), p.GetIndex())
-		if err != nil {
-			return nil, err
-		}
-		partitions = append(partitions, tp)
-	}
-	return partitions, nil
-}
-
-func mirrorPartitionsOf(m *pb.MirrorPartitions) (metadata.MirrorPartitions, error) {
-	c := metadata.MirrorPartitions{Reason: m.GetReason()}
-	var err error
-	if c.Topic, err = topicIDOf(m.GetTopicId()); err != nil {
-		return c, err
-	}
-	for _, p := range m.GetPartitions() {
-		tier, err := metadata.TierOf(p.GetTier())
-		if err != nil {
-			return c, err
-		}
-		c.Partitions = append(c.Partitions, metadata.MirrorPartition{Index: p.GetIndex(), Tier: tier, LeaderEpoch: kafka.LeaderEpoch(p.GetLeaderEpoch())})
-	}
-	return c, nil
-}
-
-func producerIDsOf(m *pb.AllocateProducerIDs) any {
-	if above := m.GetAbove(); above > 0 {
-		return decide.SkipProducerIDs{Above: kafka.ProducerID(above)}
-	}
-	return decide.AllocateProducerIDs{}
+func quotaChangeOf(m *pb.QuotaChanged) metadata.QuotaChange {
+	entity, values := metadata.QuotaOf(m)
+	return metadata.QuotaChange{Entity: entity, Values: values}
 }
 
 // commandOfJSON decodes a command. It refuses unknown fields, which come from a later release:

@@ -22,13 +22,12 @@ func encodeCommand(c Command) ([]byte, error) {
 	var err error
 	switch k := c.Command.(type) {
 	case decide.CreateTopics:
-		m.Kind = &pb.Command_CreateTopics{CreateTopics: createTopicsMessage(k)}
+		m.Kind = &pb.Command_CreateTopics{CreateTopics: &pb.CreateTopics{Topics: metadata.ConvertAll(k.Topics, newTopicMessage)}}
 	case decide.DeleteTopic:
 		m.Kind = &pb.Command_DeleteTopic{DeleteTopic: &pb.DeleteTopic{Id: k.ID[:], Reason: utf8Text(k.Reason)}}
 	case metadata.CreatePartitions:
-		lists, assigned := assignmentMessages(k.Assignment)
-		m.Kind = &pb.Command_CreatePartitions{CreatePartitions: &pb.CreatePartitions{
-			Topic: k.Topic, Count: k.Count, Assignment: lists, Assigned: assigned, Reason: utf8Text(k.Reason)}}
+		m.Kind = &pb.Command_CreatePartitions{CreatePartitions: &pb.CreatePartitions{Topic: k.Topic, Count: k.Count,
+			Assignment: metadata.ConvertAll(k.Assignment, brokerList), Assigned: k.Assignment != nil, Reason: utf8Text(k.Reason)}}
 	case metadata.SetConfig:
 		m.Kind = &pb.Command_SetConfig{SetConfig: setConfigMessage(k)}
 	case decide.AllocateProducerIDs:
@@ -93,7 +92,8 @@ func changeTierMessage(k metadata.ChangeTier) *pb.ChangeTier {
 }
 
 func aclsMessage(k metadata.ChangeACLs) *pb.ChangeAcls {
-	return &pb.ChangeAcls{Removed: metadata.RuleMessages(k.Remove), Added: metadata.RuleMessages(k.Add), Reason: utf8Text(k.Reason)}
+	return &pb.ChangeAcls{Removed: metadata.ConvertAll(k.Remove, metadata.ACLMessage),
+		Added: metadata.ConvertAll(k.Add, metadata.ACLMessage), Reason: utf8Text(k.Reason)}
 }
 
 func keepTopicMessage(k metadata.KeepTopic) *pb.KeepTopic {
@@ -134,31 +134,23 @@ func mirrorMessage(k metadata.MirrorPartitions) *pb.MirrorPartitions {
 // are not UTF-8 fail to encode.
 func utf8Text(text string) string { return strings.ToValidUTF8(text, "?") }
 
-func createTopicsMessage(c decide.CreateTopics) *pb.CreateTopics {
-	m := &pb.CreateTopics{}
-	for _, t := range c.Topics {
-		lists, assigned := assignmentMessages(t.Assignment)
-		topic := &pb.CreateTopics_Topic{
-			Name: t.Name, Id: t.ID[:], Partitions: t.Partitions, ReplicationFactor: int32(t.ReplicationFactor),
-			Assignment: lists, Assigned: assigned, Config: metadata.ConfigEntries(t.Config), Internal: t.Internal, Reason: utf8Text(t.Reason),
-		}
-		for i := range t.Tiers {
-			topic.Tiers = append(topic.Tiers, metadata.TierMessage(&t.Tiers[i]))
-		}
-		if !t.ForkOf.IsZero() {
-			topic.ForkOf = t.ForkOf[:]
-		}
-		topic.Shares = metadata.ShareMessages(t.Shares)
-		m.Topics = append(m.Topics, topic)
+func newTopicMessage(t metadata.CreateTopic) *pb.CreateTopics_Topic {
+	m := &pb.CreateTopics_Topic{
+		Name: t.Name, Id: t.ID[:], Partitions: t.Partitions, ReplicationFactor: int32(t.ReplicationFactor),
+		Assignment: metadata.ConvertAll(t.Assignment, brokerList), Assigned: t.Assignment != nil,
+		Config: metadata.ConfigEntries(t.Config), Internal: t.Internal, Shares: metadata.ShareMessages(t.Shares), Reason: utf8Text(t.Reason),
+	}
+	for i := range t.Tiers {
+		m.Tiers = append(m.Tiers, metadata.TierMessage(&t.Tiers[i]))
+	}
+	if !t.ForkOf.IsZero() {
+		m.ForkOf = t.ForkOf[:]
 	}
 	return m
 }
 
-func assignmentMessages(assignment [][]kafka.BrokerID) (lists []*pb.BrokerList, assigned bool) {
-	for _, replicas := range assignment {
-		lists = append(lists, &pb.BrokerList{Ids: metadata.BrokerNumbers(replicas)})
-	}
-	return lists, assignment != nil
+func brokerList(ids []kafka.BrokerID) *pb.BrokerList {
+	return &pb.BrokerList{Ids: metadata.BrokerNumbers(ids)}
 }
 
 func setConfigMessage(c metadata.SetConfig) *pb.SetConfig {
@@ -189,14 +181,10 @@ func updateISRMessage(c metadata.UpdateISR) *pb.UpdateISR {
 }
 
 func heartbeatMessage(h metadata.Heartbeat) *pb.Heartbeat {
-	return &pb.Heartbeat{Broker: int32(h.Broker), Epoch: int64(h.Epoch), Incarnation: h.Incarnation[:], Applied: int64(h.Applied),
-		Ready: h.Ready, ShuttingDown: h.ShuttingDown, SyncAgeNs: int64(h.SyncAge), Damaged: topicPartitionMessages(h.Damaged), DiskFull: h.DiskFull}
-}
-
-func topicPartitionMessages(partitions []kafka.TopicPartition) []*pb.TopicPartition {
-	var m []*pb.TopicPartition
-	for _, tp := range partitions {
-		m = append(m, &pb.TopicPartition{TopicId: tp.Topic[:], Index: tp.Partition})
+	m := &pb.Heartbeat{Broker: int32(h.Broker), Epoch: int64(h.Epoch), Incarnation: h.Incarnation[:], Applied: int64(h.Applied),
+		Ready: h.Ready, ShuttingDown: h.ShuttingDown, SyncAgeNs: int64(h.SyncAge), DiskFull: h.DiskFull}
+	for _, tp := range h.Damaged {
+		m.Damaged = append(m.Damaged, &pb.TopicPartition{TopicId: tp.Topic[:], Index: tp.Partition})
 	}
 	return m
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"reflect"
+	"strings"
 	"testing"
 	"time"
 
@@ -105,6 +106,35 @@ func TestCommandEncoding(t *testing.T) {
 	}
 	if _, err := decodeCommand(nil); err == nil {
 		t.Error("an empty command was accepted")
+	}
+}
+
+// TestMalformedCommands: a field of the wrong form refuses the whole command, wherever it is.
+func TestMalformedCommands(t *testing.T) {
+	id, short := make([]byte, 16), []byte{1}
+	topic := func(m *pb.CreateTopics_Topic) *pb.Command {
+		return &pb.Command{Kind: &pb.Command_CreateTopics{CreateTopics: &pb.CreateTopics{Topics: []*pb.CreateTopics_Topic{m, {Id: id}}}}}
+	}
+	for want, m := range map[string]*pb.Command{
+		"topic ID has 1 bytes":        topic(&pb.CreateTopics_Topic{Id: short}),
+		"topic ID has 2 bytes":        topic(&pb.CreateTopics_Topic{Id: id, ForkOf: id[:2]}),
+		"replication factor 65536":    topic(&pb.CreateTopics_Topic{Id: id, ReplicationFactor: 1 << 16}),
+		"cannot contain offsets 2":    topic(&pb.CreateTopics_Topic{Id: id, Tiers: []*pb.Tier{{Start: 2}}}),
+		"with shared objects has 0":   topic(&pb.CreateTopics_Topic{Id: id, Shares: []*pb.Share{{}}}),
+		"resource type 256":           {Kind: &pb.Command_SetConfig{SetConfig: &pb.SetConfig{ResourceType: 256}}},
+		"incarnation has 0 bytes":     {Kind: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{}}},
+		"topic ID has 0 bytes":        {Kind: &pb.Command_Heartbeat{Heartbeat: &pb.Heartbeat{Incarnation: id, Damaged: []*pb.TopicPartition{{}}}}},
+		"the tier is missing":         {Kind: &pb.Command_ChangeTier{ChangeTier: &pb.ChangeTier{TopicId: id, Base: id}}},
+		"ACL for":                     {Kind: &pb.Command_ChangeAcls{ChangeAcls: &pb.ChangeAcls{Removed: []*pb.AclRule{{}}}}},
+		`unknown field "FromTheNext"`: {Kind: &pb.Command_ChangeLink{ChangeLink: []byte(`{"FromTheNext":1}`)}},
+	} {
+		data, err := proto.Marshal(m)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if c, err := decodeCommand(data); err == nil || !strings.Contains(err.Error(), want) || c.Command != nil {
+			t.Errorf("got %+v, %v; want an error with %q", c, err, want)
+		}
 	}
 }
 

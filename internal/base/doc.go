@@ -7,7 +7,8 @@
 //   - memory: the memory limit of the process, and the size of budgets under it
 //   - service: how the parts of a node start and stop
 //   - certs, textfile, crc32c, cursor: certificates, text encodings, checksums, binary decoding
-//   - shell, units: quoting of commands; durations and sizes as people type them
+//   - chans: waking a goroutine, and a semaphore
+//   - shell, units, human: quoting of commands; parsing and printing of sizes, durations and counts
 //   - histogram, loglevel: latencies, log levels
 //   - login: the properties with which Kafka clients connect and authenticate
 package base

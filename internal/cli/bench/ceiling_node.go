@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"chronik/internal/base/chans"
 	"chronik/internal/base/crc32c"
 )
 
@@ -169,13 +170,6 @@ type waiter struct {
 	end  uint64
 }
 
-func signal(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
-}
-
 func (w *ceilingLog) lead(l net.Listener, followers string) error {
 	s := &ceilingLeader{wake: make(chan struct{}, 1), moved: make(chan struct{}, 1), queue: make(chan []waiter, 1024)}
 	var streams []net.Conn
@@ -214,7 +208,7 @@ func (s *ceilingLeader) acks(conn net.Conn, position *atomic.Uint64) {
 			return
 		}
 		position.Store(binary.BigEndian.Uint64(b[:]))
-		signal(s.moved)
+		chans.Signal(s.moved)
 	}
 }
 
@@ -246,7 +240,7 @@ func (s *ceilingLeader) serve(conn net.Conn) {
 		s.mu.total += uint64(n)
 		s.mu.waiting = append(s.mu.waiting, waiter{conn, s.mu.total})
 		s.mu.Unlock()
-		signal(s.wake)
+		chans.Signal(s.wake)
 	}
 }
 
@@ -280,7 +274,7 @@ func (s *ceilingLeader) write(w *ceilingLog, streams []net.Conn) error {
 			return err
 		}
 		s.position[0].Store(total)
-		signal(s.moved)
+		chans.Signal(s.moved)
 		for range send {
 			if err := <-sent; err != nil {
 				return err

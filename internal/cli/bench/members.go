@@ -12,6 +12,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/base/chans"
 )
 
 // MembersOptions configure Members.
@@ -151,7 +153,7 @@ func (g *memberGroup) placed(i int, p *place) {
 	} else {
 		g.mu.places[i] = *p
 	}
-	signal(g.changed)
+	chans.Signal(g.changed)
 }
 
 // await waits until this number of members have distinct assignments in one generation, which is at

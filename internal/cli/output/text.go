@@ -8,34 +8,18 @@ import (
 	"strings"
 	"time"
 
+	"chronik/internal/base/human"
 	"chronik/internal/node/http/api"
 )
 
 // Counted returns a number with a noun, such as "2 topics".
-func Counted(n int, thing string) string {
-	if n == 1 {
-		return "1 " + thing
-	}
-	return fmt.Sprintf("%d %ss", n, thing)
-}
+func Counted(n int, thing string) string { return human.Count(n, thing) }
 
 // SomeOf lists at most five names.
-func SomeOf(names []string) string {
-	if len(names) <= 5 {
-		return strings.Join(names, ", ")
-	}
-	return fmt.Sprintf("%s and %d more", strings.Join(names[:5], ", "), len(names)-5)
-}
+func SomeOf(names []string) string { return human.List(names, 5) }
 
 // Size returns bytes in a unit that people read.
-func Size(bytes int64) string {
-	units := []string{"B", "KiB", "MiB", "GiB", "TiB"}
-	value, unit := float64(bytes), 0
-	for value >= 1024 && unit < len(units)-1 {
-		value, unit = value/1024, unit+1
-	}
-	return strings.TrimSuffix(fmt.Sprintf("%.1f", value), ".0") + " " + units[unit]
-}
+func Size(bytes int64) string { return human.Size(bytes) }
 
 // Duration formats a duration for a table.
 func Duration(d time.Duration) string {

@@ -11,6 +11,7 @@ import (
 	"runtime/metrics"
 	"time"
 
+	"chronik/internal/base/chans"
 	"chronik/internal/base/config"
 	"chronik/internal/base/memory"
 	"chronik/internal/cli/output"
@@ -119,10 +120,7 @@ func tuneRuntime() {
 // in the next collection.
 func afterCollection(signal chan struct{}) {
 	runtime.AddCleanup(new([64]byte), func(signal chan struct{}) {
-		select {
-		case signal <- struct{}{}:
-		default:
-		}
+		chans.Signal(signal)
 		afterCollection(signal)
 	}, signal)
 }

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"chronik/internal/base/chans"
 	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
@@ -230,10 +231,7 @@ func (f *Finder) recent(id kafka.TopicPartition) (Bounds, bool) {
 		return k.Bounds, true
 	}
 	f.mu.wanted[id] = true
-	select {
-	case f.wake <- struct{}{}:
-	default:
-	}
+	chans.Signal(f.wake)
 	return Bounds{}, false
 }
 

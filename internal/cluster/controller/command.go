@@ -168,12 +168,10 @@ func (c *Controller) enqueue(call *call) (result, error) {
 	}
 	// Heartbeats are exempt from callsMax, because each broker has only a few under way.
 	if _, heartbeat := call.command.(metadata.Heartbeat); !heartbeat {
-		select {
-		case c.room <- struct{}{}:
-		case <-call.ctx.Done():
+		if c.room.Acquire(call.ctx) != nil {
 			return result{}, timedOut()
 		}
-		defer func() { <-c.room }()
+		defer c.room.Release()
 	}
 	if !c.inbox.Post(func() { c.loop.receive(call) }) {
 		return result{}, errClosing

@@ -12,6 +12,7 @@ import (
 	raftpb "go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
+	"chronik/internal/base/chans"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/service"
 	"chronik/internal/cluster/controller/decide"
@@ -33,7 +34,7 @@ type Controller struct {
 	id        uint64 // Raft ID
 	bus       *metadata.Bus
 	inbox     *inbox.Inbox
-	room      chan struct{}            // a token for each call under way
+	room      chans.Semaphore          // a token for each call under way
 	leader    atomic.Uint64            // Raft ID; 0 if unknown
 	term      atomic.Uint64            // the last term in which a leader was known
 	elections atomic.Int64             // terms in which a leader became known
@@ -49,7 +50,7 @@ var _ metadata.Store = (*Controller)(nil)
 // part in Raft during Run; calls before Run wait for it.
 func Open(o Options) (*Controller, error) {
 	o.setDefaults()
-	c := &Controller{o: o, id: transport.RaftID(o.Directory), inbox: inbox.New(), room: make(chan struct{}, callsMax)}
+	c := &Controller{o: o, id: transport.RaftID(o.Directory), inbox: inbox.New(), room: make(chans.Semaphore, callsMax)}
 	j, r, err := openJournal(&c.o, c.durable, c.failed)
 	if err != nil {
 		return nil, err

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"chronik/internal/base/chans"
 	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
@@ -125,10 +126,7 @@ func (a *Agent) BrokerEpoch() kafka.BrokerEpoch { return kafka.BrokerEpoch(a.epo
 // Changed sends a heartbeat at once, because the result of Damaged or SyncAge changed. It does not
 // block.
 func (a *Agent) Changed() {
-	select {
-	case a.wake <- struct{}{}:
-	default:
-	}
+	chans.Signal(a.wake)
 }
 
 // Shutdown moves the leaderships of this broker to others. It returns nil once no partition is left

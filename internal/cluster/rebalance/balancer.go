@@ -9,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"chronik/internal/base/chans"
 	"chronik/internal/base/clock"
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
@@ -113,10 +114,7 @@ func (b *Balancer) untilDue() time.Duration {
 func (b *Balancer) watch(ctx context.Context, cursor *metadata.Cursor) {
 	for batch := range cursor.Batches(ctx) {
 		if slices.ContainsFunc(batch.Events, relevant) {
-			select {
-			case b.changed <- struct{}{}:
-			default:
-			}
+			chans.Signal(b.changed)
 		}
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"chronik/internal/base/chans"
 	"chronik/internal/base/clock"
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
@@ -296,10 +297,7 @@ func (p *Partition) Unwatch(w chan<- struct{}) {
 func (p *Partition) signalLocked() {
 	p.mu.signalled = p.node.clock.Now()
 	for _, w := range p.mu.watchers {
-		select {
-		case w <- struct{}{}:
-		default:
-		}
+		chans.Signal(w)
 	}
 }
 

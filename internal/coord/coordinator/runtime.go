@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"chronik/internal/base/chans"
 	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/service"
@@ -47,8 +48,8 @@ const BatchBytesMax = 512 << 10
 // Runtime runs the shards of one internal topic that this node leads.
 type Runtime[M Machine] struct {
 	opts    Options[M]
-	running service.Group // the shards
-	loads   chan struct{} // has one element for each shard that replays its log
+	running service.Group   // the shards
+	loads   chans.Semaphore // has one element for each shard that replays its log
 
 	mu struct {
 		sync.RWMutex
@@ -62,7 +63,7 @@ func New[M Machine](opts Options[M]) *Runtime[M] {
 	if opts.CommitTimeout == nil {
 		opts.CommitTimeout = func() time.Duration { return 5 * time.Second }
 	}
-	r := &Runtime[M]{opts: opts, loads: make(chan struct{}, loadsMax)}
+	r := &Runtime[M]{opts: opts, loads: make(chans.Semaphore, loadsMax)}
 	r.mu.shards = make(map[int32]*shard[M])
 	r.mu.elected = make(chan struct{})
 	return r

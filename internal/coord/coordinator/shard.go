@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"chronik/internal/base/chans"
 	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/pace"
@@ -100,12 +101,7 @@ func (s *shard[M]) becomeLocked(state shardState) {
 	s.mu.changed = make(chan struct{})
 }
 
-func (s *shard[M]) signal() {
-	select {
-	case s.wake <- struct{}{}:
-	default:
-	}
-}
+func (s *shard[M]) signal() { chans.Signal(s.wake) }
 
 // stop ends the goroutine, which fails all waiting operations with NOT_COORDINATOR.
 func (s *shard[M]) stop() {
@@ -262,12 +258,10 @@ func (s *shard[M]) replay(m M, from, end kafka.Offset) error {
 	if from == end {
 		return nil
 	}
-	select {
-	case s.rt.loads <- struct{}{}:
-		defer func() { <-s.rt.loads }()
-	case <-s.ctx.Done():
-		return s.ctx.Err()
+	if err := s.rt.loads.Acquire(s.ctx); err != nil {
+		return err
 	}
+	defer s.rt.loads.Release()
 	var buf []byte
 	var codecs record.Codecs
 	for from < end {

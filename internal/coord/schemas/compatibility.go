@@ -90,10 +90,10 @@ func explain(p schema.Problem, consequence string) string {
 // Check returns why a schema is not compatible with a version of a subject, which may be Latest.
 // With version 0 it makes the same checks as a registration.
 func (v View) Check(ctx context.Context, subject string, version int32, r Request) (reasons []string, err error) {
-	if err := acquire(ctx, v.s.parsing); err != nil {
+	if err := v.s.parsing.Acquire(ctx); err != nil {
 		return nil, err
 	}
-	defer release(v.s.parsing)
+	defer v.s.parsing.Release()
 	p, err := v.propose(subject, r)
 	if err != nil {
 		return nil, err

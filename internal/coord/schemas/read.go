@@ -311,10 +311,10 @@ func (v View) lookup(ctx context.Context, subject string, r Request, deleted boo
 	if v.unlock(); !exists {
 		return Version{}, subjectNotFound(subject)
 	}
-	if err := acquire(ctx, v.s.parsing); err != nil {
+	if err := v.s.parsing.Acquire(ctx); err != nil {
 		return Version{}, err
 	}
-	defer release(v.s.parsing)
+	defer v.s.parsing.Release()
 	p, err := v.propose(subject, r)
 	if err != nil {
 		return Version{}, err

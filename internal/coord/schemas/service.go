@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"chronik/internal/base/chans"
 	"chronik/internal/base/clock"
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
@@ -47,9 +48,9 @@ type Service struct {
 
 	// Set by Start.
 	runtime *coordinator.Runtime[*machine]
-	parsing chan struct{}   // has an element for each request that parses or compares schemas
-	paused  atomic.Int32    // requests that have given way; see giveWay
-	locks   []chan struct{} // by the hash of a subject: has an element while a registration is checked
+	parsing chans.Semaphore   // has an element for each request that parses or compares schemas
+	paused  atomic.Int32      // requests that have given way; see giveWay
+	locks   []chans.Semaphore // by the hash of a subject: held while a registration is checked
 
 	view    view
 	members sync.Map // subject → *members; see Belongs
@@ -81,9 +82,9 @@ func (s *Service) Start() { s.once.Do(s.start) }
 
 func (s *Service) start() {
 	o := s.opts
-	s.parsing = make(chan struct{}, max(2, runtime.GOMAXPROCS(0)/2))
+	s.parsing = make(chans.Semaphore, max(2, runtime.GOMAXPROCS(0)/2))
 	for range 64 {
-		s.locks = append(s.locks, make(chan struct{}, 1))
+		s.locks = append(s.locks, make(chans.Semaphore, 1))
 	}
 	s.view.changed = make(chan struct{})
 	s.runtime = coordinator.New(coordinator.Options[*machine]{
@@ -185,18 +186,6 @@ func (s *Service) checkLevel(ctx context.Context) error {
 	return nil
 }
 
-// acquire takes a slot, and release returns it.
-func acquire(ctx context.Context, slots chan<- struct{}) error {
-	select {
-	case slots <- struct{}{}:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-}
-
-func release(slots <-chan struct{}) { <-slots }
-
 // pausedMax limits the requests that keep a parsed schema without a slot for parsing.
 const pausedMax = 32
 
@@ -205,7 +194,7 @@ const pausedMax = 32
 // does not hold up the others. It fails only if ctx ends.
 func (s *Service) giveWay(ctx context.Context) error {
 	if s.paused.Add(1) <= pausedMax {
-		release(s.parsing)
+		s.parsing.Release()
 		s.parsing <- struct{}{}
 	}
 	s.paused.Add(-1)

@@ -78,10 +78,10 @@ func (s *Service) Format(ctx context.Context, v Version, format string) (string,
 	if format == "" {
 		return v.Text, nil
 	}
-	if err := acquire(ctx, s.parsing); err != nil {
+	if err := s.parsing.Acquire(ctx); err != nil {
 		return "", err
 	}
-	defer release(s.parsing)
+	defer s.parsing.Release()
 	parsed, err := View{s}.parse(v)
 	if err != nil {
 		return "", InvalidSchema.With("The schema with the ID %d cannot be converted: %v", v.ID, err)

@@ -78,10 +78,10 @@ func (v View) usedAs(subject string, version int32) (doomed []Version, names []s
 
 // records returns the names of the records and messages that the versions define.
 func (v View) records(ctx context.Context, versions []Version) (map[string]bool, error) {
-	if err := acquire(ctx, v.s.parsing); err != nil {
+	if err := v.s.parsing.Acquire(ctx); err != nil {
 		return nil, err
 	}
-	defer release(v.s.parsing)
+	defer v.s.parsing.Release()
 	names := map[string]bool{}
 	for _, version := range versions {
 		if parsed, err := v.parse(version); err == nil { // else only the subject's name tells

@@ -280,10 +280,10 @@ func (s *Service) delete(ctx context.Context, subject string, d Deletion) *outco
 // because each would invalidate the checks of the others.
 func (s *Service) register(ctx context.Context, subject string, r Request) *outcome {
 	lock := s.locks[crc32.ChecksumIEEE([]byte(subject))%uint32(len(s.locks))]
-	if err := acquire(ctx, lock); err != nil {
+	if err := lock.Acquire(ctx); err != nil {
 		return failed(err, false)
 	}
-	defer release(lock)
+	defer lock.Release()
 	if err := s.refresh(ctx, catchUpMax); err != nil {
 		return failed(err, false)
 	}
@@ -305,10 +305,10 @@ func (s *Service) register(ctx context.Context, subject string, r Request) *outc
 // prepare returns a proposal that has passed all checks, or the existing version that equals the
 // schema.
 func (v View) prepare(ctx context.Context, subject string, r Request) (p *proposal, known *Version, err error) {
-	if err := acquire(ctx, v.s.parsing); err != nil {
+	if err := v.s.parsing.Acquire(ctx); err != nil {
 		return nil, nil, err
 	}
-	defer release(v.s.parsing)
+	defer v.s.parsing.Release()
 	if p, err = v.propose(subject, r); err != nil {
 		return nil, nil, err
 	}

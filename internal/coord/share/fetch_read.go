@@ -6,6 +6,7 @@ import (
 	"errors"
 	"time"
 
+	"chronik/internal/base/chans"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/replica"
 )
@@ -56,7 +57,7 @@ func (f *fetch) acquire(ctx context.Context, p *partition) error {
 		}
 	}
 	f.loading = true
-	signal(f.wake)
+	chans.Signal(f.wake)
 	return nil
 }
 
@@ -121,7 +122,7 @@ func (f *fetch) take(ctx context.Context, p *partition, next plan, read replica.
 		err = p.change(func(w *window) {
 			if w.rules != next.rules { // the excerpt may lack what the new settings need
 				e.end = e.first
-				signal(f.wake)
+				chans.Signal(f.wake)
 				return
 			}
 			// A session that ends after this check releases its records under the same mutex.

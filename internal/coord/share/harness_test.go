@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"chronik/internal/base/chans"
 	"chronik/internal/base/clock"
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
@@ -75,7 +76,7 @@ func (r *rig) set(f func()) {
 	f()
 	r.changes++
 	for w := range r.watchers {
-		signal(w)
+		chans.Signal(w)
 	}
 }
 

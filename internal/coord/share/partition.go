@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"chronik/internal/base/chans"
 	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
 )
@@ -162,7 +163,7 @@ func (p *partition) unwatch(wake chan<- struct{}) {
 
 func (p *partition) wakeFetchesLocked() {
 	for _, wake := range p.mu.fetches {
-		signal(wake)
+		chans.Signal(wake)
 	}
 }
 
@@ -170,13 +171,6 @@ func (p *partition) wakeWritersLocked() {
 	if p.mu.written != nil {
 		close(p.mu.written)
 		p.mu.written = nil
-	}
-}
-
-func signal(wake chan<- struct{}) {
-	select {
-	case wake <- struct{}{}:
-	default:
 	}
 }
 

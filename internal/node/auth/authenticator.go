@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"chronik/internal/base/chans"
 	"chronik/internal/base/clock"
 	"chronik/internal/base/config"
 	"chronik/internal/cluster/metadata"
@@ -43,8 +44,8 @@ type Options struct {
 type Authenticator struct {
 	opts    Options
 	scram   map[string]*scramMechanism
-	tokens  *tokenVerifier // nil without OAUTHBEARER
-	hashing chan struct{}  // slots for hashing passwords, which takes milliseconds
+	tokens  *tokenVerifier  // nil without OAUTHBEARER
+	hashing chans.Semaphore // slots for hashing passwords, which takes milliseconds
 }
 
 // New returns an Authenticator.
@@ -62,7 +63,7 @@ func New(o Options) *Authenticator {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
-	a := &Authenticator{opts: o, hashing: make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2)), scram: map[string]*scramMechanism{}}
+	a := &Authenticator{opts: o, hashing: make(chans.Semaphore, max(1, runtime.GOMAXPROCS(0)/2)), scram: map[string]*scramMechanism{}}
 	for _, m := range []*scramMechanism{newScram256(a), newScram512(a)} {
 		a.scram[m.name] = m
 	}

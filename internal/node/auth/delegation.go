@@ -44,12 +44,10 @@ func (e *scramExchange) delegate(ctx context.Context) (*identity, error) {
 	if mac == nil {
 		return nil, fmt.Errorf("the delegation token was created with another %s; set the same on all nodes", config.TokenSecretKey)
 	}
-	select {
-	case a.hashing <- struct{}{}:
-		defer func() { <-a.hashing }()
-	case <-ctx.Done():
-		return nil, ctx.Err()
+	if err := a.hashing.Acquire(ctx); err != nil {
+		return nil, err
 	}
+	defer a.hashing.Release()
 	keys := e.mechanism.derive(base64.StdEncoding.EncodeToString(mac), e.stored.Salt, int(e.stored.Iterations))
 	e.stored = account{ScramCredential: keys, known: true}
 	grant := &Grant{what: fmt.Sprintf("delegation token %s of user %q", t.ID, t.Owner), delegated: true,

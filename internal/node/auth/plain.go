@@ -50,12 +50,10 @@ func (a *Authenticator) passwordOf(user string) (*scramMechanism, account) {
 // verify checks a password. The check takes equally long for unknown users.
 func (a *Authenticator) verify(ctx context.Context, user, password string) (Proof, *Grant, error) {
 	m, stored := a.passwordOf(user)
-	select {
-	case a.hashing <- struct{}{}:
-		defer func() { <-a.hashing }()
-	case <-ctx.Done():
-		return nil, nil, ctx.Err()
+	if err := a.hashing.Acquire(ctx); err != nil {
+		return nil, nil, err
 	}
+	defer a.hashing.Release()
 	salted, err := pbkdf2.Key(m.hash, password, stored.Salt, int(stored.Iterations), m.hash().Size())
 	proof := m.sign(salted, []byte("Client Key"))
 	switch {

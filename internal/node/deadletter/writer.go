@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/acl"
+	"chronik/internal/base/chans"
 	"chronik/internal/base/clock"
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
@@ -48,13 +49,13 @@ type Options struct {
 type Writer struct {
 	o        Options
 	producer producer.Producer
-	slots    chan struct{} // one for each bundle
-	unpack   sync.Mutex    // one batch at a time: 1 MiB can have 256 MiB of records
+	slots    chans.Semaphore // one for each bundle
+	unpack   sync.Mutex      // one batch at a time: 1 MiB can have 256 MiB of records
 }
 
 // New returns a Writer that also serves other nodes. It runs nothing in the background.
 func New(o Options) *Writer {
-	w := &Writer{o: o, slots: make(chan struct{}, o.Config.Load().Memory.Count(bundlesMax, 2))}
+	w := &Writer{o: o, slots: make(chans.Semaphore, o.Config.Load().Memory.Count(bundlesMax, 2))}
 	w.producer.Clock = o.Clock
 	if o.Peers != nil {
 		produceRPC.Handle(o.Peers, cluster{&w.o}.serve)
@@ -164,12 +165,10 @@ func (w *Writer) create(ctx context.Context, name string) error {
 // write fills a bundle and produces it. With an error, it returns the source's offset of the first
 // letter that is not committed, or NoOffset.
 func (w *Writer) write(ctx context.Context, source kafka.TopicPartition, b *bundle) (kafka.Offset, error) {
-	select {
-	case w.slots <- struct{}{}:
-		defer func() { <-w.slots }()
-	case <-ctx.Done():
-		return kafka.NoOffset, ctx.Err()
+	if err := w.slots.Acquire(ctx); err != nil {
+		return kafka.NoOffset, err
 	}
+	defer w.slots.Release()
 	if err := w.fill(ctx, source, b); err != nil {
 		return kafka.NoOffset, fmt.Errorf("read %s-%d for dead letters: %w", b.common.Topic, b.common.Partition, err)
 	}

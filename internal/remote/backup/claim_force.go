@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"chronik/internal/base/chans"
 	"chronik/internal/cluster/metadata"
 )
 
@@ -66,7 +67,7 @@ func (s *Service) Claim(ctx context.Context, validateOnly bool) error {
 	if err := s.add(ctx, c, next); err != nil {
 		return err
 	}
-	signal(s.changed)
+	chans.Signal(s.changed)
 	return s.Fenced()
 }
 
@@ -98,7 +99,7 @@ func (s *Service) takeBack(ctx context.Context, c *chain, last *Entry) (*Entry, 
 	if err := s.add(ctx, c, next); err != nil {
 		return nil, err
 	}
-	signal(s.changed)
+	chans.Signal(s.changed)
 	return s.check(ctx, c, 0)
 }
 

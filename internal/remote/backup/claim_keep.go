@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"chronik/internal/base/chans"
 	"chronik/internal/base/pace"
 	"chronik/internal/cluster/metadata"
 )
@@ -47,7 +48,7 @@ func (s *Service) watchUploads(ctx context.Context, cursor *metadata.Cursor) {
 			return false
 		}) {
 			s.urgent.Store(int64(s.o.Store.Image().Offset()))
-			signal(s.renew)
+			chans.Signal(s.renew)
 		}
 	}
 }
@@ -89,7 +90,7 @@ func (s *Service) contest(ctx context.Context, c *chain) error {
 		return s.Fenced()
 	}
 	s.o.Logger.Error("a copy of this cluster has started with the same bucket; taking the directory back. Stop the copy", "directory", c.directory)
-	defer signal(s.changed) // the copy may have written the newest backup
+	defer chans.Signal(s.changed) // the copy may have written the newest backup
 	// The copy raised its leader epochs when it started. Force this cluster's epochs above them, or
 	// the copy's uploads, packs and table commits would count as newer.
 	err := s.claim(ctx, c, true, s.contested != h.claim.Number)
@@ -111,12 +112,4 @@ func (s *Service) settles() bool {
 	probation := s.o.Config.Load().BackupInterval*3/2 + probationMargin
 	doubtful := s.o.Unclean || h.claim != nil && !h.claim.Settled
 	return !doubtful || h.settled || h.owned && s.o.Clock.Now().Sub(h.ownedAt) >= probation
-}
-
-// signal sends on c without blocking. Signals that are not yet received merge into one.
-func signal(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
 }

@@ -7,6 +7,7 @@ import (
 	"io"
 	"time"
 
+	"chronik/internal/base/chans"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/remote/bucket"
 )
@@ -143,4 +144,4 @@ func (s *Service) shared() error {
 }
 
 // Wake makes Run check the bucket soon.
-func (s *Service) Wake() { signal(s.changed) }
+func (s *Service) Wake() { chans.Signal(s.changed) }

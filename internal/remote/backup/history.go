@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"chronik/internal/base/chans"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/remote/bucket"
 )
@@ -132,7 +133,7 @@ func (s *Service) added(ctx context.Context, c *chain, written *Entry, own bool)
 // announce notifies the code that depends on the result of a check.
 func (s *Service) announce(before error, h *history) {
 	if errors.Is(h.err, errContested) || h.owned && !h.settled {
-		signal(s.renew)
+		chans.Signal(s.renew)
 	}
 	if needsOperator(h.err) && !needsOperator(before) {
 		s.o.Logger.Error("this cluster is fenced from the bucket", "error", h.err)

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"chronik/internal/base/chans"
 	"chronik/internal/base/clock"
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
@@ -216,7 +217,7 @@ func WatchDirectory(ctx context.Context, cursor *metadata.Cursor, changed chan<-
 			e, ok := event.(metadata.ConfigChanged)
 			return ok && e.Resource.Type == metadata.BrokerResource && e.Resource.Name == ""
 		}) {
-			signal(changed)
+			chans.Signal(changed)
 		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"chronik/internal/base/chans"
 	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/pace"
@@ -184,7 +185,7 @@ func (s *Sharing) watch(ctx context.Context, cursor *metadata.Cursor) {
 	for range cursor.Batches(ctx) {
 		img := s.o.Store.Image()
 		if !img.SameMembers(before) || img.Follows() != before.Follows() || img.Promotes() != before.Promotes() || img.Level() != before.Level() {
-			signal(s.wake)
+			chans.Signal(s.wake)
 		}
 		before = img
 	}
@@ -291,7 +292,7 @@ func (s *Sharing) serveProbe(ctx context.Context, from peer.Identity, r *probeRe
 	switch {
 	case r.Refused != "" && len(r.Refused) <= refusalMax:
 		s.note(from.Broker, probeResult{incarnation: from.Incarnation, problem: r.Refused, final: true})
-		signal(s.wake)
+		chans.Signal(s.wake)
 	case !strings.HasPrefix(r.Key, probePrefix):
 		return nil, fmt.Errorf("%.100q is not the key of a probe", r.Key)
 	case s.o.Bucket != nil:

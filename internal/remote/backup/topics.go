@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"chronik/internal/base/chans"
 	"chronik/internal/base/clock"
 	"chronik/internal/cluster/metadata"
 )
@@ -28,7 +29,7 @@ func (s *Service) watchTopics(ctx context.Context, cursor *metadata.Cursor, chan
 		}
 		clock.Sleep(ctx, s.o.Clock, max(topicsDelay, topicsPause-s.o.Clock.Now().Sub(last).Abs()))
 		last, signaled = s.o.Clock.Now(), s.o.Store.Image().Offset()
-		signal(changed)
+		chans.Signal(changed)
 	}
 }
 

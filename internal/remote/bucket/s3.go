@@ -18,6 +18,7 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
 	"chronik/internal/base/certs"
+	"chronik/internal/base/chans"
 	"chronik/internal/base/clock"
 	"chronik/internal/base/pace"
 )
@@ -50,11 +51,11 @@ type s3Bucket struct {
 	region       string // as configured
 	overwriting  bool   // the store does not support conditional writes
 
-	retryFor   time.Duration // retryLong
-	retryPause time.Duration // retryFirst
-	page       int           // objects that one request lists; 0 for the maximum
-	memory     chan struct{} // a token for each part in memory
-	parts      sync.Pool     // *[]byte of onceMax
+	retryFor   time.Duration   // retryLong
+	retryPause time.Duration   // retryFirst
+	page       int             // objects that one request lists; 0 for the maximum
+	memory     chans.Semaphore // a token for each part in memory
+	parts      sync.Pool       // *[]byte of onceMax
 
 	checking clock.Slot // guards checked
 	checked  bool       // the store refuses to overwrite objects
@@ -62,7 +63,7 @@ type s3Bucket struct {
 
 func openS3(c Config, name, prefix string) (*s3Bucket, error) {
 	s := &s3Bucket{name: name, prefix: prefix, region: c.Region, overwriting: c.Overwriting, clock: c.Clock, retryFor: retryLong,
-		retryPause: retryFirst, memory: make(chan struct{}, c.Memory.Count(partsInMemory, 2))}
+		retryPause: retryFirst, memory: make(chans.Semaphore, c.Memory.Count(partsInMemory, 2))}
 	s.parts.New = func() any { b := make([]byte, onceMax); return &b }
 	if prefix != "" {
 		s.prefix += "/"

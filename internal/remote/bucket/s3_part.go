@@ -40,15 +40,13 @@ func (s *s3Bucket) newPart(ctx context.Context, size int64) (*part, error) {
 	if size <= smallMax {
 		return &part{content: make([]byte, size), release: func() {}}, nil
 	}
-	select {
-	case s.memory <- struct{}{}:
-	case <-ctx.Done():
-		return nil, ctx.Err()
+	if err := s.memory.Acquire(ctx); err != nil {
+		return nil, err
 	}
 	buffer := s.parts.Get().(*[]byte)
 	return &part{content: (*buffer)[:size], release: func() {
 		s.parts.Put(buffer)
-		<-s.memory
+		s.memory.Release()
 	}}, nil
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"chronik/internal/base/clock"
+	"chronik/internal/base/human"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 )
@@ -358,12 +359,12 @@ func (c *cutover) foresee(ctx context.Context, status *Status, topics []linkedTo
 		}
 	}
 	if err := behind(status, topics, ends); err != nil && lag > 0 {
-		c.did("would wait for %s: %v", countOffsets(lag), err)
+		c.did("would wait for %s: %v", human.Count(lag, "offset"), err)
 	} else if err != nil {
 		c.did("would wait: %v", err)
 	}
 	if !c.NoVerify {
-		c.did("would verify %s", countOffsets(unverified))
+		c.did("would verify %s", human.Count(unverified, "offset"))
 	}
 	c.did("would copy the offsets of groups, and open for writing: %s", some(namesOf(topics)))
 	if err := c.rehearseGroups(ctx, topics); err != nil {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"chronik/internal/base/human"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 )
@@ -77,7 +78,7 @@ func (s *Source) growth(ctx context.Context, img *metadata.Image, topics []linke
 		}
 		if more > 0 {
 			grown = append(grown, fmt.Sprintf("topic %s: the source has grown by %s since the cutover, which are not copied: %s; "+
-				"stop its producers, and send their records here", t.Name, countOffsets(int64(more)), some(where)))
+				"stop its producers, and send their records here", t.Name, human.Count(int64(more), "offset"), some(where)))
 		}
 	}
 	return grown, err

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"chronik/internal/base/chans"
 	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/pace"
@@ -197,7 +198,7 @@ func (f *fetcher) startTrimLocked(ctx context.Context, p *partition, start kafka
 		} else if report != nil {
 			f.reportLocked(p, report)
 		}
-		signal(f.wake)
+		chans.Signal(f.wake)
 	})
 }
 
@@ -255,7 +256,7 @@ func (f *fetcher) releaseLocked(p *partition) {
 	if t := p.fetchState; t != nil {
 		p.synced, p.fetchState = p.syncedLocked(), nil
 		t.session.removeLocked(t)
-		signal(f.wake)
+		chans.Signal(f.wake)
 	}
 }
 

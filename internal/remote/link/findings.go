@@ -48,10 +48,3 @@ func (f *findings) addAll(s Severity, about, format string, t tally) {
 
 // someOf lists the first names in sorted order, each once.
 func someOf(names []string) string { return some(slices.Compact(slices.Sorted(slices.Values(names)))) }
-
-func countOffsets(n int64) string {
-	if n == 1 {
-		return "1 offset"
-	}
-	return fmt.Sprintf("%d offsets", n)
-}

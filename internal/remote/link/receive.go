@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"chronik/internal/base/chans"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 	"chronik/internal/cluster/metadata"
@@ -125,7 +126,7 @@ func (s *session) receiveLocked(t *fetchState, a *arrived, began time.Time) (r c
 	}
 	if p.sourceStart > 0 && p.sourceStart > p.LogStart() && !ownRetention(f.r.link) {
 		p.trimTo = p.sourceStart
-		signal(f.wake)
+		chans.Signal(f.wake)
 	}
 	if t.end >= p.mark.end {
 		p.synced, p.mark.end, p.mark.at = later(p.synced, p.mark.at), p.sourceEnd, began

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"chronik/internal/base/chans"
 	"chronik/internal/base/clock"
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
@@ -130,7 +131,7 @@ func (s *Service) Run(ctx context.Context) {
 	s.reconcile(ctx, img)
 	for range cursor.Batches(ctx) {
 		if s.reconcile(ctx, s.o.Store.Image()) {
-			signal(changed)
+			chans.Signal(changed)
 		}
 	}
 }
@@ -148,7 +149,7 @@ func (s *Service) reconcile(ctx context.Context, img *metadata.Image) (changed b
 	for name, r := range before {
 		if l := img.Link(name); img.Follows() == "" && r.link.SameSettings(l) {
 			after[name] = r
-			signal(r.fetcher.wake)
+			chans.Signal(r.fetcher.wake)
 		} else {
 			r.stop()
 			changed = true
@@ -256,11 +257,4 @@ func (s *Service) Change(ctx context.Context, cmd metadata.ChangeLink, validateO
 	defer cancel()
 	cmd.Time = s.o.Clock.Now()
 	return s.o.Store.ChangeLink(ctx, cmd, validateOnly)
-}
-
-func signal(wake chan<- struct{}) {
-	select {
-	case wake <- struct{}{}:
-	default:
-	}
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"chronik/internal/base/chans"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 	"chronik/internal/cluster/peer"
@@ -134,10 +135,7 @@ func (r *Publisher) publishCut(ctx context.Context, decided record.Decisions, a 
 	r.mu.Lock()
 	r.mu.asked = append(r.mu.asked, done)
 	r.mu.Unlock()
-	select {
-	case r.wake <- struct{}{}:
-	default:
-	}
+	chans.Signal(r.wake)
 	groups, partitions, failed := r.o.Cuts.Offsets(ctx, decided)
 	a.Groups, a.Partitions = groups, map[string][]int32{}
 	if topic := r.o.Metadata.Image().Topic(kafka.OffsetsTopic); topic != nil {

@@ -7,6 +7,8 @@ import (
 	"sync/atomic"
 
 	"golang.org/x/sys/unix"
+
+	"chronik/internal/base/chans"
 )
 
 // block is the memory that holds a part. It can be reused when neither the cache nor a response
@@ -54,13 +56,13 @@ const (
 // pool has the buffers. They are outside the heap, because the garbage collector lets the heap grow
 // to a multiple of what is in use.
 type pool struct {
-	used chan struct{} // has a token for each buffer in use
+	used chans.Semaphore // has a token for each buffer in use
 	mu   sync.Mutex
 	free [][]byte // most recently used last: that buffer may still be in the processor's caches
 	keep int      // beyond this number, free buffers are unmapped
 }
 
-func newPool() *pool { return &pool{used: make(chan struct{}, buffersMax), keep: freeMax} }
+func newPool() *pool { return &pool{used: make(chans.Semaphore, buffersMax), keep: freeMax} }
 
 // block returns memory for n bytes. It waits while all buffers are in use.
 func (p *pool) block(ctx context.Context, n int64) (*block, error) {
@@ -70,14 +72,12 @@ func (p *pool) block(ctx context.Context, n int64) (*block, error) {
 		b.batches = make([]byte, n)
 		return b, nil
 	}
-	select {
-	case p.used <- struct{}{}:
-	case <-ctx.Done():
-		return nil, ctx.Err()
+	if err := p.used.Acquire(ctx); err != nil {
+		return nil, err
 	}
 	var err error
 	if b.buffer, err = p.get(); err != nil {
-		<-p.used
+		p.used.Release()
 		return nil, err
 	}
 	b.batches = b.buffer[:n:n]
@@ -110,7 +110,7 @@ func (p *pool) put(b []byte) {
 	if !keep {
 		_ = unix.Munmap(b) // it fails only for memory that is not mapped
 	}
-	<-p.used
+	p.used.Release()
 }
 
 // close releases the free buffers. Responses may still use others.

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"chronik/internal/base/chans"
 	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/pace"
@@ -238,10 +239,7 @@ func (d *downloads) aheadFor(key string, n int) int {
 
 func signal(wake []chan<- struct{}) {
 	for _, w := range wake {
-		select {
-		case w <- struct{}{}:
-		default:
-		}
+		chans.Signal(w)
 	}
 }
 

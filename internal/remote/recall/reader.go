@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"slices"
 
+	"chronik/internal/base/chans"
 	"chronik/internal/base/clock"
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
@@ -42,7 +43,7 @@ type Reader struct {
 	cache     *cache
 	downloads *downloads
 	streams   streams
-	searches  chan struct{} // has a slot for each search by time
+	searches  chans.Semaphore // has a slot for each search by time
 }
 
 const (
@@ -59,7 +60,7 @@ func NewReader(o Options) (*Reader, error) {
 	if err != nil {
 		return nil, err
 	}
-	r := &Reader{o: o, cache: c, streams: streams{clock: o.Clock}, searches: make(chan struct{}, searchesMax)}
+	r := &Reader{o: o, cache: c, streams: streams{clock: o.Clock}, searches: make(chans.Semaphore, searchesMax)}
 	r.downloads = newDownloads(&r.o)
 	r.catalog = catalog{o: &r.o, downloads: r.downloads, streams: &r.streams}
 	r.loader = loader{o: &r.o, downloads: r.downloads, streams: &r.streams, cache: c}

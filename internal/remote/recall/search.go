@@ -109,12 +109,10 @@ func (r *Reader) searchObject(ctx context.Context, o *format.Object, millis int6
 	if ctx.Err() != nil { // the caller wants only cached answers
 		return found, false, r.timeout()
 	}
-	select {
-	case r.searches <- struct{}{}:
-		defer func() { <-r.searches }()
-	case <-ctx.Done():
+	if r.searches.Acquire(ctx) != nil {
 		return found, false, r.timeout()
 	}
+	defer r.searches.Release()
 	for i := s.Find(max(from, o.Start)); i < len(s.Intervals); i++ {
 		at := s.Intervals[i]
 		if at.MaxTimestamp < millis {

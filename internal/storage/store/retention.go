@@ -6,6 +6,7 @@ import (
 	"math"
 	"time"
 
+	"chronik/internal/base/chans"
 	"chronik/internal/base/clock"
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
@@ -49,10 +50,7 @@ func (p *Partition) retainSoon() {
 		return
 	}
 	p.retentionDue.Store(true)
-	select {
-	case p.s.rolled <- struct{}{}:
-	default:
-	}
+	chans.Signal(p.s.rolled)
 }
 
 func (s *Store) retainDue() {

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"chronik/internal/base/chans"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/pace"
 	"chronik/internal/storage/log"
@@ -60,10 +61,7 @@ type scrubRequest struct {
 // the request once the pass is complete.
 func (s *Store) ScrubNow(request string, only *kafka.TopicID) {
 	s.scrub.wanted.Store(&scrubRequest{request, only})
-	select {
-	case s.scrub.wake <- struct{}{}:
-	default:
-	}
+	chans.Signal(s.scrub.wake)
 }
 
 func (s *Store) scrubLoop() {

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"chronik/internal/base/chans"
 	"chronik/internal/base/pace"
 	"chronik/internal/base/vfs"
 	"chronik/internal/storage/log"
@@ -29,10 +30,7 @@ func (s *Store) appended(n int64) {
 }
 
 func (s *Store) wantSync() {
-	select {
-	case s.syncWanted <- struct{}{}:
-	default:
-	}
+	chans.Signal(s.syncWanted)
 }
 
 // syncLoop writes checkpoints.

@@ -1,6 +1,10 @@
 package store
 
-import "sync/atomic"
+import (
+	"sync/atomic"
+
+	"chronik/internal/base/chans"
+)
 
 // Appended bytes are written from the segments to the disk soon afterwards, a small piece at a
 // time, as fast as producers write. Otherwise a sync would write a large amount at once, and the
@@ -42,10 +46,7 @@ func (w *writeBack) appended(p *Partition, n int64) {
 		}
 	}
 	if w.due.Add(n) >= w.unit {
-		select {
-		case w.wake <- struct{}{}:
-		default:
-		}
+		chans.Signal(w.wake)
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"chronik/internal/base/chans"
 	"chronik/internal/base/vfs"
 )
 
@@ -226,7 +227,7 @@ func (l *Log) Release(lsn LSN) {
 		l.reuse(f, keep, l.o.Remove)
 	}
 	if len(free) > 0 {
-		signal(fs.released)
+		chans.Signal(fs.released)
 	}
 }
 
@@ -256,13 +257,6 @@ func (l *Log) remove(f *file, remove func(name string) error) {
 	}
 	if err := remove(f.name); err != nil {
 		l.o.Logger.Warn("cannot remove an unused write-ahead log file", "file", f.name, "error", err)
-	}
-}
-
-func signal(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"chronik/internal/base/chans"
 	"chronik/internal/base/vfs"
 )
 
@@ -30,7 +31,7 @@ func (l *Log) askForSpare(f *file) {
 		want := len(fs.mu.spare) == 0 && !fs.mu.making
 		fs.mu.Unlock()
 		if want {
-			signal(fs.wake)
+			chans.Signal(fs.wake)
 		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"chronik/internal/base/chans"
 	"chronik/internal/base/vfs"
 )
 
@@ -313,7 +314,7 @@ func (l *Log) completed(g *group, err error) {
 			l.completeDirect(g)
 		}
 		if l.uncalled.Add(-1) == 0 {
-			signal(l.called)
+			chans.Signal(l.called)
 		}
 	}
 	l.finish(g)

@@ -94,12 +94,10 @@ func (s *Service) Search(ctx context.Context, a *Search) (*Result, error) {
 	if err != nil {
 		return nil, err
 	}
-	select {
-	case s.searches <- struct{}{}:
-		defer func() { <-s.searches }()
-	default:
+	if !s.searches.TryAcquire() {
 		return nil, fmt.Errorf("%w (the limit is %d)", ErrBusy, cap(s.searches))
 	}
+	defer s.searches.Release()
 	s.stats.searches.Add(1)
 	s.stats.running.Add(1)
 	defer s.stats.running.Add(-1)

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"chronik/internal/base/chans"
 	"chronik/internal/base/clock"
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
@@ -75,9 +76,9 @@ type Service struct {
 	resultBytes int // the constant, under the memory limit
 	blocksMax   int // index.BlocksMax, under the memory limit
 	o           Options
-	readers     chan *reader  // free readers; the capacity limits concurrent scans
-	spares      chan *reader  // likewise, for the other processors while the node is idle
-	searches    chan struct{} // slots of searches that this node has received
+	readers     chan *reader    // free readers; the capacity limits concurrent scans
+	spares      chan *reader    // likewise, for the other processors while the node is idle
+	searches    chans.Semaphore // slots of searches that this node has received
 	folders     struct {
 		sync.Mutex
 		byID map[kafka.TopicPartition]*folder
@@ -103,7 +104,7 @@ func New(o Options) *Service {
 		o.CPU = pace.NewCPU(o.Clock)
 	}
 	limit := o.Memory
-	s := &Service{o: o, unindexedMin: 1 << 20, callBytes: 2 << 20, callTime: time.Second, searches: make(chan struct{}, limit.Count(searchesMax, 2))}
+	s := &Service{o: o, unindexedMin: 1 << 20, callBytes: 2 << 20, callTime: time.Second, searches: make(chans.Semaphore, limit.Count(searchesMax, 2))}
 	s.resultBytes, s.blocksMax = int(limit.Scale(resultBytes)), limit.Count(index.BlocksMax, index.BlocksMax/4)
 	processors := runtime.GOMAXPROCS(0)
 	if limit.Small() { // each reader keeps a batch

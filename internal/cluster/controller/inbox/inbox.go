@@ -1,6 +1,10 @@
 package inbox
 
-import "sync"
+import (
+	"sync"
+
+	"chronik/internal/base/chans"
+)
 
 // Inbox is a queue of events, in the order of Post. It has no limit of its own.
 type Inbox struct {
@@ -23,15 +27,8 @@ func (b *Inbox) Post(event func()) bool {
 		b.mu.events = append(b.mu.events, event)
 	}
 	b.mu.Unlock()
-	b.signal()
+	chans.Signal(b.wake)
 	return !closed
-}
-
-func (b *Inbox) signal() {
-	select {
-	case b.wake <- struct{}{}:
-	default:
-	}
 }
 
 // Take waits for events and returns all of them, and true. Once the inbox is closed, it returns the
@@ -55,5 +52,5 @@ func (b *Inbox) Close() {
 	b.mu.Lock()
 	b.mu.closed = true
 	b.mu.Unlock()
-	b.signal()
+	chans.Signal(b.wake)
 }

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"chronik/internal/base/chans"
 	"chronik/internal/base/clock"
 	"chronik/internal/coord/schemas"
 	"chronik/internal/coord/schemas/schema"
@@ -36,7 +37,7 @@ type Validator struct {
 	refused [causes]atomic.Int64
 	logged  clock.LogLimit[string] // by topic
 
-	lock  chan struct{} // has an element while a caller owns round
+	lock  chans.Semaphore // has an element while a caller owns round
 	round struct {
 		began time.Time
 		err   error
@@ -45,7 +46,7 @@ type Validator struct {
 
 // New returns a validator. It does nothing until a topic is validated.
 func New(r Registry, c clock.Clock, log *slog.Logger) *Validator {
-	return &Validator{registry: r, clock: c, log: log, lock: make(chan struct{}, 1)}
+	return &Validator{registry: r, clock: c, log: log, lock: make(chans.Semaphore, 1)}
 }
 
 const (
@@ -61,12 +62,10 @@ func (v *Validator) CatchUp(ctx context.Context, before time.Time) error {
 	if before.IsZero() {
 		before = v.clock.Now()
 	}
-	select {
-	case v.lock <- struct{}{}:
-		defer func() { <-v.lock }()
-	case <-ctx.Done():
-		return ctx.Err()
+	if err := v.lock.Acquire(ctx); err != nil {
+		return err
 	}
+	defer v.lock.Release()
 	if v.round.began.After(before) {
 		return v.round.err
 	}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 
+	"chronik/internal/base/human"
 	"chronik/internal/base/kafka"
 )
 
@@ -132,13 +133,9 @@ func (v *BalanceView) CheckDrain(id kafka.BrokerID) error {
 	if len(names) == 0 || v.ReplicasOn(id) == 0 {
 		return nil
 	}
-	more := ""
-	if len(names) > 5 {
-		names, more = names[:5], fmt.Sprintf(" and %d more", len(names)-5)
-	}
-	return fmt.Errorf("node %d cannot be drained: %s%s would stay on it: %s; "+
+	return fmt.Errorf("node %d cannot be drained: %s would stay on it: %s; "+
 		"add a node, or lower the topics' number of replicas with 'chronik topic alter --replicas'%s",
-		id, strings.Join(names, ", "), more, reason, first)
+		id, human.List(names, 5), reason, first)
 }
 
 // CheckMove returns an error that names the disks that would be too full. v must be the plan of one

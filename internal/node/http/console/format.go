@@ -12,6 +12,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"chronik/internal/base/human"
 	"chronik/internal/node/http/api"
 )
 
@@ -61,7 +62,7 @@ func size(bytes any) string {
 	if !ok || n < 0 {
 		return unknown
 	}
-	return scaled(n, 1024, " B", " KiB", " MiB", " GiB", " TiB", " PiB")
+	return human.Size(n)
 }
 
 func compact(v any) string {

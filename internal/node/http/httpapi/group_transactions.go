@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
+	"chronik/internal/base/human"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/bounds"
 	"chronik/internal/cluster/metadata"
@@ -87,7 +87,7 @@ func (c *Components) transactionWaits(
 	}
 	say := func(effect string, places map[kafka.ProducerID][]string) {
 		for _, producer := range slices.Sorted(maps.Keys(places)) {
-			waits = append(waits, transactionWait(producer, named, visible, fmt.Sprintf(effect, someOf(places[producer])), c.Now()))
+			waits = append(waits, transactionWait(producer, named, visible, fmt.Sprintf(effect, human.List(places[producer], waitsMax)), c.Now()))
 		}
 	}
 	say("it commits offsets of %s, which a member does not start to read before", v.Pending)
@@ -132,11 +132,4 @@ func transactionWait(
 	age := max(0, now.Sub(time.UnixMilli(n.Started))).Round(time.Second)
 	return fmt.Sprintf("the end of the transaction of %q, open for %v of at most %v: %s; if its producer is gone, `chronik txn abort` with this ID ends it",
 		n.ID, age, time.Duration(n.Timeout)*time.Millisecond, effect)
-}
-
-func someOf(names []string) string {
-	if len(names) <= waitsMax {
-		return strings.Join(names, ", ")
-	}
-	return fmt.Sprintf("%s and %d more", strings.Join(names[:waitsMax], ", "), len(names)-waitsMax)
 }

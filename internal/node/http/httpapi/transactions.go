@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/acl"
+	"chronik/internal/base/human"
 	"chronik/internal/base/kafka"
 	"chronik/internal/coord/txn"
 	"chronik/internal/node/http/api"
@@ -189,12 +190,12 @@ func waitsOfTransaction(v *api.TransactionView, now time.Time) (waits []string) 
 		waits = append(waits, fmt.Sprintf("its producer to commit or abort, for another %v at most (transaction.timeout.ms); "+
 			"if the producer is gone, `chronik txn abort` with this ID ends the transaction", max(left, 0).Round(time.Second)))
 	case len(led) > 0:
-		waits = append(waits, fmt.Sprintf("%s markers in %s, which must reach all in-sync replicas", marker, someOf(led)))
+		waits = append(waits, fmt.Sprintf("%s markers in %s, which must reach all in-sync replicas", marker, human.List(led, waitsMax)))
 	case len(leaderless) == 0:
 		waits = append(waits, fmt.Sprintf("its last %s markers", marker))
 	}
 	if len(leaderless) > 0 {
-		waits = append(waits, fmt.Sprintf("a leader of %s, without which the transaction cannot end", someOf(leaderless)))
+		waits = append(waits, fmt.Sprintf("a leader of %s, without which the transaction cannot end", human.List(leaderless, waitsMax)))
 	}
 	return waits
 }

@@ -1,7 +1,6 @@
 package health
 
 import (
-	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -90,11 +89,4 @@ func list(ids []kafka.BrokerID) string {
 		names = append(names, strconv.Itoa(int(id)))
 	}
 	return strings.Join(names, ", ")
-}
-
-func counted(n int, noun string) string {
-	if n == 1 {
-		return "1 " + noun
-	}
-	return fmt.Sprintf("%d %ss", n, noun)
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"chronik/internal/base/human"
 	"chronik/internal/base/kafka"
 	"chronik/internal/node/http/api"
 )
@@ -156,7 +157,7 @@ func (b *Builder) Problems() []api.HealthProblem {
 				example = "-- " + example
 			}
 		}
-		fill := strings.NewReplacer("{node}", strconv.Itoa(int(b.node)), "{partitions}", counted(p.Partitions, "partition"),
+		fill := strings.NewReplacer("{node}", strconv.Itoa(int(b.node)), "{partitions}", human.Count(p.Partitions, "partition"),
 			"{is}", is, "{example}", example).Replace
 		p.Kind, p.Severity, p.Summary, p.Next, p.Command = k.name, k.severity, fill(k.summary), k.next, fill(k.command)
 		if b.node != kafka.NoLeader {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"chronik/internal/base/config"
+	"chronik/internal/base/human"
 	"chronik/internal/coord/group"
 	"chronik/internal/coord/share"
 )
@@ -78,11 +79,11 @@ func (l *Logs) QueueWaits(v *group.View, now time.Time, causes bool) (sentences 
 				topic, recordsAre(unserved))
 		case len(idle) > 0 && locked:
 			e.say(slow, "a member to fetch from %s, where records are waiting and none is locked; "+
-				"the members may be busy with other partitions, and more members would help then", someOf(idle))
+				"the members may be busy with other partitions, and more members would help then", human.List(idle, waitsMax))
 		case len(idle) > 0:
 			e.say(stopped, "a member to fetch from %s, where records are waiting and none is locked; "+
 				"check that the members poll and may read the topic; one that has died keeps its partitions "+
-				"for share.session.timeout.ms", someOf(idle))
+				"for share.session.timeout.ms", human.List(idle, waitsMax))
 		}
 	}
 	e.unfetched()
@@ -118,15 +119,8 @@ func (e *explanation) unfetched() {
 	}
 	if len(names) > 0 {
 		e.say(stopped, "the first fetch from assigned partitions: %s; check that the members poll, "+
-			"and restart them if the topic was deleted and created again", someOf(names))
+			"and restart them if the topic was deleted and created again", human.List(names, waitsMax))
 	}
-}
-
-func someOf(names []string) string {
-	if len(names) > waitsMax {
-		names = append(names[:waitsMax], fmt.Sprintf("and %d more", len(names)-waitsMax))
-	}
-	return strings.Join(names, ", ")
 }
 
 // idle reports whether no member works on the partition, although its window is not full. If the

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"chronik/internal/base/chans"
 	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/memory"
@@ -45,7 +46,7 @@ type Receiver struct {
 	opts                    Options
 	instancesMax, seriesMax int
 	compiled                atomic.Pointer[subscriptions]
-	decoders                chan struct{}
+	decoders                chans.Semaphore
 
 	mu struct {
 		sync.Mutex
@@ -58,7 +59,7 @@ type Receiver struct {
 
 // New returns a Receiver, which needs no closing.
 func New(opts Options) *Receiver {
-	r := &Receiver{opts: opts, seriesMax: seriesMax, decoders: make(chan struct{}, decodersMax)}
+	r := &Receiver{opts: opts, seriesMax: seriesMax, decoders: make(chans.Semaphore, decodersMax)}
 	if opts.Memory > 0 {
 		r.seriesMax = int(min(seriesMax, opts.Memory/memoryPerSeries))
 	}
@@ -112,12 +113,10 @@ func (r *Receiver) Push(ctx context.Context, c Client, p Push) error {
 	if in == nil {
 		return err
 	}
-	select {
-	case r.decoders <- struct{}{}:
-		defer func() { <-r.decoders }()
-	case <-ctx.Done():
+	if r.decoders.Acquire(ctx) != nil {
 		return kafka.ErrThrottlingQuotaExceeded // most other codes stop a client's metrics for good
 	}
+	defer r.decoders.Release()
 	d, data := decoder{terms: t}, p.Metrics
 	if p.Codec != record.None && len(data) > 0 {
 		data, err = r.opts.Codecs.Decompress(nil, p.Codec, data, int64(r.opts.MaxBytes))

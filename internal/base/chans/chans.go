@@ -1,0 +1,39 @@
+package chans
+
+import "context"
+
+// Signal wakes the receiver of c without blocking. c must have a capacity of one, so that a signal
+// is kept while the receiver is busy. Signals that have not been received yet merge into one.
+func Signal(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}
+
+// A Semaphore limits concurrent work to n slots. Create one with make(Semaphore, n). Its length is
+// the number of slots in use.
+type Semaphore chan struct{}
+
+// Acquire waits for a slot, or returns the error of ctx.
+func (s Semaphore) Acquire(ctx context.Context) error {
+	select {
+	case s <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// TryAcquire takes a slot if one is free, and reports whether it did.
+func (s Semaphore) TryAcquire() bool {
+	select {
+	case s <- struct{}{}:
+		return true
+	default:
+		return false
+	}
+}
+
+// Release returns a slot.
+func (s Semaphore) Release() { <-s }

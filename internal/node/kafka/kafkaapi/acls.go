@@ -28,9 +28,7 @@ func (h *Handlers) checkACLs(r *Request, o acl.Operation) error {
 //
 //	1   prefixed ACLs (KIP-290)
 //	3   resource type USER
-func (h *Handlers) describeACLs(ctx context.Context, r *Request) kmsg.Response {
-	req := r.Body.(*kmsg.DescribeACLsRequest)
-	resp := req.ResponseKind().(*kmsg.DescribeACLsResponse)
+func (h *Handlers) describeACLs(ctx context.Context, r *Request, req *kmsg.DescribeACLsRequest, resp *kmsg.DescribeACLsResponse) {
 	filter := acl.Filter{Resource: req.ResourceType, Pattern: req.ResourcePatternType, Name: req.ResourceName, Principal: req.Principal,
 		Host: req.Host, Operation: req.Operation, Permission: req.PermissionType}
 	err := cmp.Or(h.checkACLs(r, acl.Describe), invalid(filter.Check()))
@@ -39,7 +37,7 @@ func (h *Handlers) describeACLs(ctx context.Context, r *Request) kmsg.Response {
 	}
 	if err != nil {
 		resp.ErrorCode, resp.ErrorMessage = kafka.CodeOf(err), kafka.Message(err)
-		return resp
+		return
 	}
 	for rule := range h.Store.Image().ACLs().Rules() {
 		if !filter.Matches(rule) {
@@ -55,7 +53,6 @@ func (h *Handlers) describeACLs(ctx context.Context, r *Request) kmsg.Response {
 		row.ACLs = append(row.ACLs, kmsg.DescribeACLsResponseResourceACL{Principal: rule.Principal, Host: rule.Host, Operation: rule.Operation,
 			PermissionType: rule.Permission})
 	}
-	return resp
 }
 
 // invalid wraps an error as INVALID_REQUEST; nil stays nil.
@@ -68,16 +65,14 @@ func invalid(err error) error {
 
 // createACLs (key 30). Valid ACLs are created even if others are refused. An ACL that already
 // exists counts as created.
-func (h *Handlers) createACLs(ctx context.Context, r *Request) kmsg.Response {
-	req := r.Body.(*kmsg.CreateACLsRequest)
-	resp := req.ResponseKind().(*kmsg.CreateACLsResponse)
+func (h *Handlers) createACLs(ctx context.Context, r *Request, req *kmsg.CreateACLsRequest, resp *kmsg.CreateACLsResponse) {
 	refused := h.checkACLs(r, acl.Alter)
 	if content, ok := tagged(&req.UnknownTags, checkTag); ok {
 		if refused == nil {
 			refused = h.checkRules(ctx, content)
 		}
 		resp.Results = []kmsg.CreateACLsResponseResult{{ErrorCode: kafka.CodeOf(refused), ErrorMessage: kafka.Message(refused)}}
-		return resp
+		return
 	}
 	cmd := metadata.ChangeACLs{Reason: reason(r, "CreateAcls")}
 	errs := make([]error, len(req.Creations))
@@ -97,7 +92,6 @@ func (h *Handlers) createACLs(ctx context.Context, r *Request) kmsg.Response {
 	for _, err := range errs {
 		resp.Results = append(resp.Results, kmsg.CreateACLsResponseResult{ErrorCode: kafka.CodeOf(err), ErrorMessage: kafka.Message(err)})
 	}
-	return resp
 }
 
 func (h *Handlers) changeACLs(ctx context.Context, cmd metadata.ChangeACLs) error {
@@ -107,9 +101,7 @@ func (h *Handlers) changeACLs(ctx context.Context, cmd metadata.ChangeACLs) erro
 }
 
 // deleteACLs (key 31) deletes all ACLs that a filter matches, and returns them.
-func (h *Handlers) deleteACLs(ctx context.Context, r *Request) kmsg.Response {
-	req := r.Body.(*kmsg.DeleteACLsRequest)
-	resp := req.ResponseKind().(*kmsg.DeleteACLsResponse)
+func (h *Handlers) deleteACLs(ctx context.Context, r *Request, req *kmsg.DeleteACLsRequest, resp *kmsg.DeleteACLsResponse) {
 	refused := h.checkACLs(r, acl.Alter)
 	if refused == nil {
 		refused = h.barrier(ctx) // an ACL that another node accepted must be deleted, too
@@ -135,12 +127,11 @@ func (h *Handlers) deleteACLs(ctx context.Context, r *Request) kmsg.Response {
 		}
 	}
 	if len(cmd.Remove) == 0 {
-		return resp
+		return
 	}
 	if err := h.changeACLs(ctx, cmd); err != nil {
 		for i := range resp.Results {
 			resp.Results[i] = kmsg.DeleteACLsResponseResult{ErrorCode: kafka.CodeOf(err), ErrorMessage: kafka.Message(err)}
 		}
 	}
-	return resp
 }

@@ -18,8 +18,7 @@ import (
 // alterConfigs (key 33) replaces all values of a resource.
 //
 //	2   flexible
-func (h *Handlers) alterConfigs(ctx context.Context, r *Request) kmsg.Response {
-	req := r.Body.(*kmsg.AlterConfigsRequest)
+func (h *Handlers) alterConfigs(ctx context.Context, r *Request, req *kmsg.AlterConfigsRequest, resp *kmsg.AlterConfigsResponse) {
 	changes := make([]configChange, len(req.Resources))
 	for i := range req.Resources {
 		t := &req.Resources[i]
@@ -28,22 +27,18 @@ func (h *Handlers) alterConfigs(ctx context.Context, r *Request) kmsg.Response {
 			changes[i].operations = append(changes[i].operations, configOperation{c.Name, kmsg.IncrementalAlterConfigOpSet, c.Value})
 		}
 	}
-	resp := req.ResponseKind().(*kmsg.AlterConfigsResponse)
 	for i, err := range h.changeConfigs(ctx, r, changes, req.ValidateOnly, "AlterConfigs") {
-		row := kmsg.NewAlterConfigsResponseResource()
-		row.ResourceType, row.ResourceName = changes[i].key.kind, changes[i].key.name
-		row.ErrorCode, row.ErrorMessage = kafka.CodeOf(err), kafka.Message(err)
-		resp.Resources = append(resp.Resources, row)
+		resp.Resources = append(resp.Resources, kmsg.AlterConfigsResponseResource{
+			ResourceType: changes[i].key.kind, ResourceName: changes[i].key.name, ErrorCode: kafka.CodeOf(err), ErrorMessage: kafka.Message(err)})
 	}
-	return resp
 }
 
 // incrementalAlterConfigs (key 44, KIP-339) sets, deletes, appends to or subtracts from single
 // values.
 //
 //	1   flexible
-func (h *Handlers) incrementalAlterConfigs(ctx context.Context, r *Request) kmsg.Response {
-	req := r.Body.(*kmsg.IncrementalAlterConfigsRequest)
+func (h *Handlers) incrementalAlterConfigs(ctx context.Context, r *Request,
+	req *kmsg.IncrementalAlterConfigsRequest, resp *kmsg.IncrementalAlterConfigsResponse) {
 	changes := make([]configChange, len(req.Resources))
 	for i := range req.Resources {
 		t := &req.Resources[i]
@@ -52,14 +47,10 @@ func (h *Handlers) incrementalAlterConfigs(ctx context.Context, r *Request) kmsg
 			changes[i].operations = append(changes[i].operations, configOperation{c.Name, c.Op, c.Value})
 		}
 	}
-	resp := req.ResponseKind().(*kmsg.IncrementalAlterConfigsResponse)
 	for i, err := range h.changeConfigs(ctx, r, changes, req.ValidateOnly, "IncrementalAlterConfigs") {
-		row := kmsg.NewIncrementalAlterConfigsResponseResource()
-		row.ResourceType, row.ResourceName = changes[i].key.kind, changes[i].key.name
-		row.ErrorCode, row.ErrorMessage = kafka.CodeOf(err), kafka.Message(err)
-		resp.Resources = append(resp.Resources, row)
+		resp.Resources = append(resp.Resources, kmsg.IncrementalAlterConfigsResponseResource{
+			ResourceType: changes[i].key.kind, ResourceName: changes[i].key.name, ErrorCode: kafka.CodeOf(err), ErrorMessage: kafka.Message(err)})
 	}
-	return resp
 }
 
 // alterConfigsMillis bounds a request that changes configurations, which has no timeout of its own.

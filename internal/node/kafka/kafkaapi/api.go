@@ -161,10 +161,24 @@ func ready(m kmsg.Response) Reply {
 	return func(context.Context) Response { return Response{Message: m} }
 }
 
-// inReply returns a handler for a request that needs no work on the read side: respond runs in the
-// reply, and may block.
-func inReply(respond func(*Handlers, context.Context, *Request) kmsg.Response) handler {
+// responder fills the response to a request. resp has the request's version and Kafka's defaults.
+type responder[Req kmsg.Request, Resp kmsg.Response] func(h *Handlers, ctx context.Context, r *Request, req Req, resp Resp)
+
+func (f responder[Req, Resp]) run(h *Handlers, ctx context.Context, r *Request) kmsg.Response {
+	resp := r.Body.ResponseKind()
+	f(h, ctx, r, r.Body.(Req), resp.(Resp))
+	return resp
+}
+
+// inReply returns a handler for a request that needs no work on the read side: f runs in the reply,
+// and may block.
+func inReply[Req kmsg.Request, Resp kmsg.Response](f responder[Req, Resp]) handler {
 	return func(h *Handlers, _ context.Context, r *Request) Reply {
-		return func(ctx context.Context) Response { return Response{Message: respond(h, ctx, r)} }
+		return func(ctx context.Context) Response { return Response{Message: f.run(h, ctx, r)} }
 	}
+}
+
+// onRead returns a handler that runs f on the read side, so f must not block.
+func onRead[Req kmsg.Request, Resp kmsg.Response](f responder[Req, Resp]) handler {
+	return func(h *Handlers, ctx context.Context, r *Request) Reply { return ready(f.run(h, ctx, r)) }
 }

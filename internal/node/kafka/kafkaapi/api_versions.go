@@ -58,23 +58,20 @@ func (h *Handlers) apiVersions(_ context.Context, r *Request) Reply {
 	if r.Version >= 3 && r.Conn != nil {
 		r.Conn.SoftwareName, r.Conn.SoftwareVersion = req.ClientSoftwareName, req.ClientSoftwareVersion
 	}
-	for i := range h.APIs {
-		if !h.hidesTelemetry(img, kmsg.Key(h.APIs[i].Key)) {
-			resp.ApiKeys = append(resp.ApiKeys, versionRange(&h.APIs[i]))
+	for _, k := range h.APIs {
+		if !h.hidesTelemetry(img, kmsg.Key(k.Key)) {
+			resp.ApiKeys = append(resp.ApiKeys, kmsg.ApiVersionsResponseApiKey{ApiKey: k.Key, MinVersion: k.MinVersion, MaxVersion: k.MaxVersion})
 		}
 	}
 	if r.Version >= 4 { // earlier clients reject features whose lowest level is 0
 		for _, o := range features(img) {
-			f := kmsg.NewApiVersionsResponseSupportedFeature()
-			f.Name, f.MaxVersion = o.name, o.highest
-			resp.SupportedFeatures = append(resp.SupportedFeatures, f)
+			resp.SupportedFeatures = append(resp.SupportedFeatures, kmsg.ApiVersionsResponseSupportedFeature{Name: o.name, MaxVersion: o.highest})
 		}
 	}
 	for _, o := range features(img) {
 		if o.finalized > 0 {
-			f := kmsg.NewApiVersionsResponseFinalizedFeature()
-			f.Name, f.MinVersionLevel, f.MaxVersionLevel = o.name, o.finalized, o.finalized
-			resp.FinalizedFeatures = append(resp.FinalizedFeatures, f)
+			resp.FinalizedFeatures = append(resp.FinalizedFeatures, kmsg.ApiVersionsResponseFinalizedFeature{
+				Name: o.name, MinVersionLevel: o.finalized, MaxVersionLevel: o.finalized})
 		}
 	}
 	resp.FinalizedFeaturesEpoch = int64(img.Offset())
@@ -100,10 +97,4 @@ func (h *Handlers) awaitACLs(ctx context.Context) {
 	ctx, cancel := h.within(ctx, awaitACLsMillis)
 	defer cancel()
 	_ = h.Store.Barrier(ctx) // on error the current ACLs apply
-}
-
-func versionRange(k *Key) kmsg.ApiVersionsResponseApiKey {
-	v := kmsg.NewApiVersionsResponseApiKey()
-	v.ApiKey, v.MinVersion, v.MaxVersion = k.Key, k.MinVersion, k.MaxVersion
-	return v
 }

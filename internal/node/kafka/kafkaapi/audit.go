@@ -120,11 +120,17 @@ func errorCodes(v reflect.Value, codes map[int16]bool) {
 func changesOf(body kmsg.Request) []string {
 	for _, describe := range []func(kmsg.Request, func(string, ...any)){topicChanges, accessChanges, clusterChanges} {
 		var list []string
-		if describe(body, func(format string, args ...any) { list = append(list, fmt.Sprintf(format, args...)) }); list != nil {
+		if describe(body, func(format string, args ...any) { list = append(list, fmt.Sprintf(format, args...)) }); list != nil && !validatesOnly(body) {
 			return list
 		}
 	}
 	return nil
+}
+
+// validatesOnly reports whether a request is a dry run. All APIs name this field alike.
+func validatesOnly(body kmsg.Request) bool {
+	field := reflect.ValueOf(body).Elem().FieldByName("ValidateOnly")
+	return field.IsValid() && field.Bool()
 }
 
 // topicChanges describes changes of topics and of configuration.
@@ -132,9 +138,7 @@ func topicChanges(body kmsg.Request, add func(string, ...any)) {
 	switch req := body.(type) {
 	case *kmsg.CreateTopicsRequest:
 		for _, t := range req.Topics {
-			if !req.ValidateOnly {
-				add("topic %s%s", t.Topic, forkText(t.Configs))
-			}
+			add("topic %s%s", t.Topic, forkText(t.Configs))
 		}
 	case *kmsg.DeleteTopicsRequest:
 		if purges(req) {
@@ -152,9 +156,7 @@ func topicChanges(body kmsg.Request, add func(string, ...any)) {
 		}
 	case *kmsg.CreatePartitionsRequest:
 		for _, t := range req.Topics {
-			if !req.ValidateOnly {
-				add("topic %s: %d partitions", t.Topic, t.Count)
-			}
+			add("topic %s: %d partitions", t.Topic, t.Count)
 		}
 	case *kmsg.DeleteRecordsRequest:
 		for _, t := range req.Topics {
@@ -163,17 +165,13 @@ func topicChanges(body kmsg.Request, add func(string, ...any)) {
 	case *kmsg.AlterConfigsRequest:
 		for _, r := range req.Resources {
 			for _, c := range r.Configs {
-				if !req.ValidateOnly {
-					add("%s", configText(r.ResourceType, r.ResourceName, c.Name, c.Value))
-				}
+				add("%s", configText(r.ResourceType, r.ResourceName, c.Name, c.Value))
 			}
 		}
 	case *kmsg.IncrementalAlterConfigsRequest:
 		for _, r := range req.Resources {
 			for _, c := range r.Configs {
-				if !req.ValidateOnly {
-					add("%s %s", strings.ToLower(c.Op.String()), configText(r.ResourceType, r.ResourceName, c.Name, c.Value))
-				}
+				add("%s %s", strings.ToLower(c.Op.String()), configText(r.ResourceType, r.ResourceName, c.Name, c.Value))
 			}
 		}
 	}
@@ -212,9 +210,7 @@ func accessChanges(body kmsg.Request, add func(string, ...any)) {
 				if op.Remove {
 					value = " deleted"
 				}
-				if !req.ValidateOnly {
-					add("quota of %s: %s%s", strings.Join(entity, ", "), op.Key, value)
-				}
+				add("quota of %s: %s%s", strings.Join(entity, ", "), op.Key, value)
 			}
 		}
 	}
@@ -254,9 +250,7 @@ func clusterChanges(body kmsg.Request, add func(string, ...any)) {
 		add("broker %d", req.BrokerID)
 	case *kmsg.UpdateFeaturesRequest:
 		for _, f := range req.FeatureUpdates {
-			if !req.ValidateOnly {
-				add("feature %s: %d", f.Feature, f.MaxVersionLevel)
-			}
+			add("feature %s: %d", f.Feature, f.MaxVersionLevel)
 		}
 	case *kmsg.AddRaftVoterRequest:
 		add("voter %d", req.VoterID)

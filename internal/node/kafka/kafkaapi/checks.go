@@ -72,12 +72,11 @@ func checkedTimeout(req *kmsg.InitProducerIDRequest) (millis int32, ok bool) {
 }
 
 // CheckRules returns a request whose one result is the outcome that creating the ACLs would have.
-// Without rules, that is also the result of a deletion. The response of an earlier release has no
+// Without ACLs, that is also the result of a deletion. The response of an earlier release has no
 // result.
 func CheckRules(added []acl.Rule) *kmsg.CreateACLsRequest {
-	content, _ := json.Marshal(added) // texts and numbers
 	req := kmsg.NewPtrCreateACLsRequest()
-	req.UnknownTags.Set(checkTag, content)
+	req.UnknownTags.Set(checkTag, jsonOf(added))
 	return req
 }
 

@@ -8,7 +8,6 @@ import (
 
 	"chronik/internal/base/acl"
 	"chronik/internal/base/kafka"
-	"chronik/internal/coord/coordinator"
 	"chronik/internal/coord/group"
 )
 
@@ -21,17 +20,11 @@ import (
 //	9   a leader may skip the assignment (KIP-814)
 func (h *Handlers) joinGroup(_ context.Context, r *Request) Reply {
 	join := &group.JoinRequest{JoinGroupRequest: r.Body.(*kmsg.JoinGroupRequest), ClientID: r.ClientID, ClientHost: clientHost(r.Conn)}
-	if err := r.access.check(acl.Read, acl.Group, join.Group); err != nil {
-		resp := kmsg.NewPtrJoinGroupResponse()
-		resp.ErrorCode = kafka.CodeOf(err)
-		return ready(resp)
-	}
-	queue := func() *group.JoinPromise { return h.Groups.Join(join) }
-	p := queue()
+	op := enqueue(r.access.check(acl.Read, acl.Group, join.Group), bind(h.Groups.Join, join))
 	r.Detached = true
-	r.Ready = func() bool { return p.Done() && p.Begun() }
+	r.Ready = op.ready
 	return func(ctx context.Context) Response {
-		resp, err := atCoordinator(ctx, h, p, queue)
+		resp, err := op.wait(ctx, h)
 		if err != nil {
 			resp = kmsg.NewPtrJoinGroupResponse()
 			resp.ErrorCode = h.groupError("JoinGroup", join.Group, err)
@@ -46,21 +39,15 @@ func (h *Handlers) joinGroup(_ context.Context, r *Request) Reply {
 //	5   protocol type and name, required (KIP-559)
 func (h *Handlers) syncGroup(_ context.Context, r *Request) Reply {
 	sync := &group.SyncRequest{SyncGroupRequest: r.Body.(*kmsg.SyncGroupRequest)}
-	err := r.access.check(acl.Read, acl.Group, sync.Group)
+	refused := r.access.check(acl.Read, acl.Group, sync.Group)
 	if r.Version >= 5 && (sync.ProtocolType == nil || sync.Protocol == nil) {
-		err = kafka.ErrInconsistentGroupProtocol
+		refused = kafka.ErrInconsistentGroupProtocol
 	}
-	if err != nil {
-		resp := kmsg.NewPtrSyncGroupResponse()
-		resp.MemberAssignment, resp.ErrorCode = []byte{}, kafka.CodeOf(err)
-		return ready(resp)
-	}
-	queue := func() *group.SyncPromise { return h.Groups.Sync(sync) }
-	p := queue()
+	op := enqueue(refused, bind(h.Groups.Sync, sync))
 	r.Detached = true
-	r.Ready = func() bool { return p.Done() && p.Begun() }
+	r.Ready = op.ready
 	return func(ctx context.Context) Response {
-		resp, err := atCoordinator(ctx, h, p, queue)
+		resp, err := op.wait(ctx, h)
 		if err != nil {
 			resp = kmsg.NewPtrSyncGroupResponse()
 			resp.MemberAssignment = []byte{}
@@ -75,17 +62,11 @@ func (h *Handlers) syncGroup(_ context.Context, r *Request) Reply {
 //	3   static members (KIP-345)
 func (h *Handlers) heartbeat(_ context.Context, r *Request) Reply {
 	req := r.Body.(*kmsg.HeartbeatRequest)
-	if err := r.access.check(acl.Read, acl.Group, req.Group); err != nil {
-		resp := kmsg.NewPtrHeartbeatResponse()
-		resp.ErrorCode = kafka.CodeOf(err)
-		return ready(resp)
-	}
-	queue := func() *coordinator.Promise[struct{}] { return h.Groups.Heartbeat(req) }
-	p := queue()
-	r.Ready = func() bool { return p.Done() && p.Begun() }
+	op := enqueue(r.access.check(acl.Read, acl.Group, req.Group), bind(h.Groups.Heartbeat, req))
+	r.Ready = op.ready
 	return func(ctx context.Context) Response {
 		resp := kmsg.NewPtrHeartbeatResponse()
-		_, err := atCoordinator(ctx, h, p, queue)
+		_, err := op.wait(ctx, h)
 		if errors.Is(err, kafka.ErrCoordinatorLoadInProgress) {
 			err = nil // as in Kafka: loading restarts the session timeout
 		}
@@ -100,17 +81,11 @@ func (h *Handlers) heartbeat(_ context.Context, r *Request) Reply {
 //	5   reason (KIP-800)
 func (h *Handlers) leaveGroup(_ context.Context, r *Request) Reply {
 	req := r.Body.(*kmsg.LeaveGroupRequest)
-	if err := r.access.check(acl.Read, acl.Group, req.Group); err != nil {
-		resp := kmsg.NewPtrLeaveGroupResponse()
-		resp.ErrorCode = kafka.CodeOf(err)
-		return ready(resp)
-	}
-	queue := func() *coordinator.Promise[[]kmsg.LeaveGroupResponseMember] { return h.Groups.Leave(req) }
-	p := queue()
-	r.Ready = func() bool { return p.Done() && p.Begun() }
+	op := enqueue(r.access.check(acl.Read, acl.Group, req.Group), bind(h.Groups.Leave, req))
+	r.Ready = op.ready
 	return func(ctx context.Context) Response {
 		resp := kmsg.NewPtrLeaveGroupResponse()
-		members, err := atCoordinator(ctx, h, p, queue)
+		members, err := op.wait(ctx, h)
 		switch {
 		case err != nil:
 			resp.ErrorCode = h.groupError("LeaveGroup", req.Group, err)

@@ -33,16 +33,15 @@ func quotaPart(e *metadata.QuotaEntity, entityType string) *metadata.QuotaPart {
 // describeClientQuotas (key 48, KIP-546).
 //
 //	1   flexible
-func (h *Handlers) describeClientQuotas(ctx context.Context, r *Request) kmsg.Response {
-	req := r.Body.(*kmsg.DescribeClientQuotasRequest)
-	resp := req.ResponseKind().(*kmsg.DescribeClientQuotasResponse)
+func (h *Handlers) describeClientQuotas(ctx context.Context, r *Request,
+	req *kmsg.DescribeClientQuotasRequest, resp *kmsg.DescribeClientQuotasResponse) {
 	err := cmp.Or(r.access.checkCluster(acl.DescribeConfigs), checkQuotaFilter(req.Components))
 	if err == nil {
 		err = h.barrier(ctx) // a quota that another node accepted must be in the response
 	}
 	if err != nil {
 		resp.ErrorCode, resp.ErrorMessage = kafka.CodeOf(err), kafka.Message(err)
-		return resp
+		return
 	}
 	resp.Entries = []kmsg.DescribeClientQuotasResponseEntry{}
 	for e, values := range h.Store.Image().Quotas().All() {
@@ -60,7 +59,6 @@ func (h *Handlers) describeClientQuotas(ctx context.Context, r *Request) kmsg.Re
 		}
 		resp.Entries = append(resp.Entries, entry)
 	}
-	return resp
 }
 
 func checkQuotaFilter(components []kmsg.DescribeClientQuotasRequestComponent) error {
@@ -121,9 +119,7 @@ func quotaName(entityType, name string) string {
 // alterClientQuotas (key 49, KIP-546).
 //
 //	1   flexible
-func (h *Handlers) alterClientQuotas(ctx context.Context, r *Request) kmsg.Response {
-	req := r.Body.(*kmsg.AlterClientQuotasRequest)
-	resp := req.ResponseKind().(*kmsg.AlterClientQuotasResponse)
+func (h *Handlers) alterClientQuotas(ctx context.Context, r *Request, req *kmsg.AlterClientQuotasRequest, resp *kmsg.AlterClientQuotasResponse) {
 	cmd := metadata.ChangeQuotas{Reason: reason(r, "AlterClientQuotas")}
 	refused := r.access.checkCluster(acl.AlterConfigs)
 	errs := make([]error, len(req.Entries))
@@ -146,14 +142,12 @@ func (h *Handlers) alterClientQuotas(ctx context.Context, r *Request) kmsg.Respo
 		}
 	}
 	for i, entry := range req.Entries {
-		row := kmsg.NewAlterClientQuotasResponseEntry()
-		row.ErrorCode, row.ErrorMessage = kafka.CodeOf(errs[i]), kafka.Message(errs[i])
+		row := kmsg.AlterClientQuotasResponseEntry{ErrorCode: kafka.CodeOf(errs[i]), ErrorMessage: kafka.Message(errs[i])}
 		for _, e := range entry.Entity {
 			row.Entity = append(row.Entity, kmsg.AlterClientQuotasResponseEntryEntity{Type: e.Type, Name: e.Name})
 		}
 		resp.Entries = append(resp.Entries, row)
 	}
-	return resp
 }
 
 func quotaChange(quotas *metadata.Quotas, entry *kmsg.AlterClientQuotasRequestEntry) (metadata.QuotaChange, error) {

@@ -15,9 +15,7 @@ import (
 //
 //	1   brokers or controllers (KIP-919)
 //	2   fenced brokers
-func (h *Handlers) describeCluster(_ context.Context, r *Request) kmsg.Response {
-	req := r.Body.(*kmsg.DescribeClusterRequest)
-	resp := req.ResponseKind().(*kmsg.DescribeClusterResponse)
+func (h *Handlers) describeCluster(_ context.Context, r *Request, req *kmsg.DescribeClusterRequest, resp *kmsg.DescribeClusterResponse) {
 	const brokers = 1
 	resp.EndpointType = brokers
 	resp.ControllerID = -1
@@ -28,7 +26,7 @@ func (h *Handlers) describeCluster(_ context.Context, r *Request) kmsg.Response 
 			err = kafka.ErrMismatchedEndpointType.With("this is a broker; controllers have no separate endpoints")
 		}
 		resp.ErrorCode, resp.ErrorMessage = err.Code, kafka.Message(err)
-		return resp
+		return
 	}
 	v := h.view(r.Conn)
 	resp.ClusterID = v.img.ClusterID()
@@ -41,17 +39,14 @@ func (h *Handlers) describeCluster(_ context.Context, r *Request) kmsg.Response 
 		if !ok || b.Fenced && (r.Version < 2 || !req.IncludeFencedBrokers) {
 			continue
 		}
-		rb := kmsg.NewDescribeClusterResponseBroker()
-		rb.NodeID, rb.Host, rb.Port, rb.Rack, rb.IsFenced = int32(b.ID), addr.Host, addr.Port, orNull(rack), b.Fenced
-		resp.Brokers = append(resp.Brokers, rb)
+		resp.Brokers = append(resp.Brokers, kmsg.DescribeClusterResponseBroker{
+			NodeID: int32(b.ID), Host: addr.Host, Port: addr.Port, Rack: orNull(rack), IsFenced: b.Fenced})
 	}
-	return resp
 }
 
 // unregisterBroker (key 64) removes a broker permanently. A live broker would register again, so it
 // is refused.
-func (h *Handlers) unregisterBroker(ctx context.Context, r *Request) kmsg.Response {
-	req := r.Body.(*kmsg.UnregisterBrokerRequest)
+func (h *Handlers) unregisterBroker(ctx context.Context, r *Request, req *kmsg.UnregisterBrokerRequest, resp *kmsg.UnregisterBrokerResponse) {
 	id := kafka.BrokerID(req.BrokerID)
 	err := r.access.checkCluster(acl.Alter)
 	if err == nil {
@@ -60,9 +55,7 @@ func (h *Handlers) unregisterBroker(ctx context.Context, r *Request) kmsg.Respon
 	if err == nil {
 		err = h.Store.UnregisterBroker(ctx, id)
 	}
-	resp := req.ResponseKind().(*kmsg.UnregisterBrokerResponse)
 	resp.ErrorCode, resp.ErrorMessage = kafka.CodeOf(err), kafka.Message(err)
-	return resp
 }
 
 // LevelFeature is the name of the cluster's level (package compat) as a feature (KIP-584).
@@ -72,23 +65,20 @@ const LevelFeature = "chronik.level"
 //
 //	1   ValidateOnly
 //	2   no results for single features
-func (h *Handlers) updateFeatures(ctx context.Context, r *Request) kmsg.Response {
-	req := r.Body.(*kmsg.UpdateFeaturesRequest)
+func (h *Handlers) updateFeatures(ctx context.Context, r *Request, req *kmsg.UpdateFeaturesRequest, resp *kmsg.UpdateFeaturesResponse) {
 	ctx, cancel := h.within(ctx, req.TimeoutMillis)
 	defer cancel()
-	resp := req.ResponseKind().(*kmsg.UpdateFeaturesResponse)
 	err := r.access.checkCluster(acl.Alter)
 	if err == nil {
 		err = h.raiseLevel(ctx, r, req)
 	}
 	if r.Version >= 2 || err != nil { // as in Kafka 4, an error is that of the whole request in all versions
 		resp.ErrorCode, resp.ErrorMessage = kafka.CodeOf(err), kafka.Message(err)
-		return resp
+		return
 	}
 	for _, u := range req.FeatureUpdates {
 		resp.Results = append(resp.Results, kmsg.UpdateFeaturesResponseResult{Feature: u.Feature})
 	}
-	return resp
 }
 
 // raiseLevel applies the whole request or nothing. Features that have the requested version already

@@ -95,12 +95,18 @@ func (v *view) offline(replicas []kafka.BrokerID) []int32 {
 	return offline
 }
 
+// brokerIDs converts IDs for a response. The result is never nil, which would be sent as null.
 func brokerIDs(ids []kafka.BrokerID) []int32 {
-	out := make([]int32, len(ids))
-	for i, id := range ids {
-		out[i] = int32(id)
+	if len(ids) == 0 {
+		return []int32{}
 	}
-	return out
+	return metadata.BrokerNumbers(ids)
+}
+
+// brokersOf is the inverse of brokerIDs. The result is never nil, which commands take for "not
+// given".
+func brokersOf(numbers []int32) []kafka.BrokerID {
+	return append([]kafka.BrokerID{}, metadata.BrokerIDs(numbers)...)
 }
 
 // leaderHint is a partition's leader, for a client that sent a request to another node or with an

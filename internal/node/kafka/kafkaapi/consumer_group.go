@@ -10,7 +10,6 @@ import (
 	"chronik/internal/base/acl"
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
-	"chronik/internal/coord/coordinator"
 	"chronik/internal/coord/group"
 )
 
@@ -19,25 +18,21 @@ import (
 //	1   regular expressions, member IDs chosen by clients (KIP-1082)
 func (h *Handlers) consumerGroupHeartbeat(_ context.Context, r *Request) Reply {
 	req := r.Body.(*kmsg.ConsumerGroupHeartbeatRequest)
-	if err := h.checkConsumerProtocol(); err != nil {
-		return ready(h.heartbeatError(req, err))
-	}
-	if err := r.access.checkHeartbeat(req.Group, req.SubscribedTopicNames); err != nil {
-		return ready(h.heartbeatError(req, err))
+	refused := h.checkConsumerProtocol()
+	if refused == nil {
+		refused = r.access.checkHeartbeat(req.Group, req.SubscribedTopicNames)
 	}
 	heartbeat := &group.ConsumerHeartbeatRequest{
 		ConsumerGroupHeartbeatRequest: req, ClientID: r.ClientID,
 		ClientHost: clientHost(r.Conn), Permissions: r.access.topicPermissions(),
 	}
-	queue := func() *coordinator.Promise[*kmsg.ConsumerGroupHeartbeatResponse] {
-		return h.Groups.ConsumerHeartbeat(heartbeat)
-	}
-	p := queue()
-	r.Ready = func() bool { return p.Done() && p.Begun() }
+	op := enqueue(refused, bind(h.Groups.ConsumerHeartbeat, heartbeat))
+	r.Ready = op.ready
 	return func(ctx context.Context) Response {
-		resp, err := atCoordinator(ctx, h, p, queue)
+		resp, err := op.wait(ctx, h)
 		if err != nil {
-			return Response{Message: h.heartbeatError(req, err)}
+			resp = kmsg.NewPtrConsumerGroupHeartbeatResponse()
+			resp.ErrorCode, resp.ErrorMessage = h.groupError("ConsumerGroupHeartbeat", req.Group, err), kafka.Message(err)
 		}
 		resp.SetVersion(r.Version)
 		return Response{Message: resp}
@@ -68,12 +63,6 @@ func (a *access) checkHeartbeat(group string, topics []string) error {
 	return nil
 }
 
-func (h *Handlers) heartbeatError(req *kmsg.ConsumerGroupHeartbeatRequest, err error) kmsg.Response {
-	resp := kmsg.NewPtrConsumerGroupHeartbeatResponse()
-	resp.ErrorCode, resp.ErrorMessage = h.groupError("ConsumerGroupHeartbeat", req.Group, err), kafka.Message(err)
-	return resp
-}
-
 // checkConsumerProtocol returns an error if the protocol of KIP-848 is disabled.
 func (h *Handlers) checkConsumerProtocol() error {
 	if slices.Contains(h.Config.Load().GroupProtocols, config.ConsumerProtocol) {
@@ -87,26 +76,16 @@ func (h *Handlers) checkConsumerProtocol() error {
 //	1   member type (KIP-1099)
 func (h *Handlers) consumerGroupDescribe(_ context.Context, r *Request) Reply {
 	req := r.Body.(*kmsg.ConsumerGroupDescribeRequest)
-	rows := make([]*coordinator.Promise[kmsg.ConsumerGroupDescribeResponseGroup], len(req.Groups))
-	disabled := h.checkConsumerProtocol()
-	refused, named := make([]error, len(req.Groups)), mentions{}
+	ops := make([]operation[kmsg.ConsumerGroupDescribeResponseGroup], len(req.Groups))
+	disabled, named := h.checkConsumerProtocol(), mentions{}
 	for i, id := range req.Groups {
-		if refused[i] = cmp.Or(r.access.check(acl.Describe, acl.Group, id), named.add(id)); disabled == nil && id != "" && refused[i] == nil {
-			rows[i] = h.Groups.ConsumerDescribe(id)
-		}
+		refused := cmp.Or(disabled, r.access.check(acl.Describe, acl.Group, id), named.add(id), checkGroupName(id))
+		ops[i] = enqueue(refused, bind(h.Groups.ConsumerDescribe, id))
 	}
 	return func(ctx context.Context) Response {
 		resp := kmsg.NewPtrConsumerGroupDescribeResponse()
 		for i, id := range req.Groups {
-			row, err := kmsg.NewConsumerGroupDescribeResponseGroup(), cmp.Or(disabled, refused[i])
-			if err == nil && id == "" {
-				err = kafka.ErrInvalidGroupID.With("the group name is empty")
-			}
-			if err == nil {
-				row, err = atCoordinator(ctx, h, rows[i], func() *coordinator.Promise[kmsg.ConsumerGroupDescribeResponseGroup] {
-					return h.Groups.ConsumerDescribe(id)
-				})
-			}
+			row, err := ops[i].wait(ctx, h)
 			if err == nil {
 				err = r.access.checkMembers(&row)
 			}
@@ -120,6 +99,13 @@ func (h *Handlers) consumerGroupDescribe(_ context.Context, r *Request) Reply {
 		}
 		return Response{Message: resp}
 	}
+}
+
+func checkGroupName(id string) error {
+	if id == "" {
+		return kafka.ErrInvalidGroupID.With("the group name is empty")
+	}
+	return nil
 }
 
 // checkMembers returns an error if members of the group read topics that the client may not see. As

@@ -14,11 +14,9 @@ import (
 //
 //	2   flexible
 //	3   THROTTLING_QUOTA_EXCEEDED (KIP-599)
-func (h *Handlers) createPartitions(ctx context.Context, r *Request) kmsg.Response {
-	req := r.Body.(*kmsg.CreatePartitionsRequest)
+func (h *Handlers) createPartitions(ctx context.Context, r *Request, req *kmsg.CreatePartitionsRequest, resp *kmsg.CreatePartitionsResponse) {
 	ctx, cancel := h.within(ctx, req.TimeoutMillis)
 	defer cancel()
-	resp := req.ResponseKind().(*kmsg.CreatePartitionsResponse)
 	resp.Topics = make([]kmsg.CreatePartitionsResponseTopic, 0, len(req.Topics))
 	count := map[string]int{}
 	for i := range req.Topics {
@@ -40,16 +38,14 @@ func (h *Handlers) createPartitions(ctx context.Context, r *Request) kmsg.Respon
 			}
 			changed = changed || err == nil
 		}
-		rt := kmsg.NewCreatePartitionsResponseTopic()
-		rt.Topic, rt.ErrorCode, rt.ErrorMessage = t.Topic, kafka.CodeOf(err), kafka.Message(err)
-		resp.Topics = append(resp.Topics, rt)
+		resp.Topics = append(resp.Topics, kmsg.CreatePartitionsResponseTopic{
+			Topic: t.Topic, ErrorCode: kafka.CodeOf(err), ErrorMessage: kafka.Message(err)})
 	}
 	if changed && !req.ValidateOnly {
 		if err := h.waitApplied(ctx); err != nil {
 			h.Logger.Warn("created partitions not ready", "error", err)
 		}
 	}
-	return resp
 }
 
 func (h *Handlers) raisePartitions(ctx context.Context, r *Request, t *kmsg.CreatePartitionsRequestTopic, validateOnly bool) error {
@@ -73,10 +69,7 @@ func (h *Handlers) raisePartitions(ctx context.Context, r *Request, t *kmsg.Crea
 	if t.Assignment != nil {
 		cmd.Assignment = make([][]kafka.BrokerID, len(t.Assignment))
 		for i, a := range t.Assignment {
-			cmd.Assignment[i] = make([]kafka.BrokerID, len(a.Replicas))
-			for j, id := range a.Replicas {
-				cmd.Assignment[i][j] = kafka.BrokerID(id)
-			}
+			cmd.Assignment[i] = brokersOf(a.Replicas)
 		}
 	}
 	return h.Store.CreatePartitions(ctx, cmd, validateOnly)

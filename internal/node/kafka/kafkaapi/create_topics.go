@@ -26,11 +26,9 @@ import (
 //	5   partitions, replication factor and configuration in the response (KIP-525)
 //	6   THROTTLING_QUOTA_EXCEEDED (KIP-599)
 //	7   topic IDs
-func (h *Handlers) createTopics(ctx context.Context, r *Request) kmsg.Response {
-	req := r.Body.(*kmsg.CreateTopicsRequest)
+func (h *Handlers) createTopics(ctx context.Context, r *Request, req *kmsg.CreateTopicsRequest, resp *kmsg.CreateTopicsResponse) {
 	ctx, cancel := h.within(ctx, req.TimeoutMillis)
 	defer cancel()
-	resp := req.ResponseKind().(*kmsg.CreateTopicsResponse)
 	resp.Topics = make([]kmsg.CreateTopicsResponseTopic, 0, len(req.Topics))
 	count := map[string]int{}
 	for i := range req.Topics {
@@ -74,7 +72,7 @@ func (h *Handlers) createTopics(ctx context.Context, r *Request) kmsg.Response {
 		resp.Topics = append(resp.Topics, rt)
 	}
 	if len(commands) == 0 {
-		return resp
+		return
 	}
 	created := false
 	for i, result := range h.createForks(ctx, commands, forks, req.ValidateOnly) {
@@ -86,7 +84,7 @@ func (h *Handlers) createTopics(ctx context.Context, r *Request) kmsg.Response {
 		created = true
 		h.fillCreated(&r.access, rt, result.Topic)
 		if f := forks[i]; f != nil && f.restored != nil {
-			setResult(&rt.UnknownTags, f.restored)
+			rt.UnknownTags.Set(resultTag, jsonOf(f.restored))
 		}
 	}
 	if created && !req.ValidateOnly {
@@ -94,7 +92,6 @@ func (h *Handlers) createTopics(ctx context.Context, r *Request) kmsg.Response {
 			h.Logger.Warn("created topics not ready", "error", err)
 		}
 	}
-	return resp
 }
 
 // partitionsOf returns the number of partitions that a new topic gets.
@@ -247,10 +244,7 @@ func assignmentOf(t *kmsg.CreateTopicsRequestTopic) ([][]kafka.BrokerID, error) 
 		if assignment[a.Partition] != nil {
 			return nil, kafka.ErrInvalidReplicaAssignment.With("topic %s: partition %d is assigned twice", t.Topic, a.Partition)
 		}
-		assignment[a.Partition] = make([]kafka.BrokerID, len(a.Replicas))
-		for i, id := range a.Replicas {
-			assignment[a.Partition][i] = kafka.BrokerID(id)
-		}
+		assignment[a.Partition] = brokersOf(a.Replicas)
 	}
 	return assignment, nil
 }

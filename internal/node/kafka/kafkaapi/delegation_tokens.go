@@ -59,9 +59,8 @@ func (h *Handlers) tokenCode(r *Request, err error) int16 {
 }
 
 // createDelegationToken (key 38). From version 3 on, the owner can be another user (KIP-373).
-func (h *Handlers) createDelegationToken(ctx context.Context, r *Request) kmsg.Response {
-	req := r.Body.(*kmsg.CreateDelegationTokenRequest)
-	resp := req.ResponseKind().(*kmsg.CreateDelegationTokenResponse)
+func (h *Handlers) createDelegationToken(ctx context.Context, r *Request,
+	req *kmsg.CreateDelegationTokenRequest, resp *kmsg.CreateDelegationTokenResponse) {
 	user, err := tokenUser(r)
 	resp.TokenRequesterPrincipalType, resp.TokenRequesterPrincipalName = userType, user
 	resp.PrincipalType, resp.PrincipalName = userType, user
@@ -83,7 +82,7 @@ func (h *Handlers) createDelegationToken(ctx context.Context, r *Request) kmsg.R
 	}
 	if err != nil {
 		resp.ErrorCode, resp.IssueTimestamp, resp.ExpiryTimestamp, resp.MaxTimestamp = kafka.CodeOf(err), -1, -1, -1
-		return resp
+		return
 	}
 	t, err := h.createToken(ctx, r, names, req.MaxLifetimeMillis)
 	if resp.ErrorCode = h.tokenCode(r, err); err == nil {
@@ -91,7 +90,6 @@ func (h *Handlers) createDelegationToken(ctx context.Context, r *Request) kmsg.R
 		resp.IssueTimestamp, resp.ExpiryTimestamp, resp.MaxTimestamp = t.IssueMillis, t.ExpiryMillis, t.MaxMillis
 		r.changed = tokenText(t) + expiryText(t.ExpiryMillis)
 	}
-	return resp
 }
 
 func (h *Handlers) createToken(ctx context.Context, r *Request, names metadata.Token, lifetimeMillis int64) (*metadata.Token, error) {
@@ -106,21 +104,17 @@ func (h *Handlers) createToken(ctx context.Context, r *Request, names metadata.T
 }
 
 // renewDelegationToken (key 39).
-func (h *Handlers) renewDelegationToken(ctx context.Context, r *Request) kmsg.Response {
-	req := r.Body.(*kmsg.RenewDelegationTokenRequest)
-	resp := req.ResponseKind().(*kmsg.RenewDelegationTokenResponse)
+func (h *Handlers) renewDelegationToken(ctx context.Context, r *Request,
+	req *kmsg.RenewDelegationTokenRequest, resp *kmsg.RenewDelegationTokenResponse) {
 	expiry, err := h.changeExpiry(ctx, r, req.HMAC, req.RenewTimeMillis, delegation.Issuer.Renew)
 	resp.ExpiryTimestamp, resp.ErrorCode = expiry, h.tokenCode(r, err)
-	return resp
 }
 
 // expireDelegationToken (key 40).
-func (h *Handlers) expireDelegationToken(ctx context.Context, r *Request) kmsg.Response {
-	req := r.Body.(*kmsg.ExpireDelegationTokenRequest)
-	resp := req.ResponseKind().(*kmsg.ExpireDelegationTokenResponse)
+func (h *Handlers) expireDelegationToken(ctx context.Context, r *Request,
+	req *kmsg.ExpireDelegationTokenRequest, resp *kmsg.ExpireDelegationTokenResponse) {
 	expiry, err := h.changeExpiry(ctx, r, req.HMAC, req.ExpiryPeriodMillis, delegation.Issuer.Expire)
 	resp.ExpiryTimestamp, resp.ErrorCode = expiry, h.tokenCode(r, err)
-	return resp
 }
 
 // expiryChange is Renew or Expire of an Issuer.
@@ -159,15 +153,14 @@ func expiryText(millis int64) string {
 
 // describeDelegationToken (key 41) returns the tokens that name one of the given users; null means
 // all. The protocol includes the HMACs, by which tools renew and expire tokens.
-func (h *Handlers) describeDelegationToken(ctx context.Context, r *Request) kmsg.Response {
-	req := r.Body.(*kmsg.DescribeDelegationTokenRequest)
-	resp := req.ResponseKind().(*kmsg.DescribeDelegationTokenResponse)
+func (h *Handlers) describeDelegationToken(ctx context.Context, r *Request,
+	req *kmsg.DescribeDelegationTokenRequest, resp *kmsg.DescribeDelegationTokenResponse) {
 	user, err := tokenUser(r)
 	if err == nil {
 		_, err = h.issuer(ctx, r)
 	}
 	if resp.ErrorCode = h.tokenCode(r, err); err != nil {
-		return resp
+		return
 	}
 	users := map[string]bool{}
 	for _, p := range req.Owners {
@@ -185,7 +178,6 @@ func (h *Handlers) describeDelegationToken(ctx context.Context, r *Request) kmsg
 			resp.TokenDetails = append(resp.TokenDetails, h.tokenDetail(t))
 		}
 	}
-	return resp
 }
 
 func (h *Handlers) tokenDetail(t *metadata.Token) kmsg.DescribeDelegationTokenResponseTokenDetail {

@@ -15,11 +15,9 @@ import (
 // watermark.
 //
 //	2   flexible
-func (h *Handlers) deleteRecords(ctx context.Context, r *Request) kmsg.Response {
-	req := r.Body.(*kmsg.DeleteRecordsRequest)
+func (h *Handlers) deleteRecords(ctx context.Context, r *Request, req *kmsg.DeleteRecordsRequest, resp *kmsg.DeleteRecordsResponse) {
 	ctx, cancel := h.within(ctx, req.TimeoutMillis)
 	defer cancel()
-	resp := req.ResponseKind().(*kmsg.DeleteRecordsResponse)
 	resp.Topics = make([]kmsg.DeleteRecordsResponseTopic, len(req.Topics))
 	began := h.Clock.Now()
 	var barrier barrierOnce
@@ -47,7 +45,6 @@ func (h *Handlers) deleteRecords(ctx context.Context, r *Request) kmsg.Response 
 		}
 	}
 	concurrently(len(deletions), func(i int) { deletions[i]() })
-	return resp
 }
 
 func (h *Handlers) deletePartitionRecords(ctx context.Context, barrier *barrierOnce, topic string, partition int32, offset kafka.Offset) (kafka.Offset, error) {

@@ -22,11 +22,9 @@ import (
 //
 //	5   error messages, THROTTLING_QUOTA_EXCEEDED (KIP-599)
 //	6   topic IDs
-func (h *Handlers) deleteTopics(ctx context.Context, r *Request) kmsg.Response {
-	req := r.Body.(*kmsg.DeleteTopicsRequest)
+func (h *Handlers) deleteTopics(ctx context.Context, r *Request, req *kmsg.DeleteTopicsRequest, resp *kmsg.DeleteTopicsResponse) {
 	ctx, cancel := h.within(ctx, req.TimeoutMillis)
 	defer cancel()
-	resp := req.ResponseKind().(*kmsg.DeleteTopicsResponse)
 	topics, checked := requestedDeletions(req), checkedDeletions(req)
 	if checked != nil {
 		topics = checked
@@ -64,11 +62,10 @@ func (h *Handlers) deleteTopics(ctx context.Context, r *Request) kmsg.Response {
 			t.Topic = kmsg.StringPtr("")
 		}
 		if v := &topics[i].result; v.KeptUntil != nil || v.Notes != nil {
-			setResult(&t.UnknownTags, v)
+			t.UnknownTags.Set(resultTag, jsonOf(v))
 		}
 		resp.Topics = append(resp.Topics, t)
 	}
-	return resp
 }
 
 // deletion is a requested topic and its result.
@@ -293,13 +290,12 @@ func CheckDeletions(ids []kafka.TopicID) *kmsg.DeleteTopicsRequest {
 
 // checkedDeletions returns the topics of CheckDeletions; nil for another request.
 func checkedDeletions(req *kmsg.DeleteTopicsRequest) (topics []deletion) {
-	req.UnknownTags.Each(func(tag uint32, value []byte) {
-		for id := range slices.Chunk(value, len(kafka.TopicID{})) {
-			if tag == checkTag && len(id) == len(kafka.TopicID{}) {
-				topics = append(topics, deletion{id: kafka.TopicID(id)})
-			}
+	value, _ := tagged(&req.UnknownTags, checkTag)
+	for id := range slices.Chunk(value, len(kafka.TopicID{})) {
+		if len(id) == len(kafka.TopicID{}) {
+			topics = append(topics, deletion{id: kafka.TopicID(id)})
 		}
-	})
+	}
 	return topics
 }
 

@@ -20,9 +20,7 @@ import (
 //
 //	1   sources and synonyms (KIP-226)
 //	3   types and documentation (KIP-569)
-func (h *Handlers) describeConfigs(ctx context.Context, r *Request) kmsg.Response {
-	req := r.Body.(*kmsg.DescribeConfigsRequest)
-	resp := req.ResponseKind().(*kmsg.DescribeConfigsResponse)
+func (h *Handlers) describeConfigs(ctx context.Context, r *Request, req *kmsg.DescribeConfigsRequest, resp *kmsg.DescribeConfigsResponse) {
 	img := h.Store.Image()
 	var barrier barrierOnce
 	refused := make([]error, len(req.Resources))
@@ -40,8 +38,7 @@ func (h *Handlers) describeConfigs(ctx context.Context, r *Request) kmsg.Respons
 	}
 	for i := range req.Resources {
 		resource := &req.Resources[i]
-		rr := kmsg.NewDescribeConfigsResponseResource()
-		rr.ResourceType, rr.ResourceName = resource.ResourceType, resource.ResourceName
+		rr := kmsg.DescribeConfigsResponseResource{ResourceType: resource.ResourceType, ResourceName: resource.ResourceName}
 		entries, err := []config.Entry(nil), refused[i]
 		if err == nil {
 			entries, err = h.configEntries(img, r.Conn, resource)
@@ -64,7 +61,6 @@ func (h *Handlers) describeConfigs(ctx context.Context, r *Request) kmsg.Respons
 		}
 		resp.Resources = append(resp.Resources, rr)
 	}
-	return resp
 }
 
 // asksForHTTPAddress reports whether a client requests only the address of a broker's HTTP API or
@@ -93,9 +89,7 @@ func (h *Handlers) Setting(name string) string {
 	return h.effective(withClusterDefault(img, h.layers(img).Broker(k))).Value
 }
 
-func (h *Handlers) thisBroker() metadata.Resource {
-	return metadata.Resource{Type: metadata.BrokerResource, Name: strconv.Itoa(int(h.NodeID))}
-}
+func (h *Handlers) thisBroker() metadata.Resource { return metadata.BrokerConfig(h.NodeID) }
 
 func (h *Handlers) configEntries(img *metadata.Image, conn *Conn, resource *kmsg.DescribeConfigsRequestResource) ([]config.Entry, error) {
 	var entries []config.Entry
@@ -258,8 +252,7 @@ func configEntry(resource kmsg.ConfigResourceType, e config.Entry, req *kmsg.Des
 	c.ConfigSynonyms = []kmsg.DescribeConfigsResponseResourceConfigConfigSynonym{}
 	if req.IncludeSynonyms {
 		for _, s := range e.Synonyms {
-			cs := kmsg.NewDescribeConfigsResponseResourceConfigConfigSynonym()
-			cs.Name, cs.Source = s.Name, kmsg.ConfigSource(s.Source)
+			cs := kmsg.DescribeConfigsResponseResourceConfigConfigSynonym{Name: s.Name, Source: kmsg.ConfigSource(s.Source)}
 			if !c.IsSensitive {
 				cs.Value = new(config.WithoutCredentials(s.Name, s.Value))
 			}

@@ -13,9 +13,8 @@ import (
 
 // describeTopicPartitions (key 75, KIP-966) returns partitions in order of topic names, up to a
 // limit. The next request continues at the cursor in the response.
-func (h *Handlers) describeTopicPartitions(ctx context.Context, r *Request) kmsg.Response {
-	req := r.Body.(*kmsg.DescribeTopicPartitionsRequest)
-	resp := req.ResponseKind().(*kmsg.DescribeTopicPartitionsResponse)
+func (h *Handlers) describeTopicPartitions(ctx context.Context, r *Request,
+	req *kmsg.DescribeTopicPartitionsRequest, resp *kmsg.DescribeTopicPartitionsResponse) {
 	v := h.view(r.Conn)
 	var barrier barrierOnce
 	allowed := func(name string) bool { return r.access.may(acl.Describe, acl.Topic, name) }
@@ -41,7 +40,7 @@ func (h *Handlers) describeTopicPartitions(ctx context.Context, r *Request) kmsg
 			t.IsInternal, t.AuthorizedOperations = false, notRequested
 			resp.Topics = append(resp.Topics, t)
 		}
-		return resp
+		return
 	}
 	room := max(min(h.Config.Load().MaxPartitionsPerDescription, req.ResponsePartitionLimit), 1)
 	for _, name := range names {
@@ -74,7 +73,6 @@ func (h *Handlers) describeTopicPartitions(ctx context.Context, r *Request) kmsg
 		t.IsInternal, t.AuthorizedOperations = false, notRequested
 		resp.Topics = append(resp.Topics, t)
 	}
-	return resp
 }
 
 // split returns the names that satisfy the predicate, and the other names.
@@ -122,9 +120,7 @@ func partitionPage(img *metadata.Image, req *kmsg.DescribeTopicPartitionsRequest
 }
 
 func cursorAt(topic string, partition int32) *kmsg.DescribeTopicPartitionsResponseNextCursor {
-	c := kmsg.NewDescribeTopicPartitionsResponseNextCursor()
-	c.Topic, c.Partition = topic, partition
-	return &c
+	return &kmsg.DescribeTopicPartitionsResponseNextCursor{Topic: topic, Partition: partition}
 }
 
 func absentPartitions(name string, code int16) kmsg.DescribeTopicPartitionsResponseTopic {

@@ -23,12 +23,10 @@ const (
 //
 //	1   election type (KIP-460), an error for the whole request
 //	2   flexible
-func (h *Handlers) electLeaders(ctx context.Context, r *Request) kmsg.Response {
-	req := r.Body.(*kmsg.ElectLeadersRequest)
+func (h *Handlers) electLeaders(ctx context.Context, r *Request, req *kmsg.ElectLeadersRequest, resp *kmsg.ElectLeadersResponse) {
 	ctx, cancel := h.within(ctx, req.TimeoutMillis)
 	defer cancel()
 	e := elections{h: h, unclean: r.Version >= 1 && req.ElectionType == uncleanElection, reason: reason(r, "ElectLeaders")}
-	resp := req.ResponseKind().(*kmsg.ElectLeadersResponse)
 	refused := r.access.checkCluster(acl.Alter)
 	if refused != nil {
 		resp.ErrorCode = kafka.CodeOf(refused)
@@ -77,7 +75,6 @@ func (h *Handlers) electLeaders(ctx context.Context, r *Request) kmsg.Response {
 		t.Partitions = append(t.Partitions, kmsg.ElectLeadersResponseTopicPartition{
 			Partition: one.partition, ErrorCode: kafka.CodeOf(one.err), ErrorMessage: kafka.Message(one.err)})
 	}
-	return resp
 }
 
 // elections are the elections of one request.

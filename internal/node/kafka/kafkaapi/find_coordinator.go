@@ -28,11 +28,9 @@ const findCoordinatorMillis = 5_000
 //	1   type
 //	4   several keys (KIP-699)
 //	6   share coordinators (KIP-932), which only Kafka's brokers look for
-func (h *Handlers) findCoordinator(ctx context.Context, r *Request) kmsg.Response {
-	req := r.Body.(*kmsg.FindCoordinatorRequest)
+func (h *Handlers) findCoordinator(ctx context.Context, r *Request, req *kmsg.FindCoordinatorRequest, resp *kmsg.FindCoordinatorResponse) {
 	ctx, cancel := h.within(ctx, findCoordinatorMillis)
 	defer cancel()
-	resp := kmsg.NewPtrFindCoordinatorResponse()
 	var barrier barrierOnce
 	keys := req.CoordinatorKeys
 	if r.Version < 4 {
@@ -49,19 +47,17 @@ func (h *Handlers) findCoordinator(ctx context.Context, r *Request) kmsg.Respons
 		for _, key := range keys {
 			resp.Coordinators = append(resp.Coordinators, h.coordinator(ctx, &barrier, r, req.CoordinatorType, key))
 		}
-		return resp
+		return
 	}
 	c := h.coordinator(ctx, &barrier, r, req.CoordinatorType, req.CoordinatorKey)
 	resp.NodeID, resp.Host, resp.Port, resp.ErrorCode, resp.ErrorMessage = c.NodeID, c.Host, c.Port, c.ErrorCode, c.ErrorMessage
 	if resp.ErrorCode == 0 {
 		resp.ErrorMessage = kmsg.StringPtr("NONE") // Kafka's text in these versions
 	}
-	return resp
 }
 
 func (h *Handlers) coordinator(ctx context.Context, barrier *barrierOnce, r *Request, keyType int8, key string) kmsg.FindCoordinatorResponseCoordinator {
-	row := kmsg.NewFindCoordinatorResponseCoordinator()
-	row.Key, row.NodeID, row.Port, row.ErrorMessage = key, -1, -1, kmsg.StringPtr("")
+	row := kmsg.FindCoordinatorResponseCoordinator{Key: key, NodeID: -1, Port: -1, ErrorMessage: kmsg.StringPtr("")}
 	fail := func(err error) kmsg.FindCoordinatorResponseCoordinator {
 		row.ErrorCode, row.ErrorMessage = h.groupError("FindCoordinator", key, err), kafka.Message(err)
 		return row

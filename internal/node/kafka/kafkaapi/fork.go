@@ -116,9 +116,7 @@ func inherit(t *kmsg.CreateTopicsRequestTopic, source *metadata.Topic, given map
 	})
 	for _, key := range slices.Sorted(maps.Keys(values)) {
 		if _, set := given[key]; !set {
-			c := kmsg.NewCreateTopicsRequestTopicConfig()
-			c.Name, c.Value = key, new(values[key])
-			t.Configs = append(t.Configs, c)
+			t.Configs = append(t.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: key, Value: new(values[key])})
 		}
 	}
 	if len(t.ReplicaAssignment) == 0 {

@@ -24,17 +24,8 @@ func (h *Handlers) listGroups(_ context.Context, r *Request) Reply {
 	all := r.access.mayCluster(acl.Describe)
 	return func(ctx context.Context) Response {
 		resp := kmsg.NewPtrListGroupsResponse()
-		for _, p := range shards {
-			rows, err := p.Wait(ctx)
-			if errors.Is(err, kafka.ErrNotCoordinator) {
-				continue // the new coordinator lists the partition's groups
-			}
-			if err != nil {
-				resp.Groups, resp.ErrorCode = nil, h.groupError("ListGroups", "", err)
-				break
-			}
-			resp.Groups = append(resp.Groups, rows...)
-		}
+		groups, err := gather(ctx, shards)
+		resp.Groups, resp.ErrorCode = groups, h.groupError("ListGroups", "", err)
 		if !all {
 			resp.Groups = slices.DeleteFunc(resp.Groups, func(g kmsg.ListGroupsResponseGroup) bool { return !r.access.may(acl.Describe, acl.Group, g.Group) })
 		}
@@ -64,22 +55,15 @@ var errMentions = kafka.ErrInvalidRequest.With("the request names the group more
 //	6   GROUP_ID_NOT_FOUND with a message (KIP-1043)
 func (h *Handlers) describeGroups(_ context.Context, r *Request) Reply {
 	req := r.Body.(*kmsg.DescribeGroupsRequest)
-	rows := make([]*coordinator.Promise[kmsg.DescribeGroupsResponseGroup], len(req.Groups))
-	refused, named := make([]error, len(req.Groups)), mentions{}
+	ops, named := make([]operation[kmsg.DescribeGroupsResponseGroup], len(req.Groups)), mentions{}
 	for i, id := range req.Groups {
-		if refused[i] = cmp.Or(r.access.check(acl.Describe, acl.Group, id), named.add(id)); refused[i] == nil {
-			rows[i] = h.Groups.Describe(id, r.Version)
-		}
+		refused := cmp.Or(r.access.check(acl.Describe, acl.Group, id), named.add(id))
+		ops[i] = enqueue(refused, func() *coordinator.Promise[kmsg.DescribeGroupsResponseGroup] { return h.Groups.Describe(id, r.Version) })
 	}
 	return func(ctx context.Context) Response {
 		resp := kmsg.NewPtrDescribeGroupsResponse()
 		for i, id := range req.Groups {
-			row, err := kmsg.DescribeGroupsResponseGroup{}, refused[i]
-			if err == nil {
-				row, err = atCoordinator(ctx, h, rows[i], func() *coordinator.Promise[kmsg.DescribeGroupsResponseGroup] {
-					return h.Groups.Describe(id, r.Version)
-				})
-			}
+			row, err := ops[i].wait(ctx, h)
 			if err != nil {
 				row = kmsg.NewDescribeGroupsResponseGroup()
 				row.Group, row.ErrorCode = id, h.groupError("DescribeGroups", id, err)
@@ -96,30 +80,17 @@ func (h *Handlers) describeGroups(_ context.Context, r *Request) Reply {
 func (h *Handlers) deleteGroups(_ context.Context, r *Request) Reply {
 	req := r.Body.(*kmsg.DeleteGroupsRequest)
 	var ids []string
-	var done []*coordinator.Promise[struct{}]
-	refused := map[string]error{}
-	seen := make(map[string]bool, len(req.Groups))
+	ops := map[string]operation[struct{}]{}
 	for _, id := range req.Groups {
-		if !seen[id] {
-			seen[id] = true
-			ids, done = append(ids, id), append(done, nil)
-			if err := r.access.check(acl.Delete, acl.Group, id); err != nil {
-				refused[id] = err
-			} else {
-				done[len(done)-1] = h.Groups.Delete(id)
-			}
+		if _, seen := ops[id]; !seen {
+			ids, ops[id] = append(ids, id), enqueue(r.access.check(acl.Delete, acl.Group, id), bind(h.Groups.Delete, id))
 		}
 	}
 	return func(ctx context.Context) Response {
 		resp := kmsg.NewPtrDeleteGroupsResponse()
-		for i, p := range done {
-			row := kmsg.NewDeleteGroupsResponseGroup()
-			err := refused[ids[i]]
-			if err == nil {
-				_, err = atCoordinator(ctx, h, p, func() *coordinator.Promise[struct{}] { return h.Groups.Delete(ids[i]) })
-			}
-			row.Group, row.ErrorCode = ids[i], h.groupError("DeleteGroups", ids[i], err)
-			resp.Groups = append(resp.Groups, row)
+		for _, id := range ids {
+			_, err := ops[id].wait(ctx, h)
+			resp.Groups = append(resp.Groups, kmsg.DeleteGroupsResponseGroup{Group: id, ErrorCode: h.groupError("DeleteGroups", id, err)})
 		}
 		return Response{Message: resp}
 	}
@@ -142,15 +113,54 @@ func (h *Handlers) groupError(what, group string, err error) int16 {
 	return kafka.CodeOf(err)
 }
 
-// atCoordinator waits for an operation. If this node refused the operation because another broker
-// coordinates the group, atCoordinator waits for a barrier and tries again: the client may have
-// newer metadata from another node.
-func atCoordinator[R any](ctx context.Context, h *Handlers, p *coordinator.Promise[R], again func() *coordinator.Promise[R]) (R, error) {
-	v, err := p.Wait(ctx)
-	if !coordinator.NeverBegun(err) || h.barrier(ctx) != nil {
+// operation is a request in the queue of a coordinator, or one that was refused before it got
+// there.
+type operation[R any] struct {
+	refused error
+	promise *coordinator.Promise[R]
+	queue   func() *coordinator.Promise[R]
+}
+
+// enqueue starts an operation unless it is refused. Call it on the read side if the operation must
+// keep its place among the connection's requests.
+func enqueue[R any](refused error, queue func() *coordinator.Promise[R]) operation[R] {
+	if refused != nil {
+		return operation[R]{refused: refused}
+	}
+	return operation[R]{promise: queue(), queue: queue}
+}
+
+// bind binds a method of a coordinator to its argument, for enqueue.
+func bind[A, R any](method func(A) R, arg A) func() R { return func() R { return method(arg) } }
+
+// ready reports whether wait would return at once.
+func (o operation[R]) ready() bool { return o.refused != nil || o.promise.Done() && o.promise.Begun() }
+
+// wait returns the operation's result. If this node did not begin the operation because another
+// broker coordinates the group, wait waits for a barrier and tries again: the client may have newer
+// metadata from another node.
+func (o operation[R]) wait(ctx context.Context, h *Handlers) (v R, err error) {
+	if o.refused != nil {
+		return v, o.refused
+	}
+	if v, err = o.promise.Wait(ctx); !coordinator.NeverBegun(err) || h.barrier(ctx) != nil {
 		return v, err
 	}
-	return again().Wait(ctx)
+	return o.queue().Wait(ctx)
+}
+
+// gather joins the lists of all shards that this node coordinates. A shard that has moved is left
+// out, because its new coordinator lists it.
+func gather[R any](ctx context.Context, shards []*coordinator.Promise[[]R]) (all []R, _ error) {
+	for _, p := range shards {
+		switch rows, err := p.Wait(ctx); {
+		case err == nil:
+			all = append(all, rows...)
+		case !errors.Is(err, kafka.ErrNotCoordinator):
+			return nil, err
+		}
+	}
+	return all, nil
 }
 
 // clientHost formats a member's address as Kafka does.

@@ -21,12 +21,10 @@ var listedResources = []int8{int8(kmsg.ConfigResourceTypeTopic), int8(kmsg.Confi
 //
 //	0   client metrics only (KIP-714)
 //	1   other types (KIP-1142)
-func (h *Handlers) listConfigResources(_ context.Context, r *Request) Reply {
-	req := r.Body.(*kmsg.ListConfigResourcesRequest)
-	resp := kmsg.NewPtrListConfigResourcesResponse()
+func (h *Handlers) listConfigResources(_ context.Context, r *Request, req *kmsg.ListConfigResourcesRequest, resp *kmsg.ListConfigResourcesResponse) {
 	if err := r.access.checkCluster(acl.DescribeConfigs); err != nil {
 		resp.ErrorCode = kafka.CodeOf(err)
-		return ready(resp)
+		return
 	}
 	types := req.ResourceTypes
 	switch {
@@ -38,7 +36,7 @@ func (h *Handlers) listConfigResources(_ context.Context, r *Request) Reply {
 	for _, t := range types {
 		if !slices.Contains(listedResources, t) {
 			resp.ErrorCode = kafka.ErrUnsupportedVersion.Code
-			return ready(resp)
+			return
 		}
 	}
 	img := h.Store.Image()
@@ -49,7 +47,6 @@ func (h *Handlers) listConfigResources(_ context.Context, r *Request) Reply {
 			resp.ConfigResources = append(resp.ConfigResources, row)
 		}
 	}
-	return ready(resp)
 }
 
 func configResources(img *metadata.Image, t kmsg.ConfigResourceType) []string {

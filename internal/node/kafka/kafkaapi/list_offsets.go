@@ -22,9 +22,7 @@ import (
 //	9   -5, the latest offset in the bucket (KIP-1005)
 //	10  a timeout, for searches in the bucket (KIP-1075)
 //	11  -6, the earliest offset that is not in the bucket yet (KIP-1023)
-func (h *Handlers) listOffsets(ctx context.Context, r *Request) kmsg.Response {
-	req := r.Body.(*kmsg.ListOffsetsRequest)
-	resp := req.ResponseKind().(*kmsg.ListOffsetsResponse)
+func (h *Handlers) listOffsets(ctx context.Context, r *Request, req *kmsg.ListOffsetsRequest, resp *kmsg.ListOffsetsResponse) {
 	l := listOffsets{h: h, access: &r.access, req: req, duplicate: duplicatePartitions(req)}
 	var starts, searches []func(context.Context)
 	for i := range req.Topics {
@@ -51,7 +49,6 @@ func (h *Handlers) listOffsets(ctx context.Context, r *Request) kmsg.Response {
 	}
 	l.together(ctx, starts, startsMillis)
 	l.together(ctx, searches, l.searchMillis())
-	return resp
 }
 
 // heldTag is chronik's own field of a ListOffsets request, without content.

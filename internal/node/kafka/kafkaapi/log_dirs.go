@@ -89,36 +89,31 @@ func requestedReplicas(req *kmsg.DescribeLogDirsRequest) map[topicIndex]bool {
 // rollback.
 //
 //	2   flexible
-func (h *Handlers) alterReplicaLogDirs(_ context.Context, r *Request) Reply {
-	req := r.Body.(*kmsg.AlterReplicaLogDirsRequest)
+func (h *Handlers) alterReplicaLogDirs(_ context.Context, r *Request, req *kmsg.AlterReplicaLogDirsRequest, resp *kmsg.AlterReplicaLogDirsResponse) {
 	refused := r.access.checkCluster(acl.Alter)
-	return func(context.Context) Response {
-		here := map[topicIndex]bool{}
-		for _, p := range h.Replicas.Partitions() {
-			here[topicIndex{p.Topic(), p.ID().Partition}] = true
-		}
-		resp := req.ResponseKind().(*kmsg.AlterReplicaLogDirsResponse)
-		for _, dir := range req.Dirs {
-			for _, t := range dir.Topics {
-				rt := kmsg.AlterReplicaLogDirsResponseTopic{Topic: t.Topic}
-				for _, p := range t.Partitions {
-					row := kmsg.AlterReplicaLogDirsResponseTopicPartition{Partition: p}
-					switch {
-					case refused != nil:
-						row.ErrorCode = kafka.CodeOf(refused)
-					case filepath.Clean(dir.Dir) != h.dataDir():
-						row.ErrorCode = kafka.ErrLogDirNotFound.Code
-					case !here[topicIndex{t.Topic, p}] && h.cordoned(): // no reassignment will create the replica
-						row.ErrorCode = kafka.ErrInvalidReplicaAssignment.Code
-					case !here[topicIndex{t.Topic, p}]: // the client asks again once the reassignment has created the replica
-						row.ErrorCode = kafka.ErrReplicaNotAvailable.Code
-					}
-					rt.Partitions = append(rt.Partitions, row)
+	here := map[topicIndex]bool{}
+	for _, p := range h.Replicas.Partitions() {
+		here[topicIndex{p.Topic(), p.ID().Partition}] = true
+	}
+	for _, dir := range req.Dirs {
+		for _, t := range dir.Topics {
+			rt := kmsg.AlterReplicaLogDirsResponseTopic{Topic: t.Topic}
+			for _, p := range t.Partitions {
+				row := kmsg.AlterReplicaLogDirsResponseTopicPartition{Partition: p}
+				switch {
+				case refused != nil:
+					row.ErrorCode = kafka.CodeOf(refused)
+				case filepath.Clean(dir.Dir) != h.dataDir():
+					row.ErrorCode = kafka.ErrLogDirNotFound.Code
+				case !here[topicIndex{t.Topic, p}] && h.cordoned(): // no reassignment will create the replica
+					row.ErrorCode = kafka.ErrInvalidReplicaAssignment.Code
+				case !here[topicIndex{t.Topic, p}]: // the client asks again once the reassignment has created the replica
+					row.ErrorCode = kafka.ErrReplicaNotAvailable.Code
 				}
-				resp.Topics = append(resp.Topics, rt)
+				rt.Partitions = append(rt.Partitions, row)
 			}
+			resp.Topics = append(resp.Topics, rt)
 		}
-		return Response{Message: resp}
 	}
 }
 

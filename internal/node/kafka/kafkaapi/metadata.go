@@ -28,13 +28,12 @@ const autoCreateMillis = 5_000
 //	10  topic IDs in the response
 //	12  topic IDs in the request
 //	13  an error for the whole request
-func (h *Handlers) metadata(ctx context.Context, r *Request) kmsg.Response {
-	req := r.Body.(*kmsg.MetadataRequest)
-	resp := req.ResponseKind().(*kmsg.MetadataResponse)
+func (h *Handlers) metadata(ctx context.Context, r *Request, req *kmsg.MetadataRequest, resp *kmsg.MetadataResponse) {
 	resp.AuthorizedOperations = notRequested
 	all := req.Topics == nil || r.Version == 0 && len(req.Topics) == 0
 	if err := checkMetadataTopics(r.Version, req); err != nil {
-		return metadataError(req, resp, err)
+		refuseMetadata(req, resp, err)
+		return
 	}
 	var requested requestedTopics
 	if !all {
@@ -50,9 +49,8 @@ func (h *Handlers) metadata(ctx context.Context, r *Request) kmsg.Response {
 		// broker that it knows may stay down, and a client that is given only that broker never
 		// reconnects.
 		if addr, rack, ok := v.address(b.ID); ok && (!b.Fenced || b.ID == h.NodeID || h.stillListed(r.Conn, b)) {
-			mb := kmsg.NewMetadataResponseBroker()
-			mb.NodeID, mb.Host, mb.Port, mb.Rack = int32(b.ID), addr.Host, addr.Port, orNull(rack)
-			resp.Brokers = append(resp.Brokers, mb)
+			resp.Brokers = append(resp.Brokers, kmsg.MetadataResponseBroker{
+				NodeID: int32(b.ID), Host: addr.Host, Port: addr.Port, Rack: orNull(rack)})
 		}
 	}
 	resp.ClusterID = kmsg.StringPtr(v.img.ClusterID())
@@ -93,7 +91,6 @@ func (h *Handlers) metadata(ctx context.Context, r *Request) kmsg.Response {
 	if r.Version >= 8 && r.Version <= 10 && req.IncludeClusterAuthorizedOperations {
 		resp.AuthorizedOperations = r.access.authorizedCluster()
 	}
-	return resp
 }
 
 // fencedListedMax is how long responses to librdkafka still list a fenced broker, about as long as
@@ -135,7 +132,7 @@ func checkMetadataTopics(version int16, req *kmsg.MetadataRequest) error {
 	return nil
 }
 
-func metadataError(req *kmsg.MetadataRequest, resp *kmsg.MetadataResponse, err error) *kmsg.MetadataResponse {
+func refuseMetadata(req *kmsg.MetadataRequest, resp *kmsg.MetadataResponse, err error) {
 	resp.ErrorCode = kafka.CodeOf(err)
 	resp.ControllerID = -1
 	for i := range req.Topics {
@@ -146,7 +143,6 @@ func metadataError(req *kmsg.MetadataRequest, resp *kmsg.MetadataResponse, err e
 		}
 		resp.Topics = append(resp.Topics, t)
 	}
-	return resp
 }
 
 // requestedTopics are the topics of a request.

@@ -8,7 +8,6 @@ import (
 	"chronik/internal/base/acl"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
-	"chronik/internal/coord/coordinator"
 	"chronik/internal/coord/group"
 )
 
@@ -36,9 +35,9 @@ func (h *Handlers) offsetCommit(_ context.Context, r *Request) Reply {
 			return resp
 		}
 	}
-	p := c.queue(h)
-	r.Ready = func() bool { return p == nil || p.Done() && p.Begun() }
-	return func(ctx context.Context) Response { return c.response(ctx, h, p) }
+	op := c.queue(h)
+	r.Ready = op.ready
+	return func(ctx context.Context) Response { return c.response(ctx, h, op) }
 }
 
 // commit is the state of an OffsetCommit: the response, and where the coordinator's results belong.
@@ -107,19 +106,17 @@ func (c *commit) resolve(img *metadata.Image, a *access, t *kmsg.OffsetCommitReq
 	}
 }
 
-// queue sends the known partitions to the coordinator. It returns nil if no partition is known.
-func (c *commit) queue(h *Handlers) *coordinator.Promise[[][]int16] {
+// queue sends the known partitions to the coordinator. Without any, the operation is refused, which
+// leaves the response as it is.
+func (c *commit) queue(h *Handlers) operation[[][]int16] {
 	if len(c.into) == 0 {
-		return nil
+		return operation[[][]int16]{refused: kafka.ErrUnknownTopicOrPartition}
 	}
-	return h.Groups.Commit(&c.known)
+	return enqueue(nil, bind(h.Groups.Commit, &c.known))
 }
 
-func (c *commit) response(ctx context.Context, h *Handlers, p *coordinator.Promise[[][]int16]) Response {
-	if p == nil {
-		return Response{Message: c.resp}
-	}
-	codes, err := atCoordinator(ctx, h, p, func() *coordinator.Promise[[][]int16] { return c.queue(h) })
+func (c *commit) response(ctx context.Context, h *Handlers, op operation[[][]int16]) Response {
+	codes, err := op.wait(ctx, h)
 	c.fill(codes, h.groupError("OffsetCommit", c.req.Group, err))
 	return Response{Message: c.resp}
 }

@@ -12,41 +12,37 @@ import (
 )
 
 // offsetDelete (key 47, KIP-496). It may wait for a barrier, so it runs on the write side.
-func (h *Handlers) offsetDelete(ctx context.Context, r *Request) kmsg.Response {
-	req := r.Body.(*kmsg.OffsetDeleteRequest)
+func (h *Handlers) offsetDelete(ctx context.Context, r *Request, req *kmsg.OffsetDeleteRequest, resp *kmsg.OffsetDeleteResponse) {
 	if err := r.access.check(acl.Delete, acl.Group, req.Group); err != nil {
-		resp := kmsg.NewPtrOffsetDeleteResponse()
 		resp.ErrorCode = kafka.CodeOf(err)
-		return resp
+		return
 	}
-	resp, ask, into, unknown := h.splitOffsetDelete(req, &r.access)
+	ask, into, unknown := h.splitOffsetDelete(req, resp, &r.access)
 	if unknown {
 		staleErr := h.barrier(ctx)
-		if resp, ask, into, unknown = h.splitOffsetDelete(req, &r.access); unknown && staleErr != nil {
+		if ask, into, unknown = h.splitOffsetDelete(req, resp, &r.access); unknown && staleErr != nil {
 			resp.Topics, resp.ErrorCode = nil, kafka.ErrCoordinatorLoadInProgress.Code // clients retry
-			return resp
+			return
 		}
 	}
 	queue := func() *coordinator.Promise[[][]int16] { return h.Groups.DeleteOffsets(req.Group, ask) }
-	codes, err := atCoordinator(ctx, h, queue(), queue)
+	codes, err := enqueue(nil, queue).wait(ctx, h)
 	if err != nil {
 		resp.Topics, resp.ErrorCode = nil, h.groupError("OffsetDelete", req.Group, err)
-		return resp
+		return
 	}
 	for i := range into {
 		for j := range into[i] {
 			into[i][j].ErrorCode = codes[i][j]
 		}
 	}
-	return resp
 }
 
 // splitOffsetDelete separates known and unknown partitions. into contains the response rows of the
 // known partitions.
-func (h *Handlers) splitOffsetDelete(req *kmsg.OffsetDeleteRequest, a *access) (
-	resp *kmsg.OffsetDeleteResponse, ask []group.FetchTopic, into [][]*kmsg.OffsetDeleteResponseTopicPartition, unknown bool,
+func (h *Handlers) splitOffsetDelete(req *kmsg.OffsetDeleteRequest, resp *kmsg.OffsetDeleteResponse, a *access) (
+	ask []group.FetchTopic, into [][]*kmsg.OffsetDeleteResponseTopicPartition, unknown bool,
 ) {
-	resp = kmsg.NewPtrOffsetDeleteResponse()
 	resp.Topics = make([]kmsg.OffsetDeleteResponseTopic, len(req.Topics))
 	img := h.Store.Image()
 	for i := range req.Topics {
@@ -75,5 +71,5 @@ func (h *Handlers) splitOffsetDelete(req *kmsg.OffsetDeleteRequest, a *access) (
 			ask, into = append(ask, one), append(into, rows)
 		}
 	}
-	return resp, ask, into, unknown
+	return ask, into, unknown
 }

@@ -70,9 +70,7 @@ func singleGroup(req *kmsg.OffsetFetchRequest) kmsg.OffsetFetchRequestGroup {
 	}
 	g.Topics = []kmsg.OffsetFetchRequestGroupTopic{}
 	for i := range req.Topics {
-		t := kmsg.NewOffsetFetchRequestGroupTopic()
-		t.Topic, t.Partitions = req.Topics[i].Topic, req.Topics[i].Partitions
-		g.Topics = append(g.Topics, t)
+		g.Topics = append(g.Topics, kmsg.OffsetFetchRequestGroupTopic{Topic: req.Topics[i].Topic, Partitions: req.Topics[i].Partitions})
 	}
 	return g
 }
@@ -81,8 +79,7 @@ func singleResponse(resp *kmsg.OffsetFetchResponse) *kmsg.OffsetFetchResponse {
 	g := resp.Groups[0]
 	resp.Groups, resp.ErrorCode = nil, g.ErrorCode
 	for i := range g.Topics {
-		t := kmsg.NewOffsetFetchResponseTopic()
-		t.Topic = g.Topics[i].Topic
+		t := kmsg.OffsetFetchResponseTopic{Topic: g.Topics[i].Topic}
 		for _, p := range g.Topics[i].Partitions {
 			row := kmsg.NewOffsetFetchResponseTopicPartition()
 			row.Partition, row.Offset, row.LeaderEpoch, row.Metadata, row.ErrorCode = p.Partition, p.Offset, p.LeaderEpoch, p.Metadata, p.ErrorCode
@@ -106,7 +103,7 @@ type groupFetch struct {
 	missing  bool  // a topic or partition is unknown here; the response must not claim that it has no committed offset
 	stable   bool  // report offsets of open transactions as errors (KIP-447)
 	staleErr error // why the metadata may be stale
-	done     *coordinator.Promise[[]group.FetchedTopic]
+	op       operation[[]group.FetchedTopic]
 }
 
 func newGroupFetch(img *metadata.Image, req *kmsg.OffsetFetchRequestGroup, all *kmsg.OffsetFetchRequest, a *access) *groupFetch {
@@ -144,9 +141,9 @@ func newGroupFetch(img *metadata.Image, req *kmsg.OffsetFetchRequestGroup, all *
 
 // start sends the request to the coordinator unless it is refused.
 func (f *groupFetch) start(h *Handlers, named mentions) {
-	if f.refused = cmp.Or(f.refused, named.add(f.req.Group)); f.refused == nil {
-		f.done = h.Groups.Fetch(f.req.Group, f.req.MemberID, f.req.MemberEpoch, f.topics)
-	}
+	f.op = enqueue(cmp.Or(f.refused, named.add(f.req.Group)), func() *coordinator.Promise[[]group.FetchedTopic] {
+		return h.Groups.Fetch(f.req.Group, f.req.MemberID, f.req.MemberEpoch, f.topics)
+	})
 }
 
 // sentMetadata is like mentions, for offsets with metadata. Without a limit, every 4 bytes of a
@@ -174,15 +171,8 @@ func (s sentMetadata) add(id string, topics []group.FetchedTopic) error {
 }
 
 func (f *groupFetch) response(ctx context.Context, h *Handlers, sent sentMetadata) kmsg.OffsetFetchResponseGroup {
-	g := kmsg.NewOffsetFetchResponseGroup()
-	g.Group = f.req.Group
-	var topics []group.FetchedTopic
-	err := f.refused
-	if err == nil {
-		topics, err = atCoordinator(ctx, h, f.done, func() *coordinator.Promise[[]group.FetchedTopic] {
-			return h.Groups.Fetch(f.req.Group, f.req.MemberID, f.req.MemberEpoch, f.topics)
-		})
-	}
+	g := kmsg.OffsetFetchResponseGroup{Group: f.req.Group}
+	topics, err := f.op.wait(ctx, h)
 	if err == nil && f.topics != nil {
 		err = sent.add(f.req.Group, topics)
 	}
@@ -205,8 +195,7 @@ func (f *groupFetch) response(ctx context.Context, h *Handlers, sent sentMetadat
 		if f.topics == nil && !f.access.may(acl.Describe, acl.Topic, t.Name) { // all topics were requested
 			continue
 		}
-		row := kmsg.NewOffsetFetchResponseGroupTopic()
-		row.Topic = t.Name
+		row := kmsg.OffsetFetchResponseGroupTopic{Topic: t.Name}
 		if f.version >= 10 {
 			topic := f.img.Topic(t.Name)
 			if topic == nil { // the topic was deleted since the commit, and has no ID
@@ -234,8 +223,7 @@ func (f *groupFetch) response(ctx context.Context, h *Handlers, sent sentMetadat
 // fail adds topics with the same error for each partition.
 func (f *groupFetch) fail(g *kmsg.OffsetFetchResponseGroup, topics []kmsg.OffsetFetchRequestGroupTopic, code int16) {
 	for _, t := range topics {
-		row := kmsg.NewOffsetFetchResponseGroupTopic()
-		row.Topic, row.TopicID = t.Topic, t.TopicID
+		row := kmsg.OffsetFetchResponseGroupTopic{Topic: t.Topic, TopicID: t.TopicID}
 		for _, p := range t.Partitions {
 			one := kmsg.NewOffsetFetchResponseGroupTopicPartition()
 			one.Partition, one.Offset, one.Metadata, one.ErrorCode = p, -1, kmsg.StringPtr(""), code

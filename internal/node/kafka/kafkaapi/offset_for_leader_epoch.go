@@ -16,9 +16,8 @@ import (
 //	2   the client's own leader epoch
 //	3   replica ID
 //	4   flexible
-func (h *Handlers) offsetForLeaderEpoch(ctx context.Context, r *Request) kmsg.Response {
-	req := r.Body.(*kmsg.OffsetForLeaderEpochRequest)
-	resp := req.ResponseKind().(*kmsg.OffsetForLeaderEpochResponse)
+func (h *Handlers) offsetForLeaderEpoch(ctx context.Context, r *Request,
+	req *kmsg.OffsetForLeaderEpochRequest, resp *kmsg.OffsetForLeaderEpochResponse) {
 	var barrier barrierOnce
 	replica := r.access.mayCluster(acl.ClusterAction)
 	ctx, cancel := h.within(ctx, epochMillis)
@@ -38,7 +37,6 @@ func (h *Handlers) offsetForLeaderEpoch(ctx context.Context, r *Request) kmsg.Re
 		concurrently(len(in.Partitions), func(j int) { out.Partitions[j] = h.epochEnd(ctx, &barrier, in.Topic, &in.Partitions[j]) })
 		resp.Topics = append(resp.Topics, out)
 	}
-	return resp
 }
 
 // epochMillis limits the wait for epoch ends that must be read from the bucket. After that the

@@ -13,8 +13,6 @@ import (
 )
 
 const (
-	// metadataTopic is the name that clients use for the controller's log.
-	metadataTopic = "__cluster_metadata"
 	// quorumListener is the listener of the addresses at which voters reach each other. Java
 	// clients require capital letters.
 	quorumListener = "CLUSTER"
@@ -26,22 +24,20 @@ const (
 //
 //	1   times of the last fetch (KIP-836)
 //	2   directories, nodes, error messages (KIP-853)
-func (h *Handlers) describeQuorum(ctx context.Context, r *Request) kmsg.Response {
-	req := r.Body.(*kmsg.DescribeQuorumRequest)
+func (h *Handlers) describeQuorum(ctx context.Context, r *Request, req *kmsg.DescribeQuorumRequest, resp *kmsg.DescribeQuorumResponse) {
 	ctx, cancel := h.within(ctx, barrierMillis)
 	defer cancel()
-	resp := req.ResponseKind().(*kmsg.DescribeQuorumResponse)
 	if err := r.access.checkCluster(acl.Describe); err != nil {
 		resp.ErrorCode, resp.ErrorMessage = kafka.CodeOf(err), kafka.Message(err)
-		return resp
+		return
 	}
 	var quorum *metadata.Quorum
 	for _, t := range req.Topics {
 		rt := kmsg.DescribeQuorumResponseTopic{Topic: t.Topic}
 		for _, p := range t.Partitions {
 			row := kmsg.DescribeQuorumResponseTopicPartition{Partition: p.Partition}
-			if t.Topic != metadataTopic || p.Partition != 0 {
-				err := kafka.ErrUnknownTopicOrPartition.With("only %s-0 has a quorum", metadataTopic)
+			if t.Topic != kafka.ClusterMetadataTopic || p.Partition != 0 {
+				err := kafka.ErrUnknownTopicOrPartition.With("only %s-0 has a quorum", kafka.ClusterMetadataTopic)
 				row.ErrorCode, row.ErrorMessage = err.Code, kafka.Message(err)
 				rt.Partitions = append(rt.Partitions, row)
 				continue
@@ -50,7 +46,7 @@ func (h *Handlers) describeQuorum(ctx context.Context, r *Request) kmsg.Response
 				q, err := h.Store.DescribeQuorum(ctx)
 				if err = h.clientError("describe quorum", err); err != nil {
 					resp.ErrorCode, resp.ErrorMessage = kafka.CodeOf(err), kafka.Message(err)
-					return resp
+					return
 				}
 				quorum, resp.Nodes = &q, quorumNodes(q)
 			}
@@ -59,7 +55,6 @@ func (h *Handlers) describeQuorum(ctx context.Context, r *Request) kmsg.Response
 		}
 		resp.Topics = append(resp.Topics, rt)
 	}
-	return resp
 }
 
 // fillQuorum converts offsets to Kafka's, which are exclusive.
@@ -104,24 +99,18 @@ func timestamp(t time.Time) int64 {
 // from the request.
 //
 //	1   AckWhenCommitted (KIP-1186)
-func (h *Handlers) addRaftVoter(ctx context.Context, r *Request) kmsg.Response {
-	req := r.Body.(*kmsg.AddRaftVoterRequest)
-	resp := req.ResponseKind().(*kmsg.AddRaftVoterResponse)
+func (h *Handlers) addRaftVoter(ctx context.Context, r *Request, req *kmsg.AddRaftVoterRequest, resp *kmsg.AddRaftVoterResponse) {
 	cmd := metadata.ChangeVoter{ID: kafka.BrokerID(req.VoterID), Directory: req.VoterDirectoryID, Add: true, Reason: reason(r, "AddRaftVoter")}
 	err := h.changeVoter(ctx, r, req.ClusterID, req.TimeoutMillis, cmd, r.Version < 1 || req.AckWhenCommitted)
 	resp.ErrorCode, resp.ErrorMessage = kafka.CodeOf(err), kafka.Message(err)
-	return resp
 }
 
 // removeRaftVoter (key 81, KIP-853). The controller does not make the broker a voter again by
 // itself.
-func (h *Handlers) removeRaftVoter(ctx context.Context, r *Request) kmsg.Response {
-	req := r.Body.(*kmsg.RemoveRaftVoterRequest)
-	resp := req.ResponseKind().(*kmsg.RemoveRaftVoterResponse)
+func (h *Handlers) removeRaftVoter(ctx context.Context, r *Request, req *kmsg.RemoveRaftVoterRequest, resp *kmsg.RemoveRaftVoterResponse) {
 	cmd := metadata.ChangeVoter{ID: kafka.BrokerID(req.VoterID), Directory: req.VoterDirectoryID, Reason: reason(r, "RemoveRaftVoter")}
 	err := h.changeVoter(ctx, r, req.ClusterID, removeVoterMillis, cmd, true)
 	resp.ErrorCode, resp.ErrorMessage = kafka.CodeOf(err), kafka.Message(err)
-	return resp
 }
 
 func (h *Handlers) changeVoter(ctx context.Context, r *Request, clusterID *string, millis int32, cmd metadata.ChangeVoter, wait bool) error {

@@ -3,7 +3,6 @@ package kafkaapi
 import (
 	"context"
 	"encoding/binary"
-	"encoding/json"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -18,16 +17,15 @@ import (
 // (metadata.Partition.Placed).
 //
 //	1   AllowReplicationFactorChange (KIP-860)
-func (h *Handlers) alterPartitionReassignments(ctx context.Context, r *Request) kmsg.Response {
-	req := r.Body.(*kmsg.AlterPartitionAssignmentsRequest)
+func (h *Handlers) alterPartitionReassignments(ctx context.Context, r *Request,
+	req *kmsg.AlterPartitionAssignmentsRequest, resp *kmsg.AlterPartitionAssignmentsResponse) {
 	ctx, cancel := h.within(ctx, req.TimeoutMillis)
 	defer cancel()
-	resp := req.ResponseKind().(*kmsg.AlterPartitionAssignmentsResponse)
 	resp.AllowReplicationFactorChange = r.Version < 1 || req.AllowReplicationFactorChange
 	if err := r.access.checkCluster(acl.Alter); err != nil {
 		resp.ErrorCode, resp.ErrorMessage = kafka.CodeOf(err), kafka.Message(err)
 		resp.Topics = refusedReassignments(req, err)
-		return resp
+		return
 	}
 	cmd := metadata.ReassignPartitions{KeepReplicationFactor: !resp.AllowReplicationFactorChange, Reason: reason(r, "AlterPartitionReassignments")}
 	var barrier barrierOnce
@@ -58,26 +56,22 @@ func (h *Handlers) alterPartitionReassignments(ctx context.Context, r *Request) 
 			}
 			move := metadata.Reassign{Partition: topic.TopicPartition(p.Partition), Base: base, Placement: placementOf(&p, base)}
 			if p.Replicas != nil {
-				move.Replicas = make([]kafka.BrokerID, len(p.Replicas))
-				for k, id := range p.Replicas {
-					move.Replicas[k] = kafka.BrokerID(id)
-				}
+				move.Replicas = brokersOf(p.Replicas)
 			}
 			cmd.Partitions, rows = append(cmd.Partitions, move), append(rows, row)
 		}
 	}
 	if len(rows) == 0 {
-		return resp
+		return
 	}
 	errs, err := h.Store.ReassignPartitions(ctx, cmd)
 	if err = h.clientError("reassignment of partitions", err); err != nil {
 		resp.ErrorCode, resp.ErrorMessage = kafka.CodeOf(err), kafka.Message(err)
-		return resp
+		return
 	}
 	for i, row := range rows {
 		row.ErrorCode, row.ErrorMessage = kafka.CodeOf(errs[i]), kafka.Message(errs[i])
 	}
-	return resp
 }
 
 // refusedReassignments repeats the error of the request for each partition. Java clients report an
@@ -96,18 +90,17 @@ func refusedReassignments(req *kmsg.AlterPartitionAssignmentsRequest, err error)
 
 // listPartitionReassignments (key 46, KIP-455) returns the partitions whose replicas are moving, of
 // all topics if none is named.
-func (h *Handlers) listPartitionReassignments(ctx context.Context, r *Request) kmsg.Response {
-	req := r.Body.(*kmsg.ListPartitionReassignmentsRequest)
+func (h *Handlers) listPartitionReassignments(ctx context.Context, r *Request,
+	req *kmsg.ListPartitionReassignmentsRequest, resp *kmsg.ListPartitionReassignmentsResponse) {
 	ctx, cancel := h.within(ctx, req.TimeoutMillis)
 	defer cancel()
-	resp := req.ResponseKind().(*kmsg.ListPartitionReassignmentsResponse)
 	err := r.access.checkCluster(acl.Describe)
 	if err == nil {
 		err = h.barrier(ctx)
 	}
 	if err != nil { // a reassignment that another node accepted must be in the response
 		resp.ErrorCode, resp.ErrorMessage = kafka.CodeOf(err), kafka.Message(err)
-		return resp
+		return
 	}
 	img := h.Store.Image()
 	if req.Topics == nil {
@@ -120,7 +113,6 @@ func (h *Handlers) listPartitionReassignments(ctx context.Context, r *Request) k
 			resp.Topics = appendReassignments(resp.Topics, topic, t.Partitions)
 		}
 	}
-	return resp
 }
 
 // appendReassignments adds a topic with its moving partitions among the given partitions; nil means
@@ -163,18 +155,15 @@ func SetBase(p *kmsg.AlterPartitionAssignmentsRequestTopicPartition, base kafka.
 }
 
 // baseOf returns the epoch of [SetBase], or metadata.AnyPartitionEpoch.
-func baseOf(p *kmsg.AlterPartitionAssignmentsRequestTopicPartition) (base kafka.PartitionEpoch, err error) {
-	base = metadata.AnyPartitionEpoch
-	p.UnknownTags.Each(func(tag uint32, value []byte) {
-		switch {
-		case tag != baseTag:
-		case len(value) != 4:
-			err = kafka.ErrInvalidRequest.With("the tagged field %d has %d bytes; want a partition epoch of 4 bytes", baseTag, len(value))
-		default:
-			base = kafka.PartitionEpoch(binary.BigEndian.Uint32(value))
-		}
-	})
-	return base, err
+func baseOf(p *kmsg.AlterPartitionAssignmentsRequestTopicPartition) (kafka.PartitionEpoch, error) {
+	value, ok := tagged(&p.UnknownTags, baseTag)
+	switch {
+	case !ok:
+		return metadata.AnyPartitionEpoch, nil
+	case len(value) != 4:
+		return 0, kafka.ErrInvalidRequest.With("the tagged field %d has %d bytes; want a partition epoch of 4 bytes", baseTag, len(value))
+	}
+	return kafka.PartitionEpoch(binary.BigEndian.Uint32(value)), nil
 }
 
 // releaseTag is chronik's own tagged field of a partition in AlterPartitionReassignments. It has no
@@ -191,16 +180,13 @@ func SetRelease(p *kmsg.AlterPartitionAssignmentsRequestTopicPartition) {
 // placementOf returns whether a move counts as placed by an operator. A move with a base epoch does
 // not: it comes from chronik's own plan for a new replication factor.
 func placementOf(p *kmsg.AlterPartitionAssignmentsRequestTopicPartition, base kafka.PartitionEpoch) metadata.Placement {
-	placement := metadata.Place
-	if base != metadata.AnyPartitionEpoch {
-		placement = metadata.KeepPlacement
+	if _, release := tagged(&p.UnknownTags, releaseTag); release {
+		return metadata.Release
 	}
-	p.UnknownTags.Each(func(tag uint32, _ []byte) {
-		if tag == releaseTag {
-			placement = metadata.Release
-		}
-	})
-	return placement
+	if base != metadata.AnyPartitionEpoch {
+		return metadata.KeepPlacement
+	}
+	return metadata.Place
 }
 
 // PlacedKey is a read-only topic key with the partitions that an operator has placed, as a JSON
@@ -214,10 +200,5 @@ func placedPartitions(t *metadata.Topic) config.Entry {
 			placed = append(placed, p.Index)
 		}
 	}
-	value, err := json.Marshal(placed)
-	if err != nil {
-		panic(err) // cannot happen: numbers always encode
-	}
-	k := &config.Key{Name: PlacedKey, Type: config.String, Doc: "The partitions whose replicas an operator has placed."}
-	return config.Entry{Key: k, Value: string(value), Set: true, Source: config.FromDefault}
+	return reportEntry(PlacedKey, "The partitions whose replicas an operator has placed.", placed)
 }

@@ -12,16 +12,15 @@ import (
 
 // describeUserScramCredentials (key 50, KIP-554) returns mechanisms and iterations, never keys.
 // Null or no users means all.
-func (h *Handlers) describeUserScramCredentials(ctx context.Context, r *Request) kmsg.Response {
-	req := r.Body.(*kmsg.DescribeUserSCRAMCredentialsRequest)
-	resp := req.ResponseKind().(*kmsg.DescribeUserSCRAMCredentialsResponse)
+func (h *Handlers) describeUserScramCredentials(ctx context.Context, r *Request,
+	req *kmsg.DescribeUserSCRAMCredentialsRequest, resp *kmsg.DescribeUserSCRAMCredentialsResponse) {
 	err := r.access.checkCluster(acl.Describe)
 	if err == nil {
 		err = h.barrier(ctx) // a user that another node accepted must be in the response
 	}
 	if err != nil {
 		resp.ErrorCode, resp.ErrorMessage = kafka.CodeOf(err), kafka.Message(err)
-		return resp
+		return
 	}
 	var names []string // in the order of the answer
 	count := map[string]int{}
@@ -39,8 +38,7 @@ func (h *Handlers) describeUserScramCredentials(ctx context.Context, r *Request)
 			Mechanism: metadata.ScramNumber(user.Mechanism), Iterations: c.Iterations})
 	}
 	for _, name := range names {
-		row := kmsg.NewDescribeUserSCRAMCredentialsResponseResult()
-		row.User, row.CredentialInfos = name, credentials[name]
+		row := kmsg.DescribeUserSCRAMCredentialsResponseResult{User: name, CredentialInfos: credentials[name]}
 		var err error
 		switch {
 		case count[name] > 1:
@@ -53,7 +51,6 @@ func (h *Handlers) describeUserScramCredentials(ctx context.Context, r *Request)
 		}
 		resp.Results = append(resp.Results, row)
 	}
-	return resp
 }
 
 // endConnectionsTag is the tagged field of AlterUserScramCredentials that [EndConnections] sets. It
@@ -68,15 +65,14 @@ func EndConnections(req *kmsg.AlterUserSCRAMCredentialsRequest) {
 }
 
 func endsConnections(req *kmsg.AlterUserSCRAMCredentialsRequest) (ends bool) {
-	req.UnknownTags.Each(func(tag uint32, _ []byte) { ends = ends || tag == endConnectionsTag })
+	_, ends = tagged(&req.UnknownTags, endConnectionsTag)
 	return ends
 }
 
 // alterUserScramCredentials (key 51, KIP-554). Clients send the salted password, from which this
 // node derives the keys to store.
-func (h *Handlers) alterUserScramCredentials(ctx context.Context, r *Request) kmsg.Response {
-	req := r.Body.(*kmsg.AlterUserSCRAMCredentialsRequest)
-	resp := req.ResponseKind().(*kmsg.AlterUserSCRAMCredentialsResponse)
+func (h *Handlers) alterUserScramCredentials(ctx context.Context, r *Request,
+	req *kmsg.AlterUserSCRAMCredentialsRequest, resp *kmsg.AlterUserSCRAMCredentialsResponse) {
 	cmd := metadata.ChangeScramCredentials{Reason: reason(r, "AlterUserScramCredentials"), EndConnections: endsConnections(req)}
 	for _, d := range req.Deletions {
 		cmd.Changes = append(cmd.Changes, metadata.ScramChange{User: metadata.ScramUser{Name: d.Name, Mechanism: metadata.ScramMechanism(d.Mechanism)}})
@@ -94,7 +90,6 @@ func (h *Handlers) alterUserScramCredentials(ctx context.Context, r *Request) km
 		resp.Results = append(resp.Results, kmsg.AlterUserSCRAMCredentialsResponseResult{User: c.User.Name,
 			ErrorCode: kafka.CodeOf(errs[i]), ErrorMessage: kafka.Message(errs[i])})
 	}
-	return resp
 }
 
 // changeCredentials removes repeated users from the command, and returns an error for each

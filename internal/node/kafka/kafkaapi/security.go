@@ -9,16 +9,12 @@ import (
 )
 
 // saslHandshake (key 17) returns no mechanisms. Clients show the empty list with the error.
-func (h *Handlers) saslHandshake(context.Context, *Request) Reply {
-	resp := kmsg.NewPtrSASLHandshakeResponse()
+func (h *Handlers) saslHandshake(_ context.Context, _ *Request, _ *kmsg.SASLHandshakeRequest, resp *kmsg.SASLHandshakeResponse) {
 	resp.ErrorCode = kafka.ErrIllegalSASLState.Code
-	return ready(resp)
 }
 
 var errNoAuthentication = kafka.ErrIllegalSASLState.With("this listener has no SASL: connect without it, or to a sasl:// listener")
 
-func (h *Handlers) saslAuthenticate(context.Context, *Request) Reply {
-	resp := kmsg.NewPtrSASLAuthenticateResponse()
+func (h *Handlers) saslAuthenticate(_ context.Context, _ *Request, _ *kmsg.SASLAuthenticateRequest, resp *kmsg.SASLAuthenticateResponse) {
 	resp.ErrorCode, resp.ErrorMessage = errNoAuthentication.Code, kafka.Message(errNoAuthentication)
-	return ready(resp)
 }

@@ -77,9 +77,7 @@ func (h *Handlers) shareLimits(r *Request, req *kmsg.ShareFetchRequest) (*share.
 // shareAcknowledge (key 79, KIP-932).
 //
 //	2   renewal of locks (KIP-1222)
-func (h *Handlers) shareAcknowledge(ctx context.Context, r *Request) kmsg.Response {
-	req := r.Body.(*kmsg.ShareAcknowledgeRequest)
-	resp := req.ResponseKind().(*kmsg.ShareAcknowledgeResponse)
+func (h *Handlers) shareAcknowledge(ctx context.Context, r *Request, req *kmsg.ShareAcknowledgeRequest, resp *kmsg.ShareAcknowledgeResponse) {
 	request, err := h.shareRequest(r, req.GroupID, req.MemberID)
 	if err == nil {
 		request.Epoch, request.Renews = req.ShareSessionEpoch, req.IsRenewAck
@@ -93,7 +91,6 @@ func (h *Handlers) shareAcknowledge(ctx context.Context, r *Request) kmsg.Respon
 		h.fillShareAcknowledge(r.Conn, resp, result)
 	}
 	resp.ErrorCode, resp.ErrorMessage = kafka.CodeOf(err), kafka.Message(err)
-	return resp
 }
 
 // shareRequest checks the group and the member of a request to a partition's leader.

@@ -10,7 +10,6 @@ import (
 	"chronik/internal/base/acl"
 	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
-	"chronik/internal/coord/coordinator"
 	"chronik/internal/coord/group"
 )
 
@@ -31,39 +30,28 @@ const wrongTypePause = 100 * time.Millisecond
 // shareGroupHeartbeat (key 76, KIP-932).
 func (h *Handlers) shareGroupHeartbeat(_ context.Context, r *Request) Reply {
 	req := r.Body.(*kmsg.ShareGroupHeartbeatRequest)
-	failed := func(err error) kmsg.Response {
-		resp := kmsg.NewPtrShareGroupHeartbeatResponse()
-		resp.ErrorCode, resp.ErrorMessage = h.groupError("ShareGroupHeartbeat", req.GroupID, err), kafka.Message(err)
-		return resp
-	}
-	if err := h.checkShares(); err != nil {
-		return ready(failed(err))
-	}
-	if err := r.access.checkHeartbeat(req.GroupID, req.SubscribedTopicNames); err != nil {
-		return ready(failed(err))
+	refused := h.checkShares()
+	if refused == nil {
+		refused = r.access.checkHeartbeat(req.GroupID, req.SubscribedTopicNames)
 	}
 	heartbeat := &group.ShareHeartbeatRequest{ShareGroupHeartbeatRequest: req, ClientID: r.ClientID, ClientHost: clientHost(r.Conn)}
-	queue := func() *coordinator.Promise[*kmsg.ShareGroupHeartbeatResponse] {
-		return h.Groups.ShareHeartbeat(heartbeat)
-	}
-	p := queue()
-	r.Ready = func() bool { return req.MemberEpoch != 0 && p.Done() && p.Begun() }
+	op := enqueue(refused, bind(h.Groups.ShareHeartbeat, heartbeat))
+	r.Ready = func() bool { return req.MemberEpoch != 0 && op.ready() }
 	return func(ctx context.Context) Response {
-		resp, err := atCoordinator(ctx, h, p, queue)
+		resp, err := op.wait(ctx, h)
 		if req.MemberEpoch == 0 && errors.Is(err, kafka.ErrGroupIDNotFound) {
 			clock.Sleep(ctx, h.Clock, wrongTypePause)
 		}
 		if err != nil {
-			return Response{Message: failed(err)}
+			resp = kmsg.NewPtrShareGroupHeartbeatResponse()
+			resp.ErrorCode, resp.ErrorMessage = h.groupError("ShareGroupHeartbeat", req.GroupID, err), kafka.Message(err)
 		}
 		return Response{Message: resp}
 	}
 }
 
 // shareGroupDescribe (key 77, KIP-932).
-func (h *Handlers) shareGroupDescribe(ctx context.Context, r *Request) kmsg.Response {
-	req := r.Body.(*kmsg.ShareGroupDescribeRequest)
-	resp := kmsg.NewPtrShareGroupDescribeResponse()
+func (h *Handlers) shareGroupDescribe(ctx context.Context, r *Request, req *kmsg.ShareGroupDescribeRequest, resp *kmsg.ShareGroupDescribeResponse) {
 	named := mentions{}
 	for _, id := range req.GroupIDs {
 		var row kmsg.ShareGroupDescribeResponseGroup
@@ -79,15 +67,10 @@ func (h *Handlers) shareGroupDescribe(ctx context.Context, r *Request) kmsg.Resp
 		}
 		resp.Groups = append(resp.Groups, row)
 	}
-	return resp
 }
 
-func (h *Handlers) describeShareGroup(ctx context.Context, r *Request, id string) (row kmsg.ShareGroupDescribeResponseGroup, err error) {
-	if err := h.checkShareGroup(r, acl.Describe, id); err != nil {
-		return row, err
-	}
-	queue := func() *coordinator.Promise[kmsg.ShareGroupDescribeResponseGroup] { return h.Groups.ShareDescribe(id) }
-	row, err = atCoordinator(ctx, h, queue(), queue)
+func (h *Handlers) describeShareGroup(ctx context.Context, r *Request, id string) (kmsg.ShareGroupDescribeResponseGroup, error) {
+	row, err := enqueue(h.checkShareGroup(r, acl.Describe, id), bind(h.Groups.ShareDescribe, id)).wait(ctx, h)
 	for i := range row.Members {
 		for _, topic := range row.Members[i].SubscribedTopicNames {
 			if !r.access.may(acl.Describe, acl.Topic, topic) {

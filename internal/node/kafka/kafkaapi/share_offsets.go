@@ -26,17 +26,12 @@ type (
 // -1, without an error.
 //
 //	1   lag (KIP-1226); -1 if the partition's leader does not respond
-func (h *Handlers) describeShareGroupOffsets(ctx context.Context, r *Request) kmsg.Response {
-	req := r.Body.(*kmsg.DescribeShareGroupOffsetsRequest)
-	resp := kmsg.NewPtrDescribeShareGroupOffsetsResponse()
+func (h *Handlers) describeShareGroupOffsets(ctx context.Context, r *Request,
+	req *kmsg.DescribeShareGroupOffsetsRequest, resp *kmsg.DescribeShareGroupOffsetsResponse) {
 	lags, named := shareLags{}, mentions{}
 	for _, g := range req.Groups {
-		var views []group.ShareView
-		err := cmp.Or(h.checkShareGroup(r, acl.Describe, g.GroupID), named.add(g.GroupID))
-		if err == nil {
-			queue := func() *coordinator.Promise[[]group.ShareView] { return h.Groups.ShareOffsets(g.GroupID) }
-			views, err = atCoordinator(ctx, h, queue(), queue)
-		}
+		refused := cmp.Or(h.checkShareGroup(r, acl.Describe, g.GroupID), named.add(g.GroupID))
+		views, err := enqueue(refused, bind(h.Groups.ShareOffsets, g.GroupID)).wait(ctx, h)
 		row := kmsg.DescribeShareGroupOffsetsResponseGroup{GroupID: g.GroupID}
 		if err != nil {
 			row.ErrorCode, row.ErrorMessage = h.groupError("DescribeShareGroupOffsets", g.GroupID, err), kafka.Message(err)
@@ -52,7 +47,6 @@ func (h *Handlers) describeShareGroupOffsets(ctx context.Context, r *Request) km
 			}
 		}
 	}
-	return resp
 }
 
 // shareLags lists, by partition, the response rows whose lag needs that partition's bounds.
@@ -101,15 +95,14 @@ func (h *Handlers) shareOffsets(a *access, asked []shareOffsetsAsk, views []grou
 }
 
 // alterShareGroupOffsets (key 91, KIP-932).
-func (h *Handlers) alterShareGroupOffsets(ctx context.Context, r *Request) kmsg.Response {
-	req := r.Body.(*kmsg.AlterShareGroupOffsetsRequest)
-	resp := kmsg.NewPtrAlterShareGroupOffsetsResponse()
-	failed := func(err error) kmsg.Response {
+func (h *Handlers) alterShareGroupOffsets(ctx context.Context, r *Request,
+	req *kmsg.AlterShareGroupOffsetsRequest, resp *kmsg.AlterShareGroupOffsetsResponse) {
+	fail := func(err error) {
 		resp.Topics, resp.ErrorCode, resp.ErrorMessage = nil, h.groupError("AlterShareGroupOffsets", req.GroupID, err), kafka.Message(err)
-		return resp
 	}
 	if err := h.checkShareGroup(r, acl.Read, req.GroupID); err != nil {
-		return failed(err)
+		fail(err)
+		return
 	}
 	var allowed []group.AlterShareTopic
 	unknown := false
@@ -131,7 +124,8 @@ func (h *Handlers) alterShareGroupOffsets(ctx context.Context, r *Request) kmsg.
 	}
 	if unknown {
 		if err := h.barrier(ctx); err != nil {
-			return failed(kafka.ErrCoordinatorLoadInProgress.With("%v", err)) // clients retry
+			fail(kafka.ErrCoordinatorLoadInProgress.With("%v", err)) // clients retry
+			return
 		}
 	}
 	queue := func() *coordinator.Promise[[]group.AlteredShareTopic] {
@@ -139,22 +133,21 @@ func (h *Handlers) alterShareGroupOffsets(ctx context.Context, r *Request) kmsg.
 	}
 	rows, err := onceLoaded(ctx, h, req.GroupID, queue)
 	if err != nil {
-		return failed(err)
+		fail(err)
+		return
 	}
 	resp.Topics = append(resp.Topics, rows...)
-	return resp
 }
 
 // deleteShareGroupOffsets (key 92, KIP-932).
-func (h *Handlers) deleteShareGroupOffsets(ctx context.Context, r *Request) kmsg.Response {
-	req := r.Body.(*kmsg.DeleteShareGroupOffsetsRequest)
-	resp := kmsg.NewPtrDeleteShareGroupOffsetsResponse()
-	failed := func(err error) kmsg.Response {
+func (h *Handlers) deleteShareGroupOffsets(ctx context.Context, r *Request,
+	req *kmsg.DeleteShareGroupOffsetsRequest, resp *kmsg.DeleteShareGroupOffsetsResponse) {
+	fail := func(err error) {
 		resp.Topics, resp.ErrorCode, resp.ErrorMessage = nil, h.groupError("DeleteShareGroupOffsets", req.GroupID, err), kafka.Message(err)
-		return resp
 	}
 	if err := h.checkShareGroup(r, acl.Delete, req.GroupID); err != nil {
-		return failed(err)
+		fail(err)
+		return
 	}
 	var allowed []string
 	for _, t := range req.Topics {
@@ -169,20 +162,20 @@ func (h *Handlers) deleteShareGroupOffsets(ctx context.Context, r *Request) kmsg
 	}
 	rows, err := onceLoaded(ctx, h, req.GroupID, queue)
 	if err != nil {
-		return failed(err)
+		fail(err)
+		return
 	}
 	resp.Topics = append(resp.Topics, rows...)
-	return resp
 }
 
 // loadWaits is how often onceLoaded waits, each time for up to two seconds.
 const loadWaits = 5
 
-// onceLoaded is atCoordinator, but waits for a coordinator that loads its groups: franz-go does not
-// repeat the requests that change offsets of share groups.
+// onceLoaded runs an operation, and waits for a coordinator that loads its groups: franz-go does
+// not repeat the requests that change offsets of share groups.
 func onceLoaded[R any](ctx context.Context, h *Handlers, id string, queue func() *coordinator.Promise[R]) (R, error) {
 	for waits := 0; ; waits++ {
-		v, err := atCoordinator(ctx, h, queue(), queue)
+		v, err := enqueue(nil, queue).wait(ctx, h)
 		if !errors.Is(err, kafka.ErrCoordinatorLoadInProgress) || waits == loadWaits {
 			return v, err
 		}

@@ -14,7 +14,6 @@ import (
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
-	"chronik/internal/coord/coordinator"
 	"chronik/internal/coord/group"
 	"chronik/internal/coord/group/streams"
 )
@@ -46,28 +45,13 @@ func (h *Handlers) streamsGroupHeartbeat(_ context.Context, r *Request) Reply {
 	req := &group.StreamsHeartbeatRequest{
 		StreamsGroupHeartbeatRequest: r.Body.(*kmsg.StreamsGroupHeartbeatRequest), ClientID: r.ClientID, ClientHost: clientHost(r.Conn),
 	}
-	refusal := func(err error) kmsg.Response {
-		resp := kmsg.NewPtrStreamsGroupHeartbeatResponse()
-		resp.ErrorCode, resp.ErrorMessage, resp.Status = h.groupError("StreamsGroupHeartbeat", req.Group, err), kafka.Message(err), []streams.Status{}
-		return resp
-	}
-	if err := cmp.Or(h.checkStreams(), r.access.check(acl.Read, acl.Group, req.Group)); err != nil {
-		return ready(refusal(err))
-	}
-	if err := req.Prepare(); err != nil {
-		return ready(refusal(err))
-	}
-	for _, topic := range req.Topics() {
-		if err := r.access.check(acl.Describe, acl.Topic, topic); err != nil {
-			return ready(refusal(err))
-		}
-	}
-	queue := func() *coordinator.Promise[group.StreamsAnswer] { return h.Groups.StreamsHeartbeat(req) }
-	p := queue()
+	op := enqueue(h.checkStreamsHeartbeat(&r.access, req), bind(h.Groups.StreamsHeartbeat, req))
 	return func(ctx context.Context) Response {
-		answer, err := atCoordinator(ctx, h, p, queue)
+		answer, err := op.wait(ctx, h)
 		if err != nil {
-			return Response{Message: refusal(err)}
+			resp := kmsg.NewPtrStreamsGroupHeartbeatResponse()
+			resp.ErrorCode, resp.ErrorMessage, resp.Status = h.groupError("StreamsGroupHeartbeat", req.Group, err), kafka.Message(err), []streams.Status{}
+			return Response{Message: resp}
 		}
 		for i := range answer.Status {
 			if s := &answer.Status[i]; s.StatusCode == streams.MissingInternalTopics {
@@ -78,6 +62,17 @@ func (h *Handlers) streamsGroupHeartbeat(_ context.Context, r *Request) Reply {
 		}
 		return Response{Message: answer.StreamsGroupHeartbeatResponse}
 	}
+}
+
+// checkStreamsHeartbeat prepares a heartbeat, and checks the permissions on its group and topics.
+func (h *Handlers) checkStreamsHeartbeat(a *access, req *group.StreamsHeartbeatRequest) error {
+	if err := cmp.Or(h.checkStreams(), a.check(acl.Read, acl.Group, req.Group)); err != nil {
+		return err
+	}
+	if err := req.Prepare(); err != nil {
+		return err
+	}
+	return a.checkHeartbeat(req.Group, req.Topics())
 }
 
 // createInternalTopics creates the missing topics of a streams group with the member's permissions
@@ -145,24 +140,15 @@ func (h *Handlers) internalTopicCommand(r *Request, t kmsg.TopicInfo, earlier in
 // streamsGroupDescribe (key 89, KIP-1071).
 func (h *Handlers) streamsGroupDescribe(_ context.Context, r *Request) Reply {
 	req := r.Body.(*kmsg.StreamsGroupDescribeRequest)
-	promises := make([]*coordinator.Promise[group.StreamsDescription], len(req.Groups))
-	refused, named := make([]error, len(req.Groups)), mentions{}
+	ops, named := make([]operation[group.StreamsDescription], len(req.Groups)), mentions{}
 	for i, id := range req.Groups {
-		switch refused[i] = cmp.Or(h.checkStreams(), r.access.check(acl.Describe, acl.Group, id), named.add(id)); {
-		case refused[i] != nil:
-		case id == "":
-			refused[i] = kafka.ErrInvalidGroupID.With("the group name is empty")
-		default:
-			promises[i] = h.Groups.StreamsDescribe(id)
-		}
+		refused := cmp.Or(h.checkStreams(), r.access.check(acl.Describe, acl.Group, id), named.add(id), checkGroupName(id))
+		ops[i] = enqueue(refused, bind(h.Groups.StreamsDescribe, id))
 	}
 	return func(ctx context.Context) Response {
 		resp := kmsg.NewPtrStreamsGroupDescribeResponse()
 		for i, id := range req.Groups {
-			d, err := group.StreamsDescription{}, refused[i]
-			if err == nil {
-				d, err = atCoordinator(ctx, h, promises[i], func() *coordinator.Promise[group.StreamsDescription] { return h.Groups.StreamsDescribe(id) })
-			}
+			d, err := ops[i].wait(ctx, h)
 			if slices.ContainsFunc(d.Topics, func(topic string) bool { return !r.access.may(acl.Describe, acl.Topic, topic) }) {
 				err = kafka.ErrTopicAuthorizationFailed.With("%s may not describe all topics that the group uses", r.access.principal)
 			}

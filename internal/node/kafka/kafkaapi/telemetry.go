@@ -31,12 +31,11 @@ func (h *Handlers) hidesTelemetry(img *metadata.Image, key kmsg.Key) bool {
 }
 
 // getTelemetrySubscriptions (key 71, KIP-714) tells a client which of its metrics to send.
-func (h *Handlers) getTelemetrySubscriptions(_ context.Context, r *Request) Reply {
-	req := r.Body.(*kmsg.GetTelemetrySubscriptionsRequest)
-	resp := kmsg.NewPtrGetTelemetrySubscriptionsResponse()
+func (h *Handlers) getTelemetrySubscriptions(_ context.Context, r *Request,
+	req *kmsg.GetTelemetrySubscriptionsRequest, resp *kmsg.GetTelemetrySubscriptionsResponse) {
 	terms, err := h.Telemetry.Subscribe(telemetryClient(r), req.ClientInstanceID)
 	if resp.ErrorCode = kafka.CodeOf(err); err != nil {
-		return ready(resp)
+		return
 	}
 	resp.ClientInstanceID, resp.SubscriptionID, resp.RequestedMetrics = terms.Instance, terms.ID, terms.Prefixes
 	if r.Conn.SoftwareName == "kgo" && slices.Contains(terms.Prefixes, "*") {
@@ -45,18 +44,14 @@ func (h *Handlers) getTelemetrySubscriptions(_ context.Context, r *Request) Repl
 	resp.AcceptedCompressionTypes = []int8{int8(record.Zstd), int8(record.LZ4), int8(record.Gzip), int8(record.Snappy)}
 	resp.PushIntervalMillis, resp.TelemetryMaxBytes = int32(terms.Interval.Milliseconds()), h.Static.TelemetryMaxBytes
 	resp.DeltaTemporality = true
-	return ready(resp)
 }
 
 // pushTelemetry (key 72, KIP-714) receives a client's metrics.
-func (h *Handlers) pushTelemetry(ctx context.Context, r *Request) Reply {
-	req := r.Body.(*kmsg.PushTelemetryRequest)
-	resp := kmsg.NewPtrPushTelemetryResponse()
+func (h *Handlers) pushTelemetry(ctx context.Context, r *Request, req *kmsg.PushTelemetryRequest, resp *kmsg.PushTelemetryResponse) {
 	resp.ErrorCode = kafka.CodeOf(h.Telemetry.Push(ctx, telemetryClient(r), telemetry.Push{
 		Instance: req.ClientInstanceID, Subscription: req.SubscriptionID, Terminating: req.Terminating,
 		Codec: record.Codec(req.CompressionType), Metrics: req.Metrics,
 	}))
-	return ready(resp)
 }
 
 func telemetryClient(r *Request) telemetry.Client {

@@ -2,7 +2,6 @@ package kafkaapi
 
 import (
 	"context"
-	"encoding/json"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -24,9 +23,14 @@ func (c *configChange) flushes() bool {
 	return c.key.kind == kmsg.ConfigResourceTypeTopic && !c.replace && c.changes(FlushKey)
 }
 
-func (c *configChange) flush(ctx context.Context) error {
+// onlySetsTrue reports whether the change sets one key to true, and does nothing else.
+func (c *configChange) onlySetsTrue() bool {
 	o := c.operations[0]
-	if len(c.operations) > 1 || o.op != kmsg.IncrementalAlterConfigOpSet || o.value == nil || !strings.EqualFold(*o.value, "true") {
+	return len(c.operations) == 1 && o.op == kmsg.IncrementalAlterConfigOpSet && o.value != nil && strings.EqualFold(*o.value, "true")
+}
+
+func (c *configChange) flush(ctx context.Context) error {
+	if !c.onlySetsTrue() {
 		return kafka.ErrInvalidRequest.With("%s uploads the topic's records and stores nothing: it must be the only key, with the value true", FlushKey)
 	}
 	topic := c.h.Store.Image().Topic(c.key.name)
@@ -51,9 +55,8 @@ func (c *configChange) claims() bool {
 }
 
 func (c *configChange) claim(ctx context.Context) error {
-	o := c.operations[0]
 	switch {
-	case len(c.operations) > 1 || o.op != kmsg.IncrementalAlterConfigOpSet || o.value == nil || !strings.EqualFold(*o.value, "true"):
+	case !c.onlySetsTrue():
 		return kafka.ErrInvalidRequest.With("%s claims the bucket and stores nothing: it must be the only key, with the value true", ClaimKey)
 	case c.h.ClaimBucket == nil:
 		return kafka.ErrInvalidRequest.With("this node has no bucket: set its key bucket")
@@ -89,12 +92,13 @@ func (h *Handlers) tierStatus(img *metadata.Image, t *metadata.Topic) config.Ent
 			}
 		}
 	}
-	value, err := json.Marshal(&s)
-	if err != nil {
-		panic(err) // plain structs
-	}
-	k := &config.Key{Name: TierStatusKey, Type: config.String, Doc: "What is in the bucket, of the partitions that this broker leads."}
-	return config.Entry{Key: k, Value: string(value), Set: true, Source: config.FromDefault}
+	return reportEntry(TierStatusKey, "What is in the bucket, of the partitions that this broker leads.", &s)
+}
+
+// reportEntry returns a read-only key whose value is a report as JSON.
+func reportEntry(name, doc string, report any) config.Entry {
+	k := &config.Key{Name: name, Type: config.String, Doc: doc}
+	return config.Entry{Key: k, Value: string(jsonOf(report)), Set: true, Source: config.FromDefault}
 }
 
 // ForkSource returns the name of the topic that a fork was made from, or its ID if it was deleted;

@@ -18,9 +18,7 @@ import (
 //	3   the producer's current ID and epoch (KIP-360); ignored without a transactional ID, as in Kafka
 //	4   PRODUCER_FENCED
 //	5   TRANSACTION_ABORTABLE
-func (h *Handlers) initProducerID(ctx context.Context, r *Request) kmsg.Response {
-	req := r.Body.(*kmsg.InitProducerIDRequest)
-	resp := req.ResponseKind().(*kmsg.InitProducerIDResponse)
+func (h *Handlers) initProducerID(ctx context.Context, r *Request, req *kmsg.InitProducerIDRequest, resp *kmsg.InitProducerIDResponse) {
 	resp.ProducerID, resp.ProducerEpoch = -1, -1
 	ctx, cancel := h.within(ctx, producerIDMillis)
 	defer cancel()
@@ -33,7 +31,6 @@ func (h *Handlers) initProducerID(ctx context.Context, r *Request) kmsg.Response
 	} else {
 		resp.ProducerID, resp.ProducerEpoch = int64(p.ID), int16(p.Epoch)
 	}
-	return resp
 }
 
 // producerIDMillis bounds an InitProducerId request.
@@ -151,7 +148,7 @@ func (h *Handlers) addPartitionsToTxn(_ context.Context, r *Request) Reply {
 		code := kafka.ErrOperationNotAttempted.Code
 		if !missing && refused == 0 {
 			queue := func() *coordinator.Promise[struct{}] { again := *add; return h.Txns.Add(&again) }
-			_, err := atCoordinator(ctx, h, queue(), queue)
+			_, err := enqueue(nil, queue).wait(ctx, h)
 			code = h.transactionError("AddPartitionsToTxn", req.TransactionalID, r.Version, 2, err)
 		}
 		for i := range resp.Topics {
@@ -186,25 +183,22 @@ func (h *Handlers) exists(ctx context.Context, barrier *barrierOnce, topic strin
 }
 
 func (h *Handlers) addPartitionsOfBrokers(req *kmsg.AddPartitionsToTxnRequest) Reply {
-	promises := make([]*coordinator.Promise[struct{}], len(req.Transactions))
+	ops := make([]operation[struct{}], len(req.Transactions))
 	for i := range req.Transactions {
-		promises[i] = h.Txns.Add(txn.AddOf(&req.Transactions[i]))
+		ops[i] = enqueue(nil, func() *coordinator.Promise[struct{}] { return h.Txns.Add(txn.AddOf(&req.Transactions[i])) })
 	}
 	return func(ctx context.Context) Response {
 		resp := req.ResponseKind().(*kmsg.AddPartitionsToTxnResponse)
 		for i := range req.Transactions {
 			t := &req.Transactions[i]
-			_, err := atCoordinator(ctx, h, promises[i], func() *coordinator.Promise[struct{}] { return h.Txns.Add(txn.AddOf(t)) })
+			_, err := ops[i].wait(ctx, h)
 			code := h.transactionError("AddPartitionsToTxn", t.TransactionalID, req.Version, 2, err)
-			row := kmsg.NewAddPartitionsToTxnResponseTransaction()
-			row.TransactionalID = t.TransactionalID
+			row := kmsg.AddPartitionsToTxnResponseTransaction{TransactionalID: t.TransactionalID}
 			for _, topic := range t.Topics {
-				out := kmsg.NewAddPartitionsToTxnResponseTransactionTopic()
-				out.Topic = topic.Topic
+				out := kmsg.AddPartitionsToTxnResponseTransactionTopic{Topic: topic.Topic}
 				for _, index := range topic.Partitions {
-					p := kmsg.NewAddPartitionsToTxnResponseTransactionTopicPartition()
-					p.Partition, p.ErrorCode = index, code
-					out.Partitions = append(out.Partitions, p)
+					out.Partitions = append(out.Partitions, kmsg.AddPartitionsToTxnResponseTransactionTopicPartition{
+						Partition: index, ErrorCode: code})
 				}
 				row.Topics = append(row.Topics, out)
 			}
@@ -218,9 +212,7 @@ func (h *Handlers) addPartitionsOfBrokers(req *kmsg.AddPartitionsToTxnRequest) R
 //
 //	2   PRODUCER_FENCED
 //	3   flexible
-func (h *Handlers) addOffsetsToTxn(ctx context.Context, r *Request) kmsg.Response {
-	req := r.Body.(*kmsg.AddOffsetsToTxnRequest)
-	resp := req.ResponseKind().(*kmsg.AddOffsetsToTxnResponse)
+func (h *Handlers) addOffsetsToTxn(ctx context.Context, r *Request, req *kmsg.AddOffsetsToTxnRequest, resp *kmsg.AddOffsetsToTxnResponse) {
 	var topics []txn.Topic
 	err := r.access.checkTransaction(req.TransactionalID, req.Group)
 	if err == nil {
@@ -233,10 +225,9 @@ func (h *Handlers) addOffsetsToTxn(ctx context.Context, r *Request) kmsg.Respons
 				Topics: topics, Version: txn.V1,
 			})
 		}
-		_, err = atCoordinator(ctx, h, queue(), queue)
+		_, err = enqueue(nil, queue).wait(ctx, h)
 	}
 	resp.ErrorCode = h.transactionError("AddOffsetsToTxn", req.TransactionalID, r.Version, 2, err)
-	return resp
 }
 
 // offsetsPartition returns the group's partition of __consumer_offsets, and creates the topic if
@@ -257,21 +248,16 @@ func (h *Handlers) offsetsPartition(ctx context.Context, group string) ([]txn.To
 //	5   v2 clients, which receive their next epoch (KIP-890)
 func (h *Handlers) endTxn(_ context.Context, r *Request) Reply {
 	req := r.Body.(*kmsg.EndTxnRequest)
-	if err := r.access.check(acl.Write, acl.TransactionalID, req.TransactionalID); err != nil {
-		resp := req.ResponseKind().(*kmsg.EndTxnResponse)
-		resp.ProducerID, resp.ProducerEpoch, resp.ErrorCode = -1, -1, kafka.CodeOf(err)
-		return ready(resp)
-	}
 	end := &txn.End{
 		ID: req.TransactionalID, Producer: kafka.Producer{ID: kafka.ProducerID(req.ProducerID), Epoch: kafka.ProducerEpoch(req.ProducerEpoch)},
 		Commit: req.Commit, Version: transactionVersion(r.Version, 5),
 	}
 	queue := func() *coordinator.Promise[kafka.Producer] { again := *end; return h.Txns.End(&again) }
-	p := queue()
+	op := enqueue(r.access.check(acl.Write, acl.TransactionalID, req.TransactionalID), queue)
 	return func(ctx context.Context) Response {
 		resp := req.ResponseKind().(*kmsg.EndTxnResponse)
 		resp.ProducerID, resp.ProducerEpoch = -1, -1
-		next, err := atCoordinator(ctx, h, p, queue)
+		next, err := op.wait(ctx, h)
 		if err != nil {
 			resp.ErrorCode = h.transactionError("EndTxn", req.TransactionalID, r.Version, 2, err)
 		} else {

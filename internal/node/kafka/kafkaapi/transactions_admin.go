@@ -2,7 +2,6 @@ package kafkaapi
 
 import (
 	"context"
-	"errors"
 	"regexp"
 	"slices"
 
@@ -11,7 +10,6 @@ import (
 	"chronik/internal/base/acl"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/replica"
-	"chronik/internal/coord/coordinator"
 	"chronik/internal/coord/txn"
 )
 
@@ -29,22 +27,12 @@ func (h *Handlers) listTransactions(_ context.Context, r *Request) Reply {
 	}
 	shards := h.Txns.List(want)
 	return func(ctx context.Context) Response {
-		for _, p := range shards {
-			rows, err := p.Wait(ctx)
-			if errors.Is(err, kafka.ErrNotCoordinator) {
-				continue // the new coordinator lists the partition's transactions
-			}
-			if err != nil {
-				resp.TransactionStates, resp.ErrorCode = nil, h.groupError("ListTransactions", "", err)
-				break
-			}
-			for _, d := range rows {
-				if !r.access.may(acl.Describe, acl.TransactionalID, d.ID) {
-					continue
-				}
-				row := kmsg.NewListTransactionsResponseTransactionState()
-				row.TransactionalID, row.ProducerID, row.TransactionState = d.ID, int64(d.Producer.ID), d.Status.String()
-				resp.TransactionStates = append(resp.TransactionStates, row)
+		all, err := gather(ctx, shards)
+		resp.ErrorCode = h.groupError("ListTransactions", "", err)
+		for _, d := range all {
+			if r.access.may(acl.Describe, acl.TransactionalID, d.ID) {
+				resp.TransactionStates = append(resp.TransactionStates, kmsg.ListTransactionsResponseTransactionState{
+					TransactionalID: d.ID, ProducerID: int64(d.Producer.ID), TransactionState: d.Status.String()})
 			}
 		}
 		return Response{Message: resp}
@@ -84,22 +72,15 @@ func (h *Handlers) transactionFilter(req *kmsg.ListTransactionsRequest, resp *km
 // describeTransactions (key 65, KIP-664).
 func (h *Handlers) describeTransactions(_ context.Context, r *Request) Reply {
 	req := r.Body.(*kmsg.DescribeTransactionsRequest)
-	rows := make([]*coordinator.Promise[txn.Description], len(req.TransactionalIDs))
-	refused := make([]error, len(req.TransactionalIDs))
+	ops := make([]operation[txn.Description], len(req.TransactionalIDs))
 	for i, id := range req.TransactionalIDs {
-		if refused[i] = r.access.check(acl.Describe, acl.TransactionalID, id); refused[i] == nil {
-			rows[i] = h.Txns.Describe(id)
-		}
+		ops[i] = enqueue(r.access.check(acl.Describe, acl.TransactionalID, id), bind(h.Txns.Describe, id))
 	}
 	return func(ctx context.Context) Response {
 		resp := req.ResponseKind().(*kmsg.DescribeTransactionsResponse)
 		for i, id := range req.TransactionalIDs {
-			d, err := txn.Description{}, refused[i]
-			if err == nil {
-				d, err = atCoordinator(ctx, h, rows[i], func() *coordinator.Promise[txn.Description] { return h.Txns.Describe(id) })
-			}
-			row := kmsg.NewDescribeTransactionsResponseTransactionState()
-			row.TransactionalID = id
+			d, err := ops[i].wait(ctx, h)
+			row := kmsg.DescribeTransactionsResponseTransactionState{TransactionalID: id}
 			if err != nil {
 				row.ErrorCode = h.groupError("DescribeTransactions", id, err)
 				resp.TransactionStates = append(resp.TransactionStates, row)
@@ -108,12 +89,9 @@ func (h *Handlers) describeTransactions(_ context.Context, r *Request) Reply {
 			row.State, row.TimeoutMillis, row.StartTimestamp = d.Status.String(), d.Timeout, d.Started
 			row.ProducerID, row.ProducerEpoch = int64(d.Producer.ID), int16(d.Producer.Epoch)
 			for _, t := range d.Topics {
-				if !r.access.may(acl.Describe, acl.Topic, t.Name) {
-					continue
+				if r.access.may(acl.Describe, acl.Topic, t.Name) {
+					row.Topics = append(row.Topics, kmsg.DescribeTransactionsResponseTransactionStateTopic{Topic: t.Name, Partitions: t.Partitions})
 				}
-				topic := kmsg.NewDescribeTransactionsResponseTransactionStateTopic()
-				topic.Topic, topic.Partitions = t.Name, t.Partitions
-				row.Topics = append(row.Topics, topic)
 			}
 			resp.TransactionStates = append(resp.TransactionStates, row)
 		}
@@ -123,42 +101,34 @@ func (h *Handlers) describeTransactions(_ context.Context, r *Request) Reply {
 
 // describeProducers (key 61, KIP-664) returns the producers of this broker's replicas. Clients ask
 // the leader unless they look for hanging transactions on a certain broker.
-func (h *Handlers) describeProducers(ctx context.Context, r *Request) kmsg.Response {
-	req := r.Body.(*kmsg.DescribeProducersRequest)
-	resp := req.ResponseKind().(*kmsg.DescribeProducersResponse)
+func (h *Handlers) describeProducers(ctx context.Context, r *Request, req *kmsg.DescribeProducersRequest, resp *kmsg.DescribeProducersResponse) {
 	var barrier barrierOnce
 	for _, t := range req.Topics {
-		topic := kmsg.NewDescribeProducersResponseTopic()
-		topic.Topic = t.Topic
+		topic := kmsg.DescribeProducersResponseTopic{Topic: t.Topic}
 		for _, index := range t.Partitions {
-			row := kmsg.NewDescribeProducersResponseTopicPartition()
-			row.Partition = index
+			row := kmsg.DescribeProducersResponseTopicPartition{Partition: index}
 			err := kafka.CheckTopicName(t.Topic)
 			if err == nil {
 				err = r.access.check(acl.Read, acl.Topic, t.Topic)
 			}
-			if err != nil {
-				row.ErrorCode, row.ErrorMessage = kafka.CodeOf(err), kafka.Message(err)
-				topic.Partitions = append(topic.Partitions, row)
-				continue
+			if err == nil {
+				err = h.onPartition(ctx, &barrier, t.Topic, index, func(p *replica.Partition) error {
+					producers, err := p.ReplicaProducers()
+					for _, one := range producers {
+						out := kmsg.NewDescribeProducersResponseTopicPartitionActiveProducer()
+						out.ProducerID, out.ProducerEpoch, out.LastSequence = int64(one.ID), int32(one.Epoch), one.LastSequence
+						out.LastTimestamp, out.CoordinatorEpoch = one.LastTimestamp, one.CoordinatorEpoch
+						out.CurrentTxnStartOffset = int64(one.TransactionStart)
+						row.ActiveProducers = append(row.ActiveProducers, out)
+					}
+					return err
+				})
 			}
-			err = h.onPartition(ctx, &barrier, t.Topic, index, func(p *replica.Partition) error {
-				producers, err := p.ReplicaProducers()
-				for _, one := range producers {
-					out := kmsg.NewDescribeProducersResponseTopicPartitionActiveProducer()
-					out.ProducerID, out.ProducerEpoch, out.LastSequence = int64(one.ID), int32(one.Epoch), one.LastSequence
-					out.LastTimestamp, out.CoordinatorEpoch = one.LastTimestamp, one.CoordinatorEpoch
-					out.CurrentTxnStartOffset = int64(one.TransactionStart)
-					row.ActiveProducers = append(row.ActiveProducers, out)
-				}
-				return err
-			})
 			row.ErrorCode, row.ErrorMessage = kafka.CodeOf(err), kafka.Message(err)
 			topic.Partitions = append(topic.Partitions, row)
 		}
 		resp.Topics = append(resp.Topics, topic)
 	}
-	return resp
 }
 
 // writeTxnMarkers (key 27) ends transactions in partitions that this node leads. Only tools that
@@ -174,11 +144,9 @@ func (h *Handlers) writeTxnMarkers(_ context.Context, r *Request) Reply {
 func refusedMarkers(req *kmsg.WriteTxnMarkersRequest) *kmsg.WriteTxnMarkersResponse {
 	resp := req.ResponseKind().(*kmsg.WriteTxnMarkersResponse)
 	for i := range req.Markers {
-		m := kmsg.NewWriteTxnMarkersResponseMarker()
-		m.ProducerID = req.Markers[i].ProducerID
+		m := kmsg.WriteTxnMarkersResponseMarker{ProducerID: req.Markers[i].ProducerID}
 		for _, t := range req.Markers[i].Topics {
-			topic := kmsg.NewWriteTxnMarkersResponseMarkerTopic()
-			topic.Topic = t.Topic
+			topic := kmsg.WriteTxnMarkersResponseMarkerTopic{Topic: t.Topic}
 			for _, index := range t.Partitions {
 				topic.Partitions = append(topic.Partitions, kmsg.WriteTxnMarkersResponseMarkerTopicPartition{Partition: index,
 					ErrorCode: kafka.ErrClusterAuthorizationFailed.Code})

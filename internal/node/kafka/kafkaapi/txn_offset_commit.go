@@ -18,12 +18,12 @@ import (
 //	3   member (KIP-447)
 //	5   v2 clients: adds the group's partition to the transaction (KIP-890)
 //	6   topic IDs
-func (h *Handlers) txnOffsetCommit(ctx context.Context, r *Request) kmsg.Response {
-	req := r.Body.(*kmsg.TxnOffsetCommitRequest)
+func (h *Handlers) txnOffsetCommit(ctx context.Context, r *Request, req *kmsg.TxnOffsetCommitRequest, resp *kmsg.TxnOffsetCommitResponse) {
 	c := h.newTxnCommit(req, &r.access)
 	if err := r.access.checkTransaction(req.TransactionalID, req.Group); err != nil {
 		c.refuse(err)
-		return txnCommitResponse(req, c.resp)
+		copyCommitResults(resp, c.resp)
+		return
 	}
 	var staleErr error
 	if c.unknown > 0 { // perhaps created through another node
@@ -37,7 +37,7 @@ func (h *Handlers) txnOffsetCommit(ctx context.Context, r *Request) kmsg.Respons
 	if staleErr != nil {
 		c.makeRetriable()
 	}
-	return txnCommitResponse(req, c.resp)
+	copyCommitResults(resp, c.resp)
 }
 
 // newTxnCommit resolves the topics like an OffsetCommit.
@@ -53,8 +53,7 @@ func (h *Handlers) newTxnCommit(req *kmsg.TxnOffsetCommitRequest, a *access) *co
 	}
 	plain.RetentionTimeMillis = -1
 	for i := range req.Topics {
-		t := kmsg.NewOffsetCommitRequestTopic()
-		t.Topic, t.TopicID = req.Topics[i].Topic, req.Topics[i].TopicID
+		t := kmsg.OffsetCommitRequestTopic{Topic: req.Topics[i].Topic, TopicID: req.Topics[i].TopicID}
 		for _, p := range req.Topics[i].Partitions {
 			row := kmsg.NewOffsetCommitRequestTopicPartition()
 			row.Partition, row.Offset, row.LeaderEpoch, row.Metadata = p.Partition, p.Offset, p.LeaderEpoch, p.Metadata
@@ -98,17 +97,12 @@ func (h *Handlers) txnCommit(ctx context.Context, req *kmsg.TxnOffsetCommitReque
 	return codes, err
 }
 
-func txnCommitResponse(req *kmsg.TxnOffsetCommitRequest, from *kmsg.OffsetCommitResponse) *kmsg.TxnOffsetCommitResponse {
-	resp := req.ResponseKind().(*kmsg.TxnOffsetCommitResponse)
-	for i := range from.Topics {
-		t := kmsg.NewTxnOffsetCommitResponseTopic()
-		t.Topic, t.TopicID = from.Topics[i].Topic, from.Topics[i].TopicID
-		for _, p := range from.Topics[i].Partitions {
-			row := kmsg.NewTxnOffsetCommitResponseTopicPartition()
-			row.Partition, row.ErrorCode = p.Partition, p.ErrorCode
-			t.Partitions = append(t.Partitions, row)
+func copyCommitResults(to *kmsg.TxnOffsetCommitResponse, from *kmsg.OffsetCommitResponse) {
+	for _, t := range from.Topics {
+		row := kmsg.TxnOffsetCommitResponseTopic{Topic: t.Topic, TopicID: t.TopicID}
+		for _, p := range t.Partitions {
+			row.Partitions = append(row.Partitions, kmsg.TxnOffsetCommitResponseTopicPartition{Partition: p.Partition, ErrorCode: p.ErrorCode})
 		}
-		resp.Topics = append(resp.Topics, t)
+		to.Topics = append(to.Topics, row)
 	}
-	return resp
 }

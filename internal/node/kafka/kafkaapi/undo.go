@@ -37,26 +37,25 @@ const (
 func SetPurge(req *kmsg.DeleteTopicsRequest) { req.UnknownTags.Set(purgeTag, []byte{}) }
 
 func purges(req *kmsg.DeleteTopicsRequest) (set bool) {
-	req.UnknownTags.Each(func(tag uint32, _ []byte) { set = set || tag == purgeTag })
+	_, set = tagged(&req.UnknownTags, purgeTag)
 	return set
 }
 
-func setResult(tags *kmsg.Tags, view any) {
-	value, err := json.Marshal(view)
+// jsonOf encodes a value that consists of texts and numbers, which cannot fail.
+func jsonOf(v any) []byte {
+	text, err := json.Marshal(v)
 	if err != nil {
-		panic(err) // plain structs
+		panic(err)
 	}
-	tags.Set(resultTag, value)
+	return text
 }
 
 // ResultOf returns the details of a restored or deleted topic from a response's tagged fields; nil
 // if there are none.
 func ResultOf[T v1.RestoredTopicView | v1.TopicDeletionView](tags *kmsg.Tags) (view *T) {
-	tags.Each(func(tag uint32, value []byte) {
-		if tag == resultTag && json.Unmarshal(value, &view) != nil {
-			view = nil
-		}
-	})
+	if value, ok := tagged(tags, resultTag); !ok || json.Unmarshal(value, &view) != nil {
+		return nil
+	}
 	return view
 }
 

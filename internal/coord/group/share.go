@@ -36,7 +36,7 @@ type ShareLimits struct {
 
 func (s *Service) shareLimits(group string) ShareLimits {
 	img := s.opts.Store.Image()
-	c := s.opts.Config.Load().ResolveShareGroup(img.Config(metadata.Resource{Type: metadata.GroupResource, Name: group}))
+	c := share.ConfigOf(img, s.opts.Config.Load(), group)
 	return ShareLimits{
 		SessionTimeout: c.SessionTimeout, HeartbeatInterval: c.HeartbeatInterval, MaxSize: c.MaxSize,
 		Hold: c.Hold, StartsAtEnd: !c.ResetEarliest && !c.ResetByDuration, NewHolds: img.Level() >= metadata.QueuesLevel,

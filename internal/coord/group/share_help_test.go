@@ -92,9 +92,9 @@ func TestStartsForRetention(t *testing.T) {
 	r.is(r.reset(0, 3), nil) // as at an older level
 	r.failover(r.Log)
 	use()
-	want(0, share.Progress{Start: 3, Started: true})
+	want(0, share.Progress{Start: 3, Started: true, State: share.State{End: 3}.AppendTo(nil)})
 	r.topics = r.topics.with("t", topicID(1), 3)
-	want(2, share.Progress{Started: true})
+	want(2, share.Progress{Started: true, State: share.State{}.AppendTo(nil)})
 }
 
 // BenchmarkShareGroups measures what periodic callers cost a shard with many groups, each with a

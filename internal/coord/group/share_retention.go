@@ -54,6 +54,11 @@ func (m *Machine) shareStarts(tp kafka.TopicPartition) (all []share.Progress) {
 		if s != nil {
 			p.Start = s.decoded().Start()
 		}
+		if s != nil && !p.Holds {
+			p.State = s.encoded
+		} else if p.Started && !p.Holds {
+			p.State = share.State{}.AppendTo(nil)
+		}
 		if p.Started || !limits.StartsAtEnd {
 			all = append(all, p)
 		}
@@ -62,8 +67,7 @@ func (m *Machine) shareStarts(tp kafka.TopicPartition) (all []share.Progress) {
 	return all
 }
 
-// ShareStarts is share.RetentionOptions.Starts.
-func (s *Service) ShareStarts(ctx context.Context, shard int32, tp kafka.TopicPartition) ([]share.Progress, error) {
+func (s shareStore) Starts(ctx context.Context, shard int32, tp kafka.TopicPartition) ([]share.Progress, error) {
 	var at *metadata.Partition
 	if topic := s.opts.Store.Image().Topic(kafka.OffsetsTopic); topic != nil {
 		at = topic.Partitions.At(shard)

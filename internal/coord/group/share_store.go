@@ -25,7 +25,7 @@ var (
 )
 
 // Shares returns the store of the states of all share groups of the cluster.
-func (s *Service) Shares() share.Store { return shareStore{s} }
+func (s *Service) Shares() share.Coordinators { return shareStore{s} }
 
 type shareStore struct{ *Service }
 

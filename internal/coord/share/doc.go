@@ -18,7 +18,8 @@
 //     no record to deliver there. With a dead-letter topic, a record that the group gives up on is
 //     finished only after its dead letter is committed.
 //   - Retention by time deletes a record only after each group that holds retention has finished it
-//     in the committed state; see Retention.
+//     in the committed state; see Retention. Compaction waits likewise. An unfinished record that
+//     is deleted anyway counts as dead, and is reported as a Loss.
 //   - With order per key, a record is delivered only after all earlier records of its key are
 //     finished in the committed state.
 //

@@ -21,6 +21,7 @@ type excerpt struct {
 	batches   []batch
 	inspected []offsets // the ranges that records describes completely
 	records   []inspection
+	removed   []offsets // the offsets that the log no longer has, if scanner.findRemoved is set
 
 	// Buffers that are reused by the next scan.
 	spans    []span
@@ -51,6 +52,9 @@ type scanner struct {
 	codecs *record.Codecs
 	seed   maphash.Seed
 	now    time.Time
+	// findRemoved asks for excerpt.removed, which takes decoding the batches that have lost
+	// records.
+	findRemoved bool
 }
 
 // scan fills e from the result of a plan's read. It decodes records only in the ranges that the
@@ -58,7 +62,9 @@ type scanner struct {
 func (s *scanner) scan(e *excerpt, p plan, read *replica.FetchResult) error {
 	e.offsets = offsets{p.first, max(p.first, read.Next)}
 	e.batches, e.inspected, e.records, e.buffer = e.batches[:0], e.inspected[:0], e.records[:0], e.buffer[:0]
+	e.removed = e.removed[:0]
 	inspecting := false // the previous batch was inspected
+	present := p.first  // the offset after the last one that was found in the log
 	for at := (Section{}); at.Position < read.Records.Len(); at.Position += at.Length {
 		head, err := e.bytes(&read.Records, Section{at.Position, record.HeaderSize}, at.Length < smallBatch)
 		if err != nil {
@@ -69,6 +75,9 @@ func (s *scanner) scan(e *excerpt, p plan, read *replica.FetchResult) error {
 		}
 		b := batch{offsets: offsets{max(p.first, head.BaseOffset()), head.NextOffset()}, Section: at}
 		if b.first >= b.end || head.Control() || head.Count() == 0 || aborted(head, read.Aborted) {
+			if head.Control() || aborted(head, read.Aborted) {
+				present = s.found(e, present, b.offsets)
+			}
 			continue
 		}
 		if head.BaseOffset() >= p.end {
@@ -76,6 +85,13 @@ func (s *scanner) scan(e *excerpt, p plan, read *replica.FetchResult) error {
 			break
 		}
 		e.batches = append(e.batches, b)
+		if !s.findRemoved || int64(head.Count()) == int64(b.end-head.BaseOffset()) {
+			present = s.found(e, present, b.offsets)
+		} else if err := s.views(e, &read.Records, b, func(v *record.View) {
+			present = s.found(e, present, offsets{v.Offset, v.Offset + 1})
+		}); err != nil {
+			return err
+		}
 		for len(p.inspect) > 0 && p.inspect[0].end <= b.first {
 			p.inspect = p.inspect[1:]
 		}
@@ -91,7 +107,17 @@ func (s *scanner) scan(e *excerpt, p plan, read *replica.FetchResult) error {
 			return err
 		}
 	}
+	s.found(e, present, offsets{e.end, e.end})
 	return nil
+}
+
+// found notes that the log has nothing from present up to the range r, and returns the next value
+// of present.
+func (s *scanner) found(e *excerpt, present kafka.Offset, r offsets) kafka.Offset {
+	if s.findRemoved && present < r.first {
+		e.removed = append(e.removed, offsets{present, r.first})
+	}
+	return max(present, r.end)
 }
 
 // aborted reports whether a batch is in one of the transactions.
@@ -105,7 +131,8 @@ func aborted(b record.Batch, transactions []log.AbortedTransaction) bool {
 	})
 }
 
-func (s *scanner) inspect(e *excerpt, records *replica.Records, b batch) error {
+// views calls f for each record of a batch.
+func (s *scanner) views(e *excerpt, records *replica.Records, b batch, f func(*record.View)) error {
 	whole, err := e.bytes(records, b.Section, true)
 	if err != nil {
 		return err
@@ -115,6 +142,13 @@ func (s *scanner) inspect(e *excerpt, records *replica.Records, b batch) error {
 		return err
 	}
 	return whole.Views(data, func(v *record.View) bool {
+		f(v)
+		return true
+	})
+}
+
+func (s *scanner) inspect(e *excerpt, records *replica.Records, b batch) error {
+	return s.views(e, records, b, func(v *record.View) {
 		r := inspection{offset: v.Offset}
 		if s.rules.OrderByKey && v.Key != nil {
 			r.key = maphash.Bytes(s.seed, v.Key) | 1 // keys that collide only wait for each other
@@ -127,7 +161,6 @@ func (s *scanner) inspect(e *excerpt, records *replica.Records, b batch) error {
 			}
 		}
 		e.records = append(e.records, r)
-		return true
 	})
 }
 

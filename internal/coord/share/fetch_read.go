@@ -89,7 +89,7 @@ func (f *fetch) plan(p *partition, from kafka.Offset, n int64) (next plan, ok bo
 			next, ok = w.plan(from, n)
 		}
 	})
-	p.noteLoss(removed, bounds.LogStart)
+	p.noteLoss(removed, "logStart", bounds.LogStart)
 	next.localStart = bounds.LocalStart
 	return next, ok && next.first < bounds.HighWatermark, err
 }
@@ -115,9 +115,19 @@ func (f *fetch) take(ctx context.Context, p *partition, next plan, read replica.
 	s := f.service
 	e := s.excerpts.Get().(*excerpt)
 	defer s.excerpts.Put(e)
-	invalid, before := kafka.NoOffset, c.count
-	scanner := scanner{rules: &next.rules, codecs: s.opts.Codecs, seed: s.seed, now: s.opts.Clock.Now()}
+	invalid, removed, before := kafka.NoOffset, int64(0), c.count
+	scanner := scanner{rules: &next.rules, codecs: s.opts.Codecs, seed: s.seed, now: s.opts.Clock.Now(), findRemoved: !p.holds(&next.rules)}
 	err := scanner.scan(e, next, &read)
+	if err == nil && len(e.removed) > 0 {
+		if err := p.askHolds(ctx, &next.rules); err != nil { // not for clients; see refusal
+			p.warn("cannot ask the coordinator whether compaction waits for a share group; its members wait", "error", err)
+			read.Records.Release()
+			return next.first, nil
+		}
+		if p.holds(&next.rules) {
+			e.removed = e.removed[:0]
+		}
+	}
 	if err == nil {
 		err = p.change(func(w *window) {
 			if w.rules != next.rules { // the excerpt may lack what the new settings need
@@ -126,11 +136,12 @@ func (f *fetch) take(ctx context.Context, p *partition, next plan, read replica.
 				return
 			}
 			// A session that ends after this check releases its records under the same mutex.
-			if invalid = w.learn(e); !f.session.hasEnded() && ctx.Err() == nil && !f.awaitsWriteLocked(p) && !f.yielding {
+			if invalid, removed = w.learn(e); !f.session.hasEnded() && ctx.Err() == nil && !f.awaitsWriteLocked(p) && !f.yielding {
 				w.acquire(c, e)
 			}
 		})
 	}
+	p.noteLoss(removed, "compactedBelow", e.end)
 	if invalid != kafka.NoOffset {
 		p.warn("a not-before header is neither milliseconds since 1970 nor RFC 3339, or more than 366 days ahead",
 			"offset", invalid, "header", next.rules.NotBeforeHeader, "delivered", next.rules.DeadLetterTopic == "")

@@ -46,6 +46,8 @@ type rig struct {
 	stored              []byte // nil without a state
 	letters             []string
 	storeErr, letterErr error
+	old                 bool // the group does not hold retention by default
+	holdsErr            error
 }
 
 func withRig(t *testing.T, test func(*rig)) {
@@ -58,6 +60,7 @@ func withRig(t *testing.T, test func(*rig)) {
 			Config:  func(string) config.ShareGroups { defer r.lock()(); return r.rules },
 			Barrier: func(context.Context) error { return nil }, SessionPartitions: func() int { return 20 },
 			ConfigVersion: func() int64 { defer r.lock()(); return r.changes },
+			Holds:         func(context.Context, Key) (bool, error) { defer r.lock()(); return !r.old, r.holdsErr },
 			Codecs:        &record.Codecs{}, Clock: clock.System{}, Logger: slog.New(slog.DiscardHandler),
 		})
 		defer service.Start(t.Context(), r.service.Run)()

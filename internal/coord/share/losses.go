@@ -2,12 +2,26 @@ package share
 
 import (
 	"cmp"
+	"context"
+	"fmt"
 	"maps"
 	"slices"
 	"time"
 
+	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/replica"
 )
+
+// A group loses records in two ways. Retention and DeleteRecords raise the log start, and
+// window.trim counts the unfinished offsets below it. Compaction leaves gaps, if the group does not
+// hold retention (config.HoldKey), and window.learn counts the unfinished offsets in them. The gaps
+// that a holding group meets are older than its start offset, and are no loss.
+//
+// A window only learns of a gap when a member fetches that far, which may be days later. So after
+// each compaction the leader also counts the gaps ahead of the group, and reports them at once.
+// Suppose that it reports 30 offsets, and members later pass 40: only 10 more are reported, while
+// State.Dead grows by 40 in the write that finishes them.
 
 // LossesKept is how long a node reports a loss.
 const LossesKept = time.Hour
@@ -17,6 +31,8 @@ type Loss struct {
 	Key
 	Offsets     int64
 	First, Last time.Time // of their deletions
+
+	ahead int64 // of Offsets: those that the group has not reached yet
 }
 
 // trim drops the offsets below the log start from a loaded window.
@@ -27,21 +43,79 @@ func (p *partition) trim() {
 	}
 	var removed int64
 	p.update(func(w *window) { removed = w.trim(bounds.LogStart) })
-	p.noteLoss(removed, bounds.LogStart)
+	p.noteLoss(removed, "logStart", bounds.LogStart)
 }
 
-func (p *partition) noteLoss(removed int64, logStart kafka.Offset) {
-	if removed == 0 {
-		return
+// holds reports whether compaction is known to wait for the group.
+func (p *partition) holds(rules *config.ShareGroups) bool {
+	return rules.Hold == config.HoldAlways || rules.Hold == config.HoldIfNew && p.holdsByDefault != nil && *p.holdsByDefault
+}
+
+// askHolds makes the result of holds certain. Only the coordinator knows how old the group is.
+func (p *partition) askHolds(ctx context.Context, rules *config.ShareGroups) error {
+	if rules.Hold != config.HoldIfNew || p.holdsByDefault != nil {
+		return nil
 	}
-	p.warn("records were deleted before a share group finished them", "offsets", removed, "logStart", logStart)
-	s, now := p.service, p.service.opts.Clock.Now()
+	holds, err := p.service.opts.Holds(ctx, p.key)
+	if err == nil {
+		p.holdsByDefault = &holds
+	}
+	return err
+}
+
+// noteLoss reports offsets that the window has counted as dead. where is for the log message.
+func (p *partition) noteLoss(removed int64, where string, offset kafka.Offset) {
+	if removed > 0 {
+		p.service.report(p.key, p.log, func(ahead int64) (int64, int64) { return removed - ahead, max(0, ahead-removed) }, where, offset)
+	}
+}
+
+// countAhead reports the unfinished offsets below end that compaction has removed from a log.
+func (s *Service) countAhead(ctx context.Context, key Key, l Log, state State, end kafka.Offset) error {
+	scanner, e := scanner{codecs: s.opts.Codecs, findRemoved: true}, new(excerpt)
+	var removed int64
+	for from := state.Start(); from < end; from = e.end {
+		read, err := l.Fetch(replica.FetchRequest{
+			From: from, MaxBytes: readBytes, MinOneBatch: true, Isolation: replica.ReadUncommitted,
+			LeaderEpoch: kafka.NoLeaderEpoch, LastFetchedEpoch: kafka.NoLeaderEpoch,
+		})
+		if err != nil {
+			return err
+		}
+		err = scanner.scan(e, plan{offsets: offsets{from, end}}, &read)
+		read.Records.Release()
+		if err = cmp.Or(err, ctx.Err()); err != nil {
+			return err
+		} else if e.end == from {
+			return fmt.Errorf("offset %d cannot be read yet", from)
+		}
+		for _, r := range e.removed {
+			removed += state.Lag(r.first, r.end)
+		}
+	}
+	s.report(key, l, func(ahead int64) (int64, int64) { return removed - ahead, removed }, "compactedBelow", end)
+	return nil
+}
+
+// report adds to a Loss. count gets Loss.ahead, and returns the number of offsets that were not
+// reported before, and the new Loss.ahead.
+func (s *Service) report(key Key, from Log, count func(ahead int64) (int64, int64), where string, offset kafka.Offset) {
+	now := s.opts.Clock.Now()
 	s.mu.Lock()
-	defer s.mu.Unlock()
 	s.forgetLossesLocked(now)
-	l := cmp.Or(s.mu.losses[p.key], Loss{Key: p.key, First: now})
-	l.Offsets, l.Last = l.Offsets+removed, now
-	s.mu.losses[p.key] = l
+	l := cmp.Or(s.mu.losses[key], Loss{Key: key, First: now})
+	var n int64
+	if n, l.ahead = count(l.ahead); n > 0 {
+		l.Offsets, l.Last = l.Offsets+n, now
+	}
+	if l.Offsets > 0 {
+		s.mu.losses[key] = l
+	}
+	s.mu.Unlock()
+	if n > 0 {
+		s.counters.removed.Add(n)
+		s.warn(key, from, "records were deleted before a share group finished them", "offsets", n, where, offset)
+	}
 }
 
 func (s *Service) forgetLossesLocked(now time.Time) {

@@ -19,6 +19,8 @@ type partition struct {
 	// reading serializes fetches, because concurrent ones would all read the same records.
 	// Acknowledgements do not wait for it.
 	reading clock.Slot
+	// holdsByDefault is nil until askHolds needs it. It is guarded by reading.
+	holdsByDefault *bool
 
 	mu struct {
 		sync.Mutex
@@ -174,11 +176,12 @@ func (p *partition) wakeWritersLocked() {
 	}
 }
 
+func (p *partition) warn(message string, args ...any) { p.service.warn(p.key, p.log, message, args...) }
+
 // warn logs a message at most once a minute for the group.
-func (p *partition) warn(message string, args ...any) {
-	s := p.service
-	if suppressed, ok := s.warnings.Allow(warning{p.key.Group, message}, s.opts.Clock.Now()); ok {
-		where := []any{"group", p.key.Group, "topic", p.log.Topic(), "partition", p.key.Partition.Partition}
+func (s *Service) warn(key Key, l Log, message string, args ...any) {
+	if suppressed, ok := s.warnings.Allow(warning{key.Group, message}, s.opts.Clock.Now()); ok {
+		where := []any{"group", key.Group, "topic", l.Topic(), "partition", key.Partition.Partition}
 		s.opts.Logger.Warn(message, slices.Concat(where, args, []any{"suppressed", suppressed})...)
 	}
 }

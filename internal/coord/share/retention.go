@@ -13,6 +13,8 @@ import (
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
+	"chronik/internal/cluster/replica"
+	"chronik/internal/coord/coordinator"
 )
 
 const (
@@ -34,21 +36,8 @@ type Progress struct {
 	Started bool `json:"started,omitempty"`
 	Holds   bool `json:"holds,omitempty"` // see config.HoldKey
 	Read    bool `json:"read,omitempty"`  // a member subscribes to the topic
-}
-
-// RetentionOptions configure a Retention. All are required.
-type RetentionOptions struct {
-	Image      func() *metadata.Image
-	LeaseValid func() bool
-	// Starts returns the committed progress of the groups in a partition of __consumer_offsets.
-	Starts func(ctx context.Context, shard int32, id kafka.TopicPartition) ([]Progress, error)
-	// LogStart returns the start of a log that this node leads and that follows no other cluster.
-	LogStart func(kafka.TopicPartition) (start kafka.Offset, leads bool)
-	Resume   func(Key) // see Service.Resume
-	// Interval is the time between two checks of retention.
-	Interval time.Duration
-	Clock    clock.Clock
-	Logger   *slog.Logger
+	// State is the encoded State of a started group that does not hold retention.
+	State []byte `json:"state,omitempty"`
 }
 
 // Retention makes retention by time and compaction wait for share groups, and notices when their
@@ -60,7 +49,8 @@ type RetentionOptions struct {
 // next leader, and followers just follow the leader's log start. Before a compaction, each replica
 // asks for itself. A topic that no share group has read costs one lookup in the metadata.
 type Retention struct {
-	o       RetentionOptions
+	o       NodeOptions
+	shares  *Service
 	notices clock.LogLimit[warning]
 
 	mu struct {
@@ -77,21 +67,18 @@ type Hold struct {
 	asked time.Time    // when their deletion was last tried
 }
 
-// NewRetention returns a Retention. It detects deleted records only once Run is called.
-func NewRetention(o RetentionOptions) *Retention {
-	r := &Retention{o: o}
-	r.mu.failed, r.mu.unread = map[int32]time.Time{}, map[kafka.TopicPartition]Hold{}
-	return r
-}
-
 // Held returns the first offset below end that retention by time and compaction must keep, or end.
-// If it cannot find out, it returns 0, which keeps everything.
+// If it cannot find out, it returns 0, which keeps everything. So does a nil Retention: logs are
+// opened before the node can ask coordinators.
 func (r *Retention) Held(ctx context.Context, id kafka.TopicPartition, end kafka.Offset) kafka.Offset {
+	if r == nil {
+		return 0
+	}
 	return r.held(ctx, id, end, r.o.Clock.Now())
 }
 
 func (r *Retention) held(ctx context.Context, id kafka.TopicPartition, end kafka.Offset, asked time.Time) kafka.Offset {
-	img := r.o.Image()
+	img := r.o.Metadata.Image()
 	topic := img.TopicByID(id.Topic)
 	switch {
 	case topic == nil || topic.Internal || img.Level() < metadata.QueuesLevel:
@@ -111,7 +98,7 @@ func (r *Retention) held(ctx context.Context, id kafka.TopicPartition, end kafka
 		if p.Start >= end {
 			continue
 		}
-		if !p.Holds { // the gaps that compaction leaves cannot be told from those of transactions later
+		if !p.Holds {
 			r.notice(slog.LevelWarn, "retention and compaction do not wait for a share group ("+config.HoldKey+")", topic, id, string(p.Group), "offset", p.Start)
 			continue
 		}
@@ -120,7 +107,7 @@ func (r *Retention) held(ctx context.Context, id kafka.TopicPartition, end kafka
 			unread = Hold{Key{string(p.Group), id}, end, asked}
 		}
 	}
-	_, leads := r.o.LogStart(id) // the members of a copy are in the other cluster
+	leads := r.ledLog(id) != nil
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if last := r.mu.unread[id]; last.end > end || last.asked.After(asked) { // compaction waits for more, or this is old
@@ -135,7 +122,7 @@ func (r *Retention) held(ctx context.Context, id kafka.TopicPartition, end kafka
 // Foresee returns what Held would for the end of a log. Without proof it returns end, so that no
 // estimate of a deletion is too low.
 func (r *Retention) Foresee(ctx context.Context, id kafka.TopicPartition, end kafka.Offset) kafka.Offset {
-	all, _ := r.starts(ctx, r.o.Image(), id)
+	all, _ := r.starts(ctx, r.o.Metadata.Image(), id)
 	for _, p := range all {
 		if p.Holds {
 			end = min(end, p.Start)
@@ -175,7 +162,7 @@ func (r *Retention) ask(ctx context.Context, shard int32, id kafka.TopicPartitio
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer r.o.Clock.AfterFunc(startsTimeout, cancel).Stop()
-	all, err := r.o.Starts(ctx, shard, id)
+	all, err := r.o.Store.Starts(ctx, shard, id)
 	if err == nil {
 		return all, nil
 	}
@@ -195,12 +182,13 @@ func (r *Retention) Unread() []Hold {
 
 // Run makes share groups count their deleted records, even if they have no members, until ctx ends.
 func (r *Retention) Run(ctx context.Context) {
-	var counted map[kafka.TopicPartition]kafka.Offset
-	for clock.Sleep(ctx, r.o.Clock, max(time.Second, min(r.o.Interval, scanInterval))) {
+	var counted map[kafka.TopicPartition]deletions
+	interval := r.o.Config.Load().RetentionCheckInterval
+	for clock.Sleep(ctx, r.o.Clock, max(time.Second, min(interval, scanInterval))) {
 		counted = r.scan(ctx, counted)
 		for _, h := range r.Unread() { // the next check of retention may be minutes away
-			wanted := r.o.Clock.Now().Sub(h.asked)-askedSlack-r.o.Interval < r.o.Interval
-			if start, leads := r.o.LogStart(h.Partition); leads && start < h.end && wanted {
+			wanted := r.o.Clock.Now().Sub(h.asked)-askedSlack-interval < interval
+			if l := r.ledLog(h.Partition); l != nil && l.LogStart() < h.end && wanted {
 				r.held(ctx, h.Partition, h.end, h.asked)
 				continue
 			}
@@ -211,30 +199,89 @@ func (r *Retention) Run(ctx context.Context) {
 	}
 }
 
-// scan resumes the share partitions whose start is below their log's start. It returns the log
-// starts that all groups have reached. before is the previous result, which saves asking again.
-func (r *Retention) scan(ctx context.Context, before map[kafka.TopicPartition]kafka.Offset) map[kafka.TopicPartition]kafka.Offset {
-	img, counted := r.o.Image(), map[kafka.TopicPartition]kafka.Offset{}
+// deletions says how far records were deleted from a log.
+type deletions struct{ start, compacted kafka.Offset }
+
+func deletionsOf(p *replica.Partition) (d deletions, _ error) {
+	if d.start = p.LogStart(); !p.Config().CleanupPolicy.Compact {
+		return d, nil
+	}
+	l, err := p.Log()
+	if err == nil && l.FirstDirty() > d.start {
+		d.compacted = l.FirstDirty()
+	}
+	return d, err
+}
+
+// scan counts the deleted records of all share groups in the logs that this node leads. It returns
+// the deletions that are counted. before is the previous result, which saves asking again.
+func (r *Retention) scan(ctx context.Context, before map[kafka.TopicPartition]deletions) map[kafka.TopicPartition]deletions {
+	img, counted := r.o.Metadata.Image(), map[kafka.TopicPartition]deletions{}
 	for topic := range img.QueueTopics() {
 		for index := range int32(topic.Partitions.Len()) {
 			id := topic.TopicPartition(index)
-			if start, leads := r.o.LogStart(id); leads && start > 0 && (start == before[id] || r.reached(ctx, img, id, start)) {
-				counted[id] = start
+			l := r.ledLog(id)
+			if l == nil {
+				continue
+			}
+			now, err := deletionsOf(l)
+			if counted[id] = before[id]; err == nil && now != before[id] {
+				counted[id], err = r.count(ctx, img, l, before[id], now)
+			}
+			if err != nil && ctx.Err() == nil {
+				r.notice(slog.LevelInfo, "cannot count the deleted records of share groups yet", topic, id, "", "error", err)
 			}
 		}
 	}
 	return counted
 }
 
-// reached reports whether all groups have reached a log start, and resumes those that have not.
-func (r *Retention) reached(ctx context.Context, img *metadata.Image, id kafka.TopicPartition, logStart kafka.Offset) bool {
-	all, err := r.starts(ctx, img, id)
-	reached := err == nil
+// count resumes the groups that are below a log's start, and counts what a new compaction has taken
+// from the groups. It returns the deletions that need no further call.
+func (r *Retention) count(ctx context.Context, img *metadata.Image, l *replica.Partition, before, now deletions) (deletions, error) {
+	all, err := r.starts(ctx, img, l.ID())
+	if err != nil {
+		return before, err
+	}
+	counted := now
 	for _, p := range all {
-		if p.Started && p.Start < logStart {
-			reached = false
-			r.o.Resume(Key{string(p.Group), id})
+		switch key := (Key{string(p.Group), l.ID()}); {
+		case p.Started && p.Start < now.start:
+			counted = before
+			r.shares.Resume(key)
+		case p.State != nil && now.compacted != before.compacted:
+			state, err := DecodeState(p.State)
+			if err == nil {
+				err = r.shares.countAhead(ctx, key, l, state, now.compacted)
+			}
+			if err != nil {
+				return before, err
+			}
 		}
 	}
-	return reached
+	return counted, nil
+}
+
+// holds is Options.Holds.
+func (r *Retention) holds(ctx context.Context, key Key) (bool, error) {
+	img := r.o.Metadata.Image()
+	shards := img.Topic(kafka.OffsetsTopic)
+	if shards == nil || img.Level() < metadata.QueuesLevel {
+		return false, nil
+	}
+	all, err := r.ask(ctx, coordinator.PartitionFor(key.Group, shards.Partitions.Len()), key.Partition)
+	return slices.ContainsFunc(all, func(p Progress) bool { return p.Holds && string(p.Group) == key.Group }), err
+}
+
+// ledLog returns a log that this node leads, or nil. It leaves out a log that follows another
+// cluster: the members of its groups are there, and that cluster writes their dead letters.
+func (r *Retention) ledLog(id kafka.TopicPartition) *replica.Partition {
+	p, err := r.o.Replicas.Partition(id)
+	if err != nil || p.Source() != nil {
+		return nil
+	}
+	if _, _, leads := p.Leader(); !leads {
+		return nil
+	}
+	return p
 }

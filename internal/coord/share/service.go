@@ -2,18 +2,21 @@ package share
 
 import (
 	"context"
+	"errors"
 	"hash/maphash"
 	"log/slog"
 	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"chronik/internal/base/clock"
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 	"chronik/internal/base/service"
+	"chronik/internal/cluster/metadata"
 	"chronik/internal/cluster/replica"
 )
 
@@ -36,6 +39,8 @@ type Options struct {
 	// Config returns a group's current settings. After Barrier, they include all earlier changes.
 	Config  func(group string) config.ShareGroups
 	Barrier func(context.Context) error
+	// Holds asks the coordinator whether retention and compaction wait for a group.
+	Holds func(context.Context, Key) (bool, error)
 	// ConfigVersion changes whenever a result of Config may have changed.
 	ConfigVersion func() int64
 	// SessionPartitions returns the limit of the partitions in all sessions.
@@ -178,4 +183,52 @@ func (s *Service) forgetIfEmptyLocked(group string) {
 	if q := s.mu.queues[group]; len(q.sessions)+len(q.partitions) == 0 {
 		delete(s.mu.queues, group)
 	}
+}
+
+// NodeOptions are the parts of a node that share groups use. All are required.
+type NodeOptions struct {
+	Metadata    metadata.Store
+	Replicas    *replica.Manager
+	LeaseValid  func() bool
+	Config      *config.Live
+	Store       Coordinators
+	DeadLetters DeadLetters
+	Codecs      *record.Codecs
+	Clock       clock.Clock
+	Logger      *slog.Logger
+}
+
+// OnNode returns the Service and the Retention of a node. The caller runs both.
+func OnNode(o NodeOptions) (*Service, *Retention) {
+	r := &Retention{o: o}
+	r.mu.failed, r.mu.unread = map[int32]time.Time{}, map[kafka.TopicPartition]Hold{}
+	r.shares = NewService(Options{
+		Log:   func(id kafka.TopicPartition) (Log, error) { return o.Replicas.Partition(id) },
+		Store: o.Store, DeadLetters: o.DeadLetters, Barrier: o.barrier, Holds: r.holds,
+		Config:            func(group string) config.ShareGroups { return ConfigOf(o.Metadata.Image(), o.Config.Load(), group) },
+		ConfigVersion:     func() int64 { return int64(o.Metadata.Image().Offset()) },
+		SessionPartitions: func() int { return o.Config.Load().FetchSessionPartitionsMax },
+		Codecs:            o.Codecs, Clock: o.Clock, Logger: o.Logger,
+	})
+	o.Store.OnReminder(func(key Key) {
+		if r.ledLog(key.Partition) != nil {
+			r.shares.Resume(key)
+		}
+	})
+	return r.shares, r
+}
+
+// barrier is a barrier that fails during a restore. A restore creates the topics before it copies
+// the groups' states, so a queue that loaded its state then would start over.
+func (o *NodeOptions) barrier(ctx context.Context) error {
+	err := o.Metadata.Barrier(ctx)
+	if err == nil && o.Metadata.Image().Restores() {
+		return errors.New("the cluster is being restored from the bucket")
+	}
+	return err
+}
+
+// ConfigOf returns the settings of a share group, including the group's overrides.
+func ConfigOf(img *metadata.Image, c *config.Config, group string) config.ShareGroups {
+	return c.ResolveShareGroup(img.Config(metadata.Resource{Type: metadata.GroupResource, Name: group}))
 }

@@ -66,6 +66,9 @@ func (s State) Start() kafka.Offset {
 // Lag returns the number of unfinished offsets from logStart to logEnd.
 func (s State) Lag(logStart, logEnd kafka.Offset) int64 {
 	lag := max(0, logEnd-max(s.End, logStart))
+	if logStart >= s.End {
+		return int64(lag)
+	}
 	for _, r := range s.Runs {
 		lag += max(0, min(r.End, logEnd)-max(r.First, logStart))
 	}

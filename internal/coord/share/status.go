@@ -61,7 +61,7 @@ type Unfinished struct {
 type Stats struct {
 	Sessions, Partitions                                     int
 	Acquired, Accepted, Released, Rejected, Renewed, Expired int64
-	// Removed counts the unfinished offsets that retention or DeleteRecords took.
+	// Removed counts the unfinished offsets that retention, compaction or DeleteRecords took.
 	Dead, Removed, InvalidTimes int64
 }
 

@@ -18,6 +18,16 @@ type Store interface {
 	Write(ctx context.Context, group string, writes []Write) []error
 }
 
+// Coordinators are a Store with the other calls between a node and the coordinators.
+type Coordinators interface {
+	Store
+	// Starts returns the committed progress of the groups in a partition of __consumer_offsets.
+	Starts(ctx context.Context, shard int32, id kafka.TopicPartition) ([]Progress, error)
+	// OnReminder sets the function to call for a partition with pending dead letters. It must not
+	// block.
+	OnReminder(func(Key))
+}
+
 // Load is a leader's request for a state.
 type Load struct {
 	Key

@@ -61,11 +61,14 @@ func (w *window) trim(logStart kafka.Offset) (removed int64) {
 		w.end = logStart
 		w.version++
 	}
-	w.dead += removed
-	w.counters.dead.Add(removed)
-	w.counters.removed.Add(removed)
+	w.countDead(removed)
 	w.sweep()
 	return removed
+}
+
+func (w *window) countDead(n int64) {
+	w.dead += n
+	w.counters.dead.Add(n)
 }
 
 // absent finishes offsets at which the log has nothing to deliver, and returns their number. It
@@ -84,13 +87,18 @@ func (w *window) absent(first, end kafka.Offset) (n int64) {
 }
 
 // learn updates the window from an excerpt of the log. It returns the offset of a record with an
-// invalid not-before time, or NoOffset.
-func (w *window) learn(e *excerpt) (invalid kafka.Offset) {
+// invalid not-before time, or NoOffset, and how many of e.removed were unfinished. Those count as
+// dead, as in trim.
+func (w *window) learn(e *excerpt) (invalid kafka.Offset, removed int64) {
 	invalid = kafka.NoOffset
 	if e.end > w.end {
 		w.spans = append(w.spans, span{Run: Run{First: w.end, End: e.end}})
 		w.end = e.end
 	}
+	for _, r := range e.removed {
+		removed += w.absent(r.first, r.end)
+	}
+	w.countDead(removed)
 	next := e.first
 	for _, b := range e.batches {
 		w.absent(next, b.first)
@@ -110,11 +118,11 @@ func (w *window) learn(e *excerpt) (invalid kafka.Offset) {
 		}
 	}
 	w.sweep()
-	return invalid
+	return invalid, removed
 }
 
 // inspect replaces the part of span i below end with spans that have their records' keys and
-// not-before times. Its result is like that of learn.
+// not-before times. It returns the offset of a record with an invalid time, or NoOffset.
 func (w *window) inspect(i int, end kafka.Offset, e *excerpt) (invalid kafka.Offset) {
 	invalid = kafka.NoOffset
 	previous := max(0, i-1) // a delayed span may grow

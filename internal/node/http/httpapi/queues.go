@@ -149,7 +149,7 @@ func (c *Components) checkQueues(b *health.Builder, causes bool) {
 			add(&health.DeadLetters, s.Key, time.Time{}, "a share group keeps the records that it has given up", s.DeadLetterError)
 		}
 	}
-	const deleted, unread = "deleted by retention or by a client, and counted as dead", "no member reads the topic, and retention or compaction waits"
+	const deleted, unread = "deleted by retention, compaction or a client, and count as dead", "no member reads the topic, and retention or compaction waits"
 	for _, l := range c.API.Shares.Losses() {
 		add(&health.QueueLoss, l.Key, l.First, "records were "+deleted, fmt.Sprintf("%d offsets were %s", l.Offsets, deleted))
 	}

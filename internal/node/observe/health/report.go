@@ -83,7 +83,7 @@ var (
 	DeadLetterTopic = Kind{"dead_letter_topic", api.HealthWarning, "The dead-letter topic of a share group takes no letters", false,
 		"Repair the topic, or change the group's errors.deadletterqueue.topic.name; until then, dead records fill its window.", ""}
 	QueueLoss = Kind{"queue_loss", api.HealthWarning, "Unfinished records of share groups were deleted from {partitions} on node {node}", true,
-		"Add members, or raise the topic's retention; delete a group that is no longer used. This notice ends after an hour.", "chronik group lag"}
+		"Add members, raise the topic's retention or set the group's chronik.share.hold.retention=true; delete a group that is no longer used. This notice ends after an hour.", "chronik group lag"}
 	QueueHold = Kind{"queue_hold", api.HealthWarning, "Node {node} keeps expired records of {partitions} for share groups without members", true,
 		"Start a member, delete the group, or set its chronik.share.hold.retention=false; until then, the topic grows.", "chronik group lag"}
 	Unchecked = Kind{"unchecked", api.HealthWarning, "Node {node} could not check its transactions", false,

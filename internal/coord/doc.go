@@ -1,7 +1,8 @@
 // Package coord holds the coordinators: state machines whose log is a partition of a topic.
 //
 //   - coordinator: the runtime, which answers an operation once its records are committed
-//   - share: the locks of share groups on partition leaders, whose state package group keeps
+//   - share: the locks of share groups on partition leaders
+//   - sharestore: the durable state of share groups, and the calls that load and write it
 //   - group: consumer, share and streams groups, and their offsets
 //   - txn: transactions and producer IDs
 //   - schemas: the schema registry, and the decoder of records that have a schema

@@ -4,8 +4,8 @@
 // state machine on package coordinator, with Kafka's record formats in __consumer_offsets
 // (docs/internals/format/consumer-offsets.md).
 //
-// It also coordinates share groups (KIP-932), and keeps their durable state for the leaders of
-// their partitions ([Service.Shares]; docs/internals/format/share-state.md). Their files begin with
+// It also coordinates share groups (KIP-932), whose durable state is in package sharestore.
+// Their files begin with
 // share; other_types.go connects them to the rest.
 //
 // Owner of state: each partition of __consumer_offsets has a [Machine] with the groups whose IDs

@@ -8,6 +8,7 @@ import (
 
 	"chronik/internal/base/kafka"
 	"chronik/internal/coord/coordinator"
+	"chronik/internal/coord/sharestore"
 )
 
 // The versions of the records that are written. The version of a key is its kind. All versions of
@@ -107,7 +108,7 @@ func (m *Machine) Replay(rec coordinator.Replayed) error {
 		return m.replayStreams(kind, rec)
 	case epochKind, partitionMetadataKind, memberKind, targetEpochKind, targetKind, assignmentKind, regexKind:
 		return m.replayConsumer(kind, rec)
-	case shareMemberKind, shareEpochKind, shareTargetEpochKind, shareTargetKind, shareAssignmentKind, shareTopicKind, shareStateKind:
+	case shareMemberKind, shareEpochKind, shareTargetEpochKind, shareTargetKind, shareAssignmentKind, sharestore.TopicKind, sharestore.StateKind:
 		return m.replayShare(kind, rec)
 	default: // as in Kafka: another version may have written the record
 		m.logger.Warn("ignored record of unknown kind", "kind", kind, "offset", int64(rec.Offset))

@@ -18,6 +18,11 @@ func answering[R any](s *Service, group string, op func(m *Machine, tx *coordina
 	})
 }
 
+// reading queues an operation that only reads a shard.
+func reading[R any](s *Service, shard int32, read func(*Machine) R) *coordinator.Promise[R] {
+	return coordinator.Do(s.runtime, shard, func(m *Machine, tx *coordinator.Tx, p *coordinator.Promise[R]) { coordinator.Answer(tx, p, read(m)) })
+}
+
 // Join queues a JoinGroup. The request's frame may be reused once Join returns.
 func (s *Service) Join(r *JoinRequest) *JoinPromise {
 	if r.Group == "" {

@@ -17,7 +17,7 @@ import (
 	"chronik/internal/cluster/peer"
 	"chronik/internal/cluster/replica"
 	"chronik/internal/coord/coordinator"
-	"chronik/internal/coord/share"
+	"chronik/internal/coord/sharestore"
 )
 
 // Options configure a Service. All fields except HasRecord and Peers are required.
@@ -45,7 +45,7 @@ type Service struct {
 	cachedBounds   atomic.Pointer[bounds]
 	pendingChanges pendingChanges
 	rebalances     rebalanceCounters
-	resume         atomic.Pointer[func(share.Key)]
+	shares         *sharestore.Store
 	askLeaders     atomic.Pointer[func(context.Context, View) Demands]
 }
 
@@ -73,9 +73,7 @@ func NewService(o Options) *Service {
 			return OffsetsTopic(o.Config.Load(), o.Store.Image().BrokerCount(), "first use of a group coordinator")
 		},
 	}
-	if o.Peers != nil {
-		shareStore{s}.serve()
-	}
+	s.shares = sharestore.New(sharestore.Options{NodeID: o.NodeID, Metadata: o.Store, Local: s, Peers: o.Peers, Config: o.Config, Clock: o.Clock})
 	return s
 }
 

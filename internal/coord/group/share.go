@@ -13,6 +13,7 @@ import (
 	"chronik/internal/coord/coordinator"
 	"chronik/internal/coord/group/assign"
 	"chronik/internal/coord/share"
+	"chronik/internal/coord/sharestore"
 )
 
 // CheckShares returns UNSUPPORTED_VERSION if the cluster's level has no share groups.
@@ -53,7 +54,7 @@ type shareGroup struct {
 	hash        int64 // of the subscribed topics in this epoch
 	stale       bool  // the subscribed topics may have changed
 	members     map[string]*shareMember
-	topics      map[kafka.TopicID]*shareTopic
+	states      sharestore.Table
 
 	holdsByDefault bool    // see config.HoldIfNew
 	demands        Demands // from the last survey; not stored
@@ -81,7 +82,7 @@ const firstShareEpoch = 1
 func newShareGroup(id string) *shareGroup {
 	return &shareGroup{
 		id: id, targetEpoch: firstShareEpoch, stale: true,
-		members: map[string]*shareMember{}, topics: map[kafka.TopicID]*shareTopic{},
+		members: map[string]*shareMember{}, states: sharestore.NewTable(id),
 	}
 }
 

@@ -168,9 +168,11 @@ func (m *Machine) advanceShare(tx *coordinator.Tx, g *shareGroup, mb *shareMembe
 }
 
 func (m *Machine) retargetShare(tx *coordinator.Tx, g *shareGroup) {
-	in, limit := g.input(m.topics()), m.limits().RecordMaxBytes
+	topics, op := m.topics(), m.shareOp(tx)
+	in, limit := g.input(topics), op.RecordMaxBytes
+	op.Topics = topics // the same view, in which all topics of the input exist
 	for _, t := range in.Topics {
-		g.ensureTopic(tx, t.ID, int32(t.Partitions))
+		g.states.AddTopic(op, t.ID)
 	}
 	for i, target := range assign.Share(in) {
 		mb := g.members[in.Members[i].ID]

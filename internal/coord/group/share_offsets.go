@@ -1,39 +1,19 @@
 package group
 
 import (
-	"cmp"
-	"slices"
-	"time"
-
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/kafka"
 	"chronik/internal/coord/coordinator"
-	"chronik/internal/coord/share"
 )
 
-// ShareOffsets returns all partitions of the topics that a share group reads, sorted. A partition
-// whose start is not chosen yet starts at NoOffset. Any other ID has no partitions.
-func (m *Machine) ShareOffsets(group string) (all []ShareView) {
-	g, ok := m.others[group].(*shareGroup)
-	if !ok {
-		return nil
+// ShareOffsets returns the states of a share group; see sharestore.Table.Views. Any other ID has
+// none.
+func (m *Machine) ShareOffsets(group string) []ShareView {
+	if g, ok := m.others[group].(*shareGroup); ok {
+		return g.states.Views(m.topics(), g.holds(m.limits().Share(group)))
 	}
-	topics, holds := m.topics(), g.holds(m.limits().Share(group))
-	for id, t := range g.topics { // in any order
-		name, _ := topics.ByID(id)
-		for p := range topics.Partitions(name) {
-			v := ShareView{Topic: name, TopicID: id, Partition: p, Holds: holds}
-			if s := t.states[p]; s != nil {
-				v.State, v.LeaderEpoch, v.Written, v.Linked = s.decoded(), s.leaderEpoch, time.UnixMilli(s.written), s.origin == byLink
-			} else if p < t.firstAdded {
-				v.State.End = kafka.NoOffset
-			}
-			all = append(all, v)
-		}
-	}
-	slices.SortStableFunc(all, func(a, b ShareView) int { return cmp.Compare(a.Topic, b.Topic) })
-	return all
+	return nil
 }
 
 func (g *shareGroup) checkEmpty() error {
@@ -60,24 +40,17 @@ func (m *Machine) AlterShareOffsets(tx *coordinator.Tx, group string, asked []Al
 	if err := g.checkEmpty(); err != nil {
 		return nil, err
 	}
-	topics := m.topics()
+	topics, op := m.topics(), m.shareOp(tx)
 	for _, t := range asked {
 		row := AlteredShareTopic{Topic: t.Topic}
 		row.TopicID, _ = topics.ID(t.Topic)
 		for _, p := range t.Partitions {
 			result := kmsg.AlterShareGroupOffsetsResponseTopicPartition{Partition: p.Partition}
-			tp := kafka.TopicPartition{Topic: row.TopicID, Partition: p.Partition}
-			switch n, ok := partitionsWith(topics, tp); {
-			case !ok:
+			if tp := (kafka.TopicPartition{Topic: row.TopicID, Partition: p.Partition}); op.Has(tp) {
+				g.states.Reset(op, tp, kafka.Offset(p.StartOffset))
+			} else {
 				err := kafka.ErrUnknownTopicOrPartition.With("partition %s-%d does not exist", t.Topic, p.Partition)
 				result.ErrorCode, result.ErrorMessage = err.Code, kafka.Message(err)
-			case p.StartOffset < 0:
-				g.ensureTopic(tx, tp.Topic, n).dropState(tx, tp.Partition)
-			default:
-				s := g.ensureState(g.ensureTopic(tx, tp.Topic, n), tp)
-				m.fenceWriters(s)
-				s.written, s.origin = tx.Millis(), byClient
-				s.store(tx, share.State{End: kafka.Offset(p.StartOffset)}.AppendTo(nil))
 			}
 			row.Partitions = append(row.Partitions, result)
 		}
@@ -97,9 +70,9 @@ func (m *Machine) DeleteShareOffsets(tx *coordinator.Tx, group string, names []s
 	}
 	for _, name := range sortedSet(names) {
 		row := DeletedShareTopic{Topic: name}
-		if id, _ := m.topics().ID(name); g.topics[id] != nil {
+		if id, _ := m.topics().ID(name); g.states.Reads(id) {
 			row.TopicID = id
-			g.dropTopic(tx, id)
+			g.states.DropTopic(tx, id)
 		} else {
 			err := kafka.ErrUnknownTopicOrPartition.With("group %s has no offsets in topic %s", group, name)
 			row.ErrorCode, row.ErrorMessage = err.Code, kafka.Message(err)

@@ -1,167 +1,235 @@
 package group
 
 import (
+	"bytes"
 	"context"
-	"errors"
-	"fmt"
+	"maps"
+	"slices"
+	"time"
 
-	"github.com/twmb/franz-go/pkg/kbin"
-
+	"chronik/internal/base/clock"
+	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
-	"chronik/internal/cluster/peer"
+	"chronik/internal/cluster/metadata"
 	"chronik/internal/coord/coordinator"
+	"chronik/internal/coord/group/assign"
 	"chronik/internal/coord/share"
+	"chronik/internal/coord/sharestore"
 )
 
-// The messages are described in docs/internals/format/share-state.md.
-var (
-	loadShareRPC = peer.RPC[share.Load, share.Loaded]{
-		Method: peer.LoadShare, Malformed: kafka.ErrInvalidRequest,
-		Request: peer.Binary(encodeLoad, decodeLoad), Response: peer.Binary(encodeLoaded, decodeLoaded),
-	}
-	writeSharesRPC = peer.RPC[[]byte, []int16]{
-		Method: peer.WriteShares, Request: peer.Raw, Response: peer.Binary(encodeCodes, decodeCodes),
-	}
-)
+// This file connects the sharestore.Table of each share group to the machine, and implements
+// sharestore.Coordinator.
+
+// ShareView is the durable state of a partition in the View of a share group. A partition has one
+// from the group's first fetch or reset on.
+type ShareView = sharestore.View
 
 // Shares returns the store of the states of all share groups of the cluster.
-func (s *Service) Shares() share.Coordinators { return shareStore{s} }
+func (s *Service) Shares() *sharestore.Store { return s.shares }
 
-type shareStore struct{ *Service }
-
-func (s shareStore) serve() {
-	loadShareRPC.Handle(s.opts.Peers, s.loadHere)
-	writeSharesRPC.Handle(s.opts.Peers, s.writeHere)
-	shareStartsRPC.Handle(s.opts.Peers, s.startsHere)
+func (m *Machine) shareOp(tx *coordinator.Tx) sharestore.Op {
+	return sharestore.Op{Tx: tx, Topics: m.topics(), NewID: m.newID, RecordMaxBytes: m.limits().RecordMaxBytes}
 }
 
-// callCoordinator calls the coordinator of a group; here is the handler of the call.
-func callCoordinator[Req, Resp any](
-	ctx context.Context, s *Service, group string, rpc peer.RPC[Req, Resp], req Req,
-	here func(context.Context, peer.Identity, Req) (Resp, error),
-) (none Resp, err error) {
-	switch to := s.LeaderOf(group); {
-	case to == s.opts.NodeID:
-		return here(ctx, peer.Identity{}, req)
-	case to == kafka.NoLeader || s.opts.Peers == nil:
-		return none, kafka.ErrCoordinatorNotAvailable.With("group %s has no coordinator", group)
-	default:
-		ctx, cancel := context.WithCancel(ctx) // time out: a silent coordinator may have been replaced
-		defer cancel()
-		defer s.opts.Clock.AfterFunc(s.opts.Config.Load().OffsetsCommitTimeout, cancel).Stop()
-		return rpc.Call(ctx, s.opts.Peers, to, req)
-	}
-}
-
-func (s shareStore) Load(ctx context.Context, l share.Load) (share.Loaded, error) {
-	noGroups := func() bool { return s.opts.Store.Image().Topic(kafka.OffsetsTopic) == nil }
-	if noGroups() {
-		if err := s.opts.Store.Barrier(ctx); err != nil {
-			return share.Loaded{}, err
-		}
-	}
-	if noGroups() || len(l.Group) > coordinator.NameMax {
-		return share.Loaded{}, kafka.ErrGroupIDNotFound.With("Group %s not found.", l.Group)
-	}
-	return callCoordinator(ctx, s.Service, l.Group, loadShareRPC, l, s.loadHere)
-}
-
-func (s shareStore) loadHere(ctx context.Context, _ peer.Identity, l share.Load) (share.Loaded, error) {
-	load := func(m *Machine, tx *coordinator.Tx) (share.Loaded, error) { return m.LoadShare(tx, l) }
-	loaded, err := listing(s.Service, l.Group, load).Wait(ctx)
-	if !errors.Is(err, kafka.ErrUnknownTopicID) {
-		return loaded, err
-	}
-	if err := s.opts.Store.Barrier(ctx); err != nil { // the leader may have newer metadata
-		return loaded, err
-	}
-	return listing(s.Service, l.Group, load).Wait(ctx)
-}
-
-// Write encodes the writes even for a local shard, which may still read them after ctx has ended.
-func (s shareStore) Write(ctx context.Context, group string, writes []share.Write) []error {
-	codes, err := callCoordinator(ctx, s.Service, group, writeSharesRPC, encodeWrites(group, writes), s.writeHere)
-	if err == nil && len(codes) != len(writes) {
-		err = fmt.Errorf("the coordinator of group %s returned %d results for %d states", group, len(codes), len(writes))
-	}
-	errs := make([]error, len(writes))
-	for i := range errs {
-		if errs[i] = err; err == nil {
-			errs[i] = kafka.ByCode(codes[i])
-		}
-	}
-	return errs
-}
-
-func (s shareStore) writeHere(ctx context.Context, _ peer.Identity, body []byte) ([]int16, error) {
-	r, err := decodeWrites(body)
+// LoadShare calls sharestore.Table.Load.
+func (m *Machine) LoadShare(tx *coordinator.Tx, l share.Load) (share.Loaded, error) {
+	g, err := m.shareGroup(l.Group)
 	if err != nil {
-		return nil, kafka.ErrInvalidRequest.With("write states of a share group: %v", err)
+		return share.Loaded{}, err
 	}
-	return answering(s.Service, r.group, func(m *Machine, tx *coordinator.Tx) ([]int16, error) { return m.writeShares(tx, r) }).Wait(ctx)
+	return g.states.Load(m.shareOp(tx), l)
 }
 
-func encodeLoad(l share.Load) []byte {
-	b := appendPartition(kbin.AppendCompactString(nil, l.Group), l.Partition)
-	b = kbin.AppendInt64(kbin.AppendInt32(b, int32(l.LeaderEpoch)), int64(l.Initial))
-	return kbin.AppendInt64(b, int64(l.Attempt))
+// LoadShare implements sharestore.Coordinator.
+func (s *Service) LoadShare(ctx context.Context, l share.Load) (share.Loaded, error) {
+	return listing(s, l.Group, func(m *Machine, tx *coordinator.Tx) (share.Loaded, error) { return m.LoadShare(tx, l) }).Wait(ctx)
 }
 
-func decodeLoad(b []byte) (l share.Load, err error) {
-	f := fieldsOf(b)
-	l.Group, l.Partition, l.LeaderEpoch, l.Initial = f.CompactString(), f.partition(), kafka.LeaderEpoch(f.Int32()), kafka.Offset(f.Int64())
-	l.Attempt = uint64(f.Int64())
-	return l, f.done()
-}
-
-func encodeLoaded(l share.Loaded) []byte { return l.State.AppendTo(kbin.AppendInt64(nil, int64(l.ID))) }
-
-func decodeLoaded(b []byte) (l share.Loaded, err error) {
-	f := fieldsOf(b)
-	if l.ID = uint64(f.Int64()); !f.Ok() {
-		return l, errShort
+func (m *Machine) writeShares(tx *coordinator.Tx, group string, writes []sharestore.Write) ([]int16, error) {
+	g, err := m.shareGroup(group)
+	if err != nil {
+		return nil, err
 	}
-	l.State, err = share.DecodeState(f.Src)
-	return l, err
+	m.watchLetters(tx, group)
+	return g.states.Write(m.shareOp(tx), writes), nil
 }
 
-func encodeWrites(group string, writes []share.Write) []byte {
-	size := 8 + len(group) // an estimate
-	for i := range writes {
-		size += 48 + 6*len(writes[i].State.Runs)
-	}
-	b := kbin.AppendCompactArrayLen(kbin.AppendCompactString(make([]byte, 0, size), group), len(writes))
-	state := make([]byte, 0, 256)
-	for _, w := range writes {
-		b = kbin.AppendInt64(kbin.AppendInt64(appendPartition(b, w.Partition), int64(w.ID)), int64(w.Sequence))
-		state = w.State.AppendTo(state[:0])
-		b = kbin.AppendCompactBytes(b, state)
-	}
-	return b
+// WriteShares implements sharestore.Coordinator.
+func (s *Service) WriteShares(ctx context.Context, group string, writes []sharestore.Write) ([]int16, error) {
+	return answering(s, group, func(m *Machine, tx *coordinator.Tx) ([]int16, error) { return m.writeShares(tx, group, writes) }).Wait(ctx)
 }
 
-// decodeWrites keeps slices of b. It checks the states, because an invalid one in the log would
-// keep the shard from loading.
-func decodeWrites(b []byte) (r shareWrites, err error) {
-	f := fieldsOf(b)
-	r.group = f.CompactString()
-	f.items(func() {
-		r.writes = append(r.writes, shareWrite{f.partition(), uint64(f.Int64()), uint64(f.Int64()), f.encodedState()})
+// watchLetters sends reminders for a group until none of its states has pending dead letters.
+func (m *Machine) watchLetters(tx *coordinator.Tx, group string) {
+	timer := coordinator.TimerKey{Kind: "dead letters", A: group}
+	if m.remind == nil || tx.Scheduled(timer) {
+		return
+	}
+	tx.After(timer, sharestore.RemindInterval, func(tx *coordinator.Tx) {
+		if g, ok := m.others[group].(*shareGroup); ok {
+			if keys := g.states.PendingLetters(); keys != nil {
+				m.remind(keys)
+				m.watchLetters(tx, group)
+			}
+		}
 	})
-	return r, f.done()
 }
 
-func encodeCodes(codes []int16) (b []byte) {
-	for _, code := range codes {
-		b = kbin.AppendInt16(b, code)
-	}
-	return b
+func (s *Service) remind(keys []share.Key) {
+	s.running.Go(func(ctx context.Context) { s.shares.Remind(ctx, keys) })
 }
 
-func decodeCodes(b []byte) ([]int16, error) {
-	f, codes := fieldsOf(b), make([]int16, len(b)/2)
-	for i := range codes {
-		codes[i] = f.Int16()
+// ShareCopy has a share group's states from another cluster.
+type ShareCopy struct {
+	Group  string
+	States []CopiedShare // by topic
+	// Linked is true if the states come from a link's source, which provides only start offsets,
+	// and false if they come from a backup.
+	Linked bool
+	// Current works like Copy.Current.
+	Current func(kafka.TopicID) bool
+}
+
+// CopiedShare is the state of one partition in a ShareCopy.
+type CopiedShare = sharestore.Copied
+
+// CopyShares calls sharestore.Table.Copy for each state, and creates the group if necessary.
+func (m *Machine) CopyShares(tx *coordinator.Tx, r *ShareCopy) (left NotCopied, err error) {
+	op := m.shareOp(tx)
+	for _, c := range r.States {
+		if !op.Has(c.Partition) || !r.Current(c.Partition.Topic) {
+			continue
+		}
+		g, err := m.ensureShareGroup(tx, r.Group)
+		if err != nil {
+			return left, kafka.ErrGroupIDNotFound.With("this cluster has a group of that name that is no share group; delete it")
+		}
+		name, _ := op.Topics.ByID(c.Partition.Topic)
+		if inUse, ahead := g.states.Copy(op, c, r.Linked, g.subscribesTo(name)); inUse {
+			left.InUse = slices.Compact(append(left.InUse, name))
+		} else if ahead {
+			left.Ahead = slices.Compact(append(left.Ahead, name))
+		}
+		m.watchLetters(tx, g.id)
 	}
-	return codes, f.done()
+	return left, nil
+}
+
+// CopyShares queues a copy of states; see Machine.CopyShares.
+func (s *Service) CopyShares(r *ShareCopy) *coordinator.Promise[NotCopied] {
+	if err := CheckShares(s.opts.Store.Image()); err != nil {
+		return coordinator.Failed[NotCopied](err)
+	}
+	return listing(s, r.Group, func(m *Machine, tx *coordinator.Tx) (NotCopied, error) { return m.CopyShares(tx, r) })
+}
+
+// dropShares removes the states of deleted topics from all share groups. After stepRecords records,
+// a follow-up operation continues the work.
+func (m *Machine) dropShares(tx *coordinator.Tx, key coordinator.TimerKey, deleted func(kafka.TopicID) bool) {
+	for _, group := range slices.Sorted(maps.Keys(m.others)) {
+		g, ok := m.others[group].(*shareGroup)
+		if !ok {
+			continue
+		}
+		if tx.Appended() >= stepRecords {
+			tx.After(key, 0, func(tx *coordinator.Tx) { m.dropShares(tx, key, deleted) })
+			return
+		}
+		for _, id := range g.states.Topics() {
+			if deleted(id) {
+				g.states.DropTopic(tx, id)
+			}
+		}
+	}
+}
+
+// holds reports whether retention by time waits for the group.
+func (g *shareGroup) holds(l ShareLimits) bool {
+	return l.Hold == config.HoldAlways || l.Hold == config.HoldIfNew && g.holdsByDefault
+}
+
+// shareStarts returns the progress of the share groups that need records of a partition: those with
+// a start offset in it, and those that may still start at one of its existing records.
+func (m *Machine) shareStarts(tp kafka.TopicPartition) (all []share.Progress) {
+	name, _ := m.topics().ByID(tp.Topic)
+	for id, other := range m.others { // in any order
+		if g, ok := other.(*shareGroup); ok && g.states.Reads(tp.Topic) {
+			limits := m.limits().Share(id)
+			if p := g.states.Progress(tp, g.holds(limits)); p.Started || !limits.StartsAtEnd {
+				p.Read = g.subscribesTo(name)
+				all = append(all, p)
+			}
+		}
+	}
+	slices.SortFunc(all, func(a, b share.Progress) int { return bytes.Compare(a.Group, b.Group) })
+	return all
+}
+
+// ShareStarts implements sharestore.Coordinator.
+func (s *Service) ShareStarts(ctx context.Context, shard int32, tp kafka.TopicPartition) ([]share.Progress, error) {
+	return reading(s, shard, func(m *Machine) []share.Progress { return m.shareStarts(tp) }).Wait(ctx)
+}
+
+// sharedTopics returns the topics of all share groups, sorted.
+func (m *Machine) sharedTopics() (ids []kafka.TopicID) {
+	for _, other := range m.others { // in any order
+		if g, ok := other.(*shareGroup); ok {
+			ids = append(ids, g.states.Topics()...)
+		}
+	}
+	slices.SortFunc(ids, assign.Compare)
+	return slices.Compact(ids)
+}
+
+// listing is like answering, for an operation that may make a share group read more topics. It calls
+// sharestore.Store.List before the answer is delivered.
+func listing[R any](s *Service, group string, op func(*Machine, *coordinator.Tx) (R, error)) *coordinator.Promise[R] {
+	return coordinator.DoFor(s.placement, group, func(m *Machine, tx *coordinator.Tx, p *coordinator.Promise[R]) {
+		result, err := op(m, tx)
+		if err != nil {
+			coordinator.Refuse(tx, p, err)
+			return
+		}
+		var ids []kafka.TopicID
+		if g, ok := m.others[group].(*shareGroup); ok {
+			ids = s.shares.Unlisted(m.shard, g.states.Topics())
+		}
+		if len(ids) == 0 {
+			coordinator.Answer(tx, p, result)
+			return
+		}
+		committed, shard := coordinator.NewPromise[R](), m.shard
+		coordinator.Answer(tx, committed, result)
+		if !s.running.Go(func(ctx context.Context) {
+			_, err := committed.Wait(ctx)
+			if err == nil {
+				if err = s.shares.List(ctx, shard, ids); err != nil {
+					s.listAll(shard) // the states exist, whether or not the client repeats
+				}
+			}
+			if err != nil {
+				p.Fail(err)
+			}
+			p.Resolve(result)
+		}) {
+			p.Fail(kafka.ErrNotCoordinator.With("the node is stopping"))
+		}
+	})
+}
+
+// listRetry is the pause after a failure to add a shard to the lists of its topics.
+const listRetry = time.Second
+
+// listAll adds a shard to the lists of all its topics, in the background. That covers topics from
+// before the cluster's level was raised, and those that an earlier coordinator did not finish.
+func (s *Service) listAll(shard int32) {
+	s.running.Go(func(ctx context.Context) {
+		for s.opts.Store.Image().Level() >= metadata.QueuesLevel && slices.Contains(s.runtime.Led(), shard) {
+			s.runtime.WaitServing(ctx, shard)
+			ids, err := reading(s, shard, (*Machine).sharedTopics).Wait(ctx)
+			if err == nil && s.shares.List(ctx, shard, ids) == nil || !clock.Sleep(ctx, s.opts.Clock, listRetry) {
+				return
+			}
+		}
+	})
 }

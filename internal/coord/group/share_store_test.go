@@ -35,15 +35,6 @@ func TestFormatsOfShares(t *testing.T) {
 	}
 	r.failover(log)
 	r.equal(r.dump(), want)
-
-	key := share.Key{Group: "g", Partition: r.partition(1)}
-	golden.Encoding(t, "LoadShare request", loadShareRPC.Request, share.Load{Key: key, LeaderEpoch: 3, Attempt: 2, Initial: 10})
-	golden.Encoding(t, "LoadShare response", loadShareRPC.Response, share.Loaded{ID: 7, State: unfinished})
-	golden.Encoding(t, "WriteShares response", writeSharesRPC.Response, []int16{0, 124})
-	body := encodeWrites("g", []share.Write{{Partition: key.Partition, ID: 7, Sequence: 2, State: unfinished}})
-	writes, err := decodeWrites(golden.Check(t, "WriteShares request", body))
-	r.is(err, nil)
-	r.equal(writes, fmt.Sprint(shareWrites{"g", []shareWrite{{key.Partition, 7, 2, unfinished.AppendTo(nil)}}}))
 }
 
 func TestShareStore(t *testing.T) {

@@ -16,6 +16,7 @@ import (
 	"chronik/internal/base/record"
 	"chronik/internal/coord/coordinator"
 	"chronik/internal/coord/share"
+	"chronik/internal/coord/sharestore"
 	"chronik/internal/testing/coordtest"
 )
 
@@ -91,7 +92,7 @@ func (r shareRig) load(partition int32, epoch kafka.LeaderEpoch, initial kafka.O
 func (r shareRig) write(partition int32, id, sequence uint64, s share.State) (err error) {
 	r.Do(func(tx *coordinator.Tx) {
 		var codes []int16
-		if codes, err = r.m.writeShares(tx, shareWrites{"g", []shareWrite{{r.partition(partition), id, sequence, s.AppendTo(nil)}}}); err == nil {
+		if codes, err = r.m.writeShares(tx, "g", []sharestore.Write{{Partition: r.partition(partition), ID: id, Sequence: sequence, Encoded: s.AppendTo(nil)}}); err == nil {
 			err = kafka.ByCode(codes[0])
 		}
 	})
@@ -136,13 +137,7 @@ func (r shareRig) dump() string {
 		for _, id := range g.memberIDs() {
 			out += fmt.Sprintln(*g.members[id])
 		}
-		for _, id := range g.topicIDs() {
-			states := map[int32]shareState{}
-			for p, s := range g.topics[id].states {
-				states[p] = *s
-			}
-			out += fmt.Sprintln(id, g.topics[id].firstAdded, states)
-		}
+		out += fmt.Sprintln(g.states)
 	}
 	return out
 }

@@ -13,7 +13,6 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 	"chronik/internal/coord/coordinator"
-	"chronik/internal/coord/share"
 )
 
 // View is the state of a group for the HTTP API, `chronik explain` and the metrics.
@@ -62,19 +61,6 @@ type OffsetView struct {
 	// Before is the last value committed without a decision; nil if there is none.
 	Decision record.Decision
 	Before   *OffsetView
-}
-
-// ShareView is the durable state of a partition in the View of a share group. A partition has one
-// from the group's first fetch or reset on.
-type ShareView struct {
-	Topic       string
-	TopicID     kafka.TopicID
-	Partition   int32
-	State       share.State
-	LeaderEpoch kafka.LeaderEpoch // of the last load
-	Written     time.Time         // zero for an added partition before its first fetch
-	Linked      bool              // copied from the source of a link, and not changed by a client here
-	Holds       bool              // retention by time waits for the unfinished records
 }
 
 // View returns the state of a group; ok is false if the group does not exist.
@@ -264,9 +250,7 @@ func (s *Service) ShardViews(ctx context.Context) (all []View, responded map[int
 	led := s.runtime.Led()
 	promises := make([]*coordinator.Promise[[]View], len(led))
 	for i, partition := range led {
-		promises[i] = coordinator.Do(s.runtime, partition, func(m *Machine, tx *coordinator.Tx, p *coordinator.Promise[[]View]) {
-			coordinator.Answer(tx, p, m.Views())
-		})
+		promises[i] = reading(s, partition, (*Machine).Views)
 	}
 	responded = map[int32]bool{}
 	for i, p := range promises {

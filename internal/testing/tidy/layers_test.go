@@ -18,7 +18,7 @@ var wings = []struct {
 	{"base", "kafka chans human clock pace memory service shell units textfile histogram loglevel crc32c cursor compat acl wire record vfs certs config login"},
 	{"storage", "wal log store"},
 	{"cluster", "metadata peer controller rebalance replica replication membership bounds"},
-	{"coord", "coordinator share group txn schemas nodes"},
+	{"coord", "coordinator share sharestore group txn schemas nodes"},
 	{"remote", "bucket format recall backup tier publish standby undo link nodes"},
 	{"views", "search table"},
 	{"node", "http/api observe/history observe/traffic observe/telemetry observe/timeline observe/health records " +

@@ -1,0 +1,389 @@
+package sharestore
+
+import (
+	"bytes"
+	"cmp"
+	"crypto/sha256"
+	"encoding/binary"
+	"maps"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kbin"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/coord/coordinator"
+	"chronik/internal/coord/share"
+)
+
+// Topics are the cluster's topics.
+type Topics interface {
+	ByID(kafka.TopicID) (name string, ok bool)
+	Partitions(name string) int32 // 0 if the topic does not exist
+}
+
+// Op is the coordinator's operation that changes a Table.
+type Op struct {
+	*coordinator.Tx
+	Topics         Topics
+	NewID          func() string // returns a random text
+	RecordMaxBytes int
+}
+
+// Has reports whether a partition exists.
+func (op Op) Has(tp kafka.TopicPartition) bool {
+	return 0 <= tp.Partition && tp.Partition < op.partitions(tp.Topic)
+}
+
+func (op Op) partitions(id kafka.TopicID) int32 {
+	if name, ok := op.Topics.ByID(id); ok {
+		return op.Topics.Partitions(name)
+	}
+	return 0
+}
+
+// Table has the states of one share group. Its methods write the records for their changes.
+type Table struct {
+	group  string
+	topics map[kafka.TopicID]topic
+}
+
+// NewTable returns the table of a group that reads no topic yet.
+func NewTable(group string) Table { return Table{group, map[kafka.TopicID]topic{}} }
+
+// topic is a topic that the group reads or has read.
+type topic struct {
+	// firstAdded is the topic's partition count when the group began to read it. Partitions from
+	// this index on start at offset 0, so nothing has to be written when they are added.
+	firstAdded int32
+	states     map[int32]state
+}
+
+// state is the durable state of a share partition; see share.Store.
+//
+// Only the partition's current leader may write it. Each load gives the state a new random id,
+// which writes must present, along with an increasing sequence. Suppose that node 1 has a write in
+// flight when node 2 becomes the leader, loads the state and finishes offsets 100 to 199. Node 1's
+// write then arrives with the old id and is refused; otherwise it would bring those records back.
+// leaderEpoch and attempt likewise keep a delayed load from taking the id away from the current
+// leader.
+type state struct {
+	key         []byte // of the record
+	id          uint64
+	sequence    uint64
+	leaderEpoch kafka.LeaderEpoch
+	attempt     uint64 // of the last load; not stored, since delayed loads cannot reach another coordinator
+	written     int64  // when the state last changed, in milliseconds since 1970
+	origin      origin
+	encoded     []byte // a valid share.State; immutable
+}
+
+// origin says who has last changed a state. The numbers are stored in the log.
+type origin int8
+
+const (
+	byClient origin = 0 // acknowledgements or a reset
+	byLoad   origin = 1 // the first fetch
+	byLink   origin = 2
+	byBackup origin = 3
+)
+
+func (s *state) decoded() share.State {
+	decoded, err := share.DecodeState(s.encoded)
+	if err != nil {
+		panic("sharestore: stored " + err.Error())
+	}
+	return decoded
+}
+
+// fenceWriters gives a state a new ID. IDs are random: a counter would have to outlive the deletion
+// of the group and the compaction of its tombstones.
+func (s *state) fenceWriters(op Op) {
+	sum := sha256.Sum256([]byte(op.NewID()))
+	s.id, s.sequence = max(binary.BigEndian.Uint64(sum[:]), 1), 0
+}
+
+func (t Table) state(tp kafka.TopicPartition) (s state, ok bool) {
+	s, ok = t.topics[tp.Topic].states[tp.Partition]
+	return s, ok
+}
+
+// added reports whether a partition was added after the group began to read its topic.
+func (t Table) added(tp kafka.TopicPartition) bool {
+	return t.Reads(tp.Topic) && tp.Partition >= t.topics[tp.Topic].firstAdded
+}
+
+// Reads reports whether the group reads a topic, or has read it.
+func (t Table) Reads(id kafka.TopicID) bool { return t.topics[id].states != nil }
+
+// Topics returns the topics for which Reads is true, sorted.
+func (t Table) Topics() []kafka.TopicID {
+	return slices.SortedFunc(maps.Keys(t.topics), func(a, b kafka.TopicID) int { return bytes.Compare(a[:], b[:]) })
+}
+
+// AddTopic makes the group read a topic, unless it already does.
+func (t Table) AddTopic(op Op, id kafka.TopicID) {
+	if !t.Reads(id) {
+		t.topics[id] = topic{op.partitions(id), map[int32]state{}}
+		op.Append(t.topicRecord(id))
+	}
+}
+
+// DropTopic removes a topic that the group reads, with its states.
+func (t Table) DropTopic(tx *coordinator.Tx, id kafka.TopicID) {
+	for _, partition := range slices.Sorted(maps.Keys(t.topics[id].states)) {
+		tx.Append(coordinator.Record{Key: t.topics[id].states[partition].key})
+	}
+	delete(t.topics, id)
+	tx.Append(coordinator.Record{Key: t.topicKey(id)})
+}
+
+// Load is share.Store.Load. It always writes, so that the fences survive a failover.
+func (t Table) Load(op Op, l share.Load) (share.Loaded, error) {
+	if !op.Has(l.Partition) {
+		return share.Loaded{}, kafka.ErrUnknownTopicID.With("partition %s does not exist", l.Partition)
+	}
+	if t.added(l.Partition) {
+		l.Initial = 0
+	}
+	s, ok := t.state(l.Partition)
+	switch {
+	case !ok && l.Initial < 0:
+		return share.Loaded{}, nil
+	case !ok:
+		s.written, s.origin, s.encoded = op.Millis(), byLoad, share.State{End: l.Initial}.AppendTo(nil)
+	case l.LeaderEpoch < s.leaderEpoch:
+		return share.Loaded{}, kafka.ErrFencedLeaderEpoch.With("group %s reads partition %s in leader epoch %d, not %d",
+			t.group, l.Partition, s.leaderEpoch, l.LeaderEpoch)
+	case l.LeaderEpoch == s.leaderEpoch && l.Attempt < s.attempt:
+		return share.Loaded{}, kafka.ErrFencedStateEpoch.With("the leader has made a later attempt to load the state")
+	}
+	s.leaderEpoch, s.attempt = l.LeaderEpoch, l.Attempt
+	s.fenceWriters(op)
+	t.put(op, l.Partition, s)
+	return share.Loaded{ID: s.id, State: s.decoded()}, nil
+}
+
+// Write is a share.Write whose state is encoded, and valid.
+type Write struct {
+	Partition    kafka.TopicPartition
+	ID, Sequence uint64
+	Encoded      []byte
+}
+
+// Write is share.Store.Write. It returns an error code for each write.
+func (t Table) Write(op Op, writes []Write) []int16 {
+	codes := make([]int16, len(writes))
+	for i, w := range writes {
+		switch s, ok := t.state(w.Partition); {
+		case !ok || s.id != w.ID:
+			codes[i] = kafka.ErrFencedStateEpoch.Code
+		case w.Sequence <= s.sequence: // repeated, or overtaken
+		case len(s.key)+stateOverhead+len(w.Encoded) > op.RecordMaxBytes:
+			codes[i] = kafka.ErrMessageTooLarge.Code
+		default:
+			// An unchanged state only confirms that the leader is not fenced.
+			if !bytes.Equal(s.encoded, w.Encoded) {
+				s.written, s.origin = op.Millis(), byClient
+			}
+			s.sequence, s.encoded = w.Sequence, w.Encoded
+			t.put(op, w.Partition, s)
+		}
+	}
+	return codes
+}
+
+// Reset makes the group start a partition at an offset. A negative offset removes the state.
+func (t Table) Reset(op Op, tp kafka.TopicPartition, start kafka.Offset) {
+	t.AddTopic(op, tp.Topic)
+	if s, ok := t.state(tp); start >= 0 {
+		s.fenceWriters(op)
+		s.written, s.origin, s.encoded = op.Millis(), byClient, share.State{End: start}.AppendTo(nil)
+		t.put(op, tp, s)
+	} else if ok {
+		delete(t.topics[tp.Topic].states, tp.Partition)
+		op.Append(coordinator.Record{Key: s.key})
+	}
+}
+
+// Copied is the state of a partition in another cluster. It omits the leader epoch, which could
+// fence this cluster's leaders.
+type Copied struct {
+	Partition kafka.TopicPartition
+	State     share.State
+	Written   int64 // milliseconds since 1970
+	Initial   bool  // only for a partition that has no start yet
+}
+
+// Copy stores a state from the source of a link, if linked is set, or else from a backup. read says
+// whether a member subscribes to the topic.
+//
+// A copy replaces an earlier copy, or a start offset chosen by a first fetch. It replaces a state
+// that clients have changed here only while no member reads the topic, and only if it is newer
+// (from a backup) or starts at a higher offset (from a link). The results report a state that was
+// kept because members read it, or because it is ahead of the link's.
+func (t Table) Copy(op Op, c Copied, linked, read bool) (inUse, ahead bool) {
+	from := byBackup
+	if linked {
+		from = byLink
+	}
+	s, ok := t.state(c.Partition)
+	switch own := ok && s.origin != from && s.origin != byLoad; {
+	case c.Initial && (ok || t.added(c.Partition)):
+		return false, false
+	case (own || linked) && read:
+		return true, false
+	case own && !linked && s.written > c.Written:
+		return false, false
+	case own && linked && s.decoded().Start() >= c.State.End:
+		return false, s.decoded().Start() > c.State.End
+	}
+	encoded := c.State.AppendTo(nil)
+	if len(t.stateKey(c.Partition))+stateOverhead+len(encoded) > op.RecordMaxBytes { // deliver again rather than lose the start
+		encoded = c.State.Below(c.State.Start()).AppendTo(nil)
+	}
+	if !bytes.Equal(s.encoded, encoded) {
+		s.fenceWriters(op)
+		s.written, s.origin, s.encoded = c.Written, from, encoded
+		t.put(op, c.Partition, s)
+	}
+	return false, false
+}
+
+// View is the durable state of one partition, for display and for copies.
+type View struct {
+	Topic       string
+	TopicID     kafka.TopicID
+	Partition   int32
+	State       share.State
+	LeaderEpoch kafka.LeaderEpoch // of the last load
+	Written     time.Time         // zero for an added partition before its first fetch
+	Linked      bool              // copied from the source of a link, and not changed by a client here
+	Holds       bool              // retention by time and compaction wait for the unfinished records
+}
+
+// Views returns all partitions of the group's topics, sorted. A partition whose start is not chosen
+// yet starts at NoOffset.
+func (t Table) Views(topics Topics, holds bool) (all []View) {
+	for id, read := range t.topics { // in any order
+		name, _ := topics.ByID(id)
+		for p := range topics.Partitions(name) {
+			v := View{Topic: name, TopicID: id, Partition: p, Holds: holds}
+			if s, ok := read.states[p]; ok {
+				v.State, v.LeaderEpoch, v.Written, v.Linked = s.decoded(), s.leaderEpoch, time.UnixMilli(s.written), s.origin == byLink
+			} else if p < read.firstAdded {
+				v.State.End = kafka.NoOffset
+			}
+			all = append(all, v)
+		}
+	}
+	slices.SortStableFunc(all, func(a, b View) int { return cmp.Compare(a.Topic, b.Topic) })
+	return all
+}
+
+// Progress returns how far the group has finished a partition. The caller sets the field Read.
+func (t Table) Progress(tp kafka.TopicPartition, holds bool) share.Progress {
+	s, ok := t.state(tp)
+	if !ok {
+		s.encoded = share.State{}.AppendTo(nil)
+	}
+	p := share.Progress{Group: []byte(t.group), Start: s.decoded().Start(), Started: ok || t.added(tp), Holds: holds}
+	if p.Started && !holds {
+		p.State = s.encoded
+	}
+	return p
+}
+
+// PendingLetters returns the partitions with records that wait for their dead letters, sorted.
+func (t Table) PendingLetters() (keys []share.Key) {
+	for _, id := range t.Topics() {
+		for _, p := range slices.Sorted(maps.Keys(t.topics[id].states)) {
+			s := t.topics[id].states[p]
+			if slices.ContainsFunc(s.decoded().Runs, func(r share.Run) bool { return r.Cause != share.NoCause }) {
+				keys = append(keys, share.Key{Group: t.group, Partition: kafka.TopicPartition{Topic: id, Partition: p}})
+			}
+		}
+	}
+	return keys
+}
+
+// The kinds of a Table's records, which are the versions of their keys.
+const (
+	TopicKind = 10_000
+	StateKind = 10_001
+)
+
+func (t Table) key(kind int16) []byte { return kbin.AppendString(kbin.AppendInt16(nil, kind), t.group) }
+
+func (t Table) topicKey(id kafka.TopicID) []byte { return kbin.AppendUuid(t.key(TopicKind), id) }
+
+func (t Table) stateKey(tp kafka.TopicPartition) []byte { return appendPartition(t.key(StateKind), tp) }
+
+// Each value begins with its version and ends with its number of tagged fields.
+const (
+	valueVersion = 0
+	noTags       = 0
+)
+
+func (t Table) topicRecord(id kafka.TopicID) coordinator.Record {
+	v := kbin.AppendInt32(kbin.AppendInt16(nil, valueVersion), t.topics[id].firstAdded)
+	return coordinator.Record{Key: t.topicKey(id), Value: append(v, noTags)}
+}
+
+// stateOverhead is the maximum size of a state's record value without the encoded state, in bytes.
+const stateOverhead = 37
+
+// put sets the state of a partition, and writes its record. It copies s.encoded.
+func (t Table) put(op Op, tp kafka.TopicPartition, s state) {
+	if s.key == nil {
+		t.AddTopic(op, tp.Topic)
+		s.key = t.stateKey(tp)
+	}
+	v := kbin.AppendInt16(make([]byte, 0, stateOverhead+len(s.encoded)), valueVersion)
+	v = kbin.AppendInt64(v, int64(s.id))
+	v = kbin.AppendInt64(v, int64(s.sequence))
+	v = kbin.AppendInt32(v, int32(s.leaderEpoch))
+	v = kbin.AppendInt64(v, s.written)
+	v = kbin.AppendInt8(v, int8(s.origin))
+	v = kbin.AppendCompactBytes(v, s.encoded)
+	s.encoded = v[len(v)-len(s.encoded):]
+	t.topics[tp.Topic].states[tp.Partition] = s
+	op.Append(coordinator.Record{Key: s.key, Value: append(v, noTags)})
+}
+
+// ReadKey reads the fields of a key that follow the group. The key of a topic has partition 0.
+func ReadKey(kind int16, key *kbin.Reader) kafka.TopicPartition {
+	if kind == TopicKind {
+		return kafka.TopicPartition{Topic: key.Uuid()}
+	}
+	return readPartition(key)
+}
+
+// Replay applies the fields of a record's value, between its version and its tagged fields. After
+// compaction, a state can come before its topic.
+func (t Table) Replay(kind int16, tp kafka.TopicPartition, v *kbin.Reader) (err error) {
+	if !t.Reads(tp.Topic) {
+		t.topics[tp.Topic] = topic{math.MaxInt32, map[int32]state{}}
+	}
+	states := t.topics[tp.Topic].states
+	if kind == TopicKind {
+		t.topics[tp.Topic] = topic{v.Int32(), states}
+		return nil
+	}
+	s := state{key: t.stateKey(tp), id: uint64(v.Int64()), sequence: uint64(v.Int64()), leaderEpoch: kafka.LeaderEpoch(v.Int32()),
+		written: v.Int64(), origin: origin(v.Int8()), encoded: bytes.Clone(v.CompactBytes())}
+	if _, err = share.DecodeState(s.encoded); err == nil {
+		states[tp.Partition] = s
+	}
+	return err
+}
+
+// ReplayTombstone applies a record without a value.
+func (t Table) ReplayTombstone(kind int16, tp kafka.TopicPartition) {
+	if kind == TopicKind {
+		delete(t.topics, tp.Topic)
+	} else {
+		delete(t.topics[tp.Topic].states, tp.Partition)
+	}
+}

@@ -241,6 +241,7 @@ var stages = []stage{
 		{args: "link resume orders", refused: "has stopped"},
 		{stdin: "topics: {fresh: {}}", args: "apply - --prune --yes", refused: "follows link kafka"},
 		{args: "link back orders", refused: "no records of its own"},
+		{args: "link cutover orders --fence deny", refused: "would lock all readers out of orders, including this link"},
 		{before: []step{{args: "acl allow ANONYMOUS describe,describe-configs orders -b SOURCE"}}, args: "link cutover orders", refused: "TOPIC_AUTHORIZATION_FAILED"},
 		{before: []step{{args: "acl allow ANONYMOUS all orders -b SOURCE"}}, args: "link cutover orders"},
 		{args: "link delete kafka", refused: "topics taken"},

@@ -131,7 +131,7 @@ func appendDenied(ids []string, resp *kmsg.DescribeGroupsResponse) []string {
 // hides the login's permissions, so they are inferred from the other ACLs. If that is wrong, the
 // first record is refused, and the fence is restored.
 func (c *steps) checkWriting(ctx context.Context, topics []linkedTopic) (string, error) {
-	may, err := c.source.mayWrite(ctx, namesOf(topics))
+	may, err := c.source.permissions(ctx, namesOf(topics))
 	if err != nil {
 		return "", err
 	}
@@ -144,7 +144,7 @@ func (c *steps) checkWriting(ctx context.Context, topics []linkedTopic) (string,
 		if fenced && !lifts {
 			stay = append(stay, t.Name)
 		}
-		if writes, said := may[t.Name]; said && !writes && (!lifts || rulesBarWrites(rules, t.Name, c.source.principal())) {
+		if own, said := may[t.Name]; said && !own.has(kmsg.ACLOperationWrite) && (!lifts || rulesBarWrites(rules, t.Name, c.source.principal())) {
 			barred = append(barred, t.Name)
 		}
 	}

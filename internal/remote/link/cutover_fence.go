@@ -85,19 +85,48 @@ func (c *steps) planFence(ctx context.Context, topics []linkedTopic) (plan map[s
 	if err := c.source.mayAlter(ctx); err != nil {
 		return nil, c.unfenced(err)
 	}
-	fence := cmp.Or(c.Fence, FenceAuto)
-	if fence == FenceAuto && len(bare) > 0 {
-		if fence, err = c.source.fenceOfBare(ctx, bare); err != nil {
+	fence := c.Fence
+	if len(bare) > 0 && fence != FenceAllow && topics[0].State.Fed() { // a return restores the fence that it had removed
+		if fence, err = c.fenceOfBare(ctx, rules, bare); err != nil {
 			return nil, err
 		}
-	}
-	if c.Fence == FenceDeny && len(bare) > 0 && c.DryRun {
-		c.warn("if the source has %s=true, the fence locks the readers of these topics out; use --fence %s then: %s", allowAllKey, FenceAllow, some(bare))
 	}
 	for _, name := range bare {
 		plan[name] = fence
 	}
 	return plan, nil
+}
+
+// fenceOfBare returns the fence for topics without ACLs. It does not guess: the wrong fence would
+// lock readers out, or let everyone read.
+//
+// The link reads these topics although no ACL allows it. So either the source lets everyone use
+// such topics, or the link's login needs no ACLs. In the first case a DENY alone also locks out the
+// link, and the cutover could not finish. FenceDeny therefore needs evidence of the second case.
+func (c *steps) fenceOfBare(ctx context.Context, rules []kmsg.DescribeACLsResponseResource, bare []string) (Fence, error) {
+	open, shown, err := c.source.allowsUncovered(ctx)
+	switch {
+	case err != nil:
+		return "", err
+	case shown && !open:
+		return FenceDeny, nil
+	case shown && c.Fence != FenceDeny:
+		return FenceAllow, nil
+	case c.Fence != FenceDeny:
+		return "", refusal("the source has no ACL for %s, and does not show its %s: if that is true, use --fence %s, which keeps "+
+			"everyone's access except writing; otherwise use --fence %s", some(bare), allowAllKey, FenceAllow, FenceDeny)
+	}
+	if exempt, err := c.source.needsNoACLs(ctx, rules); err != nil || exempt {
+		c.warn("if the source has %s=true, the fence locks the readers of these topics out; use --fence %s then: %s", allowAllKey, FenceAllow, some(bare))
+		return FenceDeny, err
+	}
+	cause := "has " + allowAllKey + "=true"
+	if !shown {
+		cause = "may have " + allowAllKey + "=true"
+	}
+	return "", refusal("--fence %s would lock all readers out of %s, including this link: the source has no ACL for them, and %s. "+
+		"Use --fence %s, which keeps everyone's access except writing, or first allow the link's login READ and DESCRIBE_CONFIGS on them at the source",
+		FenceDeny, some(bare), cause, FenceAllow)
 }
 
 // unfenced turns a source's refusal to create a fence into a warning, unless the operator has
@@ -252,8 +281,8 @@ func (c *steps) noteIgnoredFences(ctx context.Context, topics []linkedTopic) {
 	if len(topics) == 0 {
 		return
 	}
-	may, _ := c.source.mayWrite(ctx, namesOf(topics)) // the watch of open topics finds records that get past the fence
-	if passed := slices.DeleteFunc(namesOf(topics), func(name string) bool { return !may[name] }); len(passed) > 0 {
+	may, _ := c.source.permissions(ctx, namesOf(topics)) // the watch of open topics finds records that get past the fence
+	if passed := slices.DeleteFunc(namesOf(topics), func(name string) bool { return !may[name].has(kmsg.ACLOperationWrite) }); len(passed) > 0 {
 		c.warn("the link's own login still may write at the source, so the fence does not stop clients like it, "+
 			"such as super users: %s", some(passed))
 	}
@@ -271,31 +300,25 @@ func (s *Source) mayAlter(ctx context.Context) error {
 	return nil
 }
 
-// fenceOfBare returns the right fence for topics without ACLs. It does not guess: the wrong fence
-// would lock readers out, or let everyone read.
-func (s *Source) fenceOfBare(ctx context.Context, topics []string) (Fence, error) {
+// allowsUncovered returns the source's allow.everyone.if.no.acl.found, if the source shows it.
+func (s *Source) allowsUncovered(ctx context.Context) (open, shown bool, err error) {
 	brokers, err := (&kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{}}).RequestWith(ctx, s.Client)
 	if err != nil || len(brokers.Brokers) == 0 {
-		return "", fmt.Errorf("ask the source for its brokers: %w", cmp.Or(err, errNoAnswer))
+		return false, false, fmt.Errorf("ask the source for its brokers: %w", cmp.Or(err, errNoAnswer))
 	}
 	req := kmsg.NewPtrDescribeConfigsRequest()
 	req.Resources = []kmsg.DescribeConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeBroker, ResourceName: fmt.Sprint(brokers.Brokers[0].NodeID)}}
 	resp, err := req.RequestWith(ctx, s.Client)
 	if err != nil {
-		return "", fmt.Errorf("read the configuration of the source: %w", err)
+		return false, false, fmt.Errorf("read the configuration of the source: %w", err)
 	}
-	if len(resp.Resources) == 1 && resp.Resources[0].ErrorCode == 0 {
-		configs := resp.Resources[0].Configs
-		switch i := slices.IndexFunc(configs, func(e kmsg.DescribeConfigsResponseResourceConfig) bool { return e.Name == allowAllKey }); {
-		case i < 0:
-			return FenceDeny, nil
-		case configs[i].Value == nil: // Kafka hides the values of its plug-ins' keys
-		case strings.EqualFold(strings.TrimSpace(*configs[i].Value), "true"):
-			return FenceAllow, nil
-		default:
-			return FenceDeny, nil
+	if len(resp.Resources) != 1 || resp.Resources[0].ErrorCode != 0 {
+		return false, false, nil
+	}
+	for _, e := range resp.Resources[0].Configs {
+		if e.Name == allowAllKey { // Kafka hides the values of its plug-ins' keys
+			return e.Value != nil && strings.EqualFold(strings.TrimSpace(*e.Value), "true"), e.Value != nil, nil
 		}
 	}
-	return "", refusal("the source has no rule for %s, and does not show its %s: if that is true, use --fence %s, which keeps "+
-		"everyone's access except writing; otherwise use --fence %s", some(topics), allowAllKey, FenceAllow, FenceDeny)
+	return false, true, nil
 }

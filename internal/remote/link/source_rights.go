@@ -17,9 +17,12 @@ const mskAddress = `(?i)\.kafka(-serverless)?\.[a-z0-9-]+\.amazonaws\.com(\.cn)?
 // usesIAM reports whether the source's clients may log in with AWS IAM, to which ACLs do not apply.
 // An MSK cluster can offer that even if the link uses another kind of login.
 func (s *Source) usesIAM() bool {
+	return s.logsInWithIAM() || slices.ContainsFunc(s.link.Bootstrap, regexp.MustCompile(mskAddress).MatchString)
+}
+
+func (s *Source) logsInWithIAM() bool {
 	settings, err := login.Parse(s.properties)
-	return err == nil && strings.EqualFold(settings.Mechanism, login.MSKIAM) ||
-		slices.ContainsFunc(s.link.Bootstrap, regexp.MustCompile(mskAddress).MatchString)
+	return err == nil && strings.EqualFold(settings.Mechanism, login.MSKIAM)
 }
 
 // principal returns the login's principal as ACLs name it; "" if only the source knows it.
@@ -34,9 +37,14 @@ func (s *Source) principal() string {
 	return ""
 }
 
-// mayWrite reports for each topic whether the login has WRITE now. Topics for which the source does
-// not report that, as before Kafka 2.3, are omitted.
-func (s *Source) mayWrite(ctx context.Context, topics []string) (map[string]bool, error) {
+// permissions is a set of operations, as Kafka's responses encode it.
+type permissions int32
+
+func (p permissions) has(o kmsg.ACLOperation) bool { return p&(1<<o) != 0 }
+
+// permissions returns the login's permissions on the topics, or with nil on all. It omits topics
+// for which the source does not report them, as before Kafka 2.3.
+func (s *Source) permissions(ctx context.Context, topics []string) (map[string]permissions, error) {
 	req := kmsg.NewPtrMetadataRequest()
 	req.AllowAutoTopicCreation, req.IncludeTopicAuthorizedOperations = false, true
 	for _, name := range topics {
@@ -46,32 +54,57 @@ func (s *Source) mayWrite(ctx context.Context, topics []string) (map[string]bool
 	if err != nil {
 		return nil, err
 	}
-	may := map[string]bool{}
+	may := map[string]permissions{}
 	for _, t := range resp.Topics {
 		if t.Topic != nil && t.ErrorCode == 0 && t.AuthorizedOperations > 0 {
-			may[*t.Topic] = t.AuthorizedOperations&(1<<kmsg.ACLOperationWrite) != 0
+			may[*t.Topic] = permissions(t.AuthorizedOperations)
 		}
 	}
 	return may, nil
+}
+
+// needsNoACLs reports whether the login is known to get its permissions elsewhere, as a super user
+// does. The evidence is a topic with ACLs, on which the login has a permission that none grants.
+func (s *Source) needsNoACLs(ctx context.Context, rules []kmsg.DescribeACLsResponseResource) (bool, error) {
+	if s.logsInWithIAM() {
+		return true, nil
+	}
+	all, err := s.permissions(ctx, nil)
+	principal := s.principal()
+	for topic, may := range all {
+		covered, _ := coverage(rules, topic)
+		for _, o := range []kmsg.ACLOperation{kmsg.ACLOperationRead, kmsg.ACLOperationDelete} {
+			if covered && may.has(o) && !grants(rules, topic, principal, o) {
+				return true, nil
+			}
+		}
+	}
+	return false, err
+}
+
+// grants reports whether an ACL allows a principal an operation on a topic. An empty principal
+// matches any.
+func grants(rules []kmsg.DescribeACLsResponseResource, topic, principal string, o kmsg.ACLOperation) bool {
+	return slices.ContainsFunc(rules, func(r kmsg.DescribeACLsResponseResource) bool {
+		return appliesTo(r, topic) && slices.ContainsFunc(r.ACLs, func(a kmsg.DescribeACLsResponseResourceACL) bool {
+			return a.PermissionType == kmsg.ACLPermissionTypeAllow && (a.Operation == o || a.Operation == kmsg.ACLOperationAll) &&
+				(a.Principal == everyone || a.Principal == principal || principal == "")
+		})
+	})
 }
 
 // rulesBarWrites reports whether the ACLs would keep a login from writing a topic, even without the
 // fence. That is certain only if they are also what lets it read, because a source can have roles
 // too. An empty principal matches any.
 func rulesBarWrites(rules []kmsg.DescribeACLsResponseResource, topic, principal string) bool {
-	var reads, writes, denied bool
 	for _, r := range rules {
 		for _, a := range r.ACLs {
-			own := a.Principal == everyone || a.Principal == principal
-			allows := func(o kmsg.ACLOperation) bool { return a.Operation == o || a.Operation == kmsg.ACLOperationAll }
-			switch {
-			case !appliesTo(r, topic), isFence(a):
-			case a.PermissionType == kmsg.ACLPermissionTypeDeny:
-				denied = denied || own && a.Host == "*" && allows(kmsg.ACLOperationWrite)
-			case own || principal == "":
-				reads, writes = reads || allows(kmsg.ACLOperationRead), writes || allows(kmsg.ACLOperationWrite)
+			own := (a.Principal == everyone || a.Principal == principal) && a.Host == "*"
+			writing := a.Operation == kmsg.ACLOperationWrite || a.Operation == kmsg.ACLOperationAll
+			if appliesTo(r, topic) && a.PermissionType == kmsg.ACLPermissionTypeDeny && own && writing && !isFence(a) {
+				return true
 			}
 		}
 	}
-	return denied || reads && !writes
+	return grants(rules, topic, principal, kmsg.ACLOperationRead) && !grants(rules, topic, principal, kmsg.ACLOperationWrite)
 }

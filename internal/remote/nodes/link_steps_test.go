@@ -68,15 +68,45 @@ func TestDryRunOfACancellationAsksTheSource(t *testing.T) {
 }
 
 func TestCutoverExplainsAFenceThatLocksReadersOut(t *testing.T) {
-	nodetest.Run(t, func(t *testing.T) {
+	nodetest.RunWithBothProducers(t, func(t *testing.T) {
 		const deny = `{"topics":["orders"],"fence":"deny"}`
 		l := linkedTo(t, openSource...)
 		nodetest.CreateTopic(t, l.admin, "orders", 1)
 		l.create("")
 		l.awaitEnd("orders", 0, 0)
-		l.done("cutover?dry_run=true", deny, "locks the readers of these topics out")
+		nodetest.CreateTopic(t, l.admin, "other", 1)
+		l.changeRules(l.source, []acl.Rule{linkRule(acl.Allow, "ANONYMOUS", acl.All, acl.Topic, "other")}, nil)
+		before := l.sourceRules()
+		for _, path := range []string{"cutover?dry_run=true", "cutover"} {
+			l.refused(path, deny, "would lock all readers out of orders, including this link")
+			if l.wantState("orders", metadata.LinkFollowing); l.sourceRules() != before {
+				t.Fatalf("%s has left the ACLs %s", path, l.sourceRules())
+			}
+		}
+
+		// The link's own ACL disappears while the cutover waits.
+		own := []acl.Rule{linkRule(acl.Allow, "ANONYMOUS", acl.All, acl.Topic, "orders")}
+		l.changeRules(l.source, own, nil)
+		l.transact(l.source, "t", 1, "orders")
+		l.until("open transaction", "cutover", deny)
+		l.changeRules(l.source, nil, own)
 		l.refused("cutover", deny, "all readers are locked out")
 		l.done("cutover", cancelOrders, "removed the fence")
+	})
+}
+
+// The fence does not lock out a super user, so the operator may choose it.
+func TestSuperUserMayLockReadersOut(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		const deny = `{"topics":["orders"],"fence":"deny"}`
+		l := linkedTo(t, append(openSource, "super.users=User:ANONYMOUS")...)
+		nodetest.CreateTopic(t, l.admin, "orders", 1)
+		nodetest.CreateTopic(t, l.admin, "other", 1)
+		l.changeRules(l.source, []acl.Rule{linkRule(acl.Allow, "alice", acl.All, acl.Topic, "other")}, nil)
+		l.create(`,"scope":{"skip":["acls"]}`)
+		l.awaitEnd("orders", 0, 0)
+		l.done("cutover?dry_run=true", deny, "locks the readers of these topics out")
+		l.done("cutover", deny, "locks the readers of these topics out", "opened for writing")
 	})
 }
 

@@ -246,6 +246,8 @@ var stages = []stage{
 		{before: []step{{args: "acl allow ANONYMOUS all orders -b SOURCE"}}, args: "link cutover orders"},
 		{args: "link delete kafka", refused: "topics taken"},
 		{before: []step{{args: "acl deny ANONYMOUS write orders -b SOURCE"}}, args: "link back orders", refused: "may not write at the source"},
+		{before: []step{{args: "group reset-offsets mixed --topic orders --to end"}, {args: "group reset-offsets mixed --share --topic taken --to end -b SOURCE"}},
+			args: "link back orders", refused: "groups: 1 failed (mixed)"},
 		{before: []step{{args: "link update --exclude taken"}}, args: "link delete kafka"},
 	}},
 	{"nodes", func(t testing.TB) (addr, _ string) {

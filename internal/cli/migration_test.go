@@ -142,3 +142,51 @@ func TestLinkAccountsForGroupsThatTakeNoOffsets(t *testing.T) {
 		})
 	})
 }
+
+func TestLinkBackAccountsForEverything(t *testing.T) {
+	clitest.Bubble(t, func(t testing.TB) {
+		source, _ := registryNode(t)
+		addr, _ := registryNode(t)
+		runSteps(t, source, []step{
+			{stdin: "a\n", args: "produce orders"},
+			{stdin: "a\n", args: "produce payments"},
+			{stdin: "a\n", args: "produce refunds"},
+			{stdin: "a\n", args: "produce scratch"},
+			{args: "group reset-offsets billing --topic orders --to end"},
+			{args: "group reset-offsets trial --topic scratch --to end"},
+			{stdin: exportWith("", "AVRO", `"int"`), args: "schema import -"},
+		})
+		runSteps(t, addr, []step{
+			{args: "link create --exclude scratch " + source},
+			{args: "link cutover orders payments"},
+			{stdin: "b\n", args: "produce orders"},
+			{stdin: "b\n", args: "produce own"},
+			{stdin: `"long"`, args: "schema register own - --type avro"},
+			{args: "group reset-offsets billing --topic orders --to end"},
+			{args: "group reset-offsets local --topic own --to end"},
+			{args: "group reset-offsets mixed --topic orders --to end"},
+			{args: "group reset-offsets mixed --share --topic scratch --to end -b " + source},
+			{args: "link back orders", code: 1, want: "groups: 1 failed (mixed): the source has a group of that name and of another type"},
+			{stdin: "c\n", args: "produce payments"},
+			{args: "link update --groups billing,local,late"},
+			{args: "link back orders --dry-run", want: "groups: 1 pending (billing): not returned yet"},
+		})
+		code, out, errs := run(t, "link", "back", "orders", "-b", addr)
+		for _, want := range []string{
+			"returned 1 record of orders-0", "topics: 1 returned\n", "topics: 1 left out (own): only this cluster has them",
+			"topics: 1 left out (payments): not named", "topics: 1 left out (refunds): not cut over", "topics: 1 left out (scratch): only the source",
+			"groups: 1 returned\n", "groups: 1 left out (local): no offsets", "groups: 1 left out (mixed): not selected", "groups: 1 left out (trial): only the source",
+			"schemas: 1 left out (s1 version 1 (ID 1)): the source has them", "schemas: 1 left out (own version 1 (ID ",
+		} {
+			if code != 0 || !strings.Contains(out, want) {
+				t.Errorf("link back exits with %d, and should say %q:\n%s%s", code, want, out, errs)
+			}
+		}
+		runSteps(t, addr, []step{
+			{args: "group reset-offsets late --topic orders --to end"},
+			{args: "link back --all", code: 1, want: "groups: 1 failed (late): the source lacks some of their offsets"},
+			{args: "link back --all --force", code: 1, want: "topics: 2 returned\n"},
+			{args: "consume payments --from 1 -n 1 -b " + source, want: "=c\n"},
+		})
+	})
+}

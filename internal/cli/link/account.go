@@ -18,7 +18,7 @@ import (
 // the link is about to copy. topics are those that the command names; nil stands for all.
 func (s *stepper) account(cmd *cobra.Command, link string, topics []string, patience time.Duration) ([]api.LinkItem, error) {
 	for began, noted := time.Now(), time.Now(); ; {
-		result, err := send(cmd, s.c, request{method: http.MethodPost, path: linkPath(link) + "/account", body: api.LinkAccounting{Topics: topics}})
+		result, err := send(cmd, s.c, request{method: http.MethodPost, path: linkPath(link) + "/account", body: api.LinkAccounting{Topics: topics, Back: s.back}})
 		if err != nil || result.Link == nil {
 			return nil, err
 		}
@@ -50,11 +50,15 @@ func ofConcern(items []api.LinkItem, topics []string, outcomes ...string) (lines
 	return lines
 }
 
-// incomplete returns an error that names what the link has not copied although it should.
-func incomplete(items []api.LinkItem, link string, topics []string) error {
-	lines := ofConcern(items, topics, api.LinkPending, api.LinkFailed)
-	if lines == nil {
+// incomplete returns an error that names the items with one of the outcomes, if there are any.
+func (s *stepper) incomplete(items []api.LinkItem, link string, topics []string, outcomes ...string) error {
+	lines := ofConcern(items, topics, outcomes...)
+	switch {
+	case lines == nil:
 		return nil
+	case s.back:
+		return fmt.Errorf("link %s cannot return all that it selects:\n%s\n"+
+			"To do without these, use `chronik link update %[1]s` with --groups or --skip", link, strings.Join(lines, "\n"))
 	}
 	return fmt.Errorf("link %s has not copied all that it selects:\n%s\n"+
 		"To do without these, use `chronik link update %[1]s` with --exclude, --groups or --skip", link, strings.Join(lines, "\n"))
@@ -86,14 +90,20 @@ func printAccount(w io.Writer, items []api.LinkItem) error {
 // settle adds the account to the result of a step, and returns why the command fails. Without an
 // account it fails only if sure is set: the source may be lost or switched off.
 func (s *stepper) settle(cmd *cobra.Command, p *api.LinkProgress, link string, topics []string, sure bool) (err error) {
-	patience := s.waitMax
-	if !sure {
+	patience, failures := s.waitMax, []string{api.LinkPending, api.LinkFailed}
+	if s.back && s.dryRun { // everything that would be returned is pending
+		patience, failures = 0, []string{api.LinkFailed}
+	} else if !sure {
 		patience = 0
 	}
 	if p.Account, err = s.account(cmd, link, topics, patience); err == nil {
-		return incomplete(p.Account, link, topics)
+		return s.incomplete(p.Account, link, topics, failures...)
 	}
-	err = fmt.Errorf("cannot tell whether link %s has copied all that it selects: %w", link, err)
+	verb := "copied"
+	if s.back {
+		verb = "returned"
+	}
+	err = fmt.Errorf("cannot tell whether link %s has %s all that it selects: %w", link, verb, err)
 	if status := api.Status(err); sure && status != http.StatusNotFound && status != http.StatusMethodNotAllowed { // of an earlier release
 		return err
 	}

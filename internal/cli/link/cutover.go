@@ -61,7 +61,7 @@ func (s *stepper) cutOver(cmd *cobra.Command, link string, named []string, body 
 	}
 	if !body.Cancel && !body.Force {
 		items, _ := s.account(cmd, link, named, s.waitMax) // the cutover waits for the source, and asks again at its end
-		if err := incomplete(items, link, named); err != nil {
+		if err := s.incomplete(items, link, named, api.LinkPending, api.LinkFailed); err != nil {
 			return fmt.Errorf("%w\nThis command has changed nothing", err)
 		}
 	}

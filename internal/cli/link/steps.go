@@ -28,6 +28,7 @@ type stepper struct {
 	c       *connect.ClusterFlags
 	waitMax time.Duration
 	dryRun  bool
+	back    bool   // the command is a return
 	undo    string // says how to take back what was done so far
 }
 

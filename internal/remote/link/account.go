@@ -19,10 +19,11 @@ type Outcome string
 
 // The outcomes, in the order in which an account lists them.
 const (
-	Copied  Outcome = "copied"
-	LeftOut Outcome = "left out" // on purpose
-	Pending Outcome = "pending"  // the link copies it without an operator's help
-	Failed  Outcome = "failed"   // also items that the source hides, unless they are left out
+	Copied   Outcome = "copied"
+	Returned Outcome = "returned" // only in the account of a return
+	LeftOut  Outcome = "left out" // on purpose
+	Pending  Outcome = "pending"  // the link copies it without an operator's help
+	Failed   Outcome = "failed"   // also items that the source hides, unless they are left out
 )
 
 const partTopics = "topics"
@@ -40,10 +41,11 @@ type accountant struct {
 	*copier
 	status *Status
 	names  map[[3]string][]string // by part, outcome and reason
+	paused bool                   // so nothing that is pending will be copied
 }
 
 func (a *accountant) add(part string, o Outcome, why string, names ...string) {
-	if o == Pending && a.link.Paused {
+	if o == Pending && a.paused {
 		o, why = Failed, "the link is paused"
 	}
 	key := [3]string{part, string(o), why}
@@ -81,15 +83,19 @@ func (s *Service) visit(ctx context.Context, link string) (status *Status, sourc
 	return status, source, catalog, err
 }
 
-func (s *Service) account(ctx context.Context, status *Status, source *Source, catalog *Catalog, topics []string) (items []Item) {
-	a := &accountant{s.newCopier(status.Link, source), status, map[[3]string][]string{}}
+func (s *Service) account(ctx context.Context, status *Status, source *Source, catalog *Catalog, topics []string) []Item {
+	a := &accountant{s.newCopier(status.Link, source), status, map[[3]string][]string{}, status.Link.Paused}
 	a.forTopics(ctx, catalog)
 	a.forGroups(ctx, topics)
 	a.forSchemas(ctx)
+	return a.items()
+}
+
+func (a *accountant) items() (items []Item) {
 	for key, names := range a.names {
 		items = append(items, Item{key[0], Outcome(key[1]), key[2], slices.Sorted(slices.Values(names))})
 	}
-	parts, outcomes := []string{partTopics, partGroups, partSchemas}, []Outcome{Copied, LeftOut, Pending, Failed}
+	parts, outcomes := []string{partTopics, partGroups, partSchemas}, []Outcome{Copied, Returned, LeftOut, Pending, Failed}
 	slices.SortFunc(items, func(a, b Item) int {
 		return cmp.Or(slices.Index(parts, a.Part)-slices.Index(parts, b.Part),
 			slices.Index(outcomes, a.Outcome)-slices.Index(outcomes, b.Outcome), cmp.Compare(a.Why, b.Why))

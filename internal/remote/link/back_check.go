@@ -13,7 +13,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/cluster/metadata"
-	"chronik/internal/coord/schemas"
 )
 
 // checkReturn checks whether a return would fail or do harm, while clients can still write here.
@@ -177,15 +176,7 @@ func (c *steps) checkWritingAgain(ctx context.Context, topics []linkedTopic) err
 
 // warnOfSchemas names the schemas that were registered here, which a return does not send.
 func (c *steps) warnOfSchemas(ctx context.Context) {
-	theirs := schemas.NewForeign(ScopeOf(c.link).schemaContext())
-	if copier := c.s.newCopier(c.link, c.source); !ScopeOf(c.link).skips(partSchemas) {
-		ctx, cancel := context.WithTimeout(ctx, callMax/3)
-		defer cancel()
-		if m, _, err := copier.planSchemas(ctx, &ownership{moved: true}); err == nil && m != nil {
-			theirs = copier.registry.Foreign
-		}
-	}
-	if own, err := c.s.o.Schemas.Unknown(ctx, theirs); err != nil {
+	if _, own, err := c.s.newCopier(c.link, c.source).ownSchemas(ctx); err != nil {
 		c.warn("cannot tell whether the source lacks schemas of this cluster: %s", text(err))
 	} else if own != nil {
 		c.warn("schemas are not returned; if returned records use these, import them into the source's registry with their IDs: %s", some(own))

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/sync/errgroup"
 
+	"chronik/internal/base/human"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 	"chronik/internal/cluster/metadata"
@@ -78,8 +79,8 @@ func (c *steps) sendAll(ctx context.Context, j *job, status *Status, catalog *Ca
 	for _, d := range all {
 		ends[d.own.name] = d.end
 		c.Warnings = append(c.Warnings, d.warnings...)
-		c.Did = append(c.Did, fmt.Sprintf("returned %d records of %s, which ends at offset %d here and at %d at the source; %s",
-			d.records, d.own.name, d.own.to, d.end, cmp.Or(d.differs, "all records have the same offsets")))
+		c.Did = append(c.Did, fmt.Sprintf("returned %s of %s, which ends at offset %d here and at %d at the source; %s",
+			human.Count(d.records, "record"), d.own.name, d.own.to, d.end, cmp.Or(d.differs, "all records have the same offsets")))
 	}
 	if cleaned, err := c.cleaned(ctx, topics); err != nil { // compaction has gone on meanwhile
 		return err

@@ -318,7 +318,7 @@ func (c *cutover) verifyRest(topics []linkedTopic, when string) error {
 		}
 	}
 	if c.Compared = nil; records > 0 {
-		c.did("verified %d more records %s", records, when)
+		c.did("verified %s %s", human.Count(records, "more record"), when)
 	}
 	return nil
 }

@@ -74,7 +74,7 @@ func TestBackKeepsTheFenceUntilItCanSend(t *testing.T) {
 		l.refused("back", orders, "is too large")
 		wantFenced(metadata.LinkReturning)
 		l.alterTopic(l.admin, "orders", map[string]*string{"max.message.bytes": new("1000000")})
-		l.done("back", orders, "returned 1 records")
+		l.done("back", orders, "returned 1 record of")
 	})
 }
 

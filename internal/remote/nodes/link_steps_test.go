@@ -180,7 +180,7 @@ func TestBackNamesMissingRights(t *testing.T) {
 		l.wantState("orders", metadata.LinkOpen)
 		l.refused("back", forceOrders, "remove a fence that the link has not made. The topics refuse writes here")
 		l.changeRules(l.source, nil, fence[1:])
-		l.done("back", orders, "returned 1 records")
+		l.done("back", orders, "returned 1 record of")
 	})
 }
 

@@ -76,6 +76,8 @@ type CutoverPartition struct {
 // LinkAccounting is the body of POST /v1/links/{link}/account.
 type LinkAccounting struct {
 	Topics []string `json:"topics,omitempty"` // in which the offsets of groups count; by default all
+	// Back asks for the account of a return of these topics, which covers both clusters.
+	Back bool `json:"back,omitempty"`
 }
 
 // Outcomes of a LinkItem that the commands act on.
@@ -87,7 +89,7 @@ const (
 // LinkItem says what has become of topics, groups or schemas of a link's source.
 type LinkItem struct {
 	Part    string   `json:"part"`    // topics, groups or schemas
-	Outcome string   `json:"outcome"` // copied, left out, pending or failed
+	Outcome string   `json:"outcome"` // copied, returned, left out, pending or failed
 	Why     string   `json:"why,omitempty"`
 	Names   []string `json:"names,omitempty"` // without any, the item is about the whole part
 }

@@ -57,7 +57,11 @@ func accountForLink(ctx context.Context, c *changeRequest, body *api.LinkAccount
 	if err != nil {
 		return v, err
 	}
-	items, err := c.Links.Account(ctx, l.Name, body.Topics)
+	account := c.Links.Account
+	if body.Back {
+		account = c.Links.ReturnAccount
+	}
+	items, err := account(ctx, l.Name, body.Topics)
 	v.Link = &api.LinkResult{Name: l.Name, Account: linkAccount(items)}
 	return v, err
 }

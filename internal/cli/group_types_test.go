@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"chronik/internal/cli/connect"
+	"chronik/internal/node/admin"
 	"chronik/internal/node/http/api"
 	"chronik/internal/testing/clitest"
 	"chronik/internal/testing/testkit"
@@ -83,7 +83,7 @@ func TestShareGroupCommands(t *testing.T) {
 }
 
 func httpClientOf(t testing.TB, client *kgo.Client) api.Client {
-	req := connect.ConfigsRequest(kmsg.ConfigResourceTypeBroker, []string{"1"}, "http")
+	req := admin.ConfigsRequest(kmsg.ConfigResourceTypeBroker, []string{"1"}, "http")
 	resp, err := req.RequestWith(testkit.Context(t, time.Minute), client)
 	if err != nil {
 		t.Fatal(err)

@@ -27,6 +27,7 @@
 //   - auth: logins
 //   - producer, deadletter: write the records of HTTP clients, and the dead letters of share groups
 //   - records: reads pages, exports and streams of records
+//   - admin: changes topics, groups, users, ACLs and quotas, for commands and routes
 //   - retention: computes which records a change of configuration deletes
 //   - protection: refuses a start that would leave a secured node open
 //   - broker: assembles a node from all wings

@@ -9,15 +9,13 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
-	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/acl"
 	"chronik/internal/base/shell"
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/exit"
 	"chronik/internal/cli/output"
+	"chronik/internal/node/admin"
 	"chronik/internal/node/http/api"
 )
 
@@ -104,29 +102,28 @@ begin with the rest; * alone for all.`,
 			if err != nil {
 				return usage(err)
 			}
-			req := kmsg.NewPtrCreateACLsRequest()
 			for i := range rules {
 				rules[i].Permission = permission
 				if err := rules[i].Check(); err != nil {
 					return exit.Usage(err)
 				}
-				req.Creations = append(req.Creations, rules[i].Creation())
 			}
-			return c.WithClient(cmd, func(ctx context.Context, client *kgo.Client) error {
-				resp, err := req.RequestWith(ctx, client)
+			return c.Administer(cmd, func(ctx context.Context, a admin.Client) error {
+				errs, err := a.CreateACLs(ctx, rules...)
 				if err != nil {
 					return err
 				}
 				var failed []error
-				for i, result := range resp.Results {
-					if err := connect.BrokerError(result.ErrorCode, result.ErrorMessage); err != nil {
-						failed = append(failed, err)
-					} else if err := output.Println(cmd, rules[i]); err != nil {
+				for i, err := range errs {
+					if err == nil {
+						err = output.Println(cmd, rules[i])
+					}
+					if err != nil {
 						failed = append(failed, err)
 					}
 				}
 				if len(failed) == 0 {
-					noteUnknownUser(ctx, cmd, client, args[0])
+					noteUnknownUser(ctx, cmd, a, args[0])
 				}
 				return firstOfEach(failed)
 			})
@@ -145,12 +142,12 @@ begin with the rest; * alone for all.`,
 // noteUnknownUser prints a hint if a rule names a user that the cluster does not have, which may be
 // a typo. An unknown user is not an error: users of certificates, tokens and the configuration are
 // not listed.
-func noteUnknownUser(ctx context.Context, cmd *cobra.Command, client *kgo.Client, user string) {
+func noteUnknownUser(ctx context.Context, cmd *cobra.Command, a admin.Client, user string) {
 	name := strings.TrimPrefix(user, "User:")
 	if name == "" || name == acl.Any || name == "ANONYMOUS" || strings.Contains(name, "=") { // the subject of a certificate
 		return
 	}
-	if known, err := connect.UserMechanisms(ctx, kadm.NewClient(client), name); err != nil || len(known) > 0 {
+	if known, err := a.Mechanisms(ctx, name); err != nil || len(known) > 0 {
 		return // the rule is stored, whether or not the users can be listed
 	}
 	_, _ = fmt.Fprintf(cmd.ErrOrStderr(), "note: the cluster has no user %s; `chronik user add %s` adds it, and `chronik user list` shows all users. "+
@@ -161,6 +158,9 @@ func noteUnknownUser(ctx context.Context, cmd *cobra.Command, client *kgo.Client
 func firstOfEach(errs []error) error {
 	seen := map[string]bool{}
 	return errors.Join(slices.DeleteFunc(errs, func(err error) bool {
+		if err == nil {
+			return true
+		}
 		repeated := seen[err.Error()]
 		seen[err.Error()] = true
 		return repeated
@@ -189,11 +189,7 @@ resources. Write names as 'chronik acl list' shows them.`,
 			if err != nil {
 				return usage(err)
 			}
-			req := kmsg.NewPtrDeleteACLsRequest()
-			for _, f := range filters {
-				req.Filters = append(req.Filters, f.Deletion())
-			}
-			return c.WithClient(cmd, func(ctx context.Context, client *kgo.Client) error { return removeRules(ctx, cmd, client, req) })
+			return c.Administer(cmd, func(ctx context.Context, a admin.Client) error { return removeACLs(ctx, cmd, a, filters) })
 		},
 	}
 	cmd.Flags().StringVar(&permission, "permission", "", "only rules of this `KIND`: allow or deny")
@@ -202,50 +198,15 @@ resources. Write names as 'chronik acl list' shows them.`,
 	return cmd
 }
 
-func removeRules(ctx context.Context, cmd *cobra.Command, client *kgo.Client, req *kmsg.DeleteACLsRequest) error {
-	resp, err := req.RequestWith(ctx, client)
-	if err != nil {
-		return err
+func removeACLs(ctx context.Context, cmd *cobra.Command, a admin.Client, filters []acl.Filter) error {
+	removed, errs, err := a.DeleteACLs(ctx, filters...)
+	for _, r := range removed {
+		errs = append(errs, output.Println(cmd, "removed:", r))
 	}
-	var failed []error
-	removed := 0
-	for _, result := range resp.Results {
-		if err := connect.BrokerError(result.ErrorCode, result.ErrorMessage); err != nil {
-			failed = append(failed, err)
-		}
-		for _, m := range result.MatchingACLs {
-			if err := output.Println(cmd, "removed:", acl.Deleted(m)); err != nil {
-				return err
-			}
-			removed++
-		}
-	}
-	if len(failed) == 0 && removed == 0 {
+	if err = firstOfEach(append(errs, err)); err == nil && len(removed) == 0 {
 		return errors.New("no such rule: `chronik acl list` shows all rules")
 	}
-	return firstOfEach(failed)
-}
-
-// DescribeRules returns the cluster's rules.
-func DescribeRules(ctx context.Context, client kmsg.Requestor) ([]acl.Rule, error) {
-	req := kmsg.NewPtrDescribeACLsRequest()
-	req.ResourceType, req.ResourcePatternType = kmsg.ACLResourceTypeAny, kmsg.ACLResourcePatternTypeAny
-	req.Operation, req.PermissionType = kmsg.ACLOperationAny, kmsg.ACLPermissionTypeAny
-	resp, err := req.RequestWith(ctx, client)
-	if err == nil {
-		err = connect.BrokerError(resp.ErrorCode, resp.ErrorMessage)
-	}
-	if err != nil {
-		return nil, err
-	}
-	var rules []acl.Rule
-	for _, r := range resp.Resources {
-		for _, a := range r.ACLs {
-			rules = append(rules, acl.Rule{Resource: r.ResourceType, Pattern: r.ResourcePatternType, Name: r.ResourceName, Principal: a.Principal, Host: a.Host,
-				Operation: a.Operation, Permission: a.PermissionType})
-		}
-	}
-	return rules, nil
+	return err
 }
 
 func newList(c *connect.Flags) *cobra.Command {
@@ -256,8 +217,8 @@ func newList(c *connect.Flags) *cobra.Command {
   chronik acl list alice --json`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return c.WithClient(cmd, func(ctx context.Context, client *kgo.Client) error {
-				rules, err := DescribeRules(ctx, client)
+			return c.Administer(cmd, func(ctx context.Context, a admin.Client) error {
+				rules, err := a.ACLs(ctx)
 				if err != nil {
 					return err
 				}

@@ -3,21 +3,20 @@ package acl
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
-	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/acl"
+	"chronik/internal/base/config"
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/output"
 	"chronik/internal/cluster/metadata"
+	"chronik/internal/node/admin"
 )
 
 func newSuper(c *connect.Flags) *cobra.Command {
@@ -32,8 +31,8 @@ names more.`,
   chronik acl super remove admin`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return c.WithAdmin(cmd, func(ctx context.Context, admin *kadm.Client) error {
-				all, err := superUsers(ctx, admin)
+			return c.Administer(cmd, func(ctx context.Context, a admin.Client) error {
+				all, err := superUsers(ctx, a)
 				if err != nil {
 					return err
 				}
@@ -59,17 +58,16 @@ func newSuperChange(c *connect.Flags, add bool) *cobra.Command {
 		Example: "  chronik acl super add alice",
 		Args:    cobra.MinimumNArgs(1),
 	}
-	op, did := kadm.AppendConfig, "is a super user"
+	op, did := kmsg.IncrementalAlterConfigOpAppend, "is a super user"
 	if !add {
 		cmd.Use, cmd.Short, cmd.Example = "remove USER...", "Remove users from the super users of the cluster", "  chronik acl super remove admin"
 		cmd.Long = `Remove users from the cluster's super users. ACLs then decide what they may do.
 At least one super user who can log in must remain.`
-		op, did = kadm.SubtractConfig, "is no super user of the cluster any more"
+		op, did = kmsg.IncrementalAlterConfigOpSubtract, "is no super user of the cluster any more"
 	}
 	cmd.RunE = func(cmd *cobra.Command, users []string) error {
-		return c.WithClient(cmd, func(ctx context.Context, client *kgo.Client) error {
-			admin := kadm.NewClient(client)
-			known, err := SuperUsers(ctx, admin)
+		return c.Administer(cmd, func(ctx context.Context, a admin.Client) error {
+			known, err := a.SuperUsers(ctx)
 			if err != nil {
 				return err
 			}
@@ -82,39 +80,21 @@ At least one super user who can log in must remain.`
 			}
 			// Use one request: a user who has removed itself may lack the right to remove others in
 			// a second request.
-			all := strings.Join(principals, ";")
-			if err := connect.AlterBrokers(ctx, admin, kadm.AlterConfig{Op: op, Name: metadata.SuperUsersKey, Value: &all}); err != nil {
-				return err
+			if err := admin.First(a.AlterConfigs(ctx, admin.SuperUsersChange(op, principals))); err != nil {
+				return fmt.Errorf("set %s: %w", metadata.SuperUsersKey, err)
 			}
 			for _, principal := range principals {
 				if err := output.Println(cmd, principal, did); err != nil {
 					return err
 				}
 				if add {
-					noteUnknownUser(ctx, cmd, client, principal)
+					noteUnknownUser(ctx, cmd, a, principal)
 				}
 			}
 			return nil
 		})
 	}
 	return cmd
-}
-
-// SuperUsers returns the principals in the metadata.
-func SuperUsers(ctx context.Context, admin *kadm.Client) ([]string, error) {
-	described, err := brokerConfigs(ctx, admin)
-	if err != nil {
-		return nil, err
-	}
-	var all []string
-	for _, r := range described {
-		for _, key := range r.Configs {
-			if key.Key == metadata.SuperUsersKey {
-				all = acl.Principals(key.MaybeValue())
-			}
-		}
-	}
-	return all, nil
 }
 
 // superUser is a row of `acl super --json`.
@@ -125,58 +105,24 @@ type superUser struct {
 
 // superUsers returns the super users of the cluster, and the super users in the configuration of
 // the live nodes.
-func superUsers(ctx context.Context, admin *kadm.Client) ([]superUser, error) {
-	brokers, err := liveBrokers(ctx, admin)
-	if err != nil {
-		return nil, err
-	}
-	described, err := brokerConfigs(ctx, admin, brokers.NodeIDs()...)
+func superUsers(ctx context.Context, a admin.Client) ([]superUser, error) {
+	nodes, err := a.NodeConfigs(ctx, math.MaxInt)
 	if err != nil {
 		return nil, err
 	}
 	from := map[superUser]bool{}
-	for _, node := range described {
-		for _, key := range node.Configs {
-			if key.Key != metadata.SuperUsersKey {
-				continue
+	for _, node := range nodes {
+		for _, s := range node.Synonyms(metadata.SuperUsersKey)[metadata.SuperUsersKey] {
+			where := "node " + node.Name
+			if s.Source == config.FromAllBrokers {
+				where = "cluster"
 			}
-			for _, s := range key.Synonyms {
-				where := "node " + node.Name
-				if s.Source == kmsg.ConfigSourceDynamicDefaultBrokerConfig {
-					where = "cluster"
-				}
-				if s.Value != nil {
-					for _, principal := range acl.Principals(*s.Value) {
-						from[superUser{principal, where}] = true
-					}
-				}
+			for _, principal := range acl.Principals(s.Value) {
+				from[superUser{principal, where}] = true
 			}
 		}
 	}
 	return slices.AppendSeq([]superUser{}, slices.Values(slices.SortedFunc(maps.Keys(from), func(a, b superUser) int {
 		return cmp.Or(cmp.Compare(a.From, b.From), cmp.Compare(a.Principal, b.Principal))
 	}))), nil
-}
-
-// brokerConfigs returns the configuration of nodes, or the cluster's defaults without any.
-func brokerConfigs(ctx context.Context, admin *kadm.Client, nodes ...int32) (kadm.ResourceConfigs, error) {
-	described, err := admin.DescribeBrokerConfigs(ctx, nodes...)
-	if err != nil {
-		return nil, err
-	}
-	for _, r := range described {
-		if r.Err != nil {
-			return nil, connect.WithMessage(r.Err, r.ErrMessage)
-		}
-	}
-	return described, nil
-}
-
-// liveBrokers returns at least one broker, or an error.
-func liveBrokers(ctx context.Context, admin *kadm.Client) (kadm.BrokerDetails, error) {
-	brokers, err := admin.ListBrokers(ctx)
-	if err == nil && len(brokers) == 0 {
-		err = errors.New("no broker is live")
-	}
-	return brokers, err
 }

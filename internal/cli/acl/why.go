@@ -7,13 +7,13 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
-	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kgo"
 
 	"chronik/internal/base/acl"
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/exit"
 	"chronik/internal/cli/output"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/node/admin"
 	"chronik/internal/node/http/api"
 )
 
@@ -43,16 +43,20 @@ configuration.`,
 			if err != nil {
 				return usage(err)
 			}
-			return c.WithClient(cmd, func(ctx context.Context, client *kgo.Client) error {
-				rules, err := DescribeRules(ctx, client)
+			return c.Administer(cmd, func(ctx context.Context, a admin.Client) error {
+				rules, err := a.ACLs(ctx)
 				if err != nil {
 					return err
 				}
-				authorizer, err := authorizerOf(ctx, client)
+				nodes, err := a.NodeConfigs(ctx, 1) // all nodes should have the same access control
 				if err != nil {
 					return err
 				}
-				return explainRights(cmd, c.JSON, questions, (*acl.Set)(nil).With(rules, nil), authorizer)
+				authorizer := nodes[0].Authorizer()
+				for _, user := range acl.Principals(nodes[0].Value(metadata.SuperUsersKey)) { // includes the cluster's
+					authorizer.SuperUsers[user] = true
+				}
+				return printDecisions(cmd, c.JSON, questions, (*acl.Set)(nil).With(rules, nil), authorizer)
 			})
 		},
 	}
@@ -61,37 +65,9 @@ configuration.`,
 	return cmd
 }
 
-// authorizerOf returns the configuration of access control of the broker that answers first. All
-// nodes should have the same configuration.
-func authorizerOf(ctx context.Context, client *kgo.Client) (*acl.Authorizer, error) {
-	admin := kadm.NewClient(client)
-	brokers, err := liveBrokers(ctx, admin)
-	if err != nil {
-		return nil, err
-	}
-	described, err := brokerConfigs(ctx, admin, brokers[0].NodeID)
-	if err != nil {
-		return nil, err
-	}
-	a := &acl.Authorizer{SuperUsers: map[string]bool{}}
-	for _, broker := range described {
-		for _, key := range broker.Configs {
-			switch key.Key {
-			case "super.users":
-				for _, user := range acl.Principals(key.MaybeValue()) {
-					a.SuperUsers[user] = true
-				}
-			case "allow.everyone.if.no.acl.found":
-				a.AllowUncovered = key.MaybeValue() == "true"
-			}
-		}
-	}
-	return a, nil
-}
-
-// explainRights prints the decision about each question. The questions are rules without a
+// printDecisions prints the decision about each question. The questions are rules without a
 // permission.
-func explainRights(cmd *cobra.Command, asJSON bool, questions []acl.Rule, rules *acl.Set, a *acl.Authorizer) error {
+func printDecisions(cmd *cobra.Command, asJSON bool, questions []acl.Rule, rules *acl.Set, a *acl.Authorizer) error {
 	var rows []api.DecisionView
 	for _, q := range questions {
 		rows = append(rows, api.DecisionOf(a, rules, q))

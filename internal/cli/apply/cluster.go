@@ -1,6 +1,7 @@
 package apply
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,11 +15,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/config"
-	"chronik/internal/cli/connect"
+	"chronik/internal/base/kafka"
 	"chronik/internal/cli/output"
 	"chronik/internal/cli/state"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/coord/schemas/serde"
+	"chronik/internal/node/admin"
 	"chronik/internal/node/retention"
 )
 
@@ -27,25 +29,26 @@ const batchMax = 200
 
 // cluster is a cluster as a command or a node reaches it.
 type cluster struct {
-	kafka    kmsg.Requestor
-	ask      retention.Ask // nil for a node, which prints no plan
-	timeout  time.Duration // of each request
+	admin.Client
 	registry func(context.Context) (*serde.Client, error)
 	resize   func(ctx context.Context, topic string, replicas int, check bool) error
 }
 
-// Request implements kmsg.Requestor.
-func (c *cluster) Request(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
-	ctx, cancel := context.WithTimeout(ctx, c.timeout)
-	defer cancel()
-	return c.kafka.Request(ctx, req)
+// limited returns a client whose requests each end after a timeout.
+func limited(a admin.Client, timeout time.Duration) admin.Client {
+	send := a.Send
+	a.Timeout, a.Waits = time.Minute, false // a run has no deadline that would end the wait
+	a.Send = func(ctx context.Context, node kafka.BrokerID, req kmsg.Request) (kmsg.Response, error) {
+		ctx, cancel := context.WithTimeout(ctx, timeout)
+		defer cancel()
+		return send(ctx, node, req)
+	}
+	return a
 }
 
 // name says which cluster this is, for a user who may have forgotten --bootstrap.
 func (c *cluster) name(ctx context.Context) (string, error) {
-	req := kmsg.NewPtrMetadataRequest()
-	req.Topics = []kmsg.MetadataRequestTopic{}
-	resp, err := req.RequestWith(ctx, c)
+	resp, err := c.Cluster(ctx)
 	if err != nil {
 		return "", err
 	}
@@ -53,7 +56,7 @@ func (c *cluster) name(ctx context.Context) (string, error) {
 	for _, b := range resp.Brokers {
 		addrs = append(addrs, net.JoinHostPort(b.Host, fmt.Sprint(b.Port)))
 	}
-	return output.Printable(fmt.Sprintf("cluster %s at %s", valueOf(resp.ClusterID), output.SomeOf(addrs))), nil
+	return output.Printable(fmt.Sprintf("cluster %s at %s", *cmp.Or(resp.ClusterID, new("")), output.SomeOf(addrs))), nil
 }
 
 // topic is a topic of the cluster.
@@ -103,7 +106,7 @@ func (c *cluster) topics(ctx context.Context) (map[string]topic, []kmsg.Metadata
 func (c *cluster) moving(ctx context.Context) (map[string]map[int32]int, error) {
 	resp, err := kmsg.NewPtrListPartitionReassignmentsRequest().RequestWith(ctx, c)
 	if err == nil {
-		err = connect.BrokerError(resp.ErrorCode, resp.ErrorMessage)
+		err = admin.Err(resp.ErrorCode, resp.ErrorMessage)
 	}
 	if denied(err) {
 		return nil, nil
@@ -124,14 +127,13 @@ func denied(err error) bool {
 	if r, ok := errors.AsType[*serde.Refusal](err); ok {
 		return r.Status == http.StatusForbidden
 	}
-	return errors.Is(err, kerr.ClusterAuthorizationFailed) || errors.Is(err, kerr.TopicAuthorizationFailed) ||
-		errors.Is(err, kerr.GroupAuthorizationFailed)
+	return admin.Denied(err)
 }
 
 // described is the configuration of a resource.
 type described struct {
 	own      map[string]string           // set on the resource; "" for a secret
-	synonyms map[string][]config.Synonym // of retention.Keys, and for a node of all keys
+	synonyms map[string][]config.Synonym // of retention.Keys
 }
 
 // configs returns the configurations of resources. source is that of the values set on them.
@@ -140,46 +142,25 @@ func (c *cluster) configs(
 ) (map[string]described, error) {
 	all := map[string]described{}
 	for some := range slices.Chunk(names, batchMax) {
-		req := connect.ConfigsRequest(kind, some)
-		req.IncludeSynonyms = true
-		resp, err := req.RequestWith(ctx, c)
+		configs, err := c.Configs(ctx, kind, some)
 		if err != nil {
 			return nil, err
 		}
-		for _, r := range resp.Resources {
-			if err := connect.BrokerError(r.ErrorCode, r.ErrorMessage); err != nil {
-				return nil, fmt.Errorf("read the configuration of %s: %w", nameOf(kind, r.ResourceName), err)
+		for _, r := range configs {
+			if r.Err != nil {
+				return nil, fmt.Errorf("read the configuration of %s: %w", nameOf(kind, r.Name), r.Err)
 			}
-			d := described{map[string]string{}, map[string][]config.Synonym{}}
-			for _, e := range r.Configs {
-				if config.Source(e.Source) == source {
-					d.own[e.Name] = valueOf(e.Value)
-				}
-				for _, s := range e.ConfigSynonyms {
-					if kind == kmsg.ConfigResourceTypeBroker || slices.Contains(retention.Keys, e.Name) {
-						d.synonyms[e.Name] = append(d.synonyms[e.Name],
-							config.Synonym{Name: s.Name, Value: valueOf(s.Value), Source: config.Source(s.Source)})
-					}
-				}
-			}
-			all[r.ResourceName] = d
+			all[r.Name] = described{r.From(source), r.Synonyms(retention.Keys...)}
 		}
 	}
 	return all, nil
 }
 
-func valueOf(text *string) string {
-	if text == nil {
-		return ""
-	}
-	return *text
-}
-
 func nameOf(kind kmsg.ConfigResourceType, name string) string {
 	switch {
-	case kind == kmsg.ConfigResourceTypeTopic:
+	case kind == admin.Topic:
 		return "topic " + name
-	case kind == kmsg.ConfigResourceTypeGroupConfig:
+	case kind == admin.Group:
 		return "group " + name
 	case name != "":
 		return "node " + name
@@ -189,7 +170,7 @@ func nameOf(kind kmsg.ConfigResourceType, name string) string {
 
 // clusterConfig returns the keys that are set on all brokers, and why it has left out others.
 func (c *cluster) clusterConfig(ctx context.Context) (values, excluded map[string]string, err error) {
-	all, err := c.configs(ctx, kmsg.ConfigResourceTypeBroker, config.FromAllBrokers, []string{""})
+	all, err := c.configs(ctx, admin.Broker, config.FromAllBrokers, []string{""})
 	values, excluded = map[string]string{}, map[string]string{}
 	for key, value := range all[""].own {
 		if why := state.Excluded(key, value); why != "" {
@@ -203,49 +184,23 @@ func (c *cluster) clusterConfig(ctx context.Context) (values, excluded map[strin
 
 // groups returns the groups that have a configuration.
 func (c *cluster) groups(ctx context.Context) (map[string]described, error) {
-	req := kmsg.NewPtrListConfigResourcesRequest()
-	req.ResourceTypes = []int8{int8(kmsg.ConfigResourceTypeGroupConfig)}
-	resp, err := req.RequestWith(ctx, c)
-	if err == nil {
-		err = kerr.ErrorForCode(resp.ErrorCode)
-	}
+	names, err := c.Configured(ctx, admin.Group)
 	if err != nil {
 		return nil, fmt.Errorf("list the configurations of groups: %w", err)
 	}
-	var names []string
-	for _, r := range resp.ConfigResources {
-		names = append(names, r.Name)
-	}
-	return c.configs(ctx, kmsg.ConfigResourceTypeGroupConfig, config.FromGroup, names)
+	return c.configs(ctx, admin.Group, config.FromGroup, names)
 }
 
 func (c *cluster) quotas(ctx context.Context) (map[metadata.QuotaEntity]state.Quota, error) {
-	resp, err := kmsg.NewPtrDescribeClientQuotasRequest().RequestWith(ctx, c)
-	if err == nil {
-		err = connect.BrokerError(resp.ErrorCode, resp.ErrorMessage)
-	}
+	quotas, err := c.Quotas(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("list the quotas: %w", err)
 	}
 	all := map[metadata.QuotaEntity]state.Quota{}
-	for _, entry := range resp.Entries {
-		var e metadata.QuotaEntity
-		for _, part := range entry.Entity {
-			if to := quotaParts(&e)[part.Type]; to != nil {
-				*to = metadata.QuotaPart{Name: valueOf(part.Name), Default: part.Name == nil}
-			}
-		}
-		all[e] = state.Quota{Limits: map[string]float64{}}
-		for _, v := range entry.Values {
-			all[e].Limits[v.Key] = v.Value
-		}
+	for _, q := range quotas {
+		all[q.Entity] = state.Quota{Limits: q.Limits}
 	}
 	return all, nil
-}
-
-// quotaParts returns the parts of an entity by Kafka's names.
-func quotaParts(e *metadata.QuotaEntity) map[string]*metadata.QuotaPart {
-	return map[string]*metadata.QuotaPart{"user": &e.User, "client-id": &e.ClientID, "ip": &e.IP}
 }
 
 // keys returns the keys of all maps, sorted.

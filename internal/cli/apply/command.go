@@ -20,6 +20,7 @@ import (
 	"chronik/internal/cli/schema"
 	"chronik/internal/cli/state"
 	"chronik/internal/coord/schemas/serde"
+	"chronik/internal/node/admin"
 )
 
 // flags reach a cluster and its registry.
@@ -49,7 +50,7 @@ func (f flags) withCluster(cmd *cobra.Command, run func(context.Context, *cluste
 	}()
 	return f.WithClient(cmd, func(_ context.Context, client *kgo.Client) error {
 		return run(cmd.Context(), &cluster{
-			kafka: client, ask: connect.Ask(client), timeout: f.Timeout,
+			Client: limited(admin.Over(client), f.Timeout),
 			registry: func(ctx context.Context) (_ *serde.Client, err error) {
 				registry, err = f.registry.Registry(ctx)
 				return registry, err
@@ -158,7 +159,7 @@ func (f *applyFlags) apply(ctx context.Context, cmd *cobra.Command, c *cluster, 
 	if p.unchecked && f.dryRun {
 		output.Note(cmd, schema.NoDryRun)
 	}
-	p.countLosses(ctx, c.ask)
+	p.countLosses(ctx)
 	changes := p.changes()
 	difference := cmd.OutOrStdout()
 	if f.JSON {

@@ -14,10 +14,11 @@ import (
 	"chronik/internal/cli/group"
 	"chronik/internal/cli/state"
 	"chronik/internal/cluster/metadata"
+	"chronik/internal/node/admin"
 	"chronik/internal/node/retention"
 )
 
-type alteration = kmsg.IncrementalAlterConfigsRequestResource
+type alteration = admin.ConfigChange
 
 // compareConfig returns the change of a resource's configuration, whose change is nil if there is
 // no difference, and the values after it.
@@ -30,7 +31,7 @@ func (p *plan) compareConfig(
 	for _, key := range keys(have, want.Config) {
 		old, had := have[key]
 		value, wanted := want.Config[key]
-		op, k := kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: key}, find(key)
+		op, k := admin.KeyChange{Name: key}, find(key)
 		switch {
 		case k == nil, key == metadata.SuperUsersKey, had && wanted && state.Same(k, old, value):
 			continue // a key of a newer release stays, and planRights has the super users
@@ -65,19 +66,6 @@ func shown(value string, set bool) string {
 	}
 }
 
-func (c *cluster) alterConfigs(ctx context.Context, parts []alteration, check bool) ([]error, error) {
-	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
-	req.Resources, req.ValidateOnly = parts, check
-	resp, err := req.RequestWith(ctx, c)
-	if err != nil {
-		return nil, err
-	}
-	results := byName(resp.Resources, func(r kmsg.IncrementalAlterConfigsResponseResource) (string, int16, *string) {
-		return r.ResourceName, r.ErrorCode, r.ErrorMessage
-	})
-	return inOrder(parts, func(a alteration) string { return a.ResourceName }, results), nil
-}
-
 func (p *plan) planGroups(ctx context.Context) error {
 	if p.want.Groups == nil {
 		return nil
@@ -88,9 +76,9 @@ func (p *plan) planGroups(ctx context.Context) error {
 	}
 	var items []item[alteration]
 	for _, name := range keys(have, p.want.Groups) {
-		it, _ := p.compareConfig(kmsg.ConfigResourceTypeGroupConfig, name, config.GroupKey, have[name].own, p.want.Groups[name])
+		it, after := p.compareConfig(admin.Group, name, config.GroupKey, have[name].own, p.want.Groups[name])
 		if it.change != nil && p.admitDeadLetterTopic(p.want.Groups[name].Place, it.part) {
-			it.Details = append(it.Details, group.ConfigNotes(ctx, p, name, have[name].own, it.part.Configs)...)
+			it.Details = append(it.Details, group.ConfigNotes(ctx, p.Client, it.part, have[name].own, after)...)
 			items = append(items, it)
 		}
 	}
@@ -116,9 +104,9 @@ func takesLetters(topic map[string]string) bool {
 
 // alterGroups leaves a dead-letter topic out of a check if the earlier steps, which have not run
 // yet, may make it valid.
-func (p *plan) alterGroups(ctx context.Context, parts []alteration, check bool) ([]error, error) {
-	later := func(op kmsg.IncrementalAlterConfigsRequestResourceConfig) bool {
-		if !check || op.Name != config.DeadLetterTopicKey || op.Value == nil {
+func (p *plan) alterGroups(a admin.Client, ctx context.Context, parts ...alteration) ([]error, error) {
+	later := func(op admin.KeyChange) bool {
+		if !a.DryRun || op.Name != config.DeadLetterTopicKey || op.Value == nil {
 			return false
 		}
 		return p.clusterChange != nil || p.want.Topics[*op.Value].Config[config.DeadLetterEnableKey] != ""
@@ -126,5 +114,5 @@ func (p *plan) alterGroups(ctx context.Context, parts []alteration, check bool) 
 	for i := range parts {
 		parts[i].Configs = slices.DeleteFunc(slices.Clone(parts[i].Configs), later)
 	}
-	return p.alterConfigs(ctx, parts, check)
+	return a.AlterConfigs(ctx, parts...)
 }

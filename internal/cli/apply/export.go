@@ -10,16 +10,15 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/acl"
 	"chronik/internal/base/config"
-	aclcommand "chronik/internal/cli/acl"
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/exit"
 	"chronik/internal/cli/output"
 	"chronik/internal/cli/schema"
 	"chronik/internal/cli/state"
+	"chronik/internal/node/admin"
 )
 
 // sections are the sections of the file, each with the method that reads it from a cluster.
@@ -89,7 +88,7 @@ func (e *export) readCluster(ctx context.Context) error {
 	for _, key := range slices.Sorted(maps.Keys(excluded)) {
 		e.note("%s is not exported: %s", key, excluded[key])
 	}
-	e.Cluster = &state.Resource{Config: values}
+	e.State.Cluster = &state.Resource{Config: values}
 	return err
 }
 
@@ -99,15 +98,15 @@ func (e *export) readTopics(ctx context.Context) error {
 		return err
 	}
 	names := slices.Sorted(maps.Keys(topics))
-	configs, err := e.configs(ctx, kmsg.ConfigResourceTypeTopic, config.FromTopic, names)
-	e.Topics = map[string]state.Topic{}
+	configs, err := e.configs(ctx, admin.Topic, config.FromTopic, names)
+	e.State.Topics = map[string]state.Topic{}
 	for _, name := range names {
 		t := state.Topic{Resource: state.Resource{Config: configs[name].own}, Partitions: topics[name].partitions}
 		if t.Replicas = topics[name].most; t.Replicas != topics[name].fewest {
 			t.Replicas = 0
 			e.note("the replicas of topic %s are not exported: its partitions have different numbers of them", name)
 		}
-		e.Topics[name] = t
+		e.State.Topics[name] = t
 	}
 	return err
 }
@@ -123,19 +122,19 @@ func (e *export) readGroups(ctx context.Context) error {
 }
 
 func (e *export) readACLs(ctx context.Context) error {
-	rules, err := aclcommand.DescribeRules(ctx, e)
+	rules, err := e.Client.ACLs(ctx)
 	if errors.Is(err, kerr.SecurityDisabled) {
 		return nil
 	}
-	e.ACLs = map[acl.Rule]state.Place{}
+	e.State.ACLs = map[acl.Rule]state.Place{}
 	for _, rule := range rules {
-		e.ACLs[rule] = state.Place{}
+		e.State.ACLs[rule] = state.Place{}
 	}
 	return err
 }
 
 func (e *export) readQuotas(ctx context.Context) (err error) {
-	e.Quotas, err = e.quotas(ctx)
+	e.State.Quotas, err = e.quotas(ctx)
 	return err
 }
 
@@ -159,7 +158,7 @@ func (e *export) omitBrokenLetters(ctx context.Context, group string, values map
 	if name == "" {
 		return
 	}
-	topics, err := e.configs(ctx, kmsg.ConfigResourceTypeTopic, config.FromTopic, []string{name})
+	topics, err := e.configs(ctx, admin.Topic, config.FromTopic, []string{name})
 	if err != nil && !errors.Is(err, kerr.UnknownTopicOrPartition) {
 		return
 	}
@@ -178,20 +177,13 @@ func (e *export) letterRules(ctx context.Context) (_ *config.Config, known bool)
 	if e.letters != nil {
 		return e.letters, true
 	}
-	req := kmsg.NewPtrMetadataRequest()
-	req.Topics = []kmsg.MetadataRequestTopic{}
-	resp, err := req.RequestWith(ctx, e)
-	if err != nil || len(resp.Brokers) == 0 {
-		return nil, false
-	}
-	id := fmt.Sprint(resp.Brokers[0].NodeID)
-	nodes, err := e.configs(ctx, kmsg.ConfigResourceTypeBroker, config.FromBroker, []string{id})
+	nodes, err := e.NodeConfigs(ctx, 1)
 	if err != nil {
 		return nil, false
 	}
 	set := map[string]config.Setting{}
 	for _, key := range []string{config.DeadLetterPrefixKey, config.DeadLetterAutoCreateKey} {
-		if values := nodes[id].synonyms[key]; len(values) > 0 {
+		if values := nodes[0].Synonyms(key)[key]; len(values) > 0 {
 			set[key] = config.Setting{Value: values[0].Value}
 		}
 	}

@@ -4,14 +4,10 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
-	"strings"
-
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/acl"
-	"chronik/internal/base/config"
-	"chronik/internal/cluster/metadata"
 )
 
 // login is the user of a command.
@@ -47,31 +43,12 @@ func (p *plan) checkLockout(ctx context.Context, user *login, have, added, remov
 // authorizers returns the access control of the live nodes, or both kinds of it if the user may not
 // read their configuration.
 func (p *plan) authorizers(ctx context.Context) (all []*acl.Authorizer, _ error) {
-	req := kmsg.NewPtrMetadataRequest()
-	req.Topics = []kmsg.MetadataRequestTopic{}
-	resp, err := req.RequestWith(ctx, p)
-	if err != nil {
-		return nil, err
-	}
-	var ids []string
-	for _, b := range resp.Brokers {
-		ids = append(ids, fmt.Sprint(b.NodeID))
-	}
-	nodes, err := p.configs(ctx, kmsg.ConfigResourceTypeBroker, config.FromBroker, ids)
-	if denied(err) || err == nil && len(nodes) == 0 {
+	nodes, err := p.NodeConfigs(ctx, math.MaxInt)
+	if denied(err) {
 		return []*acl.Authorizer{{}, {AllowUncovered: true}}, nil
 	}
 	for _, node := range nodes {
-		a := &acl.Authorizer{SuperUsers: map[string]bool{}}
-		for _, s := range node.synonyms[metadata.SuperUsersKey] {
-			for _, principal := range acl.Principals(s.Value) {
-				a.SuperUsers[principal] = a.SuperUsers[principal] || s.Source != config.FromAllBrokers
-			}
-		}
-		if s := node.synonyms["allow.everyone.if.no.acl.found"]; len(s) > 0 {
-			a.AllowUncovered = strings.EqualFold(strings.TrimSpace(s[0].Value), "true")
-		}
-		all = append(all, a)
+		all = append(all, node.Authorizer())
 	}
 	return all, err
 }

@@ -9,9 +9,13 @@ import (
 	"strings"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"chronik/internal/base/clock"
+	"chronik/internal/base/kafka"
 	"chronik/internal/base/pace"
 	"chronik/internal/cli/state"
+	"chronik/internal/node/admin"
 	"chronik/internal/node/broker"
 )
 
@@ -47,7 +51,10 @@ type watcher struct {
 // OnNode applies the file of apply.file, and again when it changes, until ctx ends. It repeats a
 // run that has failed. It deletes nothing.
 func OnNode(ctx context.Context, node *broker.Inside) {
-	w := &watcher{Inside: node, cluster: &cluster{kafka: node, timeout: nodeTimeout, registry: node.Registry}}
+	here := admin.Client{Send: func(ctx context.Context, _ kafka.BrokerID, req kmsg.Request) (kmsg.Response, error) {
+		return node.Request(ctx, req)
+	}}
+	w := &watcher{Inside: node, cluster: &cluster{Client: limited(here, nodeTimeout), registry: node.Registry}}
 	w.cluster.resize = func(ctx context.Context, topic string, replicas int, check bool) error {
 		if check { // the node has all rights, and repeats what fails
 			return nil

@@ -9,10 +9,10 @@ import (
 	"strings"
 	"time"
 
-	"chronik/internal/cli/connect"
 	"chronik/internal/cli/output"
 	"chronik/internal/cli/schema"
 	"chronik/internal/cli/state"
+	"chronik/internal/node/admin"
 	"chronik/internal/node/http/api"
 	"chronik/internal/node/retention"
 )
@@ -65,13 +65,14 @@ type item[T any] struct {
 	part T
 }
 
-func addStep[T any](p *plan, items []item[T], send func(ctx context.Context, parts []T, check bool) ([]error, error)) {
+// addStep adds a step that passes the parts of its items to send, such as a method of the client.
+func addStep[T any](p *plan, items []item[T], send func(admin.Client, context.Context, ...T) ([]error, error)) {
 	s := step{send: func(ctx context.Context, at []int, check bool) ([]error, error) {
 		var parts []T
 		for _, i := range at {
 			parts = append(parts, items[i].part)
 		}
-		return send(ctx, parts, check)
+		return send(p.Dry(check), ctx, parts...)
 	}}
 	for _, it := range items {
 		s.changes = append(s.changes, it.change)
@@ -230,29 +231,6 @@ func joinSome(errs []error) error {
 	return errors.Join(errs...)
 }
 
-// byName returns the errors in the parts of a response by their names.
-func byName[T any](parts []T, result func(T) (name string, code int16, message *string)) map[string]error {
-	results := map[string]error{}
-	for _, part := range parts {
-		name, code, message := result(part)
-		results[name] = connect.BrokerError(code, message)
-	}
-	return results
-}
-
-// inOrder returns the errors of named results in the order of the request, which the client does
-// not keep if it splits a request.
-func inOrder[T any](parts []T, name func(T) string, results map[string]error) (errs []error) {
-	for _, part := range parts {
-		err, ok := results[name(part)]
-		if !ok {
-			err = errors.New("the response has no result for it")
-		}
-		errs = append(errs, err)
-	}
-	return errs
-}
-
 // String returns the change on one line.
 func (c *change) String() string {
 	text := c.Action + " " + c.Name
@@ -275,12 +253,12 @@ func (c *change) shortens(topic string, before, after retention.Keeping) {
 }
 
 // countLosses sets the amount of each change that deletes records.
-func (p *plan) countLosses(ctx context.Context, ask retention.Ask) {
+func (p *plan) countLosses(ctx context.Context) {
 	topics := map[string]retention.Change{}
 	for _, c := range p.changes() {
 		maps.Copy(topics, c.shortened)
 	}
-	losses := retention.Count(ctx, ask, topics, time.Now())
+	losses := retention.Count(ctx, p.Client, topics, time.Now())
 	for _, c := range p.changes() {
 		var sum api.Loss
 		for topic := range c.shortened {

@@ -4,16 +4,10 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"slices"
 
-	"github.com/twmb/franz-go/pkg/kmsg"
-
-	"chronik/internal/cli/connect"
 	"chronik/internal/cli/state"
-	"chronik/internal/cluster/metadata"
+	"chronik/internal/node/admin"
 )
-
-type quotaEntry = kmsg.AlterClientQuotasRequestEntry
 
 func (p *plan) planQuotas(ctx context.Context) error {
 	if p.want.Quotas == nil {
@@ -25,9 +19,9 @@ func (p *plan) planQuotas(ctx context.Context) error {
 	}
 	all := maps.Clone(have)
 	maps.Copy(all, p.want.Quotas)
-	var items []item[quotaEntry]
+	var items []item[admin.QuotaChange]
 	for _, e := range state.Entities(all) {
-		want, entry := p.want.Quotas[e], entryOf(e)
+		want, entry := p.want.Quotas[e], admin.QuotaChange{Entity: e}
 		c := &change{Action: alter, Name: "quota of " + e.String(), place: want.Place}
 		if have[e].Limits == nil {
 			c.Action = create
@@ -40,40 +34,15 @@ func (p *plan) planQuotas(ctx context.Context) error {
 			if !wanted && !p.prune {
 				p.kept = append(p.kept, key+" of "+e.String())
 			} else if old != limit {
-				entry.Ops = append(entry.Ops, kmsg.AlterClientQuotasRequestEntryOp{Key: key, Value: limit, Remove: !wanted})
+				entry.Limits = append(entry.Limits, admin.LimitChange{Key: key, Value: limit, Remove: !wanted})
 				c.Details = append(c.Details, fmt.Sprintf("%s: %s -> %s", key, shown(state.Decimal(old), had), shown(state.Decimal(limit), wanted)))
 				c.Deletes = c.Deletes || !wanted
 			}
 		}
-		if len(entry.Ops) > 0 {
-			items = append(items, item[quotaEntry]{c, entry})
+		if len(entry.Limits) > 0 {
+			items = append(items, item[admin.QuotaChange]{c, entry})
 		}
 	}
-	addStep(p, items, p.alterQuotas)
+	addStep(p, items, admin.Client.AlterQuotas)
 	return nil
-}
-
-func entryOf(e metadata.QuotaEntity) (entry quotaEntry) {
-	parts := quotaParts(&e)
-	for _, kind := range slices.Sorted(maps.Keys(parts)) {
-		if part := parts[kind]; part.Default {
-			entry.Entity = append(entry.Entity, kmsg.AlterClientQuotasRequestEntryEntity{Type: kind})
-		} else if !part.Absent() {
-			entry.Entity = append(entry.Entity, kmsg.AlterClientQuotasRequestEntryEntity{Type: kind, Name: &part.Name})
-		}
-	}
-	return entry
-}
-
-func (c *cluster) alterQuotas(ctx context.Context, parts []quotaEntry, check bool) (errs []error, _ error) {
-	req := kmsg.NewPtrAlterClientQuotasRequest()
-	req.Entries, req.ValidateOnly = parts, check
-	resp, err := req.RequestWith(ctx, c)
-	if err != nil {
-		return nil, err
-	}
-	for _, e := range resp.Entries {
-		errs = append(errs, connect.BrokerError(e.ErrorCode, e.ErrorMessage))
-	}
-	return errs, nil
 }

@@ -13,10 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/acl"
-	aclcommand "chronik/internal/cli/acl"
-	"chronik/internal/cli/connect"
 	"chronik/internal/cluster/metadata"
-	"chronik/internal/node/kafka/kafkaapi"
+	"chronik/internal/node/admin"
 )
 
 // rights are the rules and the super users of a cluster, or a change of them.
@@ -35,7 +33,7 @@ func (p *plan) planRights(ctx context.Context, user *login) (planRemovals func()
 	if p.want.ACLs == nil && !listed {
 		return func() {}, nil
 	}
-	have.rules, err = aclcommand.DescribeRules(ctx, p)
+	have.rules, err = p.ACLs(ctx)
 	controlled := !errors.Is(err, kerr.SecurityDisabled)
 	if err != nil && (controlled || len(p.want.ACLs) > 0) {
 		return nil, fmt.Errorf("the file has ACLs or super users: %w", err)
@@ -66,10 +64,10 @@ func (p *plan) planRights(ctx context.Context, user *login) (planRemovals func()
 		}
 	}
 	p.addSuperUsers(create, kmsg.IncrementalAlterConfigOpAppend, added.superUsers, false)
-	p.addRules(create, added.rules, p.createRules)
+	p.addRules(create, added.rules, admin.Client.CreateACLs)
 	return func() {
 		slices.SortFunc(removed.rules, func(a, b acl.Rule) int { return ruleOrder(b, a) })
-		p.addRules(remove, removed.rules, p.deleteRules)
+		p.addRules(remove, removed.rules, deleteACLs)
 		p.addSuperUsers(remove, kmsg.IncrementalAlterConfigOpSubtract, removed.superUsers, len(added.superUsers) > 0)
 	}, nil
 }
@@ -103,19 +101,17 @@ func (p *plan) addSuperUsers(action string, op kmsg.IncrementalAlterConfigOp, pr
 		return
 	}
 	c := &change{Action: action, Name: "super user " + strings.Join(principals, "; "), Deletes: action == remove, place: p.want.Cluster.Place}
-	part := alteration{ResourceType: kmsg.ConfigResourceTypeBroker, Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{
-		{Name: metadata.SuperUsersKey, Op: op, Value: new(strings.Join(principals, ";"))},
-	}}
-	addStep(p, []item[alteration]{{c, part}}, func(ctx context.Context, parts []alteration, check bool) ([]error, error) {
-		errs, err := p.alterConfigs(ctx, parts, check)
-		if check && afterAdditions && err == nil && len(errs) == 1 && !denied(errs[0]) {
+	part := admin.SuperUsersChange(op, principals)
+	addStep(p, []item[alteration]{{c, part}}, func(a admin.Client, ctx context.Context, parts ...alteration) ([]error, error) {
+		errs, err := a.AlterConfigs(ctx, parts...)
+		if a.DryRun && afterAdditions && err == nil && !denied(errs[0]) {
 			errs[0] = nil // the cluster may refuse it for lack of the users that the plan adds
 		}
 		return errs, err
 	})
 }
 
-func (p *plan) addRules(action string, rules []acl.Rule, send func(context.Context, []acl.Rule) ([]error, error)) {
+func (p *plan) addRules(action string, rules []acl.Rule, send func(admin.Client, context.Context, ...acl.Rule) ([]error, error)) {
 	var ofCluster, others []item[acl.Rule]
 	for _, rule := range rules {
 		it := item[acl.Rule]{&change{Action: action, Name: "acl " + rule.String(), Deletes: action == remove, place: p.want.ACLs[rule]}, rule}
@@ -125,16 +121,14 @@ func (p *plan) addRules(action string, rules []acl.Rule, send func(context.Conte
 			others = append(others, it)
 		}
 	}
-	checked := func(ctx context.Context, batch []acl.Rule, check bool) ([]error, error) {
-		switch {
-		case !check:
-			return send(ctx, batch)
-		case !slices.Contains(batch, rules[0]): // one check covers all, because their number is limited
-			return make([]error, len(batch)), nil
-		case action == remove:
-			return make([]error, len(batch)), p.checkRules(ctx, nil)
+	checked := func(a admin.Client, ctx context.Context, batch ...acl.Rule) (_ []error, err error) {
+		if !a.DryRun {
+			return send(a, ctx, batch...)
 		}
-		return make([]error, len(batch)), p.checkRules(ctx, rules)
+		if slices.Contains(batch, rules[0]) { // check all at once, because the cluster limits their number
+			_, err = send(a, ctx, rules...)
+		}
+		return make([]error, len(batch)), err
 	}
 	if action == remove {
 		addStep(p, others, checked)
@@ -146,47 +140,15 @@ func (p *plan) addRules(action string, rules []acl.Rule, send func(context.Conte
 	}
 }
 
-// checkRules returns why the cluster would refuse to add rules, or with none to remove any.
-func (c *cluster) checkRules(ctx context.Context, added []acl.Rule) error {
-	resp, err := kafkaapi.CheckRules(added).RequestWith(ctx, c)
-	switch {
-	case err != nil:
-		return err
-	case len(resp.Results) == 0: // all that can be said of an earlier release
-		return connect.MayAlter(ctx, c)
-	}
-	return connect.BrokerError(resp.Results[0].ErrorCode, resp.Results[0].ErrorMessage)
-}
-
-func (c *cluster) createRules(ctx context.Context, rules []acl.Rule) (errs []error, _ error) {
-	req := kmsg.NewPtrCreateACLsRequest()
-	for _, rule := range rules {
-		req.Creations = append(req.Creations, rule.Creation())
-	}
-	resp, err := req.RequestWith(ctx, c)
-	if err != nil {
-		return nil, err
-	}
-	for _, r := range resp.Results {
-		errs = append(errs, connect.BrokerError(r.ErrorCode, r.ErrorMessage))
-	}
-	return errs, nil
-}
-
-func (c *cluster) deleteRules(ctx context.Context, rules []acl.Rule) (errs []error, _ error) {
-	req := kmsg.NewPtrDeleteACLsRequest()
+// deleteACLs deletes exactly these ACLs.
+func deleteACLs(a admin.Client, ctx context.Context, rules ...acl.Rule) ([]error, error) {
+	var filters []acl.Filter
 	for _, r := range rules {
-		req.Filters = append(req.Filters, acl.Filter{
+		filters = append(filters, acl.Filter{
 			Resource: r.Resource, Pattern: r.Pattern, Name: &r.Name, Principal: &r.Principal, Host: &r.Host,
 			Operation: r.Operation, Permission: r.Permission,
-		}.Deletion())
+		})
 	}
-	resp, err := req.RequestWith(ctx, c)
-	if err != nil {
-		return nil, err
-	}
-	for _, r := range resp.Results {
-		errs = append(errs, connect.BrokerError(r.ErrorCode, r.ErrorMessage))
-	}
-	return errs, nil
+	_, errs, err := a.DeleteACLs(ctx, filters...)
+	return errs, err
 }

@@ -3,6 +3,7 @@ package apply
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -17,6 +18,7 @@ import (
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/output"
 	"chronik/internal/cli/state"
+	"chronik/internal/node/admin"
 	"chronik/internal/node/kafka/kafkaapi"
 	"chronik/internal/node/retention"
 )
@@ -34,10 +36,10 @@ func (p *plan) planTopics(ctx context.Context) (planDeletions func(), err error)
 	if err := p.planConfigs(ctx, have); err != nil {
 		return nil, err
 	}
-	var created []item[kmsg.CreateTopicsRequestTopic]
-	var grown []item[kmsg.CreatePartitionsRequestTopic]
+	var created []item[admin.NewTopic]
+	var grown []item[admin.Growth]
 	var deleted []item[doomedTopic]
-	letters := sync.OnceValue(func() map[string]string { return connect.LetterNotes(ctx, p) })
+	letters := sync.OnceValue(func() map[string]string { return connect.LetterNotes(ctx, p.Client) })
 	for _, name := range keys(have, p.want.Topics) {
 		old, exists := have[name]
 		want, wanted := p.want.Topics[name]
@@ -58,17 +60,17 @@ func (p *plan) planTopics(ctx context.Context) (planDeletions func(), err error)
 			p.kept = append(p.kept, c.Name)
 		case want.Partitions > old.partitions:
 			c.Details = []string{fmt.Sprintf("partitions: %d -> %d; keys then map to other partitions", old.partitions, want.Partitions)}
-			part := kmsg.CreatePartitionsRequestTopic{Topic: name, Count: int32(want.Partitions)}
-			grown = append(grown, item[kmsg.CreatePartitionsRequestTopic]{c, part})
+			part := admin.Growth{Topic: name, Count: int32(want.Partitions)}
+			grown = append(grown, item[admin.Growth]{c, part})
 		case want.Partitions != 0 && want.Partitions < old.partitions:
 			p.cannot(want.Place, "the topic has %d partitions, and cannot go down to %d; write partitions: %d",
 				old.partitions, want.Partitions, old.partitions)
 		}
 	}
-	addStep(p, created, p.createTopics)
-	addStep(p, grown, p.createPartitions)
+	addStep(p, created, createTopics)
+	addStep(p, grown, admin.Client.AddPartitions)
 	p.planReplicas(have, len(brokers))
-	return func() { addStep(p, deleted, p.deleteTopics) }, nil
+	return func() { addStep(p, deleted, deleteTopics) }, nil
 }
 
 // dooms reports whether the plan deletes a topic that the cluster has.
@@ -88,7 +90,7 @@ func (p *plan) planConfigs(ctx context.Context, topics map[string]topic) error {
 		if err != nil {
 			return err
 		}
-		ofCluster, defaults = p.compareConfig(kmsg.ConfigResourceTypeBroker, "", config.BrokerKey, have, *p.want.Cluster)
+		ofCluster, defaults = p.compareConfig(admin.Broker, "", config.BrokerKey, have, *p.want.Cluster)
 		if p.clusterChange = ofCluster.change; ofCluster.change == nil || !ofCluster.decidesKept {
 			defaults = nil
 		}
@@ -97,7 +99,7 @@ func (p *plan) planConfigs(ctx context.Context, topics map[string]topic) error {
 		_, wanted := p.want.Topics[name]
 		return !wanted && defaults == nil
 	})
-	have, err := p.configs(ctx, kmsg.ConfigResourceTypeTopic, config.FromTopic, names)
+	have, err := p.configs(ctx, admin.Topic, config.FromTopic, names)
 	if err != nil {
 		return err
 	}
@@ -107,7 +109,7 @@ func (p *plan) planConfigs(ctx context.Context, topics map[string]topic) error {
 		d := have[name]
 		it, own := item[alteration]{}, d.own
 		if want, wanted := p.want.Topics[name]; wanted {
-			it, own = p.compareConfig(kmsg.ConfigResourceTypeTopic, name, config.TopicKey, d.own, want.Resource)
+			it, own = p.compareConfig(admin.Topic, name, config.TopicKey, d.own, want.Resource)
 			p.withoutLetters[name] = !takesLetters(own)
 		}
 		now, after := retention.Of(d.synonyms, d.own, nil), retention.Of(d.synonyms, own, defaults)
@@ -128,19 +130,19 @@ func (p *plan) planConfigs(ctx context.Context, topics map[string]topic) error {
 			first = append(first, it)
 		}
 	}
-	addStep(p, first, p.alterConfigs)
+	addStep(p, first, admin.Client.AlterConfigs)
 	if ofCluster.change != nil {
 		for _, loss := range slices.Sorted(maps.Keys(losers)) {
 			ofCluster.loses(loss + ", in " + output.SomeOf(losers[loss]))
 		}
-		addStep(p, []item[alteration]{ofCluster}, p.alterConfigs)
+		addStep(p, []item[alteration]{ofCluster}, admin.Client.AlterConfigs)
 	}
-	addStep(p, last, p.alterConfigs)
+	addStep(p, last, admin.Client.AlterConfigs)
 	return nil
 }
 
-func creation(c *change, name string, want state.Topic, brokers int) item[kmsg.CreateTopicsRequestTopic] {
-	t := kmsg.CreateTopicsRequestTopic{
+func creation(c *change, name string, want state.Topic, brokers int) item[admin.NewTopic] {
+	t := admin.NewTopic{
 		Topic: name, NumPartitions: int32(cmp.Or(want.Partitions, -1)), ReplicationFactor: int16(cmp.Or(want.Replicas, -1)),
 	}
 	c.Action = create
@@ -156,7 +158,7 @@ func creation(c *change, name string, want state.Topic, brokers int) item[kmsg.C
 		c.Details = append(c.Details, key+": "+shown(want.Config[key], true))
 		t.Configs = append(t.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: key, Value: new(want.Config[key])})
 	}
-	return item[kmsg.CreateTopicsRequestTopic]{c, t}
+	return item[admin.NewTopic]{c, t}
 }
 
 func (p *plan) planReplicas(have map[string]topic, brokers int) {
@@ -179,39 +181,18 @@ func (p *plan) planReplicas(have map[string]topic, brokers int) {
 		c.Details = []string{fmt.Sprintf("replicas: %d -> %d", from, want.Replicas)}
 		items = append(items, item[string]{c, name})
 	}
-	addStep(p, items, func(ctx context.Context, names []string, check bool) ([]error, error) {
+	addStep(p, items, func(a admin.Client, ctx context.Context, names ...string) ([]error, error) {
 		errs := make([]error, len(names))
 		for i, name := range names {
-			errs[i] = p.resize(ctx, name, p.want.Topics[name].Replicas, check)
+			errs[i] = p.resize(ctx, name, p.want.Topics[name].Replicas, a.DryRun)
 		}
 		return errs, nil
 	})
 }
 
-func (c *cluster) createTopics(ctx context.Context, parts []kmsg.CreateTopicsRequestTopic, check bool) ([]error, error) {
-	req := kmsg.NewPtrCreateTopicsRequest()
-	req.Topics, req.ValidateOnly = parts, check
-	resp, err := req.RequestWith(ctx, c)
-	if err != nil {
-		return nil, err
-	}
-	results := byName(resp.Topics, func(t kmsg.CreateTopicsResponseTopic) (string, int16, *string) {
-		return t.Topic, t.ErrorCode, t.ErrorMessage
-	})
-	return inOrder(parts, func(t kmsg.CreateTopicsRequestTopic) string { return t.Topic }, results), nil
-}
-
-func (c *cluster) createPartitions(ctx context.Context, parts []kmsg.CreatePartitionsRequestTopic, check bool) ([]error, error) {
-	req := kmsg.NewPtrCreatePartitionsRequest()
-	req.Topics, req.ValidateOnly = parts, check
-	resp, err := req.RequestWith(ctx, c)
-	if err != nil {
-		return nil, err
-	}
-	results := byName(resp.Topics, func(t kmsg.CreatePartitionsResponseTopic) (string, int16, *string) {
-		return t.Topic, t.ErrorCode, t.ErrorMessage
-	})
-	return inOrder(parts, func(t kmsg.CreatePartitionsRequestTopic) string { return t.Topic }, results), nil
+func createTopics(a admin.Client, ctx context.Context, topics ...admin.NewTopic) ([]error, error) {
+	_, errs, err := a.CreateTopics(ctx, topics...)
+	return errs, err
 }
 
 type doomedTopic struct {
@@ -220,26 +201,28 @@ type doomedTopic struct {
 }
 
 // deleteTopics names topics by their IDs, and so spares one that was created again since the plan.
-func (c *cluster) deleteTopics(ctx context.Context, parts []doomedTopic, check bool) ([]error, error) {
-	req, results := kmsg.NewPtrDeleteTopicsRequest(), map[string]error{}
+func deleteTopics(a admin.Client, ctx context.Context, parts ...doomedTopic) ([]error, error) {
+	req, errs := kmsg.NewPtrDeleteTopicsRequest(), make([]error, len(parts))
 	var ids []kafka.TopicID
-	for _, t := range parts {
+	for i, t := range parts {
 		req.Topics, ids = append(req.Topics, kmsg.DeleteTopicsRequestTopic{TopicID: t.id}), append(ids, t.id)
-		if check { // all that can be said of an earlier release
-			if results[string(t.id[:])] = nil; t.rights&(1<<acl.Delete) == 0 {
-				results[string(t.id[:])] = connect.WithMessage(kerr.TopicAuthorizationFailed, "the user lacks the right DELETE on topic "+t.name)
-			}
+		if !a.DryRun {
+			errs[i] = errors.New("the response has no result for it")
+		} else if t.rights&(1<<acl.Delete) == 0 { // an earlier release has no check, and returns no results
+			errs[i] = admin.Err(kerr.TopicAuthorizationFailed.Code, new("the user lacks the right DELETE on topic "+t.name))
 		}
 	}
-	if check {
+	if a.DryRun {
 		req = kafkaapi.CheckDeletions(ids)
 	}
-	resp, err := req.RequestWith(ctx, c)
+	resp, err := req.RequestWith(ctx, a)
 	if err != nil {
 		return nil, err
 	}
 	for _, t := range resp.Topics {
-		results[string(t.TopicID[:])] = connect.BrokerError(t.ErrorCode, t.ErrorMessage)
+		if i := slices.Index(ids, t.TopicID); i >= 0 {
+			errs[i] = admin.Err(t.ErrorCode, t.ErrorMessage)
+		}
 	}
-	return inOrder(parts, func(t doomedTopic) string { return string(t.id[:]) }, results), nil
+	return errs, nil
 }

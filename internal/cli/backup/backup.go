@@ -10,11 +10,11 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	"github.com/twmb/franz-go/pkg/kadm"
 
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/output"
 	"chronik/internal/cluster/metadata"
+	"chronik/internal/node/admin"
 	"chronik/internal/node/http/api"
 )
 
@@ -50,7 +50,7 @@ The command sets ` + metadata.BackupKey + ` for all brokers. Unless the cluster 
 			if err := barred(cmd, c); err != nil {
 				return err
 			}
-			return c.WithAdmin(cmd, func(ctx context.Context, adm *kadm.Client) error { return turnOn(ctx, cmd, adm) })
+			return c.Administer(cmd, func(ctx context.Context, a admin.Client) error { return turnOn(ctx, cmd, a) })
 		},
 	}
 }
@@ -68,25 +68,13 @@ func barred(cmd *cobra.Command, c *connect.ClusterFlags) error {
 // defaultKeep is the metadata.KeepKey that `backup on` sets.
 const defaultKeep = 24 * time.Hour
 
-func turnOn(ctx context.Context, cmd *cobra.Command, adm *kadm.Client) error {
-	set := func(key, value string) error {
-		return connect.AlterBrokers(ctx, adm, kadm.AlterConfig{Op: kadm.SetConfig, Name: key, Value: &value})
-	}
-	described, err := adm.DescribeBrokerConfigs(ctx)
+func turnOn(ctx context.Context, cmd *cobra.Command, a admin.Client) error {
+	set := func(key, value string) error { return connect.SetDefault(ctx, a, key, value) }
+	defaults, err := a.Config(ctx, admin.Broker, "")
 	if err != nil {
 		return err
 	}
-	keep := ""
-	for _, resource := range described {
-		if resource.Err != nil {
-			return connect.WithMessage(resource.Err, resource.ErrMessage)
-		}
-		for _, c := range resource.Configs {
-			if c.Key == metadata.KeepKey {
-				keep = c.MaybeValue()
-			}
-		}
-	}
+	keep := defaults.Value(metadata.KeepKey)
 	if err := set(metadata.BackupKey, "true"); err != nil {
 		return err
 	}

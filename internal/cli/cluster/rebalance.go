@@ -19,6 +19,7 @@ import (
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/exit"
 	"chronik/internal/cli/output"
+	"chronik/internal/node/admin"
 	"chronik/internal/node/http/api"
 )
 
@@ -170,7 +171,7 @@ func stopMoves(cmd *cobra.Command, c *connect.ClusterFlags, dryRun bool) error {
 			}
 		}
 		if dryRun && len(cancelled) > 0 {
-			return connect.MayAlter(ctx, client)
+			return admin.Over(client).MayAlter(ctx)
 		} else if dryRun {
 			return nil
 		}

@@ -22,6 +22,7 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/cli/exit"
 	"chronik/internal/cli/input"
+	"chronik/internal/node/admin"
 	"chronik/internal/node/http/api"
 )
 
@@ -130,7 +131,7 @@ const httpOff = "none"
 // means that the broker runs on this machine.
 func addressOf(ctx context.Context, client *kgo.Client, b kadm.BrokerDetail, key string, local bool) string {
 	// requested alone, this key needs no right
-	req := ConfigsRequest(kmsg.ConfigResourceTypeBroker, []string{strconv.Itoa(int(b.NodeID))}, key)
+	req := admin.ConfigsRequest(kmsg.ConfigResourceTypeBroker, []string{strconv.Itoa(int(b.NodeID))}, key)
 	resp, err := req.RequestWith(ctx, client)
 	if err == nil && len(resp.Resources) == 1 && resp.Resources[0].ErrorCode != 0 && key == schemasKey {
 		return httpOff // only brokers that do not know the key refuse it

@@ -8,10 +8,10 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/acl"
+	"chronik/internal/node/admin"
 )
 
 // This file has the checks of dry runs. Where a request of Kafka's has no dry run, they ask for the
@@ -19,9 +19,7 @@ import (
 
 // CheckBrokers returns why SetBrokers would be refused.
 func (c *ClusterFlags) CheckBrokers(cmd *cobra.Command, key, value string) error {
-	return c.WithAdmin(cmd, func(ctx context.Context, adm *kadm.Client) error {
-		return alterBrokers(ctx, adm.ValidateAlterBrokerConfigs, kadm.AlterConfig{Op: kadm.SetConfig, Name: key, Value: &value})
-	})
+	return c.Administer(cmd, func(ctx context.Context, a admin.Client) error { return SetDefault(ctx, a.Dry(true), key, value) })
 }
 
 // CheckNode returns why AlterNode would be refused.
@@ -29,23 +27,9 @@ func (c *ClusterFlags) CheckNode(cmd *cobra.Command, id int32, values map[string
 	return c.alterAnyNode(cmd, id, values, true)
 }
 
-// CheckAlter is MayAlter for a command.
+// CheckAlter returns an error unless the user has ALTER on the cluster.
 func (c *ClusterFlags) CheckAlter(cmd *cobra.Command) error {
-	return c.WithClient(cmd, func(ctx context.Context, client *kgo.Client) error { return MayAlter(ctx, client) })
-}
-
-// MayAlter returns an error unless the user has ALTER on the cluster.
-func MayAlter(ctx context.Context, cluster kmsg.Requestor) error {
-	req := kmsg.NewPtrDescribeClusterRequest()
-	req.IncludeClusterAuthorizedOperations = true
-	resp, err := req.RequestWith(ctx, cluster)
-	if err == nil {
-		err = BrokerError(resp.ErrorCode, resp.ErrorMessage)
-	}
-	if err == nil && resp.ClusterAuthorizedOperations&(1<<acl.Alter) == 0 {
-		err = WithMessage(kerr.ClusterAuthorizationFailed, "the user lacks the right ALTER on the cluster")
-	}
-	return err
+	return c.Administer(cmd, func(ctx context.Context, a admin.Client) error { return a.MayAlter(ctx) })
 }
 
 // MayWrite returns an error unless the user has WRITE on a topic.

@@ -30,15 +30,6 @@ func WithMessage(err error, message string) error {
 	return fmt.Errorf("%w: %s", err, message)
 }
 
-// BrokerError returns the error of a code with its message; nil for 0.
-func BrokerError(code int16, message *string) error {
-	err := kerr.ErrorForCode(code)
-	if err == nil || message == nil {
-		return err
-	}
-	return WithMessage(err, *message)
-}
-
 // TopicError describes a request that a broker refused. message is the broker's, if it sent one.
 func TopicError(what, topic string, err error, message string) error {
 	return fmt.Errorf("%s %s: %w", what, topic, WithMessage(err, message))

@@ -11,8 +11,6 @@ import (
 	"strings"
 
 	"github.com/spf13/pflag"
-	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/sasl"
 	"github.com/twmb/franz-go/pkg/sasl/oauth"
@@ -262,24 +260,6 @@ func (s *security) readToken(ctx context.Context) (oauth.Auth, error) {
 		return oauth.Auth{}, fmt.Errorf("--token-file: %w", err)
 	}
 	return oauth.Auth{Token: strings.TrimSpace(string(text))}, nil
-}
-
-// UserMechanisms returns the mechanisms for which the user has a password; none for an unknown
-// user.
-func UserMechanisms(ctx context.Context, admin *kadm.Client, name string) ([]kadm.ScramMechanism, error) {
-	described, err := admin.DescribeUserSCRAMs(ctx, name)
-	if err != nil {
-		return nil, err
-	}
-	user := described[name]
-	if user.Err != nil && !errors.Is(user.Err, kerr.ResourceNotFound) {
-		return nil, WithMessage(user.Err, user.ErrMessage)
-	}
-	var known []kadm.ScramMechanism
-	for _, info := range user.CredInfos {
-		known = append(known, info.Mechanism)
-	}
-	return known, nil
 }
 
 // Principal returns the principal of a command that has connected; "" with a certificate or a

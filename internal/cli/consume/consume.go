@@ -18,6 +18,7 @@ import (
 	"chronik/internal/cli/fetch"
 	"chronik/internal/cli/input"
 	"chronik/internal/cli/output"
+	"chronik/internal/node/admin"
 	"chronik/internal/node/http/api"
 )
 
@@ -222,15 +223,15 @@ func (p *consumeFlags) starts(
 		if err := p.checkGroupType(ctx, client); err != nil {
 			return err
 		}
-		admin := kadm.NewClient(client)
-		if parts, err = assign(ctx, admin, topics, p.partition, p.position.Start()); err != nil {
+		adm := kadm.NewClient(client)
+		if parts, err = assign(ctx, adm, topics, p.partition, p.position.Start()); err != nil {
 			return err
 		}
-		p.noteCommitted(ctx, cmd, admin, parts)
+		p.noteCommitted(ctx, cmd, adm, parts)
 		if !p.bounded() && p.last() == 0 {
-			return p.checkReach(ctx, admin, parts)
+			return p.checkReach(ctx, admin.Over(client), parts)
 		}
-		rest, err = p.unread(ctx, admin, parts, func(format string, args ...any) { output.Note(cmd, format, args...) })
+		rest, err = p.unread(ctx, admin.Over(client), parts, func(format string, args ...any) { output.Note(cmd, format, args...) })
 		if err != nil || p.last() == 0 {
 			return err
 		}
@@ -247,13 +248,13 @@ func (p *consumeFlags) starts(
 }
 
 // noteCommitted says if a group's offsets leave --from without effect.
-func (p *consumeFlags) noteCommitted(ctx context.Context, cmd *cobra.Command, admin *kadm.Client, parts map[string]map[int32]kgo.Offset) {
+func (p *consumeFlags) noteCommitted(ctx context.Context, cmd *cobra.Command, adm *kadm.Client, parts map[string]map[int32]kgo.Offset) {
 	if p.group == "" || p.from == "" {
 		return
 	}
 	ctx, cancel := fetch.WithPatience(ctx)
 	defer cancel()
-	committed, _ := admin.FetchOffsets(ctx, p.group) // the member reports errors
+	committed, _ := adm.FetchOffsets(ctx, p.group) // the member reports errors
 	for _, o := range committed.Sorted() {
 		if o.At >= 0 && parts[o.Topic] != nil {
 			input.NoEffect(cmd, "where the group has committed offsets; `chronik group reset-offsets` moves them", "from")
@@ -263,8 +264,8 @@ func (p *consumeFlags) noteCommitted(ctx context.Context, cmd *cobra.Command, ad
 }
 
 // assign returns the start of each partition.
-func assign(ctx context.Context, admin *kadm.Client, topics []string, only []int32, from kgo.Offset) (map[string]map[int32]kgo.Offset, error) {
-	details, err := admin.ListTopicsWithInternal(ctx, topics...)
+func assign(ctx context.Context, adm *kadm.Client, topics []string, only []int32, from kgo.Offset) (map[string]map[int32]kgo.Offset, error) {
+	details, err := adm.ListTopicsWithInternal(ctx, topics...)
 	if err != nil {
 		return nil, err
 	}

@@ -19,7 +19,9 @@ import (
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/exit"
 	"chronik/internal/cli/fetch"
+	"chronik/internal/cli/input"
 	"chronik/internal/cli/output"
+	"chronik/internal/node/admin"
 	"chronik/internal/node/http/api"
 )
 
@@ -27,41 +29,32 @@ import (
 type unread map[fetch.TopicPartition]*fetch.Stretch
 
 // unread returns the ranges to read of parts.
-func (p *consumeFlags) unread(ctx context.Context, admin *kadm.Client, parts map[string]map[int32]kgo.Offset, note func(string, ...any)) (unread, error) {
-	chosen, start := setOf(parts), p.position
+func (p *consumeFlags) unread(ctx context.Context, a admin.Client, parts map[string]map[int32]kgo.Offset, note func(string, ...any)) (unread, error) {
+	start := p.position
 	if p.last() > 0 {
 		start.Position = api.Position{Kind: api.AtStart} // see keepLast
 	}
-	from, outside, err := fetch.Resolve(ctx, admin, chosen, start)
+	logs, err := resolve(ctx, a, parts, start)
 	if err != nil {
 		return nil, err
 	}
-	ends, err := fetch.List(ctx, admin.ListEndOffsets, chosen.Topics()...)
-	if err != nil {
-		return nil, err
-	}
-	visible := ends
-	// listed later, so that only a transaction keeps the stable offset below the end
-	if p.isolation != "uncommitted" {
-		if visible, err = fetch.List(ctx, admin.ListCommittedOffsets, chosen.Topics()...); err != nil {
-			return nil, err
-		}
-	}
+	// Listed after the ends, so that only a transaction keeps the stable offset below the end.
+	visible := a.List(ctx, logs, admin.Latest, p.isolation != "uncommitted")
 	rest := unread{}
 	var held []string
-	for _, start := range from.Sorted() {
-		stable, end, err := fetch.RangeAt(visible, ends, start.Topic, start.Partition)
-		if err != nil {
-			return nil, err
+	for i, l := range logs {
+		stable := visible[i].Offset
+		if l.Err = visible[i].Err; l.Err != nil {
+			return nil, l.Failure()
 		}
-		if start.At < stable {
-			rest[fetch.TopicPartition{Topic: start.Topic, Partition: start.Partition}] = &fetch.Stretch{Next: start.At, End: stable}
+		if l.To < stable {
+			rest[fetch.TopicPartition{Topic: l.Topic, Partition: l.Index}] = &fetch.Stretch{Next: l.To, End: stable}
 		}
-		if max(start.At, stable) < end {
-			held = append(held, fmt.Sprintf("%s/%d from offset %d on", start.Topic, start.Partition, stable))
+		if max(l.To, stable) < l.End {
+			held = append(held, fmt.Sprintf("%v from offset %d on", l.Partition, stable))
 		}
 	}
-	if outside != "" {
+	if outside := fetch.Outside(logs, start); outside != "" {
 		note("%s", outside)
 	}
 	if len(held) > 0 {
@@ -71,23 +64,26 @@ func (p *consumeFlags) unread(ctx context.Context, admin *kadm.Client, parts map
 	return rest, nil
 }
 
-func setOf(parts map[string]map[int32]kgo.Offset) kadm.TopicsSet {
-	chosen := kadm.TopicsSet{}
-	for topic, list := range parts {
-		chosen.Add(topic, slices.Collect(maps.Keys(list))...)
+// resolve returns the logs of parts, sorted, with the offset that a position selects in each.
+func resolve(ctx context.Context, a admin.Client, parts map[string]map[int32]kgo.Offset, at input.Position) (logs []*admin.Log, _ error) {
+	for _, topic := range slices.Sorted(maps.Keys(parts)) {
+		for _, index := range slices.Sorted(maps.Keys(parts[topic])) {
+			logs = append(logs, &admin.Log{Partition: admin.Partition{Topic: topic, Index: index}})
+		}
 	}
-	return chosen
+	a.Measure(ctx, logs)
+	return logs, fetch.PositionError(at, a.Resolve(ctx, logs, at.Position, time.Now()))
 }
 
 // checkReach refuses a start far beyond the logs, for a run that waits for records. Such a run also
 // waits for partitions whose offsets are unknown now.
-func (p *consumeFlags) checkReach(ctx context.Context, admin *kadm.Client, parts map[string]map[int32]kgo.Offset) error {
+func (p *consumeFlags) checkReach(ctx context.Context, a admin.Client, parts map[string]map[int32]kgo.Offset) error {
 	if p.position.CheckReach(0, false, time.Now()) == nil { // not even beyond empty logs
 		return nil
 	}
 	ctx, cancel := fetch.WithPatience(ctx)
 	defer cancel()
-	_, _, err := fetch.Resolve(ctx, admin, setOf(parts), p.position)
+	_, err := resolve(ctx, a, parts, p.position)
 	if refusal, ok := errors.AsType[*exit.Error](err); ok {
 		return refusal
 	}

@@ -1,23 +1,21 @@
 package group
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
 	"slices"
 
 	"github.com/spf13/cobra"
-	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/config"
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/exit"
 	"chronik/internal/cli/input"
 	"chronik/internal/cli/output"
+	"chronik/internal/node/admin"
 )
-
-type configOperation = kmsg.IncrementalAlterConfigsRequestResourceConfig
 
 func newConfig(c *connect.Flags) *cobra.Command {
 	var set, unset []string
@@ -34,30 +32,36 @@ need not exist yet. If a key is refused, nothing is changed.`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: c.CompleteGroups(),
 		RunE: func(cmd *cobra.Command, names []string) error {
-			operations, err := configOperations(cmd, set, unset)
+			values, err := input.KeyValues(cmd, "config", set)
+			if err == nil {
+				err = input.Removals(values, unset, config.CheckGroupKey)
+			}
 			switch {
 			case err != nil:
 				return err
-			case dryRun && len(operations) == 0:
+			case dryRun && len(values) == 0:
 				return exit.Usagef("--dry-run needs --config or --delete-config")
-			case c.JSON && len(operations) > 0:
+			case c.JSON && len(values) > 0:
 				return exit.Usagef("--json is only for showing the configuration")
 			}
-			return c.WithClient(cmd, func(ctx context.Context, client *kgo.Client) error {
-				if len(operations) == 0 {
-					return showConfig(ctx, cmd, c, client, names[0])
+			return c.Administer(cmd, func(ctx context.Context, a admin.Client) error {
+				if len(values) == 0 {
+					return showConfig(ctx, cmd, c, a, names[0])
 				}
+				change := admin.Setting(admin.Group, names[0], values)
 				// Without the check, a node would set the valid keys.
-				if err := alterConfig(ctx, client, names[0], operations, true); err != nil {
+				if err := admin.First(a.Dry(true).AlterConfigs(ctx, change)); err != nil {
 					return err
 				}
-				for _, note := range ConfigNotes(ctx, client, names[0], ownConfig(ctx, client, names[0]), operations) {
+				before, _ := Config(ctx, a, names[0]) // the user may lack DESCRIBE_CONFIGS
+				own := before.From(config.FromGroup)
+				for _, note := range ConfigNotes(ctx, a, change, own, admin.Applied(own, values)) {
 					output.Note(cmd, "%s", note)
 				}
 				if dryRun {
 					return output.Printf(cmd, "%s can be altered; nothing was changed\n", names[0])
 				}
-				if err := alterConfig(ctx, client, names[0], operations, false); err != nil {
+				if err := admin.First(a.AlterConfigs(ctx, change)); err != nil {
 					return err
 				}
 				return output.Printf(cmd, "altered %s\n", names[0])
@@ -72,92 +76,30 @@ need not exist yet. If a key is refused, nothing is changed.`,
 	return cmd
 }
 
-func configOperations(cmd *cobra.Command, set, unset []string) (operations []configOperation, _ error) {
-	values, err := input.KeyValues(cmd, "config", set)
-	if err != nil {
-		return nil, err
-	}
-	for _, key := range slices.Sorted(maps.Keys(values)) {
-		operations = append(operations, configOperation{Name: key, Value: values[key]})
-	}
-	for _, key := range unset {
-		if err := config.CheckGroupKey(key); err != nil { // a node deletes any name without an error
-			return nil, exit.Usagef("--delete-config: %w", err)
-		}
-		if values[key] != nil {
-			return nil, exit.Usagef("%s is in both --config and --delete-config", key)
-		}
-		operations = append(operations, configOperation{Name: key, Op: kmsg.IncrementalAlterConfigOpDelete})
-	}
-	return operations, nil
-}
-
-func alterConfig(ctx context.Context, client *kgo.Client, group string, operations []configOperation, check bool) error {
-	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
-	req.ValidateOnly = check
-	req.Resources = []kmsg.IncrementalAlterConfigsRequestResource{
-		{ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: group, Configs: operations},
-	}
-	resp, err := req.RequestWith(ctx, client)
-	if err != nil {
-		return err
-	}
-	if len(resp.Resources) != 1 {
-		return fmt.Errorf("the response lacks group %s", group)
-	}
-	return connect.BrokerError(resp.Resources[0].ErrorCode, resp.Resources[0].ErrorMessage)
-}
-
-// ConfigEntry is the value of a group key.
-type ConfigEntry struct {
+// configEntry is the value of a group key.
+type configEntry struct {
 	Value  string `json:"value"`
 	Source string `json:"source"` // group, broker or default
 }
 
 // Config returns all keys of a group.
-func Config(ctx context.Context, client *kgo.Client, group string) (map[string]ConfigEntry, error) {
-	resp, err := connect.ConfigsRequest(kmsg.ConfigResourceTypeGroupConfig, []string{group}).RequestWith(ctx, client)
+func Config(ctx context.Context, a admin.Client, group string) (admin.Config, error) {
+	keys, err := a.Config(ctx, admin.Group, group)
 	if err != nil {
-		return nil, err
+		err = fmt.Errorf("configuration of group %s: %w", group, err)
 	}
-	entries := map[string]ConfigEntry{}
-	for _, r := range resp.Resources {
-		if err := connect.BrokerError(r.ErrorCode, r.ErrorMessage); err != nil {
-			return nil, fmt.Errorf("configuration of group %s: %w", group, err)
-		}
-		for _, k := range r.Configs {
-			e := ConfigEntry{Source: "broker"}
-			switch config.Source(k.Source) {
-			case config.FromGroup:
-				e.Source = "group"
-			case config.FromDefault:
-				e.Source = "default"
-			}
-			if k.Value != nil {
-				e.Value = *k.Value
-			}
-			entries[k.Name] = e
-		}
-	}
-	return entries, nil
+	return keys, err
 }
 
-// ownConfig returns the values that are set on a group, as far as the user may read them.
-func ownConfig(ctx context.Context, client *kgo.Client, group string) map[string]string {
-	entries, _ := Config(ctx, client, group)
-	own := map[string]string{}
-	for key, e := range entries {
-		if e.Source == "group" {
-			own[key] = e.Value
-		}
-	}
-	return own
-}
-
-func showConfig(ctx context.Context, cmd *cobra.Command, c *connect.Flags, client *kgo.Client, group string) error {
-	entries, err := Config(ctx, client, group)
+func showConfig(ctx context.Context, cmd *cobra.Command, c *connect.Flags, a admin.Client, group string) error {
+	described, err := Config(ctx, a, group)
 	if err != nil {
 		return err
+	}
+	sources := map[config.Source]string{config.FromGroup: "group", config.FromDefault: "default"}
+	entries := map[string]configEntry{}
+	for _, k := range described.Keys {
+		entries[k.Name] = configEntry{described.Value(k.Name), cmp.Or(sources[config.Source(k.Source)], "broker")}
 	}
 	var rows [][]string
 	for _, key := range slices.Sorted(maps.Keys(entries)) {

@@ -3,7 +3,7 @@ package group
 import (
 	"context"
 	"fmt"
-	"maps"
+	"slices"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -11,23 +11,17 @@ import (
 	"chronik/internal/base/config"
 	"chronik/internal/base/shell"
 	"chronik/internal/cli/output"
+	"chronik/internal/node/admin"
 )
 
-// ConfigNotes says what follows from a change of a group's keys, or that nothing does. before has
-// the group's own values. A user without the right DESCRIBE on the group gets fewer notes.
-func ConfigNotes(
-	ctx context.Context, client kmsg.Requestor, group string, before map[string]string, operations []configOperation,
-) (notes []string) {
-	values := map[string]string{}
-	maps.Copy(values, before)
-	for _, op := range operations {
-		if delete(values, op.Name); op.Value != nil {
-			values[op.Name] = *op.Value
-		}
-	}
-	was, now := config.Default().ResolveShareGroup(before), config.Default().ResolveShareGroup(values)
+// ConfigNotes describes the effects of a change of a group's keys, and names keys that will have no
+// effect. before and after are the values set on the group. A user without DESCRIBE on the group
+// gets fewer notes.
+func ConfigNotes(ctx context.Context, client admin.Client, change admin.ConfigChange, before, after map[string]string) (notes []string) {
+	group := change.ResourceName
+	was, now := config.Default().ResolveShareGroup(before), config.Default().ResolveShareGroup(after)
 	kind := typeOf(ctx, client, group)
-	for _, op := range operations {
+	for _, op := range change.Configs {
 		note := func(format string, args ...any) { notes = append(notes, op.Name+" "+fmt.Sprintf(format, args...)) }
 		switch k := config.GroupKey(op.Name); {
 		case k == nil:
@@ -80,23 +74,22 @@ func typeOf(ctx context.Context, client kmsg.Requestor, group string) string {
 	return ""
 }
 
-// startedTopics also returns the partitions of these topics in which the group has no start.
-func startedTopics(ctx context.Context, client kmsg.Requestor, group string) (topics, rest []string) {
-	req := kmsg.NewPtrDescribeShareGroupOffsetsRequest()
-	req.Groups = []kmsg.DescribeShareGroupOffsetsRequestGroup{{GroupID: group}}
-	resp, err := req.RequestWith(ctx, client)
-	if err != nil || len(resp.Groups) != 1 {
+// startedTopics returns the topics from which a share group has fetched, and those of their
+// partitions from which it has not. It returns nothing if it cannot find out.
+func startedTopics(ctx context.Context, a admin.Client, group string) (topics, rest []string) {
+	g, err := a.Progress(ctx, group)
+	if err != nil {
 		return nil, nil
 	}
-	for _, t := range resp.Groups[0].Topics {
-		var without []string
-		for _, p := range t.Partitions {
-			if p.StartOffset < 0 {
-				without = append(without, fmt.Sprint(t.Topic, "/", p.Partition))
-			}
+	for _, p := range g.Partitions() {
+		if g.Offsets[p] >= 0 {
+			topics = append(topics, p.Topic)
 		}
-		if len(without) < len(t.Partitions) {
-			topics, rest = append(topics, t.Topic), append(rest, without...)
+	}
+	topics = slices.Compact(topics)
+	for _, p := range g.Partitions() {
+		if g.Offsets[p] < 0 && slices.Contains(topics, p.Topic) {
+			rest = append(rest, p.String())
 		}
 	}
 	return topics, rest

@@ -122,19 +122,16 @@ func newDelete(c *connect.Flags) *cobra.Command {
 		Example: "  chronik group delete billing",
 		Args:    cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, groups []string) error {
-			return c.WithAdmin(cmd, func(ctx context.Context, admin *kadm.Client) error {
-				deleted, err := admin.DeleteGroups(ctx, groups...)
+			return c.WithAdmin(cmd, func(ctx context.Context, adm *kadm.Client) error {
+				deleted, err := adm.DeleteGroups(ctx, groups...)
 				var failed []error
 				for _, name := range groups {
 					g, ok := deleted[name]
 					if !ok { // its coordinator has not responded
 						g.Err = cmp.Or[error](err, kerr.CoordinatorNotAvailable)
 					}
-					if errors.Is(g.Err, kerr.NonEmptyGroup) {
-						g.Err = withMembers(name, g.Err)
-					}
 					if g.Err != nil {
-						failed = append(failed, fmt.Errorf("delete group %s: %w", name, g.Err))
+						failed = append(failed, fmt.Errorf("delete group %s: %w", name, withMembers(name, g.Err)))
 						continue
 					}
 					err := output.Printf(cmd, "deleted %s\n", name)

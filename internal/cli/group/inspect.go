@@ -15,9 +15,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/kafka"
-	"chronik/internal/cli/connect"
 	"chronik/internal/cli/fetch"
 	"chronik/internal/cli/output"
+	"chronik/internal/node/admin"
 	"chronik/internal/node/http/api"
 )
 
@@ -126,7 +126,7 @@ func inspectGroups(ctx context.Context, client *kgo.Client, queues queueSource, 
 		return nil, missing
 	}
 	slices.SortFunc(all, func(a, b groupDescription) int { return slices.Index(names, a.Group) - slices.Index(names, b.Group) })
-	err := addOffsets(ctx, adm, all, owners)
+	err := addOffsets(ctx, client, all, owners)
 	err = errors.Join(err, queues.add(ctx, all))
 	readBacklogs(ctx, client, all)
 	return all, errors.Join(missing, err)
@@ -201,10 +201,10 @@ func (o partitionOwners) add(topic string, partitions []int32, member string) {
 
 // addOffsets adds the committed and the assigned partitions of each group, with their lag. Unknown
 // values are left out, and the error names them.
-func addOffsets(ctx context.Context, adm *kadm.Client, all []groupDescription, owners map[string]partitionOwners) error {
+func addOffsets(ctx context.Context, client *kgo.Client, all []groupDescription, owners map[string]partitionOwners) error {
 	topics := map[string]struct{}{}
 	var failed []error
-	fetched, shares := fetchOffsets(ctx, adm, all)
+	fetched, shares := fetchOffsets(ctx, kadm.NewClient(client), all)
 	for i := range all {
 		g := &all[i]
 		g.Partitions = []committedRow{}
@@ -233,15 +233,15 @@ func addOffsets(ctx context.Context, adm *kadm.Client, all []groupDescription, o
 			topics[p.Topic] = struct{}{}
 		}
 	}
-	if len(topics) == 0 { // an empty list would request all topics
+	if len(topics) == 0 {
 		return errors.Join(failed...)
 	}
 	patient, cancel := fetch.WithPatience(ctx)
 	defer cancel()
-	starts, ends, err := fetch.Ranges(patient, adm, slices.Sorted(maps.Keys(topics))...)
+	logs, err := admin.Over(client).Ranges(patient, slices.Sorted(maps.Keys(topics))...)
 	var unknown fetch.UnknownOffsets
 	for i := range all {
-		all[i].addLag(starts, ends, err, &unknown)
+		all[i].addLag(logs, err, &unknown)
 		if all[i].Type == shareType {
 			all[i].takeShareLag(shares[all[i].Group])
 		}
@@ -250,7 +250,7 @@ func addOffsets(ctx context.Context, adm *kadm.Client, all []groupDescription, o
 }
 
 // addLag adds the lag of each partition. If err is not nil, nothing is known about the logs.
-func (g *groupDescription) addLag(starts, ends kadm.ListedOffsets, err error, unknown *fetch.UnknownOffsets) {
+func (g *groupDescription) addLag(logs admin.Topics, err error, unknown *fetch.UnknownOffsets) {
 	started := map[string]bool{}
 	for _, p := range g.Partitions {
 		started[p.Topic] = started[p.Topic] || p.Committed >= 0
@@ -261,18 +261,17 @@ func (g *groupDescription) addLag(starts, ends kadm.ListedOffsets, err error, un
 		if err != nil {
 			continue
 		}
-		start, end, err := fetch.RangeAt(starts, ends, p.Topic, p.Partition)
-		switch {
-		case errors.Is(err, kerr.UnknownTopicOrPartition): // the topic was deleted
+		switch l := logs.Log(p.Topic, p.Partition); {
+		case errors.Is(l.Err, kerr.UnknownTopicOrPartition): // the topic was deleted
 			p.Lag = 0
-		case err != nil:
-			unknown.Add(p.Topic, p.Partition, err)
+		case l.Err != nil:
+			unknown.Add(p.Topic, p.Partition, l.Err)
 		default:
-			p.Start, p.End = start, end
-			p.Lag = api.Lag(kafka.Offset(p.Committed), kafka.Offset(start), kafka.Offset(end))
+			p.Start, p.End = l.Start, l.End
+			p.Lag = api.Lag(kafka.Offset(p.Committed), kafka.Offset(l.Start), kafka.Offset(l.End))
 			g.TotalLag += max(p.Lag, 0)
 			if p.Committed < 0 && (g.Type != shareType && p.Member != "" || g.Type == shareType && started[p.Topic]) {
-				g.Uncommitted += end - start
+				g.Uncommitted += l.End - l.Start
 			}
 		}
 	}
@@ -314,7 +313,7 @@ func describeStreams(
 		if err == nil && len(resp.Groups) != 1 {
 			err = fmt.Errorf("the response has %d groups", len(resp.Groups))
 		} else if err == nil {
-			err = connect.BrokerError(resp.Groups[0].ErrorCode, resp.Groups[0].ErrorMessage)
+			err = admin.Err(resp.Groups[0].ErrorCode, resp.Groups[0].ErrorMessage)
 		}
 		if err != nil {
 			failed = append(failed, fmt.Errorf("describe group %s: %w", name, err))

@@ -75,7 +75,7 @@ func (g *groupDescription) getQueue(ctx context.Context, node connect.Node, unkn
 			continue
 		}
 		if o.Lag < 0 && p.End >= 0 { // otherwise it is reported already
-			unknown.Add(p.Topic, p.Partition, fmt.Errorf("%s/%d: %w", p.Topic, p.Partition, kerr.LeaderNotAvailable))
+			unknown.Add(p.Topic, p.Partition, kerr.LeaderNotAvailable)
 		}
 		p.Committed, p.Start, p.End = int64(o.Offset), int64(o.Start), int64(o.End)
 		p.Lag, p.LagSeconds, p.Queue = o.Lag, o.LagSeconds, o.Queue

@@ -1,14 +1,11 @@
 package group
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
-	"strconv"
-	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -21,6 +18,7 @@ import (
 	"chronik/internal/cli/fetch"
 	"chronik/internal/cli/input"
 	"chronik/internal/cli/output"
+	"chronik/internal/node/admin"
 	"chronik/internal/node/http/api"
 )
 
@@ -50,12 +48,20 @@ it had finished, and forgets their delivery counts and backoffs.`,
 			if err != nil {
 				return err
 			}
-			return c.WithClient(cmd, func(ctx context.Context, client *kgo.Client) error {
-				g, err := findProgress(ctx, client, groups[0], share)
+			reset := admin.Reset{To: position.Position, Now: time.Now(), Share: share}
+			for _, text := range topics {
+				topic, index, err := api.ParseTopicOrPartition(text)
 				if err != nil {
-					return err
+					return exit.Usagef("--topic %s: %w", text, err)
 				}
-				return resetOffsets(ctx, cmd, kadm.NewClient(client), g, topics, position, dryRun)
+				reset.Partitions = append(reset.Partitions, admin.Partition{Topic: topic, Index: index})
+			}
+			return c.WithClient(cmd, func(ctx context.Context, client *kgo.Client) error {
+				plan, err := resetOffsets(ctx, client, groups[0], reset, dryRun)
+				if err != nil {
+					return resetError(groups[0], position, err)
+				}
+				return printReset(cmd, plan, position, dryRun)
 			})
 		},
 	}
@@ -67,155 +73,69 @@ it had finished, and forgets their delivery counts and backoffs.`,
 	return cmd
 }
 
-// progress is a group before a reset.
-type progress struct {
-	group   string
-	share   bool
-	offsets kadm.OffsetResponses
-}
-
-// findProgress returns a group that need not exist. share is the type of a new one.
-func findProgress(ctx context.Context, client *kgo.Client, group string, share bool) (*progress, error) {
-	admin := kadm.NewClient(client)
-	offsets, err := admin.FetchOffsets(ctx, group)
-	if err != nil && !errors.Is(err, kerr.GroupIDNotFound) { // the commit creates a group
-		return nil, fmt.Errorf("offsets of group %s: %w", group, err)
+func resetOffsets(ctx context.Context, client *kgo.Client, group string, reset admin.Reset, dryRun bool) (*admin.ResetPlan, error) {
+	a := admin.Over(client)
+	g, err := a.Progress(ctx, group)
+	if err != nil {
+		return nil, err
 	}
-	if len(offsets) > 0 && !share {
-		return &progress{group, false, offsets}, nil
+	plan, err := a.PlanReset(ctx, g, reset)
+	if err != nil {
+		return nil, err
 	}
-	// If the list lacks the group, its coordinator still refuses a reset of the wrong type.
-	rows, _ := listGroups(ctx, client, nil, nil)
-	switch i := slices.IndexFunc(rows, func(r groupRow) bool { return r.Group == group }); {
-	case i >= 0 && rows[i].Type == shareType:
-		starts, err := fetchStarts(ctx, admin, group)
-		if err = cmp.Or(err, starts.Error()); err != nil {
-			return nil, fmt.Errorf("offsets of group %s: %w", group, err)
+	if dryRun {
+		var topics []string
+		for _, l := range plan.Logs {
+			topics = append(topics, l.Topic)
 		}
-		return &progress{group, true, asCommitted(starts)}, nil
-	case i >= 0 && share:
-		return nil, fmt.Errorf("group %s is not a share group: delete it first, or choose another name", group)
+		return plan, connect.MayCommit(ctx, kadm.NewClient(client), group, slices.Compact(topics)...)
 	}
-	return &progress{group: group, share: share}, nil
+	_, err = a.Commit(ctx, plan)
+	return plan, err
 }
 
-func (g *progress) commit(ctx context.Context, admin *kadm.Client, targets kadm.Offsets) error {
-	committed, err := admin.CommitOffsets(ctx, g.group, targets)
-	if err == nil && committed.Error() != nil {
-		return fmt.Errorf("reset group %s: %w", g.group, withMembers(g.group, committed.Error()))
+// resetError adds the exit code and the next step to the error of a reset.
+func resetError(group string, position input.Position, err error) error {
+	if mistake, ok := errors.AsType[*admin.InputError](err); ok {
+		switch mistake.Kind {
+		case admin.NoPartition:
+			return exit.Usage(err)
+		case admin.NoOffsets:
+			return fmt.Errorf("%w: set --topic", err)
+		}
+		return fetch.PositionError(position, err)
 	}
-	return err
+	if errors.Is(err, kerr.UnsupportedVersion) {
+		err = fmt.Errorf("%w (`chronik cluster upgrade` enables share groups)", err)
+	} else if errors.Is(err, kerr.UnknownTopicOrPartition) { // the error names the topic
+		return err
+	}
+	return fmt.Errorf("reset group %s: %w", group, withMembers(group, err))
 }
 
-// withMembers adds the next step to the refusal of a change that needs an empty group.
+// withMembers adds the next step to an error if it means that the group has members.
 func withMembers(group string, err error) error {
+	if !admin.HasMembers(err) {
+		return err
+	}
 	return fmt.Errorf("%w (the group must have no members)\n`chronik group describe %s` lists them; "+
-		"one that has died stays until its session times out", err, shell.Word(group))
+		"a member that has died stays until its session times out", err, shell.Word(group))
 }
 
-func resetOffsets(ctx context.Context, cmd *cobra.Command, admin *kadm.Client, g *progress, topics []string, to input.Position, dryRun bool) error {
-	chosen, err := choose(ctx, cmd, admin, g.offsets, topics)
-	if err != nil {
-		return err
+func printReset(cmd *cobra.Command, plan *admin.ResetPlan, position input.Position, dryRun bool) error {
+	for _, p := range plan.Gone {
+		output.Note(cmd, "%v does not exist; its committed offset stays", p)
 	}
-	if len(chosen) == 0 {
-		return fmt.Errorf("group %s has no committed offsets: set --topic", g.group)
-	}
-	targets, outside, err := fetch.Resolve(ctx, admin, chosen, to)
-	if err != nil {
-		return err
-	}
-	if outside != "" {
+	if outside := fetch.Outside(plan.Logs, position); outside != "" {
 		output.Note(cmd, "%s", outside)
 	}
 	var rows [][]string
-	for _, o := range targets.Sorted() {
-		was := "-"
-		if b, ok := g.offsets.Lookup(o.Topic, o.Partition); ok && b.At >= 0 {
-			was = strconv.FormatInt(b.At, 10)
-		}
-		rows = append(rows, output.Row(o.Topic, o.Partition, was, o.At))
-	}
-	commit := g.commit
-	if dryRun {
-		commit = g.check
-	} else if g.share {
-		commit = g.alterStarts
-	}
-	if err := commit(ctx, admin, targets); err != nil {
-		return err
+	for _, l := range plan.Logs {
+		rows = append(rows, output.Row(l.Topic, l.Index, output.Offset(plan.From(l)), l.To))
 	}
 	if err := output.Table(cmd.OutOrStdout(), []string{"TOPIC", "PARTITION", "FROM", "TO"}, rows); err != nil || !dryRun {
 		return err
 	}
 	output.Note(cmd, "nothing was changed")
-	return nil
-}
-
-// choose returns the partitions of --topic, or all committed partitions of the group.
-func choose(ctx context.Context, cmd *cobra.Command, admin *kadm.Client, before kadm.OffsetResponses, topics []string) (kadm.TopicsSet, error) {
-	if len(topics) == 0 {
-		return committedPartitions(ctx, cmd, admin, before)
-	}
-	chosen := kadm.TopicsSet{}
-	for _, t := range topics {
-		name, p, err := api.ParseTopicOrPartition(t)
-		if err != nil {
-			return nil, exit.Usagef("--topic %s: %w", t, err)
-		}
-		details, err := admin.ListTopics(ctx, name)
-		if err != nil {
-			return nil, err
-		}
-		if err := details[name].Err; err != nil {
-			return nil, connect.TopicError("reset", name, err, "")
-		}
-		parts := details[name].Partitions
-		if p < 0 {
-			for p := range parts {
-				chosen.Add(name, p)
-			}
-			continue
-		}
-		if _, ok := parts[p]; !ok {
-			return nil, input.NoPartition(name, p, len(parts))
-		}
-		chosen.Add(name, p)
-	}
-	return chosen, nil
-}
-
-// committedPartitions returns the partitions with a committed offset that still exist.
-func committedPartitions(ctx context.Context, cmd *cobra.Command, admin *kadm.Client, before kadm.OffsetResponses) (kadm.TopicsSet, error) {
-	chosen := kadm.TopicsSet{}
-	if len(before) == 0 { // no names would request all topics
-		return chosen, nil
-	}
-	details, err := admin.ListTopics(ctx, slices.Collect(maps.Keys(before))...)
-	if err != nil {
-		return nil, err
-	}
-	for _, o := range before.Sorted() {
-		if _, ok := details[o.Topic].Partitions[o.Partition]; ok {
-			chosen.Add(o.Topic, o.Partition)
-		} else {
-			output.Note(cmd, "%s/%d does not exist; its committed offset stays", o.Topic, o.Partition)
-		}
-	}
-	return chosen, nil
-}
-
-// check returns why a reset would be refused.
-func (g *progress) check(ctx context.Context, admin *kadm.Client, targets kadm.Offsets) error {
-	if err := connect.MayCommit(ctx, admin, g.group, slices.Collect(maps.Keys(targets))...); err != nil {
-		return fmt.Errorf("reset group %s: %w", g.group, err)
-	}
-	groups, err := admin.ListGroups(ctx)
-	listed, ok := groups[g.group]
-	if ok && !strings.EqualFold(listed.State, "empty") && !strings.EqualFold(listed.State, "dead") {
-		return fmt.Errorf("reset group %s: %w", g.group, withMembers(g.group, kerr.NonEmptyGroup))
-	} else if !ok && err != nil {
-		return fmt.Errorf("cannot tell whether group %s has members: %w", g.group, err)
-	}
 	return nil
 }

@@ -9,7 +9,6 @@ import (
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kerr"
 )
 
 const shareType = "share"
@@ -81,17 +80,4 @@ func (g *groupDescription) takeShareLag(starts kadm.ShareOffsets) {
 		}
 		g.TotalLag += max(p.Lag, 0)
 	}
-}
-
-func (g *progress) alterStarts(ctx context.Context, admin *kadm.Client, targets kadm.Offsets) error {
-	altered, err := admin.AlterShareGroupOffsets(ctx, g.group, targets)
-	switch err = cmp.Or(err, altered.Error()); {
-	case err == nil:
-		return nil
-	case errors.Is(err, kerr.NonEmptyGroup):
-		err = withMembers(g.group, err)
-	case errors.Is(err, kerr.UnsupportedVersion):
-		err = fmt.Errorf("%w (`chronik cluster upgrade` enables share groups)", err)
-	}
-	return fmt.Errorf("reset group %s: %w", g.group, err)
 }

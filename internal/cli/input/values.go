@@ -33,6 +33,21 @@ func KeyValues(cmd *cobra.Command, flag string, args []string) (map[string]*stri
 	return values, nil
 }
 
+// Removals adds the keys of --delete-config to values, each with the value nil. check refuses an
+// unknown key, which a node would remove without an error.
+func Removals(values map[string]*string, keys []string, check func(string) error) error {
+	for _, key := range keys {
+		if err := check(key); err != nil {
+			return exit.Usagef("--delete-config: %w", err)
+		}
+		if values[key] != nil {
+			return exit.Usagef("%s is in both --config and --delete-config", key)
+		}
+		values[key] = nil
+	}
+	return nil
+}
+
 // NoteReplaced names the keys for which the KEY=VALUE arguments of a flag have several values.
 func NoteReplaced(cmd *cobra.Command, flag string, args []string) {
 	last := map[string]string{}

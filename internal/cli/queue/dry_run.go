@@ -16,6 +16,7 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 	"chronik/internal/cli/connect"
+	"chronik/internal/node/admin"
 	"chronik/internal/node/kafka/kafkaapi"
 )
 
@@ -92,6 +93,6 @@ func (s *sources) checkBatch(ctx context.Context, r *kgo.Record, batch []byte) e
 		if p.ErrorCode == kerr.TopicAuthorizationFailed.Code { // for an ID, the message lacks the name
 			p.ErrorMessage = nil
 		}
-		return connect.BrokerError(p.ErrorCode, p.ErrorMessage)
+		return admin.Err(p.ErrorCode, p.ErrorMessage)
 	})
 }

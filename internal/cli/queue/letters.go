@@ -19,6 +19,7 @@ import (
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/fetch"
 	"chronik/internal/cli/output"
+	"chronik/internal/node/admin"
 	"chronik/internal/node/deadletter"
 )
 
@@ -51,8 +52,7 @@ func (l *letter) source() string {
 func (q *letters) retryID() string { return q.group + ".chronik-retry" }
 
 func (q *letters) findRanges(ctx context.Context) error {
-	admin := kadm.NewClient(q.client)
-	topics, err := admin.ListTopics(ctx, q.topic)
+	topics, err := kadm.NewClient(q.client).ListTopics(ctx, q.topic)
 	if err = cmp.Or(err, topics.Error()); errors.Is(err, kerr.UnknownTopicOrPartition) {
 		return fmt.Errorf("dead-letter topic %s: %w\nIf it was deleted, create it again: `chronik topic create %s -c %s=true`",
 			q.topic, err, shell.Word(q.topic), config.DeadLetterEnableKey)
@@ -60,16 +60,16 @@ func (q *letters) findRanges(ctx context.Context) error {
 		return fmt.Errorf("dead-letter topic %s: %w", q.topic, connect.Needs(err, "read", acl.Topic, q.topic))
 	}
 	q.topicID = topics[q.topic].ID
-	starts, ends, err := fetch.Ranges(ctx, admin, q.topic)
+	logs, err := admin.Over(q.client).Ranges(ctx, q.topic)
 	if err != nil {
 		return fmt.Errorf("dead-letter topic %s: %w", q.topic, err)
 	}
 	for p := range int32(len(topics[q.topic].Partitions)) {
-		start, end, err := fetch.RangeAt(starts, ends, q.topic, p)
-		if err != nil {
-			return err
+		l := logs.Log(q.topic, p)
+		if l.Err != nil {
+			return l.Failure()
 		}
-		q.ranges = append(q.ranges, fetch.Stretch{Next: start, End: end})
+		q.ranges = append(q.ranges, fetch.Stretch{Next: l.Start, End: l.End})
 	}
 	return nil
 }

@@ -16,6 +16,7 @@ import (
 	"chronik/internal/cli/exit"
 	"chronik/internal/cli/group"
 	"chronik/internal/cli/output"
+	"chronik/internal/node/admin"
 	"chronik/internal/node/deadletter"
 )
 
@@ -46,11 +47,11 @@ func (f *flags) withLetters(cmd *cobra.Command, name string, use func(context.Co
 		q := &letters{client: client, timeout: f.Timeout, group: name, topic: f.topic,
 			note: func(format string, args ...any) { output.Note(cmd, format, args...) }}
 		if q.topic == "" {
-			entries, err := group.Config(ctx, client, name)
+			keys, err := group.Config(ctx, admin.Over(client), name)
 			if err != nil {
 				return err
 			}
-			q.topic = strings.TrimSpace(entries[config.DeadLetterTopicKey].Value)
+			q.topic = strings.TrimSpace(keys.Value(config.DeadLetterTopicKey))
 		}
 		if q.topic == "" {
 			return fmt.Errorf("group %s has no dead-letter topic: set one with `chronik group config %s -c %s=TOPIC`",

@@ -20,6 +20,7 @@ import (
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/fetch"
 	"chronik/internal/cli/group"
+	"chronik/internal/node/admin"
 	"chronik/internal/node/deadletter"
 )
 
@@ -53,7 +54,7 @@ func findSources(ctx context.Context, q *letters) (*sources, error) {
 		}
 		var names []string
 		for _, g := range resp.Groups {
-			if err := connect.BrokerError(g.ErrorCode, g.ErrorMessage); err != nil {
+			if err := admin.Err(g.ErrorCode, g.ErrorMessage); err != nil {
 				return err
 			}
 			for _, t := range g.Topics {
@@ -133,11 +134,11 @@ func (s *sources) dropNotBefore(ctx context.Context, r *kgo.Record) error {
 	if s.notBefore == nil {
 		ctx, cancel := context.WithTimeout(ctx, s.timeout)
 		defer cancel()
-		entries, err := group.Config(ctx, s.client, s.group)
+		keys, err := group.Config(ctx, admin.Over(s.client), s.group)
 		if err != nil {
 			return err
 		}
-		if s.notBefore = new(strings.TrimSpace(entries["chronik.share.not.before.header"].Value)); *s.notBefore != "" {
+		if s.notBefore = new(strings.TrimSpace(keys.Value("chronik.share.not.before.header"))); *s.notBefore != "" {
 			s.note("records with an invalid time go back without the header %q, and so without a delay", *s.notBefore)
 		}
 	}

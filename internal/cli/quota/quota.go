@@ -2,18 +2,17 @@ package quota
 
 import (
 	"context"
-	"errors"
 	"maps"
 	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
-	"github.com/twmb/franz-go/pkg/kadm"
 
 	"chronik/internal/base/units"
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/exit"
+	"chronik/internal/node/admin"
 	"chronik/internal/node/http/api"
 )
 
@@ -55,43 +54,13 @@ func (e *quotaEntity) add(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&e.ip, "ip", "", "limit this IP `ADDRESS`; * for each without an own quota")
 }
 
-func (e *quotaEntity) components() (kadm.ClientQuotaEntity, error) {
-	var entity kadm.ClientQuotaEntity
-	for _, part := range [][2]string{{"user", e.user}, {"client-id", e.client}, {"ip", e.ip}} {
-		if part[1] == "" {
-			continue
-		}
-		component := kadm.ClientQuotaEntityComponent{Type: part[0]}
-		if part[1] != "*" {
-			component.Name = &part[1]
-		}
-		entity = append(entity, component)
-	}
-	if len(entity) == 0 {
-		return nil, errors.New("--user, --client or --ip is required")
-	}
-	return entity, nil
-}
-
 // change sends changes of one entity's quotas.
-func (e *quotaEntity) change(cmd *cobra.Command, c *connect.Flags, ops []kadm.AlterClientQuotaOp) error {
-	entity, err := e.components()
-	if err != nil {
-		return exit.Usage(err)
+func (e *quotaEntity) change(cmd *cobra.Command, c *connect.Flags, ops []admin.LimitChange) error {
+	if *e == (quotaEntity{}) {
+		return exit.Usagef("--user, --client or --ip is required")
 	}
-	return c.WithAdmin(cmd, func(ctx context.Context, admin *kadm.Client) error {
-		altered, err := admin.AlterClientQuotas(ctx, []kadm.AlterClientQuotaEntry{{Entity: entity, Ops: ops}})
-		if err != nil {
-			return err
-		}
-		for _, a := range altered {
-			if a.Err != nil && a.ErrMessage != "" {
-				return errors.New(a.ErrMessage)
-			} else if a.Err != nil {
-				return a.Err
-			}
-		}
-		return nil
+	return c.Administer(cmd, func(ctx context.Context, a admin.Client) error {
+		return admin.First(a.AlterQuotas(ctx, admin.QuotaChange{Entity: admin.Entity(e.user, e.client, e.ip), Limits: ops}))
 	})
 }
 
@@ -104,7 +73,7 @@ func newSet(c *connect.Flags) *cobra.Command {
   chronik quota set connection_creation_rate=10 --ip '*'`,
 		Args: cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			var ops []kadm.AlterClientQuotaOp
+			var ops []admin.LimitChange
 			for _, arg := range args {
 				key, text, ok := strings.Cut(arg, "=")
 				text, err := units.Plain(key, text)
@@ -115,7 +84,7 @@ func newSet(c *connect.Flags) *cobra.Command {
 				if !ok || err != nil {
 					return exit.Usagef("%q: want QUOTA=VALUE with a number", arg)
 				}
-				ops = append(ops, kadm.AlterClientQuotaOp{Key: key, Value: value})
+				ops = append(ops, admin.LimitChange{Key: key, Value: value})
 			}
 			return e.change(cmd, c, ops)
 		},
@@ -132,9 +101,9 @@ func newDelete(c *connect.Flags) *cobra.Command {
 		Example: `  chronik quota delete producer_byte_rate --user alice`,
 		Args:    cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			var ops []kadm.AlterClientQuotaOp
+			var ops []admin.LimitChange
 			for _, key := range args {
-				ops = append(ops, kadm.AlterClientQuotaOp{Key: key, Remove: true})
+				ops = append(ops, admin.LimitChange{Key: key, Remove: true})
 			}
 			return e.change(cmd, c, ops)
 		},
@@ -150,15 +119,15 @@ func newList(c *connect.Flags) *cobra.Command {
 		Example: "  chronik quota list\n  chronik quota list --json",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return c.WithAdmin(cmd, func(ctx context.Context, admin *kadm.Client) error {
-				described, err := admin.DescribeClientQuotas(ctx, false, nil)
+			return c.Administer(cmd, func(ctx context.Context, a admin.Client) error {
+				described, err := a.Quotas(ctx)
 				if err != nil {
 					return err
 				}
 				rows := []api.QuotaView{}
 				var table [][]string
 				for _, d := range described {
-					r := quotaRowOf(&d)
+					r := d.View()
 					rows = append(rows, r)
 					for _, key := range slices.Sorted(maps.Keys(r.Quotas)) {
 						table = append(table, []string{r.User, r.Client, r.IP, key, strconv.FormatFloat(r.Quotas[key], 'f', -1, 64)})
@@ -170,26 +139,4 @@ func newList(c *connect.Flags) *cobra.Command {
 	}
 	c.AddJSON(cmd)
 	return cmd
-}
-
-func quotaRowOf(d *kadm.DescribedClientQuota) api.QuotaView {
-	row := api.QuotaView{Quotas: map[string]float64{}}
-	for _, component := range d.Entity {
-		name := "*"
-		if component.Name != nil {
-			name = *component.Name
-		}
-		switch component.Type {
-		case "user":
-			row.User = name
-		case "client-id":
-			row.Client = name
-		case "ip":
-			row.IP = name
-		}
-	}
-	for _, v := range d.Values {
-		row.Quotas[v.Key] = v.Value
-	}
-	return row
 }

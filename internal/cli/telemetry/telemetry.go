@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -17,6 +16,7 @@ import (
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/exit"
 	"chronik/internal/cli/output"
+	"chronik/internal/node/admin"
 )
 
 const resourceType = kmsg.ConfigResourceTypeClientMetrics
@@ -109,7 +109,7 @@ func newUnsubscribe(c *connect.Flags) *cobra.Command {
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return c.WithClient(cmd, func(ctx context.Context, client *kgo.Client) error {
-				all, err := names(ctx, client)
+				all, err := admin.Over(client).Configured(ctx, resourceType)
 				if err != nil {
 					return err
 				}
@@ -124,35 +124,7 @@ func newUnsubscribe(c *connect.Flags) *cobra.Command {
 
 // alter sets the keys of a subscription, and removes those without a value.
 func alter(ctx context.Context, client *kgo.Client, name string, values map[string]string) error {
-	resource := kmsg.IncrementalAlterConfigsRequestResource{ResourceType: resourceType, ResourceName: name}
-	for _, key := range slices.Sorted(maps.Keys(values)) {
-		change := kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: key, Op: kmsg.IncrementalAlterConfigOpDelete}
-		if value := values[key]; value != "" {
-			change.Op, change.Value = kmsg.IncrementalAlterConfigOpSet, &value
-		}
-		resource.Configs = append(resource.Configs, change)
-	}
-	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
-	req.Resources = append(req.Resources, resource)
-	resp, err := req.RequestWith(ctx, client)
-	if err != nil {
-		return err
-	}
-	return connect.BrokerError(resp.Resources[0].ErrorCode, resp.Resources[0].ErrorMessage)
-}
-
-func names(ctx context.Context, client *kgo.Client) (all []string, err error) {
-	req := kmsg.NewPtrListConfigResourcesRequest()
-	req.ResourceTypes = []int8{int8(resourceType)}
-	resp, err := req.RequestWith(ctx, client)
-	if err != nil {
-		return nil, err
-	}
-	for _, r := range resp.ConfigResources {
-		all = append(all, r.Name)
-	}
-	slices.Sort(all)
-	return all, connect.BrokerError(resp.ErrorCode, nil)
+	return admin.First(admin.Over(client).AlterConfigs(ctx, admin.Setting(resourceType, name, connect.NilIfEmpty(values))))
 }
 
 type subscription struct {
@@ -164,20 +136,20 @@ type subscription struct {
 
 func describe(ctx context.Context, client *kgo.Client) ([]subscription, error) {
 	all := []subscription{}
-	listed, err := names(ctx, client)
+	listed, err := admin.Over(client).Configured(ctx, resourceType)
 	if err != nil || len(listed) == 0 {
 		return all, err
 	}
-	resp, err := connect.ConfigsRequest(resourceType, listed).RequestWith(ctx, client)
+	described, err := admin.Over(client).Configs(ctx, resourceType, listed)
 	if err != nil {
 		return nil, err
 	}
-	for _, r := range resp.Resources {
-		if err := connect.BrokerError(r.ErrorCode, r.ErrorMessage); err != nil {
-			return nil, err
+	for _, r := range described {
+		if r.Err != nil {
+			return nil, r.Err
 		}
-		s := subscription{Name: r.ResourceName, Metrics: []string{}, Match: []string{}}
-		for _, c := range r.Configs {
+		s := subscription{Name: r.Name, Metrics: []string{}, Match: []string{}}
+		for _, c := range r.Keys {
 			switch {
 			case c.Value == nil || *c.Value == "":
 			case c.Name == "metrics":

@@ -11,10 +11,10 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	"github.com/twmb/franz-go/pkg/kadm"
 
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/output"
+	"chronik/internal/node/admin"
 	"chronik/internal/node/http/api"
 	"chronik/internal/node/kafka/kafkaapi"
 )
@@ -45,15 +45,9 @@ You need permission to change the topic's configuration.`,
 		Example: "  chronik tier flush orders",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return c.WithAdmin(cmd, func(ctx context.Context, admin *kadm.Client) error {
-				results, err := admin.AlterTopicConfigs(ctx, []kadm.AlterConfig{{Op: kadm.SetConfig, Name: kafkaapi.FlushKey, Value: new("true")}}, args[0])
-				if err != nil {
-					return err
-				}
-				for _, r := range results {
-					if r.Err != nil {
-						return connect.TopicError("flush", r.Name, r.Err, r.ErrMessage)
-					}
+			return c.Administer(cmd, func(ctx context.Context, a admin.Client) error {
+				if err := a.SetConfig(ctx, admin.Topic, args[0], map[string]*string{kafkaapi.FlushKey: new("true")}); err != nil {
+					return fmt.Errorf("flush %s: %w", args[0], err)
 				}
 				return output.Printf(cmd, "all records of %s are in the bucket\n", args[0])
 			})

@@ -11,7 +11,6 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kgo"
 
 	"chronik/internal/base/config"
 	"chronik/internal/cli/cluster"
@@ -19,6 +18,7 @@ import (
 	"chronik/internal/cli/exit"
 	"chronik/internal/cli/input"
 	"chronik/internal/cli/output"
+	"chronik/internal/node/admin"
 	"chronik/internal/node/http/api"
 	"chronik/internal/node/retention"
 )
@@ -51,7 +51,10 @@ func newAlter(c *connect.Flags) *cobra.Command {
 		Example: alterExample,
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, names []string) error {
-			alter, err := alterations(cmd, set, unset)
+			alter, err := configValues(cmd, set)
+			if err == nil {
+				err = input.Removals(alter, unset, config.CheckTopicKey)
+			}
 			if err != nil {
 				return err
 			}
@@ -68,8 +71,8 @@ func newAlter(c *connect.Flags) *cobra.Command {
 			}
 			nodes := &connect.ClusterFlags{Flags: c}
 			change := func(out io.Writer, dryRun bool) error {
-				return c.WithAdmin(cmd, func(ctx context.Context, admin *kadm.Client) error {
-					return alterTopic(ctx, out, admin, names[0], alter, partitions, dryRun)
+				return c.Administer(cmd, func(ctx context.Context, a admin.Client) error {
+					return alterTopic(ctx, out, a.Dry(dryRun), names[0], alter, partitions)
 				})
 			}
 			if err := showLoss(cmd, c, names[0], alter, dryRun, question); err != nil {
@@ -108,16 +111,12 @@ func newAlter(c *connect.Flags) *cobra.Command {
 }
 
 // showLoss prints what a change deletes, and asks a user at a terminal whether that is meant.
-func showLoss(cmd *cobra.Command, c *connect.Flags, topic string, alter []kadm.AlterConfig, dryRun bool, question input.Question) error {
-	values := map[string]*string{}
-	for _, a := range alter {
-		values[a.Name] = a.Value
-	}
+func showLoss(cmd *cobra.Command, c *connect.Flags, topic string, values map[string]*string, dryRun bool, question input.Question) error {
 	var loss *api.Loss
-	err := c.WithClient(cmd, func(ctx context.Context, client *kgo.Client) error {
-		loss = retention.Preview(ctx, connect.Ask(client), topic, values, time.Now())
+	err := c.Administer(cmd, func(ctx context.Context, a admin.Client) error {
+		loss = retention.Preview(ctx, a, topic, values, time.Now())
 		if v, ok := values[config.DeadLetterEnableKey]; ok && (v == nil || strings.EqualFold(strings.TrimSpace(*v), "false")) {
-			if note := connect.LetterNotes(ctx, client)[topic]; note != "" {
+			if note := connect.LetterNotes(ctx, a)[topic]; note != "" {
 				output.Note(cmd, "%s: %s", topic, note)
 			}
 		}
@@ -140,53 +139,20 @@ func showLoss(cmd *cobra.Command, c *connect.Flags, topic string, alter []kadm.A
 	return question.Ask("alter " + topic)
 }
 
-func alterations(cmd *cobra.Command, set, unset []string) ([]kadm.AlterConfig, error) {
-	values, err := configValues(cmd, set)
-	if err != nil {
-		return nil, err
-	}
-	var alter []kadm.AlterConfig
-	for k, v := range values {
-		alter = append(alter, kadm.AlterConfig{Op: kadm.SetConfig, Name: k, Value: v})
-	}
-	for _, k := range unset {
-		if err := config.CheckTopicKey(k); err != nil { // a node deletes any name without an error
-			return nil, exit.Usagef("--delete-config: %w", err)
-		}
-		if values[k] != nil {
-			return nil, exit.Usagef("%s is in both --config and --delete-config", k)
-		}
-		alter = append(alter, kadm.AlterConfig{Op: kadm.DeleteConfig, Name: k})
-	}
-	return alter, nil
-}
-
-func alterTopic(ctx context.Context, out io.Writer, admin *kadm.Client, topic string, alter []kadm.AlterConfig, partitions int, dryRun bool) error {
-	said, alterConfigs, addPartitions := "altered %s\n", admin.AlterTopicConfigs, admin.UpdatePartitions
-	if dryRun {
-		said, alterConfigs, addPartitions = alterableText, admin.ValidateAlterTopicConfigs, admin.ValidateUpdatePartitions
-	}
-	if len(alter) > 0 {
-		results, err := alterConfigs(ctx, alter, topic)
-		if err != nil {
-			return err
-		}
-		for _, r := range results {
-			if r.Err != nil {
-				return connect.TopicError("alter", r.Name, r.Err, r.ErrMessage)
-			}
+func alterTopic(ctx context.Context, out io.Writer, a admin.Client, topic string, values map[string]*string, partitions int) error {
+	if len(values) > 0 {
+		if err := admin.First(a.AlterConfigs(ctx, admin.Setting(admin.Topic, topic, values))); err != nil {
+			return fmt.Errorf("alter %s: %w", topic, err)
 		}
 	}
 	if partitions > 0 {
-		results, err := addPartitions(ctx, partitions, topic)
-		if err != nil {
-			return err
+		if err := admin.First(a.AddPartitions(ctx, admin.Growth{Topic: topic, Count: int32(partitions)})); err != nil {
+			return fmt.Errorf("add partitions to %s: %w", topic, err)
 		}
-		for _, r := range results.Sorted() {
-			if r.Err != nil {
-				return connect.TopicError("add partitions to", r.Topic, r.Err, r.ErrMessage)
-			}
-		}
+	}
+	said := "altered %s\n"
+	if a.DryRun {
+		said = alterableText
 	}
 	_, err := fmt.Fprintf(out, said, topic)
 	return err

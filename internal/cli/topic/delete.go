@@ -3,21 +3,20 @@ package topic
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
-	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/shell"
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/input"
 	"chronik/internal/cli/output"
+	"chronik/internal/node/admin"
 	"chronik/internal/node/http/api"
 	"chronik/internal/node/kafka/kafkaapi"
 	"chronik/internal/node/retention"
@@ -42,8 +41,9 @@ already deleted; if several topics have had its name, give the ID of one.`,
 			if err := askToDelete(cmd, c, question, names, purge); err != nil {
 				return err
 			}
-			return c.WithClient(cmd, func(ctx context.Context, client *kgo.Client) error {
-				results, err := connect.DeleteTopics(ctx, client, c.Timeout*2/3, purge, names...)
+			return c.Administer(cmd, func(ctx context.Context, a admin.Client) error {
+				a.Timeout = brokerTimeout(c)
+				results, err := a.DeleteTopics(ctx, purge, names...)
 				slices.SortFunc(results, func(a, b kmsg.DeleteTopicsResponseTopic) int { return strings.Compare(*a.Topic, *b.Topic) })
 				failed := []error{err}
 				for _, r := range results {
@@ -65,22 +65,22 @@ func askToDelete(cmd *cobra.Command, c *connect.Flags, question input.Question, 
 		return nil
 	}
 	deletes := purge
-	err := c.WithClient(cmd, func(ctx context.Context, client *kgo.Client) error {
-		topics, err := kadm.NewClient(client).ListTopicsWithInternal(ctx)
+	err := c.Administer(cmd, func(ctx context.Context, a admin.Client) error {
 		changes := map[string]retention.Change{}
 		for _, name := range names {
-			if topics.Has(name) { // the deletion names the others
+			// The deletion reports the topics that are missing, or that the user may not describe.
+			if topics, err := a.Topics(ctx, name); len(topics) > 0 || err != nil && !admin.Denied(err) {
 				changes[name] = retention.Change{}
 			}
 		}
-		losses := retention.Count(ctx, connect.Ask(client), changes, time.Now())
+		losses := retention.Count(ctx, a, changes, time.Now())
 		for _, name := range slices.Sorted(maps.Keys(losses)) {
 			if loss := losses[name]; loss.Deletes() {
 				deletes = true
 				output.Note(cmd, "%s: this %s", name, loss.Amount(output.Size))
 			}
 		}
-		return err
+		return nil
 	})
 	if err != nil || !deletes {
 		return err
@@ -94,8 +94,8 @@ func askToDelete(cmd *cobra.Command, c *connect.Flags, question input.Question, 
 
 func printDeleted(cmd *cobra.Command, r *kmsg.DeleteTopicsResponseTopic, purge bool) error {
 	name := *r.Topic
-	if err := kerr.ErrorForCode(r.ErrorCode); err != nil {
-		return connect.TopicError("delete", name, connect.BrokerError(r.ErrorCode, r.ErrorMessage), "")
+	if err := admin.Err(r.ErrorCode, r.ErrorMessage); err != nil {
+		return fmt.Errorf("delete %s: %w", name, err)
 	}
 	text := "deleted " + name
 	if v := kafkaapi.ResultOf[api.TopicDeletionView](&r.UnknownTags); v == nil && purge {

@@ -1,6 +1,7 @@
 package topic
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -20,6 +21,7 @@ import (
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/fetch"
 	"chronik/internal/cli/output"
+	"chronik/internal/node/admin"
 	"chronik/internal/node/kafka/kafkaapi"
 	"chronik/internal/remote/tier"
 )
@@ -60,8 +62,8 @@ func newDescribe(c *connect.Flags) *cobra.Command {
 				if all == nil {
 					return err
 				}
-				err = errors.Join(err, addPlaced(ctx, client, all))
-				addStorage(ctx, client, all)
+				err = errors.Join(err, addPlaced(ctx, admin.Over(client), all))
+				addStorage(ctx, admin.Over(client), all)
 				if c.JSON {
 					return errors.Join(output.JSON(cmd.OutOrStdout(), all), err)
 				}
@@ -78,8 +80,8 @@ func newDescribe(c *connect.Flags) *cobra.Command {
 
 // describeTopics also returns an error if a part of the description is missing.
 func describeTopics(ctx context.Context, client *kgo.Client, names []string) ([]topicDescription, error) {
-	admin := kadm.NewClient(client)
-	details, err := admin.ListTopicsWithInternal(ctx, names...)
+	adm, a := kadm.NewClient(client), admin.Over(client)
+	details, err := adm.ListTopicsWithInternal(ctx, names...)
 	if err != nil {
 		return nil, err
 	}
@@ -90,39 +92,41 @@ func describeTopics(ctx context.Context, client *kgo.Client, names []string) ([]
 	}
 	patient, cancel := fetch.WithPatience(ctx)
 	defer cancel()
-	starts, ends, err := fetch.Ranges(patient, admin, names...)
+	logs, err := a.Ranges(patient, names...)
 	if err != nil {
 		return nil, err
 	}
-	configs, err := topicConfigs(ctx, client, names)
+	req := admin.ConfigsRequest(admin.Topic, details.Names())
+	req.IncludeDocumentation = true // marks the keys that have no effect in chronik
+	configs, err := a.DescribeConfigs(ctx, req)
 	if err != nil {
 		return nil, err
 	}
-	moving, err := admin.ListPartitionReassignments(ctx, details.TopicsSet())
+	moving, err := adm.ListPartitionReassignments(ctx, details.TopicsSet())
 	if err != nil && !errors.Is(err, kerr.UnsupportedVersion) && !errors.Is(err, kerr.ClusterAuthorizationFailed) {
 		return nil, err
 	}
 	var all []topicDescription
 	var unknown fetch.UnknownOffsets
-	for _, t := range details.Sorted() {
+	for i, t := range details.Sorted() {
 		d := topicDescription{Name: t.Topic, ID: kafkaID(t.ID), Config: map[string]string{}, NoEffect: map[string]string{}}
 		for _, p := range t.Partitions.Sorted() {
-			start, end, err := fetch.RangeAt(starts, ends, t.Topic, p.Partition)
-			if err != nil {
-				unknown.Add(t.Topic, p.Partition, err)
+			l := logs.Log(t.Topic, p.Partition)
+			if l.Err != nil {
+				unknown.Add(t.Topic, p.Partition, l.Err)
 			}
 			var target []int32
 			if m, ok := moving[t.Topic][p.Partition]; ok {
 				target = slices.DeleteFunc(slices.Clone(m.Replicas), func(id int32) bool { return slices.Contains(m.RemovingReplicas, id) })
 			}
 			d.Partitions = append(d.Partitions, partitionRow{
-				p.Partition, p.Leader, p.LeaderEpoch, notNull(p.Replicas), notNull(p.ISR), start, end, target, false,
+				p.Partition, p.Leader, p.LeaderEpoch, notNull(p.Replicas), notNull(p.ISR), l.Start, l.End, target, false,
 			})
 		}
-		if err := connect.BrokerError(configs[t.Topic].ErrorCode, configs[t.Topic].ErrorMessage); err != nil {
+		if err := configs[i].Err; err != nil {
 			d.ConfigErr = err.Error()
 		}
-		for _, c := range configs[t.Topic].Configs {
+		for _, c := range configs[i].Keys {
 			if c.Source != kmsg.ConfigSourceDynamicTopicConfig || c.Value == nil {
 				continue
 			}
@@ -141,22 +145,6 @@ func describeTopics(ctx context.Context, client *kgo.Client, names []string) ([]
 
 // notNull avoids null in JSON.
 func notNull(ids []int32) []int32 { return append([]int32{}, ids...) }
-
-// topicConfigs requests the topics' configuration with its documentation, which marks keys that
-// have no effect in chronik.
-func topicConfigs(ctx context.Context, client *kgo.Client, names []string) (map[string]kmsg.DescribeConfigsResponseResource, error) {
-	req := connect.ConfigsRequest(kmsg.ConfigResourceTypeTopic, names)
-	req.IncludeDocumentation = true
-	resp, err := req.RequestWith(ctx, client)
-	if err != nil {
-		return nil, err
-	}
-	configs := map[string]kmsg.DescribeConfigsResponseResource{}
-	for _, r := range resp.Resources {
-		configs[r.ResourceName] = r
-	}
-	return configs, nil
-}
 
 func printTopic(cmd *cobra.Command, t topicDescription) error {
 	p := &output.Lines{W: cmd.OutOrStdout()}
@@ -208,32 +196,22 @@ func printTopic(cmd *cobra.Command, t topicDescription) error {
 
 // addPlaced marks the partitions that an operator has placed. Other brokers do not know the key,
 // and the description already has the error of a topic whose configuration may not be read.
-func addPlaced(ctx context.Context, client *kgo.Client, topics []topicDescription) error {
+func addPlaced(ctx context.Context, a admin.Client, topics []topicDescription) error {
 	var names []string
 	for _, t := range topics {
 		names = append(names, t.Name)
 	}
-	req := connect.ConfigsRequest(kmsg.ConfigResourceTypeTopic, names, kafkaapi.PlacedKey)
-	resp, err := req.RequestWith(ctx, client)
+	configs, err := a.Configs(ctx, admin.Topic, names, kafkaapi.PlacedKey)
 	if err != nil {
 		return fmt.Errorf("ask for the placed partitions: %w", err)
 	}
-	placed := map[string][]int32{}
-	for _, r := range resp.Resources {
-		for _, c := range r.Configs {
-			if c.Name != kafkaapi.PlacedKey || c.Value == nil {
-				continue
-			}
-			var partitions []int32
-			if err := json.Unmarshal([]byte(*c.Value), &partitions); err != nil {
-				return fmt.Errorf("placed partitions of %s: %w", r.ResourceName, err)
-			}
-			placed[r.ResourceName] = partitions
+	for n, t := range topics {
+		var placed []int32
+		if err := json.Unmarshal([]byte(cmp.Or(configs[n].Value(kafkaapi.PlacedKey), "[]")), &placed); err != nil {
+			return fmt.Errorf("placed partitions of %s: %w", t.Name, err)
 		}
-	}
-	for _, t := range topics {
 		for i, p := range t.Partitions {
-			_, t.Partitions[i].Placed = slices.BinarySearch(placed[t.Name], p.Partition)
+			_, t.Partitions[i].Placed = slices.BinarySearch(placed, p.Partition)
 		}
 	}
 	return nil

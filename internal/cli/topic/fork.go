@@ -1,17 +1,19 @@
 package topic
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/cli/connect"
-	"chronik/internal/cli/fetch"
 	"chronik/internal/cli/input"
 	"chronik/internal/cli/output"
+	"chronik/internal/node/admin"
 	"chronik/internal/node/http/api"
 	"chronik/internal/node/kafka/kafkaapi"
 )
@@ -85,57 +87,35 @@ func (f *forkFlags) run(cmd *cobra.Command, source, name string) error {
 		values[kafkaapi.ForkAtKey] = new(api.TimeText(before))
 		result.Before = new(time.UnixMilli(before).UTC())
 	}
-	return f.WithAdmin(cmd, func(ctx context.Context, admin *kadm.Client) error {
-		admin.SetTimeoutMillis(int32((f.Timeout * 2 / 3).Milliseconds())) // so that the broker can say what it waits for
-		create := admin.CreateTopics
-		if f.dryRun {
-			create = admin.ValidateCreateTopics
+	return f.Administer(cmd, func(ctx context.Context, a admin.Client) error {
+		created, err := f.create(ctx, a, name, values)
+		if err != nil {
+			return fmt.Errorf("fork %s to %s: %w", source, name, err)
 		}
-		responses, err := create(ctx, -1, f.replicas, values, name)
+		described, end := source, api.Position{}
+		if !f.dryRun {
+			described, result.ID = name, kadm.TopicID(created.TopicID).String()
+		} else if before >= 0 {
+			end = api.Position{Kind: api.AtTime, N: before}
+		}
+		topics, err := a.Ranges(ctx, described)
+		if err == nil {
+			err = cmp.Or(topics.Log(described, 0).Failure(), a.Resolve(ctx, topics[described], end, time.UnixMilli(before)))
+		}
 		if err != nil {
 			return err
 		}
-		r := responses[name]
-		if r.Err != nil {
-			return connect.TopicError("fork "+source+" to", name, r.Err, r.ErrMessage)
-		}
-		described, ends := name, admin.ListEndOffsets
-		if f.dryRun {
-			if described = source; before >= 0 {
-				ends = func(ctx context.Context, topics ...string) (kadm.ListedOffsets, error) {
-					return admin.ListOffsetsAfterMilli(ctx, before, topics...)
-				}
-			}
-		} else {
-			result.ID = r.ID.String()
-		}
-		if result.Partitions, err = forkedRanges(ctx, admin, described, ends); err != nil {
-			return err
+		for _, l := range topics[described] {
+			result.Partitions = append(result.Partitions, forkedJSON{l.Index, l.Start, l.To})
 		}
 		return f.print(cmd, &result)
 	})
 }
 
-func forkedRanges(
-	ctx context.Context, admin *kadm.Client, topic string, ends func(context.Context, ...string) (kadm.ListedOffsets, error),
-) ([]forkedJSON, error) {
-	first, err := fetch.List(ctx, admin.ListStartOffsets, topic)
-	if err != nil {
-		return nil, err
-	}
-	last, err := fetch.List(ctx, ends, topic)
-	if err != nil {
-		return nil, err
-	}
-	ranges := make([]forkedJSON, len(first[topic]))
-	for i := range ranges {
-		start, end, err := fetch.RangeAt(first, last, topic, int32(i))
-		if err != nil {
-			return nil, err
-		}
-		ranges[i] = forkedJSON{int32(i), start, max(start, end)}
-	}
-	return ranges, nil
+// create creates a topic whose values name its source.
+func (f *forkFlags) create(ctx context.Context, a admin.Client, name string, values map[string]*string) (*kmsg.CreateTopicsResponseTopic, error) {
+	a.DryRun, a.Timeout = f.dryRun, brokerTimeout(f.Flags)
+	return a.CreateTopic(ctx, admin.TopicWith(name, -1, f.replicas, values))
 }
 
 func (f *forkFlags) print(cmd *cobra.Command, r *forkJSON) error {

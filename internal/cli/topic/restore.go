@@ -6,20 +6,18 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"maps"
-	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/clock"
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/input"
 	"chronik/internal/cli/output"
+	"chronik/internal/node/admin"
 	"chronik/internal/node/http/api"
 	"chronik/internal/node/kafka/kafkaapi"
 )
@@ -84,7 +82,19 @@ func (f *restoreFlags) run(cmd *cobra.Command, source string) error {
 		}
 		values[kafkaapi.RestoreAtKey], result.At = new(api.TimeText(at)), new(time.UnixMilli(at).UTC())
 	}
-	err = f.WithClient(cmd, func(ctx context.Context, client *kgo.Client) error { return f.create(ctx, client, values, &result) })
+	err = f.Administer(cmd, func(ctx context.Context, a admin.Client) error {
+		created, err := f.create(ctx, a, result.Name, values)
+		if err != nil {
+			return err
+		}
+		if result.RestoredTopicView = kafkaapi.ResultOf[api.RestoredTopicView](&created.UnknownTags); result.RestoredTopicView == nil {
+			return errors.New("the broker does not restore topics")
+		}
+		if !f.dryRun {
+			result.ID = kafkaID(created.TopicID)
+		}
+		return nil
+	})
 	if err != nil {
 		return connect.TopicError("restore", source, err, "")
 	}
@@ -94,35 +104,6 @@ func (f *restoreFlags) run(cmd *cobra.Command, source string) error {
 		}
 	}
 	return f.Print(cmd, &result, func(w io.Writer) error { return f.print(w, &result) })
-}
-
-func (f *restoreFlags) create(ctx context.Context, client *kgo.Client, values map[string]*string, result *restoreJSON) error {
-	topic := kmsg.NewCreateTopicsRequestTopic()
-	topic.Topic, topic.NumPartitions, topic.ReplicationFactor = result.Name, -1, f.replicas
-	for _, key := range slices.Sorted(maps.Keys(values)) {
-		topic.Configs = append(topic.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: key, Value: values[key]})
-	}
-	req := kmsg.NewPtrCreateTopicsRequest()
-	req.Topics, req.ValidateOnly = append(req.Topics, topic), f.dryRun
-	req.TimeoutMillis = int32((f.Timeout * 2 / 3).Milliseconds()) // so that the broker can say what it waits for
-	resp, err := req.RequestWith(ctx, client)
-	if err != nil {
-		return err
-	}
-	if len(resp.Topics) != 1 {
-		return fmt.Errorf("the response has %d topics", len(resp.Topics))
-	}
-	created := &resp.Topics[0]
-	if err := connect.BrokerError(created.ErrorCode, created.ErrorMessage); err != nil {
-		return err
-	}
-	if result.RestoredTopicView = kafkaapi.ResultOf[api.RestoredTopicView](&created.UnknownTags); result.RestoredTopicView == nil {
-		return errors.New("the broker does not restore topics")
-	}
-	if !f.dryRun {
-		result.ID = kafkaID(created.TopicID)
-	}
-	return nil
 }
 
 const (

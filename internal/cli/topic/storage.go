@@ -8,12 +8,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
-
-	"chronik/internal/cli/connect"
+	"chronik/internal/base/kafka"
 	"chronik/internal/cli/output"
 	"chronik/internal/cluster/metadata"
+	"chronik/internal/node/admin"
 	"chronik/internal/node/kafka/kafkaapi"
 	"chronik/internal/remote/tier"
 )
@@ -23,7 +21,7 @@ const storagePatience = 5 * time.Second
 
 // addStorage requests the state of tiered storage from the leaders of each topic that has it.
 // Leaders of older releases know nothing about it.
-func addStorage(ctx context.Context, client *kgo.Client, topics []topicDescription) {
+func addStorage(ctx context.Context, a admin.Client, topics []topicDescription) {
 	for i := range topics {
 		t := &topics[i]
 		if _, tiered := t.Config[metadata.RemoteStorageKey]; !tiered {
@@ -35,7 +33,7 @@ func addStorage(ctx context.Context, client *kgo.Client, topics []topicDescripti
 				continue
 			}
 			leaders[p.Leader] = true
-			s, err := storageAt(ctx, client, p.Leader, t.Name)
+			s, err := storageAt(ctx, a, p.Leader, t.Name)
 			if err != nil {
 				s.Partitions = unknownStorage(t, p.Leader, err)
 			}
@@ -60,22 +58,14 @@ func unknownStorage(t *topicDescription, leader int32, err error) []tier.Descrip
 	return all
 }
 
-func storageAt(ctx context.Context, client *kgo.Client, broker int32, topic string) (s kafkaapi.TierStatus, err error) {
+func storageAt(ctx context.Context, a admin.Client, broker int32, topic string) (s kafkaapi.TierStatus, err error) {
 	ctx, cancel := context.WithTimeout(ctx, storagePatience)
 	defer cancel()
-	req := connect.ConfigsRequest(kmsg.ConfigResourceTypeTopic, []string{topic}, kafkaapi.TierStatusKey)
-	resp, err := client.Broker(int(broker)).RetriableRequest(ctx, req)
+	configs, err := a.On(kafka.BrokerID(broker)).Configs(ctx, admin.Topic, []string{topic}, kafkaapi.TierStatusKey)
 	if err != nil {
 		return s, err
 	}
-	for _, r := range resp.(*kmsg.DescribeConfigsResponse).Resources {
-		for _, c := range r.Configs {
-			if c.Name == kafkaapi.TierStatusKey && c.Value != nil {
-				return s, json.Unmarshal([]byte(*c.Value), &s)
-			}
-		}
-	}
-	return s, nil
+	return s, json.Unmarshal([]byte(cmp.Or(configs[0].Value(kafkaapi.TierStatusKey), "{}")), &s)
 }
 
 func printStorage(p *output.Lines, t topicDescription) {

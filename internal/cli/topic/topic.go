@@ -3,6 +3,8 @@ package topic
 import (
 	"context"
 	"errors"
+	"fmt"
+	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -12,6 +14,7 @@ import (
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/input"
 	"chronik/internal/cli/output"
+	"chronik/internal/node/admin"
 )
 
 // Command returns `chronik topic`.
@@ -46,25 +49,29 @@ func newCreate(c *connect.Flags) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return c.WithAdmin(cmd, func(ctx context.Context, admin *kadm.Client) error {
-				results, err := admin.CreateTopics(ctx, partitions, replicas, values, names...)
+			var topics []admin.NewTopic
+			for _, name := range names {
+				topics = append(topics, admin.TopicWith(name, partitions, replicas, values))
+			}
+			return c.Administer(cmd, func(ctx context.Context, a admin.Client) error {
+				results, errs, err := a.CreateTopics(ctx, topics...)
 				if err != nil {
 					return err
 				}
 				var failed []error
 				created := []createdJSON{}
-				for _, name := range names {
-					switch r := results[name]; {
-					case r.Err == nil && c.JSON:
-						created = append(created, createdJSON{r.Topic, r.ID.String(), r.NumPartitions, r.ReplicationFactor})
-					case r.Err == nil:
+				for i, name := range names {
+					switch r := results[i]; {
+					case errs[i] == nil && c.JSON:
+						created = append(created, createdJSON{r.Topic, kadm.TopicID(r.TopicID).String(), r.NumPartitions, r.ReplicationFactor})
+					case errs[i] == nil:
 						err = output.Printf(cmd, "created %s: %s, %s\n", r.Topic,
 							output.Counted(int(r.NumPartitions), "partition"), output.Counted(int(r.ReplicationFactor), "replica"))
 						failed = append(failed, err)
-					case ifMissing && errors.Is(r.Err, kerr.TopicAlreadyExists):
+					case ifMissing && errors.Is(errs[i], kerr.TopicAlreadyExists):
 						input.NoEffect(cmd, "on "+name+", which exists", "partitions", "replicas", "config")
 					default:
-						failed = append(failed, connect.TopicError("create", r.Topic, r.Err, r.ErrMessage))
+						failed = append(failed, fmt.Errorf("create %s: %w", name, errs[i]))
 					}
 				}
 				if c.JSON {
@@ -107,10 +114,10 @@ func newList(c *connect.Flags) *cobra.Command {
 		Example: "  chronik topic list\n  chronik topic list --internal --json",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return c.WithAdmin(cmd, func(ctx context.Context, admin *kadm.Client) error {
-				list := admin.ListTopics
+			return c.WithAdmin(cmd, func(ctx context.Context, adm *kadm.Client) error {
+				list := adm.ListTopics
 				if internal {
-					list = admin.ListTopicsWithInternal
+					list = adm.ListTopicsWithInternal
 				}
 				details, err := list(ctx)
 				if err != nil {
@@ -135,3 +142,6 @@ func newList(c *connect.Flags) *cobra.Command {
 
 // kafkaID returns a topic ID in the format of Kafka's tools.
 func kafkaID(id kadm.TopicID) string { return kafka.TopicID(id).String() }
+
+// brokerTimeout ends before --timeout, so that the broker can still say what it is waiting for.
+func brokerTimeout(c *connect.Flags) time.Duration { return c.Timeout * 2 / 3 }

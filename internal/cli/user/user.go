@@ -12,25 +12,17 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
-	rules "chronik/internal/base/acl"
+	"chronik/internal/base/acl"
 	"chronik/internal/base/config"
-	"chronik/internal/cli/acl"
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/exit"
 	"chronik/internal/cli/input"
 	"chronik/internal/cli/output"
 	"chronik/internal/cli/secure"
+	"chronik/internal/node/admin"
 	"chronik/internal/node/auth"
-	"chronik/internal/node/kafka/kafkaapi"
 )
-
-// scramIterations is the cost of guessing a password. Apache Kafka's default is the minimum, 4096.
-const scramIterations = 8192
-
-var scramMechanisms = []kadm.ScramMechanism{kadm.ScramSha256, kadm.ScramSha512}
 
 // Command returns `chronik user`.
 func Command() *cobra.Command {
@@ -78,9 +70,8 @@ standard input, or the value of ` + input.EnvNewPassword + `.`,
 		if err != nil {
 			return exit.Usage(err)
 		}
-		return c.WithClient(cmd, func(ctx context.Context, client *kgo.Client) error {
-			admin := kadm.NewClient(client)
-			known, err := connect.UserMechanisms(ctx, admin, args[0])
+		return c.Administer(cmd, func(ctx context.Context, a admin.Client) error {
+			known, err := a.Mechanisms(ctx, args[0])
 			switch {
 			case err != nil:
 				return err
@@ -95,63 +86,20 @@ standard input, or the value of ` + input.EnvNewPassword + `.`,
 					"%s needs the new password, too; for a file of --secure, write it to %s.password and restart the node",
 					settings, secure.FirstUser)
 			}
-			if end {
-				if err := replacePassword(ctx, client, args[0], password); err != nil {
-					return err
-				}
+			switch err := a.SetPassword(ctx, args[0], password, end); {
+			case end && errors.Is(err, kerr.DuplicateResource):
+				return errors.New("the password is unchanged: the broker does not support --end-connections; upgrade all nodes")
+			case err != nil:
+				return fmt.Errorf("user %s: %w", args[0], err)
+			case add:
+				return output.Printf(cmd, "added user %s\n", args[0])
+			case end:
 				return output.Printf(cmd, "changed the password of user %s and ended its connections\n", args[0])
 			}
-			for _, m := range scramMechanisms { // one request each: a request can change a user only once
-				set := kadm.UpsertSCRAM{User: args[0], Mechanism: m, Iterations: scramIterations, Password: password}
-				if err := alterUser(ctx, admin, nil, []kadm.UpsertSCRAM{set}); err != nil {
-					return err
-				}
-			}
-			did := "added"
-			if !add {
-				did = "changed the password of"
-			}
-			return output.Printf(cmd, "%s user %s\n", did, args[0])
+			return output.Printf(cmd, "changed the password of user %s\n", args[0])
 		})
 	}
 	return cmd
-}
-
-// replacePassword sets the password for all mechanisms in one request, which also ends the user's
-// connections. The command's own connection may be one of them.
-func replacePassword(ctx context.Context, client *kgo.Client, user, password string) error {
-	req := kmsg.NewPtrAlterUserSCRAMCredentialsRequest()
-	kafkaapi.EndConnections(req)
-	var err error
-	if req.Upsertions, err = auth.Upsertions(user, password); err != nil {
-		return err
-	}
-	resp, err := req.RequestWith(ctx, client)
-	if err != nil {
-		return err
-	}
-	for _, r := range resp.Results {
-		switch err := connect.BrokerError(r.ErrorCode, r.ErrorMessage); {
-		case errors.Is(err, kerr.DuplicateResource):
-			return errors.New("the password is unchanged: the broker does not support --end-connections; upgrade all nodes")
-		case err != nil:
-			return fmt.Errorf("user %s: %w", user, err)
-		}
-	}
-	return nil
-}
-
-func alterUser(ctx context.Context, admin *kadm.Client, remove []kadm.DeleteSCRAM, set []kadm.UpsertSCRAM) error {
-	altered, err := admin.AlterUserSCRAMs(ctx, remove, set)
-	if err != nil {
-		return err
-	}
-	for _, u := range altered {
-		if u.Err != nil {
-			return fmt.Errorf("user %s: %w", u.User, connect.WithMessage(u.Err, u.ErrMessage))
-		}
-	}
-	return nil
 }
 
 func newRemove(c *connect.Flags) *cobra.Command {
@@ -163,10 +111,10 @@ apply to a new user of the same name; 'chronik acl remove NAME' removes them.`,
 		Example: "  chronik user remove alice",
 		Args:    cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, names []string) error {
-			return c.WithAdmin(cmd, func(ctx context.Context, admin *kadm.Client) error {
+			return c.Administer(cmd, func(ctx context.Context, a admin.Client) error {
 				var failed []error
 				for _, name := range names {
-					err := removeUser(ctx, c, admin, name)
+					err := removeUser(ctx, c, a, name)
 					if err == nil {
 						err = output.Printf(cmd, "removed user %s\n", name)
 					}
@@ -178,8 +126,8 @@ apply to a new user of the same name; 'chronik acl remove NAME' removes them.`,
 	}
 }
 
-func removeUser(ctx context.Context, c *connect.Flags, admin *kadm.Client, name string) error {
-	known, err := connect.UserMechanisms(ctx, admin, name)
+func removeUser(ctx context.Context, c *connect.Flags, a admin.Client, name string) error {
+	known, err := a.Mechanisms(ctx, name)
 	if err != nil {
 		return err
 	}
@@ -188,7 +136,7 @@ func removeUser(ctx context.Context, c *connect.Flags, admin *kadm.Client, name 
 	}
 	// The node refuses only the last credential. Without the right to see the super users, the node
 	// decides.
-	if super, err := acl.SuperUsers(ctx, admin); err == nil && slices.Contains(super, rules.Principal(name)) {
+	if super, err := a.SuperUsers(ctx); err == nil && slices.Contains(super, acl.Principal(name)) {
 		return fmt.Errorf("%s is a super user: run `chronik acl super remove %s` first", name, name)
 	}
 	// Users that remove themselves lose the connection with the credential that the connection
@@ -196,10 +144,8 @@ func removeUser(ctx context.Context, c *connect.Flags, admin *kadm.Client, name 
 	if slices.Sort(known); !strings.EqualFold(c.Mechanism, config.ScramSHA512) {
 		slices.Reverse(known)
 	}
-	for _, m := range known {
-		if err := alterUser(ctx, admin, []kadm.DeleteSCRAM{{User: name, Mechanism: m}}, nil); err != nil {
-			return err
-		}
+	if err := a.DeleteUser(ctx, name, known); err != nil {
+		return fmt.Errorf("user %s: %w", name, err)
 	}
 	return nil
 }
@@ -216,8 +162,8 @@ func newList(c *connect.Flags) *cobra.Command {
 		Example: "  chronik user list --json",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return c.WithAdmin(cmd, func(ctx context.Context, admin *kadm.Client) error {
-				described, err := admin.DescribeUserSCRAMs(ctx)
+			return c.WithAdmin(cmd, func(ctx context.Context, adm *kadm.Client) error {
+				described, err := adm.DescribeUserSCRAMs(ctx)
 				if err != nil {
 					return err
 				}

@@ -17,15 +17,10 @@ import (
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
+	"chronik/internal/node/admin"
 	"chronik/internal/node/http/api"
 	"chronik/internal/node/kafka/kafkaapi"
 )
-
-// Ask sends a request to a node, or to any node for AnyNode.
-type Ask func(ctx context.Context, node kafka.BrokerID, req kmsg.Request) (kmsg.Response, error)
-
-// AnyNode is the node of a request that every node answers.
-const AnyNode kafka.BrokerID = -1
 
 // Change has a topic's retention settings before and after a change. After is nil if the topic is
 // deleted.
@@ -45,21 +40,16 @@ type partition struct {
 	err        error // why the offsets are unknown
 }
 
-type partitionName struct {
-	topic string
-	index int32
-}
-
 // Count returns how many records and bytes each change would delete now. It does not fill in the
 // reasons.
-func Count(ctx context.Context, ask Ask, changes map[string]Change, now time.Time) map[string]api.Loss {
+func Count(ctx context.Context, c admin.Client, changes map[string]Change, now time.Time) map[string]api.Loss {
 	losses := map[string]api.Loss{}
 	if len(changes) == 0 { // no names would request all topics
 		return losses
 	}
 	ctx, cancel := context.WithTimeout(ctx, countMax)
 	defer cancel()
-	leaders, err := findLeaders(ctx, ask, changes)
+	leaders, err := findLeaders(ctx, c, changes)
 	var calls sync.WaitGroup
 	for _, l := range leaders {
 		calls.Go(func() { l.describe(ctx, now) })
@@ -67,7 +57,7 @@ func Count(ctx context.Context, ask Ask, changes map[string]Change, now time.Tim
 	calls.Wait()
 	for _, l := range leaders {
 		for name, p := range l.partitions {
-			losses[name.topic] = losses[name.topic].Add(changes[name.topic].in(p))
+			losses[name.Topic] = losses[name.Topic].Add(changes[name.Topic].in(p))
 		}
 	}
 	for topic := range changes {
@@ -117,49 +107,48 @@ func (c Change) in(p *partition) api.Loss {
 
 // leader is a node, with the affected partitions that it leads.
 type leader struct {
-	ask        Ask
+	client     admin.Client // sends to the node
 	node       kafka.BrokerID
 	changes    map[string]Change
 	indexes    map[string][]int32
-	partitions map[partitionName]*partition
+	partitions map[admin.Partition]*partition
 }
 
-func findLeaders(ctx context.Context, ask Ask, changes map[string]Change) (map[int32]*leader, error) {
+func findLeaders(ctx context.Context, c admin.Client, changes map[string]Change) (map[int32]*leader, error) {
 	req := kmsg.NewPtrMetadataRequest()
 	for _, name := range slices.Sorted(maps.Keys(changes)) {
 		req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: &name})
 	}
-	resp, err := ask(ctx, AnyNode, req)
+	resp, err := req.RequestWith(ctx, c)
 	if err != nil {
 		return nil, err
 	}
 	leaders := map[int32]*leader{}
-	for _, t := range resp.(*kmsg.MetadataResponse).Topics {
+	for _, t := range resp.Topics {
 		for _, p := range t.Partitions {
 			l := leaders[p.Leader]
 			if l == nil {
-				l = &leader{ask, kafka.BrokerID(p.Leader), changes, map[string][]int32{}, map[partitionName]*partition{}}
+				l = &leader{c.On(kafka.BrokerID(p.Leader)), kafka.BrokerID(p.Leader), changes, map[string][]int32{}, map[admin.Partition]*partition{}}
 				leaders[p.Leader] = l
 			}
 			l.indexes[*t.Topic] = append(l.indexes[*t.Topic], p.Partition)
-			l.partitions[partitionName{*t.Topic, p.Partition}] = &partition{bytes: -1}
+			l.partitions[admin.Partition{Topic: *t.Topic, Index: p.Partition}] = &partition{bytes: -1}
 		}
 	}
 	return leaders, nil
 }
 
 func (l *leader) describe(ctx context.Context, now time.Time) {
-	const latest, earliest = -1, -2
 	// Ask for the end before searching by time. If the search then finds no record, all below this
 	// end are too old.
-	l.list(ctx, false, func(Change) int64 { return earliest }, func(p *partition, o int64) { p.start = o })
-	l.list(ctx, false, func(Change) int64 { return latest }, func(p *partition, o int64) { p.end, p.onDisk = max(o, p.start), o })
-	l.list(ctx, true, func(Change) int64 { return latest }, func(p *partition, o int64) { p.held = min(max(o, p.start), p.end) })
+	l.list(ctx, false, func(Change) int64 { return admin.Earliest }, func(p *partition, o int64) { p.start = o })
+	l.list(ctx, false, func(Change) int64 { return admin.Latest }, func(p *partition, o int64) { p.end, p.onDisk = max(o, p.start), o })
+	l.list(ctx, true, func(Change) int64 { return admin.Latest }, func(p *partition, o int64) { p.held = min(max(o, p.start), p.end) })
 	l.list(ctx, false, func(c Change) int64 {
 		if millis := c.After.limit("retention.ms"); millis < now.UnixMilli() {
 			return now.UnixMilli() - millis
 		}
-		return earliest
+		return admin.Earliest
 	}, func(p *partition, o int64) {
 		if p.young = min(max(o, p.start), p.end); o < 0 {
 			p.young = p.end
@@ -188,7 +177,7 @@ func (l *leader) list(ctx context.Context, belowHolds bool, at func(Change) int6
 	}
 	resp, err := kmsg.Response(nil), errors.New("a partition has no leader")
 	if l.node != kafka.NoLeader {
-		resp, err = l.ask(ctx, l.node, req)
+		resp, err = l.client.Request(ctx, req)
 	}
 	if err != nil {
 		for _, p := range l.partitions {
@@ -198,7 +187,7 @@ func (l *leader) list(ctx context.Context, belowHolds bool, at func(Change) int6
 	}
 	for _, t := range resp.(*kmsg.ListOffsetsResponse).Topics {
 		for _, got := range t.Partitions {
-			switch p := l.partitions[partitionName{t.Topic, got.Partition}]; {
+			switch p := l.partitions[admin.Partition{Topic: t.Topic, Index: got.Partition}]; {
 			case p == nil:
 			case got.ErrorCode != 0:
 				p.err = fmt.Errorf("%s/%d: %w", t.Topic, got.Partition, kafka.ByCode(got.ErrorCode))
@@ -215,7 +204,7 @@ func (l *leader) measure(ctx context.Context) {
 	for topic, indexes := range l.indexes {
 		req.Topics = append(req.Topics, kmsg.DescribeLogDirsRequestTopic{Topic: topic, Partitions: indexes})
 	}
-	resp, err := l.ask(ctx, l.node, req)
+	resp, err := l.client.Request(ctx, req)
 	if err != nil {
 		return
 	}
@@ -223,7 +212,7 @@ func (l *leader) measure(ctx context.Context) {
 		for _, t := range dir.Topics {
 			for _, got := range t.Partitions {
 				// The disk has only a part of a tiered log.
-				if p := l.partitions[partitionName{t.Topic, got.Partition}]; p != nil && !l.changes[t.Topic].Before.tiered() {
+				if p := l.partitions[admin.Partition{Topic: t.Topic, Index: got.Partition}]; p != nil && !l.changes[t.Topic].Before.tiered() {
 					p.bytes = got.Size
 				}
 			}
@@ -233,28 +222,18 @@ func (l *leader) measure(ctx context.Context) {
 
 // measureTiered sets the sizes of the logs that begin in the bucket.
 func (l *leader) measureTiered(ctx context.Context) {
-	req := kmsg.NewPtrDescribeConfigsRequest()
-	for topic := range l.indexes {
-		if l.changes[topic].Before.tiered() {
-			req.Resources = append(req.Resources, kmsg.DescribeConfigsRequestResource{
-				ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: topic, ConfigNames: []string{kafkaapi.TierStatusKey},
-			})
-		}
-	}
-	if len(req.Resources) == 0 {
-		return
-	}
-	resp, err := l.ask(ctx, l.node, req)
+	tiered := slices.DeleteFunc(slices.Collect(maps.Keys(l.indexes)), func(topic string) bool { return !l.changes[topic].Before.tiered() })
+	described, err := l.client.Configs(ctx, admin.Topic, tiered, kafkaapi.TierStatusKey)
 	if err != nil {
 		return
 	}
-	for _, r := range resp.(*kmsg.DescribeConfigsResponse).Resources {
+	for _, r := range described {
 		var status kafkaapi.TierStatus
-		if len(r.Configs) != 1 || r.Configs[0].Value == nil || json.Unmarshal([]byte(*r.Configs[0].Value), &status) != nil {
+		if json.Unmarshal([]byte(r.Value(kafkaapi.TierStatusKey)), &status) != nil {
 			continue
 		}
 		for _, d := range status.Partitions {
-			if p := l.partitions[partitionName{r.ResourceName, d.Partition}]; p != nil {
+			if p := l.partitions[admin.Partition{Topic: r.Name, Index: d.Partition}]; p != nil {
 				p.bytes, p.onDisk = d.BucketBytes+d.WaitingBytes, min(int64(d.LocalStart), p.end)
 			}
 		}
@@ -265,62 +244,33 @@ func (k Keeping) tiered() bool { return isTrue(k[metadata.RemoteStorageKey]) }
 
 // Preview returns the records that would be deleted by setting a topic's keys to values; a nil
 // value removes its key. The result is nil if the change deletes nothing.
-func Preview(ctx context.Context, ask Ask, topic string, values map[string]*string, now time.Time) *api.Loss {
+func Preview(ctx context.Context, c admin.Client, topic string, values map[string]*string, now time.Time) *api.Loss {
 	if !slices.ContainsFunc(slices.Collect(maps.Keys(values)), func(key string) bool {
 		return slices.Contains(Keys, key) || key == metadata.TopicBackupKey
 	}) {
 		return nil
 	}
-	own, synonyms, err := describe(ctx, ask, topic)
+	described, err := c.Config(ctx, admin.Topic, topic)
 	if errors.Is(err, kafka.ErrUnknownTopicOrPartition) { // the change will be refused
 		return nil
 	} else if err != nil {
 		return &api.Loss{Unknown: err.Error()}
 	}
-	after := maps.Clone(own)
+	own, synonyms := described.From(config.FromTopic), described.Synonyms(Keys...)
+	after := admin.Applied(own, values)
 	var inBucket []string
-	for key, value := range values {
-		if delete(after, key); value != nil {
-			after[key] = *value
-		}
+	for key := range values {
 		if after[key] != own[key] {
 			inBucket = append(inBucket, BackupLosses(key, own[key], after[key])...)
 		}
 	}
-	c := Change{Of(synonyms, own, nil), Of(synonyms, after, nil)}
-	loss, reasons := api.Loss{}, c.Before.Losses(c.After)
+	change := Change{Of(synonyms, own, nil), Of(synonyms, after, nil)}
+	loss, reasons := api.Loss{}, change.Before.Losses(change.After)
 	if len(reasons) > 0 {
-		loss = Count(ctx, ask, map[string]Change{topic: c}, now)[topic]
+		loss = Count(ctx, c, map[string]Change{topic: change}, now)[topic]
 	}
 	if loss.Reasons, loss.Backup = append(reasons, inBucket...), len(inBucket) > 0; len(loss.Reasons) == 0 {
 		return nil
 	}
 	return &loss
-}
-
-// describe returns the values that are set on a topic, and the synonyms of each key.
-func describe(ctx context.Context, ask Ask, topic string) (own map[string]string, synonyms map[string][]config.Synonym, err error) {
-	req := kmsg.NewPtrDescribeConfigsRequest()
-	req.IncludeSynonyms = true
-	req.Resources = []kmsg.DescribeConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: topic}}
-	resp, err := ask(ctx, AnyNode, req)
-	if err != nil {
-		return nil, nil, err
-	}
-	all := resp.(*kmsg.DescribeConfigsResponse).Resources
-	if len(all) != 1 {
-		return nil, nil, errors.New("the response lacks the topic")
-	}
-	own, synonyms = map[string]string{}, map[string][]config.Synonym{}
-	for _, e := range all[0].Configs {
-		if config.Source(e.Source) == config.FromTopic && e.Value != nil {
-			own[e.Name] = *e.Value
-		}
-		for _, s := range e.ConfigSynonyms {
-			if s.Value != nil {
-				synonyms[e.Name] = append(synonyms[e.Name], config.Synonym{Name: s.Name, Value: *s.Value, Source: config.Source(s.Source)})
-			}
-		}
-	}
-	return own, synonyms, kafka.ByCode(all[0].ErrorCode)
 }

@@ -22,7 +22,7 @@ var wings = []struct {
 	{"remote", "bucket format recall backup tier publish standby undo link nodes"},
 	{"views", "search table"},
 	{"node", "http/api observe/history observe/traffic observe/telemetry observe/timeline observe/health records " +
-		"observe/auditlog kafka/delegation auth protection kafka/quota kafka/kafkaapi retention kafka/listener " +
+		"observe/auditlog kafka/delegation auth protection kafka/quota kafka/kafkaapi admin retention kafka/listener " +
 		"producer deadletter http/restproxy http/console observe/lag http/httpapi http/schemaapi broker"},
 	{"cli", "exit output input process connect fetch subject state devcluster secure takeover " +
 		"cluster topic produce consume search schema table group queue txn acl user quota cert apply start dev " +

@@ -18,6 +18,7 @@ import (
 	"chronik/internal/cluster/controller/decide"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/cluster/rebalance"
+	"chronik/internal/node/admin"
 	"chronik/internal/node/http/api"
 	"chronik/internal/node/kafka/kafkaapi"
 	"chronik/internal/node/retention"
@@ -149,7 +150,7 @@ func changeTopic(ctx context.Context, c *changeRequest, body *api.TopicChange) (
 				return v, refuseField("config", "%v", config.CheckTopicKey(key))
 			}
 		}
-		v.Loss = retention.Preview(ctx, c.ask, topic.Name, body.Config, c.Now())
+		v.Loss = retention.Preview(ctx, admin.Client{Send: c.ask}, topic.Name, body.Config, c.Now())
 		return v, c.setConfig(ctx, kmsg.ConfigResourceTypeTopic, topic.Name, body.Config)
 	}
 	req := kmsg.NewPtrCreatePartitionsRequest()
@@ -160,9 +161,9 @@ func changeTopic(ctx context.Context, c *changeRequest, body *api.TopicChange) (
 	return v, kafkaError(result.ErrorCode, result.ErrorMessage)
 }
 
-// ask is a [retention.Ask] with the rights of the client.
+// ask sends a request as the client.
 func (c *changeRequest) ask(ctx context.Context, node kafka.BrokerID, req kmsg.Request) (kmsg.Response, error) {
-	if node == retention.AnyNode {
+	if node == admin.Routed {
 		node = c.NodeID
 	}
 	return c.callOn(ctx, node, c.client, req)

@@ -1,0 +1,287 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/base/acl"
+	"chronik/internal/base/config"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/node/auth"
+	"chronik/internal/node/http/api"
+	"chronik/internal/node/kafka/kafkaapi"
+)
+
+// Mechanisms returns the SCRAM mechanisms for which a user has a password; none for an unknown
+// user.
+func (c Client) Mechanisms(ctx context.Context, user string) (mechanisms []int8, _ error) {
+	req := kmsg.NewPtrDescribeUserSCRAMCredentialsRequest()
+	req.Users = []kmsg.DescribeUserSCRAMCredentialsRequestUser{{Name: user}}
+	resp, err := req.RequestWith(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+	for _, r := range resp.Results {
+		if r.ErrorCode != 0 && r.ErrorCode != kerr.ResourceNotFound.Code {
+			return nil, Err(r.ErrorCode, r.ErrorMessage)
+		}
+		for _, info := range r.CredentialInfos {
+			mechanisms = append(mechanisms, info.Mechanism)
+		}
+	}
+	return mechanisms, Err(resp.ErrorCode, resp.ErrorMessage)
+}
+
+// SetPassword adds a user or changes its password, for all mechanisms.
+//
+// Kafka's request can change a user only once, so each mechanism takes a request. With
+// endConnections, one request has them all, because it may end the caller's own connection. A
+// broker that cannot end connections refuses that request with DUPLICATE_RESOURCE.
+func (c Client) SetPassword(ctx context.Context, user, password string, endConnections bool) error {
+	upsertions, err := auth.Upsertions(user, password)
+	if err != nil {
+		return err
+	}
+	size := 1
+	if endConnections {
+		size = len(upsertions)
+	}
+	for part := range slices.Chunk(upsertions, size) {
+		req := kmsg.NewPtrAlterUserSCRAMCredentialsRequest()
+		if req.Upsertions = part; endConnections {
+			kafkaapi.EndConnections(req)
+		}
+		if err := c.alterCredentials(ctx, req); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// DeleteUser deletes a user's credentials, in the order of mechanisms.
+func (c Client) DeleteUser(ctx context.Context, user string, mechanisms []int8) error {
+	for _, m := range mechanisms { // a request can change a user only once
+		req := kmsg.NewPtrAlterUserSCRAMCredentialsRequest()
+		req.Deletions = []kmsg.AlterUserSCRAMCredentialsRequestDeletion{{Name: user, Mechanism: m}}
+		if err := c.alterCredentials(ctx, req); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (c Client) alterCredentials(ctx context.Context, req *kmsg.AlterUserSCRAMCredentialsRequest) error {
+	if c.DryRun {
+		return nil
+	}
+	resp, err := req.RequestWith(ctx, c)
+	if err != nil {
+		return err
+	}
+	return First(each(resp.Results, func(r kmsg.AlterUserSCRAMCredentialsResponseResult) error {
+		return Err(r.ErrorCode, r.ErrorMessage)
+	}), nil)
+}
+
+// SuperUsers returns the principals of the cluster's super users. A node's configuration may name
+// more.
+func (c Client) SuperUsers(ctx context.Context) ([]string, error) {
+	defaults, err := c.Config(ctx, Broker, "")
+	return acl.Principals(defaults.Value(metadata.SuperUsersKey)), err
+}
+
+// SuperUsersChange returns a change that appends principals to the cluster's super users, or
+// subtracts them.
+func SuperUsersChange(op kmsg.IncrementalAlterConfigOp, principals []string) ConfigChange {
+	return ConfigChange{ResourceType: Broker, Configs: []KeyChange{
+		{Name: metadata.SuperUsersKey, Op: op, Value: new(strings.Join(principals, ";"))},
+	}}
+}
+
+// Authorizer returns the access control that a node's configuration sets up. It lacks the cluster's
+// super users, which belong to the [acl.Set].
+func (c Config) Authorizer() *acl.Authorizer {
+	uncovered := strings.TrimSpace(c.Value("allow.everyone.if.no.acl.found"))
+	a := &acl.Authorizer{SuperUsers: map[string]bool{}, AllowUncovered: strings.EqualFold(uncovered, "true")}
+	for _, s := range c.Synonyms(metadata.SuperUsersKey)[metadata.SuperUsersKey] {
+		for _, principal := range acl.Principals(s.Value) {
+			a.SuperUsers[principal] = a.SuperUsers[principal] || s.Source != config.FromAllBrokers
+		}
+	}
+	return a
+}
+
+// ACLs returns all ACLs.
+func (c Client) ACLs(ctx context.Context) (all []acl.Rule, _ error) {
+	req := kmsg.NewPtrDescribeACLsRequest()
+	req.ResourceType, req.ResourcePatternType = kmsg.ACLResourceTypeAny, kmsg.ACLResourcePatternTypeAny
+	req.Operation, req.PermissionType = kmsg.ACLOperationAny, kmsg.ACLPermissionTypeAny
+	resp, err := req.RequestWith(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+	for _, r := range resp.Resources {
+		for _, a := range r.ACLs {
+			all = append(all, acl.Rule{Resource: r.ResourceType, Pattern: r.ResourcePatternType, Name: r.ResourceName,
+				Principal: a.Principal, Host: a.Host, Operation: a.Operation, Permission: a.PermissionType})
+		}
+	}
+	return all, Err(resp.ErrorCode, resp.ErrorMessage)
+}
+
+// CreateACLs creates ACLs. In a dry run, they succeed or fail together.
+func (c Client) CreateACLs(ctx context.Context, added ...acl.Rule) ([]error, error) {
+	if c.DryRun {
+		return make([]error, len(added)), c.checkACLs(ctx, added)
+	}
+	req := kmsg.NewPtrCreateACLsRequest()
+	req.Creations = each(added, acl.Rule.Creation)
+	resp, err := req.RequestWith(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+	if len(resp.Results) != len(added) {
+		return nil, fmt.Errorf("the response has %d results for %d ACLs", len(resp.Results), len(added))
+	}
+	return each(resp.Results, func(r kmsg.CreateACLsResponseResult) error { return Err(r.ErrorCode, r.ErrorMessage) }), nil
+}
+
+// DeleteACLs deletes the ACLs that match any filter, and returns them. A dry run returns none.
+func (c Client) DeleteACLs(ctx context.Context, filters ...acl.Filter) (deleted []acl.Rule, errs []error, _ error) {
+	if c.DryRun {
+		return nil, make([]error, len(filters)), c.checkACLs(ctx, nil)
+	}
+	req := kmsg.NewPtrDeleteACLsRequest()
+	req.Filters = each(filters, acl.Filter.Deletion)
+	resp, err := req.RequestWith(ctx, c)
+	if err != nil {
+		return nil, nil, err
+	}
+	for _, r := range resp.Results {
+		deleted, errs = append(deleted, each(r.MatchingACLs, acl.Deleted)...), append(errs, Err(r.ErrorCode, r.ErrorMessage))
+	}
+	return deleted, errs, nil
+}
+
+// checkACLs returns why the cluster would refuse to create ACLs, or without any, to delete some.
+func (c Client) checkACLs(ctx context.Context, added []acl.Rule) error {
+	resp, err := kafkaapi.CheckRules(added).RequestWith(ctx, c)
+	switch {
+	case err != nil:
+		return err
+	case len(resp.Results) == 0: // the broker has no such check
+		return c.MayAlter(ctx)
+	}
+	return Err(resp.Results[0].ErrorCode, resp.Results[0].ErrorMessage)
+}
+
+// MayAlter returns an error unless the user has ALTER on the cluster.
+func (c Client) MayAlter(ctx context.Context) error {
+	req := kmsg.NewPtrDescribeClusterRequest()
+	req.IncludeClusterAuthorizedOperations = true
+	resp, err := req.RequestWith(ctx, c)
+	switch {
+	case err != nil:
+		return err
+	case resp.ErrorCode == 0 && resp.ClusterAuthorizedOperations&(1<<acl.Alter) == 0:
+		return &Error{kerr.ClusterAuthorizationFailed.Code, "the user lacks the right ALTER on the cluster"}
+	}
+	return Err(resp.ErrorCode, resp.ErrorMessage)
+}
+
+// Denied reports whether access control has refused a request.
+func Denied(err error) bool {
+	return errors.Is(err, kerr.ClusterAuthorizationFailed) || errors.Is(err, kerr.TopicAuthorizationFailed) ||
+		errors.Is(err, kerr.GroupAuthorizationFailed)
+}
+
+// Quota has the limits of a user, a client ID, both, or an IP address.
+type Quota struct {
+	Entity metadata.QuotaEntity
+	Limits map[string]float64
+}
+
+// QuotaChange sets and removes limits of an entity.
+type QuotaChange struct {
+	Entity metadata.QuotaEntity
+	Limits []LimitChange
+}
+
+// LimitChange sets or removes one limit.
+type LimitChange = kmsg.AlterClientQuotasRequestEntryOp
+
+// Entity returns the entity with these names. The name * stands for each user, client ID or address
+// without a quota of its own, and "" leaves that part out.
+func Entity(user, clientID, ip string) metadata.QuotaEntity {
+	part := func(name string) metadata.QuotaPart {
+		if name == "*" {
+			return metadata.QuotaPart{Default: true}
+		}
+		return metadata.QuotaPart{Name: name}
+	}
+	return metadata.QuotaEntity{User: part(user), ClientID: part(clientID), IP: part(ip)}
+}
+
+// View returns the quota with the names that [Entity] takes.
+func (q Quota) View() api.QuotaView {
+	name := func(p metadata.QuotaPart) string {
+		if p.Default {
+			return "*"
+		}
+		return p.Name
+	}
+	return api.QuotaView{User: name(q.Entity.User), Client: name(q.Entity.ClientID), IP: name(q.Entity.IP), Quotas: q.Limits}
+}
+
+// partsOf returns the parts of an entity by Kafka's names.
+func partsOf(e *metadata.QuotaEntity) map[string]*metadata.QuotaPart {
+	return map[string]*metadata.QuotaPart{"user": &e.User, "client-id": &e.ClientID, "ip": &e.IP}
+}
+
+// Quotas returns all quotas.
+func (c Client) Quotas(ctx context.Context) ([]Quota, error) {
+	resp, err := kmsg.NewPtrDescribeClientQuotasRequest().RequestWith(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+	return each(resp.Entries, func(entry kmsg.DescribeClientQuotasResponseEntry) Quota {
+		q := Quota{Limits: map[string]float64{}}
+		for _, part := range entry.Entity {
+			if to := partsOf(&q.Entity)[part.Type]; to != nil {
+				*to = metadata.QuotaPart{Name: valueOf(part.Name), Default: part.Name == nil}
+			}
+		}
+		for _, v := range entry.Values {
+			q.Limits[v.Key] = v.Value
+		}
+		return q
+	}), Err(resp.ErrorCode, resp.ErrorMessage)
+}
+
+// AlterQuotas changes quotas.
+func (c Client) AlterQuotas(ctx context.Context, changes ...QuotaChange) ([]error, error) {
+	req := kmsg.NewPtrAlterClientQuotasRequest()
+	req.ValidateOnly = c.DryRun
+	for _, change := range changes {
+		entry := kmsg.AlterClientQuotasRequestEntry{Ops: change.Limits}
+		for _, kind := range []string{"user", "client-id", "ip"} {
+			if part := partsOf(&change.Entity)[kind]; part.Default {
+				entry.Entity = append(entry.Entity, kmsg.AlterClientQuotasRequestEntryEntity{Type: kind})
+			} else if !part.Absent() {
+				entry.Entity = append(entry.Entity, kmsg.AlterClientQuotasRequestEntryEntity{Type: kind, Name: &part.Name})
+			}
+		}
+		req.Entries = append(req.Entries, entry)
+	}
+	resp, err := req.RequestWith(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+	return each(resp.Entries, func(e kmsg.AlterClientQuotasResponseEntry) error { return Err(e.ErrorCode, e.ErrorMessage) }), nil
+}

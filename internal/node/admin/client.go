@@ -1,0 +1,152 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/base/clock"
+	"chronik/internal/base/kafka"
+)
+
+// Routed is the node of a request that goes where a Kafka client would send it: to the group's
+// coordinator, to the partitions' leaders, or to any node.
+const Routed kafka.BrokerID = -1
+
+// Client administers a cluster.
+//
+// A method that changes several things returns an error for each, in the order of its arguments,
+// and separately the error of the whole request. [First] reduces these to one.
+type Client struct {
+	// Send sends a request to a node, or to Routed. If only some leaders respond to a routed
+	// request, it returns their results together with an error.
+	Send func(ctx context.Context, node kafka.BrokerID, req kmsg.Request) (kmsg.Response, error)
+	// DryRun makes changes return the errors that the cluster can foresee, and change nothing.
+	DryRun bool
+	// Timeout is how long the cluster may work on a change of topics; 15 s by default.
+	Timeout time.Duration
+	// Waits makes reads wait for missing leaders and coordinators until their context ends.
+	Waits bool
+}
+
+// Over returns a Client that uses a Kafka client.
+func Over(client *kgo.Client) Client {
+	return Client{Waits: true, Send: func(ctx context.Context, node kafka.BrokerID, req kmsg.Request) (kmsg.Response, error) {
+		if node == Routed {
+			return client.Request(ctx, req)
+		}
+		return client.Broker(int(node)).RetriableRequest(ctx, req)
+	}}
+}
+
+// Request sends a routed request. It implements [kmsg.Requestor].
+func (c Client) Request(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
+	return c.Send(ctx, Routed, req)
+}
+
+// On returns a Client that sends all requests to one node.
+func (c Client) On(node kafka.BrokerID) Client {
+	send := c.Send
+	c.Send = func(ctx context.Context, _ kafka.BrokerID, req kmsg.Request) (kmsg.Response, error) {
+		return send(ctx, node, req)
+	}
+	return c
+}
+
+// Dry returns a Client with DryRun set to dryRun.
+func (c Client) Dry(dryRun bool) Client {
+	c.DryRun = dryRun
+	return c
+}
+
+func (c Client) timeoutMillis() int32 {
+	return int32(min(cmp.Or(c.Timeout, 15*time.Second), 24*time.Hour).Milliseconds())
+}
+
+// again pauses and returns true if a read that failed with err should be repeated.
+func (c Client) again(ctx context.Context, err error) bool {
+	return c.Waits && transient(err) && clock.Sleep(ctx, clock.System{}, 50*time.Millisecond)
+}
+
+func transient(err error) bool {
+	return kerr.IsRetriable(err) && !errors.Is(err, kerr.UnknownTopicOrPartition)
+}
+
+// Cluster returns the cluster's ID and its live brokers, of which there is at least one.
+func (c Client) Cluster(ctx context.Context) (*kmsg.MetadataResponse, error) {
+	req := kmsg.NewPtrMetadataRequest()
+	req.Topics = []kmsg.MetadataRequestTopic{} // nil would request all
+	resp, err := req.RequestWith(ctx, c)
+	if err == nil && len(resp.Brokers) == 0 {
+		err = errors.New("no broker is live")
+	}
+	return resp, err
+}
+
+// Error is an error code in a response. errors.Is matches it with the values of both kerr and
+// package kafka.
+type Error struct {
+	Code    int16
+	Message string // the broker's; may be empty
+}
+
+// Err returns the error of a response, or nil for code 0.
+func Err(code int16, message *string) error {
+	if code == 0 {
+		return nil
+	}
+	return &Error{code, valueOf(message)}
+}
+
+func (e *Error) Error() string {
+	known := kerr.TypedErrorForCode(e.Code)
+	return known.Message + ": " + cmp.Or(e.Message, known.Description)
+}
+
+func (e *Error) Unwrap() []error {
+	return []error{kerr.ErrorForCode(e.Code), kafka.ByCode(e.Code).(*kafka.Error).With("%s", e.Message)}
+}
+
+// First returns the error of a request, or else the first error of its parts.
+func First(parts []error, request error) error { return cmp.Or(request, cmp.Or(parts...)) }
+
+// inOrder returns the result for each part of a request, which it finds by name: a Kafka client
+// that splits a request does not keep the order.
+func inOrder[P, R any](parts []P, results []R, ofPart func(P) string, ofResult func(R) string) ([]R, error) {
+	byName := map[string]R{}
+	for _, r := range results {
+		byName[ofResult(r)] = r
+	}
+	ordered := make([]R, len(parts))
+	for i, part := range parts {
+		var ok bool
+		if ordered[i], ok = byName[ofPart(part)]; !ok {
+			return nil, fmt.Errorf("the response has no result for %q", ofPart(part))
+		}
+	}
+	return ordered, nil
+}
+
+func each[T, U any](all []T, convert func(T) U) []U {
+	converted := make([]U, len(all))
+	for i, x := range all {
+		converted[i] = convert(x)
+	}
+	return converted
+}
+
+func valueOf(text *string) string {
+	if text == nil {
+		return ""
+	}
+	return *text
+}
+
+// errNoDryRun keeps a request that has no dry run from changing something during one.
+var errNoDryRun = errors.New("the request has no dry run")

@@ -1,0 +1,182 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/base/kafka"
+)
+
+// Progress is a group with its committed offsets.
+type Progress struct {
+	Group  string
+	Exists bool
+	Share  bool // it is a share group
+	Busy   bool // it has members
+	// Offsets are the committed offsets. A share group has its first unfinished offset here, or -1
+	// in a partition of its topics from which it has not fetched yet.
+	Offsets map[Partition]int64
+
+	lags map[Partition]int64 // of a share group; -1 if its coordinator does not know
+}
+
+// Partitions returns the keys of Offsets, sorted.
+func (g *Progress) Partitions() []Partition {
+	return slices.SortedFunc(maps.Keys(g.Offsets), Partition.Compare)
+}
+
+// Topics returns the topics of Offsets, sorted.
+func (g *Progress) Topics() []string {
+	return slices.Compact(each(g.Partitions(), func(p Partition) string { return p.Topic }))
+}
+
+// Progress describes a group, which need not exist.
+func (c Client) Progress(ctx context.Context, group string) (*Progress, error) {
+	g := &Progress{Group: group, Offsets: map[Partition]int64{}, lags: map[Partition]int64{}}
+	switch err := c.describeGroup(ctx, g); {
+	case err != nil || !g.Exists:
+		return g, err
+	case g.Share:
+		return g, c.fetchStarts(ctx, g)
+	}
+	return g, c.fetchOffsets(ctx, g)
+}
+
+func (c Client) describeGroup(ctx context.Context, g *Progress) error {
+	resp, err := (&kmsg.DescribeGroupsRequest{Groups: []string{g.Group}}).RequestWith(ctx, c)
+	if err != nil {
+		return err
+	}
+	for _, d := range resp.Groups {
+		if d.ErrorCode != kerr.GroupIDNotFound.Code && (d.ErrorCode != 0 || d.State != "Dead") {
+			g.Exists, g.Busy = true, len(d.Members) > 0
+			return Err(d.ErrorCode, nil)
+		}
+	}
+	// DescribeGroups does not find the newer types of groups.
+	for {
+		listed, err := c.ListedGroup(ctx, g.Group, "consumer", "share", "streams")
+		if g.Exists = listed != nil; g.Exists {
+			g.Share, g.Busy = strings.EqualFold(listed.GroupType, "share"), !strings.EqualFold(listed.GroupState, "empty")
+		}
+		if !c.again(ctx, err) {
+			return err
+		}
+	}
+}
+
+// ListedGroup returns a group's entry in the list of its coordinator, or nil if there is none. If
+// types are given, the list has only groups of these types.
+func (c Client) ListedGroup(ctx context.Context, group string, types ...string) (*kmsg.ListGroupsResponseGroup, error) {
+	found, err := (&kmsg.FindCoordinatorRequest{CoordinatorKeys: []string{group}}).RequestWith(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+	if len(found.Coordinators) != 1 {
+		return nil, errors.New("the response has no coordinator")
+	}
+	coordinator := found.Coordinators[0]
+	if err := Err(coordinator.ErrorCode, coordinator.ErrorMessage); err != nil {
+		return nil, err
+	}
+	list, err := (&kmsg.ListGroupsRequest{TypesFilter: types}).RequestWith(ctx, c.On(kafka.BrokerID(coordinator.NodeID)))
+	if err != nil {
+		return nil, err
+	}
+	for _, g := range list.Groups {
+		if g.Group == group {
+			return &g, nil
+		}
+	}
+	return nil, Err(list.ErrorCode, nil)
+}
+
+func (c Client) fetchOffsets(ctx context.Context, g *Progress) error {
+	req, asked := kmsg.NewPtrOffsetFetchRequest(), kmsg.NewOffsetFetchRequestGroup()
+	asked.Group = g.Group
+	req.Groups, req.Version = append(req.Groups, asked), 9 // later versions have no topic names
+	resp, err := req.RequestWith(ctx, c)
+	if err != nil {
+		return err
+	}
+	for _, fetched := range resp.Groups {
+		err = Err(fetched.ErrorCode, nil)
+		for _, t := range fetched.Topics {
+			for _, p := range t.Partitions {
+				if p.Offset >= 0 {
+					g.Offsets[Partition{t.Topic, p.Partition}] = p.Offset
+				}
+			}
+		}
+	}
+	return err
+}
+
+func (c Client) fetchStarts(ctx context.Context, g *Progress) error {
+	req := kmsg.NewPtrDescribeShareGroupOffsetsRequest()
+	req.Groups = []kmsg.DescribeShareGroupOffsetsRequestGroup{{GroupID: g.Group}}
+	resp, err := req.RequestWith(ctx, c)
+	if err != nil {
+		return err
+	}
+	for _, fetched := range resp.Groups {
+		err = Err(fetched.ErrorCode, fetched.ErrorMessage)
+		for _, t := range fetched.Topics {
+			for _, p := range t.Partitions {
+				at := Partition{t.Topic, p.Partition}
+				g.Offsets[at], g.lags[at], err = p.StartOffset, p.Lag, cmp.Or(err, Err(p.ErrorCode, p.ErrorMessage))
+			}
+		}
+	}
+	return err
+}
+
+// Unfinished returns the number of records that a share group has not finished; 0 for other groups.
+// Where the coordinator does not know the number, every offset from the group's start on counts.
+func (c Client) Unfinished(ctx context.Context, g *Progress) (records int64, _ error) {
+	var unknown []*Log
+	for p, lag := range g.lags {
+		if lag >= 0 && g.Offsets[p] >= 0 {
+			records += lag
+		} else {
+			unknown = append(unknown, &Log{Partition: p})
+		}
+	}
+	slices.SortFunc(unknown, func(a, b *Log) int { return a.Compare(b.Partition) })
+	c.Measure(ctx, unknown)
+	for _, l := range unknown {
+		if l.Err != nil && !errors.Is(l.Err, kerr.UnknownTopicOrPartition) {
+			return records, l.Failure()
+		}
+		records += max(0, l.End-max(l.Start, g.Offsets[l.Partition]))
+	}
+	return records, nil
+}
+
+// DeleteGroup deletes a group without members, with its offsets.
+func (c Client) DeleteGroup(ctx context.Context, group string) error {
+	if c.DryRun {
+		return errNoDryRun
+	}
+	resp, err := (&kmsg.DeleteGroupsRequest{Groups: []string{group}}).RequestWith(ctx, c)
+	if err != nil {
+		return err
+	}
+	if len(resp.Groups) != 1 {
+		return fmt.Errorf("the response has %d groups", len(resp.Groups))
+	}
+	return Err(resp.Groups[0].ErrorCode, nil)
+}
+
+// HasMembers reports whether a change was refused because the group has members.
+func HasMembers(err error) bool {
+	return errors.Is(err, kerr.NonEmptyGroup) || errors.Is(err, kerr.UnknownMemberID) || errors.Is(err, kerr.RebalanceInProgress)
+}

@@ -1,0 +1,84 @@
+package admin
+
+import (
+	"context"
+	"maps"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/node/kafka/kafkaapi"
+)
+
+type (
+	// NewTopic is a topic to create.
+	NewTopic = kmsg.CreateTopicsRequestTopic
+	// Growth has the new number of a topic's partitions.
+	Growth = kmsg.CreatePartitionsRequestTopic
+)
+
+// TopicWith returns a topic to create. partitions and replicas are -1 for the cluster's defaults.
+func TopicWith(name string, partitions int32, replicas int16, values map[string]*string) NewTopic {
+	t := NewTopic{Topic: name, NumPartitions: partitions, ReplicationFactor: replicas}
+	for _, key := range slices.Sorted(maps.Keys(values)) {
+		t.Configs = append(t.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: key, Value: values[key]})
+	}
+	return t
+}
+
+// CreateTopics creates topics. It returns a description and an error for each.
+func (c Client) CreateTopics(ctx context.Context, topics ...NewTopic) ([]kmsg.CreateTopicsResponseTopic, []error, error) {
+	type result = kmsg.CreateTopicsResponseTopic
+	req := kmsg.NewPtrCreateTopicsRequest()
+	req.Topics, req.ValidateOnly, req.TimeoutMillis = topics, c.DryRun, c.timeoutMillis()
+	resp, err := req.RequestWith(ctx, c)
+	if err != nil {
+		return nil, nil, err
+	}
+	results, err := inOrder(topics, resp.Topics, func(t NewTopic) string { return t.Topic }, func(r result) string { return r.Topic })
+	return results, each(results, func(r result) error { return Err(r.ErrorCode, r.ErrorMessage) }), err
+}
+
+// CreateTopic is CreateTopics for one topic.
+func (c Client) CreateTopic(ctx context.Context, topic NewTopic) (*kmsg.CreateTopicsResponseTopic, error) {
+	created, errs, err := c.CreateTopics(ctx, topic)
+	if err := First(errs, err); err != nil {
+		return nil, err
+	}
+	return &created[0], nil
+}
+
+// AddPartitions adds partitions to topics.
+func (c Client) AddPartitions(ctx context.Context, topics ...Growth) ([]error, error) {
+	type result = kmsg.CreatePartitionsResponseTopic
+	req := kmsg.NewPtrCreatePartitionsRequest()
+	req.Topics, req.ValidateOnly, req.TimeoutMillis = topics, c.DryRun, c.timeoutMillis()
+	resp, err := req.RequestWith(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+	results, err := inOrder(topics, resp.Topics, func(t Growth) string { return t.Topic }, func(r result) string { return r.Topic })
+	return each(results, func(r result) error { return Err(r.ErrorCode, r.ErrorMessage) }), err
+}
+
+// DeleteTopics deletes topics, and with purge erases them from the bucket too. Each result has a
+// name. The request has no dry run, so DryRun must not be set.
+func (c Client) DeleteTopics(ctx context.Context, purge bool, names ...string) ([]kmsg.DeleteTopicsResponseTopic, error) {
+	if c.DryRun {
+		return nil, errNoDryRun
+	}
+	req := kmsg.NewPtrDeleteTopicsRequest()
+	req.TopicNames, req.TimeoutMillis = names, c.timeoutMillis()
+	req.Topics = each(names, func(name string) kmsg.DeleteTopicsRequestTopic { return kmsg.DeleteTopicsRequestTopic{Topic: &name} })
+	if purge {
+		kafkaapi.SetPurge(req)
+	}
+	resp, err := req.RequestWith(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+	for i, t := range resp.Topics {
+		resp.Topics[i].Topic = new(valueOf(t.Topic))
+	}
+	return resp.Topics, nil
+}

@@ -31,6 +31,9 @@ const (
 	contentType = "application/vnd.schemaregistry.v1+json"
 )
 
+// ErrTooLarge is wrapped by the error for a response that the client does not read.
+var ErrTooLarge = fmt.Errorf("the response has more than %d bytes", responseMax)
+
 // Client is a client of a schema registry with Confluent's HTTP API.
 type Client struct {
 	o       ClientOptions
@@ -183,16 +186,18 @@ func (c *Client) get(ctx context.Context, path string) (*answer, error) {
 // Do sends a request to the addresses in turn until one responds, and decodes the response. The
 // bodies are JSON; either may be nil. The error for a status other than 200 is a *Refusal.
 func (c *Client) Do(ctx context.Context, method, path string, request, response any) (err error) {
-	var body []byte
+	var body bytes.Buffer
 	if request != nil {
-		if body, err = json.Marshal(request); err != nil {
+		encoder := json.NewEncoder(&body)
+		encoder.SetEscapeHTML(false) // six bytes for each < could push a schema over a registry's limit
+		if err = encoder.Encode(request); err != nil {
 			return err
 		}
 	}
 	err = errors.New("schema.registry.url is not set on this node")
 	for _, address := range c.o.URLs {
 		var text []byte
-		if text, err = c.sendPatiently(ctx, method, address+path, body); err == nil {
+		if text, err = c.sendPatiently(ctx, method, address+path, body.Bytes()); err == nil {
 			if response != nil && json.Unmarshal(text, response) != nil {
 				return fmt.Errorf("schema registry: %s %s: unexpected response %.100q", method, address+path, text)
 			}
@@ -228,7 +233,7 @@ func (c *Client) send(ctx context.Context, method, address string, body []byte) 
 		return nil, err
 	}
 	request.Header.Set("Accept", contentType+", application/json")
-	if body != nil {
+	if len(body) > 0 {
 		request.Header.Set("Content-Type", contentType)
 	}
 	if c.o.Authorize != nil {
@@ -243,7 +248,7 @@ func (c *Client) send(ctx context.Context, method, address string, body []byte) 
 	defer func() { _ = response.Body.Close() }()
 	text, err := io.ReadAll(io.LimitReader(response.Body, responseMax+1))
 	if err == nil && len(text) > responseMax {
-		err = fmt.Errorf("the response has more than %d bytes", responseMax)
+		err = ErrTooLarge
 	}
 	if err != nil {
 		return nil, fmt.Errorf("schema registry: %s %s: %w", method, address, err)

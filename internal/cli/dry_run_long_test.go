@@ -216,7 +216,6 @@ var stages = []stage{
 		{args: "schema delete money", refused: "read-only"},
 		{stdin: "schemas: {new: {versions: [{file: v1.avsc}]}}", args: "apply - --prune --yes", refused: "forbids its deletion"},
 		{stdin: "schemas: {a: {compatibility: FULL}, money: {compatibility: NONE}}", args: "apply -", refused: "forbids a change of its settings"},
-		{stdin: unsupportedRule, args: "schema import -", refused: "Each rule needs a name and a type"},
 		{stdin: strings.Replace(oneImport, `"b"`, `"__GLOBAL"`, 1), args: "schema import -", refused: "reserved"},
 		{stdin: strings.Replace(oneImport, `"versions"`, `"settings": {"b": {"config": {"compatibilityLevel": "SOME"}}}, "versions"`, 1),
 			args: "schema import -", refused: "Invalid compatibility level"},
@@ -224,6 +223,7 @@ var stages = []stage{
 		{args: "schema register b v1.avsc", refused: "WRITE"},
 		{stdin: "schemas: {a: {versions: [{file: v1.avsc}]}, b: {versions: [{file: v1.avsc}]}}", args: "apply -", refused: "WRITE"},
 		{before: only("all", "b"), stdin: oneImport, args: "schema import -"},
+		{stdin: unsupportedRule, args: "schema import -"},
 		{before: lookOnly, stdin: "cluster: {config: {log.retention.ms: 999999999999}}", args: "apply -", refused: lacksAlterConfigs},
 	}},
 	{"links", func(t testing.TB) (addr, source string) {

@@ -144,3 +144,79 @@ func TestSchemaImportWithDeletedReference(t *testing.T) {
 		})
 	})
 }
+
+// schemaExport returns the file of an export.
+func schemaExport(settings string, versions ...string) string {
+	return `{"exportFormat": 1, "settings": {` + settings + `}, "versions": [` + strings.Join(versions, ",") + "]}"
+}
+
+// firstVersion returns a JSON Schema of an export, which refers to the first versions of subjects.
+func firstVersion(subject string, id int, text, more string, references ...string) string {
+	for i, name := range references {
+		references[i] = fmt.Sprintf(`{"name": %[1]q, "subject": %[1]q, "version": 1}`, name)
+	}
+	return fmt.Sprintf(`{"subject": %q, "version": 1, "id": %d, "schemaType": "JSON", "schema": %q, "references": [%s]%s}`,
+		subject, id, text, strings.Join(references, ","), more)
+}
+
+func TestSchemaImportOfCyclesAndRules(t *testing.T) {
+	clitest.Bubble(t, func(t testing.TB) {
+		addr, _ := registryNode(t)
+		const deleted, terse = `, "deleted": true`, `{"domainRules": [{"name": "r", "type": "CEL", "tags": ["b", "a"]}]}`
+		const settings = `"a": {"config": {"compatibilityLevel": "NONE", "defaultRuleSet": {"domainRules": [{"name": "r"}]}}},
+			"terse": {"config": {"compatibilityLevel": "NONE", "overrideRuleSet": ` + terse + `}}`
+		file := schemaExport(settings,
+			firstVersion("a", 1, `{"$ref":"b"}`, "", "b"), firstVersion("b", 2, `{"$ref":"a"}`, "", "a"),
+			firstVersion("c", 3, `{"$ref":"d"}`, deleted, "d"), firstVersion("d", 4, `{"$ref":"c"}`, deleted, "c"),
+			firstVersion("self", 5, `{"$ref":"self"}`, deleted, "self"), firstVersion("terse", 6, `{}`, `, "ruleSet": `+terse))
+		runSteps(t, addr, []step{
+			{stdin: file, args: "schema import - --dry-run", want: "a@1 (ID 1): limit exceeded: the references are circular"},
+			{stdin: file, args: "schema import - --dry-run", want: "invalid rules, which clients may refuse: defaultRuleSet of a"},
+			{stdin: file, args: "schema import -", want: "imported 6 versions, 3 deletions and the settings of 2 scopes"},
+			{stdin: file, args: "schema import -", want: "imported 0 versions, 0 deletions and the settings of 0 scopes"},
+			{args: "schema list", want: "=SUBJECT  VERSION  ID  TYPE\na        1        1   JSON\nb        1        2   JSON\nterse    1        6   JSON\n"},
+			{args: "schema get 4", want: `"$ref": "c"`},
+			{stdin: strings.Replace(file, `"type": "CEL"`, `"type": "CEL", "kind": "CONDITION"`, 2), args: "schema import -",
+				code: 1, want: "terse@1 has the ID 6, which here is another schema"},
+		})
+	})
+}
+
+func TestSchemaImportOfLargeSchemas(t *testing.T) {
+	clitest.Bubble(t, func(t testing.TB) {
+		addr, _ := registryNode(t)
+		titled := func(size int) string { return `{"title":"` + strings.Repeat("<", size) + `"}` }
+		file := schemaExport("", firstVersion("huge", 1, titled(4<<20), `, "deleted": true`), firstVersion("large", 2, titled(1<<20), ""),
+			firstVersion("uses", 3, `{"$ref":"huge"}`, "", "huge"), firstVersion("z", 4, `{}`, ""))
+		runSteps(t, addr, []step{
+			{stdin: file, args: "schema import - --dry-run", code: 1, want: "not copied: huge@1: ID 1 is too large"},
+			{stdin: file, args: "schema import -", code: 1, want: "imported 2 versions, 0 deletions"},
+			{args: "schema list", want: "=SUBJECT  VERSION  ID  TYPE\nlarge    1        2   JSON\nz        1        4   JSON\n"},
+			{args: "topic alter _schemas --config max.message.bytes=10000"},
+			{stdin: schemaExport("", firstVersion("new", 5, titled(10000), "")), args: "schema import - --dry-run", code: 1,
+				want: "raise max.message.bytes"},
+		})
+	})
+}
+
+func TestSchemaImportOfUnreadableSchema(t *testing.T) {
+	clitest.Bubble(t, func(t testing.TB) {
+		addr, _ := registryNode(t)
+		source := clitest.Serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			body, ok := map[string]string{
+				"/subjects": `["s"]`, "/subjects/s/versions": `[1, 2]`, "/subjects/s/versions/2": `{"id": 2, "schema": "\"int\""}`,
+			}[r.URL.Path]
+			if r.URL.Path == "/subjects/s/versions/1" {
+				body = strings.Repeat(" ", 16<<20) + "{}"
+			} else if !ok {
+				w.WriteHeader(http.StatusNotFound)
+			}
+			_, _ = w.Write([]byte(body)) // the client may have gone
+		}))
+		runSteps(t, addr, []step{
+			{args: "schema import " + source.URL, code: 1, want: "not copied: s@1: the response has more than"},
+			{args: "schema get s", want: "int"},
+			{args: "schema export --registry " + source.URL, code: 1, want: "s@1: the response has more than"},
+		})
+	})
+}

@@ -198,7 +198,7 @@ func (d *Difference) planConfig(scope string) {
 	if len(texts) > 0 {
 		d.checkMode(scope, "a change of its settings", isReadOnly)
 		d.add(scope, Change{Text: strings.Join(texts, ", ")}, func(ctx context.Context, client *serde.Client) error {
-			return subject.Explain(setConfig(ctx, client, scope, nil, want))
+			return subject.Explain(setConfig(ctx, client, scope, nil, want, false))
 		})
 	}
 }
@@ -267,7 +267,12 @@ func (d *Difference) planImport(scopes []string, prune bool) {
 	}
 	if len(changes) > 0 {
 		p.to.snapshot = &snapshot{Settings: maps.Clone(d.have.Settings)} // as they will be at this step
-		d.addStep(changes, p.apply)
+		d.addStep(changes, func(ctx context.Context, client *serde.Client) error {
+			if err := p.apply(ctx, client); err != nil || len(p.tooLarge) == 0 {
+				return err
+			}
+			return errors.New(strings.Join(describeAll(p.tooLarge), "\n"))
+		})
 		maps.Copy(d.have.Settings, p.settings)
 	}
 }

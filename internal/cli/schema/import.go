@@ -74,8 +74,9 @@ input.
 
 It writes nothing if an ID or a version has another meaning here, or if the
 registry would refuse a change. It names the schemas that are served only as
-text, and the settings that this registry lacks. Repeat it to copy what is new,
-or to finish after an interruption.
+text, invalid rules, and the settings that this registry lacks. If a schema is
+too large, it copies the others, names that one, and exits with 1. Repeat it to
+copy what is new, or to finish after an interruption.
 
 The credentials for the URL are in ` + envSourceAuth + `, as USER:PASSWORD or a
 token, or in the URL.`,
@@ -130,9 +131,9 @@ func (f *importFlags) copy(cmd *cobra.Command, client *serde.Client, from, to *s
 		return err
 	}
 	builtIn := dry != nil || !f.Named()
-	var leftOut []string
+	var leftOut, invalidRules []string
 	if builtIn && !f.schemasOnly {
-		leftOut = from.dropUnsupported()
+		leftOut, invalidRules = from.adaptSettings()
 	}
 	from.pinReferences()
 	p := newPlan(from, to, !f.schemasOnly, dry != nil)
@@ -141,7 +142,7 @@ func (f *importFlags) copy(cmd *cobra.Command, client *serde.Client, from, to *s
 	}
 	switch {
 	case len(p.conflicts) > 0:
-		return cmp.Or(f.report(cmd, p, nil), fmt.Errorf("%s; nothing was imported. "+
+		return cmp.Or(f.report(cmd, p, nil, nil), fmt.Errorf("%s; nothing was imported. "+
 			"Delete the versions here permanently, or import into an empty registry", output.Counted(len(p.conflicts), "conflict")))
 	case dry != nil:
 		if err := p.apply(ctx, dry); err != nil {
@@ -156,7 +157,11 @@ func (f *importFlags) copy(cmd *cobra.Command, client *serde.Client, from, to *s
 				"repeat the command to finish it", err)
 		}
 	}
-	return f.report(cmd, p, leftOut)
+	if err := f.report(cmd, p, leftOut, invalidRules); err != nil || len(p.tooLarge) == 0 {
+		return err
+	}
+	return fmt.Errorf("%s cannot be copied; their records cannot be decoded here, and new schemas may get their IDs",
+		output.Counted(len(p.tooLarge), "version"))
 }
 
 // read reads the source. No error has its name, which may be a mistyped URL with credentials.
@@ -173,7 +178,7 @@ func (f *importFlags) read(cmd *cobra.Command, source string) (*snapshot, error)
 			return nil, err
 		}
 		defer client.Close()
-		s, err := readSnapshot(cmd.Context(), client)
+		s, err := readSource(cmd.Context(), client)
 		if err != nil {
 			return nil, fmt.Errorf("read the source: %w", err)
 		}
@@ -203,19 +208,29 @@ func (f *importFlags) read(cmd *cobra.Command, source string) (*snapshot, error)
 	return s, nil
 }
 
-func (f *importFlags) report(cmd *cobra.Command, p *plan, leftOut []string) error {
+func (f *importFlags) report(cmd *cobra.Command, p *plan, leftOut, invalidRules []string) error {
+	isTooLarge := func(v subject.Version) bool { return p.tooLarge[keyOf(v)] != "" }
+	p.add, p.hide = slices.DeleteFunc(p.add, isTooLarge), slices.DeleteFunc(p.hide, isTooLarge)
 	result := struct {
-		Added     int      `json:"added"`
-		Deleted   int      `json:"deleted"`
-		Present   int      `json:"present"`
-		Settings  []string `json:"settings"`
-		Conflicts []string `json:"conflicts"`
-		Unparsed  []string `json:"unparsed"`
-		LeftOut   []string `json:"left_out"`
-		DryRun    bool     `json:"dry_run"`
+		Added        int      `json:"added"`
+		Deleted      int      `json:"deleted"`
+		Present      int      `json:"present"`
+		Settings     []string `json:"settings"`
+		Conflicts    []string `json:"conflicts"`
+		Unparsed     []string `json:"unparsed"`
+		LeftOut      []string `json:"left_out"`
+		InvalidRules []string `json:"invalid_rules"`
+		Failed       []string `json:"failed"`
+		DryRun       bool     `json:"dry_run"`
 	}{len(p.add), len(p.hide), p.present, append([]string{}, p.changed...), append([]string{}, p.conflicts...),
-		[]string{}, append([]string{}, leftOut...), f.dryRun}
+		[]string{}, append([]string{}, leftOut...), append([]string{}, invalidRules...), describeAll(p.tooLarge), f.dryRun}
 	for _, v := range p.from.Versions {
+		if isTooLarge(v) {
+			continue
+		}
+		if err := decoded[schemas.RuleSet](v.RuleSet).Check(); err != nil {
+			result.InvalidRules = append(result.InvalidRules, fmt.Sprintf("%v: %v", v, err))
+		}
 		if err := p.unparsed[keyOf(v)]; err != nil {
 			result.Unparsed = append(result.Unparsed, fmt.Sprintf("%v (ID %d): %v", v, v.ID, err))
 		}
@@ -250,6 +265,12 @@ func (f *importFlags) report(cmd *cobra.Command, p *plan, leftOut []string) erro
 		for _, what := range leftOut {
 			lines.Printf("left out, because this registry does not support it: %s", what)
 		}
+		for _, what := range result.InvalidRules {
+			lines.Printf("copied with invalid rules, which clients may refuse: %s", what)
+		}
+		for _, what := range result.Failed {
+			lines.Printf("not copied: %s", what)
+		}
 		return lines.Err
 	})
 }
@@ -282,7 +303,7 @@ func (p *plan) apply(ctx context.Context, client *serde.Client) error {
 		if scope == "" && pin {
 			have, modes[scope] = nil, ""
 		}
-		if err := setConfig(ctx, client, scope, have, want.Config); err != nil {
+		if err := setConfig(ctx, client, scope, have, want.Config, p.verbatim); err != nil {
 			return fmt.Errorf("configure %s: %w", describe(scope), subject.Explain(err))
 		}
 		if want.Mode != modes[scope] {
@@ -311,6 +332,9 @@ func (p *plan) writeVersions(ctx context.Context, client *serde.Client) error {
 				continue
 			}
 			path := fmt.Sprint(subject.Path(v.Subject), "/versions/", v.Version)
+			if p.verbatim {
+				path += "?verbatim=true"
+			}
 			if err := client.Do(ctx, http.MethodDelete, path, nil, nil); err != nil {
 				return fmt.Errorf("delete %v: %w", v, subject.Explain(err))
 			}
@@ -325,10 +349,18 @@ func (p *plan) writeVersions(ctx context.Context, client *serde.Client) error {
 				return err
 			}
 		}
-		if err := p.importVersion(ctx, client, v); err != nil {
-			return fmt.Errorf("%v: %w", v, subject.Explain(err))
+		if i := slices.IndexFunc(v.References, func(r schemas.Reference) bool { return p.tooLarge[targetOf(v, r)] != "" }); i >= 0 {
+			p.tooLarge[keyOf(v)] = fmt.Sprintf("ID %d refers to %s@%d, which is not copied", v.ID, v.References[i].Subject, v.References[i].Version)
+			continue
 		}
-		delete(absent, keyOf(v))
+		switch err := p.importVersion(ctx, client, v); {
+		case subject.Code(err) == schemas.TooLarge:
+			p.tooLarge[keyOf(v)] = fmt.Sprintf("ID %d is too large: %v", v.ID, subject.Explain(err))
+		case err != nil:
+			return fmt.Errorf("%v: %w", v, subject.Explain(err))
+		default:
+			delete(absent, keyOf(v))
+		}
 	}
 	return hide()
 }
@@ -373,7 +405,7 @@ func setMode(ctx context.Context, client *serde.Client, scope string, mode schem
 	return nil
 }
 
-func setConfig(ctx context.Context, client *serde.Client, scope string, have, want map[string]any) error {
+func setConfig(ctx context.Context, client *serde.Client, scope string, have, want map[string]any, verbatim bool) error {
 	if reflect.DeepEqual(have, want) {
 		return nil
 	}
@@ -385,6 +417,9 @@ func setConfig(ctx context.Context, client *serde.Client, scope string, have, wa
 		body[name] = nil // removes the value
 	}
 	maps.Copy(body, want)
+	if verbatim && (want["defaultRuleSet"] != nil || want["overrideRuleSet"] != nil) {
+		body["verbatim"] = true
+	}
 	if level, ok := body["compatibilityLevel"]; ok { // PUT has another name for it
 		body["compatibility"] = level
 		delete(body, "compatibilityLevel")

@@ -77,7 +77,8 @@ func (c *content) source(key versionKey) *schema.Source {
 func (c *content) same(a subject.Version, other *content, b subject.Version) bool {
 	sameTarget := func(x, y schemas.Reference) bool { return x.Name == y.Name && targetOf(a, x) == targetOf(b, y) }
 	if a.Type != b.Type || !slices.EqualFunc(a.References, b.References, sameTarget) ||
-		!sameJSON(a.Metadata, b.Metadata) || !sameJSON(a.RuleSet, b.RuleSet) {
+		!decoded[schemas.Metadata](a.Metadata).Equal(decoded[schemas.Metadata](b.Metadata)) ||
+		!decoded[schemas.RuleSet](a.RuleSet).Equal(decoded[schemas.RuleSet](b.RuleSet)) {
 		return false
 	}
 	if a.Text == b.Text {
@@ -92,31 +93,12 @@ func (c *content) same(a subject.Version, other *content, b subject.Version) boo
 	return idX.Plain == idY.Plain && idX.Indexes == idY.Indexes
 }
 
-func sameJSON(a, b json.RawMessage) bool {
-	var x, y any
-	_, _ = json.Unmarshal(a, &x), json.Unmarshal(b, &y) // they stay nil for an absent field
-	return reflect.DeepEqual(pruned(x), pruned(y))
-}
-
-// pruned removes the empty members of objects, which only some registries write.
-func pruned(value any) any {
-	switch v := value.(type) {
-	case map[string]any:
-		for name, member := range v {
-			if v[name] = pruned(member); v[name] == nil {
-				delete(v, name)
-			}
-		}
-		if len(v) == 0 {
-			return nil
-		}
-	case []any:
-		for i := range v {
-			v[i] = pruned(v[i])
-		}
-		if len(v) == 0 {
-			return nil
-		}
+// decoded returns the metadata or the rules of a version. The result is empty if they are absent,
+// or so malformed that the registry will refuse them.
+func decoded[T any](text json.RawMessage) *T {
+	value := new(T)
+	if json.Unmarshal(text, value) != nil {
+		return new(T)
 	}
 	return value
 }
@@ -131,8 +113,9 @@ type plan struct {
 	changed   []string            // scopes whose settings change
 	present   int                 // versions that the target has
 	conflicts []string
-	verbatim  bool                 // see schemas.Request
-	unparsed  map[versionKey]error // see findUnparsed
+	verbatim  bool                  // see schemas.Request
+	unparsed  map[versionKey]error  // see findUnparsed
+	tooLarge  map[versionKey]string // why a version is not copied; it does not block the others
 }
 
 func (p *plan) conflict(format string, args ...any) {
@@ -160,11 +143,13 @@ func (p *plan) findUnparsed(taken bool) {
 // newPlan compares two registries.
 func newPlan(from, to *snapshot, withSettings, verbatim bool) *plan {
 	p := &plan{from: contentOf(from), to: contentOf(to), settings: map[string]settings{}, verbatim: verbatim}
+	p.tooLarge = map[versionKey]string{}
+	maps.Copy(p.tooLarge, from.unread)
 	done := map[versionKey]bool{}
 	var visit func(subject.Version)
 	visit = func(v subject.Version) {
 		if finished, begun := done[keyOf(v)]; begun {
-			if !finished {
+			if !finished && !verbatim {
 				p.conflict("%v refers to itself", v)
 			}
 			return
@@ -173,7 +158,7 @@ func newPlan(from, to *snapshot, withSettings, verbatim bool) *plan {
 		for _, r := range v.References {
 			if target, ok := p.from.versions[targetOf(v, r)]; ok {
 				visit(target)
-			} else if _, present := p.to.versions[keyOf(v)]; !present && !verbatim {
+			} else if _, present := p.to.versions[keyOf(v)]; !present && !verbatim && p.tooLarge[targetOf(v, r)] == "" {
 				p.conflict("%v refers to %s@%d, which the source lacks", v, r.Subject, r.Version)
 			}
 		}

@@ -3,6 +3,7 @@ package schema
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"net/http"
@@ -29,6 +30,8 @@ type snapshot struct {
 	Versions []subject.Version `json:"versions"` // by subject and version
 	// Settings has the subjects and contexts with settings of their own; "" is the default context.
 	Settings map[string]settings `json:"settings"`
+
+	unread map[versionKey]string // versions that are too large to read, with the error
 }
 
 type settings struct {
@@ -154,13 +157,24 @@ func readSettings(ctx context.Context, client *serde.Client, scope string) (s se
 	return s, cmp.Or(get("config", &s.Config), get("mode", &s))
 }
 
-// readSnapshot reads a registry. The API cannot list subjects that have only settings.
+// readSnapshot reads all of a registry.
 func readSnapshot(ctx context.Context, client *serde.Client) (*snapshot, error) {
+	s, err := readSource(ctx, client)
+	if err == nil && len(s.unread) > 0 {
+		err = errors.New(strings.Join(describeAll(s.unread), "\n"))
+	}
+	return s, err
+}
+
+// readSource reads a registry, except for the versions that it lists in unread. The API cannot list
+// subjects that have only settings.
+func readSource(ctx context.Context, client *serde.Client) (*snapshot, error) {
 	subjects, contexts, err := listSubjects(ctx, client, true)
 	if err != nil {
 		return nil, err
 	}
-	s := &snapshot{Format: snapshotFormat, Versions: []subject.Version{}, Settings: map[string]settings{}}
+	s := &snapshot{Format: snapshotFormat, Versions: []subject.Version{}, Settings: map[string]settings{}, unread: map[versionKey]string{}}
+	const unreadID = -1
 	if err := s.readSettings(ctx, client, slices.Concat([]string{allContexts}, contexts, subjects)); err != nil {
 		return nil, err
 	}
@@ -172,10 +186,33 @@ func readSnapshot(ctx context.Context, client *serde.Client) (*snapshot, error) 
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", name, err)
 		}
-		return versions, fill(ctx, client, versions)
+		for i := range versions {
+			if err := fill(ctx, client, versions[i:i+1]); errors.Is(err, serde.ErrTooLarge) {
+				versions[i].ID = unreadID
+			} else if err != nil {
+				return nil, err
+			}
+		}
+		return versions, nil
 	})
-	s.Versions = append(s.Versions, slices.Concat(lists...)...)
+	for _, v := range slices.Concat(lists...) {
+		if v.ID == unreadID {
+			s.unread[keyOf(v)] = serde.ErrTooLarge.Error()
+		} else {
+			s.Versions = append(s.Versions, v)
+		}
+	}
 	return s, err
+}
+
+// describeAll returns a sorted line for each version with its reason.
+func describeAll(reasons map[versionKey]string) []string {
+	lines := []string{}
+	for key, why := range reasons {
+		lines = append(lines, fmt.Sprintf("%s@%d: %s", key.subject, key.version, why))
+	}
+	slices.Sort(lines)
+	return lines
 }
 
 // behindAlias returns the versions of a subject that has become an alias. Records still use their
@@ -212,15 +249,23 @@ func (s *snapshot) readSettings(ctx context.Context, client *serde.Client, scope
 	return err
 }
 
-// dropUnsupported removes and names the settings that the built-in registry does not know or
-// refuses. A level stays, and so do rules, which may encrypt records: the import then fails.
-func (s *snapshot) dropUnsupported() (dropped []string) {
+// adaptSettings gives the settings the form in which the built-in registry stores them, so that a
+// repeated import finds them equal. It removes and names those that the registry lacks. Invalid
+// rules stay, because they may encrypt records. So does an unknown level, which fails the import.
+func (s *snapshot) adaptSettings() (dropped, invalidRules []string) {
 	for _, scope := range slices.Sorted(maps.Keys(s.Settings)) {
 		own := s.Settings[scope]
 		for _, name := range slices.Sorted(maps.Keys(own.Config)) {
 			value := own.Config[name]
-			_, refused := schemas.CheckSettings("", map[string]any{name: value}, "")
-			if refused != nil && name != "compatibilityLevel" && !strings.HasSuffix(name, "RuleSet") {
+			stored, refused := schemas.CheckSettings("", map[string]any{name: value}, "")
+			if stored[name] != nil {
+				own.Config[name] = stored[name]
+			}
+			switch {
+			case refused == nil, name == "compatibilityLevel":
+			case schemas.CodeOf(refused) == schemas.InvalidRuleSet:
+				invalidRules = append(invalidRules, fmt.Sprintf("%s of %s: %v", name, describe(scope), refused))
+			case !strings.HasSuffix(name, "RuleSet"):
 				delete(own.Config, name)
 				dropped = append(dropped, fmt.Sprintf("%s=%v of %s", name, textOf(value), describe(scope)))
 			}
@@ -230,7 +275,7 @@ func (s *snapshot) dropUnsupported() (dropped []string) {
 		}
 		s.Settings[scope] = own
 	}
-	return dropped
+	return dropped, invalidRules
 }
 
 // pinReferences gives a number to the references to a latest version, which some registries store.

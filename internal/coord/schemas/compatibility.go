@@ -1,6 +1,7 @@
 package schemas
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -111,8 +112,8 @@ func (v View) Check(ctx context.Context, subject string, version int32, r Reques
 			return nil, versionNotFound(version)
 		}
 	}
-	if p.invalid != nil {
-		return nil, p.invalid
+	if err := cmp.Or(p.broken, p.invalid); err != nil {
+		return nil, err
 	}
 	return v.incompatibilities(ctx, p, earlier)
 }

@@ -41,6 +41,7 @@ type Config struct {
 }
 
 // ConfigPatch has new values for fields of a Config, by their names in JSON; null removes a value.
+// With "verbatim": true, its rules are not checked; see unparsed.go.
 type ConfigPatch map[string]json.RawMessage
 
 func isTrue(b *bool) bool  { return b != nil && *b }
@@ -105,8 +106,10 @@ func (p ConfigPatch) check() error {
 		return InvalidConfig.With("validateFields and validateRules are not supported; omit them or set them to false.")
 	case c.AliasForDeks != "":
 		return InvalidConfig.With("aliasForDeks is not supported, because there is no registry of encryption keys; omit it.")
+	case string(p["verbatim"]) == "true":
+		return checkScope(c.Alias)
 	}
-	return cmp.Or(checkScope(c.Alias), c.DefaultRuleSet.check(), c.OverrideRuleSet.check())
+	return cmp.Or(checkScope(c.Alias), c.DefaultRuleSet.Check(), c.OverrideRuleSet.Check())
 }
 
 // Mode says which changes a subject accepts.

@@ -3,6 +3,7 @@ package schemas
 import (
 	"cmp"
 	"maps"
+	"reflect"
 	"slices"
 )
 
@@ -70,6 +71,17 @@ func (m *Metadata) withoutVersion() *Metadata {
 	return rest.merge(nil)
 }
 
+// Equal reports whether the registry stores two sets of metadata alike. Either may be nil.
+func (m *Metadata) Equal(other *Metadata) bool {
+	return reflect.DeepEqual(m.merge(&Metadata{}), other.merge(&Metadata{}))
+}
+
+// Equal reports whether two sets have the same rules once their defaults, such as the kind
+// TRANSFORM, are filled in. Either may be nil.
+func (r *RuleSet) Equal(other *RuleSet) bool {
+	return reflect.DeepEqual(r.merge(&RuleSet{}), other.merge(&RuleSet{}))
+}
+
 // merge returns the rules of r whose names are not in over, followed by the rules of over.
 func (r *RuleSet) merge(over *RuleSet) *RuleSet {
 	if r == nil && over == nil {
@@ -96,9 +108,9 @@ func mergeRules(rules, over []Rule) (merged []Rule) {
 	return merged
 }
 
-// check refuses rules that clients cannot read, or that Confluent's registry could not load from a
+// Check refuses rules that clients cannot read, or that Confluent's registry could not load from a
 // copy of the topic.
-func (r *RuleSet) check() error {
+func (r *RuleSet) Check() error {
 	if r = r.merge(nil); r == nil {
 		return nil
 	}

@@ -27,8 +27,9 @@ type DryRun struct {
 	Step bool
 }
 
-// try returns an error if the registry accepts no changes, and otherwise the error of op.
-func (d DryRun) try(ctx context.Context, op func(*machine) error) error {
+// try returns an error if the registry accepts no changes, and otherwise the error of op. For a
+// Step, it only checks the sizes of the given entries instead of running op.
+func (d DryRun) try(ctx context.Context, op func(*machine) error, step ...entry) error {
 	s := d.Service
 	return s.Read(ctx, func(v View) error {
 		if _, err := s.writable(ctx, true); CodeOf(err) != 0 {
@@ -36,12 +37,14 @@ func (d DryRun) try(ctx context.Context, op func(*machine) error) error {
 		} else if err != nil {
 			return unavailable(err)
 		}
+		limit := s.recordMax()
+		m := &machine{recordMax: func() int { return limit }}
 		if d.Step {
-			return nil
+			return m.write(nil, step...)
 		}
-		limit := s.batchMax() - batchOverhead
+		m.state = v.lock()
 		defer v.unlock()
-		return op(&machine{state: v.lock(), recordMax: func() int { return limit }})
+		return op(m)
 	})
 }
 
@@ -58,20 +61,22 @@ func (d DryRun) Register(ctx context.Context, subject string, r Request) (v Vers
 			return err
 		})
 	} else if !r.Verbatim {
-		if err = r.RuleSet.check(); err == nil && !knownType(cmp.Or(r.Type, schema.Avro)) {
+		if err = r.RuleSet.Check(); err == nil && !knownType(cmp.Or(r.Type, schema.Avro)) {
 			err = InvalidSchema.With("The schema type %.40q is unknown; use AVRO, PROTOBUF or JSON.", r.Type)
 		}
 	}
 	if err != nil || known != nil {
 		return *cmp.Or(known, &v), false, err
 	}
-	v = Version{Subject: subject, Version: r.Version, ID: *cmp.Or(r.ID, new(int32)), Schema: &Schema{Type: r.Type, Text: r.Text}}
+	v = Version{Subject: subject, Version: r.Version, ID: *cmp.Or(r.ID, new(int32)), Schema: &Schema{
+		Type: cmp.Or(r.Type, schema.Avro), Text: r.Text, References: r.References, Metadata: r.Metadata, RuleSet: r.RuleSet,
+	}}
 	err = d.try(ctx, func(m *machine) (err error) {
 		if v, err = m.register(nil, p); err == errChanged {
 			err = unavailable(err)
 		}
 		return err
-	})
+	}, versionEntry(v))
 	return v, false, err
 }
 

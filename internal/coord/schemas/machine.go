@@ -179,6 +179,9 @@ func (m *machine) idFor(p *proposal) (int32, error) {
 type Deletion struct {
 	Version   int32 // may be Latest; 0 for the whole subject
 	Permanent bool  // the versions must be deleted softly before
+	// Verbatim lets the mode Import delete softly although other versions refer to this one. No
+	// order of ordinary deletions could copy a deleted cycle of references.
+	Verbatim bool `json:",omitempty"`
 }
 
 // doomed returns the versions that a deletion removes, or why it is refused.
@@ -190,6 +193,9 @@ func (s *state) doomed(subject string, d Deletion) ([]*Version, error) {
 	versions, err := pick(subject, all, d)
 	if err != nil {
 		return nil, err
+	}
+	if d.Verbatim && !d.Permanent && s.mode(subject) == Import {
+		return versions, nil
 	}
 	for _, v := range versions {
 		for _, by := range s.referrers[v.key()] {

@@ -96,7 +96,7 @@ func (r *rig) register(subject string, req Request) Version {
 
 func (r *rig) delete(subject string, version int32, permanent bool) error {
 	return r.do(func(tx *coordinator.Tx) error {
-		_, err := r.m.delete(tx, subject, Deletion{version, permanent})
+		_, err := r.m.delete(tx, subject, Deletion{Version: version, Permanent: permanent})
 		return err
 	})
 }

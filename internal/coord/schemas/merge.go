@@ -83,6 +83,8 @@ type Merger struct {
 	Conflicts, Settings map[string][]string
 	// Missing are the versions that the merge adds, and Present the rest.
 	Missing, Present []string
+	// TooLarge are the versions that do not fit into a record of _schemas, and their referrers.
+	TooLarge []string
 
 	change merge
 }
@@ -100,15 +102,16 @@ type merge struct {
 // configuration.
 func (s *Service) PlanMerge(ctx context.Context, theirs *Foreign, follow bool) (*Merger, error) {
 	if at := s.place(); at.topic.IsZero() { // without starting the registry
-		return planMerge(newState(), theirs.state, follow), nil
+		return planMerge(newState(), theirs.state, follow, s.recordMax()), nil
 	} else if !at.owned {
 		return nil, NotPermitted.With("this cluster has a topic _schemas that does not belong to the built-in registry")
 	}
 	if err := s.CatchUp(ctx); err != nil {
 		return nil, err
 	}
+	recordMax := s.recordMax()
 	defer View{s}.unlock()
-	return planMerge(View{s}.lock(), theirs.state, follow), nil
+	return planMerge(View{s}.lock(), theirs.state, follow, recordMax), nil
 }
 
 // Unknown names the versions of the built-in registry whose IDs the other one lacks, or uses for
@@ -156,7 +159,8 @@ func (s *Service) Unparsed(ctx context.Context, theirs *Foreign) (names []string
 	return names, ctx.Err()
 }
 
-func planMerge(ours, theirs *state, follow bool) *Merger {
+func planMerge(ours, theirs *state, follow bool, recordMax int) *Merger {
+	const tooLarge = "too large"
 	m := &Merger{Subjects: len(theirs.subjects), Conflicts: map[string][]string{}, Settings: map[string][]string{}}
 	refused := map[versionKey]string{}
 	var versions []*Version
@@ -165,14 +169,20 @@ func planMerge(ours, theirs *state, follow bool) *Merger {
 		for _, v := range all {
 			if why := ours.conflict(v, own); why != "" {
 				refused[v.key()] = why
+			} else if ours.version(v.key()) == nil && versionEntry(*v).record().Size() > recordMax {
+				refused[v.key()] = tooLarge
 			}
 		}
 		versions = append(versions, all...)
 	}
 	for queue := slices.Collect(maps.Keys(refused)); len(queue) > 0; queue = queue[1:] {
+		why := refused[queue[0]]
+		if why != tooLarge {
+			why = "they refer to a version that is not copied"
+		}
 		for _, by := range theirs.referrers[queue[0]] {
 			if refused[by.key()] == "" && ours.version(by.key()) == nil {
-				refused[by.key()], queue = "they refer to a version that is not copied", append(queue, by.key())
+				refused[by.key()], queue = why, append(queue, by.key())
 			}
 		}
 	}
@@ -182,6 +192,9 @@ func planMerge(ours, theirs *state, follow bool) *Merger {
 	for _, v := range versions {
 		old := ours.version(v.key())
 		switch why := refused[v.key()]; {
+		case why == tooLarge:
+			m.TooLarge = append(m.TooLarge, v.name())
+			continue
 		case why != "":
 			m.Conflicts[why] = append(m.Conflicts[why], v.name())
 			continue

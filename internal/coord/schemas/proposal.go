@@ -47,7 +47,8 @@ type proposal struct {
 	given   []Reference   // those of asked before they were normalized
 	parsed  schema.Schema // nil if the text cannot be parsed; see unparsed.go
 	sent    *layouts      // of the request's text, if a new version would count messages otherwise
-	invalid error         // why only a registry that has the schema already accepts it
+	invalid error         // why only an import may store the schema
+	broken  error         // why only a verbatim import may store it
 	schema  *Schema       // with the inherited metadata and rules
 	id      int32         // or noID
 	version int32
@@ -57,17 +58,34 @@ type proposal struct {
 func (v View) propose(subject string, r Request) (*proposal, error) {
 	p := &proposal{subject: subject, asked: r, id: noID}
 	source, err := v.gather(p)
-	if !p.asked.Verbatim {
-		err = cmp.Or(r.RuleSet.check(), err)
-	}
 	if err != nil {
 		return nil, err
 	}
+	if source != nil {
+		v.parseProposal(p, source)
+	}
+	p.broken = cmp.Or(r.RuleSet.Check(), p.broken)
+	if err := v.spell(p, source); err != nil {
+		return nil, err
+	}
+	if r.ID != nil && (*r.ID > 0 || *r.ID == 0 && p.mode == Import) {
+		p.id = *r.ID
+	}
+	p.complete()
+	return p, nil
+}
+
+// parseProposal sets p.parsed, and notes why the schema is invalid.
+func (v View) parseProposal(p *proposal, source *schema.Source) {
+	var err error
 	source.Stored = p.mode == Import || source.Type == schema.Avro && isFalse(p.config.ValidateNewSchemas)
 	if p.parsed, err = v.s.opts.Parse(source); err != nil {
-		p.invalid = InvalidSchema.With("Invalid schema of type %s: %v", source.Type, err)
-		if !knownType(source.Type) && !p.asked.Verbatim {
-			return nil, p.invalid
+		code := InvalidSchema
+		if len(source.Text) > schema.TextBytesMax {
+			code = TooLarge
+		}
+		if p.invalid = code.With("Invalid schema of type %s: %v", source.Type, err); !knownType(source.Type) {
+			p.broken = p.invalid
 		}
 		// A producer must find its schema again after a move from a more tolerant registry.
 		if !source.Stored && !errors.Is(err, schema.ErrLimit) {
@@ -81,14 +99,6 @@ func (v View) propose(subject string, r Request) (*proposal, error) {
 	if err := source.Conflict(); err != nil && p.mode != Import {
 		p.invalid = InvalidSchema.With("Invalid schema of type %s: %v", source.Type, err)
 	}
-	if err := v.spell(p, source); err != nil {
-		return nil, err
-	}
-	if r.ID != nil && (*r.ID > 0 || *r.ID == 0 && p.mode == Import) {
-		p.id = *r.ID
-	}
-	p.complete()
-	return p, nil
 }
 
 // spell sets the text and the references that a registration would store.
@@ -129,7 +139,8 @@ func (v View) spell(p *proposal, source *schema.Source) (err error) {
 	return nil
 }
 
-// gather copies into a proposal the parts of the state that it depends on.
+// gather copies into a proposal the parts of the state that it depends on. If the references
+// cannot be resolved, the source is nil and p.broken has the reason.
 func (v View) gather(p *proposal) (*schema.Source, error) {
 	s := v.lock()
 	defer v.unlock()
@@ -148,19 +159,15 @@ func (v View) gather(p *proposal) (*schema.Source, error) {
 	p.newest = map[string]int32{}
 	for i, ref := range r.References {
 		target := s.version(ref.target(p.subject))
-		if target == nil && r.Verbatim {
+		if target == nil {
 			continue
-		} else if target == nil {
-			return nil, missingReference(ref)
 		}
 		r.References[i].Version, p.referenced = target.Version, append(p.referenced, *target)
 		p.newest[target.Subject] = cmp.Or(s.version(versionKey{target.Subject, Latest}), target).Version
 	}
 	source, err := s.source(p.subject, &Schema{Type: r.Type, Text: r.Text, References: r.References})
-	if err != nil && r.Verbatim { // the version will be one that cannot be parsed
-		return &schema.Source{Type: r.Type, Text: r.Text}, nil
-	}
-	return source, err
+	p.broken = err
+	return source, nil
 }
 
 // complete sets the version and the schema that a registration would store.
@@ -193,6 +200,8 @@ func (p *proposal) live() []Version {
 // admit returns why the proposal cannot become a new version, apart from its compatibility.
 func (p *proposal) admit() error {
 	switch subject := describe(p.subject); {
+	case p.broken != nil && !p.asked.Verbatim:
+		return p.broken
 	case p.invalid != nil && (p.mode != Import || p.id == noID):
 		return p.invalid
 	case p.mode == Import && p.id == noID:

@@ -320,6 +320,9 @@ func (v View) lookup(ctx context.Context, subject string, r Request, deleted boo
 		return Version{}, err
 	}
 	found, err := v.existing(ctx, p, deleted, why)
+	if found == nil && !p.asked.Verbatim {
+		err = cmp.Or(err, p.broken)
+	}
 	if found == nil && p.parsed == nil && p.mode != Import {
 		err = cmp.Or(err, p.invalid)
 	}

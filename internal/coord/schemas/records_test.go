@@ -67,7 +67,7 @@ func TestFormatsOfCalls(t *testing.T) {
 	for want, value := range map[string]any{
 		`{"topic":` + string(AppendJSON(nil, kafka.TopicID{1})) + `,"from":2,"epoch":3,"wait":true}`: readRequest{kafka.TopicID{1}, 2, 3, true},
 		`{"scope":"s","register":{"schema":"x","version":2}}`:                                        change{Scope: "s", Register: &Request{Text: "x", Version: 2}},
-		`{"scope":"s","delete":{"Version":1,"Permanent":true}}`:                                      change{Scope: "s", Delete: &Deletion{1, true}},
+		`{"scope":"s","delete":{"Version":1,"Permanent":true}}`:                                      change{Scope: "s", Delete: &Deletion{Version: 1, Permanent: true}},
 		`{"scope":"","setConfig":{}}`:                                                                change{SetConfig: ConfigPatch{}},
 		`{"version":{"Subject":"s","Version":1,"ID":1,"Deleted":false,"GUID":"` + v.GUID.String() +
 			`","Type":"AVRO","Text":"\"int\"","References":null,"Metadata":null,"RuleSet":null}}`: outcome{Version: v},

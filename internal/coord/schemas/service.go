@@ -90,7 +90,7 @@ func (s *Service) start() {
 	s.runtime = coordinator.New(coordinator.Options[*machine]{
 		Topic: metadata.SchemasTopic,
 		New: func(int32) *machine {
-			return &machine{state: newState(), archived: o.Archive != nil, recordMax: func() int { return s.batchMax() - batchOverhead }}
+			return &machine{state: newState(), archived: o.Archive != nil, recordMax: s.recordMax}
 		},
 		Open: coordinator.OpenerOf(o.Store, metadata.SchemasTopic, s.openLog), Clock: o.Clock, Logger: o.Logger,
 		BatchBytes: func() int { return min(s.batchMax(), coordinator.BatchBytesMax) }, BatchMax: s.batchMax,
@@ -107,6 +107,18 @@ const batchOverhead = 128
 
 func (s *Service) batchMax() int {
 	return max(int(s.topicConfig().MaxMessageBytes), batchOverhead)
+}
+
+// newBatchMax is the max.message.bytes with which the registry creates its topic.
+const newBatchMax = 8 << 20
+
+// recordMax returns the size of the largest record that _schemas accepts, or will accept once the
+// registry has created it.
+func (s *Service) recordMax() int {
+	if s.opts.Store.Image().Topic(metadata.SchemasTopic) == nil {
+		return newBatchMax - batchOverhead
+	}
+	return s.batchMax() - batchOverhead
 }
 
 func (s *Service) topicConfig() config.Topic {

@@ -10,11 +10,6 @@ import (
 // referencesMax limits the references of a schema, with those of the schemas that it refers to.
 const referencesMax = 10_000
 
-func missingReference(r Reference) error {
-	return InvalidSchema.With("The reference %.200q names version %d of subject '%.200s', which does not exist; "+
-		"register that schema first.", r.Name, r.Version, r.Subject)
-}
-
 // source returns a schema of a subject with all that it refers to.
 func (s *state) source(subject string, root *Schema) (*schema.Source, error) {
 	r := resolver{state: s, sources: map[*Version]*schema.Source{}}
@@ -35,7 +30,8 @@ func (r *resolver) resolve(subject string, s *Schema) (*schema.Source, error) {
 	for _, ref := range s.References {
 		target := r.version(ref.target(subject))
 		if target == nil {
-			return nil, missingReference(ref)
+			return nil, InvalidSchema.With("The reference %.200q names version %d of subject '%.200s', which does not exist; "+
+				"register that schema first.", ref.Name, ref.Version, ref.Subject)
 		}
 		resolved, visited := r.sources[target]
 		if visited && resolved == nil {

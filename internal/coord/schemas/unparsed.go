@@ -12,9 +12,10 @@ import (
 // package. Records name their IDs all the same, so the mode Import stores them. They are served as
 // text, and a look-up finds them by their words.
 //
-// A registry can also hold the type of a plug-in, a reference to a version that it has deleted
-// permanently, and rules that it would refuse today. In a request these are more often mistakes, so
-// the mode Import takes them only with Request.Verbatim.
+// A registry can also hold content that would be a mistake in an ordinary request: a schema type
+// from a plug-in, references that are circular or lead to a purged version, and invalid rules. An
+// import marks its requests as verbatim, and the registry then stores them without these checks.
+// Clients find such a version like any other.
 
 // token matches a comment, or else in its group a string, a word or any other character.
 var token = sync.OnceValue(func() *regexp.Regexp {

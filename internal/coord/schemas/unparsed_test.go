@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"chronik/internal/coord/coordinator"
 	"chronik/internal/coord/schemas/schema"
 )
 
@@ -28,6 +29,31 @@ func TestVerbatimNeedsTheModeImport(t *testing.T) {
 		if v := newRig(t, r.Log...).register("s", asked); v.ID != 7 || v.Version != 1 {
 			t.Errorf("%s, after a restart: version %d with the ID %d", name, v.Version, v.ID)
 		}
+		r.must(r.setMode("s", ReadWrite))
+		asked.ID, asked.Verbatim = nil, false
+		if v, err := (View{r.s}).Lookup(t.Context(), "s", asked, false); v.ID != 7 || r.register("s", asked).ID != 7 {
+			t.Errorf("%s: its producer gets the ID %d, %v", name, v.ID, err)
+		}
+	}
+}
+
+func TestVerbatimDeletionIsSoftAndNeedsTheModeImport(t *testing.T) {
+	r := newRig(t)
+	r.register("used", avro("a:int"))
+	r.register("user", Request{Text: `["R"]`, References: []Reference{{"R", "used", 1}}})
+	remove := func(permanent bool) error {
+		return r.do(func(tx *coordinator.Tx) error {
+			_, err := r.m.delete(tx, "used", Deletion{Version: 1, Permanent: permanent, Verbatim: true})
+			return err
+		})
+	}
+	if err := remove(false); CodeOf(err) != Referenced {
+		t.Errorf("outside an import: %v", err)
+	}
+	r.must(r.setMode("used", Import))
+	r.must(remove(false))
+	if err := remove(true); CodeOf(err) != Referenced {
+		t.Errorf("permanently: %v", err)
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"hash/crc32"
+	"strconv"
 	"strings"
 	"time"
 
@@ -221,7 +222,7 @@ func (s *Service) createTopic(ctx context.Context, validateOnly bool) error {
 		Name: metadata.SchemasTopic, ID: kafka.NewTopicID(), Internal: true, Partitions: 1, ReplicationFactor: -1,
 		Config: map[string]string{
 			metadata.SchemasKey: "true", "cleanup.policy": "compact", "sync": "commit", "compression.type": "producer",
-			"remote.storage.enable": "false", "max.message.bytes": "8388608", "segment.bytes": "67108864",
+			"remote.storage.enable": "false", "max.message.bytes": strconv.Itoa(newBatchMax), "segment.bytes": "67108864",
 			"delete.retention.ms": "86400000", // see mayMissTombstones
 		},
 		Reason: "first use of the schema registry",

@@ -265,6 +265,9 @@ func (a *accountant) forSchemas(ctx context.Context) {
 	for why, names := range m.Conflicts {
 		a.add(partSchemas, Failed, why+"; give the source's schemas a context of their own with --schema-context", names...)
 	}
+	if len(m.TooLarge) > 0 {
+		a.add(partSchemas, Failed, schemasTooLarge, m.TooLarge...)
+	}
 	if n := a.registry.Invalid; n > 0 {
 		a.add(partSchemas, LeftOut, fmt.Sprintf("%d records of their topic are not valid in a registry", n))
 	}

@@ -14,6 +14,8 @@ import (
 	"chronik/internal/coord/schemas"
 )
 
+const schemasTooLarge = "they, or schemas that they refer to, exceed max.message.bytes of this cluster's topic _schemas; raise it"
+
 // registry has the source's schemas, as read from its registry's topic so far.
 type registry struct {
 	*schemas.Foreign
@@ -64,6 +66,9 @@ func (c *copier) planSchemas(ctx context.Context, e *ownership) (m *schemas.Merg
 	}
 	found.addAll(Warning, partSchemas, "not copied, because %s: %s; records with these IDs would be decoded wrongly or not at all: "+
 		"give the source's schemas a context of their own with --schema-context", m.Conflicts)
+	if len(m.TooLarge) > 0 {
+		found.add(Warning, partSchemas, "not copied: %s; %s", someOf(m.TooLarge), schemasTooLarge)
+	}
 	found.addAll(Notice, partSchemas, "settings are not copied, because %s: %s", m.Settings)
 	if c.registry.Invalid > 0 {
 		found.add(Notice, partSchemas, "%d records of %s are not valid in a registry, and are skipped", c.registry.Invalid, name)

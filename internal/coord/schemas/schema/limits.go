@@ -3,6 +3,7 @@ package schema
 import (
 	"cmp"
 	"fmt"
+	"slices"
 )
 
 // The limits of schemas.
@@ -65,7 +66,7 @@ func (s *Source) Conflict() error {
 
 func (s *Source) flatten() (*flattener, error) {
 	f := &flattener{heights: map[*Source]int{}, names: map[string]use{}}
-	_, err := f.visit(s, 0)
+	_, err := f.visit(s)
 	return f, err
 }
 
@@ -78,15 +79,19 @@ func (u use) String() string {
 
 type flattener struct {
 	all      []Reference
+	chain    []*Source       // from the root to the source being visited
 	heights  map[*Source]int // the longest chain of references below each finished source
 	names    map[string]use
 	conflict error
 	bytes    int
 }
 
-func (f *flattener) visit(s *Source, depth int) (height int, err error) {
+func (f *flattener) visit(s *Source) (height int, err error) {
 	height, done := f.heights[s]
-	if depth+height > ReferenceDepthMax { // also ends a cycle
+	if slices.Contains(f.chain, s) {
+		return 0, Limit("the references are circular")
+	}
+	if len(f.chain)+height > ReferenceDepthMax {
 		return 0, Limit("a chain of references is longer than %d", ReferenceDepthMax)
 	}
 	if done {
@@ -98,11 +103,12 @@ func (f *flattener) visit(s *Source, depth int) (height int, err error) {
 	if f.bytes += len(s.Text); f.bytes > TotalBytesMax {
 		return 0, Limit("the schema and its references have more than %d bytes", TotalBytesMax)
 	}
+	f.chain = append(f.chain, s)
 	for _, r := range s.References {
 		if r.Source == nil {
 			return 0, fmt.Errorf("the reference %s has no schema", r.Name)
 		}
-		below, err := f.visit(r.Source, depth+1)
+		below, err := f.visit(r.Source)
 		if err != nil {
 			return 0, err
 		}
@@ -117,7 +123,7 @@ func (f *flattener) visit(s *Source, depth int) (height int, err error) {
 			return 0, Limit("the schema has more than %d references", ReferencesMax)
 		}
 	}
-	f.heights[s] = height
+	f.heights[s], f.chain = height, f.chain[:len(f.chain)-1]
 	return height, nil
 }
 

@@ -9,6 +9,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"chronik/internal/base/memory"
 	"chronik/internal/coord/schemas"
 	"chronik/internal/node/http/httpapi"
@@ -24,10 +26,12 @@ type Options struct {
 
 // The limits of requests. The server limits the connections.
 const (
-	bodyMax = 1 << 20  // bytes
+	// Confluent's registry stores a schema in one Kafka record of by default at most 1 MiB. bodyMax
+	// leaves room for clients that escape more characters.
+	bodyMax = 4 << 20  // bytes
 	listMax = 64 << 20 // bytes of a list of schemas
 	// A request with a body above smallBody, or for a list of the whole registry, takes one of
-	// bulkyMax slots, and waits for it for up to bulkyWait.
+	// bulkyMax slots for each MiB, and waits for them for up to bulkyWait.
 	smallBody = 32 << 10
 	bulkyMax  = 16
 	bulkyWait = 5 * time.Second
@@ -53,7 +57,7 @@ const (
 type API struct {
 	opts        Options
 	routes      []route
-	bulky       chan struct{}
+	bulky       *semaphore.Weighted
 	unsent      atomic.Int64 // bytes; see unsentMax
 	calls       sync.Pool
 	contentType []string
@@ -62,7 +66,7 @@ type API struct {
 
 // New returns the API.
 func New(o Options) *API {
-	a := &API{opts: o, routes: routes(), bulky: make(chan struct{}, bulkyMax), contentType: []string{contentType}}
+	a := &API{opts: o, routes: routes(), bulky: semaphore.NewWeighted(bulkyMax), contentType: []string{contentType}}
 	a.calls.New = func() any { return new(call) }
 	return a
 }
@@ -100,13 +104,14 @@ func (a *API) dispatch(w http.ResponseWriter, c *call) error {
 		return err
 	}
 	if route.cost == bulky || c.r.ContentLength > smallBody || c.r.ContentLength < 0 {
-		select {
-		case a.bulky <- struct{}{}:
-			defer func() { <-a.bulky }()
-		case <-time.After(bulkyWait):
+		slots := 1 + int64(min(uint64(c.r.ContentLength), bodyMax-1)>>20) // an unknown length counts as bodyMax
+		waiting, cancel := context.WithTimeout(c.ctx, bulkyWait)
+		defer cancel()
+		if a.bulky.Acquire(waiting, slots) != nil {
 			w.Header().Set("Retry-After", "1")
 			return tooManyRequests.With("Too many large requests are in progress (the limit is %d); try again.", bulkyMax)
 		}
+		defer a.bulky.Release(slots)
 	}
 	if route.cost != instant {
 		var cancel context.CancelFunc

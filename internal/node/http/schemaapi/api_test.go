@@ -132,8 +132,11 @@ func TestRefusedRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := simulated(t)
 		const register = "POST /subjects/s/versions "
-		if got := exchange(t, node, register+`{"schema":"`+strings.Repeat(" ", 1<<20)+`"}`); got != "422 42209" {
+		if got := exchange(t, node, register+`{"schema":"`+strings.Repeat(" ", 4<<20)+`"}`); got != "422 42209" {
 			t.Errorf("a large body: %s", got)
+		}
+		if got := exchange(t, node, register+`{"schema":"`+strings.Repeat(" ", 1<<20)+`[]"}`); got != "422 42209" {
+			t.Errorf("a large schema: %s", got)
 		}
 		if got := exchange(t, node, register+`{"schema":"\"int\""}`, "Origin", "https://example.com"); got != "403 40301" {
 			t.Errorf("a request of a web page: %s", got)

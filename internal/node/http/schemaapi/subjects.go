@@ -221,7 +221,7 @@ func (c *call) delete(number int32, what string) ([]int32, error) {
 	if err != nil {
 		return nil, err
 	}
-	d, how := schemas.Deletion{Version: number, Permanent: c.flag("permanent")}, "softly"
+	d, how := schemas.Deletion{Version: number, Permanent: c.flag("permanent"), Verbatim: c.flag("verbatim")}, "softly"
 	if d.Permanent {
 		how = "permanently"
 		if c.flag("force") {

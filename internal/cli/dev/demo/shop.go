@@ -78,6 +78,19 @@ func headerOf(r *kgo.Record, name string) string {
 	return ""
 }
 
+// produce writes records, and waits until they are acknowledged or ctx ends. ProduceSync could wait
+// for ever: a client whose context has ended keeps its buffered records until it is closed.
+func produce(ctx context.Context, client *kgo.Client, records []*kgo.Record) error {
+	var first kgo.FirstErrPromise
+	for _, r := range records {
+		client.Produce(ctx, r, first.Promise())
+	}
+	if err := client.Flush(ctx); err != nil {
+		return err
+	}
+	return first.Err()
+}
+
 // storefront writes orders and clicks. The orders are numbered by those that the topic has had.
 func (s *Shop) storefront(ctx context.Context, opts []kgo.Opt) error {
 	client, err := kgo.NewClient(opts...)
@@ -102,7 +115,7 @@ func (s *Shop) storefront(ctx context.Context, opts []kgo.Opt) error {
 			}
 			records = append(records, visit(newOrder(number), at)...)
 		}
-		if err := client.ProduceSync(ctx, records...).FirstErr(); err != nil {
+		if err := produce(ctx, client, records); err != nil {
 			return err
 		}
 		if !clock.Sleep(ctx, clock.System{}, time.Until(at)) {
@@ -158,7 +171,7 @@ func (s *Shop) bill(ctx context.Context, opts []kgo.Opt) error {
 			}
 			payments = append(payments, payment)
 		}
-		produced := session.ProduceSync(ctx, payments...).FirstErr()
+		produced := produce(ctx, session.Client(), payments)
 		if _, err := session.End(ctx, kgo.TransactionEndTry(produced == nil && n%50 != 0)); err != nil || produced != nil {
 			return errors.Join(produced, err)
 		}
@@ -194,7 +207,7 @@ func (s *Shop) ship(ctx context.Context, opts []kgo.Opt) error {
 			sku := headerOf(r, "sku")
 			records = append(records, shipment, newRecord(Stock, sku, fields{"sku": sku, "available": 500 - number%480}))
 		}
-		if err := client.ProduceSync(ctx, records...).FirstErr(); err != nil {
+		if err := produce(ctx, client, records); err != nil {
 			return err
 		}
 		_ = client.CommitUncommittedOffsets(ctx) // fails during a rebalance; the next one makes up for it

@@ -10,7 +10,7 @@
 # `clients.sh iproute` installs ip (Debian), for `make containers`.
 # `clients.sh streams flink` installs Kafka Streams with Kafka Connect, and Flink, for `make streams`.
 # `clients.sh kafka2` installs Apache Kafka 2.8 with ZooKeeper, for `make links`.
-# `clients.sh kubernetes` installs Helm, the servers of Kubernetes and etcd (conda-forge), for `make chart`.
+# `clients.sh kubernetes` installs Helm, kubectl, the servers of Kubernetes and etcd (conda-forge), for `make chart`.
 # `clients.sh shellcheck ruff eslint` installs the linters of `make check`.
 set -u
 cd "$(dirname "$0")/.." || exit
@@ -130,7 +130,7 @@ install_prometheus() {
     dpkg-deb -x prometheus_*.deb package && mv package/usr/bin/prometheus bin && rm -r package prometheus_*.deb
   )
 }
-kubernetes_packages=(kubernetes-helm=4.2.0 kubernetes-server=1.34.3 etcd=3.4.16)
+kubernetes_packages=(kubernetes-helm=4.2.0 kubernetes-client=1.34.3 kubernetes-server=1.34.3 etcd=3.4.16)
 kubernetes() { provide kubernetes "${kubernetes_packages[*]}"; }
 install_kubernetes() { command -v micromamba && micromamba create -y -q -p "$1" -c conda-forge "${kubernetes_packages[@]}"; }
 

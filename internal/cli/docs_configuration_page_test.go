@@ -21,7 +21,7 @@ type keySubject struct {
 
 var keySubjects = []keySubject{
 	{"Node", "", `data node.id rack broker.rack log.level log.format shutdown.max.ms memory.limit.bytes apply.file kafka.variables`},
-	{"Listeners", "See [Addresses](../deploy/linux.md#addresses) and the [HTTP API](http.md).",
+	{"Listeners", "See [Addresses](clients.md#advertised-addresses) and the [HTTP API](http.md).",
 		`kafka advertise http http.*`},
 	{"Cluster", "See [Three machines](../deploy/linux.md#three-machines).",
 		`cluster.voters cluster.join cluster.listen cluster.advertise broker.lease.ms

@@ -52,6 +52,28 @@ func (s service) spec(t *testing.T, name string) spec {
 	return c
 }
 
+// compose creates the network and ports of services. up starts their containers in the order of
+// their names, and waits until they are healthy.
+func compose(t *testing.T, img *image, services map[string]service) (p *project, up func() []*container) {
+	names := slices.Sorted(maps.Keys(services))
+	p = newProject(t, img, names...)
+	for name, s := range services {
+		for _, port := range s.Ports {
+			from, to, _ := strings.Cut(strings.TrimPrefix(port, "127.0.0.1:"), ":")
+			p.publish(from, name, to)
+		}
+	}
+	return p, func() (all []*container) {
+		for _, name := range names {
+			all = append(all, p.start(services[name].spec(t, name)))
+		}
+		for _, c := range all {
+			p.awaitHealthy(c)
+		}
+		return all
+	}
+}
+
 // composeFiles are the files, with the bootstrap addresses of clients on the host and in another
 // container. Those in testdata are in the styles of public files for Kafka's images.
 var composeFiles = []struct {
@@ -76,24 +98,7 @@ var composeFiles = []struct {
 func testCompose(t *testing.T, img *image) {
 	for _, row := range composeFiles {
 		t.Run(strings.TrimSuffix(filepath.Base(row.file), ".yaml"), func(t *testing.T) {
-			services := readCompose(t, row.file)
-			names := slices.Sorted(maps.Keys(services))
-			p := newProject(t, img, names...)
-			for name, s := range services {
-				for _, port := range s.Ports {
-					from, to, _ := strings.Cut(strings.TrimPrefix(port, "127.0.0.1:"), ":")
-					p.publish(from, name, to)
-				}
-			}
-			up := func() (all []*container) {
-				for _, name := range names {
-					all = append(all, p.start(services[name].spec(t, name)))
-				}
-				for _, c := range all {
-					p.awaitHealthy(c)
-				}
-				return all
-			}
+			p, up := compose(t, img, readCompose(t, row.file))
 			all := up()
 			onHost(t, row.login, "", "topic", "create", "orders", "--partitions", "3", "--replicas", fmt.Sprint(len(all)), "-b", row.host)
 			onHost(t, row.login, "first\n", "produce", "orders", "-b", row.host)

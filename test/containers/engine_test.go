@@ -228,8 +228,8 @@ func (p *project) awaitHealthy(c *container) *container {
 	return c
 }
 
-// publish forwards a port of this network's loopback interface to a service. The port must be below
-// 32768, or an earlier client may still have it.
+// publish forwards a port of this network's loopback interface to a service. An earlier client may
+// still have a port from 32768 on, so only the first test can publish one.
 func (p *project) publish(port, service, target string) {
 	l, err := net.Listen("tcp", "127.0.0.1:"+port)
 	must(p.t, err)

@@ -59,6 +59,8 @@ func TestImage(t *testing.T) {
 		node.HasDocuments(t, filepath.Join(images[arch].root, "chronik"), filepath.Join(images[arch].root, "usr"))
 	}
 	img := images[runtime.GOARCH]
+	t.Run("RandomPort", func(t *testing.T) { testRandomPort(t, img) }) // first: see publish
+	t.Run("Guide", func(t *testing.T) { testGuide(t, img) })
 	t.Run("Defaults", func(t *testing.T) { testDefaults(t, img) })
 	t.Run("UsersSettingsWin", func(t *testing.T) { testUsersSettingsWin(t, img) })
 	t.Run("VolumeOfRoot", func(t *testing.T) { testVolumeOfRoot(t, img) })

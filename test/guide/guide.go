@@ -1,6 +1,4 @@
-//go:build integration
-
-package smoke
+package guide
 
 import (
 	"flag"
@@ -14,35 +12,60 @@ import (
 	"chronik/test/node"
 )
 
-var record = flag.Bool("record", false, "use the pages' own ports, and write output that differs into the pages; needs -parallel 1")
+// Record makes [Step.Check] rewrite a page instead of failing.
+var Record = flag.Bool("record", false, "use the pages' own ports, and write output that differs into the pages; needs -parallel 1")
 
-// step is an sh block of a page, with the text block that follows it at once, if there is one:
+// Step is an sh block of a page, with the text block that follows it at once, if there is one:
 //
 //	```text          the lines that the commands print, in any order
 //	```text varies   output with times, IDs or leaders, or a part of it: its other words are printed
 //	```text example  output that depends on a race, and is not compared
 //
 // A block "sh not-run" needs more than this machine, and is no step.
-type step struct {
-	page, commands string
-	fence, output  string
+type Step struct {
+	Commands            string
+	page, fence, output string
 }
 
 var stepBlocks = regexp.MustCompile("(?ms)^```sh\n(.*?)^```\n(?:\n(```text(?: varies| example)?\n)(.*?)^```$)?")
 
-func stepsOf(t *testing.T, page string) []step {
-	var steps []step
-	for _, m := range stepBlocks.FindAllStringSubmatch(readFile(t, page), -1) {
-		steps = append(steps, step{page: page, commands: m[1], fence: m[2], output: m[3]})
+// Steps returns the steps of a page, such as "docs/deploy/linux.md". It must have some.
+func Steps(t *testing.T, page string) []Step {
+	var steps []Step
+	for _, m := range stepBlocks.FindAllStringSubmatch(Read(t, page), -1) {
+		steps = append(steps, Step{page: page, Commands: m[1], fence: m[2], output: m[3]})
+	}
+	if len(steps) == 0 {
+		t.Fatalf("%s has no commands", page)
 	}
 	return steps
+}
+
+// Read returns a file of the repository.
+func Read(t *testing.T, name string) string {
+	text, err := os.ReadFile(filepath.Join(node.Root(t), name))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text)
+}
+
+// Run passes each line of the commands to run, without its comment, and checks what they print.
+func (s Step) Run(t *testing.T, run func(line string) (printed string)) {
+	t.Helper()
+	var printed strings.Builder
+	for line := range strings.Lines(s.Commands) {
+		line, _, _ = strings.Cut(line, "  #")
+		printed.WriteString(run(strings.TrimSpace(line)))
+	}
+	s.Check(t, printed.String())
 }
 
 // variable matches words with a digit, IDs, units of size, and the mark of an omission.
 var variable = regexp.MustCompile(`\d|[\w-]{22}|^([kKMG]i?)?B\b|^\.\.\.$`)
 
 // shows reports whether the page shows what was printed.
-func (s step) shows(printed string) bool {
+func (s Step) shows(printed string) bool {
 	if strings.Contains(s.fence, "example") {
 		return s.output != ""
 	}
@@ -68,17 +91,18 @@ func (s step) shows(printed string) bool {
 	})
 }
 
-func (s step) check(t *testing.T, printed string) {
+// Check fails the test unless the page shows what the commands have printed.
+func (s Step) Check(t *testing.T, printed string) {
 	t.Helper()
 	if s.fence == "" || s.shows(printed) {
 		return
 	}
-	if !*record {
-		t.Errorf("%sprinted:\n%sbut %s shows (-record rewrites it):\n%s", s.commands, printed, s.page, s.output)
+	if !*Record {
+		t.Errorf("%sprinted:\n%sbut %s shows (-record rewrites it):\n%s", s.Commands, printed, s.page, s.output)
 		return
 	}
-	head := "```sh\n" + s.commands + "```\n\n" + s.fence
-	text := strings.Replace(readFile(t, s.page), head+s.output+"```", head+strings.TrimRight(printed, "\n")+"\n```", 1)
+	head := "```sh\n" + s.Commands + "```\n\n" + s.fence
+	text := strings.Replace(Read(t, s.page), head+s.output+"```", head+strings.TrimRight(printed, "\n")+"\n```", 1)
 	if err := os.WriteFile(filepath.Join(node.Root(t), s.page), []byte(text), 0o644); err != nil {
 		t.Fatal(err)
 	}

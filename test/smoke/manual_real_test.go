@@ -20,6 +20,7 @@ import (
 
 	"chronik/internal/cli/devcluster"
 	"chronik/internal/testing/testkit"
+	"chronik/test/guide"
 	"chronik/test/node"
 )
 
@@ -45,24 +46,26 @@ var runnable = []string{
 	"docs/operate/monitoring.md",
 	"docs/deploy/sizing.md",
 	"docs/features/forks.md",
+	"docs/features/console.md",
+	"docs/deploy/production.md",
 }
 
 // The sh blocks of the pages work as they stand, and print what the pages show. The first blocks
-// of a page each start a node or a cluster; the others run in one shell, as in the reader's second
-// terminal.
+// of a page each start a node or a cluster, or else the page gets that of the README. The other
+// blocks run in one shell, as in the reader's second terminal.
 func TestManual(t *testing.T) {
 	binary := node.Binary(t)
 	for _, page := range runnable {
 		t.Run(filepath.Base(page), func(t *testing.T) {
-			if !*record {
+			if !*guide.Record {
 				t.Parallel()
 			}
 			r := newReader(t, binary)
-			steps := stepsOf(t, page)
-			if len(steps) == 0 {
-				t.Fatal("the page has no commands")
+			steps := guide.Steps(t, page)
+			if !startsServer.MatchString(steps[0].Commands) {
+				r.serve(guide.Step{Commands: "make run\n"})
 			}
-			for ; len(steps) > 0 && startsServer.MatchString(steps[0].commands); steps = steps[1:] {
+			for ; len(steps) > 0 && startsServer.MatchString(steps[0].Commands); steps = steps[1:] {
 				r.serve(steps[0])
 			}
 			r.run(steps)
@@ -83,6 +86,8 @@ type reader struct {
 	t     *testing.T
 	dir   string
 	addrs map[string]string // the real address for each one on the page
+	// translate, if set, adapts the commands of a step that are meant for other machines.
+	translate func(commands string) string
 }
 
 func newReader(t *testing.T, binary string) *reader {
@@ -100,19 +105,11 @@ func newReader(t *testing.T, binary string) *reader {
 func (r *reader) real(addr string) string {
 	if r.addrs[addr] == "" {
 		r.addrs[addr] = addr
-		if !*record {
+		if !*guide.Record {
 			r.addrs[addr] = node.FreeAddr(r.t)
 		}
 	}
 	return r.addrs[addr]
-}
-
-func readFile(t *testing.T, name string) string {
-	text, err := os.ReadFile(filepath.Join(node.Root(t), name))
-	if err != nil {
-		t.Fatal(err)
-	}
-	return string(text)
 }
 
 // shell returns a command that runs script in dir, without the developer's CHRONIK_ variables.
@@ -127,11 +124,11 @@ func shell(t *testing.T, dir, script string) *exec.Cmd {
 }
 
 // serve runs a block that ends with a server, until the test ends.
-func (r *reader) serve(s step) {
-	t, m := r.t, startsServer.FindStringSubmatch(s.commands)
-	before, command := strings.TrimSuffix(s.commands, m[0]), "bin/"+m[1]+m[2]
+func (r *reader) serve(s guide.Step) {
+	t, m := r.t, startsServer.FindStringSubmatch(s.Commands)
+	before, command := strings.TrimSuffix(s.Commands, m[0]), "bin/"+m[1]+m[2]
 	if m[1] == "make run" {
-		recipe := runRecipe.FindStringSubmatch(readFile(t, "Makefile"))
+		recipe := runRecipe.FindStringSubmatch(guide.Read(t, "Makefile"))
 		if recipe == nil {
 			t.Fatal("the Makefile has no target run")
 		}
@@ -140,7 +137,7 @@ func (r *reader) serve(s step) {
 	switch {
 	case m[1] == "chronik start":
 		r.start(s, before+"exec "+command+" --kafka "+r.real("127.0.0.1:9092")+" --http "+r.real("127.0.0.1:6092"))
-	case *record:
+	case *guide.Record:
 		r.start(s, before+"exec "+command)
 	default:
 		r.start(s, before+"exec "+command+" --kafka-port 0 --cluster-port 0 --http-port 0 --schemas-port 0")
@@ -176,7 +173,7 @@ func (r *reader) learnPorts(args []string) {
 }
 
 // start runs the server of a step until the test ends, and waits until it is ready.
-func (r *reader) start(s step, script string) {
+func (r *reader) start(s guide.Step, script string) {
 	t := r.t
 	cmd := shell(t, r.dir, script)
 	stdout, err := cmd.StdoutPipe()
@@ -201,7 +198,7 @@ func (r *reader) start(s step, script string) {
 		_ = cmd.Cancel() // the process may have exited
 		<-ended
 		_ = cmd.Wait() // a busy machine can exceed the time for a clean stop
-		s.check(t, log.String())
+		s.Check(t, log.String())
 		if t.Failed() {
 			t.Logf("%s:\n%s", script, &log)
 		}
@@ -222,13 +219,16 @@ trap 'trap "" TERM; kill 0; wait' EXIT
 `
 
 // run runs the steps in one shell, which stops at the first command that fails.
-func (r *reader) run(steps []step) {
+func (r *reader) run(steps []guide.Step) {
 	const separator = "--- end of step ---"
 	t, script := r.t, ""
 	for _, s := range steps {
-		script += s.commands + "echo; echo '" + separator + "'\n"
+		commands := strings.ReplaceAll(loopback.ReplaceAllStringFunc(s.Commands, r.real), "kafka:9092", r.addrs["kafka:9092"])
+		if r.translate != nil {
+			commands = r.translate(commands)
+		}
+		script += commands + "echo; echo '" + separator + "'\n"
 	}
-	script = strings.ReplaceAll(loopback.ReplaceAllStringFunc(script, r.real), "kafka:9092", r.addrs["kafka:9092"])
 	cmd := shell(t, r.dir, fmt.Sprintf(prelude, testkit.Stretch(node.Patience))+script)
 	bootstrap := []string{r.real("127.0.0.1:9092")}
 	for _, other := range []string{"127.0.0.1:9093", "127.0.0.1:9094"} {
@@ -236,7 +236,7 @@ func (r *reader) run(steps []step) {
 			bootstrap = append(bootstrap, r.addrs[other])
 		}
 	}
-	if !*record || bootstrap[0] != "127.0.0.1:9092" {
+	if !*guide.Record || bootstrap[0] != "127.0.0.1:9092" {
 		cmd.Env = append(cmd.Env, "CHRONIK_BOOTSTRAP="+strings.Join(bootstrap, ","))
 	}
 	stdout, err := cmd.Output()
@@ -248,9 +248,9 @@ func (r *reader) run(steps []step) {
 	t.Logf("output:\n%s", printed)
 	outputs := strings.Split(printed, "\n"+separator+"\n")
 	for i, output := range outputs[:min(len(outputs)-1, len(steps))] {
-		steps[i].check(t, output)
+		steps[i].Check(t, output)
 	}
 	if err != nil || len(outputs) <= len(steps) {
-		t.Fatalf("%v in:\n%s", err, steps[min(len(outputs), len(steps))-1].commands)
+		t.Fatalf("%v in:\n%s", err, steps[min(len(outputs), len(steps))-1].Commands)
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"chronik/internal/testing/testkit"
+	"chronik/test/guide"
 	"chronik/test/node"
 )
 
@@ -21,16 +22,16 @@ import (
 // reader either goes back, or switches the old cluster off. The reference's blocks change the link.
 func TestMigrationPage(t *testing.T) {
 	const cutover, back, switchOff = "link cutover orders\n", "link back orders\n", "link delete kafka\n"
-	steps := stepsOf(t, "docs/features/migration.md")
+	steps := guide.Steps(t, "docs/features/migration.md")
 	after := func(command string) int {
-		i := slices.IndexFunc(steps, func(s step) bool { return strings.Contains(s.commands, command) })
+		i := slices.IndexFunc(steps, func(s guide.Step) bool { return strings.Contains(s.Commands, command) })
 		if i < 0 {
 			t.Fatalf("the page lacks the command %s", command)
 		}
 		return i + 1
 	}
 	created, moved, returned := after("link create kafka:9092\n"), after(cutover), after(back)
-	for name, ending := range map[string][]step{"back": steps[moved:returned], "switch off": steps[returned:after(switchOff)]} {
+	for name, ending := range map[string][]guide.Step{"back": steps[moved:returned], "switch off": steps[returned:after(switchOff)]} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			old, here := startOrders(t), startOrders(t)
@@ -41,7 +42,7 @@ func TestMigrationPage(t *testing.T) {
 			}
 			old.write(0)
 			r.run(steps[:created])
-			r.run(stepsOf(t, "docs/reference/migration.md"))
+			r.run(guide.Steps(t, "docs/reference/migration.md"))
 			old.write(1)
 			old.commit(1)
 			r.run(steps[created:moved])

@@ -22,7 +22,7 @@ run_demo() {
 # begin anew with the second run, which nearly fills their shortest span of two minutes.
 run_demo 45
 stop
-run_demo 125
+run_demo 115
 
 flags=(--headless --disable-gpu --disable-quic --no-first-run --disable-background-networking
   --disable-component-update --disable-sync --hide-scrollbars "--window-size=1280,860")

@@ -79,8 +79,9 @@ func needsOf(cmd *cobra.Command) needs {
 	return needs{}
 }
 
-// lackedRight finds the right in the message of a node, which some responses have.
-var lackedRight = regexp.MustCompile(`lacks the right ([A-Z_]+) on (?:topic ([\w.-]*\w))?`)
+// lackedRight finds the right in the message of a node, which some responses have. Nodes of
+// earlier releases say "right" for permission.
+var lackedRight = regexp.MustCompile(`lacks the (?:permission|right) ([A-Z_]+) on (?:topic ([\w.-]*\w))?`)
 
 // explainDenial adds to a refusal by access control the rights that the command needs, and the next
 // step.

@@ -29,12 +29,12 @@ func TestRefusalsNameTheirCause(t *testing.T) {
 			{args: "group delete it's" + alice, code: 1, want: "DELETE on group it's\n`chronik acl why alice delete --group 'it'\\''s'`"},
 			{args: "group describe billing" + alice, code: 1, want: "DESCRIBE on group billing\n"},
 			{args: "group describe billing" + admin, code: 1, want: "unknown group billing"},
-			{args: "cluster status" + alice, code: 1, want: "lacks the right DESCRIBE on the cluster"}, // also on the node's host
+			{args: "cluster status" + alice, code: 1, want: "lacks the permission DESCRIBE on the cluster"}, // also on the node's host
 			{args: "cluster status --check" + admin, want: "1 of 1 brokers live"},
 			{args: "acl super add ghost" + admin, want: "note: the cluster has no user ghost"},
 			{args: "acl super" + alice, code: 1, want: "DESCRIBE_CONFIGS on the cluster"},
 			{args: "quota list" + alice, code: 1, want: "DESCRIBE_CONFIGS on the cluster"},
-			{args: "topic delete orders" + alice, code: 1, want: "lacks the right DELETE on the topic\n`chronik acl why alice delete orders`"},
+			{args: "topic delete orders" + alice, code: 1, want: "lacks the permission DELETE on the topic\n`chronik acl why alice delete orders`"},
 		})
 		if _, _, stderr := run(t, "acl", "allow", "alice", "all", "--cluster", "-b", addr, "--command-config", filepath.Join(dir, secure.Dir, "admin.properties")); stderr != "" {
 			t.Errorf("a rule for a known user: %s", stderr)

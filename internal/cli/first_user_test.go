@@ -48,7 +48,7 @@ func TestFirstUser(t *testing.T) {
 			{args: "acl super remove alice", code: 1, want: "User:alice is no super user"},
 			{args: "acl super add alice bob", want: "=User:alice is a super user\nUser:bob is a super user\n"},
 			{args: "acl super remove root bob", want: "=User:root is no super user of the cluster any more\nUser:bob is no super user of the cluster any more\n"},
-			{args: "acl list", code: 1, want: "User:root lacks the right DESCRIBE"},
+			{args: "acl list", code: 1, want: "User:root lacks the permission DESCRIBE"},
 		})
 		p.stop(t)
 

@@ -239,7 +239,7 @@ func TestSchemasWithReadRight(t *testing.T) {
 			{args: "search orders partition:0 --oldest --format value", want: "=\"abc\"\n" + order + "\n"},
 			{args: "schema list --user alice", want: "=SUBJECT       VERSION  ID  TYPE\norders-value  1        2   AVRO\n"},
 			{args: "schema register orders-value v2.avsc --user alice", code: 1,
-				want: "lacks the right WRITE on topic orders"},
+				want: "lacks the permission WRITE on topic orders"},
 		})
 	})
 }

@@ -129,8 +129,8 @@ func TestSearchWithReadRight(t *testing.T) {
 			{stdin: "needle 2\n", args: "produce payroll"},
 			{args: "search orders needle --user alice --format value", want: "needle 1\n"},
 			{args: "trace needle --user alice --format value", want: "1 record;"},
-			{args: "search payroll needle --user alice", code: 1, want: "User:alice lacks the right READ on topic payroll"},
-			{args: "cluster status --user alice", code: 1, want: "User:alice lacks the right DESCRIBE on the cluster"},
+			{args: "search payroll needle --user alice", code: 1, want: "User:alice lacks the permission READ on topic payroll"},
+			{args: "cluster status --user alice", code: 1, want: "User:alice lacks the permission DESCRIBE on the cluster"},
 			{args: "cluster status --check", want: "1 of 1 brokers live"},
 			{args: "explain orders/0 --http " + regexp.MustCompile(`https://[\d.:]+`).FindString(line), want: "orders/0"},
 		})
@@ -166,7 +166,7 @@ func TestSearchWithOAuthToken(t *testing.T) {
 			{args: "acl allow alice read orders" + as + token("root", 3600)},
 			{stdin: "needle\n", args: "produce orders" + as + token("root", 3600)},
 			{args: "search orders needle --format value" + as + token("alice", 3600), want: "needle\n"},
-			{args: "search orders needle" + as + token("bob", 3600), code: 1, want: "User:bob lacks the right READ"},
+			{args: "search orders needle" + as + token("bob", 3600), code: 1, want: "User:bob lacks the permission READ"},
 			{args: "search orders needle --http " + http + as + token("alice", -3600), code: 1, want: "invalid token"},
 		})
 	})

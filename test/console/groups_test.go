@@ -87,7 +87,7 @@ func TestGroupsOfUser(t *testing.T) {
 	b.want("Replicating since")
 	b.allow(403)
 	b.open("group-delete", "group", userGroup)
-	b.want("lacks the right DELETE")
+	b.want("lacks the permission DELETE")
 	b.open("transactions")
 	b.want("No transactions yet")
 }

@@ -124,7 +124,7 @@ func TestTopicsOfUser(t *testing.T) {
 	b.click("Configuration")
 	b.want("DESCRIBE_CONFIGS")
 	b.click("Delete")
-	b.want("lacks the right DELETE")
+	b.want("lacks the permission DELETE")
 	b.wantNot("Dry run")
 }
 

@@ -97,7 +97,7 @@ func TestAuthorizedReads(t *testing.T) {
 		r.Header.Set("Authorization", "Bearer token-of-eve-20-bytes")
 		w := httptest.NewRecorder()
 		s.http.Handler.ServeHTTP(w, r)
-		for _, want := range []string{"http.reads.authorize=false", "User:eve lacks the right DESCRIBE on the cluster"} {
+		for _, want := range []string{"http.reads.authorize=false", "User:eve lacks the permission DESCRIBE on the cluster"} {
 			if !strings.Contains(w.Body.String(), want) {
 				t.Errorf("the refusal of a scraper lacks %q: %s", want, w.Body)
 			}

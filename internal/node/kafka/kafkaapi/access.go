@@ -13,7 +13,7 @@ import (
 // allows everything: there is no access control.
 type access struct {
 	by        *acl.Authorizer
-	rules     *acl.Set
+	acls      *acl.Set
 	principal string
 	host      string
 	asked     func(Ask) // for tests
@@ -43,7 +43,7 @@ func (h *Handlers) access(c *Conn) access {
 	if h.Authorizer == nil || c != nil && c.Own {
 		return access{}
 	}
-	a := access{by: h.Authorizer, rules: h.Store.Image().ACLs(), principal: "User:ANONYMOUS", asked: h.asked}
+	a := access{by: h.Authorizer, acls: h.Store.Image().ACLs(), principal: "User:ANONYMOUS", asked: h.asked}
 	if c == nil {
 		return a
 	}
@@ -70,7 +70,7 @@ func (a *access) may(o acl.Operation, resource acl.Resource, name string) bool {
 		return true
 	}
 	q := a.question(o, resource, name)
-	if a.by.Allows(a.rules, q) {
+	if a.by.Allows(a.acls, q) {
 		return true
 	}
 	if a.denied != nil {
@@ -97,7 +97,7 @@ func (a *access) checkByID(o acl.Operation, name string) error {
 	if a.may(o, acl.Topic, name) {
 		return nil
 	}
-	return kafka.ErrTopicAuthorizationFailed.With("%s lacks the right %s on the topic", a.principal, o)
+	return kafka.ErrTopicAuthorizationFailed.With("%s lacks the permission %s on the topic", a.principal, o)
 }
 
 // checkCluster is check for the cluster.
@@ -113,7 +113,7 @@ func (a *access) refusal(o acl.Operation, resource acl.Resource, name string) er
 	case acl.TransactionalID:
 		err, on = kafka.ErrTransactionalIDAuthorizationFailed, "transactional ID "+name
 	}
-	return err.With("%s lacks the right %s on %s", a.principal, o, on)
+	return err.With("%s lacks the permission %s on %s", a.principal, o, on)
 }
 
 // checkConfig checks the permission for an operation on the configuration of a resource.
@@ -133,7 +133,7 @@ func (a *access) authorized(resource acl.Resource, name string, all int32) int32
 	if a.by == nil {
 		return all
 	}
-	return a.by.Operations(a.rules, acl.Request{Principal: a.principal, Host: a.host, Resource: resource, Name: name})
+	return a.by.Operations(a.acls, acl.Request{Principal: a.principal, Host: a.host, Resource: resource, Name: name})
 }
 
 // authorizedCluster returns the cluster's field authorized_operations: 0 for a client that may not

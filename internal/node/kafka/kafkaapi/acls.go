@@ -69,7 +69,7 @@ func (h *Handlers) createACLs(ctx context.Context, r *Request, req *kmsg.CreateA
 	refused := h.checkACLs(r, acl.Alter)
 	if content, ok := tagged(&req.UnknownTags, checkTag); ok {
 		if refused == nil {
-			refused = h.checkRules(ctx, content)
+			refused = h.checkNewACLs(ctx, content)
 		}
 		resp.Results = []kmsg.CreateACLsResponseResult{{ErrorCode: kafka.CodeOf(refused), ErrorMessage: kafka.Message(refused)}}
 		return

@@ -40,7 +40,7 @@ func (h *Handlers) MaySeeAnything(conn *Conn) bool {
 		for _, o := range [...]acl.Operation{
 			acl.Read, acl.Write, acl.Describe, acl.Alter, acl.Delete, acl.DescribeConfigs, acl.AlterConfigs,
 		} {
-			if a.by.AllowsAny(a.rules, acl.Request{Principal: a.principal, Host: a.host, Operation: o, Resource: resource}) {
+			if a.by.AllowsAny(a.acls, acl.Request{Principal: a.principal, Host: a.host, Operation: o, Resource: resource}) {
 				return true
 			}
 		}

@@ -80,7 +80,7 @@ func CheckRules(added []acl.Rule) *kmsg.CreateACLsRequest {
 	return req
 }
 
-func (h *Handlers) checkRules(ctx context.Context, content []byte) error {
+func (h *Handlers) checkNewACLs(ctx context.Context, content []byte) error {
 	var cmd metadata.ChangeACLs
 	if err := json.Unmarshal(content, &cmd.Add); err != nil {
 		return invalid(err)

@@ -46,7 +46,7 @@ func (a *access) topicPermissions() group.Permissions {
 	}
 	kept := *a
 	kept.denied = nil // the group keeps this copy after the request has ended
-	return group.Permissions{ACLs: a.rules, MayDescribe: func(topic string) bool { return kept.may(acl.Describe, acl.Topic, topic) }}
+	return group.Permissions{ACLs: a.acls, MayDescribe: func(topic string) bool { return kept.may(acl.Describe, acl.Topic, topic) }}
 }
 
 // checkHeartbeat checks that the client may read the group, and describe the topics that it

@@ -113,6 +113,6 @@ func (c *configChange) noteSetBy(current, next map[string]string, changes map[st
 // This cannot be checked when the configuration is set, because members choose their topics later.
 func (h *Handlers) MayCopy(group map[string]string, source string) bool {
 	host, principal, ok := strings.Cut(group[setByEntry], " ")
-	a := access{by: h.Authorizer, rules: h.Store.Image().ACLs(), principal: principal, host: host}
+	a := access{by: h.Authorizer, acls: h.Store.Image().ACLs(), principal: principal, host: host}
 	return !ok || a.may(acl.Read, acl.Topic, source) || !a.may(acl.Read, acl.Topic, deadLetterTopic(group))
 }

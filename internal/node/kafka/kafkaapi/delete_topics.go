@@ -187,7 +187,7 @@ func (h *Handlers) resolveDeletions(ctx context.Context, a *access, topics []del
 				if visible(topic.Name) {
 					d.name = &topic.Name
 				}
-				d.err = kafka.ErrTopicAuthorizationFailed.With("%s lacks the right DELETE on the topic", a.principal)
+				d.err = kafka.ErrTopicAuthorizationFailed.With("%s lacks the permission DELETE on the topic", a.principal)
 			default:
 				d.err = d.ambiguous(img)
 				d.name, d.id, d.valid = &topic.Name, topic.ID, d.err == nil

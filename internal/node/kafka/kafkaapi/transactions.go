@@ -42,7 +42,7 @@ func (a *access) checkProducer(transactionalID *string) error {
 	if transactionalID != nil {
 		return a.check(acl.Write, acl.TransactionalID, *transactionalID)
 	}
-	if a.mayCluster(acl.IdempotentWrite) || a.by.AllowsAny(a.rules, a.question(acl.Write, acl.Topic, "")) {
+	if a.mayCluster(acl.IdempotentWrite) || a.by.AllowsAny(a.acls, a.question(acl.Write, acl.Topic, "")) {
 		return nil
 	}
 	return a.refusal(acl.IdempotentWrite, acl.Cluster, "")

@@ -165,7 +165,7 @@ func (e *explanation) writes(name string, q *queue) {
 	switch cause := q.DeadLetterError; {
 	case cause != "":
 		if !e.causes {
-			cause = "seeing the cause needs the right DESCRIBE on their topic"
+			cause = "seeing the cause needs the permission DESCRIBE on their topic"
 		}
 		e.say(failing, "dead letters of %s, which cannot be written: %s; %s kept, and the leader tries again: "+
 			"remove the cause, or change errors.deadletterqueue.topic.name with `chronik group config`",

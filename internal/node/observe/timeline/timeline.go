@@ -228,7 +228,7 @@ func (t *Timeline) View(q Query) api.TimelineView {
 		}
 		shown := *e
 		if e.kind == &topicConfigured && q.HidesConfig != nil && slices.ContainsFunc(e.examples, q.HidesConfig) {
-			shown.detail = "seeing the values needs the right DESCRIBE_CONFIGS"
+			shown.detail = "seeing the values needs the permission DESCRIBE_CONFIGS"
 		}
 		v.Entries = append(v.Entries, shown.view())
 	}

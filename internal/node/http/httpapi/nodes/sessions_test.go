@@ -41,7 +41,7 @@ func TestUsersOverHTTP(t *testing.T) {
 				"GET /v1/users", "GET /v1/acls", "GET /v1/quotas", "DELETE /v1/topics/own", `POST /v1/topics/other/records {"value":"x"}`,
 				`PATCH /v1/users/bob {"password":"x"}`, `POST /v1/acls {"user":"bob","operations":["all"],"cluster":true}`, `DELETE /v1/acls {"user":"bob"}`,
 				`PATCH /v1/quotas {"user":"bob","quotas":{"producer_byte_rate":null}}`} {
-				n.WantJSON(t, request, "403 User:bob lacks the right", bob...)
+				n.WantJSON(t, request, "403 User:bob lacks the permission", bob...)
 			}
 		})
 
@@ -63,7 +63,7 @@ func TestUsersOverHTTP(t *testing.T) {
 			guest.Want("login", 403, "rong user name or password", "user", "bob", "secret", "guess")
 			guest.Want("login", 403, "nknown token", "secret", "guess")
 			session := guest.Login("bob", "of bob").At(c.Nodes[1])
-			session.Want("users", 403, "User:bob lacks the right")
+			session.Want("users", 403, "User:bob lacks the permission")
 			if k := session.Cookie; !k.HttpOnly || k.SameSite != http.SameSiteStrictMode {
 				t.Errorf("cookie %v", k)
 			}

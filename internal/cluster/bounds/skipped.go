@@ -5,9 +5,9 @@ import (
 	"context"
 	"maps"
 	"slices"
-	"sync"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/peer"
 )
 
 // Span is a range of offsets of a partition, below its high watermark.
@@ -41,19 +41,12 @@ func (f *Finder) atReplicas(
 	ctx, cancel := context.WithTimeout(ctx, callTime)
 	defer cancel()
 	all := map[Span]int64{}
-	var mu sync.Mutex
-	var calls sync.WaitGroup
-	for node, spans := range byNode {
-		calls.Go(func() {
-			counts := on(ctx, node, spans)
-			mu.Lock()
-			defer mu.Unlock()
-			for i, n := range counts {
-				all[spans[i]] = n
-			}
-		})
+	answers := peer.AskAll(byNode, func(node kafka.BrokerID, spans []Span) []int64 { return on(ctx, node, spans) })
+	for node, numbers := range answers {
+		for i, n := range numbers {
+			all[byNode[node][i]] = n
+		}
 	}
-	calls.Wait()
 	return all
 }
 

@@ -3,6 +3,7 @@ package bounds
 import (
 	"context"
 	"errors"
+	"maps"
 	"slices"
 
 	"chronik/internal/base/kafka"
@@ -21,11 +22,7 @@ const plainMax = 2 << 20
 // and spans that could not be read within the limits of Skipped.
 func (f *Finder) FirstTimes(ctx context.Context, spans []Span) map[Span]int64 {
 	times := f.atReplicas(ctx, spans, f.timesOn)
-	for s, millis := range times {
-		if millis < 0 {
-			delete(times, s)
-		}
-	}
+	maps.DeleteFunc(times, func(_ Span, millis int64) bool { return millis < 0 })
 	return times
 }
 

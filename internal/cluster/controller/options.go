@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"cmp"
 	"log/slog"
 	"time"
 
@@ -75,30 +76,14 @@ type Options struct {
 }
 
 func (o *Options) setDefaults() {
-	if o.Limits.PartitionsPerRequest == 0 {
-		o.Limits.PartitionsPerRequest = 10_000
-	}
-	if o.Limits.Partitions == 0 {
-		o.Limits.Partitions = 200_000
-	}
-	if o.Defaults.Partitions == 0 {
-		o.Defaults.Partitions = 1
-	}
-	if o.snapshotBytes == 0 {
-		o.snapshotBytes = 1 << 20
-	}
-	if o.entriesKept == 0 {
-		o.entriesKept = 1000
-	}
-	if o.tick == 0 {
-		o.tick = tickInterval
-	}
-	if o.WALFileBytes == 0 {
-		o.WALFileBytes = walFileSize
-	}
-	if o.Release == (compat.Release{}) {
-		o.Release = compat.This("")
-	}
+	o.Limits.PartitionsPerRequest = cmp.Or(o.Limits.PartitionsPerRequest, 10_000)
+	o.Limits.Partitions = cmp.Or(o.Limits.Partitions, 200_000)
+	o.Defaults.Partitions = cmp.Or(o.Defaults.Partitions, 1)
+	o.snapshotBytes = cmp.Or(o.snapshotBytes, 1<<20)
+	o.entriesKept = cmp.Or(o.entriesKept, 1000)
+	o.tick = cmp.Or(o.tick, tickInterval)
+	o.WALFileBytes = cmp.Or(o.WALFileBytes, walFileSize)
+	o.Release = cmp.Or(o.Release, compat.This(""))
 	if o.Clock == nil {
 		o.Clock = clock.System{}
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"sync"
 
 	"google.golang.org/protobuf/proto"
 
@@ -80,6 +81,24 @@ func (r RPC[Req, Resp]) Handle(e Endpoint, serve func(ctx context.Context, from 
 		}
 		return r.Response.Encode(resp)
 	})
+}
+
+// AskAll calls ask concurrently for each node with its question, and returns the answers once it
+// has all. It sends nothing itself, so ask can answer for this node without a call.
+func AskAll[Q, A any](questions map[kafka.BrokerID]Q, ask func(kafka.BrokerID, Q) A) map[kafka.BrokerID]A {
+	answers := make(map[kafka.BrokerID]A, len(questions))
+	var mu sync.Mutex
+	var calls sync.WaitGroup
+	for node, q := range questions {
+		calls.Go(func() {
+			a := ask(node, q)
+			mu.Lock()
+			defer mu.Unlock()
+			answers[node] = a
+		})
+	}
+	calls.Wait()
+	return answers
 }
 
 // Codec is the encoding of a request or response. Decode owns its argument.

@@ -7,11 +7,11 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"sync"
 	"time"
 
 	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/peer"
 	"chronik/internal/views/search/query"
 )
 
@@ -178,14 +178,9 @@ func (r *running) round(ctx context.Context) (waits bool) {
 		}
 		byLeader[leader] = append(byLeader[leader], p)
 	}
-	var calls sync.WaitGroup
-	progress := make(chan bool, len(byLeader))
-	for leader, parts := range byLeader {
-		calls.Go(func() { progress <- r.ask(ctx, leader, parts) })
-	}
-	calls.Wait()
-	for range byLeader {
-		waits = !<-progress && waits
+	answers := peer.AskAll(byLeader, func(leader kafka.BrokerID, parts []*partition) bool { return r.ask(ctx, leader, parts) })
+	for _, progress := range answers {
+		waits = waits && !progress
 	}
 	return waits
 }

@@ -18,6 +18,7 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/pace"
 	"chronik/internal/cluster/metadata"
+	"chronik/internal/cluster/peer"
 	"chronik/internal/remote/bucket"
 	"chronik/internal/views/table/iceberg"
 	"chronik/internal/views/table/schema"
@@ -380,30 +381,21 @@ func (c *coordinator) collect(ctx context.Context) ([]*answer, *schema.Schema, e
 // askAll sends the request to all leaders in parallel. The partitions of a leader that does not
 // answer keep their offsets.
 func (c *coordinator) askAll(ctx context.Context, partitions map[kafka.BrokerID][]span, q request) map[kafka.BrokerID]*answer {
-	var mu sync.Mutex
-	var wait sync.WaitGroup
-	all := map[kafka.BrokerID]*answer{}
-	for leader, spans := range partitions {
-		wait.Go(func() {
-			q := q
-			q.Partitions = spans
-			a, err := c.s.ask(ctx, leader, &q)
-			if err == nil && a.File != nil {
-				err = c.locate(ctx, a.File)
+	return peer.AskAll(partitions, func(leader kafka.BrokerID, spans []span) *answer {
+		q := q
+		q.Partitions = spans
+		a, err := c.s.ask(ctx, leader, &q)
+		if err == nil && a.File != nil {
+			err = c.locate(ctx, a.File)
+		}
+		if err != nil {
+			a = &answer{Partitions: slices.Clone(spans)}
+			for i := range a.Partitions {
+				a.Partitions[i].Error = err.Error()
 			}
-			if err != nil {
-				a = &answer{Partitions: slices.Clone(spans)}
-				for i := range a.Partitions {
-					a.Partitions[i].Error = err.Error()
-				}
-			}
-			mu.Lock()
-			defer mu.Unlock()
-			all[leader] = a
-		})
-	}
-	wait.Wait()
-	return all
+		}
+		return a
+	})
 }
 
 // counts are increments of the counters in the table's properties.

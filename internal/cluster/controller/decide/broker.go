@@ -57,7 +57,7 @@ func (s State) registerBroker(c metadata.RegisterBroker) (Decision, error) {
 	}
 	// An unregistered broker may return with any disk.
 	wiped := old == nil || old.Directory != c.Directory
-	s.Image, _ = s.Image.Apply(s.Image.Offset()+1, &pb.Entry{Records: []*pb.Record{registered}})
+	s.Image = s.imageAfter(registered)
 	var moved []*pb.Record
 	leads := false
 	for topic, p := range s.Image.Partitions() {
@@ -73,9 +73,7 @@ func (s State) registerBroker(c metadata.RegisterBroker) (Decision, error) {
 		if p.Leader == c.ID || p.Leader == kafka.NoLeader {
 			ch.elect(s)
 		}
-		if r := ch.record(s.Image); r != nil {
-			moved = append(moved, r)
-		}
+		moved = ch.appendRecord(moved, s.Image)
 	}
 	d := Decision{Records: append(raised, registered), Answer: answer}
 	if leads && !b.Fenced {
@@ -177,7 +175,7 @@ func (s State) unregisterBroker(c UnregisterBroker) (Decision, error) {
 		Reason: reason,
 		Kind:   &pb.Record_BrokerRemoved{BrokerRemoved: &pb.BrokerRemoved{Id: int32(c.ID)}},
 	}
-	s.Image, _ = s.Image.Apply(s.Image.Offset()+1, &pb.Entry{Records: []*pb.Record{removed}})
+	s.Image = s.imageAfter(removed)
 	records := append([]*pb.Record{removed}, s.forgetMembership(c.ID, reason)...)
 	for topic, p := range s.Image.Partitions() {
 		if len(p.ELR) == 0 && !slices.Contains(p.ISR, c.ID) && !slices.Contains(p.PlacedFrom, c.ID) {
@@ -190,9 +188,7 @@ func (s State) unregisterBroker(c UnregisterBroker) (Decision, error) {
 		if p.Leader == c.ID || p.Leader == kafka.NoLeader {
 			ch.elect(s)
 		}
-		if r := ch.record(s.Image); r != nil {
-			records = append(records, r)
-		}
+		records = ch.appendRecord(records, s.Image)
 	}
 	return Decision{Records: records}, nil
 }

@@ -81,16 +81,14 @@ func (s State) setConfig(c metadata.SetConfig) (Decision, error) {
 // clearELR returns the changes of partitions whose in-sync set is large enough under the new
 // configuration.
 func (s State) clearELR(config *pb.Record) []*pb.Record {
-	after, _ := s.Image.Apply(s.Image.Offset()+1, &pb.Entry{Records: []*pb.Record{config}})
+	after := s.imageAfter(config)
 	var records []*pb.Record
 	for topic, p := range after.Partitions() {
 		if len(p.ELR) == 0 {
 			continue
 		}
 		ch := change(topic, p, "min.insync.replicas changed")
-		if r := ch.record(after); r != nil {
-			records = append(records, r)
-		}
+		records = ch.appendRecord(records, after)
 	}
 	return records
 }

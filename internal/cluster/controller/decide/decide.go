@@ -164,6 +164,13 @@ func (s State) allocateProducerIDs(above kafka.ProducerID) Decision {
 	}
 }
 
+// imageAfter returns the image as it will be after some records, so that the rest of a decision can
+// build on them.
+func (s State) imageAfter(records ...*pb.Record) *metadata.Image {
+	img, _ := s.Image.Apply(s.Image.Offset()+1, &pb.Entry{Records: records})
+	return img
+}
+
 // find returns a partition and its topic.
 func (s State) find(tp kafka.TopicPartition) (*metadata.Topic, *metadata.Partition, error) {
 	topic := s.Image.TopicByID(tp.Topic)

@@ -328,6 +328,6 @@ func (c *linkChange) deleteEmpty(name string, e *metadata.EmptyTopic) (replicas 
 		return 0, kafka.ErrInvalidUpdateVersion.With("topic %s has changed since it was found empty", name)
 	}
 	c.records = []*pb.Record{topicDeleted(e.ID, "empty, and taken over by link "+c.link.Name)}
-	c.Image, _ = c.Image.Apply(c.Image.Offset()+1, &pb.Entry{Records: c.records})
+	c.Image = c.imageAfter(c.records...)
 	return int16(topic.Partitions.At(0).ReplicationFactor()), nil
 }

@@ -60,6 +60,14 @@ func (c *partitionChange) record(img *metadata.Image) *pb.Record {
 	return &pb.Record{Reason: c.reason, Kind: &pb.Record_PartitionChanged{PartitionChanged: m}}
 }
 
+// appendRecord appends the record of the change, unless nothing differs.
+func (c *partitionChange) appendRecord(records []*pb.Record, img *metadata.Image) []*pb.Record {
+	if r := c.record(img); r != nil {
+		return append(records, r)
+	}
+	return records
+}
+
 // replicaLeaves reports whether a broker loses its replica, which requires a new leader epoch. The
 // broker keeps following until it learns of the loss, and then deletes its log. If it got the
 // replica back meanwhile, in the same epoch, the leader would count a log as in sync that is about
@@ -106,10 +114,7 @@ func (c *partitionChange) leaveIfEnough(img *metadata.Image, id kafka.BrokerID) 
 }
 
 func (s State) partitionDecision(ch *partitionChange) Decision {
-	if r := ch.record(s.Image); r != nil {
-		return Decision{Records: []*pb.Record{r}}
-	}
-	return Decision{}
+	return Decision{Records: ch.appendRecord(nil, s.Image)}
 }
 
 // checkBase refuses a change that was computed for another partition epoch.

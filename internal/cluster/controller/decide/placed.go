@@ -91,7 +91,7 @@ func (s State) emptiedBy(accepted []metadata.Reassign, records []*pb.Record) []*
 		return nil
 	}
 	left, filled := map[kafka.BrokerID]bool{}, map[kafka.BrokerID]bool{}
-	after, _ := s.Image.Apply(s.Image.Offset()+1, &pb.Entry{Records: records})
+	after := s.imageAfter(records...)
 	for _, r := range accepted {
 		before := s.Image.Partition(r.Partition)
 		move := metadata.Reassignment{Original: before.Target(), Target: after.Partition(r.Partition).Target()}

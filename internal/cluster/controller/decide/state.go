@@ -68,7 +68,7 @@ func (s State) brokerState(c BrokerState) (Decision, error) {
 	}
 	different := !next.SameState(b)
 	if different {
-		s.Image, _ = s.Image.Apply(s.Image.Offset()+1, &pb.Entry{Records: []*pb.Record{record}})
+		s.Image = s.imageAfter(record)
 	}
 	var d Decision
 	if different || next.InControlledShutdown {
@@ -114,9 +114,7 @@ func (s State) moved(b *metadata.Broker, returns bool, reason string) []*pb.Reco
 		if p.Leader == b.ID || p.Leader == kafka.NoLeader {
 			ch.elect(s)
 		}
-		if r := ch.record(s.Image); r != nil {
-			records = append(records, r)
-		}
+		records = ch.appendRecord(records, s.Image)
 	}
 	return records
 }
@@ -154,9 +152,7 @@ func (s State) dropDamaged(id kafka.BrokerID, damaged []kafka.TopicPartition, be
 		ch := change(topic, topic.Partitions.At(tp.Partition), fmt.Sprintf("the replica on broker %d is damaged", id))
 		ch.ineligible = []kafka.BrokerID{id}
 		s.replaceDamaged(ch, id)
-		if r := ch.record(s.Image); r != nil {
-			records = append(records, r)
-		}
+		records = ch.appendRecord(records, s.Image)
 	}
 	return records
 }

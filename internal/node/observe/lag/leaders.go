@@ -3,7 +3,6 @@ package lag
 import (
 	"context"
 	"encoding/binary"
-	"sync"
 	"time"
 
 	"chronik/internal/base/clock"
@@ -106,19 +105,12 @@ func (l *Leaders) Shares(ctx context.Context, keys []share.Key) map[share.Key]*L
 	ctx, cancel := context.WithTimeout(ctx, callTime)
 	defer cancel()
 	all := map[share.Key]*Led{}
-	var mu sync.Mutex
-	var calls sync.WaitGroup
-	for leader, keys := range byLeader {
-		calls.Go(func() {
-			found := l.ask(ctx, leader, keys)
-			mu.Lock()
-			defer mu.Unlock()
-			for i, led := range found {
-				all[keys[i]] = led
-			}
-		})
+	answers := peer.AskAll(byLeader, func(leader kafka.BrokerID, keys []share.Key) []*Led { return l.ask(ctx, leader, keys) })
+	for leader, found := range answers {
+		for i, led := range found {
+			all[byLeader[leader][i]] = led
+		}
 	}
-	calls.Wait()
 	return all
 }
 

@@ -9,6 +9,10 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
+// A push is a MetricsData message of OpenTelemetry (OTLP). This file decodes it by hand, because
+// generated code would allocate for all that a client sends before any limit applies, and would
+// register its types at every start of the binary. Only the few fields below are needed.
+
 // A tag is the number of a field with its wire type. As in other decoders of Protocol Buffers, a
 // field of an unexpected type is an unknown field.
 const (
@@ -51,8 +55,7 @@ const (
 	flagNoValue      = 1
 )
 
-// decoder reads the gauges and sums of one push. Generated code would register its types at every
-// start, and allocate for all that a client sends before any limit applies.
+// decoder reads the gauges and sums of one push.
 type decoder struct {
 	terms    Terms
 	resource Labels   // of the first resource that has any: Java repeats it for each metric

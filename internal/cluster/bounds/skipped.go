@@ -7,7 +7,10 @@ import (
 	"slices"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/record"
 	"chronik/internal/cluster/peer"
+	"chronik/internal/cluster/replica"
+	"chronik/internal/storage/log"
 )
 
 // Span is a range of offsets of a partition, below its high watermark.
@@ -75,4 +78,132 @@ func (f *Finder) skippedOn(ctx context.Context, node kafka.BrokerID, spans []Spa
 		return nil
 	}
 	return counts
+}
+
+// Replica is a replica on this node. *[replica.Partition] implements it and documents the methods.
+type Replica interface {
+	LocalStart() kafka.Offset
+	Fetch(replica.FetchRequest) (replica.FetchResult, error)
+	Producers() ([]log.ProducerState, error)
+}
+
+// Limits on the work of counting skipped offsets for one request, such as a scrape of the metrics.
+const (
+	countTime  = callTime / 2
+	countBytes = 64 << 20
+	talliesMax = 20_000 // tallies kept for later requests
+)
+
+// counter holds the buffers and the remaining read budget of one request.
+type counter struct {
+	f     *Finder
+	left  int // bytes
+	buf   []byte
+	plain []byte // decompressed records
+	wake  chan struct{}
+}
+
+// count returns the number of skipped offsets in each span, reading this node's replicas; see
+// Tally.
+func (f *Finder) count(ctx context.Context, spans []Span) []int64 {
+	ctx, cancel := context.WithTimeout(ctx, countTime)
+	defer cancel()
+	c := counter{f: f, left: countBytes, wake: make(chan struct{}, 1)}
+	counts := make([]int64, len(spans))
+	var inBucket []func()
+	for i, s := range spans {
+		r, err := f.o.Replica(s.ID)
+		if err != nil {
+			continue
+		}
+		local := min(max(s.From, r.LocalStart()), s.To)
+		t := c.tally(ctx, r, Span{s.ID, local, s.To}, false)
+		// If the local files have records in the span, the group lags anyway, and an exact count is
+		// not worth a download.
+		if counts[i] = t.Skipped; s.From < local && t.Done() && !t.Found {
+			inBucket = append(inBucket, func() { counts[i] += c.tally(ctx, r, Span{s.ID, s.From, local}, true).Skipped })
+		}
+	}
+	for _, count := range inBucket { // last, because the bucket may use up the time
+		count()
+	}
+	return counts
+}
+
+// tally counts the skipped offsets of a span, within the limits of time and bytes. It resumes a
+// count that an earlier request left unfinished.
+func (c *counter) tally(ctx context.Context, r Replica, s Span, inBucket bool) Tally {
+	c.f.mu.Lock()
+	t, known := c.f.mu.tallies[s]
+	c.f.mu.Unlock()
+	if !known {
+		t = Tally{Next: s.From, End: s.To}
+	}
+	before := t.Next
+	readable := c.advance(ctx, r, &t)
+	if readable && t.Next > before && (inBucket || t.bytes > tallyStep) {
+		c.f.mu.Lock()
+		if len(c.f.mu.tallies) >= talliesMax {
+			clear(c.f.mu.tallies)
+		}
+		c.f.mu.tallies[s] = t
+		c.f.mu.Unlock()
+	}
+	return t
+}
+
+// advance continues a tally as far as the limits allow. It returns false if it meets offsets that
+// cannot be read, which count as lag.
+func (c *counter) advance(ctx context.Context, r Replica, t *Tally) bool {
+	for isolation := replica.ReadCommitted; !t.Done() && c.left > 0 && ctx.Err() == nil; {
+		from := t.Next
+		res, err := c.read(r, t, isolation)
+		switch {
+		case err != nil:
+			return false
+		case res.Pending:
+			c.awaitDownload(ctx)
+		case t.Next > from:
+		case isolation == replica.ReadCommitted: // an open transaction follows
+			isolation = replica.ReadUncommitted
+		default:
+			return false
+		}
+	}
+	return true
+}
+
+func (c *counter) awaitDownload(ctx context.Context) {
+	select {
+	case <-c.wake:
+	case <-ctx.Done():
+	}
+}
+
+func (c *counter) request(from kafka.Offset, maxBytes int, isolation replica.Isolation) replica.FetchRequest {
+	return replica.FetchRequest{
+		From: from, MaxBytes: maxBytes, MinOneBatch: true, Isolation: isolation, AnyReplica: true, Wake: c.wake,
+		LeaderEpoch: kafka.NoLeaderEpoch, LastFetchedEpoch: kafka.NoLeaderEpoch,
+	}
+}
+
+// read fetches once, adds the batches to a tally, and releases them.
+func (c *counter) read(r Replica, t *Tally, isolation replica.Isolation) (replica.FetchResult, error) {
+	res, err := r.Fetch(c.request(t.Next, t.Wants(), isolation))
+	if err != nil {
+		return res, err
+	}
+	defer res.Records.Release()
+	c.left -= res.Records.Len()
+	if file, position, length := res.Records.File(); length > int64(t.Wants()) { // one large batch
+		c.buf = slices.Grow(c.buf[:0], record.HeaderSize)[:record.HeaderSize]
+		_, err = file.ReadAt(c.buf, position)
+	} else {
+		c.buf, err = res.Records.AppendTo(c.buf[:0])
+	}
+	if err == nil && !res.Pending {
+		t.Add(c.buf, res.Aborted)
+		t.Pass(res.Next)
+	}
+	return res, err
 }

@@ -19,9 +19,11 @@ import (
 	"chronik/internal/base/record"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/cluster/peer"
+	"chronik/internal/cluster/replica"
 	"chronik/internal/remote/bucket"
 	"chronik/internal/views/table/iceberg"
 	"chronik/internal/views/table/registry"
+	"chronik/internal/views/table/schema"
 )
 
 // Log reads the partitions that this node leads.
@@ -251,4 +253,98 @@ func parseTopic(text string) (id kafka.TopicID, err error) {
 		return id, fmt.Errorf("%q is not a topic ID", text)
 	}
 	return kafka.TopicID(b), nil
+}
+
+// request is the body of the peer method Table. A coordinator sends it to the leaders of
+// partitions, and any node sends it to a coordinator for the status. It is JSON, because it
+// contains an Iceberg schema; fields can be added.
+type request struct {
+	Topic string `json:"topic"` // its ID in hexadecimal
+	// Status asks the coordinator for the table's status.
+	Status    bool           `json:"status,omitempty"`
+	Directory string         `json:"directory,omitempty"` // where the file belongs
+	Schema    *schema.Schema `json:"schema,omitempty"`
+	Objects   bool           `json:"objects,omitempty"` // JSON objects become columns
+	Values    *values        `json:"values,omitempty"`  // absent below level 5
+	// Final requests a file even if the schema lacks columns.
+	Final      bool   `json:"final,omitempty"`
+	Partitions []span `json:"partitions,omitempty"`
+}
+
+// span is the part of a partition that a request or an answer concerns.
+type span struct {
+	Partition int32 `json:"partition"`
+	// From is the table's next offset, or NoOffset for the start of the log. In an answer, it is
+	// the offset after the file's records.
+	From kafka.Offset `json:"from"`
+	// Skipped is the number of offsets that retention deleted before they reached the table.
+	Skipped int64        `json:"skipped,omitempty"`
+	End     kafka.Offset `json:"end,omitempty"` // the last stable offset
+	// Epoch is the partition's leader epoch when the records below From were read; nil if unknown.
+	Epoch *kafka.LeaderEpoch `json:"epoch,omitempty"`
+	// Lost means that the topic has lost the table's records from the offset From on. The file then
+	// has no records of this partition.
+	Lost  bool   `json:"lost,omitempty"`
+	Error string `json:"error,omitempty"`
+}
+
+type answer struct {
+	File       *iceberg.DataFile `json:"file,omitempty"` // nil if there are no records
+	Whole      int64             `json:"whole,omitempty"`
+	Unmatched  int64             `json:"unmatched,omitempty"`
+	Misses     *schema.Shape     `json:"misses,omitempty"` // columns are missing: there is no file
+	Partitions []span            `json:"partitions,omitempty"`
+	Status     *Status           `json:"status,omitempty"`
+}
+
+var tableRPC = peer.RPC[*request, *answer]{
+	Method: peer.Table, Request: peer.JSON[request](), Response: peer.JSON[answer](),
+}
+
+// Replicas is the Log of a node.
+type Replicas struct{ *replica.Manager }
+
+// Bounds implements Log.
+func (r Replicas) Bounds(id kafka.TopicPartition) (start, end kafka.Offset, epoch kafka.LeaderEpoch, err error) {
+	p, err := r.Partition(id)
+	if err != nil {
+		return 0, 0, kafka.NoLeaderEpoch, err
+	}
+	s, err := p.Snapshot(kafka.NoLeaderEpoch)
+	return s.LogStart, s.LastStable, s.LeaderEpoch, err
+}
+
+// EndOfEpoch implements Log.
+func (r Replicas) EndOfEpoch(ctx context.Context, id kafka.TopicPartition, epoch kafka.LeaderEpoch) (kafka.Offset, error) {
+	p, err := r.Partition(id)
+	if err != nil {
+		return kafka.NoOffset, err
+	}
+	end, err := p.EndOffsetForEpoch(ctx, epoch, kafka.NoLeaderEpoch)
+	if err != nil || end.Offset != kafka.NoOffset {
+		return end.Offset, err
+	}
+	s, err := p.Snapshot(kafka.NoLeaderEpoch) // all records are older
+	return s.LogEnd, err
+}
+
+// Read implements Log.
+func (r Replicas) Read(ctx context.Context, id kafka.TopicPartition, from kafka.Offset, maxBytes int, each func(*record.Record) error) (kafka.Offset, error) {
+	p, err := r.Partition(id)
+	if err != nil {
+		return from, err
+	}
+	c, err := p.ReadCommitted(ctx, from, maxBytes)
+	if err != nil {
+		return from, err
+	}
+	for rec, err := range c.Records() {
+		if err == nil {
+			err = each(&rec)
+		}
+		if err != nil {
+			return from, err
+		}
+	}
+	return c.Next, nil
 }

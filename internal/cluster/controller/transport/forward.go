@@ -6,8 +6,12 @@ import (
 	"fmt"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
+	pb "chronik/internal/cluster/metadata/metadatapb"
 	"chronik/internal/cluster/peer"
 )
 
@@ -96,4 +100,143 @@ func (t *Transport) onForward(ctx context.Context, _ peer.Identity, body []byte)
 		return Answer{}, kafka.ErrInvalidRequest.With("%v", err)
 	}
 	return c.Execute(ctx, command), nil
+}
+
+// encodeAnswer encodes the answer to a forwarded command.
+func encodeAnswer(a Answer) ([]byte, error) {
+	m := &pb.Answer{Offset: int64(a.Offset)}
+	m.ErrorCode, m.ErrorText = errorMessage(a.Err)
+	switch v := a.Value.(type) {
+	case nil:
+	case []metadata.CreateTopicResult:
+		m.Value = &pb.Answer_CreateTopics{CreateTopics: createTopicsAnswer(v)}
+	case kafka.ProducerID:
+		m.Value = &pb.Answer_ProducerId{ProducerId: int64(v)}
+	case kafka.BrokerEpoch:
+		m.Value = &pb.Answer_BrokerEpoch{BrokerEpoch: int64(v)}
+	case kafka.PartitionEpoch:
+		m.Value = &pb.Answer_PartitionEpoch{PartitionEpoch: int32(v)}
+	case metadata.HeartbeatAnswer:
+		m.Value = &pb.Answer_Heartbeat{Heartbeat: &pb.HeartbeatAnswer{Fenced: v.Fenced, MayShutDown: v.MayShutDown, Term: v.Term,
+			LeaseNs: int64(v.Lease), Offset: int64(v.Offset)}}
+	case []error:
+		answer := &pb.ErrorsAnswer{}
+		for _, err := range v {
+			r := &pb.ErrorsAnswer_Result{}
+			r.ErrorCode, r.ErrorText = errorMessage(err)
+			answer.Results = append(answer.Results, r)
+		}
+		m.Value = &pb.Answer_Errors{Errors: answer}
+	case metadata.Quorum:
+		m.Value = &pb.Answer_DescribeQuorum{DescribeQuorum: quorumMessage(v)}
+	case compat.Level:
+		m.Value = &pb.Answer_Level{Level: int32(v)}
+	default:
+		return nil, fmt.Errorf("answers of type %T cannot be forwarded", v)
+	}
+	return proto.Marshal(m)
+}
+
+// errorMessage returns an error as code and text. An unknown error becomes UNKNOWN_SERVER_ERROR,
+// never a success.
+func errorMessage(err error) (code int32, text string) {
+	if err == nil {
+		return 0, ""
+	}
+	if e, ok := errors.AsType[*kafka.Error](err); ok && e.Code != 0 {
+		return int32(e.Code), utf8Text(e.Msg)
+	}
+	return int32(kafka.ErrUnknownServerError.Code), utf8Text(err.Error())
+}
+
+func errorOf(code int32, text string) error {
+	if code == 0 {
+		return nil
+	}
+	sentinel := kafka.ErrUnknownServerError
+	if code == int32(int16(code)) {
+		if e, ok := kafka.ByCode(int16(code)).(*kafka.Error); ok {
+			sentinel = e
+		}
+	}
+	return &kafka.Error{Code: sentinel.Code, Name: sentinel.Name, Msg: text}
+}
+
+func createTopicsAnswer(results []metadata.CreateTopicResult) *pb.CreateTopicsAnswer {
+	m := &pb.CreateTopicsAnswer{}
+	for _, r := range results {
+		t := &pb.CreateTopicsAnswer_Topic{}
+		t.ErrorCode, t.ErrorText = errorMessage(r.Err)
+		if r.Topic != nil {
+			t.Topic, t.Partitions = metadata.TopicMessages(r.Topic)
+		}
+		m.Topics = append(m.Topics, t)
+	}
+	return m
+}
+
+// decodeAnswer is the inverse of encodeAnswer.
+func decodeAnswer(data []byte) (Answer, error) {
+	m := &pb.Answer{}
+	if err := proto.Unmarshal(data, m); err != nil {
+		return Answer{}, fmt.Errorf("decode an answer of %d bytes: %w", len(data), err)
+	}
+	a := Answer{Offset: metadata.Offset(m.GetOffset()), Err: errorOf(m.GetErrorCode(), m.GetErrorText())}
+	var d decoder
+	switch v := m.GetValue().(type) {
+	case *pb.Answer_CreateTopics:
+		a.Value = metadata.ConvertAll(v.CreateTopics.GetTopics(), d.createdTopic)
+	case *pb.Answer_ProducerId:
+		a.Value = kafka.ProducerID(v.ProducerId)
+	case *pb.Answer_BrokerEpoch:
+		a.Value = kafka.BrokerEpoch(v.BrokerEpoch)
+	case *pb.Answer_PartitionEpoch:
+		a.Value = kafka.PartitionEpoch(v.PartitionEpoch)
+	case *pb.Answer_Heartbeat:
+		a.Value = metadata.HeartbeatAnswer{Fenced: v.Heartbeat.GetFenced(), MayShutDown: v.Heartbeat.GetMayShutDown(), Term: v.Heartbeat.GetTerm(),
+			Lease: time.Duration(v.Heartbeat.GetLeaseNs()), Offset: metadata.Offset(v.Heartbeat.GetOffset())}
+	case *pb.Answer_Errors:
+		errs := make([]error, len(v.Errors.GetResults()))
+		for i, r := range v.Errors.GetResults() {
+			errs[i] = errorOf(r.GetErrorCode(), r.GetErrorText())
+		}
+		a.Value = errs
+	case *pb.Answer_DescribeQuorum:
+		q := v.DescribeQuorum
+		a.Value = metadata.Quorum{Leader: kafka.BrokerID(q.GetLeader()), Term: q.GetTerm(), Committed: metadata.Offset(q.GetCommitted()),
+			Members: metadata.ConvertAll(q.GetMembers(), d.quorumMember)}
+	case *pb.Answer_Level:
+		a.Value = compat.Level(v.Level)
+	}
+	if d.err != nil {
+		return Answer{}, fmt.Errorf("decode an answer: %w", d.err)
+	}
+	return a, nil
+}
+
+func (d *decoder) createdTopic(m *pb.CreateTopicsAnswer_Topic) metadata.CreateTopicResult {
+	r := metadata.CreateTopicResult{Err: errorOf(m.GetErrorCode(), m.GetErrorText())}
+	if m.GetTopic() != nil {
+		var err error
+		r.Topic, err = metadata.TopicOf(m.GetTopic(), m.GetPartitions())
+		d.fail(err)
+	}
+	return r
+}
+
+func quorumMessage(q metadata.Quorum) *pb.DescribeQuorumAnswer {
+	m := &pb.DescribeQuorumAnswer{Leader: int32(q.Leader), Term: q.Term, Committed: int64(q.Committed)}
+	for _, at := range q.Members {
+		member := metadata.VoterMessages([]metadata.Voter{at.Voter})[0]
+		m.Members = append(m.Members, &pb.DescribeQuorumAnswer_Member{Member: member, Votes: at.Votes, End: int64(at.End),
+			HeardMs: metadata.MillisOrZero(at.Heard), CaughtUpMs: metadata.MillisOrZero(at.CaughtUp)})
+	}
+	return m
+}
+
+func (d *decoder) quorumMember(m *pb.DescribeQuorumAnswer_Member) metadata.QuorumMember {
+	v := m.GetMember()
+	voter := metadata.Voter{ID: kafka.BrokerID(v.GetId()), Directory: d.id("directory ID of a member", v.GetDirectory()), Address: v.GetClusterAddress()}
+	return metadata.QuorumMember{Voter: voter, Votes: m.GetVotes(), End: metadata.Offset(m.GetEnd()),
+		Heard: metadata.TimeOrZero(m.GetHeardMs()), CaughtUp: metadata.TimeOrZero(m.GetCaughtUpMs())}
 }

@@ -12,6 +12,7 @@ import (
 	"chronik/internal/base/acl"
 	"chronik/internal/base/kafka"
 	"chronik/internal/coord/coordinator"
+	"chronik/internal/coord/group"
 )
 
 // listGroups (key 16) returns the groups that this broker coordinates.
@@ -100,73 +101,97 @@ func (h *Handlers) deleteGroups(_ context.Context, r *Request) Reply {
 // describe and alter configs (KIP-430).
 const groupOperations int32 = 1<<3 | 1<<6 | 1<<8 | 1<<10 | 1<<11
 
-// groupError returns the code for a coordinator's error and logs unexpected errors. If the wait was
-// cancelled, the client must find the coordinator again.
-func (h *Handlers) groupError(what, group string, err error) int16 {
-	var known *kafka.Error
-	switch {
-	case errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
-		return kafka.ErrNotCoordinator.Code
-	case err != nil && !errors.As(err, &known):
-		h.Logger.Error("group request failed", "request", what, "group", group, "error", err)
-	}
-	return kafka.CodeOf(err)
-}
-
-// operation is a request in the queue of a coordinator, or one that was refused before it got
-// there.
-type operation[R any] struct {
-	refused error
-	promise *coordinator.Promise[R]
-	queue   func() *coordinator.Promise[R]
-}
-
-// enqueue starts an operation unless it is refused. Call it on the read side if the operation must
-// keep its place among the connection's requests.
-func enqueue[R any](refused error, queue func() *coordinator.Promise[R]) operation[R] {
-	if refused != nil {
-		return operation[R]{refused: refused}
-	}
-	return operation[R]{promise: queue(), queue: queue}
-}
-
-// bind binds a method of a coordinator to its argument, for enqueue.
-func bind[A, R any](method func(A) R, arg A) func() R { return func() R { return method(arg) } }
-
-// ready reports whether wait would return at once.
-func (o operation[R]) ready() bool { return o.refused != nil || o.promise.Done() && o.promise.Begun() }
-
-// wait returns the operation's result. If this node did not begin the operation because another
-// broker coordinates the group, wait waits for a barrier and tries again: the client may have newer
-// metadata from another node.
-func (o operation[R]) wait(ctx context.Context, h *Handlers) (v R, err error) {
-	if o.refused != nil {
-		return v, o.refused
-	}
-	if v, err = o.promise.Wait(ctx); !coordinator.NeverBegun(err) || h.barrier(ctx) != nil {
-		return v, err
-	}
-	return o.queue().Wait(ctx)
-}
-
-// gather joins the lists of all shards that this node coordinates. A shard that has moved is left
-// out, because its new coordinator lists it.
-func gather[R any](ctx context.Context, shards []*coordinator.Promise[[]R]) (all []R, _ error) {
-	for _, p := range shards {
-		switch rows, err := p.Wait(ctx); {
-		case err == nil:
-			all = append(all, rows...)
-		case !errors.Is(err, kafka.ErrNotCoordinator):
-			return nil, err
-		}
-	}
-	return all, nil
-}
-
 // clientHost formats a member's address as Kafka does.
 func clientHost(c *Conn) string {
 	if c == nil || !c.Remote.IsValid() {
 		return "/unknown"
 	}
 	return "/" + c.Remote.Unmap().WithZone("").String()
+}
+
+// joinGroup (key 11).
+//
+//	1   rebalance timeout
+//	4   dynamic members join twice, to get their ID first (KIP-394)
+//	5   static members (KIP-345)
+//	8   reason (KIP-800)
+//	9   a leader may skip the assignment (KIP-814)
+func (h *Handlers) joinGroup(_ context.Context, r *Request) Reply {
+	join := &group.JoinRequest{JoinGroupRequest: r.Body.(*kmsg.JoinGroupRequest), ClientID: r.ClientID, ClientHost: clientHost(r.Conn)}
+	op := enqueue(r.access.check(acl.Read, acl.Group, join.Group), bind(h.Groups.Join, join))
+	r.Detached = true
+	r.Ready = op.ready
+	return func(ctx context.Context) Response {
+		resp, err := op.wait(ctx, h)
+		if err != nil {
+			resp = kmsg.NewPtrJoinGroupResponse()
+			resp.ErrorCode = h.groupError("JoinGroup", join.Group, err)
+		}
+		return Response{Message: resp}
+	}
+}
+
+// syncGroup (key 14).
+//
+//	3   static members (KIP-345)
+//	5   protocol type and name, required (KIP-559)
+func (h *Handlers) syncGroup(_ context.Context, r *Request) Reply {
+	sync := &group.SyncRequest{SyncGroupRequest: r.Body.(*kmsg.SyncGroupRequest)}
+	refused := r.access.check(acl.Read, acl.Group, sync.Group)
+	if r.Version >= 5 && (sync.ProtocolType == nil || sync.Protocol == nil) {
+		refused = kafka.ErrInconsistentGroupProtocol
+	}
+	op := enqueue(refused, bind(h.Groups.Sync, sync))
+	r.Detached = true
+	r.Ready = op.ready
+	return func(ctx context.Context) Response {
+		resp, err := op.wait(ctx, h)
+		if err != nil {
+			resp = kmsg.NewPtrSyncGroupResponse()
+			resp.MemberAssignment = []byte{}
+			resp.ErrorCode = h.groupError("SyncGroup", sync.Group, err)
+		}
+		return Response{Message: resp}
+	}
+}
+
+// heartbeat (key 12).
+//
+//	3   static members (KIP-345)
+func (h *Handlers) heartbeat(_ context.Context, r *Request) Reply {
+	req := r.Body.(*kmsg.HeartbeatRequest)
+	op := enqueue(r.access.check(acl.Read, acl.Group, req.Group), bind(h.Groups.Heartbeat, req))
+	r.Ready = op.ready
+	return func(ctx context.Context) Response {
+		resp := kmsg.NewPtrHeartbeatResponse()
+		_, err := op.wait(ctx, h)
+		if errors.Is(err, kafka.ErrCoordinatorLoadInProgress) {
+			err = nil // as in Kafka: loading restarts the session timeout
+		}
+		resp.ErrorCode = h.groupError("Heartbeat", req.Group, err)
+		return Response{Message: resp}
+	}
+}
+
+// leaveGroup (key 13).
+//
+//	3   several members (KIP-345)
+//	5   reason (KIP-800)
+func (h *Handlers) leaveGroup(_ context.Context, r *Request) Reply {
+	req := r.Body.(*kmsg.LeaveGroupRequest)
+	op := enqueue(r.access.check(acl.Read, acl.Group, req.Group), bind(h.Groups.Leave, req))
+	r.Ready = op.ready
+	return func(ctx context.Context) Response {
+		resp := kmsg.NewPtrLeaveGroupResponse()
+		members, err := op.wait(ctx, h)
+		switch {
+		case err != nil:
+			resp.ErrorCode = h.groupError("LeaveGroup", req.Group, err)
+		case req.Version < 3:
+			resp.ErrorCode = members[0].ErrorCode
+		default:
+			resp.Members = members
+		}
+		return Response{Message: resp}
+	}
 }

@@ -8,7 +8,9 @@ import (
 	"chronik/internal/base/acl"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
+	"chronik/internal/coord/coordinator"
 	"chronik/internal/coord/group"
+	"chronik/internal/coord/txn"
 )
 
 // offsetCommit (key 8).
@@ -153,4 +155,163 @@ func (c *commit) makeRetriable() {
 			}
 		}
 	}
+}
+
+// txnOffsetCommit (key 28) commits offsets in a transaction. The first commit of a transaction is
+// confirmed by the transaction coordinator.
+//
+//	2   leader epoch (KIP-320)
+//	3   member (KIP-447)
+//	5   v2 clients: adds the group's partition to the transaction (KIP-890)
+//	6   topic IDs
+func (h *Handlers) txnOffsetCommit(ctx context.Context, r *Request, req *kmsg.TxnOffsetCommitRequest, resp *kmsg.TxnOffsetCommitResponse) {
+	c := h.newTxnCommit(req, &r.access)
+	if err := r.access.checkTransaction(req.TransactionalID, req.Group); err != nil {
+		c.refuse(err)
+		copyCommitResults(resp, c.resp)
+		return
+	}
+	var staleErr error
+	if c.unknown > 0 { // perhaps created through another node
+		staleErr = h.barrier(ctx)
+		c = h.newTxnCommit(req, &r.access)
+	}
+	if len(c.into) > 0 {
+		codes, err := h.txnCommit(ctx, req, &c.known)
+		c.fill(codes, h.groupError("TxnOffsetCommit", req.Group, err))
+	}
+	if staleErr != nil {
+		c.makeRetriable()
+	}
+	copyCommitResults(resp, c.resp)
+}
+
+// newTxnCommit resolves the topics like an OffsetCommit.
+func (h *Handlers) newTxnCommit(req *kmsg.TxnOffsetCommitRequest, a *access) *commit {
+	plain := kmsg.NewPtrOffsetCommitRequest()
+	plain.Version = 9
+	if req.Version >= 6 {
+		plain.Version = 10
+	}
+	plain.Group, plain.Generation, plain.MemberID, plain.InstanceID = req.Group, req.Generation, req.MemberID, req.InstanceID
+	if req.Version < 3 {
+		plain.Generation = -1
+	}
+	plain.RetentionTimeMillis = -1
+	for i := range req.Topics {
+		t := kmsg.OffsetCommitRequestTopic{Topic: req.Topics[i].Topic, TopicID: req.Topics[i].TopicID}
+		for _, p := range req.Topics[i].Partitions {
+			row := kmsg.NewOffsetCommitRequestTopicPartition()
+			row.Partition, row.Offset, row.LeaderEpoch, row.Metadata = p.Partition, p.Offset, p.LeaderEpoch, p.Metadata
+			if req.Version < 2 {
+				row.LeaderEpoch = -1
+			}
+			t.Partitions = append(t.Partitions, row)
+		}
+		plain.Topics = append(plain.Topics, t)
+	}
+	return h.newCommit(plain, a)
+}
+
+func (h *Handlers) txnCommit(ctx context.Context, req *kmsg.TxnOffsetCommitRequest, known *group.Commit) ([][]int16, error) {
+	if req.Group == "" {
+		return nil, kafka.ErrInvalidGroupID
+	}
+	version := transactionVersion(req.Version, 5)
+	r := &group.TxnCommit{
+		Commit: *known, V2: version >= txn.V2,
+		Producer: kafka.Producer{ID: kafka.ProducerID(req.ProducerID), Epoch: kafka.ProducerEpoch(req.ProducerEpoch)},
+	}
+	agree := func(ctx context.Context) error {
+		topics, err := h.offsetsPartition(ctx, req.Group)
+		if err != nil {
+			return err
+		}
+		err = h.Txns.AddAnywhere(ctx, &txn.Add{ID: req.TransactionalID, Producer: r.Producer, Topics: topics, VerifyOnly: version < txn.V2, Version: version})
+		switch {
+		case kafka.CodeOf(err) == kafka.ErrTransactionAbortable.Code && req.Version < 4:
+			return kafka.ErrInvalidTxnState.With("%v", err)
+		case kafka.CodeOf(err) == kafka.ErrProducerFenced.Code:
+			return kafka.ErrInvalidProducerEpoch.With("%v", err)
+		}
+		return err
+	}
+	codes, err := h.Groups.TxnCommit(ctx, r, agree)
+	if coordinator.NeverBegun(err) && h.barrier(ctx) == nil {
+		codes, err = h.Groups.TxnCommit(ctx, r, agree)
+	}
+	return codes, err
+}
+
+func copyCommitResults(to *kmsg.TxnOffsetCommitResponse, from *kmsg.OffsetCommitResponse) {
+	for _, t := range from.Topics {
+		row := kmsg.TxnOffsetCommitResponseTopic{Topic: t.Topic, TopicID: t.TopicID}
+		for _, p := range t.Partitions {
+			row.Partitions = append(row.Partitions, kmsg.TxnOffsetCommitResponseTopicPartition{Partition: p.Partition, ErrorCode: p.ErrorCode})
+		}
+		to.Topics = append(to.Topics, row)
+	}
+}
+
+// offsetDelete (key 47, KIP-496). It may wait for a barrier, so it runs on the write side.
+func (h *Handlers) offsetDelete(ctx context.Context, r *Request, req *kmsg.OffsetDeleteRequest, resp *kmsg.OffsetDeleteResponse) {
+	if err := r.access.check(acl.Delete, acl.Group, req.Group); err != nil {
+		resp.ErrorCode = kafka.CodeOf(err)
+		return
+	}
+	ask, into, unknown := h.splitOffsetDelete(req, resp, &r.access)
+	if unknown {
+		staleErr := h.barrier(ctx)
+		if ask, into, unknown = h.splitOffsetDelete(req, resp, &r.access); unknown && staleErr != nil {
+			resp.Topics, resp.ErrorCode = nil, kafka.ErrCoordinatorLoadInProgress.Code // clients retry
+			return
+		}
+	}
+	queue := func() *coordinator.Promise[[][]int16] { return h.Groups.DeleteOffsets(req.Group, ask) }
+	codes, err := enqueue(nil, queue).wait(ctx, h)
+	if err != nil {
+		resp.Topics, resp.ErrorCode = nil, h.groupError("OffsetDelete", req.Group, err)
+		return
+	}
+	for i := range into {
+		for j := range into[i] {
+			into[i][j].ErrorCode = codes[i][j]
+		}
+	}
+}
+
+// splitOffsetDelete separates known and unknown partitions. into contains the response rows of the
+// known partitions.
+func (h *Handlers) splitOffsetDelete(req *kmsg.OffsetDeleteRequest, resp *kmsg.OffsetDeleteResponse, a *access) (
+	ask []group.FetchTopic, into [][]*kmsg.OffsetDeleteResponseTopicPartition, unknown bool,
+) {
+	resp.Topics = make([]kmsg.OffsetDeleteResponseTopic, len(req.Topics))
+	img := h.Store.Image()
+	for i := range req.Topics {
+		topic := img.Topic(req.Topics[i].Topic)
+		row := &resp.Topics[i]
+		row.Topic = req.Topics[i].Topic
+		row.Partitions = make([]kmsg.OffsetDeleteResponseTopicPartition, len(req.Topics[i].Partitions))
+		one := group.FetchTopic{Name: row.Topic}
+		var rows []*kmsg.OffsetDeleteResponseTopicPartition
+		allowed := a.may(acl.Read, acl.Topic, row.Topic)
+		for j := range row.Partitions {
+			p := &row.Partitions[j]
+			p.Partition = req.Topics[i].Partitions[j].Partition
+			if !allowed {
+				p.ErrorCode = kafka.ErrTopicAuthorizationFailed.Code
+				continue
+			}
+			if topic == nil || topic.Partitions.At(p.Partition) == nil {
+				p.ErrorCode, unknown = kafka.ErrUnknownTopicOrPartition.Code, true
+				continue
+			}
+			one.Partitions = append(one.Partitions, p.Partition)
+			rows = append(rows, p)
+		}
+		if len(rows) > 0 {
+			ask, into = append(ask, one), append(into, rows)
+		}
+	}
+	return ask, into, unknown
 }

@@ -108,6 +108,14 @@ func (h *Handlers) Lookup(key int16) (minVersion, maxVersion int16, ok bool) {
 	return 0, 0, false
 }
 
+// NewestVersion returns the newest version of an API; -1 for an unknown key.
+func NewestVersion(key int16) int16 {
+	if k := lookup(key); k != nil {
+		return k.MaxVersion
+	}
+	return -1
+}
+
 func lookup(key int16) *Key {
 	if key < 0 || int(key) >= len(byKey) || byKey[key] == 0 {
 		return nil

@@ -6,10 +6,10 @@
 // markers and aborted records needs the headers of batches, and the lag in seconds needs a record.
 // A list takes the first step for all groups, and the others only for its page.
 //
-// The lag of a share group has two parts: the unfinished records of its window (window.go), and the
-// log after the window, which is counted like any lag (queues.go). A window comes from the
-// partition's leader while it is in use (leaders.go), otherwise from the coordinator.
-// queue_waits.go says what holds such a group up.
+// The lag of a share group has two parts (queues.go): the unfinished records of its window, and the
+// log after the window, which is counted like any lag. A window comes from the partition's leader
+// while it is in use (leaders.go), otherwise from the coordinator. queue_waits.go says what holds
+// such a group up.
 //
 // State: [History] has the samples of the groups that clients have asked for.
 package lag

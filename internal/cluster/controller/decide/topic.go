@@ -8,10 +8,6 @@ import (
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
 
-// metadataTopic is the name of Kafka's metadata log. chronik has no such topic, and none may be
-// created.
-const metadataTopic = "__cluster_metadata"
-
 // createTopics creates topics, each of which succeeds or fails on its own. Checks, their order and
 // error codes are those of Kafka's controller. A topic that exists with the requested ID counts as
 // created: an earlier attempt succeeded.
@@ -71,8 +67,8 @@ func (s State) partitionsAsked(t metadata.CreateTopic) int {
 
 // createTopic returns nil if an earlier attempt has created the topic.
 func (s State) createTopic(t metadata.CreateTopic) (*pb.Record, error) {
-	if t.Name == metadataTopic {
-		return nil, kafka.ErrInvalidRequest.With("Creation of internal topic %s is prohibited.", metadataTopic)
+	if t.Name == kafka.ClusterMetadataTopic {
+		return nil, kafka.ErrInvalidRequest.With("Creation of internal topic %s is prohibited.", kafka.ClusterMetadataTopic)
 	}
 	if err := kafka.CheckTopicName(t.Name); err != nil {
 		return nil, err

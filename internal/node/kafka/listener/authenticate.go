@@ -103,8 +103,6 @@ func (c *connection) CheckDelegation() error {
 	return nil
 }
 
-const alterCredentialsKey = 51
-
 // endIfRevoked closes the connection if the client's credential no longer exists. The read side and
 // the write side call it for each request, so that no request is dispatched or answered once the
 // node knows of the removal.

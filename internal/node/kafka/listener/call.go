@@ -48,14 +48,7 @@ func (s *Server) Call(ctx context.Context, client *kafkaapi.Conn, clientID strin
 func (s *Server) chargeCall(ctx context.Context, quotas *quota.Client, r *kafkaapi.Request) error {
 	switch {
 	case strictMutations[r.Key] > 0 && quotas.Limited(quota.Mutations):
-		r.Mutate = func(partitions int) error {
-			now := s.opts.Clock.Now()
-			if d := s.quotas.Use(quotas, quota.Mutations, 0, now); d > 0 {
-				return mutationsExceeded(d)
-			}
-			s.quotas.Use(quotas, quota.Mutations, float64(partitions), now)
-			return nil
-		}
+		r.Mutate = s.refuseMutations(quotas)
 	case r.Key == fetchKey && quotas.Limited(quota.Fetch):
 		return s.awaitCall(ctx, quotas, quota.Fetch, "consumer_byte_rate")
 	case r.Key == produceKey && quotas.Limited(quota.Produce):

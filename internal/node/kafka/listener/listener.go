@@ -77,7 +77,6 @@ func (s *Server) Certificates() []*certs.Source {
 
 // accept accepts connections until the listener is closed.
 func (s *Server) accept(l *listener) {
-	defer s.goroutines.Done()
 	var warned time.Time
 	for {
 		conn, err := l.Accept()

@@ -4,6 +4,8 @@ import (
 	"net"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"chronik/internal/base/clock"
 	"chronik/internal/base/wire"
 )
@@ -80,31 +82,16 @@ func (s *Server) responsesOver() bool {
 // cluster or the request. For Fetch, whose records are not copied, it goes by the connection's
 // previous response.
 func (c *connection) responseGrows(key int16) bool {
-	switch key {
-	case produceKey, apiVersionsKey, offsetCommitKey, findCoordinatorKey, joinGroupKey, heartbeatKey, leaveGroupKey, syncGroupKey, initProducerIDKey,
-		consumerGroupHeartbeatKey, shareGroupHeartbeatKey, shareAcknowledgeKey, streamsGroupHeartbeatKey:
+	switch kmsg.Key(key) {
+	case kmsg.Produce, kmsg.ApiVersions, kmsg.OffsetCommit, kmsg.FindCoordinator, kmsg.JoinGroup, kmsg.Heartbeat,
+		kmsg.LeaveGroup, kmsg.SyncGroup, kmsg.InitProducerID, kmsg.ConsumerGroupHeartbeat, kmsg.ShareGroupHeartbeat,
+		kmsg.ShareAcknowledge, kmsg.StreamsGroupHeartbeat:
 		return false
-	case fetchKey, shareFetchKey:
+	case kmsg.Fetch, kmsg.ShareFetch:
 		return !c.smallFetch
 	}
 	return true
 }
-
-const (
-	fetchKey                  = 1
-	offsetCommitKey           = 8
-	findCoordinatorKey        = 10
-	joinGroupKey              = 11
-	heartbeatKey              = 12
-	leaveGroupKey             = 13
-	syncGroupKey              = 14
-	initProducerIDKey         = 22
-	consumerGroupHeartbeatKey = 68
-	shareGroupHeartbeatKey    = 76
-	shareFetchKey             = 78
-	shareAcknowledgeKey       = 79
-	streamsGroupHeartbeatKey  = 88
-)
 
 // fetches reports whether the API returns records.
 func fetches(key int16) bool { return key == fetchKey || key == shareFetchKey }

@@ -15,8 +15,13 @@ import (
 )
 
 const (
-	produceKey     = 0
-	apiVersionsKey = 18
+	produceKey               = 0
+	fetchKey                 = 1
+	metadataKey              = 3
+	apiVersionsKey           = 18
+	alterCredentialsKey      = 51
+	shareFetchKey            = 78
+	streamsGroupHeartbeatKey = 88
 	// minProduceVersion is the lowest supported version of Produce. Lower versions are advertised,
 	// because old versions of librdkafka do not compress otherwise (KAFKA-18659), but the response
 	// is UNSUPPORTED_VERSION.

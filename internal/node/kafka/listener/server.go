@@ -116,10 +116,9 @@ func (s *Server) Addrs() []net.Addr {
 func (s *Server) Run(ctx context.Context) {
 	s.ctx = ctx
 	s.responders.start()
-	s.goroutines.Add(1 + len(s.listeners))
-	go s.sweep()
+	s.goroutines.Go(s.sweep)
 	for _, l := range s.listeners {
-		go s.accept(l)
+		s.goroutines.Go(func() { s.accept(l) })
 	}
 	<-ctx.Done()
 	for _, c := range s.stopAccepting() {

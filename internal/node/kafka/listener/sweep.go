@@ -42,7 +42,6 @@ type sweepState struct {
 // closes connections that have never sent a request. The sweeper replaces deadlines on every read
 // and write, which would need a timer for each request.
 func (s *Server) sweep() {
-	defer s.goroutines.Done()
 	ticker := s.opts.Clock.NewTicker(sweepInterval)
 	defer ticker.Stop()
 	for {
@@ -113,11 +112,7 @@ func (s *Server) disconnect(c *connection, why string, counter *atomic.Int64) {
 	}
 	s.opts.Logger.Log(s.ctx, level, "connection closed: "+why, "remote", c.api.Remote, "listener", c.api.Listener)
 	// Closing waits for a sendfile call in progress, which may wait for a slow disk.
-	s.goroutines.Add(1)
-	go func() {
-		defer s.goroutines.Done()
-		c.abort()
-	}()
+	s.goroutines.Go(c.abort)
 }
 
 // silent reports whether a client has sent no request within the time of a handshake.

@@ -55,8 +55,8 @@ func (c *connection) charge(it *inflight, size int) {
 	case c.quotas == nil:
 	case strictMutations[it.key] > 0 && c.quotas.Limited(quota.Mutations):
 		it.request.Mutate = c.limitMutations(it, it.version >= strictMutations[it.key])
-	case (it.key == metadataKey || it.key == streamsHeartbeatKey) && c.quotas.Limited(quota.Mutations):
-		it.request.Mutate = c.limitCreations(it)
+	case (it.key == metadataKey || it.key == streamsGroupHeartbeatKey) && c.quotas.Limited(quota.Mutations):
+		it.request.Mutate = s.refuseMutations(it.quotas) // these create topics as a side effect
 	case it.key == produceKey:
 		it.request.OverQuota = c.chargeProduce(it, size)
 	case fetches(it.key) && c.quotas.Limited(quota.Fetch):
@@ -115,22 +115,16 @@ func (c *connection) limitMutations(it *inflight, strict bool) func(partitions i
 	}
 }
 
-// The requests that create topics as a side effect.
-const (
-	metadataKey         = 3
-	streamsHeartbeatKey = 88
-)
-
-// limitCreations returns the function that charges the client for topics that such a request
-// creates. As in Apache Kafka, the client does not pause if its quota is exceeded: the topic is
-// missing, and the client asks again. The function runs on the write side.
-func (c *connection) limitCreations(it *inflight) func(partitions int) error {
+// refuseMutations is like limitMutations, but the client does not pause if its quota is exceeded.
+// This is for clients without a connection and, as in Apache Kafka, for topics that are created as
+// a side effect: the topic is missing, and the client asks again.
+func (s *Server) refuseMutations(quotas *quota.Client) func(partitions int) error {
 	return func(partitions int) error {
-		now := c.server.opts.Clock.Now()
-		if d := c.server.quotas.Use(it.quotas, quota.Mutations, 0, now); d > 0 && partitions > 0 {
+		now := s.opts.Clock.Now()
+		if d := s.quotas.Use(quotas, quota.Mutations, 0, now); d > 0 && partitions > 0 {
 			return mutationsExceeded(d)
 		}
-		c.server.quotas.Use(it.quotas, quota.Mutations, float64(partitions), now)
+		s.quotas.Use(quotas, quota.Mutations, float64(partitions), now)
 		return nil
 	}
 }

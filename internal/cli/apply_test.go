@@ -271,3 +271,23 @@ func TestApplyFilesDiffer(t *testing.T) {
 		awaitHealth(t, web[0], `"ok"`, true)
 	})
 }
+
+// An import stores what another registry holds, also if this one cannot parse it.
+func TestApplyReadsExportOfForeignSchemas(t *testing.T) {
+	clitest.Bubble(t, func(t testing.TB) {
+		source, empty := openNode(t), openNode(t)
+		runSteps(t, source, []step{{args: "schema import -", want: "imported 2 versions", stdin: `{"exportFormat": 1, "versions": [
+			{"subject": "plugin", "version": 1, "id": 1, "schemaType": "Thrift", "schema": "struct A {}"},
+			{"subject": "latest", "version": 1, "id": 2, "schemaType": "JSON", "schema": "{\"$ref\":\"a\"}",
+				"references": [{"name": "a", "subject": "gone", "version": -1}]}]}`}})
+		file := exportedState(t, source)
+		runSteps(t, source, []step{{stdin: file, args: "apply - --dry-run", want: "=no changes\n"}})
+		runSteps(t, empty, []step{
+			{stdin: file, args: "apply -", want: "only as text"},
+			{args: "export", want: "=" + file},
+			{stdin: "schemas: {s: {versions: [{type: thrift, schema: x}]}}", args: "apply -", code: 2, want: "want avro, protobuf or json"},
+			{stdin: "schemas: {s: {versions: [{schema: x, references: [{name: a, subject: b, version: -1}]}]}}", args: "apply -", code: 2,
+				want: "-1 is out of range"},
+		})
+	})
+}

@@ -232,7 +232,7 @@ func (d *Difference) planImport(scopes []string, prune bool) {
 			}
 		}
 	}
-	p := newPlan(from, d.have, false, false)
+	p := newPlan(from, d.have, false, d.dry != nil)
 	p.findUnparsed(d.dry != nil)
 	for _, conflict := range p.conflicts[:min(len(p.conflicts), conflictsShown)] {
 		place := places[conflictOf(conflict, from)]

@@ -19,6 +19,9 @@ import (
 // defaultContext is the registry's name for the context whose scope is "".
 const defaultContext = ":.:"
 
+// knownTypes are the types that a file may spell in any case. "" stands for Avro.
+var knownTypes = []schema.Type{"", schema.Avro, schema.Protobuf, schema.JSON}
+
 func (r *reader) subjects(v value) map[string]Subject {
 	subjects := map[string]Subject{}
 	for _, e := range r.entries(v) {
@@ -66,18 +69,23 @@ func (r *reader) version(v value, name string) Version {
 		Metadata: r.object(f["metadata"]), RuleSet: r.object(f["rule-set"]), Deleted: r.flag(f["deleted"]),
 		Version: int32(r.count(f["version"], math.MaxInt32)), ID: int32(r.count(f["id"], math.MaxInt32)),
 	}
+	// A version with an ID is stored as another registry had it. It may have the type of a plug-in,
+	// or refer to a version that does not exist, such as -1.
+	imported := s.ID != 0 && s.Text != ""
+	known := slices.Contains(knownTypes, s.Type)
+	if !known {
+		s.Type = schema.Type(f["type"].Value)
+	}
 	for _, item := range r.items(f["references"]) {
 		f := r.fields(item, "name", "subject", "version")
 		if len(f) < 3 {
 			r.fail(item, "want name, subject and version")
 		}
-		s.References = append(s.References, schemas.Reference{
-			Name: r.name(f["name"]), Subject: r.name(f["subject"]), Version: int32(r.count(f["version"], math.MaxInt32)),
-		})
+		s.References = append(s.References, r.reference(f, imported))
 	}
 	switch file := r.name(f["file"]); {
 	case r.failures > before:
-	case !slices.Contains([]schema.Type{"", schema.Avro, schema.Protobuf, schema.JSON}, s.Type):
+	case !known && !imported:
 		r.fail(f["type"], "want avro, protobuf or json, not %s", describe(f["type"]))
 	case (file == "") == (s.Text == ""):
 		r.fail(v, "want either file or schema")
@@ -88,6 +96,19 @@ func (r *reader) version(v value, name string) Version {
 	}
 	s.Type = cmp.Or(s.Type, schema.Avro)
 	return Version{v.Place, s}
+}
+
+func (r *reader) reference(f map[string]value, imported bool) schemas.Reference {
+	if !imported {
+		return schemas.Reference{Name: r.name(f["name"]), Subject: r.name(f["subject"]), Version: int32(r.count(f["version"], math.MaxInt32))}
+	}
+	name, _ := r.text(f["name"])
+	target, _ := r.text(f["subject"])
+	version, _ := r.integer(f["version"])
+	if version != int64(int32(version)) {
+		r.fail(f["version"], "%d is out of range", version)
+	}
+	return schemas.Reference{Name: name, Subject: target, Version: int32(version)}
 }
 
 func (r *reader) schemaFile(v value, s *subject.Version) {
@@ -160,7 +181,11 @@ func versionNode(v subject.Version) *yaml.Node {
 	if v.Deleted {
 		put(m, "deleted", plain(true))
 	}
-	put(m, "type", text(strings.ToLower(string(v.Type))))
+	if name := string(v.Type); slices.Contains(knownTypes, v.Type) {
+		put(m, "type", text(strings.ToLower(name)))
+	} else {
+		put(m, "type", text(name))
+	}
 	if len(v.References) > 0 {
 		list := put(m, "references", &yaml.Node{Kind: yaml.SequenceNode})
 		for _, r := range v.References {

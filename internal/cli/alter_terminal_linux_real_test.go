@@ -63,6 +63,8 @@ func TestDeletionsAskOnATerminal(t *testing.T) {
 		{args: "topic create empty purged"},
 		{stdin: "a\n", args: "produce scripted"},
 		{stdin: "a\n", args: "produce captured"},
+		{args: "group reset-offsets jobs --share --topic t --to 2"},
+		{args: "group reset-offsets done --share --topic t --to end"},
 		{args: "link create --topics linked " + source},
 	})
 	testkit.Eventually(t, "the link has created its topic", func() bool {
@@ -77,6 +79,11 @@ func TestDeletionsAskOnATerminal(t *testing.T) {
 		code         int
 		want         string
 	}{
+		{"group config jobs -c chronik.share.hold.retention=false", "no", 1, "jobs has 6 unfinished records"},
+		{"group config jobs -c chronik.share.hold.retention=false", "yes", 0, "altered jobs"},
+		{"group delete done jobs", "no", 1, "jobs has 6 unfinished records"},
+		{"group delete done", "", 0, "deleted done"},
+		{"group delete jobs", "yes", 0, "deleted jobs"},
 		{"topic delete empty t", "no", 1, "t: this deletes about 8 of 8 records now"},
 		{"topic delete empty", "", 0, "deleted empty"},
 		{"topic delete missing", "", 1, "UNKNOWN_TOPIC"},

@@ -85,7 +85,8 @@ A command names on standard error each flag that has no effect; ´bench´ refuse
 ## Questions
 
 ´topic alter´, ´topic delete´, ´link resume´, ´link delete´ and ´region discard´ ask before they delete
-records, if standard input and standard error are terminals. ´--yes´ skips the question. ´apply´ has
+records, if standard input and standard error are terminals. ´group delete´ and ´group config´ ask
+before they let retention delete a queue's unfinished records. ´--yes´ skips the question. ´apply´ has
 [its own rule](apply.md#deletions).
 
 ## Connection flags

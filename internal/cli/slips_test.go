@@ -100,6 +100,31 @@ func TestEstimatesLeaveOutUnfinishedJobs(t *testing.T) {
 	})
 }
 
+func TestEndOfAHoldCountsUnfinishedJobs(t *testing.T) {
+	clitest.Bubble(t, func(t testing.TB) {
+		addr, _ := oldAndNew(t)
+		const hold, six = "group config w -c chronik.share.hold.retention=", "group w has 6 unfinished records in t; after this change, retention"
+		const file = "groups: {w: {config: {chronik.share.hold.retention: false}}}"
+		runSteps(t, addr, []step{
+			{stdin: strings.Replace(file, "w:", "new:", 1), args: "apply -", want: "1 change\napplied"},
+			{args: "group reset-offsets w --share --topic t --to 2"},
+			{args: "group reset-offsets done --share --topic t --to end"},
+			{args: "group reset-offsets plain --topic t --to start"},
+			{args: hold + "false --dry-run", want: six},
+			{stdin: file, args: "apply -", code: 1, want: "! DELETES RECORDS: " + six},
+			{args: hold + "false", want: six}, // a script is not asked
+			{args: hold + "true"},
+			{args: "group config w --delete-config chronik.share.hold.retention", want: six},
+			{args: "group delete w", want: "deleted w\nchronik: " + six},
+		})
+		for _, args := range []string{"group config done -c chronik.share.hold.retention=false", "group delete done plain"} {
+			if code, _, errs := run(t, strings.Fields(args)...); code != 0 || strings.Contains(errs, "unfinished") {
+				t.Errorf("%s: exit code %d: %s", args, code, errs)
+			}
+		}
+	})
+}
+
 func TestPositionsFarBeyondTheEndAreRefused(t *testing.T) {
 	clitest.Bubble(t, func(t testing.TB) {
 		addr, web := oldAndNew(t)

@@ -79,6 +79,9 @@ func (p *plan) planGroups(ctx context.Context) error {
 		it, after := p.compareConfig(admin.Group, name, config.GroupKey, have[name].own, p.want.Groups[name])
 		if it.change != nil && p.admitDeadLetterTopic(p.want.Groups[name].Place, it.part) {
 			it.Details = append(it.Details, group.ConfigNotes(ctx, p.Client, it.part, have[name].own, after)...)
+			if loss := group.HoldLoss(ctx, p.Client, name, have[name].own, after); loss != "" {
+				it.loses(loss)
+			}
 			items = append(items, it)
 		}
 	}

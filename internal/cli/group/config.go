@@ -12,6 +12,7 @@ import (
 	"chronik/internal/base/config"
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/exit"
+	"chronik/internal/cli/fetch"
 	"chronik/internal/cli/input"
 	"chronik/internal/cli/output"
 	"chronik/internal/node/admin"
@@ -20,11 +21,15 @@ import (
 func newConfig(c *connect.Flags) *cobra.Command {
 	var set, unset []string
 	var dryRun bool
+	var question input.Question
 	cmd := &cobra.Command{
 		Use:   "config GROUP",
 		Short: "Show or change a group's configuration",
 		Long: `Config shows the keys of a group with their values, or changes them. The group
-need not exist yet. If a key is refused, nothing is changed.`,
+need not exist yet. If a key is refused, nothing is changed.
+
+If retention will no longer wait for a share group, the command says how many
+records the group has not finished, and on a terminal asks first.`,
 		Example: `  chronik group config workers
   chronik group config workers -c share.auto.offset.reset=earliest \
     -c chronik.share.backoff.ms=1000
@@ -44,36 +49,57 @@ need not exist yet. If a key is refused, nothing is changed.`,
 			case c.JSON && len(values) > 0:
 				return exit.Usagef("--json is only for showing the configuration")
 			}
-			return c.Administer(cmd, func(ctx context.Context, a admin.Client) error {
-				if len(values) == 0 {
-					return showConfig(ctx, cmd, c, a, names[0])
-				}
-				change := admin.Setting(admin.Group, names[0], values)
-				// Without the check, a node would set the valid keys.
-				if err := admin.First(a.Dry(true).AlterConfigs(ctx, change)); err != nil {
-					return err
-				}
-				before, _ := Config(ctx, a, names[0]) // the user may lack DESCRIBE_CONFIGS
-				own := before.From(config.FromGroup)
-				for _, note := range ConfigNotes(ctx, a, change, own, admin.Applied(own, values)) {
-					output.Note(cmd, "%s", note)
-				}
-				if dryRun {
-					return output.Printf(cmd, "%s can be altered; nothing was changed\n", names[0])
-				}
-				if err := admin.First(a.AlterConfigs(ctx, change)); err != nil {
-					return err
-				}
-				return output.Printf(cmd, "altered %s\n", names[0])
-			})
+			if len(values) == 0 {
+				return c.Administer(cmd, func(ctx context.Context, a admin.Client) error { return showConfig(ctx, cmd, c, a, names[0]) })
+			}
+			return alterConfig(cmd, c, names[0], values, dryRun, question)
 		},
 	}
 	c.AddJSON(cmd)
+	question = input.AddQuestion(cmd)
 	f := cmd.Flags()
 	f.StringArrayVarP(&set, "config", "c", nil, "set `KEY=VALUE`; repeatable")
 	f.StringArrayVar(&unset, "delete-config", nil, "reset `KEY` to its default; repeatable")
 	f.BoolVar(&dryRun, "dry-run", false, "check the change, and change nothing")
 	return cmd
+}
+
+func alterConfig(cmd *cobra.Command, c *connect.Flags, group string, values map[string]*string, dryRun bool, question input.Question) error {
+	change, loss := admin.Setting(admin.Group, group, values), ""
+	err := c.Administer(cmd, func(ctx context.Context, a admin.Client) error {
+		// Without the check, a node would set the valid keys.
+		if err := admin.First(a.Dry(true).AlterConfigs(ctx, change)); err != nil {
+			return err
+		}
+		described, _ := Config(ctx, a, group) // the user may lack DESCRIBE_CONFIGS
+		before := described.From(config.FromGroup)
+		after := admin.Applied(before, values)
+		for _, note := range ConfigNotes(ctx, a, change, before, after) {
+			output.Note(cmd, "%s", note)
+		}
+		ctx, cancel := fetch.WithPatience(ctx)
+		defer cancel()
+		if loss = HoldLoss(ctx, a, group, before, after); loss != "" {
+			output.Note(cmd, "%s", loss)
+		}
+		return nil
+	})
+	switch {
+	case err != nil:
+		return err
+	case dryRun:
+		return output.Printf(cmd, "%s can be altered; nothing was changed\n", group)
+	case loss != "":
+		if err := question.Ask("alter " + group); err != nil {
+			return err
+		}
+	}
+	return c.Administer(cmd, func(ctx context.Context, a admin.Client) error { // with a new --timeout, after the answer
+		if err := admin.First(a.AlterConfigs(ctx, change)); err != nil {
+			return err
+		}
+		return output.Printf(cmd, "altered %s\n", group)
+	})
 }
 
 // configEntry is the value of a group key.

@@ -9,7 +9,6 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -113,32 +112,4 @@ func listGroups(ctx context.Context, client *kgo.Client, states, types []string)
 	}
 	slices.SortFunc(rows, func(a, b groupRow) int { return cmp.Compare(a.Group, b.Group) })
 	return rows, errors.Join(failed...)
-}
-
-func newDelete(c *connect.Flags) *cobra.Command {
-	return &cobra.Command{
-		Use:     "delete GROUP...",
-		Short:   "Delete empty groups, with their committed offsets",
-		Example: "  chronik group delete billing",
-		Args:    cobra.MinimumNArgs(1),
-		RunE: func(cmd *cobra.Command, groups []string) error {
-			return c.WithAdmin(cmd, func(ctx context.Context, adm *kadm.Client) error {
-				deleted, err := adm.DeleteGroups(ctx, groups...)
-				var failed []error
-				for _, name := range groups {
-					g, ok := deleted[name]
-					if !ok { // its coordinator has not responded
-						g.Err = cmp.Or[error](err, kerr.CoordinatorNotAvailable)
-					}
-					if g.Err != nil {
-						failed = append(failed, fmt.Errorf("delete group %s: %w", name, withMembers(name, g.Err)))
-						continue
-					}
-					err := output.Printf(cmd, "deleted %s\n", name)
-					failed = append(failed, err)
-				}
-				return errors.Join(failed...)
-			})
-		},
-	}
 }

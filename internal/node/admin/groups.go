@@ -38,7 +38,7 @@ func (g *Progress) Topics() []string {
 	return slices.Compact(each(g.Partitions(), func(p Partition) string { return p.Topic }))
 }
 
-// Progress describes a group, which need not exist.
+// Progress describes a group, which need not exist. The result is not nil even with an error.
 func (c Client) Progress(ctx context.Context, group string) (*Progress, error) {
 	g := &Progress{Group: group, Offsets: map[Partition]int64{}, lags: map[Partition]int64{}}
 	switch err := c.describeGroup(ctx, g); {

@@ -82,6 +82,10 @@ func (g *classic) transition(to State, now int64) {
 	g.previous, g.state, g.stateSince = g.state, to, now
 }
 
+func (g *classic) summary() summary {
+	return summary{classicType, g.protocolType, g.state.String(), len(g.members)}
+}
+
 func (g *classic) isConsumer() bool { return g.protocolType == consumerProtocol }
 
 // member is a member of a classic group.

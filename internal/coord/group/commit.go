@@ -49,7 +49,7 @@ func (m *Machine) Commit(tx *coordinator.Tx, r *Commit) ([][]int16, error) {
 	} else if ok {
 		return m.store(tx, r), nil
 	}
-	g := m.groups[r.Group]
+	g := m.classics[r.Group]
 	if g == nil {
 		switch {
 		case r.Generation < 0: // the group only has offsets
@@ -145,17 +145,13 @@ func javaLen(s string) int {
 	return n
 }
 
-// validateConsumerCommit checks who may commit offsets for a consumer group: a member, or an
-// administrator while the group is empty. A heartbeat can overtake a commit, so an earlier member
-// epoch is accepted for partitions that the member already had in that epoch (KIP-1251).
+// validateConsumerCommit checks a member's commit. A heartbeat can overtake a commit, so an earlier
+// member epoch is accepted for partitions that the member already had in that epoch (KIP-1251).
 func (m *Machine) validateConsumerCommit(g *consumerGroup, r *Commit) error {
-	if r.Generation < 0 && len(g.members) == 0 {
-		return nil
-	}
-	mb := g.members[r.MemberID]
+	mb, err := g.member(r.MemberID)
 	switch {
-	case mb == nil:
-		return kafka.ErrUnknownMemberID.With("Member %s is not a member of group %s.", r.MemberID, g.id)
+	case err != nil:
+		return err
 	case mb.classic == nil && r.Version < 9:
 		return kafka.ErrUnsupportedVersion.With("OffsetCommit version 9 or above must be used by members using the modern group protocol")
 	case r.Generation == mb.epoch:
@@ -189,4 +185,27 @@ func (mb *consumerMember) staleEpoch(epoch int32) error {
 		return kafka.ErrIllegalGeneration.With("generation %d does not match the member epoch %d of %s", epoch, mb.epoch, mb.id)
 	}
 	return kafka.ErrStaleMemberEpoch.With("member epoch %d does not match the member epoch %d of %s", epoch, mb.epoch, mb.id)
+}
+
+// checkHasOffsets returns GROUP_ID_NOT_FOUND for a share group, which has no committed offsets.
+func (m *Machine) checkHasOffsets(id string) error {
+	if _, ok := m.groups[id].(*shareGroup); ok {
+		return m.notOfType(id, consumerType)
+	}
+	return nil
+}
+
+// validateMemberCommit checks who commits offsets of a consumer or streams group: a member, or an
+// administrator while the group is empty. ok is false for any other ID.
+func (m *Machine) validateMemberCommit(r *Commit) (ok bool, err error) {
+	if g := m.groups[r.Group]; g != nil && g.removable() && r.Generation < 0 {
+		return true, nil
+	}
+	switch g := m.groups[r.Group].(type) {
+	case *consumerGroup:
+		return true, m.validateConsumerCommit(g, r)
+	case *streamsGroup:
+		return true, g.validateCommit(r)
+	}
+	return false, nil
 }

@@ -9,13 +9,6 @@ import (
 	"chronik/internal/coord/group/assign"
 )
 
-// Special member epochs.
-const (
-	epochJoin        = 0  // in a request: join or rejoin
-	epochLeave       = -1 // in a request: leave
-	epochStaticLeave = -2 // in a request and in the log: a static member has left temporarily
-)
-
 // memberState is the progress of a member towards its target assignment. The numbers are stored in
 // the log.
 type memberState int8
@@ -29,23 +22,16 @@ const (
 
 // consumerGroup is a group of the consumer protocol (KIP-848). During a migration it also has
 // members of the classic protocol.
-//
-// There are three epochs. The group epoch rises with every change that requires a new target
-// assignment. The target epoch is the group epoch for which the current target was computed. A
-// member's epoch is that of the last target for which it has given up all other partitions.
+// A member reaches a target once it has given up all other partitions.
 type consumerGroup struct {
-	id          string
-	epoch       int32
-	targetEpoch int32 // -1 for none
-	hash        int64 // hash of the subscribed topics' metadata in this epoch
+	memberTable[*consumerMember]       // the members are immutable
+	hash                         int64 // hash of the subscribed topics' metadata in this epoch
 	// partitionsHash is hash without racks. It is not stored: 0 after a load, until the
 	// subscriptions are resolved.
 	partitionsHash int64
 	legacy         bool // the log has a record of kind partitionMetadataKind
 
-	members map[string]*consumerMember // immutable values
-	order   []string                   // member IDs, sorted
-	static  map[string]string          // group.instance.id -> member ID
+	static  map[string]string // group.instance.id -> member ID
 	targets map[string]assign.Assignment
 	regexes map[string]resolvedRegex
 	// owners maps each partition to the member that is assigned the partition or has not yet
@@ -56,7 +42,6 @@ type consumerGroup struct {
 	// sizes. Such a member is removed at its next heartbeat.
 	unstorable map[string]int
 
-	stale       bool        // the subscribed topics may have changed
 	permissions Permissions // limit the matches of regular expressions; unknown after a replay
 }
 
@@ -87,19 +72,17 @@ type classicMember struct {
 }
 
 func newConsumerGroup(id string) *consumerGroup {
-	return &consumerGroup{
-		id: id, targetEpoch: -1, members: map[string]*consumerMember{}, static: map[string]string{},
-		targets: map[string]assign.Assignment{}, regexes: map[string]resolvedRegex{}, owners: map[kafka.TopicPartition]string{}, stale: true,
+	g := &consumerGroup{
+		static: map[string]string{}, targets: map[string]assign.Assignment{},
+		regexes: map[string]resolvedRegex{}, owners: map[kafka.TopicPartition]string{},
 	}
+	g.init(id, &consumerKinds)
+	return g
 }
 
 // put adds a member or replaces the member with the same ID.
 func (g *consumerGroup) put(mb *consumerMember) {
 	old := g.members[mb.id]
-	if old == nil {
-		i, _ := slices.BinarySearch(g.order, mb.id)
-		g.order = slices.Insert(g.order, i, mb.id)
-	}
 	if old != nil && old.instance != nil && g.static[*old.instance] == mb.id {
 		delete(g.static, *old.instance)
 	}
@@ -110,7 +93,7 @@ func (g *consumerGroup) put(mb *consumerMember) {
 		g.release(old)
 		g.own(mb)
 	}
-	g.members[mb.id] = mb
+	g.setMember(mb.id, mb)
 }
 
 // remove removes a member with its partitions and its target assignment.
@@ -120,9 +103,7 @@ func (g *consumerGroup) remove(id string) {
 		return
 	}
 	g.release(mb)
-	delete(g.members, id)
-	i, _ := slices.BinarySearch(g.order, id)
-	g.order = slices.Delete(g.order, i, i+1)
+	g.deleteMember(id)
 	if mb.instance != nil && g.static[*mb.instance] == id {
 		delete(g.static, *mb.instance)
 	}
@@ -210,6 +191,14 @@ func (g *consumerGroup) state() string {
 	return stateStable
 }
 
+func (g *consumerGroup) summary() summary {
+	return summary{consumerType, consumerProtocol, g.state(), len(g.members)}
+}
+
+func (g *consumerGroup) topicsChanged(names []string) {
+	g.stale = g.stale || names == nil || len(g.regexes) > 0 || slices.ContainsFunc(names, g.subscribesTo)
+}
+
 // settled reports whether all members, except absent static members, have their target assignment.
 func (g *consumerGroup) settled() bool {
 	if g.epoch > g.targetEpoch {
@@ -223,16 +212,16 @@ func (g *consumerGroup) settled() bool {
 	return true
 }
 
-// assignor returns the assignor that most members request, in a tie the first by name, or fallback
-// if no member requests an assignor.
-func (g *consumerGroup) assignor(fallback string) string {
+// assignorOf returns the assignor that most members request, in a tie the first by name, or the
+// default if no member requests an assignor.
+func (m *Machine) assignorOf(g *consumerGroup) string {
 	votes := map[string]int{}
 	for _, mb := range g.members { // in any order
 		if mb.assignor != nil {
 			votes[*mb.assignor]++
 		}
 	}
-	best := fallback
+	best := m.limits().Consumer(g.id).Assignors[0]
 	for _, name := range slices.Sorted(maps.Keys(votes)) {
 		if votes[name] > votes[best] || votes[best] == 0 {
 			best = name
@@ -267,13 +256,13 @@ func (g *consumerGroup) classicMembers() int {
 	return n
 }
 
-// shareWith is the number of members whose subscriptions shareTopics compares.
-const shareWith = 4
+// internAmong is the number of members whose subscriptions internTopics compares.
+const internAmong = 4
 
-// shareTopics returns another member's slice of the same topics, if there is one, to save memory:
+// internTopics returns another member's slice of the same topics, if there is one, to save memory:
 // members of one application usually have equal subscriptions, which can be long.
-func (g *consumerGroup) shareTopics(topics []string) []string {
-	for _, id := range g.order[:min(len(g.order), shareWith)] {
+func (g *consumerGroup) internTopics(topics []string) []string {
+	for _, id := range g.order[:min(len(g.order), internAmong)] {
 		if mb := g.members[id]; slices.Equal(mb.topics, topics) {
 			return mb.topics
 		}

@@ -16,14 +16,6 @@ import (
 // moves them towards their target assignment as a heartbeat does, SyncGroup returns their
 // assignment, and their generation is the member epoch.
 
-func rejoinKey(group, member string) coordinator.TimerKey {
-	return coordinator.TimerKey{Kind: "rejoin", A: group, B: member}
-}
-
-func resyncKey(group, member string) coordinator.TimerKey {
-	return coordinator.TimerKey{Kind: "resync", A: group, B: member}
-}
-
 // joinConsumer handles JoinGroup to a consumer group with members. The answer does not wait for
 // other members.
 func (m *Machine) joinConsumer(tx *coordinator.Tx, g *consumerGroup, r *JoinRequest) (*kmsg.JoinGroupResponse, error) {
@@ -68,8 +60,8 @@ func (m *Machine) joinConsumer(tx *coordinator.Tx, g *consumerGroup, r *JoinRequ
 		return nil, err
 	}
 	tx.Cancel(rejoinKey(g.id, id))
-	m.consumerSession(tx, g, id, millis(r.SessionTimeoutMillis))
-	m.fenceAfter(tx, resyncKey(g.id, id), g.id, id, millis(r.rebalanceTimeout()), "member did not sync in time", nil)
+	m.restartSession(tx, g, id, millis(r.SessionTimeoutMillis))
+	m.removeAfter(tx, g, resyncKey(g.id, id), millis(r.rebalanceTimeout()), "member did not sync in time", nil)
 	return classicJoined(after), nil
 }
 
@@ -108,17 +100,12 @@ func (g *consumerGroup) supportsClassic(r *JoinRequest) bool {
 // classicUpdate returns the change that a JoinGroup asks for, without applying the change.
 func (m *Machine) classicUpdate(g *consumerGroup, r *JoinRequest, id string, unknown bool, sub kmsg.ConsumerMemberMetadata) (memberUpdate, error) {
 	j := memberUpdate{old: g.members[id], known: true, owned: m.ownedBy(sub), reason: orEmpty(r.Reason)}
-	if r.InstanceID != nil {
-		current := g.members[g.static[*r.InstanceID]]
-		switch {
-		case !unknown:
-			if err := g.validateStatic(current, id, *r.InstanceID); err != nil {
-				return memberUpdate{}, err
-			}
-			j.old = current
-		case current != nil:
-			j.old, j.replaced = nil, current
+	if r.InstanceID != nil && !unknown {
+		if _, err := g.find(id, r.InstanceID); err != nil {
+			return memberUpdate{}, err
 		}
+	} else if current := g.members[staticID(g, r.InstanceID)]; r.InstanceID != nil && current != nil {
+		j.old, j.replaced = nil, current
 	}
 	next := j.base(id)
 	next.instance = cmp.Or(r.InstanceID, next.instance)
@@ -126,7 +113,7 @@ func (m *Machine) classicUpdate(g *consumerGroup, r *JoinRequest, id string, unk
 	if t := r.rebalanceTimeout(); t != -1 {
 		next.rebalanceTimeout = t
 	}
-	next.topics, next.regex = g.shareTopics(sortedSet(sub.Topics)), ""
+	next.topics, next.regex = g.internTopics(sortedSet(sub.Topics)), ""
 	next.clientID, next.clientHost = r.ClientID, r.ClientHost
 	next.classic = &classicMember{sessionTimeout: r.SessionTimeoutMillis, protocols: r.protocols}
 	j.next = &next
@@ -157,15 +144,14 @@ func parseSubscription(metadata []byte) (kmsg.ConsumerMemberMetadata, bool) {
 
 // find returns the member with the ID and, if it is static, with the group.instance.id.
 func (g *consumerGroup) find(id string, instance *string) (*consumerMember, error) {
-	mb := g.members[id]
-	if instance != nil {
-		mb = g.members[g.static[*instance]]
-		if err := g.validateStatic(mb, id, *instance); err != nil {
-			return nil, err
-		}
+	if instance == nil {
+		return g.member(id)
 	}
+	mb := g.members[g.static[*instance]]
 	if mb == nil {
-		return nil, kafka.ErrUnknownMemberID.With("Member %s is not a member of group %s.", id, g.id)
+		return nil, kafka.ErrUnknownMemberID.With("Instance id %s is unknown.", *instance)
+	} else if mb.id != id {
+		return nil, kafka.ErrFencedInstanceID.With("Static member %s with instance id %s was fenced by member %s.", id, *instance, mb.id)
 	}
 	return mb, nil
 }
@@ -196,7 +182,7 @@ func (m *Machine) syncConsumer(tx *coordinator.Tx, g *consumerGroup, r *SyncRequ
 		return nil, kafka.ErrRebalanceInProgress
 	}
 	tx.Cancel(resyncKey(g.id, mb.id))
-	m.consumerSession(tx, g, mb.id, millis(mb.classic.sessionTimeout))
+	m.restartSession(tx, g, mb.id, millis(mb.classic.sessionTimeout))
 	resp := kmsg.NewPtrSyncGroupResponse()
 	resp.ProtocolType, resp.Protocol = r.ProtocolType, r.Protocol
 	resp.MemberAssignment = m.classicAssignment(mb.assigned.partitions(), mb.classic.protocols[0].metadata)
@@ -207,7 +193,7 @@ func (m *Machine) syncConsumer(tx *coordinator.Tx, g *consumerGroup, r *SyncRequ
 // timeout is already running.
 func (m *Machine) expectRejoin(tx *coordinator.Tx, g *consumerGroup, mb *consumerMember) {
 	if key := rejoinKey(g.id, mb.id); !tx.Scheduled(key) {
-		m.fenceAfter(tx, key, g.id, mb.id, millis(mb.rebalanceTimeout), "member did not join again in time", nil)
+		m.removeAfter(tx, g, key, millis(mb.rebalanceTimeout), "member did not join again in time", nil)
 	}
 }
 
@@ -244,7 +230,7 @@ func (m *Machine) heartbeatConsumer(tx *coordinator.Tx, g *consumerGroup, r *kms
 	if r.Generation != mb.epoch {
 		return kafka.ErrIllegalGeneration.With("member %s of group %s is in epoch %d", mb.id, g.id, mb.epoch)
 	}
-	m.consumerSession(tx, g, mb.id, millis(mb.classic.sessionTimeout))
+	m.restartSession(tx, g, mb.id, millis(mb.classic.sessionTimeout))
 	if mb.epoch < g.epoch || mb.state == memberUnrevoked || mb.state == memberUnreleased && !g.waits(mb) {
 		m.expectRejoin(tx, g, mb)
 		return kafka.ErrRebalanceInProgress
@@ -269,7 +255,7 @@ func (g *consumerGroup) waits(mb *consumerMember) bool {
 // the consumer protocol, as in Kafka 4.3.
 func (m *Machine) leaveConsumer(tx *coordinator.Tx, g *consumerGroup, leaving []kmsg.LeaveGroupRequestMember) []kmsg.LeaveGroupResponseMember {
 	rows := make([]kmsg.LeaveGroupResponseMember, 0, len(leaving))
-	var removed []*consumerMember
+	var removed []string
 	why, reason := "member left", ""
 	for i := range leaving {
 		row := kmsg.NewLeaveGroupResponseMember()
@@ -288,13 +274,15 @@ func (m *Machine) leaveConsumer(tx *coordinator.Tx, g *consumerGroup, leaving []
 			if leaving[i].Reason != nil {
 				reason = *leaving[i].Reason
 			}
-			if !slices.Contains(removed, mb) {
-				removed = append(removed, mb)
+			if !slices.Contains(removed, mb.id) {
+				removed = append(removed, mb.id)
 			}
 		}
 		rows = append(rows, row)
 	}
-	m.fence(tx, g, removed, why, reason)
+	if removed != nil {
+		m.removeMembers(tx, g, removed, why, reason)
+	}
 	return rows
 }
 

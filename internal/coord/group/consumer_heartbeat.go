@@ -82,7 +82,7 @@ func (m *Machine) ConsumerHeartbeat(tx *coordinator.Tx, r *ConsumerHeartbeatRequ
 	if upgrade != nil {
 		upgrade(tx)
 	}
-	m.consumers[g.id] = g
+	m.groups[g.id] = g
 	if j.next.regex != "" && r.Permissions.ACLs != g.permissions.ACLs { // as in Kafka, the permissions of one member apply to the group
 		g.permissions, g.stale = r.Permissions, true
 	}
@@ -94,7 +94,7 @@ func (m *Machine) ConsumerHeartbeat(tx *coordinator.Tx, r *ConsumerHeartbeatRequ
 		tx.Cancel(rejoinKey(g.id, after.id))
 		tx.Cancel(resyncKey(g.id, after.id))
 	}
-	m.consumerSession(tx, g, after.id, c.SessionTimeout)
+	m.restartSession(tx, g, after.id, c.SessionTimeout)
 	m.watchRevocation(tx, g, before, after)
 	resp := kmsg.NewPtrConsumerGroupHeartbeatResponse()
 	resp.MemberID, resp.MemberEpoch = &after.id, after.epoch
@@ -155,13 +155,13 @@ func validateHeartbeat(r *ConsumerHeartbeatRequest, c *ConsumerLimits) error {
 // consumerFor returns the group of a heartbeat, or a new group for a member that joins. If upgrade
 // is not nil, upgrade replaces a classic group by g and must be called before any other change.
 func (m *Machine) consumerFor(r *ConsumerHeartbeatRequest, limits *Limits, c *ConsumerLimits) (g *consumerGroup, upgrade func(*coordinator.Tx), err error) {
-	if g := m.consumers[r.Group]; g != nil {
+	if g := m.consumer(r.Group); g != nil {
 		return g, nil, nil
 	}
-	old := m.groups[r.Group]
+	old := m.classics[r.Group]
 	switch {
-	case m.others[r.Group] != nil:
-		return nil, nil, m.notConsumer(r.Group)
+	case m.groups[r.Group] != nil:
+		return nil, nil, m.notOfType(r.Group, consumerType)
 	case old == nil && r.MemberEpoch != epochJoin:
 		return nil, nil, kafka.ErrGroupIDNotFound.With("Consumer group %s not found.", r.Group)
 	case old == nil:
@@ -185,9 +185,12 @@ type memberUpdate struct {
 // memberUpdate returns the change that a heartbeat asks for, without applying the change.
 func (g *consumerGroup) memberUpdate(r *ConsumerHeartbeatRequest) (j memberUpdate, err error) {
 	j.owned, j.known = r.owned()
-	if r.InstanceID == nil {
-		j.old, err = g.dynamic(r)
-	} else {
+	switch {
+	case r.MemberEpoch != epochJoin:
+		j.old, err = g.find(r.MemberID, r.InstanceID)
+	case r.InstanceID == nil:
+		j.old = g.members[r.MemberID]
+	default:
 		j.old, j.replaced, err = g.staticFor(r)
 	}
 	if err != nil {
@@ -206,7 +209,7 @@ func (g *consumerGroup) memberUpdate(r *ConsumerHeartbeatRequest) (j memberUpdat
 		next.rebalanceTimeout = r.RebalanceTimeoutMillis
 	}
 	if r.SubscribedTopicNames != nil {
-		next.topics = g.shareTopics(sortedSet(r.SubscribedTopicNames))
+		next.topics = g.internTopics(sortedSet(r.SubscribedTopicNames))
 	}
 	if r.SubscribedTopicRegex != nil {
 		next.regex = *r.SubscribedTopicRegex
@@ -216,24 +219,11 @@ func (g *consumerGroup) memberUpdate(r *ConsumerHeartbeatRequest) (j memberUpdat
 	return j, nil
 }
 
-func (g *consumerGroup) dynamic(r *ConsumerHeartbeatRequest) (*consumerMember, error) {
-	mb := g.members[r.MemberID]
-	if mb == nil && r.MemberEpoch != epochJoin {
-		return nil, kafka.ErrUnknownMemberID.With("Member %s is not a member of group %s.", r.MemberID, g.id)
-	}
-	return mb, nil
-}
-
-// staticFor returns the member with the request's group.instance.id. The result is in same if the
-// request comes from that member, and in replaced if the sender takes its place.
+// staticFor returns the member with the group.instance.id of a request to join. The result is in
+// same if the request comes from that member, and in replaced if the sender takes its place.
 func (g *consumerGroup) staticFor(r *ConsumerHeartbeatRequest) (same, replaced *consumerMember, err error) {
 	current := g.members[g.static[*r.InstanceID]]
 	switch {
-	case r.MemberEpoch != epochJoin:
-		if err := g.validateStatic(current, r.MemberID, *r.InstanceID); err != nil {
-			return nil, nil, err
-		}
-		return current, nil, nil
 	case current == nil:
 		return g.members[r.MemberID], nil, nil
 	case current.id == r.MemberID:
@@ -245,16 +235,6 @@ func (g *consumerGroup) staticFor(r *ConsumerHeartbeatRequest) (same, replaced *
 			"is owned by %s member.", r.MemberID, *r.InstanceID, current.id)
 	}
 	return nil, current, nil
-}
-
-func (g *consumerGroup) validateStatic(current *consumerMember, member, instance string) error {
-	switch {
-	case current == nil:
-		return kafka.ErrUnknownMemberID.With("Instance id %s is unknown.", instance)
-	case current.id != member:
-		return kafka.ErrFencedInstanceID.With("Static member %s with instance id %s was fenced by member %s.", member, instance, current.id)
-	}
-	return nil
 }
 
 // validateEpoch fences a member with an unexpected epoch. The previous epoch is valid if the member

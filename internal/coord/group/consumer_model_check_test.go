@@ -12,7 +12,7 @@ import (
 // check fails if a partition has two owners, if a client owns a partition that the coordinator has
 // assigned to another, or if a member has to revoke a partition of its target assignment.
 func (w *model) check(before map[string]*consumerMember) {
-	g := w.m.consumers["g"]
+	g := w.m.consumer("g")
 	if g == nil {
 		w.checkClassic()
 		return
@@ -60,7 +60,7 @@ func (w *model) check(before map[string]*consumerMember) {
 
 // checkClassic fails if a partition has two owners in a generation.
 func (w *model) checkClassic() {
-	g := w.m.groups["g"]
+	g := w.m.classics["g"]
 	if g == nil {
 		return
 	}
@@ -83,7 +83,7 @@ func (w *model) checkClassic() {
 func (m *Machine) print() string {
 	var b strings.Builder
 	for _, id := range m.consumerIDs() {
-		g := m.consumers[id]
+		g := m.consumer(id)
 		fmt.Fprintf(&b, "consumer %s epoch %d target %d hash %x\n", id, g.epoch, g.targetEpoch, g.hash)
 		for _, member := range g.order {
 			mb := *g.members[member]
@@ -93,8 +93,8 @@ func (m *Machine) print() string {
 			fmt.Fprintf(&b, "  regex %s %v\n", pattern, g.regexes[pattern].topics)
 		}
 	}
-	for _, id := range slices.Sorted(maps.Keys(m.groups)) {
-		g := m.groups[id]
+	for _, id := range slices.Sorted(maps.Keys(m.classics)) {
+		g := m.classics[id]
 		if g.state == Stable || g.state == Empty {
 			fmt.Fprintf(&b, "classic %s %v %d members\n", id, g.state, len(g.members))
 		}
@@ -112,4 +112,6 @@ func printConsumer(mb *consumerMember) string {
 	return out
 }
 
-func (m *Machine) consumerIDs() []string { return slices.Sorted(maps.Keys(m.consumers)) }
+func (m *Machine) consumerIDs() []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(m.groups)), func(id string) bool { return m.consumer(id) == nil })
+}

@@ -154,7 +154,7 @@ func (w *model) syncedClassic(a *actor, lost bool) {
 		}
 	}
 	// Ignore an answer of an earlier generation.
-	if g := w.m.groups["g"]; g != nil && g.generation == a.epoch || w.m.consumers["g"] != nil {
+	if g := w.m.classics["g"]; g != nil && g.generation == a.epoch || w.m.consumer("g") != nil {
 		a.reconcile()
 	}
 }

@@ -121,7 +121,7 @@ func (w *model) fresh() {
 // do runs an operation and checks the invariants.
 func (w *model) do(op func(tx *coordinator.Tx)) {
 	before := map[string]*consumerMember{}
-	if g := w.m.consumers["g"]; g != nil {
+	if g := w.m.consumer("g"); g != nil {
 		before = maps.Clone(g.members)
 	}
 	w.Do(op)
@@ -174,7 +174,7 @@ func (w *model) restart() {
 	tx := coordinator.NewTx(w.Now, w.Timers)
 	w.m.Loaded(tx)
 	whole := w.m.print()
-	if b := before.groups["g"]; !missing && (b == nil || b.state == Stable) && whole != before.print() {
+	if b := before.classics["g"]; !missing && (b == nil || b.state == Stable) && whole != before.print() {
 		w.t.Fatalf("state after the replay:\n%s\nbefore:\n%s", whole, before.print())
 	}
 	w.replay(w.compacted(w.Log))
@@ -191,7 +191,7 @@ func (w *model) prefixes() {
 		cut := rapid.IntRange(0, len(w.Log)).Draw(w.t, "prefix")
 		w.replay(w.compacted(w.Log[:cut]))
 		for _, id := range w.m.consumerIDs() {
-			if twice := w.m.consumers[id].indexOwners(); len(twice) > 0 {
+			if twice := w.m.consumer(id).indexOwners(); len(twice) > 0 {
 				w.t.Fatalf("log with %d of %d records: %v have two owners\n%s", cut, len(w.Log), twice, w.m.print())
 			}
 		}
@@ -201,7 +201,7 @@ func (w *model) prefixes() {
 				w.Timers.Due(next)(coordinator.NewTx(next, w.Timers))
 			}
 		}
-		if g := w.m.consumers["g"]; g != nil && len(g.members) > 0 {
+		if g := w.m.consumer("g"); g != nil && len(g.members) > 0 {
 			w.t.Fatalf("members without heartbeats did not expire:\n%s", w.m.print())
 		}
 	}
@@ -444,7 +444,7 @@ func (w *model) heal() {
 	if len(owners) > 0 {
 		w.t.Fatalf("deleted partitions have owners: %v", owners)
 	}
-	if g := w.m.consumers["g"]; g != nil && g.state() != stateStable {
+	if g := w.m.consumer("g"); g != nil && g.state() != stateStable {
 		w.t.Fatalf("the group is in state %s, want Stable:\n%s", g.state(), w.m.print())
 	}
 }

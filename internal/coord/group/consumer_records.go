@@ -23,6 +23,8 @@ const (
 	regexKind             = 16
 )
 
+var consumerKinds = protocolKinds{epochKind, targetEpochKind, [...]int16{assignmentKind, targetKind, memberKind}, -1}
+
 func kindKey(kind int16, names ...string) []byte {
 	key := kbin.AppendInt16(nil, kind)
 	for _, name := range names {
@@ -102,11 +104,6 @@ func appendInts(b []byte, list []int32) []byte {
 	return b
 }
 
-// targetEpochRecord has the group epoch of the target assignment.
-func targetEpochRecord(g *consumerGroup) coordinator.Record {
-	return coordinator.Record{Key: kindKey(targetEpochKind, g.id), Value: noTags(kbin.AppendInt32(value(), g.targetEpoch))}
-}
-
 // targetRecord has a member's part of the target assignment.
 func targetRecord(group, member string, a assign.Assignment) coordinator.Record {
 	return coordinator.Record{Key: kindKey(targetKind, group, member), Value: noTags(appendAssignment(value(), a))}
@@ -177,7 +174,7 @@ func (g *consumerGroup) records(tx *coordinator.Tx) {
 	for _, id := range g.order {
 		tx.Append(targetRecord(g.id, id, g.targets[id]))
 	}
-	tx.Append(targetEpochRecord(g))
+	tx.Append(g.targetEpochRecord())
 	for _, id := range g.order {
 		tx.Append(assignmentRecord(g.id, g.members[id]))
 	}

@@ -42,7 +42,7 @@ func TestConsumerRecordBytes(t *testing.T) {
 		{"classic member", memberRecord("g", &classic), "0005 0001 67 0001 6d",
 			"0000 00 00 02 63 03 2f68 02 02 74 02 72 00000005 02 78 01 00 10 01 00000009 02 06 72616e6765 02 01 00 00"},
 		{"member tombstone", tombstone(memberKind, "g", "m"), "0005 0001 67 0001 6d", ""},
-		{"target epoch", targetEpochRecord(g), "0006 0001 67", "0000 00000006 00"},
+		{"target epoch", g.targetEpochRecord(), "0006 0001 67", "0000 00000006 00"},
 		{"target epoch tombstone", tombstone(targetEpochKind, "g"), "0006 0001 67", ""},
 		{"target", targetRecord("g", "m", a), "0007 0001 67 0001 6d", "0000 02 " + uuid + " 03 00000001 00000002 00 00"},
 		{"target tombstone", tombstone(targetKind, "g", "m"), "0007 0001 67 0001 6d", ""},
@@ -88,7 +88,7 @@ func TestConsumerRecordsOfOthers(t *testing.T) {
 			t.Fatalf("%s: %v", rec[0], err)
 		}
 	}
-	g := m.consumers["g"]
+	g := m.consumer("g")
 	mb := g.members["m"]
 	if g.epoch != 7 || g.targetEpoch != 7 || g.hash != 0 || !g.legacy || mb.state != memberUnknown || mb.regex != "" || mb.epoch != 3 {
 		t.Errorf("group %+v, member %+v", g, mb)

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"maps"
 
 	"github.com/twmb/franz-go/pkg/kbin"
 
@@ -12,118 +13,108 @@ import (
 	"chronik/internal/coord/group/assign"
 )
 
-// replayConsumer applies a record of a consumer group. Compaction removes records, so the replay
-// cannot rely on their order, only on the last record of each key and on tombstones.
-func (m *Machine) replayConsumer(kind int16, rec coordinator.Replayed) error {
-	key := fieldsOf(rec.Key[2:])
-	group, name := key.String(), ""
-	switch kind {
-	case memberKind, targetKind, assignmentKind, regexKind:
-		name = key.String()
-	}
-	if err := key.done(); err != nil {
-		return fmt.Errorf("key of kind %d: %w", kind, err)
-	}
-	if kind == regexKind && group == "" {
-		return m.replayMark(rec.Value)
-	}
-	g := m.consumers[group]
-	if rec.Value == nil {
-		if g != nil {
-			m.replayTombstone(g, kind, name)
-		}
-		return nil
-	}
-	if g == nil {
-		g = newConsumerGroup(group)
-		g.owners = nil // until indexOwners
-		m.consumers[group] = g
-		delete(m.others, group) // see replayedOther
-	}
-	f := valueOf(rec.Value)
-	apply := g.read(kind, name, f)
-	if err := f.done(); err != nil {
-		return fmt.Errorf("record of kind %d of consumer group %s (%q): %w", kind, group, name, err)
-	}
-	apply()
-	return nil
+func replayedConsumerGroup(id string) *consumerGroup {
+	g := newConsumerGroup(id)
+	g.owners = nil // until indexOwners
+	return g
 }
 
-// read reads a value and returns a function that applies it to the group. The function must be
-// called only if the whole value was valid.
-func (g *consumerGroup) read(kind int16, name string, f *fields) func() {
-	switch kind {
+func (g *consumerGroup) replay(key recordKey, f *fields) {
+	switch key.kind {
 	case epochKind:
-		return g.readEpoch(f)
+		epoch, hash := f.Int32(), int64(0)
+		if f.end(func(number uint32, content *fields) {
+			if number == tagMetadataHash {
+				hash = content.Int64()
+			}
+		}) {
+			g.epoch, g.hash = epoch, hash
+		}
 	case memberKind:
-		return g.readMember(name, f)
-	case targetEpochKind:
-		epoch := f.Int32()
-		f.tags(nil)
-		return func() { g.targetEpoch = epoch }
+		mb := g.replayed(key.name)
+		mb.instance, mb.rack, mb.clientID, mb.clientHost = f.CompactNullableString(), f.CompactNullableString(), f.CompactString(), f.CompactString()
+		mb.topics, mb.regex = g.internTopics(sortedSet(f.strings())), orEmpty(f.CompactNullableString())
+		mb.rebalanceTimeout, mb.assignor, mb.classic = f.Int32(), f.CompactNullableString(), nil
+		if f.end(mb.readClassic) {
+			g.put(mb)
+		}
 	case targetKind:
-		a := f.assignment()
-		f.tags(nil)
-		return func() { g.targets[name] = a }
+		if target := f.assignment(); f.end(nil) {
+			g.targets[key.name] = target
+		}
 	case assignmentKind:
-		return g.readAssignment(name, f)
+		mb := g.replayed(key.name)
+		mb.epoch, mb.previousEpoch, mb.state = f.Int32(), f.Int32(), memberState(f.Int8())
+		if mb.state < memberStable || mb.state > memberUnreleased {
+			mb.state = memberUnknown
+		}
+		if mb.assigned, mb.pending = f.epochAssignment(mb.epoch), f.epochAssignment(mb.epoch); f.end(nil) {
+			g.put(mb)
+		}
 	case regexKind:
-		r := resolvedRegex{topics: sortedSet(f.strings()), version: f.Int64(), time: f.Int64()}
-		f.tags(nil)
-		return func() { g.regexes[name] = r }
+		if r := (resolvedRegex{topics: sortedSet(f.strings()), version: f.Int64(), time: f.Int64()}); f.end(nil) {
+			g.regexes[key.name] = r
+		}
 	default: // partitionMetadataKind: the topics are resolved again
-		f.Src = nil
-		return func() { g.legacy = true }
+		g.legacy, f.Src = g.legacy || f.err == nil && f.Ok(), nil
 	}
 }
 
-func (g *consumerGroup) readEpoch(f *fields) func() {
-	epoch, hash := f.Int32(), int64(0)
-	f.tags(func(number uint32, content *fields) {
-		if number == tagMetadataHash {
-			hash = content.Int64()
-		}
+func (mb *consumerMember) readClassic(number uint32, content *fields) {
+	if number != tagClassic || content.Int8() < 0 {
+		return
+	}
+	mb.classic = &classicMember{sessionTimeout: content.Int32()}
+	content.items(func() {
+		mb.classic.protocols = append(mb.classic.protocols, protocol{content.CompactString(), bytes.Clone(content.CompactBytes())})
+		content.tags(nil)
 	})
-	return func() { g.epoch, g.hash = epoch, hash }
 }
 
-func (g *consumerGroup) readMember(id string, f *fields) func() {
-	instance, rack := f.CompactNullableString(), f.CompactNullableString()
-	clientID, clientHost := f.CompactString(), f.CompactString()
-	topics := sortedSet(f.strings())
-	pattern := f.CompactNullableString()
-	rebalance, assignor := f.Int32(), f.CompactNullableString()
-	var classic *classicMember
-	f.tags(func(number uint32, content *fields) {
-		if number != tagClassic || content.Int8() < 0 {
-			return
+func (g *consumerGroup) replayTombstone(key recordKey) {
+	switch name := key.name; key.kind {
+	case partitionMetadataKind:
+		g.legacy = false
+	case memberKind:
+		target, known := g.targets[name]
+		g.remove(name)
+		if known { // the target assignment has its own record
+			g.targets[name] = target
 		}
-		classic = &classicMember{sessionTimeout: content.Int32()}
-		content.items(func() {
-			classic.protocols = append(classic.protocols, protocol{content.CompactString(), bytes.Clone(content.CompactBytes())})
-			content.tags(nil)
-		})
-	})
-	return func() {
-		mb := g.replayed(id)
-		mb.instance, mb.rack, mb.clientID, mb.clientHost, mb.topics = instance, rack, clientID, clientHost, g.shareTopics(topics)
-		mb.rebalanceTimeout, mb.assignor, mb.classic, mb.regex = rebalance, assignor, classic, orEmpty(pattern)
-		g.put(mb)
+	case targetKind:
+		delete(g.targets, name)
+	case assignmentKind:
+		if mb := g.members[name]; mb != nil {
+			mb.epoch, mb.previousEpoch, mb.state, mb.assigned, mb.pending = 0, 0, memberStable, nil, nil
+		}
+	case regexKind:
+		delete(g.regexes, name)
 	}
 }
 
-func (g *consumerGroup) readAssignment(id string, f *fields) func() {
-	epoch, previous, state := f.Int32(), f.Int32(), memberState(f.Int8())
-	assigned, pending := f.epochAssignment(epoch), f.epochAssignment(epoch)
-	f.tags(nil)
-	if state < memberStable || state > memberUnreleased {
-		state = memberUnknown
+func (g *consumerGroup) loaded(m *Machine, tx *coordinator.Tx) bool {
+	maps.DeleteFunc(g.targets, func(member string, _ assign.Assignment) bool { return g.members[member] == nil })
+	if g.epoch == 0 && len(g.members) == 0 {
+		return false
 	}
-	return func() {
-		mb := g.replayed(id)
-		mb.epoch, mb.previousEpoch, mb.state, mb.assigned, mb.pending = epoch, previous, state, assigned, pending
-		g.put(mb)
+	if old := m.classics[g.id]; old != nil && len(old.members) > 0 {
+		m.logger.Info("log has both a classic and a consumer group, keeping the classic one", "group", g.id)
+		g.tombstones(tx) // otherwise these records would reappear after an upgrade
+		return false
 	}
+	for _, tp := range g.indexOwners() {
+		m.logger.Error("partition has two owners in the log", "group", g.id, "partition", tp.String())
+	}
+	session := m.limits().Consumer(g.id).SessionTimeout
+	for _, id := range g.order {
+		if mb := g.members[id]; mb.classic != nil {
+			m.restartSession(tx, g, id, millis(mb.classic.sessionTimeout))
+		} else {
+			m.restartSession(tx, g, id, session)
+			m.watchRevocation(tx, g, &consumerMember{}, mb)
+		}
+	}
+	return true
 }
 
 // replayed returns a copy of the member to change, or a new member.
@@ -135,34 +126,7 @@ func (g *consumerGroup) replayed(id string) *consumerMember {
 	return &mb
 }
 
-func (m *Machine) replayTombstone(g *consumerGroup, kind int16, name string) {
-	switch kind {
-	case epochKind:
-		delete(m.consumers, g.id)
-	case partitionMetadataKind:
-		g.legacy = false
-	case memberKind:
-		target, known := g.targets[name]
-		g.remove(name)
-		if known { // the target assignment has its own record
-			g.targets[name] = target
-		}
-	case targetEpochKind:
-		g.targetEpoch = -1
-	case targetKind:
-		delete(g.targets, name)
-	case assignmentKind:
-		if mb := g.members[name]; mb != nil {
-			mb = g.replayed(name)
-			mb.epoch, mb.previousEpoch, mb.state, mb.assigned, mb.pending = 0, 0, memberStable, nil, nil
-			g.put(mb)
-		}
-	case regexKind:
-		delete(g.regexes, name)
-	}
-}
-
-// fields reads a key or a value of a consumer group's record. It keeps the first error.
+// fields reads a key or a value of a heartbeatGroup's record. It keeps the first error.
 type fields struct {
 	kbin.Reader
 	err error
@@ -206,6 +170,13 @@ func (f *fields) tags(read func(number uint32, content *fields)) {
 			f.err = errShort
 		}
 	}
+}
+
+// end reads the tagged fields that end a value, like tags, and reports whether the whole value was
+// valid.
+func (f *fields) end(read func(number uint32, content *fields)) bool {
+	f.tags(read)
+	return f.done() == nil
 }
 
 // items calls read for each element of an array. It stops at the end of the input, whatever length
@@ -277,9 +248,8 @@ func (m *Machine) replayMark(value []byte) error {
 	f.strings()
 	at := kafka.Offset(f.Int64())
 	f.Int64()
-	f.tags(nil)
-	if err := f.done(); err != nil {
-		return fmt.Errorf("metadata offset of new partitions: %w", err)
+	if !f.end(nil) {
+		return fmt.Errorf("metadata offset of new partitions: %w", f.done())
 	}
 	m.newPartitions.mark = at
 	return nil

@@ -186,13 +186,10 @@ func printConsumerRecord(rec coordinator.Record) string {
 		return what + " tombstone"
 	}
 	g := newConsumerGroup(group)
-	f := valueOf(rec.Value)
 	name = strings.TrimSpace(name)
-	apply := g.read(kind, name, f)
-	if err := f.done(); err != nil {
+	if err := replayValue(g, recordKey{kind: kind, name: name}, rec.Value); err != nil {
 		return what + ": " + err.Error()
 	}
-	apply()
 	switch kind {
 	case epochKind:
 		return fmt.Sprintf("%s %d hashed=%v", what, g.epoch, g.hash != 0)

@@ -23,7 +23,7 @@ type subscriptions struct {
 }
 
 // subscriptionKey identifies a subscription by its shared list of topics; see
-// consumerGroup.shareTopics.
+// consumerGroup.internTopics.
 type subscriptionKey struct {
 	regex  string
 	topics *string
@@ -122,24 +122,30 @@ func (m *Machine) subscribe(tx *coordinator.Tx, g *consumerGroup, old, next stri
 	if old == next {
 		return
 	}
-	m.dropRegex(tx, g, old)
+	g.dropUnusedRegexes(tx)
 	if _, known := g.regexes[next]; next != "" && !known {
 		m.resolve(tx, g, next)
 	}
 }
 
-// dropRegex removes a regular expression that no member uses.
-func (m *Machine) dropRegex(tx *coordinator.Tx, g *consumerGroup, pattern string) {
-	if _, known := g.regexes[pattern]; !known {
-		return
-	}
+// usedRegexes returns the regular expressions of the members, sorted.
+func (g *consumerGroup) usedRegexes() (patterns []string) {
 	for _, mb := range g.members { // in any order
-		if mb.regex == pattern {
-			return
+		if mb.regex != "" {
+			patterns = append(patterns, mb.regex)
 		}
 	}
-	delete(g.regexes, pattern)
-	tx.Append(tombstone(regexKind, g.id, pattern))
+	return sortedSet(patterns)
+}
+
+func (g *consumerGroup) dropUnusedRegexes(tx *coordinator.Tx) {
+	used := g.usedRegexes()
+	for _, pattern := range slices.Sorted(maps.Keys(g.regexes)) {
+		if _, ok := slices.BinarySearch(used, pattern); !ok {
+			delete(g.regexes, pattern)
+			tx.Append(tombstone(regexKind, g.id, pattern))
+		}
+	}
 }
 
 // resolve updates the topics of a regular expression and reports whether they have changed.
@@ -172,14 +178,8 @@ func (m *Machine) matching(g *consumerGroup, pattern string) []string {
 
 // resolveAll updates the topics of all regular expressions and returns a description of the change;
 // "" if there is none.
-func (m *Machine) resolveAll(tx *coordinator.Tx, g *consumerGroup) string {
-	changed, patterns := "", map[string]struct{}{}
-	for _, mb := range g.members { // in any order
-		if mb.regex != "" {
-			patterns[mb.regex] = struct{}{}
-		}
-	}
-	for _, pattern := range slices.Sorted(maps.Keys(patterns)) {
+func (m *Machine) resolveAll(tx *coordinator.Tx, g *consumerGroup) (changed string) {
+	for _, pattern := range g.usedRegexes() {
 		if m.resolve(tx, g, pattern) {
 			changed = "the topics that match " + pattern
 		}

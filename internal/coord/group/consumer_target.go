@@ -36,7 +36,7 @@ func (m *Machine) advance(tx *coordinator.Tx, g *consumerGroup, j memberUpdate) 
 	}
 	m.subscribe(tx, g, before.regex, j.next.regex)
 	if g.epoch == 0 || resubscribed {
-		m.raise(tx, g, j.cause(resubscribed))
+		g.startEpoch(m, tx, j.cause(resubscribed))
 	} else if g.stale {
 		m.refresh(tx, g)
 	}
@@ -96,7 +96,9 @@ func (m *Machine) replace(tx *coordinator.Tx, g *consumerGroup, old *consumerMem
 	next := *old
 	next.id, next.epoch, next.previousEpoch = id, 0, 0
 	target := g.targets[old.id]
-	m.removeMember(tx, g, old)
+	g.memberTombstones(tx, old.id)
+	cancelTimers(tx, g.id, old.id)
+	g.remove(old.id)
 	g.put(&next)
 	g.targets[id] = target
 	tx.Append(memberRecord(g.id, &next))
@@ -126,8 +128,7 @@ func orEmpty(s *string) string {
 	return *s
 }
 
-// raise starts a new group epoch.
-func (m *Machine) raise(tx *coordinator.Tx, g *consumerGroup, why Rebalance) {
+func (g *consumerGroup) startEpoch(m *Machine, tx *coordinator.Tx, why Rebalance) {
 	if g.stale {
 		m.resolveAll(tx, g)
 	}
@@ -135,7 +136,10 @@ func (m *Machine) raise(tx *coordinator.Tx, g *consumerGroup, why Rebalance) {
 	hashes := m.hashTopics(g)
 	g.hash, g.partitionsHash, g.stale = hashes.all, hashes.partitions, false
 	tx.Append(epochRecord(g))
-	m.dropLegacy(tx, g)
+	if g.legacy { // the hash replaces the record of subscribed topics that Kafka wrote before 4.1
+		g.legacy = false
+		tx.Append(tombstone(partitionMetadataKind, g.id))
+	}
 	m.history.begin(tx, g.id, g.epoch, why)
 	m.logger.Debug("new group epoch", "group", g.id, "epoch", g.epoch, "cause", why.Cause, "member", why.Member)
 }
@@ -151,16 +155,7 @@ func (m *Machine) refresh(tx *coordinator.Tx, g *consumerGroup) {
 		return
 	}
 	changed = cmp.Or(changed, "a subscribed topic was created, deleted or extended, or its replicas are in other racks")
-	m.raise(tx, g, Rebalance{Cause: "topics changed", Reason: changed})
-}
-
-// dropLegacy removes the record of subscribed topics that Kafka wrote before 4.1. The hash in the
-// epoch record replaces it.
-func (m *Machine) dropLegacy(tx *coordinator.Tx, g *consumerGroup) {
-	if g.legacy {
-		g.legacy = false
-		tx.Append(tombstone(partitionMetadataKind, g.id))
-	}
+	g.startEpoch(m, tx, Rebalance{Cause: "topics changed", Reason: changed})
 }
 
 // retarget computes the target assignment for the group epoch and writes the changed targets to the
@@ -168,7 +163,7 @@ func (m *Machine) dropLegacy(tx *coordinator.Tx, g *consumerGroup) {
 func (m *Machine) retarget(tx *coordinator.Tx, g *consumerGroup) {
 	limits := m.limits()
 	c := limits.Consumer(g.id)
-	name := g.assignor(c.Assignors[0])
+	name := m.assignorOf(g)
 	assignor := assign.ByName(name)
 	if assignor == nil || !slices.Contains(c.Assignors, name) { // the configuration has changed
 		assignor = assign.ByName(c.Assignors[0])
@@ -195,7 +190,7 @@ func (m *Machine) retarget(tx *coordinator.Tx, g *consumerGroup) {
 		tx.Append(targetRecord(g.id, id, out[i]))
 	}
 	g.targetEpoch = g.epoch
-	tx.Append(targetEpochRecord(g))
+	tx.Append(g.targetEpochRecord())
 }
 
 // assignInput returns the input of the assignor.

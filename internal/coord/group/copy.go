@@ -78,14 +78,8 @@ func (m *Machine) Copy(tx *coordinator.Tx, r *Copy) (left NotCopied, err error) 
 
 // hasReader reports whether a member of the group subscribes to the topic.
 func (m *Machine) hasReader(group, topic string) bool {
-	if g := m.groups[group]; g != nil {
-		return len(g.members) > 0 && g.subscribesTo(topic)
-	}
-	if g := m.others[group]; g != nil {
-		return g.summary().members > 0 && g.subscribesTo(topic)
-	}
-	g := m.consumers[group]
-	return g != nil && len(g.members) > 0 && g.subscribesTo(topic)
+	g := m.groupOf(group)
+	return g != nil && g.subscribesTo(topic) && g.summary().members > 0
 }
 
 // Copy queues a copy of offsets; see Machine.Copy.

@@ -15,11 +15,11 @@ import (
 func (m *Machine) Describe(id string, version int16) kmsg.DescribeGroupsResponseGroup {
 	row := kmsg.NewDescribeGroupsResponseGroup()
 	row.Group = id
-	if c := m.consumers[id]; c != nil {
+	if c := m.consumer(id); c != nil {
 		m.describeAsClassic(&row, c)
 		return row
 	}
-	g := m.groups[id]
+	g := m.classics[id]
 	if g == nil {
 		row.State = Dead.String()
 		if version >= 6 {
@@ -64,15 +64,8 @@ func (m *Machine) List(states, types []string) []kmsg.ListGroupsResponseGroup {
 	var out []kmsg.ListGroupsResponseGroup
 	for _, id := range m.groupIDs() {
 		row := kmsg.NewListGroupsResponseGroup()
-		row.Group = id
-		if g := m.groups[id]; g != nil {
-			row.ProtocolType, row.GroupState, row.GroupType = g.protocolType, g.state.String(), classicType
-		} else if g := m.others[id]; g != nil {
-			s := g.summary()
-			row.ProtocolType, row.GroupState, row.GroupType = s.groupType, s.state, s.groupType
-		} else {
-			row.ProtocolType, row.GroupState, row.GroupType = consumerProtocol, m.consumers[id].state(), consumerType
-		}
+		s := m.groupOf(id).summary()
+		row.Group, row.ProtocolType, row.GroupState, row.GroupType = id, s.protocolType, s.state, s.groupType
 		if among(types, row.GroupType) && (among(states, row.GroupState) || row.GroupState == stateNotReady && among(states, notReadyFilter)) {
 			out = append(out, row)
 		}
@@ -85,15 +78,14 @@ func (m *Machine) List(states, types []string) []kmsg.ListGroupsResponseGroup {
 func (m *Machine) ConsumerDescribe(id string) kmsg.ConsumerGroupDescribeResponseGroup {
 	row := kmsg.NewConsumerGroupDescribeResponseGroup()
 	row.Group = id
-	g := m.consumers[id]
+	g := m.consumer(id)
 	if g == nil {
-		err := m.notConsumer(id)
+		err := m.notOfType(id, consumerType)
 		row.ErrorCode, row.ErrorMessage = err.Code, kafka.Message(err)
 		return row
 	}
-	limits := m.limits()
 	row.State, row.Epoch, row.AssignmentEpoch = g.state(), g.epoch, g.targetEpoch
-	row.AssignorName = g.assignor(limits.Consumer(id).Assignors[0])
+	row.AssignorName = m.assignorOf(g)
 	for _, member := range g.order {
 		mb := g.members[member]
 		r := kmsg.NewConsumerGroupDescribeResponseGroupMember()
@@ -116,10 +108,9 @@ var classicStates = map[string]State{stateEmpty: Empty, stateAssigning: Preparin
 // describeAsClassic describes a consumer group for tools that only know DescribeGroups. Apache
 // Kafka answers that such a group does not exist.
 func (m *Machine) describeAsClassic(row *kmsg.DescribeGroupsResponseGroup, g *consumerGroup) {
-	limits := m.limits()
 	row.State, row.ProtocolType = classicStates[g.state()].String(), consumerProtocol
 	if len(g.members) > 0 {
-		row.Protocol = g.assignor(limits.Consumer(g.id).Assignors[0])
+		row.Protocol = m.assignorOf(g)
 	}
 	for _, id := range g.order {
 		mb := g.members[id]

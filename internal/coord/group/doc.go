@@ -5,8 +5,7 @@
 // (docs/internals/format/consumer-offsets.md).
 //
 // It also coordinates share groups (KIP-932), whose durable state is in package sharestore.
-// Their files begin with
-// share; other_types.go connects them to the rest.
+// Their files begin with share.
 //
 // Owner of state: each partition of __consumer_offsets has a [Machine] with the groups whose IDs
 // hash to it, owned by its shard. Handlers use [Service], which finds a group's partition, creates
@@ -32,7 +31,10 @@
 // The consumer protocol relies on clients in one case: a consumer that has reported a partition as
 // not owned must not take it later because of an earlier response.
 //
-// Start reading at machine.go. Classic protocol: join.go, rebalance.go, leave.go. Consumer
+// Start reading at machine.go. members.go has what consumer, share and streams groups have in
+// common: members, epochs, sessions and the replay.
+//
+// Classic protocol: join.go, rebalance.go, leave.go. Consumer
 // protocol: consumer_heartbeat.go, consumer_target.go (epochs and target assignment),
 // consumer_reconcile.go (steps of a member towards its target), consumer_leave.go,
 // consumer_classic.go (classic members in a consumer group) and migrate.go.

@@ -27,17 +27,6 @@ const stepRecords = 1000
 
 var expiryKey = coordinator.TimerKey{Kind: "expiry"}
 
-// anyGroup is a group of any type.
-type anyGroup interface {
-	// expiryBase returns the time at which a committed offset became unused, in milliseconds; false
-	// if the offset cannot expire now.
-	expiryBase(c *committed) (since int64, ok bool)
-	// subscribesTo reports whether members may use the topic's offsets.
-	subscribesTo(topic string) bool
-	// removable reports whether the group can be removed once it has no offsets.
-	removable() bool
-}
-
 func (g *classic) expiryBase(c *committed) (since int64, ok bool) {
 	switch {
 	case g.protocolType == "": // the group only has offsets
@@ -100,6 +89,7 @@ func (m *Machine) expireGroup(tx *coordinator.Tx, id string) {
 	}
 	if m.offsets[id] == nil && g.removable() {
 		m.removeGroup(tx, id)
+		m.logger.Debug("removed group without members and offsets", "group", id)
 	}
 }
 
@@ -113,78 +103,3 @@ func (l *Limits) expired(topic string, c *committed, unused time.Duration) bool 
 	}
 	return l.HasRecord == nil || !l.HasRecord(kafka.TopicPartition{Topic: c.topicID, Partition: c.partition}, c.offset)
 }
-
-// groupOf returns a group of any type; nil if it does not exist.
-func (m *Machine) groupOf(id string) anyGroup {
-	if g := m.groups[id]; g != nil {
-		return g
-	}
-	if g := m.consumers[id]; g != nil {
-		return g
-	}
-	return m.others[id]
-}
-
-// removeGroup removes a group without members and offsets.
-func (m *Machine) removeGroup(tx *coordinator.Tx, id string) {
-	if g := m.consumers[id]; g != nil {
-		m.removeConsumer(tx, g)
-	} else if g := m.groups[id]; g != nil {
-		m.removeClassic(tx, g)
-	} else {
-		m.removeOther(tx, id)
-	}
-	m.logger.Debug("removed group without members and offsets", "group", id)
-}
-
-// Delete removes an empty group with its offsets.
-func (m *Machine) Delete(tx *coordinator.Tx, id string) error {
-	if g := m.consumers[id]; g != nil {
-		return m.deleteConsumer(tx, g)
-	}
-	g := m.groups[id]
-	switch {
-	case m.others[id] != nil:
-		return m.deleteOther(tx, id)
-	case g == nil:
-		return kafka.ErrGroupIDNotFound.With("group %s not found", id)
-	case g.state != Empty:
-		return kafka.ErrNonEmptyGroup.With("group %s has %d members", id, len(g.members))
-	}
-	m.deleteOffsets(tx, id, func(string, *committed) bool { return true })
-	m.removeClassic(tx, g)
-	m.debug(g, "group deleted")
-	return nil
-}
-
-// removeClassic removes a classic group in state Empty. Its offsets stay.
-func (m *Machine) removeClassic(tx *coordinator.Tx, g *classic) {
-	for member := range g.pendingJoin { // in any order
-		tx.Cancel(sessionKey(g.id, member))
-	}
-	delete(m.groups, g.id)
-	m.history.forget(g.id)
-	tx.Append(groupTombstone(g.id))
-}
-
-// deleteConsumer removes an empty consumer group with its offsets.
-func (m *Machine) deleteConsumer(tx *coordinator.Tx, g *consumerGroup) error {
-	if len(g.members) > 0 {
-		return kafka.ErrNonEmptyGroup.With("group %s has %d members", g.id, len(g.members))
-	}
-	m.deleteOffsets(tx, g.id, func(string, *committed) bool { return true })
-	m.removeConsumer(tx, g)
-	m.logger.Debug("consumer group deleted", "group", g.id)
-	return nil
-}
-
-// removeConsumer removes an empty consumer group.
-func (m *Machine) removeConsumer(tx *coordinator.Tx, g *consumerGroup) {
-	g.tombstones(tx)
-	delete(m.consumers, g.id)
-	m.history.forget(g.id)
-}
-
-func (g *consumerGroup) expiryBase(c *committed) (since int64, ok bool) { return c.commitTime, true }
-
-func (g *consumerGroup) removable() bool { return len(g.members) == 0 }

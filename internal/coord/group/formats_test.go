@@ -55,7 +55,7 @@ func TestFormats(t *testing.T) {
 	check("3 epoch", epochRecord(cg))
 	check("5 member", memberRecord("consumer", mb))
 	check("5 member of the classic protocol", memberRecord("consumer", old))
-	check("6 target epoch", targetEpochRecord(cg))
+	check("6 target epoch", cg.targetEpochRecord())
 	check("7 target", targetRecord("consumer", "member", target))
 	check("8 position", assignmentRecord("consumer", mb))
 	check("16 regular expression", regexRecord("consumer", "c.*", resolvedRegex{topics: []string{"c1", "c2"}, version: 1 << 33, time: 1_700_000_000_000}))
@@ -64,17 +64,17 @@ func TestFormats(t *testing.T) {
 		t.Errorf("replayed mark %d, want %d", m.newPartitions.mark, 1<<33)
 	}
 
-	again("2 classic group", groupRecord(m.groups["classic"]))
+	again("2 classic group", groupRecord(m.classics["classic"]))
 	again("1 offset", offsetRecord("classic", "topic", m.offsets["classic"].at("topic", 3)))
 	again("1 offset that expires", offsetRecord("classic", "topic", m.offsets["classic"].at("topic", 6)))
-	read := m.consumers["consumer"]
+	read := m.consumer("consumer")
 	if read == nil || len(read.members) != 2 {
 		t.Fatalf("replayed consumer group %+v", read)
 	}
 	again("3 epoch", epochRecord(read))
 	again("5 member", memberRecord("consumer", read.members["member"]))
 	again("5 member of the classic protocol", memberRecord("consumer", read.members["old"]))
-	again("6 target epoch", targetEpochRecord(read))
+	again("6 target epoch", read.targetEpochRecord())
 	again("7 target", targetRecord("consumer", "member", read.targets["member"]))
 	again("8 position", assignmentRecord("consumer", read.members["member"]))
 	again("16 regular expression", regexRecord("consumer", "c.*", read.regexes["c.*"]))

@@ -78,17 +78,19 @@ func (m *Machine) Join(tx *coordinator.Tx, r *JoinRequest, p *JoinPromise) {
 		coordinator.Answer(tx, p, joinError(r.MemberID, kafka.ErrInvalidRequest))
 		return
 	}
-	if !m.yieldToClassic(tx, r) {
-		coordinator.Answer(tx, p, joinError("", kafka.ErrInconsistentGroupProtocol))
-		return
+	if other := m.groups[r.Group]; other != nil {
+		switch c := m.consumer(r.Group); {
+		case other.removable() && r.MemberID == "": // an empty consumer or streams group can change its type
+			m.removeGroup(tx, r.Group)
+		case c != nil:
+			m.answerJoinConsumer(tx, c, r, p)
+			return
+		case !other.removable():
+			coordinator.Answer(tx, p, joinError("", kafka.ErrInconsistentGroupProtocol))
+			return
+		}
 	}
-	if c := m.consumers[r.Group]; c != nil && (len(c.members) > 0 || r.MemberID != "") {
-		m.answerJoinConsumer(tx, c, r, p)
-		return
-	} else if c != nil { // an empty group can change its type
-		m.removeConsumer(tx, c)
-	}
-	g, created := m.groups[r.Group], false
+	g, created := m.classics[r.Group], false
 	if g == nil {
 		if r.MemberID != "" {
 			coordinator.Answer(tx, p, joinError(r.MemberID, kafka.ErrUnknownMemberID))

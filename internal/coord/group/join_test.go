@@ -41,7 +41,7 @@ func TestJoinThatCannotBeStored(t *testing.T) {
 		if got := join(s, c.protocols, c.bytes); got != c.code {
 			t.Errorf("%d protocols of %d bytes: code %d, want %d", c.protocols, c.bytes, got, c.code)
 		}
-		if members := len(s.m.groups); (members > 0) != (c.code < 0) {
+		if members := len(s.m.classics); (members > 0) != (c.code < 0) {
 			t.Errorf("%d protocols of %d bytes: %d groups", c.protocols, c.bytes, members)
 		}
 	}

@@ -9,10 +9,6 @@ import (
 	"chronik/internal/coord/coordinator"
 )
 
-func sessionKey(group, member string) coordinator.TimerKey {
-	return coordinator.TimerKey{Kind: "session", A: group, B: member}
-}
-
 // resetSession restarts a member's session timeout.
 func (m *Machine) resetSession(tx *coordinator.Tx, g *classic, mb *member) {
 	m.session(tx, g, mb.id, millis(mb.sessionTimeout))
@@ -25,10 +21,10 @@ func (m *Machine) session(tx *coordinator.Tx, g *classic, id string, d time.Dura
 // Heartbeat extends a member's session. It returns REBALANCE_IN_PROGRESS if the member has to join
 // again.
 func (m *Machine) Heartbeat(tx *coordinator.Tx, r *kmsg.HeartbeatRequest) error {
-	if c := m.consumers[r.Group]; c != nil {
+	if c := m.consumer(r.Group); c != nil {
 		return m.heartbeatConsumer(tx, c, r)
 	}
-	g := m.groups[r.Group]
+	g := m.classics[r.Group]
 	if g == nil {
 		return kafka.ErrUnknownMemberID.With("group %s does not exist", r.Group)
 	}
@@ -46,7 +42,7 @@ func (m *Machine) Heartbeat(tx *coordinator.Tx, r *kmsg.HeartbeatRequest) error 
 }
 
 func (m *Machine) expireSession(tx *coordinator.Tx, g *classic, id string) {
-	if m.groups[g.id] != g {
+	if m.classics[g.id] != g {
 		return
 	}
 	if _, pending := g.pendingJoin[id]; pending {
@@ -66,14 +62,14 @@ func (m *Machine) expireSession(tx *coordinator.Tx, g *classic, id string) {
 // Leave removes members from a group. Administrators name a static member by its group.instance.id
 // alone.
 func (m *Machine) Leave(tx *coordinator.Tx, r *kmsg.LeaveGroupRequest) ([]kmsg.LeaveGroupResponseMember, error) {
-	g := m.groups[r.Group]
+	g := m.classics[r.Group]
 	leaving := r.Members
 	if r.Version < 3 {
 		one := kmsg.NewLeaveGroupRequestMember()
 		one.MemberID = r.MemberID
 		leaving = []kmsg.LeaveGroupRequestMember{one}
 	}
-	if c := m.consumers[r.Group]; c != nil {
+	if c := m.consumer(r.Group); c != nil {
 		return m.leaveConsumer(tx, c, leaving), nil
 	}
 	rows, left := make([]kmsg.LeaveGroupResponseMember, 0, len(leaving)), false

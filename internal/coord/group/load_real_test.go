@@ -37,9 +37,9 @@ func TestMemoryOfManyGroups(t *testing.T) {
 		}
 	}
 	used := heap() - before
-	t.Logf("%d groups with %d offsets each use %.1f MB", len(m.groups), offsets, float64(used)/1e6)
-	if len(m.groups) != groups || used > 60e6 {
-		t.Errorf("%d groups use %d bytes, want at most 60 MB", len(m.groups), used)
+	t.Logf("%d groups with %d offsets each use %.1f MB", len(m.classics), offsets, float64(used)/1e6)
+	if len(m.classics) != groups || used > 60e6 {
+		t.Errorf("%d groups use %d bytes, want at most 60 MB", len(m.classics), used)
 	}
 	runtime.KeepAlive(m)
 }

@@ -63,11 +63,10 @@ type Machine struct {
 	// survey asks for the Demands of a share group, and passes them to help; it may be nil.
 	survey func(group string, shares []ShareView)
 	shard  int32 // the partition of __consumer_offsets
-	groups map[string]*classic
-	// consumers has the groups of the consumer protocol (KIP-848). An ID is in only one of groups,
-	// consumers and others.
-	consumers     map[string]*consumerGroup
-	others        map[string]otherGroup
+	// An ID is in only one of classics and groups, except during a replay: offsets imply a classic
+	// group, and a migration can leave the records of both types. Loaded decides which one stays.
+	classics      map[string]*classic
+	groups        map[string]heartbeatGroup
 	patterns      *regex.Cache
 	offsets       map[string]*groupOffsets
 	newPartitions newPartitions
@@ -80,20 +79,25 @@ type Machine struct {
 func New(limits func() Limits, topics func() Topics, newID func() string, logger *slog.Logger) *Machine {
 	return &Machine{
 		limits: limits, topics: topics, newID: newID, logger: logger,
-		groups: make(map[string]*classic), consumers: make(map[string]*consumerGroup), patterns: regex.NewCache(),
+		classics: make(map[string]*classic), groups: make(map[string]heartbeatGroup), patterns: regex.NewCache(),
 		offsets: make(map[string]*groupOffsets), history: history{groups: make(map[string][]Rebalance)},
 		newPartitions: newPartitions{pending: make(map[string]int32), mark: kafka.NoOffset},
-		txns:          newTransactions(), others: make(map[string]otherGroup),
+		txns:          newTransactions(),
 	}
 }
 
 // Loaded starts the sessions of all members, as their last heartbeats are not in the log.
 func (m *Machine) Loaded(tx *coordinator.Tx) {
-	m.sweep()
-	m.loadConsumers(tx)
-	m.loadOthers(tx)
+	maps.DeleteFunc(m.classics, func(id string, g *classic) bool { return g.implied && m.offsets[id] == nil })
 	for _, id := range slices.Sorted(maps.Keys(m.groups)) {
-		g := m.groups[id]
+		if m.groups[id].loaded(m, tx) {
+			delete(m.classics, id) // it was created only for the offsets
+		} else {
+			delete(m.groups, id)
+		}
+	}
+	for _, id := range slices.Sorted(maps.Keys(m.classics)) {
+		g := m.classics[id]
 		for _, mb := range g.members {
 			m.resetSession(tx, g, mb)
 		}
@@ -109,12 +113,12 @@ func (m *Machine) Loaded(tx *coordinator.Tx) {
 	if m.loaded != nil {
 		m.loaded()
 	}
-	m.logger.Debug("groups loaded", "classic", len(m.groups), "consumer", len(m.consumers), "groupsWithOffsets", len(m.offsets))
+	m.logger.Debug("groups loaded", "classic", len(m.classics), "other", len(m.groups), "groupsWithOffsets", len(m.offsets))
 }
 
 // Unloaded fails the waiting JoinGroup and SyncGroup requests.
 func (m *Machine) Unloaded(err error) {
-	for _, g := range m.groups {
+	for _, g := range m.classics {
 		for _, mb := range g.members {
 			if mb.join != nil {
 				mb.join.Fail(err)
@@ -129,7 +133,7 @@ func (m *Machine) Unloaded(err error) {
 // create adds an empty classic group. It writes no record.
 func (m *Machine) create(id string, now int64) *classic {
 	g := newClassic(id, now)
-	m.groups[id] = g
+	m.classics[id] = g
 	return g
 }
 
@@ -150,31 +154,76 @@ func (m *Machine) log(level slog.Level, g *classic, msg string, args []any) {
 	}
 }
 
-// sweep removes, after a replay, target assignments without their member, consumer groups without
-// any record of their own, and classic groups that only existed for offsets. Compaction can leave
-// single records of a removed group or member.
-func (m *Machine) sweep() {
-	for id, g := range m.groups { // in any order
-		if g.implied && m.offsets[id] == nil {
-			delete(m.groups, id)
-		}
-	}
-	for id, g := range m.consumers { // in any order
-		for member := range g.targets {
-			if g.members[member] == nil {
-				delete(g.targets, member)
-			}
-		}
-		if g.epoch == 0 && len(g.members) == 0 {
-			delete(m.consumers, id)
-		}
-	}
-}
-
 // groupIDs returns the IDs of all groups, sorted.
 func (m *Machine) groupIDs() []string {
-	ids := slices.AppendSeq(slices.Collect(maps.Keys(m.groups)), maps.Keys(m.consumers))
-	ids = slices.AppendSeq(ids, maps.Keys(m.others))
+	ids := slices.AppendSeq(slices.Collect(maps.Keys(m.classics)), maps.Keys(m.groups))
 	slices.Sort(ids)
 	return ids
+}
+
+// anyGroup is a group of any type.
+type anyGroup interface {
+	// expiryBase returns the time at which a committed offset became unused, in milliseconds; false
+	// if the offset cannot expire now.
+	expiryBase(c *committed) (since int64, ok bool)
+	// subscribesTo reports whether members may use the topic's offsets.
+	subscribesTo(topic string) bool
+	// removable reports whether the group can be removed once it has no offsets.
+	removable() bool
+	summary() summary
+	// view returns the group with its members, without offsets and history.
+	view(m *Machine, now time.Time) View
+	// tombstones removes a group without members from the log, and cancels its timers.
+	tombstones(tx *coordinator.Tx)
+}
+
+// summary has the fields of a group that listings show.
+type summary struct {
+	groupType, protocolType, state string
+	members                        int
+}
+
+// groupOf returns a group of any type; nil if it does not exist.
+func (m *Machine) groupOf(id string) anyGroup {
+	if g := m.classics[id]; g != nil {
+		return g
+	}
+	return m.groups[id]
+}
+
+// consumer returns a group of the consumer protocol, or nil.
+func (m *Machine) consumer(id string) *consumerGroup {
+	g, _ := m.groups[id].(*consumerGroup)
+	return g
+}
+
+// notOfType returns the error for an ID that has no group of the type.
+func (m *Machine) notOfType(id, groupType string) *kafka.Error {
+	if m.groupOf(id) != nil {
+		return kafka.ErrGroupIDNotFound.With("Group %s is not a %s group.", id, groupType)
+	}
+	return kafka.ErrGroupIDNotFound.With("Group %s not found.", id)
+}
+
+// Delete removes an empty group with its offsets.
+func (m *Machine) Delete(tx *coordinator.Tx, id string) error {
+	g := m.groupOf(id)
+	if g == nil {
+		return kafka.ErrGroupIDNotFound.With("group %s not found", id)
+	}
+	if s := g.summary(); s.state != stateEmpty {
+		return kafka.ErrNonEmptyGroup.With("group %s has %d members", id, s.members)
+	}
+	m.deleteOffsets(tx, id, func(string, *committed) bool { return true })
+	m.removeGroup(tx, id)
+	m.logger.Debug("group deleted", "group", id)
+	return nil
+}
+
+// removeGroup removes a group without members. Its offsets stay.
+func (m *Machine) removeGroup(tx *coordinator.Tx, id string) {
+	m.groupOf(id).tombstones(tx)
+	delete(m.classics, id)
+	delete(m.groups, id)
+	m.history.forget(id)
 }

@@ -16,7 +16,7 @@ import (
 // failover can keep only the first records. So the classic group's record decides which type the
 // group has: an upgrade removes it last, and a downgrade writes it first. A coordinator that finds
 // both types keeps the classic group, which has all members, and removes the records of the
-// consumer group; see loadConsumers.
+// consumer group; see consumerGroup.loaded.
 
 // The values of group.consumer.migration.policy.
 const (
@@ -96,7 +96,7 @@ func (m *Machine) upgradedMember(g *consumerGroup, old *classic, mb *member) (ne
 	}
 	return &consumerMember{
 		id: mb.id, instance: mb.instance, rack: sub.Rack, clientID: mb.clientID, clientHost: mb.clientHost,
-		topics: g.shareTopics(sortedSet(sub.Topics)), rebalanceTimeout: mb.rebalanceTimeout,
+		topics: g.internTopics(sortedSet(sub.Topics)), rebalanceTimeout: mb.rebalanceTimeout,
 		classic: &classicMember{sessionTimeout: mb.sessionTimeout, protocols: mb.protocols},
 		epoch:   old.generation, previousEpoch: old.generation, assigned: assignedIn(old.generation, normalized(assigned)),
 	}, ""
@@ -108,15 +108,15 @@ func (m *Machine) upgrade(tx *coordinator.Tx, old *classic, g *consumerGroup) {
 	for _, mb := range old.members {
 		m.answerJoin(tx, old, mb, joinError(mb.id, kafka.ErrRebalanceInProgress))
 		m.answerSync(tx, mb, syncError(kafka.ErrRebalanceInProgress))
-		m.consumerSession(tx, g, mb.id, millis(mb.sessionTimeout))
+		m.restartSession(tx, g, mb.id, millis(mb.sessionTimeout))
 	}
 	for id := range old.pendingJoin { // in any order
 		tx.Cancel(sessionKey(old.id, id))
 	}
 	tx.Cancel(joinKey(old.id))
 	tx.Cancel(syncKey(old.id))
-	delete(m.groups, old.id)
-	m.consumers[g.id] = g
+	delete(m.classics, old.id)
+	m.groups[g.id] = g
 	if len(g.members) > 0 {
 		if old.state == Stable { // otherwise partitions may be unassigned, and the missing hash makes the coordinator start a new epoch
 			g.hash = m.hashTopics(g).all
@@ -131,19 +131,8 @@ func (m *Machine) upgrade(tx *coordinator.Tx, old *classic, g *consumerGroup) {
 	}
 }
 
-// downgradable reports whether only members of the classic protocol remain once the removed members
-// are gone.
-func (g *consumerGroup) downgradable(removed []*consumerMember) bool {
-	staying, classic := len(g.members)-len(removed), g.classicMembers()
-	for _, mb := range removed {
-		if mb.classic != nil {
-			classic--
-		}
-	}
-	return staying > 0 && classic == staying && g.classicMembers() < len(g.members)
-}
-
-// downgradableFor is downgradable for a static member that a classic member replaces.
+// downgradableFor reports whether only classic members remain once a classic member has replaced a
+// static member.
 func (g *consumerGroup) downgradableFor(replaced *consumerMember) bool {
 	return replaced.classic == nil && g.classicMembers() == len(g.members)-1
 }
@@ -162,13 +151,20 @@ func (m *Machine) mayDowngrade(next *classic) bool {
 }
 
 // downgrade replaces the consumer group by a classic group without the removed members and starts a
-// rebalance. It returns false, without any change, if the downgrade is not allowed.
-func (m *Machine) downgrade(tx *coordinator.Tx, g *consumerGroup, removed []*consumerMember, why Rebalance) bool {
+// rebalance. It returns false, without any change, unless the last members of the consumer protocol
+// are among the removed, others stay, and the configuration allows it.
+func (m *Machine) downgrade(tx *coordinator.Tx, g *consumerGroup, removed []string, why Rebalance) bool {
 	var staying []*consumerMember
 	for _, id := range g.order {
-		if mb := g.members[id]; !slices.Contains(removed, mb) {
-			staying = append(staying, mb)
+		if slices.Contains(removed, id) {
+			continue
+		} else if g.members[id].classic == nil {
+			return false
 		}
+		staying = append(staying, g.members[id])
+	}
+	if staying == nil || g.classicMembers() == len(g.members) {
+		return false
 	}
 	next := m.downgraded(tx, g, staying, g.targets)
 	if !m.mayDowngrade(next) {
@@ -241,8 +237,8 @@ func (m *Machine) putDowngraded(tx *coordinator.Tx, g *consumerGroup, next *clas
 	for _, id := range g.order {
 		cancelTimers(tx, g.id, id)
 	}
-	delete(m.consumers, g.id)
-	m.groups[g.id] = next
+	delete(m.groups, g.id)
+	m.classics[g.id] = next
 	for _, mb := range next.members {
 		m.resetSession(tx, next, mb)
 	}

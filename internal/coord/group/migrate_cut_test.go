@@ -68,8 +68,8 @@ func wantLine(t *testing.T, s *script, line string, texts ...string) {
 // next upgrade do not reappear.
 func TestUpgradeIsCutOff(t *testing.T) {
 	cutAfter(t, twoClassic, "hb member=n", func(t *testing.T, s *script) {
-		if (s.m.groups["g"] == nil) == (s.m.consumers["g"] == nil) {
-			t.Fatalf("classic %v, consumer %v", s.m.groups["g"], s.m.consumers["g"])
+		if (s.m.classics["g"] == nil) == (s.m.consumer("g") == nil) {
+			t.Fatalf("classic %v, consumer %v", s.m.classics["g"], s.m.consumer("g"))
 		}
 		for _, member := range []string{"x-1", "y-2"} {
 			wantLine(t, s, "heartbeat gen=1 member="+member, "ok\n", "REBALANCE_IN_PROGRESS\n")
@@ -81,7 +81,7 @@ func TestUpgradeIsCutOff(t *testing.T) {
 		wantLine(t, s, "leave members=(y-2)", "y-2 -: ok")
 		wantLine(t, s, "hb member=n", "n epoch=")
 		s.line("restart")
-		g := s.m.consumers["g"]
+		g := s.m.consumer("g")
 		if g == nil || len(g.members) != 2 || g.members["n"] == nil || g.members["x-1"] == nil || len(g.targets) != 2 {
 			t.Fatalf("state after y left and n joined: %s", dumpConsumers(s.m))
 		}
@@ -93,19 +93,19 @@ func TestDowngradeIsCutOff(t *testing.T) {
 	prepare := append(append([]string(nil), twoClassic...), "hb member=n", "heartbeat member=x-1", "heartbeat member=y-2",
 		"join as=x member=x-1 v=3 client=x owned=()", "join as=y member=y-2 v=3 client=y owned=()")
 	cutAfter(t, prepare, "hb member=n epoch=-1", func(t *testing.T, s *script) {
-		if (s.m.groups["g"] == nil) == (s.m.consumers["g"] == nil) {
-			t.Fatalf("classic %v, consumer %v", s.m.groups["g"], s.m.consumers["g"])
+		if (s.m.classics["g"] == nil) == (s.m.consumer("g") == nil) {
+			t.Fatalf("classic %v, consumer %v", s.m.classics["g"], s.m.consumer("g"))
 		}
 		for _, member := range []string{"x-1", "y-2"} {
 			wantLine(t, s, "heartbeat gen=2 member="+member, "ok\n", "REBALANCE_IN_PROGRESS\n")
 		}
-		if s.m.groups["g"] == nil {
+		if s.m.classics["g"] == nil {
 			return // n is still a member until its session expires
 		}
 		wantLine(t, s, "leave members=(y-2)", "y-2 -: ok")
 		wantLine(t, s, "hb member=z", "z epoch=")
 		s.line("restart")
-		g := s.m.consumers["g"]
+		g := s.m.consumer("g")
 		if g == nil || len(g.members) != 2 || g.members["z"] == nil || g.members["x-1"] == nil || len(g.targets) != 2 {
 			t.Fatalf("state after y left and z joined: %s", dumpConsumers(s.m))
 		}
@@ -134,7 +134,7 @@ func dumpConsumers(m *Machine) string {
 	out.WriteString(stateOf(m))
 	for _, id := range m.consumerIDs() {
 		tx := coordinator.NewTx(time.Time{}, coordinator.NewTimers())
-		m.consumers[id].records(tx)
+		m.consumer(id).records(tx)
 		for _, rec := range tx.Take() {
 			out.WriteString(printRecord(rec) + "\n")
 		}
@@ -158,7 +158,7 @@ func TestMigrationThatCannotBeStored(t *testing.T) {
 	if got := s.line("hb member=n epoch=-1"); !strings.Contains(got, "n epoch=-1") || strings.Contains(got, "write group") {
 		t.Fatal(got)
 	}
-	if g := s.m.consumers["g"]; g == nil || len(g.members) != 2 {
+	if g := s.m.consumer("g"); g == nil || len(g.members) != 2 {
 		t.Fatalf("state: %s", dumpConsumers(s.m))
 	}
 }
@@ -173,7 +173,7 @@ func TestUpgradeInARebalance(t *testing.T) {
 	} {
 		s.line(line)
 	}
-	if g := s.m.groups["g"]; g == nil || g.state != PreparingRebalance || len(g.members) != 1 {
+	if g := s.m.classics["g"]; g == nil || g.state != PreparingRebalance || len(g.members) != 1 {
 		t.Fatalf("%+v", g)
 	}
 	wantLine(t, s, "hb member=n instance=i", "assigned t[0 1 2 3]")

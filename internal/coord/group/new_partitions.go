@@ -80,14 +80,14 @@ func (n *newPartitions) update(names []string, now Topics) {
 // the topic. A group that never had members reads no topic, because its consumers choose their
 // partitions themselves.
 func (m *Machine) reads(group, topic string) bool {
-	if c := m.consumers[group]; c != nil {
+	if c := m.consumer(group); c != nil {
 		return m.offsets[group].topic(topic) != nil || c.subscribesTo(topic) ||
 			slices.ContainsFunc(slices.Collect(maps.Keys(c.regexes)), func(pattern string) bool { return m.patterns.Matches(pattern, topic) })
 	}
-	if g, ok := m.others[group].(committer); ok {
+	if g, ok := m.groups[group].(*streamsGroup); ok {
 		return m.offsets[group].topic(topic) != nil || g.subscribesTo(topic)
 	}
-	g := m.groups[group]
+	g := m.classics[group]
 	if g == nil || !g.isConsumer() {
 		return false
 	}
@@ -136,7 +136,7 @@ func (m *Machine) partitionsAdded(tx *coordinator.Tx, names []string, now Topics
 // loadStarts commits the start offsets of partitions that were created since the mark in the log.
 func (m *Machine) loadStarts(tx *coordinator.Tx) {
 	m.newPartitions.known = m.topics()
-	if len(m.groups)+len(m.consumers)+len(m.others) == 0 {
+	if len(m.classics)+len(m.groups) == 0 {
 		return
 	}
 	if m.newPartitions.mark != kafka.NoOffset {
@@ -155,10 +155,10 @@ func (m *Machine) loadStarts(tx *coordinator.Tx) {
 // topicsOf returns the topics that a group reads, sorted.
 func (m *Machine) topicsOf(group string) []string {
 	topics := map[string]struct{}{}
-	if g := m.groups[group]; g != nil {
+	if g := m.classics[group]; g != nil {
 		maps.Copy(topics, g.subscribed)
 	}
-	if c := m.consumers[group]; c != nil {
+	if c := m.consumer(group); c != nil {
 		for _, mb := range c.members { // in any order
 			for _, name := range mb.topics {
 				topics[name] = struct{}{}
@@ -170,8 +170,8 @@ func (m *Machine) topicsOf(group string) []string {
 			}
 		}
 	}
-	if g, ok := m.others[group].(committer); ok {
-		for _, name := range g.subscribed() {
+	if g, ok := m.groups[group].(*streamsGroup); ok && len(g.members) > 0 {
+		for _, name := range g.topology.Inputs() {
 			topics[name] = struct{}{}
 		}
 	}
@@ -253,7 +253,7 @@ func unassignedKey(group string) coordinator.TimerKey {
 // offerPartitions schedules rebalances of the classic groups that subscribe to any of the topics.
 func (m *Machine) offerPartitions(tx *coordinator.Tx, topics []string) {
 	for _, id := range m.groupIDs() {
-		g := m.groups[id]
+		g := m.classics[id]
 		if g == nil || len(g.members) == 0 {
 			continue
 		}
@@ -274,7 +274,7 @@ func (m *Machine) offerPartitions(tx *coordinator.Tx, topics []string) {
 
 func (m *Machine) rejoinLater(tx *coordinator.Tx, g *classic, after time.Duration, tries int) {
 	tx.After(unassignedKey(g.id), after, func(tx *coordinator.Tx) {
-		if m.groups[g.id] != g || len(g.members) == 0 {
+		if m.classics[g.id] != g || len(g.members) == 0 {
 			return
 		}
 		if g.state != Stable {

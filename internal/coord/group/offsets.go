@@ -218,7 +218,7 @@ func (m *Machine) DeleteOffsets(tx *coordinator.Tx, group string, topics []Fetch
 	if err := m.checkHasOffsets(group); err != nil {
 		return nil, err
 	}
-	if c := m.groups[group]; c != nil && c.state != Empty && !c.isConsumer() {
+	if c := m.classics[group]; c != nil && c.state != Empty && !c.isConsumer() {
 		return nil, kafka.ErrNonEmptyGroup.With("group %s has members", group)
 	}
 	codes := make([][]int16, len(topics))
@@ -307,22 +307,15 @@ func (m *Machine) ValidateFetch(group string, memberID *string, memberEpoch int3
 	if memberID == nil && memberEpoch < 0 {
 		return nil
 	}
-	if g, ok := m.others[group].(committer); ok {
-		return g.validateFetch(memberID, memberEpoch)
-	}
-	g := m.consumers[group]
-	if g == nil {
-		return nil
-	}
-	mb := (*consumerMember)(nil)
-	if memberID != nil {
-		mb = g.members[*memberID]
-	}
-	if mb == nil {
-		return kafka.ErrUnknownMemberID.With("unknown member of group %s", group)
-	}
-	if memberEpoch != mb.epoch {
-		return mb.staleEpoch(memberEpoch)
+	switch g := m.groups[group].(type) {
+	case *streamsGroup:
+		return g.checkEpoch(orEmpty(memberID), memberEpoch)
+	case *consumerGroup:
+		if mb := g.members[orEmpty(memberID)]; mb == nil {
+			return kafka.ErrUnknownMemberID.With("unknown member of group %s", group)
+		} else if memberEpoch != mb.epoch {
+			return mb.staleEpoch(memberEpoch)
+		}
 	}
 	return nil
 }

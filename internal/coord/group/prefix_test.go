@@ -29,7 +29,7 @@ func replayed(t *testing.T, log []coordinator.Record, limits Limits) *Machine {
 func stateOf(m *Machine) string {
 	var out strings.Builder
 	for _, id := range m.groupIDs() {
-		if g := m.groups[id]; g != nil && (g.generation > 0 || m.offsets[id] != nil) {
+		if g := m.classics[id]; g != nil && (g.generation > 0 || m.offsets[id] != nil) {
 			fmt.Fprintf(&out, "%s %v %s\n", id, g.state, printRecord(groupRecord(&classic{ // without stateSince
 				id: g.id, protocolType: g.protocolType, generation: g.generation, protocol: g.protocol, leader: g.leader, members: g.members,
 			})))
@@ -46,7 +46,7 @@ func stateOf(m *Machine) string {
 // validState fails the test if the state is inconsistent.
 func validState(t *testing.T, m *Machine) {
 	t.Helper()
-	for id, g := range m.groups {
+	for id, g := range m.classics {
 		want := Empty
 		if len(g.members) > 0 {
 			want = Stable
@@ -164,7 +164,7 @@ func TestEveryPrefixReplays(t *testing.T) {
 			default:
 				w.step(c)
 			}
-			if w.m.groups["g"] == nil { // its generations start again
+			if w.m.classics["g"] == nil { // its generations start again
 				clear(w.owners)
 			}
 		}

@@ -69,8 +69,8 @@ func (w *world) restart() {
 	if got, want := fmt.Sprint(w.m.Fetch("g", nil)), fmt.Sprint(before.Fetch("g", nil)); got != want {
 		w.t.Fatalf("offsets after the replay: %s, before: %s", got, want)
 	}
-	if b := before.groups["g"]; b != nil && b.state == Stable {
-		a := w.m.groups["g"]
+	if b := before.classics["g"]; b != nil && b.state == Stable {
+		a := w.m.classics["g"]
 		a.stateSince = b.stateSince // the record was written before the group became stable
 		if got, want := printRecord(groupRecord(a)), printRecord(groupRecord(b)); got != want || a.state != Stable {
 			w.t.Fatalf("group after the replay: %v %s, before: %s", a.state, got, want)
@@ -271,7 +271,7 @@ func TestRandomHistories(t *testing.T) {
 }
 
 func (w *world) converged(seed uint64) int {
-	g := w.m.groups["g"]
+	g := w.m.classics["g"]
 	if g == nil || g.state != Stable || len(g.members) != len(w.clients) {
 		w.t.Errorf("seed %d: %+v", seed, g)
 		return 0
@@ -303,7 +303,7 @@ func FuzzReplay(f *testing.F) {
 	cg := newConsumerGroup("g")
 	cm := &consumerMember{id: "m", topics: []string{"t"}, assigned: epochAssignment{{kafka.TopicID{1}, []int32{1}, []int32{2}}}, classic: &classicMember{protocols: g.members[0].protocols}}
 	for _, rec := range []coordinator.Record{
-		epochRecord(cg), memberRecord("g", cm), targetEpochRecord(cg), targetRecord("g", "m", cm.assigned.partitions()), assignmentRecord("g", cm),
+		epochRecord(cg), memberRecord("g", cm), cg.targetEpochRecord(), targetRecord("g", "m", cm.assigned.partitions()), assignmentRecord("g", cm),
 		regexRecord("g", "r", resolvedRegex{topics: []string{"t"}}), tombstone(epochKind, "g"), tombstone(memberKind, "g", "m"), tombstone(assignmentKind, "g", "m"),
 	} {
 		f.Add(rec.Key, rec.Value)
@@ -316,13 +316,14 @@ func FuzzReplay(f *testing.F) {
 			}
 		}
 		m.Loaded(coordinator.NewTx(time.UnixMilli(0), coordinator.NewTimers()))
-		for id, g := range m.groups {
+		for id, g := range m.classics {
 			if len(g.members) != len(g.byID) {
 				t.Fatalf("group %s: %d members, %d IDs", id, len(g.members), len(g.byID))
 			}
 			_ = m.Describe(id, 6)
 		}
-		for id, g := range m.consumers {
+		for _, id := range m.consumerIDs() {
+			g := m.consumer(id)
 			if len(g.order) != len(g.members) {
 				t.Fatalf("group %s: %d members, order %v", id, len(g.members), g.order)
 			}

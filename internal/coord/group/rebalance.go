@@ -60,7 +60,7 @@ func (m *Machine) prepareRebalance(tx *coordinator.Tx, g *classic, why Rebalance
 
 func (m *Machine) delayInitial(tx *coordinator.Tx, g *classic, delay, remaining time.Duration) {
 	tx.After(joinKey(g.id), delay, func(tx *coordinator.Tx) {
-		if m.groups[g.id] != g || g.state != PreparingRebalance {
+		if m.classics[g.id] != g || g.state != PreparingRebalance {
 			return
 		}
 		if g.newMember && remaining > 0 {
@@ -74,7 +74,7 @@ func (m *Machine) delayInitial(tx *coordinator.Tx, g *classic, delay, remaining 
 
 func (m *Machine) completeLater(tx *coordinator.Tx, g *classic) {
 	tx.After(joinKey(g.id), millis(g.rebalanceTimeout()), func(tx *coordinator.Tx) {
-		if m.groups[g.id] == g && g.state == PreparingRebalance {
+		if m.classics[g.id] == g && g.state == PreparingRebalance {
 			m.completeJoin(tx, g)
 		}
 	})
@@ -112,7 +112,7 @@ func (m *Machine) completeJoin(tx *coordinator.Tx, g *classic) {
 func (m *Machine) expectSync(tx *coordinator.Tx, g *classic) {
 	generation := g.generation
 	tx.After(syncKey(g.id), millis(g.rebalanceTimeout()), func(tx *coordinator.Tx) {
-		if m.groups[g.id] != g || g.generation != generation || len(g.pendingSync) == 0 ||
+		if m.classics[g.id] != g || g.generation != generation || len(g.pendingSync) == 0 ||
 			g.state != CompletingRebalance && g.state != Stable {
 			return
 		}
@@ -168,11 +168,11 @@ func syncError(err *kafka.Error) *kmsg.SyncGroupResponse {
 // Sync answers p with the member's assignment once the leader has sent the assignments of the
 // generation.
 func (m *Machine) Sync(tx *coordinator.Tx, r *SyncRequest, p *SyncPromise) {
-	if c := m.consumers[r.Group]; c != nil {
+	if c := m.consumer(r.Group); c != nil {
 		m.answerSyncConsumer(tx, c, r, p)
 		return
 	}
-	g := m.groups[r.Group]
+	g := m.classics[r.Group]
 	if err := g.validateSync(r); err != nil {
 		coordinator.Answer(tx, p, syncError(err))
 		return

@@ -59,6 +59,13 @@ func emptyGroupRecord(g *classic) coordinator.Record {
 
 func groupTombstone(id string) coordinator.Record { return coordinator.Record{Key: groupKey(id)} }
 
+func (g *classic) tombstones(tx *coordinator.Tx) {
+	for member := range g.pendingJoin { // in any order
+		tx.Cancel(sessionKey(g.id, member))
+	}
+	tx.Append(groupTombstone(g.id))
+}
+
 func offsetKey(group, topic string, partition int32) []byte {
 	key := kmsg.NewOffsetCommitKey()
 	key.Version, key.Group, key.Topic, key.Partition = offsetKeyVersion, group, topic, partition
@@ -105,11 +112,11 @@ func (m *Machine) Replay(rec coordinator.Replayed) error {
 	case groupKeyVersion:
 		return m.replayGroup(rec)
 	case streamsEpochKind, streamsMemberKind, streamsTargetEpochKind, streamsTargetKind, streamsProgressKind, streamsTopologyKind:
-		return m.replayStreams(kind, rec)
+		return replayMembers(m, rec, &streamsKinds, newStreamsGroup)
 	case epochKind, partitionMetadataKind, memberKind, targetEpochKind, targetKind, assignmentKind, regexKind:
-		return m.replayConsumer(kind, rec)
+		return replayMembers(m, rec, &consumerKinds, replayedConsumerGroup)
 	case shareMemberKind, shareEpochKind, shareTargetEpochKind, shareTargetKind, shareAssignmentKind, sharestore.TopicKind, sharestore.StateKind:
-		return m.replayShare(kind, rec)
+		return replayMembers(m, rec, &shareKinds, newShareGroup)
 	default: // as in Kafka: another version may have written the record
 		m.logger.Warn("ignored record of unknown kind", "kind", kind, "offset", int64(rec.Offset))
 		return nil
@@ -149,7 +156,7 @@ func (m *Machine) replayOffset(rec coordinator.Replayed) error {
 		m.keepPending(kafka.Producer{ID: rec.ProducerID, Epoch: rec.ProducerEpoch}, key.Group, key.Topic, c)
 		return nil
 	}
-	if m.groups[key.Group] == nil {
+	if m.classics[key.Group] == nil {
 		m.create(key.Group, c.commitTime).implied = true
 	}
 	m.putOffset(key.Group, key.Topic, c)
@@ -162,7 +169,7 @@ func (m *Machine) replayGroup(rec coordinator.Replayed) error {
 		return fmt.Errorf("key of a group: %w", err)
 	}
 	if rec.Value == nil {
-		delete(m.groups, key.Group)
+		delete(m.classics, key.Group)
 		return nil
 	}
 	v := kmsg.NewGroupMetadataValue()
@@ -195,7 +202,9 @@ func (m *Machine) replayGroup(rec coordinator.Replayed) error {
 		g.electFirst()
 	}
 	g.subscribed = g.subscriptions()
-	m.groups[key.Group] = g
-	delete(m.others, key.Group) // see replayedOther
+	m.classics[key.Group] = g
+	if m.consumer(key.Group) == nil { // only a consumer group migrates; any other was removed earlier
+		delete(m.groups, key.Group)
+	}
 	return nil
 }

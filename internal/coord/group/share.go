@@ -1,7 +1,6 @@
 package group
 
 import (
-	"maps"
 	"slices"
 	"time"
 
@@ -48,13 +47,9 @@ func (s *Service) shareLimits(group string) ShareLimits {
 // share partitions, so nothing has to be revoked first: each member gets its target at its next
 // heartbeat. The group never expires.
 type shareGroup struct {
-	id          string
-	epoch       int32 // 0 during a replay, until the group's own record
-	targetEpoch int32
-	hash        int64 // of the subscribed topics in this epoch
-	stale       bool  // the subscribed topics may have changed
-	members     map[string]*shareMember
-	states      sharestore.Table
+	memberTable[*shareMember]       // the epoch is 0 during a replay, until the group's own record
+	hash                      int64 // of the subscribed topics in this epoch
+	states                    sharestore.Table
 
 	holdsByDefault bool    // see config.HoldIfNew
 	demands        Demands // from the last survey; not stored
@@ -80,10 +75,9 @@ type shareMember struct {
 const firstShareEpoch = 1
 
 func newShareGroup(id string) *shareGroup {
-	return &shareGroup{
-		id: id, targetEpoch: firstShareEpoch, stale: true,
-		members: map[string]*shareMember{}, states: sharestore.NewTable(id),
-	}
+	g := &shareGroup{states: sharestore.NewTable(id)}
+	g.init(id, &shareKinds)
+	return g
 }
 
 // createShareGroup returns a new group, which the caller adds.
@@ -95,7 +89,7 @@ func (m *Machine) createShareGroup(id string) *shareGroup {
 
 // shareGroup returns a share group, or GROUP_ID_NOT_FOUND.
 func (m *Machine) shareGroup(id string) (*shareGroup, error) {
-	if g, ok := m.others[id].(*shareGroup); ok {
+	if g, ok := m.groups[id].(*shareGroup); ok {
 		return g, nil
 	}
 	return nil, m.notOfType(id, ShareType)
@@ -108,7 +102,7 @@ func (m *Machine) ensureShareGroup(tx *coordinator.Tx, id string) (*shareGroup, 
 			return nil, err
 		}
 		g := m.createShareGroup(id)
-		m.others[id] = g
+		m.groups[id] = g
 		tx.Append(g.epochRecord())
 	}
 	return m.shareGroup(id)
@@ -123,10 +117,9 @@ func (m *Machine) checkWithoutOffsets(id string) error {
 	return nil
 }
 
-func (g *shareGroup) memberIDs() []string { return slices.Sorted(maps.Keys(g.members)) }
+func (g *shareGroup) remove(member string) { g.deleteMember(member) }
 
-func (g *shareGroup) expiryBase(*committed) (since int64, ok bool) { return 0, false }
-
+// removable is false, because the group must keep its place in its queues.
 func (g *shareGroup) removable() bool { return false }
 
 func (g *shareGroup) subscribesTo(topic string) bool {
@@ -146,12 +139,12 @@ func (g *shareGroup) loaded(m *Machine, tx *coordinator.Tx) bool {
 	if g.epoch == 0 {
 		return false
 	}
-	maps.DeleteFunc(g.members, func(_ string, mb *shareMember) bool { return mb.id == "" })
 	m.watchLetters(tx, g.id)
 	timeout := m.limits().Share(g.id).SessionTimeout
-	for _, id := range g.memberIDs() {
-		mb := g.members[id]
-		if m.shareSession(tx, g, mb, timeout); mb.epoch == g.targetEpoch {
+	for _, id := range slices.Clone(g.order) {
+		if mb := g.members[id]; mb.id == "" {
+			g.remove(id)
+		} else if m.restartSession(tx, g, id, timeout); mb.epoch == g.targetEpoch {
 			mb.resumeHelp(tx.Now)
 		}
 	}
@@ -159,17 +152,17 @@ func (g *shareGroup) loaded(m *Machine, tx *coordinator.Tx) bool {
 }
 
 func (g *shareGroup) summary() summary {
-	s := summary{groupType: ShareType, state: stateEmpty, assignor: assign.ShareName, epoch: g.epoch, members: len(g.members)}
+	s := summary{ShareType, ShareType, stateEmpty, len(g.members)}
 	if s.members > 0 {
 		s.state = stateStable
 	}
 	return s
 }
 
-func (g *shareGroup) view(topics Topics) View {
-	s := g.summary()
-	v := View{Group: g.id, Type: s.groupType, State: s.state, Epoch: s.epoch, Protocol: s.assignor}
-	for _, id := range g.memberIDs() {
+func (g *shareGroup) view(m *Machine, _ time.Time) View {
+	topics := m.topics()
+	v := View{Group: g.id, Type: ShareType, State: g.summary().state, Epoch: g.epoch, Protocol: assign.ShareName}
+	for _, id := range g.order {
 		mb := g.members[id]
 		row := MemberView{ID: id, Client: mb.clientID, Host: mb.clientHost, Epoch: mb.epoch}
 		partitions := map[string][]int32{}
@@ -191,7 +184,7 @@ func (m *Machine) ShareDescribe(id string) (kmsg.ShareGroupDescribeResponseGroup
 	}
 	row.GroupID, row.GroupState, row.Assignor = id, g.summary().state, assign.ShareName
 	row.GroupEpoch, row.AssignmentEpoch = g.epoch, g.targetEpoch
-	for _, member := range g.memberIDs() {
+	for _, member := range g.order {
 		mb := g.members[member]
 		r := kmsg.ShareGroupDescribeResponseGroupMember{
 			MemberID: mb.id, RackID: mb.rack, MemberEpoch: mb.epoch,

@@ -7,7 +7,6 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -71,7 +70,7 @@ func (m *Machine) ShareHeartbeat(tx *coordinator.Tx, r *ShareHeartbeatRequest) (
 	resp := kmsg.NewPtrShareGroupHeartbeatResponse()
 	resp.MemberID, resp.MemberEpoch = &r.MemberID, r.MemberEpoch
 	if r.MemberEpoch == epochLeave {
-		m.removeShareMember(tx, g, mb, "member left")
+		m.removeMembers(tx, g, []string{mb.id}, "member left", "")
 		return resp, nil
 	}
 	if err := m.updateShareMember(tx, g, mb, r); err != nil {
@@ -79,7 +78,7 @@ func (m *Machine) ShareHeartbeat(tx *coordinator.Tx, r *ShareHeartbeatRequest) (
 	}
 	before, missed := mb.assigned, r.MemberEpoch != mb.epoch // the last response was lost
 	m.advanceShare(tx, g, mb)
-	m.shareSession(tx, g, mb, limits.SessionTimeout)
+	m.restartSession(tx, g, mb.id, limits.SessionTimeout)
 	m.watchDemands(tx, g, limits.HeartbeatInterval/2)
 	resp.MemberEpoch, resp.HeartbeatIntervalMillis = mb.epoch, int32(limits.HeartbeatInterval.Milliseconds())
 	if r.SubscribedTopicNames != nil || missed || !before.Equal(mb.assigned) {
@@ -94,14 +93,14 @@ func (m *Machine) ShareHeartbeat(tx *coordinator.Tx, r *ShareHeartbeatRequest) (
 
 // memberFor returns the sender of a heartbeat. A new member is not in the group yet.
 func (g *shareGroup) memberFor(r *ShareHeartbeatRequest, maxSize int) (*shareMember, error) {
-	mb := g.members[r.MemberID]
+	mb, err := g.member(r.MemberID)
 	switch {
 	case mb == nil && r.MemberEpoch != epochLeave && len(g.members) >= maxSize:
 		return nil, kafka.ErrGroupMaxSizeReached.With("share group %s has its maximum of %d members (group.share.max.size)", g.id, maxSize)
 	case mb == nil && r.MemberEpoch == epochJoin:
 		return &shareMember{id: r.MemberID}, nil
 	case mb == nil:
-		return nil, kafka.ErrUnknownMemberID.With("Member %s is not a member of group %s.", r.MemberID, g.id)
+		return nil, err
 	case r.MemberEpoch > epochJoin && r.MemberEpoch != mb.epoch && r.MemberEpoch != mb.previousEpoch:
 		return nil, kafka.ErrFencedMemberEpoch.With("member %s has epoch %d, not %d, and must join again", mb.id, mb.epoch, r.MemberEpoch)
 	}
@@ -128,21 +127,20 @@ func (m *Machine) updateShareMember(tx *coordinator.Tx, g *shareGroup, mb *share
 	if g.members[mb.id] == nil {
 		cause = "member joined"
 	}
-	*mb, g.members[mb.id], m.others[g.id] = next, mb, g
+	*mb, m.groups[g.id] = next, g
+	g.setMember(mb.id, mb)
 	if resubscribed {
-		m.raiseShare(tx, g, mb.causes(cause))
+		g.startEpoch(m, tx, g.causes(mb.id, cause))
 	}
 	tx.Append(rec)
 	return nil
 }
 
-func (mb *shareMember) causes(cause string) Rebalance {
-	return Rebalance{Cause: cause, Member: mb.id, Client: clientOf(mb.clientID, mb.clientHost)}
-}
+func (mb *shareMember) client() string { return clientOf(mb.clientID, mb.clientHost) }
 
-// raiseShare starts a group epoch. Call it before writing the change that causes it: if a failover
-// keeps only the first records, the next coordinator must still compute a new target.
-func (m *Machine) raiseShare(tx *coordinator.Tx, g *shareGroup, why Rebalance) {
+// startEpoch must be called before writing the change that causes it: if a failover keeps only the
+// first records, the next coordinator must still compute a new target.
+func (g *shareGroup) startEpoch(m *Machine, tx *coordinator.Tx, why Rebalance) {
 	g.epoch++
 	g.hash, g.stale = hashShared(g.input(m.topics()).Topics), false
 	tx.Append(g.epochRecord())
@@ -152,7 +150,7 @@ func (m *Machine) raiseShare(tx *coordinator.Tx, g *shareGroup, why Rebalance) {
 // advanceShare computes a new target assignment if necessary, and gives the member its part.
 func (m *Machine) advanceShare(tx *coordinator.Tx, g *shareGroup, mb *shareMember) {
 	if g.stale && g.hash != hashShared(g.input(m.topics()).Topics) {
-		m.raiseShare(tx, g, Rebalance{Cause: "topics changed"})
+		g.startEpoch(m, tx, Rebalance{Cause: "topics changed"})
 	}
 	g.stale = false
 	if g.epoch > g.targetEpoch {
@@ -194,7 +192,7 @@ func (g *shareGroup) input(topics Topics) (in assign.Input) {
 	names := map[kafka.TopicID]string{}
 	var last []string
 	var ids []kafka.TopicID
-	for _, member := range g.memberIDs() {
+	for _, member := range g.order {
 		mb := g.members[member]
 		if !slices.Equal(mb.topics, last) {
 			last, ids = mb.topics, nil
@@ -219,24 +217,4 @@ func hashShared(topics []assign.Topic) int64 {
 		_, _ = h.Write(binary.BigEndian.AppendUint32(t.ID[:], uint32(t.Partitions)))
 	}
 	return int64(h.Sum64())
-}
-
-// shareSession restarts a member's session timeout.
-func (m *Machine) shareSession(tx *coordinator.Tx, g *shareGroup, mb *shareMember, timeout time.Duration) {
-	tx.After(sessionKey(g.id, mb.id), timeout, func(tx *coordinator.Tx) {
-		m.logger.Info("session expired", "group", g.id, "member", mb.id, "client", clientOf(mb.clientID, mb.clientHost), "after", timeout)
-		m.removeShareMember(tx, g, mb, "session expired")
-	})
-}
-
-func (m *Machine) removeShareMember(tx *coordinator.Tx, g *shareGroup, mb *shareMember, cause string) {
-	tx.Cancel(sessionKey(g.id, mb.id))
-	delete(g.members, mb.id)
-	m.raiseShare(tx, g, mb.causes(cause))
-	for _, kind := range [...]int16{shareAssignmentKind, shareTargetKind, shareMemberKind} {
-		tx.Append(tombstone(kind, g.id, mb.id))
-	}
-	if len(g.members) == 0 {
-		m.history.end(tx, g.id, g.epoch)
-	}
 }

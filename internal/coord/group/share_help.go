@@ -48,7 +48,7 @@ func (m *Machine) watchDemands(tx *coordinator.Tx, g *shareGroup, every time.Dur
 		return
 	}
 	tx.After(timer, every, func(tx *coordinator.Tx) {
-		if m.others[g.id] == g && g.divided(m.topics()) {
+		if m.groups[g.id] == g && g.divided(m.topics()) {
 			m.survey(g.id, m.ShareOffsets(g.id))
 			m.watchDemands(tx, g, every)
 		}
@@ -91,7 +91,7 @@ func (m *Machine) help(tx *coordinator.Tx, g *shareGroup, now Demands) {
 		}
 	}
 	busy, topics := slices.SortedFunc(maps.Keys(backlogs), kafka.TopicPartition.Compare), m.topics()
-	for _, id := range g.memberIDs() {
+	for _, id := range g.order {
 		mb, best := g.members[id], -1
 		for i, tp := range busy {
 			if _, helps := mb.helps[tp]; helps || mb.target.Has(tp.Topic, tp.Partition) {

@@ -10,7 +10,7 @@ import (
 // ShareOffsets returns the states of a share group; see sharestore.Table.Views. Any other ID has
 // none.
 func (m *Machine) ShareOffsets(group string) []ShareView {
-	if g, ok := m.others[group].(*shareGroup); ok {
+	if g, ok := m.groups[group].(*shareGroup); ok {
 		return g.states.Views(m.topics(), g.holds(m.limits().Share(group)))
 	}
 	return nil

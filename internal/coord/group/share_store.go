@@ -66,7 +66,7 @@ func (m *Machine) watchLetters(tx *coordinator.Tx, group string) {
 		return
 	}
 	tx.After(timer, sharestore.RemindInterval, func(tx *coordinator.Tx) {
-		if g, ok := m.others[group].(*shareGroup); ok {
+		if g, ok := m.groups[group].(*shareGroup); ok {
 			if keys := g.states.PendingLetters(); keys != nil {
 				m.remind(keys)
 				m.watchLetters(tx, group)
@@ -126,8 +126,8 @@ func (s *Service) CopyShares(r *ShareCopy) *coordinator.Promise[NotCopied] {
 // dropShares removes the states of deleted topics from all share groups. After stepRecords records,
 // a follow-up operation continues the work.
 func (m *Machine) dropShares(tx *coordinator.Tx, key coordinator.TimerKey, deleted func(kafka.TopicID) bool) {
-	for _, group := range slices.Sorted(maps.Keys(m.others)) {
-		g, ok := m.others[group].(*shareGroup)
+	for _, group := range slices.Sorted(maps.Keys(m.groups)) {
+		g, ok := m.groups[group].(*shareGroup)
 		if !ok {
 			continue
 		}
@@ -152,7 +152,7 @@ func (g *shareGroup) holds(l ShareLimits) bool {
 // a start offset in it, and those that may still start at one of its existing records.
 func (m *Machine) shareStarts(tp kafka.TopicPartition) (all []share.Progress) {
 	name, _ := m.topics().ByID(tp.Topic)
-	for id, other := range m.others { // in any order
+	for id, other := range m.groups { // in any order
 		if g, ok := other.(*shareGroup); ok && g.states.Reads(tp.Topic) {
 			limits := m.limits().Share(id)
 			if p := g.states.Progress(tp, g.holds(limits)); p.Started || !limits.StartsAtEnd {
@@ -172,7 +172,7 @@ func (s *Service) ShareStarts(ctx context.Context, shard int32, tp kafka.TopicPa
 
 // sharedTopics returns the topics of all share groups, sorted.
 func (m *Machine) sharedTopics() (ids []kafka.TopicID) {
-	for _, other := range m.others { // in any order
+	for _, other := range m.groups { // in any order
 		if g, ok := other.(*shareGroup); ok {
 			ids = append(ids, g.states.Topics()...)
 		}
@@ -191,7 +191,7 @@ func listing[R any](s *Service, group string, op func(*Machine, *coordinator.Tx)
 			return
 		}
 		var ids []kafka.TopicID
-		if g, ok := m.others[group].(*shareGroup); ok {
+		if g, ok := m.groups[group].(*shareGroup); ok {
 			ids = s.shares.Unlisted(m.shard, g.states.Topics())
 		}
 		if len(ids) == 0 {

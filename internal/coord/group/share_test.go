@@ -134,7 +134,7 @@ func (r shareRig) dump() string {
 	out := fmt.Sprint(r.m.List(nil, []string{ShareType}), r.m.Fetch("g", nil))
 	if g, err := r.m.shareGroup("g"); err == nil {
 		out += fmt.Sprintln(g.epoch, g.targetEpoch, g.hash)
-		for _, id := range g.memberIDs() {
+		for _, id := range g.order {
 			out += fmt.Sprintln(*g.members[id])
 		}
 		out += fmt.Sprintln(g.states)

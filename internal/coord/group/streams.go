@@ -1,12 +1,10 @@
 package group
 
 import (
-	"maps"
-	"slices"
-
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
+	"chronik/internal/coord/coordinator"
 	"chronik/internal/coord/group/streams"
 )
 
@@ -25,26 +23,18 @@ const (
 // of a consumerGroup, but it assigns tasks. No field is stored in two kinds of records, so a replay
 // depends only on the last record of each key.
 type streamsGroup struct {
-	id string
-	streamsEpoch
-	topology    *streams.Topology
-	targetEpoch int32
-	members     map[string]*streamsMember // immutable values
-	targets     map[string]streams.Tasks
-	progress    map[string]streams.Progress
+	memberTable[*streamsMember] // the members are immutable
+	streamsInputs
+	shutdown string // the member that has asked all members to stop; "" for none
+
+	topology *streams.Topology
+	targets  map[string]streams.Tasks
+	progress map[string]streams.Progress
 
 	holders   streams.Holders
 	layout    *streams.Layout // nil after a replay, until the first heartbeat
 	recordMax int             // the size of a record with which layout was computed
-	stale     bool            // the topics may have changed since layout was computed
 	endpoints *endpoints      // nil if outdated
-}
-
-// streamsEpoch is the content of a record of streamsEpochKind.
-type streamsEpoch struct {
-	epoch int32
-	streamsInputs
-	shutdown string // the member that has asked all members to stop; "" for none
 }
 
 // streamsInputs are the inputs of a target assignment other than the members.
@@ -67,11 +57,10 @@ type streamsMember struct {
 }
 
 func newStreamsGroup(id string) *streamsGroup {
-	return &streamsGroup{
-		id: id, streamsEpoch: streamsEpoch{epoch: streamsFirstEpoch}, targetEpoch: streamsFirstEpoch,
-		members: map[string]*streamsMember{}, targets: map[string]streams.Tasks{}, progress: map[string]streams.Progress{},
-		holders: streams.Holders{},
-	}
+	g := &streamsGroup{targets: map[string]streams.Tasks{}, progress: map[string]streams.Progress{}, holders: streams.Holders{}}
+	g.init(id, &streamsKinds)
+	g.epoch = streamsFirstEpoch
+	return g
 }
 
 // put adds or replaces a member with its current assignment.
@@ -82,17 +71,25 @@ func (g *streamsGroup) put(mb *streamsMember, p streams.Progress) {
 	if mb.endpoint != nil {
 		g.endpoints = nil
 	}
-	g.members[mb.Member], g.progress[mb.Member] = mb, p
+	g.setMember(mb.Member, mb)
+	g.progress[mb.Member] = p
 	g.holders.Add(mb.Holder, p)
 }
 
-func (g *streamsGroup) memberIDs() []string { return slices.Sorted(maps.Keys(g.members)) }
-
-func (g *streamsGroup) checkMember(id string) error {
-	if g.members[id] == nil {
-		return kafka.ErrUnknownMemberID.With("Member %s is not a member of group %s.", id, g.id)
+func (g *streamsGroup) remove(member string) {
+	if mb := g.members[member]; mb != nil {
+		g.holders.Remove(mb.Holder, g.progress[member])
 	}
-	return nil
+	g.deleteMember(member)
+	delete(g.targets, member)
+	delete(g.progress, member)
+	g.endpoints = nil
+}
+
+func (g *streamsGroup) startEpoch(m *Machine, tx *coordinator.Tx, why Rebalance) {
+	g.epoch, g.endpoints = g.epoch+1, nil
+	tx.Append(g.epochRecord())
+	m.history.begin(tx, g.id, g.epoch, why)
 }
 
 func (g *streamsGroup) ready() bool { return g.validated == g.topology.Epoch }
@@ -115,34 +112,20 @@ func (g *streamsGroup) state() string {
 }
 
 func (g *streamsGroup) summary() summary {
-	return summary{groupType: streamsType, state: g.state(), assignor: streams.Assignor, epoch: g.epoch, members: len(g.members)}
+	return summary{streamsType, streamsType, g.state(), len(g.members)}
 }
 
 func (g *streamsGroup) topicsChanged([]string) { g.stale = true }
-
-func (g *streamsGroup) expiryBase(c *committed) (since int64, ok bool) { return c.commitTime, true }
-
-func (g *streamsGroup) removable() bool { return len(g.members) == 0 }
 
 func (g *streamsGroup) subscribesTo(topic string) bool {
 	_, ok := g.topology.Reader(topic)
 	return ok && len(g.members) > 0
 }
 
-func (g *streamsGroup) subscribed() []string {
-	if len(g.members) == 0 {
-		return nil
-	}
-	return g.topology.Inputs()
-}
-
 // validateCommit accepts an earlier member epoch for the tasks that the member already had in that
 // epoch, because a heartbeat can overtake a commit.
-func (g *streamsGroup) validateCommit(_ *Machine, r *Commit) error {
-	if r.Generation < 0 && len(g.members) == 0 {
-		return nil
-	}
-	if err := g.checkMember(r.MemberID); err != nil {
+func (g *streamsGroup) validateCommit(r *Commit) error {
+	if _, err := g.member(r.MemberID); err != nil {
 		return err
 	}
 	p := g.progress[r.MemberID]
@@ -164,14 +147,10 @@ func (g *streamsGroup) validateCommit(_ *Machine, r *Commit) error {
 	return nil
 }
 
-func (g *streamsGroup) validateFetch(memberID *string, memberEpoch int32) error {
-	if err := g.checkMember(orEmpty(memberID)); err != nil {
+func (g *streamsGroup) checkEpoch(member string, epoch int32) error {
+	if _, err := g.member(member); err != nil {
 		return err
 	}
-	return g.checkEpoch(*memberID, memberEpoch)
-}
-
-func (g *streamsGroup) checkEpoch(member string, epoch int32) error {
 	if current := g.progress[member].Epoch; epoch != current {
 		return kafka.ErrStaleMemberEpoch.With("member epoch %d does not match the member epoch %d of %s", epoch, current, member)
 	}

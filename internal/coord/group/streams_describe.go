@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -26,7 +27,7 @@ func (s *Service) StreamsDescribe(group string) *coordinator.Promise[StreamsDesc
 
 // StreamsDescribe describes a streams group, or returns GROUP_ID_NOT_FOUND.
 func (m *Machine) StreamsDescribe(id string) (StreamsDescription, error) {
-	g, ok := m.others[id].(*streamsGroup)
+	g, ok := m.groups[id].(*streamsGroup)
 	if !ok {
 		return StreamsDescription{}, m.notOfType(id, streamsType)
 	}
@@ -35,7 +36,7 @@ func (m *Machine) StreamsDescribe(id string) (StreamsDescription, error) {
 	assignment := func(tasks streams.Tasks) kmsg.StreamsAssignment {
 		return kmsg.StreamsAssignment{ActiveTasks: tasks.Rows(streams.Active), StandbyTasks: tasks.Rows(streams.Standby)}
 	}
-	for _, member := range g.memberIDs() {
+	for _, member := range g.order {
 		mb, p := g.members[member], g.progress[member]
 		r := kmsg.StreamsGroupDescribeResponseGroupMember{
 			MemberID: member, MemberEpoch: p.Epoch, RackID: mb.rack, ClientID: mb.clientID, ClientHost: mb.clientHost,
@@ -78,7 +79,8 @@ func (g *streamsGroup) describeTopology(topics Topics) *kmsg.StreamsGroupDescrib
 // fittingTopics is the text in View.WaitsFor of a streams group in state NotReady.
 const fittingTopics = "topics that fit its topology"
 
-func (g *streamsGroup) view(topics Topics) View {
+func (g *streamsGroup) view(m *Machine, _ time.Time) View {
+	topics := m.topics()
 	v := View{Group: g.id, Type: streamsType, State: g.state(), Epoch: g.epoch, Protocol: streams.Assignor}
 	switch {
 	case v.State == stateEmpty:
@@ -93,7 +95,7 @@ func (g *streamsGroup) view(topics Topics) View {
 	if g.shutdown != "" {
 		v.WaitsFor = append(v.WaitsFor, "all members to stop, as member "+g.shutdown+" has asked after a failure")
 	}
-	for _, id := range g.memberIDs() {
+	for _, id := range g.order {
 		mb, p := g.members[id], g.progress[id]
 		row := MemberView{ID: id, Client: mb.clientID, Host: mb.clientHost, Epoch: p.Epoch}
 		row.assign(g.topology.Partitions(p.Assigned, streams.Active, topics.Partitions))

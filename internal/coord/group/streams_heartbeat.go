@@ -1,7 +1,6 @@
 package group
 
 import (
-	"cmp"
 	"hash/fnv"
 	"time"
 
@@ -33,9 +32,9 @@ func (s *Service) StreamsHeartbeat(r *StreamsHeartbeatRequest) *coordinator.Prom
 // StreamsHeartbeat adds a member to a streams group, extends its session, moves it towards its
 // target assignment, or removes it.
 func (m *Machine) StreamsHeartbeat(tx *coordinator.Tx, r *StreamsHeartbeatRequest) (StreamsAnswer, error) {
-	g, ok := m.others[r.Group].(*streamsGroup)
+	g, ok := m.groups[r.Group].(*streamsGroup)
 	if !ok {
-		old := m.groups[r.Group]
+		old := m.classics[r.Group]
 		if r.MemberEpoch != epochJoin || m.groupOf(r.Group) != nil && (old == nil || old.state != Empty) {
 			return StreamsAnswer{}, m.notOfType(r.Group, streamsType)
 		}
@@ -61,7 +60,7 @@ func (m *Machine) StreamsHeartbeat(tx *coordinator.Tx, r *StreamsHeartbeatReques
 	}
 	before := g.progress[r.MemberID]
 	m.reconcileStreams(tx, g, u.member, r.owned)
-	m.removeStreamsMemberAfter(tx, g, sessionKey(g.id, r.MemberID), c.SessionTimeout, "session expired")
+	m.restartSession(tx, g, r.MemberID, c.SessionTimeout)
 
 	p, resp := g.progress[r.MemberID], kmsg.NewPtrStreamsGroupHeartbeatResponse()
 	resp.MemberID, resp.MemberEpoch, resp.HeartbeatIntervalMillis = r.MemberID, p.Epoch, int32(c.HeartbeatInterval.Milliseconds())
@@ -141,10 +140,10 @@ func delayKey(group string) coordinator.TimerKey {
 // of the application join before any of them restores state.
 func (m *Machine) startStreams(tx *coordinator.Tx, g *streamsGroup, t *streams.Topology, delay time.Duration) {
 	m.subscribing(tx, t.Inputs())
-	if old := m.groups[g.id]; old != nil {
-		m.removeClassic(tx, old)
+	if m.classics[g.id] != nil {
+		m.removeGroup(tx, g.id)
 	}
-	m.others[g.id], g.shutdown = g, ""
+	m.groups[g.id], g.shutdown = g, ""
 	if delay > 0 {
 		tx.After(delayKey(g.id), delay, g.assign)
 	}
@@ -153,27 +152,28 @@ func (m *Machine) startStreams(tx *coordinator.Tx, g *streamsGroup, t *streams.T
 // applyStreams applies an update. It writes the epoch first: if a failover keeps only some of the
 // records, the next coordinator must still compute a new target.
 func (m *Machine) applyStreams(tx *coordinator.Tx, g *streamsGroup, u *streamsUpdate) {
-	mb, before := u.member, g.streamsEpoch
-	old := g.members[mb.Member]
+	mb, old := u.member, g.members[u.member.Member]
+	if old != mb {
+		g.put(mb, g.progress[mb.Member])
+	}
 	var why Rebalance
 	switch {
 	case old == nil:
-		why = mb.causes("member joined")
+		why = g.causes(mb.Member, "member joined")
 	case old != mb:
-		why = mb.causes("member changed its settings")
+		why = g.causes(mb.Member, "member changed its settings")
 	case u.inputs.standbys != g.standbys:
 		why.Cause = "streams.num.standby.replicas changed"
 	case u.inputs != g.streamsInputs:
 		why.Cause = "topics changed"
 	}
-	if why.Cause != "" {
-		g.epoch, g.streamsInputs, g.endpoints = g.epoch+1, u.inputs, nil
-		m.history.begin(tx, g.id, g.epoch, why)
+	shutsDown := u.shutdown && g.shutdown == ""
+	if shutsDown {
+		g.shutdown = mb.Member
 	}
-	if u.shutdown {
-		g.shutdown = cmp.Or(g.shutdown, mb.Member)
-	}
-	if g.streamsEpoch != before {
+	if g.streamsInputs = u.inputs; why.Cause != "" {
+		g.startEpoch(m, tx, why)
+	} else if shutsDown {
 		tx.Append(g.epochRecord())
 	}
 	if u.topology != g.topology {
@@ -181,21 +181,18 @@ func (m *Machine) applyStreams(tx *coordinator.Tx, g *streamsGroup, u *streamsUp
 	}
 	g.topology, g.layout, g.recordMax, g.stale = u.topology, u.layout, u.recordMax, false
 	if old != mb {
-		g.put(mb, g.progress[mb.Member])
 		tx.Append(mb.record(g.id))
 	}
 }
 
-func (mb *streamsMember) causes(cause string) Rebalance {
-	return Rebalance{Cause: cause, Member: mb.Member, Client: clientOf(mb.clientID, mb.clientHost)}
-}
+func (mb *streamsMember) client() string { return clientOf(mb.clientID, mb.clientHost) }
 
 // assign computes the target assignment of the group's epoch, unless it exists.
 func (g *streamsGroup) assign(tx *coordinator.Tx) {
 	if g.targetEpoch >= g.epoch {
 		return
 	}
-	ids := g.memberIDs()
+	ids := g.order
 	members := make([]streams.Member, len(ids))
 	for i, id := range ids {
 		members[i] = streams.Member{Process: g.members[id].Process, Previous: g.targets[id]}

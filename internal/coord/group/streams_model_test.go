@@ -101,7 +101,7 @@ func (w *streamsWorld) exchange(th *streamThread) {
 
 // checkSafety checks what the members run, by their own account, and returns the number of tasks.
 func (w *streamsWorld) checkSafety() (n int) {
-	g, ok := w.m.others["g"].(*streamsGroup)
+	g, ok := w.m.groups["g"].(*streamsGroup)
 	runner := map[string]string{}
 	for _, th := range w.threads {
 		if !ok || g.members[th.id] == nil { // its commits fail

@@ -22,6 +22,9 @@ const (
 	streamsTopologyKind    = 23
 )
 
+// Once the first tombstone of a member is committed, a replay treats the member as removed.
+var streamsKinds = protocolKinds{streamsEpochKind, streamsTargetEpochKind, [...]int16{streamsMemberKind, streamsTargetKind, streamsProgressKind}, streamsFirstEpoch}
+
 // The tagged fields of streamsEpochKind.
 const (
 	tagValidated       = 0
@@ -67,8 +70,10 @@ func (mb *streamsMember) value() []byte {
 	return noTags(appendPairs(v, mb.tags))
 }
 
-func (g *streamsGroup) targetEpochRecord() coordinator.Record {
-	return coordinator.Record{Key: kindKey(streamsTargetEpochKind, g.id), Value: noTags(kbin.AppendInt32(value(), g.targetEpoch))}
+func (g *streamsGroup) tombstones(tx *coordinator.Tx) {
+	for _, kind := range []int16{streamsTopologyKind, streamsTargetEpochKind, streamsEpochKind} {
+		tx.Append(tombstone(kind, g.id))
+	}
 }
 
 func (g *streamsGroup) targetRecord(member string) coordinator.Record {

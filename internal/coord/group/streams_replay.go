@@ -2,7 +2,6 @@ package group
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
 	"slices"
 	"strconv"
@@ -13,44 +12,44 @@ import (
 	"chronik/internal/coord/group/streams"
 )
 
-// replayStreams applies a record of a streams group.
-func (m *Machine) replayStreams(kind int16, rec coordinator.Replayed) error {
-	key := fieldsOf(rec.Key[2:])
-	group, member := key.String(), ""
-	if kind == streamsMemberKind || kind == streamsTargetKind || kind == streamsProgressKind {
-		member = key.String()
+func (g *streamsGroup) replay(key recordKey, f *fields) {
+	var tagged func(number uint32, content *fields)
+	switch key.kind {
+	case streamsEpochKind:
+		g.epoch, g.streamsInputs, g.shutdown = f.Int32(), streamsInputs{hash: f.Int64(), validated: -1}, ""
+		tagged = g.readEpochTag
+	case streamsMemberKind:
+		g.setMember(key.name, f.streamsMember(key.name))
+	case streamsTargetKind:
+		g.targets[key.name] = f.tasks()
+	case streamsProgressKind:
+		g.progress[key.name] = streams.Progress{Epoch: f.Int32(), PreviousEpoch: f.Int32(), State: streams.State(f.Int8()), Assigned: f.tasks(), Revoking: f.tasks()}
+	case streamsTopologyKind:
+		t, err := streams.NewTopology(f.Int32(), f.subtopologies())
+		g.topology, f.err = t, cmp.Or(f.err, err)
 	}
-	if err := key.done(); err != nil {
-		return fmt.Errorf("key of kind %d: %w", kind, err)
-	}
-	if rec.Value == nil {
-		if g, ok := m.others[group].(*streamsGroup); ok && kind == streamsEpochKind {
-			delete(m.others, group)
-		} else if ok {
-			g.drop(kind, member)
-		}
-		return nil
-	}
-	f := valueOf(rec.Value)
-	apply := f.streamsValue(kind, member)
-	if err := f.done(); err != nil {
-		return fmt.Errorf("record of kind %d of streams group %s (%q): %w", kind, group, member, err)
-	}
-	apply(replayedOther(m, group, newStreamsGroup))
-	return nil
+	f.tags(tagged)
 }
 
-// drop applies a tombstone other than the group's own.
-func (g *streamsGroup) drop(kind int16, member string) {
-	switch kind {
+func (g *streamsGroup) readEpochTag(number uint32, content *fields) {
+	switch number {
+	case tagValidated:
+		g.validated = content.Int32()
+	case tagAssignorConfigs:
+		g.standbys, content.err = strconv.Atoi(cmp.Or(content.pairs()[standbysConfig], "0"))
+	case tagShutdown:
+		g.shutdown = content.CompactString()
+	}
+}
+
+func (g *streamsGroup) replayTombstone(key recordKey) {
+	switch key.kind {
 	case streamsMemberKind:
-		delete(g.members, member)
+		g.deleteMember(key.name)
 	case streamsTargetKind:
-		delete(g.targets, member)
+		delete(g.targets, key.name)
 	case streamsProgressKind:
-		delete(g.progress, member)
-	case streamsTargetEpochKind:
-		g.targetEpoch = streamsFirstEpoch
+		delete(g.progress, key.name)
 	case streamsTopologyKind:
 		g.topology = nil
 	}
@@ -61,61 +60,20 @@ func (g *streamsGroup) drop(kind int16, member string) {
 func (g *streamsGroup) loaded(m *Machine, tx *coordinator.Tx) bool {
 	exists := g.topology != nil && g.epoch > streamsFirstEpoch
 	session := m.limits().Streams(g.id).SessionTimeout
-	for _, id := range sortedSet(slices.AppendSeq(slices.AppendSeq(g.memberIDs(), maps.Keys(g.targets)), maps.Keys(g.progress))) {
+	for _, id := range sortedSet(slices.AppendSeq(slices.AppendSeq(slices.Clone(g.order), maps.Keys(g.targets)), maps.Keys(g.progress))) {
 		if !exists || g.members[id] == nil {
-			g.forget(tx, id)
+			g.memberTombstones(tx, id)
+			g.remove(id)
 			continue
 		}
 		g.holders.Add(g.members[id].Holder, g.progress[id])
-		m.removeStreamsMemberAfter(tx, g, sessionKey(g.id, id), session, "session expired")
+		m.restartSession(tx, g, id, session)
 		m.watchTasks(tx, g, id)
 	}
 	if !exists {
 		g.tombstones(tx)
 	}
 	return exists
-}
-
-// streamsValue reads a value and returns a function that applies it, if the whole value is valid.
-func (f *fields) streamsValue(kind int16, member string) func(*streamsGroup) {
-	if kind == streamsEpochKind {
-		e := f.streamsEpoch()
-		return func(g *streamsGroup) { g.streamsEpoch = e }
-	}
-	defer f.tags(nil)
-	switch kind {
-	case streamsMemberKind:
-		mb := f.streamsMember(member)
-		return func(g *streamsGroup) { g.members[member] = mb }
-	case streamsTargetEpochKind:
-		epoch := f.Int32()
-		return func(g *streamsGroup) { g.targetEpoch = epoch }
-	case streamsTargetKind:
-		tasks := f.tasks()
-		return func(g *streamsGroup) { g.targets[member] = tasks }
-	case streamsProgressKind:
-		p := streams.Progress{Epoch: f.Int32(), PreviousEpoch: f.Int32(), State: streams.State(f.Int8()), Assigned: f.tasks(), Revoking: f.tasks()}
-		return func(g *streamsGroup) { g.progress[member] = p }
-	default:
-		t, err := streams.NewTopology(f.Int32(), f.subtopologies())
-		f.err = cmp.Or(f.err, err)
-		return func(g *streamsGroup) { g.topology = t }
-	}
-}
-
-func (f *fields) streamsEpoch() (e streamsEpoch) {
-	e.epoch, e.hash, e.validated = f.Int32(), f.Int64(), -1
-	f.tags(func(number uint32, content *fields) {
-		switch number {
-		case tagValidated:
-			e.validated = content.Int32()
-		case tagAssignorConfigs:
-			e.standbys, content.err = strconv.Atoi(cmp.Or(content.pairs()[standbysConfig], "0"))
-		case tagShutdown:
-			e.shutdown = content.CompactString()
-		}
-	})
-	return e
 }
 
 func (f *fields) pairs() map[string]string {

@@ -123,7 +123,7 @@ func (r *StreamsHeartbeatRequest) member(old *streamsMember) *streamsMember {
 // validateHeartbeat checks the epoch and the tasks of a member that has joined before. The previous
 // epoch is valid if the member runs only assigned tasks: then the last answer was lost.
 func (g *streamsGroup) validateHeartbeat(r *StreamsHeartbeatRequest, layout *streams.Layout) error {
-	if err := g.checkMember(r.MemberID); err != nil {
+	if _, err := g.member(r.MemberID); err != nil {
 		return err
 	}
 	p := g.progress[r.MemberID]

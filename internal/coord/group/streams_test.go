@@ -315,7 +315,7 @@ func TestFormatsOfStreamsGroups(t *testing.T) {
 		})
 		a.beat(x, nil)
 		records := func() map[string]coordinator.Record {
-			g := a.m.others["g"].(*streamsGroup)
+			g := a.m.groups["g"].(*streamsGroup)
 			return map[string]coordinator.Record{
 				"17 epoch": g.epochRecord(), "19 member with endpoint": g.members["x"].record("g"), "19 member with tags": g.members["y"].record("g"),
 				"20 target epoch": g.targetEpochRecord(), "21 target": g.targetRecord("x"), "22 assignment": g.progressRecord("x"),
@@ -353,7 +353,7 @@ func TestStreamsLayoutIsKept(t *testing.T) {
 	a := newApplication(t)
 	a.partition(2, "in")
 	th := a.beat(&streamThread{id: "a1"}, nil)
-	g := a.m.others["g"].(*streamsGroup)
+	g := a.m.groups["g"].(*streamsGroup)
 	first := g.layout
 	a.partition(2, "in", "other")
 	a.beat(th, nil)

@@ -133,12 +133,7 @@ func (m *Machine) TopicsChanged(names []string) {
 	if len(names) > affectedMax {
 		names = nil
 	}
-	for _, g := range m.consumers { // in any order
-		if names == nil || g.affectedBy(names) {
-			g.stale = true
-		}
-	}
-	for _, g := range m.others { // in any order
+	for _, g := range m.groups { // in any order
 		g.topicsChanged(names)
 	}
 }
@@ -146,11 +141,6 @@ func (m *Machine) TopicsChanged(names []string) {
 // affectedMax is the number of topics above which all groups count as affected, which is cheaper
 // than checking.
 const affectedMax = 64
-
-// affectedBy reports whether the group may subscribe to any of the topics.
-func (g *consumerGroup) affectedBy(names []string) bool {
-	return len(g.regexes) > 0 || slices.ContainsFunc(names, g.subscribesTo)
-}
 
 func (s *Service) topics() Topics { return imageTopics{s.opts.Store.Image()} }
 

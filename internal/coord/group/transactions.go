@@ -127,7 +127,7 @@ func (m *Machine) validateTxnCommit(tx *coordinator.Tx, r *Commit) error {
 		}
 		return err
 	}
-	g := m.groups[r.Group]
+	g := m.classics[r.Group]
 	switch {
 	case g == nil && r.Generation < 0:
 		m.create(r.Group, tx.Millis())

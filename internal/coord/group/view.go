@@ -13,6 +13,7 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 	"chronik/internal/coord/coordinator"
+	"chronik/internal/coord/group/assign"
 )
 
 // View is the state of a group for the HTTP API, `chronik explain` and the metrics.
@@ -65,16 +66,11 @@ type OffsetView struct {
 
 // View returns the state of a group; ok is false if the group does not exist.
 func (m *Machine) View(id string, now time.Time) (v View, ok bool) {
-	limits := m.limits()
-	if g := m.groups[id]; g != nil {
-		v = g.view(now)
-	} else if g := m.consumers[id]; g != nil {
-		v = g.view(m.topics(), limits.Consumer(id).Assignors[0])
-	} else if g := m.others[id]; g != nil {
-		v = g.view(m.topics())
-	} else {
+	g := m.groupOf(id)
+	if g == nil {
 		return View{}, false
 	}
+	v = g.view(m, now)
 	m.viewOffsets(&v)
 	v.History, v.Pending = m.history.of(id), m.txns.pendingOf(&id)[id]
 	return v, true
@@ -106,25 +102,22 @@ func (t *transactions) pendingOf(only *string) map[string]map[kafka.ProducerID][
 // Views returns the state of all groups, sorted by ID, without History and WaitsFor. Members have
 // only their assignments filled in, and those of share groups not even these.
 func (m *Machine) Views() []View {
-	ids, limits, pending := m.groupIDs(), m.limits(), m.txns.pendingOf(nil)
+	ids, pending := m.groupIDs(), m.txns.pendingOf(nil)
 	all := slices.Grow([]View(nil), len(ids))
 	for _, id := range ids {
-		v := View{Group: id, Type: classicType, Pending: pending[id]}
-		if g := m.groups[id]; g != nil {
-			v.State, v.Epoch, v.Protocol, v.Members = g.state.String(), g.generation, orEmpty(g.protocol), make([]MemberView, len(g.members))
+		s := m.groupOf(id).summary()
+		v := View{Group: id, Type: s.groupType, State: s.state, Pending: pending[id]}
+		switch g := m.groupOf(id).(type) {
+		case *classic:
+			v.Epoch, v.Protocol, v.Members = g.generation, orEmpty(g.protocol), make([]MemberView, s.members)
 			for i, mb := range g.members {
 				v.Members[i].Partitions = assignedPartitions(mb.assignment)
 			}
-		} else if g := m.others[id]; g != nil {
-			s := g.summary()
-			v.Type, v.State, v.Epoch, v.Protocol, v.Members = s.groupType, s.state, s.epoch, s.assignor, make([]MemberView, s.members)
-			if s.groupType != ShareType && s.members > 0 {
-				v.Members = g.view(m.topics()).Members
-			}
-		} else {
-			g := m.consumers[id]
-			v.Type, v.State, v.Epoch, v.Protocol = consumerType, g.state(), g.epoch, g.assignor(limits.Consumer(id).Assignors[0])
-			v.Members = g.view(m.topics(), v.Protocol).Members
+		case *shareGroup:
+			v.Epoch, v.Protocol, v.Members = g.epoch, assign.ShareName, make([]MemberView, s.members)
+		default:
+			full := g.view(m, time.Time{})
+			v.Epoch, v.Protocol, v.Members = full.Epoch, full.Protocol, full.Members
 		}
 		m.viewOffsets(&v)
 		all = append(all, v)
@@ -139,7 +132,7 @@ func (m *Machine) viewOffsets(v *View) {
 	}
 }
 
-func (g *classic) view(now time.Time) View {
+func (g *classic) view(_ *Machine, now time.Time) View {
 	v := View{Group: g.id, Type: classicType, State: g.state.String(), Epoch: g.generation, Protocol: orEmpty(g.protocol)}
 	if g.stateSince > 0 {
 		v.StateSince = time.UnixMilli(g.stateSince)
@@ -261,8 +254,9 @@ func (s *Service) ShardViews(ctx context.Context) (all []View, responded map[int
 	return all, responded
 }
 
-func (g *consumerGroup) view(topics Topics, fallback string) View {
-	v := View{Group: g.id, Type: consumerType, State: g.state(), Epoch: g.epoch, Protocol: g.assignor(fallback)}
+func (g *consumerGroup) view(m *Machine, _ time.Time) View {
+	topics := m.topics()
+	v := View{Group: g.id, Type: consumerType, State: g.state(), Epoch: g.epoch, Protocol: m.assignorOf(g)}
 	for _, id := range g.order {
 		mb := g.members[id]
 		row := MemberView{ID: id, Instance: orEmpty(mb.instance), Client: mb.clientID, Host: mb.clientHost,

@@ -28,13 +28,9 @@ func (b *Broker) startShares(ctx context.Context) error {
 	return nil
 }
 
-// held implements store.Options.Held. The store starts before the node can ask coordinators, so
-// b.retention may still be nil.
+// held implements store.Options.Held. The store starts before b.retention is set.
 func (b *Broker) held(id kafka.TopicPartition, end kafka.Offset) kafka.Offset {
-	if r := b.retention.Load(); r != nil {
-		return r.Held(context.Background(), id, end)
-	}
-	return 0
+	return b.retention.Load().Held(context.Background(), id, end)
 }
 
 // serveShareStatus answers coordinators' queries about the share locks on this node, even if it has

@@ -120,3 +120,170 @@ func (mb *consumerMember) sameAssignment(o *consumerMember) bool {
 	return mb.epoch == o.epoch && mb.previousEpoch == o.previousEpoch && mb.state == o.state &&
 		mb.assigned.equal(o.assigned) && mb.pending.equal(o.pending)
 }
+
+// epochAssignment is an assignment that also has, for each partition, the member epoch in which the
+// member received it (KIP-1251). Topics are in ascending order of ID and have at least one
+// partition; partitions are in ascending order. It is immutable.
+type epochAssignment []epochTopic
+
+type epochTopic struct {
+	topic      kafka.TopicID
+	partitions []int32
+	epochs     []int32 // parallel to partitions
+}
+
+// assignedIn returns the partitions of a, all received in one epoch.
+func assignedIn(epoch int32, a assign.Assignment) epochAssignment {
+	out := make(epochAssignment, 0, len(a))
+	for i := range a {
+		out = append(out, epochTopic{a[i].Topic, a[i].Partitions, slices.Repeat([]int32{epoch}, len(a[i].Partitions))})
+	}
+	return out
+}
+
+// epoch returns the epoch in which the partition was received; false if it is not assigned.
+func (a epochAssignment) epoch(topic kafka.TopicID, partition int32) (int32, bool) {
+	i, ok := slices.BinarySearchFunc(a, topic, func(t epochTopic, id kafka.TopicID) int { return assign.Compare(t.topic, id) })
+	if !ok {
+		return 0, false
+	}
+	j, ok := slices.BinarySearch(a[i].partitions, partition)
+	if !ok {
+		return 0, false
+	}
+	return a[i].epochs[j], true
+}
+
+func (a epochAssignment) has(topic kafka.TopicID, partition int32) bool {
+	_, ok := a.epoch(topic, partition)
+	return ok
+}
+
+// all yields each partition with its epoch, in order.
+func (a epochAssignment) all(yield func(kafka.TopicPartition, int32) bool) {
+	for i := range a {
+		for j, p := range a[i].partitions {
+			if !yield(kafka.TopicPartition{Topic: a[i].topic, Partition: p}, a[i].epochs[j]) {
+				return
+			}
+		}
+	}
+}
+
+// len returns the number of partitions.
+func (a epochAssignment) len() int {
+	n := 0
+	for i := range a {
+		n += len(a[i].partitions)
+	}
+	return n
+}
+
+// partitions returns the assignment without the epochs.
+func (a epochAssignment) partitions() assign.Assignment {
+	out := make(assign.Assignment, 0, len(a))
+	for i := range a {
+		out = append(out, assign.TopicPartitions{Topic: a[i].topic, Partitions: a[i].partitions})
+	}
+	return out
+}
+
+func (a epochAssignment) equal(b epochAssignment) bool {
+	return slices.EqualFunc(a, b, func(x, y epochTopic) bool {
+		return x.topic == y.topic && slices.Equal(x.partitions, y.partitions) && slices.Equal(x.epochs, y.epochs)
+	})
+}
+
+// samePartitions is like equal, but ignores the epochs.
+func (a epochAssignment) samePartitions(b epochAssignment) bool {
+	return slices.EqualFunc(a, b, func(x, y epochTopic) bool { return x.topic == y.topic && slices.Equal(x.partitions, y.partitions) })
+}
+
+// covers reports whether all partitions of b are assigned.
+func (a epochAssignment) covers(b assign.Assignment) bool {
+	for i := range b {
+		for _, p := range b[i].Partitions {
+			if !a.has(b[i].Topic, p) {
+				return false
+			}
+		}
+	}
+	return true
+}
+
+// split returns the partitions for which keep is true, and the others.
+func (a epochAssignment) split(keep func(kafka.TopicPartition) bool) (kept, rest epochAssignment) {
+	for tp, epoch := range a.all {
+		if keep(tp) {
+			kept = kept.add(tp, epoch)
+		} else {
+			rest = rest.add(tp, epoch)
+		}
+	}
+	return kept, rest
+}
+
+// add appends a partition, which must sort after the existing partitions. It modifies a, so only
+// the function that builds a may call it.
+func (a epochAssignment) add(tp kafka.TopicPartition, epoch int32) epochAssignment {
+	if len(a) == 0 || a[len(a)-1].topic != tp.Topic {
+		return append(a, epochTopic{tp.Topic, []int32{tp.Partition}, []int32{epoch}})
+	}
+	t := &a[len(a)-1]
+	t.partitions, t.epochs = append(t.partitions, tp.Partition), append(t.epochs, epoch)
+	return a
+}
+
+// union returns the partitions of a and b. A partition that is in both keeps its epoch from a.
+func (a epochAssignment) union(b epochAssignment) epochAssignment {
+	var out epochAssignment
+	for len(a) > 0 || len(b) > 0 {
+		switch {
+		case len(b) == 0 || len(a) > 0 && assign.Compare(a[0].topic, b[0].topic) < 0:
+			out, a = append(out, a[0]), a[1:]
+		case len(a) == 0 || assign.Compare(a[0].topic, b[0].topic) > 0:
+			out, b = append(out, b[0]), b[1:]
+		default:
+			out, a, b = append(out, unionTopic(a[0], b[0])), a[1:], b[1:]
+		}
+	}
+	return out
+}
+
+func unionTopic(a, b epochTopic) epochTopic {
+	t := epochTopic{topic: a.topic}
+	for i, j := 0, 0; i < len(a.partitions) || j < len(b.partitions); {
+		switch {
+		case j == len(b.partitions) || i < len(a.partitions) && a.partitions[i] < b.partitions[j]:
+			t.partitions, t.epochs, i = append(t.partitions, a.partitions[i]), append(t.epochs, a.epochs[i]), i+1
+		case i == len(a.partitions) || a.partitions[i] > b.partitions[j]:
+			t.partitions, t.epochs, j = append(t.partitions, b.partitions[j]), append(t.epochs, b.epochs[j]), j+1
+		default:
+			t.partitions, t.epochs, i, j = append(t.partitions, a.partitions[i]), append(t.epochs, a.epochs[i]), i+1, j+1
+		}
+	}
+	return t
+}
+
+// normalized returns an assignment from a client or the log in ascending order, without duplicates
+// and topics without partitions.
+func normalized(a assign.Assignment) assign.Assignment {
+	byTopic := slices.Clone(a)
+	slices.SortStableFunc(byTopic, func(x, y assign.TopicPartitions) int { return assign.Compare(x.Topic, y.Topic) })
+	var out assign.Assignment
+	for _, t := range byTopic {
+		if len(t.Partitions) == 0 {
+			continue
+		}
+		if len(out) == 0 || out[len(out)-1].Topic != t.Topic {
+			out = append(out, assign.TopicPartitions{Topic: t.Topic})
+		}
+		last := &out[len(out)-1]
+		last.Partitions = append(last.Partitions, t.Partitions...)
+	}
+	for i := range out {
+		slices.Sort(out[i].Partitions)
+		out[i].Partitions = slices.Compact(out[i].Partitions)
+	}
+	return out
+}

@@ -1,6 +1,8 @@
 package group
 
 import (
+	"bytes"
+	"fmt"
 	"maps"
 	"slices"
 
@@ -24,30 +26,6 @@ const (
 )
 
 var consumerKinds = protocolKinds{epochKind, targetEpochKind, [...]int16{assignmentKind, targetKind, memberKind}, -1}
-
-func kindKey(kind int16, names ...string) []byte {
-	key := kbin.AppendInt16(nil, kind)
-	for _, name := range names {
-		key = kbin.AppendString(key, name)
-	}
-	return key
-}
-
-func tombstone(kind int16, names ...string) coordinator.Record {
-	return coordinator.Record{Key: kindKey(kind, names...)}
-}
-
-// value returns the start of a value of version 0.
-func value() []byte { return kbin.AppendInt16(nil, 0) }
-
-func noTags(b []byte) []byte { return append(b, 0) }
-
-// tag appends a tagged field: number, size and content.
-func tag(b []byte, number uint32, content []byte) []byte {
-	b = kbin.AppendUvarint(b, number)
-	b = kbin.AppendUvarint(b, uint32(len(content)))
-	return append(b, content...)
-}
 
 // tagMetadataHash is a tagged field of ConsumerGroupMetadataValue (KIP-1101).
 const tagMetadataHash = 0
@@ -86,22 +64,6 @@ func memberRecord(group string, mb *consumerMember) coordinator.Record {
 	}
 	v = tag(kbin.AppendUvarint(v, 1), tagClassic, noTags(c))
 	return coordinator.Record{Key: kindKey(memberKind, group, mb.id), Value: v}
-}
-
-func appendStrings(b []byte, list []string) []byte {
-	b = kbin.AppendCompactArrayLen(b, len(list))
-	for _, s := range list {
-		b = kbin.AppendCompactString(b, s)
-	}
-	return b
-}
-
-func appendInts(b []byte, list []int32) []byte {
-	b = kbin.AppendCompactArrayLen(b, len(list))
-	for _, i := range list {
-		b = kbin.AppendInt32(b, i)
-	}
-	return b
 }
 
 // targetRecord has a member's part of the target assignment.
@@ -205,4 +167,175 @@ func (g *consumerGroup) tombstones(tx *coordinator.Tx) {
 // empty name. That group cannot exist, so other releases ignore the record.
 func markRecord(at kafka.Offset, millis int64) coordinator.Record {
 	return regexRecord("", "", resolvedRegex{version: int64(at), time: millis})
+}
+
+func replayedConsumerGroup(id string) *consumerGroup {
+	g := newConsumerGroup(id)
+	g.owners = nil // until indexOwners
+	return g
+}
+
+func (g *consumerGroup) replay(key recordKey, f *fields) {
+	switch key.kind {
+	case epochKind:
+		epoch, hash := f.Int32(), int64(0)
+		if f.end(func(number uint32, content *fields) {
+			if number == tagMetadataHash {
+				hash = content.Int64()
+			}
+		}) {
+			g.epoch, g.hash = epoch, hash
+		}
+	case memberKind:
+		mb := g.replayed(key.name)
+		mb.instance, mb.rack, mb.clientID, mb.clientHost = f.CompactNullableString(), f.CompactNullableString(), f.CompactString(), f.CompactString()
+		mb.topics, mb.regex = g.internTopics(sortedSet(f.strings())), orEmpty(f.CompactNullableString())
+		mb.rebalanceTimeout, mb.assignor, mb.classic = f.Int32(), f.CompactNullableString(), nil
+		if f.end(mb.readClassic) {
+			g.put(mb)
+		}
+	case targetKind:
+		if target := f.assignment(); f.end(nil) {
+			g.targets[key.name] = target
+		}
+	case assignmentKind:
+		mb := g.replayed(key.name)
+		mb.epoch, mb.previousEpoch, mb.state = f.Int32(), f.Int32(), memberState(f.Int8())
+		if mb.state < memberStable || mb.state > memberUnreleased {
+			mb.state = memberUnknown
+		}
+		if mb.assigned, mb.pending = f.epochAssignment(mb.epoch), f.epochAssignment(mb.epoch); f.end(nil) {
+			g.put(mb)
+		}
+	case regexKind:
+		if r := (resolvedRegex{topics: sortedSet(f.strings()), version: f.Int64(), time: f.Int64()}); f.end(nil) {
+			g.regexes[key.name] = r
+		}
+	default: // partitionMetadataKind: the topics are resolved again
+		g.legacy, f.Src = g.legacy || f.err == nil && f.Ok(), nil
+	}
+}
+
+func (mb *consumerMember) readClassic(number uint32, content *fields) {
+	if number != tagClassic || content.Int8() < 0 {
+		return
+	}
+	mb.classic = &classicMember{sessionTimeout: content.Int32()}
+	content.items(func() {
+		mb.classic.protocols = append(mb.classic.protocols, protocol{content.CompactString(), bytes.Clone(content.CompactBytes())})
+		content.tags(nil)
+	})
+}
+
+func (g *consumerGroup) replayTombstone(key recordKey) {
+	switch name := key.name; key.kind {
+	case partitionMetadataKind:
+		g.legacy = false
+	case memberKind:
+		target, known := g.targets[name]
+		g.remove(name)
+		if known { // the target assignment has its own record
+			g.targets[name] = target
+		}
+	case targetKind:
+		delete(g.targets, name)
+	case assignmentKind:
+		if mb := g.members[name]; mb != nil {
+			mb.epoch, mb.previousEpoch, mb.state, mb.assigned, mb.pending = 0, 0, memberStable, nil, nil
+		}
+	case regexKind:
+		delete(g.regexes, name)
+	}
+}
+
+func (g *consumerGroup) loaded(m *Machine, tx *coordinator.Tx) bool {
+	maps.DeleteFunc(g.targets, func(member string, _ assign.Assignment) bool { return g.members[member] == nil })
+	if g.epoch == 0 && len(g.members) == 0 {
+		return false
+	}
+	if old := m.classics[g.id]; old != nil && len(old.members) > 0 {
+		m.logger.Info("log has both a classic and a consumer group, keeping the classic one", "group", g.id)
+		g.tombstones(tx) // otherwise these records would reappear after an upgrade
+		return false
+	}
+	for _, tp := range g.indexOwners() {
+		m.logger.Error("partition has two owners in the log", "group", g.id, "partition", tp.String())
+	}
+	session := m.limits().Consumer(g.id).SessionTimeout
+	for _, id := range g.order {
+		if mb := g.members[id]; mb.classic != nil {
+			m.restartSession(tx, g, id, millis(mb.classic.sessionTimeout))
+		} else {
+			m.restartSession(tx, g, id, session)
+			m.watchRevocation(tx, g, &consumerMember{}, mb)
+		}
+	}
+	return true
+}
+
+// replayed returns a copy of the member to change, or a new member.
+func (g *consumerGroup) replayed(id string) *consumerMember {
+	mb := consumerMember{id: id, rebalanceTimeout: -1}
+	if old := g.members[id]; old != nil {
+		mb = *old
+	}
+	return &mb
+}
+
+func (f *fields) assignment() (out assign.Assignment) {
+	f.items(func() {
+		out = append(out, assign.TopicPartitions{Topic: kafka.TopicID(f.Uuid()), Partitions: f.ints()})
+		f.tags(nil)
+	})
+	return normalized(out)
+}
+
+// epochAssignment reads partitions with their epochs. Partitions without a stored epoch get the
+// given epoch.
+func (f *fields) epochAssignment(epoch int32) epochAssignment {
+	var out epochAssignment
+	f.items(func() {
+		t := epochTopic{topic: kafka.TopicID(f.Uuid()), partitions: f.ints()}
+		f.tags(func(number uint32, content *fields) {
+			if number == tagEpochs {
+				t.epochs = content.ints()
+			}
+		})
+		out = append(out, t)
+	})
+	plain := make(assign.Assignment, 0, len(out))
+	epochs := map[kafka.TopicPartition]int32{}
+	for _, t := range out {
+		plain = append(plain, assign.TopicPartitions{Topic: t.topic, Partitions: t.partitions})
+		for i, p := range t.partitions {
+			if len(t.epochs) == len(t.partitions) {
+				epochs[kafka.TopicPartition{Topic: t.topic, Partition: p}] = t.epochs[i]
+			}
+		}
+	}
+	h := assignedIn(epoch, normalized(plain))
+	for i := range h {
+		for j, p := range h[i].partitions {
+			if e, ok := epochs[kafka.TopicPartition{Topic: h[i].topic, Partition: p}]; ok {
+				h[i].epochs[j] = e
+			}
+		}
+	}
+	return h
+}
+
+func (m *Machine) replayMark(value []byte) error {
+	if value == nil {
+		m.newPartitions.mark = kafka.NoOffset
+		return nil
+	}
+	f := valueOf(value)
+	f.strings()
+	at := kafka.Offset(f.Int64())
+	f.Int64()
+	if !f.end(nil) {
+		return fmt.Errorf("metadata offset of new partitions: %w", f.done())
+	}
+	m.newPartitions.mark = at
+	return nil
 }

@@ -36,7 +36,7 @@
 //
 // Classic protocol: join.go, rebalance.go, leave.go. Consumer
 // protocol: consumer_heartbeat.go, consumer_target.go (epochs and target assignment),
-// consumer_reconcile.go (steps of a member towards its target), consumer_leave.go,
+// consumer_reconcile.go (steps of a member towards its target),
 // consumer_classic.go (classic members in a consumer group) and migrate.go.
 //
 // Streams groups (KIP-1071) begin at streams_heartbeat.go; package streams has their decisions.

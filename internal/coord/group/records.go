@@ -2,8 +2,10 @@ package group
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
 
+	"github.com/twmb/franz-go/pkg/kbin"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/kafka"
@@ -207,4 +209,115 @@ func (m *Machine) replayGroup(rec coordinator.Replayed) error {
 		delete(m.groups, key.Group)
 	}
 	return nil
+}
+
+func kindKey(kind int16, names ...string) []byte {
+	key := kbin.AppendInt16(nil, kind)
+	for _, name := range names {
+		key = kbin.AppendString(key, name)
+	}
+	return key
+}
+
+func tombstone(kind int16, names ...string) coordinator.Record {
+	return coordinator.Record{Key: kindKey(kind, names...)}
+}
+
+// value returns the start of a value of version 0.
+func value() []byte { return kbin.AppendInt16(nil, 0) }
+
+func noTags(b []byte) []byte { return append(b, 0) }
+
+// tag appends a tagged field: number, size and content.
+func tag(b []byte, number uint32, content []byte) []byte {
+	b = kbin.AppendUvarint(b, number)
+	b = kbin.AppendUvarint(b, uint32(len(content)))
+	return append(b, content...)
+}
+
+func appendStrings(b []byte, list []string) []byte {
+	b = kbin.AppendCompactArrayLen(b, len(list))
+	for _, s := range list {
+		b = kbin.AppendCompactString(b, s)
+	}
+	return b
+}
+
+func appendInts(b []byte, list []int32) []byte {
+	b = kbin.AppendCompactArrayLen(b, len(list))
+	for _, i := range list {
+		b = kbin.AppendInt32(b, i)
+	}
+	return b
+}
+
+// fields reads a key or a value of a heartbeatGroup's record. It keeps the first error.
+type fields struct {
+	kbin.Reader
+	err error
+}
+
+var errShort = errors.New("record size does not match its fields")
+
+func fieldsOf(b []byte) *fields { return &fields{Reader: kbin.Reader{Src: b}} }
+
+// valueOf returns a reader for a value after its version, which must be 0.
+func valueOf(b []byte) *fields {
+	f := fieldsOf(b)
+	if version := f.Int16(); version != 0 && f.Ok() {
+		f.err = fmt.Errorf("unknown value version %d", version)
+	}
+	return f
+}
+
+// done returns an error unless all fields were read.
+func (f *fields) done() error {
+	switch {
+	case f.err != nil:
+		return f.err
+	case !f.Ok(), len(f.Src) > 0:
+		return errShort
+	}
+	return nil
+}
+
+// tags reads tagged fields. It passes each field to read, which may be nil and should ignore
+// unknown tags.
+func (f *fields) tags(read func(number uint32, content *fields)) {
+	for n := f.Uvarint(); n > 0 && f.Ok(); n-- {
+		number, size := f.Uvarint(), f.Uvarint()
+		content := fieldsOf(f.Span(int(size)))
+		if !f.Ok() || read == nil {
+			continue
+		}
+		read(number, content)
+		if f.err == nil && (content.err != nil || !content.Ok()) {
+			f.err = errShort
+		}
+	}
+}
+
+// end reads the tagged fields that end a value, like tags, and reports whether the whole value was
+// valid.
+func (f *fields) end(read func(number uint32, content *fields)) bool {
+	f.tags(read)
+	return f.done() == nil
+}
+
+// items calls read for each element of an array. It stops at the end of the input, whatever length
+// the array claims.
+func (f *fields) items(read func()) {
+	for n := f.CompactArrayLen(); n > 0 && f.Ok() && f.err == nil; n-- {
+		read()
+	}
+}
+
+func (f *fields) strings() (out []string) {
+	f.items(func() { out = append(out, f.CompactString()) })
+	return out
+}
+
+func (f *fields) ints() (out []int32) {
+	f.items(func() { out = append(out, f.Int32()) })
+	return out
 }

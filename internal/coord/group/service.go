@@ -9,6 +9,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"chronik/internal/base/clock"
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
@@ -204,4 +206,169 @@ func OnReplicas(replicas *replica.Manager, store metadata.Store) func(context.Co
 		}
 		return coordinator.OnReplica(p, epoch, replicas.LeaseValid), nil
 	}
+}
+
+// recordsMax is max.message.bytes of __consumer_offsets, unless message.max.bytes is larger. The
+// records of a group grow with its members and their partitions: the limit is enough for an
+// assignment of 400,000 partitions. Ordinary batches are smaller (coordinator.BatchBytesMax).
+const recordsMax = 16 << 20
+
+// maxMessageBytes is the topic key that limits the size of records.
+const maxMessageBytes = "max.message.bytes"
+
+// allowLargeRecords sets max.message.bytes of __consumer_offsets if an older release created the
+// topic without that key. Older releases respect the key as well.
+func (s *Service) allowLargeRecords(ctx context.Context) {
+	img := s.opts.Store.Image()
+	topic := img.Topic(kafka.OffsetsTopic)
+	if topic == nil || s.bounds().batch >= recordsMax {
+		return
+	}
+	if set := topic.Config[maxMessageBytes]; set != "" && set != fmt.Sprint(1<<20+12) { // older releases set this value if message.max.bytes was smaller
+		return
+	}
+	value := fmt.Sprint(recordsMax)
+	err := s.opts.Store.SetConfig(ctx, metadata.SetConfig{
+		Resource: metadata.Resource{Type: metadata.TopicResource, Name: kafka.OffsetsTopic}, Values: map[string]*string{maxMessageBytes: &value},
+		Base: img.Offset(), Reason: "allow large groups",
+	}, false)
+	if err != nil {
+		s.opts.Logger.Debug("cannot set max.message.bytes of __consumer_offsets; the next coordinator will", "error", err)
+	}
+}
+
+// recordOverhead is the size of a batch apart from its only record.
+const recordOverhead = 256
+
+// bounds are the size limits of __consumer_offsets, for one version of the configuration.
+type bounds struct {
+	config *config.Config
+	topic  *metadata.Topic
+	record int // maximum bytes of a record
+	batch  int // maximum bytes of a batch
+}
+
+func (s *Service) bounds() *bounds {
+	c, topic := s.opts.Config.Load(), s.opts.Store.Image().Topic(kafka.OffsetsTopic)
+	if b := s.cachedBounds.Load(); b != nil && b.config == c && b.topic == topic {
+		return b
+	}
+	resolved := c.Topic
+	if topic != nil {
+		resolved, _ = c.ResolveTopic(topic.Config) // unknown keys were logged
+	}
+	// An append must fit in a segment, and may have a batch of other operations before the large
+	// record.
+	largest := int(min(resolved.MaxMessageBytes, resolved.SegmentBytes-coordinator.BatchBytesMax))
+	b := &bounds{config: c, topic: topic, record: largest - recordOverhead, batch: largest}
+	s.cachedBounds.Store(b)
+	return b
+}
+
+// answering queues an operation that returns its result at once, instead of keeping the promise.
+func answering[R any](s *Service, group string, op func(m *Machine, tx *coordinator.Tx) (R, error)) *coordinator.Promise[R] {
+	return coordinator.DoFor(s.placement, group, func(m *Machine, tx *coordinator.Tx, p *coordinator.Promise[R]) {
+		if v, err := op(m, tx); err != nil {
+			coordinator.Refuse(tx, p, err)
+		} else {
+			coordinator.Answer(tx, p, v)
+		}
+	})
+}
+
+// reading queues an operation that only reads a shard.
+func reading[R any](s *Service, shard int32, read func(*Machine) R) *coordinator.Promise[R] {
+	return coordinator.Do(s.runtime, shard, func(m *Machine, tx *coordinator.Tx, p *coordinator.Promise[R]) { coordinator.Answer(tx, p, read(m)) })
+}
+
+// Join queues a JoinGroup. The request's frame may be reused once Join returns.
+func (s *Service) Join(r *JoinRequest) *JoinPromise {
+	if r.Group == "" {
+		p := coordinator.NewPromise[*kmsg.JoinGroupResponse]()
+		p.Resolve(joinError(r.MemberID, kafka.ErrInvalidGroupID))
+		return p
+	}
+	r.Prepare()
+	return coordinator.DoFor(s.placement, r.Group, func(m *Machine, tx *coordinator.Tx, p *JoinPromise) { m.Join(tx, r, p) })
+}
+
+// Sync queues a SyncGroup. The request's frame may be reused once Sync returns.
+func (s *Service) Sync(r *SyncRequest) *SyncPromise {
+	if r.Group == "" {
+		return coordinator.Failed[*kmsg.SyncGroupResponse](kafka.ErrInvalidGroupID)
+	}
+	r.Prepare()
+	return coordinator.DoFor(s.placement, r.Group, func(m *Machine, tx *coordinator.Tx, p *SyncPromise) { m.Sync(tx, r, p) })
+}
+
+// Heartbeat queues a Heartbeat.
+func (s *Service) Heartbeat(r *kmsg.HeartbeatRequest) *coordinator.Promise[struct{}] {
+	if r.Group == "" {
+		return coordinator.Failed[struct{}](kafka.ErrInvalidGroupID)
+	}
+	return answering(s, r.Group, func(m *Machine, tx *coordinator.Tx) (struct{}, error) { return struct{}{}, m.Heartbeat(tx, r) })
+}
+
+// Leave queues a LeaveGroup.
+func (s *Service) Leave(r *kmsg.LeaveGroupRequest) *coordinator.Promise[[]kmsg.LeaveGroupResponseMember] {
+	if r.Group == "" {
+		return coordinator.Failed[[]kmsg.LeaveGroupResponseMember](kafka.ErrInvalidGroupID)
+	}
+	return answering(s, r.Group, func(m *Machine, tx *coordinator.Tx) ([]kmsg.LeaveGroupResponseMember, error) { return m.Leave(tx, r) })
+}
+
+// ConsumerHeartbeat queues a ConsumerGroupHeartbeat.
+func (s *Service) ConsumerHeartbeat(r *ConsumerHeartbeatRequest) *coordinator.Promise[*kmsg.ConsumerGroupHeartbeatResponse] {
+	return answering(s, r.Group, func(m *Machine, tx *coordinator.Tx) (*kmsg.ConsumerGroupHeartbeatResponse, error) {
+		return m.ConsumerHeartbeat(tx, r)
+	})
+}
+
+// Commit queues an OffsetCommit.
+func (s *Service) Commit(r *Commit) *coordinator.Promise[[][]int16] {
+	return answering(s, r.Group, func(m *Machine, tx *coordinator.Tx) ([][]int16, error) { return m.Commit(tx, r) })
+}
+
+// Fetch queues an OffsetFetch of one group; see Machine.FetchStarts. For a consumer group, a
+// memberID or memberEpoch that does not match a current member leads to UNKNOWN_MEMBER_ID or
+// STALE_MEMBER_EPOCH. Other clients send nil and a negative epoch.
+func (s *Service) Fetch(group string, memberID *string, memberEpoch int32, topics []FetchTopic) *coordinator.Promise[[]FetchedTopic] {
+	return answering(s, group, func(m *Machine, tx *coordinator.Tx) ([]FetchedTopic, error) {
+		if err := m.ValidateFetch(group, memberID, memberEpoch); err != nil {
+			return nil, err
+		}
+		return m.FetchStarts(tx, group, topics), nil
+	})
+}
+
+// DeleteOffsets queues an OffsetDelete.
+func (s *Service) DeleteOffsets(group string, topics []FetchTopic) *coordinator.Promise[[][]int16] {
+	if group == "" {
+		return coordinator.Failed[[][]int16](kafka.ErrInvalidGroupID)
+	}
+	return answering(s, group, func(m *Machine, tx *coordinator.Tx) ([][]int16, error) { return m.DeleteOffsets(tx, group, topics) })
+}
+
+// Describe queues a description of one group.
+func (s *Service) Describe(group string, version int16) *coordinator.Promise[kmsg.DescribeGroupsResponseGroup] {
+	return answering(s, group, func(m *Machine, _ *coordinator.Tx) (kmsg.DescribeGroupsResponseGroup, error) {
+		return m.Describe(group, version), nil
+	})
+}
+
+// ConsumerDescribe queues a description of one consumer group.
+func (s *Service) ConsumerDescribe(group string) *coordinator.Promise[kmsg.ConsumerGroupDescribeResponseGroup] {
+	return answering(s, group, func(m *Machine, _ *coordinator.Tx) (kmsg.ConsumerGroupDescribeResponseGroup, error) {
+		return m.ConsumerDescribe(group), nil
+	})
+}
+
+// List queues a list of the groups that this node coordinates, with a promise for each partition.
+func (s *Service) List(states, types []string) []*coordinator.Promise[[]kmsg.ListGroupsResponseGroup] {
+	return coordinator.DoAll(s.runtime, func(m *Machine) []kmsg.ListGroupsResponseGroup { return m.List(states, types) })
+}
+
+// Delete queues the deletion of one group.
+func (s *Service) Delete(group string) *coordinator.Promise[struct{}] {
+	return answering(s, group, func(m *Machine, tx *coordinator.Tx) (struct{}, error) { return struct{}{}, m.Delete(tx, group) })
 }

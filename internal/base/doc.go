@@ -1,6 +1,7 @@
 // Package base holds the shared building blocks. Nothing in it knows of a cluster.
 //
 //   - kafka, wire, record: Kafka's types and errors, its frames, and record batches
+//   - rangeread: reading a range of a partition without a consumer
 //   - config, acl, compat: all keys; ACLs; the levels at which releases work together
 //   - clock, vfs: time and files, which simulations replace
 //   - pace: rate limits, the CPU budget of background work, backoff

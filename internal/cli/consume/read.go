@@ -341,7 +341,6 @@ func (r *reading) look(ctx context.Context) (moved bool, why map[fetch.TopicPart
 			var next int64
 			next, err = r.skip(ctx, leader, p, *left)
 			if err != nil && !errors.Is(err, fetch.ErrRemote) && !errors.As(err, new(*kerr.Error)) {
-				err = fmt.Errorf("node %d: %w", leader, err)
 				silent[leader] = err
 			}
 			if next > left.Next {
@@ -359,54 +358,23 @@ func (r *reading) look(ctx context.Context) (moved bool, why map[fetch.TopicPart
 // skip returns the offset of the next record of a partition, or left.end if there is none before
 // it.
 func (r *reading) skip(ctx context.Context, leader int32, p fetch.TopicPartition, left fetch.Stretch) (int64, error) {
-	ctx, cancel := context.WithTimeout(ctx, min(r.timeout, 5*time.Second))
+	patience := min(r.timeout, 5*time.Second)
+	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	cursor := fetch.Cursor{TopicPartition: p, Stretch: left, Uncommitted: r.flags.isolation == "uncommitted"}
-	req := kmsg.NewPtrFetchRequest()
-	req.MaxBytes = 1 << 20
-	if !cursor.Uncommitted {
-		req.IsolationLevel = 1
-	}
-	topic, ask := kmsg.NewFetchRequestTopic(), kmsg.NewFetchRequestTopicPartition()
-	topic.Topic = p.Topic
-	ask.Partition, ask.FetchOffset, ask.PartitionMaxBytes = p.Partition, left.Next, 1<<20
-	topic.Partitions = append(topic.Partitions, ask)
-	req.Topics = append(req.Topics, topic)
-	answer, err := r.client.Broker(int(leader)).Request(ctx, fetch.ByName{FetchRequest: req})
-	if err != nil {
-		return left.Next, err
-	}
-	resp := answer.(*kmsg.FetchResponse)
-	if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
-		return left.Next, err
-	}
-	if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
-		return left.Next, errors.New("the response lacks the partition")
-	}
-	got := &resp.Topics[0].Partitions[0]
-	switch err := kerr.ErrorForCode(got.ErrorCode); {
-	case errors.Is(err, kerr.OffsetOutOfRange):
-		return r.skipDeleted(ctx, p, left, err)
-	case err != nil:
-		return left.Next, err
-	}
-	known := got.HighWatermark
-	if !cursor.Uncommitted {
-		known = min(known, got.LastStableOffset)
-	}
-	records, next, err := cursor.Records(got)
-	switch {
-	case err != nil:
-		return left.Next, err
-	case len(records) > 0:
-		return records[0].Offset, nil // the client will fetch it
-	case len(got.RecordBatches) == 0 && known >= left.End && resp.ThrottleMillis == 0:
-		if err := r.remote(ctx, p, left.Next); err != nil {
-			return left.Next, err
+	c := &fetch.Cursor{TopicPartition: p, Stretch: left, Uncommitted: r.flags.isolation == "uncommitted", Size: 1 << 20}
+	c.Take = func(got *kmsg.FetchResponseTopicPartition, passed int64) error {
+		records, next, err := c.Records(got)
+		if err == nil && len(records) > 0 {
+			c.Next = records[0].Offset // the client will fetch it
+		} else if err == nil {
+			c.Next = max(next, passed)
 		}
-		return left.End, nil
+		return err
 	}
-	return next, nil
+	if fetch.Step(ctx, r.client, leader, patience, c); errors.Is(c.Err, kerr.OffsetOutOfRange) {
+		return r.skipDeleted(ctx, p, left, c.Err)
+	}
+	return c.Next, c.Err
 }
 
 // skipDeleted returns left.end if all remaining records of a partition were deleted, and otherwise
@@ -422,16 +390,6 @@ func (r *reading) skipDeleted(ctx context.Context, p fetch.TopicPartition, left 
 
 func (r *reading) noteDeleted(p fetch.TopicPartition, from, to int64) {
 	r.note("%s/%d: offsets %d to %d were deleted before they were read", p.Topic, p.Partition, from, to-1)
-}
-
-// remote returns fetch.ErrRemote if the leader has an offset only in remote storage. Then an empty
-// response does not mean that there are no records, but that they have not arrived yet.
-func (r *reading) remote(ctx context.Context, p fetch.TopicPartition, offset int64) error {
-	starts, err := kadm.NewClient(r.client).ListLocalLogStartOffsets(ctx, p.Topic)
-	if local, ok := starts.Lookup(p.Topic, p.Partition); err == nil && ok && local.Err == nil && offset < local.Offset {
-		return fetch.ErrRemote
-	}
-	return nil // brokers without remote storage may not know such a request
 }
 
 // missing returns the error that lists the missing offsets.

@@ -16,6 +16,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/clock"
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/rangeread"
 )
 
 // Cursor reads a range of a partition with Fetch requests of its own. Unlike a consumer of kgo, it
@@ -66,7 +68,7 @@ func RunCursors(ctx context.Context, client *kgo.Client, all []*Cursor, patience
 		var leaders sync.WaitGroup
 		for leader, cursors := range cursorsByLeader(ctx, client, all, patience) {
 			leaders.Go(func() {
-				for fetchCursors(ctx, client, leader, cursors, patience) {
+				for Step(ctx, client, leader, patience, cursors...) {
 					moved.Store(true)
 				}
 			})
@@ -112,68 +114,51 @@ func cursorsByLeader(ctx context.Context, client *kgo.Client, all []*Cursor, pat
 	return byLeader
 }
 
-// cursorRequest returns a request for the first cursors of each partition that are not over.
-func cursorRequest(cursors []*Cursor) (*kmsg.FetchRequest, map[TopicPartition]*Cursor) {
-	req, asked, topics := kmsg.NewPtrFetchRequest(), map[TopicPartition]*Cursor{}, map[string]int{}
-	req.MaxBytes = cursorBytes
-	// A request has one isolation level. A cursor with an error does not hold up the cursors of the
-	// other level.
+// nextCursors returns the first cursor of each partition that is not over. They all have the same
+// isolation level, because a request has only one.
+func nextCursors(cursors []*Cursor) (next []*Cursor) {
+	// A cursor with an error does not hold up the cursors of the other level.
 	first := slices.IndexFunc(cursors, func(c *Cursor) bool { return !c.Done && c.Err == nil })
 	if first < 0 {
 		first = slices.IndexFunc(cursors, func(c *Cursor) bool { return !c.over() })
 	}
-	uncommitted := first >= 0 && cursors[first].Uncommitted
-	if !uncommitted {
-		req.IsolationLevel = 1
-	}
+	taken := map[TopicPartition]bool{}
 	for _, c := range cursors {
-		if c.over() || c.Uncommitted != uncommitted || asked[c.TopicPartition] != nil {
-			continue
+		if !c.over() && c.Uncommitted == cursors[first].Uncommitted && !taken[c.TopicPartition] {
+			next, taken[c.TopicPartition] = append(next, c), true
 		}
-		if _, ok := topics[c.Topic]; !ok {
-			topics[c.Topic] = len(req.Topics)
-			req.Topics = append(req.Topics, kmsg.FetchRequestTopic{Topic: c.Topic})
-		}
-		p := kmsg.NewFetchRequestTopicPartition()
-		p.Partition, p.FetchOffset, p.PartitionMaxBytes = c.Partition, c.Next, c.Size
-		t := &req.Topics[topics[c.Topic]]
-		t.Partitions, asked[c.TopicPartition] = append(t.Partitions, p), c
 	}
-	return req, asked
+	return next
 }
 
-// fetchCursors sends one request to a leader, and reports whether a cursor has moved.
-func fetchCursors(ctx context.Context, client *kgo.Client, leader int32, cursors []*Cursor, patience time.Duration) (moved bool) {
-	req, asked := cursorRequest(cursors)
-	if len(asked) == 0 {
+// Step sends one request to the leader of the cursors, and reports whether a cursor has moved.
+func Step(ctx context.Context, client *kgo.Client, leader int32, patience time.Duration, cursors ...*Cursor) (moved bool) {
+	if cursors = nextCursors(cursors); len(cursors) == 0 {
 		return false
+	}
+	req := rangeread.Request{Uncommitted: cursors[0].Uncommitted, MaxBytes: cursorBytes}
+	for _, c := range cursors {
+		req.From = append(req.From, rangeread.Position{Topic: c.Topic, Partition: c.Partition, Offset: kafka.Offset(c.Next), MaxBytes: c.Size})
 	}
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	answer, err := client.Broker(int(leader)).Request(ctx, ByName{req})
-	if err == nil {
-		err = kerr.ErrorForCode(answer.(*kmsg.FetchResponse).ErrorCode)
-	}
+	results, err := req.Send(ctx, client.Broker(int(leader)).Request)
 	if err != nil {
-		for _, c := range asked {
+		for _, c := range cursors {
 			c.Err = fmt.Errorf("node %d: %w", leader, err)
 		}
 		return false
 	}
-	resp := answer.(*kmsg.FetchResponse)
 	// A broker returns at least one batch, unless it has none at hand or the client is throttled.
-	nothing := resp.ThrottleMillis == 0 && !slices.ContainsFunc(resp.Topics, func(t kmsg.FetchResponseTopic) bool {
-		return slices.ContainsFunc(t.Partitions, func(p kmsg.FetchResponseTopicPartition) bool { return len(p.RecordBatches) > 0 })
-	})
-	for _, t := range resp.Topics {
-		local := sync.OnceValues(func() (kadm.ListedOffsets, error) {
-			return kadm.NewClient(client).ListLocalLogStartOffsets(ctx, t.Topic)
-		})
-		for i := range t.Partitions {
-			if c := asked[TopicPartition{t.Topic, t.Partitions[i].Partition}]; c != nil {
-				moved = c.receive(&t.Partitions[i], nothing, local) || moved
-			}
+	nothing := !slices.ContainsFunc(results, func(r rangeread.Result) bool { return r.Throttled || len(r.RecordBatches) > 0 })
+	local := map[string]func() (kadm.ListedOffsets, error){}
+	for i, c := range cursors {
+		if local[c.Topic] == nil {
+			local[c.Topic] = sync.OnceValues(func() (kadm.ListedOffsets, error) {
+				return kadm.NewClient(client).ListLocalLogStartOffsets(ctx, c.Topic)
+			})
 		}
+		moved = c.receive(&results[i], nothing, local[c.Topic]) || moved
 	}
 	return moved
 }
@@ -181,14 +166,11 @@ func fetchCursors(ctx context.Context, client *kgo.Client, leader int32, cursors
 // receive takes the response for the cursor, and reports whether the cursor has changed. nothing
 // means that the response has no batches although no size limit kept them out. local lists the
 // first offsets on the leaders' disks.
-func (c *Cursor) receive(got *kmsg.FetchResponseTopicPartition, nothing bool, local func() (kadm.ListedOffsets, error)) bool {
-	if c.Err = kerr.ErrorForCode(got.ErrorCode); c.Err != nil {
+func (c *Cursor) receive(got *rangeread.Result, nothing bool, local func() (kadm.ListedOffsets, error)) bool {
+	if c.Err = got.Err; c.Err != nil {
 		return c.over()
 	}
-	before, passed, visible := *c, c.Next, got.HighWatermark
-	if !c.Uncommitted {
-		visible = min(visible, got.LastStableOffset)
-	}
+	before, passed, visible := *c, c.Next, int64(got.End)
 	if nothing && c.Next < visible {
 		starts, err := local() // brokers without remote storage may not know such a request
 		if start, ok := starts.Lookup(c.Topic, c.Partition); err == nil && ok && start.Err == nil && c.Next < start.Offset {
@@ -197,7 +179,7 @@ func (c *Cursor) receive(got *kmsg.FetchResponseTopicPartition, nothing bool, lo
 		}
 		passed = min(visible, c.End)
 	}
-	if c.Err = c.Take(got, passed); c.Done || c.Stretch != before.Stretch || c.Uncommitted != before.Uncommitted {
+	if c.Err = c.Take(&got.FetchResponseTopicPartition, passed); c.Done || c.Stretch != before.Stretch || c.Uncommitted != before.Uncommitted {
 		return true
 	}
 	c.Size = min(8*before.Size, cursorBytes) // the next batch is larger, or had no room
@@ -217,11 +199,6 @@ func (p TopicPartition) Compare(q TopicPartition) int {
 
 // Stretch is the unread range of a partition. end is exclusive. Some offsets may have no record.
 type Stretch struct{ Next, End int64 }
-
-// ByName is a Fetch request that identifies topics by name, which all brokers support.
-type ByName struct{ *kmsg.FetchRequest }
-
-func (ByName) MaxVersion() int16 { return 12 }
 
 // ErrRemote means that a broker has returned no records because it must first read the bucket.
 var ErrRemote = errors.New("the records are in remote storage, which has not returned them yet")

@@ -218,7 +218,9 @@ func (c *cluster) call(_ context.Context, node kafka.BrokerID, req kmsg.Request)
 	if fetch, ok := req.(*kmsg.FetchRequest); ok {
 		c.fetches++
 		answer := l.fetch(&fetch.Topics[0].Partitions[0], fetch.IsolationLevel == 1)
-		return &kmsg.FetchResponse{Topics: []kmsg.FetchResponseTopic{{Partitions: []kmsg.FetchResponseTopicPartition{answer}}}}, nil
+		answer.Partition = fetch.Topics[0].Partitions[0].Partition
+		topic := kmsg.FetchResponseTopic{TopicID: fetch.Topics[0].TopicID, Partitions: []kmsg.FetchResponseTopicPartition{answer}}
+		return &kmsg.FetchResponse{Topics: []kmsg.FetchResponseTopic{topic}}, nil
 	}
 	asked := req.(*kmsg.ListOffsetsRequest).Topics[0].Partitions[0]
 	offset, special := map[int64]kafka.Offset{latest: l.end, earliest: l.start}[asked.Timestamp]

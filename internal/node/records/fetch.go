@@ -5,11 +5,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/rangeread"
 	"chronik/internal/base/record"
 )
 
@@ -34,23 +34,14 @@ func (r *Reader) fetch(ctx context.Context, partition int32, from kafka.Offset, 
 func (r *Reader) fetchOn(
 	ctx context.Context, node kafka.BrokerID, partition int32, from kafka.Offset, maxBytes int,
 ) (fetched, error) {
-	one := kmsg.NewFetchRequestTopicPartition()
-	one.Partition, one.FetchOffset, one.PartitionMaxBytes = partition, int64(from), int32(maxBytes)
-	req := kmsg.NewPtrFetchRequest()
-	req.MinBytes, req.MaxBytes, req.IsolationLevel, req.SessionEpoch = 1, int32(maxBytes), r.isolation(), -1
-	req.Topics = []kmsg.FetchRequestTopic{
-		{Topic: r.topic.Name, TopicID: r.topic.ID, Partitions: []kmsg.FetchRequestTopicPartition{one}},
-	}
-	response, err := r.call(ctx, node, req)
+	at := rangeread.Position{Topic: r.topic.Name, ID: r.topic.ID, Partition: partition, Offset: from, MaxBytes: int32(maxBytes)}
+	req := rangeread.Request{From: []rangeread.Position{at}, Uncommitted: r.Uncommitted, MaxBytes: at.MaxBytes}
+	results, err := req.Send(ctx, func(ctx context.Context, req kmsg.Request) (kmsg.Response, error) { return r.call(ctx, node, req) })
 	if err != nil {
 		return fetched{}, err
 	}
-	resp := response.(*kmsg.FetchResponse)
-	if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
-		return fetched{}, cmp.Or(answered(node, resp.ErrorCode), errNoAnswer)
-	}
-	answer := &resp.Topics[0].Partitions[0]
-	err = answered(node, answer.ErrorCode)
+	answer := &results[0]
+	err = cmp.Or(answered(node, answer.ErrorCode), answer.Err)
 	if errors.Is(err, kafka.ErrRequestTimedOut) { // see kafkaapi.Request.TellsPending
 		return fetched{}, errBucket
 	}
@@ -66,41 +57,26 @@ func (r *Reader) fetchOn(
 	if err != nil || f.next > from {
 		return f, err
 	}
-	end := kafka.Offset(answer.LastStableOffset)
-	if r.Uncommitted {
-		end = kafka.Offset(answer.HighWatermark)
-	}
-	if end <= from {
+	if answer.End <= from {
 		return f, kafka.ErrOffsetNotAvailable.With("node %d does not have offset %d yet", node, from)
 	}
-	return fetched{next: end}, nil // compaction has left nothing below the end
+	return fetched{next: answer.End}, nil // compaction has left nothing below the end
 }
 
 // visible returns the batches of a response that a consumer would deliver.
-func visible(answer *kmsg.FetchResponseTopicPartition, from kafka.Offset) (fetched, error) {
-	f := fetched{next: from, bytes: len(answer.RecordBatches)}
-	waiting := answer.AbortedTransactions
-	slices.SortFunc(waiting, func(a, b kmsg.FetchResponseTopicPartitionAbortedTransaction) int {
-		return cmp.Compare(a.FirstOffset, b.FirstOffset)
-	})
-	aborted := map[kafka.ProducerID]bool{}
-	for rest := answer.RecordBatches; len(rest) > 0; {
-		b, after, err := record.Next(rest)
-		if errors.Is(err, record.ErrPartial) && f.next > from {
+func visible(answer *rangeread.Result, from kafka.Offset) (fetched, error) {
+	f, w := fetched{next: from, bytes: len(answer.RecordBatches)}, answer.Batches()
+	for w.Next() {
+		if !w.VerifyCRC() {
+			w.Err = kafka.ErrCorruptMessage
 			break
 		}
-		if err != nil || !b.VerifyCRC() {
-			return f, kafka.ErrCorruptMessage.With("the batch at or after offset %d is damaged", f.next)
+		if f.next = max(f.next, w.NextOffset()); w.Committed() && w.Count() > 0 {
+			f.batches = append(f.batches, w.Batch)
 		}
-		for len(waiting) > 0 && kafka.Offset(waiting[0].FirstOffset) <= b.LastOffset() {
-			aborted[kafka.ProducerID(waiting[0].ProducerID)], waiting = true, waiting[1:]
-		}
-		if b.Control() {
-			delete(aborted, b.ProducerID())
-		} else if b.Count() > 0 && !(b.Transactional() && aborted[b.ProducerID()]) {
-			f.batches = append(f.batches, b)
-		}
-		rest, f.next = after, max(f.next, b.NextOffset())
 	}
-	return f, nil
+	if w.Err == nil || errors.Is(w.Err, record.ErrPartial) && f.next > from {
+		return f, nil
+	}
+	return f, kafka.ErrCorruptMessage.With("the batch at or after offset %d is damaged", f.next)
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"chronik/internal/base/rangeread"
 	"chronik/internal/cluster/metadata"
 )
 
@@ -107,7 +108,7 @@ func (s *Source) deniedGroups(ctx context.Context, ids []string) (denied []strin
 			if asked, ok := shard.Req.(*kmsg.DescribeGroupsRequest); ok && errors.Is(shard.Err, kerr.GroupAuthorizationFailed) {
 				denied = append(denied, asked.Groups...)
 			} else if resp == nil {
-				return nil, fmt.Errorf("describe the source's groups: %w", cmp.Or(shard.Err, errNoAnswer))
+				return nil, fmt.Errorf("describe the source's groups: %w", cmp.Or(shard.Err, rangeread.ErrNoAnswer))
 			} else {
 				denied = appendDenied(denied, resp)
 			}

@@ -17,6 +17,7 @@ import (
 
 	"chronik/internal/base/human"
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/rangeread"
 	"chronik/internal/base/record"
 	"chronik/internal/cluster/metadata"
 )
@@ -128,7 +129,7 @@ func (c *steps) senders(ctx context.Context, j *job, status *Status, catalog *Ca
 // next moves to the next committed record.
 func (d *sender) next(ctx context.Context) error {
 	for {
-		if err := d.own.advance(ctx); err != nil || !d.own.ok || d.own.committed() {
+		if err := d.own.advance(ctx); err != nil || !d.own.ok || d.own.batch.Committed() {
 			return err
 		}
 	}
@@ -283,7 +284,7 @@ func (d *sender) produce(ctx context.Context, b *record.Builder) (base kafka.Off
 		}
 		resp := response.(*kmsg.ProduceResponse)
 		if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
-			return errNoAnswer
+			return rangeread.ErrNoAnswer
 		}
 		p := resp.Topics[0].Partitions[0]
 		base, err = kafka.Offset(p.BaseOffset), kerr.ErrorForCode(p.ErrorCode)

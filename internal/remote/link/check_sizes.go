@@ -15,7 +15,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/kafka"
-	"chronik/internal/base/record"
 	"chronik/internal/cluster/metadata"
 )
 
@@ -206,13 +205,16 @@ func (c *inspection) sample(ctx context.Context, from []position, ends map[Name]
 				parts, err := c.source.fetchOnce(ctx, leader, asked, int32(min(512<<10, max(16<<10, budget/32))))
 				queue = queue[len(asked):]
 				mu.Lock()
-				for _, at := range asked {
+				for i, part := range parts {
+					at := asked[i]
 					s, next := samples[at.Topic], at.offset
-					rest, converted, _ := wholeBatches(c.o.Codecs, parts[at.Name].data) // the copy reports invalid ones
-					for s.bytes += int64(len(rest)); len(rest) > 0; rest = rest[record.Batch(rest).Size():] {
-						next = record.Batch(rest).NextOffset()
+					total += int64(len(part.RecordBatches))
+					var converted int
+					part.RecordBatches, converted, _ = wholeBatches(c.o.Codecs, part.RecordBatches) // the copy reports invalid ones
+					for w := part.Batches(); w.Next(); {
+						s.bytes, next = s.bytes+int64(len(w.Batch)), w.NextOffset()
 					}
-					if total += int64(len(parts[at.Name].data)); next > at.offset {
+					if next > at.offset {
 						samples[at.Topic] = sampled{s.bytes, s.offsets + int64(next-at.offset), s.converted + int64(converted)}
 					}
 					if next > at.offset && next < ends[at.Name] {
@@ -249,9 +251,9 @@ func (s *Source) unreadable(ctx context.Context, catalog *Catalog, topics []meta
 	byLeader := catalog.byLeader(from)
 	for _, leader := range slices.Sorted(maps.Keys(byLeader)) {
 		parts, _ := s.fetchOnce(ctx, leader, byLeader[leader], 1) // other errors pass, and the status shows those that last
-		for name, p := range parts {
-			if errors.Is(p.err, kerr.TopicAuthorizationFailed) {
-				denied = append(denied, name.Topic)
+		for i, p := range parts {
+			if errors.Is(p.Err, kerr.TopicAuthorizationFailed) {
+				denied = append(denied, byLeader[leader][i].Topic)
 			}
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/rangeread"
 	"chronik/internal/base/record"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/coord/coordinator"
@@ -93,7 +94,7 @@ func (c *copier) readRegistry(ctx context.Context, t *SourceTopic) error {
 	for r.next < ends[name] {
 		parts, err := c.source.fetchOnce(ctx, t.Partitions[0].Leader, []position{{name, r.next}}, 1<<20)
 		if err == nil {
-			err = r.apply(c.o.Codecs, parts[name])
+			err = r.apply(c.o.Codecs, parts[0])
 		}
 		if errors.Is(err, kerr.OffsetOutOfRange) {
 			r.Foreign = nil
@@ -105,21 +106,19 @@ func (c *copier) readRegistry(ctx context.Context, t *SourceTopic) error {
 	return nil
 }
 
-func (r *registry) apply(codecs *record.Codecs, p fetched) error {
-	if p.err != nil {
-		return p.err
+func (r *registry) apply(codecs *record.Codecs, p rangeread.Result) (err error) {
+	if p.Err != nil {
+		return p.Err
 	}
-	rest, _, err := wholeBatches(codecs, p.data)
-	if err != nil {
+	if p.RecordBatches, _, err = wholeBatches(codecs, p.RecordBatches); err != nil {
 		return err
 	}
 	from := r.next
-	for len(rest) > 0 {
-		b := record.Batch(rest[:record.Batch(rest).Size()])
-		if rest = rest[len(b):]; !b.VerifyCRC() {
+	for b := p.Batches(); b.Next(); {
+		if !b.VerifyCRC() {
 			return errors.New("a batch has a wrong checksum")
 		}
-		for rec, err := range codecs.Records(b, 0) {
+		for rec, err := range codecs.Records(b.Batch, 0) {
 			if err != nil {
 				return err
 			}

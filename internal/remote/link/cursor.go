@@ -1,23 +1,21 @@
 package link
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"slices"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/rangeread"
 	"chronik/internal/base/record"
 )
 
 // cursorBytes is the size of a cursor's fetches. A larger batch arrives whole.
 const cursorBytes = 1 << 20
-
-type abortedTransaction = kmsg.FetchResponseTopicPartitionAbortedTransaction
 
 // cursor iterates over a range of a partition. It stops at every record, including markers and
 // aborted records. A read_committed fetch returns those too, so one pass serves both isolation
@@ -31,34 +29,29 @@ type cursor struct {
 
 	// The current record, if ok. Its memory is valid until the next advance.
 	record.View
-	ok, aborted bool
-	batch       record.Batch
+	ok    bool
+	batch rangeread.Batches // of the last response
 
-	next     kafka.Offset // of the next fetch
-	rest     []byte       // the fetched batches after the current one
-	records  record.Cursor
-	memory   []byte
-	coming   []abortedTransaction // that begin after the current batch
-	aborting map[kafka.ProducerID]bool
+	next    kafka.Offset // of the next fetch
+	skip    kafka.Offset // of the last fetch; a response may repeat earlier batches
+	records record.Cursor
+	memory  []byte
 }
-
-// committed reports whether a read_committed consumer gets the current record.
-func (c *cursor) committed() bool { return !c.aborted && !c.batch.Control() }
 
 // advance moves to the next record, or clears ok.
 func (c *cursor) advance(ctx context.Context) error {
 	for c.ok = false; ; {
 		var err error
 		switch {
-		case c.batch != nil && c.records.Next() && c.records.View(&c.View):
+		case c.batch.Batch != nil && c.records.Next() && c.records.View(&c.View):
 			if c.Offset >= c.from {
 				c.ok = c.Offset < c.to
 				return nil
 			}
 		case c.records.Err != nil:
 			err = c.unreadable(c.records.Err)
-		case len(c.rest) > 0:
-			err = c.nextBatch()
+		case c.batch.Next():
+			err = c.beginBatch()
 		case max(c.next, c.from) >= c.to:
 			return nil
 		default:
@@ -74,16 +67,12 @@ func (c *cursor) unreadable(err error) error {
 	return refusal("%s in %s: the batch at offset %d cannot be read: %v", c.name, c.side.name, c.batch.BaseOffset(), err)
 }
 
-func (c *cursor) nextBatch() error {
-	b := record.Batch(c.rest[:record.Batch(c.rest).Size()])
-	c.batch, c.rest = b, c.rest[len(b):]
-	for len(c.coming) > 0 && kafka.Offset(c.coming[0].FirstOffset) <= b.LastOffset() {
-		c.aborting[kafka.ProducerID(c.coming[0].ProducerID)], c.coming = true, c.coming[1:]
+func (c *cursor) beginBatch() error {
+	b := c.batch.Batch
+	if b.NextOffset() <= c.skip {
+		c.records = record.Cursor{}
+		return nil
 	}
-	if b.Control() {
-		delete(c.aborting, b.ProducerID())
-	}
-	c.aborted = b.Transactional() && c.aborting[b.ProducerID()]
 	data, memory, err := c.side.s.o.Codecs.PlainWithin(c.memory, b, responseMax)
 	if err != nil {
 		return c.unreadable(err)
@@ -94,10 +83,10 @@ func (c *cursor) nextBatch() error {
 
 // fetch reads the next batches, and advances next.
 func (c *cursor) fetch(ctx context.Context) error {
-	c.batch = nil
-	at, empty := max(c.next, c.from), 0
+	at, size, empty := max(c.next, c.from), 0, 0
+	c.batch, c.skip = rangeread.Batches{}, at
 	err := c.side.atLeader(ctx, c.name, func(ctx context.Context, leader kafka.BrokerID, id kafka.TopicID) error {
-		answer, throttled, err := c.fetchAt(ctx, leader, id, at)
+		answer, err := c.fetchAt(ctx, leader, id, at)
 		if errors.Is(err, kerr.OffsetOutOfRange) {
 			if start, err := c.side.offsetAt(ctx, leader, c.name, Earliest, readUncommitted); err == nil && start > at {
 				c.from = start
@@ -107,64 +96,38 @@ func (c *cursor) fetch(ctx context.Context) error {
 		if err != nil {
 			return fmt.Errorf("fetch offset %d: %w", at, err)
 		}
-		if err := c.take(answer); err != nil || c.next > at {
+		if answer.RecordBatches, _, err = wholeBatches(c.side.s.o.Codecs, answer.RecordBatches); err != nil {
 			return err
 		}
-		if throttled {
-			return fmt.Errorf("a quota holds back the records from offset %d on", at)
+		for w := answer.Batches(); w.Next(); {
+			c.next = max(c.next, w.NextOffset())
 		}
-		end := kafka.Offset(answer.LastStableOffset)
-		if c.uncommitted {
-			end = kafka.Offset(answer.HighWatermark)
-		}
-		// A slow disk or tier also leaves a response empty, so one such response proves no gap.
-		if empty++; c.compacted && end > at && empty > 3 {
-			c.next = end
+		if c.next > at {
+			c.batch, size = answer.Batches(), len(answer.RecordBatches)
 			return nil
 		}
-		return fmt.Errorf("no record arrives from offset %d on; the readable records end at %d", at, end)
+		if answer.Throttled {
+			return fmt.Errorf("a quota holds back the records from offset %d on", at)
+		}
+		// A slow disk or tier also leaves a response empty, so one such response proves no gap.
+		if empty++; c.compacted && answer.End > at && empty > 3 {
+			c.next = answer.End
+			return nil
+		}
+		return fmt.Errorf("no record arrives from offset %d on; the readable records end at %d", at, answer.End)
 	})
-	c.side.spend(ctx, len(c.rest))
+	c.side.spend(ctx, size)
 	return err
 }
 
-func (c *cursor) fetchAt(ctx context.Context, leader kafka.BrokerID, id kafka.TopicID, at kafka.Offset) (_ *kmsg.FetchResponseTopicPartition, throttled bool, err error) {
-	p := kmsg.NewFetchRequestTopicPartition()
-	p.Partition, p.FetchOffset, p.PartitionMaxBytes = c.name.Index, int64(at), cursorBytes
-	req := kmsg.NewPtrFetchRequest()
-	req.MinBytes, req.MaxBytes, req.MaxWaitMillis, req.SessionEpoch = 1, cursorBytes, 500, -1
-	req.Topics = []kmsg.FetchRequestTopic{{Topic: c.name.Topic, TopicID: id, Partitions: []kmsg.FetchRequestTopicPartition{p}}}
-	if !c.uncommitted {
-		req.IsolationLevel = readCommitted
-	}
-	response, err := c.side.call(ctx, leader, req)
+func (c *cursor) fetchAt(ctx context.Context, leader kafka.BrokerID, id kafka.TopicID, at kafka.Offset) (*rangeread.Result, error) {
+	from := rangeread.Position{Topic: c.name.Topic, ID: id, Partition: c.name.Index, Offset: at, MaxBytes: cursorBytes}
+	req := rangeread.Request{From: []rangeread.Position{from}, Uncommitted: c.uncommitted, MaxBytes: cursorBytes, Wait: 500 * time.Millisecond}
+	results, err := req.Send(ctx, func(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
+		return c.side.call(ctx, leader, req)
+	})
 	if err != nil {
-		return nil, false, err
+		return nil, err
 	}
-	resp := response.(*kmsg.FetchResponse)
-	if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
-		return nil, false, cmp.Or(kerr.ErrorForCode(resp.ErrorCode), errNoAnswer)
-	}
-	answer := &resp.Topics[0].Partitions[0]
-	return answer, resp.ThrottleMillis > 0, kerr.ErrorForCode(answer.ErrorCode)
-}
-
-// take keeps the batches of a response that end after next.
-func (c *cursor) take(answer *kmsg.FetchResponseTopicPartition) error {
-	batches, _, err := wholeBatches(c.side.s.o.Codecs, answer.RecordBatches)
-	if err != nil {
-		return err
-	}
-	c.rest, c.coming, c.aborting = nil, answer.AbortedTransactions, map[kafka.ProducerID]bool{}
-	slices.SortFunc(c.coming, func(a, b abortedTransaction) int { return cmp.Compare(a.FirstOffset, b.FirstOffset) })
-	for at := max(c.next, c.from); len(batches) > 0; {
-		b := record.Batch(batches[:record.Batch(batches).Size()])
-		if b.NextOffset() > at {
-			if c.next = b.NextOffset(); c.rest == nil {
-				c.rest = batches
-			}
-		}
-		batches = batches[len(b):]
-	}
-	return nil
+	return &results[0], results[0].Err
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"chronik/internal/base/rangeread"
 	"chronik/internal/cluster/metadata"
 )
 
@@ -304,7 +305,7 @@ func (s *Source) mayAlter(ctx context.Context) error {
 func (s *Source) allowsUncovered(ctx context.Context) (open, shown bool, err error) {
 	brokers, err := (&kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{}}).RequestWith(ctx, s.Client)
 	if err != nil || len(brokers.Brokers) == 0 {
-		return false, false, fmt.Errorf("ask the source for its brokers: %w", cmp.Or(err, errNoAnswer))
+		return false, false, fmt.Errorf("ask the source for its brokers: %w", cmp.Or(err, rangeread.ErrNoAnswer))
 	}
 	req := kmsg.NewPtrDescribeConfigsRequest()
 	req.Resources = []kmsg.DescribeConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeBroker, ResourceName: fmt.Sprint(brokers.Brokers[0].NodeID)}}

@@ -12,6 +12,7 @@ import (
 
 	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/rangeread"
 	"chronik/internal/storage/log"
 )
 
@@ -139,11 +140,6 @@ func (s *session) run(ctx context.Context) {
 	}
 }
 
-// fetchByName is a fetch in a version that has the names of topics.
-type fetchByName struct{ *kmsg.FetchRequest }
-
-func (fetchByName) MaxVersion() int16 { return 12 }
-
 // request returns the next request, or ends the session and returns nil.
 func (s *session) request() kmsg.Request {
 	f := s.f
@@ -184,7 +180,7 @@ func (s *session) request() kmsg.Request {
 	}
 	s.epoch++
 	if s.byName {
-		return fetchByName{req}
+		return rangeread.ByName{FetchRequest: req}
 	}
 	return req
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/rangeread"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/coord/group"
 	"chronik/internal/coord/share"
@@ -31,7 +32,7 @@ func (s *Source) shareStarts(ctx context.Context, id string, topics []string) (s
 	req.Groups = []kmsg.DescribeShareGroupOffsetsRequestGroup{{GroupID: id}}
 	resp, err := req.RequestWith(ctx, s.Client)
 	if err == nil && len(resp.Groups) != 1 {
-		err = errNoAnswer
+		err = rangeread.ErrNoAnswer
 	} else if err == nil {
 		err = kerr.ErrorForCode(resp.Groups[0].ErrorCode)
 	}
@@ -113,7 +114,7 @@ func (s *Source) groupKeys(ctx context.Context, id string) (map[string]string, e
 	case err != nil:
 		return nil, err
 	case len(resp.Resources) != 1:
-		return nil, errNoAnswer
+		return nil, rangeread.ErrNoAnswer
 	case resp.Resources[0].ErrorCode == kerr.GroupAuthorizationFailed.Code:
 		return nil, errors.New("the login lacks DESCRIBE_CONFIGS on them at the source")
 	}

@@ -13,12 +13,11 @@ import (
 	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/pace"
+	"chronik/internal/base/rangeread"
 )
 
 // sidePatience is how long a job retries a request. It covers the restart of a broker.
 const sidePatience = 2 * time.Minute
-
-var errNoAnswer = errors.New("the response lacks the partition")
 
 // side is a job's client for one of the two clusters.
 type side struct {
@@ -79,9 +78,6 @@ func (s *Service) there(source *Source, catalog *Catalog) *side {
 		return t.Partitions[n.Index].Leader, first.ID, nil
 	}
 	call := func(ctx context.Context, node kafka.BrokerID, req kmsg.Request) (kmsg.Response, error) {
-		if fetch, ok := req.(*kmsg.FetchRequest); ok && fetch.Topics[0].TopicID == (kafka.TopicID{}) {
-			req = fetchByName{fetch}
-		}
 		return source.Broker(int(node)).Request(ctx, req)
 	}
 	var limiter pace.Limiter
@@ -135,7 +131,7 @@ func (d *side) offsetAt(ctx context.Context, leader kafka.BrokerID, n Name, posi
 	}
 	resp := response.(*kmsg.ListOffsetsResponse)
 	if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
-		return 0, errNoAnswer
+		return 0, rangeread.ErrNoAnswer
 	}
 	answer := resp.Topics[0].Partitions[0]
 	if err = kerr.ErrorForCode(answer.ErrorCode); err == nil && answer.Offset < 0 {

@@ -92,7 +92,7 @@ func (c *comparison) run(ctx context.Context) error {
 		case c.keys == nil:
 			return &difference{first.Offset, "only " + first.side.name + " has a record"}
 		}
-		if c.keys != nil && first.committed() {
+		if c.keys != nil && first.batch.Committed() {
 			c.keys.add(&first.View, first == here, first == there, first.Offset < other.from)
 		}
 		err = first.advance(ctx)
@@ -114,7 +114,7 @@ func (c *comparison) both() error {
 		c.markers++
 		return nil
 	}
-	if c.Records++; here.committed() {
+	if c.Records++; here.batch.Committed() {
 		if c.Committed++; c.keys != nil {
 			c.keys.add(&here.View, true, true, false)
 		}
@@ -148,7 +148,7 @@ func (c *cursor) kind() string {
 	switch {
 	case c.batch.Control():
 		return "marker"
-	case c.aborted:
+	case c.batch.Aborted:
 		return "aborted record"
 	}
 	return "committed record"

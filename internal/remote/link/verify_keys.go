@@ -116,7 +116,7 @@ func (l *lastValues) dropRewritten(ctx context.Context, s *side, r *Compared) (e
 		if err = c.advance(ctx); !c.ok {
 			break
 		}
-		if c.committed() && c.Key != nil {
+		if c.batch.Committed() && c.Key != nil {
 			delete(l.byHash, maphash.Bytes(l.seed, c.Key))
 		}
 	}

@@ -16,6 +16,7 @@ import (
 
 	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/rangeread"
 	"chronik/internal/base/record"
 )
 
@@ -32,7 +33,7 @@ func (f *fakeLog) side(name string) *side {
 	return &side{
 		s: New(Options{Clock: clock.System{}, Codecs: record.NewCodecs(0)}), name: name, call: f.call, spend: func(context.Context, int) {},
 		locate: func(context.Context, Name, bool) (kafka.BrokerID, kafka.TopicID, error) {
-			return 1, kafka.TopicID{}, nil
+			return 1, kafka.TopicID{1}, nil
 		},
 	}
 }
@@ -50,7 +51,7 @@ func (f *fakeLog) call(_ context.Context, _ kafka.BrokerID, request kmsg.Request
 		}
 		return &kmsg.ListOffsetsResponse{Topics: []kmsg.ListOffsetsResponseTopic{{Partitions: []kmsg.ListOffsetsResponseTopicPartition{p}}}}, nil
 	}
-	at, p := kafka.Offset(request.(*kmsg.FetchRequest).Topics[0].Partitions[0].FetchOffset), kmsg.FetchResponseTopicPartition{LastStableOffset: fakeEnd}
+	at, p := kafka.Offset(request.(*kmsg.FetchRequest).Topics[0].Partitions[0].FetchOffset), kmsg.FetchResponseTopicPartition{LastStableOffset: fakeEnd, HighWatermark: fakeEnd}
 	if at < f.start {
 		p.ErrorCode = kerr.OffsetOutOfRange.Code
 	}
@@ -60,10 +61,10 @@ func (f *fakeLog) call(_ context.Context, _ kafka.BrokerID, request kmsg.Request
 		b.BaseOffset, b.Transactional, b.ProducerID, b.ProducerEpoch = r.Offset, true, kafka.ProducerID(r.Offset), 0
 		b.Add(r.Timestamp, r.Key, r.Value, r.Headers...)
 		if p.RecordBatches = append(p.RecordBatches, b.Build()...); slices.Contains(f.aborted, r.Offset) {
-			p.AbortedTransactions = append(p.AbortedTransactions, abortedTransaction{ProducerID: int64(r.Offset), FirstOffset: int64(r.Offset)})
+			p.AbortedTransactions = append(p.AbortedTransactions, rangeread.Aborted{ProducerID: int64(r.Offset), FirstOffset: int64(r.Offset)})
 		}
 	}
-	return &kmsg.FetchResponse{Topics: []kmsg.FetchResponseTopic{{Partitions: []kmsg.FetchResponseTopicPartition{p}}}}, nil
+	return &kmsg.FetchResponse{Topics: []kmsg.FetchResponseTopic{{TopicID: kafka.TopicID{1}, Partitions: []kmsg.FetchResponseTopicPartition{p}}}}, nil
 }
 
 // logOf parses records of the forms KEY=VALUE, KEY (a tombstone), !KEY=VALUE (aborted) and - (a

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -30,6 +31,7 @@ type rehearsal struct {
 	stdin   string
 	args    string // SOURCE stands for the address of the stage's other cluster
 	refused string // part of the error of both runs; "" if both succeed
+	waits   bool   // the real run would wait until the cause is removed, so only the dry run is made
 }
 
 // stage is a cluster with rehearsals, which run in order.
@@ -82,6 +84,49 @@ func afterALoss(t testing.TB) (addr, _ string) {
 	return addr, ""
 }
 
+// refuseWrites makes a bucket in a directory refuse all writes, also those of root: a file takes the
+// place of the directory in which objects are prepared.
+func refuseWrites(t testing.TB, bucket string) {
+	uploads := filepath.Join(bucket, ".uploads")
+	if err := errors.Join(os.RemoveAll(uploads), os.WriteFile(uploads, nil, 0o666)); err != nil {
+		t.Fatal(err)
+	}
+}
+
+const cannotWrite = "cannot write to the bucket"
+
+// brokenBucket starts a node whose bucket is damaged once it has the records of the topic orders.
+func brokenBucket(damage func(testing.TB, string)) func(testing.TB) (addr, _ string) {
+	return func(t testing.TB) (addr, _ string) {
+		bucket := filepath.Join(t.TempDir(), "bucket")
+		if err := os.Mkdir(bucket, 0o777); err != nil {
+			t.Fatal(err)
+		}
+		_, addr = permissiveNode(t, bucket)
+		runSteps(t, addr, []step{
+			{args: "topic create orders -p 1 -c remote.storage.enable=true"}, {args: "backup on"},
+			{stdin: "a\n", args: "produce orders"}, {args: "tier flush orders"},
+		})
+		time.Sleep(time.Second)
+		damage(t, bucket)
+		return addr, ""
+	}
+}
+
+// The errors of both runs name the bucket.
+var withBrokenBucket = []rehearsal{
+	{args: "topic fork orders debug", refused: "file://"},
+	{args: "topic restore orders --as whole", refused: "file://"},
+}
+
+// readOnlyAfterALoss starts a new cluster that can only read the bucket of a lost one.
+func readOnlyAfterALoss(t testing.TB) (addr, _ string) {
+	bucket, _ := savedCluster(t)
+	refuseWrites(t, bucket)
+	_, addr = permissiveNode(t, bucket)
+	return addr, ""
+}
+
 // oneRecord is a log with a record of a leader epoch at any offset.
 type oneRecord kafka.LeaderEpoch
 
@@ -118,7 +163,12 @@ func differingRegion(last ...step) func(testing.TB) (addr, _ string) {
 
 // replacedCluster starts a cluster beside another one, which was restored from its bucket.
 func replacedCluster(t testing.TB) (addr, _ string) {
-	bucket, quick := t.TempDir(), []string{"--set", "backup.interval.ms=1000"}
+	addr, _ = replace(t, t.TempDir())
+	return addr, ""
+}
+
+func replace(t testing.TB, bucket string) (addr string, other *running) {
+	quick := []string{"--set", "backup.interval.ms=1000"}
 	own := append([]string{"--data", t.TempDir()}, quick...)
 	p, addr := permissiveNode(t, bucket, own...)
 	runSteps(t, addr, []step{
@@ -127,10 +177,10 @@ func replacedCluster(t testing.TB) (addr, _ string) {
 	time.Sleep(3 * time.Second)
 	p.stop(t)
 	time.Sleep(3 * time.Second)
-	_, addr = permissiveNode(t, bucket, quick...)
+	other, addr = permissiveNode(t, bucket, quick...)
 	runSteps(t, addr, []step{{args: "restore"}})
 	_, addr = permissiveNode(t, bucket, own...)
-	return addr, ""
+	return addr, other
 }
 
 // deadLetter starts a node whose group workers has the dead letter 0@0, of 2 KB without a key.
@@ -282,6 +332,25 @@ var stages = []stage{
 		{stdin: "topics: {fresh: {}, orders: {replicas: 2}}", args: "apply -", refused: lacksAlter},
 	}},
 	{"a restore", afterALoss, []rehearsal{{args: "restore"}}},
+	{"a read-only bucket", brokenBucket(refuseWrites), withBrokenBucket},
+	{"an unreachable bucket", brokenBucket(func(t testing.TB, bucket string) {
+		if err := os.Rename(bucket, bucket+"-unmounted"); err != nil {
+			t.Fatal(err)
+		}
+	}), withBrokenBucket},
+	{"a new cluster with a read-only bucket", readOnlyAfterALoss, []rehearsal{
+		{args: "restore", refused: cannotWrite, waits: true},
+		{args: "region follow"},
+		{args: "region promote", refused: cannotWrite, waits: true},
+	}},
+	{"a replaced cluster with a read-only bucket", func(t testing.TB) (addr, _ string) {
+		bucket := t.TempDir()
+		addr, other := replace(t, bucket)
+		other.stop(t)
+		time.Sleep(time.Minute)
+		refuseWrites(t, bucket)
+		return addr, ""
+	}, []rehearsal{{args: "tier claim", refused: "file://"}}},
 	{"a replaced cluster", replacedCluster, []rehearsal{
 		{args: "tier claim", refused: "stop its nodes"},
 		{args: "topic fork orders debug", refused: "may not write to the bucket"},
@@ -352,6 +421,9 @@ func (r rehearsal) run(t testing.TB, addr, source string) {
 	before := state()
 	_, jobs, _ := run(t, "topic", "describe", "jobs") // a retry that fails may leave an aborted transaction
 	for _, flag := range []string{" --dry-run", ""} {
+		if flag == "" && r.waits {
+			break
+		}
 		code, out, errs := runWith(t, r.stdin, testkit.Words(strings.ReplaceAll(r.args, "SOURCE", source)+flag)...)
 		if fails := code != exit.OK && code != exit.Differs; fails != (r.refused != "") || !strings.Contains(errs, r.refused) {
 			t.Errorf("chronik %s%s: exit code %d, want the refusal %q:\n%s%s", r.args, flag, code, r.refused, out, errs)
@@ -365,5 +437,25 @@ func (r rehearsal) run(t testing.TB, addr, source string) {
 		if after := state(); after != before {
 			t.Errorf("chronik %s%s has changed\n%s\nto\n%s", r.args, flag, before, after)
 		}
+	}
+}
+
+// A new standby must not claim that the primary does not publish before it has looked.
+func TestPromotionKnowsWhetherThePrimaryPublishes(t *testing.T) {
+	for _, last := range [][]step{nil, {{args: "region publish"}, {stdin: "b\n", args: "produce orders"}}} {
+		clitest.Bubble(t, func(t testing.TB) {
+			bucket, _ := savedCluster(t, last...)
+			_, addr := permissiveNode(t, bucket)
+			runSteps(t, addr, []step{{args: "region follow"}})
+			var said []bool
+			for range 50 {
+				_, out, _ := run(t, "region", "promote", "--dry-run", "-b", addr)
+				said = append(said, strings.Contains(out, "does not publish its records"))
+				time.Sleep(100 * time.Millisecond)
+			}
+			if publishes := last != nil; publishes && slices.Contains(said, true) || !publishes && !said[len(said)-1] {
+				t.Errorf("the primary publishes: %t; the dry runs say that it does not: %v", publishes, said)
+			}
+		})
 	}
 }

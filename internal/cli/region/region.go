@@ -125,6 +125,8 @@ func printRegion(w io.Writer, v *api.RegionView) error {
 		lag = "unknown: at no time since the start of this cluster's nodes were all partitions complete"
 	} else if len(v.Problems) > 0 {
 		lag = "unknown"
+	} else if v.Unread {
+		lag = "unknown: this cluster has not read any published records yet"
 	}
 	lines = append(lines, "lag       "+lag, fmt.Sprintf("missing   %s of %s",
 		output.Counted(int(v.LagRecords), "record"), output.Counted(len(v.Partitions), "partition")))
@@ -247,7 +249,9 @@ func printPromotion(w io.Writer, v *api.RegionView) error {
 		text += fmt.Sprintf("; what it acknowledged after %s may be missing",
 			time.Now().Add(-time.Duration(*v.LagSeconds*float64(time.Second))).Format(time.DateTime))
 	}
-	if !v.Published {
+	if v.Unread {
+		text += "\nit is not known yet whether that cluster will refuse producers: stop it if it still runs"
+	} else if !v.Published {
 		text += "\nthat cluster does not publish its records (region.publish.interval.ms), so it will not refuse producers: stop it if it still runs"
 	}
 	_, err := fmt.Fprintln(w, text)

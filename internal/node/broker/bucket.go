@@ -103,7 +103,7 @@ func (b *Broker) openBackups(ctx context.Context) error {
 		},
 		Clock: b.deps.Clock, Logger: b.logger("backup"),
 	})
-	b.handlers.ClaimBucket = b.backups.Claim
+	b.handlers.ClaimBucket, b.handlers.ProbeBucket = b.backups.Claim, b.backups.CheckWrites
 	b.background.Go(b.backups.Run)
 	return nil
 }

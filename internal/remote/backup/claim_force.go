@@ -8,12 +8,15 @@ import (
 	"time"
 
 	"chronik/internal/base/chans"
+	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
+	"chronik/internal/remote/bucket"
 )
 
 // Claim forces this history of the cluster to be the directory's owner, even if another history or
 // a restored cluster has written there, or objects are missing. It does nothing if this history is
-// the owner already. With validateOnly, it returns before its first change.
+// the owner already. With validateOnly, it returns before its first change, with the result of
+// [Service.CheckWrites] if that change would be a write.
 func (s *Service) Claim(ctx context.Context, validateOnly bool) error {
 	if err := s.writing.TakeOrEnd(ctx); err != nil {
 		return fmt.Errorf("wait for the bucket: %w", err)
@@ -28,8 +31,10 @@ func (s *Service) Claim(ctx context.Context, validateOnly bool) error {
 	case img.Follows() != "":
 		return fmt.Errorf("this cluster follows cluster %s: to replace that, run `chronik region promote`", img.Follows())
 	case errors.Is(s.Fenced(), ErrFenced):
-		if err := s.mayTakeBack(ctx, c, last); err != nil || validateOnly {
+		if err := s.mayTakeBack(ctx, c, last); err != nil {
 			return err
+		} else if validateOnly {
+			return s.CheckWrites(ctx)
 		}
 		if last, err = s.takeBack(ctx, c, last); err != nil {
 			return err
@@ -38,8 +43,10 @@ func (s *Service) Claim(ctx context.Context, validateOnly bool) error {
 	if s.history().err == nil {
 		return s.Fenced()
 	}
-	if err := s.shared(); err != nil || validateOnly {
+	if err := s.shared(); err != nil {
 		return err
+	} else if validateOnly {
+		return s.CheckWrites(ctx)
 	}
 	s.o.Logger.Warn("claiming the directory in the bucket at an operator's request", "directory", c.directory, "problem", s.history().err)
 	if err := s.checking.TakeOrEnd(ctx); err != nil {
@@ -69,6 +76,20 @@ func (s *Service) Claim(ctx context.Context, validateOnly bool) error {
 	}
 	chans.Signal(s.changed)
 	return s.Fenced()
+}
+
+// checkWritesMax limits CheckWrites, because requests to a bucket that is unreachable are repeated.
+const checkWritesMax = 10 * time.Second
+
+// CheckWrites writes and deletes a test object outside the cluster's directory. A dry run calls it where
+// the real run would write to the bucket.
+func (s *Service) CheckWrites(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, checkWritesMax)
+	defer cancel()
+	if err := bucket.Verify(ctx, s.o.Bucket); err != nil {
+		return kafka.ErrPolicyViolation.With("node %d cannot write to the bucket: %v; see `chronik tier check`", s.o.NodeID, err)
+	}
+	return nil
 }
 
 // mayTakeBack returns why takeBack must not run.

@@ -151,6 +151,7 @@ func (l *leader) status(img *metadata.Image, nodes []*NodeStatus) *Status {
 		Updated: l.s.o.Clock.Now().UnixMilli(), Promotes: img.Promotes(), Problems: []string{},
 		Behinds: []Behind{}}
 	status.Applied, status.Published = appliedBy(nodes)
+	status.Unread = unread(nodes)
 	for _, n := range nodes {
 		if status.Behind += n.Behind; n.Gap != "" && len(status.Problems) == 0 {
 			status.Problems = append(status.Problems, n.Gap)

@@ -31,6 +31,14 @@ func TestLeaders(t *testing.T) {
 	}
 }
 
+// A node that has just started has no times, like one whose primary does not publish.
+func TestUnread(t *testing.T) {
+	started, reading := &NodeStatus{}, &NodeStatus{Applied: map[kafka.BrokerID]int64{1: 0}}
+	if !unread([]*NodeStatus{started}) || unread([]*NodeStatus{started, reading}) || unread([]*NodeStatus{started, {NoPacks: true}}) {
+		t.Error("want unread only while no node has applied a pack or seen that there is none")
+	}
+}
+
 // A backup of the lost cluster may arrive in a replicated bucket while another one is being
 // restored. The restore continues with it.
 func TestLateBackup(t *testing.T) {

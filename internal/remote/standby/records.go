@@ -36,6 +36,7 @@ type reader struct {
 	s        *Service
 	source   string                                       // the cluster whose packs are read
 	objects  []format.PackObject                          // the packs that count, as of the last listing
+	noPacks  bool                                         // the last listing was empty
 	packs    map[string]*format.Pack                      // by key: packs that may be needed again
 	damaged  map[string]bool                              // keys of packs that cannot be read
 	lost     []string                                     // keys of damaged objects, for the result of a promotion
@@ -83,7 +84,7 @@ func (r *reader) poll(ctx context.Context, img *metadata.Image) error {
 	if img.Follows() == "" || r.packs == nil {
 		r.final, r.tiered, r.chosen, r.aborted = false, false, nil, map[string]bool{}
 		r.source, r.packs, r.damaged, r.lost = "", map[string]*format.Pack{}, map[string]bool{}, nil
-		r.wrong, r.compared, r.gap = nil, nil, gap{}
+		r.wrong, r.compared, r.gap, r.noPacks = nil, nil, gap{}, false
 		r.applied, r.broken = map[kafka.BrokerID]int64{}, map[kafka.TopicPartition]*brokenLog{}
 		r.waiting, r.late = map[kafka.TopicPartition]time.Time{}, map[kafka.TopicPartition]time.Time{}
 		r.decided, r.held = newDecisions(), map[kafka.TopicPartition]marker{}
@@ -102,7 +103,7 @@ func (r *reader) poll(ctx context.Context, img *metadata.Image) error {
 		r.publish(nil, 0, err)
 		return err
 	}
-	if r.objects = objects; len(objects) > 0 {
+	if r.objects, r.noPacks = objects, len(objects) == 0; !r.noPacks {
 		r.decided.cluster = record.ClusterSum(objects[0].Cluster)
 	}
 	r.s.setCut(r.decided.cut, r.final)
@@ -294,7 +295,7 @@ func (r *reader) claims(ctx context.Context, objects []format.PackObject, all ma
 }
 
 func (r *reader) publish(all map[kafka.TopicPartition]*led, behind int64, err error) {
-	n := NodeStatus{Node: r.s.o.NodeID, Behind: behind, Applied: map[kafka.BrokerID]int64{}, Partitions: []Partition{}}
+	n := NodeStatus{Node: r.s.o.NodeID, NoPacks: r.noPacks, Behind: behind, Applied: map[kafka.BrokerID]int64{}, Partitions: []Partition{}}
 	maps.Copy(n.Applied, r.applied)
 	if err != nil && !errors.Is(err, errAgain) {
 		n.Error = err.Error()

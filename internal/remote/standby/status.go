@@ -21,6 +21,8 @@ type NodeStatus struct {
 	// Applied has, for each leader in the followed cluster, the time of its newest pack that this
 	// node has fully applied, in milliseconds since 1970.
 	Applied map[kafka.BrokerID]int64 `json:"applied"`
+	// NoPacks is true if this node has listed the followed cluster's packs, and found none.
+	NoPacks bool `json:"noPacks,omitempty"`
 	// Behind are the bytes in packs that this node still has to append.
 	Behind     int64       `json:"behind"`
 	Partitions []Partition `json:"partitions"` // that the node leads
@@ -72,6 +74,9 @@ type Status struct {
 	Problems  []string `json:"problems"`
 	Behinds   []Behind `json:"partitions"` // all mirrored partitions, by topic and number
 	Published bool     `json:"published"`  // the other cluster publishes packs
+	// Unread is true while the nodes have neither applied a pack nor seen that there is none, as
+	// after their start. Published is then false, whatever the other cluster does.
+	Unread bool `json:"unread,omitempty"`
 }
 
 // Behind compares a partition with the same partition in the followed cluster.
@@ -199,6 +204,11 @@ func appliedBy(all []*NodeStatus) (millis int64, published bool) {
 		return 0, false
 	}
 	return slices.Min(times), true
+}
+
+// unread reports whether no node knows yet if the followed cluster publishes packs.
+func unread(all []*NodeStatus) bool {
+	return !slices.ContainsFunc(all, func(n *NodeStatus) bool { return n.NoPacks || len(n.Applied) > 0 })
 }
 
 // AppliedUntil returns the time up to which this node has everything that was published, in

@@ -20,6 +20,8 @@ type RegionView struct {
 	// Published is true if the followed cluster publishes its new records
 	// (region.publish.interval.ms).
 	Published bool `json:"published"`
+	// Unread is true while the nodes have not read the bucket far enough to know Published.
+	Unread bool `json:"unread,omitempty"`
 	// LagSeconds is the age of the newest records that this cluster has completely; null if the
 	// followed cluster does not publish records, or no records are known to be complete.
 	LagSeconds *float64 `json:"lag_seconds"`

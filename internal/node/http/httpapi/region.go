@@ -35,7 +35,7 @@ func getRegion(c *Components, r *http.Request) (any, int, error) {
 		return nil, http.StatusServiceUnavailable, err
 	}
 	v := api.RegionView{Follows: s.Follows, Cluster: s.Cluster, Saved: millisOrNull(s.Saved), Promotes: s.Promotes != "",
-		Published: s.Published, LagBytes: s.Behind, Problems: append([]string{}, s.Problems...),
+		Published: s.Published, Unread: s.Unread, LagBytes: s.Behind, Problems: append([]string{}, s.Problems...),
 		Partitions: []api.RegionPartitionView{}}
 	if s.Published && s.Applied > 0 {
 		v.LagSeconds = new(lagSeconds(c.Now(), s.Applied))

@@ -90,6 +90,8 @@ func (c *configChange) run(ctx context.Context, duplicate bool) error {
 	}
 	if err == nil && !c.validateOnly {
 		err = c.h.applyConfig(ctx)
+	} else if err == nil && c.takesOver() && c.h.ProbeBucket != nil {
+		err = c.h.ProbeBucket(ctx)
 	}
 	if err == nil && len(c.refused) > 0 {
 		err = c.refusal("the other keys were set")

@@ -7,6 +7,7 @@ import (
 	"math"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -139,9 +140,12 @@ func (h *Handlers) createForks(ctx context.Context, commands []metadata.CreateTo
 	results := make([]metadata.CreateTopicResult, len(commands))
 	var plain []metadata.CreateTopic
 	var slots []int
+	probe := sync.OnceValue(func() error { return h.CheckBucket(ctx) })
 	for i, f := range forks {
 		if f != nil {
-			results[i].Err = h.Tier.MayFork()
+			if results[i].Err = h.Tier.MayFork(); results[i].Err == nil && validateOnly {
+				results[i].Err = probe()
+			}
 		}
 		switch {
 		case results[i].Err != nil:

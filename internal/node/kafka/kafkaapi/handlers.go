@@ -66,6 +66,8 @@ type Handlers struct {
 	// ClaimBucket makes this cluster the owner of its directory in the bucket; nil without a
 	// bucket.
 	ClaimBucket func(ctx context.Context, validateOnly bool) error
+	// ProbeBucket is backup.Service.CheckWrites; nil without a bucket.
+	ProbeBucket func(context.Context) error
 	// Retention knows what share groups keep; nil if they keep nothing.
 	Retention *share.Retention
 	// Validator checks the records of topics with schema validation.

@@ -2,6 +2,7 @@ package kafkaapi
 
 import (
 	"context"
+	"slices"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -40,7 +41,7 @@ func (c *configChange) flush(ctx context.Context) error {
 	case c.h.FlushTier == nil:
 		return kafka.ErrInvalidRequest.With("this node has no bucket: set its key bucket")
 	case c.validateOnly:
-		return nil
+		return c.h.CheckBucket(ctx)
 	}
 	return c.h.FlushTier(ctx, topic)
 }
@@ -65,6 +66,23 @@ func (c *configChange) claim(ctx context.Context) error {
 		return kafka.ErrPolicyViolation.With("the bucket was not claimed: %v", err)
 	}
 	return nil
+}
+
+// CheckBucket returns why this node cannot write to its bucket, for the dry run of a change that
+// would write there.
+func (h *Handlers) CheckBucket(ctx context.Context) error {
+	if h.ProbeBucket == nil {
+		return errNoBucketHere(h.NodeID)
+	}
+	return h.ProbeBucket(ctx)
+}
+
+// takesOver reports whether the change starts a restore or a promotion. Both begin with a write to
+// the bucket.
+func (c *configChange) takesOver() bool {
+	return c.key.kind == kmsg.ConfigResourceTypeBroker && slices.ContainsFunc(c.operations, func(o configOperation) bool {
+		return o.value != nil && (o.name == metadata.PromoteKey || o.name == metadata.BucketDirectoryKey)
+	})
 }
 
 // TierStatusKey is a read-only topic key with the state of tiered storage as JSON, a [TierStatus].

@@ -4,18 +4,21 @@ import (
 	"bufio"
 	"context"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"io"
 	"net"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
-	"chronik/internal/cli/devcluster"
+	"golang.org/x/sys/unix"
+
+	"chronik/internal/base/chans"
+	"chronik/internal/base/crc32c"
 )
 
 // CeilingOptions configure Ceiling.
@@ -53,14 +56,14 @@ func Ceiling(ctx context.Context, o CeilingOptions) (*Report, error) {
 		return nil, fmt.Errorf("bench ceiling: %w", err)
 	}
 	defer func() { _ = os.RemoveAll(dir) }()
-	var nodes []*ceilingNode
+	var nodes []*child
 	defer func() {
 		for _, n := range nodes {
-			n.kill()
+			n.end(syscall.SIGKILL)
 		}
 	}()
-	start := func(role string, followers []string) (*ceilingNode, error) {
-		n, err := startCeilingNode(o.Binary, ceilingArgs(role, filepath.Join(dir, fmt.Sprintf("log-%d", len(nodes))), o.Sync, followers))
+	start := func(role string, followers []string) (*child, error) {
+		n, err := startChild(o.Binary, false, ceilingArgs(role, filepath.Join(dir, fmt.Sprintf("log-%d", len(nodes))), o.Sync, followers)...)
 		if err == nil {
 			nodes = append(nodes, n)
 		}
@@ -72,7 +75,7 @@ func Ceiling(ctx context.Context, o CeilingOptions) (*Report, error) {
 		if err != nil {
 			return nil, err
 		}
-		followers = append(followers, n.addr)
+		followers = append(followers, n.line)
 	}
 	role := "leader"
 	if o.Sendfile {
@@ -82,53 +85,19 @@ func Ceiling(ctx context.Context, o CeilingOptions) (*Report, error) {
 	if err != nil {
 		return nil, err
 	}
-	return ceilingLoad(ctx, &o, leader.addr, nodes)
+	return ceilingLoad(ctx, &o, leader.line, nodes)
 }
 
-type ceilingNode struct {
-	cmd  *exec.Cmd
-	addr string
-}
-
-func startCeilingNode(binary string, args []string) (*ceilingNode, error) {
-	cmd := exec.Command(binary, args...)
-	cmd.SysProcAttr = devcluster.Orphaned(&syscall.SysProcAttr{}, syscall.SIGKILL)
-	cmd.Stderr = os.Stderr
-	out, err := cmd.StdoutPipe()
-	if err != nil {
-		return nil, fmt.Errorf("bench ceiling: %w", err)
-	}
-	if err := cmd.Start(); err != nil {
-		return nil, fmt.Errorf("bench ceiling: start a node: %w", err)
-	}
-	line, err := bufio.NewReader(out).ReadString('\n')
-	if err != nil {
-		_ = cmd.Process.Kill()
-		return nil, fmt.Errorf("bench ceiling: a node did not print its address: %w", errors.Join(err, cmd.Wait()))
-	}
-	return &ceilingNode{cmd: cmd, addr: strings.TrimSpace(line)}, nil
-}
-
-func (n *ceilingNode) kill() {
-	_ = n.cmd.Process.Kill() // it may have exited
-	_ = n.cmd.Wait()         // the status only reports the kill
-}
-
-func ceilingLoad(ctx context.Context, o *CeilingOptions, leader string, nodes []*ceilingNode) (*Report, error) {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	l := startLoad(o.Connections, func(w *worker) error { return ceilingConn(ctx, o, leader, w) })
-	go progress(ctx, o.Progress, "ceiling", &l.meter)
+func ceilingLoad(ctx context.Context, o *CeilingOptions, leader string, nodes []*child) (*Report, error) {
+	load := Options{Connections: o.Connections, RecordBytes: o.Bytes, BatchSize: 1, Acks: -1, Warmup: o.Warmup, Duration: o.Duration, Progress: o.Progress}
 	for _, n := range nodes {
-		l.phase.pids = append(l.phase.pids, n.cmd.Process.Pid)
+		load.pids = append(load.pids, n.pid())
 	}
-	elapsed := l.phase.run(ctx, o.Warmup, o.Duration, nil)
 	name := fmt.Sprintf("ceiling-%d", o.Replicas)
 	if o.Sendfile {
 		name = "ceiling-sendfile"
 	}
-	r := &Report{Workload: name, Connections: o.Connections, RecordBytes: o.Bytes, BatchSize: 1, Acks: -1, Compression: "none"}
-	return r, l.finish(r, elapsed)
+	return drive(ctx, &load, name, 0, func(w *worker) error { return ceilingConn(ctx, o, leader, w) })
 }
 
 func ceilingConn(ctx context.Context, o *CeilingOptions, addr string, w *worker) error {
@@ -145,43 +114,304 @@ func ceilingConn(ctx context.Context, o *CeilingOptions, addr string, w *worker)
 	if o.Sendfile {
 		request, answer = request[:4], make([]byte, o.Bytes)
 	}
-	answered := func(began time.Time) {
-		if w.phase.measuring.Load() {
+	in, inFlight := io.Reader(conn), 1
+	if o.InFlight > 1 {
+		in, inFlight = bufio.NewReader(conn), o.InFlight+1 // InFlight wait behind the one that is read
+	}
+	return w.exchange(conn, inFlight, nil, func() []byte { return request }, func(began time.Time) error {
+		_, err := io.ReadFull(in, answer)
+		if err == nil && w.phase.measuring.Load() {
 			w.measure(began, 1, o.Bytes)
 		}
+		return err
+	})
+}
+
+const (
+	ceilingFileBytes = 1 << 30 // of a log file, overwritten from the start when it is full
+	ceilingGroupMax  = 4 << 20
+)
+
+// CeilingNode runs a node of Ceiling until it fails. The role is "leader", which streams to the
+// followers' addresses, "follower", or "file", a server of one cached file. It prints the node's
+// address.
+func CeilingNode(role, path string, sync bool, followers string, out io.Writer) error {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		return err
 	}
-	if o.InFlight == 1 {
-		for !w.phase.stop.Load() {
-			began := time.Now()
-			if _, err := conn.Write(request); err != nil {
-				return fmt.Errorf("bench ceiling: %w", err)
-			}
-			if _, err := io.ReadFull(conn, answer); err != nil {
-				return fmt.Errorf("bench ceiling: %w", err)
-			}
-			answered(began)
+	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o644)
+	if err != nil {
+		return err
+	}
+	// Fill the file with zeros: fdatasync then does not have to update the inode, and sendfile
+	// reads from the page cache.
+	size := int64(ceilingFileBytes)
+	if role != "file" && !sync {
+		size = 0
+	}
+	zeros := make([]byte, 1<<20)
+	for at := int64(0); at < size; at += int64(len(zeros)) {
+		if _, err := f.WriteAt(zeros, at); err != nil {
+			return err
 		}
+	}
+	if err := f.Sync(); err != nil {
+		return err
+	}
+	fmt.Fprintln(out, l.Addr())
+	log := &ceilingLog{file: f, sync: sync}
+	switch role {
+	case "follower":
+		return log.follow(l)
+	case "file":
+		return serveFile(l, f)
+	}
+	return log.lead(l, followers)
+}
+
+type ceilingLog struct {
+	file *os.File
+	at   int64
+	sync bool
+}
+
+func (w *ceilingLog) write(b []byte) error {
+	if w.at+int64(len(b)) > ceilingFileBytes {
+		w.at = 0
+	}
+	if _, err := w.file.WriteAt(b, w.at); err != nil {
+		return err
+	}
+	w.at += int64(len(b))
+	if !w.sync {
 		return nil
 	}
-	sent := make(chan time.Time, o.InFlight)
-	go func() {
-		defer close(sent)
-		for !w.phase.stop.Load() {
-			sent <- time.Now()
-			if _, err := conn.Write(request); err != nil {
+	return datasync(w.file)
+}
+
+// follow writes a byte stream to the log and sends back how many bytes are durable.
+func (w *ceilingLog) follow(l net.Listener) error {
+	conn, err := l.Accept()
+	if err != nil {
+		return err
+	}
+	buf := make([]byte, ceilingGroupMax)
+	var position [8]byte
+	for total := uint64(0); ; {
+		n, err := conn.Read(buf)
+		if err != nil {
+			return err
+		}
+		if err := w.write(buf[:n]); err != nil {
+			return err
+		}
+		total += uint64(n)
+		binary.BigEndian.PutUint64(position[:], total)
+		if _, err := conn.Write(position[:]); err != nil {
+			return err
+		}
+	}
+}
+
+// serveFile sends the next n bytes of the file for each request, with sendfile.
+func serveFile(l net.Listener, f *os.File) error {
+	for {
+		conn, err := l.Accept()
+		if err != nil {
+			return err
+		}
+		go func() {
+			defer func() { _ = conn.Close() }()
+			raw, err := conn.(*net.TCPConn).SyscallConn()
+			if err != nil {
 				return
 			}
+			in := bufio.NewReader(conn)
+			var size [4]byte
+			at := int64(0)
+			for {
+				if _, err := io.ReadFull(in, size[:]); err != nil {
+					return
+				}
+				left := int(binary.BigEndian.Uint32(size[:]))
+				if at+int64(left) > ceilingFileBytes {
+					at = 0
+				}
+				err := raw.Write(func(fd uintptr) bool {
+					for left > 0 {
+						n, err := unix.Sendfile(int(fd), int(f.Fd()), &at, left)
+						if err == unix.EAGAIN {
+							return false
+						}
+						if err != nil || n == 0 {
+							return true
+						}
+						left -= n
+					}
+					return true
+				})
+				if err != nil || left > 0 {
+					return
+				}
+			}
+		}()
+	}
+}
+
+// ceilingLeader collects payloads of all connections in groups. Each group takes one write and one
+// sync, while the followers receive the group. The responses are sent when all nodes have it.
+type ceilingLeader struct {
+	mu struct {
+		sync.Mutex
+		group   []byte
+		waiting []waiter
+		total   uint64
+	}
+	wake     chan struct{} // for the writer: a group is ready
+	moved    chan struct{} // for the completer: a position or the queue changed
+	queue    chan []waiter
+	position []atomic.Uint64 // durable bytes of the leader, then of each follower
+}
+
+type waiter struct {
+	conn net.Conn
+	end  uint64
+}
+
+func (w *ceilingLog) lead(l net.Listener, followers string) error {
+	s := &ceilingLeader{wake: make(chan struct{}, 1), moved: make(chan struct{}, 1), queue: make(chan []waiter, 1024)}
+	var streams []net.Conn
+	for _, addr := range strings.FieldsFunc(followers, func(r rune) bool { return r == ',' }) {
+		conn, err := net.Dial("tcp", addr)
+		if err != nil {
+			return err
+		}
+		streams = append(streams, conn)
+	}
+	s.position = make([]atomic.Uint64, 1+len(streams))
+	for i, conn := range streams {
+		go s.acks(conn, &s.position[1+i])
+	}
+	go s.complete()
+	failed := make(chan error, 1)
+	go func() { failed <- s.write(w, streams) }()
+	go func() {
+		for {
+			conn, err := l.Accept()
+			if err != nil {
+				failed <- err
+				return
+			}
+			go s.serve(conn)
 		}
 	}()
+	return <-failed
+}
+
+func (s *ceilingLeader) acks(conn net.Conn, position *atomic.Uint64) {
 	in := bufio.NewReader(conn)
-	for began := range sent {
-		if _, err := io.ReadFull(in, answer); err != nil {
-			_ = conn.Close()
-			for range sent { // until the writer stops
-			}
-			return fmt.Errorf("bench ceiling: %w", err)
+	var b [8]byte
+	for {
+		if _, err := io.ReadFull(in, b[:]); err != nil {
+			return
 		}
-		answered(began)
+		position.Store(binary.BigEndian.Uint64(b[:]))
+		chans.Signal(s.moved)
+	}
+}
+
+func (s *ceilingLeader) serve(conn net.Conn) {
+	defer func() { _ = conn.Close() }()
+	in := bufio.NewReaderSize(conn, 64<<10)
+	var size [4]byte
+	var buf []byte
+	for {
+		if _, err := io.ReadFull(in, size[:]); err != nil {
+			return
+		}
+		n := int(binary.BigEndian.Uint32(size[:]))
+		if cap(buf) < n {
+			buf = make([]byte, n)
+		}
+		buf = buf[:n]
+		if _, err := io.ReadFull(in, buf); err != nil {
+			return
+		}
+		_ = crc32c.Sum(buf) // a log has to compute a checksum for each payload
+		s.mu.Lock()
+		for len(s.mu.group) > 0 && len(s.mu.group)+n > ceilingGroupMax {
+			s.mu.Unlock()
+			time.Sleep(20 * time.Microsecond)
+			s.mu.Lock()
+		}
+		s.mu.group = append(s.mu.group, buf...)
+		s.mu.total += uint64(n)
+		s.mu.waiting = append(s.mu.waiting, waiter{conn, s.mu.total})
+		s.mu.Unlock()
+		chans.Signal(s.wake)
+	}
+}
+
+func (s *ceilingLeader) write(w *ceilingLog, streams []net.Conn) error {
+	var spare []byte
+	send := make([]chan []byte, len(streams))
+	sent := make(chan error, len(streams))
+	for i, conn := range streams {
+		send[i] = make(chan []byte)
+		go func() {
+			for b := range send[i] {
+				_, err := conn.Write(b)
+				sent <- err
+			}
+		}()
+	}
+	for range s.wake {
+		s.mu.Lock()
+		group, waiting, total := s.mu.group, s.mu.waiting, s.mu.total
+		s.mu.group, s.mu.waiting = spare[:0], nil
+		s.mu.Unlock()
+		if len(group) == 0 {
+			spare = group
+			continue
+		}
+		for _, c := range send {
+			c <- group
+		}
+		s.queue <- waiting
+		if err := w.write(group); err != nil {
+			return err
+		}
+		s.position[0].Store(total)
+		chans.Signal(s.moved)
+		for range send {
+			if err := <-sent; err != nil {
+				return err
+			}
+		}
+		spare = group
 	}
 	return nil
+}
+
+func (s *ceilingLeader) complete() {
+	var queue []waiter
+	var answer [8]byte
+	for {
+		select {
+		case more := <-s.queue:
+			queue = append(queue, more...)
+		case <-s.moved:
+		}
+		durable := s.position[0].Load()
+		for i := range s.position {
+			durable = min(durable, s.position[i].Load())
+		}
+		n := 0
+		for n < len(queue) && queue[n].end <= durable {
+			_, _ = queue[n].conn.Write(answer[:]) // the connection may be closed
+			n++
+		}
+		queue = append(queue[:0], queue[n:]...)
+	}
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"maps"
 	"os"
 	"slices"
 	"strings"
@@ -187,7 +188,7 @@ func newWorkloadCommand(w loadCommand) *cobra.Command {
 	f.StringArrayVar(&config, "topic-config", nil, "set a configuration `KEY=VALUE` of a new topic; repeatable")
 	f.BoolVar(&o.KeepTopic, "keep", false, "keep the temporary topic")
 	f.StringVar(&o.Driver, "driver", DriverClient, "client (franz-go) or raw (prebuilt requests)")
-	f.IntVar(&o.RecordBytes, "record-size", 1024, "size of a record's value in bytes")
+	f.IntVar(&o.RecordBytes, "record-size", defaultRecordBytes, "size of a record's value in bytes")
 	f.IntVar(&o.BatchSize, "batch", cmp.Or(o.BatchSize, 1),
 		"records per batch (metadata: topics per request; commit: partitions per request; transactions: records per transaction)")
 	f.DurationVar(&o.Linger, "linger", 0, "time that the client waits for more records for a batch")
@@ -261,95 +262,86 @@ func parseWorkload(cmd *cobra.Command, o *Options, acks, compression string, con
 	return nil
 }
 
-func newCeilingCommand() *cobra.Command {
-	o := CeilingOptions{}
-	cmd := &cobra.Command{
-		Use:   "ceiling",
-		Short: "Measure the limits of the machine, without a broker",
-		Example: `  chronik bench ceiling --connections 128 --sync
-  chronik bench ceiling --nodes 3 --size 1048576 --in-flight 5 --sync
-  chronik bench ceiling --sendfile --size 1048576`,
-		Args: cobra.NoArgs,
-	}
-	out := addOutFlags(cmd)
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		self, err := os.Executable()
-		if err != nil {
-			return err
-		}
-		o.Binary = self
-		if o.Replicas != 1 && o.Replicas != 3 {
-			return exit.Usagef("--replicas %d: want 1 or 3", o.Replicas)
-		}
-		if o.Sendfile && (o.Sync || o.Replicas != 1) {
-			return exit.Usagef("--sync and --nodes: no effect with --sendfile, which writes nothing")
-		}
-		o.Progress = progressOf(cmd)
-		r, err := Ceiling(cmd.Context(), o)
-		if err != nil {
-			return err
-		}
-		return out.write(cmd, []*Report{r})
-	}
-	f := cmd.Flags()
-	f.StringVar(&o.Dir, "dir", ".", "directory for temporary log files")
-	f.IntVar(&o.Replicas, "nodes", 1, "number of replicas: 1 or 3")
-	f.IntVar(&o.Replicas, "replicas", 1, "same as --nodes")
-	f.BoolVar(&o.Sync, "sync", false, "call fdatasync before each response")
-	f.BoolVar(&o.Sendfile, "sendfile", false, "serve a cached file instead of writing a log")
-	f.IntVar(&o.Connections, "connections", 1, "number of connections")
-	f.IntVar(&o.Bytes, "size", 1024, "size of a payload in bytes")
-	input.WithUnit(f, units.Bytes, "size")
-	f.IntVar(&o.InFlight, "in-flight", 1, "payloads in flight per connection")
-	f.DurationVar(&o.Warmup, "warmup", time.Second, "load before measuring")
-	f.DurationVar(&o.Duration, "duration", 3*time.Second, "how long to measure")
-	cmd.MarkFlagsMutuallyExclusive("nodes", "replicas")
-	return cmd
+// loadCommand is a command that loads a broker. All have the flags of newWorkloadCommand.
+type loadCommand struct {
+	use, short, example string
+	defaults            Options
+	run                 func(context.Context, Options) ([]*Report, error)
+	// lacks are the flags that do not apply, and fixed those that have only one value. Others are
+	// refused: a figure must not look as if it had been measured with them.
+	lacks string
+	fixed map[string]string
 }
 
-// newCeilingNodeCommand returns the hidden command that runs a node of `bench ceiling`.
-func newCeilingNodeCommand() *cobra.Command {
-	var role, path, followers string
-	var sync bool
-	cmd := &cobra.Command{
-		Use: "ceiling-node", Short: "Run a node of bench ceiling", Hidden: true, Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			if role == "follower" || followers != "" { // like a member of a cluster
-				process.RelaxTimers()
-			}
-			return CeilingNode(role, path, sync, followers, cmd.OutOrStdout())
-		},
-	}
-	f := cmd.Flags()
-	f.StringVar(&role, "role", "leader", "leader, follower or file")
-	f.StringVar(&path, "path", "", "log file")
-	f.BoolVar(&sync, "sync", false, "fdatasync")
-	f.StringVar(&followers, "followers", "", "addresses of the followers, separated by commas")
-	return cmd
+func loadCommands() []loadCommand {
+	return []loadCommand{{
+		use: "produce", short: "Measure produce throughput and latency",
+		example:  "  chronik bench produce --driver raw --connections 128 --duration 10s\n  chronik bench produce --batch 1000 --in-flight 5 --compression lz4",
+		defaults: Options{Acks: -1}, run: one(Produce),
+		lacks: "fetch-bytes groups records",
+	}, {
+		use: "consume", short: "Measure consume throughput",
+		example:  "  chronik bench consume --driver raw --records 1000000\n  chronik bench consume --topic orders",
+		defaults: Options{Acks: -1}, run: one(Consume),
+		lacks: "acks groups in-flight linger rate verify",
+	}, {
+		use: "latency", short: "Measure the latency from a producer to a consumer",
+		example:  "  chronik bench latency --rate 200",
+		defaults: Options{Acks: -1}, run: one(Latency),
+		lacks: "fetch-bytes groups records",
+		fixed: map[string]string{"driver": DriverClient, "connections": "1", "in-flight": "1", "verify": "true"},
+	}, {
+		use: "commit", short: "Measure offset commits",
+		example:  "  chronik bench commit --connections 128 --groups 128\n  chronik bench commit --connections 128 --batch 10",
+		defaults: Options{Acks: -1}, run: one(Commit),
+		lacks: "acks compression fetch-bytes linger rate record-size records",
+		fixed: map[string]string{"driver": DriverRaw, "in-flight": "1"},
+	}, {
+		use: "transactions", short: "Measure transactions from begin to commit",
+		example:  "  chronik bench transactions\n  chronik bench transactions --batch 1000 --partitions 16 --connections 8",
+		defaults: Options{Acks: -1, BatchSize: 100, Partitions: 4}, run: one(Transactions),
+		lacks: "fetch-bytes groups rate records",
+		fixed: map[string]string{"driver": DriverClient, "in-flight": "1"},
+	}, {
+		use: "metadata", short: "Measure the creation of topics, until all brokers know them",
+		example:  "  chronik bench metadata\n  chronik bench metadata --batch 50 --records 1000 --warmup 0",
+		defaults: Options{Acks: -1}, run: Metadata,
+		lacks: "acks compression fetch-bytes groups keep linger rate record-size topic topic-config verify",
+		fixed: map[string]string{"driver": DriverClient, "in-flight": "1"},
+	}}
 }
 
-func newDiscardCommand() *cobra.Command {
-	d := &Discard{}
-	var listen string
-	cmd := &cobra.Command{
-		Use:   "discard",
-		Short: "Run a broker that discards all records, to measure clients",
-		Example: "  chronik bench discard --kafka 127.0.0.1:9192 &\n" +
-			"  chronik bench produce -b 127.0.0.1:9192 --topic any --verify=false \\\n    --batch 1000 --in-flight 5",
-		Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			addr, err := d.Listen(listen)
-			if err != nil {
-				return err
-			}
-			if err := output.Printf(cmd, "discarding records sent to %s\n", strings.TrimSpace(addr.String())); err != nil {
-				return err
-			}
-			return d.Serve(cmd.Context())
-		},
+// hide leaves the flags that change nothing out of the help.
+func (w *loadCommand) hide(cmd *cobra.Command) {
+	for _, name := range slices.AppendSeq(strings.Fields(w.lacks), maps.Keys(w.fixed)) {
+		cmd.Flag(name).Hidden = true
 	}
-	f := cmd.Flags()
-	f.StringVar(&listen, "kafka", "127.0.0.1:9192", "address to listen on")
-	f.Int32Var(&d.Partitions, "partitions", 1, "number of partitions of every topic")
-	return cmd
+}
+
+// check refuses the flags that would have no effect.
+func (w *loadCommand) check(cmd *cobra.Command, o *Options) error {
+	for _, name := range slices.Sorted(maps.Keys(w.fixed)) {
+		if f := cmd.Flag(name); f.Changed && f.Value.String() != w.fixed[name] {
+			return exit.Usagef("--%s %s: bench %s measures only with --%[1]s=%[4]s", name, f.Value, w.use, w.fixed[name])
+		}
+	}
+	err := refuse(cmd, "on bench "+w.use, strings.Fields(w.lacks)...)
+	switch {
+	case err != nil:
+	case w.use == "consume" && o.Topic != "":
+		err = refuse(cmd, "with --topic, which is read as it is", "batch", "compression", "record-size")
+	case o.Driver == DriverRaw:
+		err = refuse(cmd, "with --driver raw", "linger")
+	case o.Acks == 0 && o.Verify && w.use == "produce":
+		err = refuse(cmd, "with --acks 0", "verify")
+	}
+	return err
+}
+
+// refuse returns an error if the command line has one of the flags; see [input.NoEffect].
+func refuse(cmd *cobra.Command, when string, flags ...string) error {
+	if given := input.Given(cmd, flags...); given != "" {
+		return exit.Usagef("%s: no effect %s", given, when)
+	}
+	return nil
 }

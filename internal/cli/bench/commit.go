@@ -25,15 +25,12 @@ const commitVersion = 7
 // that each group has the last acknowledged offsets.
 func Commit(ctx context.Context, o Options) (*Report, error) {
 	o.Partitions = max(o.Partitions, int32(o.BatchSize))
-	if err := o.Check(); err != nil {
-		return nil, err
-	}
-	setDefault(&o.Groups, o.Connections)
-	o.Driver, o.RecordBytes = DriverRaw, 0
 	return onTopic(ctx, &o, commitTo)
 }
 
 func commitTo(ctx context.Context, o *Options, t *target) (*Report, error) {
+	setDefault(&o.Groups, o.Connections)
+	o.Driver, o.RecordBytes = DriverRaw, 0
 	groups := make([]string, o.Groups)
 	for i := range groups {
 		groups[i] = fmt.Sprintf("%s-%d", t.name, i)

@@ -175,3 +175,12 @@ func call(conn net.Conn, in *bufio.Reader, version int16, req kmsg.Request, resp
 	}
 	return resp.ReadFrom(buf[4:])
 }
+
+// producedAt returns the base offset in a Produce response for one partition.
+func producedAt(response []byte, topic string) (int64, error) {
+	if err := produceError(response, topic); err != nil {
+		return 0, err
+	}
+	at := 4 + 4 + 2 + len(topic) + 4 + 4 + 2
+	return int64(binary.BigEndian.Uint64(response[at:])), nil
+}

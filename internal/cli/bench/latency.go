@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -18,10 +19,7 @@ import (
 func Latency(ctx context.Context, o Options) (*Report, error) {
 	o.Driver = DriverClient
 	setDefault(&o.Rate, 100)
-	if err := o.Check(); err != nil {
-		return nil, err
-	}
-	o.RecordBytes = max(o.RecordBytes, 16)
+	o.RecordBytes = max(cmp.Or(o.RecordBytes, defaultRecordBytes), 16)
 	return onTopic(ctx, &o, latencyOf)
 }
 
@@ -36,11 +34,7 @@ func stamped(size int, n uint64) []byte {
 func latencyOf(ctx context.Context, o *Options, t *target) (*Report, error) {
 	ctx, cancel := context.WithTimeout(ctx, o.Warmup+o.Duration+30*time.Second)
 	defer cancel()
-	from := map[int32]kgo.Offset{}
-	for p, end := range t.start {
-		from[int32(p)] = kgo.NewOffset().At(end)
-	}
-	consumer, err := o.connect(kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{t.name: from}), kgo.FetchMaxWait(5*time.Second))
+	consumer, err := o.connect(t.fromStart(), kgo.FetchMaxWait(5*time.Second))
 	if err != nil {
 		return nil, fmt.Errorf("bench: %w", err)
 	}

@@ -3,26 +3,22 @@ package bench
 import (
 	"context"
 	"errors"
+	"fmt"
+	"io"
 	"net"
+	"os"
+	"path/filepath"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"chronik/internal/base/clock"
 	"chronik/internal/base/histogram"
 )
 
-// load runs the connections of a workload, each in a worker.
-type load struct {
-	phase   phases
-	meter   meter
-	workers []*worker
-	errs    []error     // by worker
-	failed  atomic.Bool // a worker has returned an error
-	running sync.WaitGroup
-}
-
-// worker is one connection's view of its load.
+// worker is one connection of a workload.
 type worker struct {
 	index int
 	phase *phases
@@ -37,51 +33,40 @@ func (w *worker) measure(began time.Time, records, bytes int) {
 	w.meter.bytes.Add(int64(bytes))
 }
 
-// startLoad starts n workers. Each must return once its phase is stop.
-func startLoad(n int, work func(*worker) error) *load {
-	l := &load{errs: make([]error, n)}
-	for i := range n {
-		w := &worker{index: i, phase: &l.phase, meter: &l.meter}
-		l.workers = append(l.workers, w)
-		l.running.Go(func() {
-			if l.errs[i] = work(w); l.errs[i] != nil {
-				l.failed.Store(true)
-			}
-		})
-	}
-	return l
-}
-
-// finish waits for the workers, fills r with their figures, and returns their errors.
-func (l *load) finish(r *Report, elapsed time.Duration) error {
-	l.running.Wait()
-	var h histogram.Histogram
-	for _, w := range l.workers {
-		h.Merge(&w.hist)
-	}
-	r.Requests, r.Errors = h.Count(), l.meter.errors.Load()
-	r.Records, r.Bytes = l.meter.records.Load(), l.meter.bytes.Load()
-	if s := l.meter.first.Load(); s != nil {
-		r.FirstError = *s
-	}
-	r.BrokerCPU, r.compiling = l.phase.cpu, l.phase.compiling
-	r.finish(elapsed, &h)
-	return errors.Join(l.errs...)
-}
-
 // drive runs a worker for each of o.Connections through the warm-up and the measurement, which ends
-// early after an error, or after enough records unless enough is 0. The report is valid even with
-// an error.
+// early after an error, or after enough records unless enough is 0. Each worker must return once
+// its phase is stop. The report is valid even with an error.
 func drive(ctx context.Context, o *Options, workload string, enough int64, work func(*worker) error) (*Report, error) {
 	ctx, cancel := context.WithCancel(ctx) // ends the progress line
 	defer cancel()
-	l := startLoad(o.Connections, work)
-	l.phase.pids = o.pids
-	go progress(ctx, o.Progress, strings.ReplaceAll(workload, "-", " "), &l.meter)
-	done := func() bool { return l.failed.Load() || enough > 0 && l.meter.records.Load() >= enough }
-	elapsed := l.phase.run(ctx, o.Warmup, o.Duration, done)
+	phase, m := &phases{pids: o.pids}, &meter{}
+	workers, errs := make([]*worker, o.Connections), make([]error, o.Connections)
+	var failed atomic.Bool
+	var running sync.WaitGroup
+	for i := range workers {
+		workers[i] = &worker{index: i, phase: phase, meter: m}
+		running.Go(func() {
+			if errs[i] = work(workers[i]); errs[i] != nil {
+				failed.Store(true)
+			}
+		})
+	}
+	go progress(ctx, o.Progress, strings.ReplaceAll(workload, "-", " "), m)
+	done := func() bool { return failed.Load() || enough > 0 && m.records.Load() >= enough }
+	elapsed := phase.run(ctx, o.Warmup, o.Duration, done)
+	running.Wait()
+	var h histogram.Histogram
+	for _, w := range workers {
+		h.Merge(&w.hist)
+	}
 	r := newReport(workload, o)
-	return r, l.finish(r, elapsed)
+	r.Requests, r.Errors, r.Records, r.Bytes = h.Count(), m.errors.Load(), m.records.Load(), m.bytes.Load()
+	if s := m.first.Load(); s != nil {
+		r.FirstError = *s
+	}
+	r.BrokerCPU, r.compiling = phase.cpu, phase.compiling
+	r.finish(elapsed, &h)
+	return r, errors.Join(errs...)
 }
 
 // closeWith closes conn when ctx ends, which interrupts its reads and writes, or when the returned
@@ -92,4 +77,182 @@ func closeWith(ctx context.Context, conn net.Conn) func() {
 		stop()
 		_ = conn.Close()
 	}
+}
+
+// exchange sends requests over conn until the load stops, with at most inFlight of them unanswered.
+// receive reads one response; its argument is the time at which the request was sent.
+func (w *worker) exchange(conn net.Conn, inFlight int, pace *pacer, next func() []byte, receive func(time.Time) error) error {
+	if inFlight == 1 { // a second goroutine would add to the latency
+		for !w.phase.stop.Load() {
+			pace.wait()
+			began := time.Now()
+			if _, err := conn.Write(next()); err != nil {
+				return fmt.Errorf("bench: write to %s: %w", conn.RemoteAddr(), err)
+			}
+			if err := receive(began); err != nil {
+				return fmt.Errorf("bench: read from %s: %w", conn.RemoteAddr(), err)
+			}
+		}
+		return nil
+	}
+	sent := make(chan time.Time, inFlight-1)
+	var failed error // read after sent is closed
+	go func() {
+		defer close(sent)
+		for !w.phase.stop.Load() && failed == nil {
+			pace.wait()
+			sent <- time.Now()
+			if _, err := conn.Write(next()); err != nil {
+				failed = fmt.Errorf("bench: write to %s: %w", conn.RemoteAddr(), err)
+			}
+		}
+	}()
+	for began := range sent {
+		if err := receive(began); err != nil {
+			_ = conn.Close()
+			for range sent { // until the writer stops
+			}
+			return fmt.Errorf("bench: read from %s: %w", conn.RemoteAddr(), err)
+		}
+	}
+	return failed
+}
+
+// meter counts the work of all workers.
+type meter struct {
+	records, bytes, errors atomic.Int64
+	first                  atomic.Pointer[string] // the first error
+}
+
+func (m *meter) fail(err error) {
+	m.errors.Add(1)
+	s := err.Error()
+	m.first.CompareAndSwap(nil, &s)
+}
+
+// progress updates a line every second until ctx ends.
+func progress(ctx context.Context, w io.Writer, what string, m *meter) {
+	if w == nil {
+		return
+	}
+	tick := time.NewTicker(time.Second)
+	defer tick.Stop()
+	last, began := int64(0), time.Now()
+	for {
+		select {
+		case <-ctx.Done():
+			note(w, "")
+			return
+		case <-tick.C:
+			n := m.records.Load()
+			note(w, "%s: %d s, %d records/s, %d errors", what, int(time.Since(began).Seconds()), n-last, m.errors.Load())
+			last = n
+		}
+	}
+}
+
+// phases signals the phases of a workload to its workers: measuring is set after the warm-up, stop
+// at the end.
+type phases struct {
+	measuring, stop atomic.Bool
+	began           time.Time
+	pids            []int         // of the brokers
+	cpu, compiling  time.Duration // their CPU time during the measurement, without and of JIT compilers
+}
+
+// run runs the phases and returns the duration of the measurement.
+func (p *phases) run(ctx context.Context, warmup, duration time.Duration, enough func() bool) time.Duration {
+	wait(ctx, warmup, nil)
+	totalBefore, compilersBefore := CPUOf(p.pids)
+	p.began = time.Now()
+	p.measuring.Store(true)
+	wait(ctx, duration, enough)
+	p.measuring.Store(false)
+	elapsed := time.Since(p.began)
+	p.cpu, p.compiling = CPUSince(p.pids, totalBefore, compilersBefore)
+	p.stop.Store(true)
+	return elapsed
+}
+
+func wait(ctx context.Context, d time.Duration, enough func() bool) {
+	end := time.Now().Add(d)
+	for ctx.Err() == nil && time.Now().Before(end) && (enough == nil || !enough()) {
+		time.Sleep(min(time.Until(end), 10*time.Millisecond))
+	}
+}
+
+// note replaces the progress line of w, which may be nil.
+func note(w io.Writer, format string, args ...any) {
+	if w != nil {
+		_, _ = fmt.Fprintf(w, "\r\x1b[K"+format, args...)
+	}
+}
+
+func sleep(ctx context.Context, d time.Duration) error {
+	clock.Sleep(ctx, clock.System{}, d)
+	return ctx.Err()
+}
+
+// CPUOf returns the CPU time of processes, and the part of it that the JIT compilers of Java
+// virtual machines have used.
+func CPUOf(pids []int) (total, compilers time.Duration) {
+	for _, pid := range pids {
+		total += processCPU(pid)
+		threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", pid)) // the pattern is valid
+		for _, thread := range threads {
+			if name, cpu := readStat(thread); strings.HasSuffix(name, " CompilerThre") { // cut to 15 bytes
+				compilers += cpu
+			}
+		}
+	}
+	return total, compilers
+}
+
+// CPUSince returns the CPU time since a call of CPUOf: without the compilers, and of the compilers.
+func CPUSince(pids []int, totalBefore, compilersBefore time.Duration) (work, compiling time.Duration) {
+	total, compilers := CPUOf(pids)
+	compiling = max(0, compilers-compilersBefore) // an idle compiler's thread may end
+	return total - totalBefore - compiling, compiling
+}
+
+// processCPU returns the user and system CPU time of a process, or 0 if it is unknown.
+func processCPU(pid int) time.Duration {
+	_, cpu := readStat(fmt.Sprintf("/proc/%d/stat", pid))
+	return cpu
+}
+
+// readStat returns the name and the CPU time of a process or thread, or zero values if it has
+// ended.
+func readStat(file string) (name string, cpu time.Duration) {
+	b, _ := os.ReadFile(file)
+	stat := string(b)
+	// The name in parentheses may contain spaces. The field after it is number 3.
+	from, to := strings.IndexByte(stat, '('), strings.LastIndexByte(stat, ')')
+	fields := strings.Fields(stat[to+1:])
+	if from < 0 || to < from || len(fields) < 13 {
+		return "", 0
+	}
+	user, err1 := strconv.ParseInt(fields[11], 10, 64)
+	system, err2 := strconv.ParseInt(fields[12], 10, 64)
+	if err1 != nil || err2 != nil {
+		return "", 0
+	}
+	return stat[from+1 : to], time.Duration(user+system) * (time.Second / 100) // in ticks, 100 a second on Linux
+}
+
+// residentMB returns the resident set of a process in 10^6 bytes.
+func residentMB(pid int) float64 {
+	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
+	if err != nil {
+		return 0
+	}
+	for line := range strings.Lines(string(status)) {
+		if rest, ok := strings.CutPrefix(line, "VmRSS:"); ok {
+			kb, err := strconv.ParseFloat(strings.Fields(rest)[0], 64)
+			if err == nil {
+				return kb * 1024 / 1e6
+			}
+		}
+	}
+	return 0
 }

@@ -43,11 +43,7 @@ func Members(ctx context.Context, o MembersOptions) (*MembersReport, error) {
 	setDefault(&o.Heartbeat, 3*time.Second)
 	setDefault(&o.Session, 45*time.Second)
 	setDefault(&o.Patience, time.Minute)
-	b := Options{Bootstrap: o.Bootstrap}
-	if err := b.Check(); err != nil {
-		return nil, err
-	}
-	return onTopic(ctx, &b, func(ctx context.Context, _ *Options, t *target) (*MembersReport, error) {
+	return onTopic(ctx, &Options{Bootstrap: o.Bootstrap}, func(ctx context.Context, _ *Options, t *target) (*MembersReport, error) {
 		return fillGroup(ctx, &o, t)
 	})
 }

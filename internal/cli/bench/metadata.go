@@ -1,11 +1,16 @@
 package bench
 
 import (
+	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"net"
 	"slices"
+	"strconv"
+	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -93,8 +98,7 @@ func deleteTopics(ctx context.Context, o *Options, names [][]string) error {
 	return nil
 }
 
-// firstProduce measures 30 times how long a connected client takes to produce a record to a missing
-// topic.
+// firstProduce measures how long a connected client takes to produce a record to a missing topic.
 func firstProduce(ctx context.Context, o *Options) (*Report, error) {
 	client, err := o.connect(kgo.AllowAutoTopicCreation())
 	if err != nil {
@@ -104,20 +108,121 @@ func firstProduce(ctx context.Context, o *Options) (*Report, error) {
 	if err := client.Ping(ctx); err != nil {
 		return nil, fmt.Errorf("bench: %w", err)
 	}
+	return eachNewTopic(ctx, o, "first-produce", "bench-first", func(name string) (time.Duration, error) {
+		start := time.Now()
+		if err := client.ProduceSync(ctx, &kgo.Record{Topic: name, Value: []byte("first")}).FirstErr(); err != nil {
+			return 0, fmt.Errorf("bench: first record of %s: %w", name, err)
+		}
+		return time.Since(start), nil
+	})
+}
+
+// newTopics is the number of measurements of eachNewTopic.
+const newTopics = 30
+
+// eachNewTopic calls measure with names of topics, which measure creates, and deletes these topics.
+func eachNewTopic(ctx context.Context, o *Options, workload, prefix string, measure func(name string) (time.Duration, error)) (*Report, error) {
 	var h histogram.Histogram
 	var names []string
 	began := time.Now()
-	for i := range 30 {
-		name := fmt.Sprintf("bench-first-%08x-%d", rand.Uint32(), i)
-		start := time.Now()
-		if err := client.ProduceSync(ctx, &kgo.Record{Topic: name, Value: []byte("first")}).FirstErr(); err != nil {
-			return nil, fmt.Errorf("bench: first record of %s: %w", name, err)
+	for i := range newTopics {
+		names = append(names, fmt.Sprintf("%s-%08x-%d", prefix, rand.Uint32(), i))
+		took, err := measure(names[i])
+		if err != nil {
+			return nil, err
 		}
-		h.Add(time.Since(start))
-		names = append(names, name)
+		h.Add(took)
 	}
-	r := newReport("first-produce", o)
+	r := newReport(workload, o)
 	r.Requests, r.Records = h.Count(), h.Count()
 	r.finish(time.Since(began), &h)
 	return r, deleteTopics(ctx, o, [][]string{names})
+}
+
+const seenMax = 10 * time.Second
+
+// seenByAll measures the time from creating a topic until every broker reports it with a leader for
+// each partition. It polls the brokers without a pause. It returns nil for a cluster of one.
+func seenByAll(ctx context.Context, o *Options) (*Report, error) {
+	client, err := o.connect()
+	if err != nil {
+		return nil, fmt.Errorf("bench: %w", err)
+	}
+	defer client.Close()
+	admin := kadm.NewClient(client)
+	meta, err := admin.BrokerMetadata(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("bench: %w", err)
+	}
+	if len(meta.Brokers) < 2 {
+		return nil, nil
+	}
+	var each []*asker
+	defer func() {
+		for _, a := range each {
+			_ = a.conn.Close()
+		}
+	}()
+	for _, b := range meta.Brokers {
+		conn, err := new(net.Dialer).DialContext(ctx, "tcp", net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port))))
+		if err != nil {
+			return nil, fmt.Errorf("bench: %w", err)
+		}
+		each = append(each, &asker{conn, bufio.NewReader(conn)})
+	}
+	return eachNewTopic(ctx, o, "topic-seen-by-all", "bench-seen", func(name string) (time.Duration, error) {
+		return seenOnce(ctx, o, admin, each, name)
+	})
+}
+
+func seenOnce(ctx context.Context, o *Options, admin *kadm.Client, each []*asker, name string) (time.Duration, error) {
+	ctx, cancel := context.WithTimeout(ctx, seenMax)
+	defer cancel()
+	start := time.Now()
+	at := make([]time.Time, len(each))
+	errs := make([]error, len(each))
+	var group sync.WaitGroup
+	for i, c := range each {
+		group.Go(func() { at[i], errs[i] = c.sees(ctx, name, int(o.Partitions)) })
+	}
+	if _, err := admin.CreateTopic(ctx, o.Partitions, o.Replicas, nil, name); err != nil {
+		cancel()
+		group.Wait()
+		return 0, fmt.Errorf("bench: create topic %s: %w", name, err)
+	}
+	group.Wait()
+	if err := cmp.Or(errs...); err != nil {
+		return 0, err
+	}
+	return slices.MaxFunc(at, time.Time.Compare).Sub(start), nil
+}
+
+// asker is a plain connection to one broker, because a client caches metadata.
+type asker struct {
+	conn net.Conn
+	in   *bufio.Reader
+}
+
+// sees polls the broker until it reports the topic with all leaders.
+func (a *asker) sees(ctx context.Context, name string, partitions int) (time.Time, error) {
+	for {
+		state, err := askState(a.conn, a.in, name, seenMax)
+		if err != nil && !errors.Is(err, errUnknownTopic) {
+			return time.Time{}, fmt.Errorf("bench: request topic %s from a broker: %w", name, err)
+		}
+		if err == nil {
+			led := 0
+			for _, p := range state.partitions {
+				if p.addr != "" {
+					led++
+				}
+			}
+			if led == partitions {
+				return time.Now(), nil
+			}
+		}
+		if err := sleep(ctx, 200*time.Microsecond); err != nil {
+			return time.Time{}, fmt.Errorf("bench: a broker does not know topic %s after %v: %w", name, seenMax, err)
+		}
+	}
 }

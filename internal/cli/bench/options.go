@@ -19,6 +19,8 @@ const (
 	DriverRaw    = "raw"
 )
 
+const defaultRecordBytes = 1024
+
 // Options configure a workload. Check replaces zero values by defaults.
 type Options struct {
 	Bootstrap   []string          // host:port
@@ -70,7 +72,7 @@ func (o *Options) Check() error {
 	}
 	setDefault(&o.Partitions, 1)
 	setDefault(&o.Replicas, -1)
-	setDefault(&o.RecordBytes, 1024)
+	setDefault(&o.RecordBytes, defaultRecordBytes)
 	setDefault(&o.BatchSize, 1)
 	setDefault(&o.Connections, 1)
 	setDefault(&o.InFlight, 1)

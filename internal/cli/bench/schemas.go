@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -118,13 +119,13 @@ func (r *registry) restarts(ctx context.Context) ([][3]string, error) {
 	var seconds, cpu, memory []float64
 	for round := range r.Rounds {
 		note(r.Progress, "restart %d of %d", round+1, r.Rounds)
-		end(r.cmd)
+		r.end(syscall.SIGTERM)
 		began := time.Now()
-		cmd, err := r.start(filepath.Join(r.dir, "data"), r.addr, r.http, "--schemas", r.rest)
+		node, err := r.start(filepath.Join(r.dir, "data"), r.addr, r.http, "--schemas", r.rest)
 		if err != nil {
 			return nil, err
 		}
-		r.cmd = cmd
+		r.child = node
 		if err := cmp.Or(r.call(ctx, http.MethodGet, fmt.Sprint("/schemas/ids/", r.Schemas), ""),
 			r.call(ctx, http.MethodPut, "/config", `{"compatibility":"FULL"}`)); err != nil {
 			return nil, err

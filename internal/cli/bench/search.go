@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
-	"net/http"
 	"net/url"
 	"time"
 
@@ -194,9 +193,6 @@ func (s *subject) search(ctx context.Context, query string) (*api.SearchView, er
 		return nil, err
 	}
 	defer func() { _ = resp.Body.Close() }()
-	if resp.StatusCode != http.StatusOK {
-		return nil, fmt.Errorf("%s: status %s", query, resp.Status)
-	}
 	v := new(api.SearchView)
 	return v, json.NewDecoder(resp.Body).Decode(v)
 }

@@ -3,14 +3,23 @@ package bench
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/spf13/cobra"
+
+	"chronik/internal/base/certs"
+	"chronik/internal/cli/exit"
+	"chronik/internal/cli/output"
 )
 
 // SuiteOptions configure Suite.
@@ -181,4 +190,265 @@ func measure(ctx context.Context, run trial, reports *[]*Report) error {
 	r, err := run(ctx)
 	*reports = append(*reports, r)
 	return cmp.Or(err, ctx.Err()) // an interrupted workload reports its part
+}
+
+func newSuiteCommand() *cobra.Command {
+	o := SuiteOptions{}
+	cmd := &cobra.Command{
+		Use:   "suite",
+		Short: "Measure one or three new nodes against the limits of the machine",
+		Long: `Suite starts a node, or three with --nodes 3, on free ports and measures the
+rows of docs/reference/benchmarks.md, each alternating with its reference. It
+takes several minutes. Nothing else should run on the machine.
+
+The rows write as fast as the disk allows, so the space that a run needs in
+--dir grows with --duration: with the defaults, and Apache Kafka as the peer on
+the same disk, up to 30 GB. Suite removes its data at the end, also after SIGINT
+or SIGTERM.`,
+		Example: "  chronik bench suite\n  chronik bench suite --nodes 3\n" +
+			"  chronik bench suite --rounds 1 --only fetch\n" +
+			"  chronik bench suite --peer 127.0.0.1:19092 --peer-name 'Apache Kafka'",
+		Args:    cobra.NoArgs,
+		PreRunE: findSelf(&o.Binary),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			o.Out = cmd.OutOrStdout()
+			o.Only = slices.DeleteFunc(o.Only, func(text string) bool { return text == "" })
+			if err := checkSuite(cmd, o); err != nil {
+				return err
+			}
+			o.Progress = progressOf(cmd)
+			return Suite(cmd.Context(), o)
+		},
+	}
+	f := cmd.Flags()
+	f.IntVar(&o.Nodes, "nodes", 1, "number of nodes: 1, or 3 for a cluster with acks=all")
+	f.StringVar(&o.Dir, "dir", ".", "directory for temporary data")
+	f.StringVar(&o.Peer, "peer", "", "also compare with the broker at this `ADDRESS` (three addresses with --nodes 3)")
+	f.StringVar(&o.PeerName, "peer-name", "peer", "name of that broker in the output")
+	f.IntSliceVar(&o.PeerPids, "peer-pids", nil, "process `IDS` of the peer's brokers, to compare CPU time")
+	f.StringVar(&o.PeerTLS, "peer-tls", "", "`ADDRESSES` of the peer's TLS listeners, for the rows with TLS")
+	f.StringVar(&o.Certs, "certs", "chronik-certs", "`DIR` of chronik cert; both products use the certificate of node 1")
+	f.StringVar(&o.Jars, "kafka-jars", "", "`DIR` with the jars of Apache Kafka, for the row of ProducerPerformance")
+	f.BoolVar(&o.Warm, "warm", true, "load the peer until it has compiled its code; false only to try a row")
+	f.StringVar(&o.Plot, "plot", "", "write an SVG image of the comparison with --peer to this `FILE`")
+	f.IntVar(&o.Rounds, "rounds", 5, "number of rounds per row")
+	f.DurationVar(&o.Duration, "duration", 3*time.Second, "duration of each measurement")
+	f.DurationVar(&o.Within, "within", 0, "give a row only three rounds if it exceeds its share of this time")
+	f.BoolVar(&o.Brief, "brief", false, "only the main rows: those with --peer, 128 connections and bulk "+
+		"against the ceiling, 64 partitions, a cold backlog, start and memory")
+	f.StringArrayVar(&o.Only, "only", nil, "only rows whose name contains this `TEXT`; repeatable. "+
+		"absolutes selects starts, memory, topics and failover, bound the references against --peer")
+	return cmd
+}
+
+// checkSuite refuses flags that would have no effect, or fail only after minutes of measuring.
+func checkSuite(cmd *cobra.Command, o SuiteOptions) error {
+	if o.Nodes != 1 && o.Nodes != 3 {
+		return exit.Usagef("--nodes %d: want 1 or 3", o.Nodes)
+	}
+	if o.Jars != "" {
+		files, _ := os.ReadDir(o.Jars) // a directory that cannot be read has no jars
+		if !slices.ContainsFunc(files, func(f os.DirEntry) bool { return strings.HasSuffix(f.Name(), ".jar") }) {
+			return exit.Usagef("--kafka-jars %s: want a directory with jars, such as libs of Apache Kafka", o.Jars)
+		}
+	}
+	for _, name := range []string{"plot", "peer-pids", "peer-tls", "kafka-jars", "peer-name", "warm"} {
+		if flag := cmd.Flag(name); o.Peer == "" && flag.Value.String() != flag.DefValue {
+			return exit.Usagef("--%s needs --peer, the broker to compare with", name)
+		}
+	}
+	if _, err := os.Stat(filepath.Dir(o.Plot)); o.Plot != "" && err != nil {
+		return exit.Usagef("--plot: %w", err)
+	}
+	unmatched := slices.DeleteFunc(slices.Clone(o.Only), o.hasRow)
+	if len(unmatched) == 0 {
+		return nil
+	}
+	const format = "--only %q matches no row; the rows depend on --nodes, --peer and --brief, " +
+		"and docs/reference/benchmarks.md has their names"
+	if len(unmatched) == len(o.Only) {
+		return exit.Usagef(format, strings.Join(unmatched, ", "))
+	}
+	output.Note(cmd, format, strings.Join(unmatched, ", "))
+	return nil
+}
+
+// hasRow reports whether a value of --only matches a row.
+func (o SuiteOptions) hasRow(text string) bool {
+	o.Only = []string{text}
+	s, further := &suite{SuiteOptions: &o}, row{name: perSyncName}
+	if o.Nodes == 3 {
+		further.name = commitsName
+	}
+	return o.selects(OnlyAbsolutes) || slices.ContainsFunc(s.rows(further), s.measures)
+}
+
+// suite has the brokers that a run compares, and turns workloads into trials on them.
+type suite struct {
+	*SuiteOptions
+	chronik, peer product
+	nodeFlags     [3][]string // further flags of each node of chronik
+	tls           *tls.Config // of clients; nil without PeerTLS
+
+	now      func() time.Time
+	began    time.Time
+	warmer   *warmer
+	cleanups []func() // end the processes of the current row
+}
+
+// product is a running broker or cluster.
+type product struct {
+	plain, secure []string // addresses of the listeners without and with TLS
+	pids          []int
+	discards      bool      // whether it is `chronik bench discard`
+	dir           string    // with the data of all nodes; only for chronik
+	topics        []*target // of the current row
+	backlog       *target   // a topic with backlogRecords; nil until a workload needs it
+}
+
+const (
+	backlogRecords = 1 << 20                // of 1 KiB
+	roundWarmup    = 500 * time.Millisecond // from the start of a round to that of its measurement
+	settleStep     = 300 * time.Millisecond // longer than the pauses with which chronik frees a file
+)
+
+func newSuite(o *SuiteOptions) (*suite, error) {
+	s := &suite{SuiteOptions: o, now: time.Now, began: time.Now()}
+	s.warmer = &warmer{now: time.Now, warmed: map[string]bool{}}
+	s.peer = product{plain: strings.Split(o.Peer, ","), secure: strings.Split(o.PeerTLS, ","), pids: o.PeerPids}
+	for _, pid := range o.PeerPids {
+		if processCPU(pid) == 0 {
+			return nil, fmt.Errorf("cannot read the CPU time of process %d", pid)
+		}
+	}
+	if o.PeerTLS == "" {
+		return s, nil
+	}
+	files := certs.Directory(o.Certs).NodeFiles(1)
+	authority, err := os.ReadFile(files.CA)
+	if err != nil {
+		return nil, err
+	}
+	s.tls = &tls.Config{RootCAs: x509.NewCertPool()}
+	if !s.tls.RootCAs.AppendCertsFromPEM(authority) {
+		return nil, fmt.Errorf("%s has no certificate", files.CA)
+	}
+	for i := range o.Nodes {
+		addr, err := freeAddr()
+		if err != nil {
+			return nil, err
+		}
+		s.chronik.secure = append(s.chronik.secure, addr)
+		s.nodeFlags[i] = []string{"--kafka", "tls://" + addr, "--tls-cert", files.Cert, "--tls-key", files.Key}
+	}
+	return s, nil
+}
+
+// options returns the options of a round with requests of this shape.
+func (s *suite) options(p *product, of shape) Options {
+	o := Options{
+		Bootstrap: p.plain, Replicas: int16(s.Nodes), Driver: of.driver, Acks: -1, pids: p.pids,
+		Partitions: 1, Connections: of.connections, RecordBytes: of.bytes, BatchSize: of.batch, InFlight: 1,
+		FetchBytes: 1 << 20, Warmup: roundWarmup, Duration: s.Duration, Verify: true,
+	}
+	if of.batch > 1 {
+		o.InFlight = 5
+	}
+	return o
+}
+
+// on returns a trial of a workload on a product, with another configuration of the topic unless
+// config is nil. The first round reads its records back.
+func (s *suite) on(p *product, w workload, config map[string]string) trial {
+	var topic string // for all rounds
+	var java *javaProducer
+	rounds := 0
+	return func(ctx context.Context) (r *Report, err error) {
+		o := s.options(p, w.shape)
+		o.Partitions, o.Codec, o.TopicConfig = cmp.Or(w.partitions, 1), w.codec, w.config
+		o.Verify, rounds = rounds == 0 && !p.discards, rounds+1
+		if config != nil {
+			o.TopicConfig = config
+		}
+		switch {
+		case p.discards:
+			o.Replicas = -1
+		case w.kind == kindTLS:
+			o.Bootstrap, o.tls = p.secure, s.tls
+		}
+		if w.kind == kindFetch {
+			topic, err = s.backlog(ctx, p)
+		} else if topic == "" {
+			topic, err = s.newTopic(ctx, p, o)
+		}
+		if o.Topic = topic; err != nil {
+			return nil, err
+		}
+		run := w.run
+		switch {
+		case w.driver == driverJava:
+			if java == nil {
+				java = &javaProducer{jars: s.Jars}
+				s.cleanups = append(s.cleanups, java.stop)
+			}
+			run = java.produce
+		case run == nil && w.driver == DriverClient && w.batch > 1:
+			run = produceWhole
+		case run == nil:
+			run = produceTo
+		}
+		r, err = onTopic(ctx, &o, run)
+		if w.fillsDisk() {
+			topic, err = "", errors.Join(err, s.deleteTopics(ctx, p))
+		}
+		return r, err
+	}
+}
+
+// onCeiling returns a trial of the ceiling with fsync, with the nodes of the suite.
+func (s *suite) onCeiling(w workload) trial {
+	o := CeilingOptions{
+		Binary: s.Binary, Dir: s.Dir, Replicas: s.Nodes, Sync: true,
+		Connections: w.connections, Bytes: w.bytes, Warmup: roundWarmup, Duration: s.Duration,
+	}
+	switch {
+	case w.kind == kindFetch:
+		o.Sync, o.Sendfile, o.Bytes = false, true, 1<<20
+	case w.batch > 1:
+		o.Bytes, o.InFlight = 1<<20, 5
+	}
+	return func(ctx context.Context) (*Report, error) { return Ceiling(ctx, o) }
+}
+
+// onDiscard returns a trial on a broker that discards records.
+func (s *suite) onDiscard(w workload) trial {
+	var run trial
+	return func(ctx context.Context) (*Report, error) {
+		if run == nil {
+			p, stop, err := startDiscard(s.Binary, cmp.Or(w.partitions, 1))
+			if err != nil {
+				return nil, err
+			}
+			s.cleanups, run = append(s.cleanups, stop), s.on(p, w, nil)
+		}
+		return run(ctx)
+	}
+}
+
+// backlog returns the name of p's backlog, which the first call fills.
+func (s *suite) backlog(ctx context.Context, p *product) (string, error) {
+	if p.backlog != nil {
+		return p.backlog.name, nil
+	}
+	o := s.options(p, bulk)
+	o.KeepTopic, o.Records = true, backlogRecords
+	t, err := prepare(ctx, &o)
+	if err != nil {
+		return "", err
+	}
+	if err := errors.Join(fill(ctx, &o, t), t.close(ctx)); err != nil {
+		return "", err
+	}
+	p.backlog = t
+	return t.name, nil
 }

@@ -1,17 +1,29 @@
 package bench
 
 import (
+	"bufio"
+	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"math/rand/v2"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
 	"strconv"
+	"strings"
+	"sync"
 	"syscall"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"chronik/internal/base/vfs"
+	"chronik/internal/cli/devcluster"
 )
 
 // The log of produceRetained. Both products have segments of an eighth of it.
@@ -31,7 +43,7 @@ func produceRetained(ctx context.Context, o *Options, t *target) (*Report, error
 		}
 	}
 	for began := time.Now(); ; {
-		starts, err := t.starts(ctx)
+		starts, _, err := t.ranges(ctx)
 		if err != nil {
 			return nil, err
 		}
@@ -107,11 +119,16 @@ func produceToGroup(ctx context.Context, o *Options, t *target) (*Report, error)
 			return nil, errors.Join(fmt.Errorf("bench: group %s does not become stable", group), err)
 		}
 	}
-	consumers := startLoad(groupMembers, func(w *worker) error { return poll(ctx, members[w.index], w) })
-	consumers.running.Go(func() { consumers.phase.run(ctx, o.Warmup, o.Duration, nil) }) // as the producers
+	var read *Report
+	var failed error
+	var consuming sync.WaitGroup
+	consuming.Go(func() {
+		same := &Options{Connections: groupMembers, Warmup: o.Warmup, Duration: o.Duration} // phases as the producers
+		read, failed = drive(ctx, same, "consume", 0, func(w *worker) error { return poll(ctx, members[w.index], w) })
+	})
 	r, err := produceTo(ctx, o, t)
-	var read Report
-	if err := errors.Join(err, consumers.finish(&read, o.Duration)); err != nil {
+	consuming.Wait()
+	if err := errors.Join(err, failed); err != nil {
 		return nil, err
 	}
 	r.Records = min(r.Records, read.Records)
@@ -191,4 +208,205 @@ func evict(dir string, t *target) error {
 		return fmt.Errorf("only %d bytes were dropped; is %s on a disk?", dropped, dir)
 	}
 	return nil
+}
+
+// newTopic creates a topic that lasts until the end of the row. Each partition gets a batch, so
+// that its files exist and its followers have begun to fetch.
+func (s *suite) newTopic(ctx context.Context, p *product, o Options) (string, error) {
+	o.KeepTopic, o.BatchSize, o.Records = true, 2, 1
+	t, err := prepare(ctx, &o)
+	if err != nil {
+		return "", err
+	}
+	p.topics = append(p.topics, t)
+	return t.name, errors.Join(fill(ctx, &o, t), t.close(ctx))
+}
+
+// deleteTopics deletes the topics of newTopic and waits until the disk has freed their files.
+func (s *suite) deleteTopics(ctx context.Context, p *product) error {
+	if len(p.topics) == 0 || p.discards {
+		return nil
+	}
+	o := s.options(p, single)
+	for _, t := range p.topics {
+		links := linkSegments(p.dir, t)
+		client, err := o.connect()
+		if err != nil {
+			return err
+		}
+		t.client, t.admin, t.drop = client, kadm.NewClient(client), true
+		if err := t.close(context.WithoutCancel(ctx)); err != nil {
+			return err
+		}
+		if err := removeLinks(ctx, links); err != nil {
+			return err
+		}
+	}
+	p.topics = nil
+	return s.settle(ctx)
+}
+
+// linkSegments gives the large files of a topic in dir a second name. chronik frees a deleted file
+// slowly, to spare producers, unless the file has another name. No producer runs between rounds.
+func linkSegments(dir string, t *target) (links []string) {
+	for i, name := range filesOf(dir, t) {
+		if info, err := os.Stat(name); err != nil || info.Size() < 1<<20 {
+			continue
+		}
+		link := filepath.Join(dir, fmt.Sprintf("deleted-%d", i))
+		if err := os.Link(name, link); err == nil { // retention may have deleted the file
+			links = append(links, link)
+		}
+	}
+	return links
+}
+
+// removeLinks removes each link once it is the last name of its file, and the node has seen that.
+func removeLinks(ctx context.Context, links []string) (err error) {
+	named := func(link string) bool {
+		var stat syscall.Stat_t
+		return syscall.Stat(link, &stat) == nil && stat.Nlink > 1
+	}
+	wait(ctx, patience, func() bool { return !slices.ContainsFunc(links, named) })
+	wait(ctx, 50*time.Millisecond, func() bool { return len(links) == 0 })
+	for _, link := range links {
+		err = errors.Join(err, os.Remove(link))
+	}
+	return err
+}
+
+// filesOf returns the files of a topic in dir, which contains the data of chronik's nodes or is "".
+func filesOf(dir string, t *target) (names []string) {
+	id := fmt.Sprintf("%x", t.id[:])
+	_ = filepath.WalkDir(dir, func(name string, entry fs.DirEntry, err error) error { // files may vanish
+		if err == nil && !entry.IsDir() && strings.Contains(name, id) {
+			names = append(names, name)
+		}
+		return nil
+	})
+	return names
+}
+
+// settle waits until the disk's free space has stopped growing and the brokers are idle, so that a
+// deletion does not run during the next round.
+func (s *suite) settle(ctx context.Context) error {
+	pids := slices.Concat(s.chronik.pids, s.peer.pids)
+	var freeBefore int64
+	var cpuBefore time.Duration
+	for began := time.Now(); time.Since(began) < patience; {
+		free, err := vfs.OS{}.Free(cmp.Or(s.Dir, os.TempDir()))
+		if err != nil {
+			return err
+		}
+		total, compilers := CPUOf(pids)
+		if free < freeBefore+1<<20 && total-compilers-cpuBefore < settleStep/2 {
+			break
+		}
+		freeBefore, cpuBefore = free, total-compilers
+		if err := sleep(ctx, settleStep); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// endRow ends the processes of a row and deletes its topics.
+func (s *suite) endRow(ctx context.Context) error {
+	for _, stop := range slices.Backward(s.cleanups) {
+		stop()
+	}
+	s.cleanups = nil
+	return errors.Join(s.deleteTopics(ctx, &s.chronik), s.deleteTopics(ctx, &s.peer))
+}
+
+// deleteBacklogOfPeer leaves the peer, which outlives the suite, without a topic of the suite.
+func (s *suite) deleteBacklogOfPeer(ctx context.Context) error {
+	if s.peer.backlog == nil {
+		return nil
+	}
+	s.peer.topics, s.peer.backlog = append(s.peer.topics, s.peer.backlog), nil
+	return s.deleteTopics(ctx, &s.peer)
+}
+
+// javaWarmup is the warm-up of the first round, in which the virtual machine compiles the client.
+const javaWarmup = 8 * time.Second
+
+// javaProducer is Apache Kafka's ProducerPerformance with its defaults. A new virtual machine would
+// measure its own compiler, so one serves all rounds of a row and is stopped between them. The tool
+// cannot end after a time, so its progress lines are counted. They have no quantiles.
+type javaProducer struct {
+	jars   string
+	cmd    *exec.Cmd // nil before the first round
+	lines  *bufio.Scanner
+	stderr bytes.Buffer
+	acked  int64
+}
+
+func (j *javaProducer) start(ctx context.Context, o *Options, topic string) error {
+	cmd := exec.CommandContext(ctx, "java", "-cp", filepath.Join(j.jars, "*"),
+		"org.apache.kafka.tools.ProducerPerformance", "--bootstrap-server", strings.Join(o.Bootstrap, ","),
+		"--topic", topic, "--record-size", strconv.Itoa(o.RecordBytes), "--num-records", "1000000000",
+		"--throughput", "-1", "--reporting-interval", "20")
+	cmd.SysProcAttr = devcluster.Orphaned(&syscall.SysProcAttr{}, syscall.SIGKILL)
+	cmd.Stderr = &j.stderr
+	out, err := cmd.StdoutPipe()
+	if err == nil {
+		err = cmd.Start()
+	}
+	if err != nil {
+		return fmt.Errorf("bench: start ProducerPerformance: %w", err)
+	}
+	j.cmd, j.lines = cmd, bufio.NewScanner(out)
+	j.next() // the warm-up begins when the virtual machine has started
+	return nil
+}
+
+// next returns the acknowledged records of the next progress line, or 0 if the tool has ended.
+func (j *javaProducer) next() (records int64) {
+	for j.lines.Scan() {
+		if _, err := fmt.Sscanf(j.lines.Text(), "%d records sent,", &records); err == nil && records > 0 {
+			j.acked += records
+			return records
+		}
+	}
+	return 0
+}
+
+// produce measures one round.
+func (j *javaProducer) produce(ctx context.Context, o *Options, t *target) (*Report, error) {
+	if j.cmd == nil {
+		o.Warmup = javaWarmup
+		if err := j.start(ctx, o, t.name); err != nil {
+			return nil, err
+		}
+	}
+	_ = j.cmd.Process.Signal(syscall.SIGCONT) // next notices if it has ended
+	r, err := drive(ctx, o, "produce", 0, func(w *worker) error {
+		for !w.phase.stop.Load() {
+			records := j.next()
+			if records == 0 {
+				return errors.New("it has ended")
+			}
+			if w.phase.measuring.Load() {
+				w.meter.records.Add(records)
+				w.meter.bytes.Add(records * int64(o.RecordBytes))
+			}
+		}
+		return nil
+	})
+	if err = errors.Join(err, j.cmd.Process.Signal(syscall.SIGSTOP)); err != nil {
+		j.stop()
+		return nil, fmt.Errorf("bench: ProducerPerformance: %w: %s", err, j.stderr.Bytes())
+	}
+	if !o.Verify {
+		return r, nil
+	}
+	return r, verify(ctx, o, t, r, []ack{{records: j.acked}})
+}
+
+func (j *javaProducer) stop() {
+	if j.cmd != nil {
+		_ = j.cmd.Process.Kill() // it may have exited
+		_ = j.cmd.Wait()         // the status only reports the kill
+	}
 }

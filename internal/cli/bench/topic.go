@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"chronik/internal/base/record"
 	"chronik/internal/cli/connect"
 )
 
@@ -31,12 +32,20 @@ type target struct {
 	drop    bool
 }
 
-// prepare creates the topic if it is missing.
-func prepare(ctx context.Context, o *Options) (*target, error) {
+// prepare checks the options, and creates the topic if it is missing.
+func prepare(ctx context.Context, o *Options) (_ *target, err error) {
+	if err := o.Check(); err != nil {
+		return nil, err
+	}
 	client, err := o.connect(kgo.ClientID("chronik-bench"))
 	if err != nil {
 		return nil, fmt.Errorf("bench: %w", err)
 	}
+	defer func() {
+		if err != nil {
+			client.Close()
+		}
+	}()
 	t := &target{name: o.Topic, tls: o.tls, client: client, admin: kadm.NewClient(client), drop: o.drops}
 	if t.name == "" {
 		t.name = fmt.Sprintf("bench-%08x", rand.Uint32())
@@ -48,18 +57,15 @@ func prepare(ctx context.Context, o *Options) (*target, error) {
 	}
 	_, err = t.admin.CreateTopic(ctx, o.Partitions, o.Replicas, config, t.name)
 	if err != nil && !errors.Is(err, kerr.TopicAlreadyExists) {
-		client.Close()
 		return nil, fmt.Errorf("bench: create topic %s at %v: %w", t.name, o.Bootstrap, err)
 	}
 	if err != nil && o.Topic != "" && o.Exists != nil {
 		o.Exists()
 	}
 	if err := t.locate(ctx); err != nil {
-		client.Close()
 		return nil, err
 	}
 	if t.compact, err = t.compacted(ctx); err != nil && o.Verify {
-		client.Close()
 		return nil, err
 	}
 	o.Partitions, o.keys = int32(len(t.leaders)), t.compact
@@ -161,9 +167,21 @@ func (t *target) ends(ctx context.Context) (ends []int64, err error) {
 	return ends, err
 }
 
-// starts returns the log start offset of each partition.
-func (t *target) starts(ctx context.Context) ([]int64, error) {
-	return t.offsets(ctx, "start", t.admin.ListStartOffsets)
+// ranges returns the log start offset and the log end offset of each partition.
+func (t *target) ranges(ctx context.Context) (starts, ends []int64, err error) {
+	if ends, err = t.ends(ctx); err == nil {
+		starts, err = t.offsets(ctx, "start", t.admin.ListStartOffsets)
+	}
+	return starts, ends, err
+}
+
+// fromStart makes a client consume the records that the workload produces.
+func (t *target) fromStart() kgo.Opt {
+	from := map[int32]kgo.Offset{}
+	for p, end := range t.start {
+		from[int32(p)] = kgo.NewOffset().At(end)
+	}
+	return kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{t.name: from})
 }
 
 func (t *target) offsets(
@@ -196,15 +214,89 @@ func (t *target) close(ctx context.Context) error {
 	return nil
 }
 
-// prepareNothing connects a client and waits for the first response.
-func prepareNothing(ctx context.Context, addr string) (done func(), err error) {
-	client, err := kgo.NewClient(kgo.SeedBrokers(addr))
+// verify reads back the records of the workload. Offsets must have no gaps, batches must be valid,
+// and each connection's batch must be stored as often as it was acknowledged, or more often if
+// requests failed. In a compacted topic, verify counts offsets instead of records, and allows gaps.
+func verify(ctx context.Context, o *Options, t *target, r *Report, acked []ack) error {
+	ends, err := t.ends(ctx)
 	if err != nil {
-		return nil, fmt.Errorf("bench: %w", err)
+		return err
 	}
-	if err := client.Ping(ctx); err != nil {
-		client.Close()
-		return nil, fmt.Errorf("bench: %w", err)
+	stored := map[uint32]int64{}
+	var records, bytes int64
+	for p := range t.leaders {
+		n, size, err := scan(ctx, t, int32(p), t.start[p], ends[p], stored)
+		if err != nil {
+			return err
+		}
+		if t.compact {
+			n = ends[p] - t.start[p]
+		}
+		records, bytes = records+n, bytes+size
 	}
-	return client.Close, nil
+	want := int64(0)
+	for _, a := range acked {
+		want += a.records
+		if o.Driver != DriverRaw || t.compact || o.TopicConfig["message.timestamp.type"] == "LogAppendTime" {
+			continue // the batches are unknown: only count records
+		}
+		if got := stored[a.crc]; got < a.batches || r.Errors == 0 && got != a.batches {
+			return fmt.Errorf("bench: %s/%d has %d of %d acknowledged batches of one connection", t.name, a.partition, got, a.batches)
+		}
+	}
+	exact := r.Errors == 0 && o.Driver != driverJava // which is stopped with requests in flight
+	if records < want || exact && records != want {
+		return fmt.Errorf("bench: %s has %d records, but %d were acknowledged", t.name, records, want)
+	}
+	r.Verified = fmt.Sprintf("%d acknowledged records, each once, %d MB", want, bytes/1e6)
+	if t.compact {
+		r.Verified = fmt.Sprintf("%d acknowledged records have offsets; %d MB left by compaction, in order", want, bytes/1e6)
+	}
+	return nil
+}
+
+// emptyFetches is the number of consecutive empty fetches after which the rest of a compacted
+// partition counts as empty.
+const emptyFetches = 5
+
+// scan reads a partition. It adds the number of batches by CRC to stored.
+func scan(ctx context.Context, t *target, p int32, from, end int64, stored map[uint32]int64) (records, bytes int64, err error) {
+	r, err := openReader(ctx, t, p, 4<<20, from)
+	if err != nil {
+		return 0, 0, err
+	}
+	defer closeWith(ctx, r.conn)()
+	expect := from
+	visit := func(b record.Batch) error {
+		if err := follows(b, expect, t.compact); err != nil {
+			return err
+		}
+		stored[b.CRC()]++
+		records += int64(b.Count())
+		bytes += int64(len(b))
+		expect = int64(b.LastOffset()) + 1
+		return nil
+	}
+	for empty := 0; r.next < end && empty < emptyFetches; empty++ {
+		n, err := r.fetch(visit)
+		if err != nil {
+			return 0, 0, fmt.Errorf("bench: read %s/%d back at offset %d: %w", t.name, p, r.next, err)
+		}
+		if n > 0 || !t.compact {
+			empty = -1
+		}
+	}
+	return records, bytes, nil
+}
+
+// follows checks that a batch is valid and starts at the expected offset, or later if gaps are
+// allowed.
+func follows(b record.Batch, expect int64, gaps bool) error {
+	if base := int64(b.BaseOffset()); base != expect && (!gaps || base < expect) {
+		return fmt.Errorf("offset %d follows %d", base, expect)
+	}
+	if !b.VerifyCRC() {
+		return fmt.Errorf("invalid CRC of the batch at offset %d", b.BaseOffset())
+	}
+	return nil
 }

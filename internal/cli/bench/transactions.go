@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"fmt"
@@ -16,13 +17,10 @@ import (
 func Transactions(ctx context.Context, o Options) (*Report, error) {
 	o.Driver = DriverClient
 	setDefault(&o.BatchSize, 100)
-	if err := o.Check(); err != nil {
-		return nil, err
-	}
 	if o.Acks != -1 {
 		return nil, fmt.Errorf("acks %d: transactions need acks=all", o.Acks)
 	}
-	o.RecordBytes = max(o.RecordBytes, 8)
+	o.RecordBytes = max(cmp.Or(o.RecordBytes, defaultRecordBytes), 8)
 	return onTopic(ctx, &o, transactionsTo)
 }
 
@@ -87,12 +85,7 @@ func (w *txnProducer) transaction(ctx context.Context, client *kgo.Client, o *Op
 // verifyCommitted checks that a read_committed consumer gets each committed record exactly once,
 // and no others.
 func verifyCommitted(ctx context.Context, o *Options, t *target, r *Report, workers []*txnProducer) error {
-	from := map[int32]kgo.Offset{}
-	for p, end := range t.start {
-		from[int32(p)] = kgo.NewOffset().At(end)
-	}
-	consumer, err := o.connect(kgo.FetchIsolationLevel(kgo.ReadCommitted()),
-		kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{t.name: from}))
+	consumer, err := o.connect(kgo.FetchIsolationLevel(kgo.ReadCommitted()), t.fromStart())
 	if err != nil {
 		return fmt.Errorf("bench: %w", err)
 	}

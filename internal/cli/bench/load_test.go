@@ -1,7 +1,9 @@
 package bench
 
 import (
+	"errors"
 	"testing"
+	"testing/synctest"
 
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
@@ -28,4 +30,14 @@ func TestFollows(t *testing.T) {
 	if err := follows(batch, 10, true); err == nil {
 		t.Error("an invalid batch is accepted")
 	}
+}
+
+func TestFailedWorkerEndsTheLoad(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		failure := errors.New("failed")
+		_, err := drive(t.Context(), &Options{Connections: 1, Duration: unlimited}, "", 1, func(*worker) error { return failure })
+		if !errors.Is(err, failure) {
+			t.Error(err)
+		}
+	})
 }

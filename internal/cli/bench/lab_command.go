@@ -14,7 +14,98 @@ import (
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/exit"
 	"chronik/internal/cli/input"
+	"chronik/internal/cli/output"
+	"chronik/internal/cli/process"
 )
+
+func newCeilingCommand() *cobra.Command {
+	o := CeilingOptions{}
+	cmd := &cobra.Command{
+		Use:   "ceiling",
+		Short: "Measure the limits of the machine, without a broker",
+		Example: `  chronik bench ceiling --connections 128 --sync
+  chronik bench ceiling --nodes 3 --size 1048576 --in-flight 5 --sync
+  chronik bench ceiling --sendfile --size 1048576`,
+		Args:    cobra.NoArgs,
+		PreRunE: findSelf(&o.Binary),
+	}
+	out := addOutFlags(cmd)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		if o.Replicas != 1 && o.Replicas != 3 {
+			return exit.Usagef("--replicas %d: want 1 or 3", o.Replicas)
+		}
+		if o.Sendfile && (o.Sync || o.Replicas != 1) {
+			return exit.Usagef("--sync and --nodes: no effect with --sendfile, which writes nothing")
+		}
+		o.Progress = progressOf(cmd)
+		r, err := Ceiling(cmd.Context(), o)
+		if err != nil {
+			return err
+		}
+		return out.write(cmd, []*Report{r})
+	}
+	f := cmd.Flags()
+	f.StringVar(&o.Dir, "dir", ".", "directory for temporary log files")
+	f.IntVar(&o.Replicas, "nodes", 1, "number of replicas: 1 or 3")
+	f.IntVar(&o.Replicas, "replicas", 1, "same as --nodes")
+	f.BoolVar(&o.Sync, "sync", false, "call fdatasync before each response")
+	f.BoolVar(&o.Sendfile, "sendfile", false, "serve a cached file instead of writing a log")
+	f.IntVar(&o.Connections, "connections", 1, "number of connections")
+	f.IntVar(&o.Bytes, "size", 1024, "size of a payload in bytes")
+	input.WithUnit(f, units.Bytes, "size")
+	f.IntVar(&o.InFlight, "in-flight", 1, "payloads in flight per connection")
+	f.DurationVar(&o.Warmup, "warmup", time.Second, "load before measuring")
+	f.DurationVar(&o.Duration, "duration", 3*time.Second, "how long to measure")
+	cmd.MarkFlagsMutuallyExclusive("nodes", "replicas")
+	return cmd
+}
+
+// newCeilingNodeCommand returns the hidden command that runs a node of `bench ceiling`.
+func newCeilingNodeCommand() *cobra.Command {
+	var role, path, followers string
+	var sync bool
+	cmd := &cobra.Command{
+		Use: "ceiling-node", Short: "Run a node of bench ceiling", Hidden: true, Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if role == "follower" || followers != "" { // like a member of a cluster
+				process.RelaxTimers()
+			}
+			return CeilingNode(role, path, sync, followers, cmd.OutOrStdout())
+		},
+	}
+	f := cmd.Flags()
+	f.StringVar(&role, "role", "leader", "leader, follower or file")
+	f.StringVar(&path, "path", "", "log file")
+	f.BoolVar(&sync, "sync", false, "fdatasync")
+	f.StringVar(&followers, "followers", "", "addresses of the followers, separated by commas")
+	return cmd
+}
+
+func newDiscardCommand() *cobra.Command {
+	d := &Discard{}
+	var listen string
+	cmd := &cobra.Command{
+		Use:   "discard",
+		Short: "Run a broker that discards all records, to measure clients",
+		Example: "  chronik bench discard --kafka 127.0.0.1:9192 &\n" +
+			"  chronik bench produce -b 127.0.0.1:9192 --topic any --verify=false \\\n    --batch 1000 --in-flight 5",
+		Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			addr, err := d.Listen(listen)
+			if err != nil {
+				return err
+			}
+			if err := output.Printf(cmd, "discarding records sent to %s\n", strings.TrimSpace(addr.String())); err != nil {
+				return err
+			}
+			return d.Serve(cmd.Context())
+		},
+	}
+	f := cmd.Flags()
+	f.StringVar(&listen, "kafka", "127.0.0.1:9192", "address to listen on")
+	f.Int32Var(&d.Partitions, "partitions", 1, "number of partitions of every topic")
+	return cmd
+}
 
 func newMembersCommand() *cobra.Command {
 	o := MembersOptions{}
@@ -83,6 +174,7 @@ It takes several minutes. docs/deploy/sizing.md has the results and what follows
 from them.`,
 		Example: "  chronik bench scale\n  chronik bench scale --only partitions --partitions 10000 --profiles profiles",
 		Args:    cobra.NoArgs,
+		PreRunE: findSelf(&o.Binary),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if o.Partitions < 1 || o.Dirty < 1 || o.Connections < 1 || o.Consumers < 1 || backlog <= 0 {
 				return exit.Usagef("--partitions, --dirty, --connections, --consumers and --backlog must be positive")
@@ -97,11 +189,7 @@ from them.`,
 			if err := refuse(cmd, "with --only "+o.Only, idle...); err != nil {
 				return err
 			}
-			self, err := os.Executable()
-			if err != nil {
-				return err
-			}
-			o.Binary, o.Out, o.Backlog = self, cmd.OutOrStdout(), int64(backlog*1e9)
+			o.Out, o.Backlog = cmd.OutOrStdout(), int64(backlog*1e9)
 			o.Progress = progressOf(cmd)
 			return Scale(cmd.Context(), o)
 		},
@@ -129,15 +217,12 @@ func newSchemasCommand() *cobra.Command {
 compares look-ups by ID with /healthz, and topics that validate IDs with others.`,
 		Example: "  chronik bench schemas\n  chronik bench schemas --schemas 1000 --rounds 9",
 		Args:    cobra.NoArgs,
+		PreRunE: findSelf(&o.Binary),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if o.Schemas == 0 {
 				return exit.Usagef("--schemas 0: want more than 0")
 			}
-			self, err := os.Executable()
-			if err != nil {
-				return err
-			}
-			o.Binary, o.Out, o.Progress = self, cmd.OutOrStdout(), progressOf(cmd)
+			o.Out, o.Progress = cmd.OutOrStdout(), progressOf(cmd)
 			return Schemas(cmd.Context(), o)
 		},
 	}
@@ -158,6 +243,7 @@ func newSearchCommand() *cobra.Command {
 without an index in turn, and then searches --records of them.`,
 		Example: "  chronik bench search\n  chronik bench search --only cost --rounds 9\n  chronik bench search --only queries --records 1000000",
 		Args:    cobra.NoArgs,
+		PreRunE: findSelf(&o.Binary),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if o.Records < 100_000 || o.Rounds < 1 || o.Duration <= 0 {
 				return exit.Usagef("--records must be at least 100000, --rounds and --duration must be positive")
@@ -169,11 +255,7 @@ without an index in turn, and then searches --records of them.`,
 			if err := refuse(cmd, "with --only "+o.Only, idle[o.Only]...); err != nil {
 				return err
 			}
-			self, err := os.Executable()
-			if err != nil {
-				return err
-			}
-			o.Binary, o.Out = self, cmd.OutOrStdout()
+			o.Out = cmd.OutOrStdout()
 			o.Progress = progressOf(cmd)
 			return Search(cmd.Context(), o)
 		},
@@ -185,4 +267,12 @@ without an index in turn, and then searches --records of them.`,
 	f.IntVar(&o.Rounds, "rounds", 5, "number of rounds with and without an index")
 	f.DurationVar(&o.Duration, "duration", 3*time.Second, "duration of each measurement")
 	return cmd
+}
+
+// findSelf returns a PreRunE that stores the path of this program, which also runs the nodes.
+func findSelf(path *string) func(*cobra.Command, []string) error {
+	return func(*cobra.Command, []string) (err error) {
+		*path, err = os.Executable()
+		return err
+	}
 }

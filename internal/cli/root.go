@@ -13,6 +13,7 @@ import (
 	"chronik/internal/cli/audit"
 	"chronik/internal/cli/backup"
 	"chronik/internal/cli/bench"
+	"chronik/internal/cli/bench/lab"
 	"chronik/internal/cli/cert"
 	"chronik/internal/cli/cluster"
 	"chronik/internal/cli/consume"
@@ -151,7 +152,7 @@ func commands() []*cobra.Command {
 		restore.Command(),
 		region.Command(),
 		link.Command(),
-		bench.Command(),
+		lab.AddTo(bench.Command()),
 		log.Command(),
 		newVersion(),
 		newCompletion(),

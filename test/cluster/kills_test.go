@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"chronik/internal/cli/bench"
+	"chronik/internal/cli/bench/lab"
 	"chronik/internal/testing/testkit"
 	"chronik/test/node"
 )
@@ -242,7 +243,7 @@ func (k *kcatRuns) verify(t *testing.T) {
 func TestThousandMembers(t *testing.T) {
 	t.Parallel()
 	c := started(t)
-	r, err := bench.Members(testkit.Context(t, 3*time.Minute), bench.MembersOptions{Bootstrap: c.Bootstrap(), Members: 1000, Heartbeat: time.Second,
+	r, err := lab.Members(testkit.Context(t, 3*time.Minute), lab.MembersOptions{Bootstrap: c.Bootstrap(), Members: 1000, Heartbeat: time.Second,
 		Session: 10 * time.Minute, Patience: 10 * time.Minute}) // longer than the context on an idle machine
 	if err != nil {
 		t.Fatal(err)
@@ -255,7 +256,7 @@ func TestThousandMembers(t *testing.T) {
 func TestCommitsUnderKills(t *testing.T) {
 	t.Parallel()
 	for _, driver := range []string{bench.DriverRaw, bench.DriverClient} {
-		r, err := bench.Failover(testkit.Context(t, 5*time.Minute), bench.FailoverOptions{
+		r, err := lab.Failover(testkit.Context(t, 5*time.Minute), lab.FailoverOptions{
 			Binary: node.Binary(t), Dir: t.TempDir(), Commits: true, Driver: driver, Count: 6,
 		})
 		if err != nil {

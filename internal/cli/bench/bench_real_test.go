@@ -4,24 +4,12 @@ package bench
 
 import (
 	"context"
-	"os"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kfake"
 )
-
-// TestMain runs a node of the ceiling if Ceiling started this binary.
-func TestMain(m *testing.M) {
-	if len(os.Args) > 2 && os.Args[1] == "bench" && os.Args[2] == "ceiling-node" {
-		if err := CeilingNode(os.Args[4], os.Args[6], os.Args[7] == "--sync=true", os.Args[9], os.Stdout); err != nil {
-			os.Exit(1)
-		}
-		os.Exit(0)
-	}
-	os.Exit(m.Run())
-}
 
 func fake(t *testing.T) []string {
 	t.Helper()
@@ -80,33 +68,15 @@ func TestMorePartitionsThanConnections(t *testing.T) {
 	if err != nil || r.Verified == "" {
 		t.Fatalf("%+v: %v", r, err)
 	}
-	target, err := prepare(t.Context(), &o)
+	target, err := Prepare(t.Context(), &o)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer func() { _ = target.close(t.Context()) }()
-	for p, end := range target.start {
+	defer func() { _ = target.Close(t.Context()) }()
+	for p, end := range target.Start {
 		if end == 0 {
 			t.Errorf("partition %d has no records", p)
 		}
-	}
-}
-
-func TestCommit(t *testing.T) {
-	r := patiently(t, func(d time.Duration) (*Report, error) {
-		o := small(t, "")
-		o.Groups, o.Duration = 7, d
-		return Commit(t.Context(), o)
-	}, some)
-	if r.Records == 0 || r.Records != 4*r.Requests || r.Errors != 0 || r.Verified == "" || r.P50 == 0 {
-		t.Errorf("%+v", r)
-	}
-}
-
-func TestMembers(t *testing.T) {
-	r, err := Members(t.Context(), MembersOptions{Bootstrap: fake(t), Members: 20, Heartbeat: 50 * time.Millisecond, Session: 10 * time.Second})
-	if err != nil || r.Generations < 3 || r.Late == 0 || r.Leave == 0 || r.Verified == "" {
-		t.Errorf("%+v: %v", r, err)
 	}
 }
 
@@ -123,65 +93,11 @@ func TestConsume(t *testing.T) {
 	}
 }
 
-func TestLatencyAndMetadata(t *testing.T) {
+func TestLatency(t *testing.T) {
 	o := small(t, DriverClient)
 	o.Records = 0
 	if r := patiently(t, func(d time.Duration) (*Report, error) { o.Duration = d; return Latency(t.Context(), o) }, some); !some(r) {
 		t.Fatalf("%+v", r)
-	}
-	reports, err := Metadata(t.Context(), o)
-	if err != nil || len(reports) != 2 || reports[0].Records == 0 || reports[1].Requests != 30 {
-		t.Fatalf("%+v: %v", reports, err)
-	}
-}
-
-func TestDiscard(t *testing.T) {
-	d := &Discard{Partitions: 2}
-	addr, err := d.Listen("127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	ctx, cancel := context.WithCancel(t.Context())
-	done := make(chan error, 1)
-	go func() { done <- d.Serve(ctx) }()
-	r := patiently(t, func(d time.Duration) (*Report, error) {
-		return Produce(t.Context(), Options{
-			Bootstrap: []string{addr.String()}, Acks: -1, Connections: 2, InFlight: 2, BatchSize: 10, RecordBytes: 10, Duration: d,
-		})
-	}, some)
-	cancel()
-	if !some(r) {
-		t.Errorf("%+v", r)
-	}
-	if err := <-done; err != nil {
-		t.Error(err)
-	}
-}
-
-func TestCeiling(t *testing.T) {
-	self, err := os.Executable()
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, o := range []CeilingOptions{{Replicas: 3, Connections: 4}, {InFlight: 3, Bytes: 10_000}} {
-		r := patiently(t, func(d time.Duration) (*Report, error) {
-			o.Binary, o.Dir, o.Duration = self, t.TempDir(), d
-			return Ceiling(t.Context(), o)
-		}, func(r *Report) bool { return r.Requests > 0 })
-		if r.Requests == 0 {
-			t.Fatalf("%+v", r)
-		}
-	}
-}
-
-func TestTransactions(t *testing.T) {
-	r := patiently(t, func(d time.Duration) (*Report, error) {
-		o := small(t, DriverClient)
-		o.Duration = d
-		return Transactions(t.Context(), o)
-	}, some)
-	if r.Records == 0 || r.Records != 4*r.Requests || r.Errors != 0 || r.Verified == "" || r.P50 == 0 {
-		t.Errorf("%+v", r)
 	}
 }
 
@@ -202,13 +118,13 @@ func TestVerifyCompactedTopic(t *testing.T) {
 	if err := o.Check(); err != nil {
 		t.Fatal(err)
 	}
-	target, err := prepare(t.Context(), &o)
+	target, err := Prepare(t.Context(), &o)
 	if err != nil || target.compact || o.keys {
 		t.Fatal(target, err)
 	}
-	defer func() { _ = target.close(context.Background()) }()
+	defer func() { _ = target.Close(context.Background()) }()
 	target.compact = true
-	if err := verify(t.Context(), &o, target, &Report{}, []ack{{records: 1, batches: 1}}); err == nil {
+	if err := Verify(t.Context(), &o, target, &Report{}, []Ack{{Records: 1, Batches: 1}}); err == nil {
 		t.Error("a missing offset of an acknowledged record is not detected")
 	}
 }

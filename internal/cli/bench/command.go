@@ -27,34 +27,28 @@ import (
 func Command() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "bench",
-		Short: "Measure a Kafka-compatible broker and the limits of the machine",
+		Short: "Measure the throughput and latency of a Kafka-compatible broker",
 		Long: `Bench loads any Kafka-compatible broker and prints throughput and latency. It
 reads back all acknowledged records.
 
 The driver "client" uses franz-go and measures what applications see. The driver
-"raw" sends prebuilt requests, so that the broker is the bottleneck. "ceiling"
-and "discard" are references: a minimal replicated log, and a broker that stores
-nothing.`,
+"raw" sends prebuilt requests, so that the broker is the bottleneck.
+
+docs/internals/performance.md lists further measurements, for developers.`,
 		Example: `  chronik bench produce --driver raw --connections 128
   chronik bench produce --batch 870 --driver raw --in-flight 5 --connections 1
   chronik bench consume --driver raw --fetch-bytes 4194304
-  chronik bench ceiling --connections 128 --sync`,
+  chronik bench latency --rate 200`,
 	}
-	for _, w := range loadCommands() {
-		cmd.AddCommand(newWorkloadCommand(w))
+	for _, w := range Workloads() {
+		cmd.AddCommand(Guard(WorkloadCommand(w)))
 	}
-	cmd.AddCommand(newSuiteCommand(), newCeilingCommand(), newFailoverCommand(),
-		newMembersCommand(), newColdStartCommand(), newScaleCommand(), newSearchCommand(), newSchemasCommand())
-	for _, measurement := range cmd.Commands() {
-		guard(measurement)
-	}
-	cmd.AddCommand(newDiscardCommand(), newCeilingNodeCommand())
 	return cmd
 }
 
-// guard makes a measurement check its numbers first, and remove its temporary directories and
+// Guard makes a measurement check its numbers first, and remove its temporary directories and
 // topics when it is interrupted.
-func guard(cmd *cobra.Command) {
+func Guard(cmd *cobra.Command) *cobra.Command {
 	run := cmd.RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := checkNumbers(cmd.Flags()); err != nil {
@@ -68,6 +62,7 @@ func guard(cmd *cobra.Command) {
 		}
 		return err
 	}
+	return cmd
 }
 
 // checkNumbers refuses negative numbers and durations, and zero where nothing would be measured.
@@ -87,7 +82,8 @@ func checkNumbers(flags *pflag.FlagSet) (err error) {
 	return err
 }
 
-func one(run func(context.Context, Options) (*Report, error)) func(context.Context, Options) ([]*Report, error) {
+// Single adapts a workload with a single report to Workload.Run.
+func Single(run func(context.Context, Options) (*Report, error)) func(context.Context, Options) ([]*Report, error) {
 	return func(ctx context.Context, o Options) ([]*Report, error) {
 		r, err := run(ctx, o)
 		if r == nil {
@@ -104,7 +100,7 @@ type outFlags struct {
 	csvFile  string
 }
 
-func addOutFlags(cmd *cobra.Command) *outFlags {
+func AddOutFlags(cmd *cobra.Command) *outFlags {
 	out := &outFlags{}
 	cmd.Flags().BoolVar(&out.json, "json", false, "print JSON, one report per line")
 	cmd.Flags().StringVar(&out.jsonFile, "json-file", "", "append reports to `FILE` as JSON")
@@ -112,7 +108,7 @@ func addOutFlags(cmd *cobra.Command) *outFlags {
 	return out
 }
 
-func (out *outFlags) write(cmd *cobra.Command, reports []*Report) error {
+func (out *outFlags) Write(cmd *cobra.Command, reports []*Report) error {
 	if cmd.Context().Err() != nil { // the figures of an interrupted run are not valid
 		return nil
 	}
@@ -143,13 +139,14 @@ func appendTo(name string, write func(io.Writer) error) error {
 // unlimited is the duration of a workload that ends after a number of records.
 const unlimited = 365 * 24 * time.Hour
 
-func newWorkloadCommand(w loadCommand) *cobra.Command {
-	use, o := w.use, w.defaults
+// WorkloadCommand returns the command of a workload.
+func WorkloadCommand(w Workload) *cobra.Command {
+	use, o := w.Use, w.Defaults
 	var acks, compression string
 	var config []string
-	cmd := &cobra.Command{Use: use, Short: w.short, Example: w.example, Args: cobra.NoArgs}
+	cmd := &cobra.Command{Use: use, Short: w.Short, Example: w.Example, Args: cobra.NoArgs}
 	c := connect.AddFlags(cmd)
-	out := addOutFlags(cmd)
+	out := AddOutFlags(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		o.Bootstrap = c.Brokers()
 		if err := parseWorkload(cmd, &o, acks, compression, config); err != nil {
@@ -163,7 +160,7 @@ func newWorkloadCommand(w loadCommand) *cobra.Command {
 		}
 		o.Exists = func() { input.NoEffect(cmd, "on a topic that exists", "partitions", "replicas", "topic-config") }
 		if o.Driver == DriverRaw || use == "commit" || use == "metadata" {
-			if err := plainOnly(cmd, c); err != nil {
+			if err := PlainOnly(cmd, c); err != nil {
 				return err
 			}
 		}
@@ -177,9 +174,9 @@ func newWorkloadCommand(w loadCommand) *cobra.Command {
 			}
 			o.Verify = false
 		}
-		o.Progress = progressOf(cmd)
-		reports, err := w.run(cmd.Context(), o)
-		return errors.Join(c.Explain(err), out.write(cmd, reports))
+		o.Progress = ProgressOf(cmd)
+		reports, err := w.Run(cmd.Context(), o)
+		return errors.Join(c.Explain(err), out.Write(cmd, reports))
 	}
 	f := cmd.Flags()
 	f.StringVar(&o.Topic, "topic", "", "topic, created if missing (default a temporary topic)")
@@ -188,7 +185,7 @@ func newWorkloadCommand(w loadCommand) *cobra.Command {
 	f.StringArrayVar(&config, "topic-config", nil, "set a configuration `KEY=VALUE` of a new topic; repeatable")
 	f.BoolVar(&o.KeepTopic, "keep", false, "keep the temporary topic")
 	f.StringVar(&o.Driver, "driver", DriverClient, "client (franz-go) or raw (prebuilt requests)")
-	f.IntVar(&o.RecordBytes, "record-size", defaultRecordBytes, "size of a record's value in bytes")
+	f.IntVar(&o.RecordBytes, "record-size", DefaultRecordBytes, "size of a record's value in bytes")
 	f.IntVar(&o.BatchSize, "batch", cmp.Or(o.BatchSize, 1),
 		"records per batch (metadata: topics per request; commit: partitions per request; transactions: records per transaction)")
 	f.DurationVar(&o.Linger, "linger", 0, "time that the client waits for more records for a batch")
@@ -212,17 +209,17 @@ func newWorkloadCommand(w loadCommand) *cobra.Command {
 	return cmd
 }
 
-// progressOf returns where to show progress: standard error if it is a terminal, else nil.
-func progressOf(cmd *cobra.Command) io.Writer {
+// ProgressOf returns where to show progress: standard error if it is a terminal, else nil.
+func ProgressOf(cmd *cobra.Command) io.Writer {
 	if output.IsTerminal(cmd.ErrOrStderr()) {
 		return cmd.ErrOrStderr()
 	}
 	return nil
 }
 
-// plainOnly returns an error if the flags ask for TLS or authentication, which prebuilt requests do
+// PlainOnly returns an error if the flags ask for TLS or authentication, which prebuilt requests do
 // not support.
-func plainOnly(cmd *cobra.Command, c *connect.Flags) error {
+func PlainOnly(cmd *cobra.Command, c *connect.Flags) error {
 	secured, err := c.Options(cmd.Flags())
 	if err == nil && len(secured) > 0 {
 		err = errors.New("prebuilt requests support neither TLS nor authentication: " +
@@ -262,84 +259,67 @@ func parseWorkload(cmd *cobra.Command, o *Options, acks, compression string, con
 	return nil
 }
 
-// loadCommand is a command that loads a broker. All have the flags of newWorkloadCommand.
-type loadCommand struct {
-	use, short, example string
-	defaults            Options
-	run                 func(context.Context, Options) ([]*Report, error)
-	// lacks are the flags that do not apply, and fixed those that have only one value. Others are
+// Workload is a command that loads a broker. All have the flags of WorkloadCommand.
+type Workload struct {
+	Use, Short, Example string
+	Defaults            Options
+	Run                 func(context.Context, Options) ([]*Report, error)
+	// Lacks are the flags that do not apply, and fixed those that have only one value. Others are
 	// refused: a figure must not look as if it had been measured with them.
-	lacks string
-	fixed map[string]string
+	Lacks string
+	Fixed map[string]string
 }
 
-func loadCommands() []loadCommand {
-	return []loadCommand{{
-		use: "produce", short: "Measure produce throughput and latency",
-		example:  "  chronik bench produce --driver raw --connections 128 --duration 10s\n  chronik bench produce --batch 1000 --in-flight 5 --compression lz4",
-		defaults: Options{Acks: -1}, run: one(Produce),
-		lacks: "fetch-bytes groups records",
+// Workloads returns the workloads that users need.
+func Workloads() []Workload {
+	return []Workload{{
+		Use: "produce", Short: "Measure produce throughput and latency",
+		Example:  "  chronik bench produce --driver raw --connections 128 --duration 10s\n  chronik bench produce --batch 1000 --in-flight 5 --compression lz4",
+		Defaults: Options{Acks: -1}, Run: Single(Produce),
+		Lacks: "fetch-bytes groups records",
 	}, {
-		use: "consume", short: "Measure consume throughput",
-		example:  "  chronik bench consume --driver raw --records 1000000\n  chronik bench consume --topic orders",
-		defaults: Options{Acks: -1}, run: one(Consume),
-		lacks: "acks groups in-flight linger rate verify",
+		Use: "consume", Short: "Measure consume throughput",
+		Example:  "  chronik bench consume --driver raw --records 1000000\n  chronik bench consume --topic orders",
+		Defaults: Options{Acks: -1}, Run: Single(Consume),
+		Lacks: "acks groups in-flight linger rate verify",
 	}, {
-		use: "latency", short: "Measure the latency from a producer to a consumer",
-		example:  "  chronik bench latency --rate 200",
-		defaults: Options{Acks: -1}, run: one(Latency),
-		lacks: "fetch-bytes groups records",
-		fixed: map[string]string{"driver": DriverClient, "connections": "1", "in-flight": "1", "verify": "true"},
-	}, {
-		use: "commit", short: "Measure offset commits",
-		example:  "  chronik bench commit --connections 128 --groups 128\n  chronik bench commit --connections 128 --batch 10",
-		defaults: Options{Acks: -1}, run: one(Commit),
-		lacks: "acks compression fetch-bytes linger rate record-size records",
-		fixed: map[string]string{"driver": DriverRaw, "in-flight": "1"},
-	}, {
-		use: "transactions", short: "Measure transactions from begin to commit",
-		example:  "  chronik bench transactions\n  chronik bench transactions --batch 1000 --partitions 16 --connections 8",
-		defaults: Options{Acks: -1, BatchSize: 100, Partitions: 4}, run: one(Transactions),
-		lacks: "fetch-bytes groups rate records",
-		fixed: map[string]string{"driver": DriverClient, "in-flight": "1"},
-	}, {
-		use: "metadata", short: "Measure the creation of topics, until all brokers know them",
-		example:  "  chronik bench metadata\n  chronik bench metadata --batch 50 --records 1000 --warmup 0",
-		defaults: Options{Acks: -1}, run: Metadata,
-		lacks: "acks compression fetch-bytes groups keep linger rate record-size topic topic-config verify",
-		fixed: map[string]string{"driver": DriverClient, "in-flight": "1"},
+		Use: "latency", Short: "Measure the latency from a producer to a consumer",
+		Example:  "  chronik bench latency --rate 200",
+		Defaults: Options{Acks: -1}, Run: Single(Latency),
+		Lacks: "fetch-bytes groups records",
+		Fixed: map[string]string{"driver": DriverClient, "connections": "1", "in-flight": "1", "verify": "true"},
 	}}
 }
 
 // hide leaves the flags that change nothing out of the help.
-func (w *loadCommand) hide(cmd *cobra.Command) {
-	for _, name := range slices.AppendSeq(strings.Fields(w.lacks), maps.Keys(w.fixed)) {
+func (w *Workload) hide(cmd *cobra.Command) {
+	for _, name := range slices.AppendSeq(strings.Fields(w.Lacks), maps.Keys(w.Fixed)) {
 		cmd.Flag(name).Hidden = true
 	}
 }
 
 // check refuses the flags that would have no effect.
-func (w *loadCommand) check(cmd *cobra.Command, o *Options) error {
-	for _, name := range slices.Sorted(maps.Keys(w.fixed)) {
-		if f := cmd.Flag(name); f.Changed && f.Value.String() != w.fixed[name] {
-			return exit.Usagef("--%s %s: bench %s measures only with --%[1]s=%[4]s", name, f.Value, w.use, w.fixed[name])
+func (w *Workload) check(cmd *cobra.Command, o *Options) error {
+	for _, name := range slices.Sorted(maps.Keys(w.Fixed)) {
+		if f := cmd.Flag(name); f.Changed && f.Value.String() != w.Fixed[name] {
+			return exit.Usagef("--%s %s: bench %s measures only with --%[1]s=%[4]s", name, f.Value, w.Use, w.Fixed[name])
 		}
 	}
-	err := refuse(cmd, "on bench "+w.use, strings.Fields(w.lacks)...)
+	err := Refuse(cmd, "on bench "+w.Use, strings.Fields(w.Lacks)...)
 	switch {
 	case err != nil:
-	case w.use == "consume" && o.Topic != "":
-		err = refuse(cmd, "with --topic, which is read as it is", "batch", "compression", "record-size")
+	case w.Use == "consume" && o.Topic != "":
+		err = Refuse(cmd, "with --topic, which is read as it is", "batch", "compression", "record-size")
 	case o.Driver == DriverRaw:
-		err = refuse(cmd, "with --driver raw", "linger")
-	case o.Acks == 0 && o.Verify && w.use == "produce":
-		err = refuse(cmd, "with --acks 0", "verify")
+		err = Refuse(cmd, "with --driver raw", "linger")
+	case o.Acks == 0 && o.Verify && w.Use == "produce":
+		err = Refuse(cmd, "with --acks 0", "verify")
 	}
 	return err
 }
 
-// refuse returns an error if the command line has one of the flags; see [input.NoEffect].
-func refuse(cmd *cobra.Command, when string, flags ...string) error {
+// Refuse returns an error if the command line has one of the flags; see [input.NoEffect].
+func Refuse(cmd *cobra.Command, when string, flags ...string) error {
 	if given := input.Given(cmd, flags...); given != "" {
 		return exit.Usagef("%s: no effect %s", given, when)
 	}

@@ -17,23 +17,23 @@ import (
 // Consume reads a topic from its start. It reports rates and the latency of fetches. A temporary
 // topic is filled first, with o.Records records (default 1 GiB of values).
 func Consume(ctx context.Context, o Options) (*Report, error) {
-	return onTopic(ctx, &o, consumeFrom)
+	return OnTopic(ctx, &o, ConsumeFrom)
 }
 
-func consumeFrom(ctx context.Context, o *Options, t *target) (*Report, error) {
+func ConsumeFrom(ctx context.Context, o *Options, t *Target) (*Report, error) {
 	if o.Topic == "" {
-		if err := fill(ctx, o, t); err != nil {
+		if err := Fill(ctx, o, t); err != nil {
 			return nil, err
 		}
 	}
 	if o.Driver == DriverRaw {
-		return consumeRaw(ctx, o, t)
+		return ConsumeRaw(ctx, o, t)
 	}
 	return consumeClient(ctx, o, t)
 }
 
-// fill produces o.Records records to all partitions before a consume workload.
-func fill(ctx context.Context, o *Options, t *target) error {
+// Fill produces o.Records records to all partitions before a consume workload.
+func Fill(ctx context.Context, o *Options, t *Target) error {
 	count := o.Records
 	if count == 0 {
 		count = (1 << 30) / int64(max(o.RecordBytes, 1))
@@ -46,11 +46,11 @@ func fill(ctx context.Context, o *Options, t *target) error {
 	frames := make([][]byte, len(t.leaders))
 	codecs := &record.Codecs{}
 	for p := range frames {
-		batch, err := makeBatch(&load, codecs, uint64(p))
+		batch, err := MakeBatch(&load, codecs, uint64(p))
 		if err != nil {
 			return err
 		}
-		frames[p], _ = produceFrame(t.name, int32(p), -1, batch)
+		frames[p], _ = ProduceFrame(t.Name, int32(p), -1, batch)
 	}
 	m := &meter{}
 	ctx, cancel := context.WithCancel(ctx)
@@ -65,31 +65,31 @@ func fill(ctx context.Context, o *Options, t *target) error {
 	return errors.Join(errs...)
 }
 
-func fillPartition(ctx context.Context, o *Options, t *target, p int, frame []byte, count int64, m *meter) error {
-	r, err := openReader(ctx, t, int32(p), 1, 0)
+func fillPartition(ctx context.Context, o *Options, t *Target, p int, frame []byte, count int64, m *meter) error {
+	r, err := OpenReader(ctx, t, int32(p), 1, 0)
 	if err != nil {
 		return err
 	}
-	defer func() { _ = r.conn.Close() }()
+	defer func() { _ = r.Conn.Close() }()
 	for n := int64(0); n < count && ctx.Err() == nil; n += int64(o.BatchSize) {
-		if _, err := r.conn.Write(frame); err != nil {
-			return fmt.Errorf("bench: fill %s/%d: %w", t.name, p, err)
+		if _, err := r.Conn.Write(frame); err != nil {
+			return fmt.Errorf("bench: fill %s/%d: %w", t.Name, p, err)
 		}
-		if r.buf, err = readFrame(r.in, r.buf); err != nil {
-			return fmt.Errorf("bench: fill %s/%d: %w", t.name, p, err)
+		if r.Buf, err = ReadFrame(r.In, r.Buf); err != nil {
+			return fmt.Errorf("bench: fill %s/%d: %w", t.Name, p, err)
 		}
-		if err := produceError(r.buf, t.name); err != nil {
-			return fmt.Errorf("bench: fill %s/%d: %w", t.name, p, err)
+		if err := produceError(r.Buf, t.Name); err != nil {
+			return fmt.Errorf("bench: fill %s/%d: %w", t.Name, p, err)
 		}
-		m.records.Add(int64(o.BatchSize))
+		m.Records.Add(int64(o.BatchSize))
 	}
 	return ctx.Err()
 }
 
 // consumeClient runs o.Connections franz-go clients, each of which reads all partitions repeatedly
 // from the start.
-func consumeClient(ctx context.Context, o *Options, t *target) (*Report, error) {
-	starts, ends, err := t.ranges(ctx)
+func consumeClient(ctx context.Context, o *Options, t *Target) (*Report, error) {
+	starts, ends, err := t.Ranges(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -98,10 +98,10 @@ func consumeClient(ctx context.Context, o *Options, t *target) (*Report, error) 
 		total += ends[p] - starts[p]
 	}
 	if total == 0 {
-		return nil, fmt.Errorf("bench: topic %s is empty; produce to it first", t.name)
+		return nil, fmt.Errorf("bench: topic %s is empty; produce to it first", t.Name)
 	}
-	return drive(ctx, o, "consume", o.Records, func(w *worker) (err error) {
-		for err == nil && !w.phase.stop.Load() && ctx.Err() == nil {
+	return Drive(ctx, o, "consume", o.Records, func(w *Worker) (err error) {
+		for err == nil && !w.Phase.Stop.Load() && ctx.Err() == nil {
 			err = consumeRound(ctx, o, t, total, w)
 		}
 		return err
@@ -110,71 +110,71 @@ func consumeClient(ctx context.Context, o *Options, t *target) (*Report, error) 
 
 // consumeRound reads the topic once from its start, or until the workload ends. A poll counts as a
 // request.
-func consumeRound(ctx context.Context, o *Options, t *target, total int64, w *worker) error {
-	client, err := o.connect(kgo.ConsumeTopics(t.name), kgo.ClientID("chronik-bench"),
+func consumeRound(ctx context.Context, o *Options, t *Target, total int64, w *Worker) error {
+	client, err := o.Connect(kgo.ConsumeTopics(t.Name), kgo.ClientID("chronik-bench"),
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.FetchMaxPartitionBytes(o.FetchBytes))
 	if err != nil {
 		return fmt.Errorf("bench: %w", err)
 	}
 	defer client.Close()
 	next := map[int32]int64{}
-	for read := int64(0); read < total && !w.phase.stop.Load(); {
+	for read := int64(0); read < total && !w.Phase.Stop.Load(); {
 		began := time.Now()
 		fetches := client.PollFetches(ctx)
 		if err := fetches.Err(); err != nil {
-			return fmt.Errorf("bench: consume %s: %w", t.name, err)
+			return fmt.Errorf("bench: consume %s: %w", t.Name, err)
 		}
 		n, bytes := 0, 0
 		for it := fetches.RecordIter(); !it.Done(); {
 			r := it.Next()
 			if want, ok := next[r.Partition]; ok && r.Offset != want {
-				return fmt.Errorf("bench: %s/%d: offset %d follows %d", t.name, r.Partition, r.Offset, want-1)
+				return fmt.Errorf("bench: %s/%d: offset %d follows %d", t.Name, r.Partition, r.Offset, want-1)
 			}
 			next[r.Partition] = r.Offset + 1
 			n++
 			bytes += len(r.Value)
 		}
 		read += int64(n)
-		if w.phase.measuring.Load() {
-			w.measure(began, n, bytes)
+		if w.Phase.Measuring.Load() {
+			w.Measure(began, n, bytes)
 		}
 	}
 	return nil
 }
 
-// reader fetches one partition over a socket.
-type reader struct {
-	conn      net.Conn
-	in        *bufio.Reader
+// Reader fetches one partition over a socket.
+type Reader struct {
+	Conn      net.Conn
+	In        *bufio.Reader
 	topic     string
 	frame     []byte
 	setOffset func(int64)
-	buf       []byte
-	next      int64 // offset
+	Buf       []byte
+	Next      int64 // offset
 }
 
-func openReader(ctx context.Context, t *target, partition, maxBytes int32, from int64) (*reader, error) {
+func OpenReader(ctx context.Context, t *Target, partition, maxBytes int32, from int64) (*Reader, error) {
 	conn, err := t.dial(ctx, partition)
 	if err != nil {
 		return nil, err
 	}
-	r := &reader{conn: conn, in: bufio.NewReaderSize(conn, 4096), topic: t.name, next: from}
-	r.frame, r.setOffset = fetchFrame(t.name, partition, maxBytes)
+	r := &Reader{Conn: conn, In: bufio.NewReaderSize(conn, 4096), topic: t.Name, Next: from}
+	r.frame, r.setOffset = FetchFrame(t.Name, partition, maxBytes)
 	return r, nil
 }
 
-// fetch sends one request and calls visit for each complete batch. It returns the number of bytes
+// Fetch sends one request and calls visit for each complete batch. It returns the number of bytes
 // of records.
-func (r *reader) fetch(visit func(record.Batch) error) (int, error) {
-	r.setOffset(r.next)
-	if _, err := r.conn.Write(r.frame); err != nil {
+func (r *Reader) Fetch(visit func(record.Batch) error) (int, error) {
+	r.setOffset(r.Next)
+	if _, err := r.Conn.Write(r.frame); err != nil {
 		return 0, err
 	}
 	var err error
-	if r.buf, err = readFrame(r.in, r.buf); err != nil {
+	if r.Buf, err = ReadFrame(r.In, r.Buf); err != nil {
 		return 0, err
 	}
-	records, _, err := fetched(r.buf, r.topic)
+	records, _, err := fetched(r.Buf, r.topic)
 	if err != nil {
 		return 0, err
 	}
@@ -192,51 +192,51 @@ func (r *reader) fetch(visit func(record.Batch) error) (int, error) {
 				return 0, err
 			}
 		}
-		r.next = int64(batch.LastOffset()) + 1
+		r.Next = int64(batch.LastOffset()) + 1
 		records = rest
 	}
 	return n, nil
 }
 
-// consumeRaw runs o.Connections sockets, each of which reads one partition repeatedly from start to
+// ConsumeRaw runs o.Connections sockets, each of which reads one partition repeatedly from start to
 // end.
-func consumeRaw(ctx context.Context, o *Options, t *target) (*Report, error) {
-	starts, ends, err := t.ranges(ctx)
+func ConsumeRaw(ctx context.Context, o *Options, t *Target) (*Report, error) {
+	starts, ends, err := t.Ranges(ctx)
 	if err != nil {
 		return nil, err
 	}
-	return drive(ctx, o, "consume", o.Records, func(w *worker) error {
-		p := int32(w.index % len(t.leaders))
+	return Drive(ctx, o, "consume", o.Records, func(w *Worker) error {
+		p := int32(w.Index % len(t.leaders))
 		return readRounds(ctx, o, t, p, starts[p], ends[p], w)
 	})
 }
 
-func readRounds(ctx context.Context, o *Options, t *target, p int32, start, end int64, w *worker) error {
+func readRounds(ctx context.Context, o *Options, t *Target, p int32, start, end int64, w *Worker) error {
 	if end == start {
-		return fmt.Errorf("bench: %s/%d is empty; produce to it first", t.name, p)
+		return fmt.Errorf("bench: %s/%d is empty; produce to it first", t.Name, p)
 	}
-	r, err := openReader(ctx, t, p, o.FetchBytes, start)
+	r, err := OpenReader(ctx, t, p, o.FetchBytes, start)
 	if err != nil {
 		return err
 	}
-	defer closeWith(ctx, r.conn)()
+	defer CloseWith(ctx, r.Conn)()
 	count := 0
 	visit := func(b record.Batch) error {
 		count += int(b.Count())
 		return nil
 	}
-	for !w.phase.stop.Load() {
-		if r.next >= end {
-			r.next = start
+	for !w.Phase.Stop.Load() {
+		if r.Next >= end {
+			r.Next = start
 		}
 		began := time.Now()
 		count = 0
-		n, err := r.fetch(visit)
+		n, err := r.Fetch(visit)
 		if err != nil {
-			return fmt.Errorf("bench: fetch %s/%d at %d: %w", t.name, p, r.next, err)
+			return fmt.Errorf("bench: fetch %s/%d at %d: %w", t.Name, p, r.Next, err)
 		}
-		if w.phase.measuring.Load() {
-			w.measure(began, count, n)
+		if w.Phase.Measuring.Load() {
+			w.Measure(began, count, n)
 		}
 	}
 	return nil

@@ -1,11 +1,9 @@
-// Package bench measures Kafka-compatible brokers and the limits of the machine.
+// Package bench is `chronik bench`, which measures Kafka-compatible brokers.
 //
 // Two drivers load a broker. "client" uses franz-go and measures what applications see. "raw" sends
 // prebuilt Produce and Fetch requests over plain sockets and only checks the responses, so that the
-// broker is the bottleneck. The references are the ceiling, a minimal replicated log, and discard,
-// a broker that acknowledges records without storing them. Workloads read back all acknowledged
-// records.
+// broker is the bottleneck. Workloads read back all acknowledged records.
 //
-// The files command*.go are `chronik bench`. Start reading at options.go and run.go; for the suite,
-// at the table in suite_rows.go.
+// A workload gets its topic from [OnTopic], and runs its connections with [Drive]. Start reading at
+// options.go and produce.go. Package lab builds the measurements for developers from these parts.
 package bench

@@ -22,9 +22,9 @@ const (
 	fetchVersion   = 11
 )
 
-// makeBatch returns a batch of o.BatchSize records with random, compressible text that differs by
+// MakeBatch returns a batch of o.BatchSize records with random, compressible text that differs by
 // seed. If o.keys is set, each record has a different key.
-func makeBatch(o *Options, codecs *record.Codecs, seed uint64) ([]byte, error) {
+func MakeBatch(o *Options, codecs *record.Codecs, seed uint64) ([]byte, error) {
 	rng := rand.New(rand.NewPCG(seed, 1))
 	b := record.NewBuilder()
 	b.Codec = o.Codec
@@ -48,9 +48,9 @@ func makeBatch(o *Options, codecs *record.Codecs, seed uint64) ([]byte, error) {
 	return batch, nil
 }
 
-// header appends the size of a frame, which sized sets, and a request header v1 with an empty
+// Header appends the size of a frame, which sized sets, and a request header v1 with an empty
 // client ID.
-func header(key, version int16) []byte {
+func Header(key, version int16) []byte {
 	dst := make([]byte, 4) // the size
 	dst = binary.BigEndian.AppendUint16(dst, uint16(key))
 	dst = binary.BigEndian.AppendUint16(dst, uint16(version))
@@ -58,34 +58,34 @@ func header(key, version int16) []byte {
 	return append(dst, 0, 0)
 }
 
-func sized(frame []byte) []byte {
+func Sized(frame []byte) []byte {
 	binary.BigEndian.PutUint32(frame, uint32(len(frame)-4))
 	return frame
 }
 
-func appendString(dst []byte, s string) []byte {
+func AppendString(dst []byte, s string) []byte {
 	return append(binary.BigEndian.AppendUint16(dst, uint16(len(s))), s...)
 }
 
-// produceFrame returns a Produce request for one batch, and the position of the partition's number
+// ProduceFrame returns a Produce request for one batch, and the position of the partition's number
 // in it.
-func produceFrame(topic string, partition int32, acks int16, batch []byte) (frame []byte, partitionAt int) {
-	f := header(0, produceVersion)
+func ProduceFrame(topic string, partition int32, acks int16, batch []byte) (frame []byte, partitionAt int) {
+	f := Header(0, produceVersion)
 	f = append(f, 0xff, 0xff) // no transactional ID
 	f = binary.BigEndian.AppendUint16(f, uint16(acks))
 	f = binary.BigEndian.AppendUint32(f, 30_000)
 	f = binary.BigEndian.AppendUint32(f, 1)
-	f = appendString(f, topic)
+	f = AppendString(f, topic)
 	f = binary.BigEndian.AppendUint32(f, 1)
 	partitionAt = len(f)
 	f = binary.BigEndian.AppendUint32(f, uint32(partition))
 	f = binary.BigEndian.AppendUint32(f, uint32(len(batch)))
-	return sized(append(f, batch...)), partitionAt
+	return Sized(append(f, batch...)), partitionAt
 }
 
-// fetchFrame returns a Fetch request for one partition. setOffset sets its offset.
-func fetchFrame(topic string, partition, maxBytes int32) (frame []byte, setOffset func(int64)) {
-	f := header(1, fetchVersion)
+// FetchFrame returns a Fetch request for one partition. setOffset sets its offset.
+func FetchFrame(topic string, partition, maxBytes int32) (frame []byte, setOffset func(int64)) {
+	f := Header(1, fetchVersion)
 	f = binary.BigEndian.AppendUint32(f, 0xffffffff) // a consumer
 	f = binary.BigEndian.AppendUint32(f, 500)        // max wait
 	f = binary.BigEndian.AppendUint32(f, 1)          // min bytes
@@ -94,7 +94,7 @@ func fetchFrame(topic string, partition, maxBytes int32) (frame []byte, setOffse
 	f = binary.BigEndian.AppendUint32(f, 0)          // no session
 	f = binary.BigEndian.AppendUint32(f, 0xffffffff) // no new session requested
 	f = binary.BigEndian.AppendUint32(f, 1)
-	f = appendString(f, topic)
+	f = AppendString(f, topic)
 	f = binary.BigEndian.AppendUint32(f, 1)
 	f = binary.BigEndian.AppendUint32(f, uint32(partition))
 	f = binary.BigEndian.AppendUint32(f, 0xffffffff) // any leader epoch
@@ -103,12 +103,12 @@ func fetchFrame(topic string, partition, maxBytes int32) (frame []byte, setOffse
 	f = binary.BigEndian.AppendUint64(f, ^uint64(0)) // log start is for followers
 	f = binary.BigEndian.AppendUint32(f, uint32(maxBytes))
 	f = binary.BigEndian.AppendUint32(f, 0) // no forgotten topics
-	f = appendString(f, "")
-	return sized(f), func(offset int64) { binary.BigEndian.PutUint64(f[at:], uint64(offset)) }
+	f = AppendString(f, "")
+	return Sized(f), func(offset int64) { binary.BigEndian.PutUint64(f[at:], uint64(offset)) }
 }
 
-// readFrame reads a response into buf, which it extends if necessary.
-func readFrame(r *bufio.Reader, buf []byte) ([]byte, error) {
+// ReadFrame reads a response into buf, which it extends if necessary.
+func ReadFrame(r *bufio.Reader, buf []byte) ([]byte, error) {
 	var size [4]byte
 	if _, err := io.ReadFull(r, size[:]); err != nil {
 		return buf, err
@@ -159,14 +159,14 @@ func fetched(response []byte, topic string) (records []byte, highWatermark int64
 	return response[at+4:], highWatermark, nil
 }
 
-// call sends req in a version that is not flexible, and decodes the response into resp.
-func call(conn net.Conn, in *bufio.Reader, version int16, req kmsg.Request, resp kmsg.Response) error {
+// Call sends req in a version that is not flexible, and decodes the response into resp.
+func Call(conn net.Conn, in *bufio.Reader, version int16, req kmsg.Request, resp kmsg.Response) error {
 	req.SetVersion(version)
 	resp.SetVersion(version)
-	if _, err := conn.Write(sized(req.AppendTo(header(req.Key(), version)))); err != nil {
+	if _, err := conn.Write(Sized(req.AppendTo(Header(req.Key(), version)))); err != nil {
 		return err
 	}
-	buf, err := readFrame(in, nil)
+	buf, err := ReadFrame(in, nil)
 	if err != nil {
 		return err
 	}
@@ -176,8 +176,8 @@ func call(conn net.Conn, in *bufio.Reader, version int16, req kmsg.Request, resp
 	return resp.ReadFrom(buf[4:])
 }
 
-// producedAt returns the base offset in a Produce response for one partition.
-func producedAt(response []byte, topic string) (int64, error) {
+// ProducedAt returns the base offset in a Produce response for one partition.
+func ProducedAt(response []byte, topic string) (int64, error) {
 	if err := produceError(response, topic); err != nil {
 		return 0, err
 	}

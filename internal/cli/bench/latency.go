@@ -18,9 +18,9 @@ import (
 // o.Rate records per second (default 100). It checks that each record arrives exactly once.
 func Latency(ctx context.Context, o Options) (*Report, error) {
 	o.Driver = DriverClient
-	setDefault(&o.Rate, 100)
-	o.RecordBytes = max(cmp.Or(o.RecordBytes, defaultRecordBytes), 16)
-	return onTopic(ctx, &o, latencyOf)
+	SetDefault(&o.Rate, 100)
+	o.RecordBytes = max(cmp.Or(o.RecordBytes, DefaultRecordBytes), 16)
+	return OnTopic(ctx, &o, latencyOf)
 }
 
 // stamped returns a record's value: the current time in ns and the record's number.
@@ -31,15 +31,15 @@ func stamped(size int, n uint64) []byte {
 	return v
 }
 
-func latencyOf(ctx context.Context, o *Options, t *target) (*Report, error) {
+func latencyOf(ctx context.Context, o *Options, t *Target) (*Report, error) {
 	ctx, cancel := context.WithTimeout(ctx, o.Warmup+o.Duration+30*time.Second)
 	defer cancel()
-	consumer, err := o.connect(t.fromStart(), kgo.FetchMaxWait(5*time.Second))
+	consumer, err := o.Connect(t.FromStart(), kgo.FetchMaxWait(5*time.Second))
 	if err != nil {
 		return nil, fmt.Errorf("bench: %w", err)
 	}
 	defer consumer.Close()
-	producer, err := o.connect(clientOptions(o, t.name)...)
+	producer, err := o.Connect(ClientOptions(o, t.Name)...)
 	if err != nil {
 		return nil, fmt.Errorf("bench: %w", err)
 	}
@@ -48,17 +48,17 @@ func latencyOf(ctx context.Context, o *Options, t *target) (*Report, error) {
 	var sent uint64
 	var group sync.WaitGroup
 	group.Go(func() {
-		for pace := newPacer(o, 1); !phase.stop.Load() && ctx.Err() == nil; {
+		for pace := newPacer(o, 1); !phase.Stop.Load() && ctx.Err() == nil; {
 			pace.wait()
 			producer.Produce(ctx, &kgo.Record{Value: stamped(o.RecordBytes, sent), Partition: 0}, func(_ *kgo.Record, err error) {
 				if err != nil {
-					m.fail(err)
+					m.Fail(err)
 				}
 			})
 			sent++
 		}
 		if err := producer.Flush(ctx); err != nil {
-			m.fail(err)
+			m.Fail(err)
 		}
 	})
 	measured := make(chan time.Duration, 1)
@@ -69,10 +69,10 @@ func latencyOf(ctx context.Context, o *Options, t *target) (*Report, error) {
 	if err != nil {
 		return nil, err
 	}
-	r := newReport("latency", o)
+	r := NewReport("latency", o)
 	r.Requests, r.Records, r.Bytes, r.Errors = h.Count(), h.Count(), h.Count()*int64(o.RecordBytes), m.errors.Load()
 	r.Verified = fmt.Sprintf("%d records, each once", got)
-	r.finish(<-measured, h)
+	r.Finish(<-measured, h)
 	return r, nil
 }
 
@@ -82,7 +82,7 @@ func arrivals(ctx context.Context, consumer *kgo.Client, phase *phases, m *meter
 	seen := map[uint64]bool{}
 	want := ^uint64(0)
 	for uint64(len(seen)) < want {
-		if phase.stop.Load() && want == ^uint64(0) {
+		if phase.Stop.Load() && want == ^uint64(0) {
 			want = total() - uint64(m.errors.Load())
 			continue
 		}
@@ -104,9 +104,9 @@ func arrivals(ctx context.Context, consumer *kgo.Client, phase *phases, m *meter
 				return nil, 0, fmt.Errorf("bench: record %d arrived twice", n)
 			}
 			seen[n] = true
-			if phase.measuring.Load() {
+			if phase.Measuring.Load() {
 				h.Add(now.Sub(time.Unix(0, int64(binary.BigEndian.Uint64(r.Value)))))
-				m.records.Add(1)
+				m.Records.Add(1)
 			}
 		}
 	}

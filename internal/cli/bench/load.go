@@ -18,33 +18,33 @@ import (
 	"chronik/internal/base/histogram"
 )
 
-// worker is one connection of a workload.
-type worker struct {
-	index int
-	phase *phases
-	meter *meter
+// Worker is one connection of a workload.
+type Worker struct {
+	Index int
+	Phase *phases
+	Meter *meter
 	hist  histogram.Histogram
 }
 
-// measure counts a request that was sent at began and has now been answered.
-func (w *worker) measure(began time.Time, records, bytes int) {
+// Measure counts a request that was sent at began and has now been answered.
+func (w *Worker) Measure(began time.Time, records, bytes int) {
 	w.hist.Add(time.Since(began))
-	w.meter.records.Add(int64(records))
-	w.meter.bytes.Add(int64(bytes))
+	w.Meter.Records.Add(int64(records))
+	w.Meter.Bytes.Add(int64(bytes))
 }
 
-// drive runs a worker for each of o.Connections through the warm-up and the measurement, which ends
+// Drive runs a worker for each of o.Connections through the warm-up and the measurement, which ends
 // early after an error, or after enough records unless enough is 0. Each worker must return once
 // its phase is stop. The report is valid even with an error.
-func drive(ctx context.Context, o *Options, workload string, enough int64, work func(*worker) error) (*Report, error) {
+func Drive(ctx context.Context, o *Options, workload string, enough int64, work func(*Worker) error) (*Report, error) {
 	ctx, cancel := context.WithCancel(ctx) // ends the progress line
 	defer cancel()
-	phase, m := &phases{pids: o.pids}, &meter{}
-	workers, errs := make([]*worker, o.Connections), make([]error, o.Connections)
+	phase, m := &phases{pids: o.PIDs}, &meter{}
+	workers, errs := make([]*Worker, o.Connections), make([]error, o.Connections)
 	var failed atomic.Bool
 	var running sync.WaitGroup
 	for i := range workers {
-		workers[i] = &worker{index: i, phase: phase, meter: m}
+		workers[i] = &Worker{Index: i, Phase: phase, Meter: m}
 		running.Go(func() {
 			if errs[i] = work(workers[i]); errs[i] != nil {
 				failed.Store(true)
@@ -52,26 +52,26 @@ func drive(ctx context.Context, o *Options, workload string, enough int64, work 
 		})
 	}
 	go progress(ctx, o.Progress, strings.ReplaceAll(workload, "-", " "), m)
-	done := func() bool { return failed.Load() || enough > 0 && m.records.Load() >= enough }
+	done := func() bool { return failed.Load() || enough > 0 && m.Records.Load() >= enough }
 	elapsed := phase.run(ctx, o.Warmup, o.Duration, done)
 	running.Wait()
 	var h histogram.Histogram
 	for _, w := range workers {
 		h.Merge(&w.hist)
 	}
-	r := newReport(workload, o)
-	r.Requests, r.Errors, r.Records, r.Bytes = h.Count(), m.errors.Load(), m.records.Load(), m.bytes.Load()
+	r := NewReport(workload, o)
+	r.Requests, r.Errors, r.Records, r.Bytes = h.Count(), m.errors.Load(), m.Records.Load(), m.Bytes.Load()
 	if s := m.first.Load(); s != nil {
 		r.FirstError = *s
 	}
-	r.BrokerCPU, r.compiling = phase.cpu, phase.compiling
-	r.finish(elapsed, &h)
+	r.BrokerCPU, r.Compiling = phase.cpu, phase.compiling
+	r.Finish(elapsed, &h)
 	return r, errors.Join(errs...)
 }
 
-// closeWith closes conn when ctx ends, which interrupts its reads and writes, or when the returned
+// CloseWith closes conn when ctx ends, which interrupts its reads and writes, or when the returned
 // function is called.
-func closeWith(ctx context.Context, conn net.Conn) func() {
+func CloseWith(ctx context.Context, conn net.Conn) func() {
 	stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
 	return func() {
 		stop()
@@ -79,11 +79,11 @@ func closeWith(ctx context.Context, conn net.Conn) func() {
 	}
 }
 
-// exchange sends requests over conn until the load stops, with at most inFlight of them unanswered.
+// Exchange sends requests over conn until the load stops, with at most inFlight of them unanswered.
 // receive reads one response; its argument is the time at which the request was sent.
-func (w *worker) exchange(conn net.Conn, inFlight int, pace *pacer, next func() []byte, receive func(time.Time) error) error {
+func (w *Worker) Exchange(conn net.Conn, inFlight int, pace *pacer, next func() []byte, receive func(time.Time) error) error {
 	if inFlight == 1 { // a second goroutine would add to the latency
-		for !w.phase.stop.Load() {
+		for !w.Phase.Stop.Load() {
 			pace.wait()
 			began := time.Now()
 			if _, err := conn.Write(next()); err != nil {
@@ -99,7 +99,7 @@ func (w *worker) exchange(conn net.Conn, inFlight int, pace *pacer, next func() 
 	var failed error // read after sent is closed
 	go func() {
 		defer close(sent)
-		for !w.phase.stop.Load() && failed == nil {
+		for !w.Phase.Stop.Load() && failed == nil {
 			pace.wait()
 			sent <- time.Now()
 			if _, err := conn.Write(next()); err != nil {
@@ -120,11 +120,11 @@ func (w *worker) exchange(conn net.Conn, inFlight int, pace *pacer, next func() 
 
 // meter counts the work of all workers.
 type meter struct {
-	records, bytes, errors atomic.Int64
+	Records, Bytes, errors atomic.Int64
 	first                  atomic.Pointer[string] // the first error
 }
 
-func (m *meter) fail(err error) {
+func (m *meter) Fail(err error) {
 	m.errors.Add(1)
 	s := err.Error()
 	m.first.CompareAndSwap(nil, &s)
@@ -141,11 +141,11 @@ func progress(ctx context.Context, w io.Writer, what string, m *meter) {
 	for {
 		select {
 		case <-ctx.Done():
-			note(w, "")
+			Note(w, "")
 			return
 		case <-tick.C:
-			n := m.records.Load()
-			note(w, "%s: %d s, %d records/s, %d errors", what, int(time.Since(began).Seconds()), n-last, m.errors.Load())
+			n := m.Records.Load()
+			Note(w, "%s: %d s, %d records/s, %d errors", what, int(time.Since(began).Seconds()), n-last, m.errors.Load())
 			last = n
 		}
 	}
@@ -154,41 +154,41 @@ func progress(ctx context.Context, w io.Writer, what string, m *meter) {
 // phases signals the phases of a workload to its workers: measuring is set after the warm-up, stop
 // at the end.
 type phases struct {
-	measuring, stop atomic.Bool
-	began           time.Time
+	Measuring, Stop atomic.Bool
+	Began           time.Time
 	pids            []int         // of the brokers
 	cpu, compiling  time.Duration // their CPU time during the measurement, without and of JIT compilers
 }
 
 // run runs the phases and returns the duration of the measurement.
 func (p *phases) run(ctx context.Context, warmup, duration time.Duration, enough func() bool) time.Duration {
-	wait(ctx, warmup, nil)
+	Wait(ctx, warmup, nil)
 	totalBefore, compilersBefore := CPUOf(p.pids)
-	p.began = time.Now()
-	p.measuring.Store(true)
-	wait(ctx, duration, enough)
-	p.measuring.Store(false)
-	elapsed := time.Since(p.began)
+	p.Began = time.Now()
+	p.Measuring.Store(true)
+	Wait(ctx, duration, enough)
+	p.Measuring.Store(false)
+	elapsed := time.Since(p.Began)
 	p.cpu, p.compiling = CPUSince(p.pids, totalBefore, compilersBefore)
-	p.stop.Store(true)
+	p.Stop.Store(true)
 	return elapsed
 }
 
-func wait(ctx context.Context, d time.Duration, enough func() bool) {
+func Wait(ctx context.Context, d time.Duration, enough func() bool) {
 	end := time.Now().Add(d)
 	for ctx.Err() == nil && time.Now().Before(end) && (enough == nil || !enough()) {
 		time.Sleep(min(time.Until(end), 10*time.Millisecond))
 	}
 }
 
-// note replaces the progress line of w, which may be nil.
-func note(w io.Writer, format string, args ...any) {
+// Note replaces the progress line of w, which may be nil.
+func Note(w io.Writer, format string, args ...any) {
 	if w != nil {
 		_, _ = fmt.Fprintf(w, "\r\x1b[K"+format, args...)
 	}
 }
 
-func sleep(ctx context.Context, d time.Duration) error {
+func Sleep(ctx context.Context, d time.Duration) error {
 	clock.Sleep(ctx, clock.System{}, d)
 	return ctx.Err()
 }
@@ -197,7 +197,7 @@ func sleep(ctx context.Context, d time.Duration) error {
 // virtual machines have used.
 func CPUOf(pids []int) (total, compilers time.Duration) {
 	for _, pid := range pids {
-		total += processCPU(pid)
+		total += ProcessCPU(pid)
 		threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", pid)) // the pattern is valid
 		for _, thread := range threads {
 			if name, cpu := readStat(thread); strings.HasSuffix(name, " CompilerThre") { // cut to 15 bytes
@@ -215,8 +215,8 @@ func CPUSince(pids []int, totalBefore, compilersBefore time.Duration) (work, com
 	return total - totalBefore - compiling, compiling
 }
 
-// processCPU returns the user and system CPU time of a process, or 0 if it is unknown.
-func processCPU(pid int) time.Duration {
+// ProcessCPU returns the user and system CPU time of a process, or 0 if it is unknown.
+func ProcessCPU(pid int) time.Duration {
 	_, cpu := readStat(fmt.Sprintf("/proc/%d/stat", pid))
 	return cpu
 }
@@ -240,8 +240,8 @@ func readStat(file string) (name string, cpu time.Duration) {
 	return stat[from+1 : to], time.Duration(user+system) * (time.Second / 100) // in ticks, 100 a second on Linux
 }
 
-// residentMB returns the resident set of a process in 10^6 bytes.
-func residentMB(pid int) float64 {
+// ResidentMB returns the resident set of a process in 10^6 bytes.
+func ResidentMB(pid int) float64 {
 	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	if err != nil {
 		return 0

@@ -35,7 +35,7 @@ func TestFollows(t *testing.T) {
 func TestFailedWorkerEndsTheLoad(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		failure := errors.New("failed")
-		_, err := drive(t.Context(), &Options{Connections: 1, Duration: unlimited}, "", 1, func(*worker) error { return failure })
+		_, err := Drive(t.Context(), &Options{Connections: 1, Duration: unlimited}, "", 1, func(*Worker) error { return failure })
 		if !errors.Is(err, failure) {
 			t.Error(err)
 		}

@@ -17,9 +17,10 @@ import (
 const (
 	DriverClient = "client"
 	DriverRaw    = "raw"
+	DriverJava   = "java" // Apache Kafka's ProducerPerformance, with batches of 16 KiB; see package lab
 )
 
-const defaultRecordBytes = 1024
+const DefaultRecordBytes = 1024
 
 // Options configure a workload. Check replaces zero values by defaults.
 type Options struct {
@@ -55,12 +56,12 @@ type Options struct {
 	Verify   bool // read back all acknowledged records
 
 	keys   bool  // add keys to records, for compacted topics
-	orders bool  // Produce with DriverRaw: send orders, each of which is different
-	drops  bool  // delete the topic afterwards, although it has a name
-	enough int64 // Produce with DriverRaw: stop after this number of records; 0 for never
+	Orders bool  // Produce with DriverRaw: send orders, each of which is different
+	Drops  bool  // delete the topic afterwards, although it has a name
+	Enough int64 // Produce with DriverRaw: stop after this number of records; 0 for never
 
-	pids []int       // of the brokers, for Report.BrokerCPU
-	tls  *tls.Config // of both drivers, instead of Security; nil for none
+	PIDs []int       // of the brokers, for Report.BrokerCPU
+	TLS  *tls.Config // of both drivers, instead of Security; nil for none
 
 	Progress io.Writer // nil for none
 }
@@ -70,15 +71,15 @@ func (o *Options) Check() error {
 	if len(o.Bootstrap) == 0 {
 		o.Bootstrap = []string{"127.0.0.1:9092"}
 	}
-	setDefault(&o.Partitions, 1)
-	setDefault(&o.Replicas, -1)
-	setDefault(&o.RecordBytes, defaultRecordBytes)
-	setDefault(&o.BatchSize, 1)
-	setDefault(&o.Connections, 1)
-	setDefault(&o.InFlight, 1)
-	setDefault(&o.FetchBytes, 1<<20)
-	setDefault(&o.Duration, 5*time.Second)
-	setDefault(&o.Driver, DriverClient)
+	SetDefault(&o.Partitions, 1)
+	SetDefault(&o.Replicas, -1)
+	SetDefault(&o.RecordBytes, DefaultRecordBytes)
+	SetDefault(&o.BatchSize, 1)
+	SetDefault(&o.Connections, 1)
+	SetDefault(&o.InFlight, 1)
+	SetDefault(&o.FetchBytes, 1<<20)
+	SetDefault(&o.Duration, 5*time.Second)
+	SetDefault(&o.Driver, DriverClient)
 	switch {
 	case o.Driver != DriverClient && o.Driver != DriverRaw:
 		return fmt.Errorf("driver %q: want client or raw", o.Driver)
@@ -102,17 +103,17 @@ func (o *Options) addSchemaID(value []byte) {
 	}
 }
 
-func setDefault[T comparable](v *T, def T) {
+func SetDefault[T comparable](v *T, def T) {
 	var zero T
 	if *v == zero {
 		*v = def
 	}
 }
 
-// connect returns a franz-go client of the brokers.
-func (o *Options) connect(opts ...kgo.Opt) (*kgo.Client, error) {
-	if o.tls != nil {
-		opts = append(opts, kgo.DialTLSConfig(o.tls))
+// Connect returns a franz-go client of the brokers.
+func (o *Options) Connect(opts ...kgo.Opt) (*kgo.Client, error) {
+	if o.TLS != nil {
+		opts = append(opts, kgo.DialTLSConfig(o.TLS))
 	}
 	return kgo.NewClient(slices.Concat([]kgo.Opt{kgo.SeedBrokers(o.Bootstrap...)}, o.Security, opts)...)
 }

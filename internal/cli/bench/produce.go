@@ -19,24 +19,24 @@ import (
 // Produce writes records to a topic. It reports rates and the latency of requests (raw) or records
 // (client).
 func Produce(ctx context.Context, o Options) (*Report, error) {
-	return onTopic(ctx, &o, produceTo)
+	return OnTopic(ctx, &o, ProduceTo)
 }
 
-func produceTo(ctx context.Context, o *Options, t *target) (r *Report, err error) {
-	var acked []ack
+func ProduceTo(ctx context.Context, o *Options, t *Target) (r *Report, err error) {
+	var acked []Ack
 	if o.Driver == DriverRaw {
-		r, acked, err = produceRaw(ctx, o, t)
+		r, acked, err = ProduceRaw(ctx, o, t)
 	} else {
-		r, acked, err = produceClient(ctx, o, t)
+		r, acked, err = ProduceClient(ctx, o, t)
 	}
 	if err != nil || !o.Verify || o.Acks == 0 {
 		return r, err
 	}
-	return r, verify(ctx, o, t, r, acked)
+	return r, Verify(ctx, o, t, r, acked)
 }
 
-// clientOptions returns the options of a producing franz-go client.
-func clientOptions(o *Options, topic string) []kgo.Opt {
+// ClientOptions returns the options of a producing franz-go client.
+func ClientOptions(o *Options, topic string) []kgo.Opt {
 	compression := map[record.Codec]kgo.CompressionCodec{
 		record.None: kgo.NoCompression(), record.Gzip: kgo.GzipCompression(), record.Snappy: kgo.SnappyCompression(),
 		record.LZ4: kgo.Lz4Compression(), record.Zstd: kgo.ZstdCompression(),
@@ -56,26 +56,26 @@ func clientOptions(o *Options, topic string) []kgo.Opt {
 }
 
 type clientProducer struct {
-	*worker
+	*Worker
 	histMu sync.Mutex // guards hist against the client's callbacks
 	acked  atomic.Int64
 }
 
-// produceClient runs o.Connections franz-go clients. If batch size and requests in flight are 1,
+// ProduceClient runs o.Connections franz-go clients. If batch size and requests in flight are 1,
 // each client waits for each acknowledgement; otherwise it sends as fast as its buffer allows.
-func produceClient(ctx context.Context, o *Options, t *target) (*Report, []ack, error) {
-	acked := make([]ack, o.Connections)
-	r, err := drive(ctx, o, "produce", 0, func(w *worker) error {
-		p := &clientProducer{worker: w}
-		err := p.run(ctx, o, t.name)
-		acked[w.index].records = p.acked.Load()
+func ProduceClient(ctx context.Context, o *Options, t *Target) (*Report, []Ack, error) {
+	acked := make([]Ack, o.Connections)
+	r, err := Drive(ctx, o, "produce", 0, func(w *Worker) error {
+		p := &clientProducer{Worker: w}
+		err := p.run(ctx, o, t.Name)
+		acked[w.Index].Records = p.acked.Load()
 		return err
 	})
 	return r, acked, err
 }
 
 func (w *clientProducer) run(ctx context.Context, o *Options, topic string) error {
-	client, err := o.connect(clientOptions(o, topic)...)
+	client, err := o.Connect(ClientOptions(o, topic)...)
 	if err != nil {
 		return fmt.Errorf("bench: %w", err)
 	}
@@ -83,16 +83,16 @@ func (w *clientProducer) run(ctx context.Context, o *Options, topic string) erro
 	// All records share a value: the client copies it.
 	value := make([]byte, o.RecordBytes)
 	for i := range value {
-		value[i] = " etaoinshrdlucmf"[(i*7+w.index*3+i/13)&15]
+		value[i] = " etaoinshrdlucmf"[(i*7+w.Index*3+i/13)&15]
 	}
 	o.addSchemaID(value)
 	var key []byte
 	if o.keys {
-		key = fmt.Appendf(nil, "connection %d", w.index)
+		key = fmt.Appendf(nil, "connection %d", w.Index)
 	}
 	sequential := o.BatchSize == 1 && o.InFlight == 1
 	pace := newPacer(o, 1)
-	for !w.phase.stop.Load() && ctx.Err() == nil {
+	for !w.Phase.Stop.Load() && ctx.Err() == nil {
 		pace.wait()
 		began := time.Now()
 		done := func(_ *kgo.Record, err error) { w.done(began, err, o) }
@@ -110,16 +110,16 @@ func (w *clientProducer) run(ctx context.Context, o *Options, topic string) erro
 
 func (w *clientProducer) done(began time.Time, err error, o *Options) {
 	if err != nil {
-		w.meter.fail(err)
+		w.Meter.Fail(err)
 		return
 	}
 	w.acked.Add(1)
-	if !w.phase.measuring.Load() {
+	if !w.Phase.Measuring.Load() {
 		return
 	}
-	w.meter.records.Add(1)
-	w.meter.bytes.Add(int64(o.RecordBytes))
-	if began.After(w.phase.began) {
+	w.Meter.Records.Add(1)
+	w.Meter.Bytes.Add(int64(o.RecordBytes))
+	if began.After(w.Phase.Began) {
 		w.histMu.Lock()
 		w.hist.Add(time.Since(began))
 		w.histMu.Unlock()
@@ -150,83 +150,83 @@ func (p *pacer) wait() {
 	}
 }
 
-// ack counts the acknowledged batches of one connection, including the warm-up. They all have the
+// Ack counts the acknowledged batches of one connection, including the warm-up. They all have the
 // same CRC.
-type ack struct {
+type Ack struct {
 	partition int32
 	crc       uint32
-	batches   int64
-	records   int64
+	Batches   int64
+	Records   int64
 }
 
 type rawProducer struct {
-	*worker
+	*Worker
 	o      *Options
 	topic  string
 	frame  []byte
 	turns  []int32 // partitions to write to in turn, all with the same leader
 	at     int     // position of the partition's number in frame
 	turn   int
-	ack    ack
+	ack    Ack
 	orders *orders // nil: the batch does not change
 }
 
-// produceRaw runs o.Connections sockets. Each sends its own batch to one partition or, if there are
+// ProduceRaw runs o.Connections sockets. Each sends its own batch to one partition or, if there are
 // more partitions than sockets, to its share of them in turn.
-func produceRaw(ctx context.Context, o *Options, t *target) (*Report, []ack, error) {
+func ProduceRaw(ctx context.Context, o *Options, t *Target) (*Report, []Ack, error) {
 	codecs := &record.Codecs{}
 	workers := make([]*rawProducer, o.Connections)
 	for i := range workers {
-		w := &rawProducer{o: o, topic: t.name}
+		w := &rawProducer{o: o, topic: t.Name}
 		batch, err := w.makeBatch(codecs, i)
 		if err != nil {
 			return nil, nil, err
 		}
 		p := int32(i) % int32(len(t.leaders))
-		w.frame, w.at = produceFrame(t.name, p, o.Acks, batch)
+		w.frame, w.at = ProduceFrame(t.Name, p, o.Acks, batch)
 		for q := p; int(q) < len(t.leaders); q += int32(o.Connections) {
 			if t.leaders[q] == t.leaders[p] {
 				w.turns = append(w.turns, q)
 			}
 		}
-		w.ack = ack{partition: p, crc: binary.BigEndian.Uint32(batch[17:])}
+		w.ack = Ack{partition: p, crc: binary.BigEndian.Uint32(batch[17:])}
 		workers[i] = w
 	}
-	acks := make([]ack, len(workers))
-	r, err := drive(ctx, o, "produce", o.enough, func(w *worker) error {
-		p := workers[w.index]
-		p.worker = w
+	acks := make([]Ack, len(workers))
+	r, err := Drive(ctx, o, "produce", o.Enough, func(w *Worker) error {
+		p := workers[w.Index]
+		p.Worker = w
 		err := p.run(ctx, t)
-		acks[w.index] = p.ack
+		acks[w.Index] = p.ack
 		return err
 	})
 	return r, acks, err
 }
 
-// ordersPerConnection is more than a connection sends.
-const ordersPerConnection = 1_000_000_000
+// OrdersPerConnection is more than a connection sends.
+const OrdersPerConnection = 1_000_000_000
 
-// makeBatch returns the batch of a connection.
+// MakeBatch returns the batch of a connection.
 func (w *rawProducer) makeBatch(codecs *record.Codecs, connection int) (batch []byte, err error) {
-	if !w.o.orders {
-		return makeBatch(w.o, codecs, uint64(connection)+uint64(time.Now().UnixNano()))
+	if !w.o.Orders {
+		return MakeBatch(w.o, codecs, uint64(connection)+uint64(time.Now().UnixNano()))
 	}
-	if w.orders, err = newOrders(w.o.BatchSize, uint64(connection)*ordersPerConnection, codecs); err != nil {
+	if w.orders, err = newOrders(w.o.BatchSize, uint64(connection)*OrdersPerConnection, codecs); err != nil {
 		return nil, err
 	}
 	return w.orders.batch, nil
 }
 
-func (w *rawProducer) run(ctx context.Context, t *target) error {
+func (w *rawProducer) run(ctx context.Context, t *Target) error {
 	conn, err := t.dial(ctx, w.ack.partition)
 	if err != nil {
 		return err
 	}
-	defer closeWith(ctx, conn)()
+	defer CloseWith(ctx, conn)()
 	in := bufio.NewReaderSize(conn, 4096)
 	var buf []byte
-	return w.exchange(conn, w.o.InFlight, newPacer(w.o, w.o.BatchSize), w.next, func(began time.Time) (err error) {
-		if buf, err = readFrame(in, buf); err == nil {
+	return w.Exchange(conn, w.o.InFlight, newPacer(w.o, w.o.BatchSize), w.next, func(began time.Time) (err error) {
+		if buf, err = ReadFrame(in, buf); err == nil {
 			w.answered(began, buf)
 		}
 		return err
@@ -247,13 +247,13 @@ func (w *rawProducer) next() []byte {
 
 func (w *rawProducer) answered(began time.Time, response []byte) {
 	if err := produceError(response, w.topic); err != nil {
-		w.meter.fail(err)
+		w.Meter.Fail(err)
 		return
 	}
-	w.ack.batches++
-	w.ack.records += int64(w.o.BatchSize)
-	if w.phase.measuring.Load() && !began.Before(w.phase.began) {
-		w.measure(began, w.o.BatchSize, len(w.frame))
+	w.ack.Batches++
+	w.ack.Records += int64(w.o.BatchSize)
+	if w.Phase.Measuring.Load() && !began.Before(w.Phase.Began) {
+		w.Measure(began, w.o.BatchSize, len(w.frame))
 	}
 }
 
@@ -268,9 +268,9 @@ type orders struct {
 }
 
 const (
-	orderDigits   = 12
-	customerFirst = 10_000 // so that all have as many digits
-	customerLast  = 99_999
+	OrderDigits   = 12
+	CustomerFirst = 10_000 // so that all have as many digits
+	CustomerLast  = 99_999
 )
 
 // newOrders returns a batch of orders, numbered from first.
@@ -285,7 +285,7 @@ func newOrders(count int, first uint64, codecs *record.Codecs) (*orders, error) 
 		v := fmt.Appendf(nil,
 			`{"order":"o-%0*d","customer":%d,"level":"%s","amount":%d.%02d,"region":"eu-%d",`+
 				`"host":"node-%d.example","message":"%s %s %s %s %s after %d ms"}`,
-			orderDigits, 0, customerFirst,
+			OrderDigits, 0, CustomerFirst,
 			levels[o.rng.IntN(len(levels))], o.rng.IntN(500), o.rng.IntN(100), o.rng.IntN(4),
 			o.rng.IntN(30), word(), word(), word(), word(), word(), o.rng.IntN(2000))
 		values = append(values, v)
@@ -302,7 +302,7 @@ func newOrders(count int, first uint64, codecs *record.Codecs) (*orders, error) 
 			at++
 		}
 		o.numbers = append(o.numbers, at+len(`{"order":"o-`))
-		o.customers = append(o.customers, at+len(`{"order":"o-","customer":`)+orderDigits)
+		o.customers = append(o.customers, at+len(`{"order":"o-","customer":`)+OrderDigits)
 		at += len(v)
 	}
 	return o, nil
@@ -311,8 +311,8 @@ func newOrders(count int, first uint64, codecs *record.Codecs) (*orders, error) 
 // renew writes the next orders into a copy of the batch.
 func (o *orders) renew(batch []byte) {
 	for i := range o.numbers {
-		putDigits(batch[o.numbers[i]:], orderDigits, o.next)
-		putDigits(batch[o.customers[i]:], 5, customerFirst+o.rng.Uint64N(customerLast-customerFirst+1))
+		putDigits(batch[o.numbers[i]:], OrderDigits, o.next)
+		putDigits(batch[o.customers[i]:], 5, CustomerFirst+o.rng.Uint64N(CustomerLast-CustomerFirst+1))
 		o.next++
 	}
 	now := uint64(time.Now().UnixMilli())

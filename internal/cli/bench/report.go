@@ -40,18 +40,18 @@ type Report struct {
 	Max               time.Duration `json:"max_ns"`
 	BrokerCPU         time.Duration `json:"broker_cpu_ns,omitempty"` // user and system time of the measurement
 
-	compiling time.Duration // CPU time of the brokers' JIT compilers, which BrokerCPU omits
+	Compiling time.Duration // CPU time of the brokers' JIT compilers, which BrokerCPU omits
 }
 
-func newReport(workload string, o *Options) *Report {
+func NewReport(workload string, o *Options) *Report {
 	return &Report{
 		Workload: workload, Driver: o.Driver, Acks: o.Acks, Connections: o.Connections, Partitions: o.Partitions,
 		RecordBytes: o.RecordBytes, BatchSize: o.BatchSize, Compression: o.Codec.String(),
 	}
 }
 
-// finish computes rates and quantiles.
-func (r *Report) finish(elapsed time.Duration, h *histogram.Histogram) {
+// Finish computes rates and quantiles.
+func (r *Report) Finish(elapsed time.Duration, h *histogram.Histogram) {
 	r.Elapsed = elapsed
 	s := elapsed.Seconds()
 	if s > 0 {
@@ -70,7 +70,7 @@ func (r *Report) WriteTable(w io.Writer) error {
 		r.Workload, r.Driver, r.Acks, r.Connections, r.Partitions, r.RecordBytes, r.BatchSize, r.Compression)
 	row("requests", "%d in %.1f s: %.0f/s", r.Requests, r.Elapsed.Seconds(), r.RequestsPerSecond)
 	row("records", "%d: %.0f/s, %.1f MB/s", r.Records, r.RecordsPerSecond, r.MBPerSecond)
-	row("latency", "p50 %s  p95 %s  p99 %s  p99.9 %s  max %s", short(r.P50), short(r.P95), short(r.P99), short(r.P999), short(r.Max))
+	row("latency", "p50 %s  p95 %s  p99 %s  p99.9 %s  max %s", Short(r.P50), Short(r.P95), Short(r.P99), Short(r.P999), Short(r.Max))
 	if r.Errors > 0 {
 		row("errors", "%d, first: %s", r.Errors, r.FirstError)
 	}
@@ -98,8 +98,8 @@ func (r *Report) WriteCSV(w io.Writer) error {
 	return c.WriteAll(rows)
 }
 
-// short formats a duration with about three digits.
-func short(d time.Duration) string {
+// Short formats a duration with about three digits.
+func Short(d time.Duration) string {
 	switch {
 	case d < time.Millisecond:
 		return fmt.Sprintf("%d µs", d.Microseconds())

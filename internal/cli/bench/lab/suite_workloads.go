@@ -1,4 +1,4 @@
-package bench
+package lab
 
 import (
 	"bufio"
@@ -23,6 +23,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"chronik/internal/base/vfs"
+	"chronik/internal/cli/bench"
 	"chronik/internal/cli/devcluster"
 )
 
@@ -35,58 +36,58 @@ var retention = map[string]string{
 
 // produceRetained produces to a log that has reached retention.bytes, with one raw connection. It
 // reads back the last half of that size, which retention does not delete meanwhile.
-func produceRetained(ctx context.Context, o *Options, t *target) (*Report, error) {
+func produceRetained(ctx context.Context, o *bench.Options, t *bench.Target) (*bench.Report, error) {
 	o.Records = retentionBytes * 5 / 4 / int64(o.RecordBytes)
-	if t.start[0] < o.Records {
-		if err := fill(ctx, o, t); err != nil {
+	if t.Start[0] < o.Records {
+		if err := bench.Fill(ctx, o, t); err != nil {
 			return nil, err
 		}
 	}
 	for began := time.Now(); ; {
-		starts, _, err := t.ranges(ctx)
+		starts, _, err := t.Ranges(ctx)
 		if err != nil {
 			return nil, err
 		}
 		if starts[0] > 0 {
 			break
 		}
-		if time.Since(began) > patience || sleep(ctx, 100*time.Millisecond) != nil {
+		if time.Since(began) > patience || bench.Sleep(ctx, 100*time.Millisecond) != nil {
 			return nil, errors.New("bench: retention deletes nothing; lower log.retention.check.interval.ms")
 		}
 	}
-	if err := t.locate(ctx); err != nil {
+	if err := t.Locate(ctx); err != nil {
 		return nil, err
 	}
-	r, acked, err := produceRaw(ctx, o, t)
+	r, acked, err := bench.ProduceRaw(ctx, o, t)
 	if err != nil || !o.Verify {
 		return r, err
 	}
 	batch := int64(o.BatchSize)
-	skipped := max(0, acked[0].batches-retentionBytes/2/(batch*int64(o.RecordBytes)))
-	t.start[0] += skipped * batch
-	acked[0].batches -= skipped
-	acked[0].records -= skipped * batch
-	return r, verify(ctx, o, t, r, acked)
+	skipped := max(0, acked[0].Batches-retentionBytes/2/(batch*int64(o.RecordBytes)))
+	t.Start[0] += skipped * batch
+	acked[0].Batches -= skipped
+	acked[0].Records -= skipped * batch
+	return r, bench.Verify(ctx, o, t, r, acked)
 }
 
 // produceWhole measures franz-go in bulk from its first record to its last acknowledgement. With
 // many partitions a request has up to 100 MB, and an interval would count only a few responses.
-func produceWhole(ctx context.Context, o *Options, t *target) (*Report, error) {
+func produceWhole(ctx context.Context, o *bench.Options, t *bench.Target) (*bench.Report, error) {
 	o.Warmup, o.Duration = 0, o.Warmup+o.Duration
-	totalBefore, compilersBefore := CPUOf(o.pids)
+	totalBefore, compilersBefore := bench.CPUOf(o.PIDs)
 	began := time.Now()
-	r, acked, err := produceClient(ctx, o, t)
+	r, acked, err := bench.ProduceClient(ctx, o, t)
 	if err != nil {
 		return nil, err
 	}
 	r.Elapsed = time.Since(began)
-	r.BrokerCPU, r.compiling = CPUSince(o.pids, totalBefore, compilersBefore)
-	r.Records = acked[0].records
+	r.BrokerCPU, r.Compiling = bench.CPUSince(o.PIDs, totalBefore, compilersBefore)
+	r.Records = acked[0].Records
 	r.Bytes, r.RecordsPerSecond = r.Records*int64(o.RecordBytes), float64(r.Records)/r.Elapsed.Seconds()
 	if !o.Verify {
 		return r, nil
 	}
-	return r, verify(ctx, o, t, r, acked)
+	return r, bench.Verify(ctx, o, t, r, acked)
 }
 
 // patience limits the wait for the conditions of a workload.
@@ -96,12 +97,12 @@ const groupMembers = 4
 
 // produceToGroup produces while a consumer group reads the topic. Only as many records count as the
 // group has read, so that a broker gains nothing by starving consumers.
-func produceToGroup(ctx context.Context, o *Options, t *target) (*Report, error) {
-	group := fmt.Sprintf("%s-%08x", t.name, rand.Uint32()) // without the offsets of the last round
+func produceToGroup(ctx context.Context, o *bench.Options, t *bench.Target) (*bench.Report, error) {
+	group := fmt.Sprintf("%s-%08x", t.Name, rand.Uint32()) // without the offsets of the last round
 	var members []*kgo.Client
 	for range groupMembers {
 		// With an eager balancer, a stable group has all its assignments.
-		client, err := o.connect(kgo.ConsumerGroup(group), kgo.ConsumeTopics(t.name),
+		client, err := o.Connect(kgo.ConsumerGroup(group), kgo.ConsumeTopics(t.Name),
 			kgo.ConsumeResetOffset(kgo.NewOffset().AtEnd()), kgo.Balancers(kgo.RangeBalancer()),
 			kgo.AutoCommitInterval(time.Second), kgo.HeartbeatInterval(250*time.Millisecond))
 		if err != nil {
@@ -111,22 +112,22 @@ func produceToGroup(ctx context.Context, o *Options, t *target) (*Report, error)
 		members = append(members, client)
 	}
 	for began := time.Now(); ; {
-		groups, err := t.admin.DescribeGroups(ctx, group)
+		groups, err := t.Admin.DescribeGroups(ctx, group)
 		if g := groups[group]; g.State == "Stable" && len(g.Members) == groupMembers {
 			break
 		}
-		if time.Since(began) > patience || sleep(ctx, 100*time.Millisecond) != nil {
+		if time.Since(began) > patience || bench.Sleep(ctx, 100*time.Millisecond) != nil {
 			return nil, errors.Join(fmt.Errorf("bench: group %s does not become stable", group), err)
 		}
 	}
-	var read *Report
+	var read *bench.Report
 	var failed error
 	var consuming sync.WaitGroup
 	consuming.Go(func() {
-		same := &Options{Connections: groupMembers, Warmup: o.Warmup, Duration: o.Duration} // phases as the producers
-		read, failed = drive(ctx, same, "consume", 0, func(w *worker) error { return poll(ctx, members[w.index], w) })
+		same := &bench.Options{Connections: groupMembers, Warmup: o.Warmup, Duration: o.Duration} // phases as the producers
+		read, failed = bench.Drive(ctx, same, "consume", 0, func(w *bench.Worker) error { return poll(ctx, members[w.Index], w) })
 	})
-	r, err := produceTo(ctx, o, t)
+	r, err := bench.ProduceTo(ctx, o, t)
 	consuming.Wait()
 	if err := errors.Join(err, failed); err != nil {
 		return nil, err
@@ -137,16 +138,16 @@ func produceToGroup(ctx context.Context, o *Options, t *target) (*Report, error)
 }
 
 // poll counts the records that a member of a group receives.
-func poll(ctx context.Context, member *kgo.Client, w *worker) error {
-	for !w.phase.stop.Load() && ctx.Err() == nil {
+func poll(ctx context.Context, member *kgo.Client, w *bench.Worker) error {
+	for !w.Phase.Stop.Load() && ctx.Err() == nil {
 		limited, cancel := context.WithTimeout(ctx, 100*time.Millisecond)
 		fetches := member.PollFetches(limited)
 		cancel()
 		if err := fetches.Err(); err != nil && !errors.Is(err, context.DeadlineExceeded) {
 			return fmt.Errorf("bench: consume in a group: %w", err)
 		}
-		if w.phase.measuring.Load() {
-			w.meter.records.Add(int64(fetches.NumRecords()))
+		if w.Phase.Measuring.Load() {
+			w.Meter.Records.Add(int64(fetches.NumRecords()))
 		}
 	}
 	return nil
@@ -154,33 +155,33 @@ func poll(ctx context.Context, member *kgo.Client, w *worker) error {
 
 // besideReader returns a trial that produces while another connection reads chronik's backlog again
 // and again. Unless dir is "", each pass reads from the disk.
-func (s *suite) besideReader(producers Options, dir string) trial {
-	return func(ctx context.Context) (_ *Report, err error) {
+func (s *suite) besideReader(producers bench.Options, dir string) trial {
+	return func(ctx context.Context) (_ *bench.Report, err error) {
 		o := s.options(&s.chronik, bulk)
 		o.Warmup, o.Duration, o.Records = 0, time.Hour, backlogRecords
 		if o.Topic, err = s.backlog(ctx, &s.chronik); err != nil {
 			return nil, err
 		}
-		return onTopic(ctx, &o, func(ctx context.Context, o *Options, t *target) (*Report, error) {
+		return bench.OnTopic(ctx, &o, func(ctx context.Context, o *bench.Options, t *bench.Target) (*bench.Report, error) {
 			syscall.Sync() // dirty pages stay in the cache
 			reading, cancel := context.WithCancel(ctx)
 			done := make(chan error, 1)
 			go func() { done <- readAgain(reading, o, t, dir) }()
-			r, err := Produce(ctx, producers)
+			r, err := bench.Produce(ctx, producers)
 			cancel()
 			return r, errors.Join(err, <-done)
 		})
 	}
 }
 
-func readAgain(ctx context.Context, o *Options, t *target, dir string) error {
+func readAgain(ctx context.Context, o *bench.Options, t *bench.Target, dir string) error {
 	for {
 		if dir != "" {
 			if err := evict(dir, t); err != nil {
-				return fmt.Errorf("bench: drop %s from the page cache: %w", t.name, err)
+				return fmt.Errorf("bench: drop %s from the page cache: %w", t.Name, err)
 			}
 		}
-		if _, err := consumeRaw(ctx, o, t); ctx.Err() != nil {
+		if _, err := bench.ConsumeRaw(ctx, o, t); ctx.Err() != nil {
 			return nil
 		} else if err != nil {
 			return err
@@ -189,7 +190,7 @@ func readAgain(ctx context.Context, o *Options, t *target, dir string) error {
 }
 
 // evict drops the files of a topic from the page cache. dir contains the data of chronik's nodes.
-func evict(dir string, t *target) error {
+func evict(dir string, t *bench.Target) error {
 	var dropped int64
 	for _, name := range filesOf(dir, t) {
 		f, err := vfs.OS{}.Open(name)
@@ -212,14 +213,14 @@ func evict(dir string, t *target) error {
 
 // newTopic creates a topic that lasts until the end of the row. Each partition gets a batch, so
 // that its files exist and its followers have begun to fetch.
-func (s *suite) newTopic(ctx context.Context, p *product, o Options) (string, error) {
+func (s *suite) newTopic(ctx context.Context, p *product, o bench.Options) (string, error) {
 	o.KeepTopic, o.BatchSize, o.Records = true, 2, 1
-	t, err := prepare(ctx, &o)
+	t, err := bench.Prepare(ctx, &o)
 	if err != nil {
 		return "", err
 	}
 	p.topics = append(p.topics, t)
-	return t.name, errors.Join(fill(ctx, &o, t), t.close(ctx))
+	return t.Name, errors.Join(bench.Fill(ctx, &o, t), t.Close(ctx))
 }
 
 // deleteTopics deletes the topics of newTopic and waits until the disk has freed their files.
@@ -230,12 +231,12 @@ func (s *suite) deleteTopics(ctx context.Context, p *product) error {
 	o := s.options(p, single)
 	for _, t := range p.topics {
 		links := linkSegments(p.dir, t)
-		client, err := o.connect()
+		client, err := o.Connect()
 		if err != nil {
 			return err
 		}
-		t.client, t.admin, t.drop = client, kadm.NewClient(client), true
-		if err := t.close(context.WithoutCancel(ctx)); err != nil {
+		t.Client, t.Admin, t.Drop = client, kadm.NewClient(client), true
+		if err := t.Close(context.WithoutCancel(ctx)); err != nil {
 			return err
 		}
 		if err := removeLinks(ctx, links); err != nil {
@@ -248,7 +249,7 @@ func (s *suite) deleteTopics(ctx context.Context, p *product) error {
 
 // linkSegments gives the large files of a topic in dir a second name. chronik frees a deleted file
 // slowly, to spare producers, unless the file has another name. No producer runs between rounds.
-func linkSegments(dir string, t *target) (links []string) {
+func linkSegments(dir string, t *bench.Target) (links []string) {
 	for i, name := range filesOf(dir, t) {
 		if info, err := os.Stat(name); err != nil || info.Size() < 1<<20 {
 			continue
@@ -267,8 +268,8 @@ func removeLinks(ctx context.Context, links []string) (err error) {
 		var stat syscall.Stat_t
 		return syscall.Stat(link, &stat) == nil && stat.Nlink > 1
 	}
-	wait(ctx, patience, func() bool { return !slices.ContainsFunc(links, named) })
-	wait(ctx, 50*time.Millisecond, func() bool { return len(links) == 0 })
+	bench.Wait(ctx, patience, func() bool { return !slices.ContainsFunc(links, named) })
+	bench.Wait(ctx, 50*time.Millisecond, func() bool { return len(links) == 0 })
 	for _, link := range links {
 		err = errors.Join(err, os.Remove(link))
 	}
@@ -276,8 +277,8 @@ func removeLinks(ctx context.Context, links []string) (err error) {
 }
 
 // filesOf returns the files of a topic in dir, which contains the data of chronik's nodes or is "".
-func filesOf(dir string, t *target) (names []string) {
-	id := fmt.Sprintf("%x", t.id[:])
+func filesOf(dir string, t *bench.Target) (names []string) {
+	id := fmt.Sprintf("%x", t.ID[:])
 	_ = filepath.WalkDir(dir, func(name string, entry fs.DirEntry, err error) error { // files may vanish
 		if err == nil && !entry.IsDir() && strings.Contains(name, id) {
 			names = append(names, name)
@@ -298,12 +299,12 @@ func (s *suite) settle(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		total, compilers := CPUOf(pids)
+		total, compilers := bench.CPUOf(pids)
 		if free < freeBefore+1<<20 && total-compilers-cpuBefore < settleStep/2 {
 			break
 		}
 		freeBefore, cpuBefore = free, total-compilers
-		if err := sleep(ctx, settleStep); err != nil {
+		if err := bench.Sleep(ctx, settleStep); err != nil {
 			return err
 		}
 	}
@@ -342,7 +343,7 @@ type javaProducer struct {
 	acked  int64
 }
 
-func (j *javaProducer) start(ctx context.Context, o *Options, topic string) error {
+func (j *javaProducer) start(ctx context.Context, o *bench.Options, topic string) error {
 	cmd := exec.CommandContext(ctx, "java", "-cp", filepath.Join(j.jars, "*"),
 		"org.apache.kafka.tools.ProducerPerformance", "--bootstrap-server", strings.Join(o.Bootstrap, ","),
 		"--topic", topic, "--record-size", strconv.Itoa(o.RecordBytes), "--num-records", "1000000000",
@@ -373,23 +374,23 @@ func (j *javaProducer) next() (records int64) {
 }
 
 // produce measures one round.
-func (j *javaProducer) produce(ctx context.Context, o *Options, t *target) (*Report, error) {
+func (j *javaProducer) produce(ctx context.Context, o *bench.Options, t *bench.Target) (*bench.Report, error) {
 	if j.cmd == nil {
 		o.Warmup = javaWarmup
-		if err := j.start(ctx, o, t.name); err != nil {
+		if err := j.start(ctx, o, t.Name); err != nil {
 			return nil, err
 		}
 	}
 	_ = j.cmd.Process.Signal(syscall.SIGCONT) // next notices if it has ended
-	r, err := drive(ctx, o, "produce", 0, func(w *worker) error {
-		for !w.phase.stop.Load() {
+	r, err := bench.Drive(ctx, o, "produce", 0, func(w *bench.Worker) error {
+		for !w.Phase.Stop.Load() {
 			records := j.next()
 			if records == 0 {
 				return errors.New("it has ended")
 			}
-			if w.phase.measuring.Load() {
-				w.meter.records.Add(records)
-				w.meter.bytes.Add(records * int64(o.RecordBytes))
+			if w.Phase.Measuring.Load() {
+				w.Meter.Records.Add(records)
+				w.Meter.Bytes.Add(records * int64(o.RecordBytes))
 			}
 		}
 		return nil
@@ -401,7 +402,7 @@ func (j *javaProducer) produce(ctx context.Context, o *Options, t *target) (*Rep
 	if !o.Verify {
 		return r, nil
 	}
-	return r, verify(ctx, o, t, r, []ack{{records: j.acked}})
+	return r, bench.Verify(ctx, o, t, r, []bench.Ack{{Records: j.acked}})
 }
 
 func (j *javaProducer) stop() {

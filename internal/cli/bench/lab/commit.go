@@ -1,4 +1,4 @@
-package bench
+package lab
 
 import (
 	"bufio"
@@ -13,6 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/cli/bench"
 )
 
 // commitVersion is the last version of OffsetCommit without flexible encoding, so that a frame can
@@ -23,33 +25,33 @@ const commitVersion = 7
 // as consumers that are not members. It reports rates and the latency of requests. A request
 // commits o.BatchSize partitions, each of which counts as a record. At the end, Commit verifies
 // that each group has the last acknowledged offsets.
-func Commit(ctx context.Context, o Options) (*Report, error) {
+func Commit(ctx context.Context, o bench.Options) (*bench.Report, error) {
 	o.Partitions = max(o.Partitions, int32(o.BatchSize))
-	return onTopic(ctx, &o, commitTo)
+	return bench.OnTopic(ctx, &o, commitTo)
 }
 
-func commitTo(ctx context.Context, o *Options, t *target) (*Report, error) {
-	setDefault(&o.Groups, o.Connections)
-	o.Driver, o.RecordBytes = DriverRaw, 0
+func commitTo(ctx context.Context, o *bench.Options, t *bench.Target) (*bench.Report, error) {
+	bench.SetDefault(&o.Groups, o.Connections)
+	o.Driver, o.RecordBytes = bench.DriverRaw, 0
 	groups := make([]string, o.Groups)
 	for i := range groups {
-		groups[i] = fmt.Sprintf("%s-%d", t.name, i)
+		groups[i] = fmt.Sprintf("%s-%d", t.Name, i)
 	}
-	coordinators, err := coordinatorsOf(ctx, t.admin, groups)
+	coordinators, err := coordinatorsOf(ctx, t.Admin, groups)
 	if err != nil {
 		return nil, err
 	}
 	workers := make([]*committer, o.Connections)
 	for i := range workers {
 		addr := coordinators[groups[i%len(groups)]]
-		workers[i] = &committer{o: o, topic: t.name, addr: addr}
+		workers[i] = &committer{o: o, topic: t.Name, addr: addr}
 		// Connections of one group commit distinct offsets.
 		workers[i].next = int64(i/len(groups)) << 40
 	}
 	spreadGroups(workers, groups, coordinators)
-	r, err := drive(ctx, o, "commit", 0, func(w *worker) error {
-		workers[w.index].worker = w
-		return workers[w.index].run(ctx)
+	r, err := bench.Drive(ctx, o, "commit", 0, func(w *bench.Worker) error {
+		workers[w.Index].Worker = w
+		return workers[w.Index].run(ctx)
 	})
 	if err != nil || !o.Verify {
 		return r, err
@@ -92,7 +94,7 @@ func coordinatorsOf(ctx context.Context, admin *kadm.Client, groups []string) (m
 		if last == nil && len(addrs) == len(groups) {
 			return addrs, nil
 		}
-		if err := sleep(ctx, 50*time.Millisecond); err != nil {
+		if err := bench.Sleep(ctx, 50*time.Millisecond); err != nil {
 			return nil, err
 		}
 	}
@@ -101,8 +103,8 @@ func coordinatorsOf(ctx context.Context, admin *kadm.Client, groups []string) (m
 
 // committer sends commits over one connection, each with the next offset, for its groups in turn.
 type committer struct {
-	*worker
-	o      *Options
+	*bench.Worker
+	o      *bench.Options
 	topic  string
 	addr   string
 	groups []committing
@@ -126,13 +128,13 @@ func (w *committer) take(group string) {
 // commitFrame returns an OffsetCommit request for partitions 0 to n-1. The first offset is at
 // position at, the others follow every step bytes.
 func commitFrame(group, topic string, n int) (frame []byte, at, step int) {
-	f := header(int16(kmsg.OffsetCommit), commitVersion)
-	f = appendString(f, group)
+	f := bench.Header(int16(kmsg.OffsetCommit), commitVersion)
+	f = bench.AppendString(f, group)
 	f = binary.BigEndian.AppendUint32(f, 0xffffffff) // no generation
-	f = appendString(f, "")                          // no member
+	f = bench.AppendString(f, "")                    // no member
 	f = append(f, 0xff, 0xff)                        // no instance
 	f = binary.BigEndian.AppendUint32(f, 1)
-	f = appendString(f, topic)
+	f = bench.AppendString(f, topic)
 	f = binary.BigEndian.AppendUint32(f, uint32(n))
 	at = len(f) + 4
 	for p := range n {
@@ -141,7 +143,7 @@ func commitFrame(group, topic string, n int) (frame []byte, at, step int) {
 		f = binary.BigEndian.AppendUint32(f, 0xffffffff) // no leader epoch
 		f = append(f, 0, 0)                              // no metadata
 	}
-	return sized(f), at, 18
+	return bench.Sized(f), at, 18
 }
 
 // commitError returns the first error in an OffsetCommit response for one topic.
@@ -168,10 +170,10 @@ func (w *committer) run(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("bench: connect to the coordinator at %s: %w", w.addr, err)
 	}
-	defer closeWith(ctx, conn)()
+	defer bench.CloseWith(ctx, conn)()
 	in := bufio.NewReaderSize(conn, 4096)
 	var buf []byte
-	for turn := 0; !w.phase.stop.Load(); turn++ {
+	for turn := 0; !w.Phase.Stop.Load(); turn++ {
 		g := &w.groups[turn%len(w.groups)]
 		w.next++
 		for p := range w.o.BatchSize {
@@ -181,7 +183,7 @@ func (w *committer) run(ctx context.Context) error {
 		if _, err := conn.Write(g.frame); err != nil {
 			return fmt.Errorf("bench: write to %s: %w", w.addr, err)
 		}
-		if buf, err = readFrame(in, buf); err != nil {
+		if buf, err = bench.ReadFrame(in, buf); err != nil {
 			return fmt.Errorf("bench: read from %s: %w", w.addr, err)
 		}
 		w.answered(g, began, buf)
@@ -191,23 +193,23 @@ func (w *committer) run(ctx context.Context) error {
 
 func (w *committer) answered(g *committing, began time.Time, response []byte) {
 	if err := commitError(response, w.topic); err != nil {
-		if w.phase.measuring.Load() || !kerr.IsRetriable(err) {
-			w.meter.fail(err)
+		if w.Phase.Measuring.Load() || !kerr.IsRetriable(err) {
+			w.Meter.Fail(err)
 		} else {
 			time.Sleep(time.Millisecond) // the coordinator is loading
 		}
 		return
 	}
 	g.acked = w.next
-	if w.phase.measuring.Load() && !began.Before(w.phase.began) {
-		w.measure(began, w.o.BatchSize, len(g.frame))
+	if w.Phase.Measuring.Load() && !began.Before(w.Phase.Began) {
+		w.Measure(began, w.o.BatchSize, len(g.frame))
 	}
 }
 
 // verifyCommits checks that each partition of a group has the last acknowledged offset of one of
 // the group's connections. If a commit failed, any offset is accepted, because the commit may have
 // taken effect.
-func verifyCommits(ctx context.Context, o *Options, t *target, workers []*committer, r *Report) error {
+func verifyCommits(ctx context.Context, o *bench.Options, t *bench.Target, workers []*committer, r *bench.Report) error {
 	byGroup := map[string][]int64{}
 	for _, w := range workers {
 		for i := range w.groups {
@@ -217,14 +219,14 @@ func verifyCommits(ctx context.Context, o *Options, t *target, workers []*commit
 		}
 	}
 	for group, acked := range byGroup {
-		offsets, err := t.admin.FetchOffsets(ctx, group)
+		offsets, err := t.Admin.FetchOffsets(ctx, group)
 		if err != nil {
 			return fmt.Errorf("bench: offsets of group %s: %w", group, err)
 		}
 		for p := range o.BatchSize {
-			have, ok := offsets.Lookup(t.name, int32(p))
+			have, ok := offsets.Lookup(t.Name, int32(p))
 			if !ok || !slices.Contains(acked, have.At) && r.Errors == 0 {
-				return fmt.Errorf("bench: group %s has offset %d of %s/%d, which is not the last acknowledged one of any connection", group, have.At, t.name, p)
+				return fmt.Errorf("bench: group %s has offset %d of %s/%d, which is not the last acknowledged one of any connection", group, have.At, t.Name, p)
 			}
 		}
 	}

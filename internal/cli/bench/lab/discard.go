@@ -1,4 +1,4 @@
-package bench
+package lab
 
 import (
 	"bufio"
@@ -11,6 +11,8 @@ import (
 	"sync/atomic"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/cli/bench"
 )
 
 // Discard is a broker that acknowledges records without storing them, to measure the maximum rate
@@ -33,7 +35,7 @@ func (d *Discard) Listen(addr string) (net.Addr, error) {
 	}
 	bound := l.Addr().(*net.TCPAddr)
 	d.listener, d.host, d.port = l, bound.IP.String(), int32(bound.Port)
-	setDefault(&d.Partitions, 1)
+	bench.SetDefault(&d.Partitions, 1)
 	return l.Addr(), nil
 }
 
@@ -51,7 +53,7 @@ func (d *Discard) Serve(ctx context.Context) error {
 			return fmt.Errorf("bench discard: %w", err)
 		}
 		d.conns.Go(func() {
-			defer closeWith(ctx, conn)()
+			defer bench.CloseWith(ctx, conn)()
 			_ = d.serve(conn) // the client notices that the connection closed
 		})
 	}
@@ -65,7 +67,7 @@ func (d *Discard) serve(conn net.Conn) error {
 	var buf, out []byte
 	for {
 		var err error
-		if buf, err = readFrame(in, buf); err != nil {
+		if buf, err = bench.ReadFrame(in, buf); err != nil {
 			return err
 		}
 		if len(buf) < 10 {

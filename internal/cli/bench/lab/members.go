@@ -1,4 +1,4 @@
-package bench
+package lab
 
 import (
 	"bufio"
@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/chans"
+	"chronik/internal/cli/bench"
 )
 
 // MembersOptions configure Members.
@@ -39,22 +40,22 @@ type MembersReport struct {
 // Members joins many members to one classic group at once, then another one, which then leaves. It
 // measures how long each step takes until all members have distinct assignments in one generation.
 func Members(ctx context.Context, o MembersOptions) (*MembersReport, error) {
-	setDefault(&o.Members, 1000)
-	setDefault(&o.Heartbeat, 3*time.Second)
-	setDefault(&o.Session, 45*time.Second)
-	setDefault(&o.Patience, time.Minute)
-	return onTopic(ctx, &Options{Bootstrap: o.Bootstrap}, func(ctx context.Context, _ *Options, t *target) (*MembersReport, error) {
+	bench.SetDefault(&o.Members, 1000)
+	bench.SetDefault(&o.Heartbeat, 3*time.Second)
+	bench.SetDefault(&o.Session, 45*time.Second)
+	bench.SetDefault(&o.Patience, time.Minute)
+	return bench.OnTopic(ctx, &bench.Options{Bootstrap: o.Bootstrap}, func(ctx context.Context, _ *bench.Options, t *bench.Target) (*MembersReport, error) {
 		return fillGroup(ctx, &o, t)
 	})
 }
 
-func fillGroup(ctx context.Context, o *MembersOptions, t *target) (*MembersReport, error) {
-	coordinators, err := coordinatorsOf(ctx, t.admin, []string{t.name})
+func fillGroup(ctx context.Context, o *MembersOptions, t *bench.Target) (*MembersReport, error) {
+	coordinators, err := coordinatorsOf(ctx, t.Admin, []string{t.Name})
 	if err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithCancel(ctx)
-	g := &memberGroup{o: o, group: t.name, topic: t.name, addr: coordinators[t.name], changed: make(chan struct{}, 1), leave: make(chan struct{})}
+	g := &memberGroup{o: o, group: t.Name, topic: t.Name, addr: coordinators[t.Name], changed: make(chan struct{}, 1), leave: make(chan struct{})}
 	g.mu.places = map[int]place{}
 	defer func() {
 		cancel()
@@ -74,7 +75,7 @@ func fillGroup(ctx context.Context, o *MembersOptions, t *target) (*MembersRepor
 		{"one more joins", func() time.Time { g.start(ctx, o.Members); return time.Now() }, o.Members + 1, &r.Late},
 		{"one leaves", func() time.Time { now := time.Now(); close(g.leave); return now }, o.Members, &r.Leave},
 	} {
-		note(o.Progress, "group of %d: %s", o.Members, step.name)
+		bench.Note(o.Progress, "group of %d: %s", o.Members, step.name)
 		began := step.began()
 		if err := g.await(ctx, step.members, r.Generations+1); err != nil {
 			return r, fmt.Errorf("bench members, %s: %w", step.name, err)
@@ -96,7 +97,7 @@ func fillGroup(ctx context.Context, o *MembersOptions, t *target) (*MembersRepor
 // WriteTable prints the report as text.
 func (r *MembersReport) WriteTable(w io.Writer) error {
 	_, err := fmt.Fprintf(w, "%d members, all stable: %s after the last of them joined, %s after one more joined, %s after one left; %d generations; %s\n",
-		r.Members, short(r.Storm), short(r.Late), short(r.Leave), r.Generations, r.Verified)
+		r.Members, bench.Short(r.Storm), bench.Short(r.Late), bench.Short(r.Leave), r.Generations, r.Verified)
 	return err
 }
 
@@ -214,7 +215,7 @@ func (m *groupMember) run(ctx context.Context) error {
 		return err
 	}
 	m.conn, m.in = conn, bufio.NewReaderSize(conn, 512)
-	defer closeWith(ctx, conn)()
+	defer bench.CloseWith(ctx, conn)()
 	first := true
 	for {
 		join, err := m.join(first)
@@ -344,5 +345,5 @@ func (m *groupMember) depart() error {
 
 // call sends a request and reads the response.
 func (m *groupMember) call(req kmsg.Request, resp kmsg.Response) error {
-	return call(m.conn, m.in, memberVersions[req.Key()], req, resp)
+	return bench.Call(m.conn, m.in, memberVersions[req.Key()], req, resp)
 }

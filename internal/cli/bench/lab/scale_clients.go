@@ -1,4 +1,4 @@
-package bench
+package lab
 
 import (
 	"bufio"
@@ -13,6 +13,7 @@ import (
 
 	"chronik/internal/base/histogram"
 	"chronik/internal/base/record"
+	"chronik/internal/cli/bench"
 )
 
 // crowd is many connections to one node.
@@ -28,12 +29,12 @@ func scaleConnections(ctx context.Context, o *ScaleOptions) ([][3]string, error)
 		return nil, err
 	}
 	defer t.close()
-	load := Options{Bootstrap: t.bootstrap(), Topic: "crowd", Partitions: 16, Replicas: 1, KeepTopic: true}
-	topic, err := prepare(ctx, &load)
+	load := bench.Options{Bootstrap: t.bootstrap(), Topic: "crowd", Partitions: 16, Replicas: 1, KeepTopic: true}
+	topic, err := bench.Prepare(ctx, &load)
 	if err != nil {
 		return nil, err
 	}
-	defer topic.admin.Close()
+	defer topic.Admin.Close()
 	empty, err := t.idle(ctx, 2*time.Second)
 	if err != nil {
 		return nil, err
@@ -49,28 +50,28 @@ func scaleConnections(ctx context.Context, o *ScaleOptions) ([][3]string, error)
 		return nil, err
 	}
 	o.profile(ctx, t, "heap?gc=1", "connections-heap.pb.gz")
-	batch, err := makeBatch(&Options{RecordBytes: 100, BatchSize: 1}, &record.Codecs{}, 1)
+	batch, err := bench.MakeBatch(&bench.Options{RecordBytes: 100, BatchSize: 1}, &record.Codecs{}, 1)
 	if err != nil {
 		return nil, err
 	}
 	produce := func(partition int32) []byte {
-		frame, _ := produceFrame(topic.name, partition, -1, batch)
+		frame, _ := bench.ProduceFrame(topic.Name, partition, -1, batch)
 		return frame
 	}
-	fetch := func(partition int32) []byte { return waitingFetch(topic.name, partition, 5*time.Second) }
+	fetch := func(partition int32) []byte { return waitingFetch(topic.Name, partition, 5*time.Second) }
 	for _, work := range []struct {
 		name  string
 		frame func(int32) []byte
 		every time.Duration
 	}{{"each waits for records, for 5 s at a time", fetch, 0}, {"each produces a record every 5 s", produce, 5 * time.Second}} {
-		before := processCPU(t.running[0].Pid())
+		before := bench.ProcessCPU(t.running[0].Pid())
 		h, elapsed, err := c.work(ctx, work.frame, work.every, 15*time.Second)
 		if err != nil {
 			return nil, err
 		}
-		cores := (processCPU(t.running[0].Pid()) - before).Seconds() / elapsed.Seconds()
+		cores := (bench.ProcessCPU(t.running[0].Pid()) - before).Seconds() / elapsed.Seconds()
 		rows = append(rows, [3]string{work.name, fmt.Sprintf("%.0f/s, p50 %s, p99 %s; %.0f%% of a core, %.0f MB RSS", float64(h.Count())/elapsed.Seconds(),
-			short(h.Quantile(.5)), short(h.Quantile(.99)), 100*cores, residentMB(t.running[0].Pid())), ""})
+			bench.Short(h.Quantile(.5)), bench.Short(h.Quantile(.99)), 100*cores, bench.ResidentMB(t.running[0].Pid())), ""})
 	}
 	_, err = o.crowded(ctx, t, last, &rows, "idle again")
 	o.profile(ctx, t, "heap?gc=1", "worked-heap.pb.gz")
@@ -91,7 +92,7 @@ func (o *ScaleOptions) crowded(ctx context.Context, t *trio, before idle, rows *
 // gather opens the connections, and sends a request on each.
 func gather(ctx context.Context, addr string, count int) (*crowd, error) {
 	c := &crowd{}
-	ask := sized(header(18, 0)) // ApiVersions
+	ask := bench.Sized(bench.Header(18, 0)) // ApiVersions
 	for range count {
 		conn, err := (&net.Dialer{}).DialContext(ctx, "tcp", addr)
 		if err != nil {
@@ -101,7 +102,7 @@ func gather(ctx context.Context, addr string, count int) (*crowd, error) {
 		if _, err := conn.Write(ask); err != nil {
 			return c, err
 		}
-		if _, err := readFrame(bufio.NewReaderSize(conn, 16), nil); err != nil {
+		if _, err := bench.ReadFrame(bufio.NewReaderSize(conn, 16), nil); err != nil {
 			return c, fmt.Errorf("connection %d: %w", len(c.conns), err)
 		}
 	}
@@ -117,7 +118,7 @@ func (c *crowd) close() {
 // waitingFetch returns a request that waits up to the given time for records from the end of a
 // partition.
 func waitingFetch(topic string, partition int32, wait time.Duration) []byte {
-	frame, setOffset := fetchFrame(topic, partition, 1<<20)
+	frame, setOffset := bench.FetchFrame(topic, partition, 1<<20)
 	setOffset(0)
 	binary.BigEndian.PutUint32(frame[4+10+4:], uint32(wait.Milliseconds()))
 	return frame
@@ -144,7 +145,7 @@ func (c *crowd) work(ctx context.Context, frame func(partition int32) []byte, ev
 				if _, errs[i] = conn.Write(request); errs[i] != nil {
 					return
 				}
-				if buf, errs[i] = readFrame(in, buf); errs[i] != nil {
+				if buf, errs[i] = bench.ReadFrame(in, buf); errs[i] != nil {
 					return
 				}
 				at := i % len(hists)
@@ -181,34 +182,34 @@ func scaleFanOut(ctx context.Context, o *ScaleOptions) ([][3]string, error) {
 		return nil, err
 	}
 	defer t.close()
-	load := Options{
-		Bootstrap: t.bootstrap(), Driver: DriverRaw, Acks: -1, Topic: "fan-out",
+	load := bench.Options{
+		Bootstrap: t.bootstrap(), Driver: bench.DriverRaw, Acks: -1, Topic: "fan-out",
 		KeepTopic: true, Rate: fanOutRate, Warmup: time.Second, Duration: 10 * time.Second,
 	}
-	topic, err := prepare(ctx, &load)
+	topic, err := bench.Prepare(ctx, &load)
 	if err != nil {
 		return nil, err
 	}
-	defer topic.admin.Close()
+	defer topic.Admin.Close()
 	rows := [][3]string{}
 	for _, consumers := range []int{1, o.Consumers} {
-		before, began := processCPU(t.running[0].Pid()), time.Now()
+		before, began := bench.ProcessCPU(t.running[0].Pid()), time.Now()
 		h, got, err := fanOut(ctx, &load, topic, consumers)
 		if err != nil {
 			return nil, err
 		}
-		cpu, elapsed := processCPU(t.running[0].Pid())-before, time.Since(began)
+		cpu, elapsed := bench.ProcessCPU(t.running[0].Pid())-before, time.Since(began)
 		rows = append(rows, [3]string{fmt.Sprintf("%d records of 1 KiB per second to %d consumers of one partition", fanOutRate, consumers),
 			fmt.Sprintf("%.0f records/s in all; from sending to receiving p50 %s, p99 %s; %.0f%% of a core, %.0f µs per record received",
-				float64(got)/load.Duration.Seconds(), short(h.Quantile(.5)), short(h.Quantile(.99)),
+				float64(got)/load.Duration.Seconds(), bench.Short(h.Quantile(.5)), bench.Short(h.Quantile(.99)),
 				100*cpu.Seconds()/elapsed.Seconds(), float64(cpu.Microseconds())/float64(max(got, 1))), ""})
 	}
 	return rows, nil
 }
 
 // fanOut produces at a fixed rate and measures the time from sending to receiving each record.
-func fanOut(ctx context.Context, o *Options, t *target, consumers int) (*histogram.Histogram, int64, error) {
-	ends, err := t.ends(ctx)
+func fanOut(ctx context.Context, o *bench.Options, t *bench.Target, consumers int) (*histogram.Histogram, int64, error) {
+	ends, err := t.Ends(ctx)
 	if err != nil {
 		return nil, 0, err
 	}
@@ -228,11 +229,11 @@ func fanOut(ctx context.Context, o *Options, t *target, consumers int) (*histogr
 					hists[i].Add(time.Duration(time.Now().UnixNano() - at))
 				}
 				return nil
-			}, func(*reader, int) {})
+			}, func(*bench.Reader, int) {})
 		})
 	}
 	err = sendAll(ctx, o, t, start, sent)
-	_ = sleep(ctx, time.Second)
+	_ = bench.Sleep(ctx, time.Second)
 	cancel()
 	all.Wait()
 	var h histogram.Histogram
@@ -244,14 +245,14 @@ func fanOut(ctx context.Context, o *Options, t *target, consumers int) (*histogr
 
 // readUntilDone fetches partition 0 until ctx ends. It calls visit, which may be nil, with each
 // batch, and fetched with the reader and the size of each response.
-func readUntilDone(ctx context.Context, t *target, from int64, visit func(record.Batch) error, fetched func(*reader, int)) error {
-	r, err := openReader(ctx, t, 0, 1<<20, from)
+func readUntilDone(ctx context.Context, t *bench.Target, from int64, visit func(record.Batch) error, fetched func(*bench.Reader, int)) error {
+	r, err := bench.OpenReader(ctx, t, 0, 1<<20, from)
 	if err != nil {
 		return err
 	}
-	defer closeWith(ctx, r.conn)()
+	defer bench.CloseWith(ctx, r.Conn)()
 	for {
-		n, err := r.fetch(visit)
+		n, err := r.Fetch(visit)
 		if ctx.Err() != nil {
 			return nil
 		}
@@ -264,28 +265,28 @@ func readUntilDone(ctx context.Context, t *target, from int64, visit func(record
 
 // sendAll sends one record after the other and notes when, by offset. It does not wait for the
 // answers, so that slow answers do not lower the rate.
-func sendAll(ctx context.Context, o *Options, t *target, start int64, sent []atomic.Int64) error {
-	batch, err := makeBatch(o, &record.Codecs{}, 1)
+func sendAll(ctx context.Context, o *bench.Options, t *bench.Target, start int64, sent []atomic.Int64) error {
+	batch, err := bench.MakeBatch(o, &record.Codecs{}, 1)
 	if err != nil {
 		return err
 	}
-	r, err := openReader(ctx, t, 0, 1, 0)
+	r, err := bench.OpenReader(ctx, t, 0, 1, 0)
 	if err != nil {
 		return err
 	}
-	defer func() { _ = r.conn.Close() }()
-	frame, _ := produceFrame(t.name, 0, o.Acks, batch)
+	defer func() { _ = r.Conn.Close() }()
+	frame, _ := bench.ProduceFrame(t.Name, 0, o.Acks, batch)
 	count := int(o.Duration.Seconds() * float64(o.Rate))
 	answered := make(chan error, 1)
 	go func() { answered <- checkOffsets(r, t, start, count) }()
 	next := time.Now()
 	for n := range count {
-		if err := sleep(ctx, time.Until(next)); err != nil {
+		if err := bench.Sleep(ctx, time.Until(next)); err != nil {
 			return err
 		}
 		next = next.Add(time.Second / time.Duration(o.Rate))
 		sent[n].Store(time.Now().UnixNano())
-		if _, err := r.conn.Write(frame); err != nil {
+		if _, err := r.Conn.Write(frame); err != nil {
 			return err
 		}
 	}
@@ -293,17 +294,17 @@ func sendAll(ctx context.Context, o *Options, t *target, start int64, sent []ato
 }
 
 // checkOffsets reads the answers, and checks that the records got one offset after the other.
-func checkOffsets(r *reader, t *target, start int64, count int) (err error) {
+func checkOffsets(r *bench.Reader, t *bench.Target, start int64, count int) (err error) {
 	for n := range count {
-		if r.buf, err = readFrame(r.in, r.buf); err != nil {
+		if r.Buf, err = bench.ReadFrame(r.In, r.Buf); err != nil {
 			return err
 		}
-		offset, err := producedAt(r.buf, t.name)
+		offset, err := bench.ProducedAt(r.Buf, t.Name)
 		if err != nil {
 			return err
 		}
 		if offset != start+int64(n) {
-			return fmt.Errorf("record %d has offset %d instead of %d: another producer writes to %s", n, offset, start+int64(n), t.name)
+			return fmt.Errorf("record %d has offset %d instead of %d: another producer writes to %s", n, offset, start+int64(n), t.Name)
 		}
 	}
 	return nil
@@ -316,24 +317,24 @@ func scaleBacklog(ctx context.Context, o *ScaleOptions) ([][3]string, error) {
 		return nil, err
 	}
 	defer t.close()
-	fillOptions := Options{
-		Bootstrap: t.bootstrap(), Driver: DriverRaw, Acks: -1, Topic: "backlog",
+	fillOptions := bench.Options{
+		Bootstrap: t.bootstrap(), Driver: bench.DriverRaw, Acks: -1, Topic: "backlog",
 		KeepTopic: true, Records: o.Backlog / 1024, Progress: o.Progress,
 	}
-	topic, err := prepare(ctx, &fillOptions)
+	topic, err := bench.Prepare(ctx, &fillOptions)
 	if err != nil {
 		return nil, err
 	}
-	defer topic.admin.Close()
-	if err := fill(ctx, &fillOptions, topic); err != nil {
+	defer topic.Admin.Close()
+	if err := bench.Fill(ctx, &fillOptions, topic); err != nil {
 		return nil, err
 	}
-	paced := Options{Bootstrap: t.bootstrap(), Driver: DriverRaw, Acks: -1, Topic: "live",
+	paced := bench.Options{Bootstrap: t.bootstrap(), Driver: bench.DriverRaw, Acks: -1, Topic: "live",
 		KeepTopic: true, Connections: 16, Rate: 2000, Warmup: time.Second, Duration: 4 * time.Second}
 	var quiet, busy, ratios, rates []float64
 	for round := range 5 {
-		note(o.Progress, "backlog: round %d of 5", round+1)
-		a, err := Produce(ctx, paced)
+		bench.Note(o.Progress, "backlog: round %d of 5", round+1)
+		a, err := bench.Produce(ctx, paced)
 		if err != nil {
 			return nil, err
 		}
@@ -342,7 +343,7 @@ func scaleBacklog(ctx context.Context, o *ScaleOptions) ([][3]string, error) {
 		done := make(chan error, 1)
 		began := time.Now()
 		go func() { done <- readBacklog(reading, topic, &read) }()
-		b, err := Produce(ctx, paced)
+		b, err := bench.Produce(ctx, paced)
 		cancel()
 		if failed := errors.Join(err, <-done); failed != nil {
 			return nil, failed
@@ -356,10 +357,10 @@ func scaleBacklog(ctx context.Context, o *ScaleOptions) ([][3]string, error) {
 }
 
 // readBacklog reads the partition until ctx ends, and starts over at its end.
-func readBacklog(ctx context.Context, t *target, read *atomic.Int64) error {
-	return readUntilDone(ctx, t, 0, nil, func(r *reader, n int) {
+func readBacklog(ctx context.Context, t *bench.Target, read *atomic.Int64) error {
+	return readUntilDone(ctx, t, 0, nil, func(r *bench.Reader, n int) {
 		if read.Add(int64(n)); n == 0 {
-			r.next = 0
+			r.Next = 0
 		}
 	})
 }

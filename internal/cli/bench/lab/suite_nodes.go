@@ -1,4 +1,4 @@
-package bench
+package lab
 
 import (
 	"bufio"
@@ -18,6 +18,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"chronik/internal/cli/bench"
 	"chronik/internal/cli/devcluster"
 )
 
@@ -29,7 +30,7 @@ var (
 
 // absolutes measures start, memory and topic creation, which have no reference.
 func (s *subject) absolutes(ctx context.Context, o *SuiteOptions) error {
-	loaded := residentMB(s.pid())
+	loaded := bench.ResidentMB(s.pid())
 	var starts []float64
 	var idle float64
 	for i := range 5 {
@@ -51,18 +52,18 @@ func (s *subject) absolutes(ctx context.Context, o *SuiteOptions) error {
 	if o.Brief {
 		return printAbsolutes(o.Out, rows)
 	}
-	topics, err := Metadata(ctx, Options{Bootstrap: []string{s.addr}, Warmup: 500 * time.Millisecond, Duration: 3 * time.Second, BatchSize: 1})
+	topics, err := Metadata(ctx, bench.Options{Bootstrap: []string{s.addr}, Warmup: 500 * time.Millisecond, Duration: 3 * time.Second, BatchSize: 1})
 	if err != nil {
 		return err
 	}
-	batched, err := Metadata(ctx, Options{Bootstrap: []string{s.addr}, Duration: 30 * time.Second, BatchSize: 50, Records: 1000})
+	batched, err := Metadata(ctx, bench.Options{Bootstrap: []string{s.addr}, Duration: 30 * time.Second, BatchSize: 50, Records: 1000})
 	if err != nil {
 		return err
 	}
 	rows = append(rows, [][3]string{
-		{"create a topic, one at a time", fmt.Sprintf("p50 %s, p99 %s", short(topics[0].P50), short(topics[0].P99)), "p50 <= 5 ms (3 nodes)"},
-		{"first acknowledged record of an auto-created topic", fmt.Sprintf("p50 %s, max %s", short(topics[1].P50), short(topics[1].Max)), "p99 <= 50 ms"},
-		{"1,000 topics in requests of 50", short(batched[0].Elapsed), "<= 1 s (3 nodes)"},
+		{"create a topic, one at a time", fmt.Sprintf("p50 %s, p99 %s", bench.Short(topics[0].P50), bench.Short(topics[0].P99)), "p50 <= 5 ms (3 nodes)"},
+		{"first acknowledged record of an auto-created topic", fmt.Sprintf("p50 %s, max %s", bench.Short(topics[1].P50), bench.Short(topics[1].Max)), "p99 <= 50 ms"},
+		{"1,000 topics in requests of 50", bench.Short(batched[0].Elapsed), "<= 1 s (3 nodes)"},
 	}...)
 	return printAbsolutes(o.Out, rows)
 }
@@ -101,8 +102,8 @@ func (s *subject) coldStart(ctx context.Context, data string) (ms, mb float64, e
 	if err != nil {
 		return 0, 0, fmt.Errorf("bench: %w", err)
 	}
-	_ = sleep(ctx, 2*time.Second) // the next step checks ctx
-	return ms, residentMB(node.pid()), nil
+	_ = bench.Sleep(ctx, 2*time.Second) // the next step checks ctx
+	return ms, bench.ResidentMB(node.pid()), nil
 }
 
 // runCluster measures three nodes with acks=all, all on this machine.
@@ -119,7 +120,7 @@ func (s *suite) runCluster(ctx context.Context) error {
 	}
 	commits := row{
 		name: commitsName, target: limit{least: 20_000},
-		a: func(ctx context.Context) (*Report, error) { return Commit(ctx, s.options(&s.chronik, small128)) },
+		a: func(ctx context.Context) (*bench.Report, error) { return Commit(ctx, s.options(&s.chronik, small128)) },
 		b: unity, figure: records, unit: "commits/s",
 	}
 	if err := s.runRows(ctx, s.rows(commits)); err != nil || !s.selects(OnlyAbsolutes) {
@@ -130,10 +131,10 @@ func (s *suite) runCluster(ctx context.Context) error {
 
 // memory returns the resident set of each node after two seconds without load.
 func (t *trio) memory(ctx context.Context) []float64 {
-	_ = sleep(ctx, 2*time.Second) // the next step checks ctx
+	_ = bench.Sleep(ctx, 2*time.Second) // the next step checks ctx
 	var mb []float64
 	for _, p := range t.running {
-		mb = append(mb, residentMB(p.Pid()))
+		mb = append(mb, bench.ResidentMB(p.Pid()))
 	}
 	return mb
 }
@@ -149,11 +150,11 @@ func (t *trio) absolutes(ctx context.Context, o *SuiteOptions, idle []float64) e
 		return printAbsolutes(o.Out, rows)
 	}
 	addrs := t.bootstrap()
-	topics, err := Metadata(ctx, Options{Bootstrap: addrs, Warmup: 500 * time.Millisecond, Duration: 3 * time.Second, BatchSize: 1})
+	topics, err := Metadata(ctx, bench.Options{Bootstrap: addrs, Warmup: 500 * time.Millisecond, Duration: 3 * time.Second, BatchSize: 1})
 	if err != nil {
 		return err
 	}
-	batched, err := createTopics(ctx, &Options{
+	batched, err := createTopics(ctx, &bench.Options{
 		Bootstrap: addrs, Duration: 30 * time.Second, BatchSize: 50, Records: 1000, Connections: 1, Partitions: 1, Replicas: -1,
 	})
 	if err != nil {
@@ -169,22 +170,22 @@ func (t *trio) absolutes(ctx context.Context, o *SuiteOptions, idle []float64) e
 	}
 	rows = append(rows, [][3]string{
 		{"3 nodes, cold start to the first acknowledged record",
-			fmt.Sprintf("%s (%s-%s)", short(median(starts)), short(slices.Min(starts)), short(slices.Max(starts))), "<= 1.1 s"},
-		{"create a topic, one at a time, fsynced on a quorum", fmt.Sprintf("p50 %s, p99 %s", short(topics[0].P50), short(topics[0].P99)), "p50 <= 5 ms"},
-		{"a new topic known to all nodes", fmt.Sprintf("p50 %s, max %s", short(topics[2].P50), short(topics[2].Max)), "<= 100 ms"},
-		{"first acknowledged record of an auto-created topic", fmt.Sprintf("p50 %s, p99 %s", short(topics[1].P50), short(topics[1].P99)), "p99 <= 50 ms"},
-		{"1,000 topics in requests of 50", short(batched.Elapsed), "<= 1 s"},
+			fmt.Sprintf("%s (%s-%s)", bench.Short(median(starts)), bench.Short(slices.Min(starts)), bench.Short(slices.Max(starts))), "<= 1.1 s"},
+		{"create a topic, one at a time, fsynced on a quorum", fmt.Sprintf("p50 %s, p99 %s", bench.Short(topics[0].P50), bench.Short(topics[0].P99)), "p50 <= 5 ms"},
+		{"a new topic known to all nodes", fmt.Sprintf("p50 %s, max %s", bench.Short(topics[2].P50), bench.Short(topics[2].Max)), "<= 100 ms"},
+		{"first acknowledged record of an auto-created topic", fmt.Sprintf("p50 %s, p99 %s", bench.Short(topics[1].P50), bench.Short(topics[1].P99)), "p99 <= 50 ms"},
+		{"1,000 topics in requests of 50", bench.Short(batched.Elapsed), "<= 1 s"},
 	}...)
 	rows = append(rows, [3]string{"classic group of 1,000 members stable after the last one joined (all at once / one more)",
-		short(members.Storm) + " / " + short(members.Late), "<= 10 s"})
+		bench.Short(members.Storm) + " / " + bench.Short(members.Late), "<= 10 s"})
 	for _, f := range []struct {
 		what, target string
 		o            FailoverOptions
 	}{
 		{"kill -9 to the next acknowledged record (raw driver)", "worst of 30 <= 1 s", FailoverOptions{Count: 30}},
-		{"the same (franz-go)", "worst of 30 <= 1 s", FailoverOptions{Count: 30, Driver: DriverClient}},
+		{"the same (franz-go)", "worst of 30 <= 1 s", FailoverOptions{Count: 30, Driver: bench.DriverClient}},
 		{"kill -9 to the next committed offset of any of 6 groups (raw driver)", "<= 2 s", FailoverOptions{Count: 30, Commits: true}},
-		{"the same (franz-go)", "<= 2 s", FailoverOptions{Count: 30, Commits: true, Driver: DriverClient}},
+		{"the same (franz-go)", "<= 2 s", FailoverOptions{Count: 30, Commits: true, Driver: bench.DriverClient}},
 		{"SIGSTOP to the next acknowledged record", "<= 5 s", FailoverOptions{Count: 6, Pause: 8 * time.Second}},
 		{"clean stop: slowest produce request", "<= 250 ms", FailoverOptions{Count: 6, Stop: true}},
 	} {
@@ -194,8 +195,8 @@ func (t *trio) absolutes(ctx context.Context, o *SuiteOptions, idle []float64) e
 			return err
 		}
 		rows = append(rows, [3]string{
-			f.what, fmt.Sprintf("median %s, worst %s of %d; %s", short(r.Median),
-				short(r.Worst), len(r.Interruptions), r.Verified), f.target,
+			f.what, fmt.Sprintf("median %s, worst %s of %d; %s", bench.Short(r.Median),
+				bench.Short(r.Worst), len(r.Interruptions), r.Verified), f.target,
 		})
 	}
 	return printAbsolutes(o.Out, rows)
@@ -372,13 +373,13 @@ func (s *subject) metric(ctx context.Context, name string) (float64, error) {
 
 // perSync returns a workload that reports the records per fdatasync of the WAL as its rate of
 // records.
-func (s *subject) perSync(o Options) trial {
-	return func(ctx context.Context) (*Report, error) {
+func (s *subject) perSync(o bench.Options) trial {
+	return func(ctx context.Context) (*bench.Report, error) {
 		before, err := s.metric(ctx, walSyncs)
 		if err != nil {
 			return nil, err
 		}
-		r, err := Produce(ctx, o)
+		r, err := bench.Produce(ctx, o)
 		if err != nil {
 			return nil, err
 		}

@@ -1,4 +1,4 @@
-package bench
+package lab
 
 import (
 	"bufio"
@@ -17,14 +17,15 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"chronik/internal/base/histogram"
+	"chronik/internal/cli/bench"
 	"chronik/internal/cli/connect"
 )
 
 // Metadata measures creating topics, with o.BatchSize topics per request and o.Connections clients,
 // the first record of an auto-created topic, and, in a cluster, the time until every broker knows a
 // new topic. It deletes the topics again.
-func Metadata(ctx context.Context, o Options) ([]*Report, error) {
-	o.Driver = DriverClient
+func Metadata(ctx context.Context, o bench.Options) ([]*bench.Report, error) {
+	o.Driver = bench.DriverClient
 	if err := o.Check(); err != nil {
 		return nil, err
 	}
@@ -34,9 +35,9 @@ func Metadata(ctx context.Context, o Options) ([]*Report, error) {
 	}
 	first, err := firstProduce(ctx, &o)
 	if err != nil {
-		return []*Report{created}, err
+		return []*bench.Report{created}, err
 	}
-	reports := []*Report{created, first}
+	reports := []*bench.Report{created, first}
 	seen, err := seenByAll(ctx, &o)
 	if seen != nil {
 		reports = append(reports, seen)
@@ -44,24 +45,24 @@ func Metadata(ctx context.Context, o Options) ([]*Report, error) {
 	return reports, err
 }
 
-func createTopics(ctx context.Context, o *Options) (*Report, error) {
+func createTopics(ctx context.Context, o *bench.Options) (*bench.Report, error) {
 	run := fmt.Sprintf("bench-%08x", rand.Uint32())
 	names := make([][]string, o.Connections)
-	r, err := drive(ctx, o, "create-topics", o.Records, func(w *worker) (err error) {
-		names[w.index], err = createLoop(ctx, o, fmt.Sprintf("%s-%d", run, w.index), w)
+	r, err := bench.Drive(ctx, o, "create-topics", o.Records, func(w *bench.Worker) (err error) {
+		names[w.Index], err = createLoop(ctx, o, fmt.Sprintf("%s-%d", run, w.Index), w)
 		return err
 	})
 	return r, errors.Join(err, deleteTopics(ctx, o, names))
 }
 
-func createLoop(ctx context.Context, o *Options, prefix string, w *worker) (names []string, err error) {
-	client, err := o.connect()
+func createLoop(ctx context.Context, o *bench.Options, prefix string, w *bench.Worker) (names []string, err error) {
+	client, err := o.Connect()
 	if err != nil {
 		return nil, fmt.Errorf("bench: %w", err)
 	}
 	defer client.Close()
 	admin := kadm.NewClient(client)
-	for n := 0; !w.phase.stop.Load() && ctx.Err() == nil; n++ {
+	for n := 0; !w.Phase.Stop.Load() && ctx.Err() == nil; n++ {
 		batch := make([]string, o.BatchSize)
 		for i := range batch {
 			batch[i] = fmt.Sprintf("%s-%d-%d", prefix, n, i)
@@ -75,15 +76,15 @@ func createLoop(ctx context.Context, o *Options, prefix string, w *worker) (name
 			return names, fmt.Errorf("bench: create topics: %w", err)
 		}
 		names = append(names, batch...)
-		if w.phase.measuring.Load() {
-			w.measure(began, len(batch), 0)
+		if w.Phase.Measuring.Load() {
+			w.Measure(began, len(batch), 0)
 		}
 	}
 	return names, nil
 }
 
-func deleteTopics(ctx context.Context, o *Options, names [][]string) error {
-	client, err := o.connect()
+func deleteTopics(ctx context.Context, o *bench.Options, names [][]string) error {
+	client, err := o.Connect()
 	if err != nil {
 		return fmt.Errorf("bench: %w", err)
 	}
@@ -99,8 +100,8 @@ func deleteTopics(ctx context.Context, o *Options, names [][]string) error {
 }
 
 // firstProduce measures how long a connected client takes to produce a record to a missing topic.
-func firstProduce(ctx context.Context, o *Options) (*Report, error) {
-	client, err := o.connect(kgo.AllowAutoTopicCreation())
+func firstProduce(ctx context.Context, o *bench.Options) (*bench.Report, error) {
+	client, err := o.Connect(kgo.AllowAutoTopicCreation())
 	if err != nil {
 		return nil, fmt.Errorf("bench: %w", err)
 	}
@@ -121,7 +122,7 @@ func firstProduce(ctx context.Context, o *Options) (*Report, error) {
 const newTopics = 30
 
 // eachNewTopic calls measure with names of topics, which measure creates, and deletes these topics.
-func eachNewTopic(ctx context.Context, o *Options, workload, prefix string, measure func(name string) (time.Duration, error)) (*Report, error) {
+func eachNewTopic(ctx context.Context, o *bench.Options, workload, prefix string, measure func(name string) (time.Duration, error)) (*bench.Report, error) {
 	var h histogram.Histogram
 	var names []string
 	began := time.Now()
@@ -133,9 +134,9 @@ func eachNewTopic(ctx context.Context, o *Options, workload, prefix string, meas
 		}
 		h.Add(took)
 	}
-	r := newReport(workload, o)
+	r := bench.NewReport(workload, o)
 	r.Requests, r.Records = h.Count(), h.Count()
-	r.finish(time.Since(began), &h)
+	r.Finish(time.Since(began), &h)
 	return r, deleteTopics(ctx, o, [][]string{names})
 }
 
@@ -143,8 +144,8 @@ const seenMax = 10 * time.Second
 
 // seenByAll measures the time from creating a topic until every broker reports it with a leader for
 // each partition. It polls the brokers without a pause. It returns nil for a cluster of one.
-func seenByAll(ctx context.Context, o *Options) (*Report, error) {
-	client, err := o.connect()
+func seenByAll(ctx context.Context, o *bench.Options) (*bench.Report, error) {
+	client, err := o.Connect()
 	if err != nil {
 		return nil, fmt.Errorf("bench: %w", err)
 	}
@@ -175,7 +176,7 @@ func seenByAll(ctx context.Context, o *Options) (*Report, error) {
 	})
 }
 
-func seenOnce(ctx context.Context, o *Options, admin *kadm.Client, each []*asker, name string) (time.Duration, error) {
+func seenOnce(ctx context.Context, o *bench.Options, admin *kadm.Client, each []*asker, name string) (time.Duration, error) {
 	ctx, cancel := context.WithTimeout(ctx, seenMax)
 	defer cancel()
 	start := time.Now()
@@ -221,7 +222,7 @@ func (a *asker) sees(ctx context.Context, name string, partitions int) (time.Tim
 				return time.Now(), nil
 			}
 		}
-		if err := sleep(ctx, 200*time.Microsecond); err != nil {
+		if err := bench.Sleep(ctx, 200*time.Microsecond); err != nil {
 			return time.Time{}, fmt.Errorf("bench: a broker does not know topic %s after %v: %w", name, seenMax, err)
 		}
 	}

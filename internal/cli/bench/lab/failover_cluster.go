@@ -1,4 +1,4 @@
-package bench
+package lab
 
 import (
 	"context"
@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"chronik/internal/base/record"
+	"chronik/internal/cli/bench"
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/devcluster"
 	"chronik/internal/coord/coordinator"
@@ -165,7 +166,7 @@ func preferLeaders(ctx context.Context, addrs []string, topic string) {
 		set.Add(topic, p)
 	}
 	_, _ = kadm.NewClient(client).ElectLeaders(ctx, kadm.ElectPreferredReplica, set)
-	_ = sleep(ctx, 100*time.Millisecond)
+	_ = bench.Sleep(ctx, 100*time.Millisecond)
 }
 
 // commanded is a cluster that shell commands interrupt.
@@ -214,7 +215,7 @@ func (f *failover) prepare(ctx context.Context) error {
 		return fmt.Errorf("bench failover: create a topic with 3 replicas: %w", err)
 	}
 	return f.startProbes(ctx, failoverPartitions, func(p *probe, c *kgo.Client) {
-		p.answer = func(response []byte) (int64, error) { return producedAt(response, f.topic) }
+		p.answer = func(response []byte) (int64, error) { return bench.ProducedAt(response, f.topic) }
 		p.produce = p.raw
 		if c != nil {
 			p.produce = p.client(c)
@@ -229,7 +230,7 @@ func (f *failover) startProbes(ctx context.Context, n int, setUp func(*probe, *k
 	ctx, f.stop = context.WithCancel(context.WithoutCancel(ctx))
 	for i := range int32(n) {
 		var c *kgo.Client
-		if f.o.Driver == DriverClient {
+		if f.o.Driver == bench.DriverClient {
 			c, err = kgo.NewClient(append(connect.QuickFailover(),
 				kgo.SeedBrokers(f.cluster.bootstrap()...), kgo.RecordPartitioner(kgo.ManualPartitioner()))...)
 			if err != nil {
@@ -256,29 +257,29 @@ func (f *failover) verify(ctx context.Context) error {
 		return f.verifyCommits(ctx)
 	}
 	f.stopProbes()
-	o := Options{Bootstrap: f.cluster.bootstrap(), Topic: f.topic}
-	t, err := prepare(ctx, &o)
+	o := bench.Options{Bootstrap: f.cluster.bootstrap(), Topic: f.topic}
+	t, err := bench.Prepare(ctx, &o)
 	if err != nil {
 		return err
 	}
-	defer t.admin.Close()
-	ends, err := t.ends(ctx)
+	defer t.Admin.Close()
+	ends, err := t.Ends(ctx)
 	if err != nil {
 		return err
 	}
 	var stored int64
 	for _, p := range f.probes {
 		numbers := map[int64]uint64{}
-		r, err := openReader(ctx, t, p.partition, 4<<20, 0)
+		r, err := bench.OpenReader(ctx, t, p.partition, 4<<20, 0)
 		if err != nil {
 			return err
 		}
-		for r.next < ends[p.partition] && err == nil {
-			_, err = r.fetch(func(b record.Batch) error { return numbersOf(b, numbers) })
+		for r.Next < ends[p.partition] && err == nil {
+			_, err = r.Fetch(func(b record.Batch) error { return numbersOf(b, numbers) })
 		}
-		_ = r.conn.Close()
+		_ = r.Conn.Close()
 		if err != nil {
-			return fmt.Errorf("bench failover: read %s/%d back at offset %d: %w", f.topic, p.partition, r.next, err)
+			return fmt.Errorf("bench failover: read %s/%d back at offset %d: %w", f.topic, p.partition, r.Next, err)
 		}
 		for _, a := range p.mu.acks {
 			if got, ok := numbers[a.offset]; !ok || got != a.number {

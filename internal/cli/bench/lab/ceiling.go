@@ -1,4 +1,4 @@
-package bench
+package lab
 
 import (
 	"bufio"
@@ -19,6 +19,7 @@ import (
 
 	"chronik/internal/base/chans"
 	"chronik/internal/base/crc32c"
+	"chronik/internal/cli/bench"
 )
 
 // CeilingOptions configure Ceiling.
@@ -44,13 +45,13 @@ func ceilingArgs(role, path string, sync bool, followers []string) []string {
 
 // Ceiling measures the limits of the machine: it sends payloads to a minimal replicated log, or
 // reads from a minimal file server.
-func Ceiling(ctx context.Context, o CeilingOptions) (*Report, error) {
-	setDefault(&o.Replicas, 1)
-	setDefault(&o.Connections, 1)
-	setDefault(&o.InFlight, 1)
-	setDefault(&o.Bytes, 1024)
-	setDefault(&o.Duration, 3*time.Second)
-	setDefault(&o.Dir, os.TempDir())
+func Ceiling(ctx context.Context, o CeilingOptions) (*bench.Report, error) {
+	bench.SetDefault(&o.Replicas, 1)
+	bench.SetDefault(&o.Connections, 1)
+	bench.SetDefault(&o.InFlight, 1)
+	bench.SetDefault(&o.Bytes, 1024)
+	bench.SetDefault(&o.Duration, 3*time.Second)
+	bench.SetDefault(&o.Dir, os.TempDir())
 	dir, err := os.MkdirTemp(o.Dir, "chronik-ceiling-")
 	if err != nil {
 		return nil, fmt.Errorf("bench ceiling: %w", err)
@@ -88,24 +89,24 @@ func Ceiling(ctx context.Context, o CeilingOptions) (*Report, error) {
 	return ceilingLoad(ctx, &o, leader.line, nodes)
 }
 
-func ceilingLoad(ctx context.Context, o *CeilingOptions, leader string, nodes []*child) (*Report, error) {
-	load := Options{Connections: o.Connections, RecordBytes: o.Bytes, BatchSize: 1, Acks: -1, Warmup: o.Warmup, Duration: o.Duration, Progress: o.Progress}
+func ceilingLoad(ctx context.Context, o *CeilingOptions, leader string, nodes []*child) (*bench.Report, error) {
+	load := bench.Options{Connections: o.Connections, RecordBytes: o.Bytes, BatchSize: 1, Acks: -1, Warmup: o.Warmup, Duration: o.Duration, Progress: o.Progress}
 	for _, n := range nodes {
-		load.pids = append(load.pids, n.pid())
+		load.PIDs = append(load.PIDs, n.pid())
 	}
 	name := fmt.Sprintf("ceiling-%d", o.Replicas)
 	if o.Sendfile {
 		name = "ceiling-sendfile"
 	}
-	return drive(ctx, &load, name, 0, func(w *worker) error { return ceilingConn(ctx, o, leader, w) })
+	return bench.Drive(ctx, &load, name, 0, func(w *bench.Worker) error { return ceilingConn(ctx, o, leader, w) })
 }
 
-func ceilingConn(ctx context.Context, o *CeilingOptions, addr string, w *worker) error {
+func ceilingConn(ctx context.Context, o *CeilingOptions, addr string, w *bench.Worker) error {
 	conn, err := (&net.Dialer{}).DialContext(ctx, "tcp", addr)
 	if err != nil {
 		return fmt.Errorf("bench ceiling: %w", err)
 	}
-	defer closeWith(ctx, conn)()
+	defer bench.CloseWith(ctx, conn)()
 	request, answer := make([]byte, 4+o.Bytes), make([]byte, 8)
 	binary.BigEndian.PutUint32(request, uint32(o.Bytes))
 	for i := 4; i < len(request); i++ {
@@ -118,10 +119,10 @@ func ceilingConn(ctx context.Context, o *CeilingOptions, addr string, w *worker)
 	if o.InFlight > 1 {
 		in, inFlight = bufio.NewReader(conn), o.InFlight+1 // InFlight wait behind the one that is read
 	}
-	return w.exchange(conn, inFlight, nil, func() []byte { return request }, func(began time.Time) error {
+	return w.Exchange(conn, inFlight, nil, func() []byte { return request }, func(began time.Time) error {
 		_, err := io.ReadFull(in, answer)
-		if err == nil && w.phase.measuring.Load() {
-			w.measure(began, 1, o.Bytes)
+		if err == nil && w.Phase.Measuring.Load() {
+			w.Measure(began, 1, o.Bytes)
 		}
 		return err
 	})

@@ -1,4 +1,4 @@
-package bench
+package lab
 
 import (
 	"cmp"
@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"chronik/internal/base/record"
+	"chronik/internal/cli/bench"
 )
 
 // workload is a load of the suite.
@@ -26,7 +27,7 @@ type variant struct {
 	partitions int32
 	codec      record.Codec
 	config     map[string]string // of the topic
-	run        func(context.Context, *Options, *target) (*Report, error)
+	run        func(context.Context, *bench.Options, *bench.Target) (*bench.Report, error)
 }
 
 // shape describes the requests of a workload.
@@ -54,33 +55,30 @@ const (
 	kindFetch = "fetch"
 )
 
-// driverJava is ProducerPerformance, whose batches have 16 KiB.
-const driverJava = "java"
-
 var (
-	small128     = shape{DriverRaw, 128, 1024, 1}
-	small16      = shape{DriverRaw, 16, 1024, 1}
-	single       = shape{DriverRaw, 1, 100, 1}
-	bulk         = shape{DriverRaw, 1, 1024, 870}
-	franz128     = shape{DriverClient, 128, 1024, 1}
-	franzBulk100 = shape{DriverClient, 1, 100, 8000}
-	franzBulk    = shape{DriverClient, 1, 1024, 8000}
+	small128     = shape{bench.DriverRaw, 128, 1024, 1}
+	small16      = shape{bench.DriverRaw, 16, 1024, 1}
+	single       = shape{bench.DriverRaw, 1, 100, 1}
+	bulk         = shape{bench.DriverRaw, 1, 1024, 870}
+	franz128     = shape{bench.DriverClient, 128, 1024, 1}
+	franzBulk100 = shape{bench.DriverClient, 1, 100, 8000}
+	franzBulk    = shape{bench.DriverClient, 1, 1024, 8000}
 )
 
 var workloads = []workload{
 	{"128 connections, 1 KiB", "small", vsCeiling | vsPeer | vsSynced | vsInterval | bounds, small128, variant{}},
 	{"16 connections, 1 KiB", "small", vsCeiling | vsPeer | bounds, small16, variant{}},
 	{"1 connection, 100 B", "small", vsCeiling | vsPeer | vsSynced | vsInterval, single, variant{}},
-	{"bulk 100 B", "bulk", vsCeiling | vsPeer, shape{DriverRaw, 1, 100, 8700}, variant{}},
+	{"bulk 100 B", "bulk", vsCeiling | vsPeer, shape{bench.DriverRaw, 1, 100, 8700}, variant{}},
 	{"bulk 1 KiB", "bulk", vsCeiling | vsPeer | vsSynced | bounds, bulk, variant{}},
-	{"bulk 1 KiB, 4 connections", "bulk", vsCeiling, shape{DriverRaw, 4, 1024, 870}, variant{}},
+	{"bulk 1 KiB, 4 connections", "bulk", vsCeiling, shape{bench.DriverRaw, 4, 1024, 870}, variant{}},
 	{"bulk 1 KiB with retention", "bulk", vsPeer, bulk, variant{config: retention, run: produceRetained}},
 	{"bulk 1 KiB, lz4", "compressed", vsPeer, bulk, variant{codec: record.LZ4}},
 	{"bulk 1 KiB, zstd", "compressed", vsPeer | extra, bulk, variant{codec: record.Zstd}},
 	{"franz-go, 128 clients, 1 KiB", "client", vsPeer | bounds, franz128, variant{}},
 	{"franz-go, 128 clients, 1 KiB, 64 partitions", "client", vsPeer, franz128, variant{partitions: 64}},
 	{"franz-go, 128 clients, 1 KiB, 1,000 partitions", "client", vsPeer, franz128, variant{partitions: 1000}},
-	{"ProducerPerformance, 1 KiB", "client", vsPeer, shape{driverJava, 1, 1024, 15}, variant{}},
+	{"ProducerPerformance, 1 KiB", "client", vsPeer, shape{bench.DriverJava, 1, 1024, 15}, variant{}},
 	{"franz-go bulk 100 B", "client bulk", vsDiscard | vsPeer | bounds, franzBulk100, variant{}},
 	{"franz-go bulk 1 KiB", "client bulk", vsDiscard | vsPeer, franzBulk, variant{}},
 	{"franz-go bulk 1 KiB, 64 partitions", "client bulk", vsPeer, franzBulk, variant{partitions: 64}},
@@ -88,8 +86,8 @@ var workloads = []workload{
 	{"16 connections, 64 partitions, a group reads", "group", vsPeer, small16, variant{partitions: 64, run: produceToGroup}},
 	{"TLS, 128 connections, 1 KiB", kindTLS, vsPeer, small128, variant{}},
 	{"TLS, bulk 1 KiB", kindTLS, vsPeer | extra, bulk, variant{}},
-	{"fetch 1 KiB, cached", kindFetch, vsCeiling | vsPeer, bulk, variant{run: consumeFrom}},
-	{"franz-go fetch 1 KiB", kindFetch, vsPeer, franzBulk, variant{run: consumeFrom}},
+	{"fetch 1 KiB, cached", kindFetch, vsCeiling | vsPeer, bulk, variant{run: bench.ConsumeFrom}},
+	{"franz-go fetch 1 KiB", kindFetch, vsPeer, franzBulk, variant{run: bench.ConsumeFrom}},
 }
 
 // rows returns all rows: chronik against the peer, against the references and against itself, and
@@ -125,7 +123,7 @@ func (s *suite) supports(w workload, against references) bool {
 	case vsInterval:
 		return s.Nodes != 3 && s.Peer != ""
 	}
-	return s.Peer != "" && (w.kind != kindTLS || s.PeerTLS != "") && (w.driver != driverJava || s.Jars != "")
+	return s.Peer != "" && (w.kind != kindTLS || s.PeerTLS != "") && (w.driver != bench.DriverJava || s.Jars != "")
 }
 
 // newRow returns a row with the figures that suit the workload, and with targets for the ratios of
@@ -136,7 +134,7 @@ func newRow(name string, w workload, a, b trial, p99Most, cpuMost float64) row {
 		cpu = cpuPerRecord
 	}
 	switch {
-	case w.driver != DriverRaw || w.codec != record.None:
+	case w.driver != bench.DriverRaw || w.codec != record.None:
 	case w.batch > 1:
 		r.figure, r.unit = megabytes, "MB/s"
 	case w.run == nil:
@@ -195,7 +193,7 @@ func (s *suite) peerRow(w workload) row {
 	r := newRow(w.name+" / "+s.PeerName, w, s.on(&s.chronik, w, nil), s.on(&s.peer, w, nil), p99Most, cpuMost)
 	r.target.least, r.typical = least, s.Nodes == 3 && w.kind != kindFetch
 	r.main = w.against&extra == 0
-	if w.driver != DriverRaw && w.kind != kindFetch {
+	if w.driver != bench.DriverRaw && w.kind != kindFetch {
 		r.discard = s.onDiscard(w)
 	}
 	return r
@@ -223,7 +221,7 @@ var syncInterval = map[string]string{"sync": "interval"}
 // and none that syncs is much faster than the ceiling.
 func (s *suite) boundRow(w workload) row {
 	name, bound := "ceiling with fsync, ", s.onCeiling(w)
-	if w.driver != DriverRaw {
+	if w.driver != bench.DriverRaw {
 		name, bound = "a broker that discards, ", s.onDiscard(w)
 	}
 	return newRow(boundPrefix+name+w.name+" / "+s.PeerName, w, bound, s.on(&s.peer, w, nil), 0, 0)
@@ -264,16 +262,16 @@ func (s *suite) chronikRows() []row {
 }
 
 // unity is the second workload of a row that compares with a fixed target.
-func unity(context.Context) (*Report, error) { return &Report{RecordsPerSecond: 1}, nil }
+func unity(context.Context) (*bench.Report, error) { return &bench.Report{RecordsPerSecond: 1}, nil }
 
-func produceRow(o Options) trial {
-	return func(ctx context.Context) (*Report, error) { return Produce(ctx, o) }
+func produceRow(o bench.Options) trial {
+	return func(ctx context.Context) (*bench.Report, error) { return bench.Produce(ctx, o) }
 }
 
 // fillsDisk reports whether each round needs a new topic. Other workloads keep theirs for the row:
 // they write little, retention limits them, or their topic takes long to create.
 func (w workload) fillsDisk() bool {
-	return w.batch > 1 && w.run == nil && w.driver != driverJava && w.partitions < 1000
+	return w.batch > 1 && w.run == nil && w.driver != bench.DriverJava && w.partitions < 1000
 }
 
 // A Java virtual machine compiles the code that it runs often, and three such machines on two cores
@@ -354,14 +352,14 @@ func (w *warmer) compile(ctx context.Context, kind string, share func(context.Co
 	return nil
 }
 
-func compilerShare(r *Report) float64 {
-	return float64(r.compiling) / float64(max(r.compiling+r.BrokerCPU, 1))
+func compilerShare(r *bench.Report) float64 {
+	return float64(r.Compiling) / float64(max(r.Compiling+r.BrokerCPU, 1))
 }
 
 // warmPeer warms the other product for the workload of a row.
 func (s *suite) warmPeer(ctx context.Context, r row) error {
 	warm, figure := s.warmer.warm, r.figure
-	if _, compilers := CPUOf(s.peer.pids); compilers > 0 {
+	if _, compilers := bench.CPUOf(s.peer.pids); compilers > 0 {
 		warm, figure = s.warmer.compile, compilerShare
 	}
 	return warm(ctx, r.kind, func(ctx context.Context) (float64, error) {
@@ -369,7 +367,7 @@ func (s *suite) warmPeer(ctx context.Context, r row) error {
 		if err = cmp.Or(err, ctx.Err()); err != nil {
 			return 0, err
 		}
-		note(s.Progress, "%s: warming, %.0f %s, %.0f%% of the CPU time in compilers",
+		bench.Note(s.Progress, "%s: warming, %.0f %s, %.0f%% of the CPU time in compilers",
 			r.name, r.figure(report), r.unit, 100*compilerShare(report))
 		return figure(report), nil
 	})

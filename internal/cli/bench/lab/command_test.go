@@ -1,4 +1,4 @@
-package bench
+package lab
 
 import (
 	"go/ast"
@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"github.com/spf13/pflag"
+
+	"chronik/internal/cli/bench"
 )
 
 // namesUsedBy returns the names of the fields of Options that a function reads, also through the
@@ -16,6 +18,7 @@ import (
 // that one counts for the file that calls it.
 func namesUsedBy(t *testing.T, start string) map[string]bool {
 	paths, _ := filepath.Glob("*.go")
+	shared, _ := filepath.Glob("../*.go")
 	bodies := map[string][]*ast.FuncDecl{}
 	files := token.NewFileSet()
 	key := func(name *ast.Ident) string {
@@ -24,14 +27,14 @@ func namesUsedBy(t *testing.T, start string) map[string]bool {
 		}
 		return name.Name
 	}
-	for _, path := range paths {
+	for _, path := range append(paths, shared...) {
 		file, err := parser.ParseFile(files, path, nil, parser.SkipObjectResolution)
 		if err != nil {
 			t.Fatal(err)
 		}
 		for _, d := range file.Decls {
 			// Checks and reports mention all options.
-			if f, ok := d.(*ast.FuncDecl); ok && !strings.HasSuffix(path, "_test.go") && path != "report.go" && f.Name.Name != "Check" {
+			if f, ok := d.(*ast.FuncDecl); ok && !strings.HasSuffix(path, "_test.go") && path != "../report.go" && f.Name.Name != "Check" {
 				bodies[key(f.Name)] = append(bodies[key(f.Name)], f)
 			}
 		}
@@ -50,7 +53,7 @@ func namesUsedBy(t *testing.T, start string) map[string]bool {
 						next = append(next, key(name))
 					}
 					for _, arg := range n.Args {
-						if passed, ok := arg.(*ast.Ident); ok && n.Fun == ast.Expr(name) && name.Name == "onTopic" {
+						if passed, ok := arg.(*ast.Ident); ok && name != nil && name.Name == "OnTopic" {
 							next = append(next, passed.Name)
 						}
 					}
@@ -71,9 +74,9 @@ func TestWorkloadsReadTheirFlags(t *testing.T) {
 		"keep": "KeepTopic", "record-size": "RecordBytes", "batch": "BatchSize", "compression": "Codec", "schema-id": "SchemaID",
 		"json": "", "json-file": "", "csv-file": "",
 	}
-	for _, w := range loadCommands() {
-		used := namesUsedBy(t, strings.ToUpper(w.use[:1])+w.use[1:])
-		newWorkloadCommand(w).Flags().VisitAll(func(f *pflag.Flag) {
+	for _, w := range append(bench.Workloads(), loads()...) {
+		used := namesUsedBy(t, strings.ToUpper(w.Use[:1])+w.Use[1:])
+		bench.WorkloadCommand(w).Flags().VisitAll(func(f *pflag.Flag) {
 			field, special := fields[f.Name]
 			if !special {
 				for word := range strings.SplitSeq(f.Name, "-") {
@@ -81,7 +84,7 @@ func TestWorkloadsReadTheirFlags(t *testing.T) {
 				}
 			}
 			if !f.Hidden && field != "" && !used[field] {
-				t.Errorf("bench %s accepts --%s, but does not read Options.%s", w.use, f.Name, field)
+				t.Errorf("bench %s accepts --%s, but does not read Options.%s", w.Use, f.Name, field)
 			}
 		})
 	}

@@ -1,4 +1,4 @@
-package bench
+package lab
 
 import (
 	"context"
@@ -12,6 +12,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"chronik/internal/cli/bench"
 )
 
 func TestOnlySelectsRows(t *testing.T) {
@@ -33,14 +35,14 @@ func TestOnlySelectsRows(t *testing.T) {
 }
 
 func TestMissesAreBold(t *testing.T) {
-	reports := func(rate float64, cpu time.Duration) []*Report {
-		return []*Report{{RecordsPerSecond: rate, Records: int64(rate), BrokerCPU: cpu}}
+	reports := func(rate float64, cpu time.Duration) []*bench.Report {
+		return []*bench.Report{{RecordsPerSecond: rate, Records: int64(rate), BrokerCPU: cpu}}
 	}
 	r := newRow("x", workload{shape: franz128}, nil, nil, 0, 0.5)
 	r.target.least = 1
 	peer := reports(1000, time.Second)
 	for _, c := range []struct {
-		a, discarded []*Report
+		a, discarded []*bench.Report
 		want         string
 	}{
 		{reports(2000, time.Second), nil,
@@ -60,7 +62,7 @@ func TestMissesAreBold(t *testing.T) {
 func TestInterruptedRunKeepsItsPlot(t *testing.T) {
 	dir := t.TempDir()
 	o := &SuiteOptions{Dir: dir, Peer: "x", PeerName: "K", Plot: filepath.Join(dir, "plot.svg"), Rounds: 1, Out: io.Discard}
-	interrupted := func(context.Context) (*Report, error) { return nil, context.Canceled }
+	interrupted := func(context.Context) (*bench.Report, error) { return nil, context.Canceled }
 	s := &suite{SuiteOptions: o, now: time.Now}
 	err := s.runRows(t.Context(), []row{
 		{name: "first / K", a: unity, b: unity, figure: records},
@@ -81,7 +83,7 @@ func TestRowsShareTheTime(t *testing.T) {
 	s.now = func() time.Time { return now }
 	rounds := map[string]int{}
 	takes := func(name string, d time.Duration, main bool) row {
-		return row{name: name, main: main, figure: records, b: unity, a: func(ctx context.Context) (*Report, error) {
+		return row{name: name, main: main, figure: records, b: unity, a: func(ctx context.Context) (*bench.Report, error) {
 			now, rounds[name] = now.Add(d), rounds[name]+1
 			return unity(ctx)
 		}}
@@ -117,14 +119,16 @@ func TestOnlyFindsRows(t *testing.T) {
 }
 
 func TestPlot(t *testing.T) {
-	report := func(rate float64, p99 time.Duration) *Report { return &Report{RequestsPerSecond: rate, P99: p99} }
+	report := func(rate float64, p99 time.Duration) *bench.Report {
+		return &bench.Report{RequestsPerSecond: rate, P99: p99}
+	}
 	o := &SuiteOptions{Peer: "x", PeerName: "A & <B>"}
 	r := row{name: "16 connections / " + o.PeerName, figure: rate, unit: "req/s"}
 	if !r.compares(o) || (&row{name: "16 connections"}).compares(o) {
 		t.Fatal("compares does not find the rows of the peer")
 	}
-	b := newBar(o, r, []*Report{report(1000, time.Millisecond), report(20_000, 2*time.Millisecond), report(30_000, 3*time.Millisecond)},
-		[]*Report{report(10_000, 4*time.Millisecond)})
+	b := newBar(o, r, []*bench.Report{report(1000, time.Millisecond), report(20_000, 2*time.Millisecond), report(30_000, 3*time.Millisecond)},
+		[]*bench.Report{report(10_000, 4*time.Millisecond)})
 	svg := string(plot(o, []bar{b}))
 	for _, want := range []string{"A &amp; &lt;B&gt;", ">16 connections<", ">20,000 req/s<", ">10,000 req/s<", `width="230" height="13" fill="#2f6f9f"`, `width="115" height="13" fill="#c9a227"`} {
 		if !strings.Contains(svg, want) {

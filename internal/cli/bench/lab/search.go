@@ -1,4 +1,4 @@
-package bench
+package lab
 
 import (
 	"context"
@@ -10,6 +10,7 @@ import (
 	"net/url"
 	"time"
 
+	"chronik/internal/cli/bench"
 	"chronik/internal/node/http/api"
 )
 
@@ -36,9 +37,9 @@ func Search(ctx context.Context, o SearchOptions) error {
 		return err
 	}
 	defer s.stop()
-	bulk := Options{
-		Bootstrap: []string{s.addr}, Driver: DriverRaw, Acks: -1, Partitions: searchPartitions, Connections: searchPartitions, BatchSize: 1000, InFlight: 2,
-		RecordBytes: 200, orders: true, Warmup: time.Second, Duration: o.Duration,
+	bulk := bench.Options{
+		Bootstrap: []string{s.addr}, Driver: bench.DriverRaw, Acks: -1, Partitions: searchPartitions, Connections: searchPartitions, BatchSize: 1000, InFlight: 2,
+		RecordBytes: 200, Orders: true, Warmup: time.Second, Duration: o.Duration,
 	}
 	if o.Only != "queries" {
 		if err := s.indexCost(ctx, &o, bulk); err != nil {
@@ -56,14 +57,14 @@ func Search(ctx context.Context, o SearchOptions) error {
 }
 
 // indexCost compares producing to topics with and without an index.
-func (s *subject) indexCost(ctx context.Context, o *SearchOptions, bulk Options) error {
-	bulk.pids = []int{s.pid()}
+func (s *subject) indexCost(ctx context.Context, o *SearchOptions, bulk bench.Options) error {
+	bulk.PIDs = []int{s.pid()}
 	single := bulk
 	single.BatchSize, single.InFlight, single.Connections = 1, 1, 128
 	var rows []row
 	for _, load := range []struct {
 		name string
-		with Options
+		with bench.Options
 	}{{"batches of 1,000 orders", bulk}, {"single orders, 128 connections", single}} {
 		indexed := load.with
 		indexed.TopicConfig = map[string]string{"chronik.search": "true"}
@@ -86,30 +87,30 @@ type question struct {
 }
 
 // searches fills a topic with an index and searches it.
-func (s *subject) searches(ctx context.Context, o *SearchOptions, load Options) ([][3]string, error) {
+func (s *subject) searches(ctx context.Context, o *SearchOptions, load bench.Options) ([][3]string, error) {
 	load.Topic, load.KeepTopic, load.TopicConfig = "orders", true, map[string]string{"chronik.search": "true"}
-	load.enough, load.Warmup, load.Duration, load.Progress = o.Records, 0, time.Hour, o.Progress
-	filled, err := Produce(ctx, load)
+	load.Enough, load.Warmup, load.Duration, load.Progress = o.Records, 0, time.Hour, o.Progress
+	filled, err := bench.Produce(ctx, load)
 	if err == nil && filled.Errors > 0 {
 		err = errors.New(filled.FirstError)
 	}
 	if err != nil {
 		return nil, err
 	}
-	began, before := time.Now(), processCPU(s.pid())
+	began, before := time.Now(), bench.ProcessCPU(s.pid())
 	if err := s.awaitIndex(ctx, o, filled.Records); err != nil {
 		return nil, err
 	}
 	rows := [][3]string{{fmt.Sprintf("%d orders produced; their index complete after another", filled.Records),
-		fmt.Sprintf("%s; %s, with %s of CPU time", short(filled.Elapsed), short(time.Since(began)), short(processCPU(s.pid())-before)), ""}}
+		fmt.Sprintf("%s; %s, with %s of CPU time", bench.Short(filled.Elapsed), bench.Short(time.Since(began)), bench.Short(bench.ProcessCPU(s.pid())-before)), ""}}
 	for _, q := range questions(filled.Records / searchPartitions * 9 / 10) {
-		before := processCPU(s.pid())
+		before := bench.ProcessCPU(s.pid())
 		took, found, err := s.ask(ctx, o, &q)
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", q.name, err)
 		}
-		cpu := (processCPU(s.pid()) - before) / time.Duration(q.times)
-		rows = append(rows, [3]string{q.name, fmt.Sprintf("%s ms, with %s of CPU time; %d found", spread(took), short(cpu), found), "< 1 s"})
+		cpu := (bench.ProcessCPU(s.pid()) - before) / time.Duration(q.times)
+		rows = append(rows, [3]string{q.name, fmt.Sprintf("%s ms, with %s of CPU time; %d found", spread(took), bench.Short(cpu), found), "< 1 s"})
 	}
 	return rows, nil
 }
@@ -118,10 +119,12 @@ func (s *subject) searches(ctx context.Context, o *SearchOptions, load Options) 
 // sent at least.
 func questions(each int64) []question {
 	anything, nothing := func(int) bool { return true }, func(found int) bool { return found == 0 }
-	customer := func(others int) int { return customerFirst + rand.IntN(customerLast-customerFirst-others) }
+	customer := func(others int) int {
+		return bench.CustomerFirst + rand.IntN(bench.CustomerLast-bench.CustomerFirst-others)
+	}
 	return []question{
 		{"one order by its number", 50, func() string {
-			return fmt.Sprintf("order=o-%0*d", orderDigits, rand.Int64N(searchPartitions)*ordersPerConnection+rand.Int64N(each))
+			return fmt.Sprintf("order=o-%0*d", bench.OrderDigits, rand.Int64N(searchPartitions)*bench.OrdersPerConnection+rand.Int64N(each))
 		}, func(found int) bool { return found == 1 }},
 		{"`timeout AND customer:N`", 20, func() string { return fmt.Sprintf("timeout AND customer:%d", customer(0)) }, anything},
 		{"a word of no record", 20, func() string { return fmt.Sprintf("none%d", rand.Uint32()) }, nothing},
@@ -158,8 +161,8 @@ func (s *subject) awaitIndex(ctx context.Context, o *SearchOptions, produced int
 		if time.Since(began) > 10*time.Minute {
 			return fmt.Errorf("after 10 minutes, the index has %.0f of %d records", indexed, produced)
 		}
-		note(o.Progress, "%.0f of %d records indexed", indexed, produced)
-		if err := sleep(ctx, 500*time.Millisecond); err != nil {
+		bench.Note(o.Progress, "%.0f of %d records indexed", indexed, produced)
+		if err := bench.Sleep(ctx, 500*time.Millisecond); err != nil {
 			return err
 		}
 	}
@@ -170,7 +173,7 @@ func (s *subject) awaitIndex(ctx context.Context, o *SearchOptions, produced int
 func (s *subject) ask(ctx context.Context, o *SearchOptions, q *question) (took []float64, found int, err error) {
 	var counts []int
 	for i := range q.times {
-		note(o.Progress, "%s: %d of %d", q.name, i+1, q.times)
+		bench.Note(o.Progress, "%s: %d of %d", q.name, i+1, q.times)
 		text := q.query()
 		began := time.Now()
 		v, err := s.search(ctx, text)

@@ -1,4 +1,4 @@
-package bench
+package lab
 
 import (
 	"bufio"
@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/record"
+	"chronik/internal/cli/bench"
 )
 
 // probeAck is one acknowledged record.
@@ -59,7 +60,7 @@ func (p *probe) run(ctx context.Context) {
 		offset, err := p.produce(ctx, number)
 		if err != nil {
 			p.note(err)
-			_ = sleep(ctx, 10*time.Millisecond) // the loop checks ctx
+			_ = bench.Sleep(ctx, 10*time.Millisecond) // the loop checks ctx
 			continue
 		}
 		p.mu.Lock()
@@ -128,7 +129,7 @@ func (p *probe) raw(ctx context.Context, number uint64) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	frame, _ := produceFrame(p.topic, p.partition, -1, batch)
+	frame, _ := bench.ProduceFrame(p.topic, p.partition, -1, batch)
 	return p.insist(ctx, frame)
 }
 
@@ -140,7 +141,7 @@ func (p *probe) insist(ctx context.Context, frame []byte) (int64, error) {
 			return offset, err
 		}
 		p.note(err)
-		if err := sleep(ctx, 2*time.Millisecond); err != nil {
+		if err := bench.Sleep(ctx, 2*time.Millisecond); err != nil {
 			return 0, err
 		}
 	}
@@ -176,7 +177,7 @@ func (p *probe) attempt(ctx context.Context, frame []byte) (int64, error) {
 			answer <- produced{0, err}
 			return
 		}
-		response, err := readFrame(bufio.NewReaderSize(conn, 512), nil)
+		response, err := bench.ReadFrame(bufio.NewReaderSize(conn, 512), nil)
 		if err != nil {
 			answer <- produced{0, err}
 			return
@@ -299,7 +300,7 @@ func (w *leaderWatch) follow(ctx context.Context, addr string) {
 				w.learn(addr, state)
 			}
 		}
-		_ = sleep(ctx, watchEvery) // the loop checks ctx
+		_ = bench.Sleep(ctx, watchEvery) // the loop checks ctx
 	}
 }
 
@@ -314,7 +315,7 @@ func askState(conn net.Conn, in *bufio.Reader, topic string, timeout time.Durati
 	req.Topics = append(req.Topics, t)
 	req.AllowAutoTopicCreation = false
 	resp := kmsg.NewPtrMetadataResponse()
-	if err := call(conn, in, 8, req, resp); err != nil {
+	if err := bench.Call(conn, in, 8, req, resp); err != nil {
 		return nil, err
 	}
 	return stateOf(resp)

@@ -1,6 +1,6 @@
 //go:build integration
 
-package bench
+package lab
 
 import (
 	"net/http"

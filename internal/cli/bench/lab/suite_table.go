@@ -1,4 +1,4 @@
-package bench
+package lab
 
 import (
 	"bytes"
@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"chronik/internal/cli/bench"
 )
 
 // row compares two workloads by one figure, whose ratio has a target.
@@ -16,7 +18,7 @@ type row struct {
 	name   string
 	target limit
 	a, b   trial
-	figure func(*Report) float64
+	figure func(*bench.Report) float64
 	unit   string // of figure
 	also   []second
 	main   bool // whether a brief run has the row
@@ -64,26 +66,26 @@ func (l limit) mark(format string, v float64) string {
 	return fmt.Sprintf(format, v)
 }
 
-func rate(r *Report) float64      { return r.RequestsPerSecond }
-func megabytes(r *Report) float64 { return r.MBPerSecond }
-func records(r *Report) float64   { return r.RecordsPerSecond }
-func p99(r *Report) float64       { return float64(r.P99.Microseconds()) / 1e3 }
-func p50(r *Report) float64       { return float64(r.P50.Microseconds()) / 1e3 }
+func rate(r *bench.Report) float64      { return r.RequestsPerSecond }
+func megabytes(r *bench.Report) float64 { return r.MBPerSecond }
+func records(r *bench.Report) float64   { return r.RecordsPerSecond }
+func p99(r *bench.Report) float64       { return float64(r.P99.Microseconds()) / 1e3 }
+func p50(r *bench.Report) float64       { return float64(r.P50.Microseconds()) / 1e3 }
 
 // second is an additional figure of a row.
 type second struct {
 	name   string
-	of     func(*Report) float64
+	of     func(*bench.Report) float64
 	format string // of the figures of both workloads
 	target limit  // of their ratio
 }
 
 var (
 	p99Ratio = second{name: "p99", of: p99, format: "%.2f to %.2f ms"}
-	cpuPerGB = second{name: "CPU", format: "%.0f to %.0f ms/GB", of: func(r *Report) float64 {
+	cpuPerGB = second{name: "CPU", format: "%.0f to %.0f ms/GB", of: func(r *bench.Report) float64 {
 		return r.BrokerCPU.Seconds() * 1e3 / (float64(r.Bytes) / 1e9)
 	}}
-	cpuPerRecord = second{name: "CPU", format: "%.1f to %.1f µs/record", of: func(r *Report) float64 {
+	cpuPerRecord = second{name: "CPU", format: "%.1f to %.1f µs/record", of: func(r *bench.Report) float64 {
 		return r.BrokerCPU.Seconds() * 1e6 / float64(r.Records)
 	}}
 )
@@ -95,7 +97,7 @@ func (s second) atMost(ratio float64) second {
 }
 
 // line returns the row of the table. discarded is nil unless r.discard was measured.
-func (r *row) line(as, bs, discarded []*Report, remarks ...string) string {
+func (r *row) line(as, bs, discarded []*bench.Report, remarks ...string) string {
 	target, all := r.target, ratios(r.figure, as, bs)
 	targets := []string{target.String()}
 	var also []string
@@ -121,8 +123,8 @@ func (r *row) line(as, bs, discarded []*Report, remarks ...string) string {
 	if share := median(figures(compilerShare, bs)); share > compilerIdle {
 		also = append(also, fmt.Sprintf("B still compiles, for %.0f%% of its CPU time", 100*share))
 	}
-	for i, reports := range [][]*Report{as, bs} {
-		if j := slices.IndexFunc(reports, func(r *Report) bool { return r.Errors > 0 }); j >= 0 {
+	for i, reports := range [][]*bench.Report{as, bs} {
+		if j := slices.IndexFunc(reports, func(r *bench.Report) bool { return r.Errors > 0 }); j >= 0 {
 			also = append(also, fmt.Sprintf("**%c had errors**: %s", 'A'+i, reports[j].FirstError))
 		}
 	}
@@ -133,7 +135,7 @@ func (r *row) line(as, bs, discarded []*Report, remarks ...string) string {
 		strings.TrimPrefix(strings.Join(targets, ", "), ", "), strings.Join(also, "; "))
 }
 
-func figures(of func(*Report) float64, reports []*Report) []float64 {
+func figures(of func(*bench.Report) float64, reports []*bench.Report) []float64 {
 	var all []float64
 	for _, r := range reports {
 		all = append(all, of(r))
@@ -142,7 +144,7 @@ func figures(of func(*Report) float64, reports []*Report) []float64 {
 }
 
 // ratios returns the ratio of a figure in each round.
-func ratios(of func(*Report) float64, as, bs []*Report) []float64 {
+func ratios(of func(*bench.Report) float64, as, bs []*bench.Report) []float64 {
 	all := figures(of, as)
 	for i, b := range bs {
 		all[i] /= of(b)
@@ -171,9 +173,9 @@ type bar struct {
 	p99  [2]time.Duration
 }
 
-func newBar(o *SuiteOptions, r row, as, bs []*Report) bar {
+func newBar(o *SuiteOptions, r row, as, bs []*bench.Report) bar {
 	b := bar{name: strings.TrimSuffix(r.name, " / "+o.PeerName), unit: r.unit}
-	for i, reports := range [2][]*Report{as, bs} {
+	for i, reports := range [2][]*bench.Report{as, bs} {
 		var rates []float64
 		var tails []time.Duration
 		for _, report := range reports {
@@ -228,7 +230,7 @@ func plot(o *SuiteOptions, bars []bar) []byte {
 			}
 			draw(plotName, row.rate[j]/max(row.rate[0], row.rate[1], 1), figure(row.rate[j])+" "+row.unit)
 			if row.p99[0] > 0 && row.p99[1] > 0 {
-				draw(plotName+plotBar+plotValue, float64(row.p99[j])/float64(max(row.p99[0], row.p99[1])), short(row.p99[j]))
+				draw(plotName+plotBar+plotValue, float64(row.p99[j])/float64(max(row.p99[0], row.p99[1])), bench.Short(row.p99[j]))
 			}
 		}
 	}

@@ -1,4 +1,4 @@
-package bench
+package lab
 
 import (
 	"cmp"
@@ -18,6 +18,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"chronik/internal/base/certs"
+	"chronik/internal/cli/bench"
 	"chronik/internal/cli/exit"
 	"chronik/internal/cli/output"
 )
@@ -76,8 +77,8 @@ func (o *SuiteOptions) selects(name string) bool {
 // Suite measures the rows of benchmarks.md and prints each as a row of a Markdown table. The two
 // workloads of a row alternate, so that both run under the same conditions.
 func Suite(ctx context.Context, o SuiteOptions) error {
-	setDefault(&o.Rounds, 5)
-	setDefault(&o.Duration, 3*time.Second)
+	bench.SetDefault(&o.Rounds, 5)
+	bench.SetDefault(&o.Duration, 3*time.Second)
 	s, err := newSuite(&o)
 	if err != nil {
 		return fmt.Errorf("bench suite: %w", err)
@@ -103,7 +104,7 @@ func Suite(ctx context.Context, o SuiteOptions) error {
 }
 
 // trial runs a workload once.
-type trial = func(context.Context) (*Report, error)
+type trial = func(context.Context) (*bench.Report, error)
 
 // runRows prints the table's header and runs the selected rows.
 func (s *suite) runRows(ctx context.Context, rows []row) (err error) {
@@ -144,8 +145,8 @@ const fewRounds = 3
 
 // runRow measures both workloads in turn and prints the row. left counts this row and those after
 // it, which share the rest of s.Within equally.
-func (s *suite) runRow(ctx context.Context, r row, left int) (as, bs []*Report, err error) {
-	defer note(s.Progress, "")
+func (s *suite) runRow(ctx context.Context, r row, left int) (as, bs []*bench.Report, err error) {
+	defer bench.Note(s.Progress, "")
 	if s.Warm && r.compares(s.SuiteOptions) {
 		if err := s.warmPeer(ctx, r); err != nil {
 			return nil, nil, err
@@ -153,7 +154,7 @@ func (s *suite) runRow(ctx context.Context, r row, left int) (as, bs []*Report, 
 	}
 	share := (s.Within - s.now().Sub(s.began)) / time.Duration(left)
 	for round, began := 0, s.now(); round < s.Rounds; round++ {
-		note(s.Progress, "%s: round %d of %d", r.name, round+1, s.Rounds)
+		bench.Note(s.Progress, "%s: round %d of %d", r.name, round+1, s.Rounds)
 		last := s.now()
 		if err := measure(ctx, r.a, &as); err != nil {
 			return nil, nil, err
@@ -166,9 +167,9 @@ func (s *suite) runRow(ctx context.Context, r row, left int) (as, bs []*Report, 
 			break
 		}
 	}
-	var discarded []*Report
+	var discarded []*bench.Report
 	if r.discard != nil && !r.target.met(median(ratios(r.figure, as, bs))) {
-		note(s.Progress, "%s: the client's limit", r.name)
+		bench.Note(s.Progress, "%s: the client's limit", r.name)
 		for range min(s.Rounds, fewRounds) {
 			if err := measure(ctx, r.discard, &discarded); err != nil {
 				return nil, nil, err
@@ -185,7 +186,7 @@ func (s *suite) runRow(ctx context.Context, r row, left int) (as, bs []*Report, 
 
 // measure runs a trial and appends its report. Dirty pages are written first: otherwise one product
 // would pay for the work of the other.
-func measure(ctx context.Context, run trial, reports *[]*Report) error {
+func measure(ctx context.Context, run trial, reports *[]*bench.Report) error {
 	syscall.Sync()
 	r, err := run(ctx)
 	*reports = append(*reports, r)
@@ -216,7 +217,7 @@ or SIGTERM.`,
 			if err := checkSuite(cmd, o); err != nil {
 				return err
 			}
-			o.Progress = progressOf(cmd)
+			o.Progress = bench.ProgressOf(cmd)
 			return Suite(cmd.Context(), o)
 		},
 	}
@@ -300,10 +301,10 @@ type suite struct {
 type product struct {
 	plain, secure []string // addresses of the listeners without and with TLS
 	pids          []int
-	discards      bool      // whether it is `chronik bench discard`
-	dir           string    // with the data of all nodes; only for chronik
-	topics        []*target // of the current row
-	backlog       *target   // a topic with backlogRecords; nil until a workload needs it
+	discards      bool            // whether it is `chronik bench discard`
+	dir           string          // with the data of all nodes; only for chronik
+	topics        []*bench.Target // of the current row
+	backlog       *bench.Target   // a topic with backlogRecords; nil until a workload needs it
 }
 
 const (
@@ -317,7 +318,7 @@ func newSuite(o *SuiteOptions) (*suite, error) {
 	s.warmer = &warmer{now: time.Now, warmed: map[string]bool{}}
 	s.peer = product{plain: strings.Split(o.Peer, ","), secure: strings.Split(o.PeerTLS, ","), pids: o.PeerPids}
 	for _, pid := range o.PeerPids {
-		if processCPU(pid) == 0 {
+		if bench.ProcessCPU(pid) == 0 {
 			return nil, fmt.Errorf("cannot read the CPU time of process %d", pid)
 		}
 	}
@@ -345,9 +346,9 @@ func newSuite(o *SuiteOptions) (*suite, error) {
 }
 
 // options returns the options of a round with requests of this shape.
-func (s *suite) options(p *product, of shape) Options {
-	o := Options{
-		Bootstrap: p.plain, Replicas: int16(s.Nodes), Driver: of.driver, Acks: -1, pids: p.pids,
+func (s *suite) options(p *product, of shape) bench.Options {
+	o := bench.Options{
+		Bootstrap: p.plain, Replicas: int16(s.Nodes), Driver: of.driver, Acks: -1, PIDs: p.pids,
 		Partitions: 1, Connections: of.connections, RecordBytes: of.bytes, BatchSize: of.batch, InFlight: 1,
 		FetchBytes: 1 << 20, Warmup: roundWarmup, Duration: s.Duration, Verify: true,
 	}
@@ -363,7 +364,7 @@ func (s *suite) on(p *product, w workload, config map[string]string) trial {
 	var topic string // for all rounds
 	var java *javaProducer
 	rounds := 0
-	return func(ctx context.Context) (r *Report, err error) {
+	return func(ctx context.Context) (r *bench.Report, err error) {
 		o := s.options(p, w.shape)
 		o.Partitions, o.Codec, o.TopicConfig = cmp.Or(w.partitions, 1), w.codec, w.config
 		o.Verify, rounds = rounds == 0 && !p.discards, rounds+1
@@ -374,7 +375,7 @@ func (s *suite) on(p *product, w workload, config map[string]string) trial {
 		case p.discards:
 			o.Replicas = -1
 		case w.kind == kindTLS:
-			o.Bootstrap, o.tls = p.secure, s.tls
+			o.Bootstrap, o.TLS = p.secure, s.tls
 		}
 		if w.kind == kindFetch {
 			topic, err = s.backlog(ctx, p)
@@ -386,18 +387,18 @@ func (s *suite) on(p *product, w workload, config map[string]string) trial {
 		}
 		run := w.run
 		switch {
-		case w.driver == driverJava:
+		case w.driver == bench.DriverJava:
 			if java == nil {
 				java = &javaProducer{jars: s.Jars}
 				s.cleanups = append(s.cleanups, java.stop)
 			}
 			run = java.produce
-		case run == nil && w.driver == DriverClient && w.batch > 1:
+		case run == nil && w.driver == bench.DriverClient && w.batch > 1:
 			run = produceWhole
 		case run == nil:
-			run = produceTo
+			run = bench.ProduceTo
 		}
-		r, err = onTopic(ctx, &o, run)
+		r, err = bench.OnTopic(ctx, &o, run)
 		if w.fillsDisk() {
 			topic, err = "", errors.Join(err, s.deleteTopics(ctx, p))
 		}
@@ -417,13 +418,13 @@ func (s *suite) onCeiling(w workload) trial {
 	case w.batch > 1:
 		o.Bytes, o.InFlight = 1<<20, 5
 	}
-	return func(ctx context.Context) (*Report, error) { return Ceiling(ctx, o) }
+	return func(ctx context.Context) (*bench.Report, error) { return Ceiling(ctx, o) }
 }
 
 // onDiscard returns a trial on a broker that discards records.
 func (s *suite) onDiscard(w workload) trial {
 	var run trial
-	return func(ctx context.Context) (*Report, error) {
+	return func(ctx context.Context) (*bench.Report, error) {
 		if run == nil {
 			p, stop, err := startDiscard(s.Binary, cmp.Or(w.partitions, 1))
 			if err != nil {
@@ -438,17 +439,17 @@ func (s *suite) onDiscard(w workload) trial {
 // backlog returns the name of p's backlog, which the first call fills.
 func (s *suite) backlog(ctx context.Context, p *product) (string, error) {
 	if p.backlog != nil {
-		return p.backlog.name, nil
+		return p.backlog.Name, nil
 	}
 	o := s.options(p, bulk)
 	o.KeepTopic, o.Records = true, backlogRecords
-	t, err := prepare(ctx, &o)
+	t, err := bench.Prepare(ctx, &o)
 	if err != nil {
 		return "", err
 	}
-	if err := errors.Join(fill(ctx, &o, t), t.close(ctx)); err != nil {
+	if err := errors.Join(bench.Fill(ctx, &o, t), t.Close(ctx)); err != nil {
 		return "", err
 	}
 	p.backlog = t
-	return t.name, nil
+	return t.Name, nil
 }

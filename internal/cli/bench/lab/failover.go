@@ -1,4 +1,4 @@
-package bench
+package lab
 
 import (
 	"cmp"
@@ -14,6 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"chronik/internal/cli/bench"
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/exit"
 	"chronik/internal/cli/input"
@@ -80,9 +81,9 @@ type FailoverReport struct {
 // in the slowest partition. At the end, Failover returns an error if an acknowledged record is not
 // at its offset.
 func Failover(ctx context.Context, o FailoverOptions) (r *FailoverReport, err error) {
-	setDefault(&o.Count, 30)
-	setDefault(&o.Settle, 300*time.Millisecond)
-	setDefault(&o.Driver, DriverRaw)
+	bench.SetDefault(&o.Count, 30)
+	bench.SetDefault(&o.Settle, 300*time.Millisecond)
+	bench.SetDefault(&o.Driver, bench.DriverRaw)
 	if o.Out == nil {
 		o.Out = io.Discard
 	}
@@ -106,7 +107,7 @@ func Failover(ctx context.Context, o FailoverOptions) (r *FailoverReport, err er
 	}
 	defer f.close()
 	for i := range o.Count {
-		note(o.Progress, "%s %d of %d, worst so far %s", f.r.Kind, i+1, o.Count, short(f.r.Worst))
+		bench.Note(o.Progress, "%s %d of %d, worst so far %s", f.r.Kind, i+1, o.Count, bench.Short(f.r.Worst))
 		if err := f.interrupt(ctx, []string{killLeader, killFollower, killController}[i%3]); err != nil {
 			return f.r, fmt.Errorf("bench failover, %s %d: %w", f.r.Kind, i+1, err)
 		}
@@ -148,7 +149,7 @@ func (f *failover) interrupt(ctx context.Context, target string) error {
 	if err := f.whole(ctx); err != nil {
 		return err
 	}
-	if err := sleep(ctx, f.o.Settle); err != nil {
+	if err := bench.Sleep(ctx, f.o.Settle); err != nil {
 		return err
 	}
 	state := f.watch.now()
@@ -163,7 +164,7 @@ func (f *failover) interrupt(ctx context.Context, target string) error {
 	outage, details, err := f.outage(ctx, began)
 	i := Interruption{Target: target, Node: node, Was: was, Outage: outage, Details: details}
 	if err == nil && f.o.Pause > 0 {
-		err = sleep(ctx, f.o.Pause-time.Since(began))
+		err = bench.Sleep(ctx, f.o.Pause-time.Since(began))
 	}
 	if err := errors.Join(err, f.cluster.restore(ctx, node)); err != nil {
 		return fmt.Errorf("node %d (%s): %w", node, was, err)
@@ -182,7 +183,7 @@ func (f *failover) interrupt(ctx context.Context, target string) error {
 		what = "the slowest " + f.r.What + " took"
 	}
 	_, err = fmt.Fprintf(f.o.Out, "%-10s node %d (%s): %s %s (%s); all replicas in sync %s after the restart\n",
-		target, node, was, what, short(i.Outage), i.Details, short(i.Healed))
+		target, node, was, what, bench.Short(i.Outage), i.Details, bench.Short(i.Healed))
 	return err
 }
 
@@ -206,13 +207,13 @@ func (f *failover) outage(ctx context.Context, began time.Time) (worst time.Dura
 			if ok {
 				took := at.Sub(began)
 				worst = max(worst, took)
-				each = append(each, fmt.Sprintf("%s/%d %s", f.topic, p.partition, short(took)))
+				each = append(each, fmt.Sprintf("%s/%d %s", f.topic, p.partition, bench.Short(took)))
 				break
 			}
 			if time.Now().After(end) {
 				return 0, "", fmt.Errorf("%s/%d: %s not restored within %v; last error: %s", f.topic, p.partition, f.r.What, failoverPatience, p.lastError())
 			}
-			if err := sleep(ctx, time.Millisecond); err != nil {
+			if err := bench.Sleep(ctx, time.Millisecond); err != nil {
 				return 0, "", err
 			}
 		}
@@ -226,7 +227,7 @@ func (f *failover) slowest(began time.Time) (worst time.Duration, details string
 	for _, p := range f.probes {
 		took := p.slowestAfter(began)
 		worst = max(worst, took)
-		each = append(each, fmt.Sprintf("%s/%d %s", f.topic, p.partition, short(took)))
+		each = append(each, fmt.Sprintf("%s/%d %s", f.topic, p.partition, bench.Short(took)))
 	}
 	return worst, strings.Join(each, ", ")
 }
@@ -242,7 +243,7 @@ func (f *failover) whole(ctx context.Context) error {
 		if time.Since(began) > failoverPatience {
 			return fmt.Errorf("the cluster has not recovered after %v: %s", failoverPatience, lacks)
 		}
-		if err := sleep(ctx, 5*time.Millisecond); err != nil {
+		if err := bench.Sleep(ctx, 5*time.Millisecond); err != nil {
 			return err
 		}
 	}
@@ -252,10 +253,10 @@ func (f *failover) whole(ctx context.Context) error {
 func (r *FailoverReport) WriteTable(w io.Writer) error {
 	var targets []string
 	for _, t := range slices.Sorted(maps.Keys(r.ByTarget)) {
-		targets = append(targets, fmt.Sprintf("%s %s", t, short(r.ByTarget[t])))
+		targets = append(targets, fmt.Sprintf("%s %s", t, bench.Short(r.ByTarget[t])))
 	}
 	_, err := fmt.Fprintf(w, "%d interruptions (%s, driver %s), %s: median %s, worst %s\nworst by target: %s\nverified: %s\n",
-		len(r.Interruptions), r.Kind, r.Driver, r.What, short(r.Median), short(r.Worst), strings.Join(targets, ", "), r.Verified)
+		len(r.Interruptions), r.Kind, r.Driver, r.What, bench.Short(r.Median), bench.Short(r.Worst), strings.Join(targets, ", "), r.Verified)
 	return err
 }
 
@@ -334,22 +335,22 @@ func newFailoverCommand() *cobra.Command {
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		o.Bootstrap = c.Bootstrap
 		var err error
-		if o.Driver != DriverRaw && o.Driver != DriverClient {
+		if o.Driver != bench.DriverRaw && o.Driver != bench.DriverClient {
 			return exit.Usagef("--driver %q: want raw or client", o.Driver)
 		}
 		if o.Kill == "" {
-			err = refuse(cmd, "without --kill: bench failover starts its own nodes", "bootstrap")
+			err = bench.Refuse(cmd, "without --kill: bench failover starts its own nodes", "bootstrap")
 		} else {
-			err = refuse(cmd, "with --kill", "dir", "set")
+			err = bench.Refuse(cmd, "with --kill", "dir", "set")
 		}
-		if err = cmp.Or(err, plainOnly(cmd, c)); err != nil {
+		if err = cmp.Or(err, bench.PlainOnly(cmd, c)); err != nil {
 			return err
 		}
 		input.NoteReplaced(cmd, "set", o.Set)
 		if !asJSON {
 			o.Out = cmd.OutOrStdout()
 		}
-		o.Progress = progressOf(cmd)
+		o.Progress = bench.ProgressOf(cmd)
 		r, err := Failover(cmd.Context(), o)
 		if r != nil && len(r.Interruptions) > 0 {
 			print := func() error { return r.WriteTable(cmd.OutOrStdout()) }
@@ -369,7 +370,7 @@ func newFailoverCommand() *cobra.Command {
 	f.StringVar(&o.Kill, "kill", "", "shell `COMMAND` that interrupts node $NODE of the cluster at --bootstrap")
 	f.StringVar(&o.Restart, "restart", "", "shell `COMMAND` that restarts node $NODE")
 	f.BoolVar(&o.Commits, "commits", false, "commit offsets instead of producing, to measure the failover of group coordinators")
-	f.StringVar(&o.Driver, "driver", DriverRaw, "raw or client (franz-go)")
+	f.StringVar(&o.Driver, "driver", bench.DriverRaw, "raw or client (franz-go)")
 	f.IntVar(&o.Count, "count", 30, "number of interruptions")
 	f.DurationVar(&o.Pause, "pause", 0, "freeze nodes for this time instead of killing them")
 	f.BoolVar(&o.Stop, "stop", false, "stop nodes cleanly (SIGTERM) and measure the slowest produce request")

@@ -1,4 +1,4 @@
-package bench
+package lab
 
 import (
 	"bufio"
@@ -17,6 +17,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"chronik/internal/cli/bench"
 )
 
 // SchemasOptions configure Schemas.
@@ -92,7 +94,7 @@ func (r *registry) fill(ctx context.Context) error {
 	for i := range fields {
 		fields[i] = fmt.Sprintf(`{"name":"field_number_%d","type":"int","default":0}`, i)
 	}
-	note(r.Progress, "writing %d schemas", r.Schemas)
+	bench.Note(r.Progress, "writing %d schemas", r.Schemas)
 	written := kgo.AbortingFirstErrPromise(client)
 	for id := 1; id <= r.Schemas && ctx.Err() == nil; id++ {
 		subject, version := subjectOf(id)
@@ -118,7 +120,7 @@ func (r *registry) fill(ctx context.Context) error {
 func (r *registry) restarts(ctx context.Context) ([][3]string, error) {
 	var seconds, cpu, memory []float64
 	for round := range r.Rounds {
-		note(r.Progress, "restart %d of %d", round+1, r.Rounds)
+		bench.Note(r.Progress, "restart %d of %d", round+1, r.Rounds)
 		r.end(syscall.SIGTERM)
 		began := time.Now()
 		node, err := r.start(filepath.Join(r.dir, "data"), r.addr, r.http, "--schemas", r.rest)
@@ -130,8 +132,8 @@ func (r *registry) restarts(ctx context.Context) ([][3]string, error) {
 			r.call(ctx, http.MethodPut, "/config", `{"compatibility":"FULL"}`)); err != nil {
 			return nil, err
 		}
-		seconds, memory = append(seconds, time.Since(began).Seconds()), append(memory, residentMB(r.pid()))
-		cpu = append(cpu, processCPU(r.pid()).Seconds())
+		seconds, memory = append(seconds, time.Since(began).Seconds()), append(memory, bench.ResidentMB(r.pid()))
+		cpu = append(cpu, bench.ProcessCPU(r.pid()).Seconds())
 	}
 	figure := func(l limit, format, unit string, v []float64) string {
 		return l.mark(format, median(v)) + fmt.Sprintf(" ("+format+"-"+format+") ", slices.Min(v), slices.Max(v)) + unit
@@ -178,9 +180,9 @@ func finishResponse(resp *http.Response, path string) error {
 }
 
 func (r *registry) rows() []row {
-	load := Options{
-		Bootstrap: []string{r.addr}, Driver: DriverRaw, Acks: -1, Connections: 16, Partitions: 1,
-		Warmup: r.Duration / 4, Duration: r.Duration, pids: []int{r.pid()},
+	load := bench.Options{
+		Bootstrap: []string{r.addr}, Driver: bench.DriverRaw, Acks: -1, Connections: 16, Partitions: 1,
+		Warmup: r.Duration / 4, Duration: r.Duration, PIDs: []int{r.pid()},
 	}
 	byID := func() string {
 		id := 1 + rand.IntN(r.Schemas)
@@ -200,7 +202,7 @@ func (r *registry) rows() []row {
 	}{{"batches of 1,000", 1000, 2, 5, cpuPerGB}, {"single records, 128 connections", 1, 128, 1, cpuPerRecord}} {
 		plain := load
 		plain.BatchSize, plain.Connections, plain.InFlight = w.batch, w.connections, w.inFlight
-		plain.Topic, plain.RecordBytes, plain.SchemaID, plain.drops = "topic-0", 100, 1, true
+		plain.Topic, plain.RecordBytes, plain.SchemaID, plain.Drops = "topic-0", 100, 1, true
 		validated := plain
 		validated.TopicConfig = map[string]string{"confluent.value.schema.validation": "true"}
 		rows = append(rows, row{
@@ -212,15 +214,15 @@ func (r *registry) rows() []row {
 }
 
 // getRow returns a workload in which each connection sends one HTTP request at a time.
-func getRow(o Options, addr string, path func() string) trial {
-	return func(ctx context.Context) (*Report, error) {
-		return drive(ctx, &o, "get", 0, func(w *worker) error {
+func getRow(o bench.Options, addr string, path func() string) trial {
+	return func(ctx context.Context) (*bench.Report, error) {
+		return bench.Drive(ctx, &o, "get", 0, func(w *bench.Worker) error {
 			conn, err := new(net.Dialer).DialContext(ctx, "tcp", addr)
 			if err != nil {
 				return err
 			}
-			defer closeWith(ctx, conn)()
-			for in := bufio.NewReader(conn); !w.phase.stop.Load(); {
+			defer bench.CloseWith(ctx, conn)()
+			for in := bufio.NewReader(conn); !w.Phase.Stop.Load(); {
 				path, began := path(), time.Now()
 				if _, err := fmt.Fprintf(conn, "GET %s HTTP/1.1\r\nHost: %s\r\n\r\n", path, addr); err != nil {
 					return err
@@ -232,8 +234,8 @@ func getRow(o Options, addr string, path func() string) trial {
 				if err != nil {
 					return err
 				}
-				if w.phase.measuring.Load() {
-					w.measure(began, 1, 0)
+				if w.Phase.Measuring.Load() {
+					w.Measure(began, 1, 0)
 				}
 			}
 			return nil

@@ -1,4 +1,4 @@
-package bench
+package lab
 
 import (
 	"cmp"
@@ -9,33 +9,35 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"chronik/internal/cli/bench"
 )
 
 // Transactions measures transactions from begin to the response to the commit. Each has o.BatchSize
 // records (default 100) in all partitions; each connection runs one transaction at a time. A
 // read_committed consumer verifies the records.
-func Transactions(ctx context.Context, o Options) (*Report, error) {
-	o.Driver = DriverClient
-	setDefault(&o.BatchSize, 100)
+func Transactions(ctx context.Context, o bench.Options) (*bench.Report, error) {
+	o.Driver = bench.DriverClient
+	bench.SetDefault(&o.BatchSize, 100)
 	if o.Acks != -1 {
 		return nil, fmt.Errorf("acks %d: transactions need acks=all", o.Acks)
 	}
-	o.RecordBytes = max(cmp.Or(o.RecordBytes, defaultRecordBytes), 8)
-	return onTopic(ctx, &o, transactionsTo)
+	o.RecordBytes = max(cmp.Or(o.RecordBytes, bench.DefaultRecordBytes), 8)
+	return bench.OnTopic(ctx, &o, transactionsTo)
 }
 
 // txnProducer is one transactional producer.
 type txnProducer struct {
-	*worker
+	*bench.Worker
 	committed uint64 // number of records, which is also the number of the next one
 }
 
-func transactionsTo(ctx context.Context, o *Options, t *target) (*Report, error) {
+func transactionsTo(ctx context.Context, o *bench.Options, t *bench.Target) (*bench.Report, error) {
 	workers := make([]*txnProducer, o.Connections)
 	name := fmt.Sprintf("bench-%08x", rand.Uint32())
-	r, err := drive(ctx, o, "transactions", 0, func(w *worker) error {
-		workers[w.index] = &txnProducer{worker: w}
-		return workers[w.index].run(ctx, o, t.name, fmt.Sprintf("%s-%d", name, w.index))
+	r, err := bench.Drive(ctx, o, "transactions", 0, func(w *bench.Worker) error {
+		workers[w.Index] = &txnProducer{Worker: w}
+		return workers[w.Index].run(ctx, o, t.Name, fmt.Sprintf("%s-%d", name, w.Index))
 	})
 	if err != nil || !o.Verify {
 		return r, err
@@ -43,33 +45,33 @@ func transactionsTo(ctx context.Context, o *Options, t *target) (*Report, error)
 	return r, verifyCommitted(ctx, o, t, r, workers)
 }
 
-func (w *txnProducer) run(ctx context.Context, o *Options, topic, id string) error {
-	client, err := o.connect(append(clientOptions(o, topic), kgo.TransactionalID(id))...)
+func (w *txnProducer) run(ctx context.Context, o *bench.Options, topic, id string) error {
+	client, err := o.Connect(append(bench.ClientOptions(o, topic), kgo.TransactionalID(id))...)
 	if err != nil {
 		return fmt.Errorf("bench: %w", err)
 	}
 	defer client.Close()
-	for !w.phase.stop.Load() && ctx.Err() == nil {
+	for !w.Phase.Stop.Load() && ctx.Err() == nil {
 		began := time.Now()
 		if err := w.transaction(ctx, client, o); err != nil {
-			w.meter.fail(err)
+			w.Meter.Fail(err)
 			return fmt.Errorf("bench: transaction of %s: %w", id, err)
 		}
-		if w.phase.measuring.Load() {
-			w.measure(began, o.BatchSize, o.BatchSize*o.RecordBytes)
+		if w.Phase.Measuring.Load() {
+			w.Measure(began, o.BatchSize, o.BatchSize*o.RecordBytes)
 		}
 	}
 	return nil
 }
 
-func (w *txnProducer) transaction(ctx context.Context, client *kgo.Client, o *Options) error {
+func (w *txnProducer) transaction(ctx context.Context, client *kgo.Client, o *bench.Options) error {
 	if err := client.BeginTransaction(); err != nil {
 		return err
 	}
 	records := make([]*kgo.Record, o.BatchSize)
 	for i := range records {
 		value := make([]byte, o.RecordBytes)
-		binary.BigEndian.PutUint64(value, uint64(w.index)<<40|(w.committed+uint64(i)))
+		binary.BigEndian.PutUint64(value, uint64(w.Index)<<40|(w.committed+uint64(i)))
 		records[i] = &kgo.Record{Value: value}
 	}
 	if err := client.ProduceSync(ctx, records...).FirstErr(); err != nil {
@@ -84,8 +86,8 @@ func (w *txnProducer) transaction(ctx context.Context, client *kgo.Client, o *Op
 
 // verifyCommitted checks that a read_committed consumer gets each committed record exactly once,
 // and no others.
-func verifyCommitted(ctx context.Context, o *Options, t *target, r *Report, workers []*txnProducer) error {
-	consumer, err := o.connect(kgo.FetchIsolationLevel(kgo.ReadCommitted()), t.fromStart())
+func verifyCommitted(ctx context.Context, o *bench.Options, t *bench.Target, r *bench.Report, workers []*txnProducer) error {
+	consumer, err := o.Connect(kgo.FetchIsolationLevel(kgo.ReadCommitted()), t.FromStart())
 	if err != nil {
 		return fmt.Errorf("bench: %w", err)
 	}
@@ -108,7 +110,7 @@ func verifyCommitted(ctx context.Context, o *Options, t *target, r *Report, work
 		for _, record := range fetches.Records() {
 			n := binary.BigEndian.Uint64(record.Value)
 			if worker := n >> 40; seen[n] || worker >= uint64(len(workers)) || n&(1<<40-1) >= workers[worker].committed {
-				return fmt.Errorf("bench: %s/%d: record %d at offset %d is a duplicate or was not committed", t.name, record.Partition, n, record.Offset)
+				return fmt.Errorf("bench: %s/%d: record %d at offset %d is a duplicate or was not committed", t.Name, record.Partition, n, record.Offset)
 			}
 			seen[n] = true
 		}

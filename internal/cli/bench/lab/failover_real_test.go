@@ -1,6 +1,6 @@
 //go:build integration
 
-package bench
+package lab
 
 import (
 	"context"
@@ -11,6 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"chronik/internal/cli/bench"
 )
 
 // untouched is a cluster whose nodes are not interrupted.
@@ -49,7 +51,7 @@ func untouchedCommits(t *testing.T, driver string, commits bool) *failover {
 }
 
 func TestFailoverMeasuresAndVerifies(t *testing.T) {
-	for _, driver := range []string{DriverRaw, DriverClient} {
+	for _, driver := range []string{bench.DriverRaw, bench.DriverClient} {
 		f := untouchedFailover(t, driver)
 		for _, target := range []string{killLeader, killFollower, killController} {
 			if err := f.interrupt(t.Context(), target); err != nil {
@@ -79,7 +81,7 @@ func makeTopic(t *testing.T, addrs []string, topic string) {
 
 // kfake's group coordinators are not the leaders of a topic, so only the client driver finds them.
 func TestFailoverOfCommits(t *testing.T) {
-	f := untouchedCommits(t, DriverClient, true)
+	f := untouchedCommits(t, bench.DriverClient, true)
 	if _, _, err := f.outage(t.Context(), time.Now()); err != nil {
 		t.Fatal(err)
 	}
@@ -98,7 +100,7 @@ func TestFailoverFindsLosses(t *testing.T) {
 		"lost":    func(a *probeAck) { a.offset += 1 << 30 },
 		"another": func(a *probeAck) { a.number++ },
 	} {
-		f := untouchedFailover(t, DriverRaw)
+		f := untouchedFailover(t, bench.DriverRaw)
 		if _, _, err := f.outage(t.Context(), time.Now()); err != nil {
 			t.Fatal(err)
 		}

@@ -1,4 +1,4 @@
-package bench
+package lab
 
 import (
 	"encoding/json"
@@ -11,12 +11,56 @@ import (
 	"github.com/spf13/cobra"
 
 	"chronik/internal/base/units"
+	"chronik/internal/cli/bench"
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/exit"
 	"chronik/internal/cli/input"
 	"chronik/internal/cli/output"
 	"chronik/internal/cli/process"
 )
+
+// AddTo adds the measurements of this package to `chronik bench`, and returns that command. They
+// are hidden from its help, because only developers need them.
+func AddTo(parent *cobra.Command) *cobra.Command {
+	all := []*cobra.Command{
+		newSuiteCommand(), newCeilingCommand(), newFailoverCommand(), newMembersCommand(),
+		newColdStartCommand(), newScaleCommand(), newSearchCommand(), newSchemasCommand(),
+	}
+	for _, w := range loads() {
+		all = append(all, bench.WorkloadCommand(w))
+	}
+	for _, measurement := range all {
+		bench.Guard(measurement)
+	}
+	for _, cmd := range append(all, newDiscardCommand(), newCeilingNodeCommand()) {
+		cmd.Hidden = true
+		parent.AddCommand(cmd)
+	}
+	return parent
+}
+
+// loads returns the measurements that have the flags of `chronik bench produce`.
+func loads() []bench.Workload {
+	return []bench.Workload{{
+		Use: "commit", Short: "Measure offset commits",
+		Example:  "  chronik bench commit --connections 128 --groups 128\n  chronik bench commit --connections 128 --batch 10",
+		Defaults: bench.Options{Acks: -1}, Run: bench.Single(Commit),
+		Lacks: "acks compression fetch-bytes linger rate record-size records",
+		Fixed: map[string]string{"driver": bench.DriverRaw, "in-flight": "1"},
+	}, {
+		Use: "transactions", Short: "Measure transactions from begin to commit",
+		Example:  "  chronik bench transactions\n  chronik bench transactions --batch 1000 --partitions 16 --connections 8",
+		Defaults: bench.Options{Acks: -1, BatchSize: 100, Partitions: 4}, Run: bench.Single(Transactions),
+		Lacks: "fetch-bytes groups rate records",
+		Fixed: map[string]string{"driver": bench.DriverClient, "in-flight": "1"},
+	}, {
+		Use: "metadata", Short: "Measure the creation of topics, until all brokers know them",
+		Example:  "  chronik bench metadata\n  chronik bench metadata --batch 50 --records 1000 --warmup 0",
+		Defaults: bench.Options{Acks: -1}, Run: Metadata,
+		Lacks: "acks compression fetch-bytes groups keep linger rate record-size topic topic-config verify",
+		Fixed: map[string]string{"driver": bench.DriverClient, "in-flight": "1"},
+	}}
+}
 
 func newCeilingCommand() *cobra.Command {
 	o := CeilingOptions{}
@@ -29,7 +73,7 @@ func newCeilingCommand() *cobra.Command {
 		Args:    cobra.NoArgs,
 		PreRunE: findSelf(&o.Binary),
 	}
-	out := addOutFlags(cmd)
+	out := bench.AddOutFlags(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if o.Replicas != 1 && o.Replicas != 3 {
 			return exit.Usagef("--replicas %d: want 1 or 3", o.Replicas)
@@ -37,12 +81,12 @@ func newCeilingCommand() *cobra.Command {
 		if o.Sendfile && (o.Sync || o.Replicas != 1) {
 			return exit.Usagef("--sync and --nodes: no effect with --sendfile, which writes nothing")
 		}
-		o.Progress = progressOf(cmd)
+		o.Progress = bench.ProgressOf(cmd)
 		r, err := Ceiling(cmd.Context(), o)
 		if err != nil {
 			return err
 		}
-		return out.write(cmd, []*Report{r})
+		return out.Write(cmd, []*bench.Report{r})
 	}
 	f := cmd.Flags()
 	f.StringVar(&o.Dir, "dir", ".", "directory for temporary log files")
@@ -65,7 +109,7 @@ func newCeilingNodeCommand() *cobra.Command {
 	var role, path, followers string
 	var sync bool
 	cmd := &cobra.Command{
-		Use: "ceiling-node", Short: "Run a node of bench ceiling", Hidden: true, Args: cobra.NoArgs,
+		Use: "ceiling-node", Short: "Run a node of bench ceiling", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if role == "follower" || followers != "" { // like a member of a cluster
 				process.RelaxTimers()
@@ -127,10 +171,10 @@ Members learn of a rebalance from their next heartbeat.`,
 		if o.Members < 1 {
 			return exit.Usagef("--members %d: want at least 1", o.Members)
 		}
-		if err := plainOnly(cmd, c); err != nil {
+		if err := bench.PlainOnly(cmd, c); err != nil {
 			return err
 		}
-		o.Progress = progressOf(cmd)
+		o.Progress = bench.ProgressOf(cmd)
 		r, err := Members(cmd.Context(), o)
 		if err != nil {
 			return c.Explain(err)
@@ -186,11 +230,11 @@ from them.`,
 			for _, part := range o.parts() {
 				idle = slices.DeleteFunc(idle, func(name string) bool { return slices.Contains(strings.Fields(part.flags), name) })
 			}
-			if err := refuse(cmd, "with --only "+o.Only, idle...); err != nil {
+			if err := bench.Refuse(cmd, "with --only "+o.Only, idle...); err != nil {
 				return err
 			}
 			o.Out, o.Backlog = cmd.OutOrStdout(), int64(backlog*1e9)
-			o.Progress = progressOf(cmd)
+			o.Progress = bench.ProgressOf(cmd)
 			return Scale(cmd.Context(), o)
 		},
 	}
@@ -222,7 +266,7 @@ compares look-ups by ID with /healthz, and topics that validate IDs with others.
 			if o.Schemas == 0 {
 				return exit.Usagef("--schemas 0: want more than 0")
 			}
-			o.Out, o.Progress = cmd.OutOrStdout(), progressOf(cmd)
+			o.Out, o.Progress = cmd.OutOrStdout(), bench.ProgressOf(cmd)
 			return Schemas(cmd.Context(), o)
 		},
 	}
@@ -252,11 +296,11 @@ without an index in turn, and then searches --records of them.`,
 				return exit.Usagef("--only: want cost or queries")
 			}
 			idle := map[string][]string{"cost": {"records"}, "queries": {"rounds", "duration"}}
-			if err := refuse(cmd, "with --only "+o.Only, idle[o.Only]...); err != nil {
+			if err := bench.Refuse(cmd, "with --only "+o.Only, idle[o.Only]...); err != nil {
 				return err
 			}
 			o.Out = cmd.OutOrStdout()
-			o.Progress = progressOf(cmd)
+			o.Progress = bench.ProgressOf(cmd)
 			return Search(cmd.Context(), o)
 		},
 	}

@@ -1,4 +1,4 @@
-package bench
+package lab
 
 import (
 	"context"
@@ -15,6 +15,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/cli/bench"
 )
 
 // ScaleOptions configure Scale.
@@ -81,7 +83,7 @@ func (o *ScaleOptions) profile(ctx context.Context, t *trio, kind, name string) 
 		return
 	}
 	if err := saveProfile(ctx, "http://"+t.laid[0].HTTP+"/debug/pprof/"+kind, filepath.Join(o.Profiles, name)); err != nil {
-		note(o.Progress, "profile %s: %v\n", name, err)
+		bench.Note(o.Progress, "profile %s: %v\n", name, err)
 	}
 }
 
@@ -110,15 +112,15 @@ type idle struct {
 // idle waits and then measures all nodes.
 func (t *trio) idle(ctx context.Context, settle time.Duration) ([]idle, error) {
 	const window = 10 * time.Second
-	if err := sleep(ctx, settle); err != nil {
+	if err := bench.Sleep(ctx, settle); err != nil {
 		return nil, err
 	}
 	before := make([]time.Duration, len(t.running))
 	for i, p := range t.running {
-		before[i] = processCPU(p.Pid())
+		before[i] = bench.ProcessCPU(p.Pid())
 	}
 	began := time.Now()
-	if err := sleep(ctx, window); err != nil {
+	if err := bench.Sleep(ctx, window); err != nil {
 		return nil, err
 	}
 	found := make([]idle, len(t.running))
@@ -126,7 +128,7 @@ func (t *trio) idle(ctx context.Context, settle time.Duration) ([]idle, error) {
 		files, _ := os.ReadDir(fmt.Sprintf("/proc/%d/fd", p.Pid()))
 		threads, _ := os.ReadDir(fmt.Sprintf("/proc/%d/task", p.Pid()))
 		found[i] = idle{
-			mb: residentMB(p.Pid()), cores: (processCPU(p.Pid()) - before[i]).Seconds() / time.Since(began).Seconds(),
+			mb: bench.ResidentMB(p.Pid()), cores: (bench.ProcessCPU(p.Pid()) - before[i]).Seconds() / time.Since(began).Seconds(),
 			files: len(files), threads: len(threads),
 		}
 	}
@@ -171,12 +173,12 @@ func scaleRecovery(ctx context.Context, o *ScaleOptions) ([][3]string, error) {
 // writeToAll writes about three records to each partition. Each connection writes to its share of
 // them in turn.
 func writeToAll(ctx context.Context, o *ScaleOptions, t *trio) error {
-	load := Options{
-		Bootstrap: t.bootstrap(), Driver: DriverRaw, Acks: -1, Connections: 64, RecordBytes: 100, Partitions: int32(o.Dirty), Replicas: 1,
+	load := bench.Options{
+		Bootstrap: t.bootstrap(), Driver: bench.DriverRaw, Acks: -1, Connections: 64, RecordBytes: 100, Partitions: int32(o.Dirty), Replicas: 1,
 		Topic: "dirty", KeepTopic: true, Duration: time.Second,
 	}
 	for written := int64(0); written < int64(3*o.Dirty); {
-		r, err := Produce(ctx, load)
+		r, err := bench.Produce(ctx, load)
 		if err != nil {
 			return err
 		}
@@ -184,7 +186,7 @@ func writeToAll(ctx context.Context, o *ScaleOptions, t *trio) error {
 			return fmt.Errorf("produce: %s", r.FirstError)
 		}
 		written += r.Records
-		note(o.Progress, "%d records in %d partitions", written, o.Dirty)
+		bench.Note(o.Progress, "%d records in %d partitions", written, o.Dirty)
 	}
 	return nil
 }
@@ -228,7 +230,7 @@ func scalePartitions(ctx context.Context, o *ScaleOptions) ([][3]string, error) 
 	with, cpuAfter := total(full)
 	per := (with - without) * 1e6 / float64(3*o.Partitions)
 	rows := [][3]string{
-		{fmt.Sprintf("%d partitions of three replicas, three nodes: created / all in sync", o.Partitions), short(created) + " / " + short(complete), ""},
+		{fmt.Sprintf("%d partitions of three replicas, three nodes: created / all in sync", o.Partitions), bench.Short(created) + " / " + bench.Short(complete), ""},
 		{
 			"memory of all nodes, idle", fmt.Sprintf("%.0f MB RSS; %.0f MB without them; %.1f KB per replica",
 				with, without, per/1e3), "50,000 partitions < 1 GB",
@@ -267,8 +269,8 @@ func (o *ScaleOptions) killOne(ctx context.Context, t *trio, client *kgo.Client)
 	o.profile(ctx, t, "heap?gc=1", "restarted-heap.pb.gz")
 	mb, _ := total(after)
 	return [][3]string{
-		{"`kill -9` of a node until every partition has a leader", short(led), ""},
-		{"its start until it serves / is in sync again", short(serves) + " / " + short(complete), ""},
+		{"`kill -9` of a node until every partition has a leader", bench.Short(led), ""},
+		{"its start until it serves / is in sync again", bench.Short(serves) + " / " + bench.Short(complete), ""},
 		{"memory of all nodes afterwards", fmt.Sprintf("%.0f MB RSS", mb), ""},
 	}, nil
 }
@@ -288,7 +290,7 @@ func createMany(ctx context.Context, o *ScaleOptions, client *kgo.Client) error 
 		if err != nil {
 			return fmt.Errorf("create topics: %w", err)
 		}
-		note(o.Progress, "%d partitions created", n)
+		bench.Note(o.Progress, "%d partitions created", n)
 	}
 	return nil
 }
@@ -317,8 +319,8 @@ func (o *ScaleOptions) await(ctx context.Context, client *kgo.Client, inSync int
 				return asked.Sub(began), nil
 			}
 		}
-		note(o.Progress, "%d partitions are not ready", missing)
-		if err := sleep(ctx, 100*time.Millisecond); err != nil {
+		bench.Note(o.Progress, "%d partitions are not ready", missing)
+		if err := bench.Sleep(ctx, 100*time.Millisecond); err != nil {
 			return 0, fmt.Errorf("%d partitions are not ready: %w", missing, err)
 		}
 	}

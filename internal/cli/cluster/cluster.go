@@ -1,9 +1,24 @@
 package cluster
 
 import (
-	"github.com/spf13/cobra"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
 
+	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"chronik/internal/base/config"
 	"chronik/internal/cli/connect"
+	"chronik/internal/cli/exit"
+	"chronik/internal/cli/input"
+	"chronik/internal/cli/output"
+	"chronik/internal/cluster/metadata"
 )
 
 // Command returns `chronik cluster`.
@@ -26,4 +41,160 @@ brokers for the HTTP addresses, unless --http gives them.`,
 		newRebalance(c), newMove(c), newRelease(c), newMayStop(c), newMayShrink(c), newRemove(c), newReplace(c), newAdvertise(c))
 	connect.CompleteArguments(cmd, c.CompletePartitions(), "elect")
 	return cmd
+}
+
+func newAdvertise(c *connect.ClusterFlags) *cobra.Command {
+	var reset bool
+	cmd := &cobra.Command{
+		Use:   "advertise NODE [[LISTENER://]HOST:PORT...]",
+		Short: "Change the address that clients get for a running node",
+		Long: `Advertise sets the address at which clients reach a node, for example after a
+container's port was published under a random number. LISTENER is the name in
+the node's key kafka, or else its protocol: PLAINTEXT (the default), SSL,
+SASL_PLAINTEXT or SASL_SSL. Listeners that are not named have the address of the
+node's start.
+
+The cluster stores the addresses as the node's key advertised.listeners. They
+override --advertise, also after a restart, until --reset.
+
+The command connects only to the bootstrap address, so it also works while the
+advertised addresses are unreachable.`,
+		Example: `  chronik cluster advertise 1 localhost:32768 -b localhost:32768
+  chronik cluster advertise 2 EXTERNAL://kafka.example.com:31002
+  chronik cluster advertise 1 --reset`,
+		Args: cobra.MinimumNArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			id, err := nodeID(args[0])
+			if err != nil {
+				return exit.Usage(err)
+			}
+			if reset == (len(args) > 1) {
+				return exit.Usage(errors.New("give either the addresses of the node or --reset"))
+			}
+			value, err := advertisedValue(args[1:])
+			if err != nil {
+				return exit.Usage(err)
+			}
+			if err := c.AlterNodeAtBootstrap(cmd, id, map[string]string{config.AdvertisedKey: value}); err != nil {
+				return err
+			}
+			if reset {
+				value = "the addresses of its start"
+			}
+			return output.Println(cmd, fmt.Sprintf("node %d advertises %s", id, value))
+		},
+	}
+	cmd.Flags().BoolVar(&reset, "reset", false, "advertise the addresses of the node's start again")
+	return cmd
+}
+
+// advertisedValue returns the value of advertised.listeners for the addresses in the arguments.
+func advertisedValue(args []string) (string, error) {
+	list := config.SplitList(strings.Join(args, ","))
+	if len(list) == 0 && len(args) > 0 {
+		return "", errors.New("the address is empty: want HOST:PORT")
+	}
+	for i, e := range list {
+		name, addr, named := strings.Cut(e, "://")
+		if !named {
+			name, addr = "PLAINTEXT", e
+		}
+		if _, _, err := config.SplitHostPort(addr); err != nil {
+			return "", err
+		}
+		list[i] = config.KafkaListener(name) + "://" + addr
+	}
+	return strings.Join(list, ","), nil
+}
+
+func newElect(c *connect.ClusterFlags) *cobra.Command {
+	var all, unclean bool
+	cmd := &cobra.Command{
+		Use:   "elect TOPIC/PARTITION...",
+		Short: "Elect preferred leaders, or force an unclean election",
+		Long: `Elect makes the preferred leader of each partition, its first replica, the
+leader if it is in sync. The cluster also does this automatically, every
+leader.imbalance.check.interval.seconds.
+
+With --unclean, a partition without a leader gets any live replica as its
+leader, even if that replica lacks acknowledged records. THESE RECORDS ARE LOST,
+also on the other replicas when they return. This never happens automatically,
+and each partition must be named. For _schemas/0, first stop the clients that
+register schemas, or they can get the IDs of lost ones.`,
+		Example: `  chronik cluster elect orders/0 orders/1
+  chronik cluster elect --all
+  chronik cluster elect --unclean orders/3`,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			set, err := electionOf(args, all, unclean)
+			if err != nil {
+				return exit.Usage(err)
+			}
+			how := kadm.ElectPreferredReplica
+			if unclean {
+				how = kadm.ElectLiveReplica
+			}
+			return c.WithAdmin(cmd, func(ctx context.Context, adm *kadm.Client) error {
+				results, err := adm.ElectLeaders(ctx, how, set)
+				if err != nil {
+					return fmt.Errorf("elect leaders: %w", err)
+				}
+				return printElection(cmd, results, unclean)
+			})
+		},
+	}
+	cmd.Flags().BoolVar(&all, "all", false, "elect the preferred leaders of all partitions")
+	cmd.Flags().BoolVar(&unclean, "unclean", false, "elect any live replica of partitions without a leader; loses records")
+	return cmd
+}
+
+// electionOf returns the partitions to elect leaders for, or nil for all.
+func electionOf(args []string, all, unclean bool) (kadm.TopicsSet, error) {
+	switch {
+	case all && unclean:
+		return nil, errors.New("--unclean loses records and cannot be combined with --all: name the partitions")
+	case all && len(args) > 0:
+		return nil, errors.New("want partitions or --all, not both")
+	case all:
+		return nil, nil
+	case len(args) == 0:
+		return nil, errors.New("want partitions as TOPIC/PARTITION, or --all (see 'chronik cluster elect --help')")
+	}
+	set := kadm.TopicsSet{}
+	for _, arg := range args {
+		topic, partition, err := input.ParsePartition(arg)
+		if err != nil {
+			return nil, err
+		}
+		set.Add(topic, partition)
+	}
+	return set, nil
+}
+
+func printElection(cmd *cobra.Command, results kadm.ElectLeadersResults, unclean bool) error {
+	var list []kadm.ElectLeadersResult
+	for _, partitions := range results {
+		list = slices.AppendSeq(list, maps.Values(partitions))
+	}
+	slices.SortFunc(list, func(a, b kadm.ElectLeadersResult) int {
+		return cmp.Or(strings.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
+	})
+	var errs []error
+	for _, r := range list {
+		name := fmt.Sprintf("%s/%d", r.Topic, r.Partition)
+		said := "elected a leader for " + name
+		switch {
+		case errors.Is(r.Err, kerr.ElectionNotNeeded):
+			said = name + " needs no election"
+		case r.Err != nil:
+			errs = append(errs, connect.TopicError("elect a leader for", name, r.Err, r.ErrMessage))
+			continue
+		case unclean && r.Topic == metadata.SchemasTopic:
+			output.Note(cmd, "the registry can give the IDs of lost schemas again, and consumers would misread records; "+
+				"before clients register schemas, import one with a much higher ID into each context")
+		}
+		if err := output.Println(cmd, said); err != nil {
+			return err
+		}
+	}
+	return errors.Join(errs...)
 }

@@ -1,3 +1,3 @@
-// Package produce implements `chronik produce`. input.go and json.go read records; delivery.go
+// Package produce implements `chronik produce`. input.go reads records; delivery.go
 // waits for their acknowledgements. Start reading at produce.go.
 package produce

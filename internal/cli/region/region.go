@@ -4,12 +4,17 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
+	"strconv"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"chronik/internal/base/units"
 	"chronik/internal/cli/connect"
+	"chronik/internal/cli/exit"
+	"chronik/internal/cli/input"
 	"chronik/internal/cli/output"
 	"chronik/internal/cli/process"
 	"chronik/internal/cli/takeover"
@@ -306,4 +311,139 @@ func printPromoted(cmd *cobra.Command, c *connect.ClusterFlags, wait bool) error
 		return takeover.Report(cmd, c, b.Restored, "taken over", wait)
 	}
 	return errors.New("this cluster follows no other one, and was not promoted")
+}
+
+const (
+	publishKey     = "region.publish.interval.ms"
+	publishDefault = 5 * time.Second
+)
+
+func newPublish(c *connect.ClusterFlags) *cobra.Command {
+	return &cobra.Command{
+		Use:   "publish [INTERVAL | off]",
+		Short: "Let this cluster publish its new records in the bucket",
+		Long: `Publish new records for a standby or a restore. Each node writes the new records
+of topics with remote storage to the bucket at an interval, by default 5s, and
+at least 1s. A cluster that follows this one, or is restored from its bucket,
+then lacks only the records of the last interval. The command sets
+` + publishKey + ` for all brokers.`,
+		Example: `  chronik region publish
+  chronik region publish 30s
+  chronik region publish off`,
+		Args: cobra.MaximumNArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			every, err := publishInterval(args)
+			if err != nil {
+				return exit.Usage(err)
+			}
+			text := "this cluster does not publish its new records any more"
+			var protection api.ProtectionView
+			_ = c.Get(cmd.Context(), "/v1/backups/topics", &protection) // it only chooses the text
+			if protection.Enabled {
+				text = "this cluster still publishes its new records for the backup; 'chronik backup off' ends that"
+			}
+			if every > 0 {
+				text = fmt.Sprintf("this cluster publishes the new records of topics with remote.storage.enable every %v", every)
+				if protection.Enabled {
+					text = fmt.Sprintf("this cluster publishes the new records of all topics every %v", every)
+				}
+				// for example, without a bucket
+				if err := c.Get(cmd.Context(), "/v1/region", &api.RegionView{}); err != nil {
+					output.Note(cmd, "cannot check that the nodes have a bucket: %v", err)
+				}
+			}
+			if err := c.SetBrokers(cmd, publishKey, strconv.FormatInt(every.Milliseconds(), 10)); err != nil {
+				return err
+			}
+			return output.Println(cmd, text)
+		},
+	}
+}
+
+// publishInterval returns 0 for off.
+func publishInterval(args []string) (time.Duration, error) {
+	switch {
+	case len(args) == 0:
+		return publishDefault, nil
+	case args[0] == "off":
+		return 0, nil
+	}
+	every, err := units.ParseDuration(args[0])
+	if err != nil || every < time.Second {
+		return 0, fmt.Errorf("%q is not an interval of at least a second, such as 5s, or off", args[0])
+	}
+	return every, nil
+}
+
+func newDiscard(c *connect.ClusterFlags) *cobra.Command {
+	var dryRun bool
+	cmd := &cobra.Command{
+		Use:   "discard",
+		Short: "Delete the records that the primary has lost, and follow it again",
+		Long: `Delete this standby's records that the primary has lost in an unclean election
+or a restore. To keep them, promote this cluster instead.
+
+Partitions with such records have stopped following. Afterwards they continue
+with the primary's records.`,
+		Example: `  chronik region discard --dry-run
+  chronik region discard`,
+		Args: cobra.NoArgs,
+	}
+	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "print which partitions differ and change nothing")
+	question := input.AddQuestion(cmd)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		differ, err := differing(cmd, c)
+		if err != nil {
+			return err
+		}
+		if len(differ) == 0 {
+			return output.Println(cmd, "no partition has records that the followed cluster has lost")
+		}
+		if err := printDiffering(cmd.OutOrStdout(), differ); err != nil {
+			return err
+		}
+		if dryRun {
+			return c.CheckBrokers(cmd, metadata.DiscardsKey, "true")
+		}
+		if err := question.Ask("remove these records"); err != nil {
+			return err
+		}
+		if err := c.SetBrokers(cmd, metadata.DiscardsKey, "true"); err != nil {
+			return err
+		}
+		defer process.Interruptible(cmd)()
+		for late := time.After(takeover.Patience); ; {
+			if differ, err = differing(cmd, c); err == nil && len(differ) == 0 {
+				return output.Println(cmd, "they continue without these records")
+			}
+			select {
+			case <-time.After(takeover.Poll):
+			case <-late:
+				output.Note(cmd, "some partitions still differ; 'chronik region status' says what they wait for")
+			case <-cmd.Context().Done():
+				return errors.New("the removal continues; see 'chronik region status'")
+			}
+		}
+	}
+	return cmd
+}
+
+// differing returns the partitions with records that the followed cluster has lost.
+func differing(cmd *cobra.Command, c *connect.ClusterFlags) ([]api.RegionPartitionView, error) {
+	var v api.RegionView
+	if err := c.Get(cmd.Context(), "/v1/region", &v); err != nil {
+		return nil, err
+	}
+	if v.Follows == "" {
+		return nil, errors.New("this cluster follows no other one")
+	}
+	return slices.DeleteFunc(v.Partitions, func(p api.RegionPartitionView) bool { return !p.Differs }), nil
+}
+
+func printDiffering(w io.Writer, differ []api.RegionPartitionView) error {
+	var rows [][]string
+	for _, p := range differ {
+		rows = append(rows, output.Row(p.Topic, p.Partition, p.End, p.Waits))
+	}
+	return output.Table(w, []string{"TOPIC", "PARTITION", "END", "DIFFERENCE"}, rows)
 }

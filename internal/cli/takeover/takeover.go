@@ -3,7 +3,9 @@ package takeover
 import (
 	"errors"
 	"fmt"
+	"io"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 
@@ -12,6 +14,7 @@ import (
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/exit"
 	"chronik/internal/cli/output"
+	"chronik/internal/cli/process"
 	"chronik/internal/node/http/api"
 	"chronik/internal/remote/backup"
 )
@@ -76,4 +79,147 @@ func Plan(cmd *cobra.Command, c *connect.ClusterFlags, directory string) (*api.R
 	c.Timeout = max(c.Timeout, planPatience)
 	plan := &api.RestoreView{}
 	return plan, c.Get(cmd.Context(), "/v1/backups?directory="+url.QueryEscape(directory), plan)
+}
+
+// AddNoWait adds the flag --no-wait, for the parameter wait of [Report].
+func AddNoWait(cmd *cobra.Command, noWait *bool) {
+	cmd.Flags().BoolVar(noWait, "no-wait", false, "return before this cluster has saved what it took over in the bucket")
+}
+
+// Report prints the result of a restore or promotion. With wait, it returns once the
+// cluster has saved the records that it took over.
+func Report(cmd *cobra.Command, c *connect.ClusterFlags, r *api.RestoreView, what string, wait bool) (err error) {
+	w := cmd.OutOrStdout()
+	if !c.JSON {
+		if err := Print(c, w, r, what); err != nil {
+			return err
+		}
+	}
+	if wait && r.Saving {
+		err = awaitSaved(cmd, c, r.Directory)
+		r.Saving = err != nil
+	}
+	if c.JSON {
+		return errors.Join(err, output.JSON(w, r))
+	}
+	if r.Saving {
+		output.Note(cmd, "this cluster is still saving what it took over: if it is lost before that, records and offsets may be lost with it")
+	}
+	return err
+}
+
+// Outdated returns an error if the result of a restore or promotion does not describe this cluster.
+func Outdated(all *api.BackupsView) error {
+	for _, reason := range []error{backup.ErrSuperseded, backup.ErrFenced} {
+		if strings.HasPrefix(all.Fenced, reason.Error()) {
+			return errors.New(all.Fenced)
+		}
+	}
+	return nil
+}
+
+// awaitSaved returns once the backups and tiers of the cluster have the records that it took over.
+func awaitSaved(cmd *cobra.Command, c *connect.ClusterFlags, directory string) error {
+	defer process.Interruptible(cmd)()
+	ctx, late, owner := cmd.Context(), time.After(Patience), ""
+	for {
+		var all api.BackupsView
+		if err := c.Get(ctx, "/v1/backups", &all); err != nil && ctx.Err() == nil {
+			return err
+		}
+		if i := slices.IndexFunc(all.Clusters, func(b api.BackupView) bool { return b.Directory == directory }); i >= 0 {
+			b := &all.Clusters[i]
+			if b.Restored != nil && !b.Restored.Saving {
+				return nil
+			}
+			if owner != "" && b.Cluster != owner || strings.HasPrefix(all.Fenced, backup.ErrFenced.Error()) {
+				return fmt.Errorf("cluster %s has taken over the directory %s in the bucket", b.Cluster, directory)
+			}
+			owner = b.Cluster
+		}
+		select {
+		case <-time.After(Poll):
+		case <-late:
+			output.Note(cmd, "this cluster serves clients, and uploads the records that it took over; "+
+				"'chronik topic describe' shows how far it is, and why an upload fails")
+			if all.Fenced != "" {
+				output.Note(cmd, "it does not use the bucket at the moment: %s", all.Fenced)
+			}
+		case <-ctx.Done():
+			return errors.New("the upload continues; run the command again to wait for its end")
+		}
+	}
+}
+
+// Print prints what a restore or promotion has done, or would do.
+func Print(c *connect.ClusterFlags, w io.Writer, r *api.RestoreView, what string) error {
+	if c.JSON {
+		return output.JSON(w, r)
+	}
+	lines := []string{fmt.Sprintf("%s with %s and the offsets of %s %s, as saved at %s",
+		output.Counted(r.Topics, "topic"), output.Counted(int(r.Records), "record"), output.Counted(r.Groups, "group"), what,
+		output.Time(r.Saved))}
+	for _, f := range r.Failed {
+		lines = append(lines, "failed: "+f)
+	}
+	for _, n := range r.Notes {
+		lines = append(lines, "note: "+n)
+	}
+	if len(r.EmptyTopics) > 0 {
+		lines = append(lines, "without tiered storage or a backup, so all their records are lost: "+strings.Join(r.EmptyTopics, ", "))
+	}
+	if len(r.AbortedIn) > 0 {
+		lines = append(lines, "the last committed transactions were not published completely, and are aborted, in: "+strings.Join(r.AbortedIn, ", "))
+	}
+	for _, d := range r.DroppedOffsets {
+		lines = append(lines, fmt.Sprintf("group %q loses its offsets in topics whose records are lost: %s", d.Group, strings.Join(d.Topics, ", ")))
+	}
+	for _, s := range r.Skipped {
+		lines = append(lines, fmt.Sprintf("not used: the objects of %s/%d with the offsets %d to %d, because %s. "+
+			"This cluster may delete them; to keep them, copy %s now",
+			s.Topic, s.Partition, s.From, s.To-1, s.Reason, s.Prefix))
+	}
+	if _, err := fmt.Fprintln(w, strings.Join(lines, "\n")); err != nil {
+		return err
+	}
+	if err := printLost(w, r); err != nil {
+		return err
+	}
+	_, err := fmt.Fprintln(w, unknownLoss(r))
+	return err
+}
+
+// printLost lists the records that only the original cluster had.
+func printLost(w io.Writer, r *api.RestoreView) error {
+	if len(r.Lost) == 0 {
+		return nil
+	}
+	head := "not in the bucket, and lost with the original cluster:"
+	if len(r.Skipped) > 0 {
+		head = "not in the bucket or not used, and lost with the original cluster:"
+	}
+	if _, err := fmt.Fprintln(w, head); err != nil {
+		return err
+	}
+	var rows [][]string
+	for _, l := range r.Lost {
+		rows = append(rows, output.Row(l.Topic, l.Partition, l.To-l.From,
+			fmt.Sprintf("%d to %d", l.From, l.To-1), output.Time(l.Reported)))
+	}
+	return output.Table(w, []string{"TOPIC", "PARTITION", "RECORDS", "OFFSETS", "KNOWN AT"}, rows)
+}
+
+// unknownLoss says how far the list of lost records is complete.
+func unknownLoss(r *api.RestoreView) string {
+	if r.Reported == nil {
+		return "more records may be lost: it is not known where all logs of the original cluster ended"
+	}
+	later := fmt.Sprintf("what the original cluster accepted after %s may be lost without being listed", output.Time(*r.Reported))
+	switch {
+	case len(r.Lost)+len(r.Skipped)+len(r.Failed)+len(r.AbortedIn) > 0:
+		return later
+	case len(r.EmptyTopics) > 0:
+		return "no record of the other topics is known to be lost; " + later
+	}
+	return "no record is known to be lost; " + later
 }

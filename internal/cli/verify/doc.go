@@ -4,5 +4,5 @@
 //
 // A [History] holds the acknowledgements. Record contents are a function of partition and number,
 // so that a history of 8 bytes per record is enough to check everything. Start reading at
-// history.go, then writer.go and check.go.
+// check.go, then writer.go.
 package verify

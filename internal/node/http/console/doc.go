@@ -1,7 +1,7 @@
 // Package console is the web console at /console/. The console is a client of /v1 inside the
 // process: each fact on a page and each action is a documented route, called with the visitor's
 // identity (see [Visitor]). The package therefore checks no rights. Its only state is the list of
-// recent confirmations in confirm.go. Start reading at console.go.
+// recent confirmations in action.go. Start reading at console.go.
 //
 // # URLs
 //

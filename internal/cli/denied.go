@@ -15,8 +15,8 @@ import (
 	"chronik/internal/cli/connect"
 )
 
-// needs are the rights that a command needs on each type of resource, as `chronik acl` takes them.
-// Most responses of Kafka's protocol tell only the type of the resource that was refused.
+// needs lists the permissions that a command needs on each type of resource, spelled as for
+// `chronik acl`. The list is necessary because most of Kafka's errors name only the resource type.
 type needs struct {
 	topic, group, txn, cluster string // describe by default
 
@@ -24,8 +24,7 @@ type needs struct {
 	first bool         // only the first argument names a resource
 }
 
-// commandNeeds has the needs by command, and by group of commands for commands without their own
-// entry.
+// commandNeeds is keyed by command path. A subcommand without an entry uses that of its parent.
 var commandNeeds = map[string]needs{
 	"produce":             {topic: "write", args: acl.Topic, first: true},
 	"consume":             {topic: "read", group: "read", args: acl.Topic},
@@ -83,14 +82,14 @@ func needsOf(cmd *cobra.Command) needs {
 // earlier releases say "right" for permission.
 var lackedRight = regexp.MustCompile(`lacks the (?:permission|right) ([A-Z_]+) on (?:topic ([\w.-]*\w))?`)
 
-// explainDenial adds to a refusal by access control the rights that the command needs, and the next
-// step.
+// explainDenial completes an authorization error with the missing permissions and the next step.
 func explainDenial(cmd *cobra.Command, err error) error {
 	n := needsOf(cmd)
 	var resource acl.Resource
 	var rights, noun, flag string
 	switch {
-	// A producer that may write to no topic is already refused its producer ID.
+	// A producer without WRITE on any topic fails at InitProducerId, with an error about the
+	// cluster.
 	case errors.Is(err, kerr.TopicAuthorizationFailed), errors.Is(err, kerr.ClusterAuthorizationFailed) && n.topic == "write":
 		resource, rights, noun = acl.Topic, n.topic, "topic"
 	case errors.Is(err, kerr.GroupAuthorizationFailed):
@@ -139,7 +138,7 @@ func explainDenial(cmd *cobra.Command, err error) error {
 		shell.Word(cmp.Or(loginUser(cmd), "USER")), rights, strings.TrimSpace(asked))
 }
 
-// names returns the resources of a type that a command has in its arguments or in a flag.
+// names returns the names of one type of resource from the command's arguments or flags.
 func (n needs) names(cmd *cobra.Command, resource acl.Resource, flag string) []string {
 	args := cmd.Flags().Args()
 	switch {

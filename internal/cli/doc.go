@@ -21,7 +21,7 @@
 //   - input, output, exit, process: arguments, printing, exit codes and signals
 //   - secure, devcluster, takeover: --secure; the processes of a cluster; restores and promotions
 //
-// This package lists the commands in root.go, and has what concerns all of them: the version,
-// completion, manual pages, and the rights that each command needs. Its tests run whole command
-// lines, most of them on fake time with package clitest. Start reading at root.go.
+// This package lists the commands in root.go, and has the parts that all of them share: the
+// version, completion, manual pages, and the permissions that each command needs. Its tests run
+// whole command lines, most of them on fake time with package clitest. Start reading at root.go.
 package cli

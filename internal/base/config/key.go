@@ -53,9 +53,9 @@ type Key struct {
 	NoEffect string
 	// Hidden keys are listed only if they are set: in Kafka they are internal or removed.
 	Hidden bool
-	// Member keys concern a broker as a member of the cluster, not its process. Clients set them at
-	// run time for a single broker. Any broker accepts the request, because the broker concerned
-	// may be down.
+	// Member keys, such as broker.drain, describe a broker's role in the cluster rather than its
+	// process. Clients set them at run time for a single broker. Any broker accepts the request,
+	// because the broker concerned may be down.
 	Member bool
 	// Reported keys report the node's state, not the value that was set: see [Reported].
 	Reported bool

@@ -161,8 +161,8 @@ func (l *loading) layer(read func()) {
 			displace(quorumVoters, name)
 		}
 		for _, stronger := range brokerIndex[name].Before {
-			// Only a variable is displaced. If a file's log.retention.ms were, an upgrade could
-			// delete records that the file has always protected.
+			// Remove only the settings of variables. If a file's log.retention.ms were removed, an
+			// upgrade could delete records that the file has always protected.
 			if below[stronger].ofVariable() && !s.ofVariable() {
 				displace(stronger, name)
 			}

@@ -32,8 +32,8 @@ records are damaged, and when it was repaired. For each leader it shows up to
 which offset the records of the other replicas are equal, how they differ, or
 why they were not compared.
 
-Each node verifies its replicas once in log.scrub.interval.ms. With --now, all
-running nodes verify and compare them immediately, at
+Each node verifies its replicas once every log.scrub.interval.ms. With --now,
+all running nodes verify and compare them immediately, at
 log.scrub.bytes.per.second; the command prints the progress and waits for the
 end. A node does not remember the times after a restart.
 

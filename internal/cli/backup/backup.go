@@ -22,7 +22,7 @@ import (
 func Command() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "backup",
-		Short: "Save all topics in the bucket, and show how far they are saved",
+		Short: "Back up all topics to the bucket, and show the backup's lag",
 		Long: `Back up topics to the bucket. After the loss of the cluster, 'chronik restore'
 brings back all but the last seconds.`,
 		Example: `  chronik backup on
@@ -36,14 +36,14 @@ brings back all but the last seconds.`,
 func newOn(c *connect.ClusterFlags) *cobra.Command {
 	return &cobra.Command{
 		Use:   "on",
-		Short: "Save all present and future topics in the bucket",
-		Long: `Back up all present and future topics. First give all nodes the same broker key
+		Short: "Back up all current and future topics to the bucket",
+		Long: `Back up all current and future topics. First give all nodes the same broker key
 'bucket'. New records are then saved within seconds, also those of compacted
-topics, and the disks keep what they keep now.
+topics. Retention on the nodes' disks does not change.
 A topic opts out with ` + metadata.TopicBackupKey + `=false.
 
-The command sets ` + metadata.BackupKey + ` for all brokers. Unless the cluster has
-` + metadata.KeepKey + `, it sets that to a day, for which deletions can be undone.`,
+The command sets ` + metadata.BackupKey + ` for all brokers. It also sets ` + metadata.KeepKey + `
+to one day, unless that key is set: deletions can be undone for that long.`,
 		Example: "  chronik backup on",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -55,8 +55,8 @@ The command sets ` + metadata.BackupKey + ` for all brokers. Unless the cluster 
 	}
 }
 
-// barred returns an error if the cluster says that a change of its keys would not reach the bucket.
-// The keys themselves need no HTTP, so a failure to ask is none.
+// barred returns an error if the cluster reports that it may not write to the bucket. The keys can
+// be changed without HTTP, so a failed HTTP request is ignored.
 func barred(cmd *cobra.Command, c *connect.ClusterFlags) error {
 	var v api.ProtectionView
 	if c.Get(cmd.Context(), "/v1/backups/topics", &v) == nil && v.Barred != "" {
@@ -127,14 +127,14 @@ func newStatus(c *connect.ClusterFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "status",
 		Short: "Show which topics would survive the loss of the cluster",
-		Long: `Show which topics would survive the loss of the cluster. A topic's committed
-records that are older than its AGE are in the bucket.`,
+		Long: `Show which topics would survive the loss of the cluster. The column AGE is the
+lag of a topic's backup: all older committed records are in the bucket.`,
 		Example: `  chronik backup status
   chronik backup status --check`,
 		Args: cobra.NoArgs,
 	}
 	c.AddJSON(cmd)
-	cmd.Flags().BoolVar(&check, "check", false, "fail if a topic is neither protected nor has opted out")
+	cmd.Flags().BoolVar(&check, "check", false, "fail if a topic is not protected, unless it has opted out")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		var v api.ProtectionView
 		if err := c.Get(cmd.Context(), "/v1/backups/topics", &v); err != nil {

@@ -51,8 +51,8 @@ func newAdvertise(c *connect.ClusterFlags) *cobra.Command {
 		Long: `Advertise sets the address at which clients reach a node, for example after a
 container's port was published under a random number. LISTENER is the name in
 the node's key kafka, or else its protocol: PLAINTEXT (the default), SSL,
-SASL_PLAINTEXT or SASL_SSL. Listeners that are not named have the address of the
-node's start.
+SASL_PLAINTEXT or SASL_SSL. Other listeners keep the address with which the node
+was started.
 
 The cluster stores the addresses as the node's key advertised.listeners. They
 override --advertise, also after a restart, until --reset.
@@ -84,7 +84,7 @@ advertised addresses are unreachable.`,
 			return output.Println(cmd, fmt.Sprintf("node %d advertises %s", id, value))
 		},
 	}
-	cmd.Flags().BoolVar(&reset, "reset", false, "advertise the addresses of the node's start again")
+	cmd.Flags().BoolVar(&reset, "reset", false, "return to the addresses with which the node was started")
 	return cmd
 }
 
@@ -189,7 +189,7 @@ func printElection(cmd *cobra.Command, results kadm.ElectLeadersResults, unclean
 			errs = append(errs, connect.TopicError("elect a leader for", name, r.Err, r.ErrMessage))
 			continue
 		case unclean && r.Topic == metadata.SchemasTopic:
-			output.Note(cmd, "the registry can give the IDs of lost schemas again, and consumers would misread records; "+
+			output.Note(cmd, "the registry can reuse the IDs of lost schemas, and consumers would misread records; "+
 				"before clients register schemas, import one with a much higher ID into each context")
 		}
 		if err := output.Println(cmd, said); err != nil {

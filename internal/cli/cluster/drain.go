@@ -26,7 +26,7 @@ node keeps working meanwhile. Once it is empty, it can be stopped and removed
 with 'chronik cluster remove'.
 
 The command refuses to drain a node if the other nodes cannot take all replicas.
-If some of them are down, replicas that they have to take move once they return.`,
+If a node that must take replicas is down, these replicas move once it returns.`,
 		Example: `  chronik cluster drain 4 --dry-run
   chronik cluster drain 4 --wait`,
 		Args: cobra.ExactArgs(1),
@@ -108,7 +108,8 @@ func newUndrain(c *connect.ClusterFlags) *cobra.Command {
 	return cmd
 }
 
-// undrain needs no HTTP. If HTTP is available, it also tells if the node stays empty.
+// undrain ends a drain over Kafka's protocol. If HTTP is available, it also reports whether the
+// node stays empty.
 func undrain(cmd *cobra.Command, c *connect.ClusterFlags, id int32) error {
 	if err := setDrain(cmd, c, id, "", ""); err != nil {
 		return err

@@ -29,10 +29,10 @@ func newMove(c *connect.ClusterFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "move TOPIC/PARTITION",
 		Short: "Move the replicas of a partition to the given nodes",
-		Long: `Move makes the given nodes the replicas of a partition. Until they are in sync,
-the present ones stay. A move that would fill a disk to more than 95 % is
-refused. To change the number of replicas of a whole topic, use
-'chronik topic alter --replicas'.
+		Long: `Move makes the given nodes the replicas of a partition. The current replicas
+stay until the new ones are in sync. A move that would fill a disk to more than
+95 % is refused. To change the number of replicas of a whole topic, use 'chronik
+topic alter --replicas'.
 
 The replicas and their order stay until you run 'chronik cluster release', or
 until one of their nodes drains or is lost. That needs cluster level 8.`,
@@ -73,8 +73,8 @@ until one of their nodes drains or is lost. That needs cluster level 8.`,
 	return cmd
 }
 
-// moved reports the end of moves, or returns an error if they were cancelled or changed: then a
-// partition does not have the wanted replicas.
+// moved prints that the moves have ended. It returns an error if a partition lacks the wanted
+// replicas, which means that its move was cancelled or changed.
 func moved(cmd *cobra.Command, c *connect.ClusterFlags, topic, name string, wanted func(kadm.PartitionDetail) bool) error {
 	return c.WithAdmin(cmd, func(ctx context.Context, adm *kadm.Client) error {
 		var differs error
@@ -186,7 +186,7 @@ func settled(topic string, partition int32) func(*api.BalanceView) (bool, error)
 	}
 }
 
-// reassign starts and cancels moves. The error ignored, if it is not nil, counts as success.
+// reassign starts and cancels moves. A result that equals the argument ignored counts as success.
 func reassign(ctx context.Context, adm *kadm.Client, moves kadm.AlterPartitionAssignmentsReq, ignored error) error {
 	results, err := adm.AlterPartitionAssignments(ctx, moves)
 	if err != nil {
@@ -201,14 +201,14 @@ func reassign(ctx context.Context, adm *kadm.Client, moves kadm.AlterPartitionAs
 	return errors.Join(errs...)
 }
 
-// resizePlans is the number of plans that are made for partitions that keep changing.
+// resizePlans limits how often Resize plans again while partitions keep changing.
 const resizePlans = 5
 
 // errStalePlan means that moves did not start because their partitions have changed.
 var errStalePlan = errors.New("changed after the moves were planned")
 
-// Resize changes the number of replicas of a topic's partitions. A new plan has only the
-// partitions whose moves did not start.
+// Resize changes the number of replicas of a topic's partitions. If partitions change meanwhile, it
+// plans again for those whose moves did not start.
 func Resize(cmd *cobra.Command, c *connect.ClusterFlags, topic string, replicas int, dryRun bool) (err error) {
 	for range resizePlans {
 		if err = resizeOnce(cmd, c, topic, replicas, dryRun); !errors.Is(err, errStalePlan) {

@@ -151,8 +151,8 @@ func progressText(v *api.BalanceView) string {
 	return out.String()
 }
 
-// secondsLeft returns when all moves in progress are expected to end; -1 if that is unknown. Moves
-// to a node share its rate: slow moves become faster when other moves end.
+// secondsLeft estimates the time until all moves in progress end; -1 if that is unknown. Moves to a
+// node share its rate: slow moves become faster when other moves end.
 func secondsLeft(moves []api.MovingView) (longest int64) {
 	left, rate := map[kafka.BrokerID]float64{}, map[kafka.BrokerID]float64{}
 	for _, m := range moves {
@@ -178,7 +178,7 @@ func secondsLeft(moves []api.MovingView) (longest int64) {
 	return longest
 }
 
-// secondsInAll returns when the planned moves are expected to end, too; -1 if that is unknown. It
+// secondsInAll is like secondsLeft, but includes the planned moves; -1 if that is unknown. It
 // assumes that they run at the rate of the moves in progress, in bytes per second, or at the limits
 // of the nodes if that rate is 0.
 func secondsInAll(v *api.BalanceView, rate int64) int64 {

@@ -28,7 +28,7 @@ import (
 	"chronik/internal/node/kafka/kafkaapi"
 )
 
-// enableKey is the key of all brokers that lets the cluster start moves by itself.
+// enableKey is the cluster-wide broker key that lets the cluster start moves by itself.
 const enableKey = "rebalance.enable"
 
 func newRebalance(c *connect.ClusterFlags) *cobra.Command {
@@ -129,8 +129,8 @@ func nodeID(arg string) (int32, error) {
 	return int32(id), nil
 }
 
-// unavailableMax is longer than it takes to notice that a node has failed. Until then, no other
-// node can plan.
+// unavailableMax limits the wait for a plan. It exceeds the time to detect a failed node, during
+// which no node can make a plan.
 const unavailableMax = 5 * time.Second
 
 func getPlan(ctx context.Context, c *connect.ClusterFlags, query string) (*api.BalanceView, error) {
@@ -146,8 +146,8 @@ func getPlan(ctx context.Context, c *connect.ClusterFlags, query string) (*api.B
 	}
 }
 
-// stopMoves needs no HTTP, and no node but the controller: it must work when something is wrong.
-// Without HTTP it cancels the moves of drains, too, which then begin again.
+// stopMoves cancels the moves in progress. It must work during an outage, so it needs only the
+// controller and no HTTP. Without HTTP it also cancels the moves of drains, which then start again.
 func stopMoves(cmd *cobra.Command, c *connect.ClusterFlags, dryRun bool) error {
 	set := c.SetBrokers
 	if dryRun {
@@ -204,8 +204,8 @@ func stopMoves(cmd *cobra.Command, c *connect.ClusterFlags, dryRun bool) error {
 	return nil
 }
 
-// evacuates reports whether a move takes a replica off a node that drains, or its cancellation
-// would lead back to a removed node.
+// evacuates reports whether a move must continue: it takes a replica off a draining node, or
+// cancelling it would put the replica back on a removed node.
 func evacuates(v *api.ClusterView, p *kmsg.ListPartitionReassignmentsResponseTopicPartition) bool {
 	return slices.ContainsFunc(p.Replicas, func(id int32) bool {
 		node := v.Broker(kafka.BrokerID(id))
@@ -262,7 +262,7 @@ func release(cmd *cobra.Command, c *connect.ClusterFlags, plan *api.BalanceView,
 	what := placedText(plan.Released)
 	switch {
 	case what == "":
-		p.Printf("nothing to release: no operator has placed that")
+		p.Printf("nothing to release: these replicas were not placed by hand")
 		return p.Err
 	case dryRun:
 		if err := cmp.Or(printPlan(cmd, c, plan), checkRelease(cmd, c, plan.Released)); err != nil {
@@ -350,7 +350,7 @@ func placedText(v *api.PlacedView) string {
 	return strings.Join(parts, ", and ")
 }
 
-// printPlaced tells which placements of an operator the plan keeps.
+// printPlaced prints the manual placements that the plan leaves alone.
 func printPlaced(p *output.Lines, v *api.BalanceView) {
 	if v.Placed == nil { // from an older release
 		return

@@ -76,8 +76,8 @@ removes the first node from the cluster. The replaced node may be running or
 have failed. If it is running, the command waits until you stop it. You can
 interrupt the command at any time, and run it again to continue.
 
-Start the new node first, with cluster.join and its own node.id. Replicas that
-it has already go to other nodes.`,
+Start the new node first, with cluster.join and its own node.id. If the new node
+already has a replica of a partition, that partition moves to another node.`,
 		Example: `  chronik cluster replace 3 --with 4 --dry-run
   chronik cluster replace 3 --with 4`,
 		Args: cobra.ExactArgs(1),
@@ -96,8 +96,8 @@ it has already go to other nodes.`,
 	return cmd
 }
 
-// run drains the node and waits until it is stopped, again if it has received replicas meanwhile,
-// and then removes it.
+// run drains the node, waits until it is stopped, and removes it. If the node has received replicas
+// meanwhile, run drains it again.
 func (r *removal) run(cmd *cobra.Command) error {
 	for first := true; ; first = false {
 		now, err := r.look(cmd)
@@ -110,14 +110,14 @@ func (r *removal) run(cmd *cobra.Command) error {
 		if reasons := r.refusals(now); len(reasons) > 0 {
 			return fmt.Errorf("node %d cannot be removed: %s", r.node, strings.Join(reasons, "; "))
 		}
-		if first { // not only after the node is drained and stopped
+		if first { // fail now, not after the drain and the stop
 			if err := r.c.CheckAlter(cmd); err != nil {
 				return err
 			}
 		}
 		node := now.Broker(kafka.BrokerID(r.node))
-		// An empty node that runs drains, too: it must pass on its vote, and get no replicas until
-		// it is stopped.
+		// Drain a running node even if it is empty: it must pass on its vote, and get no replicas
+		// until it is stopped.
 		if idle := node.State == api.StateLive && now.Level >= rebalance.Level; (node.Replicas > 0 || idle) && !r.lost {
 			if err := r.drain(cmd); err != nil || r.dryRun {
 				return err
@@ -155,8 +155,8 @@ func (r *removal) preview(cmd *cobra.Command, node *api.BrokerView) error {
 	return output.Printf(cmd, "node %d can be removed%s; nothing was changed\n", r.node, but)
 }
 
-// unregister also succeeds if an earlier attempt with an unknown result has succeeded: the node
-// that has just stopped may have been the controller.
+// unregister removes the node, and also succeeds if an earlier attempt has removed it. The result
+// of that attempt can be lost, because the node that has just stopped may have been the controller.
 func (r *removal) unregister(cmd *cobra.Command) error {
 	err := unregister(cmd, r.c, r.node)
 	if errors.Is(err, kerr.BrokerIDNotRegistered) {
@@ -229,7 +229,7 @@ func (r *removal) refusals(now *observed) (reasons []string) {
 		case to == nil || to.State != api.StateLive:
 			reasons = append(reasons, fmt.Sprintf("node %d is not running: start it with cluster.join", r.to))
 		case to.Draining:
-			reasons = append(reasons, fmt.Sprintf("node %d drains itself: end that with 'chronik cluster undrain %d'", r.to, r.to))
+			reasons = append(reasons, fmt.Sprintf("node %d is being drained: end that with 'chronik cluster undrain %d'", r.to, r.to))
 		case to.Cordoned:
 			reasons = append(reasons, fmt.Sprintf("node %d cannot take its replicas%s", r.to, metadata.CordonAdvice(to.ID)))
 		}
@@ -315,7 +315,7 @@ func newMayShrink(c *connect.ClusterFlags) *cobra.Command {
 	var from uint
 	cmd := &cobra.Command{
 		Use:   "may-shrink SIZE",
-		Short: "Check whether the nodes from an ID on can be stopped for good",
+		Short: "Check whether the cluster can shrink to a number of nodes",
 		Long: `May-shrink checks whether a cluster can shrink to SIZE nodes. It is for clusters
 whose nodes are numbered from 0, like the pods of a StatefulSet. It succeeds if
 the nodes with IDs of SIZE and above have no replicas and get none, and if the
@@ -343,11 +343,11 @@ with 1.`,
 			return output.Printf(cmd, "the cluster may shrink to %s\n", output.Counted(int(size), "node"))
 		},
 	}
-	cmd.Flags().UintVar(&from, "from", 0, "the present number of nodes; if it is at most SIZE, succeed without asking the cluster")
+	cmd.Flags().UintVar(&from, "from", 0, "the current number of nodes; if it is at most SIZE, succeed without asking the cluster")
 	return cmd
 }
 
-// mayNotShrink returns what the cluster would lose with the nodes from the ID first on.
+// mayNotShrink returns the reasons against stopping all nodes whose ID is at least first.
 func mayNotShrink(v *api.ClusterView, first kafka.BrokerID) (reasons []string) {
 	if v.Controller < 0 {
 		return []string{"no controller is elected, so the state of the cluster is unknown"}

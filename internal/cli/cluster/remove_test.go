@@ -43,7 +43,7 @@ func TestRemovalRefused(t *testing.T) {
 		{"without a controller", leaderless, removal{node: 3, to: -1}, "no controller"},
 		{"replaced by a running node", cluster(), removal{node: 2, to: 1, wait: true}, ""},
 		{"replaced by a stopped node", cluster(), removal{node: 2, to: 3, wait: true}, "node 3 is not running"},
-		{"replaced by a node that drains", cluster(), removal{node: 2, to: 4, wait: true}, "node 4 drains itself"},
+		{"replaced by a node that drains", cluster(), removal{node: 2, to: 4, wait: true}, "node 4 is being drained"},
 		{"replaced by a cordoned node", cluster(), removal{node: 2, to: 5, wait: true}, "broker 5 is cordoned"},
 		{"replaced by an unknown node", cluster(), removal{node: 2, to: 7, wait: true}, "node 7 is not running"},
 	} {

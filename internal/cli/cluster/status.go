@@ -84,7 +84,7 @@ func getStatus(ctx context.Context, c *connect.ClusterFlags) (*api.ClusterView, 
 	return v, nil
 }
 
-// quickStatusMax limits the wait for a status without which a command can continue.
+// quickStatusMax limits the wait for the cluster's status in commands that can do without it.
 const quickStatusMax = 3 * time.Second
 
 // quickStatus is getStatus within quickStatusMax.
@@ -94,8 +94,8 @@ func quickStatus(cmd *cobra.Command, c *connect.ClusterFlags) (*api.ClusterView,
 	return getStatus(ctx, c)
 }
 
-// clusterStatus returns the view with the highest metadata offset, completed with the reports of
-// the other nodes about themselves; nil if no node responds.
+// clusterStatus returns the view with the highest metadata offset, and adds the fields that each
+// node reports only for itself; nil if no node responds.
 func clusterStatus(ctx context.Context, found []connect.Node) (*api.ClusterView, []error) {
 	views, errs := connect.GetEach(ctx, found, "/v1/cluster", func(v *api.ClusterView) kafka.BrokerID { return v.Node })
 	best := api.Newest(views)
@@ -237,8 +237,8 @@ func endpointsOf(b api.BrokerView) string {
 	return strings.Join(all, ",")
 }
 
-// differences returns the keys in which the nodes differ, as the first node that can compare them
-// says. Nodes of earlier releases neither compare nor are compared.
+// differences asks the nodes in turn for the keys in which they differ, and returns the first
+// answer. Nodes of earlier releases neither compare nor are compared.
 func differences(ctx context.Context, found []connect.Node, status *api.ClusterView) (texts []string) {
 	var failed error
 	for _, n := range found {

@@ -136,8 +136,8 @@ take stay assigned to its ID: a new node with this ID copies them from the other
 nodes.
 
 If one of its partitions has no other in-sync replica, the node is removed only
-with --lose-data. Records that only it has are then lost, also if it returns.
-The check covers the topics that you may describe.`,
+with --lose-data. Records that only this node has are then lost, even if it
+returns. The check covers the topics that you may describe.`,
 		Example: `  chronik cluster unregister 3`,
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -59,7 +59,7 @@ func alterNode(ctx context.Context, brokers []*kgo.Broker, id int32, values map[
 	return err
 }
 
-// NilIfEmpty returns values in which an empty one removes its key.
+// NilIfEmpty replaces each empty value by nil, which removes its key.
 func NilIfEmpty(values map[string]string) map[string]*string {
 	all := map[string]*string{}
 	for key, value := range values {
@@ -88,7 +88,7 @@ func (c *Flags) Administer(cmd *cobra.Command, f func(context.Context, admin.Cli
 	return c.WithClient(cmd, func(ctx context.Context, client *kgo.Client) error { return f(ctx, admin.Over(client)) })
 }
 
-// PurgeTopics deletes scratch topics, of which the bucket need keep nothing. Unknown topics are no
+// PurgeTopics deletes temporary topics, without keeping them restorable. Unknown topics are no
 // error: the client repeats a request that has timed out, and the first may have deleted them.
 func PurgeTopics(ctx context.Context, client *kgo.Client, names ...string) error {
 	results, err := admin.Over(client).DeleteTopics(ctx, true, names...)
@@ -100,8 +100,9 @@ func PurgeTopics(ctx context.Context, client *kgo.Client, names ...string) error
 	return err
 }
 
-// This file has the checks of dry runs. Where a request of Kafka's has no dry run, they ask for the
-// user's rights, or send a request that the node refuses after it has checked the rights.
+// The functions below are for dry runs of Kafka requests that cannot be validated. They ask for the
+// user's permissions, or send an invalid request, which the node refuses only after it has checked
+// the permissions.
 
 // CheckBrokers returns why SetBrokers would be refused.
 func (c *ClusterFlags) CheckBrokers(cmd *cobra.Command, key, value string) error {

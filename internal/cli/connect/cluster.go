@@ -102,9 +102,9 @@ func (c *ClusterFlags) Find(ctx context.Context) ([]Node, error) {
 	return c.loggedIn(found), nil
 }
 
-// addressesOf returns the address in a key of each broker, "" for brokers that do not respond
-// within NodeTimeout. Pending requests then end when the client is closed, because the client does
-// not cancel a connection that is being opened.
+// addressesOf reads an address, such as the key http, from each broker's configuration. It returns
+// "" for brokers that do not respond within NodeTimeout. Pending requests then end when the client
+// is closed, because the client does not cancel a connection that is being opened.
 func (c *Flags) addressesOf(ctx context.Context, client *kgo.Client, brokers []kadm.BrokerDetail, key string) []string {
 	ctx, cancel := context.WithTimeout(ctx, NodeTimeout)
 	defer cancel()
@@ -130,8 +130,8 @@ func (c *Flags) addressesOf(ctx context.Context, client *kgo.Client, brokers []k
 // httpOff stands for the address of a broker without HTTP.
 const httpOff = "none"
 
-// addressOf returns the address in a key of a broker, "" if the broker does not respond. local
-// means that the broker runs on this machine.
+// addressOf reads an address from one broker's configuration. It returns "" if the broker does not
+// respond. local means that the broker runs on this machine.
 func addressOf(ctx context.Context, client *kgo.Client, b kadm.BrokerDetail, key string, local bool) string {
 	// requested alone, this key needs no right
 	req := admin.ConfigsRequest(kmsg.ConfigResourceTypeBroker, []string{strconv.Itoa(int(b.NodeID))}, key)
@@ -243,12 +243,12 @@ type WrongNodeError struct {
 }
 
 func (e *WrongNodeError) Error() string {
-	return fmt.Sprintf("%s is node %d, not node %d: the address in its configuration is not valid on this machine; give the right ones with --http",
+	return fmt.Sprintf("%s is node %d, not node %d: the address in its configuration is not valid on this machine; give the correct addresses with --http",
 		e.Asked.URL(), e.answered, e.Asked.ID)
 }
 
-// addressDenial returns the refusal of the nodes' configuration, which has their HTTP addresses;
-// nil if the user may read it.
+// addressDenial returns an error if the user may not read the nodes' configuration, which has their
+// HTTP addresses.
 func addressDenial(ctx context.Context, adm *kadm.Client) error {
 	ctx, cancel := context.WithTimeout(ctx, NodeTimeout)
 	defer cancel()
@@ -288,9 +288,8 @@ func (n Node) local() bool {
 	return host == "localhost" || err == nil && ip.IsLoopback()
 }
 
-// loggedIn adds the client's password or token to the nodes to which they can be sent without
-// others reading them. Nodes with access control require credentials from other hosts, and for
-// records.
+// loggedIn sets the client's password or token for each node whose connection is encrypted or
+// local. Nodes with access control require credentials from other hosts, and for records.
 func (s *security) loggedIn(nodes []Node) []Node {
 	mechanism, err := s.Login()
 	// the node says which credentials are missing, if it needs any

@@ -44,7 +44,7 @@ func RefusedBy(code int16, text *string) error {
 	return refusalError{err, *text}
 }
 
-// NeedError is the error of a step, with the right that the step needs.
+// NeedError is an authorization error, with the permission that the failed step needs.
 type NeedError struct {
 	error
 	Right    string // as `chronik acl` takes it
@@ -54,8 +54,8 @@ type NeedError struct {
 
 func (e *NeedError) Unwrap() error { return e.error }
 
-// Needs notes the right to name if err is a refusal by access control. It is for commands that need
-// different rights on resources of one type. It returns nil for nil.
+// Needs attaches the missing permission to err if it is an authorization error. It is for commands
+// that need different permissions on resources of one type. It returns nil for nil.
 func Needs(err error, right string, resource acl.Resource, name string) error {
 	if err == nil {
 		return nil

@@ -47,7 +47,7 @@ type Flags struct {
 	fetchWait time.Duration // 0 for the command's default
 	cmd       *cobra.Command
 	noted     bool     // the ignored settings have been named
-	idle      sync.Map // the names of the flags without effect that have been named
+	idle      sync.Map // flags without effect that were already reported
 }
 
 // DefaultBootstrap is the default Kafka listener of a node.
@@ -180,8 +180,8 @@ func (c *Flags) ping(ctx context.Context, client *kgo.Client) error {
 	return nil
 }
 
-// whyRefused returns the most telling error after a failed ping, which returns only the last seed's
-// error. A seed that is down must not hide that another seed has refused the password.
+// whyRefused returns the most specific error after a failed ping, which returns only the last
+// seed's error. A seed that is down must not hide that another seed has refused the password.
 func whyRefused(ctx context.Context, client *kgo.Client, last error) error {
 	seeds := client.SeedBrokers()
 	if !unreachable(last) || len(seeds) < 2 {
@@ -234,7 +234,7 @@ func (c *Flags) Explain(err error) error {
 		return fmt.Errorf("%w\n`chronik explain TOPIC/PARTITION` shows what a partition waits for", err)
 	case errors.Is(err, kerr.UnknownTopicOrPartition):
 		return fmt.Errorf("%w\n`chronik topic list` shows all topics", err)
-	case errors.Is(err, kerr.PolicyViolation) && strings.Contains(err.Error(), kerr.PolicyViolation.Description): // the client drops the reason of the broker
+	case errors.Is(err, kerr.PolicyViolation) && strings.Contains(err.Error(), kerr.PolicyViolation.Description): // franz-go drops the broker's message
 		return fmt.Errorf("%w\n`chronik explain TOPIC/PARTITION` says why; if another cluster has to take the records, see `chronik link status` or `chronik region status`", err)
 	}
 	return err

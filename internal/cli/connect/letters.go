@@ -10,8 +10,9 @@ import (
 	"chronik/internal/node/admin"
 )
 
-// LetterNotes returns for each dead-letter topic what follows if it takes no more letters. It knows
-// only the groups whose configurations the user may list and read.
+// LetterNotes returns, for each dead-letter topic, a warning about the share groups that would
+// stall if the topic stopped taking dead letters. It knows only the groups whose configurations the
+// user may list and read.
 func LetterNotes(ctx context.Context, a admin.Client) map[string]string {
 	names, err := a.Configured(ctx, admin.Group)
 	if err != nil {

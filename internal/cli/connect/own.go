@@ -21,9 +21,9 @@ import (
 
 // ownNode is the node that the command's environment configures, as under `docker compose exec`.
 //
-// What such a node advertises is meant for other machines. With the published port 29092:9092 it
-// advertises localhost:29092, where nothing listens inside its container. The command therefore
-// dials the node's listener in place of the advertised address.
+// The advertised address of such a node is meant for other machines. With the published port
+// 29092:9092 it advertises localhost:29092, where nothing listens inside its container. The command
+// therefore dials the node's listener in place of the advertised address.
 type ownNode struct {
 	listener   string // host:port
 	advertised string // host:port
@@ -49,8 +49,7 @@ func (c *Flags) Brokers() []string {
 }
 
 // findOwn returns nil if the user has named a broker, or if the node does not run. Outside the
-// image, the variables may be for another cluster than the command is, so the default ports come
-// first.
+// image, the variables may describe an unrelated cluster, so the default ports are tried first.
 func (c *Flags) findOwn(logsIn bool) *ownNode {
 	if c.named() || os.Getenv(config.EnvImageData) == "" && slices.ContainsFunc(nearBootstrap, c.accepts) {
 		return nil
@@ -76,9 +75,9 @@ func (c *Flags) findOwn(logsIn bool) *ownNode {
 	return nil
 }
 
-// listenersFor returns the indexes of a node's listeners, the best for a command first. That one
-// has the command's protocol, and is not for clients on the container's host, because the command
-// could not reach other nodes at such an address.
+// listenersFor returns the indexes of a node's listeners, the most suitable first. A listener is
+// suitable if it has the command's protocol and is not meant for clients on the container's host:
+// through such a listener, the command could not reach the other nodes.
 func listenersFor(cfg *config.Config, tls, logsIn bool) []int {
 	cost := func(i int) (n int) {
 		if l := cfg.Kafka[i]; l.TLS != tls || l.SASL != logsIn {
@@ -101,8 +100,9 @@ func listenersFor(cfg *config.Config, tls, logsIn bool) []int {
 	return order
 }
 
-// learn asks a single node what it advertises. The environment does not have the flags of `start`,
-// nor the result of `cluster advertise`. After an error, the command's own request reports it.
+// learn asks a single node for its advertised address. The environment does not have the flags of
+// `start`, nor the result of `cluster advertise`. After an error, the command's own request reports
+// it.
 func (o *ownNode) learn(opts []kgo.Opt) {
 	o.learned.Do(func() {
 		client, err := kgo.NewClient(append(slices.Clip(opts), kgo.RequestRetries(0))...)

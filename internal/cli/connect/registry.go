@@ -96,7 +96,7 @@ func (c *Flags) OtherRegistry(what, address, env, ca string) (*serde.Client, err
 	return serde.ClientOptions{
 		URLs: []string{strings.TrimRight(u.String(), "/")}, TLS: conf, Timeout: c.Timeout, Patience: c.Timeout,
 		Dial:         c.sandbox().Dial,
-		Unauthorized: "set " + env + " to USER:PASSWORD or a token with that right",
+		Unauthorized: "set " + env + " to USER:PASSWORD or a token with that permission",
 		Authorize: func(request *http.Request) error {
 			if user, password, ok := strings.Cut(credentials, ":"); ok {
 				request.SetBasicAuth(user, password)

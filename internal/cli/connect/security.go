@@ -110,7 +110,8 @@ func (c *Flags) options(flags *pflag.FlagSet, withOwn bool) ([]kgo.Opt, error) {
 	return opts, nil
 }
 
-// noteIdle is like [input.NoEffect], but names a flag once, although a command has several clients.
+// noteIdle is like [input.NoEffect], but reports each flag only once, even if the command opens
+// several clients.
 func (c *Flags) noteIdle(flags *pflag.FlagSet, when string, names ...string) {
 	for _, name := range names {
 		if !flags.Changed(name) {
@@ -310,8 +311,8 @@ func (c *Flags) readCommandConfig(flags *pflag.FlagSet) error {
 // fetchWaitMin is the shortest wait that franz-go accepts.
 const fetchWaitMin = 10 * time.Millisecond
 
-// takeFetchWait moves the wait of a fetch, by librdkafka's name or by Java's, from the settings to
-// a command that consumes.
+// takeFetchWait removes the maximum wait of a fetch from the settings, under librdkafka's name or
+// Java's, and keeps it for a command that consumes.
 func (c *Flags) takeFetchWait(settings map[string]string) error {
 	for _, name := range []string{"fetch.wait.max.ms", "fetch.max.wait.ms"} {
 		value, ok := settings[name]

@@ -53,13 +53,14 @@ queue. Consume accepts each record that it has printed, and releases the others.
 A pipe takes more records than a reader such as head shows, so limit them with
 -n. The group's keys decide where it starts: see 'chronik group config'.
 
-If it exits at the end of the topic, it has printed all records or it fails: it
-waits during leader elections and restarts, and lists the missing offsets if no
-record arrives within --timeout. If a group's committed offsets were deleted, it
-continues at the first record that still exists.
+When consume reads up to the end of the topic, it prints all records or fails:
+it waits during leader elections and restarts, and lists the missing offsets if
+no record arrives within --timeout. If a group's committed offsets were deleted,
+it continues at the first record that still exists.
 
-A node delays a backlog while producers write. fetch.max.wait.ms in the file of
---command-config limits each delay; values below 10 count as 10.
+While producers write, a node delays its responses to a consumer that reads old
+records. fetch.max.wait.ms in the file of --command-config limits each delay;
+values below 10 count as 10.
 
 Formats: value, key-value and json (one record per line), or a pattern with
 
@@ -72,8 +73,8 @@ and the escapes \n and \t.
 
 Keys and values with a schema in the cluster's registry, or in that of
 --registry, are printed as JSON by the formats value and key-value; json adds
-the fields key_json and value_json. %k and %s are always the bytes, as is all
-with --raw.`,
+the fields key_json and value_json. %k and %s always print the bytes, and so do
+all formats with --raw.`,
 		Example: `  chronik consume greetings --from start
   chronik consume orders --from -10    # the last ten records of each partition
   chronik consume orders --from @2026-11-22T08:00:00Z    # records since a time
@@ -247,7 +248,7 @@ func (p *consumeFlags) starts(
 	return parts, nil, nil
 }
 
-// noteCommitted says if a group's offsets leave --from without effect.
+// noteCommitted warns if --from has no effect because the group has committed offsets.
 func (p *consumeFlags) noteCommitted(ctx context.Context, cmd *cobra.Command, adm *kadm.Client, parts map[string]map[int32]kgo.Offset) {
 	if p.group == "" || p.from == "" {
 		return

@@ -23,7 +23,7 @@ import (
 	"chronik/internal/coord/schemas/serde"
 )
 
-// askAgain is the time for which a schema counts as unknown, and a registry as absent.
+// askAgain is the time after which an unknown schema or a missing registry is looked up again.
 const askAgain = time.Minute
 
 // errUndecoded ends the command when the registry of --registry fails. A failure of the cluster's
@@ -80,7 +80,7 @@ func (d *decoder) disconnect() {
 	d.client = nil
 }
 
-// before returns a function that decodes records and prints them.
+// before wraps a function that prints records, so that each record is decoded first.
 func (d *decoder) before(
 	ctx context.Context, print func(io.Writer, output.Decoded) error,
 ) func(io.Writer, *kgo.Record) error {
@@ -170,8 +170,8 @@ func (d *decoder) reader(ctx context.Context, of topicPart) (_ *partReader, err 
 	return r, nil
 }
 
-// One in 256 hashes or UUIDs begins with a zero byte, and then has an ID of its own. After
-// missesMax unknown IDs, those from implausibleID on cost no more requests.
+// One in 256 hashes or UUIDs begins with a zero byte, so it looks like a value with a random schema
+// ID. After missesMax unknown IDs, IDs of implausibleID and above are no longer looked up.
 const missesMax, implausibleID = 100, 1 << 24
 
 // schemasOf is the registry of a partReader. A schema that the user may not read counts as

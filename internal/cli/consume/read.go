@@ -38,7 +38,8 @@ func (p *consumeFlags) unread(ctx context.Context, a admin.Client, parts map[str
 	if err != nil {
 		return nil, err
 	}
-	// Listed after the ends, so that only a transaction keeps the stable offset below the end.
+	// List the stable offsets after the ends. A stable offset below the end then means an open
+	// transaction, not new records.
 	visible := a.List(ctx, logs, admin.Latest, p.isolation != "uncommitted")
 	rest := unread{}
 	var held []string
@@ -75,8 +76,8 @@ func resolve(ctx context.Context, a admin.Client, parts map[string]map[int32]kgo
 	return logs, fetch.PositionError(at, a.Resolve(ctx, logs, at.Position, time.Now()))
 }
 
-// checkReach refuses a start far beyond the logs, for a run that waits for records. Such a run also
-// waits for partitions whose offsets are unknown now.
+// checkReach refuses a start far beyond the end of the logs, when consume would wait for records.
+// Such a run also waits for partitions whose offsets are unknown now.
 func (p *consumeFlags) checkReach(ctx context.Context, a admin.Client, parts map[string]map[int32]kgo.Offset) error {
 	if p.position.CheckReach(0, false, time.Now()) == nil { // not even beyond empty logs
 		return nil
@@ -174,7 +175,8 @@ func (r *reading) run(ctx context.Context) error {
 	return nil
 }
 
-// interrupted returns the error for an interrupt: none if there is no end to reach.
+// interrupted returns the error for an interrupt; nil if consume was following the topic without an
+// end.
 func (r *reading) interrupted() error {
 	if r.rest == nil {
 		return nil

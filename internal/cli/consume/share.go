@@ -122,7 +122,7 @@ func (a *acknowledgements) flush(ctx context.Context, client *kgo.Client, timeou
 func (r *reading) takeShared(ctx context.Context, fetches kgo.Fetches) (done bool, err error) {
 	for record := range fetches.RecordsAll() {
 		if err = r.print(r.out, record); err == nil {
-			err = r.out.Flush() // each by itself: a slow reader must not let the locks of printed records expire
+			err = r.out.Flush() // one record at a time: a slow reader must not let the locks of printed records expire
 		}
 		if err != nil {
 			break

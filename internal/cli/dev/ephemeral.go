@@ -146,7 +146,7 @@ func (d *devFlags) announce(ctx context.Context, out io.Writer, laid []devcluste
 		if responses["ready"] == len(laid) {
 			break
 		}
-		// One node may fail for the changes of another.
+		// A node's attempt can fail because another node makes the same changes.
 		if responses[api.ErrFileFailed.Error()] == len(laid) {
 			return errors.New("apply.file cannot be applied; the nodes have logged the reason above")
 		}

@@ -327,7 +327,7 @@ const (
 )
 
 // FreeAddresses returns n unused addresses of 127.0.0.1. Until this process ends, no call in any
-// process returns them again: their nodes may not listen yet, or restart.
+// process returns them again, because a port looks free while its node starts or restarts.
 func FreeAddresses(n int) ([]string, error) {
 	addrs := make([]string, n)
 	for i := range addrs {

@@ -36,7 +36,7 @@ For a consumer group, it shows the cause and duration of the last rebalances,
 and which members the group waits for. The group's coordinator records
 rebalances from the time when it became the coordinator. For a share group, it
 also shows the records of each partition by their state, and the record and the
-member that hold the queue up.
+member that block the queue.
 
 For a transactional ID, it shows what the open transaction waits for, and where
 read_committed consumers wait for the transaction.`,
@@ -87,7 +87,7 @@ func askExplanation(ctx context.Context, found []connect.Node, topic string, par
 	if best != nil {
 		return best, nil
 	}
-	// An error response says more than a node that does not respond.
+	// Prefer an error response to a failed connection: it is more specific.
 	for _, err := range errs {
 		if api.Status(err) != 0 {
 			return nil, err
@@ -215,7 +215,7 @@ func askTransaction(ctx context.Context, found []connect.Node, id string) (*api.
 		}
 		errs = append(errs, err)
 	}
-	for _, err := range errs { // an error response says more than a node that does not respond
+	for _, err := range errs { // an error response is more specific than a failed connection
 		if api.Status(err) == http.StatusNotFound {
 			return nil, fmt.Errorf("%w; `chronik txn list` lists the transactional IDs", err)
 		} else if api.Status(err) != 0 {

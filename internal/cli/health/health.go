@@ -91,7 +91,7 @@ func address(cmd *cobra.Command, args []string) (string, error) {
 		}
 		args = []string{config.HTTPAddress(src)}
 		if args[0] == "none" || args[0] == "" {
-			return "", errors.New("the node has no HTTP listener to ask (http=none); 127.0.0.1:6092 would open one only to its own host")
+			return "", errors.New("the node has no HTTP listener to ask (http=none); set http=127.0.0.1:6092 for one that only its own host reaches")
 		}
 	}
 	scheme := "http://"

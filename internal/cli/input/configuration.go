@@ -107,7 +107,7 @@ const earlierDefault = "/chronik-data"
 func (host) Volume(own string, logDirs []string) string {
 	mounted := mountedForKafka(logDirs, vfs.VolumeOf)
 	for _, dir := range slices.Concat(mounted, logDirs, []string{earlierDefault, own}) {
-		// A directory that cannot be read may have data: the start then says whose it is.
+		// Treat an unreadable directory as used, so that startup reports its owner.
 		if _, err := os.Stat(filepath.Join(dir, store.IdentityName)); err == nil || errors.Is(err, fs.ErrPermission) {
 			return dir
 		}

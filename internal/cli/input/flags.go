@@ -38,8 +38,8 @@ func WithUnit(flags *pflag.FlagSet, u units.Unit, names ...string) {
 	}
 }
 
-// readValues gives the flags of a command and of those below it the rules that hold for all flags:
-// a duration may have days and weeks, and a value that a later one replaces is named.
+// readValues wraps the flags of a command and its subcommands, so that durations accept days and
+// weeks, and a flag that is given twice prints a warning.
 func readValues(cmd *cobra.Command, seen map[*pflag.Flag]bool) {
 	read := func(f *pflag.Flag) {
 		if _, list := f.Value.(pflag.SliceValue); list || f.Value.Type() == "bool" || seen[f] {
@@ -63,7 +63,7 @@ func readValues(cmd *cobra.Command, seen map[*pflag.Flag]bool) {
 	}
 	for _, flags := range []*pflag.FlagSet{cmd.Flags(), cmd.PersistentFlags()} {
 		sorted := flags.SortFlags
-		flags.SortFlags = false // each start of a command would sort the flags of all
+		flags.SortFlags = false // otherwise every run would sort the flags of all commands
 		flags.VisitAll(read)
 		flags.SortFlags = sorted
 	}
@@ -112,8 +112,8 @@ func NoteUnused(cmd *cobra.Command) {
 	})
 }
 
-// AddHints makes errors in the flags and arguments of root and its commands usage errors that name
-// the next step. It also adds the rules of readValues.
+// AddHints turns errors in the flags and arguments of all commands into usage errors that name the
+// next step. It also calls readValues.
 func AddHints(root *cobra.Command) {
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
 		return exit.Usagef("%w%s (see '%s --help')", err, flagHint(cmd, err), cmd.CommandPath())
@@ -151,7 +151,7 @@ func checkArguments(cmd *cobra.Command) {
 	}
 }
 
-// argumentError adds to an error of cobra a hint at the probably intended command.
+// argumentError completes an error of cobra with the command that the user probably meant.
 func argumentError(cmd *cobra.Command, args []string, err error) error {
 	switch {
 	case cmd.HasSubCommands() && len(args) > 0:
@@ -236,7 +236,7 @@ func flagHint(cmd *cobra.Command, err error) string {
 	return hint
 }
 
-// checkHelp makes the command help fail if there is no such command.
+// checkHelp makes `chronik help NAME` fail if there is no command of that name.
 func checkHelp(root *cobra.Command) {
 	root.InitDefaultHelpCmd()
 	for _, cmd := range root.Commands() {

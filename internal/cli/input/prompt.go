@@ -108,9 +108,9 @@ func AddQuestion(cmd *cobra.Command) Question {
 	return Question{cmd, cmd.Flags().Bool("yes", false, "on a terminal, do not ask before deleting records")}
 }
 
-// Due reports whether a person is there to be asked. A program that was started from a terminal
-// often passes that on as the input, and captures or discards the rest. It would wait forever for
-// the answer to a question that nobody sees.
+// Due reports whether a person can see and answer the question. A terminal on standard input is not
+// enough: a program often passes its terminal on, but captures or discards the output. The command
+// would then wait forever for the answer to a question that nobody sees.
 func (q Question) Due() bool {
 	return !*q.yes && output.IsTerminal(q.cmd.InOrStdin()) && output.IsTerminal(q.cmd.ErrOrStderr())
 }

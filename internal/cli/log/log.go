@@ -163,7 +163,7 @@ func dumpMetadata(out *bufio.Writer, fsys vfs.FS, dir string) error {
 	return nil
 }
 
-// dumpAccess prints users and tokens without their keys, rules of access control and quotas.
+// dumpAccess prints users and tokens without their keys, ACLs and quotas.
 func dumpAccess(out *bufio.Writer, img *metadata.Image) {
 	for u, c := range img.ScramCredentials() {
 		_, _ = fmt.Fprintf(out, "user %s: %s with %d iterations\n", u.Name, u.Mechanism, c.Iterations)

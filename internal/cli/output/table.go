@@ -181,7 +181,8 @@ func (o *Checked) Failure() error {
 	return nil
 }
 
-// Unchecked returns the standard output itself, for nodes: their exit code says how they stopped.
+// Unchecked returns standard output without the check. Nodes use it, because a failed write must
+// not change their exit code.
 func Unchecked(w io.Writer) io.Writer {
 	if o, ok := w.(*Checked); ok {
 		return o.To

@@ -53,10 +53,10 @@ func parseMappings(smaps string) (all []mapping) {
 	return all
 }
 
-// unchanged returns the mappings of the file with this address that can be read from the file
-// again. A read-only mapping has pages of its own if a loader has relocated it or a debugger has
-// set a breakpoint. QEMU's emulation reports 0 for all counts of a file's pages, so a mapping
-// without resident pages is left alone.
+// unchanged finds the file that is mapped at this address, and returns its mappings that have no
+// modified pages. A read-only mapping has pages of its own if a loader has relocated it or a
+// debugger has set a breakpoint. QEMU's emulation reports 0 for all counts of a file's pages, so a
+// mapping without resident pages is left alone.
 func unchanged(all []mapping, address uintptr) (found []mapping) {
 	var program string
 	for _, m := range all {

@@ -216,7 +216,7 @@ func (d *delivery) explain(err error) error {
 	if errors.Is(err, kerr.InvalidRecord) { // the client drops the broker's message
 		return d.explainInvalid(err)
 	}
-	if errors.Is(err, kerr.TopicAuthorizationFailed) || errors.Is(err, kerr.ClusterAuthorizationFailed) { // the latter without a right to write any topic
+	if errors.Is(err, kerr.TopicAuthorizationFailed) || errors.Is(err, kerr.ClusterAuthorizationFailed) { // the latter without a permission to write any topic
 		return fmt.Errorf("produce to topic %s: %w", d.topic, err)
 	}
 	if errors.Is(err, kerr.UnknownTopicOrPartition) {

@@ -65,10 +65,11 @@ partition even if the input has one. The JSON output of chronik consume, rpk and
 kcat is accepted, and so are arrays of objects.
 
 With --schema, each value is JSON, and is encoded as Confluent's serializers do;
-likewise keys with --key-schema. With --format json, value_json and key_json
-then take the place of value and key, whose bytes are kept if they are the same
-value. A SCHEMA is a subject, SUBJECT@VERSION, an ID, or a file (.avsc, .proto
-or .json), which is registered as TOPIC-value or TOPIC-key.`,
+likewise keys with --key-schema. With --format json, the fields value_json and
+key_json are then encoded. If the field value or key already has that encoding,
+its bytes are sent unchanged. A SCHEMA is a subject, SUBJECT@VERSION, an ID, or
+a file (.avsc, .proto or .json), which is registered as TOPIC-value or
+TOPIC-key.`,
 		Example: `  echo hello | chronik produce greetings
   chronik produce orders --key-separator : orders.txt
   chronik produce images --whole --key cat --header type=image/png cat.png

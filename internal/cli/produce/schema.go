@@ -158,7 +158,8 @@ func (p *produceFlags) encode(r *kgo.Record, from place) (skip bool, err error) 
 	return false, nil
 }
 
-// keep reports whether a part has got the bytes that the input has beside its JSON.
+// keep reports whether a key or value is sent as the bytes that the input gives beside its JSON,
+// instead of being encoded again.
 func (p *produceFlags) keep(r *record.Record, part serde.Part, text []byte) bool {
 	e, was := &p.schemas[part], p.printed[part]
 	return was.json && serde.Keep(r, part, e.id, e.schema, text, e.message, was.bytes)
@@ -177,7 +178,7 @@ func (e *encoder) encode(r *record.Record, part serde.Part, text []byte) error {
 	return &mismatchError{part, e.name, err}
 }
 
-// mismatchError makes its text late: each key without quotes causes one.
+// mismatchError builds its text only on demand, because each unquoted key causes such an error.
 type mismatchError struct {
 	part   serde.Part
 	schema string

@@ -127,7 +127,7 @@ func printRegion(w io.Writer, v *api.RegionView) error {
 	if v.LagSeconds != nil {
 		lag = fmt.Sprintf("%.1f s, %s", *v.LagSeconds, output.Size(v.LagBytes))
 	} else if v.Published {
-		lag = "unknown: at no time since the start of this cluster's nodes were all partitions complete"
+		lag = "unknown: this cluster has not caught up with all partitions since its nodes started"
 	} else if len(v.Problems) > 0 {
 		lag = "unknown"
 	} else if v.Unread {
@@ -247,7 +247,7 @@ func planPromotion(cmd *cobra.Command, c *connect.ClusterFlags, v *api.RegionVie
 	return c.CheckBrokers(cmd, metadata.PromoteKey, v.Cluster)
 }
 
-// printPromotion says what a promotion would do at this moment.
+// printPromotion prints the consequences of a promotion at this moment.
 func printPromotion(w io.Writer, v *api.RegionView) error {
 	text := "replaces cluster " + v.Cluster
 	if v.LagSeconds != nil {

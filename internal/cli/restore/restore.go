@@ -23,8 +23,8 @@ func Command() *cobra.Command {
 		Use:   "restore [BUCKET] [CLUSTER]",
 		Short: "Restore a lost cluster from its bucket into a new one",
 		Long: `Restore a lost cluster from its bucket into this one. If the original cluster
-still runs, stop it first, and connect its clients to this one: it loses the use
-of the bucket.
+still runs, stop it first: after the restore it can no longer use the bucket.
+Then connect its clients to this cluster.
 
 The nodes need the same broker key 'bucket' as the lost cluster, and no topics
 that use the bucket. Restore creates the topics with the records that are in the

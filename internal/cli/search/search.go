@@ -126,7 +126,7 @@ func (s *searchFlags) add(cmd *cobra.Command, limit int) {
 	f.StringVar(&s.since, "since", "", "only records since this `TIME`: 90s, 2h or 7d ago, 2026-12-24T08:00:00Z, or ms since 1970")
 	f.StringVar(&s.until, "until", "", "only records before this `TIME`")
 	f.IntVarP(&s.limit, "limit", "n", limit, "the maximum number of records, up to 10000")
-	f.StringVar(&s.format, "format", "line", "line, or as of consume: value, key-value, json or a pattern")
+	f.StringVar(&s.format, "format", "line", "line, or a format of consume: value, key-value, json or a pattern")
 	f.BoolVar(&s.raw, "raw", false, "print the bytes of keys and values that have a schema, not JSON")
 }
 

@@ -83,8 +83,7 @@ func StartConfig(cmd *cobra.Command) (*config.Config, *Node, error) {
 		}
 	}
 	cfg, err := config.Load(src)
-	// A complete configuration of the user's own replaces the flag. A cluster needs such a
-	// configuration.
+	// If the user has configured security completely, as a cluster requires, --secure adds nothing.
 	complete := err == nil && !cfg.OmitsACL() && len(cfg.OpenByOmission()) == 0
 	if secured && !given && !complete && !inCluster(draft) {
 		cfg, n, err := load(src, draft)

@@ -49,7 +49,7 @@ func fitMemory(cfg *config.Config, root fs.FS, logger *slog.Logger) *config.Conf
 	return cfg
 }
 
-// announceMemory says so if the memory limit has lowered the budgets.
+// announceMemory prints a notice if the memory limit has lowered the budgets.
 func announceMemory(stdout io.Writer, cfg *config.Config) {
 	if cfg.Memory.Small() {
 		_, _ = fmt.Fprintf(stdout, "The node fits its budgets to a memory limit of %s, and accepts requests of up to %s.\n",
@@ -116,8 +116,8 @@ func tuneRuntime() {
 	afterCollection(collected)
 }
 
-// afterCollection signals each collection: the object that it leaves behind is found to be garbage
-// in the next collection.
+// afterCollection signals after each garbage collection. It allocates an unreachable object, whose
+// cleanup runs at the next collection and allocates another.
 func afterCollection(signal chan struct{}) {
 	runtime.AddCleanup(new([64]byte), func(signal chan struct{}) {
 		chans.Signal(signal)

@@ -189,8 +189,8 @@ func startNode(ctx context.Context, node *broker.Broker, files *secure.Node) err
 	return err
 }
 
-// interruptLimit is the time for an interrupted start to end. A start that reads a password from
-// standard input does not end.
+// interruptLimit bounds the wait for an interrupted start, which may be blocked reading a password
+// from standard input.
 const interruptLimit = 5 * time.Second
 
 // awaitInterrupted waits until an interrupted start has closed the data directory, or for a second
@@ -284,8 +284,9 @@ var errLate = exit.With(exit.Cut, errors.New("stopped after shutdown.max.ms; no 
 func stopNode(cfg *config.Config, node stopper, logger *slog.Logger, signals <-chan os.Signal, fatal <-chan error) error {
 	ended := make(chan error, 2)
 	go func() {
-		// The default is too short to also copy what a restarted node has missed. A limit that the
-		// user has chosen covers the whole stop, because a supervisor's deadline may follow it.
+		// The default limit is too short to also wait for replicas that are catching up, so that
+		// wait is added to it. A limit that the user has set covers the whole stop, because a
+		// supervisor may kill the node right after it.
 		if _, chosen := cfg.Given()[config.ShutdownLimitKey]; !chosen {
 			node.BeginStop(context.Background())
 		}
@@ -317,8 +318,8 @@ func closeNode(cfg *config.Config, node stopper, logger *slog.Logger) error {
 	return nil
 }
 
-// withOwner adds to a denied access the owner of the file, or of the nearest directory above it
-// that the process can see, unless the owner is self.
+// withOwner completes a permission error with the owner of the file, or of the nearest visible
+// directory above it. It adds nothing if that owner is the user self.
 func withOwner(err error, self int) error {
 	var denied *fs.PathError
 	if !errors.As(err, &denied) || !errors.Is(denied, fs.ErrPermission) {

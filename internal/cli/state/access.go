@@ -16,7 +16,7 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// rulesMax limits the rules that the entries of a file stand for.
+// rulesMax limits the number of ACLs to which the entries of a file expand.
 const rulesMax = 1_000_000
 
 func (r *reader) acls(v value) map[acl.Rule]Place {
@@ -90,7 +90,7 @@ func (r *reader) addRules(rules map[acl.Rule]Place, v value, s acl.Selection, pr
 	}
 }
 
-// resource reads a resource in Kafka's terms, for the rules that have no shorter form.
+// resource reads a resource in Kafka's terms, for the ACLs that have no shorter form.
 func (r *reader) resource(v value) *acl.Rule {
 	if v.Node == nil {
 		return nil

@@ -23,7 +23,7 @@ type State struct {
 	Schemas map[string]Subject // also contexts; "" is the default context
 }
 
-// Place is where something stands in a file; zero for what a cluster has.
+// Place is a position in a file. It is zero for values that were read from a cluster.
 type Place struct {
 	File  string
 	Line  int

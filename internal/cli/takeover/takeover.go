@@ -22,13 +22,11 @@ import (
 const (
 	// Poll is the interval at which the command asks for the end of a restore.
 	Poll = 500 * time.Millisecond
-	// Settle is the number of these requests after which the node knows the chosen
-	// directory.
+	// Settle is the number of polls after which every node must have seen the chosen directory.
 	Settle = 10
-	// Patience is the time after which the command says where to find the cause of a
-	// failure.
+	// Patience is the wait after which the command prints where to look for the cause of the delay.
 	Patience = 15 * time.Second
-	// planPatience is the least time to wait for a plan, for which a node lists the bucket.
+	// planPatience is the minimum timeout for a plan, because the node must list the bucket.
 	planPatience = 5 * time.Minute
 )
 
@@ -83,7 +81,7 @@ func Plan(cmd *cobra.Command, c *connect.ClusterFlags, directory string) (*api.R
 
 // AddNoWait adds the flag --no-wait, for the parameter wait of [Report].
 func AddNoWait(cmd *cobra.Command, noWait *bool) {
-	cmd.Flags().BoolVar(noWait, "no-wait", false, "return before this cluster has saved what it took over in the bucket")
+	cmd.Flags().BoolVar(noWait, "no-wait", false, "do not wait until this cluster has its own backup of the records")
 }
 
 // Report prints the result of a restore or promotion. With wait, it returns once the
@@ -103,7 +101,7 @@ func Report(cmd *cobra.Command, c *connect.ClusterFlags, r *api.RestoreView, wha
 		return errors.Join(err, output.JSON(w, r))
 	}
 	if r.Saving {
-		output.Note(cmd, "this cluster is still saving what it took over: if it is lost before that, records and offsets may be lost with it")
+		output.Note(cmd, "this cluster is still saving the records that it took over: if it is lost before it has finished, records and offsets may be lost")
 	}
 	return err
 }
@@ -209,7 +207,7 @@ func printLost(w io.Writer, r *api.RestoreView) error {
 	return output.Table(w, []string{"TOPIC", "PARTITION", "RECORDS", "OFFSETS", "KNOWN AT"}, rows)
 }
 
-// unknownLoss says how far the list of lost records is complete.
+// unknownLoss returns a sentence on the records that may be lost without being listed.
 func unknownLoss(r *api.RestoreView) string {
 	if r.Reported == nil {
 		return "more records may be lost: it is not known where all logs of the original cluster ended"

@@ -87,7 +87,7 @@ func checkMatch(match []string) error {
 }
 
 // checkPrefixes finds values that would match no metric. Applications may use underscores in their
-// own metrics, so those are only doubted.
+// own metrics, so those get only a warning.
 func checkPrefixes(cmd *cobra.Command, prefixes []string) error {
 	const example = "org.apache.kafka.producer."
 	for _, p := range prefixes {

@@ -63,8 +63,8 @@ You need permission to change the topic's configuration.`,
 	return cmd
 }
 
-// verifyPatience is the time to wait for a part of a verification: a node reads at least one
-// object, and a slow bucket is repeatedly tried.
+// verifyPatience is the timeout for one part of a verification. It is long, because a node reads at
+// least one whole object, and retries if the bucket is slow.
 const verifyPatience = 10 * time.Minute
 
 func newVerify() *cobra.Command {
@@ -179,10 +179,10 @@ func newClaim() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "claim",
 		Short: "Make this cluster the owner of its bucket again",
-		Long: `Make this cluster the owner of its bucket again. Records that only the present
-owner has are deleted from the bucket, and that cluster is fenced if it still
-runs. To keep those records, run 'chronik restore' on empty nodes instead, or
-claim a copy of the bucket.
+		Long: `Make this cluster the owner of its bucket again. This deletes the records that
+only the current owner has written, and fences that cluster if it still runs. To
+keep those records, run 'chronik restore' on empty nodes instead, or claim a
+copy of the bucket.
 
 A cluster is fenced from the bucket if it runs on a copy or an old snapshot of
 its data and the bucket has a newer history, if the bucket lacks its objects, or
@@ -213,7 +213,7 @@ You need permission to change the cluster's configuration.`,
 	return cmd
 }
 
-// noteBucketProblems warns that the findings of a fenced node are no reason to delete objects.
+// noteBucketProblems warns against deleting objects that a fenced node reports as unreferenced.
 func noteBucketProblems(cmd *cobra.Command, nodes []connect.Node) {
 	for _, node := range nodes {
 		var v api.ClusterView
@@ -236,7 +236,7 @@ overwrite objects. It explains what is wrong, for example the region or the
 clock.
 
 It uses the configuration of 'chronik start', but no node: run it before you set
-the bucket. The environment has the credentials, as for a node.`,
+the bucket. It reads the credentials from the environment, as a node does.`,
 		Example: `  chronik tier check --config /etc/chronik/chronik.toml
   chronik tier check s3://history/chronik
   chronik tier check s3://history \

@@ -30,9 +30,10 @@ order or changed, each record has a known result, and all fault commands
 succeeded.
 
 The fault command runs in a shell, with the number of the run in $ROUND. It
-should restore what it interrupts. It has no terminal, and fails if it still
-runs --recovery after the end. If --duration is too short for --every, it runs
-once, after half of it. Ctrl-C ends the writing early, and starts the check.
+should restart any node that it stops. It has no terminal, and fails if it
+outlasts the writing by more than --recovery. If --duration is too short for
+--every, the command runs once, halfway through. Ctrl-C ends the writing early,
+and starts the check.
 
 A journal contains all acknowledgements. With --check, the command only reads
 the topic of a journal again, for example after a long outage.`

@@ -210,7 +210,7 @@ func (s *Shop) ship(ctx context.Context, opts []kgo.Opt) error {
 		if err := produce(ctx, client, records); err != nil {
 			return err
 		}
-		_ = client.CommitUncommittedOffsets(ctx) // fails during a rebalance; the next one makes up for it
+		_ = client.CommitUncommittedOffsets(ctx) // fails during a rebalance; the next commit makes up for it
 	}
 }
 

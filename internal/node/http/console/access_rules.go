@@ -17,7 +17,8 @@ type ruleRow struct{ api.RuleView }
 // User returns the principal without the type that nearly all principals have.
 func (r ruleRow) User() string { return strings.TrimPrefix(r.Principal, "User:") }
 
-// Remove returns the URL of the rule's removal; "" for the few rules that the form cannot name.
+// Remove returns the URL of the form that removes the ACL; "" for the few ACLs that the form cannot
+// name.
 func (r ruleRow) Remove() string {
 	name := r.Name
 	if r.Pattern == "prefixed" {
@@ -41,10 +42,10 @@ func (r ruleRow) Remove() string {
 		"literal", literal, "host", strings.TrimPrefix(r.Host, acl.Any))
 }
 
-// changedRules is the result of a change of rules.
+// changedRules is the result of a change of ACLs.
 type changedRules struct{ api.ResultView }
 
-// Rows returns the first rules, for the table.
+// Rows returns the first ACLs, for the table.
 func (c *changedRules) Rows() []ruleRow { return ruleRows(c.Rules[:min(len(c.Rules), 4*pageRows)]) }
 
 func ruleRows(rules []api.RuleView) (rows []ruleRow) {
@@ -98,7 +99,7 @@ func rulesPage(r *request) (*page, error) {
 	return p, nil
 }
 
-// selectedRules returns the rules that the fields or parameters of a request name.
+// selectedRules returns the ACLs that the fields or parameters of a request name.
 func selectedRules(r *request) api.RuleSelection {
 	list := func(name string) []string {
 		return strings.FieldsFunc(r.param(name), func(c rune) bool { return c == ',' || c == ' ' })
@@ -207,7 +208,7 @@ type whyView struct {
 	Err      error
 }
 
-// Rule returns the deciding rule, if there is one, for the table.
+// Rule returns the deciding ACL, if there is one, for the table.
 func (v whyView) Rule() []ruleRow {
 	if v.Decision.Rule == nil {
 		return nil

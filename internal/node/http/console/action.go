@@ -15,8 +15,8 @@ import (
 	"chronik/internal/node/http/api"
 )
 
-// form describes an action. What the action applies to, such as the topic, is in the URL's query,
-// which stays the same through all steps.
+// form describes an action. Its target, such as the topic, is in the URL's query, which stays the
+// same through all steps.
 type form struct {
 	Title  string
 	Intro  string
@@ -58,7 +58,7 @@ type change struct {
 	Result any
 	// Run replaces the request, for a change that needs several. Run fills Result.
 	Run func(dryRun bool) error
-	// Previewed has values, which Run fills in the dry run, that the confirmation posts.
+	// Previewed holds values from the dry run. Run sets them, and the confirmation posts them back.
 	Previewed map[string]string
 
 	Command   string // the equal command; see command
@@ -224,9 +224,9 @@ func commandOn(subcommand, name string, flags ...string) string {
 	return command(slices.Concat(strings.Fields(subcommand), []string{name}, flags)...)
 }
 
-// A browser can confirm an action long after its dry run, and more than once. This file keeps such
-// a confirmation from doing what the visitor has not seen. A POST without the hidden fields "basis"
-// and "once" is not from a page, and is not checked.
+// A browser can confirm an action long after its dry run, and more than once. The functions below
+// refuse a confirmation whose dry run is out of date, or that was sent before. A POST without the
+// hidden fields "basis" and "once" is not from a page, and is not checked.
 
 // subjectOf returns the topic that an action applies to; the zero value if there is none.
 func subjectOf(r *request, f *form) api.TopicView {
@@ -236,7 +236,7 @@ func subjectOf(r *request, f *form) api.TopicView {
 	return load[api.TopicView](r, v1("topics", r.param("topic"))).Value // the action reports an error
 }
 
-// basisOf returns a digest of what a dry run says, and of the identity of its topic.
+// basisOf returns a digest of a dry run's text, and of the identity of its topic.
 func basisOf(f *form, c change, topic api.TopicView) string {
 	return fmt.Sprintf("%x", sha256.Sum256(fmt.Appendf(nil, "%q %q %q", f.Intro, c.Will, topic.ID)))
 }

@@ -1,7 +1,7 @@
 // Package console is the web console at /console/. The console is a client of /v1 inside the
 // process: each fact on a page and each action is a documented route, called with the visitor's
-// identity (see [Visitor]). The package therefore checks no rights. Its only state is the list of
-// recent confirmations in action.go. Start reading at console.go.
+// identity (see [Visitor]). The package therefore checks no permissions. Its only state is the list
+// of recent confirmations in action.go. Start reading at console.go.
 //
 // # URLs
 //
@@ -44,7 +44,7 @@
 // # Adding an action
 //
 // A function describes the form and the change. action.go shows the form, then the dry run with the
-// equal command, and after a confirmation the result:
+// equivalent command, and after a confirmation the result:
 //
 //	{path: "topic-grow", section: "topics", action: growTopic},
 //

@@ -159,7 +159,7 @@ func startRebalance(r *request) (*form, error) {
 				if err != nil || !dryRun {
 					return err
 				}
-				// The change is valid without the plan, which a silent node prevents.
+				// A node that does not respond prevents a plan, but not the change.
 				for _, m := range load[api.BalanceView](r, v1("rebalance")).Value.Planned {
 					if m.Postponed == api.PostponedDisabled {
 						m.Postponed = ""

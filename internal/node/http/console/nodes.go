@@ -26,7 +26,7 @@ func nodeRoutes() []route {
 	}
 }
 
-// nodeRow is what three routes say about a node.
+// nodeRow combines the data about a node from three routes of /v1.
 type nodeRow struct {
 	api.BrokerView
 	Status badge
@@ -86,8 +86,8 @@ func (n nodeRow) Disk() *bar {
 	return new(newBar(h.DiskBytes-h.FreeBytes, h.DiskBytes, tone))
 }
 
-// loadNodes asks the nodes for their health and their rates at the same time, so that a silent node
-// delays the page only once.
+// loadNodes asks the nodes for their health and their rates at the same time, so that an
+// unresponsive node delays the page only once.
 func loadNodes(r *request, ratesOf string) (h part[api.HealthView], rates part[api.RatesView]) {
 	var loading sync.WaitGroup
 	loading.Go(func() { rates = load[api.RatesView](r, link(v1("rates"), "node", ratesOf)) })

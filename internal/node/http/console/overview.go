@@ -39,8 +39,8 @@ func overviewPage(r *request) (*page, error) {
 	loading.Go(func() {
 		v.Lags = load[api.GroupPage](r, link(v1("consumer-groups"), "sort", "lag", "limit", overviewRows))
 	})
-	// The page refreshes itself, so it must not ask for what it knows will be refused: each refusal
-	// is a line in the audit log.
+	// The page refreshes itself, so it avoids requests that would be refused: each refusal is a
+	// line in the audit log.
 	switch v.Health = load[api.HealthView](r, v1("health")); {
 	case refused(v.Health.Err):
 		return &page{Title: "Overview", Template: "empty", Data: newEmpty("You have no rights in this cluster yet",

@@ -28,7 +28,8 @@ func parseTemplates() *templates {
 	return template.Must(template.New("").Funcs(functions()).ParseFS(files, "templates/*.html"))
 }
 
-// page is what a route shows. The layout shows all but Data, which is for Template.
+// page is the result of a route. The layout renders every field except Data, which is passed to
+// Template.
 type page struct {
 	Title    string
 	Subtitle string

@@ -188,7 +188,8 @@ func (l *recordList) read(r *request) error {
 	return nil
 }
 
-// describe says what a page covers, what it lacks, and why it may be empty.
+// describe adds the notes of a page: the range that it covers, the missing partitions, and why it
+// may be empty.
 func (l *recordList) describe(got *api.RecordsView, later bool) {
 	f, stored, end := l.Filter, false, kafka.Offset(0)
 	for _, p := range got.Partitions {
@@ -256,7 +257,7 @@ func liveRecords(w http.ResponseWriter, r *request) error {
 		for i := len(e.Records) - 1; i >= 0; i-- {
 			view.Rows = append(view.Rows, rowOf(&e.Records[i], f.Uncommitted))
 		}
-		// An event has one partition after the other.
+		// An event lists its records partition by partition.
 		slices.SortStableFunc(view.Rows, func(a, b recordRow) int { return cmp.Compare(b.Timestamp, a.Timestamp) })
 		return "record-event", view
 	})
@@ -327,8 +328,9 @@ func planCopy(r *request, topic string) (change, error) {
 	}, nil
 }
 
-// curl returns the command that posts body to a path of /v1, for what no command of chronik does.
-// Like those commands it has the default address: the browser's may be a proxy with a path prefix.
+// curl returns the command that posts body to a path of /v1, for actions that have no chronik
+// command. It uses the default address, as those commands do, because the browser's address may be
+// a proxy with a path prefix.
 func curl(r *request, path string, body any) string {
 	line, address := "curl ", "127.0.0.1:6092"
 	if name := r.visitor.Name(); name != "" {

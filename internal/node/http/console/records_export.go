@@ -107,7 +107,7 @@ func recordOf(f *api.FoundRecord) *api.Record {
 	return r
 }
 
-// incomplete says what the result of a search lacks; "" if it lacks nothing.
+// incomplete returns why the result of a search is incomplete; "" if it is complete.
 func incomplete(found *api.SearchView) string {
 	var lacks []string
 	if found.More {

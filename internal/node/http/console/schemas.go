@@ -23,7 +23,7 @@ func schemaRoutes() []route {
 	}
 }
 
-// switchedOff reports whether /v1 says that the cluster or the node does not have a feature.
+// switchedOff reports whether an error of /v1 means that the feature is not enabled.
 func switchedOff(err error) bool { return api.Status(err) == http.StatusNotFound }
 
 type subjectList struct {

@@ -22,7 +22,7 @@ func newTopicFields() []field {
 	}
 }
 
-// newTopic reads the name and newTopicFields, and returns the equal flags.
+// newTopic reads the name and newTopicFields, and returns the equivalent flags.
 func newTopic(r *request) (body api.NewTopic, flags []string, err error) {
 	body = api.NewTopic{Name: strings.TrimSpace(r.param("name")), Config: map[string]string{}}
 	if body.Replicas, err = number[int16](r, "replicas"); err != nil {
@@ -195,7 +195,7 @@ func resizeTopic(r *request) (*form, error) {
 	}, nil
 }
 
-// topicLoss is what the deletion of a topic destroys.
+// topicLoss describes the data that is lost if a topic is deleted.
 type topicLoss struct {
 	Topic  part[api.TopicPartitions]
 	Groups part[api.GroupPage]

@@ -84,8 +84,8 @@ func afterALoss(t testing.TB) (addr, _ string) {
 	return addr, ""
 }
 
-// refuseWrites makes a bucket in a directory refuse all writes, also those of root: a file takes the
-// place of the directory in which objects are prepared.
+// refuseWrites makes a bucket in a directory refuse all writes, also those of root: a file takes
+// the place of the directory in which objects are prepared.
 func refuseWrites(t testing.TB, bucket string) {
 	uploads := filepath.Join(bucket, ".uploads")
 	if err := errors.Join(os.RemoveAll(uploads), os.WriteFile(uploads, nil, 0o666)); err != nil {

@@ -81,8 +81,8 @@ func (s *Service) Claim(ctx context.Context, validateOnly bool) error {
 // checkWritesMax limits CheckWrites, because requests to a bucket that is unreachable are repeated.
 const checkWritesMax = 10 * time.Second
 
-// CheckWrites writes and deletes a test object outside the cluster's directory. A dry run calls it where
-// the real run would write to the bucket.
+// CheckWrites writes and deletes a test object outside the cluster's directory. A dry run calls it
+// where the real run would write to the bucket.
 func (s *Service) CheckWrites(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, checkWritesMax)
 	defer cancel()

@@ -65,7 +65,7 @@ proto: ## regenerate internal/cluster/metadata/*.pb.go (needs protoc)
 	$(GO) generate ./internal/cluster/metadata
 
 docs: ## regenerate generated pages in docs/, the OpenAPI document and THIRD_PARTY_NOTICES
-	$(GO) test ./internal/node/http/httpapi -run 'TestOpenAPI|TestMetricsPage' -update
+	$(GO) test -tags synctests ./internal/node/http/nodes ./internal/node/observe/metrics -run 'TestOpenAPI|TestMetricsPage' -update
 	$(GO) test -tags synctests ./internal/cli -run TestGeneratedDocs -update
 	$(GO) test ./test/oracle -run TestDocs -update
 	$(GO) test ./test/mutate -run TestPage -record

@@ -9,7 +9,12 @@
 //
 // The folder http serves the HTTP port:
 //
-//   - httpapi, api: /v1, metrics and health checks; the bodies of /v1, and a client
+//   - web: the server, with logins, permissions and limits
+//   - api, openapi: the bodies of /v1, and a client; the document that describes them
+//   - clusterapi, moveapi, topicapi, accessapi, groupapi, clientapi, subjectapi, recordapi,
+//     linkapi, bucketapi, tableapi: the routes and metrics of one feature each
+//   - diagnosis: health and explanations
+//   - nodes: only tests, with whole nodes
 //   - console: the web console, a client of /v1
 //   - restproxy: the routes of Confluent's REST Proxy
 //   - schemaapi: the REST API of the schema registry
@@ -19,7 +24,7 @@
 //   - lag: the lag of groups, in lists and over time
 //   - history: timed samples of the last hour
 //   - health, timeline, traffic: problems, recent events, and what clients write and read
-//   - telemetry: the metrics that clients send
+//   - metrics, telemetry: the format of Prometheus; the metrics that clients send
 //   - auditlog: the log of refusals and changes
 //
 // The other packages serve both ports:

@@ -10,6 +10,7 @@
 //   - seeded: a Go runtime whose schedule follows a seed, for the simulation
 //   - sim: whole clusters on fake time, with faults
 //   - nodetest: whole nodes and their clients on fake time, for the tests of features
+//   - webtest: metadata and checks of responses, for the tests of routes
 //   - clitest: commands on fake time
 //   - tidy: the rules of the source tree and the manual
 package testing

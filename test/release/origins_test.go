@@ -47,5 +47,5 @@ Public Suffix List, as compiled into golang.org/x/net/publicsuffix
 	{prefix: "chronik/internal/node/http/console/static/console.js"},
 	{prefix: "chronik/internal/node/http/console/static/logo.svg"},
 	{prefix: "chronik/internal/node/http/console/templates/"},
-	{prefix: "chronik/internal/node/http/httpapi/openapi.json.gz"},
+	{prefix: "chronik/internal/node/http/openapi/openapi.json.gz"},
 }

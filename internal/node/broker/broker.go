@@ -35,10 +35,11 @@ import (
 	"chronik/internal/coord/share"
 	"chronik/internal/coord/txn"
 	"chronik/internal/node/deadletter"
-	"chronik/internal/node/http/httpapi"
 	"chronik/internal/node/http/schemaapi"
+	"chronik/internal/node/http/web"
 	"chronik/internal/node/kafka/kafkaapi"
 	"chronik/internal/node/kafka/listener"
+	"chronik/internal/node/observe/lag"
 	"chronik/internal/node/observe/timeline"
 	"chronik/internal/node/protection"
 	"chronik/internal/remote/backup"
@@ -114,36 +115,37 @@ type Broker struct {
 	files      openFiles
 	newData    bool // this process created the data directory
 
-	handlers   *kafkaapi.Handlers
-	server     *listener.Server
-	admin      *httpapi.Server
-	timeline   *timeline.Timeline // nil without admin
-	store      *store.Store
-	controller *controller.Controller
-	replicas   *replica.Manager
-	bounds     *bounds.Finder
-	groups     *group.Service
-	shares     *share.Service
-	retention  atomic.Pointer[share.Retention] // see held
-	txns       *txn.Service
-	balancer   *rebalance.Balancer // nil on a node without a cluster listener
-	bucket     bucket.Bucket       // nil without a bucket, as are remote and tables
-	remote     *recall.Reader
-	refusals   tier.Refusals
-	uploads    *tier.Manager   // nil without a bucket
-	backups    *backup.Service // nil without a bucket
-	custody    *backup.Custody
-	local      *backup.Node
-	publisher  *publish.Publisher // nil without a bucket
-	standby    *standby.Service   // nil without a bucket
-	linked     *link.Service
-	search     *search.Service
-	letters    *deadletter.Writer
-	tables     *table.Service
+	handlers     *kafkaapi.Handlers
+	server       *listener.Server
+	admin        *web.Server
+	timeline     *timeline.Timeline // nil without admin
+	store        *store.Store
+	controller   *controller.Controller
+	replicas     *replica.Manager
+	bounds       *bounds.Finder
+	groups       *group.Service
+	shares       *share.Service
+	retention    atomic.Pointer[share.Retention] // see held
+	shareLeaders *lag.Leaders
+	txns         *txn.Service
+	balancer     *rebalance.Balancer // nil on a node without a cluster listener
+	bucket       bucket.Bucket       // nil without a bucket, as are remote and tables
+	remote       *recall.Reader
+	refusals     tier.Refusals
+	uploads      *tier.Manager   // nil without a bucket
+	backups      *backup.Service // nil without a bucket
+	custody      *backup.Custody
+	local        *backup.Node
+	publisher    *publish.Publisher // nil without a bucket
+	standby      *standby.Service   // nil without a bucket
+	linked       *link.Service
+	search       *search.Service
+	letters      *deadletter.Writer
+	tables       *table.Service
 
 	schemas      *schemas.Service
 	schemaAPI    *schemaapi.API // nil without the key schemas, as is schemaServer
-	schemaServer *httpapi.Server
+	schemaServer *web.Server
 
 	// The following are nil on a node without a cluster listener.
 	clusterListener net.Listener

@@ -12,7 +12,6 @@ import (
 	"chronik/internal/coord/schemas/serde"
 	"chronik/internal/node/observe/timeline"
 	"chronik/internal/node/observe/traffic"
-	"chronik/internal/node/records"
 	"chronik/internal/remote/link"
 	"chronik/internal/views/search"
 	"chronik/internal/views/table"
@@ -35,14 +34,6 @@ func (b *Broker) startSearch(ctx context.Context) error {
 	}.OnReplicas(b.replicas, b.store, b.controller.Image))
 	b.run(ctx, b.search.Run)
 	return nil
-}
-
-// records returns the service that reads records for the HTTP API.
-func (b *Broker) records() *records.Service {
-	return records.New(records.Options{
-		Codecs: b.codecs, Memory: b.cfg.Memory, Clock: b.deps.Clock, Registry: b.schemas,
-		HasRegistry: func() bool { return schemas.Exists(b.controller.Image()) },
-	})
 }
 
 // startTables starts to write the tables of topics into the bucket, if a bucket is configured.

@@ -14,7 +14,7 @@ import (
 	"chronik/internal/base/config"
 	"chronik/internal/base/vfs"
 	"chronik/internal/node/auth"
-	"chronik/internal/node/http/httpapi"
+	"chronik/internal/node/http/web"
 	"chronik/internal/node/kafka/listener"
 	"chronik/internal/node/protection"
 	"chronik/internal/storage/store"
@@ -26,7 +26,7 @@ func (b *Broker) startHTTP(ctx context.Context, listeners []listener.ListenerOpt
 		return nil
 	}
 	_, given := b.cfg.Given()[config.AuthorizeReadsKey]
-	o := httpapi.Options{
+	o := web.Options{
 		Addr: b.cfg.HTTP, Version: b.deps.Version, Logger: b.logger("http"), Listen: b.deps.Listen, Memory: b.cfg.Memory,
 		Ready: b.Ready, InSync: b.InSync, Applied: b.Applied, Healthy: b.healthy, Connections: b.files.http,
 		Tokens: b.cfg.HTTPTokens, ClientCertificates: b.cfg.HTTPClientCA != "",
@@ -59,9 +59,10 @@ func (b *Broker) startHTTP(ctx context.Context, listeners []listener.ListenerOpt
 			"or false to let everyone read metrics and the names of topics and groups (docs/operate/security.md)",
 			"address", b.cfg.HTTP)
 	}
-	if b.admin, err = httpapi.New(o); err != nil {
+	if b.admin, err = web.New(o); err != nil {
 		return b.inUse(err, "http")
 	}
+	b.attachEarly(nil)
 	_, b.handlers.HTTPPort, _ = config.SplitHostPort(b.admin.Addr().String())
 	b.run(ctx, b.admin.Run)
 	b.onStop(b.admin.Shutdown)
@@ -114,7 +115,7 @@ func issuers(listeners []listener.ListenerOptions) (all []*auth.Authenticator) {
 
 // enableTLS gives an HTTP server the node's certificate. clientCA is the CA file for client
 // certificates; empty for none.
-func (b *Broker) enableTLS(o *httpapi.Options, clientCA string) error {
+func (b *Broker) enableTLS(o *web.Options, clientCA string) error {
 	files := listener.TLSOptions{
 		CertFile: b.cfg.TLSCert, KeyFile: b.cfg.TLSKey, MinVersion: b.cfg.TLSMin,
 		MaxVersion: b.cfg.TLSMax, ClientCAFile: clientCA,

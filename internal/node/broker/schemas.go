@@ -11,8 +11,8 @@ import (
 	"chronik/internal/coord/schemas"
 	"chronik/internal/coord/schemas/serde"
 	"chronik/internal/coord/schemas/validate"
-	"chronik/internal/node/http/httpapi"
 	"chronik/internal/node/http/schemaapi"
+	"chronik/internal/node/http/web"
 	"chronik/internal/node/kafka/listener"
 )
 
@@ -27,8 +27,8 @@ func (b *Broker) openSchemas(ctx context.Context, listeners []listener.ListenerO
 	})
 	local, remote := b.readsAnonymously(netip.IPv6Loopback()), b.readsAnonymously(netip.Addr{})
 	host, _, _ := config.SplitHostPort(b.cfg.Schemas) // validated with the configuration
-	o := httpapi.Options{
-		Addr: b.cfg.Schemas, Guest: b.schemaAPI.Guest(), Logger: b.logger("schemas"), Listen: b.deps.Listen,
+	o := web.Options{
+		Addr: b.cfg.Schemas, Custom: b.schemaAPI.Custom(), Logger: b.logger("schemas"), Listen: b.deps.Listen,
 		Connections: b.files.schemas, Tokens: b.cfg.HTTPTokens, PrincipalRules: b.cfg.PrincipalRules,
 		Passwords: b.passwords(), Issuers: issuers(listeners), Names: append(b.ownNames(), host), Audit: b.handlers.Audit,
 		LoginFailures:    b.cfg.HTTPLoginFailures,
@@ -39,7 +39,7 @@ func (b *Broker) openSchemas(ctx context.Context, listeners []listener.ListenerO
 			return fmt.Errorf("schemas: %w", err)
 		}
 	}
-	if b.schemaServer, err = httpapi.New(o); err != nil {
+	if b.schemaServer, err = web.New(o); err != nil {
 		return b.inUse(err, "schemas")
 	}
 	_, port, _ := config.SplitHostPort(b.schemaServer.Addr().String())
@@ -88,7 +88,7 @@ func (b *Broker) serveSchemas(context.Context) error {
 	if b.schemaServer == nil {
 		return nil
 	}
-	b.schemaServer.Attach(httpapi.Components{NodeID: b.id, Metadata: b.controller, API: b.handlers})
+	b.schemaServer.Attach(&web.Node{NodeID: b.id, Metadata: b.controller, Kafka: b.handlers})
 	b.onStop(b.schemaServer.Shutdown)
 	return nil
 }

@@ -16,7 +16,6 @@ import (
 	"chronik/internal/coord/group"
 	"chronik/internal/coord/txn"
 	"chronik/internal/node/auth"
-	"chronik/internal/node/http/httpapi"
 	"chronik/internal/node/kafka/kafkaapi"
 	"chronik/internal/node/kafka/listener"
 	"chronik/internal/node/observe/auditlog"
@@ -107,9 +106,7 @@ func (b *Broker) openMetadata(ctx context.Context) (err error) {
 	b.onStop(func(context.Context) error { return b.controller.Close() })
 	b.startTimeline(ctx)
 	b.run(ctx, b.controller.Run)
-	if b.admin != nil {
-		b.admin.Attach(httpapi.Components{NodeID: b.id, Metadata: b.controller})
-	}
+	b.attachEarly(b.controller)
 	b.handlers.Store = standby.Guard(b.controller, b.cfg)
 	defer b.deps.Clock.AfterFunc(quietWait, b.warnWaiting).Stop()
 	// The other nodes replicate metadata only to registered brokers: this broker may be new, or may
@@ -266,21 +263,9 @@ func (b *Broker) startTransactions(ctx context.Context) error {
 
 func (b *Broker) serve(ctx context.Context) error {
 	b.bounds.ServeTransactions()
-	shareLeaders := b.serveShareStatus()
-	b.groups.OnSurvey(shareLeaders.Demands)
-	if b.admin != nil {
-		b.admin.Attach(httpapi.Components{
-			NodeID: b.id, Metadata: b.controller, API: b.handlers, Server: b.server, Store: b.store, Replicas: b.replicas,
-			Groups: b.groups, Bounds: b.bounds, Transactions: b.txns, Balancer: b.balancer, Streams: b.streams,
-			Tier: b.uploads, TierReader: b.remote, Search: b.search, Records: b.records(), LeaseValid: b.leaseValid, Now: b.deps.Clock.Now,
-			Peers: b.peers, Certificates: b.certificates(), Backups: b.backups, Mirror: b.standby, Publisher: b.publisher, Tables: b.tables,
-			BucketProblems: b.bucketAndRegionProblems, Schemas: b.schemas, SchemaServer: b.schemaServer,
-			Links: b.linked, Timeline: b.timeline, Rates: b.startRates(ctx), ApplyFile: b.applying.status,
-			ShareLeaders: shareLeaders, Retention: b.retention.Load(),
-		})
-	} else {
-		(&httpapi.Components{NodeID: b.id, API: b.handlers, Server: b.server, Peers: b.peers, ApplyFile: b.applying.status}).ServePeers()
-	}
+	b.shareLeaders = b.serveShareStatus()
+	b.groups.OnSurvey(b.shareLeaders.Demands)
+	b.attachComplete(ctx)
 	cursor := b.controller.Subscribe("configuration", b.controller.Image().Offset())
 	b.refreshConfig() // the configuration may have changed while the partitions were opened
 	b.background.Go(func(ctx context.Context) { b.followConfig(ctx, cursor) })

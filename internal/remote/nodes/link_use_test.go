@@ -17,8 +17,9 @@ import (
 
 	"chronik/internal/base/config"
 	"chronik/internal/base/vfs"
+	"chronik/internal/node/broker"
 	"chronik/internal/node/http/api"
-	"chronik/internal/node/http/httpapi"
+	"chronik/internal/node/http/web"
 	"chronik/internal/testing/nodetest"
 	"chronik/internal/testing/testkit"
 	"chronik/internal/testing/vfstest"
@@ -174,7 +175,7 @@ func TestLinkKeepsItsSecrets(t *testing.T) {
 		l.awaitEnd("orders", 0, 3)
 		names := strings.NewReplacer("{link}", "old", "{topic}", "orders", "{partition}", "0")
 		endless := regexp.MustCompile(`/debug/|/events|stream|\{`)
-		for _, route := range httpapi.Routes() {
+		for _, route := range web.Patterns(broker.Features(new(web.Node))) {
 			if route = names.Replace(route); strings.HasPrefix(route, "GET ") && !endless.MatchString(route) {
 				request(route, "")
 			}

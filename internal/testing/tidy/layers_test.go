@@ -23,11 +23,13 @@ var wings = []struct {
 	{"views", "search table"},
 	{"node", "http/api observe/history observe/traffic observe/telemetry observe/timeline observe/health records " +
 		"observe/auditlog kafka/delegation auth protection kafka/quota kafka/kafkaapi admin retention kafka/listener " +
-		"producer deadletter http/restproxy http/console observe/lag http/httpapi http/schemaapi broker"},
+		"producer deadletter http/restproxy http/console observe/lag observe/metrics http/web http/openapi " +
+		"http/clusterapi http/moveapi http/topicapi http/accessapi http/groupapi http/clientapi http/subjectapi http/recordapi " +
+		"http/linkapi http/bucketapi http/tableapi http/diagnosis http/schemaapi http/nodes broker"},
 	{"cli", "exit output input process connect fetch subject state devcluster secure takeover " +
 		"cluster topic produce consume search schema table group queue txn acl user quota cert apply start dev " +
 		"health explain audit log telemetry tier backup restore region link bench verify ."},
-	{"testing", "testkit txntest peertest vfstest buckettest coordtest clustertest seeded sim nodetest clitest tidy"},
+	{"testing", "testkit txntest peertest vfstest buckettest coordtest clustertest seeded sim nodetest webtest clitest tidy"},
 }
 
 // order has all packages, each after those that it may import.
@@ -114,15 +116,15 @@ func TestWingsAreDescribed(t *testing.T) {
 
 // reserved lists imports and the packages that may use them.
 var reserved = map[string][]string{
-	"net":                   {"internal/base/wire", "internal/cluster/peer", "internal/remote/link", "internal/base/vfs", "internal/node/kafka/listener", "internal/node/http/httpapi", "internal/node/broker", "internal/cli", "internal/testing/sim", "internal/node/http/api", "internal/coord/schemas", "internal/testing/clitest", "internal/testing/nodetest"},
-	"os":                    {"internal/base/wire", "internal/base/certs", "internal/node/observe/auditlog", "internal/node/auth", "internal/cluster/peer", "internal/base/vfs", "internal/node/kafka/listener", "internal/node/http/httpapi", "internal/node/broker", "internal/cli", "internal/testing/seeded", "internal/testing/sim", "internal/testing/testkit", "internal/testing/vfstest", "internal/testing/clitest", "internal/testing/nodetest"},
-	"net/http":              {"internal/node/http/api", "internal/node/http/console", "internal/node/http/httpapi", "internal/node/http/schemaapi", "internal/node/http/restproxy", "internal/cli", "internal/node/auth", "internal/remote/bucket", "internal/views/table", "internal/coord/schemas", "internal/testing/sim", "internal/testing/clitest", "internal/testing/nodetest"},
+	"net":                   {"internal/base/wire", "internal/cluster/peer", "internal/remote/link", "internal/base/vfs", "internal/node/kafka/listener", "internal/node/http/web", "internal/node/broker", "internal/cli", "internal/testing/sim", "internal/node/http/api", "internal/coord/schemas", "internal/testing/clitest", "internal/testing/nodetest"},
+	"os":                    {"internal/testing/webtest", "internal/base/wire", "internal/base/certs", "internal/node/observe/auditlog", "internal/node/auth", "internal/cluster/peer", "internal/base/vfs", "internal/node/kafka/listener", "internal/node/http/web", "internal/node/broker", "internal/cli", "internal/testing/seeded", "internal/testing/sim", "internal/testing/testkit", "internal/testing/vfstest", "internal/testing/clitest", "internal/testing/nodetest"},
+	"net/http":              {"internal/node/http", "internal/node/observe/metrics", "internal/testing/webtest", "internal/cli", "internal/node/auth", "internal/remote/bucket", "internal/views/table", "internal/coord/schemas", "internal/testing/sim", "internal/testing/clitest", "internal/testing/nodetest"},
 	"go.etcd.io/raft/v3":    {"internal/cluster/controller"},
 	"github.com/spf13":      {"internal/cli"},
 	"github.com/knadh":      {"internal/cli", "internal/base/config"},
-	"github.com/prometheus": {"internal/node/http/httpapi"},
+	"github.com/prometheus": {"internal/node/observe/metrics"},
 	"unsafe":                {"internal/base/vfs", "internal/base/wire"},
-	"testing":               {"internal/testing/testkit", "internal/testing/txntest", "internal/testing/clustertest", "internal/testing/clitest", "internal/testing/nodetest"},
+	"testing":               {"internal/testing/webtest", "internal/testing/testkit", "internal/testing/txntest", "internal/testing/clustertest", "internal/testing/clitest", "internal/testing/nodetest"},
 }
 
 func TestReservedImports(t *testing.T) {
@@ -134,11 +136,11 @@ func TestReservedImports(t *testing.T) {
 		if path.Dir(pkg) == "internal/cli" { // the whole wing is an edge
 			pkg = "internal/cli"
 		}
-		for _, path := range s.imports() {
+		for _, imported := range s.imports() {
 			for name, allowed := range reserved {
-				if path == name || strings.HasPrefix(path, name+"/") && strings.Contains(name, ".") {
-					if !slices.Contains(allowed, pkg) {
-						t.Errorf("%s imports %s, which is reserved for %v", s.path, path, allowed)
+				if imported == name || strings.HasPrefix(imported, name+"/") && strings.Contains(name, ".") {
+					if !slices.Contains(allowed, pkg) && !slices.Contains(allowed, path.Dir(pkg)) {
+						t.Errorf("%s imports %s, which is reserved for %v", s.path, imported, allowed)
 					}
 				}
 			}

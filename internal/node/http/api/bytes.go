@@ -65,3 +65,11 @@ func Start(data []byte, n int) []byte {
 	}
 	return data[:n]
 }
+
+// OrEmpty avoids null in JSON.
+func OrEmpty[T any](s []T) []T {
+	if s == nil {
+		return []T{}
+	}
+	return s
+}

@@ -97,3 +97,28 @@ func WithZone(text string, zone *time.Location) (string, error) {
 	}
 	return "", errors.New("the clocks change at this time; add an offset such as +01:00")
 }
+
+// TimeOrNull returns nil for the zero time.
+func TimeOrNull(t time.Time) *time.Time {
+	if t.IsZero() {
+		return nil
+	}
+	return &t
+}
+
+// MillisOrNull returns the time of a timestamp in milliseconds; nil for 0.
+func MillisOrNull(ms int64) *time.Time {
+	if ms == 0 {
+		return nil
+	}
+	return new(time.UnixMilli(ms).UTC())
+}
+
+// LagSeconds returns the age of the timestamp up to which a copy is complete. It is infinite for 0,
+// which means unknown, so that an alert on the lag fires.
+func LagSeconds(now time.Time, completeMillis int64) float64 {
+	if completeMillis == 0 {
+		return math.Inf(1)
+	}
+	return max(0, now.Sub(time.UnixMilli(completeMillis)).Seconds())
+}

@@ -2,6 +2,6 @@
 // clients need only another address. produce_topic.go has those of v2, produce_cluster.go those of
 // v3, stream.go the streaming mode of v3, and errors.go Confluent's error codes.
 //
-// The package only translates. It has no state; httpapi checks logins and limits, and package
-// producer writes the records.
+// The package only translates. It has no state; web and recordapi check logins and limits, and
+// package producer writes the records.
 package restproxy

@@ -13,7 +13,8 @@ import (
 
 	"chronik/internal/base/memory"
 	"chronik/internal/coord/schemas"
-	"chronik/internal/node/http/httpapi"
+	"chronik/internal/node/http/web"
+	"chronik/internal/node/observe/metrics"
 )
 
 // Options configure an API. The functions are called only for requests.
@@ -71,22 +72,22 @@ func New(o Options) *API {
 	return a
 }
 
-// Guest returns the API for [httpapi.Options].
-func (a *API) Guest() *httpapi.Guest {
-	return &httpapi.Guest{Listener: "schemas", API: "SchemaRegistry", Serve: a.serve, Refuse: a.refuse, Responses: a.counts}
+// Custom returns the API for [web.Options].
+func (a *API) Custom() *web.CustomAPI {
+	return &web.CustomAPI{Listener: "schemas", API: "SchemaRegistry", Serve: a.serve, Refuse: a.refuse}
 }
 
-func (a *API) counts() map[int]int64 {
-	counts := map[int]int64{http.StatusOK: 0}
+// Collect adds the number of responses to a scrape.
+func (a *API) Collect(out metrics.Samples) {
 	for status := range a.responses {
-		if n := a.responses[status].Load(); n > 0 {
-			counts[status] = n
+		if n := a.responses[status].Load(); n > 0 || status == http.StatusOK {
+			out.Counter("chronik_schemas_responses_total", "Responses of the schema registry's REST API, by HTTP status.",
+				n, "status", strconv.Itoa(status))
 		}
 	}
-	return counts
 }
 
-func (a *API) serve(w http.ResponseWriter, r *http.Request, client httpapi.Client) {
+func (a *API) serve(w http.ResponseWriter, r *http.Request, client web.CustomClient) {
 	c := a.calls.Get().(*call)
 	*c = call{api: a, registry: a.opts.Registry(), ctx: r.Context(), r: r, client: client, out: c.out[:0], status: http.StatusOK}
 	if err := a.dispatch(w, c); err != nil {

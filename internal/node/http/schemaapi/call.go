@@ -12,7 +12,7 @@ import (
 	"strings"
 
 	"chronik/internal/coord/schemas"
-	"chronik/internal/node/http/httpapi"
+	"chronik/internal/node/http/web"
 )
 
 // call is a request with its response.
@@ -21,7 +21,7 @@ type call struct {
 	registry *schemas.Service
 	ctx      context.Context
 	r        *http.Request
-	client   httpapi.Client
+	client   web.CustomClient
 
 	context   string // of subjects that name none
 	inContext bool   // the path begins with a context

@@ -1,5 +1,5 @@
 // Package schemaapi is the REST API of Confluent's Schema Registry, over package schemas
-// (docs/features/schemas.md). It runs in an httpapi.Server, which provides the listener, TLS and
+// (docs/features/schemas.md). It runs in a web.Server, which provides the listener, TLS and
 // logins.
 //
 // A handler reads the parameters, checks the client's permissions (access.go), calls the registry

@@ -1,0 +1,100 @@
+package broker
+
+import (
+	"context"
+
+	"chronik/internal/base/certs"
+	"chronik/internal/coord/schemas"
+	"chronik/internal/node/http/accessapi"
+	"chronik/internal/node/http/bucketapi"
+	"chronik/internal/node/http/clientapi"
+	"chronik/internal/node/http/clusterapi"
+	"chronik/internal/node/http/diagnosis"
+	"chronik/internal/node/http/groupapi"
+	"chronik/internal/node/http/linkapi"
+	"chronik/internal/node/http/moveapi"
+	"chronik/internal/node/http/openapi"
+	"chronik/internal/node/http/recordapi"
+	"chronik/internal/node/http/subjectapi"
+	"chronik/internal/node/http/tableapi"
+	"chronik/internal/node/http/topicapi"
+	"chronik/internal/node/http/web"
+	"chronik/internal/node/observe/metrics"
+	"chronik/internal/node/observe/traffic"
+	"chronik/internal/node/records"
+)
+
+// Features returns the features of the HTTP port for a node that has not started its services.
+func Features(n *web.Node) []web.Feature {
+	return new(Broker).features(&clusterapi.API{Node: n}, nil, nil, nil)
+}
+
+// features is the table of the HTTP port. Each feature gets only the services that it uses.
+func (b *Broker) features(cluster *clusterapi.API, reader *records.Service, rates *traffic.Rates, certificates []*certs.Source) []web.Feature {
+	n := cluster.Node
+	moves := &moveapi.API{Node: n, Balancer: b.balancer}
+	topics := &topicapi.API{Node: n, Replicas: b.replicas, Resize: moves.Resize}
+	access := &accessapi.API{Node: n}
+	groups := &groupapi.API{
+		Node: n, Groups: b.groups, Transactions: b.txns, Bounds: b.bounds, ShareLeaders: b.shareLeaders, Retention: b.retention.Load(),
+	}
+	clients := &clientapi.API{Node: n, Rates: rates, Groups: groups.Views}
+	subjects := &subjectapi.API{Node: n, Schemas: b.schemas}
+	content := &recordapi.API{Node: n, Records: reader, Search: b.search, Schemas: b.schemas, Bounds: b.bounds}
+	links := &linkapi.API{Node: n, Links: b.linked}
+	bucket := &bucketapi.API{
+		Node: n, Replicas: b.replicas, Tier: b.uploads, TierReader: b.remote, Backups: b.backups, Publisher: b.publisher, Standby: b.standby,
+	}
+	tables := &tableapi.API{Node: n, Tables: b.tables}
+	problems := &diagnosis.API{
+		API: cluster, Transactions: b.txns, Balancer: b.balancer, Certificates: certificates,
+		Checks:          []diagnosis.Check{bucket.CheckHealth, tables.CheckHealth, links.CheckHealth, groups.CheckHealth},
+		ClusterProblems: groups.DeadLetterProblems,
+		Explainers:      []diagnosis.Explainer{bucket.Explain, links.Explain},
+	}
+	return []web.Feature{
+		cluster.Feature(), moves.Feature(), topics.Feature(), access.Feature(), groups.Feature(), clients.Feature(),
+		subjects.Feature(), content.Feature(), links.Feature(), bucket.Feature(), tables.Feature(), problems.Feature(),
+		openapi.Feature(),
+	}
+}
+
+// attachEarly lets the HTTP port respond while the node starts. m is nil until the metadata are
+// open.
+func (b *Broker) attachEarly(m web.Metadata) {
+	if b.admin != nil {
+		n := &web.Node{NodeID: b.id, Memory: b.cfg.Memory, Metadata: m}
+		b.admin.Attach(n, Features(n)...)
+	}
+}
+
+// attachComplete gives the HTTP port all services. Even without that port, the node runs the
+// requests that other nodes forward for their HTTP clients.
+func (b *Broker) attachComplete(ctx context.Context) {
+	n := &web.Node{
+		NodeID: b.id, Memory: b.cfg.Memory, Metadata: b.controller, Kafka: b.handlers, Listener: b.server, Peers: b.peers,
+		Now: b.deps.Clock.Now,
+	}
+	cluster := &clusterapi.API{
+		Node: n, Store: b.store, Replicas: b.replicas, Timeline: b.timeline,
+		LeaseValid: b.leaseValid, BucketProblems: b.bucketAndRegionProblems, ApplyFile: b.applying.status,
+	}
+	n.PeerOnly = map[string]func() any{clusterapi.SettingsPath: func() any { return cluster.Settings() }}
+	if b.admin != nil {
+		reader := records.New(records.Options{
+			Codecs: b.codecs, Memory: b.cfg.Memory, Clock: b.deps.Clock, Registry: b.schemas,
+			HasRegistry: func() bool { return schemas.Exists(b.controller.Image()) },
+		})
+		own := metrics.Node{
+			Listener: b.server, Store: b.store, Streams: b.streams, Peers: b.peers, Audit: b.handlers.Audit,
+			Certificates: b.certificates(), Now: n.Now,
+		}
+		features := append(b.features(cluster, reader, b.startRates(ctx), own.Certificates), web.Feature{Metrics: own.Collect})
+		if b.schemaServer != nil {
+			features = append(features, web.Feature{Metrics: b.schemaServer.CollectLogins}, web.Feature{Metrics: b.schemaAPI.Collect})
+		}
+		b.admin.Attach(n, features...)
+		cluster.CountEvents()
+	}
+	n.ServePeers()
+}

@@ -1,0 +1,231 @@
+package accessapi
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"math"
+	"net/http"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/base/acl"
+	"chronik/internal/base/kafka"
+	"chronik/internal/node/http/api"
+	"chronik/internal/node/http/web"
+	"chronik/internal/node/kafka/kafkaapi"
+)
+
+// API serves the routes.
+type API struct {
+	*web.Node
+}
+
+// Feature returns the routes.
+func (a *API) Feature() web.Feature {
+	return web.Feature{Routes: []web.Route{
+		read("GET /v1/users", a.getUsers, acl.Describe),
+		web.Change("POST /v1/users", a.createUser),
+		web.Change("PATCH /v1/users/{user}", a.changeUser),
+		web.Change("DELETE /v1/users/{user}", a.deleteUser),
+		read("GET /v1/acls", a.getRules, acl.Describe),
+		web.Change("POST /v1/acls", a.createRules),
+		web.Change("DELETE /v1/acls", a.deleteRules),
+		read("GET /v1/acls/why", a.getWhy, acl.Describe, acl.DescribeConfigs),
+		read("GET /v1/quotas", a.getQuotas, acl.DescribeConfigs),
+		web.Change("PATCH /v1/quotas", a.changeQuotas),
+	}}
+}
+
+// read returns a route that needs a login, and permissions on the cluster.
+func read(pattern string, get web.Handler, permissions ...acl.Operation) web.Route {
+	return web.Route{Pattern: pattern, Access: web.KafkaLogin, Purpose: "reading users, rules or quotas", Pool: web.Reads,
+		Handle: func(r *web.Request) (any, error) {
+			for _, o := range permissions {
+				if err := r.Needs(o); err != nil {
+					return nil, err
+				}
+			}
+			return get(r)
+		}}
+}
+
+// Users and rules on a page; accessRowsMax also limits the rules and questions of one request.
+const (
+	accessRows    = 1000
+	accessRowsMax = 10_000
+)
+
+// superUsers returns those of the cluster and of this node; none if the client may not see them.
+func (a *API) superUsers(client web.Client) []string {
+	if a.Kafka.Authorizer == nil || !client.May(acl.DescribeConfigs, acl.Cluster, acl.ClusterName) {
+		return nil
+	}
+	all := slices.AppendSeq(a.Metadata.Image().ACLs().SuperUsers(), maps.Keys(a.Kafka.Authorizer.SuperUsers))
+	slices.Sort(all)
+	return slices.Compact(all)
+}
+
+func (a *API) getRules(r *web.Request) (any, error) {
+	query, err := r.KnownParameters("user", "contains", "skip", "limit")
+	if err != nil {
+		return nil, err
+	}
+	q := web.Query{Values: query}
+	limit, skip := q.Number("limit", accessRows, 1, accessRowsMax), q.Number("skip", 0, 0, math.MaxInt32)
+	if q.Err != nil {
+		return nil, q.Err
+	}
+	v := api.RulesView{Enabled: a.Kafka.Authorizer != nil, Rules: []api.RuleView{}, SuperUsers: a.superUsers(r.Client)}
+	ofUser, principal, contains := query.Has("user"), acl.Principal(query.Get("user")), query.Get("contains")
+	for rule := range a.Metadata.Image().ACLs().Rules() {
+		if ofUser && rule.Principal != principal || !strings.Contains(rule.Principal, contains) && !strings.Contains(rule.Name, contains) {
+			continue
+		}
+		if v.Total++; v.Total > skip && len(v.Rules) < limit {
+			v.Rules = append(v.Rules, api.RuleOf(rule))
+		}
+	}
+	return v, nil
+}
+
+func (a *API) getWhy(r *web.Request) (any, error) {
+	query, err := r.KnownParameters("user", "operation", "topic", "group", "transactional_id", "cluster", "host")
+	if err != nil {
+		return nil, err
+	}
+	switch {
+	case !query.Has("operation"):
+		return nil, web.RefuseField("operation", "want an operation, such as read")
+	case query.Has("cluster") && query.Get("cluster") != "true":
+		return nil, web.RefuseField("cluster", "want true")
+	}
+	selected, err := selection(&api.RuleSelection{User: query.Get("user"), Operations: query["operation"], Topics: query["topic"],
+		Groups: query["group"], TransactionalIDs: query["transactional_id"], Cluster: query.Has("cluster"), Literal: true, Host: query.Get("host")})
+	if err != nil {
+		return nil, err
+	}
+	questions, err := selected.Rules()
+	if err != nil {
+		return nil, refuseSelection(err)
+	}
+	var v api.DecisionsView
+	for _, question := range questions {
+		v.Decisions = append(v.Decisions, api.DecisionOf(a.Kafka.Authorizer, a.Metadata.Image().ACLs(), question))
+	}
+	return v, nil
+}
+
+// selection checks a request's selection of rules.
+func selection(body *api.RuleSelection) (s acl.Selection, err error) {
+	permission, known := acl.ParsePermission(body.Permission)
+	s = acl.Selection{User: body.User, Permission: permission, Operations: body.Operations, Topics: body.Topics, Groups: body.Groups,
+		TransactionalIDs: body.TransactionalIDs, Cluster: body.Cluster, Literal: body.Literal, Host: body.Host}
+	_, badHost := netip.ParseAddr(s.Host)
+	switch {
+	case s.User == "":
+		err = web.RefuseField("user", "want the name of a user, or * for everyone")
+	case !known:
+		err = web.RefuseField("permission", "want allow or deny")
+	case badHost != nil && s.Host != "" && s.Host != acl.Any:
+		err = web.RefuseField("host", "want an IP address, or * for all")
+	case len(s.Operations)*(len(s.Topics)+len(s.Groups)+len(s.TransactionalIDs)+1) > accessRowsMax:
+		err = web.RefuseField("operations", "want at most %d pairs of an operation and a resource", accessRowsMax)
+	}
+	return s, err
+}
+
+func refuseSelection(err error) error {
+	if errors.Is(err, acl.ErrNoResource) {
+		return kafka.ErrInvalidRequest.With("%v: name a topic, a group, a transactional ID or the cluster", err)
+	}
+	return kafka.ErrInvalidRequest.With("%v", err)
+}
+
+// rules is selection for a client that may change rules.
+func (a *API) rules(r *web.Request, body *api.RuleSelection) (acl.Selection, error) {
+	if err := r.Needs(acl.Alter); err != nil {
+		return acl.Selection{}, err
+	}
+	if a.Kafka.Authorizer == nil {
+		return acl.Selection{}, web.Refuse(http.StatusConflict, kafka.ErrSecurityDisabled.With(
+			"access control is off, and all clients have full access: set acl=true on every node"))
+	}
+	return selection(body)
+}
+
+func (a *API) createRules(ctx context.Context, r *web.Request, body *api.RuleSelection) (v api.ResultView, err error) {
+	selected, err := a.rules(r, body)
+	if err != nil {
+		return v, err
+	}
+	if len(selected.Operations) == 0 {
+		return v, web.RefuseField("operations", "want at least one, such as read")
+	}
+	rules, err := selected.Rules()
+	if err != nil {
+		return v, refuseSelection(err)
+	}
+	req := kmsg.NewPtrCreateACLsRequest()
+	for i := range rules {
+		rules[i].Permission = cmp.Or(rules[i].Permission, acl.Allow)
+		rule := rules[i]
+		if err := rule.Check(); err != nil { // Kafka's API would create the other rules
+			return v, refuseSelection(err)
+		}
+		req.Creations, v.Rules = append(req.Creations, rule.Creation()), append(v.Rules, api.RuleOf(rule))
+	}
+	if r.DryRun {
+		req = kafkaapi.CheckRules(rules)
+	}
+	result := r.CallHere(ctx, req).(*kmsg.CreateACLsResponse).Results[0] // valid rules share one result
+	return v, web.KafkaError(result.ErrorCode, result.ErrorMessage)
+}
+
+func (a *API) deleteRules(ctx context.Context, r *web.Request, body *api.RuleSelection) (v api.ResultView, err error) {
+	selected, err := a.rules(r, body)
+	if err != nil {
+		return v, err
+	}
+	filters, err := selected.Filters()
+	if err != nil {
+		return v, refuseSelection(err)
+	}
+	req := kmsg.NewPtrDeleteACLsRequest()
+	for _, f := range filters {
+		req.Filters = append(req.Filters, f.Deletion())
+	}
+	var removed []acl.Rule
+	if r.DryRun {
+		result := r.CallHere(ctx, kafkaapi.CheckRules(nil)).(*kmsg.CreateACLsResponse).Results[0]
+		if err := web.KafkaError(result.ErrorCode, result.ErrorMessage); err != nil {
+			return v, err
+		}
+		for rule := range a.Metadata.Image().ACLs().Rules() {
+			if slices.ContainsFunc(filters, func(f acl.Filter) bool { return f.Matches(rule) }) {
+				removed = append(removed, rule)
+			}
+		}
+	} else {
+		for _, result := range r.CallHere(ctx, req).(*kmsg.DeleteACLsResponse).Results {
+			if err := web.KafkaError(result.ErrorCode, result.ErrorMessage); err != nil {
+				return v, err
+			}
+			for _, m := range result.MatchingACLs {
+				removed = append(removed, acl.Deleted(m))
+			}
+		}
+	}
+	if len(removed) == 0 {
+		return v, web.Refuse(http.StatusNotFound, kafka.ErrResourceNotFound.With("there is no such rule"))
+	}
+	slices.SortFunc(removed, acl.Compare)
+	for _, rule := range slices.Compact(removed) {
+		v.Rules = append(v.Rules, api.RuleOf(rule))
+	}
+	return v, nil
+}

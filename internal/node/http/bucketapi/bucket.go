@@ -1,0 +1,202 @@
+package bucketapi
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"strconv"
+	"time"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/replica"
+	"chronik/internal/node/http/api"
+	"chronik/internal/node/http/web"
+	"chronik/internal/remote/backup"
+	"chronik/internal/remote/format"
+	"chronik/internal/remote/publish"
+	"chronik/internal/remote/recall"
+	"chronik/internal/remote/standby"
+	"chronik/internal/remote/tier"
+	"chronik/internal/remote/undo"
+)
+
+// API serves the routes.
+type API struct {
+	*web.Node
+	Replicas *replica.Manager
+
+	// The following are nil without a bucket.
+	Tier       *tier.Manager
+	TierReader *recall.Reader
+	Backups    *backup.Service
+	Publisher  *publish.Publisher
+	Standby    *standby.Service
+}
+
+// Feature returns the routes and the metrics.
+func (a *API) Feature() web.Feature {
+	return web.Feature{Metrics: a.collect, Routes: []web.Route{
+		web.Read("GET /v1/tier/verify", a.verifyTier),
+		web.Read("GET /v1/backups", a.getBackups).Early(),
+		web.Read("GET /v1/backups/topics", a.getProtection).Early(),
+		web.Read("GET /v1/region", a.getRegion).Early(),
+	}}
+}
+
+// verifyPart is the time after which a part of a verification ends.
+const verifyPart = 3 * time.Second
+
+var errNoBucket = web.Errorf(http.StatusNotFound, "this node has no bucket: set its key bucket")
+
+func (a *API) verifyTier(r *web.Request) (any, error) {
+	if a.Tier == nil {
+		return nil, errNoBucket
+	}
+	query := r.URL.Query()
+	o := tier.VerifyOptions{Topic: query.Get("topic"), From: query.Get("from"), Enough: verifyPart}
+	if o.Topic != "" {
+		if _, err := web.FindTopic(a.Metadata.Image(), o.Topic); err != nil {
+			return nil, web.WithoutCode(err)
+		}
+	}
+	if given := query.Get("read"); given != "" {
+		var err error
+		if o.Read, err = strconv.ParseBool(given); err != nil {
+			return nil, web.Errorf(http.StatusBadRequest, "read: want true or false")
+		}
+	}
+	part, err := a.Tier.Verify(r.Context(), o)
+	switch {
+	case errors.Is(err, kafka.ErrInvalidRequest):
+		return nil, web.Errorf(http.StatusBadRequest, "from: %s", *kafka.Message(err))
+	case err != nil:
+		return nil, web.Errorf(http.StatusBadGateway, "%v", err)
+	}
+	v := api.TierVerification{Node: a.NodeID, Objects: part.Objects, Bytes: part.Bytes, Next: part.Next, Findings: []api.TierFinding{}}
+	for _, f := range part.Findings {
+		v.Findings = append(v.Findings, api.TierFinding{Kind: string(f.Kind), Topic: f.Topic, Partition: f.Partition, Object: f.Key, Detail: f.Detail})
+	}
+	return v, nil
+}
+
+// getBackups lists the backups in the bucket or, with the parameter directory, plans a restore.
+func (a *API) getBackups(r *web.Request) (any, error) {
+	if a.Backups == nil {
+		return nil, errNoBucket
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), 5*time.Minute) // a plan lists the objects of all partitions
+	defer cancel()
+	if directory := r.URL.Query().Get("directory"); directory != "" {
+		plan, err := a.Backups.Plan(ctx, directory)
+		if err != nil {
+			return nil, web.Errorf(http.StatusBadGateway, "%v", err)
+		}
+		return restoreView(plan), nil
+	}
+	o, err := a.Backups.Overview(ctx)
+	if err != nil {
+		return nil, web.Errorf(http.StatusBadGateway, "%v", err)
+	}
+	v := api.BackupsView{Bucket: o.Bucket, Directory: o.Directory, Clusters: []api.BackupView{}}
+	if o.Fenced != nil {
+		v.Fenced = o.Fenced.Error()
+	}
+	for _, s := range o.Clusters {
+		e, restored := s.Source, restoreView(s.Restored)
+		if restored != nil {
+			restored.Saving = s.Unsaved
+		}
+		v.Clusters = append(v.Clusters, api.BackupView{Directory: s.Directory,
+			Cluster: s.Entry.Cluster, Saved: time.UnixMilli(e.Written).UTC(), Topics: e.Topics,
+			Partitions: e.Partitions, HasObjects: s.Objects, Restoring: s.Entry.Restoring != 0, Restored: restored})
+	}
+	return v, nil
+}
+
+// getProtection says how far each topic is in the bucket.
+func (a *API) getProtection(r *web.Request) (any, error) {
+	if a.Publisher == nil {
+		return nil, errNoBucket
+	}
+	img := a.Metadata.Image()
+	v := api.ProtectionView{Enabled: img.BacksUp(), Topics: []api.TopicProtectionView{}, KeepSeconds: img.Keep().Seconds(), Deleted: []api.DeletedTopicView{}}
+	if follows := img.Follows(); follows != "" {
+		v.Barred = "this cluster follows cluster " + follows + ", whose keys count"
+	} else if err := a.Backups.Barred(); err != nil {
+		v.Barred = err.Error()
+	}
+	for _, d := range undo.Kept(img) {
+		v.Deleted = append(v.Deleted, api.DeletedTopicView{Topic: d.Name, ID: d.Topic.String(), Deleted: d.Since.UTC(), KeptUntil: d.Since.Add(img.Keep()).UTC()})
+	}
+	for _, p := range a.Publisher.Protection(r.Context()) {
+		t := api.TopicProtectionView{Topic: p.Topic, State: string(p.State), Why: p.Why}
+		if p.Age != publish.Unconfirmed {
+			t.AgeSeconds = new(p.Age.Seconds())
+		}
+		v.Topics = append(v.Topics, t)
+	}
+	return v, nil
+}
+
+func restoreView(r *backup.Result) *api.RestoreView {
+	if r == nil {
+		return nil
+	}
+	v := &api.RestoreView{
+		Directory: r.Directory, Saved: time.UnixMilli(r.Saved).UTC(), Topics: r.Topics,
+		Groups: r.Groups, Records: r.Records, Lost: []api.LostView{}, Failed: []string{},
+	}
+	v.Finished = api.MillisOrNull(r.Finished)
+	for _, l := range r.Lost {
+		v.Lost = append(v.Lost, api.LostView{Topic: l.Topic, Partition: l.Partition, From: l.From, To: l.To, Reported: time.UnixMilli(l.Reported).UTC()})
+	}
+	v.Failed = append(v.Failed, r.Failed...)
+	v.Reported, v.EmptyTopics, v.Notes = api.MillisOrNull(r.Reported), append([]string{}, r.Empty...), append([]string{}, r.Notes...)
+	v.DroppedOffsets, v.Skipped, v.AbortedIn = []api.DroppedOffsetsView{}, []api.SkippedView{}, append([]string{}, r.Aborted...)
+	for _, d := range r.Dropped {
+		v.DroppedOffsets = append(v.DroppedOffsets, api.DroppedOffsetsView{Group: string(d.Group), Topics: d.Topics})
+	}
+	for _, o := range r.Skipped {
+		prefix := format.PartitionPrefix(r.Directory, kafka.TopicPartition{Topic: backup.ParseTopicID(o.Topic), Partition: o.Partition})
+		v.Skipped = append(v.Skipped, api.SkippedView{Topic: o.Name, Partition: o.Partition, From: o.From, To: o.To, Prefix: prefix, Reason: o.Reason})
+	}
+	return v
+}
+
+func (a *API) getRegion(r *web.Request) (any, error) {
+	if a.Standby == nil {
+		return nil, errNoBucket
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), web.ChangeMax)
+	defer cancel()
+	s, err := a.Standby.Status(ctx)
+	if errors.Is(err, standby.ErrFollowsNone) {
+		v := api.RegionView{Cluster: a.Metadata.Image().ClusterID(), Problems: []string{}, Partitions: []api.RegionPartitionView{}}
+		if err := a.Backups.Fenced(); err != nil {
+			v.Fenced = err.Error()
+		}
+		if a.Publisher != nil && a.Publisher.Refusal() != nil { // the refusal also tells the operator what to do
+			v.Fenced = a.Publisher.Refusal().Error()
+		}
+		if a.Publisher != nil && a.Publisher.Problem() != "" {
+			v.Problems = append(v.Problems, a.Publisher.Problem())
+		}
+		return v, nil
+	}
+	if err != nil {
+		return nil, web.Errorf(http.StatusServiceUnavailable, "%v", err)
+	}
+	v := api.RegionView{Follows: s.Follows, Cluster: s.Cluster, Saved: api.MillisOrNull(s.Saved), Promotes: s.Promotes != "",
+		Published: s.Published, Unread: s.Unread, LagBytes: s.Behind, Problems: append([]string{}, s.Problems...),
+		Partitions: []api.RegionPartitionView{}}
+	if s.Published && s.Applied > 0 {
+		v.LagSeconds = new(api.LagSeconds(a.Now(), s.Applied))
+	}
+	for _, b := range s.Behinds {
+		v.LagRecords += b.Missing()
+		v.Partitions = append(v.Partitions, api.RegionPartitionView{Topic: b.Topic,
+			Partition: b.Partition, End: b.End, KnownEnd: b.Known, Reported: api.MillisOrNull(b.Reported),
+			Missing: b.Missing(), Waits: b.Waits, Differs: b.Differs})
+	}
+	return v, nil
+}

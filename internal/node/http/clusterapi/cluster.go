@@ -1,0 +1,290 @@
+package clusterapi
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/base/acl"
+	"chronik/internal/base/compat"
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/cluster/replica"
+	"chronik/internal/node/http/api"
+	"chronik/internal/node/http/web"
+	"chronik/internal/node/kafka/kafkaapi"
+	"chronik/internal/node/observe/health"
+	"chronik/internal/node/observe/timeline"
+	"chronik/internal/storage/store"
+)
+
+// API serves the routes.
+type API struct {
+	*web.Node
+	Store      *store.Store
+	Replicas   *replica.Manager
+	Timeline   *timeline.Timeline
+	LeaseValid func() bool // whether the node may serve reads and acks=1 as a leader
+	// BucketProblems returns why nodes cannot use the bucket, as far as this node knows.
+	BucketProblems func() []string
+	// ApplyFile returns the digest of apply.file, and why the file is not applied; nil if it is.
+	ApplyFile func() (digest string, unapplied *health.Finding)
+
+	events eventCounts
+}
+
+// Feature returns the routes and the metrics.
+func (a *API) Feature() web.Feature {
+	return web.Feature{Metrics: a.collect, Routes: []web.Route{
+		web.Read("GET /v1/cluster", func(*web.Request) (any, error) { return a.View(), nil }).Early(),
+		web.Change("PATCH /v1/cluster", a.changeCluster),
+		web.Read("GET /v1/differences", func(r *web.Request) (any, error) { return a.Differences(r), nil }),
+		web.Read("GET /v1/timeline", a.getTimeline),
+		{Pattern: "GET /v1/events", Stage: web.MetadataOpen, Handle: a.getEvents},
+		web.Read("GET /v1/audit", a.getAudit),
+		web.Change("POST /v1/audit", a.startAudit),
+		web.Read("GET /v1/may-stop/{node}", a.getMayStop).Early(),
+		web.Change("DELETE /v1/nodes/{node}", a.unregister, "lost"),
+	}}
+}
+
+// View returns the state of the cluster as this node knows it.
+func (a *API) View() api.ClusterView {
+	img, status, releases := a.Metadata.Image(), a.Metadata.Status(), a.Metadata.Releases()
+	voters, learners := web.Quorum(img, a.NodeID)
+	health, counts := survey(img)
+	v := api.ClusterView{
+		ClusterID: img.ClusterID(), Node: a.NodeID, Controller: status.Leader, Term: status.Term, Offset: int64(img.Offset()), Level: img.Level(),
+		Voters: voters, Learners: api.OrEmpty(learners), Brokers: []api.BrokerView{}, Topics: img.TopicCount(), Health: health,
+	}
+	if a.BucketProblems != nil {
+		v.BucketProblems = a.BucketProblems()
+	}
+	for b := range img.Brokers() {
+		n := counts[b.ID]
+		view := api.BrokerView{
+			ID: b.ID, State: api.StateLive, Why: b.Reason, Since: b.Since, Epoch: b.Epoch, Rack: b.Rack, Endpoints: []api.EndpointView{},
+			Cluster: b.ClusterAddress, Voter: slices.Contains(voters, b.ID),
+			Draining: img.Draining(b.ID), Cordoned: img.Cordoned(b.ID), Emptied: img.Emptied(b.ID),
+			Leads: n.led.Partitions, Replicas: n.replicas, InSync: n.inSync, OnlyCopies: n.alone,
+		}
+		if b.Fenced {
+			view.State = api.StateFenced
+		}
+		for _, e := range img.Advertised(b) {
+			view.Endpoints = append(view.Endpoints, api.EndpointView(e))
+		}
+		if r, ok := releases[b.ID]; ok {
+			view.Release = &api.ReleaseView{Name: r.Name, Lowest: r.Lowest, Highest: r.Highest}
+		}
+		if b.ID == a.NodeID {
+			view.Offset, view.Level = &v.Offset, &v.Level
+			view.IgnoresRules = a.Kafka != nil && a.Kafka.Authorizer == nil && img.ACLs().Len() > 0
+		}
+		v.Brokers = append(v.Brokers, view)
+	}
+	return v
+}
+
+// brokerCounts are the partitions of one broker.
+type brokerCounts struct {
+	led              api.Health // Offline is always 0
+	replicas, inSync int
+	alone            int // partitions whose only copy is on the broker
+}
+
+// onlyCopy reports whether no other broker is known to have all acknowledged records of the
+// partition.
+func onlyCopy(p *metadata.Partition, id kafka.BrokerID) bool {
+	only := []kafka.BrokerID{id}
+	return slices.Equal(p.ISR, only) || len(p.ISR) == 0 && slices.Equal(p.ELR, only)
+}
+
+// survey counts the partitions of the cluster and of each broker.
+func survey(img *metadata.Image) (api.Health, map[kafka.BrokerID]brokerCounts) {
+	var all api.Health
+	counts := map[kafka.BrokerID]brokerCounts{}
+	for t := range img.Topics() {
+		for p := range t.Partitions.All() {
+			AddHealth(&all, img, t, p)
+			for _, id := range p.Replicas {
+				n := counts[id]
+				n.replicas++
+				if slices.Contains(p.ISR, id) {
+					n.inSync++
+				}
+				if onlyCopy(p, id) {
+					n.alone++
+				}
+				if p.Leader == id {
+					AddHealth(&n.led, img, t, p)
+				}
+				counts[id] = n
+			}
+		}
+	}
+	return all, counts
+}
+
+// AddHealth counts a partition in h.
+func AddHealth(h *api.Health, img *metadata.Image, t *metadata.Topic, p *metadata.Partition) {
+	h.Partitions++
+	if len(p.Settled(p.ISR)) < len(p.Settled(p.Replicas)) {
+		h.UnderReplicated++
+	}
+	if img.UnderMinInsync(t, p) {
+		h.UnderMinISR++
+	}
+	if p.Leader == kafka.NoLeader {
+		h.Offline++
+	}
+}
+
+// PartitionView returns what the metadata say about a partition.
+func PartitionView(p *metadata.Partition) api.PartitionView {
+	v := api.PartitionView{
+		Partition: p.Index, Leader: p.Leader, LeaderEpoch: p.LeaderEpoch,
+		PartitionEpoch: p.PartitionEpoch, Replicas: api.OrEmpty(p.Replicas), ISR: api.OrEmpty(p.ISR),
+		ELR: api.OrEmpty(p.ELR), Target: nil, Bucket: nil, Placed: p.Placed(),
+	}
+	if p.Tier != nil {
+		v.Bucket = &api.BucketView{Start: p.Tier.Start, End: p.Tier.End, Objects: p.Tier.Objects, Bytes: p.Tier.Bytes}
+	}
+	if p.Reassignment != nil {
+		v.Target = p.Reassignment.Target
+	}
+	return v
+}
+
+// FollowerLag is the number of records that a follower has not acknowledged as durable; -1 if the
+// follower has acknowledged nothing in this epoch.
+func FollowerLag(leader *replica.Status, f *replica.FollowerStatus) int64 {
+	if f.Durable < 0 {
+		return -1
+	}
+	return max(0, int64(leader.LogEnd-f.Durable))
+}
+
+func (a *API) changeCluster(ctx context.Context, r *web.Request, body *api.ClusterChange) (v api.ResultView, err error) {
+	if body.Level == nil {
+		return v, web.RefuseField("level", "required")
+	}
+	if *body.Level != compat.Level(int16(*body.Level)) {
+		return v, web.RefuseField("level", "there is no level %d", *body.Level)
+	}
+	req := kmsg.NewPtrUpdateFeaturesRequest()
+	update := kmsg.NewUpdateFeaturesRequestFeatureUpdate()
+	update.Feature, update.MaxVersionLevel, update.UpgradeType = kafkaapi.LevelFeature, int16(*body.Level), 1
+	req.FeatureUpdates, req.ValidateOnly, req.TimeoutMillis = append(req.FeatureUpdates, update), r.DryRun, int32(web.ChangeMax.Milliseconds())
+	resp := r.CallHere(ctx, req).(*kmsg.UpdateFeaturesResponse)
+	return v, web.KafkaError(resp.ErrorCode, resp.ErrorMessage)
+}
+
+// unregister removes a stopped node. Unless the node is declared lost, it must have no replicas.
+func (a *API) unregister(ctx context.Context, r *web.Request, _ *web.NoBody) (v api.ResultView, err error) {
+	id, err := r.PathNode(acl.Alter)
+	if err != nil {
+		return v, err
+	}
+	if err := a.Kafka.CheckStopped(id); err != nil {
+		return v, web.Refuse(http.StatusConflict, kafka.ErrInvalidRequest.With("%s", *kafka.Message(err)))
+	}
+	if err := checkRemoval(a.Metadata.Image(), id, r.Flags["lost"]); err != nil {
+		return v, web.Refuse(http.StatusConflict, kafka.ErrInvalidRequest.With("node %d cannot be removed: %v", id, err))
+	}
+	if r.DryRun {
+		return v, nil
+	}
+	req := kmsg.NewPtrUnregisterBrokerRequest()
+	req.BrokerID = int32(id)
+	resp := r.CallHere(ctx, req).(*kmsg.UnregisterBrokerResponse)
+	return v, web.KafkaError(resp.ErrorCode, resp.ErrorMessage)
+}
+
+func checkRemoval(img *metadata.Image, id kafka.BrokerID, lost bool) error {
+	replicas := 0
+	for topic := range img.Topics() {
+		for p := range topic.Partitions.All() {
+			if onlyCopy(p, id) {
+				return fmt.Errorf("it has the only copy of %s/%d: start it, or delete the topic", topic.Name, p.Index)
+			}
+			if slices.Contains(p.Replicas, id) {
+				replicas++
+			}
+		}
+	}
+	if replicas > 0 && !lost {
+		return fmt.Errorf("it has %d replicas: drain it first, or set lost=true if it has failed permanently", replicas)
+	}
+	return nil
+}
+
+// mayStopBarrier limits how long a node waits for a controller before the node refuses to answer.
+const mayStopBarrier = 3 * time.Second
+
+// getMayStop needs a controller: an isolated node does not know which other nodes are running.
+func (a *API) getMayStop(r *web.Request) (any, error) {
+	if a.Kafka != nil {
+		ctx, cancel := context.WithTimeout(r.Context(), mayStopBarrier)
+		defer cancel()
+		if err := a.Kafka.Store.Barrier(ctx); err != nil {
+			return nil, web.Errorf(http.StatusServiceUnavailable,
+				"node %d does not know the state of the cluster, because it reaches no controller: %w", a.NodeID, err)
+		}
+	}
+	img := a.Metadata.Image()
+	id, err := web.FindNode(img, r.PathValue("node"))
+	if err != nil {
+		return nil, web.WithoutCode(err)
+	}
+	voters, _ := web.Quorum(img, a.NodeID)
+	reasons := mayNotStop(img, voters, id)
+	return api.MayStopView{MayStop: len(reasons) == 0, Reasons: api.OrEmpty(reasons)}, nil
+}
+
+// mayNotStop returns what the cluster would lack without the broker: a quorum, a leader, or in-sync
+// replicas for acks=all. A broker that was stopped before must have recovered.
+func mayNotStop(img *metadata.Image, voters []kafka.BrokerID, id kafka.BrokerID) (reasons []string) {
+	left := 0
+	for _, v := range voters {
+		if b := img.Broker(v); v != id && b != nil && !b.Fenced && !b.InControlledShutdown && !img.LostVote(b) {
+			left++
+		}
+	}
+	if slices.Contains(voters, id) && left <= len(voters)/2 {
+		reasons = append(reasons, fmt.Sprintf("%d of %d voters would be left, which is no majority", left, len(voters)))
+	}
+	unavailable, examples := 0, []string{}
+	recovering := map[kafka.BrokerID]int{}
+	for topic := range img.Topics() {
+		for p := range topic.Partitions.All() {
+			if !slices.Contains(p.ISR, id) {
+				continue
+			}
+			for _, other := range p.Settled(p.Replicas) {
+				if b := img.Broker(other); b != nil && (b.Fenced || !b.Slow) && !slices.Contains(p.ISR, other) {
+					recovering[other]++
+				}
+			}
+			if !img.Needs(topic, p, id) {
+				continue
+			}
+			if unavailable++; len(examples) < 3 {
+				examples = append(examples, fmt.Sprintf("%s/%d (in sync: %v)", topic.Name, p.Index, p.ISR))
+			}
+		}
+	}
+	if unavailable > 0 {
+		reasons = append(reasons, fmt.Sprintf("%d partitions would have too few in-sync replicas, for example %s", unavailable, strings.Join(examples, ", ")))
+	}
+	for _, other := range slices.Sorted(maps.Keys(recovering)) {
+		reasons = append(reasons, fmt.Sprintf("node %d has not recovered: %d of its replicas are not in sync yet", other, recovering[other]))
+	}
+	return reasons
+}

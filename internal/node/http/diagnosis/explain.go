@@ -1,0 +1,338 @@
+package diagnosis
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"chronik/internal/base/acl"
+	"chronik/internal/base/config"
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/cluster/replica"
+	"chronik/internal/node/http/api"
+	"chronik/internal/node/http/clusterapi"
+	"chronik/internal/node/http/web"
+)
+
+// leaderWait is how long a request waits for the explanation of a partition's leader.
+const leaderWait = 3 * time.Second
+
+// explainPartition returns this node's explanation of a partition or, with leader=true, the
+// leader's if the leader responds: only the leader knows its followers.
+func (a *API) explainPartition(r *web.Request) (any, error) {
+	q := web.Query{Values: r.URL.Query()}
+	atLeader := q.Flag("leader", false)
+	if q.Err != nil {
+		return nil, q.Err
+	}
+	own, err := a.explainHere(r)
+	if err != nil || !atLeader || r.Forwarded() || own.Leader == a.NodeID || own.Leader == kafka.NoLeader {
+		return own, err
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), leaderWait)
+	defer cancel()
+	var theirs api.Explanation
+	if r.Client.Get(ctx, own.Leader, r.URL.RequestURI(), &theirs) != nil {
+		return own, nil // the field node shows that the leader has not responded
+	}
+	return theirs, nil
+}
+
+func (a *API) explainHere(r *web.Request) (*api.Explanation, error) {
+	img := a.Metadata.Image()
+	t, err := r.Topic(img, acl.Describe)
+	if err != nil {
+		return nil, err
+	}
+	index, err := strconv.ParseInt(r.PathValue("partition"), 10, 32)
+	if err != nil {
+		return nil, web.Errorf(http.StatusBadRequest, "%q is not a partition number", r.PathValue("partition"))
+	}
+	p := t.Partitions.At(int32(index))
+	if p == nil {
+		return nil, web.Errorf(http.StatusNotFound, "topic %s has no partition %d, only 0 to %d", t.Name, index, t.Partitions.Len()-1)
+	}
+	local, transaction := a.replica(t.TopicPartition(p.Index))
+	e := a.explain(img, t, p, local, transaction)
+	explainContinuation(r, &e, local)
+	for _, add := range a.Explainers {
+		add(r, &e, img, t, p)
+	}
+	if p.Reassignment != nil && a.Balancer != nil {
+		e.WaitsFor = append(e.WaitsFor, a.Balancer.Explain(r.Context(), t.TopicPartition(p.Index), p.Reassignment))
+	}
+	return &e, nil
+}
+
+// replica returns the local replica's status and a sentence about its oldest open transaction; nil
+// if the node has no replica.
+func (a *API) replica(tp kafka.TopicPartition) (s *replica.Status, transaction string) {
+	if a.Replicas == nil {
+		return nil, ""
+	}
+	p, err := a.Replicas.Partition(tp)
+	if err != nil {
+		return nil, ""
+	}
+	status := p.Status()
+	return &status, p.OpenTransaction()
+}
+
+// explainContinuation adds why a replica does not yet continue at the end of the bucket's records.
+func explainContinuation(r *web.Request, e *api.Explanation, local *replica.Status) {
+	if local == nil || local.Continues == "" {
+		return
+	}
+	waits := local.Continues
+	if local.ContinueFailure != "" {
+		waits += ": " + r.ShownFailure(local.ContinueFailure)
+	}
+	e.WaitsFor = append(e.WaitsFor, waits)
+}
+
+// explain explains a partition. local is nil if the node has no replica of the partition;
+// transaction is a sentence about the partition's oldest open transaction.
+func (a *API) explain(img *metadata.Image, t *metadata.Topic, p *metadata.Partition, local *replica.Status, transaction string) api.Explanation {
+	e := api.Explanation{
+		Topic: t.Name, TopicID: t.ID.String(), Node: a.NodeID, Offset: int64(img.Offset()), PartitionView: clusterapi.PartitionView(p),
+		MinInsync: img.MinInsyncReplicas(t, len(p.Settled(p.Replicas))), OutOfSync: []api.Absent{},
+		WaitsFor: []string{}, Notes: []string{}, History: []api.ChangeView{},
+	}
+	for _, h := range p.History {
+		e.History = append(e.History, api.ChangeView{
+			Offset: int64(h.Offset), Time: h.Time, Cause: h.Reason,
+			Leader: h.Leader, LeaderEpoch: h.LeaderEpoch, ISR: api.OrEmpty(h.ISR),
+		})
+	}
+	complete := p.Creation() != nil
+	e.LeaderSince = since(e.History, complete, func(a, b api.ChangeView) bool { return a.Leader == b.Leader && a.LeaderEpoch == b.LeaderEpoch })
+	e.ISRSince = since(e.History, complete, func(a, b api.ChangeView) bool { return slices.Equal(a.ISR, b.ISR) })
+	x := explainer{img: img, p: p, minInsync: e.MinInsync}
+	if local != nil {
+		e.Live = liveView(local)
+		e.Notes = append(e.Notes, notes(a.NodeID, img, t, local, transaction)...)
+		if local.Leads {
+			x.leader = local
+		}
+	}
+	for _, id := range p.Replicas {
+		if !slices.Contains(p.ISR, id) {
+			e.OutOfSync = append(e.OutOfSync, api.Absent{Broker: id, Eligible: slices.Contains(p.ELR, id), Why: x.whyAbsent(id)})
+		}
+	}
+	e.WaitsFor = append(e.WaitsFor, x.waits()...)
+	if local != nil && len(local.Damaged) > 0 {
+		e.WaitsFor = append(e.WaitsFor,
+			fmt.Sprintf("%d ranges of offsets are corrupt on node %d and not served: "+
+				"they are restored from another replica, if there is one; the node's log names them",
+				len(local.Damaged), a.NodeID))
+	}
+	if x.leader != nil {
+		e.WaitsFor = append(e.WaitsFor, leaderWaits(x.leader)...)
+	}
+	if p.Placed() {
+		e.Notes = append(e.Notes, placedNote(t, p))
+	}
+	if img.Mirrors(t) {
+		e.Notes = append(e.Notes,
+			fmt.Sprintf("its records come from cluster %s, which this cluster follows: "+
+				"clients cannot write them here; see chronik region status", img.Follows()))
+	}
+	if a.Metadata.Status().Leader == kafka.NoLeader {
+		voters, _ := web.Quorum(img, a.NodeID)
+		e.WaitsFor = append(e.WaitsFor,
+			fmt.Sprintf("no controller is known to node %d, so leaders and in-sync sets cannot change: %d of the voters %s must be running and connected",
+				a.NodeID, len(voters)/2+1, brokers(voters)))
+	}
+	return e
+}
+
+// notes returns sentences about conditions that are unusual for a replica but do not block it.
+func notes(node kafka.BrokerID, img *metadata.Image, t *metadata.Topic, local *replica.Status, transaction string) []string {
+	var all []string
+	if local.KeepsAll {
+		unknown := "the brokers' dynamic configuration"
+		if _, err := config.Default().ResolveTopic(t.Config); err != nil {
+			unknown = "the topic's configuration (" + strings.ReplaceAll(err.Error(), "\n", "; ") + ")"
+		}
+		all = append(all,
+			fmt.Sprintf("retention and compaction are off on node %d, because its release does not support all of %s: "+
+				"install the release of the other nodes, or remove the unknown keys",
+				node, unknown))
+	}
+	for _, note := range []string{local.Expired.String(), transaction} {
+		if note != "" {
+			all = append(all, note)
+		}
+	}
+	return all
+}
+
+// since returns the change that began the current state: the first of the trailing changes for
+// which same is true. complete means that the history begins with the partition's creation.
+func since(history []api.ChangeView, complete bool, same func(a, b api.ChangeView) bool) *api.ChangeView {
+	if len(history) == 0 {
+		return nil
+	}
+	i := len(history) - 1
+	for i > 0 && same(history[i-1], history[i]) {
+		i--
+	}
+	c := history[i]
+	c.OrBefore = i == 0 && !complete
+	return &c
+}
+
+func liveView(s *replica.Status) *api.LiveView {
+	v := &api.LiveView{
+		Role: "follower", LeaderEpoch: s.LeaderEpoch, LogStart: s.LogStart, LogEnd: s.LogEnd, Durable: s.Durable, HighWatermark: s.HighWatermark,
+		Damaged: len(s.Damaged), Lease: s.LeaseValid,
+	}
+	if s.Leads {
+		v.Role = "leader"
+	}
+	if s.Proposal != nil {
+		v.Proposed = s.Proposal.ISR
+	}
+	for i := range s.Followers {
+		f := &s.Followers[i]
+		v.Followers = append(v.Followers, api.FollowerView{
+			Broker: f.Broker, Connected: f.Connected, Since: f.Since,
+			Durable: f.Durable, Lag: clusterapi.FollowerLag(s, f), Lagging: f.Lagging,
+		})
+	}
+	return v
+}
+
+// explainer writes the sentences about one partition.
+type explainer struct {
+	img       *metadata.Image
+	p         *metadata.Partition
+	minInsync int
+	leader    *replica.Status // nil unless the local replica leads
+}
+
+// broker describes a broker: "broker 2 is fenced since 2026-12-21T12:00:01Z (its lease has
+// expired)".
+func (x *explainer) broker(id kafka.BrokerID) (sentence string, live bool) {
+	b := x.img.Broker(id)
+	if b == nil {
+		return fmt.Sprintf("broker %d is not registered", id), false
+	}
+	if !b.Fenced {
+		return fmt.Sprintf("broker %d is live", id), true
+	}
+	why := ""
+	if b.Reason != "" {
+		why = " (" + b.Reason + ")"
+	}
+	return fmt.Sprintf("broker %d is fenced since %s%s", id, b.Since.UTC().Format(time.RFC3339), why), false
+}
+
+func (x *explainer) brokers(ids []kafka.BrokerID) string {
+	var all []string
+	for _, id := range ids {
+		sentence, _ := x.broker(id)
+		all = append(all, sentence)
+	}
+	return strings.Join(all, ", ")
+}
+
+// whyAbsent says why a replica is not in the in-sync set. Only the leader has the progress of its
+// followers.
+func (x *explainer) whyAbsent(id kafka.BrokerID) string {
+	sentence, live := x.broker(id)
+	if !live {
+		return sentence
+	}
+	if x.leader == nil {
+		return sentence + "; only the leader knows its progress"
+	}
+	i := slices.IndexFunc(x.leader.Followers, func(f replica.FollowerStatus) bool { return f.Broker == id })
+	if i < 0 {
+		return sentence + ", but the leader does not know this replica yet"
+	}
+	f := &x.leader.Followers[i]
+	switch lag := clusterapi.FollowerLag(x.leader, f); {
+	case !f.Connected:
+		return fmt.Sprintf("%s, but has not been replicating since %s", sentence, f.Since.UTC().Format(time.RFC3339))
+	case lag < 0:
+		return sentence + " and replicating, but has not acknowledged any offset"
+	case f.Lagging != "":
+		return f.Lagging
+	case lag > 0:
+		return fmt.Sprintf("%s and replicating, with a lag of %d records", sentence, lag)
+	}
+	return sentence + " and has caught up; the leader proposes to add it to the in-sync set"
+}
+
+// waits says what a partition lacks according to the metadata.
+func (x *explainer) waits() []string {
+	var w []string
+	add := func(format string, args ...any) { w = append(w, fmt.Sprintf(format, args...)) }
+	p := x.p
+	if p.Leader == kafka.NoLeader {
+		if candidates := slices.Concat(p.ISR, p.ELR); len(candidates) > 0 {
+			add("no leader: only %s can be elected without losing acknowledged records; %s", brokers(candidates), x.brokers(candidates))
+		} else {
+			add("no leader: no replica is known to have all acknowledged records; " +
+				"chronik cluster elect --unclean elects one anyway, and the records that it lacks are lost")
+		}
+	}
+	outOfSync := slices.DeleteFunc(slices.Clone(p.Settled(p.Replicas)), func(id kafka.BrokerID) bool { return slices.Contains(p.ISR, id) })
+	if len(p.Settled(p.ISR)) < x.minInsync {
+		add("acks=all fails with NOT_ENOUGH_REPLICAS and the high watermark does not advance: %d in sync, min.insync.replicas is %d; %s",
+			len(p.Settled(p.ISR)), x.minInsync, x.brokers(outOfSync))
+	} else if len(outOfSync) > 0 {
+		add("not all replicas are in sync: %s", x.brokers(outOfSync))
+	}
+	if len(p.Replicas) == 0 || p.Leader == kafka.NoLeader || p.Leader == p.Replicas[0] {
+		return w
+	}
+	preferred := p.Replicas[0]
+	switch sentence, live := x.broker(preferred); {
+	case !live:
+		add("the preferred leader does not lead: %s", sentence)
+	case slices.Contains(p.ISR, preferred):
+		add("the preferred leader %d is in sync again: it is elected at the next check (auto.leader.rebalance.enable), or by chronik cluster elect", preferred)
+	}
+	return w
+}
+
+// leaderWaits says what the leader waits for.
+func leaderWaits(s *replica.Status) []string {
+	var w []string
+	if s.Proposal != nil {
+		w = append(w, fmt.Sprintf("the controller has not yet responded to the proposed in-sync set %s (%s)", brokers(s.Proposal.ISR), s.Proposal.Reason))
+	}
+	if !s.LeaseValid {
+		w = append(w, "reads and acks=1 wait: the controller has not responded to the leader's heartbeats for broker.lease.ms")
+	}
+	if s.Waiting != "" {
+		w = append(w, fmt.Sprintf("offsets %d to %d are not committed: %s", s.HighWatermark, s.LogEnd-1, s.Waiting))
+	}
+	return w
+}
+
+// brokers formats IDs: "1, 2 and 3".
+func brokers(ids []kafka.BrokerID) string {
+	s := make([]string, len(ids))
+	for i, id := range ids {
+		s[i] = fmt.Sprint(id)
+	}
+	if len(s) > 1 {
+		return strings.Join(s[:len(s)-1], ", ") + " and " + s[len(s)-1]
+	}
+	return strings.Join(s, "")
+}
+
+// placedNote explains why the cluster does not move a placed partition.
+func placedNote(t *metadata.Topic, p *metadata.Partition) string {
+	return fmt.Sprintf("an operator has placed its replicas: they and the preferred leader change only if a node drains or is lost; "+
+		"'chronik cluster release %s/%d' ends that", t.Name, p.Index)
+}

@@ -1,0 +1,235 @@
+package diagnosis
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"chronik/internal/base/acl"
+	"chronik/internal/base/certs"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/cluster/rebalance"
+	"chronik/internal/cluster/replica"
+	"chronik/internal/coord/txn"
+	"chronik/internal/node/http/api"
+	"chronik/internal/node/http/clusterapi"
+	"chronik/internal/node/http/web"
+	"chronik/internal/node/observe/health"
+)
+
+// API serves the routes.
+type API struct {
+	*clusterapi.API
+	Transactions *txn.Service
+	Balancer     *rebalance.Balancer // nil on a node without a cluster listener
+	Certificates []*certs.Source     // all certificates that the node uses
+
+	Checks []Check
+	// ClusterProblems returns the problems that every node could find. Only the node that has
+	// received the request calls it.
+	ClusterProblems func() []api.HealthProblem
+	Explainers      []Explainer
+
+	checker health.Checker
+}
+
+// Feature returns the routes.
+func (a *API) Feature() web.Feature {
+	return web.Feature{Routes: []web.Route{
+		web.Filtered("GET /v1/health", a.getHealth),
+		web.Filtered("GET /v1/explain/{topic}/{partition}", a.explainPartition).Early(),
+	}}
+}
+
+// Check adds the problems of a feature that only this node knows.
+type Check func(*web.Request, *health.Builder)
+
+// Explainer adds to the explanation of a partition. It is also called while the node starts.
+type Explainer func(*web.Request, *api.Explanation, *metadata.Image, *metadata.Topic, *metadata.Partition)
+
+const (
+	// A disk is low below 1/diskLowShare of free space.
+	diskLowShare = 20
+	// syncSlow is the duration of a sync at which the controller takes a node's partitions away.
+	syncSlow = 2 * time.Second
+	// transactionStuck is the age at which an open transaction is a problem.
+	transactionStuck = 5 * time.Minute
+)
+
+func (a *API) getHealth(r *web.Request) (any, error) {
+	var visible func(topic string) bool
+	if !r.DescribesCluster {
+		visible = r.VisibleTopics()
+	}
+	local := func(ctx context.Context) health.Report {
+		return a.healthReport(ctx, r, visible)
+	}
+	if r.Forwarded() {
+		return local(r.Context()), nil
+	}
+	var differences api.DifferencesView
+	var comparing sync.WaitGroup
+	if visible == nil {
+		comparing.Go(func() { differences = a.Differences(r) })
+	}
+	reports, silent := web.AskLive(r, "/v1/health", local)
+	comparing.Wait()
+	if own, ok := reports[a.NodeID]; ok && visible == nil { // the same on all nodes
+		own.Problems = append(own.Problems, a.ClusterProblems()...)
+		reports[a.NodeID] = own
+	}
+	for id, report := range reports {
+		if report.OwnTopics != (visible != nil) {
+			delete(reports, id)
+			silent[id] = errors.New("it grants the client other rights; give all nodes the same keys for access control")
+		}
+	}
+	return a.checker.Check(health.Facts{
+		Now: a.Now(), Cluster: a.View(), Image: a.Metadata.Image(), ControllerSince: a.Metadata.Status().Since,
+		Reports: reports, Silent: silent, Differences: differences.Differences, Visible: visible,
+	}), nil
+}
+
+// healthReport returns the problems that only this node knows. visible is nil for a client that
+// may describe the cluster.
+func (a *API) healthReport(ctx context.Context, r *web.Request, visible func(topic string) bool) health.Report {
+	report, b := health.Report{OwnTopics: visible != nil}, health.NewBuilder(a.NodeID, visible)
+	report.ID, report.Connections = a.NodeID, a.Listener.Stats().ConnectionsOpen
+	img := a.Metadata.Image()
+	if self := img.Broker(a.NodeID); self != nil && !self.Fenced && !a.LeaseValid() {
+		b.Add(health.Finding{Kind: &health.NoLease, Why: "its lease has ended, so it serves no reads"})
+	}
+	if a.Kafka.Authorizer == nil && img.ACLs().Len() > 0 {
+		b.Add(health.Finding{Kind: &health.IgnoresRules, Why: "it runs without access control, so its clients have full access to all data"})
+	}
+	report.DiskBytes, report.FreeBytes = a.checkDisk(b)
+	for _, p := range a.Replicas.Partitions() {
+		a.checkReplica(b, p)
+	}
+	for _, check := range a.Checks {
+		check(r, b)
+	}
+	a.checkCertificates(b)
+	if a.ApplyFile != nil {
+		digest, unapplied := a.ApplyFile()
+		if unapplied != nil {
+			b.Add(*unapplied)
+		}
+		if !report.OwnTopics {
+			report.ApplyDigest = digest
+		}
+	}
+	a.checkTransactions(ctx, b, r.Describable(acl.TransactionalID))
+	if a.BucketProblems != nil {
+		report.BucketProblems = a.BucketProblems()
+	}
+	report.Problems = b.Problems()
+	return report
+}
+
+func (a *API) checkDisk(b *health.Builder) (total, free int64) {
+	total, free, err := a.Store.Volume()
+	why := fmt.Sprintf("%.1f of %.1f GiB are free", float64(free)/(1<<30), float64(total)/(1<<30))
+	if err != nil {
+		total, free, why = 0, 0, "its free space is unknown: "+err.Error()
+	}
+	stats := a.Store.Stats()
+	switch {
+	case stats.DiskFull:
+		b.Add(health.Finding{Kind: &health.DiskFull, Why: why + "; appends are refused below disk.free.min.bytes"})
+	case free < total/diskLowShare:
+		b.Add(health.Finding{Kind: &health.DiskLow, Why: why})
+	}
+	if age := stats.WAL.SyncRunning; age > syncSlow {
+		b.Add(health.Finding{Kind: &health.DiskSlow, Since: a.Now().Add(-age), AtLeast: true,
+			Why: fmt.Sprintf("a sync has taken %v so far", age.Round(time.Second))})
+	}
+	if n := stats.Cleaner.Uncleanable; n > 0 {
+		b.Add(health.Finding{Kind: &health.Uncleanable, Why: fmt.Sprintf("partitions that are damaged, or whose last compaction failed: %d", n)})
+	}
+	return total, free
+}
+
+func (a *API) checkReplica(b *health.Builder, p *replica.Partition) {
+	add := func(f health.Finding) {
+		f.Topic, f.Partition = p.Topic(), p.ID().Partition
+		b.Add(f)
+	}
+	audit := p.Audit()
+	if len(audit.Damaged) > 0 || audit.Repairing {
+		f := health.Finding{Kind: &health.Damaged, Why: "a replica has not regained all its records yet"}
+		if audit.Alone {
+			f.Kind = &health.DamagedAlone
+		}
+		if len(audit.Damaged) > 0 {
+			d := audit.Damaged[0]
+			f.Why = fmt.Sprintf("offsets %d to %d in %s: %s", d.First, d.End-1, d.File, d.Reason)
+		}
+		add(f)
+	}
+	for _, other := range audit.Compared {
+		if audit.Leads && other.Difference != "" {
+			add(health.Finding{Kind: &health.Differs, Why: "at the last comparison: " + other.Difference})
+			break
+		}
+	}
+}
+
+func (a *API) checkCertificates(b *health.Builder) {
+	now := a.Now()
+	for _, source := range a.Certificates {
+		loaded := source.Current()
+		why := fmt.Sprintf("the certificate for %s, or an authority above it, is valid until %s UTC",
+			source.Use(), loaded.Expires.UTC().Format(time.DateTime))
+		switch {
+		case now.After(loaded.Expires):
+			b.Add(health.Finding{Kind: &health.Expired, Since: loaded.Expires, Why: why})
+		case loaded.ExpiresSoon(now):
+			b.Add(health.Finding{Kind: &health.Expiring, Why: why})
+		}
+	}
+}
+
+// checkTransactions adds the partitions of old transactions that this node coordinates.
+func (a *API) checkTransactions(ctx context.Context, b *health.Builder, named func(id string) bool) {
+	before := a.Now().Add(-transactionStuck).UnixMilli()
+	stuck := func(d *txn.Description) bool {
+		return d.Started < before && (d.Status == txn.Ongoing || d.Status == txn.PrepareCommit || d.Status == txn.PrepareAbort)
+	}
+	type partition struct {
+		topic string
+		index int32
+	}
+	oldest, order := map[partition]health.Finding{}, []partition{}
+	for _, shard := range a.Transactions.List(stuck) {
+		found, err := shard.Wait(ctx)
+		if err != nil {
+			b.Add(health.Finding{Kind: &health.Unchecked, Why: err.Error()})
+		}
+		for _, d := range found {
+			since := time.UnixMilli(d.Started)
+			why := "seeing the transaction needs the right DESCRIBE on its transactional ID"
+			if named(d.ID) {
+				why = fmt.Sprintf("the transaction of %q is in the state %v; its timeout is %v",
+					web.Clip(d.ID), d.Status, time.Duration(d.Timeout)*time.Millisecond)
+			}
+			for _, t := range d.Topics {
+				for _, index := range t.Partitions {
+					p := partition{t.Name, index}
+					have, ok := oldest[p]
+					if !ok {
+						order = append(order, p)
+					}
+					if !ok || since.Before(have.Since) {
+						oldest[p] = health.Finding{Kind: &health.Transactions, Topic: t.Name, Partition: index, Since: since, Why: why}
+					}
+				}
+			}
+		}
+	}
+	for _, p := range order {
+		b.Add(oldest[p])
+	}
+}

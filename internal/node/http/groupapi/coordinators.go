@@ -1,0 +1,187 @@
+package groupapi
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"chronik/internal/base/acl"
+	"chronik/internal/base/kafka"
+	"chronik/internal/coord/coordinator"
+	"chronik/internal/node/http/api"
+	"chronik/internal/node/http/web"
+)
+
+const (
+	// shardsWait bounds how long a list waits for this node's coordinators, and listWait how long
+	// it waits for other nodes.
+	shardsWait = time.Second
+	listWait   = 3 * time.Second
+
+	rowsDefault = 100
+	rowsMax     = 10_000
+)
+
+// coordinated is a kind of names that have coordinators.
+type coordinated struct {
+	noun     string
+	topic    string // whose leaders are the coordinators
+	resource acl.Resource
+	unknown  *kafka.Error
+}
+
+func groupNames() coordinated {
+	return coordinated{"group", kafka.OffsetsTopic, acl.Group, kafka.ErrGroupIDNotFound}
+}
+
+func transactionalIDs() coordinated {
+	return coordinated{"transactional ID", kafka.TransactionStateTopic, acl.TransactionalID, kafka.ErrTransactionalIDNotFound}
+}
+
+func (k coordinated) notFound(name string) error {
+	return web.Refuse(http.StatusNotFound, k.unknown.With("there is no %s %s", k.noun, name))
+}
+
+func (k coordinated) unavailable(name string) error {
+	return web.Refuse(http.StatusServiceUnavailable,
+		kafka.ErrCoordinatorNotAvailable.With("%s %s has no coordinator at the moment; try again", k.noun, name))
+}
+
+// coordinatorOf returns the node that coordinates a name, according to this node's metadata.
+func (a *API) coordinatorOf(k coordinated, name string) (kafka.BrokerID, error) {
+	topic := a.Metadata.Image().Topic(k.topic)
+	if topic == nil { // the first use creates the topic
+		return kafka.NoLeader, k.notFound(name)
+	}
+	leader := topic.Partitions.At(coordinator.PartitionFor(name, topic.Partitions.Len())).Leader
+	if leader == kafka.NoLeader {
+		return leader, k.unavailable(name)
+	}
+	return leader, nil
+}
+
+// atCoordinator returns the result of here on the node that coordinates a name, if the client may
+// describe the name.
+func atCoordinator[V any](
+	a *API, r *web.Request, k coordinated, name string, here func(context.Context) (V, error),
+) (v V, err error) {
+	if !r.Describable(k.resource)(name) {
+		return v, r.Client.Require(acl.Describe, k.resource, name)
+	}
+	switch node, err := a.coordinatorOf(k, name); {
+	case err != nil:
+		return v, err
+	case node == a.NodeID:
+		ctx, cancel := context.WithTimeout(r.Context(), groupsWait)
+		defer cancel()
+		return here(ctx)
+	case r.Forwarded(): // the nodes' metadata differ
+		return v, k.unavailable(name)
+	default:
+		ctx, cancel := context.WithTimeout(r.Context(), groupsWait+time.Second)
+		defer cancel()
+		err := r.Client.Get(ctx, node, r.URL.RequestURI(), &v)
+		return v, err
+	}
+}
+
+// fromCoordinators returns the page of each node that coordinates names of a kind, and sentences
+// about the nodes without a page.
+func fromCoordinators[P any](
+	a *API, r *web.Request, k coordinated, here func(context.Context) P,
+) (pages []P, missing []string) {
+	ctx, cancel := context.WithTimeout(r.Context(), listWait)
+	defer cancel()
+	if r.Forwarded() {
+		return []P{here(ctx)}, nil
+	}
+	leaders := map[kafka.BrokerID]bool{}
+	if topic := a.Metadata.Image().Topic(k.topic); topic != nil {
+		for i := range int32(topic.Partitions.Len()) {
+			leaders[topic.Partitions.At(i).Leader] = true
+		}
+	}
+	nodes := slices.Sorted(maps.Keys(leaders))
+	pages, missing = make([]P, len(nodes)), make([]string, len(nodes))
+	var calls sync.WaitGroup
+	for i, node := range nodes {
+		calls.Go(func() {
+			if node == kafka.NoLeader {
+				missing[i] = fmt.Sprintf("some %ss are missing: a partition of %s has no leader", k.noun, k.topic)
+			} else if node == a.NodeID {
+				pages[i] = here(ctx)
+			} else if err := r.Client.Get(ctx, node, r.URL.RequestURI(), &pages[i]); err != nil {
+				missing[i] = fmt.Sprintf("the %ss of node %d are missing: %v", k.noun, node, err)
+			}
+		})
+	}
+	calls.Wait()
+	return pages, slices.DeleteFunc(missing, func(s string) bool { return s == "" })
+}
+
+// loading returns a sentence if fewer of this node's coordinators have responded than it has.
+func (a *API) loading(k coordinated, responded int) []string {
+	if topic := a.Metadata.Image().Topic(k.topic); topic != nil {
+		for i := range int32(topic.Partitions.Len()) {
+			if topic.Partitions.At(i).Leader == a.NodeID {
+				responded--
+			}
+		}
+	}
+	if responded >= 0 {
+		return nil
+	}
+	return []string{fmt.Sprintf("some %ss are missing: node %d is loading them", k.noun, a.NodeID)}
+}
+
+// listQuery has the parameters that the lists of groups and of transactions share.
+type listQuery struct {
+	name   string
+	states []string // in lower case
+	ranked bool     // not sorted by name
+	after  *api.PageKey
+	limit  int
+}
+
+// parseListQuery parses the parameters of a list that can be sorted by name or by rank.
+func parseListQuery(values url.Values, rank string, states []string) (q listQuery, err error) {
+	numbers := web.Query{Values: values}
+	if q.name, q.limit = values.Get("name"), numbers.Number("limit", rowsDefault, 1, rowsMax); numbers.Err != nil {
+		return q, numbers.Err
+	}
+	for _, state := range values["state"] {
+		if q.states = append(q.states, strings.ToLower(state)); !slices.Contains(states, strings.ToLower(state)) {
+			return q, web.RefuseField("state", "want %s", strings.Join(states, ", "))
+		}
+	}
+	sort := values.Get("sort")
+	if q.ranked = sort == rank; !q.ranked && sort != "" && sort != "name" {
+		return q, web.RefuseField("sort", "want name or %s", rank)
+	}
+	if given := values.Get("after"); given != "" {
+		after, err := api.ParsePageKey(given)
+		if err != nil {
+			return q, web.RefuseField("after", "%v", err)
+		}
+		q.after = &after
+	}
+	return q, nil
+}
+
+// firstRows returns the first rows of a list, and the field next of their page. more says whether
+// the list has rows beyond the given ones.
+func firstRows[R any](rows []R, more bool, limit int, key func(R) api.PageKey) (page []R, next string) {
+	slices.SortFunc(rows, func(a, b R) int { return key(a).Compare(key(b)) })
+	rows = slices.CompactFunc(rows, func(a, b R) bool { return key(a) == key(b) }) // a coordinator has moved
+	page = rows[:min(limit, len(rows))]
+	if len(page) > 0 && (more || len(rows) > limit) {
+		next = key(page[len(page)-1]).String()
+	}
+	return api.OrEmpty(page), next
+}

@@ -1,0 +1,306 @@
+package groupapi
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"chronik/internal/base/acl"
+	"chronik/internal/base/clock"
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/bounds"
+	"chronik/internal/coord/group"
+	"chronik/internal/coord/share"
+	"chronik/internal/coord/txn"
+	"chronik/internal/node/http/api"
+	"chronik/internal/node/http/web"
+	"chronik/internal/node/observe/lag"
+)
+
+// API serves the routes.
+type API struct {
+	*web.Node
+	Groups       Groups
+	Transactions *txn.Service
+	Bounds       *bounds.Finder
+	ShareLeaders *lag.Leaders
+	Retention    *share.Retention
+
+	lags *lag.History
+}
+
+// Feature returns the routes and the metrics.
+func (a *API) Feature() web.Feature {
+	a.lags = lag.NewHistory(lag.HistoryOptions{Clock: clock.System{}, Go: a.Go, Measure: a.measure})
+	serving := func(pattern string, get web.Handler) web.Route {
+		return web.Filtered(pattern, func(r *web.Request) (any, error) {
+			if !a.Serves() {
+				return nil, web.Errorf(http.StatusServiceUnavailable, "%v", a.Starting())
+			}
+			return get(r)
+		}).Early()
+	}
+	return web.Feature{Metrics: a.collect, Routes: []web.Route{
+		web.Read("GET /v1/groups", a.getGroups).Early(),
+		web.Read("GET /v1/groups/{group...}", a.getGroup).Early(),
+		serving("GET /v1/consumer-groups", a.getConsumerGroups),
+		serving("GET /v1/consumer-groups/{group...}", a.getConsumerGroup),
+		web.Change("DELETE /v1/consumer-groups/{group...}", a.deleteGroup),
+		serving("GET /v1/lag/{group...}", a.getLagHistory),
+		web.Change("PATCH /v1/offsets/{group...}", a.resetOffsets),
+		serving("GET /v1/transactions", a.getTransactions),
+		serving("GET /v1/transactions/{id...}", a.getTransaction),
+	}}
+}
+
+// Groups is a *[group.Service].
+type Groups interface {
+	LeaderOf(group string) kafka.BrokerID
+	View(ctx context.Context, group string) (v group.View, ok bool, err error)
+	ShardViews(ctx context.Context) (all []group.View, responded map[int32]bool)
+	Coordinator(ctx context.Context, group string) (kafka.BrokerID, error)
+	Rebalances() group.Rebalances
+}
+
+// Views returns the groups that this node coordinates.
+func (a *API) Views(ctx context.Context) []group.View {
+	views, _ := a.shardViews(ctx)
+	return views
+}
+
+// shardViews is Views, and also returns the partitions of the offsets topic that have responded. In
+// all views, the first unfinished offsets of a share group count as committed offsets.
+func (a *API) shardViews(ctx context.Context) (views []group.View, responded map[int32]bool) {
+	views, responded = a.Groups.ShardViews(ctx)
+	for i := range views {
+		lag.AddStarts(&views[i])
+	}
+	return views, responded
+}
+
+// groupsWait bounds how long a request waits for the coordinators of groups.
+const groupsWait = 3 * time.Second
+
+func (a *API) getGroups(r *web.Request) (any, error) {
+	if !a.Serves() {
+		return nil, web.Errorf(http.StatusServiceUnavailable, "%v", web.ErrStarting)
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), groupsWait)
+	defer cancel()
+	list := api.GroupList{Node: a.NodeID, Groups: []api.GroupRow{}}
+	views := a.visibleViews(r, a.Views(ctx))
+	logs := a.logsOf(ctx, views...)
+	for _, v := range views {
+		list.Groups = append(list.Groups, logs.Summary(&v, time.Now()).GroupRow)
+	}
+	return list, nil
+}
+
+func (a *API) getGroup(r *web.Request) (any, error) {
+	if !a.Serves() {
+		return nil, web.Errorf(http.StatusServiceUnavailable, "%v", web.ErrStarting)
+	}
+	id := strings.TrimSuffix(r.PathValue("group"), "/")
+	if err := r.MayRead(acl.Describe, acl.Group, id); err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), groupsWait)
+	defer cancel()
+	unknown := fmt.Errorf("there is no group %s", id)
+	noCoordinator := fmt.Errorf("group %s has no coordinator at the moment", id)
+	switch coordinator := a.Groups.LeaderOf(id); {
+	case coordinator == a.NodeID:
+	case coordinator != kafka.NoLeader:
+		return nil, web.Errorf(http.StatusMisdirectedRequest, "the coordinator of group %s is node %d: send the request there", id, coordinator)
+	case a.Metadata.Image().Topic(kafka.OffsetsTopic) == nil: // no group has been created in this cluster
+		return nil, web.Errorf(http.StatusNotFound, "%v", unknown)
+	default:
+		return nil, web.Errorf(http.StatusServiceUnavailable, "%v", noCoordinator)
+	}
+	v, ok, err := a.Groups.View(ctx, id)
+	switch {
+	case err != nil:
+		return nil, web.Errorf(http.StatusServiceUnavailable, "%v", noCoordinator)
+	case !ok:
+		return nil, web.Errorf(http.StatusNotFound, "%v", unknown)
+	}
+	lag.AddStarts(&v)
+	v.KeepTopics(r.Describable(acl.Topic))
+	logs := a.logsOf(ctx, v)
+	if v.Type == group.ShareType {
+		logs.Time(ctx, v)
+	}
+	return a.groupView(ctx, &v, logs, a.visibility(r)), nil
+}
+
+// visibility reports whether a client may describe a resource.
+type visibility func(resource acl.Resource, name string) bool
+
+func (a *API) visibility(r *web.Request) visibility {
+	return func(resource acl.Resource, name string) bool { return r.Describable(resource)(name) }
+}
+
+// visibleViews keeps the groups, and their topics, that the client may describe.
+func (a *API) visibleViews(r *web.Request, views []group.View) []group.View {
+	groups, topics := r.Describable(acl.Group), r.VisibleTopics()
+	views = slices.DeleteFunc(views, func(v group.View) bool { return !groups(v.Group) })
+	for i := range views {
+		views[i].KeepTopics(topics)
+	}
+	return views
+}
+
+// groupView explains a group. Its sentences name only what is visible.
+func (a *API) groupView(ctx context.Context, v *group.View, logs *lag.Logs, visible visibility) api.GroupView {
+	now := time.Now()
+	offsets, summary := logs.Offsets(v, now), logs.Summary(v, now)
+	waits := slices.Concat(v.WaitsFor, a.waitsOf(ctx, v, logs, offsets, visible))
+	g := api.GroupView{
+		Node: a.NodeID, GroupRow: summary.GroupRow, LagSeconds: summary.LagSeconds, Protocol: v.Protocol,
+		WaitsFor: api.OrEmpty(waits), Offsets: offsets, WithoutCommit: logs.WithoutCommit(v), Queue: summary.Queue,
+		MemberRows: []api.GroupMember{}, History: []api.RebalanceView{}, StateSince: api.TimeOrNull(v.StateSince),
+	}
+	for _, m := range v.Members {
+		g.MemberRows = append(g.MemberRows, api.GroupMember(m))
+	}
+	for _, r := range v.History {
+		g.History = append(g.History, api.RebalanceView{
+			Time: r.Time, Epoch: r.Epoch, Cause: r.Cause, Member: r.Member, Client: r.Client, Reason: r.Reason, Took: r.Took.Seconds(),
+		})
+	}
+	return g
+}
+
+// logsOf returns what the lag of groups in records is computed from.
+func (a *API) logsOf(ctx context.Context, views ...group.View) *lag.Logs {
+	logs := lag.Find(ctx, a.Metadata.Image(), a.lagFinder(), time.Now(), views...)
+	logs.Count(ctx, views...)
+	return logs
+}
+
+// watchedLags is the number of a coordinator's largest lags that a list makes it sample, so that
+// these groups have a history when somebody opens them.
+const watchedLags = 10
+
+func (a *API) getConsumerGroups(r *web.Request) (any, error) {
+	values := r.URL.Query()
+	given, err := parseListQuery(values, "lag", api.GroupStates)
+	if err != nil {
+		return nil, err
+	}
+	q := &lag.Query{
+		Name: given.name, States: given.states, Topics: values["topic"],
+		ByLag: given.ranked, After: given.after, Limit: given.limit,
+	}
+	pages, missing := fromCoordinators(a, r, groupNames(), func(ctx context.Context) api.GroupPage {
+		return a.groupsHere(ctx, r, q)
+	})
+	all, more := &api.GroupPage{Topics: lag.MergeTopics(pages), Missing: api.OrEmpty(missing)}, false
+	for _, p := range pages {
+		all.Groups, all.Missing = append(all.Groups, p.Groups...), append(all.Missing, p.Missing...)
+		all.Total, more = all.Total+p.Total, more || p.Next != ""
+	}
+	all.Groups, all.Next = firstRows(all.Groups, more, q.Limit, func(g api.GroupSummary) api.PageKey {
+		return q.Key(g.ExactName(), g.Lag)
+	})
+	return all, nil
+}
+
+// groupsHere returns the page of this node's groups.
+func (a *API) groupsHere(ctx context.Context, r *web.Request, q *lag.Query) api.GroupPage {
+	shards, cancel := context.WithTimeout(ctx, shardsWait)
+	defer cancel()
+	views, responded := a.shardViews(shards)
+	offsets := func() (n int) {
+		for i := range views {
+			n += len(views[i].Offsets)
+		}
+		return n
+	}
+	all := offsets()
+	views = a.visibleViews(r, views)
+	whole := offsets() == all && len(q.Topics) == 0 // otherwise the lags lack topics
+	page := lag.List(ctx, a.Metadata.Image(), a.lagFinder(), views, q, a.Now())
+	page.Missing = a.loading(groupNames(), len(responded))
+	for i := range page.Groups {
+		page.Groups[i].Coordinator = a.NodeID
+		if whole && q.ByLag && i < watchedLags && page.Groups[i].Lag > 0 {
+			a.lags.Watch(page.Groups[i])
+		}
+	}
+	return page
+}
+
+// ownGroup returns a group that this node coordinates.
+func (a *API) ownGroup(ctx context.Context, name string) (group.View, error) {
+	switch v, ok, err := a.Groups.View(ctx, name); {
+	case err != nil:
+		return v, groupNames().unavailable(name)
+	case !ok:
+		return v, groupNames().notFound(name)
+	default:
+		lag.AddStarts(&v)
+		return v, nil
+	}
+}
+
+func (a *API) getConsumerGroup(r *web.Request) (any, error) {
+	name := r.PathValue("group")
+	return atCoordinator(a, r, groupNames(), name, func(ctx context.Context) (api.GroupView, error) {
+		return a.visibleGroup(ctx, r, name)
+	})
+}
+
+// visibleGroup returns what a client may see of a group that this node coordinates.
+func (a *API) visibleGroup(ctx context.Context, r *web.Request, name string) (api.GroupView, error) {
+	v, err := a.ownGroup(ctx, name)
+	if err != nil {
+		return api.GroupView{}, err
+	}
+	v.KeepTopics(r.Describable(acl.Topic))
+	logs := a.logsOf(ctx, v)
+	logs.Time(ctx, v)
+	return a.groupView(ctx, &v, logs, a.visibility(r)), nil
+}
+
+func (a *API) getLagHistory(r *web.Request) (any, error) {
+	name := r.PathValue("group")
+	return atCoordinator(a, r, groupNames(), name, func(ctx context.Context) (api.LagHistory, error) {
+		v, err := a.ownGroup(ctx, name)
+		if err != nil {
+			return api.LagHistory{}, err
+		}
+		topics := r.Describable(acl.Topic)
+		if slices.ContainsFunc(v.Offsets, func(o group.OffsetView) bool { return !topics(o.Topic) }) {
+			return api.LagHistory{}, web.Refuse(http.StatusForbidden, kafka.ErrTopicAuthorizationFailed.With(
+				"the history of group %s includes a topic on which %s lacks the right DESCRIBE", name, r.Client.Principal))
+		}
+		history, ok := a.lags.Of(name)
+		if !ok {
+			a.lags.Watch(a.summaries(ctx, v)...)
+			history, _ = a.lags.Of(name)
+		}
+		history.Node = a.NodeID
+		return history, nil
+	})
+}
+
+func (a *API) summaries(ctx context.Context, views ...group.View) (all []api.GroupSummary) {
+	logs := a.logsOf(ctx, views...)
+	logs.Time(ctx, views...)
+	for i := range views {
+		all = append(all, logs.Summary(&views[i], a.Now()))
+	}
+	return all
+}
+
+// measure returns the current lags of the given groups, for their history.
+func (a *API) measure(ctx context.Context, groups map[string]bool) []api.GroupSummary {
+	ctx, cancel := context.WithTimeout(ctx, groupsWait)
+	defer cancel()
+	others := func(v group.View) bool { return !groups[v.Group] }
+	return a.summaries(ctx, slices.DeleteFunc(a.Views(ctx), others)...)
+}

@@ -1,0 +1,153 @@
+package groupapi
+
+import (
+	"context"
+	"slices"
+	"strconv"
+	"time"
+
+	"chronik/internal/coord/group"
+	"chronik/internal/coord/share"
+	"chronik/internal/coord/txn"
+	"chronik/internal/node/http/api"
+	"chronik/internal/node/observe/lag"
+	"chronik/internal/node/observe/metrics"
+)
+
+const (
+	// lagSeriesMax bounds the time series of committed offsets in one scrape; further offsets are
+	// only counted.
+	lagSeriesMax = 20_000
+	// scrapeWait bounds how long a scrape waits for coordinators.
+	scrapeWait = 2 * time.Second
+)
+
+func (a *API) collect(out metrics.Samples) {
+	ctx, cancel := context.WithTimeout(a.Closing(), scrapeWait)
+	defer cancel()
+	a.groupSamples(ctx, out)
+	a.transactionSamples(ctx, out)
+	shareSamples(out, a.Kafka.Shares.Stats())
+}
+
+// groupSamples collects the state of the groups that this node coordinates.
+func (a *API) groupSamples(ctx context.Context, out metrics.Samples) {
+	type kind struct{ typ, state string }
+	states := map[kind]int64{}
+	series, members, omitted := 0, int64(0), int64(0)
+	views := a.Views(ctx)
+	logs := a.logsOf(ctx, views...)
+	logs.Time(ctx, slices.DeleteFunc(slices.Clone(views), func(v group.View) bool { return len(v.Shares) == 0 })...)
+	for _, v := range views {
+		states[kind{v.Type, v.State}]++
+		members += int64(len(v.Members))
+		if len(v.Members) > 0 {
+			out.Gauge("chronik_group_members", "Members of a group, for groups with members.", int64(len(v.Members)), "group", v.Group, "type", v.Type)
+			out.Gauge("chronik_group_uncommitted_records",
+				"Offsets in the assigned partitions for which a group has committed nothing, and which chronik_group_lag lacks.",
+				logs.Uncommitted(&v), "group", v.Group)
+		}
+		weight := len(v.Offsets)
+		if len(v.Shares) > 0 {
+			weight *= queueWeight
+			deadLetterSamples(out, &v, logs, series+weight > lagSeriesMax)
+		}
+		if series+weight > lagSeriesMax {
+			omitted += int64(len(v.Offsets))
+			continue
+		}
+		series += weight
+		for _, o := range logs.Offsets(&v, time.Now()) {
+			labels := []string{"group", v.Group, "topic", o.Topic, "partition", strconv.Itoa(int(o.Partition))}
+			out.Gauge("chronik_group_committed_offset", "Committed offset of a group, by partition.", int64(o.Offset), labels...)
+			if o.Lag >= 0 {
+				out.Gauge("chronik_group_lag",
+					"Offsets from a group's committed offset, or the log start offset if that is higher, "+
+						"to the high watermark, without markers and aborted records, by partition; "+
+						"absent while its leader does not respond.",
+					o.Lag, labels...)
+			}
+			if o.Queue != nil {
+				queueSamples(out, v.Group, &o)
+			}
+		}
+	}
+	for k, n := range states {
+		out.Gauge("chronik_groups", "Groups coordinated by this node, by type and state.", n, "type", k.typ, "state", k.state)
+	}
+	out.Gauge("chronik_group_members_all", "Members of all groups coordinated by this node.", members)
+	out.Gauge("chronik_group_lag_omitted", "Committed offsets without chronik_group_lag, because there are too many for one scrape.", omitted)
+	r := a.Groups.Rebalances()
+	out.Counter("chronik_group_rebalances_total", "Group rebalances completed on this node since its start.", r.Count)
+	out.Histogram("chronik_group_rebalance_seconds", "Duration of rebalances, from their cause until the group was stable.", r.Bounds, r.Buckets, r.Seconds)
+}
+
+// transactionSamples collects the state of the transactional IDs that this node coordinates.
+func (a *API) transactionSamples(ctx context.Context, out metrics.Samples) {
+	states := map[txn.Status]int64{}
+	oldest, now := int64(0), a.Now().UnixMilli()
+	for _, shard := range a.Transactions.List(func(*txn.Description) bool { return true }) {
+		rows, err := shard.Wait(ctx)
+		if err != nil {
+			continue // the partition of __transaction_state is loading, or has moved
+		}
+		for i := range rows {
+			d := &rows[i]
+			states[d.Status]++
+			if d.Status == txn.Ongoing || d.Status == txn.PrepareCommit || d.Status == txn.PrepareAbort {
+				oldest = max(oldest, now-d.Started)
+			}
+		}
+	}
+	for s := txn.Empty; s <= txn.CompleteAbort; s++ {
+		out.Gauge("chronik_transactional_ids", "Transactional IDs coordinated by this node, by state.", states[s], "state", s.String())
+	}
+	out.Fraction("chronik_transaction_oldest_seconds",
+		"Age of the oldest incomplete transaction coordinated by this node; 0 without one.", float64(oldest)/1000)
+}
+
+// queueWeight is what a share partition counts against lagSeriesMax: it has four times the series
+// of a committed offset.
+const queueWeight = 4
+
+func queueSamples(out metrics.Samples, name string, o *api.GroupOffset) {
+	q, labels := o.Queue, []string{"group", name, "topic", o.Topic, "partition", strconv.Itoa(int(o.Partition))}
+	if q.Waiting != nil {
+		out.Gauge("chronik_queue_waiting_records",
+			"Records that wait for a member; absent while the leader does not respond.", *q.Waiting, labels...)
+		out.Gauge("chronik_queue_locked_records",
+			"Records that members hold; absent while the leader does not respond.", *q.Locked, labels...)
+	}
+	out.Gauge("chronik_queue_delayed_records",
+		"Records that wait for the end of a backoff, or for the time in their header.", q.Delayed, labels...)
+	out.Gauge("chronik_queue_archiving_records", "Records whose dead letters are not written yet.", q.Archiving, labels...)
+	out.Counter("chronik_queue_dead_records_total",
+		"Records that were rejected, reached the delivery limit or were deleted unfinished; a restart keeps the count, a reset of offsets does not.", q.Dead, labels...)
+	if o.LagSeconds != nil {
+		out.Fraction("chronik_queue_oldest_seconds",
+			"Age of the oldest unfinished record that is not delayed; 0 without one, absent if unknown.", *o.LagSeconds, labels...)
+	}
+}
+
+// deadLetterSamples reports a failure even for a group whose partitions are omitted.
+func deadLetterSamples(out metrics.Samples, v *group.View, logs *lag.Logs, omitted bool) {
+	if n, known := logs.FailingDeadLetters(v); n > 0 || known && !omitted {
+		out.Gauge("chronik_queue_dead_letters_failing", "Partitions whose dead letters cannot be written.", n, "group", v.Group)
+	}
+}
+
+func shareSamples(out metrics.Samples, s share.Stats) {
+	out.Gauge("chronik_share_sessions", "Share sessions on this node.", int64(s.Sessions))
+	out.Gauge("chronik_share_partitions", "Partitions led by this node that share groups use, once for each group.", int64(s.Partitions))
+	const name, help = "chronik_share_records_total", "Records of share groups on this node, by what happened to them or their locks."
+	out.Counter(name, help, s.Acquired, "event", "acquired")
+	out.Counter(name, help, s.Accepted, "event", "accepted")
+	out.Counter(name, help, s.Released, "event", "released")
+	out.Counter(name, help, s.Rejected, "event", "rejected")
+	out.Counter(name, help, s.Renewed, "event", "renewed")
+	out.Counter(name, help, s.Dead, "event", "dead")
+	out.Counter(name, help, s.Expired, "event", "expired")
+	out.Counter("chronik_share_invalid_times_total",
+		"Records given up because the header chronik.share.not.before.header has no valid time.", s.InvalidTimes)
+	out.Counter("chronik_share_removed_offsets_total", "Offsets that were deleted before a share group had finished them.", s.Removed)
+}

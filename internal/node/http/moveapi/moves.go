@@ -1,0 +1,275 @@
+package moveapi
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strconv"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/base/acl"
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/controller/decide"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/cluster/rebalance"
+	"chronik/internal/node/http/api"
+	"chronik/internal/node/http/web"
+	"chronik/internal/node/kafka/kafkaapi"
+)
+
+func (a *API) changeRebalance(ctx context.Context, r *web.Request, body *api.RebalanceChange) (v api.ResultView, err error) {
+	switch {
+	case body.Enabled == nil && body.Release == nil:
+		return v, web.RefuseField("enabled", "required, unless there is release")
+	case body.Enabled == nil:
+		return a.release(ctx, r, body.Release)
+	case body.Release != nil:
+		return v, web.RefuseField("release", "want either this field or enabled")
+	}
+	if err := r.SetConfig(ctx, kmsg.ConfigResourceTypeBroker, "",
+		map[string]*string{"rebalance.enable": new(strconv.FormatBool(*body.Enabled))}); err != nil || *body.Enabled {
+		return v, err
+	}
+	img := a.Metadata.Image()
+	removed := func(id kafka.BrokerID) bool { return img.Broker(id) == nil }
+	var moves []metadata.Reassign
+	for topic := range img.Topics() {
+		for p := range topic.Partitions.All() {
+			if r := p.Reassignment; r != nil && !slices.ContainsFunc(r.Original, removed) && !slices.ContainsFunc(r.Removing(), img.Draining) {
+				moves = append(moves, metadata.Reassign{Partition: topic.TopicPartition(p.Index), Base: metadata.AnyPartitionEpoch})
+			}
+		}
+	}
+	v.Cancelled, err = a.reassign(ctx, r, img, moves)
+	if refused := (*web.Refusal)(nil); len(moves) == 1 && errors.As(err, &refused) && refused.Problem.Code == kafka.ErrNoReassignmentInProgress.Name {
+		err = nil // the only move has ended meanwhile
+	}
+	return v, err
+}
+
+// cluster returns the state from which moves are planned.
+func (a *API) cluster(ctx context.Context) (rebalance.Cluster, error) {
+	if a.Balancer == nil {
+		return rebalance.Cluster{}, web.Refuse(http.StatusConflict,
+			kafka.ErrInvalidRequest.With("this node is not part of a cluster: there are no other nodes for replicas"))
+	}
+	a.CatchUp(ctx)
+	cluster, err := a.Balancer.Cluster(ctx)
+	if err != nil {
+		return cluster, web.Refuse(http.StatusServiceUnavailable, kafka.ErrBrokerNotAvailable.With("%v", err))
+	}
+	return cluster, nil
+}
+
+func (a *API) drain(ctx context.Context, r *web.Request, body *api.DrainTarget) (v api.ResultView, err error) {
+	id, err := r.PathNode(acl.AlterConfigs)
+	if err != nil {
+		return v, err
+	}
+	cluster, err := a.cluster(ctx)
+	if err != nil {
+		return v, err
+	}
+	var to *string
+	successor := kafka.NoLeader
+	if body.To != nil {
+		successor = *body.To
+		if b := cluster.Image.Broker(successor); b == nil || b.Fenced || successor == id {
+			return v, web.RefuseField("to", "want another node that is running")
+		}
+		if cluster.Image.Draining(successor) {
+			return v, web.RefuseField("to", "node %d drains itself", successor)
+		}
+		if cluster.Image.Cordoned(successor) {
+			return v, web.RefuseField("to", "want a node that takes new replicas%s", metadata.CordonAdvice(successor))
+		}
+		to = new(strconv.Itoa(int(successor)))
+	}
+	cluster = withDrain(cluster, id, true, successor)
+	plan := balanceView(a.Balancer, cluster, rebalance.Make(cluster))
+	if err := plan.CheckDrain(id); err != nil {
+		return v, web.Refuse(http.StatusConflict, kafka.ErrInvalidReplicaAssignment.With("%v", err))
+	}
+	for _, m := range plan.Planned {
+		if slices.Contains(m.From, id) {
+			v.Moves = append(v.Moves, m)
+		}
+	}
+	return v, a.setDrain(ctx, r, id, new("true"), to)
+}
+
+func (a *API) undrain(ctx context.Context, r *web.Request, _ *web.NoBody) (v api.ResultView, err error) {
+	id, err := r.PathNode(acl.AlterConfigs)
+	if err != nil {
+		return v, err
+	}
+	return v, a.setDrain(ctx, r, id, nil, nil)
+}
+
+func (a *API) setDrain(ctx context.Context, r *web.Request, id kafka.BrokerID, drain, to *string) error {
+	return r.SetConfig(ctx, kmsg.ConfigResourceTypeBroker, strconv.Itoa(int(id)), map[string]*string{metadata.DrainKey: drain, metadata.DrainToKey: to})
+}
+
+// Resize starts the moves that give the topic another replication factor.
+func (a *API) Resize(ctx context.Context, r *web.Request, topic *metadata.Topic, replicas int) (v api.ResultView, err error) {
+	if replicas < 1 {
+		return v, web.RefuseField("replicas", "want at least 1")
+	}
+	cluster, err := a.cluster(ctx)
+	if err != nil {
+		return v, err
+	}
+	if topic = cluster.Image.TopicByID(topic.ID); topic == nil {
+		return v, kafka.ErrUnknownTopicOrPartition.With("the topic was deleted")
+	}
+	plan, err := rebalance.Resize(cluster, topic, replicas)
+	if err != nil {
+		return v, web.Refuse(http.StatusConflict, kafka.ErrInvalidReplicationFactor.With("%v", err))
+	}
+	var moves []metadata.Reassign
+	for _, m := range plan.Moves {
+		v.Moves = append(v.Moves, moveView(cluster.Image, m, ""))
+		moves = append(moves, metadata.Reassign{Partition: m.Partition, Replicas: m.To, Base: cluster.Image.Partition(m.Partition).PartitionEpoch})
+	}
+	_, err = a.reassign(ctx, r, cluster.Image, moves)
+	return v, err
+}
+
+func (a *API) startMove(ctx context.Context, r *web.Request, body *api.MoveTarget) (v api.ResultView, err error) {
+	if len(body.To) == 0 {
+		return v, web.RefuseField("to", "want the IDs of the nodes")
+	}
+	return a.move(ctx, r, body.To)
+}
+
+func (a *API) cancelMove(ctx context.Context, r *web.Request, _ *web.NoBody) (api.ResultView, error) {
+	return a.move(ctx, r, nil)
+}
+
+// move starts the move of the partition in the path, or cancels it if to is nil.
+func (a *API) move(ctx context.Context, r *web.Request, to []kafka.BrokerID) (v api.ResultView, err error) {
+	if err := r.Needs(acl.Alter); err != nil {
+		return v, err
+	}
+	topic, err := web.FindTopic(a.Metadata.Image(), r.PathValue("topic"))
+	if err != nil {
+		return v, err
+	}
+	index, err := strconv.ParseInt(r.PathValue("partition"), 10, 32)
+	if err != nil || topic.Partitions.At(int32(index)) == nil {
+		return v, kafka.ErrUnknownTopicOrPartition.With("topic %s has no partition %s, only 0 to %d",
+			topic.Name, r.PathValue("partition"), topic.Partitions.Len()-1)
+	}
+	move := metadata.Reassign{Partition: topic.TopicPartition(int32(index)), Replicas: to, Base: metadata.AnyPartitionEpoch, Placement: metadata.Place}
+	img := a.Metadata.Image()
+	if to != nil && a.Balancer != nil { // a single node has no other disk
+		if v.Moves, err = a.planMove(ctx, move); err != nil {
+			return v, err
+		}
+	}
+	v.Cancelled, err = a.reassign(ctx, r, img, []metadata.Reassign{move})
+	return v, err
+}
+
+// planMove returns the plan of a move, and refuses a move that would fill a disk. The controller
+// cannot check that, because it does not know the sizes of replicas.
+func (a *API) planMove(ctx context.Context, move metadata.Reassign) ([]api.MoveView, error) {
+	cluster, err := a.cluster(ctx)
+	if err != nil {
+		return nil, err
+	}
+	plan, err := planReassign(cluster, move)
+	if err != nil {
+		return nil, err
+	}
+	view := balanceView(a.Balancer, cluster, plan)
+	if err := view.CheckMove(); err != nil {
+		return nil, web.Refuse(http.StatusConflict, kafka.ErrInvalidReplicaAssignment.With("%v", err))
+	}
+	var moves []api.MoveView
+	for _, m := range plan.Moves {
+		moves = append(moves, moveView(cluster.Image, m, ""))
+	}
+	return moves, nil
+}
+
+// reassign starts moves; a move without replicas cancels the move in progress. It returns the
+// partitions whose moves were cancelled.
+func (a *API) reassign(ctx context.Context, r *web.Request, img *metadata.Image, moves []metadata.Reassign) (cancelled []string, err error) {
+	if len(moves) == 0 {
+		return nil, nil
+	}
+	var errs []error
+	if r.DryRun {
+		// Kafka's request has no dry run, so apply the controller's rules to this node's metadata.
+		if err := r.Needs(acl.Alter); err != nil {
+			return nil, err
+		}
+		d, err := decide.State{Image: img}.Decide(metadata.ReassignPartitions{Partitions: moves})
+		if err != nil {
+			return nil, err
+		}
+		errs = d.Answer(img).([]error)
+	} else if errs, err = a.requestMoves(ctx, r, img, moves); err != nil {
+		return nil, err
+	}
+	return resultOf(img, moves, errs)
+}
+
+// resultOf returns the cancelled moves, and the first error with the number of changes that were
+// made nevertheless: each partition succeeds or fails independently.
+func resultOf(img *metadata.Image, moves []metadata.Reassign, errs []error) (cancelled []string, err error) {
+	made, refused := 0, (*web.Refusal)(nil)
+	for i, m := range moves {
+		name := fmt.Sprintf("%s/%d", img.TopicByID(m.Partition.Topic).Name, m.Partition.Partition)
+		switch {
+		case errs[i] == nil:
+			if made++; m.Replicas == nil {
+				cancelled = append(cancelled, name)
+			}
+		case len(moves) > 1 && errors.Is(errs[i], kafka.ErrNoReassignmentInProgress): // the move has ended meanwhile
+		case refused == nil:
+			refused = web.RefusalOf(errs[i])
+			refused.Problem.Error = name + ": " + refused.Problem.Error
+		}
+	}
+	if refused == nil {
+		return cancelled, nil
+	}
+	if made > 0 {
+		refused.Problem.Error += fmt.Sprintf("; %d other partitions were changed", made)
+	}
+	return nil, refused
+}
+
+func (a *API) requestMoves(ctx context.Context, r *web.Request, img *metadata.Image, moves []metadata.Reassign) ([]error, error) {
+	req := kmsg.NewPtrAlterPartitionAssignmentsRequest()
+	req.TimeoutMillis, req.AllowReplicationFactorChange = int32(web.ChangeMax.Milliseconds()), true
+	for _, m := range moves { // one topic entry per move, so that the results keep the order
+		topic := kmsg.NewAlterPartitionAssignmentsRequestTopic()
+		topic.Topic = img.TopicByID(m.Partition.Topic).Name
+		p := kmsg.NewAlterPartitionAssignmentsRequestTopicPartition()
+		p.Partition = m.Partition.Partition
+		kafkaapi.SetBase(&p, m.Base)
+		if m.Placement == metadata.Release {
+			kafkaapi.SetRelease(&p)
+		}
+		for _, id := range m.Replicas {
+			p.Replicas = append(p.Replicas, int32(id))
+		}
+		topic.Partitions = append(topic.Partitions, p)
+		req.Topics = append(req.Topics, topic)
+	}
+	resp := r.CallHere(ctx, req).(*kmsg.AlterPartitionAssignmentsResponse)
+	if err := web.KafkaError(resp.ErrorCode, resp.ErrorMessage); err != nil {
+		return nil, err
+	}
+	errs := make([]error, len(moves))
+	for i, t := range resp.Topics {
+		errs[i] = web.KafkaError(t.Partitions[0].ErrorCode, t.Partitions[0].ErrorMessage)
+	}
+	return errs, nil
+}

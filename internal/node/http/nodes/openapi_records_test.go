@@ -1,0 +1,75 @@
+package nodes
+
+import (
+	"maps"
+	"strings"
+
+	"chronik/internal/node/http/api"
+	"chronik/internal/node/http/recordapi"
+)
+
+// recordParameters returns the descriptions of the parameters of a route that reads records.
+func recordParameters(names string, own map[string]string) (list []parameter) {
+	all := map[string]string{
+		"partition":  "string Only these partitions, as in 0,2; by default all.",
+		"offset":     "integer Only records from this offset on, in each partition.",
+		"end_offset": "integer Only records before this offset, in each partition.",
+		"since":      "string Start at the first offset with this time or a later one: a duration before now (2h), RFC 3339, or milliseconds since 1970.",
+		"until":      "string End before the first offset with this time or a later one.",
+		"order":      "string newest or oldest; by default oldest with offset or since, else newest.",
+		"cursor":     "string Continue here, instead of what partition, offset, end_offset, since and until select.",
+		"limit":      "integer The maximum number of records, 1 to 10000; 100 by default.",
+		"max_bytes":  "integer The size of the records at which the page ends, at most 16 MiB; 4 MiB by default.",
+		"timeout":    "string The time after which the page has what was read, at most 1m; 10s by default.",
+		"cut":        "integer Return at most this many bytes of each key, of each value and of the headers of a record.",
+		"isolation":  "string read_committed by default, or read_uncommitted.",
+		"rate":       "integer Read about this many offsets in a second at most, and skip the older ones.",
+	}
+	maps.Copy(all, own)
+	for name := range strings.FieldsSeq(names) {
+		kind, description, _ := strings.Cut(all[name], " ")
+		list = append(list, parameter{name, kind, description})
+	}
+	return list
+}
+
+// files replaces the JSON of a successful response by other types.
+func files(types ...string) func(*generator, object) {
+	return func(_ *generator, responses object) {
+		content := responses["200"].(object)["content"].(object)
+		delete(content, "application/json")
+		for _, media := range types {
+			content[media] = object{}
+		}
+		if types[0] == "application/octet-stream" {
+			responses["204"] = object{"description": "The key or value is null."}
+		}
+	}
+}
+
+// recordOperations returns the operations that read and copy records.
+func recordOperations() map[string]operation {
+	const topic = "/v1/topics/{topic}/"
+	failures := []int{400, 404, 429, 500, 504}
+	return map[string]operation{
+		"GET " + topic + "records": {summary: "A page of the records of a topic", response: api.RecordsView{}, errors: failures,
+			query: recordParameters(recordapi.PageParameters, nil)},
+		"GET " + topic + "records/{partition}/{offset}": {summary: "One record", response: api.Record{}, errors: failures,
+			query: recordParameters("cut isolation", nil)},
+		"GET " + topic + "records/{partition}/{offset}/{part}": {summary: "The bytes of the part key or value of a record; 204 for null",
+			response: object{}, complete: files("application/octet-stream"), errors: failures, query: recordParameters("isolation", nil)},
+		"GET " + topic + "stream": {summary: "The new records of a topic as server-sent events", response: api.RecordsEvent{}, errors: failures,
+			complete: files("application/jsonl"), query: append(recordParameters(recordapi.StreamParameters, map[string]string{
+				"format": "string sse by default, or jsonl for a record on each line."}), lastEventID)},
+		"GET " + topic + "export": {summary: "The records of a topic as a file; after a failure midway, the connection breaks",
+			response: object{}, complete: files("application/jsonl", "text/csv"), errors: failures, query: recordParameters(recordapi.ExportParameters, map[string]string{
+				"limit": "integer The maximum number of records; by default all.", "format": "string jsonl by default, or csv."})},
+		"POST " + topic + "copy": {summary: "Copy records to another topic", body: api.CopyRequest{}, problem: api.CopyView{},
+			complete: func(g *generator, responses object) {
+				content := object{"application/json": object{"schema": g.schema(api.CopyView{})}}
+				responses["200"] = object{"description": "Success", "content": content}
+				responses["422"] = object{"description": "Only some records were copied.", "content": content}
+				delete(responses, "201")
+			}},
+	}
+}

@@ -1,0 +1,32 @@
+package openapi
+
+import (
+	"compress/gzip"
+	_ "embed"
+	"io"
+	"net/http"
+	"strings"
+
+	"chronik/internal/node/http/web"
+)
+
+// The program has the document compressed, which saves 350 KB.
+//
+//go:embed openapi.json.gz
+var document string
+
+// Feature returns the route of the document.
+func Feature() web.Feature {
+	return web.Feature{Routes: []web.Route{{Pattern: "GET /v1/openapi.json", Stage: web.Listening, Handle: web.Plain(Serve)}}}
+}
+
+// Serve responds with the document.
+func Serve(w http.ResponseWriter, _ *http.Request) {
+	text, err := gzip.NewReader(strings.NewReader(document))
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusInternalServerError)
+		return
+	}
+	w.Header().Set("Content-Type", "application/json")
+	_, _ = io.Copy(w, text) // fails only if the client has gone
+}

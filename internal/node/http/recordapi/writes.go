@@ -1,0 +1,156 @@
+package recordapi
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"sync"
+	"sync/atomic"
+
+	"chronik/internal/base/acl"
+	"chronik/internal/base/clock"
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/memory"
+	"chronik/internal/coord/schemas"
+	"chronik/internal/node/http/restproxy"
+	"chronik/internal/node/http/web"
+	"chronik/internal/node/producer"
+)
+
+const (
+	writesMax       = 128      // requests in progress
+	writeBytesMax   = 16 << 20 // of a body, or of one record of a stream
+	writingBytesMax = 64 << 20 // of all bodies in progress
+)
+
+// writes is the state of the routes that produce records.
+type writes struct {
+	bytes    atomic.Int64 // that were read from the bodies of requests in progress
+	bytesMax int64        // writingBytesMax under the memory limit
+	bodyMax  int64        // writeBytesMax under the memory limit
+	producer producer.Producer
+
+	once     sync.Once
+	encoders *producer.Encoders
+}
+
+func (w *writes) init(limit memory.Limit) {
+	w.producer.Clock = clock.System{}
+	w.bytesMax = limit.Scale(writingBytesMax)
+	w.bodyMax = min(writeBytesMax, w.bytesMax/2)
+}
+
+// writeRequest is a request of a client that may write to the topic in its path. It implements
+// restproxy.Client.
+type writeRequest struct {
+	*API
+	r    *web.Request
+	body *countedBody
+}
+
+// write returns a route that produces records.
+func (a *API) write(pattern string, serve func(*writeRequest) (any, error)) web.Route {
+	pool := web.Pool{Name: "writes", Size: a.Memory.Count(writesMax, 32)}
+	return web.Route{Pattern: pattern, Access: web.Modify, Pool: pool, Handle: func(r *web.Request) (any, error) {
+		if err := r.Client.Require(acl.Write, acl.Topic, r.PathValue("topic")); err != nil {
+			return nil, err
+		}
+		if r.ContentLength > a.writes.bodyMax {
+			return nil, a.writes.errBodyTooLarge()
+		}
+		if coding := r.Header.Get("Content-Encoding"); coding != "" && coding != "identity" {
+			return nil, web.Refuse(http.StatusUnsupportedMediaType, kafka.ErrInvalidRequest.With(
+				"the node does not decode the Content-Encoding %q: send the body without it", web.Clip(coding)))
+		}
+		body := &countedBody{in: r.Body, all: &a.writes}
+		defer body.Release()
+		return serve(&writeRequest{a, r, body})
+	}}
+}
+
+func (q *writeRequest) Produce(req producer.Request) ([]producer.Result, error) {
+	defer q.r.RestartDeadline()
+	return q.writes.producer.Produce(q.r.Context(), q.r.Client, req)
+}
+
+func (q *writeRequest) Encoder(ref producer.SchemaRef) (*producer.Encoder, error) {
+	if q.Kafka.Static.Schemas == "" && !schemas.Exists(q.Metadata.Image()) {
+		return nil, schemas.SubjectNotFound.With("The cluster has no schema registry: set the broker key schemas.")
+	}
+	w := &q.writes
+	w.once.Do(func() { w.encoders = producer.NewEncoders(q.Schemas, clock.System{}) })
+	ctx, cancel := context.WithTimeout(q.r.Context(), web.ChangeMax)
+	defer cancel()
+	return w.encoders.Find(ctx, registrant{q.r.Client}, ref)
+}
+
+// registrant is a client whose new schemas go to the audit log.
+type registrant struct{ web.Client }
+
+func (c registrant) Registered(v schemas.Version) {
+	c.Audit(fmt.Sprintf("register version %d of subject %s with the ID %d", v.Version, web.Clip(v.Subject), v.ID), nil)
+}
+
+func (q *writeRequest) Size() producer.Size           { return producer.Size{Memory: q.Memory} }
+func (q *writeRequest) Body() restproxy.Body          { return q.body }
+func (q *writeRequest) ClusterID() string             { return q.Metadata.Image().ClusterID() }
+func (q *writeRequest) Closing() <-chan struct{}      { return q.Node.Closing().Done() }
+func (q *writeRequest) Recheck() error                { return q.r.Recheck() }
+func (q *writeRequest) Refused(err error) (int, bool) { return q.r.Refused(err) }
+
+// countedBody applies the limits of bytes to a body while it is read, so that a slow client holds
+// only what it has sent.
+type countedBody struct {
+	in   io.Reader
+	all  *writes
+	held int64
+}
+
+func (b *countedBody) Read(p []byte) (int, error) {
+	n, err := b.in.Read(p)
+	b.held += int64(n)
+	switch all := b.all.bytes.Add(int64(n)); {
+	case b.held > b.all.bodyMax:
+		return 0, b.all.errBodyTooLarge()
+	case all > b.all.bytesMax && n > 0:
+		return 0, web.Refuse(http.StatusServiceUnavailable, kafka.ErrBrokerNotAvailable.With(
+			"requests with %d MiB of records are in progress; retry in a second", b.all.bytesMax>>20))
+	}
+	return n, err
+}
+
+// Release stops counting what has been read so far.
+func (b *countedBody) Release() {
+	b.all.bytes.Add(-b.held)
+	b.held = 0
+}
+
+func (w *writes) errBodyTooLarge() error {
+	return web.Refuse(http.StatusRequestEntityTooLarge, kafka.ErrMessageTooLarge.With(
+		"the body is larger than %d MiB; send its records in several requests", w.bodyMax>>20))
+}
+
+func proxyDialect() *web.Dialect {
+	problem := func(status int, message string) any { return restproxy.Refusal(status, message) }
+	return &web.Dialect{Serves: restproxy.Serves, Problem: problem, Normalize: restproxy.WithoutSlash}
+}
+
+// proxyWrite returns a route of the REST Proxy that produces records.
+func (a *API) proxyWrite(pattern string, serve func(http.ResponseWriter, *http.Request, restproxy.Client)) web.Route {
+	return a.write(pattern, func(q *writeRequest) (any, error) {
+		serve(q.r.W, q.r.Request, q)
+		return nil, nil
+	})
+}
+
+// proxyClusters reveals only the cluster's ID, so a permission on any topic is enough.
+func (a *API) proxyClusters(r *web.Request) (any, error) {
+	restproxy.Clusters(r.W, r.Request, a.Metadata.Image().ClusterID())
+	return nil, nil
+}
+
+func noProxyRoute(r *web.Request) (any, error) {
+	return nil, web.Errorf(http.StatusNotFound, "there is no %s %s: of the REST Proxy, chronik has the routes that produce; "+
+		"see docs/features/http-records.md", r.Method, web.Clip(r.URL.Path))
+}

@@ -1,0 +1,253 @@
+package tableapi
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"strings"
+	"time"
+
+	"chronik/internal/base/acl"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/node/http/api"
+	"chronik/internal/node/http/web"
+	"chronik/internal/node/observe/health"
+	"chronik/internal/node/observe/metrics"
+	"chronik/internal/remote/bucket"
+	"chronik/internal/views/table"
+	"chronik/internal/views/table/schema"
+)
+
+// API serves the routes.
+type API struct {
+	*web.Node
+	Tables *table.Service // nil without a bucket
+}
+
+// Feature returns the routes and the metrics.
+func (a *API) Feature() web.Feature {
+	catalog := &web.Dialect{Serves: func(path string) bool { return strings.HasPrefix(path, "/iceberg/") }, Problem: catalogProblem}
+	return web.Feature{Metrics: a.collect, Dialect: catalog, Routes: []web.Route{
+		web.Read("GET /v1/tables", a.getTables).Early(),
+		web.Read("GET /v1/tables/{topic}", a.getTable).Early(),
+		web.Read("GET /iceberg/v1/config", a.getCatalogConfig).Early(),
+		web.Read("GET /iceberg/v1/namespaces", a.getNamespaces).Early(),
+		web.Read("GET /iceberg/v1/namespaces/{namespace}", a.getNamespace).Early(),
+		web.Read("GET /iceberg/v1/namespaces/{namespace}/tables", a.getCatalogTables).Early(),
+		web.Read("GET /iceberg/v1/namespaces/{namespace}/tables/{table}", a.getCatalogTable).Early(),
+		{Pattern: "/iceberg/", Stage: web.Listening, Handle: noCatalogRoute},
+	}}
+}
+
+var errNoTables = web.Errorf(http.StatusNotFound, "this node has no bucket for tables; set the broker key bucket")
+
+func (a *API) getTables(r *web.Request) (any, error) {
+	if a.Tables == nil {
+		return nil, errNoTables
+	}
+	view := api.TablesView{Tables: []api.TableView{}}
+	visible := r.Describable(acl.Topic)
+	for t := range a.Metadata.Image().Topics() {
+		if table.Enabled(t) && visible(t.Name) {
+			view.Tables = append(view.Tables, a.tableStatus(r.Context(), t))
+		}
+	}
+	return view, nil
+}
+
+func (a *API) getTable(r *web.Request) (any, error) {
+	if err := r.MayRead(acl.Describe, acl.Topic, r.PathValue("topic")); err != nil {
+		return nil, err
+	}
+	t, err := a.tableOf(r.PathValue("topic"))
+	if err != nil {
+		return nil, web.Errorf(http.StatusNotFound, "%v", err)
+	}
+	withheld := r.MayReadRecords(t.Name)
+	if withheld != nil && web.RefusalOf(withheld).Audited { // wrong credentials
+		return nil, withheld
+	}
+	view := api.TableDetail{TableView: a.tableStatus(r.Context(), t), Columns: []api.ColumnView{}}
+	last, err := a.Tables.Load(r.Context(), t)
+	switch {
+	case errors.Is(err, bucket.ErrNotFound):
+		return view, nil
+	case err != nil:
+		return nil, web.Errorf(http.StatusBadGateway, "%v", err)
+	}
+	committed := time.UnixMilli(last.Meta.LastUpdatedMS)
+	view.Location, view.MetadataLocation, view.Committed, view.Snapshots = last.Meta.Location, last.MetadataLocation(), &committed, len(last.Meta.Snapshots)
+	if withheld != nil {
+		view.ColumnsWithheld = withheld.Error()
+		return view, nil
+	}
+	view.Columns = columnsOf(last.Meta.Schema().Fields, "", view.Columns)
+	return view, nil
+}
+
+// columnsOf appends the columns, with the fields of structs as columns of their own.
+func columnsOf(fields []*schema.Field, prefix string, dst []api.ColumnView) []api.ColumnView {
+	for _, f := range fields {
+		if f.Kind == schema.Struct {
+			dst = columnsOf(f.Fields, prefix+f.Name+".", dst)
+			continue
+		}
+		column := api.ColumnView{Name: prefix + f.Name, Type: f.TypeName()}
+		if f.Source != f.Name && f.ID > schema.ValueID {
+			column.Field = &f.Source
+		}
+		dst = append(dst, column)
+	}
+	return dst
+}
+
+// tableOf returns a topic that has a table.
+func (a *API) tableOf(topic string) (*metadata.Topic, error) {
+	if a.Tables == nil {
+		return nil, errNoTables
+	}
+	t, err := web.FindTopic(a.Metadata.Image(), topic)
+	if err == nil && !table.Enabled(t) {
+		err = fmt.Errorf("topic %s has no table; set chronik.table=iceberg", topic)
+	}
+	return t, err
+}
+
+func (a *API) tableStatus(ctx context.Context, t *metadata.Topic) api.TableView {
+	s, err := a.Tables.Status(ctx, t)
+	if err != nil {
+		return api.TableView{Topic: t.Name, LagRecords: -1, Error: fmt.Sprintf("the node that writes the table does not respond: %v", err)}
+	}
+	return api.TableView{
+		Topic: t.Name, Records: s.Rows, Files: s.Files, Bytes: s.Bytes, LagRecords: s.LagRecords, LagSeconds: s.Lag(a.Now()).Seconds(),
+		Skipped: s.Skipped, KeptWhole: s.Whole, Unmatched: s.Unmatched, Error: s.Error,
+		Followed: a.Metadata.Image().Follows() != "",
+	}
+}
+
+// collect collects the tables that this node writes.
+func (a *API) collect(out metrics.Samples) {
+	if a.Tables == nil {
+		return
+	}
+	for _, s := range a.Tables.Statuses() {
+		out.Gauge("chronik_table_records", "Rows of the topic's table.", s.Rows, "topic", s.Topic)
+		if s.LagRecords >= 0 {
+			out.Gauge("chronik_table_lag_records",
+				"Committed offsets that were not in the topic's table after the last attempt to continue it.",
+				s.LagRecords, "topic", s.Topic)
+		}
+		out.Gauge("chronik_table_lag_seconds", "Time since the topic's table had all committed records; 0 while it has them.",
+			int64(s.Lag(a.Now())/time.Second), "topic", s.Topic)
+		out.Gauge("chronik_table_skipped_records", "Offsets that retention deleted before they were in the topic's table.", s.Skipped, "topic", s.Topic)
+		out.Gauge("chronik_table_unmatched_records",
+			"Records of the topic's table whose value has no schema or does not match it.", s.Unmatched, "topic", s.Topic)
+		out.Gauge("chronik_table_failing", "1 if the last attempt to continue the topic's table failed.", metrics.Truth(s.Error != ""), "topic", s.Topic)
+	}
+}
+
+// CheckHealth adds the tables that this node cannot continue.
+func (a *API) CheckHealth(_ *web.Request, b *health.Builder) {
+	if a.Tables == nil {
+		return
+	}
+	for _, s := range a.Tables.Statuses() {
+		if s.Error != "" {
+			b.Add(health.Finding{Kind: &health.Tables, Topic: s.Topic, Why: "table " + s.Topic + ": " + s.Error})
+		}
+	}
+}
+
+// The routes below /iceberg are a read-only Iceberg REST catalog. Query engines find the tables of
+// all topics there, in one namespace.
+
+// catalogNamespace is the only namespace of the catalog.
+const catalogNamespace = "topics"
+
+var errNoNamespace = web.Errorf(http.StatusNotFound, "the only namespace is "+catalogNamespace)
+
+func catalogProblem(status int, message string) any {
+	kind := map[int]string{http.StatusUnauthorized: "NotAuthorizedException",
+		http.StatusForbidden: "ForbiddenException", http.StatusNotFound: "NoSuchTableException",
+		http.StatusServiceUnavailable: "ServiceUnavailableException"}[status]
+	if message == errNoNamespace.Error() { // has the status of a missing table
+		kind = "NoSuchNamespaceException"
+	}
+	return api.CatalogProblem{Error: api.CatalogError{Message: message, Type: kind, Code: status}}
+}
+
+// noCatalogRoute responds to requests that the catalog does not support.
+func noCatalogRoute(r *web.Request) (any, error) {
+	status, message := http.StatusNotFound, "there is no "+r.URL.Path+"; see docs/features/tables.md"
+	if r.Method != http.MethodGet && r.Method != http.MethodHead {
+		status, message = http.StatusNotAcceptable, "the catalog is read-only: chronik writes the tables"
+	}
+	r.Status = status
+	return api.CatalogProblem{Error: api.CatalogError{Message: message, Type: "UnsupportedOperationException", Code: status}}, nil
+}
+
+func (a *API) getCatalogConfig(*web.Request) (any, error) {
+	return api.CatalogConfig{Defaults: map[string]string{}, Overrides: map[string]string{}, Endpoints: []string{
+		"GET /v1/{prefix}/namespaces", "GET /v1/{prefix}/namespaces/{namespace}",
+		"GET /v1/{prefix}/namespaces/{namespace}/tables", "GET /v1/{prefix}/namespaces/{namespace}/tables/{table}",
+	}}, nil
+}
+
+func (a *API) getNamespaces(r *web.Request) (any, error) {
+	if r.URL.Query().Get("parent") != "" {
+		return api.CatalogNamespaces{Namespaces: [][]string{}}, nil
+	}
+	return api.CatalogNamespaces{Namespaces: [][]string{{catalogNamespace}}}, nil
+}
+
+func (a *API) getNamespace(r *web.Request) (any, error) {
+	if r.PathValue("namespace") != catalogNamespace {
+		return nil, errNoNamespace
+	}
+	return api.CatalogNamespace{Namespace: []string{catalogNamespace}, Properties: map[string]string{}}, nil
+}
+
+func (a *API) getCatalogTables(r *web.Request) (any, error) {
+	if r.PathValue("namespace") != catalogNamespace {
+		return nil, errNoNamespace
+	}
+	all := api.CatalogTables{Identifiers: []api.CatalogTable{}}
+	visible := r.Describable(acl.Topic)
+	for t := range a.Metadata.Image().Topics() {
+		if table.Enabled(t) && visible(t.Name) {
+			all.Identifiers = append(all.Identifiers, api.CatalogTable{Namespace: []string{catalogNamespace}, Name: t.Name})
+		}
+	}
+	return all, nil
+}
+
+// levelSeparator separates the levels of a namespace in a path.
+const levelSeparator = "\x1f"
+
+func (a *API) getCatalogTable(r *web.Request) (any, error) {
+	levels := strings.Split(r.PathValue("namespace"), levelSeparator)
+	if levels[0] != catalogNamespace {
+		return nil, errNoNamespace
+	}
+	// Engines split topics.orders.v1 at each dot.
+	name := strings.Join(append(levels[1:], r.PathValue("table")), ".")
+	t, err := a.tableOf(name)
+	if err != nil {
+		if refused := r.MayRead(acl.Read, acl.Topic, name); refused != nil { // as if the table existed
+			return nil, refused
+		}
+		return nil, web.Errorf(http.StatusNotFound, "%v", err)
+	}
+	if err := r.MayReadRecords(t.Name); err != nil {
+		return nil, err
+	}
+	last, err := a.Tables.Load(r.Context(), t)
+	switch {
+	case errors.Is(err, bucket.ErrNotFound):
+		return nil, web.Errorf(http.StatusNotFound, "the table of topic %s is being created", t.Name)
+	case err != nil:
+		return nil, web.Errorf(http.StatusServiceUnavailable, "%v", err)
+	}
+	return api.CatalogLoaded{MetadataLocation: last.MetadataLocation(), Metadata: last.Meta, Config: a.Tables.ClientConfig()}, nil
+}

@@ -1,0 +1,167 @@
+package topicapi
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"net/http"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/base/acl"
+	"chronik/internal/base/config"
+	"chronik/internal/base/kafka"
+	"chronik/internal/node/admin"
+	"chronik/internal/node/http/api"
+	"chronik/internal/node/http/web"
+	"chronik/internal/node/kafka/kafkaapi"
+	"chronik/internal/node/retention"
+	"chronik/internal/remote/undo"
+)
+
+func (a *API) createTopic(ctx context.Context, r *web.Request, body *api.NewTopic) (v api.ResultView, err error) {
+	if body.Name == "" {
+		return v, web.RefuseField("name", "required")
+	}
+	topic := kmsg.NewCreateTopicsRequestTopic()
+	topic.Topic, topic.NumPartitions, topic.ReplicationFactor = body.Name, -1, -1
+	if body.Partitions != nil {
+		if topic.NumPartitions = *body.Partitions; topic.NumPartitions < 1 {
+			return v, web.RefuseField("partitions", "want at least 1")
+		}
+	}
+	if body.Replicas != nil {
+		if topic.ReplicationFactor = *body.Replicas; topic.ReplicationFactor < 1 {
+			return v, web.RefuseField("replicas", "want at least 1")
+		}
+	}
+	values := map[string]string{kafkaapi.ForkOfKey: body.ForkOf, kafkaapi.ForkAtKey: body.At}
+	if body.RestoreOf != "" {
+		values = map[string]string{kafkaapi.ForkOfKey: body.ForkOf, kafkaapi.RestoreOfKey: body.RestoreOf, kafkaapi.RestoreAtKey: body.At}
+	}
+	maps.DeleteFunc(values, func(_, value string) bool { return value == "" })
+	maps.Copy(values, body.Config)
+	for _, key := range slices.Sorted(maps.Keys(values)) {
+		config := kmsg.NewCreateTopicsRequestTopicConfig()
+		config.Name, config.Value = key, new(values[key])
+		topic.Configs = append(topic.Configs, config)
+	}
+	req := kmsg.NewPtrCreateTopicsRequest()
+	req.Topics, req.ValidateOnly, req.TimeoutMillis = []kmsg.CreateTopicsRequestTopic{topic}, r.DryRun, int32(web.ChangeMax.Milliseconds())
+	created := r.CallHere(ctx, req).(*kmsg.CreateTopicsResponse).Topics[0]
+	if err := web.KafkaError(created.ErrorCode, created.ErrorMessage); err != nil {
+		return v, err
+	}
+	v.Topic = &api.CreatedView{Name: created.Topic, Partitions: created.NumPartitions, Replicas: created.ReplicationFactor}
+	v.Restored = kafkaapi.ResultOf[api.RestoredTopicView](&created.UnknownTags)
+	if !r.DryRun {
+		v.Topic.ID = kafka.TopicID(created.TopicID).String()
+	}
+	return v, nil
+}
+
+func (a *API) deleteTopic(ctx context.Context, r *web.Request, _ *web.NoBody) (v api.ResultView, err error) {
+	name := r.PathValue("topic")
+	if r.DryRun {
+		img := a.Metadata.Image()
+		purged, ambiguous := undo.Purged(img, name)
+		if r.Flags["purge"] && purged != nil && r.Client.Require(acl.Describe, acl.Topic, purged.Name) == nil {
+			name = purged.Name
+		}
+		if err := r.Client.Require(acl.Delete, acl.Topic, name); err != nil {
+			return v, err
+		}
+		topic, err := web.FindTopic(a.Metadata.Image(), r.PathValue("topic"))
+		if r.Flags["purge"] && purged != nil {
+			err = ambiguous
+		}
+		if err != nil {
+			return v, err
+		}
+		if v.Deleted = new(api.TopicDeletionView); !r.Flags["purge"] && img.Keeps(topic) {
+			v.Deleted.KeptUntil = new(a.Kafka.Clock.Now().Add(img.Keep()).UTC())
+		}
+		if live := img.Topic(name); live != nil && (purged == nil || !r.Flags["purge"] || purged.ID == live.ID) {
+			v.Deleted.Notes = a.Kafka.DeletionNotes(name, func(group string) bool {
+				return r.Client.May(acl.DescribeConfigs, acl.Group, group)
+			})
+		}
+		if !a.Kafka.Config.Load().DeleteTopics {
+			return v, kafka.ErrTopicDeletionDisabled.With("delete.topic.enable is false on this broker")
+		}
+		if topic != nil && (!r.Flags["purge"] || purged == nil || purged.ID == topic.ID) {
+			err = kafkaapi.RefusedDeletion(img, topic.ID)
+		}
+		return v, err
+	}
+	req := kmsg.NewPtrDeleteTopicsRequest()
+	topic := kmsg.NewDeleteTopicsRequestTopic()
+	topic.Topic = &name
+	req.Topics, req.TimeoutMillis = append(req.Topics, topic), int32(web.ChangeMax.Milliseconds())
+	if r.Flags["purge"] {
+		kafkaapi.SetPurge(req)
+	}
+	deleted := r.CallHere(ctx, req).(*kmsg.DeleteTopicsResponse).Topics[0]
+	v.Deleted = cmp.Or(kafkaapi.ResultOf[api.TopicDeletionView](&deleted.UnknownTags), new(api.TopicDeletionView))
+	return v, web.KafkaError(deleted.ErrorCode, deleted.ErrorMessage)
+}
+
+func (a *API) changeTopic(ctx context.Context, r *web.Request, body *api.TopicChange) (v api.ResultView, err error) {
+	given := 0
+	for _, set := range []bool{body.Partitions != nil, body.Replicas != nil, body.Config != nil} {
+		if set {
+			given++
+		}
+	}
+	if given != 1 {
+		return v, web.Refuse(http.StatusBadRequest,
+			kafka.ErrInvalidRequest.With("want exactly one of partitions, replicas and config: each is a change of its own"))
+	}
+	switch name := r.PathValue("topic"); {
+	case body.Replicas != nil:
+		err = r.Needs(acl.Alter)
+	case body.Config != nil:
+		err = r.Client.Require(acl.AlterConfigs, acl.Topic, name)
+	default:
+		err = r.Client.Require(acl.Alter, acl.Topic, name)
+	}
+	if err != nil {
+		return v, err
+	}
+	topic, err := web.FindTopic(a.Metadata.Image(), r.PathValue("topic"))
+	switch {
+	case err != nil:
+		return v, err
+	case body.Replicas != nil:
+		return a.Resize(ctx, r, topic, int(*body.Replicas))
+	case body.Config != nil:
+		if len(body.Config) == 0 {
+			return v, web.RefuseField("config", "want at least one key")
+		}
+		for key, value := range body.Config {
+			// Kafka's API removes any name without an error. A newer release may have set the key.
+			if _, set := topic.Config[key]; value == nil && !set && config.CheckTopicKey(key) != nil {
+				return v, web.RefuseField("config", "%v", config.CheckTopicKey(key))
+			}
+		}
+		v.Loss = retention.Preview(ctx, a.ask(r), topic.Name, body.Config, a.Now())
+		return v, r.SetConfig(ctx, kmsg.ConfigResourceTypeTopic, topic.Name, body.Config)
+	}
+	req := kmsg.NewPtrCreatePartitionsRequest()
+	more := kmsg.NewCreatePartitionsRequestTopic()
+	more.Topic, more.Count = topic.Name, *body.Partitions
+	req.Topics, req.ValidateOnly, req.TimeoutMillis = append(req.Topics, more), r.DryRun, int32(web.ChangeMax.Milliseconds())
+	result := r.CallHere(ctx, req).(*kmsg.CreatePartitionsResponse).Topics[0]
+	return v, web.KafkaError(result.ErrorCode, result.ErrorMessage)
+}
+
+// ask returns a client with the permissions of the request's client.
+func (a *API) ask(r *web.Request) admin.Client {
+	return admin.Client{Send: func(ctx context.Context, node kafka.BrokerID, req kmsg.Request) (kmsg.Response, error) {
+		if node == admin.Routed {
+			node = a.NodeID
+		}
+		return r.Client.Call(ctx, node, req)
+	}}
+}

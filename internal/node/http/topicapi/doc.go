@@ -1,0 +1,3 @@
+// Package topicapi has the routes that list, describe, create, change and delete topics. The sizes
+// of replicas are gathered from the nodes that have them; everything else is in the metadata.
+package topicapi

@@ -1,0 +1,175 @@
+package web
+
+import (
+	"bytes"
+	"io"
+	"net/http"
+	"strconv"
+	"time"
+
+	"chronik/internal/base/acl"
+	"chronik/internal/base/kafka"
+	"chronik/internal/node/auth"
+	"chronik/internal/node/observe/auditlog"
+)
+
+// CustomAPI is an API with its own routing and format of errors, such as the schema registry's. It
+// runs on a Server of its own, which provides limits, TLS, logins and the audit log. It serves once
+// a complete [Node] is attached.
+type CustomAPI struct {
+	Listener string // the name in logs and metrics
+	API      string // the name in the audit log
+	// Serve responds to a request of a client that has logged in, or need not.
+	Serve func(http.ResponseWriter, *http.Request, CustomClient)
+	// Refuse responds to other requests.
+	Refuse func(w http.ResponseWriter, status int, message string)
+}
+
+func (g *CustomAPI) listener() string {
+	if g == nil {
+		return "http"
+	}
+	return g.Listener
+}
+
+func (g *CustomAPI) api() string {
+	if g == nil {
+		return "HTTP"
+	}
+	return g.API
+}
+
+func (s *Server) handler() http.Handler {
+	custom := s.opts.Custom
+	if custom == nil {
+		return s.withConsole(http.HandlerFunc(s.serveRoutes))
+	}
+	return s.inTime(func(w http.ResponseWriter, r *http.Request) {
+		if !s.awaitAttach() {
+			custom.Refuse(w, http.StatusServiceUnavailable, ErrStarting.Error()+"; if that lasts, its log says why")
+			return
+		}
+		principal, err := s.identify(r)
+		if err != nil {
+			refused := s.noteRefusal(w, r, err)
+			custom.Refuse(w, refused.Status, refused.Problem.Error)
+			return
+		}
+		custom.Serve(w, r, CustomClient{s: s, r: r, principal: principal})
+	})
+}
+
+// startWait is how long a request to a CustomAPI waits for the node's start. A node without a
+// controller never finishes it, and clients try their next URL only after an error.
+const startWait = 2 * time.Second
+
+// awaitAttach reports whether the server has its components, or gets them within startWait.
+func (s *Server) awaitAttach() bool {
+	if s.opened() != nil {
+		return true
+	}
+	select {
+	case <-s.attached:
+		return true
+	case <-time.After(startWait):
+		return false
+	}
+}
+
+// identify returns the principal of a CustomAPI's client. Clients need a login unless they could
+// use Kafka without one.
+func (s *Server) identify(r *http.Request) (string, error) {
+	if err := s.foreignOrigin(r); err != nil {
+		return "", err
+	}
+	// Clients that come from another registry keep sending its password.
+	checked := s.opts.Tokens != "" && bearer(r) != "" || hasCertificate(r)
+	if !checked && s.opts.ReadsAnonymously(remote(r)) {
+		return auth.Anonymous, s.foreignSite(r)
+	}
+	_, _, basic := r.BasicAuth()
+	if !hasCredentials(r) || !basic && len(s.opts.Issuers) == 0 && !checked {
+		return "", Refuse(http.StatusUnauthorized, kafka.ErrSASLAuthenticationFailed.With(
+			"the request needs a user name and password, a token or a client certificate; see docs/operate/security.md"))
+	}
+	who, err := s.reader(r)
+	if err != nil {
+		return "", err
+	}
+	return who.principal, nil
+}
+
+// CustomClient is who has sent a request to a CustomAPI. It is valid during the request.
+type CustomClient struct {
+	s         *Server
+	r         *http.Request
+	principal string
+	own       bool   // the node itself, which has all rights
+	client    Client // set by the first check of a right
+}
+
+func (c *CustomClient) check(o acl.Operation, resource acl.Resource, name string) error {
+	n := c.s.node.Load()
+	if c.own || n.Kafka.Authorizer == nil {
+		return nil
+	}
+	if c.client.Conn == nil {
+		c.client = n.clientOf(c.r, c.principal)
+	}
+	return c.client.Require(o, resource, name)
+}
+
+// May reports whether the client has a right.
+func (c *CustomClient) May(o acl.Operation, resource acl.Resource, name string) bool {
+	return c.check(o, resource, name) == nil
+}
+
+// Require returns an error, and records the refusal, unless the client has a right.
+func (c *CustomClient) Require(o acl.Operation, resource acl.Resource, name string) error {
+	err := c.check(o, resource, name)
+	if err != nil {
+		c.s.recordRefusal(c.r, err)
+	}
+	return err
+}
+
+// Changed adds a change to the audit log. code is that of its error; 0 if it has succeeded.
+func (c *CustomClient) Changed(change string, code int) {
+	e := auditlog.Event{
+		Kind: auditlog.Change, Principal: c.principal, Remote: acl.HostOf(remote(c.r)), API: c.s.opts.Custom.API,
+		Changes: []string{change},
+	}
+	if code != 0 {
+		e.Errors = []string{strconv.Itoa(code)}
+	}
+	c.s.opts.Audit.Add(e)
+}
+
+// OwnTransport returns a transport on which the node itself calls the server's CustomAPI, with all
+// rights and without a connection. principal is for the audit log.
+func (s *Server) OwnTransport(principal string) http.RoundTripper { return ownTransport{s, principal} }
+
+type ownTransport struct {
+	s         *Server
+	principal string
+}
+
+func (t ownTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	if r = r.Clone(r.Context()); r.Body == nil {
+		r.Body = http.NoBody
+	}
+	r.RemoteAddr = "127.0.0.1:0"
+	w := &ownResponse{header: http.Header{}, status: http.StatusOK}
+	t.s.opts.Custom.Serve(w, r, CustomClient{s: t.s, r: r, principal: t.principal, own: true})
+	return &http.Response{StatusCode: w.status, Header: w.header, Body: io.NopCloser(&w.Buffer)}, r.Body.Close()
+}
+
+type ownResponse struct {
+	bytes.Buffer
+	header http.Header
+	status int
+}
+
+func (w *ownResponse) Header() http.Header { return w.header }
+
+func (w *ownResponse) WriteHeader(status int) { w.status = status }

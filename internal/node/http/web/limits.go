@@ -1,0 +1,187 @@
+package web
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"net"
+	"net/http"
+	"sync"
+	"time"
+)
+
+// Limits for slow, stalled and too many clients, which would otherwise occupy memory and file
+// descriptors. Event streams and profiles have longer deadlines.
+const (
+	connectionsMax = 256              // further connections are closed at once
+	requestMax     = 30 * time.Second // time to receive a request with its body, which is ignored
+	answerMax      = 30 * time.Second // time for the client to read the response
+	profileMax     = 120              // duration of a profile, in seconds
+	profilesMax    = 4                // profiles in progress
+	profileGrace   = 1 * time.Minute  // time for the client to read a profile
+	insideMax      = 16               // reads of the console in progress, and reads of other nodes
+	slotWait       = 5 * time.Second  // time that these wait for a slot
+)
+
+// inTime limits the time in which the client must read the response.
+func (s *Server) inTime(h http.HandlerFunc) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		// net/http resets the deadline before the next request on the connection.
+		_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(s.answerMax))
+		h(w, r)
+	}
+}
+
+// Pool limits the requests in progress. Routes with equal Pools share its slots, so that slow
+// requests of one kind, such as exports, cannot keep out those of another kind.
+type Pool struct {
+	Name string
+	Size int
+}
+
+// The pools of most routes.
+var (
+	Reads   = Pool{"reads", 8}
+	Changes = Pool{"changes", 4}
+)
+
+// slotsOf returns a channel that has one element for each request in progress.
+func (s *Server) slotsOf(p Pool) chan struct{} {
+	slots, _ := s.pools.LoadOrStore(p, make(chan struct{}, p.Size))
+	return slots.(chan struct{})
+}
+
+// limited refuses requests while all slots are taken. The console and other nodes make several
+// requests for one of their clients, so they have their own slots for reads, and wait for a slot.
+func (s *Server) limited(p Pool, h http.HandlerFunc) http.HandlerFunc {
+	pools := [vias]Pool{p, p, p}
+	if p == Reads {
+		pools[viaConsole], pools[viaPeer] = Pool{"reads of the console", insideMax}, Pool{"reads of other nodes", insideMax}
+	}
+	return func(w http.ResponseWriter, r *http.Request) {
+		via := callerOf(r).via
+		slots := s.slotsOf(pools[via])
+		if !takeSlot(r.Context(), slots, via != viaListener) {
+			w.Header().Set("Retry-After", "1")
+			fail(w, http.StatusServiceUnavailable, "too many requests in progress (the limit is %d)", cap(slots))
+			return
+		}
+		defer func() { <-slots }()
+		h(w, r)
+	}
+}
+
+func takeSlot(ctx context.Context, slots chan struct{}, wait bool) bool {
+	select {
+	case slots <- struct{}{}:
+		return true
+	default:
+		if !wait {
+			return false
+		}
+	}
+	select {
+	case slots <- struct{}{}:
+		return true
+	case <-ctx.Done():
+	case <-time.After(slotWait):
+	}
+	return false
+}
+
+// boundedListener closes new connections while all slots are taken.
+type boundedListener struct {
+	net.Listener
+	slots chan struct{}
+}
+
+func (l *boundedListener) Accept() (net.Conn, error) {
+	for {
+		conn, err := l.Listener.Accept()
+		if err != nil {
+			return nil, err
+		}
+		select {
+		case l.slots <- struct{}{}:
+			return &boundedConn{Conn: conn, listener: l}, nil
+		default:
+			_ = conn.Close()
+		}
+	}
+}
+
+// boundedConn releases its slot when it is closed.
+type boundedConn struct {
+	net.Conn
+	listener *boundedListener
+	once     sync.Once
+}
+
+func (c *boundedConn) Close() error {
+	c.once.Do(func() { <-c.listener.slots })
+	return c.Conn.Close()
+}
+
+const (
+	StreamsMax     = 32               // open event streams
+	streamStallMax = 10 * time.Second // time within which a client must read the data sent to it
+	KeepAlive      = 15 * time.Second // interval of comments in a stream without events
+)
+
+// Stream runs serve with a stream of server-sent events, and with a context that also ends when the
+// server stops. If there are too many streams, it returns a refusal instead.
+func (r *Request) Stream(serve func(context.Context, *EventWriter)) error {
+	s := r.node.server
+	defer s.streams.Add(-1)
+	if s.streams.Add(1) > StreamsMax {
+		r.W.Header().Set("Retry-After", "5")
+		return Errorf(http.StatusServiceUnavailable, "too many event streams (the limit is %d)", StreamsMax)
+	}
+	ctx, cancel := context.WithCancel(r.Context())
+	defer cancel()
+	defer context.AfterFunc(s.closing, cancel)()
+	r.ClearDeadlines()
+	r.W.Header().Set("Content-Type", "text/event-stream")
+	r.W.Header().Set("Cache-Control", "no-store")
+	serve(ctx, &EventWriter{w: r.W, control: http.NewResponseController(r.W)})
+	return nil
+}
+
+// EventWriter writes server-sent events.
+type EventWriter struct {
+	w       http.ResponseWriter
+	control *http.ResponseController
+	Buf     []byte // not yet sent
+}
+
+// Comment sends a comment, which clients ignore.
+func (o *EventWriter) Comment(text string) error {
+	o.Buf = append(append(append(o.Buf, ": "...), text...), "\n\n"...)
+	return o.Flush()
+}
+
+// FlushBytes is the size at which a long response sends its buffer.
+const FlushBytes = 64 << 10
+
+// Event adds an event to the buffer. id may be empty.
+func (o *EventWriter) Event(id, kind string, v any) {
+	if id != "" {
+		o.Buf = append(append(append(o.Buf, "id: "...), id...), '\n')
+	}
+	data, err := json.Marshal(v)
+	if err != nil {
+		panic(err) // plain structs
+	}
+	o.Buf = append(append(append(o.Buf, "event: "...), kind...), "\ndata: "...)
+	o.Buf = append(append(o.Buf, data...), "\n\n"...)
+}
+
+// Flush sends the buffer.
+func (o *EventWriter) Flush() error {
+	if err := o.control.SetWriteDeadline(time.Now().Add(streamStallMax)); err != nil && !errors.Is(err, http.ErrNotSupported) {
+		return err
+	}
+	_, err := o.w.Write(o.Buf)
+	o.Buf = o.Buf[:0]
+	return errors.Join(err, o.control.Flush())
+}

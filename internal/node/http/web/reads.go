@@ -1,0 +1,357 @@
+package web
+
+import (
+	"context"
+	"net/http"
+	"net/netip"
+	"strings"
+	"time"
+
+	"chronik/internal/base/acl"
+	"chronik/internal/base/config"
+	"chronik/internal/base/kafka"
+	"chronik/internal/node/auth"
+)
+
+// guarded applies the checks that all routes share: the check for foreign sites, and the right to
+// describe the cluster for reads. Changes, and the routes whose patterns are in own, check their
+// own rights.
+func (n *Node) guarded(mux *http.ServeMux, own map[string]bool) http.Handler {
+	s := n.server
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		r, end := withCaller(r)
+		defer end()
+		_, pattern := mux.Handler(r)
+		foreign, describes := s.foreignSite(r), isRead(r) && !own[pattern] && s.needsDescribe(r, pattern)
+		callerOf(r).unchecked = isRead(r) && !callerOf(r).limited && !s.checksReads(r)
+		if foreign != nil && !hasCredentials(r) {
+			s.refuseClient(w, r, foreign)
+			return
+		}
+		if foreign == nil && !describes {
+			mux.ServeHTTP(w, r)
+			return
+		}
+		if !n.reached(w, Complete) {
+			return
+		}
+		identify := s.metadataReader
+		if foreign != nil {
+			identify = s.reader
+		}
+		who, err := identify(r)
+		if err == nil && describes {
+			mayDescribe := func() error {
+				return n.clientOf(r, who.principal).Require(acl.Describe, acl.Cluster, acl.ClusterName)
+			}
+			if err = mayDescribe(); err == nil {
+				callerOf(r).while(func() bool { return mayDescribe() == nil })
+			}
+		}
+		switch {
+		case err == nil:
+			mux.ServeHTTP(w, r)
+		case describes:
+			s.refuseRead(w, r, err)
+		default:
+			s.refuseClient(w, r, err)
+		}
+	})
+}
+
+// identified finds out who the client of a [Filtered] route is, and whether it may describe the
+// cluster. Where everyone may read the metadata, a client whose login fails is anonymous.
+// Elsewhere, a client that may see nothing is refused, and told which right it lacks.
+func (n *Node) identified(next http.HandlerFunc) http.HandlerFunc {
+	s := n.server
+	return func(w http.ResponseWriter, r *http.Request) {
+		caller := callerOf(r)
+		if caller.unchecked {
+			if caller.describes = true; hasCredentials(r) && s.hasLogins() && n.Serves() {
+				_, _ = s.reader(r)
+			}
+			next(w, r)
+			return
+		}
+		if !n.reached(w, Complete) {
+			return
+		}
+		who, err := s.metadataReader(r)
+		switch {
+		case err != nil:
+		case !caller.limited:
+			client := n.clientOf(r, who.principal)
+			err = client.Require(acl.Describe, acl.Cluster, acl.ClusterName)
+			if caller.describes = err == nil; err != nil && n.Kafka.MaySeeAnything(client.Conn) {
+				caller.limited, err = true, nil
+			}
+		case n.Kafka.Authorizer == nil:
+			err = Refuse(http.StatusConflict, kafka.ErrSecurityDisabled.With(
+				"node %d runs without access control, and cannot tell what the client may see", n.NodeID))
+		}
+		if err != nil {
+			s.refuseRead(w, r, err)
+			return
+		}
+		next(w, r)
+	}
+}
+
+// refuseRead refuses a client that could read before the node was secured.
+func (s *Server) refuseRead(w http.ResponseWriter, r *http.Request, err error) {
+	if callerOf(r).via == viaListener && RefusalOf(err).retryAfter == 0 {
+		s.warnScraper.Do(func() {
+			s.opts.Logger.Warn("a client was refused"+readsNeed, "remote", r.RemoteAddr, "path", Clip(r.URL.Path), "error", err)
+		})
+		refused := RefusalOf(err)
+		refused.Problem.Error += readsNeed
+		err = refused
+	}
+	s.refuseClient(w, r, err)
+}
+
+// readsNeed is added to refusals of clients that could read before the node was secured.
+const readsNeed = "; to read over HTTP, clients need a user with the right DESCRIBE on the cluster, or " + config.AuthorizeReadsKey + "=false on this node"
+
+func isRead(r *http.Request) bool { return r.Method == http.MethodGet || r.Method == http.MethodHead }
+
+// isLocal reports whether the client is on this machine. Visitors of the console do not count: a
+// proxy that serves the console to other hosts usually runs here.
+func (s *Server) isLocal(r *http.Request) bool {
+	return remote(r).IsLoopback() && !callerOf(r).visitor && s.opts.PublicURL == nil
+}
+
+// checksScraper reports whether the client needs a login and rights to read metrics.
+func (s *Server) checksScraper(r *http.Request) bool {
+	return s.opts.AuthorizeReads && (s.opts.AuthorizeLoopback || !s.isLocal(r))
+}
+
+// checksReads reports whether the client's login and rights decide which metadata it sees.
+func (s *Server) checksReads(r *http.Request) bool {
+	return s.checksScraper(r) || s.opts.KafkaAdmits != nil && (s.opts.AuthorizeReads || !s.opts.KafkaAdmits(s.isLocal(r)))
+}
+
+// needsDescribe reports whether the client needs the right to describe the cluster for a route
+// that does not check rights itself.
+//
+// Rolling restarts wait for `cluster status --check` and `cluster may-stop`. If these commands have
+// no safe way to log in, their routes are as open as the metrics, which reveal more.
+func (s *Server) needsDescribe(r *http.Request, pattern string) bool {
+	switch pattern {
+	case "GET /metrics":
+		return s.checksScraper(r)
+	case "GET /v1/cluster", "GET /v1/differences", "GET /v1/may-stop/{node}":
+		if !s.hasLogins() || r.TLS == nil && !remote(r).IsLoopback() {
+			return s.checksScraper(r)
+		}
+	}
+	return s.checksReads(r)
+}
+
+// metadataReader is [Server.reader], but a client that Kafka admits without a login is anonymous
+// unless it has a valid one. Some query engines always send a token.
+func (s *Server) metadataReader(r *http.Request) (*login, error) {
+	if s.checksScraper(r) || s.opts.KafkaAdmits == nil || !s.opts.KafkaAdmits(s.isLocal(r)) {
+		return s.reader(r)
+	}
+	if hasCredentials(r) && s.hasLogins() {
+		if who, err := s.reader(r); err == nil {
+			return who, nil
+		}
+	}
+	return anonymousLogin(), nil
+}
+
+// hasLogins reports whether clients can log in at all.
+func (s *Server) hasLogins() bool {
+	return len(s.opts.Passwords) > 0 || len(s.opts.Issuers) > 0 || s.hasAdministrators()
+}
+
+// reader returns the login of a request, which it checks only once.
+func (s *Server) reader(r *http.Request) (*login, error) {
+	caller := callerOf(r)
+	if caller.login != nil || caller.failed != nil {
+		return caller.login, caller.failed
+	}
+	if caller.visitor && s.admitsAnonymous(r) {
+		return anonymousLogin(), nil
+	}
+	who, err := s.authenticate(r)
+	if caller.login, caller.failed = who, err; err == nil {
+		caller.while(who.valid)
+	}
+	return who, err
+}
+
+// loginFirst checks a password or a token before next takes a slot. A failure takes time, so a few
+// clients with wrong passwords would otherwise occupy all slots. [Server.reader] keeps the result.
+func (s *Server) loginFirst(next http.HandlerFunc) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		if c := s.opened(); c != nil && c.Kafka != nil && hasCredentials(r) && !hasCertificate(r) {
+			_, _ = s.reader(r)
+		}
+		next(w, r)
+	}
+}
+
+// authenticate returns the login of a Kafka client that sends its password or OAuth token. For
+// other credentials it returns the result of [Server.administrator].
+func (s *Server) authenticate(r *http.Request) (*login, error) {
+	if user, password, ok := r.BasicAuth(); ok {
+		return s.checkPassword(r, user, password)
+	}
+	if token := bearer(r); s.isOAuth(token) {
+		return s.checkOAuth(r, token)
+	}
+	if len(s.opts.Passwords) > 0 && !hasCredentials(r) {
+		return nil, Refuse(http.StatusUnauthorized, kafka.ErrSASLAuthenticationFailed.With(
+			"the request has neither a user name and password, a token nor a client certificate"))
+	}
+	return s.administrator(r)
+}
+
+func (s *Server) isOAuth(token string) bool {
+	return len(s.opts.Issuers) > 0 && strings.Count(token, ".") == 2 && !s.inTokenFile(token)
+}
+
+// hasCredentials reports whether a request claims an identity, rightly or not.
+func hasCredentials(r *http.Request) bool {
+	return callerOf(r).login != nil || strings.TrimSpace(r.Header.Get("Authorization")) != "" || hasCertificate(r)
+}
+
+// remote returns the client's address.
+func remote(r *http.Request) netip.Addr {
+	addr, _ := netip.ParseAddrPort(r.RemoteAddr)
+	return addr.Addr().Unmap()
+}
+
+// admitsAnonymous reports whether the client may read records without a login. It may not if it
+// could not do so over Kafka, or if all reads need a login.
+func (s *Server) admitsAnonymous(r *http.Request) bool {
+	return !s.opts.AuthorizeLoopback && s.opts.ReadsAnonymously != nil && s.opts.ReadsAnonymously(remote(r))
+}
+
+// ReadingRecords is the [Route.Purpose] of requests for records.
+const ReadingRecords = "reading records, or the names of their fields,"
+
+// kafkaLogin returns the login of a request that needs one wherever Kafka's clients do.
+func (s *Server) kafkaLogin(r *http.Request, purpose string) (*login, error) {
+	cause := ""
+	switch {
+	case hasCredentials(r):
+		return s.reader(r)
+	case s.admitsAnonymous(r):
+		return anonymousLogin(), s.foreignHost(r) // not only on loopback, because the response has more than metadata
+	case !s.hasLogins() && !s.opts.AuthorizeLoopback:
+		cause = ", because no Kafka listener admits this client without one: change the key kafka, or set http.admin.tokens"
+	}
+	return nil, Refuse(http.StatusUnauthorized, kafka.ErrSASLAuthenticationFailed.With(
+		"%s needs a user name and password, a token or a client certificate%s; see docs/operate/security.md",
+		purpose, cause))
+}
+
+// CheckKafkaLogin makes the check of [KafkaLogin] for a route with another kind of access.
+func (r *Request) CheckKafkaLogin(purpose string) error {
+	_, err := r.node.server.kafkaLogin(r.Request, purpose)
+	return err
+}
+
+// MayReadRecords returns a refusal unless the client may read a topic's records. It ignores
+// credentials where none are needed, because some query engines always send a token.
+func (r *Request) MayReadRecords(topic string) error {
+	n := r.node
+	if n.Kafka == nil {
+		return Refuse(http.StatusServiceUnavailable, kafka.ErrCoordinatorLoadInProgress.With("%v", n.Starting()))
+	}
+	if n.server.admitsAnonymous(r.Request) {
+		if err := n.clientOf(r.Request, auth.Anonymous).Require(acl.Read, acl.Topic, topic); err == nil || !hasCredentials(r.Request) {
+			return err
+		}
+	}
+	who, err := n.server.kafkaLogin(r.Request, ReadingRecords)
+	if err != nil {
+		return err
+	}
+	return n.clientOf(r.Request, who.principal).Require(acl.Read, acl.Topic, topic)
+}
+
+// via is the way by which a request has reached the routes.
+type via int
+
+const (
+	viaListener via = iota
+	viaConsole      // from the console of this node
+	viaPeer         // from another node; see forward.go
+	vias
+)
+
+// consoleListener is the listener of clients that are visitors of the console.
+const consoleListener = "console"
+
+// caller is what the server knows about the client of one request. It travels in the request's
+// context, where no client can set it. Only the request's goroutine changes it.
+type caller struct {
+	via       via
+	visitor   bool   // of the console, on this node or on the node that has forwarded the request
+	login     *login // nil until credentials have been checked, and for anonymous clients
+	failed    error  // why the credentials were refused
+	proxied   bool   // the browser seems to use a proxy; only via the console
+	unchecked bool   // the node shows all metadata to the client, whatever its ACLs are
+	describes bool   // the client may describe the cluster
+	limited   bool   // the client may not describe the cluster, here or on the node that has forwarded the request
+
+	ctx context.Context // of a read; nil for other requests
+	end context.CancelFunc
+}
+
+type callerKey struct{}
+
+func callerOf(r *http.Request) *caller { return callerIn(r.Context()) }
+
+func callerIn(ctx context.Context) *caller {
+	if c, ok := ctx.Value(callerKey{}).(*caller); ok {
+		return c
+	}
+	return &caller{} // a request to a CustomAPI
+}
+
+// as returns ctx for a request that does not come from the listener.
+func as(ctx context.Context, c caller) context.Context {
+	return context.WithValue(ctx, callerKey{}, &c)
+}
+
+// withCaller returns the request with a caller of its own, and a function to call when the request
+// has ended.
+func withCaller(r *http.Request) (*http.Request, context.CancelFunc) {
+	given := callerOf(r)
+	c := &caller{via: given.via, visitor: given.visitor, proxied: given.proxied, limited: given.limited, login: given.login}
+	ctx, end := context.WithCancel(context.WithValue(r.Context(), callerKey{}, c))
+	if isRead(r) {
+		c.ctx, c.end = ctx, end
+	}
+	if c.login != nil {
+		c.while(c.login.valid)
+	}
+	return r.WithContext(ctx), end
+}
+
+// accessCheck is the interval at which the access of a stream's client is checked again.
+const accessCheck = time.Second
+
+// while ends the context of a read soon after permitted has become false.
+func (c *caller) while(permitted func() bool) {
+	if c.ctx == nil {
+		return
+	}
+	var check func()
+	check = func() {
+		switch {
+		case c.ctx.Err() != nil:
+		case permitted():
+			time.AfterFunc(accessCheck, check)
+		default:
+			c.end()
+		}
+	}
+	time.AfterFunc(accessCheck, check)
+}

@@ -1,0 +1,250 @@
+package web
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strconv"
+	"sync/atomic"
+	"time"
+
+	"chronik/internal/base/acl"
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/node/http/api"
+	"chronik/internal/node/observe/auditlog"
+	"chronik/internal/node/observe/metrics"
+)
+
+// Refusal is an error with the status and the body of its response.
+type Refusal struct {
+	Status  int
+	Problem api.Problem
+	cause   error // why another node has not responded; nil for other refusals
+
+	retryAfter time.Duration // only for too many failed logins
+
+	// Only for refusals with status 401 or 403:
+	foreign bool           // the request may be from a web page
+	Audited bool           // already written to the audit log as a failed login
+	event   auditlog.Event // the principal and the missing right, if any
+}
+
+func (r *Refusal) Error() string { return r.Problem.Error }
+
+func (r *Refusal) Unwrap() error { return r.cause }
+
+// Refuse returns a refusal with the code and the message of err.
+func Refuse(status int, err *kafka.Error) *Refusal {
+	return &Refusal{Status: status, Problem: api.Problem{Error: err.Msg, Code: err.Name}}
+}
+
+// RefuseField refuses a parameter or a field of the body.
+func RefuseField(field, format string, args ...any) *Refusal {
+	return &Refusal{
+		Status: http.StatusBadRequest, Problem: api.Problem{
+			Error: field + ": " + fmt.Sprintf(format, args...), Code: kafka.ErrInvalidRequest.Name, Field: field,
+		},
+	}
+}
+
+// Errorf returns a refusal without an error code of Kafka.
+func Errorf(status int, format string, args ...any) *Refusal {
+	return &Refusal{Status: status, Problem: api.Problem{Error: fmt.Errorf(format, args...).Error()}}
+}
+
+// WithoutCode returns the refusal for an error with only its status and text; nil for nil. The
+// errors of the oldest routes have no other fields.
+func WithoutCode(err error) error {
+	if err == nil {
+		return nil
+	}
+	refused := RefusalOf(err)
+	return Errorf(refused.Status, "%s", refused.Problem.Error)
+}
+
+// statusOf maps Kafka's error codes to HTTP statuses. All other errors get 400.
+var statusOf = map[int16]int{
+	kafka.ErrUnknownServerError.Code:         http.StatusInternalServerError,
+	kafka.ErrKafkaStorageError.Code:          http.StatusInternalServerError,
+	kafka.ErrRequestTimedOut.Code:            http.StatusGatewayTimeout,
+	kafka.ErrNotController.Code:              http.StatusGatewayTimeout,
+	kafka.ErrClusterAuthorizationFailed.Code: http.StatusForbidden,
+	kafka.ErrTopicAuthorizationFailed.Code:   http.StatusForbidden,
+	kafka.ErrGroupAuthorizationFailed.Code:   http.StatusForbidden,
+	kafka.ErrThrottlingQuotaExceeded.Code:    http.StatusTooManyRequests,
+	kafka.ErrTopicDeletionDisabled.Code:      http.StatusForbidden,
+	kafka.ErrUnknownTopicOrPartition.Code:    http.StatusNotFound,
+	kafka.ErrUnknownTopicID.Code:             http.StatusNotFound,
+	kafka.ErrBrokerIDNotRegistered.Code:      http.StatusNotFound,
+	kafka.ErrResourceNotFound.Code:           http.StatusNotFound,
+	kafka.ErrDuplicateResource.Code:          http.StatusConflict,
+	kafka.ErrTopicAlreadyExists.Code:         http.StatusConflict,
+	kafka.ErrNoReassignmentInProgress.Code:   http.StatusConflict,
+	kafka.ErrInvalidUpdateVersion.Code:       http.StatusConflict,
+	kafka.ErrUnsupportedVersion.Code:         http.StatusConflict,
+
+	kafka.ErrTransactionalIDAuthorizationFailed.Code: http.StatusForbidden,
+}
+
+// RefusalOf returns the response to an error.
+func RefusalOf(err error) *Refusal {
+	if r := (*Refusal)(nil); errors.As(err, &r) {
+		return r
+	}
+	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
+		err = kafka.ErrRequestTimedOut.With("the change timed out and may still succeed")
+	}
+	code := kafka.ErrUnknownServerError
+	errors.As(err, &code)
+	status := cmp.Or(statusOf[code.Code], http.StatusBadRequest)
+	return &Refusal{Status: status, Problem: api.Problem{Error: *kafka.Message(err), Code: code.Name}}
+}
+
+// KafkaError returns the error of a response, nil for code 0.
+func KafkaError(code int16, message *string) error {
+	err := kafka.ByCode(code)
+	if known := (*kafka.Error)(nil); errors.As(err, &known) && message != nil {
+		return known.With("%s", *message)
+	}
+	return err
+}
+
+// refusalCounts counts the responses with status 401 and 403.
+type refusalCounts struct{ unauthenticated, forbidden, foreign atomic.Int64 }
+
+func (c *refusalCounts) samples(out metrics.Samples) {
+	const name, help = "chronik_http_requests_refused_total", "HTTP requests without valid credentials, without the right, or from another site."
+	out.Counter(name, help, c.unauthenticated.Load(), "reason", "unauthenticated")
+	out.Counter(name, help, c.forbidden.Load(), "reason", "forbidden")
+	out.Counter(name, help, c.foreign.Load(), "reason", "foreign")
+}
+
+// refuseClient responds with an error. Metrics and the audit log record the errors that deny
+// access.
+func (s *Server) refuseClient(w http.ResponseWriter, r *http.Request, err error) {
+	refused := s.noteRefusal(w, r, err)
+	reply(w, refused.Status, refused.Problem)
+}
+
+// noteRefusal is refuseClient without the response's status and body.
+func (s *Server) noteRefusal(w http.ResponseWriter, r *http.Request, err error) *Refusal {
+	refused := RefusalOf(err)
+	switch refused.Status {
+	case http.StatusUnauthorized:
+		w.Header().Set("WWW-Authenticate", "Bearer")
+		if len(s.opts.Passwords) > 0 {
+			w.Header().Add("WWW-Authenticate", `Basic realm="chronik"`)
+		}
+		s.recordRefusal(r, err)
+	case http.StatusForbidden:
+		s.recordRefusal(r, err)
+	}
+	if refused.retryAfter > 0 {
+		w.Header().Set("Retry-After", strconv.Itoa(int(refused.retryAfter.Seconds())))
+		s.refusals.unauthenticated.Add(1)
+	}
+	return refused
+}
+
+func (s *Server) recordRefusal(r *http.Request, err error) {
+	var own *Refusal
+	switch {
+	case !errors.As(err, &own): // an error of Kafka's API, which has already audited it
+		s.refusals.forbidden.Add(1)
+		return
+	case own.foreign:
+		s.refusals.foreign.Add(1)
+	case own.Status == http.StatusUnauthorized:
+		s.refusals.unauthenticated.Add(1)
+	default:
+		s.refusals.forbidden.Add(1)
+	}
+	if own.Audited {
+		return
+	}
+	e := own.event
+	e.Kind, e.API, e.Remote, e.Request = auditlog.Refusal, s.opts.Custom.api(), acl.HostOf(remote(r)), Clip(r.Method+" "+r.URL.Path)
+	if e.Errors = []string{own.Problem.Code}; e.Right == "" {
+		e.Errors = append(e.Errors, own.Problem.Error)
+	}
+	s.opts.Audit.Add(e)
+}
+
+// loggedMax is the maximum length in bytes of a client-chosen text in logs.
+const loggedMax = 300
+
+// Clip shortens a text that a client has chosen, for logs and messages.
+func Clip(text string) string { return text[:min(len(text), loggedMax)] }
+
+// ErrStarting is the error of a node that does not serve yet.
+var ErrStarting = errors.New("the node is starting")
+
+// Starting returns why a node with open metadata does not serve yet. That can last: a node needs a
+// controller to start.
+func (n *Node) Starting() error {
+	if cause := n.NoController(); cause != "" {
+		return fmt.Errorf("%w; %s", ErrStarting, cause)
+	}
+	return fmt.Errorf("%w; if that lasts, its log says why", ErrStarting)
+}
+
+// NoController returns what to do about a missing controller; "" if the node knows one.
+func (n *Node) NoController() string {
+	if n.Metadata.Status().Leader >= 0 {
+		return ""
+	}
+	voters, _ := Quorum(n.Metadata.Image(), n.NodeID)
+	return fmt.Sprintf("node %d reaches no controller: %d of the voters %v must be running and connected",
+		n.NodeID, len(voters)/2+1, voters)
+}
+
+// explainTimeout adds to the timeout of a change what the node knows. It returns other errors as
+// they are.
+func (n *Node) explainTimeout(err error, dryRun bool) error {
+	if err == nil || RefusalOf(err).Status != http.StatusGatewayTimeout {
+		return err
+	}
+	refused := *RefusalOf(err)
+	if dryRun {
+		refused = *Refuse(refused.Status, kafka.ErrRequestTimedOut.With("the dry run timed out, and changed nothing"))
+	}
+	if cause := n.NoController(); cause != "" {
+		refused.Problem.Error += "; " + cause
+	}
+	return &refused
+}
+
+// Quorum returns the brokers that commit the metadata, and the brokers that only receive the
+// metadata, both sorted.
+func Quorum(img *metadata.Image, self kafka.BrokerID) (voters, learners []kafka.BrokerID) {
+	for _, v := range img.Voters() {
+		voters = append(voters, v.ID)
+	}
+	if len(voters) == 0 { // a single node records no voters
+		voters = []kafka.BrokerID{self}
+	}
+	slices.Sort(voters)
+	for b := range img.Brokers() {
+		if !slices.Contains(voters, b.ID) {
+			learners = append(learners, b.ID)
+		}
+	}
+	return voters, learners
+}
+
+// Refused reports whether an error is a [Refusal], and records it if it denies access. It is for
+// handlers that write their own errors.
+func (r *Request) Refused(err error) (status int, ok bool) {
+	refused, ok := errors.AsType[*Refusal](err)
+	if !ok {
+		return 0, false
+	}
+	if refused.Status == http.StatusUnauthorized || refused.Status == http.StatusForbidden {
+		r.node.server.recordRefusal(r.Request, err)
+	}
+	return refused.Status, true
+}

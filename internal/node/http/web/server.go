@@ -1,0 +1,283 @@
+package web
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/netip"
+	"net/url"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"chronik/internal/base/compat"
+	"chronik/internal/base/config"
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/memory"
+	"chronik/internal/base/service"
+	"chronik/internal/base/wire"
+	"chronik/internal/cluster/controller"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/cluster/peer"
+	"chronik/internal/node/auth"
+	"chronik/internal/node/kafka/kafkaapi"
+	"chronik/internal/node/kafka/listener"
+	"chronik/internal/node/observe/auditlog"
+	"chronik/internal/node/observe/metrics"
+)
+
+// Options configure a Server.
+type Options struct {
+	Addr string // host:port
+	// Custom is an API that the server serves instead of routes and the console; nil for none.
+	Custom  *CustomAPI
+	Version string
+	Logger  *slog.Logger
+	// Listen opens the listening socket; nil means net.Listen.
+	Listen func(network, address string) (net.Listener, error)
+	// Connections is the limit of open connections; 0 means 256.
+	Connections int
+	// Memory is the node's memory limit, which lowers the limit of forwarded bytes.
+	Memory memory.Limit
+	// Tokens is the file with the tokens that allow changes; empty for none.
+	Tokens string
+	// ClientCertificates lets a client certificate that TLS has verified authorize changes.
+	ClientCertificates bool
+	PrincipalRules     config.PrincipalRules // map client certificates to principals
+	// AuthorizeReads makes clients on other hosts need the right to describe the cluster to read
+	// anything but the node's health.
+	AuthorizeReads bool
+	// AuthorizeLoopback extends AuthorizeReads to clients on this machine, which may be proxies.
+	AuthorizeLoopback bool
+	// KafkaAdmits reports whether a client on this machine, or on another one, can use Kafka
+	// without a login. If it is not nil, reads other than metrics need what they need over Kafka.
+	KafkaAdmits func(local bool) bool
+	// LoginFailures is the limit of failed logins of an address in a minute; 0 for none.
+	LoginFailures int
+	// Names are the names of this machine that requests without credentials may have as their host.
+	Names []string
+	// ReadsAnonymously reports whether clients at an address may read records without
+	// authentication; nil means that no client may.
+	ReadsAnonymously func(client netip.Addr) bool
+	// Changes decides who may change the cluster and produce.
+	Changes config.HTTPChanges
+	// PublicURL is where a proxy serves the listener; nil if none is known.
+	PublicURL *url.URL
+	// Passwords check the passwords of the Kafka listeners' users.
+	Passwords []*auth.Authenticator
+	// PasswordsOnlyRead says that no Kafka listener accepts passwords, although there may be users.
+	PasswordsOnlyRead bool
+	// Issuers check the OAuth tokens of the Kafka listeners' clients.
+	Issuers []*auth.Authenticator
+	// Audit records failed logins and refusals; nil for no audit log.
+	Audit *auditlog.Log
+	// TLS is the configuration for HTTPS; nil for plain HTTP.
+	TLS *tls.Config
+	// VerifyClient checks the certificate of an open connection against the current authorities. It
+	// is required for TLS with client certificates.
+	VerifyClient func(chain []*x509.Certificate) error
+	// Ready returns why the node does not serve Kafka clients; nil while it does.
+	Ready func() error
+	// InSync is Ready that also waits for the node's replicas to catch up after its start.
+	InSync func() error
+	// Applied is Ready that also waits until the node has applied apply.file.
+	Applied func() error
+	// Healthy returns the error that stops the node; nil if there is none.
+	Healthy func() error
+}
+
+// Server is the node's HTTP server.
+type Server struct {
+	opts     Options
+	listener net.Listener
+	loopback bool // only this machine reaches the listener
+	http     *http.Server
+	running  service.Group
+	closing  context.Context // set by Run; ends with Shutdown, and event streams end with it
+	origins  *http.CrossOriginProtection
+
+	pools     sync.Map      // the slots of each Pool
+	sending   *wire.Budget  // bytes of requests to other nodes
+	streams   atomic.Int32  // open event streams
+	answerMax time.Duration // time in which a client must have read its response
+
+	logins      logins
+	loginLimit  loginLimit
+	ownLogouts  ownLogouts
+	verified    verifiedPasswords
+	refusals    refusalCounts
+	warnScraper sync.Once // warns about the first refused read
+
+	node     atomic.Pointer[Node] // never nil
+	attached chan struct{}        // closed once node has the metadata
+	metrics  func() http.Handler  // creates the registry at the first scrape: most nodes in tests are never scraped
+	collect  metrics.Collector    // replaced in tests
+}
+
+// New opens the listening socket, so that a port in use is reported here. The server responds while
+// Run runs.
+func New(opts Options) (*Server, error) {
+	if opts.Listen == nil {
+		opts.Listen = net.Listen
+	}
+	if opts.Tokens != "" {
+		if _, err := readTokens(opts.Tokens); err != nil {
+			return nil, fmt.Errorf("http.admin.tokens: %w", err)
+		}
+	}
+	l, err := opts.Listen("tcp", opts.Addr)
+	if err != nil {
+		return nil, fmt.Errorf("listen for %s on %s: %w", opts.Custom.api(), opts.Addr, err)
+	}
+	opts.Connections = cmp.Or(opts.Connections, connectionsMax)
+	l = &boundedListener{Listener: l, slots: make(chan struct{}, opts.Connections)}
+	s := &Server{
+		opts: opts, listener: l, origins: http.NewCrossOriginProtection(), answerMax: answerMax,
+		attached: make(chan struct{}), sending: wire.NewBudget(opts.Memory.Scale(sendingBytes)),
+	}
+	s.node.Store(new(Node))
+	s.Attach(new(Node))
+	if addr, err := netip.ParseAddrPort(l.Addr().String()); err == nil {
+		s.loopback = addr.Addr().Unmap().IsLoopback()
+	}
+	if u := opts.PublicURL; u != nil {
+		s.opts.Names = append(slices.Clone(opts.Names), u.Hostname())
+		_ = s.origins.AddTrustedOrigin(originOf(u)) // the origin is valid
+	}
+	s.collect = s.collectAll
+	s.metrics = sync.OnceValue(func() http.Handler { return metrics.Handler(opts.Version, opts.Logger, s.collect) })
+	s.http = &http.Server{
+		Handler:           s.handler(),
+		ConnState:         s.watchHandshake,
+		ReadHeaderTimeout: 5 * time.Second,
+		ReadTimeout:       requestMax,
+		IdleTimeout:       time.Minute,
+		MaxHeaderBytes:    512 << 10, // large enough that an overlong search gets a helpful error
+		ErrorLog:          slog.NewLogLogger(opts.Logger.Handler(), slog.LevelDebug),
+	}
+	return s, nil
+}
+
+// Addr is the address that the listener is bound to.
+func (s *Server) Addr() net.Addr { return s.listener.Addr() }
+
+// Run serves requests until ctx ends, and then closes all connections. Call Shutdown first to let
+// requests finish.
+func (s *Server) Run(ctx context.Context) {
+	closing, endStreams := context.WithCancel(ctx)
+	defer endStreams()
+	s.closing = closing
+	s.http.RegisterOnShutdown(endStreams)
+	s.running.Go(s.serve)
+	s.running.Run(ctx)
+}
+
+func (s *Server) serve(ctx context.Context) {
+	context.AfterFunc(ctx, func() { _ = s.http.Close() }) // fails only if the socket is closed
+	l := s.listener
+	if s.opts.TLS != nil {
+		l = tls.NewListener(l, s.opts.TLS)
+	}
+	if err := s.http.Serve(l); !errors.Is(err, http.ErrServerClosed) {
+		s.opts.Logger.Error("HTTP listener failed", "error", err)
+	}
+}
+
+// Shutdown closes the listening socket, ends event streams, waits for other requests until ctx
+// ends, and then closes their connections.
+func (s *Server) Shutdown(ctx context.Context) error {
+	err := s.http.Shutdown(ctx)
+	if err != nil {
+		err = s.http.Close()
+	}
+	_ = s.listener.Close() // in case the server has never run
+	return err
+}
+
+// ServeHTTP responds to a request as if it had arrived at the listener.
+func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) { s.http.Handler.ServeHTTP(w, r) }
+
+// Node has the parts of a node that all features use.
+//
+// The HTTP port opens first, so that it can say why a start takes long. The broker therefore
+// attaches up to three Nodes, each with the features as they are at that time: an empty one, one
+// with the metadata, and a complete one just before Kafka clients are served. An attached Node
+// never changes, so handlers read it without a lock. [Route.Stage] says which one a route needs.
+type Node struct {
+	NodeID   kafka.BrokerID
+	Memory   memory.Limit // lowers the limits of records in progress
+	Metadata Metadata     // nil until the metadata are open
+
+	// The following are nil until the node is complete.
+	Kafka    *kafkaapi.Handlers
+	Listener *listener.Server
+	Peers    *peer.Node // always nil on a node without a cluster listener
+	Now      func() time.Time
+	// PeerOnly has the responses to paths that only other nodes can request.
+	PeerOnly map[string]func() any
+
+	// Set by Attach:
+	server   *Server
+	features []Feature
+	routes   func() http.Handler // builds the mux at the first request
+}
+
+// Metadata is a *[controller.Controller]. Its methods do not block.
+type Metadata interface {
+	Image() *metadata.Image
+	Subscribe(name string, after metadata.Offset) *metadata.Cursor
+	Status() controller.Status
+	Releases() map[kafka.BrokerID]compat.Release
+}
+
+// Attach replaces the node and the features that the server serves.
+func (s *Server) Attach(n *Node, features ...Feature) {
+	n.server, n.features, n.routes = s, features, sync.OnceValue(n.mux)
+	if before := s.node.Swap(n); before.Metadata == nil && n.Metadata != nil {
+		close(s.attached)
+	}
+}
+
+// opened returns the node, or nil until its metadata are open.
+func (s *Server) opened() *Node {
+	if n := s.node.Load(); n.Metadata != nil {
+		return n
+	}
+	return nil
+}
+
+// Serves reports whether the node has finished its start, and is not stopping.
+func (n *Node) Serves() bool {
+	s := n.server
+	return (s.opts.Ready == nil || s.opts.Ready() == nil) && s.opened() == n
+}
+
+// Go runs a task until the server stops. It reports false if the server has stopped already.
+func (n *Node) Go(task func(context.Context)) bool { return n.server.running.Go(task) }
+
+// Closing returns a context that ends when the server begins to stop.
+func (n *Node) Closing() context.Context { return n.server.closing }
+
+// Logger returns the server's logger.
+func (n *Node) Logger() *slog.Logger { return n.server.opts.Logger }
+
+// HasPasswords reports whether any listener has users with passwords.
+func (n *Node) HasPasswords() bool { return len(n.server.opts.Passwords) > 0 }
+
+// catchUpMax limits how long a request waits for changes that were made through other nodes.
+const catchUpMax = 2 * time.Second
+
+// CatchUp waits until the metadata have all committed changes. It ignores errors: without a
+// controller, the state of this node is still useful.
+func (n *Node) CatchUp(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, catchUpMax)
+	defer cancel()
+	_ = n.Kafka.Store.Barrier(ctx)
+}

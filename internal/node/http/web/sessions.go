@@ -1,0 +1,347 @@
+package web
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"errors"
+	"maps"
+	"net/http"
+	"runtime/debug"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/node/auth"
+	"chronik/internal/node/http/api"
+	"chronik/internal/node/http/console"
+)
+
+const (
+	sessionMax      = 12 * time.Hour // lifetime of a login to the console
+	sessionMaxBytes = 4000           // browsers drop a larger cookie
+)
+
+// withConsole serves the console beside the routes, which the console calls as its visitors.
+func (s *Server) withConsole(routes http.Handler) http.Handler {
+	pages := s.inTime(console.New(visitors{s, routes}, s.opts.Version).ServeHTTP)
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path != "/console" && !strings.HasPrefix(r.URL.Path, console.Path) {
+			routes.ServeHTTP(w, r)
+			return
+		}
+		// A proxy need not pass on the host and the scheme, which the console needs to recognize
+		// its own forms and to mark its cookie.
+		if u := s.opts.PublicURL; u != nil && r.Header.Get("Origin") == originOf(u) {
+			r = r.Clone(r.Context())
+			_, r.Host, _ = strings.Cut(originOf(u), "://")
+			r.Header.Set("X-Forwarded-Proto", u.Scheme)
+		}
+		pages(w, r)
+	})
+}
+
+// visitors implements [console.Node].
+type visitors struct {
+	*Server
+	routes http.Handler
+}
+
+// Visitor implements [console.Node].
+func (n visitors) Visitor(r *http.Request) (console.Visitor, error) {
+	// Other sites may link to the console, but not load it in the background.
+	if site := r.Header.Get("Sec-Fetch-Site"); strings.HasSuffix(site, "-site") && r.Header.Get("Sec-Fetch-Mode") != "navigate" {
+		return nil, n.turnAway(r, refuseForeign("the request comes from another site"))
+	}
+	v := &visitor{visitors: n, browser: r}
+	cookies := r.CookiesNamed(console.SessionCookie) // one for each path prefix
+	if (len(cookies) > 0 || hasCredentials(r)) && n.hasLogins() {
+		if n.opened() == nil {
+			return nil, &api.StatusError{Status: http.StatusServiceUnavailable, Text: ErrStarting.Error()}
+		}
+		for _, cookie := range cookies {
+			if v.login = n.resume(r, cookie.Value); v.login != nil {
+				return v, nil
+			}
+		}
+		if hasCredentials(r) {
+			// Credentials that fail may be meant for a proxy, and must not hide the login page.
+			if v.login, _ = n.authenticate(r); v.login != nil {
+				return v, nil
+			}
+		}
+	}
+	if !n.admitsAnonymous(r) && (len(n.opts.Passwords) > 0 || n.opts.AuthorizeReads || n.opts.KafkaAdmits != nil && n.hasLogins() && !n.opts.KafkaAdmits(false)) {
+		return nil, console.ErrLoginNeeded
+	}
+	if err := n.foreignHost(r); err != nil {
+		if n.hasLogins() {
+			return nil, console.ErrLoginNeeded
+		}
+		return nil, n.turnAway(r, err)
+	}
+	return v, nil
+}
+
+// turnAway records a refusal, and returns it as an error for the console.
+func (n visitors) turnAway(r *http.Request, err error) error {
+	refused := RefusalOf(err)
+	if refused.Status == http.StatusUnauthorized || refused.Status == http.StatusForbidden {
+		n.recordRefusal(r, err)
+	}
+	return &api.StatusError{Status: refused.Status, Text: refused.Problem.Error}
+}
+
+// Login implements [console.Node].
+func (n visitors) Login(r *http.Request, user, secret string) (string, error) {
+	c := n.opened()
+	if c == nil {
+		return "", &api.StatusError{Status: http.StatusServiceUnavailable, Text: ErrStarting.Error()}
+	}
+	ticket := auth.Ticket{Expires: time.Now().Add(sessionMax), User: user, Evidence: []byte(strings.TrimSpace(secret))}
+	var err error
+	switch token := string(ticket.Evidence); {
+	case user != "":
+		var who *login
+		if who, err = n.checkPassword(r, user, secret); err == nil {
+			ticket.Evidence = who.proof
+		}
+	case n.isOAuth(token):
+		_, err = n.checkOAuth(r, token)
+	case n.opts.Tokens != "":
+		_, err = n.checkToken(r, token)
+	default:
+		err = n.refuseLogin(failedLogin{remote: remote(r), by: byToken}, http.StatusUnauthorized, unknownToken)
+	}
+	if err != nil {
+		return "", n.turnAway(r, err)
+	}
+	session, err := ticket.Seal(c.Metadata.Image())
+	switch {
+	case errors.Is(err, auth.ErrNoSecret):
+		return "", &api.StatusError{Status: http.StatusConflict, Text: "cannot log in: " + err.Error()}
+	case len(session) > sessionMaxBytes:
+		return "", n.turnAway(r, kafka.ErrInvalidRequest.With(
+			"the token is too long for a cookie: let a proxy send it in the header Authorization"))
+	}
+	return session, err
+}
+
+// resume returns the login of a session; nil if the session or its credential has ended.
+func (n visitors) resume(r *http.Request, session string) *login {
+	ticket, ok := auth.OpenTicket(n.opened().Metadata.Image(), session)
+	current := func() bool { return time.Now().Before(ticket.Expires) }
+	if !ok || !current() {
+		return nil
+	}
+	who := n.evidenced(r, ticket)
+	if who == nil || n.loggedOut(who.principal, ticket) {
+		return nil
+	}
+	exists := who.valid
+	who.valid = func() bool { return current() && exists() && !n.loggedOut(who.principal, ticket) }
+	return who
+}
+
+// evidenced returns the login that a ticket's evidence proves now, or nil.
+func (n visitors) evidenced(r *http.Request, t auth.Ticket) *login {
+	if t.User != "" {
+		valid := func() bool {
+			return slices.ContainsFunc(n.opts.Passwords, func(a *auth.Authenticator) bool { return a.Proves(t.User, t.Evidence) })
+		}
+		if !valid() {
+			return nil
+		}
+		return &login{principal: auth.Principal(t.User), by: byPassword, valid: valid}
+	}
+	token := string(t.Evidence)
+	if name := n.tokenOwner(token); name != "" {
+		return &login{principal: auth.Principal(name), by: byToken, valid: func() bool { return n.tokenOwner(token) == name }}
+	}
+	for _, issuer := range n.opts.Issuers {
+		if user, grant, err := issuer.CheckToken(r.Context(), token); err == nil {
+			return granted(user, byOAuth, grant)
+		}
+	}
+	return nil
+}
+
+// visitor implements [console.Visitor].
+type visitor struct {
+	visitors
+	browser *http.Request
+	login   *login // nil for an anonymous visitor
+}
+
+func (v *visitor) Name() string {
+	if v.login == nil {
+		return ""
+	}
+	return strings.TrimPrefix(v.login.principal, "User:")
+}
+
+func (v *visitor) ReadOnly() string {
+	if _, err := v.allowed(v.own(&http.Request{Method: http.MethodPost, Header: http.Header{}})); err != nil {
+		return err.Error()
+	}
+	return ""
+}
+
+func (v *visitor) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	defer func() {
+		if p := recover(); p != nil {
+			if p != http.ErrAbortHandler {
+				v.opts.Logger.Error("request of the console failed", "path", Clip(r.URL.Path), "panic", p, "stack", string(debug.Stack()))
+			}
+			panic(http.ErrAbortHandler) // the response is incomplete
+		}
+	}()
+	v.routes.ServeHTTP(w, v.own(r))
+}
+
+// own returns a request of the console with the visitor's identity, and no other credentials.
+func (v *visitor) own(r *http.Request) *http.Request {
+	r = r.Clone(as(r.Context(), caller{via: viaConsole, visitor: true, proxied: proxied(v.browser), login: v.login}))
+	r.Host, r.RemoteAddr, r.TLS = v.browser.Host, v.browser.RemoteAddr, nil
+	if v.browser.TLS != nil {
+		r.TLS = &tls.ConnectionState{}
+	}
+	r.Header.Del("Authorization")
+	return r
+}
+
+// No node stores sessions, so the metadata list those that have ended early. A principal's list
+// maps the ID of each such ticket to its expiry in seconds, after which the entry is removed.
+//
+// Any user can add entries, so the list is limited. The entry that is dropped for a new one comes
+// back with the prefix andOlder, and then also ends the principal's tickets that expire before it.
+const (
+	logoutsMax = 64
+	andOlder   = "<"
+	logoutMax  = 10 * time.Second // longer than an election
+)
+
+type logouts map[string]string
+
+func (l logouts) expiry(id string) int64 {
+	seconds, _ := strconv.ParseInt(l[id], 10, 64) // written by changes
+	return seconds
+}
+
+func (l logouts) end(t auth.Ticket) bool {
+	for id := range l {
+		if id == t.ID || strings.HasPrefix(id, andOlder) && t.Expires.Unix() <= l.expiry(id) {
+			return true
+		}
+	}
+	return false
+}
+
+// changes returns the entries to set, and as nil those to remove, for the logout of a ticket. No
+// entry is removed while it matters, so the changes of concurrent logouts can be applied together.
+func (l logouts) changes(t auth.Ticket, now time.Time) map[string]*string {
+	values := map[string]*string{t.ID: new(strconv.FormatInt(t.Expires.Unix(), 10))}
+	ids := slices.SortedFunc(maps.Keys(l), func(a, b string) int { return cmp.Or(cmp.Compare(l.expiry(a), l.expiry(b)), cmp.Compare(a, b)) })
+	for i, id := range ids {
+		switch left := len(ids) - i; {
+		case l.expiry(id) <= now.Unix() || left >= logoutsMax:
+			values[id] = nil
+		case left == logoutsMax-1 && i > 0 && l.expiry(ids[i-1]) > now.Unix() && !strings.HasPrefix(id, andOlder):
+			values[id], values[andOlder+id] = nil, new(l[id])
+		}
+	}
+	return values
+}
+
+func logoutsOf(principal string) metadata.Resource {
+	return metadata.Resource{Type: metadata.LogoutResource, Name: principal}
+}
+
+// ownLogouts are the logouts at this node that the cluster has not recorded.
+type ownLogouts struct {
+	mu struct {
+		sync.Mutex
+		byPrincipal map[string]logouts
+	}
+}
+
+func (o *ownLogouts) add(principal string, t auth.Ticket) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.mu.byPrincipal == nil {
+		o.mu.byPrincipal = map[string]logouts{}
+	}
+	if o.mu.byPrincipal[principal] == nil {
+		o.mu.byPrincipal[principal] = logouts{}
+	}
+	l := o.mu.byPrincipal[principal]
+	for id, value := range l.changes(t, time.Now()) {
+		if delete(l, id); value != nil {
+			l[id] = *value
+		}
+	}
+}
+
+func (o *ownLogouts) end(principal string, t auth.Ticket) bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.mu.byPrincipal[principal].end(t)
+}
+
+func (s *Server) loggedOut(principal string, t auth.Ticket) bool {
+	return logouts(s.opened().Metadata.Image().Config(logoutsOf(principal))).end(t) || s.ownLogouts.end(principal, t)
+}
+
+// Logout implements [console.Node].
+func (n visitors) Logout(r *http.Request) (failed error) {
+	for _, cookie := range r.CookiesNamed(console.SessionCookie) {
+		c := n.opened()
+		if c == nil {
+			return &api.StatusError{Status: http.StatusServiceUnavailable, Text: ErrStarting.Error()}
+		}
+		ticket, ok := auth.OpenTicket(c.Metadata.Image(), cookie.Value)
+		if !ok || !time.Now().Before(ticket.Expires) {
+			continue
+		}
+		who := n.evidenced(r, ticket)
+		if who == nil {
+			continue
+		}
+		if err := c.recordLogout(r.Context(), who.principal, ticket); err != nil {
+			n.opts.Logger.Warn("a logout holds only at this node, and until it stops", "principal", who.principal, "error", err)
+			n.ownLogouts.add(who.principal, ticket)
+			failed = &api.StatusError{Status: http.StatusServiceUnavailable, Text: cmp.Or(c.NoController(), *kafka.Message(err))}
+		}
+	}
+	return failed
+}
+
+func (n *Node) recordLogout(ctx context.Context, principal string, t auth.Ticket) error {
+	if n.Kafka == nil {
+		return ErrStarting
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), logoutMax) // the browser may be closed at once
+	defer cancel()
+	img, now, own := n.Metadata.Image(), time.Now(), logoutsOf(principal)
+	cmd := metadata.SetConfig{Resource: own, Values: logouts(img.Config(own)).changes(t, now), Reason: "logout"}
+	if err := n.Kafka.Store.SetConfig(ctx, cmd, false); err != nil {
+		return err
+	}
+	// A principal may never log out again, so each logout also removes one list that has expired.
+	for r := range img.ConfiguredResources() {
+		l := logouts(img.Config(r))
+		current := func(id string) bool { return l.expiry(id) > now.Unix() }
+		if r.Type == own.Type && r != own && !slices.ContainsFunc(slices.Collect(maps.Keys(l)), current) {
+			cmd = metadata.SetConfig{Resource: r, Replace: true, Base: img.Offset(), Reason: "logouts have expired"}
+			if err := n.Kafka.Store.SetConfig(ctx, cmd, false); err != nil {
+				n.server.opts.Logger.Warn("expired logouts were not removed; the next logout tries again", "principal", r.Name, "error", err)
+			}
+			break
+		}
+	}
+	return nil
+}

@@ -255,6 +255,8 @@ func (d *memDisk) FirstDirty() kafka.Offset {
 	return max(d.dirty, d.start)
 }
 
+func (d *memDisk) CompactedBelow() kafka.Offset { return d.FirstDirty() }
+
 func (d *memDisk) VerifyRange(_, _ kafka.Offset) error { return nil }
 func (d *memDisk) Swaps() uint64                       { return 0 }
 

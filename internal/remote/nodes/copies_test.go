@@ -198,6 +198,16 @@ func (c *copying) objects(topic string) (keys []string, size int64) {
 	return keys, size
 }
 
+// checkOvertaken checks that compaction is ahead of the copy, except for tombstones.
+func (c *copying) checkOvertaken() {
+	c.t.Helper()
+	l, err := c.Partition(c.t, "state").Log()
+	c.must(err)
+	if end := c.tier("state").End; l.FirstDirty() <= end || l.DeletesRemovedBelow() > end {
+		c.t.Fatalf("the copy ends at %d, compaction at %d, and tombstones are removed below %d", end, l.FirstDirty(), l.DeletesRemovedBelow())
+	}
+}
+
 func (c *copying) deletesBelow() int64 {
 	l, err := c.Partition(c.t, "state").Log()
 	c.must(err)
@@ -295,7 +305,8 @@ func TestIdleBackup(t *testing.T) {
 	})
 }
 
-// Retention and compaction continue while the bucket is away. The backup begins anew afterwards.
+// Retention and compaction continue while the bucket is away, but tombstones stay. The backup
+// begins anew afterwards.
 func TestCopiesAfterOutage(t *testing.T) {
 	nodetest.Run(t, func(t *testing.T) {
 		c := newCopying(t, nil, "backup.enable=true")
@@ -306,8 +317,8 @@ func TestCopiesAfterOutage(t *testing.T) {
 		c.bucket.SetFaults(buckettest.Faults{Away: true})
 		nodetest.Produce(t, c.Node, "plain", 5, 10)
 		c.churn(200)
-		if end := c.tier("state").End; c.deletesBelow() <= int64(end) || c.Partition(t, "plain").LocalStart() != 10 {
-			t.Fatalf("the disk keeps records for the bucket; the copy ends at %d", end)
+		if c.checkOvertaken(); c.Partition(t, "plain").LocalStart() != 10 {
+			t.Fatal("retention waits for the bucket")
 		}
 		if p := c.Publisher.Protection(c.ctx)[0]; p.State != publish.Behind || p.Age < 200*time.Second || p.Why == "" {
 			t.Errorf("while the bucket is away: %+v", p)

@@ -14,7 +14,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"chronik/internal/base/clock"
-	"chronik/internal/base/vfs"
 	"chronik/internal/remote/bucket"
 	"chronik/internal/testing/buckettest"
 	"chronik/internal/testing/nodetest"
@@ -34,40 +33,30 @@ func (b *refusing) Create(ctx context.Context, key string, content io.Reader, si
 	return b.Bucket.Create(ctx, key, content, size)
 }
 
-// filling is a disk that can say that only a fifth of it is free.
-type filling struct {
-	vfs.FS
-	full atomic.Bool
-}
-
-func (d *filling) Free(name string) (int64, error) {
-	free, err := d.FS.Free(name)
-	if d.full.Load() {
-		free /= 5
-	}
-	return free, err
-}
-
 // counting is a node with a producer that writes each number to the topics "state" and "events" in
 // one transaction.
 type counting struct {
 	*copying
 	refusing *refusing
-	disk     *filling
+	disk     *vfstest.Mem
 	producer *kgo.Client
 	number   int
 }
 
-func newCounting(t *testing.T, stateKeys ...string) *counting {
+func newCounting(t *testing.T) *counting {
 	mem := buckettest.NewMem(clock.System{}, 0)
-	c := &counting{refusing: &refusing{Bucket: mem}, disk: &filling{FS: vfstest.NewMem(0)}}
-	n := nodetest.NewNode(t, nodetest.Load(t, "/data", copyingKeys...), c.disk)
-	n.Deps.Bucket = c.refusing
-	c.copying = copyingOn(t, mem, n)
-	c.create("state", stateKeys...)
+	c := &counting{refusing: &refusing{Bucket: mem}, disk: vfstest.NewMem(0)}
+	c.start(t, mem)
+	c.create("state")
 	c.create("events")
 	c.producer = c.transactional("counter", "state")
 	return c
+}
+
+func (c *counting) start(t *testing.T, mem *buckettest.Mem) {
+	n := nodetest.NewNode(t, nodetest.Load(t, "/data", copyingKeys...), c.disk)
+	n.Deps.Bucket = c.refusing
+	c.copying = copyingOn(t, mem, n)
 }
 
 // count ends a transaction every four seconds. It commits and aborts in turn.
@@ -108,46 +97,76 @@ func (c *counting) restore() (state, events int, doubts string) {
 	return last("state"), last("events"), doubts
 }
 
-// The bucket is away for long, and the cluster is lost when the bucket has got everything but the
-// next cut. Compaction has waited, so the restore returns to the last cut. If compaction could not
-// wait, the report names the topic.
+// The bucket is away until compaction has overtaken the backup, and the cluster is lost while it
+// catches up. The restore has the state and the events of the same transaction: the last one before
+// the outage if there is no newer cut, and otherwise the last one of all.
 func TestTransactionsAfterOutage(t *testing.T) {
 	t.Parallel()
 	for name, tc := range map[string]struct {
-		keys   []string
-		full   bool
-		doubts string
+		refused  string // keys that the bucket still refuses after the outage
+		restarts bool   // the node restarts during the outage, when its packs are old
+		want     int
 	}{
-		"compaction waits":      {},
-		"the disk fills":        {full: true, doubts: "state"},
-		"compaction is overdue": {keys: []string{"max.compaction.lag.ms=10000"}, doubts: "state"},
+		"no cut":                {refused: "/cuts/", want: 5},
+		"no cut, and a restart": {refused: "/cuts/", restarts: true, want: 5},
+		"no new copy":           {refused: ".segment", want: 30},
+		"everything":            {want: 30},
 	} {
 		t.Run(name, func(t *testing.T) {
 			nodetest.RunWithBothProducers(t, func(t *testing.T) {
-				c := newCounting(t, tc.keys...)
+				c := newCounting(t)
 				c.turn(true)
 				c.count(10)
 				c.awaitProtected()
-				c.disk.full.Store(tc.full)
 				c.bucket.SetFaults(buckettest.Faults{Away: true})
 				c.count(50) // compaction waits for a checkpoint, and then for the copy
-				c.refusing.part.Store("/cuts/")
+				c.checkOvertaken()
+				if tc.restarts {
+					time.Sleep(5 * time.Minute)
+					c.Stop(t)
+					c.start(t, c.bucket)
+				}
+				c.refusing.part.Store(tc.refused)
 				c.bucket.SetFaults(buckettest.Faults{})
-				time.Sleep(30 * time.Second)
-				state, events, doubts := c.restore()
-				if doubts != tc.doubts || events != 5 || (state == events) != (doubts == "") {
-					t.Errorf("the state is %d, the last event is %d, and the report doubts %q", state, events, doubts)
+				time.Sleep(40 * time.Second)
+				if state, events, doubts := c.restore(); state != tc.want || events != tc.want || doubts != "" {
+					t.Errorf("the state is %d, the last event is %d, and the report doubts %q; want %d", state, events, doubts, tc.want)
 				}
 			})
 		})
 	}
 }
 
-// The cluster is lost before the first upload of a compacted topic ends. The report names it.
+// A topic that is created during an outage is in no cut, and neither are its transactions.
+func TestTransactionsOfTopicFromOutage(t *testing.T) {
+	nodetest.RunWithBothProducers(t, func(t *testing.T) {
+		c := newCounting(t)
+		c.turn(true)
+		_, err := c.adm.DeleteTopic(c.ctx, "state")
+		c.must(err)
+		c.awaitProtected()
+		c.bucket.SetFaults(buckettest.Faults{Away: true})
+		c.create("state")
+		c.producer = c.transactional("counter", "state")
+		c.count(50)
+		c.checkOvertaken()
+		c.refusing.part.Store("/cuts/")
+		c.bucket.SetFaults(buckettest.Faults{})
+		time.Sleep(40 * time.Second)
+		if state, events, doubts := c.restore(); state != 0 || events != 0 || doubts != "" {
+			t.Errorf("the state is %d, the last event is %d, and the report doubts %q", state, events, doubts)
+		}
+	})
+}
+
+// The cluster is lost before the first upload of a compacted topic ends. The report names the
+// topic, which was not protected yet.
 func TestTransactionsBeforeFirstUpload(t *testing.T) {
 	nodetest.RunWithBothProducers(t, func(t *testing.T) {
 		c := newCounting(t)
-		c.count(10)
+		for c.deletesBelow() == 0 {
+			c.count(2)
+		}
 		c.refusing.part.Store(c.Image().Topic("state").ID.Hex())
 		c.turn(true)
 		time.Sleep(15 * time.Second)

@@ -3,6 +3,7 @@ package publish
 import (
 	"errors"
 	"maps"
+	"math"
 	"slices"
 
 	"chronik/internal/base/kafka"
@@ -10,20 +11,49 @@ import (
 )
 
 // With metadata.BackupKey, packs also continue the copies of topics without tiered storage.
+//
+// Packs usually have no compacted records. If compaction has overtaken them, as in an outage of the
+// bucket, they wait until the copy is rewritten, and continue at its end. They also leave a large
+// backlog to the copy, which uploads it only once.
+//
+// That would be wrong for a log with transactions. Suppose that the last cut has the transaction
+// that set key k to 5, and a later one has set it to 9. The new copy would have only the 9. A
+// restore before the next cut could not commit it, because other partitions may lack their part,
+// and could not abort it, because the 5 is gone. So the old copy stays, and the compacted records
+// follow it in packs: a restore aborts the 9, and finds the 5. The copy is rewritten after the next
+// cut. Compaction has kept the tombstones and markers for this purpose (store.Partition).
 
 // errAwaitsCopy means that a partition is published once its copy has caught up.
 var errAwaitsCopy = errors.New("its records are being copied to the bucket")
 
-// awaitsCopy reports whether publishing from an offset must wait for the partition's copy. There
-// are two reasons. Packs never contain compacted ranges, which may lack tombstones. And if the
-// packs would begin with a large backlog, the copy uploads it instead: in packs it would be
-// uploaded twice, and delay all other partitions.
-func awaitsCopy(l store.Reader, logStart, from kafka.Offset, begins bool) bool {
-	if store.Compacted(l, logStart) > from {
-		return true
+// awaited says whether and how the packs of a partition wait for its copy.
+type awaited uint8
+
+const (
+	awaitsNothing awaited = iota
+	// awaitsCopy is for a log without transactions. If it gets one, its copy waits for the cut.
+	awaitsCopy
+	// awaitsFirstCopy is for a log that lost tombstones before it was backed up. Packs cannot carry
+	// it, and its copy cannot wait for a cut, because cuts wait for the partition.
+	awaitsFirstCopy
+)
+
+// awaits returns what publishing a copied log from an offset must wait for. begins is true if no
+// pack has records after the copy.
+func awaits(l store.Reader, logStart, from kafka.Offset, begins bool) awaited {
+	switch {
+	case l.DeletesRemovedBelow() > max(from, logStart):
+		return awaitsFirstCopy
+	case store.HasMarkers(l):
+		return awaitsNothing
+	case store.Compacted(l, logStart) > from:
+		return awaitsCopy
 	}
 	s, closed, _ := l.SealedFrom(max(from, logStart)) // after an error, the packs try to read the log
-	return begins && closed && s.Bytes+l.SizeFrom(s.End) > skipBytes
+	if begins && closed && s.Bytes+l.SizeFrom(s.End) > skipBytes {
+		return awaitsCopy
+	}
+	return awaitsNothing
 }
 
 // tellCopies calls Options.Published.
@@ -38,7 +68,9 @@ func (r *Publisher) tellCopies() {
 		case x.p == nil || !x.copied:
 		case x.known:
 			ends[id] = x.end
-		case x.awaitsCopy:
+		case x.awaits == awaitsCopy:
+			ends[id] = math.MaxInt64
+		case x.awaits == awaitsFirstCopy:
 			ends[id] = kafka.NoOffset
 		}
 	}
@@ -55,18 +87,44 @@ func (r *Publisher) forgetCopies() {
 	r.tellCopies()
 }
 
-// uncompacted is a log that refuses to return compacted records.
-type uncompacted struct {
+// copiedLog is the log of a copied partition, as packs read it.
+type copiedLog struct {
 	store.Reader
-	logStart kafka.Offset
+	r *Publisher
+	x *progress
 }
 
-func (l uncompacted) ReadCopy(dst []byte, from kafka.Offset, maxBytes int, limit kafka.Offset, atLeastOne bool) ([]byte, kafka.Offset, error) {
+// ReadCopy returns errAwaitsCopy instead of compacted records that packs must not have.
+func (l copiedLog) ReadCopy(dst []byte, from kafka.Offset, maxBytes int, limit kafka.Offset, atLeastOne bool) ([]byte, kafka.Offset, error) {
 	b, next, err := l.Reader.ReadCopy(dst, from, maxBytes, limit, atLeastOne)
-	if err == nil && store.Compacted(l.Reader, l.logStart) > from { // after the read, because compaction runs meanwhile
+	if err != nil || store.Compacted(l.Reader, l.x.logStart) <= from { // after the read, because compaction runs meanwhile
+		return b, next, err
+	}
+	if l.x.awaits = awaits(l.Reader, l.x.logStart, from, false); l.x.awaits != awaitsNothing {
 		return dst, from, errAwaitsCopy
 	}
-	return b, next, err
+	l.r.noteCompacted(l.x)
+	return b, next, nil
+}
+
+// noteCompacted keeps a partition out of the cuts that have begun so far, because its packs may
+// have compacted records. Suppose that a cut has chosen its transactions, the last of which set k
+// to 5. A later one sets k to 9, compaction removes the 5, and only then is the partition
+// published. That cut would have a transaction whose record is nowhere.
+func (r *Publisher) noteCompacted(x *progress) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	x.compactedIn = new(r.mu.cut.round)
+}
+
+// inCut returns those of the published partitions that may be part of the cut of a round.
+func (r *Publisher) inCut(round string, published []kafka.TopicPartition) []kafka.TopicPartition {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return slices.DeleteFunc(slices.Clone(published), func(id kafka.TopicPartition) bool {
+		x := r.mu.partitions[id]
+		return x == nil || x.compactedIn != nil && (round != r.mu.cut.round || round == *x.compactedIn)
+	})
 }
 
 // backupOnly reports whether this node publishes only because of metadata.BackupKey. No standby

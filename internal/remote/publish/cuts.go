@@ -44,6 +44,8 @@ const (
 	// cutsKept is the number of cuts that stay in the bucket. A replicated bucket may still lack
 	// the packs of the newest cuts, and a standby then uses an older one.
 	cutsKept = 120
+	// lateRound replaces the round for a node that may have run the begin step after other steps.
+	lateRound = "late"
 )
 
 // cutter writes the cuts, on the controller's node. Its state can be lost at any time.
@@ -121,7 +123,7 @@ func (c *cutter) cut(ctx context.Context, round string, began time.Time, begun m
 	if next.Decided, err = c.decide(ctx, round, begun); err != nil {
 		return err
 	}
-	if err := c.publish(ctx, next); err != nil {
+	if err := c.publish(ctx, round, begun, next); err != nil {
 		return err
 	}
 	if err := c.write(ctx, next); err != nil {
@@ -157,13 +159,19 @@ func (c *cutter) decide(ctx context.Context, round string, begun map[kafka.Broke
 
 // publish runs the publish step and adds its results to next. It fails unless a leader has answered
 // for every published partition, and for every partition of __consumer_offsets.
-func (c *cutter) publish(ctx context.Context, next *backup.Cut) error {
+func (c *cutter) publish(ctx context.Context, round string, begun map[kafka.BrokerID]*answer, next *backup.Cut) error {
 	o := &c.r.o
 	if err := o.Cuts.Barrier(ctx); err != nil { // the transactions may have written to new partitions
 		return err
 	}
 	img := o.Metadata.Image()
-	answers := c.each(ctx, &step{Name: stepPublish, Decided: next.Decided}, stepMax+c.r.interval())
+	answers := c.eachOwn(ctx, stepMax+c.r.interval(), func(node kafka.BrokerID) *step {
+		s := &step{Name: stepPublish, Round: round, Decided: next.Decided}
+		if a := begun[node]; a == nil || a.Error != "" {
+			s.Round = lateRound
+		}
+		return s
+	})
 	have := map[kafka.TopicPartition]bool{}
 	for _, node := range slices.Sorted(maps.Keys(answers)) {
 		a := answers[node]

@@ -20,8 +20,11 @@ type progress struct {
 	// decides is true for partitions of __transaction_state; see func decides.
 	decides bool
 	copied  bool // the tier is a copy, or will be one
-	// awaitsCopy is true if start and end are not known, because the copy has to catch up first.
-	awaitsCopy bool
+	// awaits says why start and end are not known, if the copy has to catch up first.
+	awaits awaited
+	// compactedIn is the last round of cuts that had begun when packs may last have got compacted
+	// records; nil if they have none. See noteCompacted.
+	compactedIn *string
 	// confirmed is the time before which all committed records are published; zero if it is not
 	// known.
 	confirmed time.Time
@@ -32,7 +35,7 @@ type progress struct {
 	start, end kafka.Offset
 	next       kafka.Offset // the value of end once the next pack is written
 	target     kafka.Offset // the end that the current round has to reach
-	unread     bool         // the log could not be read in the current round
+	unread     bool         // the current round has not read the log up to the high watermark
 	// inherited is the offset up to which earlier leaders may have committed records. A new
 	// leader's high watermark starts below it.
 	inherited kafka.Offset

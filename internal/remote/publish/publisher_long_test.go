@@ -4,6 +4,7 @@ package publish
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"chronik/internal/base/kafka"
@@ -36,6 +37,34 @@ func TestBacklog(t *testing.T) {
 		w.check()
 		if r := w.leader(0).n.publisher; r.writer.Cap() > packBytes/4 {
 			t.Errorf("the publisher keeps %d bytes", r.writer.Cap())
+		}
+	})
+}
+
+// A long backlog of a copied partition does not hold up the records that others get meanwhile.
+func TestBacklogOfCopy(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, 1, withCopies)
+		defer w.close()
+		w.elect(1, w.leader(0).n)
+		w.pass(time.Minute)
+		w.byteTime.Store(int64(2 * time.Microsecond))
+		w.padding = 999_999
+		w.produce(0, 80, 0) // 160 s
+		w.pass(10 * time.Second)
+		w.padding = 0
+		w.produce(1, 3, 0)
+		published := func(partition int32) (records int) {
+			for _, c := range w.read() {
+				records += len(c.records[kafka.TopicPartition{Topic: topicID, Partition: partition}])
+			}
+			return records
+		}
+		if w.pass(80 * time.Second); published(1) != 3 || published(0) == 80 {
+			t.Errorf("%d records of the backlog are published, and %d others", published(0), published(1))
+		}
+		if w.pass(2 * time.Minute); published(0) != 80 {
+			t.Errorf("in the end, %d records of the backlog are published", published(0))
 		}
 	})
 }

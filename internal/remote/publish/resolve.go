@@ -4,8 +4,11 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
@@ -93,11 +96,8 @@ func (r *Publisher) resolve(ctx context.Context, img *metadata.Image) error {
 			return err
 		}
 	}
-	published := make(map[kafka.TopicPartition][]format.PackEnd, len(unknown))
-	for _, x := range unknown {
-		published[x.id] = nil
-	}
-	if err := r.readEnds(ctx, img, published); err != nil {
+	published, err := r.readEnds(ctx, unknown)
+	if err != nil {
 		return err
 	}
 	for _, x := range unknown {
@@ -105,14 +105,17 @@ func (r *Publisher) resolve(ctx context.Context, img *metadata.Image) error {
 		// incomplete: the bucket was lost, or belonged to another cluster.
 		ends := slices.DeleteFunc(published[x.id], func(e format.PackEnd) bool { return x.epoch-e.LeaderEpoch >= metadata.PromotedEpochs })
 		start, end, inherited, err := x.continuation(ends)
-		if x.awaitsCopy = errors.Is(err, errAwaitsCopy); err != nil {
+		if err != nil {
 			r.warn(x, err)
 			continue
 		}
 		r.mu.Lock()
-		x.start, x.end, x.next, x.known = start, end, end, true
+		x.start, x.end, x.next, x.known = start, end, end, x.awaits == awaitsNothing
 		x.since, x.inherited = img.Offset(), inherited
 		r.mu.Unlock()
+		if x.copied && x.p.Config().CleanupPolicy.Compact && end > x.tier.End { // as an earlier leader may have done
+			r.noteCompacted(x)
+		}
 		// Other nodes wrote these packs, but this node now has to get their records into the tier.
 		if end > x.tier.End {
 			r.group().need(x.id, end)
@@ -121,43 +124,114 @@ func (r *Publisher) resolve(ctx context.Context, img *metadata.Image) error {
 	return nil
 }
 
-// readEnds reads each node's newest pack. For each partition that is a key of published, it appends
-// the end offset that the pack states.
-func (r *Publisher) readEnds(ctx context.Context, img *metadata.Image, published map[kafka.TopicPartition][]format.PackEnd) error {
+// readEnds returns the published ranges of partitions, according to each node's newest pack.
+func (r *Publisher) readEnds(ctx context.Context, of []*progress) (map[kafka.TopicPartition][]format.PackEnd, error) {
+	wanted := make(map[kafka.TopicPartition]*progress, len(of))
+	for _, x := range of {
+		wanted[x.id] = x
+	}
 	for attempt := 0; ; attempt++ {
-		packs, err := format.ListPacks(ctx, r.o.Bucket, r.place.directory, r.place.cluster)
-		if err != nil {
-			return err
-		}
-		newest := map[kafka.BrokerID]format.PackObject{}
-		for _, o := range packs {
-			newest[o.Node] = o
-		}
-		for _, o := range newest {
-			var pack *format.Pack
-			if pack, err = r.open(ctx, o); err != nil {
-				break
-			}
-			if pack == nil {
-				continue
-			}
-			// If the backup was off for a while, some of the packs before this one may be deleted.
-			old := r.now().Sub(time.UnixMilli(pack.Written)).Abs() > settledMin/2
-			for _, e := range pack.Ends {
-				if ends, ok := published[e.Partition]; ok && !(old && img.Copies(img.TopicByID(e.Partition.Topic))) {
-					published[e.Partition] = append(ends, e)
-				}
-			}
-		}
+		published, err := r.tryEnds(ctx, wanted)
 		if !errors.Is(err, bucket.ErrNotFound) || attempt == 3 { // a node deletes packs without records when it has written the next one
+			return published, err
+		}
+	}
+}
+
+func (r *Publisher) tryEnds(ctx context.Context, wanted map[kafka.TopicPartition]*progress) (map[kafka.TopicPartition][]format.PackEnd, error) {
+	packs, err := format.ListPacks(ctx, r.o.Bucket, r.place.directory, r.place.cluster)
+	if err != nil {
+		return nil, err
+	}
+	newest := map[kafka.BrokerID]format.PackObject{}
+	for _, o := range packs {
+		newest[o.Node] = o
+	}
+	published, doubted := map[kafka.TopicPartition][]format.PackEnd{}, map[kafka.TopicPartition]*progress{}
+	for _, node := range slices.Sorted(maps.Keys(newest)) {
+		pack, err := r.open(ctx, newest[node])
+		if err != nil {
+			return nil, err
+		}
+		if pack == nil {
+			continue
+		}
+		// If the backup was off for a while, some of the packs before this one may be deleted.
+		old := r.now().Sub(time.UnixMilli(pack.Written)).Abs() > settledMin/2
+		for _, e := range pack.Ends {
+			switch x := wanted[e.Partition]; {
+			case x == nil:
+			case !old || !x.copied:
+				published[x.id] = append(published[x.id], e)
+			case e.End > max(x.tier.End, x.logStart):
+				doubted[x.id] = x
+			}
+		}
+	}
+	return published, r.readRanges(ctx, packs, doubted, published)
+}
+
+// opensAtOnce is the number of indexes of packs that are read at a time.
+const opensAtOnce = 16
+
+// readRanges adds the ranges that the packs really have to published. It reads from the newest pack
+// back, until the range of each wanted partition reaches its copy.
+//
+// Publishing these records again would not do: a restore ignores an earlier leader's records from
+// where a later leader begins, and so would lack records of the last cut until they are published.
+func (r *Publisher) readRanges(ctx context.Context, packs []format.PackObject, wanted map[kafka.TopicPartition]*progress,
+	published map[kafka.TopicPartition][]format.PackEnd,
+) error {
+	for len(wanted) > 0 && len(packs) > 0 {
+		first := max(len(packs)-opensAtOnce, 0)
+		indexes := make([]*format.Pack, len(packs)-first)
+		var opens errgroup.Group
+		for i, o := range packs[first:] {
+			opens.Go(func() (err error) {
+				if indexes[i], err = r.open(ctx, o); errors.Is(err, bucket.ErrNotFound) {
+					return nil
+				}
+				return err
+			})
+		}
+		if err := opens.Wait(); err != nil {
 			return err
+		}
+		for _, pack := range slices.Backward(indexes) {
+			if pack != nil {
+				addRanges(pack, wanted, published)
+			}
+		}
+		packs = packs[:first]
+	}
+	return nil
+}
+
+// addRanges does the work of readRanges for one pack. It joins ranges that follow one another.
+func addRanges(pack *format.Pack, wanted map[kafka.TopicPartition]*progress, published map[kafka.TopicPartition][]format.PackEnd) {
+	for _, e := range slices.Backward(pack.Entries) {
+		x := wanted[e.Partition]
+		if x == nil {
+			continue
+		}
+		if e.Start <= max(x.tier.End, x.logStart) { // the earlier records are in the copy, or deleted
+			e.Start = min(e.Start, x.tier.End)
+			delete(wanted, x.id)
+		}
+		ranges := published[e.Partition]
+		if n := len(ranges) - 1; n >= 0 && ranges[n].LeaderEpoch == e.LeaderEpoch && ranges[n].Start == e.End {
+			ranges[n].Start = e.Start
+		} else {
+			published[e.Partition] = append(ranges, format.PackEnd{Partition: e.Partition, LeaderEpoch: e.LeaderEpoch, Start: e.Start, End: e.End})
 		}
 	}
 }
 
 // continuation returns the published range of a partition, according to the packs of all nodes and
-// the tier. Records are published again if it is not certain that they were published.
+// the tier. Records are published again if it is not certain that they were published. It sets
+// x.awaits.
 func (x *progress) continuation(published []format.PackEnd) (start, end, inherited kafka.Offset, err error) {
+	x.awaits = awaitsNothing
 	l, err := x.p.Log()
 	if err != nil {
 		return 0, 0, 0, err
@@ -166,9 +240,10 @@ func (x *progress) continuation(published []format.PackEnd) (start, end, inherit
 	if err != nil {
 		return 0, 0, 0, err
 	}
+	inherited = endOfEpoch(l.EndOffsetForEpoch(x.epoch-1), bounds.LocalStart)
 	if x.decides {
 		start, end = x.continueDecisions(published, l, bounds)
-		return start, end, endOfEpoch(l.EndOffsetForEpoch(x.epoch-1), bounds.LocalStart), nil
+		return start, end, inherited, nil
 	}
 	tierEnd := x.tier.End
 	if x.tier.Empty() {
@@ -191,11 +266,11 @@ func (x *progress) continuation(published []format.PackEnd) (start, end, inherit
 			start, end = min(start, e.Start), e.End
 		}
 	}
-	if x.copied && awaitsCopy(l, bounds.LocalStart, end, end == tierEnd) {
-		return 0, 0, 0, errAwaitsCopy
-	}
 	readable := bounds.LocalStart
 	if x.copied {
+		if x.awaits = awaits(l, bounds.LocalStart, end, end == tierEnd); x.awaits != awaitsNothing {
+			return start, end, inherited, nil
+		}
 		readable = max(readable, store.Compacted(l, bounds.LocalStart))
 	}
 	if end == tierEnd && behind.End >= readable && l.SizeFrom(behind.End)-l.SizeFrom(tierEnd) < skipBytes {
@@ -204,7 +279,7 @@ func (x *progress) continuation(published []format.PackEnd) (start, end, inherit
 	if end < bounds.LocalStart {
 		start, end = bounds.LocalStart, bounds.LocalStart
 	}
-	return start, end, endOfEpoch(l.EndOffsetForEpoch(x.epoch-1), bounds.LocalStart), nil
+	return start, end, inherited, nil
 }
 
 // continueDecisions is like continuation, for __transaction_state. If no pack has the partition,

@@ -40,7 +40,7 @@ const (
 // step is the request to take a step of a cut.
 type step struct {
 	Name    string           `json:"name"`
-	Round   string           `json:"round,omitempty"`   // the same for begin, decide and end
+	Round   string           `json:"round,omitempty"`   // the same for all steps of a cut
 	Decided record.Decisions `json:"decided,omitempty"` // of publish
 	Error   string           `json:"error,omitempty"`   // of end: why there is no cut
 }
@@ -105,7 +105,7 @@ func (r *Publisher) take(ctx context.Context, _ peer.Identity, s *step) (*answer
 	case s.Name == stepDecide:
 		a.Decided, err = r.o.Cuts.Decided(ctx, s.Round)
 	case s.Name == stepPublish:
-		err = r.publishCut(ctx, s.Decided, a)
+		err = r.publishCut(ctx, s, a)
 	default:
 		err = fmt.Errorf("unknown step %q", s.Name)
 	}
@@ -130,13 +130,13 @@ func (r *Publisher) notice(s *step) {
 }
 
 // publishCut lets Run begin a round at once, and waits for it.
-func (r *Publisher) publishCut(ctx context.Context, decided record.Decisions, a *answer) error {
+func (r *Publisher) publishCut(ctx context.Context, s *step, a *answer) error {
 	done := make(chan outcome, 1)
 	r.mu.Lock()
 	r.mu.asked = append(r.mu.asked, done)
 	r.mu.Unlock()
 	chans.Signal(r.wake)
-	groups, partitions, failed := r.o.Cuts.Offsets(ctx, decided)
+	groups, partitions, failed := r.o.Cuts.Offsets(ctx, s.Decided)
 	a.Groups, a.Partitions = groups, map[string][]int32{}
 	if topic := r.o.Metadata.Image().Topic(kafka.OffsetsTopic); topic != nil {
 		a.Partitions[topic.ID.Hex()] = partitions
@@ -150,7 +150,7 @@ func (r *Publisher) publishCut(ctx context.Context, decided record.Decisions, a 
 	}
 	select {
 	case o := <-done:
-		for _, id := range o.published {
+		for _, id := range r.inCut(s.Round, o.published) {
 			a.Partitions[id.Topic.Hex()], a.Pack = append(a.Partitions[id.Topic.Hex()], id.Partition), o.pack
 		}
 		if o.err != nil {

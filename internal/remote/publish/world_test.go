@@ -41,7 +41,10 @@ type world struct {
 	elected [partitions]time.Time
 	packs   map[string]*content // that were read
 	cuts    *coordinator        // nil without cuts
-	padding int                 // bytes of each value
+	// compacted is the offset below which the logs count as compacted, with transactions.
+	compacted atomic.Int64
+	byteTime  atomic.Int64 // the time that it takes to upload a byte
+	padding   int          // bytes of each value
 }
 
 const (
@@ -193,7 +196,11 @@ func (n *testNode) start() {
 			}
 			return nil
 		},
-		Pace: func(context.Context, int64) error { return nil },
+		Save: func(context.Context, metadata.Offset) error { return nil },
+		Pace: func(_ context.Context, bytes int64) error {
+			time.Sleep(time.Duration(bytes * n.w.byteTime.Load()))
+			return nil
+		},
 		Refuse: func(err error) {
 			if err == nil {
 				n.refusal.Store(nil)

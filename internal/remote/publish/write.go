@@ -56,6 +56,15 @@ func (r *Publisher) publish(ctx context.Context, img *metadata.Image, began time
 		if err := r.write(ctx, img, began.UnixMilli()); err != nil {
 			return false, err
 		}
+		// A copy's backlog may take hours. End the round, so that the other partitions get the
+		// next one.
+		if r.now().Sub(began).Abs() > stepMax+r.interval() {
+			for _, x := range behind(led) {
+				if x.copied {
+					x.target, x.unread, complete = x.end, true, false
+				}
+			}
+		}
 		if len(behind(led)) == 0 {
 			return complete, nil
 		}
@@ -82,7 +91,7 @@ func (r *Publisher) add(x *progress, n int) error {
 	}
 	var from format.PackSource = l
 	if x.copied {
-		from = uncompacted{l, x.logStart}
+		from = copiedLog{l, r, x}
 	}
 	for before := r.writer.Len(); x.next < x.target && r.writer.Len()-before < max(n, 1); {
 		next, err := r.writer.Add(from, x.id, x.epoch, x.next, x.target, max(n-(r.writer.Len()-before), 1))
@@ -114,7 +123,7 @@ func (r *Publisher) warn(x *progress, err error) {
 // endsLocked returns the ends for the next pack, by partition.
 func (r *Publisher) endsLocked() (ends []format.PackEnd) {
 	for _, x := range r.sortedLocked(func(x *progress) bool { return x.known || x.p != nil }) {
-		if x.known {
+		if x.known || x.awaits == awaitsCopy && x.end > x.tier.End { // a restore still needs the earlier packs
 			ends = append(ends, x.packEnd())
 		} else { // such an end says that records may be missing
 			ends = append(ends, format.PackEnd{Partition: x.id, LeaderEpoch: x.epoch, LogStart: x.logStart, HighWatermark: max(x.high, 1)})

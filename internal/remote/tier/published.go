@@ -43,7 +43,7 @@ func (m *Manager) BeginCut() (written func()) {
 }
 
 // Published tells the Manager where the packs of each copied partition end. NoOffset means that the
-// packs wait for the copy to catch up. Such a copy must not wait for packs or cuts in return.
+// packs and the cuts wait for the partition's first copy, which must not wait for them in return.
 func (m *Manager) Published(ends map[kafka.TopicPartition]kafka.Offset) { m.published.Store(&ends) }
 
 // awaitsCut reports whether the records below end may belong to a transaction that is in no cut

@@ -16,6 +16,9 @@ type CleanOptions struct {
 	MapBytes        int64   // memory for keys
 	MapLoad         float64 // maximum load factor of the key map, below 1
 	IOBytes         int     // approximate size of the buffers
+	// KeepDeletes, unless nil, is the offset from which tombstones and transaction markers stay
+	// beyond DeleteRetention.
+	KeepDeletes *kafka.Offset
 	// Pace is called before each read and write with its size. An error ends the compaction.
 	Pace func(bytes int64) error
 	// Found is called for each newly found damaged range. The log already refuses to serve the

@@ -101,7 +101,7 @@ func (c *cleaner) batch(b record.Batch) error {
 // c.expired.
 func (c *cleaner) judge(b record.Batch) error {
 	horizon, has := b.DeleteHorizon()
-	c.expired = has && horizon <= c.now
+	c.expired = has && horizon <= c.now && (c.o.KeepDeletes == nil || b.LastOffset() < *c.o.KeepDeletes)
 	done := false
 	if b.Control() {
 		m, err := c.l.readMarker(b)
@@ -178,8 +178,10 @@ func (c *cleaner) replace() error {
 	}
 	l := c.l
 	l.mu.Lock()
-	if l.mu.generation == c.plan.generation && c.deletesTo > l.mu.cleaner.deletesBelow {
-		l.mu.cleaner.deletesBelow, l.mu.cleaner.dirty = c.deletesTo, true
+	if s := &l.mu.cleaner; l.mu.generation == c.plan.generation {
+		if s.begunBelow = max(s.begunBelow, c.r.To); c.deletesTo > s.deletesBelow {
+			s.deletesBelow, s.dirty = c.deletesTo, true
+		}
 	}
 	l.mu.Unlock()
 	if err := l.swap(o.seg, o.inputs, c.plan.generation, o.data, o.index); err != nil {

@@ -26,7 +26,10 @@ type cleanerState struct {
 	// deletesBelow is the offset after the last tombstone or transaction marker that compaction has
 	// removed. See [Log.DeletesRemovedBelow].
 	deletesBelow kafka.Offset
-	dirty        bool // differs from the file
+	// begunBelow is the end of the last compaction that has replaced a segment, whether or not it
+	// has finished. It is not in the file.
+	begunBelow kafka.Offset
+	dirty      bool // differs from the file
 }
 
 func (c cleanerState) encode(generation uint64) []byte {
@@ -81,7 +84,7 @@ func (l *Log) openCleaner() error {
 // record the new generation.
 func (c *cleanerState) cut(end kafka.Offset) {
 	c.dirty = c.dirty || c.firstDirty > 0 || c.deletesBelow > 0
-	c.firstDirty, c.deletesBelow = min(c.firstDirty, end), min(c.deletesBelow, end)
+	c.firstDirty, c.deletesBelow, c.begunBelow = min(c.firstDirty, end), min(c.deletesBelow, end), min(c.begunBelow, end)
 }
 
 // writeCleaner makes the state durable if it changed. The caller holds the maintenance slot.
@@ -94,4 +97,12 @@ func (l *Log) FirstDirty() kafka.Offset {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return max(l.mu.cleaner.firstDirty, l.mu.logStart)
+}
+
+// CompactedBelow returns the offset below which compaction may have removed records. Unlike
+// FirstDirty, it includes a compaction that is still running.
+func (l *Log) CompactedBelow() kafka.Offset {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return max(l.mu.cleaner.firstDirty, l.mu.cleaner.deletesBelow, l.mu.cleaner.begunBelow)
 }

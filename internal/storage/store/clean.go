@@ -250,14 +250,16 @@ func (p *Partition) clean(c log.Cleanable) bool {
 	}
 	limits := p.cleanLimits()
 	limits.Committed = min(limits.Committed, c.To)
+	var keepDeletes *kafka.Offset
 	if topic.Copied {
+		keepDeletes = new(kafka.Offset(p.copyEnd.Load()))
 		p.copyAwaited.Store(nil) // if this compaction overtakes the copy, the next one waits again
 	}
 	n := max(cfg.CleanerThreads, 1)
 	s.clean.running.Add(1)
 	begun := s.o.Clock.Now()
 	r, err := l.Clean(&log.CleanOptions{
-		CleanLimits: limits, DeleteRetention: topic.DeleteRetentionMillis,
+		CleanLimits: limits, DeleteRetention: topic.DeleteRetentionMillis, KeepDeletes: keepDeletes,
 		MapBytes: cfg.CleanerDedupeBytes / int64(n), MapLoad: cfg.CleanerLoadFactor, IOBytes: cfg.CleanerIOBytes / n,
 		Pace: p.cleanPace, Found: p.damaged,
 	})

@@ -16,10 +16,9 @@ import (
 // But an unreachable bucket must not fill the disks. After waiting for a while, compaction goes
 // ahead anyway, and the copy must then be uploaded again from the start; see Compacted.
 //
-// A log with transactions waits longer: until the disk is three quarters full, or
-// max.compaction.lag.ms is exceeded. The new copy may contain transactions that other partitions
-// have not uploaded yet, and lack the values that they replaced. A restore at that moment could
-// neither complete nor abort these transactions.
+// Even then, tombstones and transaction markers stay until the copy has them, however short
+// delete.retention.ms is. The compacted records can then still be appended to the older ones in
+// the bucket, which the packs of a log with transactions rely on (package publish).
 
 // copyWait plus three publishing intervals is how long compaction and retention wait for a copy
 // that has stopped growing.
@@ -55,21 +54,11 @@ func (p *Partition) withinCopy(l *log.Log, limits log.CleanLimits, all log.Clean
 	if all.To <= max(end, all.From) {
 		return all, nil
 	}
-	if p.waitedFor(end) && (all.Overdue > 0 || !HasMarkers(l) || !p.s.roomy()) {
+	if p.waitedFor(end) {
 		return all, nil
 	}
 	limits.Committed = min(limits.Committed, end)
 	return l.Cleanable(&limits)
-}
-
-// roomy reports whether a quarter of the disk is free.
-func (s *Store) roomy() bool {
-	free, err := s.o.FS.Free(s.o.Dir)
-	if err != nil || s.DiskFull() {
-		return false
-	}
-	capacity, err := s.o.FS.Capacity(s.o.Dir)
-	return err == nil && free >= capacity/4
 }
 
 // HasMarkers reports whether the log has transactions: whether any producer with state in it has a
@@ -106,10 +95,10 @@ func (p *Partition) waitedFor(end kafka.Offset) bool {
 }
 
 // Compacted returns the offset up to which compaction has changed a log, or 0 if the log starts
-// there or later. A copy that ends below it cannot be continued from this log: it could miss
-// deletions.
+// there or later. A copy that ends below it is rewritten: if it were continued, it would not be the
+// state that the log had at its end.
 func Compacted(l Reader, logStart kafka.Offset) kafka.Offset {
-	if to := max(l.FirstDirty(), l.DeletesRemovedBelow()); to > logStart {
+	if to := l.CompactedBelow(); to > logStart {
 		return to
 	}
 	return 0

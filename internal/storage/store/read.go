@@ -32,6 +32,7 @@ type Reader interface {
 	Rewound(base kafka.Offset) log.ResetState
 
 	FirstDirty() kafka.Offset
+	CompactedBelow() kafka.Offset
 	DeletesRemovedBelow() kafka.Offset
 	Swaps() uint64
 	VerifyRange(from, to kafka.Offset) error

@@ -41,7 +41,6 @@ type backups struct {
 	succession           // for its clusters, and to await a takeover
 	updates    []*update // that may be in the current cluster, in their order
 	number     int       // of the last update
-	overtakes  bool      // compaction has a deadline, and so does not wait for a bucket that is away
 }
 
 // RunBackups runs a seed in which a cluster without tiered topics is lost and replaced, twice. The
@@ -50,7 +49,6 @@ type backups struct {
 func RunBackups(seed uint64) Report {
 	b := &backups{succession: succession{rng: rand.New(rand.NewPCG(seed, 0x626163))}}
 	first := newCluster(b.plan(seed))
-	b.overtakes = b.rng.IntN(2) == 0
 	began := time.Now()
 	b.all, b.now = []*cluster{first}, first
 	first.bucket.SetFaults(buckettest.Faults{})
@@ -84,9 +82,6 @@ func (b *backups) createTopics() bool {
 		config := map[string]*string{"segment.ms": new("2000")}
 		if name == stateTopic {
 			config["cleanup.policy"], config["min.compaction.lag.ms"], config["delete.retention.ms"] = new("compact"), new("0"), new("1000")
-			if b.overtakes {
-				config["max.compaction.lag.ms"] = new("5000")
-			}
 		}
 		if _, err := kadm.NewClient(client).CreateTopic(context.Background(), 1, -1, config, name); err != nil {
 			b.fail("create topic %s: %v", name, err)
@@ -144,8 +139,12 @@ func (b *backups) work(next *cluster, follows bool) bool {
 		c.trace.note("nemesis: the bucket is away until compaction could overtake the backup")
 		c.bucket.SetFaults(buckettest.Faults{Away: true})
 		time.Sleep(outageBeyondCompaction)
+		if b.rng.IntN(2) == 0 { // the next leader finds only old packs
+			time.Sleep(2 * outageBeyondCompaction)
+			(&nemesis{cluster: c}).inject(fault{kind: faultKillAll, node: 1}, b.rng)
+		}
 		c.bucket.SetFaults(buckettest.Faults{})
-		if !b.overtakes { // the cluster is lost while it catches up
+		if b.rng.IntN(4) > 0 { // the cluster is lost while it catches up
 			time.Sleep(between(b.rng, 0, 12*time.Second))
 			return true
 		}

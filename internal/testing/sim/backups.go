@@ -142,6 +142,9 @@ func (b *backups) work(next *cluster, follows bool) bool {
 		if b.rng.IntN(2) == 0 { // the next leader finds only old packs
 			time.Sleep(2 * outageBeyondCompaction)
 			(&nemesis{cluster: c}).inject(fault{kind: faultKillAll, node: 1}, b.rng)
+			if !c.converge("the restart") {
+				return false
+			}
 		}
 		c.bucket.SetFaults(buckettest.Faults{})
 		if b.rng.IntN(4) > 0 { // the cluster is lost while it catches up

@@ -172,11 +172,15 @@ func Do[M Machine, R any](r *Runtime[M], partition int32, op func(m M, tx *Tx, p
 	return p
 }
 
-// DoAll queues a read on the machine of each partition that this node leads.
-func DoAll[M Machine, R any](r *Runtime[M], read func(m M) R) []*Promise[R] {
-	var all []*Promise[R]
+// Read queues an operation that only reads the machine of a partition.
+func Read[M Machine, R any](r *Runtime[M], partition int32, read func(m M) R) *Promise[R] {
+	return Do(r, partition, func(m M, tx *Tx, p *Promise[R]) { Answer(tx, p, read(m)) })
+}
+
+// DoAll calls Read for each partition that this node leads.
+func DoAll[M Machine, R any](r *Runtime[M], read func(m M) R) (all []*Promise[R]) {
 	for _, partition := range r.Led() {
-		all = append(all, Do(r, partition, func(m M, tx *Tx, p *Promise[R]) { Answer(tx, p, read(m)) }))
+		all = append(all, Read(r, partition, read))
 	}
 	return all
 }
@@ -261,14 +265,17 @@ func (p *Promise[R]) Resolve(value R) {
 
 // Answer sets the answer of an operation. The answer is delivered once all records that the
 // operation read or wrote are committed, and becomes an error if they are not.
-func Answer[R any](tx *Tx, p *Promise[R], value R) {
-	tx.answers = append(tx.answers, answer[R]{p, value, nil})
+func Answer[R any](tx *Tx, p *Promise[R], value R) { Reply(tx, p, value, nil) }
+
+// Reply is Refuse if err is not nil, and otherwise Answer.
+func Reply[R any](tx *Tx, p *Promise[R], value R, err error) {
+	tx.answers = append(tx.answers, answer[R]{p, value, err})
 }
 
 // Refuse is Answer with an error.
 func Refuse[R any](tx *Tx, p *Promise[R], err error) {
 	var none R
-	tx.answers = append(tx.answers, answer[R]{p, none, err})
+	Reply(tx, p, none, err)
 }
 
 // settler is an answer that waits for a commit.

@@ -170,15 +170,6 @@ func (a epochAssignment) all(yield func(kafka.TopicPartition, int32) bool) {
 	}
 }
 
-// len returns the number of partitions.
-func (a epochAssignment) len() int {
-	n := 0
-	for i := range a {
-		n += len(a[i].partitions)
-	}
-	return n
-}
-
 // partitions returns the assignment without the epochs.
 func (a epochAssignment) partitions() assign.Assignment {
 	out := make(assign.Assignment, 0, len(a))
@@ -236,33 +227,27 @@ func (a epochAssignment) add(tp kafka.TopicPartition, epoch int32) epochAssignme
 
 // union returns the partitions of a and b. A partition that is in both keeps its epoch from a.
 func (a epochAssignment) union(b epochAssignment) epochAssignment {
-	var out epochAssignment
-	for len(a) > 0 || len(b) > 0 {
-		switch {
-		case len(b) == 0 || len(a) > 0 && assign.Compare(a[0].topic, b[0].topic) < 0:
-			out, a = append(out, a[0]), a[1:]
-		case len(a) == 0 || assign.Compare(a[0].topic, b[0].topic) > 0:
-			out, b = append(out, b[0]), b[1:]
-		default:
-			out, a, b = append(out, unionTopic(a[0], b[0])), a[1:], b[1:]
-		}
+	if len(b) == 0 {
+		return a
 	}
-	return out
+	return slices.Concat(a, b).sorted()
 }
 
-func unionTopic(a, b epochTopic) epochTopic {
-	t := epochTopic{topic: a.topic}
-	for i, j := 0, 0; i < len(a.partitions) || j < len(b.partitions); {
-		switch {
-		case j == len(b.partitions) || i < len(a.partitions) && a.partitions[i] < b.partitions[j]:
-			t.partitions, t.epochs, i = append(t.partitions, a.partitions[i]), append(t.epochs, a.epochs[i]), i+1
-		case i == len(a.partitions) || a.partitions[i] > b.partitions[j]:
-			t.partitions, t.epochs, j = append(t.partitions, b.partitions[j]), append(t.epochs, b.epochs[j]), j+1
-		default:
-			t.partitions, t.epochs, i, j = append(t.partitions, a.partitions[i]), append(t.epochs, a.epochs[i]), i+1, j+1
-		}
+// sorted returns the partitions in ascending order, each with the first of its epochs.
+func (a epochAssignment) sorted() (out epochAssignment) {
+	type entry struct {
+		tp    kafka.TopicPartition
+		epoch int32
 	}
-	return t
+	var entries []entry
+	for tp, epoch := range a.all {
+		entries = append(entries, entry{tp, epoch})
+	}
+	slices.SortStableFunc(entries, func(x, y entry) int { return x.tp.Compare(y.tp) })
+	for _, e := range slices.CompactFunc(entries, func(x, y entry) bool { return x.tp == y.tp }) {
+		out = out.add(e.tp, e.epoch)
+	}
+	return out
 }
 
 // normalized returns an assignment from a client or the log in ascending order, without duplicates

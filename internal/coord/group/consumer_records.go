@@ -301,27 +301,12 @@ func (f *fields) epochAssignment(epoch int32) epochAssignment {
 				t.epochs = content.ints()
 			}
 		})
+		if len(t.epochs) != len(t.partitions) {
+			t.epochs = slices.Repeat([]int32{epoch}, len(t.partitions))
+		}
 		out = append(out, t)
 	})
-	plain := make(assign.Assignment, 0, len(out))
-	epochs := map[kafka.TopicPartition]int32{}
-	for _, t := range out {
-		plain = append(plain, assign.TopicPartitions{Topic: t.topic, Partitions: t.partitions})
-		for i, p := range t.partitions {
-			if len(t.epochs) == len(t.partitions) {
-				epochs[kafka.TopicPartition{Topic: t.topic, Partition: p}] = t.epochs[i]
-			}
-		}
-	}
-	h := assignedIn(epoch, normalized(plain))
-	for i := range h {
-		for j, p := range h[i].partitions {
-			if e, ok := epochs[kafka.TopicPartition{Topic: h[i].topic, Partition: p}]; ok {
-				h[i].epochs[j] = e
-			}
-		}
-	}
-	return h
+	return out.sorted()
 }
 
 func (m *Machine) replayMark(value []byte) error {

@@ -159,54 +159,67 @@ func (m *Machine) dropOffsets(tx *coordinator.Tx, group string, drop func(topic 
 	return len(removed)
 }
 
-// groupsWith returns the groups whose offsets satisfy want, sorted.
-func (m *Machine) groupsWith(want func(*groupOffsets) bool) []string {
-	var groups []string
-	for id, o := range m.offsets {
-		if want(o) {
-			groups = append(groups, id)
-		}
-	}
-	slices.Sort(groups)
-	return groups
-}
-
-// TopicDeleted removes the offsets of a deleted topic.
+// TopicDeleted removes the offsets and share states of a deleted topic.
 func (m *Machine) TopicDeleted(tx *coordinator.Tx, name string, id kafka.TopicID) {
-	m.dropShares(tx, coordinator.TimerKey{Kind: "deleted-shares", A: id.String()}, func(of kafka.TopicID) bool { return of == id })
-	m.dropEverywhere(tx, coordinator.TimerKey{Kind: "topic-deleted", A: name, B: id.String()},
-		func(o *groupOffsets) bool {
-			return slices.ContainsFunc(o.topic(name), func(c committed) bool { return c.isOf(id) })
-		},
-		func(topic string, c *committed) bool { return topic == name && c.isOf(id) })
+	m.dropTopics(tx, coordinator.TimerKey{Kind: "topic-deleted", A: name, B: id.String()},
+		func(o *groupOffsets) bool { return o.topic(name) != nil },
+		func(topic string, c *committed) bool { return topic == name && c.isOf(id) },
+		func(of kafka.TopicID) bool { return of == id })
 }
 
 func (c *committed) isOf(topic kafka.TopicID) bool { return c.topicID.IsZero() || c.topicID == topic }
 
-// DropDeleted removes the offsets of topics that were deleted while the groups had no coordinator.
+// DropDeleted is TopicDeleted for the topics that were deleted while the groups had no coordinator.
 func (m *Machine) DropDeleted(tx *coordinator.Tx, exists func(kafka.TopicID) bool) {
-	m.dropShares(tx, coordinator.TimerKey{Kind: "deleted-shares"}, func(id kafka.TopicID) bool { return !exists(id) })
-	removed := func(_ string, c *committed) bool { return !c.topicID.IsZero() && !exists(c.topicID) }
-	m.dropEverywhere(tx, coordinator.TimerKey{Kind: "deleted-topics"}, func(o *groupOffsets) bool {
-		for topic, c := range o.all() {
-			if removed(topic, c) {
-				return true
-			}
-		}
-		return false
-	}, removed)
+	deleted := func(id kafka.TopicID) bool { return !id.IsZero() && !exists(id) }
+	m.dropTopics(tx, coordinator.TimerKey{Kind: "deleted-topics"},
+		func(o *groupOffsets) bool {
+			return slices.ContainsFunc(o.topics, func(t topicOffsets) bool {
+				return slices.ContainsFunc(t.partitions, func(c committed) bool { return deleted(c.topicID) })
+			})
+		},
+		func(_ string, c *committed) bool { return deleted(c.topicID) }, deleted)
 }
 
-// dropEverywhere removes offsets of all groups. After stepRecords records, a follow-up operation
+// dropTopics removes the share states of deleted topics, and the offsets for which drop is true. It
+// looks only at the groups whose offsets are affected, and at share groups.
+func (m *Machine) dropTopics(tx *coordinator.Tx, key coordinator.TimerKey,
+	affected func(*groupOffsets) bool, drop func(topic string, c *committed) bool, deleted func(kafka.TopicID) bool,
+) {
+	var ids []string
+	for id, o := range m.offsets { // in any order
+		if affected(o) {
+			ids = append(ids, id)
+		}
+	}
+	for id, g := range m.groups { // in any order
+		if g, ok := g.(*shareGroup); ok && slices.ContainsFunc(g.states.Topics(), deleted) {
+			ids = append(ids, id)
+		}
+	}
+	inSteps(tx, key, sortedSet(ids), func(*coordinator.Tx) {}, func(tx *coordinator.Tx, id string) {
+		m.deleteOffsets(tx, id, drop)
+		if g, ok := m.groups[id].(*shareGroup); ok {
+			for _, topic := range g.states.Topics() {
+				if deleted(topic) {
+					g.states.DropTopic(tx, topic)
+				}
+			}
+		}
+	})
+}
+
+// inSteps visits groups, and then calls done. After stepRecords records, a follow-up operation
 // continues the work.
-func (m *Machine) dropEverywhere(tx *coordinator.Tx, key coordinator.TimerKey, has func(*groupOffsets) bool, drop func(topic string, c *committed) bool) {
-	for _, group := range m.groupsWith(has) {
+func inSteps(tx *coordinator.Tx, key coordinator.TimerKey, ids []string, done func(*coordinator.Tx), visit func(*coordinator.Tx, string)) {
+	for i, id := range ids {
 		if tx.Appended() >= stepRecords {
-			tx.After(key, 0, func(tx *coordinator.Tx) { m.dropEverywhere(tx, key, has, drop) })
+			tx.After(key, 0, func(tx *coordinator.Tx) { inSteps(tx, key, ids[i:], done, visit) })
 			return
 		}
-		m.deleteOffsets(tx, group, drop)
+		visit(tx, id)
 	}
+	done(tx)
 }
 
 // DeleteOffsets removes committed offsets, except those of topics that the group subscribes to. It
@@ -361,25 +374,9 @@ func (m *Machine) scheduleExpiry(tx *coordinator.Tx) {
 	if every := m.limits().OffsetsRetentionCheck; every > 0 {
 		tx.After(expiryKey, every, func(tx *coordinator.Tx) {
 			m.expireProducers(tx.Millis())
-			m.expire(tx, "")
+			inSteps(tx, expiryKey, m.groupIDs(), m.scheduleExpiry, m.expireGroup)
 		})
 	}
-}
-
-// expire checks the groups whose IDs sort after the given ID. After stepRecords records, a
-// follow-up operation continues the work.
-func (m *Machine) expire(tx *coordinator.Tx, after string) {
-	for _, id := range m.groupIDs() {
-		if id <= after && after != "" {
-			continue
-		}
-		m.expireGroup(tx, id)
-		if tx.Appended() >= stepRecords {
-			tx.After(expiryKey, 0, func(tx *coordinator.Tx) { m.expire(tx, id) })
-			return
-		}
-	}
-	m.scheduleExpiry(tx)
 }
 
 func (m *Machine) expireGroup(tx *coordinator.Tx, id string) {

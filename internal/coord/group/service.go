@@ -268,17 +268,17 @@ func (s *Service) bounds() *bounds {
 // answering queues an operation that returns its result at once, instead of keeping the promise.
 func answering[R any](s *Service, group string, op func(m *Machine, tx *coordinator.Tx) (R, error)) *coordinator.Promise[R] {
 	return coordinator.DoFor(s.placement, group, func(m *Machine, tx *coordinator.Tx, p *coordinator.Promise[R]) {
-		if v, err := op(m, tx); err != nil {
-			coordinator.Refuse(tx, p, err)
-		} else {
-			coordinator.Answer(tx, p, v)
-		}
+		v, err := op(m, tx)
+		coordinator.Reply(tx, p, v, err)
 	})
 }
 
-// reading queues an operation that only reads a shard.
-func reading[R any](s *Service, shard int32, read func(*Machine) R) *coordinator.Promise[R] {
-	return coordinator.Do(s.runtime, shard, func(m *Machine, tx *coordinator.Tx, p *coordinator.Promise[R]) { coordinator.Answer(tx, p, read(m)) })
+// named is answering for the requests in which an empty group ID is invalid.
+func named[R any](s *Service, group string, op func(m *Machine, tx *coordinator.Tx) (R, error)) *coordinator.Promise[R] {
+	if group == "" {
+		return coordinator.Failed[R](kafka.ErrInvalidGroupID)
+	}
+	return answering(s, group, op)
 }
 
 // Join queues a JoinGroup. The request's frame may be reused once Join returns.
@@ -303,18 +303,12 @@ func (s *Service) Sync(r *SyncRequest) *SyncPromise {
 
 // Heartbeat queues a Heartbeat.
 func (s *Service) Heartbeat(r *kmsg.HeartbeatRequest) *coordinator.Promise[struct{}] {
-	if r.Group == "" {
-		return coordinator.Failed[struct{}](kafka.ErrInvalidGroupID)
-	}
-	return answering(s, r.Group, func(m *Machine, tx *coordinator.Tx) (struct{}, error) { return struct{}{}, m.Heartbeat(tx, r) })
+	return named(s, r.Group, func(m *Machine, tx *coordinator.Tx) (struct{}, error) { return struct{}{}, m.Heartbeat(tx, r) })
 }
 
 // Leave queues a LeaveGroup.
 func (s *Service) Leave(r *kmsg.LeaveGroupRequest) *coordinator.Promise[[]kmsg.LeaveGroupResponseMember] {
-	if r.Group == "" {
-		return coordinator.Failed[[]kmsg.LeaveGroupResponseMember](kafka.ErrInvalidGroupID)
-	}
-	return answering(s, r.Group, func(m *Machine, tx *coordinator.Tx) ([]kmsg.LeaveGroupResponseMember, error) { return m.Leave(tx, r) })
+	return named(s, r.Group, func(m *Machine, tx *coordinator.Tx) ([]kmsg.LeaveGroupResponseMember, error) { return m.Leave(tx, r) })
 }
 
 // ConsumerHeartbeat queues a ConsumerGroupHeartbeat.
@@ -343,10 +337,7 @@ func (s *Service) Fetch(group string, memberID *string, memberEpoch int32, topic
 
 // DeleteOffsets queues an OffsetDelete.
 func (s *Service) DeleteOffsets(group string, topics []FetchTopic) *coordinator.Promise[[][]int16] {
-	if group == "" {
-		return coordinator.Failed[[][]int16](kafka.ErrInvalidGroupID)
-	}
-	return answering(s, group, func(m *Machine, tx *coordinator.Tx) ([][]int16, error) { return m.DeleteOffsets(tx, group, topics) })
+	return named(s, group, func(m *Machine, tx *coordinator.Tx) ([][]int16, error) { return m.DeleteOffsets(tx, group, topics) })
 }
 
 // Describe queues a description of one group.

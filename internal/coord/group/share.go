@@ -203,10 +203,7 @@ func (m *Machine) ShareDescribe(id string) (kmsg.ShareGroupDescribeResponseGroup
 
 // ShareDescribe queues a description of one share group.
 func (s *Service) ShareDescribe(group string) *coordinator.Promise[kmsg.ShareGroupDescribeResponseGroup] {
-	if group == "" {
-		return coordinator.Failed[kmsg.ShareGroupDescribeResponseGroup](kafka.ErrInvalidGroupID)
-	}
-	return answering(s, group, func(m *Machine, _ *coordinator.Tx) (kmsg.ShareGroupDescribeResponseGroup, error) {
+	return named(s, group, func(m *Machine, _ *coordinator.Tx) (kmsg.ShareGroupDescribeResponseGroup, error) {
 		return m.ShareDescribe(group)
 	})
 }

@@ -147,13 +147,7 @@ func (mb *shareMember) withHelps(topics Topics) assign.Assignment {
 	if len(mb.helps) == 0 {
 		return mb.target
 	}
-	all := slices.Collect(maps.Keys(mb.helps))
-	for _, t := range mb.target {
-		for _, p := range t.Partitions {
-			all = append(all, kafka.TopicPartition{Topic: t.Topic, Partition: p})
-		}
-	}
-	return assign.Of(all)
+	return normalized(slices.Concat(mb.target, assign.Of(slices.Collect(maps.Keys(mb.helps)))))
 }
 
 // OnSurvey sets the function that asks the leaders of a share group's partitions. Without one,

@@ -3,7 +3,6 @@ package group
 import (
 	"bytes"
 	"context"
-	"maps"
 	"slices"
 	"time"
 
@@ -125,26 +124,6 @@ func (s *Service) CopyShares(r *ShareCopy) *coordinator.Promise[NotCopied] {
 	return listing(s, r.Group, func(m *Machine, tx *coordinator.Tx) (NotCopied, error) { return m.CopyShares(tx, r) })
 }
 
-// dropShares removes the states of deleted topics from all share groups. After stepRecords records,
-// a follow-up operation continues the work.
-func (m *Machine) dropShares(tx *coordinator.Tx, key coordinator.TimerKey, deleted func(kafka.TopicID) bool) {
-	for _, group := range slices.Sorted(maps.Keys(m.groups)) {
-		g, ok := m.groups[group].(*shareGroup)
-		if !ok {
-			continue
-		}
-		if tx.Appended() >= stepRecords {
-			tx.After(key, 0, func(tx *coordinator.Tx) { m.dropShares(tx, key, deleted) })
-			return
-		}
-		for _, id := range g.states.Topics() {
-			if deleted(id) {
-				g.states.DropTopic(tx, id)
-			}
-		}
-	}
-}
-
 // holds reports whether retention by time waits for the group.
 func (g *shareGroup) holds(l ShareLimits) bool {
 	return l.Hold == config.HoldAlways || l.Hold == config.HoldIfNew && g.holdsByDefault
@@ -169,7 +148,7 @@ func (m *Machine) shareStarts(tp kafka.TopicPartition) (all []share.Progress) {
 
 // ShareStarts implements sharestore.Coordinator.
 func (s *Service) ShareStarts(ctx context.Context, shard int32, tp kafka.TopicPartition) ([]share.Progress, error) {
-	return reading(s, shard, func(m *Machine) []share.Progress { return m.shareStarts(tp) }).Wait(ctx)
+	return coordinator.Read(s.runtime, shard, func(m *Machine) []share.Progress { return m.shareStarts(tp) }).Wait(ctx)
 }
 
 // sharedTopics returns the topics of all share groups, sorted.
@@ -188,16 +167,12 @@ func (m *Machine) sharedTopics() (ids []kafka.TopicID) {
 func listing[R any](s *Service, group string, op func(*Machine, *coordinator.Tx) (R, error)) *coordinator.Promise[R] {
 	return coordinator.DoFor(s.placement, group, func(m *Machine, tx *coordinator.Tx, p *coordinator.Promise[R]) {
 		result, err := op(m, tx)
-		if err != nil {
-			coordinator.Refuse(tx, p, err)
-			return
-		}
 		var ids []kafka.TopicID
-		if g, ok := m.groups[group].(*shareGroup); ok {
+		if g, ok := m.groups[group].(*shareGroup); ok && err == nil {
 			ids = s.shares.Unlisted(m.shard, g.states.Topics())
 		}
 		if len(ids) == 0 {
-			coordinator.Answer(tx, p, result)
+			coordinator.Reply(tx, p, result, err)
 			return
 		}
 		committed, shard := coordinator.NewPromise[R](), m.shard
@@ -228,7 +203,7 @@ func (s *Service) listAll(shard int32) {
 	s.running.Go(func(ctx context.Context) {
 		for s.opts.Store.Image().Level() >= metadata.QueuesLevel && slices.Contains(s.runtime.Led(), shard) {
 			s.runtime.WaitServing(ctx, shard)
-			ids, err := reading(s, shard, (*Machine).sharedTopics).Wait(ctx)
+			ids, err := coordinator.Read(s.runtime, shard, (*Machine).sharedTopics).Wait(ctx)
 			if err == nil && s.shares.List(ctx, shard, ids) == nil || !clock.Sleep(ctx, s.opts.Clock, listRetry) {
 				return
 			}
@@ -328,10 +303,7 @@ func (s *Service) AlterShareOffsets(group string, topics []AlterShareTopic) *coo
 
 // DeleteShareOffsets queues a DeleteShareGroupOffsets.
 func (s *Service) DeleteShareOffsets(group string, topics []string) *coordinator.Promise[[]DeletedShareTopic] {
-	if group == "" {
-		return coordinator.Failed[[]DeletedShareTopic](kafka.ErrInvalidGroupID)
-	}
-	return answering(s, group, func(m *Machine, tx *coordinator.Tx) ([]DeletedShareTopic, error) {
+	return named(s, group, func(m *Machine, tx *coordinator.Tx) ([]DeletedShareTopic, error) {
 		return m.DeleteShareOffsets(tx, group, topics)
 	})
 }

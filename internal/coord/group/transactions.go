@@ -284,11 +284,7 @@ func (s *Service) TxnCommit(ctx context.Context, r *TxnCommit, agree func(ctx co
 // EndTransaction ends a producer's transaction in a partition of __consumer_offsets.
 func (s *Service) EndTransaction(partition int32, p kafka.Producer, end record.EndTransaction, v2 bool) (wait func(context.Context) error) {
 	done := coordinator.Do(s.runtime, partition, func(m *Machine, tx *coordinator.Tx, done *coordinator.Promise[struct{}]) {
-		if err := m.EndTransaction(tx, p, end, v2); err != nil {
-			coordinator.Refuse(tx, done, err)
-			return
-		}
-		coordinator.Answer(tx, done, struct{}{})
+		coordinator.Reply(tx, done, struct{}{}, m.EndTransaction(tx, p, end, v2))
 	})
 	return func(ctx context.Context) error {
 		_, err := done.Wait(ctx)
@@ -394,11 +390,8 @@ func (s *Service) OffsetsWithin(ctx context.Context, set record.Decisions) (all 
 		groups    []View
 	}
 	shards, err := coordinator.DoLed(ctx, s.placement, func(m *Machine, tx *coordinator.Tx, p *coordinator.Promise[shard]) {
-		if groups, err := m.OffsetsWithin(set); err != nil {
-			coordinator.Refuse(tx, p, err)
-		} else {
-			coordinator.Answer(tx, p, shard{tx.Partition, groups})
-		}
+		groups, err := m.OffsetsWithin(set)
+		coordinator.Reply(tx, p, shard{tx.Partition, groups}, err)
 	})
 	for _, one := range shards {
 		all, partitions = append(all, one.groups...), append(partitions, one.partition)

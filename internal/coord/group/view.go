@@ -207,24 +207,17 @@ func assignedPartitions(assignment []byte) map[string][]int32 {
 // View returns the state of a group; ok is false if the group does not exist. View fails if this
 // node does not coordinate the group.
 func (s *Service) View(ctx context.Context, group string) (v View, ok bool, err error) {
-	p := coordinator.DoFor(s.placement, group, func(m *Machine, tx *coordinator.Tx, p *coordinator.Promise[*View]) {
-		var answer *View
-		if v, ok := m.View(group, tx.Now); ok {
-			answer = &v
-		}
-		coordinator.Answer(tx, p, answer)
-	})
-	answer, err := p.Wait(ctx)
-	if err != nil || answer == nil {
-		return View{}, false, err
-	}
-	return *answer, true, nil
+	v, err = answering(s, group, func(m *Machine, tx *coordinator.Tx) (View, error) {
+		v, _ := m.View(group, tx.Now)
+		return v, nil
+	}).Wait(ctx)
+	return v, v.Type != "", err
 }
 
 // Views returns the groups that this node coordinates, omitting the groups of partitions that move
 // during the call.
 func (s *Service) Views(ctx context.Context) []View {
-	all, _ := s.LoadedViews(ctx)
+	all, _ := s.ShardViews(ctx)
 	return all
 }
 
@@ -244,7 +237,7 @@ func (s *Service) ShardViews(ctx context.Context) (all []View, responded map[int
 	led := s.runtime.Led()
 	promises := make([]*coordinator.Promise[[]View], len(led))
 	for i, partition := range led {
-		promises[i] = reading(s, partition, (*Machine).Views)
+		promises[i] = coordinator.Read(s.runtime, partition, (*Machine).Views)
 	}
 	responded = map[int32]bool{}
 	for i, p := range promises {
@@ -304,7 +297,7 @@ func partitionNames(h epochAssignment, topics Topics) string {
 	var names []string
 	for tp := range h.all {
 		if len(names) == namesMax {
-			return fmt.Sprintf("%s and %d more partitions", strings.Join(names, ", "), h.len()-namesMax)
+			return fmt.Sprintf("%s and %d more partitions", strings.Join(names, ", "), h.partitions().Len()-namesMax)
 		}
 		names = append(names, fmt.Sprintf("%s-%d", topicName(topics, tp.Topic), tp.Partition))
 	}

@@ -206,11 +206,7 @@ func (m *Machine) End(tx *coordinator.Tx, r *End, p *coordinator.Promise[kafka.P
 		return
 	}
 	next, err := m.decide(tx, t, r.Commit, r.Version)
-	if err != nil {
-		coordinator.Refuse(tx, p, err)
-		return
-	}
-	coordinator.Answer(tx, p, next)
+	coordinator.Reply(tx, p, next, err)
 }
 
 // checkEnd reports whether the request repeats the request that ended the last transaction, or

@@ -113,10 +113,6 @@ func (s *Service) Coordinator(ctx context.Context, id string) (kafka.BrokerID, e
 // NoLeader.
 func (s *Service) LeaderOf(id string) kafka.BrokerID { return s.placement.Leader(id) }
 
-func do[R any](s *Service, id string, op func(m *Machine, tx *coordinator.Tx, p *coordinator.Promise[R])) *coordinator.Promise[R] {
-	return coordinator.DoFor(s.placement, id, op)
-}
-
 // CheckTimeout returns an error unless transactions may have a timeout.
 func (s *Service) CheckTimeout(millis int32) error {
 	if longest := s.opts.Config.Load().Transactions.MaxTimeout; millis <= 0 || time.Duration(millis)*time.Millisecond > longest {
@@ -135,17 +131,17 @@ func (s *Service) Init(ctx context.Context, r *Init) (kafka.Producer, error) {
 	if err := s.opts.IDs.Reserve(ctx); err != nil {
 		return kafka.Producer{}, err
 	}
-	return do(s, r.ID, func(m *Machine, tx *coordinator.Tx, p *coordinator.Promise[kafka.Producer]) { m.Init(tx, r, p) }).Wait(ctx)
+	return coordinator.DoFor(s.placement, r.ID, func(m *Machine, tx *coordinator.Tx, p *coordinator.Promise[kafka.Producer]) { m.Init(tx, r, p) }).Wait(ctx)
 }
 
 // End queues an EndTxn.
 func (s *Service) End(r *End) *coordinator.Promise[kafka.Producer] {
-	return do(s, r.ID, func(m *Machine, tx *coordinator.Tx, p *coordinator.Promise[kafka.Producer]) { m.End(tx, r, p) })
+	return coordinator.DoFor(s.placement, r.ID, func(m *Machine, tx *coordinator.Tx, p *coordinator.Promise[kafka.Producer]) { m.End(tx, r, p) })
 }
 
 // Add queues an AddPartitionsToTxn for a transaction that this node coordinates.
 func (s *Service) Add(r *Add) *coordinator.Promise[struct{}] {
-	return do(s, r.ID, func(m *Machine, tx *coordinator.Tx, p *coordinator.Promise[struct{}]) { m.Add(tx, r, p) })
+	return coordinator.DoFor(s.placement, r.ID, func(m *Machine, tx *coordinator.Tx, p *coordinator.Promise[struct{}]) { m.Add(tx, r, p) })
 }
 
 // AddAnywhere runs Add on the node that coordinates the transaction. It blocks.
@@ -167,12 +163,9 @@ func (s *Service) AddAnywhere(ctx context.Context, r *Add) error {
 
 // Describe queues a description of a transactional ID.
 func (s *Service) Describe(id string) *coordinator.Promise[Description] {
-	return do(s, id, func(m *Machine, tx *coordinator.Tx, p *coordinator.Promise[Description]) {
-		if d, err := m.Describe(id); err != nil {
-			coordinator.Refuse(tx, p, err)
-		} else {
-			coordinator.Answer(tx, p, d)
-		}
+	return coordinator.DoFor(s.placement, id, func(m *Machine, tx *coordinator.Tx, p *coordinator.Promise[Description]) {
+		d, err := m.Describe(id)
+		coordinator.Reply(tx, p, d, err)
 	})
 }
 

@@ -166,7 +166,7 @@ func TestQueueRetry(t *testing.T) {
 		runSteps(t, addr, []step{
 			{args: "queue dead workers", want: "jobs/0@1  1           disabled  rejected by a member"},
 			{args: "queue dead workers -n 1", want: "there are more"},
-			{args: "queue retry workers --skip 0@1,0@2", code: 1, want: "--skip 0@2: no letter of the group waits there"},
+			{args: "queue retry workers --skip 0@1,0@2", code: 1, want: "--skip 0@2 matches no pending dead letter"},
 			{args: "queue retry workers --skip 5@0", code: 1, want: "nothing was sent"},
 			{args: "queue retry workers --dry-run", want: "letter 0@1 of jobs/0@2\nwould send 2 records"},
 			{args: "queue retry workers", want: "sent 2 records back, skipped 0; other readers"},

@@ -49,8 +49,8 @@ func (l *letter) source() string {
 	return fmt.Sprintf("%s/%d@%d", output.Printable(l.Topic), l.Partition, l.Offset)
 }
 
-// retryID is the group of the position, and the transactional ID. It begins with the group's name,
-// so that rights for that prefix cover it.
+// retryID names the consumer group that stores the position, and is also the transactional ID. It
+// begins with the share group's name, so that an ACL for that prefix covers it.
 func (q *letters) retryID() string { return q.group + ".chronik-retry" }
 
 func (q *letters) findRanges(ctx context.Context) error {
@@ -111,7 +111,7 @@ func (q *letters) from(at position) (rest []fetch.Stretch) {
 }
 
 // each visits the group's letters from a position on, but only the first letter of each record. To
-// know those, it also reads all partitions up to the position.
+// recognize repeated letters, it also reads the letters before the position.
 func (q *letters) each(ctx context.Context, from position, visit func(*letter) error) error {
 	var before []fetch.Stretch
 	after, waiting := q.from(from), false
@@ -195,9 +195,9 @@ func (q *letters) read(ctx context.Context, c *fetch.Cursor) (records []*kgo.Rec
 
 type digest [16]byte
 
-// seen recognizes letters that were written twice. The position of a record is not enough: a log
-// that has lost its end uses offsets again. It maps what a letter says to the digest of its copy,
-// which is zero without one.
+// seen recognizes letters that were written twice. The offset of the original record does not
+// identify it, because a truncated log uses offsets again. The key is a digest of the letter's
+// headers, and the value a digest of the copied record, or zero without a copy.
 type seen map[digest]digest
 
 // add reports whether the letter is new.

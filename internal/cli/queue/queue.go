@@ -34,14 +34,14 @@ func Command() *cobra.Command {
   chronik queue retry workers`,
 	}
 	f := &flags{Flags: connect.AddFlags(cmd)}
-	cmd.PersistentFlags().StringVar(&f.topic, "dead-letter-topic", "", "read this `TOPIC`, not the group's current dead-letter topic")
+	cmd.PersistentFlags().StringVar(&f.topic, "dead-letter-topic", "", "read this `TOPIC` instead of the group's dead-letter topic")
 	cmd.AddCommand(newDead(f), newRetry(f))
 	connect.CompleteArguments(cmd, f.CompleteGroups(), "dead", "retry")
 	return cmd
 }
 
-// withLetters calls use with the dead letters that a group has now. The context has no deadline:
-// --timeout limits a time without progress.
+// withLetters calls use with a reader of the group's current dead letters. The context has no
+// deadline, because --timeout applies to each step, not to the whole command.
 func (f *flags) withLetters(cmd *cobra.Command, name string, use func(context.Context, *letters) error) error {
 	return f.WithClient(cmd, func(ctx context.Context, client *kgo.Client) error {
 		q := &letters{client: client, timeout: f.Timeout, group: name, topic: f.topic,
@@ -80,8 +80,8 @@ func newDead(f *flags) *cobra.Command {
 		Short: "List a group's dead letters with their causes",
 		Long: `Dead lists a share group's dead letters that 'chronik queue retry' has not yet
 sent or skipped. LETTER is the partition and offset in the dead-letter topic.
-COPY is full if the letter has the record's key, value and headers, or says why
-it does not.`,
+COPY is "full" if the letter has the record's key, value and headers. Any other
+value is the reason why they are missing.`,
 		Example: `  chronik queue dead workers
   chronik queue dead workers --all -n 0 --json`,
 		Args: cobra.ExactArgs(1),

@@ -20,9 +20,9 @@ import (
 )
 
 const (
-	// A transaction is full with one of these.
+	// A transaction is committed when it reaches either limit.
 	transactionRecords, transactionBytes = 1000, 8 << 20
-	// recordBytesMax leaves the limit of a single record to its topic.
+	// recordBytesMax is so high that only the topic limits the size of a record.
 	recordBytesMax = 96 << 20
 	// transactionTimeout is the default of the client.
 	transactionTimeout = 40 * time.Second
@@ -52,9 +52,9 @@ Each record is appended to the partition that it came from, with its key, value
 and headers and a new timestamp. If a letter has no copy, the record is read
 from its topic. Letters that arrive meanwhile are left for the next run.
 
-Each record is committed once, also if retry is repeated, is killed, or runs
-twice at the same time. That, or a refused record, can leave an aborted
-transaction, whose records a group gets as well unless it has
+Each record is committed once, even if retry is repeated, is killed, or runs
+twice at the same time. A killed or failed retry can leave an aborted
+transaction. A group also gets those aborted records, unless it has
 share.isolation.level=read_committed.
 
 Retry stops at a letter that it cannot send, and names it. The position is kept
@@ -74,9 +74,9 @@ in the consumer group GROUP.chronik-retry, which is also the transactional ID.`,
 		},
 	}
 	set := r.cmd.Flags()
-	set.BoolVar(&r.dryRun, "dry-run", false, "list the records, have their topics check them, and send nothing")
-	set.BoolVar(&r.skipMissing, "skip-missing", false, "name and pass over letters whose record or topic is gone")
-	set.StringSliceVar(&r.skip, "skip", nil, "pass over these letters for good, `PARTITION@OFFSET,...`")
+	set.BoolVar(&r.dryRun, "dry-run", false, "list the records and check that their topics accept them; send nothing")
+	set.BoolVar(&r.skipMissing, "skip-missing", false, "skip and list the letters whose record or topic no longer exists")
+	set.StringSliceVar(&r.skip, "skip", nil, "skip these letters permanently, `PARTITION@OFFSET,...`")
 	return r.cmd
 }
 
@@ -111,8 +111,8 @@ func (r *retry) run(ctx context.Context, q *letters) error {
 	return errors.Join(err, output.Println(r.cmd, text))
 }
 
-// checkSkips refuses a place of --skip without a letter that waits: the retry would send the letter
-// that was meant.
+// checkSkips refuses a value of --skip that matches no pending letter. After such a typo, the retry
+// would send the letter that the user wanted to skip.
 func (r *retry) checkSkips(ctx context.Context, q *letters) error {
 	if len(r.skip) == 0 {
 		return nil
@@ -134,8 +134,8 @@ func (r *retry) checkSkips(ctx context.Context, q *letters) error {
 		return nil
 	}
 	if err == nil && waiting {
-		return fmt.Errorf("--skip %s: no letter of the group waits there, so nothing was sent; "+
-			"leave it out if an earlier retry has passed it, or take the column LETTER of `chronik queue dead %s`, not RECORD",
+		return fmt.Errorf("--skip %s matches no pending dead letter; nothing was sent. "+
+			"Use a value from the LETTER column of `chronik queue dead %s`",
 			unmatched[0], shell.Word(q.group))
 	}
 	return err
@@ -185,7 +185,7 @@ func (r *retry) attempt(ctx context.Context, s *sources) error {
 	return t.finish(ctx)
 }
 
-// transfer has what an attempt has not committed yet.
+// transfer collects the records and the position of an attempt's next transaction.
 type transfer struct {
 	*retry
 	sources *sources
@@ -212,7 +212,7 @@ func (t *transfer) add(ctx context.Context, l *letter) error {
 		t.omit(l, fmt.Sprintf("%s, which %v", name, err))
 		return nil
 	case errors.Is(err, errMissing):
-		return fmt.Errorf("%s %w\n--skip %s passes over this letter, --skip-missing over all such letters", name, err, l.place())
+		return fmt.Errorf("%s %w\nSkip this letter with --skip %s, or all such letters with --skip-missing", name, err, l.place())
 	case errors.Is(err, errUnread):
 		return fmt.Errorf("%s %w\nLet a member fetch from the topic, and retry; if the letter is not wanted, use --skip %s", name, err, l.place())
 	case err != nil:
@@ -240,7 +240,7 @@ func (t *transfer) add(ctx context.Context, l *letter) error {
 }
 
 func refusalOf(l *letter, name string, err error) error {
-	return fmt.Errorf("the topic refuses %s: %w\nChange the topic's configuration, or pass over the letter with --skip %s", name, err, l.place())
+	return fmt.Errorf("the topic refuses %s: %w\nChange the topic's configuration, or skip the letter with --skip %s", name, err, l.place())
 }
 
 func (t *transfer) omit(l *letter, text string) {

@@ -27,7 +27,7 @@ import (
 var (
 	// errMissing marks a letter whose record or topic is known to be gone.
 	errMissing = errors.New("cannot be sent")
-	// errUnread marks a letter for a topic that the group may read later.
+	// errUnread marks a letter for a topic that the group does not read now, but may read later.
 	errUnread = errors.New("is held back")
 )
 
@@ -35,7 +35,7 @@ var (
 type sources struct {
 	*letters
 	// topics are those that the group reads. Whoever may write to the dead-letter topic can forge a
-	// letter, which must not reach other topics with the rights of this command's user.
+	// letter, which must not reach other topics with the permissions of this command's user.
 	topics kadm.TopicDetails
 	last   []*kgo.Record // of the last fetch
 
@@ -119,7 +119,7 @@ func (s *sources) whyUnread(ctx context.Context, topic string) error {
 		defer cancel()
 		topics, err := kadm.NewClient(s.client).ListTopics(ctx, topic)
 		if err = cmp.Or(err, topics.Error()); err == nil {
-			return fmt.Errorf("%w: the group does not read that topic, or has not since one of them was created again", errUnread)
+			return fmt.Errorf("%w: the group does not read that topic, or has not read it since the group or the topic was recreated", errUnread)
 		}
 		if !errors.Is(err, kerr.UnknownTopicOrPartition) {
 			return connect.Needs(err, "write", acl.Topic, topic)
@@ -129,7 +129,8 @@ func (s *sources) whyUnread(ctx context.Context, topic string) error {
 	return fmt.Errorf("%w: the topic does not exist", errMissing)
 }
 
-// dropNotBefore removes the header of which a record would die again.
+// dropNotBefore removes an invalid not-before header, which would make the record a dead letter
+// again.
 func (s *sources) dropNotBefore(ctx context.Context, r *kgo.Record) error {
 	if s.notBefore == nil {
 		ctx, cancel := context.WithTimeout(ctx, s.timeout)

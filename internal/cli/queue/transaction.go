@@ -22,8 +22,9 @@ import (
 	"chronik/internal/node/kafka/kafkaapi"
 )
 
-// sender commits records together with a position. It must not be used after an error: its client
-// would take the transactional ID back from another retry, whose progress it does not know.
+// sender commits records together with a position. It must not be used after an error. Another
+// retry may have fenced it and advanced the position; the client would fence that retry in turn,
+// and send the same records again.
 type sender struct {
 	*letters
 	producer *kgo.Client
@@ -35,19 +36,20 @@ func (s *sender) fence(ctx context.Context) error {
 		_, _, err := s.producer.ProducerID(ctx)
 		return err
 	})
-	return s.unfenced(err)
+	return s.initError(err)
 }
 
-// unfenced explains the error of an InitProducerId, or returns nil.
-func (q *letters) unfenced(err error) error {
+// initError adds the transactional ID and the needed permission to the error of an InitProducerId.
+// It returns nil for nil.
+func (q *letters) initError(err error) error {
 	if err != nil {
 		return fmt.Errorf("transactional ID %s: %w", q.retryID(), connect.Needs(err, "write", acl.TransactionalID, q.retryID()))
 	}
 	return nil
 }
 
-// commit runs a transaction, also past an interrupt. One without records must be the last, because
-// the client does not learn of it.
+// commit runs a transaction to its end, even after an interrupt. A transaction without records must
+// be the last one: it is ended behind the client's back, so the client keeps an outdated epoch.
 func (s *sender) commit(ctx context.Context, records []*kgo.Record, at position) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.timeout)
 	defer cancel()
@@ -59,7 +61,7 @@ func (s *sender) commit(ctx context.Context, records []*kgo.Record, at position)
 	if err != nil {
 		return err
 	}
-	// The position comes first, so that a missing right leaves no aborted records.
+	// The position comes first, so that a missing permission leaves no aborted records.
 	if err = s.addPosition(ctx, id, epoch, at); err == nil {
 		for _, r := range s.producer.ProduceSync(ctx, records...) {
 			err = cmp.Or(err, connect.Needs(r.Err, "write", acl.Topic, r.Record.Topic))
@@ -110,7 +112,7 @@ func (s *sender) addPosition(ctx context.Context, id int64, epoch int16, at posi
 	return nil
 }
 
-// end ends a transaction that the client may take for empty.
+// end sends EndTxn itself, because the client sends none for a transaction without records.
 func (s *sender) end(ctx context.Context, id int64, epoch int16, commit bool) error {
 	req := &kmsg.EndTxnRequest{TransactionalID: s.retryID(), ProducerID: id, ProducerEpoch: epoch, Commit: commit}
 	return repeat(ctx, s.timeout, func(ctx context.Context) error {
@@ -122,7 +124,7 @@ func (s *sender) end(ctx context.Context, id int64, epoch int16, commit bool) er
 	})
 }
 
-// repeat calls try until it has a lasting result, for at most timeout.
+// repeat calls try until it succeeds or fails with a permanent error, for at most timeout.
 func repeat(ctx context.Context, timeout time.Duration, try func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -136,8 +138,8 @@ func repeat(ctx context.Context, timeout time.Duration, try func(context.Context
 	}
 }
 
-// checkTransactions returns why sender.fence would fail. It asks any node, because the search for a
-// coordinator can create a topic.
+// checkTransactions returns the error that sender.fence would get. It asks any node instead of the
+// coordinator, because looking that up can create __transaction_state, which a dry run must not do.
 func (s *sources) checkTransactions(ctx context.Context) error {
 	err := repeat(ctx, s.timeout, func(ctx context.Context) (err error) {
 		for _, b := range append(s.client.DiscoveredBrokers(), s.client.SeedBrokers()...) {
@@ -148,10 +150,10 @@ func (s *sources) checkTransactions(ctx context.Context) error {
 		}
 		return err
 	})
-	return s.unfenced(err)
+	return s.initError(err)
 }
 
-// checkPosition returns why the position would be refused. Only its first call asks.
+// checkPosition returns the error that a commit of the position would get. Later calls do nothing.
 func (t *transfer) checkPosition(ctx context.Context) error {
 	if t.positionChecked {
 		return nil
@@ -163,8 +165,8 @@ func (t *transfer) checkPosition(ctx context.Context) error {
 	return connect.MayCommit(ctx, kadm.NewClient(s.client), s.retryID(), s.topic)
 }
 
-// checkRecord returns why its leader would refuse a record. Like a retry, it falls back on a batch
-// with the best compression.
+// checkRecord asks the partition's leader whether it would accept a record. Like a real retry, it
+// tries again with zstd if the record is too large.
 func (s *sources) checkRecord(ctx context.Context, r *kgo.Record) error {
 	b := record.NewBuilder()
 	var headers []record.Header
@@ -202,11 +204,11 @@ func (s *sources) checkBatch(ctx context.Context, r *kgo.Record, batch []byte) e
 		switch {
 		case err != nil:
 			return err
-		case len(resp.Topics) == 0 || len(resp.Topics[0].Partitions) == 0: // all that can be said of an earlier release
+		case len(resp.Topics) == 0 || len(resp.Topics[0].Partitions) == 0: // an earlier release can only check the permission
 			return connect.MayWrite(ctx, s.client, r.Topic)
 		}
 		p := resp.Topics[0].Partitions[0]
-		if p.ErrorCode == kerr.TopicAuthorizationFailed.Code { // for an ID, the message lacks the name
+		if p.ErrorCode == kerr.TopicAuthorizationFailed.Code { // the message has the topic's ID, not its name
 			p.ErrorMessage = nil
 		}
 		return admin.Err(p.ErrorCode, p.ErrorMessage)

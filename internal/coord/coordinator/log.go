@@ -12,7 +12,7 @@ import (
 )
 
 // Log is the log of a partition that this node leads, in one leader epoch. After an error of any
-// method the shard unloads, and loads again while it is elected.
+// method the shard unloads, and loads again if this node still leads.
 type Log interface {
 	// Append appends a copy of the batches and does not wait for the disk. It returns the log end
 	// offset.

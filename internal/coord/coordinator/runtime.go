@@ -17,7 +17,7 @@ import (
 
 // Options configure a Runtime. All fields except CommitTimeout are required.
 type Options[M Machine] struct {
-	// Topic is the name of the internal topic, for messages.
+	// Topic is the name of the internal topic.
 	Topic string
 	// New returns an empty machine for a partition.
 	New    func(partition int32) M

@@ -12,6 +12,7 @@ import (
 	"chronik/internal/base/kafka"
 )
 
+// State is the state of a classic group.
 type State int8
 
 // The states. Their names are part of the Kafka protocol.

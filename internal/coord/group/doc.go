@@ -4,8 +4,8 @@
 // state machine on package coordinator, with Kafka's record formats in __consumer_offsets
 // (docs/internals/format/consumer-offsets.md).
 //
-// It also coordinates share groups (KIP-932), whose durable state is in package sharestore.
-// Their files begin with share.
+// It also coordinates share groups (KIP-932), whose durable state is in package sharestore, and
+// streams groups (KIP-1071), whose assignments package streams computes.
 //
 // Owner of state: each partition of __consumer_offsets has a [Machine] with the groups whose IDs
 // hash to it, owned by its shard. Handlers use [Service], which finds a group's partition, creates
@@ -31,13 +31,9 @@
 // The consumer protocol relies on clients in one case: a consumer that has reported a partition as
 // not owned must not take it later because of an earlier response.
 //
-// Start reading at machine.go. members.go has what consumer, share and streams groups have in
-// common: members, epochs, sessions and the replay.
-//
-// Classic protocol: join.go, rebalance.go, leave.go. Consumer
-// protocol: consumer_heartbeat.go, consumer_target.go (epochs and target assignment),
-// consumer_reconcile.go (steps of a member towards its target),
-// consumer_classic.go (classic members in a consumer group) and migrate.go.
-//
-// Streams groups (KIP-1071) begin at streams_heartbeat.go; package streams has their decisions.
+// Start reading at machine.go. The classic protocol is in join.go, rebalance.go and leave.go.
+// members.go has the members, epochs, sessions and replay of the other three protocols, which begin
+// in consumer_heartbeat.go, share_heartbeat.go and streams_heartbeat.go. Consumer groups continue
+// in consumer_target.go (the target assignment), consumer_reconcile.go (the steps of a member
+// towards its target), consumer_classic.go (their classic members) and migrate.go.
 package group

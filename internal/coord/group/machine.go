@@ -60,7 +60,8 @@ type Machine struct {
 	loaded func() // called after the replay; may be nil
 	topics func() Topics
 	remind func([]share.Key) // see watchLetters; may be nil
-	// survey asks for the Demands of a share group, and passes them to help; it may be nil.
+	// survey asks the partition leaders for a share group's backlogs, and passes them to
+	// Machine.help. It may be nil.
 	survey func(group string, shares []ShareView)
 	shard  int32 // the partition of __consumer_offsets
 	// An ID is in only one of classics and groups, except during a replay: offsets imply a classic

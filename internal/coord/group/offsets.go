@@ -23,8 +23,8 @@ type committed struct {
 	leaderEpoch kafka.LeaderEpoch // of the last consumed record; NoLeaderEpoch if unknown
 	place       kafka.Offset      // position in the log relative to other commits, see transactions.written
 	linked      bool              // copied from the source of a link, not committed by a client here
-	transacted  bool              // a named transaction has committed this value or an earlier one
-	versions    *versions         // nil unless a named transaction has committed this value
+	transacted  bool              // versions is set, or was for an earlier value
+	versions    *versions         // nil unless a transaction with a record.Decision committed this value
 }
 
 // groupOffsets are the committed offsets of a group, sorted by topic.

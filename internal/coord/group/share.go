@@ -121,7 +121,7 @@ func (m *Machine) checkWithoutOffsets(id string) error {
 
 func (g *shareGroup) remove(member string) { g.deleteMember(member) }
 
-// removable is false, because the group must keep its place in its queues.
+// removable is false: a share group does not expire, or it would lose its place in its topics.
 func (g *shareGroup) removable() bool { return false }
 
 func (g *shareGroup) subscribesTo(topic string) bool {

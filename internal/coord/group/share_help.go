@@ -22,7 +22,8 @@ import (
 // of another burst.
 const helpLinger = time.Minute
 
-// Demand describes the records of a share partition that an additional member could get at once.
+// Demand describes the backlog of a share partition: the records that one more member could fetch
+// now.
 type Demand struct {
 	Ready     int64        // before Next
 	Next, End kafka.Offset // the range that the leader has not taken from the log yet
@@ -69,7 +70,8 @@ func (g *shareGroup) divided(topics Topics) bool {
 	return false
 }
 
-// help decides which members help in which partitions. They learn of it at their next heartbeats.
+// help assigns partitions with a backlog to idle members, and takes them back after helpLinger. The
+// members get the changes with their next heartbeats.
 func (m *Machine) help(tx *coordinator.Tx, g *shareGroup, now Demands) {
 	backlogs, helpers := map[kafka.TopicPartition]int64{}, map[kafka.TopicPartition]int64{}
 	for tp, d := range now { // in any order

@@ -103,7 +103,7 @@ func (m *Machine) CopyShares(tx *coordinator.Tx, r *ShareCopy) (left NotCopied, 
 		}
 		g, err := m.ensureShareGroup(tx, r.Group)
 		if err != nil {
-			return left, kafka.ErrGroupIDNotFound.With("this cluster has a group of that name that is no share group; delete it")
+			return left, kafka.ErrGroupIDNotFound.With("this cluster has a group of that name that is not a share group; delete it")
 		}
 		name, _ := op.Topics.ByID(c.Partition.Topic)
 		if inUse, ahead := g.states.Copy(op, c, r.Linked, g.subscribesTo(name)); inUse {
@@ -162,8 +162,8 @@ func (m *Machine) sharedTopics() (ids []kafka.TopicID) {
 	return slices.Compact(ids)
 }
 
-// listing is like answering, for an operation that may make a share group read more topics. It calls
-// sharestore.Store.List before the answer is delivered.
+// listing is like answering, for an operation that may make a share group read more topics. It
+// calls sharestore.Store.List before the answer is delivered.
 func listing[R any](s *Service, group string, op func(*Machine, *coordinator.Tx) (R, error)) *coordinator.Promise[R] {
 	return coordinator.DoFor(s.placement, group, func(m *Machine, tx *coordinator.Tx, p *coordinator.Promise[R]) {
 		result, err := op(m, tx)

@@ -211,7 +211,7 @@ func (r *StreamsHeartbeatRequest) Prepare() (err error) {
 	return err
 }
 
-// fault returns what is wrong with the request; "" for nothing.
+// fault returns the reason why the request is invalid, or "".
 func (r *StreamsHeartbeatRequest) fault() string {
 	blank := func(s *string) bool { return s != nil && strings.TrimSpace(*s) == "" }
 	joins := r.MemberEpoch == epochJoin

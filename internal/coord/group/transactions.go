@@ -296,7 +296,7 @@ func (s *Service) EndTransaction(partition int32, p kafka.Producer, end record.E
 // of that cut. Suppose that transaction 1 commits offset 100 and is in the cut, and transaction 2
 // commits 200 before the cut's offsets are collected. Saving 200 would skip records whose output
 // the restore aborts. So while the cluster writes cuts, an offset keeps its recent versions, each
-// with the record.Decision that identifies ("names") its transaction.
+// with the record.Decision that identifies its transaction.
 
 // versions are the recent values that transactions have committed for an offset.
 type versions struct {
@@ -359,7 +359,7 @@ func (c *committed) view(topic string) OffsetView {
 }
 
 // OffsetsWithin returns the values, as of a cut with the transactions in set, of all offsets that
-// named transactions have committed. The views contain nothing else.
+// transactions with a decision have committed. The views contain nothing else.
 func (m *Machine) OffsetsWithin(set record.Decisions) (all []View, err error) {
 	for _, id := range m.groupIDs() {
 		v := View{Group: id}
@@ -369,7 +369,7 @@ func (m *Machine) OffsetsWithin(set record.Decisions) (all []View, err error) {
 			}
 			value, ok := c.within(set)
 			if !ok {
-				return nil, kafka.ErrRequestTimedOut.With("later transactions have replaced the offsets of a group more than %v ago", versionsKept)
+				return nil, kafka.ErrRequestTimedOut.With("the cut is too old: later transactions replaced a group's offsets more than %v ago", versionsKept)
 			}
 			if value != nil {
 				v.Offsets = append(v.Offsets, value.view(topic))

@@ -29,7 +29,7 @@ type View struct {
 	Offsets    []OffsetView // by topic and partition
 	Shares     []ShareView  // of a share group, by topic and partition
 	History    []Rebalance  // oldest first
-	WaitsFor   []string     // what the group waits for, as sentences
+	WaitsFor   []string     // the events that the group waits for, as phrases
 	// Pending lists, by producer, the partitions (as TOPIC/PARTITION) whose offsets are in an open
 	// transaction.
 	Pending map[kafka.ProducerID][]string
@@ -48,7 +48,7 @@ type MemberView struct {
 	Assigned map[string]int // number of partitions by topic; nil if unknown
 	// Partitions are the assigned partitions by topic, sorted; nil if unknown.
 	Partitions map[string][]int32
-	Waits      string // what the group waits for from this member
+	Waits      string // the request or action that the group expects from this member
 }
 
 // OffsetView is a committed offset of a View.

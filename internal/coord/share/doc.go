@@ -1,6 +1,6 @@
 // Package share serves share groups (KIP-932, 1206, 1222) on the leaders of partitions: it locks
 // records for members, takes their acknowledgements, and has the group's coordinator store the
-// result. Package group has the members and their assignments.
+// result. Package sharestore has that state, and package group the members and their assignments.
 //
 // Owner of state: a window has the unfinished records of one share partition, without a clock,
 // goroutines or I/O. A partition guards its window with a mutex, for one leader epoch. Service.mu

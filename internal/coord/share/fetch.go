@@ -59,7 +59,7 @@ func (f *fetch) run(ctx context.Context, began time.Time) {
 	}
 	for _, id := range f.request.Fetch.Forget {
 		if p := f.service.find(Key{s.group, id}); p != nil {
-			_ = p.check() // no later fetch may come to see that the leader has changed
+			_ = p.check() // drops it if the leader has changed; no later fetch may check
 		}
 	}
 	f.since = began
@@ -140,7 +140,7 @@ func (f *fetch) round(ctx context.Context, late bool) {
 			found += n
 			return err
 		})
-		f.session.next, f.yielding = next, false // an estimate passes no partition over
+		f.session.next, f.yielding = next, false // an estimate must not change the order of partitions
 		if found < r.MinBytes {
 			return
 		}
@@ -353,7 +353,7 @@ func (f *fetch) take(ctx context.Context, p *partition, next plan, read replica.
 	scanner := scanner{rules: &next.rules, codecs: s.opts.Codecs, seed: s.seed, now: s.opts.Clock.Now(), findRemoved: !p.holds(&next.rules)}
 	err := scanner.scan(e, next, &read)
 	if err == nil && len(e.removed) > 0 {
-		if err := p.askHolds(ctx, &next.rules); err != nil { // not for clients; see refusal
+		if err := p.askHolds(ctx, &next.rules); err != nil { // Java's consumer would throw on it
 			p.warn("cannot ask the coordinator whether compaction waits for a share group; its members wait", "error", err)
 			read.Records.Release()
 			return next.first, nil

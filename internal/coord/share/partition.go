@@ -28,7 +28,7 @@ type partition struct {
 		window  *window // nil until the state is loaded
 		id      uint64  // see Loaded.ID
 		dropped error
-		fetches []chan<- struct{} // that wait
+		fetches []chan<- struct{} // to wake the fetches that wait
 		full    bool              // the window had no room after the last change
 		// written is closed after the next write; nil unless someone waits for it.
 		written chan struct{}
@@ -41,10 +41,10 @@ type partition struct {
 		timer       clock.Timer
 		timerAt     time.Time // zero unless the timer is set
 		fetched     time.Time // when a fetch last came for the partition
-		stalled     time.Time // since when each fetch has met a record that it could not read
+		stalled     time.Time // since when all fetches have failed to read some record
 		unreadable  bool
 
-		storing, lettering  bool // a goroutine is writing the state, or dead letters
+		storing, lettering  bool // whether a goroutine is writing the state, and one the dead letters
 		storeErr, letterErr error
 	}
 }
@@ -88,7 +88,7 @@ func (p *partition) dropLocked(err error) {
 	p.service.forgetIfEmptyLocked(p.key.Group)
 }
 
-var errLoading = kafka.ErrInvalidRecordState.With("the member holds no locks on this leader, which will deliver the records again")
+var errLoading = kafka.ErrInvalidRecordState.With("this leader has no locks of the member; the records will be delivered again")
 
 // change advances the window to the current time and calls f with it. It then wakes fetches, starts
 // dead letters and sets the timer as needed. The caller must call Service.store afterwards, once

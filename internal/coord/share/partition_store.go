@@ -25,7 +25,7 @@ func (s *Service) pause(ctx context.Context, failures int) bool {
 func refusal(err error) error {
 	switch {
 	case errors.Is(err, kafka.ErrFencedStateEpoch), errors.Is(err, kafka.ErrFencedLeaderEpoch):
-		return kafka.ErrNotLeaderOrFollower.With("the group's offsets were reset or have another leader: %v", err)
+		return kafka.ErrNotLeaderOrFollower.With("the group's offsets were reset, or the partition has another leader: %v", err)
 	case errors.Is(err, kafka.ErrGroupIDNotFound), errors.Is(err, kafka.ErrUnknownTopicID):
 		return kafka.ErrUnknownTopicOrPartition.With("%v", err)
 	}
@@ -189,7 +189,7 @@ func (p *partition) written(version uint64, err error) {
 		p.drop(refused)
 		return
 	}
-	_ = p.change(func(w *window) { // a dropped partition has no use for the result
+	_ = p.change(func(w *window) { // fails only if the partition was dropped
 		if w.stored < p.mu.confirming && (err == nil || p.mu.storeErr == nil) {
 			p.wakeFetchesLocked()
 		}

@@ -23,8 +23,8 @@ const (
 	startsTimeout, startsPause = time.Second, 3 * time.Second
 	// scanInterval is the longest time between two scans for deleted records.
 	scanInterval = 5 * time.Second
-	// askedSlack is added to two checks of retention for the time after which a hold has ended if
-	// nothing has tried to delete its records again, as after a rise of retention.ms.
+	// A hold is no longer reported once retention has not tried to delete its records for two
+	// checks plus askedSlack, for example because retention.ms was raised.
 	askedSlack = time.Minute
 )
 
@@ -60,7 +60,7 @@ type Retention struct {
 	}
 }
 
-// Hold is a share group for which expired records of a partition are kept.
+// Hold names a share group that keeps retention from deleting expired records of a partition.
 type Hold struct {
 	Key
 	end   kafka.Offset // of the expired records
@@ -83,9 +83,9 @@ func (r *Retention) held(ctx context.Context, id kafka.TopicPartition, end kafka
 	switch {
 	case topic == nil || topic.Internal || img.Level() < metadata.QueuesLevel:
 		return end
-	case !r.o.LeaseValid(): // the metadata may lack a queue; such a node takes no records either
+	case !r.o.LeaseValid(): // the metadata may lack a queue; such a node accepts no new records either
 		return 0
-	case img.Restores() || img.TierOf(topic.TopicPartition(0)).Loading: // groups come after records
+	case img.Restores() || img.TierOf(topic.TopicPartition(0)).Loading: // a restore copies the groups after the records
 		return 0
 	}
 	all, err := r.starts(ctx, img, id)
@@ -110,7 +110,7 @@ func (r *Retention) held(ctx context.Context, id kafka.TopicPartition, end kafka
 	leads := r.ledLog(id) != nil
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if last := r.mu.unread[id]; last.end > end || last.asked.After(asked) { // compaction waits for more, or this is old
+	if last := r.mu.unread[id]; last.end > end || last.asked.After(asked) { // keep a hold on more records, or a newer one
 		return held
 	}
 	if delete(r.mu.unread, id); unread.end > 0 && leads {
@@ -119,8 +119,8 @@ func (r *Retention) held(ctx context.Context, id kafka.TopicPartition, end kafka
 	return held
 }
 
-// Foresee returns what Held would for the end of a log. Without proof it returns end, so that no
-// estimate of a deletion is too low.
+// Foresee is like Held, for estimates of how many records a change would delete. If a coordinator
+// does not respond, it returns end, so that the estimate is never too low.
 func (r *Retention) Foresee(ctx context.Context, id kafka.TopicPartition, end kafka.Offset) kafka.Offset {
 	all, _ := r.starts(ctx, r.o.Metadata.Image(), id)
 	for _, p := range all {

@@ -7,7 +7,7 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// Limit names the limit that keeps a share partition from taking more records from its log.
+// Limit names the reason why a share partition takes no more records from its log.
 type Limit string
 
 // The limits.
@@ -153,7 +153,7 @@ func (w *window) status() Status {
 	return status
 }
 
-// blocker returns Status.Blocker. The survey must be current.
+// blocker returns Status.Blocker. The caller must have called survey.
 func (w *window) blocker() *Run {
 	delayed := map[uint64]*span{}
 	for i := range w.spans {

@@ -78,7 +78,7 @@ type member struct{ id string }
 type lock struct {
 	member             *member
 	acquired, deadline time.Time
-	records            int64 // that the member has got with the same fetch, at least
+	records            int64 // a lower bound of the records that the same fetch delivered
 }
 
 type finishedKey struct{ key, version uint64 }
@@ -286,6 +286,7 @@ type totals struct {
 	wanted int
 }
 
+// survey returns the totals, and computes them if the window has changed.
 func (w *window) survey() *totals {
 	t := &w.totals
 	if w.surveyed {
@@ -346,7 +347,7 @@ func (w *window) markBehind() {
 
 func (w *window) delayed(s *span) bool { return s.NotBefore > w.millis }
 
-// deliverable reports whether a span can be delivered now. The survey must be current.
+// deliverable reports whether a span can be delivered now. The caller must have called survey.
 func (w *window) deliverable(s *span) bool {
 	return s.free() && !w.delayed(s) && !s.behind && !w.needsInspection(s) && (s.Deliveries > 0 || w.locksLeft() > 0)
 }

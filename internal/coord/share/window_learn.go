@@ -71,8 +71,8 @@ func (w *window) countDead(n int64) {
 	w.counters.dead.Add(n)
 }
 
-// absent finishes offsets at which the log has nothing to deliver, and returns their number. It
-// leaves alone spans that are locked or wait for dead letters.
+// absent finishes the offsets at which the log has no record to deliver, and returns their number.
+// It leaves alone spans that are locked or wait for dead letters.
 func (w *window) absent(first, end kafka.Offset) (n int64) {
 	spans := w.within(first, end)
 	for i := range spans {

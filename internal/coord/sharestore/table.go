@@ -157,7 +157,7 @@ func (t Table) Load(op Op, l share.Load) (share.Loaded, error) {
 		return share.Loaded{}, kafka.ErrFencedLeaderEpoch.With("group %s reads partition %s in leader epoch %d, not %d",
 			t.group, l.Partition, s.leaderEpoch, l.LeaderEpoch)
 	case l.LeaderEpoch == s.leaderEpoch && l.Attempt < s.attempt:
-		return share.Loaded{}, kafka.ErrFencedStateEpoch.With("the leader has made a later attempt to load the state")
+		return share.Loaded{}, kafka.ErrFencedStateEpoch.With("this load is outdated: the leader has already sent a later one")
 	}
 	s.leaderEpoch, s.attempt = l.LeaderEpoch, l.Attempt
 	s.fenceWriters(op)

@@ -160,7 +160,7 @@ func (m *Machine) completed(tx *coordinator.Tx, t *transaction) {
 func (s *Service) Hold(ctx context.Context, round string) error {
 	_, err := coordinator.DoLed(ctx, s.placement, func(m *Machine, tx *coordinator.Tx, p *coordinator.Promise[struct{}]) {
 		m.Hold(tx, round)
-		p.Resolve(struct{}{}) // without waiting for a commit, because all coordinators hold meanwhile
+		p.Resolve(struct{}{}) // do not wait for a commit: all coordinators hold back markers meanwhile
 	})
 	return err
 }

@@ -60,8 +60,8 @@ func (m *Machine) Init(tx *coordinator.Tx, r *Init, p *coordinator.Promise[kafka
 
 var errNoProducerID = kafka.ErrCoordinatorLoadInProgress.With("no producer ID is reserved")
 
-// continues reports whether the client may use the transactional ID, which is the case if the
-// request names no producer, the current producer or its predecessor.
+// continues reports whether the client may use the transactional ID. It may if the request names no
+// producer, the current producer or the previous one.
 func (t *transaction) continues(r *Init) bool {
 	switch {
 	case !r.named(), t.producer.Epoch == record.NoProducerEpoch:

@@ -259,7 +259,7 @@ func TestLinkNamesWhatShareGroupsLack(t *testing.T) {
 
 		l.commitOffset(kadm.NewClient(l.target.Client(t)), "taken", "orders", 0)
 		storeShare(t, l.source, "taken", 0, share.State{})
-		l.awaitSaid("is no share group", "taken")
+		l.awaitSaid("is not a share group", "taken")
 	})
 }
 

@@ -39,7 +39,7 @@ func (p Progress) Holds(t Task) (since int32, ok bool) {
 }
 
 // Next returns the member's next step towards its target. A member first gives up tasks, and then
-// receives those that are free. owned is what the member reports; nil if unknown.
+// receives those that are free. owned has the tasks that the member reports; nil if unknown.
 func (p Progress) Next(targetEpoch int32, target, owned Tasks, free func(Task) bool) (next Progress, changed bool) {
 	mayRun := func(tasks Tasks) bool { return len(tasks) > 0 && (owned == nil || owned.common(tasks) > 0) }
 	if p.Reached(targetEpoch) || mayRun(p.Revoking) {
@@ -80,7 +80,7 @@ type Holder struct{ Member, Process string }
 // Holders has, for each task, the members that may be running it.
 type Holders map[Task][]Holder
 
-// Add enters the tasks of a member.
+// Add records that a member holds its assigned and revoking tasks.
 func (h Holders) Add(who Holder, p Progress) {
 	for _, tasks := range []Tasks{p.Assigned, p.Revoking} {
 		for t := range tasks {
@@ -113,7 +113,7 @@ func (h Holders) Free(who Holder, t Task) bool {
 	return true
 }
 
-// Role is what a member does with a task.
+// Role says whether a member runs a task or keeps a standby copy.
 type Role int8
 
 // An active task processes records. A standby task keeps a copy of the task's state.

@@ -14,8 +14,8 @@
 //     it sees all published records.
 //   - Two clusters never both accept records: once another cluster owns the directory, this cluster
 //     refuses records, as long as it is configured to publish.
-//   - Packs lack no tombstone and no marker. If compaction has overtaken the packs, they continue at
-//     the end of the rewritten copy, unless the log has transactions (copies.go).
+//   - Packs lack no tombstone and no marker. If compaction has overtaken the packs, they continue
+//     at the end of the rewritten copy, unless the log has transactions (copies.go).
 //   - A cut is written only when the bucket has everything of its transactions, and the tiers get
 //     only transactions that are in a cut.
 //

@@ -63,7 +63,7 @@ func (r *resourceFlags) addLiteral(cmd *cobra.Command) {
 	cmd.Flags().BoolVar(&r.literal, "literal", false, "a * at the end of a name stands for itself")
 }
 
-// selection returns the rules that the arguments name: the user, then any operations and topics.
+// selection returns the ACLs that the arguments name: the user, then any operations and topics.
 func (r *resourceFlags) selection(cmd *cobra.Command, args []string) acl.Selection {
 	s := acl.Selection{User: args[0], Groups: r.groups, TransactionalIDs: r.txns, Cluster: r.cluster, Literal: r.literal,
 		Tokens: r.tokens, TokenOwners: r.owners}
@@ -139,7 +139,7 @@ begin with the rest; * alone for all.`,
 	return cmd
 }
 
-// noteUnknownUser prints a hint if a rule names a user that the cluster does not have, which may be
+// noteUnknownUser prints a hint if an ACL names a user that the cluster does not have, which may be
 // a typo. An unknown user is not an error: users of certificates, tokens and the configuration are
 // not listed.
 func noteUnknownUser(ctx context.Context, cmd *cobra.Command, a admin.Client, user string) {
@@ -148,13 +148,13 @@ func noteUnknownUser(ctx context.Context, cmd *cobra.Command, a admin.Client, us
 		return
 	}
 	if known, err := a.Mechanisms(ctx, name); err != nil || len(known) > 0 {
-		return // the rule is stored, whether or not the users can be listed
+		return // the ACL is stored, whether or not the users can be listed
 	}
 	_, _ = fmt.Fprintf(cmd.ErrOrStderr(), "note: the cluster has no user %s; `chronik user add %s` adds it, and `chronik user list` shows all users. "+
 		"Users of certificates, tokens and sasl.jaas.config need not be added\n", name, shell.Word(name))
 }
 
-// firstOfEach joins errors without repeating a text.
+// firstOfEach joins errors, and leaves out those that repeat an earlier message.
 func firstOfEach(errs []error) error {
 	seen := map[string]bool{}
 	return errors.Join(slices.DeleteFunc(errs, func(err error) bool {
@@ -192,7 +192,7 @@ resources. Write names as 'chronik acl list' shows them.`,
 			return c.Administer(cmd, func(ctx context.Context, a admin.Client) error { return removeACLs(ctx, cmd, a, filters) })
 		},
 	}
-	cmd.Flags().StringVar(&permission, "permission", "", "only rules of this `KIND`: allow or deny")
+	cmd.Flags().StringVar(&permission, "permission", "", "only ACLs of this `KIND`: allow or deny")
 	r.add(cmd)
 	r.addLiteral(cmd)
 	return cmd
@@ -204,7 +204,7 @@ func removeACLs(ctx context.Context, cmd *cobra.Command, a admin.Client, filters
 		errs = append(errs, output.Println(cmd, "removed:", r))
 	}
 	if err = firstOfEach(append(errs, err)); err == nil && len(removed) == 0 {
-		return errors.New("no such rule: `chronik acl list` shows all rules")
+		return errors.New("no such ACL: `chronik acl list` shows all ACLs")
 	}
 	return err
 }

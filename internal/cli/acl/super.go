@@ -78,8 +78,8 @@ At least one super user who can log in must remain.`
 					return fmt.Errorf("%s is no super user of the cluster: `chronik acl super` shows all", acl.Principal(user))
 				}
 			}
-			// Use one request: a user who has removed itself may lack the right to remove others in
-			// a second request.
+			// Use one request: a user who has removed itself may lack the permission for
+			// a second one.
 			if err := admin.First(a.AlterConfigs(ctx, admin.SuperUsersChange(op, principals))); err != nil {
 				return fmt.Errorf("set %s: %w", metadata.SuperUsersKey, err)
 			}

@@ -65,8 +65,8 @@ configuration.`,
 	return cmd
 }
 
-// printDecisions prints the decision about each question. The questions are rules without a
-// permission.
+// printDecisions prints the decision about each question. A question is an ACL without a
+// decision to allow or deny.
 func printDecisions(cmd *cobra.Command, asJSON bool, questions []acl.Rule, rules *acl.Set, a *acl.Authorizer) error {
 	var rows []api.DecisionView
 	for _, q := range questions {

@@ -24,10 +24,10 @@ import (
 	"chronik/internal/node/retention"
 )
 
-// batchMax is the number of topics, rules or quotas in one request.
+// batchMax is the number of topics, ACLs or quotas in one request.
 const batchMax = 200
 
-// cluster is a cluster as a command or a node reaches it.
+// cluster is the target of a run. A command reaches it over the network, and a node from inside.
 type cluster struct {
 	admin.Client
 	registry func(context.Context) (*serde.Client, error)
@@ -46,7 +46,7 @@ func limited(a admin.Client, timeout time.Duration) admin.Client {
 	return a
 }
 
-// name says which cluster this is, for a user who may have forgotten --bootstrap.
+// name identifies the cluster in a question, in case the user has forgotten --bootstrap.
 func (c *cluster) name(ctx context.Context) (string, error) {
 	resp, err := c.Cluster(ctx)
 	if err != nil {
@@ -65,7 +65,7 @@ type topic struct {
 	partitions int
 	// The lowest and the highest number of replicas of its partitions, once their moves have ended.
 	fewest, most int
-	rights       int32 // of the user, as a bit field
+	permitted    int32 // the operations that the user may run, as a bit field
 }
 
 // topics returns the topics that are not internal, and the brokers.
@@ -136,7 +136,7 @@ type described struct {
 	synonyms map[string][]config.Synonym // of retention.Keys
 }
 
-// configs returns the configurations of resources. source is that of the values set on them.
+// configs returns the configurations of resources. Values from source count as their own.
 func (c *cluster) configs(
 	ctx context.Context, kind kmsg.ConfigResourceType, source config.Source, names []string,
 ) (map[string]described, error) {
@@ -168,7 +168,8 @@ func nameOf(kind kmsg.ConfigResourceType, name string) string {
 	return "cluster"
 }
 
-// clusterConfig returns the keys that are set on all brokers, and why it has left out others.
+// clusterConfig returns the keys that are set on all brokers, and for each key that a file
+// cannot have, the reason.
 func (c *cluster) clusterConfig(ctx context.Context) (values, excluded map[string]string, err error) {
 	all, err := c.configs(ctx, admin.Broker, config.FromAllBrokers, []string{""})
 	values, excluded = map[string]string{}, map[string]string{}

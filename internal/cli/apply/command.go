@@ -23,7 +23,7 @@ import (
 	"chronik/internal/node/admin"
 )
 
-// flags reach a cluster and its registry.
+// flags say how to reach a cluster and its registry.
 type flags struct {
 	*connect.ClusterFlags
 	registry *connect.RegistryFlags
@@ -101,8 +101,8 @@ With --dry-run, the exit code is 0 if nothing differs, 5 if something does, and
 	}
 	f := &applyFlags{flags: addFlags(cmd)}
 	cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "print the difference and change nothing")
-	cmd.Flags().BoolVar(&f.readOnly, "ignore-rights", false, "with --dry-run: do not fail for rights that only the changes need")
-	cmd.Flags().BoolVar(&f.prune, "prune", false, "delete what the file's sections lack")
+	cmd.Flags().BoolVar(&f.readOnly, "ignore-rights", false, "with --dry-run: do not fail if the user lacks permission to make the changes")
+	cmd.Flags().BoolVar(&f.prune, "prune", false, "delete everything that is missing from the file's sections")
 	cmd.Flags().BoolVar(&f.yes, "yes", false, "do not ask before deleting")
 	f.AddJSON(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -133,7 +133,7 @@ func readFile(name string, stdin io.Reader) (*state.State, []string, error) {
 	return state.Read(name, file)
 }
 
-// printableError keeps the control characters of a file from the terminal.
+// printableError escapes control characters, which a message may quote from the file.
 type printableError struct{ error }
 
 func (e printableError) Error() string {

@@ -34,7 +34,7 @@ func (p *plan) compareConfig(
 		op, k := admin.KeyChange{Name: key}, find(key)
 		switch {
 		case k == nil, key == metadata.SuperUsersKey, had && wanted && state.Same(k, old, value):
-			continue // a key of a newer release stays, and planRights has the super users
+			continue // a key of a newer release stays, and planAccess has the super users
 		case wanted:
 			op.Value, after[key] = &value, value
 		case p.prune:
@@ -46,7 +46,7 @@ func (p *plan) compareConfig(
 		}
 		c.Details = append(c.Details, fmt.Sprintf("%s: %s -> %s", key, shown(old, had), shown(value, wanted)))
 		c.loses(retention.BackupLosses(key, old, value)...)
-		c.decidesKept = c.decidesKept || slices.Contains(retention.Keys, cmp.Or(k.Topic, key))
+		c.affectsRetention = c.affectsRetention || slices.Contains(retention.Keys, cmp.Or(k.Topic, key))
 		it.change, it.part.Configs = c, append(it.part.Configs, op)
 	}
 	return it, after
@@ -93,7 +93,7 @@ func (p *plan) planGroups(ctx context.Context) error {
 // cluster can check only the topic as it is now.
 func (p *plan) admitDeadLetterTopic(at state.Place, group alteration) bool {
 	for _, op := range group.Configs {
-		if op.Name == config.DeadLetterTopicKey && op.Value != nil && p.withoutLetters[*op.Value] {
+		if op.Name == config.DeadLetterTopicKey && op.Value != nil && p.noDeadLetters[*op.Value] {
 			p.cannot(at, "topic %s would not take dead letters; list it with %s: true", *op.Value, config.DeadLetterEnableKey)
 			return false
 		}

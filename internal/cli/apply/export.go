@@ -80,7 +80,7 @@ type export struct {
 	*cluster
 	state.State
 	note    func(format string, args ...any)
-	letters *config.Config // see letterRules
+	letters *config.Config // see letterSettings
 }
 
 func (e *export) readCluster(ctx context.Context) error {
@@ -162,7 +162,7 @@ func (e *export) omitBrokenLetters(ctx context.Context, group string, values map
 	if err != nil && !errors.Is(err, kerr.UnknownTopicOrPartition) {
 		return
 	}
-	rules, known := e.letterRules(ctx)
+	rules, known := e.letterSettings(ctx)
 	if !known {
 		return
 	}
@@ -172,8 +172,8 @@ func (e *export) omitBrokenLetters(ctx context.Context, group string, values map
 	}
 }
 
-// letterRules returns a configuration with a node's rules for dead-letter topics.
-func (e *export) letterRules(ctx context.Context) (_ *config.Config, known bool) {
+// letterSettings returns a configuration with a node's settings for dead-letter topics.
+func (e *export) letterSettings(ctx context.Context) (_ *config.Config, known bool) {
 	if e.letters != nil {
 		return e.letters, true
 	}

@@ -15,9 +15,8 @@ type login struct {
 	principal string // "" if only the nodes know it: with a certificate or a token
 }
 
-// checkLockout refuses a change that takes from the user a right on the cluster that is needed to
-// undo the change.
-func (p *plan) checkLockout(ctx context.Context, user *login, have, added, removed rights) error {
+// checkLockout refuses a change after which the user would lack the permissions to undo it.
+func (p *plan) checkLockout(ctx context.Context, user *login, have, added, removed access) error {
 	if len(added.rules)+len(removed.rules)+len(removed.superUsers) == 0 {
 		return nil
 	}
@@ -34,14 +33,14 @@ func (p *plan) checkLockout(ctx context.Context, user *login, have, added, remov
 		if user.principal == "" {
 			who = principal + ", which may be your certificate or token,"
 		}
-		return fmt.Errorf("the file would lock out %s who would lose the right %s on the cluster; nothing was changed. "+
-			"Give that user the right in the file, or apply the file as another user", who, right)
+		return fmt.Errorf("the file would lock out %s who would lose %s on the cluster; nothing was changed. "+
+			"Grant that permission in the file, or apply the file as another user", who, right)
 	}
 	return nil
 }
 
-// authorizers returns the access control of the live nodes, or both kinds of it if the user may not
-// read their configuration.
+// authorizers returns the access control of each live node. If the user may not read that, it
+// returns one authorizer for each value of allow.everyone.if.no.acl.found.
 func (p *plan) authorizers(ctx context.Context) (all []*acl.Authorizer, _ error) {
 	nodes, err := p.NodeConfigs(ctx, math.MaxInt)
 	if denied(err) {
@@ -53,9 +52,10 @@ func (p *plan) authorizers(ctx context.Context) (all []*acl.Authorizer, _ error)
 	return all, err
 }
 
-// lockedOut returns a principal that loses a right; "" if there is none. The user's address, and
-// perhaps the name, are known only to the nodes, so it tries all that rules tell apart.
-func lockedOut(node *acl.Authorizer, principal string, have, added, removed rights) (string, acl.Operation) {
+// lockedOut returns an administrator that would lose a permission on the cluster, or "". Only the
+// nodes know the user's address, and sometimes its name, so lockedOut tries every address and name
+// that occurs in an ACL.
+func lockedOut(node *acl.Authorizer, principal string, have, added, removed access) (string, acl.Operation) {
 	superUsers := slices.Concat(have.superUsers, added.superUsers)
 	_, remaining := compare(superUsers, removed.superUsers)
 	before := new(acl.Set).With(have.rules, nil).WithSuperUsers(have.superUsers)
@@ -77,7 +77,7 @@ func lockedOut(node *acl.Authorizer, principal string, have, added, removed righ
 				return node.Allows(s, acl.Request{Principal: candidate, Host: host, Operation: o, Resource: acl.Cluster, Name: acl.ClusterName})
 			}
 			if !may(before, acl.Alter) {
-				continue // not the user, who can change rights
+				continue // the user can change ACLs, so this is someone else
 			}
 			for _, o := range []acl.Operation{acl.Alter, acl.Describe, acl.AlterConfigs, acl.DescribeConfigs} {
 				if may(before, o) && !(may(between, o) && may(after, o)) {

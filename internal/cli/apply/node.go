@@ -56,7 +56,7 @@ func OnNode(ctx context.Context, node *broker.Inside) {
 	}}
 	w := &watcher{Inside: node, cluster: &cluster{Client: limited(here, nodeTimeout), registry: node.Registry}}
 	w.cluster.resize = func(ctx context.Context, topic string, replicas int, check bool) error {
-		if check { // the node has all rights, and repeats what fails
+		if check { // the node may do everything, and retries a failed change
 			return nil
 		}
 		return node.Resize(ctx, topic, replicas)
@@ -143,7 +143,7 @@ func (w *watcher) identify(want *state.State) error {
 // stay, because they depend on each other.
 func (p *plan) limitTo(fields map[string]bool) {
 	for _, c := range p.changes() {
-		c.held = !fields[c.place.Field] && !c.decidesKept
+		c.held = !fields[c.place.Field] && !c.affectsRetention
 	}
 }
 
@@ -154,13 +154,13 @@ func (p *plan) holdDeletions() {
 	for _, c := range p.changes() {
 		if c.Deletes && !c.held {
 			c.held = true
-			together = together || p.clusterChange != nil && p.clusterChange.decidesKept
+			together = together || p.clusterChange != nil && p.clusterChange.affectsRetention
 			p.cannot(c.place, "not applied, because a node deletes nothing: %s. Confirm it with `chronik apply`, or change the file",
 				strings.Join(append(c.Losses, c.Details...)[:max(1, len(c.Losses))], "; "))
 		}
 	}
 	for _, c := range p.changes() {
-		if together && c.decidesKept {
+		if together && c.affectsRetention {
 			c.held, p.open[c.place.Field] = true, true
 		}
 	}

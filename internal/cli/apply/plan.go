@@ -35,10 +35,10 @@ type change struct {
 	Done    bool      `json:"done"`
 
 	place state.Place
-	// decidesKept is set if the change has a key that decides which records topics keep.
-	decidesKept bool
-	held        bool                        // run skips it
-	shortened   map[string]retention.Change // by topic
+	// affectsRetention is set if the change has a key that decides which records topics keep.
+	affectsRetention bool
+	held             bool                        // run skips it
+	shortened        map[string]retention.Change // by topic
 }
 
 func (c *change) failed(err error) error {
@@ -87,23 +87,23 @@ type plan struct {
 	prune bool
 
 	steps []step
-	kept  []string // what prune would delete
-	unmet []error  // what the file asks for and no step can do
+	kept  []string // objects that only --prune would delete
+	unmet []error  // demands of the file that no step can meet
 	// unchecked means that the registry cannot check the changes of schemas.
 	unchecked bool
 	// open has the fields of the file that are unmet or held.
 	open map[string]bool
 
 	clusterChange *change // nil if the cluster's configuration stays
-	// withoutLetters has the topics that the plan deletes, or leaves unable to take dead letters.
-	withoutLetters map[string]bool
+	// noDeadLetters has the topics that the plan deletes, or leaves unable to take dead letters.
+	noDeadLetters map[string]bool
 }
 
 // newPlan reads only the parts of the cluster that the file has sections for. user is nil for the
 // node itself.
 func newPlan(ctx context.Context, c *cluster, want *state.State, prune bool, user *login) (*plan, error) {
-	p := &plan{cluster: c, want: want, prune: prune, open: map[string]bool{}, withoutLetters: map[string]bool{}}
-	// Schemas come before the topics that validate records. Rights come after the changes that they
+	p := &plan{cluster: c, want: want, prune: prune, open: map[string]bool{}, noDeadLetters: map[string]bool{}}
+	// Schemas come before the topics that validate records. ACLs come after the changes that they
 	// may forbid, and topics are deleted only if all else has succeeded.
 	if err := p.planSchemas(ctx); err != nil {
 		return nil, err
@@ -118,12 +118,12 @@ func newPlan(ctx context.Context, c *cluster, want *state.State, prune bool, use
 	if err := p.planQuotas(ctx); err != nil {
 		return nil, err
 	}
-	removeRights, err := p.planRights(ctx, user)
+	removeAccess, err := p.planAccess(ctx, user)
 	if err != nil {
 		return nil, err
 	}
 	deleteTopics()
-	removeRights()
+	removeAccess()
 	return p, nil
 }
 
@@ -160,7 +160,7 @@ func (p *plan) planSchemas(ctx context.Context) error {
 	return nil
 }
 
-// cannot notes something that the file asks for and no step does.
+// cannot records a demand of the file that no step can meet.
 func (p *plan) cannot(at state.Place, format string, args ...any) {
 	p.unmet, p.open[at.Field] = append(p.unmet, at.Errorf(format, args...)), true
 }

@@ -38,7 +38,7 @@ func (p *plan) planTopics(ctx context.Context) (planDeletions func(), err error)
 	}
 	var created []item[admin.NewTopic]
 	var grown []item[admin.Growth]
-	var deleted []item[doomedTopic]
+	var deleted []item[deletedTopic]
 	letters := sync.OnceValue(func() map[string]string { return connect.LetterNotes(ctx, p.Client) })
 	for _, name := range keys(have, p.want.Topics) {
 		old, exists := have[name]
@@ -46,16 +46,16 @@ func (p *plan) planTopics(ctx context.Context) (planDeletions func(), err error)
 		c := &change{Action: alter, Name: "topic " + name, place: want.Place}
 		switch {
 		case !exists:
-			p.withoutLetters[name] = !takesLetters(want.Config)
+			p.noDeadLetters[name] = !takesLetters(want.Config)
 			created = append(created, creation(c, name, want, len(brokers)))
-		case p.dooms(name):
-			c.Action, p.withoutLetters[name] = remove, true
+		case p.deletes(name):
+			c.Action, p.noDeadLetters[name] = remove, true
 			c.loses("the topic is deleted with all its records")
 			c.shortens(name, nil, nil)
 			if note := letters()[name]; note != "" {
 				c.Details = append(c.Details, note)
 			}
-			deleted = append(deleted, item[doomedTopic]{c, doomedTopic{name, old}})
+			deleted = append(deleted, item[deletedTopic]{c, deletedTopic{name, old}})
 		case !wanted && p.want.Topics != nil:
 			p.kept = append(p.kept, c.Name)
 		case want.Partitions > old.partitions:
@@ -73,8 +73,8 @@ func (p *plan) planTopics(ctx context.Context) (planDeletions func(), err error)
 	return func() { addStep(p, deleted, deleteTopics) }, nil
 }
 
-// dooms reports whether the plan deletes a topic that the cluster has.
-func (p *plan) dooms(name string) bool {
+// deletes reports whether the plan deletes a topic that the cluster has.
+func (p *plan) deletes(name string) bool {
 	_, wanted := p.want.Topics[name]
 	return p.prune && p.want.Topics != nil && !wanted
 }
@@ -91,7 +91,7 @@ func (p *plan) planConfigs(ctx context.Context, topics map[string]topic) error {
 			return err
 		}
 		ofCluster, defaults = p.compareConfig(admin.Broker, "", config.BrokerKey, have, *p.want.Cluster)
-		if p.clusterChange = ofCluster.change; ofCluster.change == nil || !ofCluster.decidesKept {
+		if p.clusterChange = ofCluster.change; ofCluster.change == nil || !ofCluster.affectsRetention {
 			defaults = nil
 		}
 	}
@@ -110,7 +110,7 @@ func (p *plan) planConfigs(ctx context.Context, topics map[string]topic) error {
 		it, own := item[alteration]{}, d.own
 		if want, wanted := p.want.Topics[name]; wanted {
 			it, own = p.compareConfig(admin.Topic, name, config.TopicKey, d.own, want.Resource)
-			p.withoutLetters[name] = !takesLetters(own)
+			p.noDeadLetters[name] = !takesLetters(own)
 		}
 		now, after := retention.Of(d.synonyms, d.own, nil), retention.Of(d.synonyms, own, defaults)
 		losses := now.Losses(after)
@@ -195,21 +195,21 @@ func createTopics(a admin.Client, ctx context.Context, topics ...admin.NewTopic)
 	return errs, err
 }
 
-type doomedTopic struct {
+type deletedTopic struct {
 	name string
 	topic
 }
 
 // deleteTopics names topics by their IDs, and so spares one that was created again since the plan.
-func deleteTopics(a admin.Client, ctx context.Context, parts ...doomedTopic) ([]error, error) {
+func deleteTopics(a admin.Client, ctx context.Context, parts ...deletedTopic) ([]error, error) {
 	req, errs := kmsg.NewPtrDeleteTopicsRequest(), make([]error, len(parts))
 	var ids []kafka.TopicID
 	for i, t := range parts {
 		req.Topics, ids = append(req.Topics, kmsg.DeleteTopicsRequestTopic{TopicID: t.id}), append(ids, t.id)
 		if !a.DryRun {
 			errs[i] = errors.New("the response has no result for it")
-		} else if t.rights&(1<<acl.Delete) == 0 { // an earlier release has no check, and returns no results
-			errs[i] = admin.Err(kerr.TopicAuthorizationFailed.Code, new("the user lacks the right DELETE on topic "+t.name))
+		} else if t.permitted&(1<<acl.Delete) == 0 { // an earlier release has no check, and returns no results
+			errs[i] = admin.Err(kerr.TopicAuthorizationFailed.Code, new("the user lacks the permission DELETE on topic "+t.name))
 		}
 	}
 	if a.DryRun {

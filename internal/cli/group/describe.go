@@ -84,12 +84,12 @@ func newLag(c *connect.Flags) *cobra.Command {
 		Long: `Lag shows the number of records after the committed offsets of a group (LAG) and
 the age of the first of them (BEHIND). A partition without a committed offset
 has no lag ("-"). Its member may be anywhere in it, so the lag of the group is
-then a range such as 0..777. What cannot be found out is "?". By default, all
+then a range such as 0..777. Unknown values are shown as "?". By default, all
 groups with offsets or partitions are shown.
 
 Transaction markers and aborted records are not lag. To recognize them, the
 command reads the first unconsumed records, which needs READ permission on the
-topic. What follows 4 MiB after a record counts as lag, whatever it is.
+topic. It reads at most 4 MiB past a record; all later offsets count as lag.
 
 The lag of a share group is its unfinished records: WAITING for a member, LOCKED
 by one, DELAYED, or ARCHIVING until their dead letters are written. DEAD records

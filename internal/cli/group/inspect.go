@@ -277,8 +277,8 @@ func (g *groupDescription) addLag(logs admin.Topics, err error, unknown *fetch.U
 	}
 }
 
-// groupDenial returns the refusal of a group that the user may not describe, and that is therefore
-// missing in the list of groups; nil otherwise.
+// groupDenial returns an error if the user may not describe a group, which the list of groups then
+// omits.
 func groupDenial(ctx context.Context, client *kgo.Client, group string) error {
 	req := kmsg.NewPtrDescribeGroupsRequest()
 	req.Groups = []string{group}

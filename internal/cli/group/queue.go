@@ -16,7 +16,8 @@ import (
 	"chronik/internal/node/http/api"
 )
 
-// queueSource gets from the nodes' HTTP API what Kafka's API does not tell about share groups.
+// queueSource gets the states of a share group's records from the nodes' HTTP API. Kafka's API does
+// not report them.
 type queueSource struct {
 	cmd   *cobra.Command
 	flags *connect.ClusterFlags
@@ -37,7 +38,7 @@ func (s queueSource) add(ctx context.Context, all []groupDescription) error {
 			if err == nil {
 				break
 			}
-			// Every node has these responses for the group, and may do better for the next one.
+			// Other nodes would answer the same for this group. Keep this node for the next one.
 			if failure = err; slices.Contains([]int{http.StatusNotFound, http.StatusGatewayTimeout}, api.Status(err)) {
 				break
 			}

@@ -26,9 +26,8 @@ import (
 const alterableText = "%s can be altered; nothing was changed\n"
 
 const alterHelp = `Alter changes a topic's configuration, partitions or replicas. Durations and
-sizes may have units, such as 7d or 1GiB. If the topic will keep less than
-before, alter says how many records that deletes. On a terminal, it asks before
-it deletes any.`
+sizes may have units, such as 7d or 1GiB. If the change deletes records, alter
+says how many, and on a terminal asks first.`
 
 const alterExample = `  chronik topic alter orders --config retention.ms=7d \
     --config max.message.bytes=2MB
@@ -79,8 +78,8 @@ func newAlter(c *connect.Flags) *cobra.Command {
 				return err
 			}
 			if replicas != 0 {
-				// The removal of replicas cannot be undone, so the other changes are checked first.
-				// New partitions may need that removal.
+				// Removing replicas cannot be undone, so check the other changes first. New
+				// partitions may be refused only because the topic still has too many replicas.
 				if err := change(io.Discard, true); err != nil && !errors.Is(err, kerr.InvalidReplicationFactor) {
 					return err
 				}

@@ -58,7 +58,7 @@ already deleted; if several topics have had its name, give the ID of one.`,
 	return cmd
 }
 
-// askToDelete tells a person what the topics hold, and asks unless all are empty or missing. The
+// askToDelete prints the topics' sizes, and asks unless all are empty or missing. The
 // bucket may keep more than the nodes show, so a purge always asks.
 func askToDelete(cmd *cobra.Command, c *connect.Flags, question input.Question, names []string, purge bool) error {
 	if !question.Due() {

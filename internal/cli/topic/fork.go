@@ -67,7 +67,7 @@ retention.ms if they should. You need permission to read the source.`,
 	flags.StringVar(&f.at, "at", "", "only the records before this `TIME`: 2h or 7d ago, 2026-12-01T08:00Z, or ms since 1970")
 	flags.Int16VarP(&f.replicas, "replicas", "r", -1, "replication factor; -1 for the cluster's default")
 	flags.StringArrayVarP(&f.config, "config", "c", nil, "set a topic configuration `KEY=VALUE`, or KEY=@FILE; repeatable")
-	flags.BoolVar(&f.dryRun, "dry-run", false, "only check the request, and show about which records the fork would have")
+	flags.BoolVar(&f.dryRun, "dry-run", false, "only check the request, and estimate which offsets the fork would have")
 	c.AddJSON(cmd)
 	return cmd
 }

@@ -111,8 +111,8 @@ const (
 	stuckPoll = 5 * time.Second        // between two checks whether it is stuck
 )
 
-// stuck returns the obstacle that the nodes report for a topic. Kafka's protocol has no place for
-// it, so users who cannot ask by HTTP keep waiting.
+// stuck returns why the nodes cannot download a topic, or nil. Only the HTTP API reports that, so
+// a user without access to it keeps waiting.
 func (f *restoreFlags) stuck(ctx context.Context, topic string) error {
 	var v api.ProtectionView
 	_ = (&connect.ClusterFlags{Flags: f.Flags}).Get(ctx, "/v1/backups/topics", &v)
@@ -140,8 +140,8 @@ func (f *restoreFlags) await(cmd *cobra.Command, topic string) error {
 		switch err = cmp.Or(err, ends.Error()); {
 		case err == nil:
 			return nil
-		case errors.Is(err, kerr.TopicAuthorizationFailed): // the right to create does not include that to describe
-			output.Note(cmd, "cannot watch the download without the right to describe %s", topic)
+		case errors.Is(err, kerr.TopicAuthorizationFailed): // CREATE does not imply DESCRIBE
+			output.Note(cmd, "cannot watch the download without DESCRIBE permission on %s", topic)
 			return nil
 		case noteAt.IsZero() && errors.Is(err, kerr.UnknownTopicOrPartition):
 			return err

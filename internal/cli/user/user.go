@@ -134,13 +134,13 @@ func removeUser(ctx context.Context, c *connect.Flags, a admin.Client, name stri
 	if len(known) == 0 {
 		return fmt.Errorf("unknown user %s: `chronik user list` shows all users", name)
 	}
-	// The node refuses only the last credential. Without the right to see the super users, the node
-	// decides.
+	// A node would delete all but the last credential of a super user, so check first. If we may
+	// not list the super users, that is left to the node.
 	if super, err := a.SuperUsers(ctx); err == nil && slices.Contains(super, acl.Principal(name)) {
 		return fmt.Errorf("%s is a super user: run `chronik acl super remove %s` first", name, name)
 	}
-	// Users that remove themselves lose the connection with the credential that the connection
-	// uses.
+	// A user that removes itself is disconnected when the credential of its login is deleted, so
+	// delete that one last.
 	if slices.Sort(known); !strings.EqualFold(c.Mechanism, config.ScramSHA512) {
 		slices.Reverse(known)
 	}

@@ -190,7 +190,7 @@ func (c Client) MayAlter(ctx context.Context) error {
 	case err != nil:
 		return err
 	case resp.ErrorCode == 0 && resp.ClusterAuthorizedOperations&(1<<acl.Alter) == 0:
-		return &Error{kerr.ClusterAuthorizationFailed.Code, "the user lacks the right ALTER on the cluster"}
+		return &Error{kerr.ClusterAuthorizationFailed.Code, "the user lacks the permission ALTER on the cluster"}
 	}
 	return Err(resp.ErrorCode, resp.ErrorMessage)
 }

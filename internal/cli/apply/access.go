@@ -17,15 +17,15 @@ import (
 	"chronik/internal/node/admin"
 )
 
-// rights are the rules and the super users of a cluster, or a change of them.
-type rights struct {
+// access has the ACLs and the super users of a cluster, or a change of them.
+type access struct {
 	rules      []acl.Rule
 	superUsers []string
 }
 
-// planRights plans the new rules and super users. The function that it returns adds the removals.
-func (p *plan) planRights(ctx context.Context, user *login) (planRemovals func(), err error) {
-	var have, added, removed rights
+// planAccess plans the new ACLs and super users. The function that it returns adds the removals.
+func (p *plan) planAccess(ctx context.Context, user *login) (planRemovals func(), err error) {
+	var have, added, removed access
 	list, listed := "", false
 	if p.want.Cluster != nil {
 		list, listed = p.want.Cluster.Config[metadata.SuperUsersKey]
@@ -44,7 +44,7 @@ func (p *plan) planRights(ctx context.Context, user *login) (planRemovals func()
 	}
 	have.superUsers = acl.Principals(values[metadata.SuperUsersKey])
 	if p.want.ACLs != nil {
-		added.rules, removed.rules = compare(have.rules, slices.SortedFunc(maps.Keys(p.want.ACLs), ruleOrder))
+		added.rules, removed.rules = compare(have.rules, slices.SortedFunc(maps.Keys(p.want.ACLs), aclOrder))
 	}
 	if listed {
 		added.superUsers, removed.superUsers = compare(have.superUsers, acl.Principals(list))
@@ -56,7 +56,7 @@ func (p *plan) planRights(ctx context.Context, user *login) (planRemovals func()
 		for _, principal := range removed.superUsers {
 			p.kept = append(p.kept, "super user "+principal)
 		}
-		removed = rights{}
+		removed = access{}
 	}
 	if user != nil && controlled {
 		if err := p.checkLockout(ctx, user, have, added, removed); err != nil {
@@ -64,18 +64,18 @@ func (p *plan) planRights(ctx context.Context, user *login) (planRemovals func()
 		}
 	}
 	p.addSuperUsers(create, kmsg.IncrementalAlterConfigOpAppend, added.superUsers, false)
-	p.addRules(create, added.rules, admin.Client.CreateACLs)
+	p.addACLs(create, added.rules, admin.Client.CreateACLs)
 	return func() {
-		slices.SortFunc(removed.rules, func(a, b acl.Rule) int { return ruleOrder(b, a) })
-		p.addRules(remove, removed.rules, deleteACLs)
+		slices.SortFunc(removed.rules, func(a, b acl.Rule) int { return aclOrder(b, a) })
+		p.addACLs(remove, removed.rules, deleteACLs)
 		p.addSuperUsers(remove, kmsg.IncrementalAlterConfigOpSubtract, removed.superUsers, len(added.superUsers) > 0)
 	}, nil
 }
 
-// ruleOrder puts the rules on the cluster first, so that one request has them all, and then denials
-// before permissions. Rules are added in this order and removed in reverse, so a run that ends
-// early has not opened what both states deny.
-func ruleOrder(a, b acl.Rule) int {
+// aclOrder puts the ACLs on the cluster first, so that one request has them all. Then comes DENY
+// before ALLOW. ACLs are added in this order and removed in reverse, so a run that fails halfway
+// has allowed nothing that both the old and the new state deny.
+func aclOrder(a, b acl.Rule) int {
 	rank := func(r acl.Rule) int {
 		if r.Resource == acl.Cluster {
 			return 0
@@ -111,7 +111,7 @@ func (p *plan) addSuperUsers(action string, op kmsg.IncrementalAlterConfigOp, pr
 	})
 }
 
-func (p *plan) addRules(action string, rules []acl.Rule, send func(admin.Client, context.Context, ...acl.Rule) ([]error, error)) {
+func (p *plan) addACLs(action string, rules []acl.Rule, send func(admin.Client, context.Context, ...acl.Rule) ([]error, error)) {
 	var ofCluster, others []item[acl.Rule]
 	for _, rule := range rules {
 		it := item[acl.Rule]{&change{Action: action, Name: "acl " + rule.String(), Deletes: action == remove, place: p.want.ACLs[rule]}, rule}

@@ -102,7 +102,7 @@ func TestEstimatesLeaveOutUnfinishedJobs(t *testing.T) {
 
 func TestEndOfAHoldCountsUnfinishedJobs(t *testing.T) {
 	clitest.Bubble(t, func(t testing.TB) {
-		addr, _ := oldAndNew(t)
+		addr, web := oldAndNew(t)
 		const hold, six = "group config w -c chronik.share.hold.retention=", "group w has 6 unfinished records in t; after this change, retention"
 		const file = "groups: {w: {config: {chronik.share.hold.retention: false}}}"
 		runSteps(t, addr, []step{
@@ -115,8 +115,11 @@ func TestEndOfAHoldCountsUnfinishedJobs(t *testing.T) {
 			{args: hold + "false", want: six}, // a script is not asked
 			{args: hold + "true"},
 			{args: "group config w --delete-config chronik.share.hold.retention", want: six},
-			{args: "group delete w", want: "deleted w\nchronik: " + six},
 		})
+		if result, err := web.Change(t.Context(), http.MethodDelete, "/v1/consumer-groups/w?dry_run=true", nil); err != nil || result.Group.Unfinished != 6 {
+			t.Errorf("over HTTP: %+v, %v", result.Group, err)
+		}
+		runSteps(t, addr, []step{{args: "group delete w", want: "deleted w\nchronik: " + six}})
 		for _, args := range []string{"group config done -c chronik.share.hold.retention=false", "group delete done plain"} {
 			if code, _, errs := run(t, strings.Fields(args)...); code != 0 || strings.Contains(errs, "unfinished") {
 				t.Errorf("%s: exit code %d: %s", args, code, errs)

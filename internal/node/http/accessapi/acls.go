@@ -11,13 +11,11 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/twmb/franz-go/pkg/kmsg"
-
 	"chronik/internal/base/acl"
 	"chronik/internal/base/kafka"
+	"chronik/internal/node/admin"
 	"chronik/internal/node/http/api"
 	"chronik/internal/node/http/web"
-	"chronik/internal/node/kafka/kafkaapi"
 )
 
 // API serves the routes.
@@ -170,20 +168,15 @@ func (a *API) createRules(ctx context.Context, r *web.Request, body *api.RuleSel
 	if err != nil {
 		return v, refuseSelection(err)
 	}
-	req := kmsg.NewPtrCreateACLsRequest()
 	for i := range rules {
 		rules[i].Permission = cmp.Or(rules[i].Permission, acl.Allow)
 		rule := rules[i]
 		if err := rule.Check(); err != nil { // Kafka's API would create the other rules
 			return v, refuseSelection(err)
 		}
-		req.Creations, v.Rules = append(req.Creations, rule.Creation()), append(v.Rules, api.RuleOf(rule))
+		v.Rules = append(v.Rules, api.RuleOf(rule))
 	}
-	if r.DryRun {
-		req = kafkaapi.CheckRules(rules)
-	}
-	result := r.CallHere(ctx, req).(*kmsg.CreateACLsResponse).Results[0] // valid rules share one result
-	return v, web.KafkaError(result.ErrorCode, result.ErrorMessage)
+	return v, admin.First(r.Admin().CreateACLs(ctx, rules...))
 }
 
 func (a *API) deleteRules(ctx context.Context, r *web.Request, body *api.RuleSelection) (v api.ResultView, err error) {
@@ -195,28 +188,14 @@ func (a *API) deleteRules(ctx context.Context, r *web.Request, body *api.RuleSel
 	if err != nil {
 		return v, refuseSelection(err)
 	}
-	req := kmsg.NewPtrDeleteACLsRequest()
-	for _, f := range filters {
-		req.Filters = append(req.Filters, f.Deletion())
+	removed, errs, err := r.Admin().DeleteACLs(ctx, filters...)
+	if err := admin.First(errs, err); err != nil {
+		return v, err
 	}
-	var removed []acl.Rule
 	if r.DryRun {
-		result := r.CallHere(ctx, kafkaapi.CheckRules(nil)).(*kmsg.CreateACLsResponse).Results[0]
-		if err := web.KafkaError(result.ErrorCode, result.ErrorMessage); err != nil {
-			return v, err
-		}
 		for rule := range a.Metadata.Image().ACLs().Rules() {
 			if slices.ContainsFunc(filters, func(f acl.Filter) bool { return f.Matches(rule) }) {
 				removed = append(removed, rule)
-			}
-		}
-	} else {
-		for _, result := range r.CallHere(ctx, req).(*kmsg.DeleteACLsResponse).Results {
-			if err := web.KafkaError(result.ErrorCode, result.ErrorMessage); err != nil {
-				return v, err
-			}
-			for _, m := range result.MatchingACLs {
-				removed = append(removed, acl.Deleted(m))
 			}
 		}
 	}

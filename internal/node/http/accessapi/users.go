@@ -6,15 +6,12 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/twmb/franz-go/pkg/kmsg"
-
 	"chronik/internal/base/acl"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/controller/decide"
 	"chronik/internal/node/auth"
 	"chronik/internal/node/http/api"
 	"chronik/internal/node/http/web"
-	"chronik/internal/node/kafka/kafkaapi"
 )
 
 func (a *API) getUsers(r *web.Request) (any, error) {
@@ -82,14 +79,9 @@ func (a *API) deleteUser(ctx context.Context, r *web.Request, _ *web.NoBody) (ap
 		return api.ResultView{}, web.Refuse(http.StatusConflict, kafka.ErrPolicyViolation.With(
 			"user %s is a super user: remove it with `chronik acl super remove` first", name))
 	}
-	for _, m := range mechanisms { // a request can change a user only once
-		req := kmsg.NewPtrAlterUserSCRAMCredentialsRequest()
-		req.Deletions = append(req.Deletions, kmsg.AlterUserSCRAMCredentialsRequestDeletion{Name: name, Mechanism: m})
-		if err := a.alterCredentials(ctx, r, req); err != nil {
-			return api.ResultView{}, err
-		}
-	}
-	return api.ResultView{}, nil
+	ctx, cancel := uninterrupted(ctx)
+	defer cancel()
+	return api.ResultView{}, r.Admin().DeleteUser(ctx, name, mechanisms)
 }
 
 // user returns the user that the path names, and the mechanisms of its credentials.
@@ -110,56 +102,25 @@ func (a *API) mechanismsOf(ctx context.Context, r *web.Request, name string) (me
 	if level := a.Metadata.Image().Level(); level < decide.AccessLevel {
 		return nil, decide.AccessUnsupported(level)
 	}
-	req := kmsg.NewPtrDescribeUserSCRAMCredentialsRequest()
-	req.Users = append(req.Users, kmsg.DescribeUserSCRAMCredentialsRequestUser{Name: name})
-	resp := r.CallHere(ctx, req).(*kmsg.DescribeUserSCRAMCredentialsResponse)
-	for _, user := range resp.Results {
-		for _, info := range user.CredentialInfos {
-			mechanisms = append(mechanisms, info.Mechanism)
-		}
-	}
-	return mechanisms, web.KafkaError(resp.ErrorCode, resp.ErrorMessage)
+	return r.Admin().Mechanisms(ctx, name)
 }
 
 func (a *API) setPassword(ctx context.Context, r *web.Request, name string, to api.UserChange) error {
 	if to.Password == "" || strings.ContainsAny(to.Password, "\x00\r\n") {
 		return web.RefuseField("password", "want one line that is not empty")
 	}
-	upsertions, err := auth.Upsertions(name, to.Password)
-	if err != nil {
-		return err
-	}
-	each := 1 // a request can change a user only once, unless it ends connections
 	if to.EndConnections {
 		if err := decide.CheckEndConnections(a.Metadata.Image().Level()); err != nil {
 			return err
 		}
-		each = len(upsertions)
 	}
-	for part := range slices.Chunk(upsertions, each) {
-		req := kmsg.NewPtrAlterUserSCRAMCredentialsRequest()
-		if req.Upsertions = part; to.EndConnections {
-			kafkaapi.EndConnections(req)
-		}
-		if err := a.alterCredentials(ctx, r, req); err != nil {
-			return err
-		}
-	}
-	return nil
+	ctx, cancel := uninterrupted(ctx)
+	defer cancel()
+	return r.Admin().SetPassword(ctx, name, to.Password, to.EndConnections)
 }
 
-// alterCredentials runs the request, unless the change is a dry run. A client that disconnects must
-// not leave a user with the old password for one mechanism, so only the timeout ends the request.
-func (a *API) alterCredentials(ctx context.Context, r *web.Request, req *kmsg.AlterUserSCRAMCredentialsRequest) error {
-	if r.DryRun {
-		return nil
-	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), web.ChangeMax/2)
-	defer cancel()
-	for _, result := range r.CallHere(ctx, req).(*kmsg.AlterUserSCRAMCredentialsResponse).Results {
-		if err := web.KafkaError(result.ErrorCode, result.ErrorMessage); err != nil {
-			return err
-		}
-	}
-	return nil
+// uninterrupted returns a context that only a timeout ends. A client that disconnects must not
+// leave a user with the old password for one mechanism.
+func uninterrupted(ctx context.Context) (context.Context, context.CancelFunc) {
+	return context.WithTimeout(context.WithoutCancel(ctx), web.ChangeMax)
 }

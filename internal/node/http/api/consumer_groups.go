@@ -109,4 +109,7 @@ type DeletedGroup struct {
 	Group   string   `json:"group"`
 	Offsets int      `json:"offsets"` // the number of its committed offsets
 	Topics  []string `json:"topics"`  // of these offsets
+	// Unfinished counts the records that a share group has not finished, for which retention then
+	// no longer waits; -1 if unknown.
+	Unfinished int64 `json:"unfinished,omitempty"`
 }

@@ -7,11 +7,10 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kmsg"
-
 	"chronik/internal/base/acl"
 	"chronik/internal/base/config"
 	"chronik/internal/cluster/replica"
+	"chronik/internal/node/admin"
 	"chronik/internal/node/http/api"
 	"chronik/internal/node/http/web"
 )
@@ -57,7 +56,7 @@ func (a *API) startAudit(ctx context.Context, r *web.Request, body *api.AuditSco
 		if b.Fenced {
 			continue
 		}
-		if err := r.SetConfig(ctx, kmsg.ConfigResourceTypeBroker, strconv.Itoa(int(b.ID)), map[string]*string{config.AuditKey: &v.Audit}); err != nil {
+		if err := r.Admin().SetConfig(ctx, admin.Broker, strconv.Itoa(int(b.ID)), map[string]*string{config.AuditKey: &v.Audit}); err != nil {
 			return v, err
 		}
 	}

@@ -16,6 +16,7 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/cluster/replica"
+	"chronik/internal/node/admin"
 	"chronik/internal/node/http/api"
 	"chronik/internal/node/http/web"
 	"chronik/internal/node/kafka/kafkaapi"
@@ -183,7 +184,7 @@ func (a *API) changeCluster(ctx context.Context, r *web.Request, body *api.Clust
 	update.Feature, update.MaxVersionLevel, update.UpgradeType = kafkaapi.LevelFeature, int16(*body.Level), 1
 	req.FeatureUpdates, req.ValidateOnly, req.TimeoutMillis = append(req.FeatureUpdates, update), r.DryRun, int32(web.ChangeMax.Milliseconds())
 	resp := r.CallHere(ctx, req).(*kmsg.UpdateFeaturesResponse)
-	return v, web.KafkaError(resp.ErrorCode, resp.ErrorMessage)
+	return v, admin.Err(resp.ErrorCode, resp.ErrorMessage)
 }
 
 // unregister removes a stopped node. Unless the node is declared lost, it must have no replicas.
@@ -204,7 +205,7 @@ func (a *API) unregister(ctx context.Context, r *web.Request, _ *web.NoBody) (v 
 	req := kmsg.NewPtrUnregisterBrokerRequest()
 	req.BrokerID = int32(id)
 	resp := r.CallHere(ctx, req).(*kmsg.UnregisterBrokerResponse)
-	return v, web.KafkaError(resp.ErrorCode, resp.ErrorMessage)
+	return v, admin.Err(resp.ErrorCode, resp.ErrorMessage)
 }
 
 func checkRemoval(img *metadata.Image, id kafka.BrokerID, lost bool) error {

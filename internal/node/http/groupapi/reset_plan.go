@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
+	"errors"
 	"fmt"
 	"maps"
 	"net/http"
@@ -12,24 +13,19 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kmsg"
-
 	"chronik/internal/base/acl"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/bounds"
-	"chronik/internal/cluster/metadata"
 	"chronik/internal/coord/share"
+	"chronik/internal/node/admin"
 	"chronik/internal/node/http/api"
 	"chronik/internal/node/http/web"
 )
 
 // resetPlan is a change of committed offsets.
 type resetPlan struct {
-	*API
-	client web.Client
-	img    *metadata.Image
-	rows   []resetRow // by topic and partition
-	share  bool       // of a share group
+	*admin.ResetPlan
+	queue map[admin.Partition]*api.QueuePartition // see idleGroup
 }
 
 type resetRow struct {
@@ -52,175 +48,107 @@ func (a *API) planReset(ctx context.Context, r *web.Request, group string, body 
 	case body.Share && a.Metadata.Image().Level() < share.Level:
 		return nil, web.RefuseField("share", "share groups need cluster level %d: run `chronik cluster upgrade`", share.Level)
 	}
-	committed, kind, err := a.idleGroup(ctx, r, group)
+	named, offsets, err := a.namedPartitions(r, body)
 	if err != nil {
 		return nil, err
 	}
-	if body.Share && kind == offsetsGroup {
-		return nil, web.RefuseField("share", "group %s is not a share group: delete it first, or choose another name", group)
-	}
-	p := &resetPlan{API: a, client: r.Client, img: a.Metadata.Image(), share: body.Share || kind == shareGroup}
-	if err := p.choose(body, committed); err != nil {
+	g, err := a.idleGroup(ctx, r, group)
+	if err != nil {
 		return nil, err
 	}
-	if len(p.rows) == 0 {
-		return nil, web.RefuseField("topics", "group %s has no committed offsets: name a topic", group)
+	if len(named) == 0 {
+		for _, topic := range g.Topics() {
+			if err := r.Client.Require(acl.Read, acl.Topic, topic); err != nil {
+				return nil, err
+			}
+		}
 	}
-	if err := p.findBounds(ctx, committed); err != nil {
-		return nil, err
+	plan, err := a.adminOf(r, group).PlanReset(ctx, g.Progress,
+		admin.Reset{Partitions: named, To: position, Now: a.Now(), Share: body.Share, Measure: a.findBounds})
+	if err != nil {
+		return nil, resetError(err)
 	}
-	if exact {
-		return p, p.checkInLogs()
+	for _, l := range plan.Logs {
+		// From outside of the log, consumers would continue wherever auto.offset.reset says.
+		if to, ok := offsets[l.Partition]; ok && (to < l.Start || to > l.End) {
+			return nil, web.Refuse(http.StatusConflict, kafka.ErrOffsetOutOfRange.With(
+				"offset %d is outside of %v, which now has the offsets %d to %d: repeat the dry run", to, l.Partition, l.Start, l.End))
+		} else if ok {
+			l.To = to
+		}
 	}
-	return p, p.resolve(ctx, position)
+	return &resetPlan{plan, g.queue}, nil
 }
 
-// choose adds a row for each partition of a request.
-func (p *resetPlan) choose(body *api.OffsetsChange, committed committedOffsets) error {
+// namedPartitions returns the partitions that a request names, and the exact offsets that it has
+// for them. The client must be allowed to read their topics.
+func (a *API) namedPartitions(r *web.Request, body *api.OffsetsChange) (named []admin.Partition, offsets map[admin.Partition]int64, _ error) {
+	offsets = map[admin.Partition]int64{}
 	for _, topic := range slices.Sorted(maps.Keys(body.Offsets)) {
 		for key, offset := range body.Offsets[topic] {
 			n, err := strconv.ParseInt(key, 10, 32)
 			if err != nil || n < 0 || strconv.FormatInt(n, 10) != key {
-				return web.RefuseField("offsets."+topic, "%q is not a partition number", key)
+				return nil, nil, web.RefuseField("offsets."+topic, "%q is not a partition number", key)
 			}
-			if err := p.add(topic, int32(n), offset); err != nil {
-				return err
-			}
+			p := admin.Partition{Topic: topic, Index: int32(n)}
+			named, offsets[p] = append(named, p), int64(offset)
 		}
 	}
 	for _, text := range body.Topics {
-		topic, partition, err := api.ParseTopicOrPartition(text)
+		topic, index, err := api.ParseTopicOrPartition(text)
 		if err != nil {
-			return web.RefuseField("topics", "%s: %v", text, err)
+			return nil, nil, web.RefuseField("topics", "%s: %v", text, err)
 		}
-		if err := p.add(topic, partition, kafka.NoOffset); err != nil {
-			return err
-		}
+		named = append(named, admin.Partition{Topic: topic, Index: index})
 	}
 	switch {
-	case len(p.rows) > 0:
+	case len(named) > 0:
 	case body.Offsets != nil:
-		return web.RefuseField("offsets", "want at least one partition")
+		return nil, nil, web.RefuseField("offsets", "want at least one partition")
 	case body.Topics != nil: // a script whose list came out empty must not reset everything
-		return web.RefuseField("topics", "want at least one topic; leave the field out for all committed partitions")
-	default:
-		for id := range committed {
-			if p.img.Partition(id) == nil {
-				continue
-			}
-			if err := p.add(p.img.TopicByID(id.Topic).Name, id.Partition, kafka.NoOffset); err != nil {
-				return err
-			}
+		return nil, nil, web.RefuseField("topics", "want at least one topic; leave the field out for all committed partitions")
+	}
+	for _, p := range named {
+		_, missing := web.FindTopic(a.Metadata.Image(), p.Topic)
+		if err := cmp.Or(r.Client.Require(acl.Read, acl.Topic, p.Topic), missing); err != nil {
+			return nil, nil, err
 		}
 	}
-	slices.SortFunc(p.rows, func(a, b resetRow) int {
-		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
-	})
-	p.rows = slices.CompactFunc(p.rows, func(a, b resetRow) bool { return a.id == b.id })
-	return nil
+	return named, offsets, nil
 }
 
-// add adds a partition, or all partitions of the topic for -1.
-func (p *resetPlan) add(name string, partition int32, to kafka.Offset) error {
-	if err := p.client.Require(acl.Read, acl.Topic, name); err != nil {
+// findBounds gets the bounds of logs from their leaders: the end of a follower may lack records.
+func (a *API) findBounds(ctx context.Context, logs []*admin.Log) {
+	var ids []kafka.TopicPartition
+	for _, l := range logs {
+		ids = append(ids, l.ID)
+	}
+	found := a.Bounds.AtLeaders(ctx, ids)
+	for _, l := range logs {
+		b, ok := found[l.ID]
+		if l.Start, l.End = int64(b.Start), int64(b.End); !ok {
+			l.Err = errors.New("its leader does not respond")
+		}
+	}
+}
+
+// resetError returns the refusal for an error of [admin.Client.PlanReset].
+func resetError(err error) error {
+	if l, ok := errors.AsType[*admin.LogError](err); ok {
+		return web.Refuse(http.StatusServiceUnavailable, kafka.ErrLeaderNotAvailable.With(
+			"the offsets of %v are unknown: %v; `chronik explain %[1]v` shows what it waits for", l.Partition, l.Err))
+	}
+	switch mistake, ok := errors.AsType[*admin.InputError](err); {
+	case !ok:
 		return err
+	case mistake.Kind == admin.NoPartition:
+		return kafka.ErrUnknownTopicOrPartition.With("%v", err)
+	case mistake.Kind == admin.NoOffsets:
+		return web.RefuseField("topics", "%v: name a topic", err)
+	case mistake.Kind == admin.NotShareGroup:
+		return web.RefuseField("share", "%v", err)
 	}
-	t, err := web.FindTopic(p.img, name)
-	if err != nil {
-		return err
-	}
-	first, last := partition, partition
-	if partition < 0 {
-		first, last = 0, int32(t.Partitions.Len()-1)
-	} else if t.Partitions.At(partition) == nil {
-		return kafka.ErrUnknownTopicOrPartition.With(
-			"topic %s has no partition %d, only 0 to %d", name, partition, t.Partitions.Len()-1)
-	}
-	for i := first; i <= last; i++ {
-		p.rows = append(p.rows, resetRow{PartitionReset: api.PartitionReset{Topic: name, Partition: i, To: to}, id: t.TopicPartition(i)})
-	}
-	return nil
-}
-
-// findBounds sets the old offset and the bounds of each row. It asks the leaders: the end of a
-// follower may lack records.
-func (p *resetPlan) findBounds(ctx context.Context, committed committedOffsets) error {
-	ids := make([]kafka.TopicPartition, len(p.rows))
-	for i := range p.rows {
-		ids[i] = p.rows[i].id
-	}
-	found := p.Bounds.AtLeaders(ctx, ids)
-	for i := range p.rows {
-		row := &p.rows[i]
-		b, ok := found[row.id]
-		if !ok {
-			return row.unknown("its leader does not respond")
-		}
-		row.Start, row.End, row.From = b.Start, b.End, kafka.NoOffset
-		if old, ok := committed[row.id]; ok {
-			row.From, row.queue = old.offset, old.queue
-		}
-	}
-	return nil
-}
-
-func (r *resetRow) unknown(why any) error {
-	return web.Refuse(http.StatusServiceUnavailable, kafka.ErrLeaderNotAvailable.With(
-		"the offsets of %s/%d are unknown: %v; `chronik explain %[1]s/%[2]d` shows what it waits for", r.Topic, r.Partition, why))
-}
-
-// checkInLogs refuses exact offsets outside of their logs, from which consumers would continue
-// wherever auto.offset.reset says.
-func (p *resetPlan) checkInLogs() error {
-	for _, r := range p.rows {
-		if r.To < r.Start || r.To > r.End {
-			return web.Refuse(http.StatusConflict, kafka.ErrOffsetOutOfRange.With(
-				"offset %d is outside of %s/%d, which now has the offsets %d to %d: repeat the dry run",
-				r.To, r.Topic, r.Partition, r.Start, r.End))
-		}
-	}
-	return nil
-}
-
-// resolve sets the new offset of each row.
-func (p *resetPlan) resolve(ctx context.Context, position api.Position) error {
-	byLeader := map[kafka.BrokerID][]*resetRow{}
-	end, timed := kafka.Offset(0), false
-	for i := range p.rows {
-		row := &p.rows[i]
-		end = max(end, row.End)
-		if position.Kind == api.AtTime {
-			leader := p.img.Partition(row.id).Leader
-			byLeader[leader] = append(byLeader[leader], row)
-		} else {
-			row.To = position.Offset(row.Start, row.End, kafka.NoOffset)
-		}
-	}
-	for leader, rows := range byLeader {
-		req := kmsg.NewPtrListOffsetsRequest()
-		for _, row := range rows {
-			at := kmsg.NewListOffsetsRequestTopicPartition()
-			at.Partition, at.Timestamp = row.Partition, position.N
-			req.Topics = append(req.Topics,
-				kmsg.ListOffsetsRequestTopic{Topic: row.Topic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{at}})
-		}
-		resp, err := p.client.Call(ctx, leader, req)
-		if err != nil {
-			return rows[0].unknown(err)
-		}
-		for i, row := range rows {
-			found := resp.(*kmsg.ListOffsetsResponse).Topics[i].Partitions[0]
-			if found.ErrorCode != 0 {
-				return row.unknown(kafka.ByCode(found.ErrorCode))
-			}
-			row.To = position.Offset(row.Start, row.End, kafka.Offset(found.Offset))
-			timed = timed || found.Offset >= 0
-		}
-	}
-	if err := position.CheckReach(end, timed, p.Now()); err != nil {
-		return web.RefuseField("to", "%v", err)
-	}
-	return nil
+	return web.RefuseField("to", "%v", err)
 }
 
 // moved returns the offsets between the group's old position and its new one.
@@ -235,11 +163,17 @@ func (r *resetRow) moved() (s bounds.Span, forward bool) {
 
 func (r *resetRow) left() bounds.Span { return bounds.Span{ID: r.id, From: r.To, To: r.End} }
 
-// view returns what the plan skips and repeats.
-func (p *resetPlan) view(ctx context.Context) *api.ResetView {
+// resetView returns how many records a plan skips and repeats.
+func (a *API) resetView(ctx context.Context, p *resetPlan) *api.ResetView {
+	var rows []resetRow
 	var moved, left []bounds.Span
 	basis := sha256.New()
-	for _, r := range p.rows {
+	for _, l := range p.Logs {
+		r := resetRow{api.PartitionReset{
+			Topic: l.Topic, Partition: l.Index,
+			From: kafka.Offset(p.From(l)), To: kafka.Offset(l.To), Start: kafka.Offset(l.Start), End: kafka.Offset(l.End),
+		}, l.ID, p.queue[l.Partition]}
+		rows = append(rows, r)
 		s, _ := r.moved()
 		moved, left = append(moved, s), append(left, r.left())
 		_, _ = fmt.Fprintln(basis, r.id.Topic, r.Partition, r.From)
@@ -247,16 +181,19 @@ func (p *resetPlan) view(ctx context.Context) *api.ResetView {
 			_, _ = fmt.Fprintln(basis, r.queue.Next, r.queue.Unfinished)
 		}
 	}
-	notRecords, times := p.Bounds.Skipped(ctx, moved), p.Bounds.FirstTimes(ctx, left)
+	notRecords, times := a.Bounds.Skipped(ctx, moved), a.Bounds.FirstTimes(ctx, left)
 	v := &api.ResetView{Basis: hex.EncodeToString(basis.Sum(nil)[:12])}
-	for _, r := range p.rows {
+	for _, r := range rows {
 		if s, forward := r.moved(); forward {
 			r.Skipped = int64(s.To-s.From) - notRecords[s]
 		} else {
 			r.ReadAgain = int64(s.To-s.From) - notRecords[s]
 		}
 		if r.queue != nil {
-			r.addWindow()
+			// Correct the counts for the unfinished records before Next. For a new offset among
+			// these, the counts are upper limits.
+			passed := min(r.queue.Unfinished, int64(max(r.To-max(r.From, r.Start), 0)))
+			r.Skipped, r.ReadAgain = r.Skipped+passed, max(r.ReadAgain-(r.queue.Unfinished-passed), 0)
 		}
 		if millis, ok := times[r.left()]; ok {
 			r.Time = recordTime(millis)

@@ -21,6 +21,7 @@ import (
 	"chronik/internal/coord/coordinator"
 	"chronik/internal/coord/group"
 	"chronik/internal/coord/txn"
+	"chronik/internal/node/admin"
 	"chronik/internal/node/http/api"
 	"chronik/internal/node/http/web"
 )
@@ -161,7 +162,7 @@ func (a *API) findStarts(
 			continue
 		}
 		p := resp.(*kmsg.DescribeProducersResponse).Topics[i].Partitions[0]
-		if err := web.KafkaError(p.ErrorCode, p.ErrorMessage); err != nil {
+		if err := admin.Err(p.ErrorCode, p.ErrorMessage); err != nil {
 			row.Unknown = *kafka.Message(err)
 		}
 		for _, active := range p.ActiveProducers {

@@ -15,6 +15,7 @@ import (
 	"chronik/internal/cluster/controller/decide"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/cluster/rebalance"
+	"chronik/internal/node/admin"
 	"chronik/internal/node/http/api"
 	"chronik/internal/node/http/web"
 	"chronik/internal/node/kafka/kafkaapi"
@@ -29,7 +30,7 @@ func (a *API) changeRebalance(ctx context.Context, r *web.Request, body *api.Reb
 	case body.Release != nil:
 		return v, web.RefuseField("release", "want either this field or enabled")
 	}
-	if err := r.SetConfig(ctx, kmsg.ConfigResourceTypeBroker, "",
+	if err := r.Admin().SetConfig(ctx, admin.Broker, "",
 		map[string]*string{"rebalance.enable": new(strconv.FormatBool(*body.Enabled))}); err != nil || *body.Enabled {
 		return v, err
 	}
@@ -110,7 +111,7 @@ func (a *API) undrain(ctx context.Context, r *web.Request, _ *web.NoBody) (v api
 }
 
 func (a *API) setDrain(ctx context.Context, r *web.Request, id kafka.BrokerID, drain, to *string) error {
-	return r.SetConfig(ctx, kmsg.ConfigResourceTypeBroker, strconv.Itoa(int(id)), map[string]*string{metadata.DrainKey: drain, metadata.DrainToKey: to})
+	return r.Admin().SetConfig(ctx, admin.Broker, strconv.Itoa(int(id)), map[string]*string{metadata.DrainKey: drain, metadata.DrainToKey: to})
 }
 
 // Resize starts the moves that give the topic another replication factor.
@@ -264,12 +265,12 @@ func (a *API) requestMoves(ctx context.Context, r *web.Request, img *metadata.Im
 		req.Topics = append(req.Topics, topic)
 	}
 	resp := r.CallHere(ctx, req).(*kmsg.AlterPartitionAssignmentsResponse)
-	if err := web.KafkaError(resp.ErrorCode, resp.ErrorMessage); err != nil {
+	if err := admin.Err(resp.ErrorCode, resp.ErrorMessage); err != nil {
 		return nil, err
 	}
 	errs := make([]error, len(moves))
 	for i, t := range resp.Topics {
-		errs[i] = web.KafkaError(t.Partitions[0].ErrorCode, t.Partitions[0].ErrorMessage)
+		errs[i] = admin.Err(t.Partitions[0].ErrorCode, t.Partitions[0].ErrorMessage)
 	}
 	return errs, nil
 }

@@ -7,14 +7,13 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/twmb/franz-go/pkg/kmsg"
-
 	"chronik/internal/base/acl"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/controller/decide"
 	"chronik/internal/cluster/metadata"
 	pb "chronik/internal/cluster/metadata/metadatapb"
 	"chronik/internal/cluster/rebalance"
+	"chronik/internal/node/admin"
 	"chronik/internal/node/http/api"
 	"chronik/internal/node/http/web"
 )
@@ -144,7 +143,7 @@ func (a *API) release(ctx context.Context, r *web.Request, release *api.Release)
 		return v, err
 	}
 	for _, id := range placed.Emptied {
-		if err := r.SetConfig(ctx, kmsg.ConfigResourceTypeBroker, strconv.Itoa(int(id)), map[string]*string{metadata.EmptiedKey: nil}); err != nil {
+		if err := r.Admin().SetConfig(ctx, admin.Broker, strconv.Itoa(int(id)), map[string]*string{metadata.EmptiedKey: nil}); err != nil {
 			return v, err
 		}
 	}

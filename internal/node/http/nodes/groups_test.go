@@ -208,7 +208,7 @@ func (c groupsCluster) reset(t *testing.T) {
 	}
 
 	for _, request := range []string{"DELETE /v1/consumer-groups/billing?dry_run=true", "DELETE /v1/consumer-groups/billing"} {
-		if got := c.Nodes[2].Change(t, request, "").Group; fmt.Sprint(*got) != "{billing 3 [jobs]}" {
+		if got := c.Nodes[2].Change(t, request, "").Group; fmt.Sprint(*got) != "{billing 3 [jobs] 0}" {
 			t.Errorf("%s: %v", request, got)
 		}
 	}

@@ -5,9 +5,6 @@ import (
 	"context"
 	"maps"
 	"net/http"
-	"slices"
-
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/acl"
 	"chronik/internal/base/config"
@@ -24,33 +21,23 @@ func (a *API) createTopic(ctx context.Context, r *web.Request, body *api.NewTopi
 	if body.Name == "" {
 		return v, web.RefuseField("name", "required")
 	}
-	topic := kmsg.NewCreateTopicsRequestTopic()
-	topic.Topic, topic.NumPartitions, topic.ReplicationFactor = body.Name, -1, -1
-	if body.Partitions != nil {
-		if topic.NumPartitions = *body.Partitions; topic.NumPartitions < 1 {
-			return v, web.RefuseField("partitions", "want at least 1")
-		}
+	partitions, replicas := *cmp.Or(body.Partitions, new(int32(-1))), *cmp.Or(body.Replicas, new(int16(-1)))
+	if body.Partitions != nil && partitions < 1 {
+		return v, web.RefuseField("partitions", "want at least 1")
 	}
-	if body.Replicas != nil {
-		if topic.ReplicationFactor = *body.Replicas; topic.ReplicationFactor < 1 {
-			return v, web.RefuseField("replicas", "want at least 1")
-		}
+	if body.Replicas != nil && replicas < 1 {
+		return v, web.RefuseField("replicas", "want at least 1")
 	}
-	values := map[string]string{kafkaapi.ForkOfKey: body.ForkOf, kafkaapi.ForkAtKey: body.At}
+	values := map[string]*string{kafkaapi.ForkOfKey: &body.ForkOf, kafkaapi.ForkAtKey: &body.At}
 	if body.RestoreOf != "" {
-		values = map[string]string{kafkaapi.ForkOfKey: body.ForkOf, kafkaapi.RestoreOfKey: body.RestoreOf, kafkaapi.RestoreAtKey: body.At}
+		values = map[string]*string{kafkaapi.ForkOfKey: &body.ForkOf, kafkaapi.RestoreOfKey: &body.RestoreOf, kafkaapi.RestoreAtKey: &body.At}
 	}
-	maps.DeleteFunc(values, func(_, value string) bool { return value == "" })
-	maps.Copy(values, body.Config)
-	for _, key := range slices.Sorted(maps.Keys(values)) {
-		config := kmsg.NewCreateTopicsRequestTopicConfig()
-		config.Name, config.Value = key, new(values[key])
-		topic.Configs = append(topic.Configs, config)
+	maps.DeleteFunc(values, func(_ string, value *string) bool { return *value == "" })
+	for key, value := range body.Config {
+		values[key] = &value
 	}
-	req := kmsg.NewPtrCreateTopicsRequest()
-	req.Topics, req.ValidateOnly, req.TimeoutMillis = []kmsg.CreateTopicsRequestTopic{topic}, r.DryRun, int32(web.ChangeMax.Milliseconds())
-	created := r.CallHere(ctx, req).(*kmsg.CreateTopicsResponse).Topics[0]
-	if err := web.KafkaError(created.ErrorCode, created.ErrorMessage); err != nil {
+	created, err := r.Admin().CreateTopic(ctx, admin.TopicWith(body.Name, partitions, replicas, values))
+	if err != nil {
 		return v, err
 	}
 	v.Topic = &api.CreatedView{Name: created.Topic, Partitions: created.NumPartitions, Replicas: created.ReplicationFactor}
@@ -95,16 +82,13 @@ func (a *API) deleteTopic(ctx context.Context, r *web.Request, _ *web.NoBody) (v
 		}
 		return v, err
 	}
-	req := kmsg.NewPtrDeleteTopicsRequest()
-	topic := kmsg.NewDeleteTopicsRequestTopic()
-	topic.Topic = &name
-	req.Topics, req.TimeoutMillis = append(req.Topics, topic), int32(web.ChangeMax.Milliseconds())
-	if r.Flags["purge"] {
-		kafkaapi.SetPurge(req)
+	results, err := r.Admin().DeleteTopics(ctx, r.Flags["purge"], name)
+	if err != nil {
+		return v, err
 	}
-	deleted := r.CallHere(ctx, req).(*kmsg.DeleteTopicsResponse).Topics[0]
+	deleted := results[0]
 	v.Deleted = cmp.Or(kafkaapi.ResultOf[api.TopicDeletionView](&deleted.UnknownTags), new(api.TopicDeletionView))
-	return v, web.KafkaError(deleted.ErrorCode, deleted.ErrorMessage)
+	return v, admin.Err(deleted.ErrorCode, deleted.ErrorMessage)
 }
 
 func (a *API) changeTopic(ctx context.Context, r *web.Request, body *api.TopicChange) (v api.ResultView, err error) {
@@ -145,23 +129,8 @@ func (a *API) changeTopic(ctx context.Context, r *web.Request, body *api.TopicCh
 				return v, web.RefuseField("config", "%v", config.CheckTopicKey(key))
 			}
 		}
-		v.Loss = retention.Preview(ctx, a.ask(r), topic.Name, body.Config, a.Now())
-		return v, r.SetConfig(ctx, kmsg.ConfigResourceTypeTopic, topic.Name, body.Config)
+		v.Loss = retention.Preview(ctx, r.Admin(), topic.Name, body.Config, a.Now())
+		return v, r.Admin().SetConfig(ctx, admin.Topic, topic.Name, body.Config)
 	}
-	req := kmsg.NewPtrCreatePartitionsRequest()
-	more := kmsg.NewCreatePartitionsRequestTopic()
-	more.Topic, more.Count = topic.Name, *body.Partitions
-	req.Topics, req.ValidateOnly, req.TimeoutMillis = append(req.Topics, more), r.DryRun, int32(web.ChangeMax.Milliseconds())
-	result := r.CallHere(ctx, req).(*kmsg.CreatePartitionsResponse).Topics[0]
-	return v, web.KafkaError(result.ErrorCode, result.ErrorMessage)
-}
-
-// ask returns a client with the permissions of the request's client.
-func (a *API) ask(r *web.Request) admin.Client {
-	return admin.Client{Send: func(ctx context.Context, node kafka.BrokerID, req kmsg.Request) (kmsg.Response, error) {
-		if node == admin.Routed {
-			node = a.NodeID
-		}
-		return r.Client.Call(ctx, node, req)
-	}}
+	return v, admin.First(r.Admin().AddPartitions(ctx, admin.Growth{Topic: topic.Name, Count: *body.Partitions}))
 }

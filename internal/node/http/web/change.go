@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"mime"
 	"net/http"
 	"net/url"
@@ -23,6 +22,7 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/textfile"
 	"chronik/internal/base/units"
+	"chronik/internal/node/admin"
 	"chronik/internal/node/http/api"
 )
 
@@ -100,28 +100,16 @@ func (r *Request) PathNode(o acl.Operation) (kafka.BrokerID, error) {
 	return FindNode(r.node.Metadata.Image(), r.PathValue("node"))
 }
 
-// SetConfig sets keys of a resource, or removes the keys whose value is nil. All keys are validated
-// first, because Kafka's API would set the valid keys even if it refuses others.
-func (r *Request) SetConfig(ctx context.Context, kind kmsg.ConfigResourceType, name string, values map[string]*string) error {
-	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
-	resource := kmsg.NewIncrementalAlterConfigsRequestResource()
-	resource.ResourceType, resource.ResourceName = kind, name
-	for _, key := range slices.Sorted(maps.Keys(values)) {
-		alter := kmsg.NewIncrementalAlterConfigsRequestResourceConfig()
-		alter.Name, alter.Value, alter.Op = key, values[key], kmsg.IncrementalAlterConfigOpSet
-		if alter.Value == nil {
-			alter.Op = kmsg.IncrementalAlterConfigOpDelete
+// Admin returns a client that administers the cluster with the permissions of the request's client,
+// and changes nothing in a dry run. It runs routed requests on this node.
+func (r *Request) Admin() admin.Client {
+	send := func(ctx context.Context, node kafka.BrokerID, req kmsg.Request) (kmsg.Response, error) {
+		if node == admin.Routed {
+			node = r.node.NodeID
 		}
-		resource.Configs = append(resource.Configs, alter)
+		return r.Client.Call(ctx, node, req)
 	}
-	req.Resources = append(req.Resources, resource)
-	for _, req.ValidateOnly = range []bool{true, false} {
-		result := r.CallHere(ctx, req).(*kmsg.IncrementalAlterConfigsResponse).Resources[0]
-		if err := KafkaError(result.ErrorCode, result.ErrorMessage); err != nil || r.DryRun {
-			return err
-		}
-	}
-	return nil
+	return admin.Client{Send: send, DryRun: r.DryRun, Timeout: ChangeMax}
 }
 
 // bodyMax is the maximum size of a request's body.

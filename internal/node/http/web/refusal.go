@@ -104,15 +104,6 @@ func RefusalOf(err error) *Refusal {
 	return &Refusal{Status: status, Problem: api.Problem{Error: *kafka.Message(err), Code: code.Name}}
 }
 
-// KafkaError returns the error of a response, nil for code 0.
-func KafkaError(code int16, message *string) error {
-	err := kafka.ByCode(code)
-	if known := (*kafka.Error)(nil); errors.As(err, &known) && message != nil {
-		return known.With("%s", *message)
-	}
-	return err
-}
-
 // refusalCounts counts the responses with status 401 and 403.
 type refusalCounts struct{ unauthenticated, forbidden, foreign atomic.Int64 }
 

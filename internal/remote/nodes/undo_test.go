@@ -246,6 +246,9 @@ func TestDeletionNeedsBucket(t *testing.T) {
 		c.awaitProtected()
 		c.bucket.SetFaults(buckettest.Faults{Away: true})
 		c.write("orders", 0, 5)
+		if status, body := c.Request(t, "DELETE /v1/topics/orders?dry_run=true", ""); status == 200 || !strings.Contains(body, "cannot write to the bucket") {
+			t.Errorf("the dry run has status %d: %s", status, body)
+		}
 		if r, err := c.adm.DeleteTopic(c.ctx, "orders"); !errors.Is(err, kerr.RequestTimedOut) || !strings.Contains(r.ErrMessage, "--purge") {
 			t.Fatalf("the result is %+v, %v", r, err)
 		}

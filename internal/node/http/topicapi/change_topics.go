@@ -80,6 +80,9 @@ func (a *API) deleteTopic(ctx context.Context, r *web.Request, _ *web.NoBody) (v
 		if topic != nil && (!r.Flags["purge"] || purged == nil || purged.ID == topic.ID) {
 			err = kafkaapi.RefusedDeletion(img, topic.ID)
 		}
+		if err == nil && v.Deleted.KeptUntil != nil && img.Follows() == "" && !topic.Loading() {
+			err = a.Kafka.CheckBucket(ctx) // the topic is saved first
+		}
 		return v, err
 	}
 	results, err := r.Admin().DeleteTopics(ctx, r.Flags["purge"], name)

@@ -38,8 +38,8 @@ With --check, the exit code is 1 unless all of these hold:
   - every partition has a leader, and all its replicas are in sync
   - no node has a wrong bucket or is fenced from it
   - records are published, if region.publish.interval.ms is set
-  - the nodes have equal keys for access control, delegation tokens and share
-    groups, and the same content of apply.file
+  - the nodes have equal keys for logins, access control, groups, transactions,
+    durability and retention, and the same content of apply.file
 
 While a rolling restart changes such a key, add --ignore-differences.`,
 		Example: `  chronik cluster status

@@ -23,9 +23,16 @@ import (
 // it compares. Earlier releases respond with 404.
 const SettingsPath = "/node/settings"
 
-// sharedPrefixes begin the keys with which a client would be treated differently from node to node.
+// sharedPrefixes begin the keys that must be equal. Each node applies its own value, so a
+// difference would make a client's permissions, limits or data depend on the node that serves it.
+// Keys that only tune a node, and the defaults that are stored in a new topic, may differ.
 var sharedPrefixes = []string{
-	"group.share.", "errors.deadletterqueue.", "group.coordinator.rebalance.protocols", "delegation.token.", "ssl.principal.mapping.rules",
+	"delegation.token.", "ssl.principal.mapping.rules",
+	"auto.create.topics.enable", "delete.topic.enable", "schemas.safe.delete", "bucket.conditional.writes",
+	"group.", "errors.deadletterqueue.", "offsets.retention.minutes",
+	"transaction.max.timeout.ms", "transaction.partition.verification.enable", "transactional.id.expiration.ms", "producer.id.expiration.ms",
+	"min.insync.replicas", "message.max.bytes", "log.message.timestamp.",
+	"log.local.retention.", "log.cleaner.delete.retention.ms", "log.cleaner.min.compaction.lag.ms",
 }
 
 // Settings returns a digest of each setting that must be equal on all nodes. It leaves out
@@ -35,7 +42,7 @@ func (a *API) Settings() health.Settings {
 	values := health.Settings{"acl": strconv.FormatBool(access != nil)}
 	if access != nil {
 		all := slices.AppendSeq(img.ACLs().SuperUsers(), maps.Keys(access.SuperUsers))
-		values["super.users"] = fmt.Sprintf("%q", slices.Compact(slices.Sorted(slices.Values(all))))
+		values["super.users"] = setOf(all)
 		values["allow.everyone.if.no.acl.found"] = strconv.FormatBool(access.AllowUncovered)
 	}
 	if digest, _ := a.ApplyFile(); digest != "" || a.Kafka.Static.ApplyFile == "" {
@@ -45,6 +52,8 @@ func (a *API) Settings() health.Settings {
 	kept := a.Kafka.Config.Load().Topic
 	values["log.retention.ms"], values["log.retention.bytes"] = fmt.Sprint(kept.RetentionMillis), fmt.Sprint(max(kept.RetentionBytes, -1))
 	values["log.cleanup.policy"] = fmt.Sprint(kept.CleanupPolicy.Delete, kept.CleanupPolicy.Compact)
+	values["log.sync"] = fmt.Sprint(kept.Sync)
+	addLogins(values, a.Kafka.Static)
 	keys := config.BrokerKeys()
 	for i := range keys {
 		k := &keys[i]
@@ -58,6 +67,55 @@ func (a *API) Settings() health.Settings {
 		values[name] = hex.EncodeToString(mac.Sum(nil)[:16])
 	}
 	return values
+}
+
+// addLogins adds the settings that decide who can log in, and as whom. A listener can override the
+// keys, so each value is the set of those that the node's listeners use. A node without such a
+// listener contributes the node-wide keys.
+func addLogins(values health.Settings, cfg *config.Config) {
+	var sasl, tls []config.Security
+	for i, l := range cfg.Kafka {
+		if l.SASL {
+			sasl = append(sasl, cfg.SecurityOf(i))
+		} else if l.TLS {
+			tls = append(tls, cfg.SecurityOf(i))
+		}
+	}
+	add := func(key string, listeners []config.Security, value func(config.Security) any) {
+		if listeners == nil {
+			listeners = []config.Security{cfg.Security}
+		}
+		var all []string
+		for _, s := range listeners {
+			all = append(all, fmt.Sprintf("%#v", value(s)))
+		}
+		values[key] = setOf(all)
+	}
+	add("ssl.client.auth", tls, func(s config.Security) any { return s.TLSClientAuth })
+	add("sasl.enabled.mechanisms", sasl, func(s config.Security) any { return setOf(s.Mechanisms) })
+	// Passwords hide themselves when they are printed.
+	add("sasl.jaas.config", sasl, func(s config.Security) any { return fmt.Sprintf("%q", map[string]string(s.Users)) })
+	add("connections.max.reauth.ms", sasl, func(s config.Security) any { return max(s.SessionMax, 0) })
+	add("sasl.oauthbearer.expected.issuer", sasl, func(s config.Security) any { return s.OAuth.Issuer })
+	add("sasl.oauthbearer.expected.audience", sasl, func(s config.Security) any { return setOf(s.OAuth.Audience) })
+	add("sasl.oauthbearer.sub.claim.name", sasl, func(s config.Security) any { return s.OAuth.SubjectClaim })
+	add("sasl.oauthbearer.clock.skew.seconds", sasl, func(s config.Security) any { return s.OAuth.Skew })
+	add("sasl.oauthbearer.jwks.endpoint.url", sasl, func(s config.Security) any {
+		if _, isFile := config.FileOfURL(s.OAuth.KeysURL); isFile {
+			return "file:" // the path may differ
+		}
+		return s.OAuth.KeysURL
+	})
+	if cfg.HTTP != "" {
+		// Without the key, reads follow the Kafka port, which differs from both true and false.
+		values[config.AuthorizeReadsKey] = canonical(config.Boolean, cfg.Given()[config.AuthorizeReadsKey].Value)
+		values[config.ChangesKey] = fmt.Sprint(cfg.HTTPChanges)
+	}
+}
+
+// setOf returns the same text for all lists with the same elements.
+func setOf(list []string) string {
+	return fmt.Sprintf("%q", slices.Compact(slices.Sorted(slices.Values(list))))
 }
 
 // canonical returns one spelling for all values of a type that mean the same.

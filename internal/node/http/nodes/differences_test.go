@@ -54,6 +54,21 @@ func TestNodesThatDiffer(t *testing.T) {
 		restart("log.retention.minutes=60", "log.retention.bytes=1000", "log.cleanup.policy=compact")
 		want("log.cleanup.policy", "log.retention.bytes", "log.retention.ms")
 		restart("log.retention.ms=604800000", "log.retention.bytes=-1", "log.cleanup.policy=delete")
+		odd := []string{ // sorted; the key, another value, and the default
+			"auto.create.topics.enable false true", "delete.topic.enable false true", "group.consumer.max.size 5 2147483647",
+			"http.changes off auto", "log.sync interval commit", "min.insync.replicas 1 2", "offsets.retention.minutes 5 10080",
+			"sasl.enabled.mechanisms PLAIN SCRAM-SHA-512,SCRAM-SHA-256", "sasl.oauthbearer.sub.claim.name email sub",
+			"transaction.max.timeout.ms 1000 900000",
+		}
+		var keys, other, defaults []string
+		for _, row := range odd {
+			f := strings.Fields(row)
+			keys, other, defaults = append(keys, f[0]), append(other, f[0]+"="+f[1]), append(defaults, f[0]+"="+f[2])
+		}
+		restart(other...)
+		want(keys...)
+		restart(append(defaults, "http.reads.authorize=false")...)
+		want("http.reads.authorize")
 		restart("delegation.token.secret.key=second-secret", "group.share.delivery.count.limit=3", "acl=true", "http=none")
 		want("acl", "delegation.token.secret.key", "group.share.delivery.count.limit")
 		if status, text := c.Nodes[0].Request(t, "GET /node/settings", ""); status != 404 {

@@ -78,37 +78,37 @@ func needsOf(cmd *cobra.Command) needs {
 	return needs{}
 }
 
-// lackedRight finds the right in the message of a node, which some responses have. Nodes of
-// earlier releases say "right" for permission.
-var lackedRight = regexp.MustCompile(`lacks the (?:permission|right) ([A-Z_]+) on (?:topic ([\w.-]*\w))?`)
+// lackedPermission finds the permission in the message of a node, which some responses have. Nodes
+// of earlier releases say "right" for permission.
+var lackedPermission = regexp.MustCompile(`lacks the (?:permission|right) ([A-Z_]+) on (?:topic ([\w.-]*\w))?`)
 
 // explainDenial completes an authorization error with the missing permissions and the next step.
 func explainDenial(cmd *cobra.Command, err error) error {
 	n := needsOf(cmd)
 	var resource acl.Resource
-	var rights, noun, flag string
+	var permissions, noun, flag string
 	switch {
 	// A producer without WRITE on any topic fails at InitProducerId, with an error about the
 	// cluster.
 	case errors.Is(err, kerr.TopicAuthorizationFailed), errors.Is(err, kerr.ClusterAuthorizationFailed) && n.topic == "write":
-		resource, rights, noun = acl.Topic, n.topic, "topic"
+		resource, permissions, noun = acl.Topic, n.topic, "topic"
 	case errors.Is(err, kerr.GroupAuthorizationFailed):
-		resource, rights, noun, flag = acl.Group, n.group, "group", "--group "
+		resource, permissions, noun, flag = acl.Group, n.group, "group", "--group "
 	case errors.Is(err, kerr.TransactionalIDAuthorizationFailed):
-		resource, rights, noun, flag = acl.TransactionalID, n.txn, "transactional ID", "--transactional-id "
+		resource, permissions, noun, flag = acl.TransactionalID, n.txn, "transactional ID", "--transactional-id "
 	case errors.Is(err, kerr.ClusterAuthorizationFailed):
-		resource, rights = acl.Cluster, n.cluster
+		resource, permissions = acl.Cluster, n.cluster
 	default:
 		return err
 	}
-	rights = cmp.Or(rights, "describe")
+	permissions = cmp.Or(permissions, "describe")
 	names := n.names(cmd, resource, noun)
 	if step := new(connect.NeedError); errors.As(err, &step) && step.Resource == resource {
-		rights, names = step.Right, []string{step.Name}
+		permissions, names = step.Right, []string{step.Name}
 	}
-	said := lackedRight.FindStringSubmatch(err.Error())
+	said := lackedPermission.FindStringSubmatch(err.Error())
 	if said != nil {
-		rights = strings.ReplaceAll(strings.ToLower(said[1]), "_", "-")
+		permissions = strings.ReplaceAll(strings.ToLower(said[1]), "_", "-")
 		if resource == acl.Topic && said[2] != "" {
 			names = said[2:]
 		}
@@ -124,18 +124,18 @@ func explainDenial(cmd *cobra.Command, err error) error {
 		}
 	}
 	if said == nil {
-		named := strings.NewReplacer(",", ", ", "-", "_").Replace(strings.ToUpper(rights))
-		noun := "right"
-		if strings.Contains(rights, ",") {
-			noun = "rights"
+		named := strings.NewReplacer(",", ", ", "-", "_").Replace(strings.ToUpper(permissions))
+		noun := "permission"
+		if strings.Contains(permissions, ",") {
+			noun = "permissions"
 		}
 		err = fmt.Errorf("%w\nThe command needs the %s %s on %s", err, noun, named, on)
 	}
 	if cmd.Name() == "why" {
 		return err
 	}
-	return fmt.Errorf("%w\n`chronik acl why %s %s %s` shows an administrator the rule that decides", err,
-		shell.Word(cmp.Or(loginUser(cmd), "USER")), rights, strings.TrimSpace(asked))
+	return fmt.Errorf("%w\n`chronik acl why %s %s %s` shows an administrator the ACL that decides", err,
+		shell.Word(cmp.Or(loginUser(cmd), "USER")), permissions, strings.TrimSpace(asked))
 }
 
 // names returns the names of one type of resource from the command's arguments or flags.

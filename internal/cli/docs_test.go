@@ -64,11 +64,11 @@ For known differences, see [Compatibility](compatibility.md).
 Produce is advertised from version 0, because old versions of librdkafka otherwise drop compression
 (KAFKA-18659). Versions 0 to 2 return UNSUPPORTED_VERSION, as in Kafka.
 
-The last column lists the rights that an API may ask for if there is
-[access control](../operate/security.md#access-control). Rights on the cluster are often
+The last column lists the permissions that an API may ask for if there is
+[access control](../operate/security.md#access-control). Permissions on the cluster are often
 alternatives to those on single topics or groups.
 
-| key | API | versions | rights |
+| key | API | versions | permissions |
 | --- | --- | --- | --- |
 `)
 	for _, k := range kafkaapi.Table() {

@@ -364,11 +364,11 @@ var stages = []stage{
 		{args: "region promote"},
 	}},
 	{"a region that differs", differingRegion(), []rehearsal{{args: "region discard"}}},
-	{"a region without rights", differingRegion(lookOnly...), []rehearsal{{args: "region discard", refused: lacksAlterConfigs}}},
+	{"a region without permissions", differingRegion(lookOnly...), []rehearsal{{args: "region discard", refused: lacksAlterConfigs}}},
 	{"a region with rules", differingRegion(only("all", "orders")...), []rehearsal{
 		{stdin: "acls: []", args: "apply - --prune --yes", refused: "this cluster follows"},
 	}},
-	{"a new cluster without rights", afterALoss, []rehearsal{
+	{"a new cluster without permissions", afterALoss, []rehearsal{
 		{args: "region promote", refused: "follows no other"},
 		{before: lookOnly, args: "restore", refused: lacksAlterConfigs},
 		{args: "region follow", refused: lacksAlterConfigs},

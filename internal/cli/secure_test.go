@@ -185,7 +185,7 @@ func TestSecureNodeStartedOtherwise(t *testing.T) {
 		p.stop(t)
 		p, _, _ = startUntilHints(t, "--data", dir, "--kafka", "tcp://127.0.0.1:0")
 		if hints := p.stop(t); strings.Contains(hints, "produce greetings") {
-			t.Errorf("a hint for clients without rights:\n%s", hints)
+			t.Errorf("a hint for clients without permissions:\n%s", hints)
 		}
 		var hints strings.Builder
 		if new(secure.Node).Announce(&hints, []string{"127.0.0.1:1"}); !strings.HasPrefix(hints.String(), "No listener is sasl+tls://") {
@@ -193,6 +193,6 @@ func TestSecureNodeStartedOtherwise(t *testing.T) {
 		}
 		p, addr, _ = startUntilHints(t, "--data", dir, "--secure=false")
 		defer p.stop(t)
-		runSteps(t, addr, []step{{args: "cluster status --check", want: "node 1 ignores the cluster's access rules"}})
+		runSteps(t, addr, []step{{args: "cluster status --check", want: "node 1 ignores the cluster's ACLs"}})
 	})
 }

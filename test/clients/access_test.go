@@ -35,7 +35,7 @@ func TestAccessControl(t *testing.T) {
 	contains(t, mustTool(t, "", configCommand, append(users, "--describe")...), "SCRAM-SHA-256=iterations=8192", "producer_byte_rate=1048576")
 
 	if out := mustTool(t, "", topicCommand, append(alice, "--list")...); strings.Contains(out, "orders") || strings.Contains(out, "hidden") {
-		t.Errorf("a user without rights sees topics:\n%s", out)
+		t.Errorf("a user without permissions sees topics:\n%s", out)
 	}
 	contains(t, mustTool(t, "", aclCommand, append(root, "--add", "--allow-principal", "User:alice", "--producer", "--topic", "ord", "--resource-pattern-type", "prefixed")...), "User:alice")
 	mustTool(t, "", aclCommand, append(root, "--add", "--allow-principal", "User:alice", "--consumer", "--topic", "orders", "--group", "billing")...)

@@ -133,10 +133,10 @@ func isCompacted(topic string) bool {
 func cutOver(t *testing.T, c *target, k *apache, writers *load) {
 	t.Helper()
 	if _, err := c.try("cutover", "--all", "--fence", "deny"); err == nil || !strings.Contains(err.Error(), "lacks ALTER") {
-		t.Fatalf("a fence without the right to add rules: %v", err)
+		t.Fatalf("a fence without the permission to add rules: %v", err)
 	}
 	k.allow(kadm.NewACLs().Allow("User:link").Clusters().Operations(kadm.OpAlter))
-	eventually(t, "all brokers know the right", func(context.Context) error {
+	eventually(t, "all brokers know the permission", func(context.Context) error {
 		_, err := c.try("cutover", "--all", "--fence", "deny", "--dry-run")
 		return err
 	})

@@ -38,7 +38,7 @@ tls:
 
 auth:
   # A secret with the first user's password in the key "password". With it, clients log in and
-  # need rights. It needs tls.secret, and creates the user only in a new cluster.
+  # need permissions. It needs tls.secret, and creates the user only in a new cluster.
   secret: ""
   user: admin
 

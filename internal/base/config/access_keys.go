@@ -46,8 +46,8 @@ var formerAuthorizers = []string{"kafka.security.authorizer.AclAuthorizer", "kaf
 // accessKeys configure access control.
 var accessKeys = []Key{
 	boolean("acl", false, func(c *Config) *bool { return &c.Access.Control },
-		"Whether clients need rights, which chronik acl and kafka-acls grant. If false, every client has full access. "+
-			"A node that ran with access control, or whose cluster has rules, starts only if this key is set.").own(),
+		"Whether clients need permissions, which chronik acl and kafka-acls grant. If false, every client has full access. "+
+			"A node that ran with access control, or whose cluster has ACLs, starts only if this key is set.").own(),
 	{Name: "authorizer.class.name", Type: String, Valid: standardAuthorizer, Doc: "Apache Kafka's key for acl=true.", set: func(c *Config, value string) error {
 		if value != "" && value != standardAuthorizer && !slices.Contains(formerAuthorizers, value) {
 			return fmt.Errorf("%s is not supported: there are no plug-ins; use acl=true or %s", value, standardAuthorizer)
@@ -82,8 +82,8 @@ var accessKeys = []Key{
 			"Without it, the password is the value of CHRONIK_NEW_PASSWORD, or the first line of standard input. "+
 			"Only the voter with the lowest ID reads it, when it forms the cluster.").flag("first-user-password-file"),
 	boolean("allow.everyone.if.no.acl.found", false, func(c *Config) *bool { return &c.Access.AllowUncovered },
-		"Whether every client may use a resource, such as a topic, as long as no rule applies to it. "+
-			"The delegation tokens of other users always need a rule."),
+		"Whether every client may use a resource, such as a topic, as long as no ACL applies to it. "+
+			"The delegation tokens of other users always need an ACL."),
 	text("audit.log", "", func(c *Config) *string { return &c.Access.AuditLog }, nil,
 		"The file for the audit log: refused requests, failed logins and changes, as JSON lines. Empty for none.").own(),
 }

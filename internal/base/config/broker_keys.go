@@ -48,7 +48,7 @@ var nodeKeys = []Key{
 	text("http.admin.ca", "", func(c *Config) *string { return &c.HTTPClientCA }, nil,
 		"The PEM file with the authorities whose client certificates allow changes of the cluster through /v1. It requires https:// in http.").own(),
 	boolean(AuthorizeReadsKey, false, func(c *Config) *bool { return &c.HTTPAuthorizeReads },
-		"Whether clients need a login and rights to read over HTTP; /healthz and /readyz need none. By default they "+
+		"Whether clients need a login and permissions to read over HTTP; /healthz and /readyz need none. By default they "+
 			"need what they need over Kafka, but /metrics needs a login only with acl, and only from other hosts. "+
 			"true: always, also on the node's host. false: all metadata are open to everyone.").own().unset(),
 	number(LoginFailuresKey, Int, 10, 0, 1_000_000, func(c *Config) *int { return &c.HTTPLoginFailures },

@@ -39,7 +39,7 @@ func httpChanges() Key {
 func publicURL() Key {
 	return text(PublicURLKey, "", func(c *Config) *string { return &c.HTTPPublicURL }, checkPublicURL,
 		"The URL at which a proxy serves the HTTP listener, such as https://example.com/chronik. The node then "+
-			"accepts that host name, and gives clients no rights for connecting from its own host.").own()
+			"accepts that host name, and gives clients no permissions for connecting from its own host.").own()
 }
 
 func checkPublicURL(value string) error {

@@ -175,7 +175,7 @@ func printStatus(cmd *cobra.Command, v *api.ClusterView, errs []error) error {
 	}
 	for _, b := range v.Brokers {
 		if b.IgnoresRules {
-			output.Note(cmd, "node %d ignores the cluster's access rules: its clients have full access to all data; set acl=true on it", b.ID)
+			output.Note(cmd, "node %d ignores the cluster's ACLs: its clients have full access to all data; set acl=true on it", b.ID)
 		}
 	}
 	var local []kafka.BrokerID

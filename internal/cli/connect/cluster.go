@@ -256,7 +256,7 @@ func addressDenial(ctx context.Context, adm *kadm.Client) error {
 		return nil
 	}
 	return fmt.Errorf("find the nodes' HTTP addresses: %w", WithMessage(kerr.ClusterAuthorizationFailed,
-		"the user lacks the right DESCRIBE_CONFIGS on the cluster; without it, give an address with --http HOST:PORT"))
+		"the user lacks the permission DESCRIBE_CONFIGS on the cluster; without it, give an address with --http HOST:PORT"))
 }
 
 // envHTTPToken has the token for nodes that require one (http.reads.authorize). It takes precedence

@@ -300,7 +300,7 @@ const (
 )
 
 // NoDryRun is the note about a registry that lacks these routes.
-const NoDryRun = "this registry has no dry run, so your rights there and its own rules are not checked"
+const NoDryRun = "this registry has no dry run, so your permissions there and its own rules are not checked"
 
 // rehearsal returns a client whose changes are only checked; nil if the registry cannot do that.
 func rehearsal(ctx context.Context, client *serde.Client, prefix string) (*serde.Client, error) {

@@ -45,7 +45,7 @@ func (r *reader) acls(v value) map[acl.Rule]Place {
 		case (names == 0 && !s.Cluster) == (exact == nil):
 			r.fail(item, "want topics, groups, transactional-ids or cluster: true, or else resource")
 		case len(rules)+(names+1)*len(s.Operations)+(names+1)*len(denied) > rulesMax:
-			r.fail(item, "the file has more than %d rules; use prefixes such as orders-*", rulesMax)
+			r.fail(item, "the file has more than %d ACLs; use prefixes such as orders-*", rulesMax)
 		default:
 			if denied != nil {
 				s.Permission, s.Operations = acl.Deny, denied

@@ -37,7 +37,7 @@ func CheckNewUser(name string) error {
 		return errors.New("want 1 to 1024 bytes without control characters")
 	}
 	if strings.HasPrefix(name, "User:") {
-		return errors.New(`want the name without "User:", which only rules put before it`)
+		return errors.New(`want the name without "User:", which only ACLs put before it`)
 	}
 	return nil
 }

@@ -54,7 +54,7 @@ func (b *Broker) startHTTP(ctx context.Context, listeners []listener.ListenerOpt
 		o.Logger.Warn("clients send their tokens and passwords unencrypted; set http=https://host:port unless the network encrypts them", "address", b.cfg.HTTP)
 	}
 	if !given && o.AuthorizeReads && !protection.Loopback(b.cfg.HTTP) {
-		o.Logger.Warn("with access control, clients on other hosts, such as Prometheus, need a user with the right to describe the cluster to read metrics; "+
+		o.Logger.Warn("with access control, clients on other hosts, such as Prometheus, need a user with the permission to describe the cluster to read metrics; "+
 			"set http.reads.authorize=true to require it on this host, too (behind a proxy), "+
 			"or false to let everyone read metrics and the names of topics and groups (docs/operate/security.md)",
 			"address", b.cfg.HTTP)

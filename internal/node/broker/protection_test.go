@@ -87,9 +87,9 @@ func TestRulesAreNotIgnored(t *testing.T) {
 		if err := fs.Remove("/data/protected.acl"); err != nil {
 			t.Fatal(err)
 		}
-		tryStart(t, fs, "", "the cluster has access rules")
+		tryStart(t, fs, "", "the cluster has ACLs")
 		for set, want := range map[string]bool{"acl=false": true, "acl=true": false} {
-			if log := tryStart(t, fs, set, ""); strings.Contains(log, "ignores the cluster's access rules") != want {
+			if log := tryStart(t, fs, set, ""); strings.Contains(log, "ignores the cluster's ACLs") != want {
 				t.Errorf("with %s:\n%s", set, log)
 			}
 		}

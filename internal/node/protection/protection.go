@@ -129,7 +129,7 @@ func (n Node) CheckACLs(img *metadata.Image) error {
 	case !n.Config.OmitsACL():
 		return nil
 	case rules.Len() > 0:
-		has = "access rules"
+		has = "ACLs"
 	case len(rules.SuperUsers()) > 0 && !n.restrictsClients() && len(n.Config.OpenByOmission()) > 0:
 		has = "super users"
 	default:
@@ -187,22 +187,22 @@ func (n Node) WarnOpen(img *metadata.Image) {
 	if open := n.Config.OpenToNetwork(); len(open) > 0 {
 		access := "full access"
 		if n.Config.Access.Control {
-			access = "the rights of " + auth.Anonymous
+			access = "the permissions of " + auth.Anonymous
 		}
 		n.Logger.Warn("clients on other hosts have "+access+" without authentication; to require it, use sasl:// or sasl+tls:// (docs/operate/security.md)",
 			"listeners", strings.Join(open, ", "))
 	}
 	n.warnSchemas()
 	if !n.Config.Access.Control && img.ACLs().Len() > 0 {
-		n.Logger.Warn("this node ignores the cluster's access rules: its clients have full access to all data; set acl=true (docs/operate/security.md)")
+		n.Logger.Warn("this node ignores the cluster's ACLs: its clients have full access to all data; set acl=true (docs/operate/security.md)")
 	}
 	if rules := img.ACLs(); n.Config.Access.Control && len(n.Config.Access.SuperUsers)+len(rules.SuperUsers())+rules.Len() == 0 {
 		if n.Config.Access.AllowUncovered {
-			n.Logger.Warn("access control is on, but there are no rules: every client may do everything, also " +
-				"create rules for others; set super.users, and add a rule for the cluster (docs/operate/security.md)")
+			n.Logger.Warn("access control is on, but there are no ACLs: every client may do everything, also " +
+				"create ACLs for others; set super.users, and add an ACL for the cluster (docs/operate/security.md)")
 			return
 		}
-		n.Logger.Warn("access control is on, but there are no rules and no super users: all clients are refused; set super.users (docs/operate/security.md)")
+		n.Logger.Warn("access control is on, but there are no ACLs and no super users: all clients are refused; set super.users (docs/operate/security.md)")
 	}
 }
 

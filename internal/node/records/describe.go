@@ -157,7 +157,7 @@ func (r *Reader) decode(ctx context.Context, v *record.View, p serde.Part) (id s
 	return id, text, nil
 }
 
-var errHiddenSchema = errors.New("decoding needs the right DESCRIBE for a subject with the schema")
+var errHiddenSchema = errors.New("decoding needs the permission DESCRIBE for a subject with the schema")
 
 // nestingMax keeps a response below the depth at which parsers of JSON give up.
 const nestingMax = 500

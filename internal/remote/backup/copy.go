@@ -128,7 +128,7 @@ func (c *copier) acls(ctx context.Context) error {
 	if len(change.Add)+len(change.Remove) == 0 {
 		return nil
 	}
-	return c.result.fail("rules of access control", c.store.ChangeACLs(ctx, change))
+	return c.result.fail("ACLs", c.store.ChangeACLs(ctx, change))
 }
 
 func (c *copier) users(ctx context.Context) error {

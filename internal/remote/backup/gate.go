@@ -62,7 +62,7 @@ func (g Gate) CreatePartitions(ctx context.Context, cmd metadata.CreatePartition
 }
 
 func (g Gate) ChangeACLs(ctx context.Context, cmd metadata.ChangeACLs) error {
-	if err := g.Refuse("rules of access control"); err != nil {
+	if err := g.Refuse("ACLs"); err != nil {
 		return err
 	}
 	return g.Store.ChangeACLs(ctx, cmd)

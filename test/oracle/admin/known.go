@@ -25,7 +25,7 @@ var Known = []pair.Difference{
 	{Asked: `^DescribeConfigs .*"ConfigNames":\["advertised.listeners"`, Field: `Resources.Configs.ReadOnly: (false, not true|true, not false)`,
 		Why: "**DescribeConfigs** returns a broker's `listeners`, `log.dirs` and `broker.id`, " +
 			"derived from chronik's own keys, as read-only; Apache Kafka lets clients change the listeners. " +
-			"Changing `advertised.listeners`, which is read-only in Apache Kafka, needs the rights ALTER and ALTER_CONFIGS on the cluster."},
+			"Changing `advertised.listeners`, which is read-only in Apache Kafka, needs the permissions ALTER and ALTER_CONFIGS on the cluster."},
 }
 
 // Different sends the requests with intended differences.

@@ -41,7 +41,7 @@ func (a *API) Feature() web.Feature {
 
 // read returns a route that needs a login, and permissions on the cluster.
 func read(pattern string, get web.Handler, permissions ...acl.Operation) web.Route {
-	return web.Route{Pattern: pattern, Access: web.KafkaLogin, Purpose: "reading users, rules or quotas", Pool: web.Reads,
+	return web.Route{Pattern: pattern, Access: web.KafkaLogin, Purpose: "reading users, ACLs or quotas", Pool: web.Reads,
 		Handle: func(r *web.Request) (any, error) {
 			for _, o := range permissions {
 				if err := r.Needs(o); err != nil {
@@ -200,7 +200,7 @@ func (a *API) deleteRules(ctx context.Context, r *web.Request, body *api.RuleSel
 		}
 	}
 	if len(removed) == 0 {
-		return v, web.Refuse(http.StatusNotFound, kafka.ErrResourceNotFound.With("there is no such rule"))
+		return v, web.Refuse(http.StatusNotFound, kafka.ErrResourceNotFound.With("there is no such ACL"))
 	}
 	slices.SortFunc(removed, acl.Compare)
 	for _, rule := range slices.Compact(removed) {

@@ -33,17 +33,17 @@ type UserChange struct {
 	EndConnections bool `json:"end_connections,omitempty"`
 }
 
-// RulesView is a page of the rules of access control, sorted by resource.
+// RulesView is a page of the ACLs, sorted by resource.
 type RulesView struct {
 	Enabled bool       `json:"enabled"` // this node has acl=true; otherwise it ignores the rules
 	Rules   []RuleView `json:"rules"`
 	Total   int        `json:"total"` // of all pages
-	// SuperUsers may do everything, whatever the rules. They are missing unless the client may
+	// SuperUsers may do everything, whatever the ACLs. They are missing unless the client may
 	// describe the cluster's configuration.
 	SuperUsers []string `json:"super_users,omitempty"`
 }
 
-// RuleView is a rule of access control.
+// RuleView is an ACL.
 type RuleView struct {
 	Principal  string `json:"principal"`
 	Permission string `json:"permission"` // allow or deny
@@ -54,17 +54,17 @@ type RuleView struct {
 	Host       string `json:"host"`    // an IP address, or * for all
 }
 
-// RuleOf returns the view of a rule.
+// RuleOf returns the view of an ACL.
 func RuleOf(r acl.Rule) RuleView {
 	return RuleView{r.Principal, acl.Word(r.Permission), acl.Word(r.Operation), acl.Word(r.Resource), r.Name, acl.Word(r.Pattern), r.Host}
 }
 
-// RuleSelection names rules: one for each operation on each resource. A name that ends in * stands
-// for all names that begin with the rest. A removal without operations removes the user's rules for
+// RuleSelection names ACLs: one for each operation on each resource. A name that ends in * stands
+// for all names that begin with the rest. A removal without operations removes the user's ACLs for
 // all operations; without resources too, on all resources.
 type RuleSelection struct {
 	User string `json:"user"` // * for everyone
-	// Permission is allow or deny. By default, new rules allow, and a removal removes both kinds.
+	// Permission is allow or deny. By default, new ACLs allow, and a removal removes both kinds.
 	Permission       string   `json:"permission,omitempty"`
 	Operations       []string `json:"operations,omitempty"`
 	Topics           []string `json:"topics,omitempty"`
@@ -86,10 +86,10 @@ type DecisionView struct {
 	RuleView
 	Allowed bool      `json:"allowed"`
 	Reason  string    `json:"reason"`
-	Rule    *RuleView `json:"rule,omitempty"` // the rule that decides
+	Rule    *RuleView `json:"rule,omitempty"` // the ACL that decides
 }
 
-// DecisionOf explains the decision about a question, which is a rule without permission. a is nil
+// DecisionOf explains the decision about a question, which is an ACL without permission. a is nil
 // without access control.
 func DecisionOf(a *acl.Authorizer, rules *acl.Set, question acl.Rule) DecisionView {
 	d := DecisionView{RuleView: RuleOf(question), Allowed: true, Reason: "access control is off (acl=false)"}

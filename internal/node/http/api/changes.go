@@ -25,7 +25,7 @@ type ResultView struct {
 	Moves []MoveView `json:"moves,omitempty"`
 	// Cancelled are the partitions whose move was cancelled, as TOPIC/PARTITION.
 	Cancelled []string `json:"cancelled,omitempty"`
-	// Rules are the rules of access control that were added or removed.
+	// Rules are the ACLs that were added or removed.
 	Rules []RuleView `json:"rules,omitempty"`
 	// Released are the placed partitions and emptied nodes that were released.
 	Released *PlacedView `json:"released,omitempty"`

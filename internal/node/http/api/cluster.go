@@ -57,7 +57,7 @@ type BrokerView struct {
 	Replicas int           `json:"replicas"`
 	InSync   int           `json:"in_sync"`
 	// IgnoresRules is set, only for the node that responded, if that node runs without access
-	// control although the cluster has rules.
+	// control although the cluster has ACLs.
 	IgnoresRules bool `json:"ignores_rules,omitempty"`
 	// OnlyCopies is the number of partitions whose acknowledged records are known to be complete
 	// only on this broker.

@@ -10,7 +10,7 @@ import (
 
 func TestExplainShowsErrorsOfBucketOnlyWithRight(t *testing.T) {
 	const failure = "get s3://private/object: access denied"
-	for describes, want := range map[bool]string{true: failure, false: "the cause is shown with the right DESCRIBE"} {
+	for describes, want := range map[bool]string{true: failure, false: "the cause is shown with the permission DESCRIBE"} {
 		var e api.Explanation
 		explainStandby(&web.Request{DescribesCluster: describes}, &e, []string{failure})
 		if len(e.WaitsFor) != 1 || !strings.Contains(e.WaitsFor[0], "not copied yet: "+want) {

@@ -57,8 +57,8 @@ func ruleRows(rules []api.RuleView) (rows []ruleRow) {
 
 func ruleTabs(r *request) []anchor {
 	return []anchor{
-		{Label: "Rules", URL: link("acls", "user", r.param("user")), Current: r.path == "acls"},
-		{Label: "Check a right", URL: link("acl-why", "user", r.param("user")), Current: r.path == "acl-why"},
+		{Label: "ACL list", URL: link("acls", "user", r.param("user")), Current: r.path == "acls"},
+		{Label: "Check a permission", URL: link("acl-why", "user", r.param("user")), Current: r.path == "acl-why"},
 	}
 }
 
@@ -84,16 +84,16 @@ func rulesPage(r *request) (*page, error) {
 		view.Pager = r.pagerAfter(next, counted(view.Total, "rule"))
 	}
 	p := &page{
-		Title: "ACLs", Subtitle: "A client may do only what a rule allows. A denial is stronger than any permission.",
+		Title: "ACLs", Subtitle: "A client may do only what an ACL allows. A denial is stronger than any permission.",
 		Tabs: ruleTabs(r), Command: command("acl", "list"), Template: "acls", Data: view,
 	}
 	if user != "" {
 		p.Title, p.Crumbs, p.Command = "ACLs of "+user, []anchor{{Label: "ACLs", URL: "acls"}}, commandOn("acl list", user)
 	}
 	if view.Enabled {
-		p.Buttons = []anchor{{Label: "Add rules", URL: link("acl-add", "user", user), Tone: "primary"}}
+		p.Buttons = []anchor{{Label: "Add ACLs", URL: link("acl-add", "user", user), Tone: "primary"}}
 		if user != "" && view.Total > 0 {
-			p.Buttons = append(p.Buttons, anchor{Label: "Remove all rules", URL: link("acl-remove", "user", user), Tone: "danger"})
+			p.Buttons = append(p.Buttons, anchor{Label: "Remove all ACLs", URL: link("acl-remove", "user", user), Tone: "danger"})
 		}
 	}
 	return p, nil
@@ -157,7 +157,7 @@ func operationOptions() (options []option) {
 
 func addRules(r *request) (*form, error) {
 	return &form{
-		Title: "Add rules", Verb: "Add the rules", Crumbs: []anchor{{Label: "ACLs", URL: "acls"}},
+		Title: "Add ACLs", Verb: "Add the ACLs", Crumbs: []anchor{{Label: "ACLs", URL: "acls"}},
 		Intro: "A consumer needs read on its topics and its group, a producer write on its topics.",
 		Fields: []field{
 			{Name: "user", Label: "User", Required: true, Help: "* is everyone."},
@@ -167,14 +167,14 @@ func addRules(r *request) (*form, error) {
 				Help: "Here and below, a * at the end stands for all names that begin with the rest."},
 			{Name: "group", Label: "Consumer group"},
 			{Name: "transactional_id", Label: "Transactional ID"},
-			{Name: "cluster", Label: "The cluster itself", Kind: "checkbox", Help: "Its nodes, users, rules and quotas."},
+			{Name: "cluster", Label: "The cluster itself", Kind: "checkbox", Help: "Its nodes, users, ACLs and quotas."},
 			{Name: "host", Label: "Only from this IP address"},
 		},
 		Change: func() (change, error) {
 			s := selectedRules(r)
 			return change{
 				Method: http.MethodPost, Path: v1("acls"), Body: s, Result: new(changedRules), Details: "acl-changes",
-				Command: ruleCommand(s.Permission, s), Will: "These rules will apply at once.", Did: "These rules apply now.",
+				Command: ruleCommand(s.Permission, s), Will: "These ACLs will apply at once.", Did: "These ACLs apply now.",
 				Next: anchor{Label: "Show the user's ACLs", URL: link("acls", "user", s.User)},
 			}, nil
 		},
@@ -183,7 +183,7 @@ func addRules(r *request) (*form, error) {
 
 func removeRules(r *request) (*form, error) {
 	return &form{
-		Title: "Remove rules", Verb: "Remove the rules", Danger: true, Crumbs: []anchor{{Label: "ACLs", URL: "acls"}},
+		Title: "Remove ACLs", Verb: "Remove the ACLs", Danger: true, Crumbs: []anchor{{Label: "ACLs", URL: "acls"}},
 		Change: func() (change, error) {
 			s := selectedRules(r)
 			if len(s.Operations) == 0 && len(s.Topics) > 0 { // the command cannot say this
@@ -195,7 +195,7 @@ func removeRules(r *request) (*form, error) {
 			}
 			return change{
 				Method: http.MethodDelete, Path: v1("acls"), Body: s, Result: new(changedRules), Details: "acl-changes",
-				Command: ruleCommand("remove", s, flags...), Will: "These rules will be removed.", Did: "These rules were removed.",
+				Command: ruleCommand("remove", s, flags...), Will: "These ACLs will be removed.", Did: "These ACLs were removed.",
 			}, nil
 		},
 	}, nil
@@ -228,7 +228,7 @@ func whyPage(r *request) (*page, error) {
 	for i := range view.Fields {
 		view.Fields[i].Value = r.param(view.Fields[i].Name)
 	}
-	p := &page{Title: "ACLs", Subtitle: "Find out whether a user may do something, and which rule decides.",
+	p := &page{Title: "ACLs", Subtitle: "Find out whether a user may do something, and which ACL decides.",
 		Tabs: ruleTabs(r), Template: "acl-why", Data: &view}
 	if r.param("user") == "" || r.param("operation") == "" {
 		return p, nil

@@ -201,7 +201,7 @@ func TestRelay(t *testing.T) {
 		})
 	}}
 	s := newSite(t, map[string]any{
-		"GET /v1/refused": &api.StatusError{Status: http.StatusForbidden, Text: "no right"},
+		"GET /v1/refused": &api.StatusError{Status: http.StatusForbidden, Text: "no permission"},
 		"GET /v1/stream": http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			w.Header().Set("Content-Type", "text/event-stream")
 			for _, piece := range []string{": after " + r.Header.Get("Last-Event-ID") + "\n\nid: 8\nda", "ta: <b>\ndata: two\n", "\nevent: ignored\nid: 9\ndata: x\n\n"} {
@@ -216,7 +216,7 @@ func TestRelay(t *testing.T) {
 	if got := s.get("live?from=stream&last_event_id=7"); got.Body.String() != want || !got.Flushed || got.Header().Get("Content-Type") != "text/event-stream" {
 		t.Errorf("got %q, want %q", got.Body, want)
 	}
-	s.get("live?from=refused").want(http.StatusForbidden, "No right")
+	s.get("live?from=refused").want(http.StatusForbidden, "No permission")
 }
 
 // unread is a body that the console must not keep in memory.

@@ -43,8 +43,8 @@ func overviewPage(r *request) (*page, error) {
 	// line in the audit log.
 	switch v.Health = load[api.HealthView](r, v1("health")); {
 	case refused(v.Health.Err):
-		return &page{Title: "Overview", Template: "empty", Data: newEmpty("You have no rights in this cluster yet",
-			"Ask its operator for the right to read or write a topic, or to describe the cluster.")}, nil
+		return &page{Title: "Overview", Template: "empty", Data: newEmpty("You have no permissions in this cluster yet",
+			"Ask its operator for the permission to read or write a topic, or to describe the cluster.")}, nil
 	case v.Health.Value.OwnTopics:
 		v.Topics = load[api.TopicPage](r, link(v1("topic-summaries"), "limit", 2*overviewRows))
 	default:
@@ -258,5 +258,5 @@ func timelinePage(r *request) (*page, error) {
 // Following such a link is no mistake, so the page is no error page.
 func operatorsOnly(p *page) *page {
 	return &page{Title: p.Title, Template: "empty", Data: newEmpty("This page is about the whole cluster",
-		"It needs the right DESCRIBE on the cluster, which you do not have. The overview shows the health of your topics.")}
+		"It needs the permission DESCRIBE on the cluster, which you do not have. The overview shows the health of your topics.")}
 }

@@ -49,19 +49,19 @@ func TestOverview(t *testing.T) {
 }
 
 func TestOverviewOfOwnTopics(t *testing.T) {
-	denied := &api.StatusError{Status: http.StatusForbidden, Text: "alice lacks the right"}
+	denied := &api.StatusError{Status: http.StatusForbidden, Text: "alice lacks the permission"}
 	s := newSite(t, map[string]any{
 		"GET /v1/health": api.HealthView{Status: "ok", OwnTopics: true}, "GET /v1/consumer-groups": api.GroupPage{},
 		"GET /v1/topic-summaries": api.TopicPage{Topics: []api.TopicSummary{{Name: "orders"}}}, "GET /v1/": denied,
 	})
-	s.get("").want(200, "All is well with your topics", "orders", "No consumer groups").lacks("lacks the right")
+	s.get("").want(200, "All is well with your topics", "orders", "No consumer groups").lacks("lacks the permission")
 	if len(s.calls) != 3 {
 		t.Errorf("the page asks for what is refused: %q", s.calls)
 	}
 	for _, page := range []string{"timeline", "nodes", "moves"} {
 		s.get(page).want(200, "DESCRIBE on the cluster")
 	}
-	newSite(t, map[string]any{"GET /v1/": denied}).get("").want(200, "You have no rights").lacks("data-refresh")
+	newSite(t, map[string]any{"GET /v1/": denied}).get("").want(200, "You have no permissions").lacks("data-refresh")
 }
 
 func TestTimelinePage(t *testing.T) {

@@ -28,7 +28,7 @@ func topicSite(t *testing.T, groups any) *site {
 		"POST /v1/topics":           api.ResultView{Topic: &api.CreatedView{Partitions: 6}},
 		"PATCH /v1/topics/{topic}":  api.ResultView{Moves: []api.MoveView{{To: []kafka.BrokerID{1, 2}}}},
 		"DELETE /v1/topics/{topic}": api.ResultView{},
-		"DELETE /v1/topics/kept":    &api.StatusError{Status: http.StatusForbidden, Text: "you lack the right"},
+		"DELETE /v1/topics/kept":    &api.StatusError{Status: http.StatusForbidden, Text: "you lack the permission"},
 	})
 }
 
@@ -80,7 +80,7 @@ func TestActions(t *testing.T) {
 	s.post("topic-replicas?topic=a", "step", "preview", "replicas", "2").want(200, "1, 2", "1 move in all")
 	s.changes()
 
-	s.get("topic-delete?topic=kept").want(403, "You lack the right").lacks(`value="apply"`)
+	s.get("topic-delete?topic=kept").want(403, "You lack the permission").lacks(`value="apply"`)
 	s.changes()
 	s.post("topic-delete?topic=a", "step", "apply", "retyped", "b").want(400, "Nothing was changed")
 	s.post("topic-delete?topic=a", "step", "apply", "retyped", "a").want(200, "was deleted")

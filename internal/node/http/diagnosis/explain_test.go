@@ -164,7 +164,7 @@ func TestJSON(t *testing.T) {
 
 func TestExplainShowsErrorsOfBucketOnlyWithRight(t *testing.T) {
 	const failure = "get s3://private/object: access denied"
-	for describes, want := range map[bool]string{true: failure, false: "the cause is shown with the right DESCRIBE"} {
+	for describes, want := range map[bool]string{true: failure, false: "the cause is shown with the permission DESCRIBE"} {
 		r, e := &web.Request{DescribesCluster: describes}, api.Explanation{}
 		explainContinuation(r, &e, &replica.Status{Continues: "it continues", ContinueFailure: failure})
 		wantWaits(t, e, "it continues: "+want)

@@ -83,7 +83,7 @@ func (a *API) getHealth(r *web.Request) (any, error) {
 	for id, report := range reports {
 		if report.OwnTopics != (visible != nil) {
 			delete(reports, id)
-			silent[id] = errors.New("it grants the client other rights; give all nodes the same keys for access control")
+			silent[id] = errors.New("it grants the client other permissions; give all nodes the same keys for access control")
 		}
 	}
 	return a.checker.Check(health.Facts{
@@ -210,7 +210,7 @@ func (a *API) checkTransactions(ctx context.Context, b *health.Builder, named fu
 		}
 		for _, d := range found {
 			since := time.UnixMilli(d.Started)
-			why := "seeing the transaction needs the right DESCRIBE on its transactional ID"
+			why := "seeing the transaction needs the permission DESCRIBE on its transactional ID"
 			if named(d.ID) {
 				why = fmt.Sprintf("the transaction of %q is in the state %v; its timeout is %v",
 					web.Clip(d.ID), d.Status, time.Duration(d.Timeout)*time.Millisecond)

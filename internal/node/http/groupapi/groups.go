@@ -276,7 +276,7 @@ func (a *API) getLagHistory(r *web.Request) (any, error) {
 		topics := r.Describable(acl.Topic)
 		if slices.ContainsFunc(v.Offsets, func(o group.OffsetView) bool { return !topics(o.Topic) }) {
 			return api.LagHistory{}, web.Refuse(http.StatusForbidden, kafka.ErrTopicAuthorizationFailed.With(
-				"the history of group %s includes a topic on which %s lacks the right DESCRIBE", name, r.Client.Principal))
+				"the history of group %s includes a topic on which %s lacks the permission DESCRIBE", name, r.Client.Principal))
 		}
 		history, ok := a.lags.Of(name)
 		if !ok {

@@ -74,7 +74,7 @@ func TestRoutesForEachCaller(t *testing.T) {
 	const all = "describe access configs read group id keys"
 	callers := map[string]nodetest.Caller{
 		"anonymous": {}, "anonymous on this host": {Local: true}, "wrong password": {User: "admin", Password: "guess"}, "wrong token": {Token: "guess"},
-		"user without rights": nodetest.User("nobody", ""), "token without rights": {Token: nodetest.NobodyToken},
+		"user without permissions": nodetest.User("nobody", ""), "token without permissions": {Token: nodetest.NobodyToken},
 		"monitor": nodetest.User("monitor", "describe access"), "reader": nodetest.User("reader", "read group id"), "analyst": nodetest.User("analyst", "describe access read"),
 		"super user": nodetest.User("admin", all), "super user's token": {Token: nodetest.AliceToken, Rights: all + " change"},
 		"page with a rebound name": {Local: true, Host: "page.example:80"}, "page of another site": {Local: true, Site: "cross-site"},

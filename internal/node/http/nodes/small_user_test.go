@@ -74,7 +74,7 @@ func TestSmallUserOverHTTP(t *testing.T) {
 				n.WantShown(t, admin, "GET /v1/topics/payroll/"+route, 200, "of_secret", "")
 				n.WantShown(t, reader, "GET /v1/topics/payroll/"+route, 200, "of_payroll", "secret")
 			}
-			n.WantShown(t, reader, "GET /v1/topics/payroll/records/0/2", 200, "needs the right DESCRIBE", "secret")
+			n.WantShown(t, reader, "GET /v1/topics/payroll/records/0/2", 200, "needs the permission DESCRIBE", "secret")
 		})
 
 		nodetest.Step(t, "the history of a group", func(t *testing.T) {
@@ -95,7 +95,7 @@ func TestSmallUserOverHTTP(t *testing.T) {
 			n.WantShown(t, reader, "GET /v1/consumer-groups/g", 200, "member joined", "secret")
 		})
 
-		nodetest.Step(t, "the right to the configuration alone", func(t *testing.T) {
+		nodetest.Step(t, "the permission to the configuration alone", func(t *testing.T) {
 			n.WantShown(t, admin, `POST /v1/acls {"user": "nobody", "operations": ["describe-configs"], "topics": ["payroll"]}`, 201, "", "")
 			n.WantShown(t, nodetest.User("nobody", ""), "GET /v1/topics/payroll/config", 200, "iceberg", "")
 			n.WantShown(t, nodetest.User("nobody", ""), "GET /v1/topic-summaries", 200, `"total": 0`, "payroll")

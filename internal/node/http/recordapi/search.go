@@ -177,7 +177,7 @@ func (a *API) hideSchemas(ctx context.Context, who web.Client, found *search.Res
 			}
 			if !visible[u] {
 				*text = nil
-				hint = fmt.Sprintf("records with schema %v are not decoded: that needs the right DESCRIBE "+
+				hint = fmt.Sprintf("records with schema %v are not decoded: that needs the permission DESCRIBE "+
 					"for a subject with the schema", u.id)
 			}
 		}

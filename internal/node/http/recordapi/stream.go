@@ -77,7 +77,7 @@ func (q *recordsRequest) follow(ctx context.Context, g *records.Range, format st
 
 var (
 	errStopping = errors.New("the node is stopping")
-	errNoAccess = errors.New("the client's login or its right to read the topic has ended")
+	errNoAccess = errors.New("the client's login or its permission to read the topic has ended")
 )
 
 // cause replaces an error by the reason why ctx has ended, if it has. A client that has

@@ -111,7 +111,7 @@ func (s *Server) refuseRead(w http.ResponseWriter, r *http.Request, err error) {
 }
 
 // readsNeed is added to refusals of clients that could read before the node was secured.
-const readsNeed = "; to read over HTTP, clients need a user with the right DESCRIBE on the cluster, or " + config.AuthorizeReadsKey + "=false on this node"
+const readsNeed = "; to read over HTTP, clients need a user with the permission DESCRIBE on the cluster, or " + config.AuthorizeReadsKey + "=false on this node"
 
 func isRead(r *http.Request) bool { return r.Method == http.MethodGet || r.Method == http.MethodHead }
 

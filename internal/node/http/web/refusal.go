@@ -108,7 +108,7 @@ func RefusalOf(err error) *Refusal {
 type refusalCounts struct{ unauthenticated, forbidden, foreign atomic.Int64 }
 
 func (c *refusalCounts) samples(out metrics.Samples) {
-	const name, help = "chronik_http_requests_refused_total", "HTTP requests without valid credentials, without the right, or from another site."
+	const name, help = "chronik_http_requests_refused_total", "HTTP requests without valid credentials, without the permission, or from another site."
 	out.Counter(name, help, c.unauthenticated.Load(), "reason", "unauthenticated")
 	out.Counter(name, help, c.forbidden.Load(), "reason", "forbidden")
 	out.Counter(name, help, c.foreign.Load(), "reason", "foreign")

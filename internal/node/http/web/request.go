@@ -90,7 +90,7 @@ func (r *Request) VisibleTopics() func(topic string) bool {
 }
 
 // HiddenFailure replaces the text of a failure for a client that may not describe the cluster.
-const HiddenFailure = "the cause is shown with the right DESCRIBE on the cluster"
+const HiddenFailure = "the cause is shown with the permission DESCRIBE on the cluster"
 
 // ShownFailure returns the text of a failure if the client may describe the cluster. Failures name
 // files, the bucket and its objects, also those of other topics.

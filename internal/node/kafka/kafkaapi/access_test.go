@@ -173,7 +173,7 @@ func TestWithoutRights(t *testing.T) {
 			return out.String()
 		})
 		if after := g.Store.Image().Offset(); after != before {
-			t.Errorf("a user without rights changed the metadata: offset %d became %d", before, after)
+			t.Errorf("a user without permissions changed the metadata: offset %d became %d", before, after)
 		}
 	})
 }

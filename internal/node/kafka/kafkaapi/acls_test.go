@@ -240,7 +240,7 @@ func TestRightToWriteIsEnough(t *testing.T) {
 			t.Errorf("fetch: %s", codeName(got))
 		}
 		g.as("dave")
-		g.wantCode("producer ID of a user without rights", init(), kafka.ErrClusterAuthorizationFailed)
+		g.wantCode("producer ID of a user without permissions", init(), kafka.ErrClusterAuthorizationFailed)
 	})
 }
 
@@ -256,7 +256,7 @@ func TestAutoCreationNeedsTheRight(t *testing.T) {
 		req.AllowAutoTopicCreation, req.IncludeTopicAuthorizedOperations = true, true
 		g.as("carol")
 		if resp := call[*kmsg.MetadataResponse](g.cluster, 9, req); resp.Topics[0].ErrorCode != kafka.ErrTopicAuthorizationFailed.Code || g.Store.Image().Topic("new") != nil {
-			t.Errorf("without the right to create: %+v", resp.Topics[0])
+			t.Errorf("without the permission to create: %+v", resp.Topics[0])
 		}
 		g.as("dave")
 		if resp := call[*kmsg.MetadataResponse](g.cluster, 9, req); resp.Topics[0].ErrorCode != 0 || resp.Topics[0].AuthorizedOperations != topicOperations {

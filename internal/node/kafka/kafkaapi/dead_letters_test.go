@@ -47,7 +47,7 @@ func TestDeadLettersShowNoForbiddenRecords(t *testing.T) {
 		set("root", group, "g", "share.delivery.count.limit", "3", nil)
 		set("alice", group, "g", setByEntry, " User:root", kafka.ErrInvalidConfig)
 		if values := set("alice", group, "g", setByEntry, "", nil); g.MayCopy(values, "secret") || !g.MayCopy(values, "mine") {
-			t.Errorf("the copies do not follow alice's rights: %v", values)
+			t.Errorf("the copies do not follow alice's permissions: %v", values)
 		}
 		if values := set("root", group, "g", config.DeadLetterCopyKey, "true", nil); !g.MayCopy(values, "secret") {
 			t.Error("a super user that sets the key again gets no copies")

@@ -116,8 +116,15 @@ func TestEndOfAHoldCountsUnfinishedJobs(t *testing.T) {
 			{args: hold + "true"},
 			{args: "group config w --delete-config chronik.share.hold.retention", want: six},
 		})
-		if result, err := web.Change(t.Context(), http.MethodDelete, "/v1/consumer-groups/w?dry_run=true", nil); err != nil || result.Group.Unfinished != 6 {
-			t.Errorf("over HTTP: %+v, %v", result.Group, err)
+		req, _ := http.NewRequestWithContext(t.Context(), http.MethodDelete, web.URL()+"/v1/consumer-groups/w?dry_run=true", nil)
+		resp, err := clitest.Client(t).Do(req)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer func() { _ = resp.Body.Close() }()
+		var result api.ResultView
+		if err := json.NewDecoder(resp.Body).Decode(&result); err != nil || result.Group == nil || result.Group.Unfinished != 6 {
+			t.Errorf("over HTTP: %s, %+v, %v", resp.Status, result.Group, err)
 		}
 		runSteps(t, addr, []step{{args: "group delete w", want: "deleted w\nchronik: " + six}})
 		for _, args := range []string{"group config done -c chronik.share.hold.retention=false", "group delete done plain"} {

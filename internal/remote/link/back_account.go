@@ -146,8 +146,8 @@ func (a *accountant) forOwnSchemas(ctx context.Context) {
 	if m != nil && m.Present != nil {
 		a.add(partSchemas, LeftOut, "the source has them", m.Present...)
 	}
-	if m != nil && len(m.Missing)+len(m.Conflicts) > 0 {
-		a.add(partSchemas, LeftOut, onlyThere, slices.Concat(append(slices.Collect(maps.Values(m.Conflicts)), m.Missing)...)...)
+	if m != nil && len(m.Missing)+len(m.Conflicts)+len(m.TooLarge) > 0 {
+		a.add(partSchemas, LeftOut, onlyThere, slices.Concat(append(slices.Collect(maps.Values(m.Conflicts)), m.Missing, m.TooLarge)...)...)
 	}
 	if own != nil {
 		a.add(partSchemas, LeftOut, "a return sends no schemas; if returned records use these, import them into the source's registry with their IDs", own...)

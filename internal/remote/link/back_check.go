@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"chronik/internal/base/acl"
 	"chronik/internal/base/rangeread"
 	"chronik/internal/cluster/metadata"
 )
@@ -119,7 +120,7 @@ func (s *Source) deniedGroups(ctx context.Context, ids []string) (denied []strin
 
 func appendDenied(ids []string, resp *kmsg.DescribeGroupsResponse) []string {
 	for _, g := range resp.Groups {
-		lacksRead := g.ErrorCode == 0 && g.AuthorizedOperations > 0 && g.AuthorizedOperations&(1<<kmsg.ACLOperationRead) == 0
+		lacksRead := g.ErrorCode == 0 && g.AuthorizedOperations > 0 && g.AuthorizedOperations&(1<<acl.Read) == 0
 		if lacksRead || g.ErrorCode == kerr.GroupAuthorizationFailed.Code {
 			ids = append(ids, g.Group)
 		}
@@ -135,7 +136,7 @@ func (c *steps) checkWriting(ctx context.Context, topics []linkedTopic) (string,
 	if err != nil {
 		return "", err
 	}
-	rules, _ := c.source.topicRules(ctx) // without them, only the login's permissions tell
+	rules, _ := c.source.rulesOn(ctx, acl.Topic) // without them, only the login's permissions tell
 	mayAlter := c.source.mayAlter(ctx) == nil
 	var stay, barred []string
 	for _, t := range topics {
@@ -144,13 +145,13 @@ func (c *steps) checkWriting(ctx context.Context, topics []linkedTopic) (string,
 		if fenced && !lifts {
 			stay = append(stay, t.Name)
 		}
-		if own, said := may[t.Name]; said && !own.has(kmsg.ACLOperationWrite) && (!lifts || rulesBarWrites(rules, t.Name, c.source.principal())) {
+		if own, said := may[t.Name]; said && !own.has(acl.Write) && (!lifts || rulesBarWrites(rules, t.Name, c.source.principal())) {
 			barred = append(barred, t.Name)
 		}
 	}
 	var text string
 	if stay != nil {
-		text = fmt.Sprintf("the source has a rule DENY WRITE for %s that this link has not made or may not remove; remove it there: %s", everyone, some(stay))
+		text = fmt.Sprintf("the source has a rule DENY WRITE for %s that this link has not made or may not remove; remove it there: %s", acl.AnyPrincipal, some(stay))
 	}
 	if barred != nil {
 		return strings.TrimSuffix(fmt.Sprintf("%s (%s); %s", mayNotWrite, some(barred), text), "; "), nil

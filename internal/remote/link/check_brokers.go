@@ -1,6 +1,7 @@
 package link
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -8,6 +9,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/kversion"
+
+	"chronik/internal/base/rangeread"
 )
 
 // comparedKeys are the broker settings whose differences clients would notice.
@@ -27,7 +30,7 @@ func (c *inspection) checkBrokers(ctx context.Context) (found findings) {
 		}
 		found = checkVersions(v)
 	}
-	theirs, err := c.source.brokerConfig(ctx, c.catalog)
+	theirs, err := c.source.brokerConfig(ctx, c.catalog.FirstBroker, comparedKeys)
 	if err != nil {
 		found.add(Notice, "brokers", "their settings are not compared: %v", err)
 		return found
@@ -58,24 +61,28 @@ func checkVersions(v *kversion.Versions) (found findings) {
 	return found
 }
 
-// brokerConfig returns the configuration of one broker.
-func (s *Source) brokerConfig(ctx context.Context, catalog *Catalog) (map[string]string, error) {
+// describeConfig returns the configuration of one resource: the given keys, or with nil all.
+func (s *Source) describeConfig(ctx context.Context, kind kmsg.ConfigResourceType, name string, keys []string) ([]kmsg.DescribeConfigsResponseResourceConfig, error) {
 	req := kmsg.NewPtrDescribeConfigsRequest()
-	req.Resources = []kmsg.DescribeConfigsRequestResource{
-		{ResourceType: kmsg.ConfigResourceTypeBroker, ResourceName: fmt.Sprint(catalog.FirstBroker), ConfigNames: comparedKeys},
-	}
+	req.Resources = []kmsg.DescribeConfigsRequestResource{{ResourceType: kind, ResourceName: name, ConfigNames: keys}}
 	resp, err := req.RequestWith(ctx, s.Client)
-	values := map[string]string{}
-	for i := 0; err == nil && i < len(resp.Resources); i++ {
-		err = kerr.ErrorForCode(resp.Resources[i].ErrorCode)
-		for _, e := range resp.Resources[i].Configs {
-			if e.Value != nil {
-				values[e.Name] = *e.Value
-			}
-		}
+	if err != nil || len(resp.Resources) != 1 {
+		return nil, cmp.Or(err, rangeread.ErrNoAnswer)
 	}
+	return resp.Resources[0].Configs, kerr.ErrorForCode(resp.Resources[0].ErrorCode)
+}
+
+// brokerConfig returns the values of keys on one broker.
+func (s *Source) brokerConfig(ctx context.Context, broker int32, keys []string) (map[string]string, error) {
+	entries, err := s.describeConfig(ctx, kmsg.ConfigResourceTypeBroker, fmt.Sprint(broker), keys)
 	if err != nil {
 		return nil, s.whyFailed(ctx, kmsg.DescribeConfigs, "DESCRIBE_CONFIGS", err)
+	}
+	values := map[string]string{}
+	for _, e := range entries {
+		if e.Value != nil {
+			values[e.Name] = *e.Value
+		}
 	}
 	return values, nil
 }

@@ -16,21 +16,29 @@ import (
 // rulesMax limits the ACLs that narrowing may produce to the most that the metadata can hold.
 const rulesMax = 100_000
 
-// rules returns the source's ACLs, or SECURITY_DISABLED if it has no authorizer.
-func (s *Source) rules(ctx context.Context) (all []acl.Rule, err error) {
+// rules returns all ACLs of the source, or SECURITY_DISABLED if it has no authorizer.
+func (s *Source) rules(ctx context.Context) ([]acl.Rule, error) {
+	all, err := s.rulesOn(ctx, kmsg.ACLResourceTypeAny)
+	if err != nil && !errors.Is(err, kerr.SecurityDisabled) {
+		err = s.whyFailed(ctx, kmsg.DescribeACLs, "DESCRIBE", err)
+	}
+	return all, err
+}
+
+// rulesOn returns the sorted ACLs on one type of resource. The error is UNSUPPORTED_VERSION if the
+// source does not know the request.
+func (s *Source) rulesOn(ctx context.Context, resource acl.Resource) (all []acl.Rule, err error) {
 	ctx, cancel := context.WithTimeout(ctx, requestMax)
 	defer cancel()
 	req := kmsg.NewPtrDescribeACLsRequest()
-	req.ResourceType, req.ResourcePatternType = kmsg.ACLResourceTypeAny, kmsg.ACLResourcePatternTypeAny
+	req.ResourceType, req.ResourcePatternType = resource, kmsg.ACLResourcePatternTypeAny
 	req.Operation, req.PermissionType = kmsg.ACLOperationAny, kmsg.ACLPermissionTypeAny
 	resp, err := req.RequestWith(ctx, s.Client)
-	if err == nil {
-		err = kerr.ErrorForCode(resp.ErrorCode)
-	}
-	if errors.Is(err, kerr.SecurityDisabled) {
+	if err != nil {
+		if v, failed := s.versions(ctx); failed == nil && !v.HasKey(req.Key()) {
+			err = kerr.UnsupportedVersion
+		}
 		return nil, err
-	} else if err != nil {
-		return nil, s.whyFailed(ctx, kmsg.DescribeACLs, "DESCRIBE", err)
 	}
 	for _, r := range resp.Resources {
 		for _, a := range r.ACLs {
@@ -39,7 +47,7 @@ func (s *Source) rules(ctx context.Context) (all []acl.Rule, err error) {
 		}
 	}
 	slices.SortFunc(all, acl.Compare)
-	return all, nil
+	return all, kerr.ErrorForCode(resp.ErrorCode)
 }
 
 // unreadable turns the error of a part that cannot be read into a finding that says what to do.

@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"chronik/internal/base/rangeread"
+	"chronik/internal/base/acl"
 	"chronik/internal/cluster/metadata"
 )
 
@@ -31,27 +31,14 @@ const (
 // is written before the ACLs, so that none is left at the source without a record of it.
 const fenceNote = "fence"
 
-const (
-	everyone    = "User:*"
-	allowAllKey = "allow.everyone.if.no.acl.found"
-)
+const allowAllKey = "allow.everyone.if.no.acl.found"
 
-// fenceRules returns the ACLs of the fence in a topic's notes.
-func fenceRules(topic string, notes map[string]string) (rules []kmsg.CreateACLsRequestCreation) {
-	rule := func(p kmsg.ACLPermissionType, o kmsg.ACLOperation) kmsg.CreateACLsRequestCreation {
-		return kmsg.CreateACLsRequestCreation{
-			ResourceType: kmsg.ACLResourceTypeTopic, ResourceName: topic, ResourcePatternType: kmsg.ACLResourcePatternTypeLiteral,
-			Principal: everyone, Host: "*", PermissionType: p, Operation: o,
-		}
-	}
-	switch Fence(notes[fenceNote]) {
-	case FenceAllow: // first, so that readers never lose their access
-		rules = append(rules, rule(kmsg.ACLPermissionTypeAllow, kmsg.ACLOperationAll))
-		fallthrough
-	case FenceDeny:
-		rules = append(rules, rule(kmsg.ACLPermissionTypeDeny, kmsg.ACLOperationWrite))
-	}
-	return rules
+// fenceRules returns the ACLs of a topic's fence, in the order in which they are created.
+func fenceRules(topic string, fence Fence) []acl.Rule {
+	deny := acl.Rule{Resource: acl.Topic, Pattern: acl.Literal, Name: topic, Principal: acl.AnyPrincipal, Host: acl.Any, Permission: acl.Deny, Operation: acl.Write}
+	allow := deny
+	allow.Permission, allow.Operation = acl.Allow, acl.All
+	return map[Fence][]acl.Rule{FenceDeny: {deny}, FenceAllow: {allow, deny}}[fence] // readers never lose their access
 }
 
 // planFence returns the fence of each topic that lacks one at the source.
@@ -59,7 +46,7 @@ func (c *steps) planFence(ctx context.Context, topics []linkedTopic) (plan map[s
 	if c.Fence == FenceNone {
 		return nil, nil
 	}
-	rules, err := c.source.topicRules(ctx)
+	rules, err := c.source.rulesOn(ctx, acl.Topic)
 	if err != nil {
 		return nil, c.unfenced(err)
 	}
@@ -104,8 +91,12 @@ func (c *steps) planFence(ctx context.Context, topics []linkedTopic) (plan map[s
 // The link reads these topics although no ACL allows it. So either the source lets everyone use
 // such topics, or the link's login needs no ACLs. In the first case a DENY alone also locks out the
 // link, and the cutover could not finish. FenceDeny therefore needs evidence of the second case.
-func (c *steps) fenceOfBare(ctx context.Context, rules []kmsg.DescribeACLsResponseResource, bare []string) (Fence, error) {
-	open, shown, err := c.source.allowsUncovered(ctx)
+func (c *steps) fenceOfBare(ctx context.Context, rules []acl.Rule, bare []string) (Fence, error) {
+	catalog, err := c.source.Catalog(ctx, bare[:1])
+	if err != nil {
+		return "", err
+	}
+	open, shown, err := c.source.allowsUncovered(ctx, catalog.FirstBroker)
 	switch {
 	case err != nil:
 		return "", err
@@ -161,7 +152,9 @@ func (c *steps) fence(ctx context.Context, topics []linkedTopic) error {
 	for _, t := range topics {
 		if fence := plan[t.Name]; fence != "" {
 			notes, denied = append(notes, noting(t, fenceNote, string(fence))), append(denied, t.Name)
-			req.Creations = append(req.Creations, fenceRules(t.Name, map[string]string{fenceNote: string(fence)})...)
+			for _, r := range fenceRules(t.Name, fence) {
+				req.Creations = append(req.Creations, r.Creation())
+			}
 			if fence == FenceAllow {
 				allowed = append(allowed, t.Name)
 			}
@@ -181,9 +174,9 @@ func (c *steps) fence(ctx context.Context, topics []linkedTopic) error {
 		}
 	}
 	if len(allowed) > 0 {
-		c.did("%s ALLOW ALL for %s at the source, to keep the access to topics without rules: %s", verb, everyone, some(allowed))
+		c.did("%s ALLOW ALL for %s at the source, to keep the access to topics without rules: %s", verb, acl.AnyPrincipal, some(allowed))
 	}
-	c.did("%s DENY WRITE for %s at the source: %s", verb, everyone, some(denied))
+	c.did("%s DENY WRITE for %s at the source: %s", verb, acl.AnyPrincipal, some(denied))
 	return nil
 }
 
@@ -193,12 +186,10 @@ func (c *steps) unfence(ctx context.Context, topics []linkedTopic) error {
 	var notes []metadata.ChangeLinkedTopic
 	var names []string
 	for _, t := range topics {
-		rules := fenceRules(t.Name, t.Notes)
+		rules := fenceRules(t.Name, Fence(t.Notes[fenceNote]))
 		for _, r := range slices.Backward(rules) {
-			req.Filters = append(req.Filters, kmsg.DeleteACLsRequestFilter{
-				ResourceType: r.ResourceType, ResourceName: &r.ResourceName, ResourcePatternType: r.ResourcePatternType,
-				Principal: &r.Principal, Host: &r.Host, PermissionType: r.PermissionType, Operation: r.Operation,
-			})
+			exact := acl.Filter{Resource: r.Resource, Pattern: r.Pattern, Name: &r.Name, Principal: &r.Principal, Host: &r.Host, Permission: r.Permission, Operation: r.Operation}
+			req.Filters = append(req.Filters, exact.Deletion())
 		}
 		if len(rules) > 0 {
 			notes, names = append(notes, noting(t, fenceNote, "")), append(names, t.Name)
@@ -228,7 +219,7 @@ func (c *steps) unfence(ctx context.Context, topics []linkedTopic) error {
 	}
 	switch {
 	case errors.Is(err, kerr.ClusterAuthorizationFailed), errors.Is(err, kerr.SecurityDisabled):
-		c.warn("the link may not change the source's rules; if it has DENY WRITE for %s, remove that there: %s", everyone, some(names))
+		c.warn("the link may not change the source's rules; if it has DENY WRITE for %s, remove that there: %s", acl.AnyPrincipal, some(names))
 	case err != nil:
 		return fmt.Errorf("remove the fence at the source: %w", err)
 	default:
@@ -237,41 +228,20 @@ func (c *steps) unfence(ctx context.Context, topics []linkedTopic) error {
 	return c.s.changeTopics(ctx, c.Link, notes)
 }
 
-// topicRules returns the source's ACLs on topics.
-func (s *Source) topicRules(ctx context.Context) ([]kmsg.DescribeACLsResponseResource, error) {
-	req := kmsg.NewPtrDescribeACLsRequest()
-	req.ResourceType, req.ResourcePatternType = kmsg.ACLResourceTypeTopic, kmsg.ACLResourcePatternTypeAny
-	req.Operation, req.PermissionType = kmsg.ACLOperationAny, kmsg.ACLPermissionTypeAny
-	resp, err := req.RequestWith(ctx, s.Client)
-	if err != nil {
-		if versions, failed := kmsg.NewPtrApiVersionsRequest().RequestWith(ctx, s.Client); failed == nil &&
-			!slices.ContainsFunc(versions.ApiKeys, func(k kmsg.ApiVersionsResponseApiKey) bool { return k.ApiKey == req.Key() }) {
-			err = kerr.UnsupportedVersion
-		}
-		return nil, err
-	}
-	return resp.Resources, kerr.ErrorForCode(resp.ErrorCode)
-}
-
 // coverage reports whether any ACL applies to a topic, and whether one of them is a fence.
-func coverage(rules []kmsg.DescribeACLsResponseResource, topic string) (covered, fenced bool) {
+func coverage(rules []acl.Rule, topic string) (covered, fenced bool) {
 	for _, r := range rules {
 		if appliesTo(r, topic) {
-			covered, fenced = covered || len(r.ACLs) > 0, fenced || slices.ContainsFunc(r.ACLs, isFence)
+			covered, fenced = true, fenced || isFence(r)
 		}
 	}
 	return covered, fenced
 }
 
-func appliesTo(r kmsg.DescribeACLsResponseResource, topic string) bool {
-	if r.ResourcePatternType == kmsg.ACLResourcePatternTypePrefixed {
-		return strings.HasPrefix(topic, r.ResourceName)
-	}
-	return r.ResourceName == topic || r.ResourceName == "*"
-}
+func appliesTo(r acl.Rule, topic string) bool { return len(covered(r, []string{topic})) > 0 }
 
-func isFence(a kmsg.DescribeACLsResponseResourceACL) bool {
-	return a.Principal == everyone && a.Host == "*" && a.PermissionType == kmsg.ACLPermissionTypeDeny && a.Operation == kmsg.ACLOperationWrite
+func isFence(r acl.Rule) bool {
+	return forEveryone(r) && r.Permission == acl.Deny && r.Operation == acl.Write
 }
 
 // noteIgnoredFences warns about fences that do not stop the link's own login, since they may not
@@ -283,7 +253,7 @@ func (c *steps) noteIgnoredFences(ctx context.Context, topics []linkedTopic) {
 		return
 	}
 	may, _ := c.source.permissions(ctx, namesOf(topics)) // the watch of open topics finds records that get past the fence
-	if passed := slices.DeleteFunc(namesOf(topics), func(name string) bool { return !may[name].has(kmsg.ACLOperationWrite) }); len(passed) > 0 {
+	if passed := slices.DeleteFunc(namesOf(topics), func(name string) bool { return !may[name].has(acl.Write) }); len(passed) > 0 {
 		c.warn("the link's own login still may write at the source, so the fence does not stop clients like it, "+
 			"such as super users: %s", some(passed))
 	}
@@ -295,28 +265,21 @@ func (s *Source) mayAlter(ctx context.Context) error {
 	req := kmsg.NewPtrDescribeClusterRequest()
 	req.IncludeClusterAuthorizedOperations = true
 	resp, err := req.RequestWith(ctx, s.Client)
-	if err == nil && resp.ErrorCode == 0 && resp.ClusterAuthorizedOperations >= 0 && resp.ClusterAuthorizedOperations&(1<<kmsg.ACLOperationAlter) == 0 {
+	if err == nil && resp.ErrorCode == 0 && resp.ClusterAuthorizedOperations >= 0 && resp.ClusterAuthorizedOperations&(1<<acl.Alter) == 0 {
 		return kerr.ClusterAuthorizationFailed
 	}
 	return nil
 }
 
 // allowsUncovered returns the source's allow.everyone.if.no.acl.found, if the source shows it.
-func (s *Source) allowsUncovered(ctx context.Context) (open, shown bool, err error) {
-	brokers, err := (&kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{}}).RequestWith(ctx, s.Client)
-	if err != nil || len(brokers.Brokers) == 0 {
-		return false, false, fmt.Errorf("ask the source for its brokers: %w", cmp.Or(err, rangeread.ErrNoAnswer))
-	}
-	req := kmsg.NewPtrDescribeConfigsRequest()
-	req.Resources = []kmsg.DescribeConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeBroker, ResourceName: fmt.Sprint(brokers.Brokers[0].NodeID)}}
-	resp, err := req.RequestWith(ctx, s.Client)
-	if err != nil {
+func (s *Source) allowsUncovered(ctx context.Context, broker int32) (open, shown bool, err error) {
+	entries, err := s.describeConfig(ctx, kmsg.ConfigResourceTypeBroker, fmt.Sprint(broker), nil)
+	if _, refused := errors.AsType[*kerr.Error](err); refused {
+		return false, false, nil
+	} else if err != nil {
 		return false, false, fmt.Errorf("read the configuration of the source: %w", err)
 	}
-	if len(resp.Resources) != 1 || resp.Resources[0].ErrorCode != 0 {
-		return false, false, nil
-	}
-	for _, e := range resp.Resources[0].Configs {
+	for _, e := range entries {
 		if e.Name == allowAllKey { // Kafka hides the values of its plug-ins' keys
 			return e.Value != nil && strings.EqualFold(strings.TrimSpace(*e.Value), "true"), e.Value != nil, nil
 		}

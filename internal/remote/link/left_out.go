@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"chronik/internal/base/acl"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 )
@@ -140,11 +140,6 @@ func (s *Source) groupsLeft(ctx context.Context, scope Scope, topics []string) (
 // groups is silently incomplete. It tries DescribeAcls, which needs the same permission and returns
 // an error in every release.
 func (s *Source) hidesGroups(ctx context.Context) bool {
-	ctx, cancel := context.WithTimeout(ctx, requestMax)
-	defer cancel()
-	req := kmsg.NewPtrDescribeACLsRequest()
-	req.ResourceType, req.ResourcePatternType = kmsg.ACLResourceTypeCluster, kmsg.ACLResourcePatternTypeLiteral
-	req.Operation, req.PermissionType = kmsg.ACLOperationDescribe, kmsg.ACLPermissionTypeDeny
-	resp, err := req.RequestWith(ctx, s.Client)
-	return err == nil && errors.Is(kerr.ErrorForCode(resp.ErrorCode), kerr.ClusterAuthorizationFailed)
+	_, err := s.rulesOn(ctx, acl.Cluster)
+	return errors.Is(err, kerr.ClusterAuthorizationFailed)
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"chronik/internal/base/acl"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 )
@@ -134,12 +135,12 @@ func (s *Service) Delete(ctx context.Context, link string, withTopics, validateO
 			r.Topics = append(r.Topics, topic.Name)
 		}
 		var rules []string
-		for _, rule := range fenceRules(topic.Name, t.Notes) {
-			rules = append(rules, fmt.Sprint(rule.PermissionType, " ", rule.Operation))
+		for _, rule := range fenceRules(topic.Name, Fence(t.Notes[fenceNote])) {
+			rules = append(rules, fmt.Sprint(rule.Permission, " ", rule.Operation))
 		}
 		if rules != nil && t.State != metadata.LinkOpen {
 			r.Warnings = append(r.Warnings, fmt.Sprintf("the source keeps the fence of topic %s, %s for %s; remove that there to let its producers write",
-				topic.Name, strings.Join(rules, " and "), everyone))
+				topic.Name, strings.Join(rules, " and "), acl.AnyPrincipal))
 		}
 	}
 	slices.Sort(r.Topics)

@@ -107,24 +107,17 @@ func (s *Service) shareCopy(call *offsetsCall, g groupOffsets, current func(kafk
 
 // groupKeys returns the settings that are set explicitly on a group.
 func (s *Source) groupKeys(ctx context.Context, id string) (map[string]string, error) {
-	req := kmsg.NewPtrDescribeConfigsRequest()
-	req.Resources = []kmsg.DescribeConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: id}}
-	resp, err := req.RequestWith(ctx, s.Client)
-	switch {
-	case err != nil:
-		return nil, err
-	case len(resp.Resources) != 1:
-		return nil, rangeread.ErrNoAnswer
-	case resp.Resources[0].ErrorCode == kerr.GroupAuthorizationFailed.Code:
+	entries, err := s.describeConfig(ctx, kmsg.ConfigResourceTypeGroupConfig, id, nil)
+	if errors.Is(err, kerr.GroupAuthorizationFailed) {
 		return nil, errors.New("the login lacks DESCRIBE_CONFIGS on them at the source")
 	}
 	values := map[string]string{}
-	for _, e := range resp.Resources[0].Configs {
+	for _, e := range entries {
 		if e.Value != nil && e.Source == kmsg.ConfigSourceGroupConfig {
 			values[e.Name] = *e.Value
 		}
 	}
-	return values, kerr.ErrorForCode(resp.Resources[0].ErrorCode)
+	return values, err
 }
 
 // copyShareKeys copies the settings of the share groups that read linked topics, and adds omitted

@@ -34,17 +34,16 @@ type Source struct {
 	properties login.Properties
 }
 
-// Connect returns a client with this node's login for a link. extra are further options, such as
-// those of a consumer. The caller closes the client.
-func (s *Service) Connect(ctx context.Context, l *metadata.Link, extra ...kgo.Opt) (*Source, error) {
+// Connect returns a client with this node's login for a link. The caller closes it.
+func (s *Service) Connect(ctx context.Context, l *metadata.Link) (*Source, error) {
 	p, err := s.logins.load(ctx, l)
 	if err != nil {
 		return nil, err
 	}
-	return s.connect(l, p, extra...)
+	return s.connect(l, p)
 }
 
-func (s *Service) connect(l *metadata.Link, p login.Properties, extra ...kgo.Opt) (*Source, error) {
+func (s *Service) connect(l *metadata.Link, p login.Properties) (*Source, error) {
 	settings, err := login.Parse(p)
 	if err != nil {
 		return nil, err
@@ -72,7 +71,7 @@ func (s *Service) connect(l *metadata.Link, p login.Properties, extra ...kgo.Opt
 	if mechanism != nil {
 		opts = append(opts, kgo.SASL(mechanism))
 	}
-	client, err := kgo.NewClient(append(opts, extra...)...)
+	client, err := kgo.NewClient(opts...)
 	if err != nil {
 		return nil, err
 	}

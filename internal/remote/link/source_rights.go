@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"chronik/internal/base/acl"
 	"chronik/internal/base/login"
 )
 
@@ -40,7 +41,7 @@ func (s *Source) principal() string {
 // permissions is a set of operations, as Kafka's responses encode it.
 type permissions int32
 
-func (p permissions) has(o kmsg.ACLOperation) bool { return p&(1<<o) != 0 }
+func (p permissions) has(o acl.Operation) bool { return p&(1<<o) != 0 }
 
 // permissions returns the login's permissions on the topics, or with nil on all. It omits topics
 // for which the source does not report them, as before Kafka 2.3.
@@ -65,7 +66,7 @@ func (s *Source) permissions(ctx context.Context, topics []string) (map[string]p
 
 // needsNoACLs reports whether the login is known to get its permissions elsewhere, as a super user
 // does. The evidence is a topic with ACLs, on which the login has a permission that none grants.
-func (s *Source) needsNoACLs(ctx context.Context, rules []kmsg.DescribeACLsResponseResource) (bool, error) {
+func (s *Source) needsNoACLs(ctx context.Context, rules []acl.Rule) (bool, error) {
 	if s.logsInWithIAM() {
 		return true, nil
 	}
@@ -73,7 +74,7 @@ func (s *Source) needsNoACLs(ctx context.Context, rules []kmsg.DescribeACLsRespo
 	principal := s.principal()
 	for topic, may := range all {
 		covered, _ := coverage(rules, topic)
-		for _, o := range []kmsg.ACLOperation{kmsg.ACLOperationRead, kmsg.ACLOperationDelete} {
+		for _, o := range []acl.Operation{acl.Read, acl.Delete} {
 			if covered && may.has(o) && !grants(rules, topic, principal, o) {
 				return true, nil
 			}
@@ -84,27 +85,22 @@ func (s *Source) needsNoACLs(ctx context.Context, rules []kmsg.DescribeACLsRespo
 
 // grants reports whether an ACL allows a principal an operation on a topic. An empty principal
 // matches any.
-func grants(rules []kmsg.DescribeACLsResponseResource, topic, principal string, o kmsg.ACLOperation) bool {
-	return slices.ContainsFunc(rules, func(r kmsg.DescribeACLsResponseResource) bool {
-		return appliesTo(r, topic) && slices.ContainsFunc(r.ACLs, func(a kmsg.DescribeACLsResponseResourceACL) bool {
-			return a.PermissionType == kmsg.ACLPermissionTypeAllow && (a.Operation == o || a.Operation == kmsg.ACLOperationAll) &&
-				(a.Principal == everyone || a.Principal == principal || principal == "")
-		})
+func grants(rules []acl.Rule, topic, principal string, o acl.Operation) bool {
+	return slices.ContainsFunc(rules, func(r acl.Rule) bool {
+		return appliesTo(r, topic) && r.Permission == acl.Allow && (r.Operation == o || r.Operation == acl.All) &&
+			(r.Principal == acl.AnyPrincipal || r.Principal == principal || principal == "")
 	})
 }
 
 // rulesBarWrites reports whether the ACLs would keep a login from writing a topic, even without the
 // fence. That is certain only if they are also what lets it read, because a source can have roles
 // too. An empty principal matches any.
-func rulesBarWrites(rules []kmsg.DescribeACLsResponseResource, topic, principal string) bool {
+func rulesBarWrites(rules []acl.Rule, topic, principal string) bool {
 	for _, r := range rules {
-		for _, a := range r.ACLs {
-			own := (a.Principal == everyone || a.Principal == principal) && a.Host == "*"
-			writing := a.Operation == kmsg.ACLOperationWrite || a.Operation == kmsg.ACLOperationAll
-			if appliesTo(r, topic) && a.PermissionType == kmsg.ACLPermissionTypeDeny && own && writing && !isFence(a) {
-				return true
-			}
+		own := (r.Principal == acl.AnyPrincipal || r.Principal == principal) && r.Host == acl.Any
+		if appliesTo(r, topic) && r.Permission == acl.Deny && own && (r.Operation == acl.Write || r.Operation == acl.All) && !isFence(r) {
+			return true
 		}
 	}
-	return grants(rules, topic, principal, kmsg.ACLOperationRead) && !grants(rules, topic, principal, kmsg.ACLOperationWrite)
+	return grants(rules, topic, principal, acl.Read) && !grants(rules, topic, principal, acl.Write)
 }

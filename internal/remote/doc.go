@@ -7,5 +7,5 @@
 //   - publish, standby: the newest records for a second region; the cluster that follows them
 //   - undo: deleted topics and records that come back into the running cluster
 //   - link: topics that are copied from another Kafka cluster; it needs no bucket
-//   - nodes: only tests, of the above on whole nodes
+//   - nodes: only tests, of the above on whole nodes; those of links are in link/nodes
 package remote

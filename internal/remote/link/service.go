@@ -1,71 +1,37 @@
 package link
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"log/slog"
-	"net"
+	"fmt"
+	"maps"
 	"slices"
 	"sync"
-	"time"
 
 	"chronik/internal/base/chans"
 	"chronik/internal/base/clock"
-	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
-	"chronik/internal/base/login"
-	"chronik/internal/base/memory"
-	"chronik/internal/base/record"
 	"chronik/internal/base/service"
-	"chronik/internal/base/vfs"
 	"chronik/internal/cluster/metadata"
-	"chronik/internal/cluster/peer"
 	"chronik/internal/cluster/replica"
-	"chronik/internal/coord/group"
-	"chronik/internal/coord/schemas"
+	"chronik/internal/remote/link/check"
+	"chronik/internal/remote/link/cutover"
+	"chronik/internal/remote/link/feed"
+	"chronik/internal/remote/link/finding"
+	"chronik/internal/remote/link/settings"
+	"chronik/internal/remote/link/source"
+	"chronik/internal/remote/link/target"
 )
 
 // Options configure a Service.
-type Options struct {
-	NodeID   kafka.BrokerID
-	Store    metadata.Store
-	Replicas *replica.Manager
-	// CheckTopic returns why a new topic cannot have a configuration.
-	CheckTopic func(name string, config map[string]string) error
-	Groups     *group.Service
-	Schemas    *schemas.Service
-	Config     *config.Live
-	// Setting returns the value of a broker key on this node.
-	Setting func(key string) string
-	// Volume returns the size of the disk and its free space, in bytes.
-	Volume func() (total, usable int64, err error)
-	Peers  peer.Endpoint // nil on a node without peers
-	FS     vfs.FS
-	Dir    string // of the logins
-	Dial   func(ctx context.Context, network, address string) (net.Conn, error)
-	Codecs *record.Codecs
-	Memory memory.Limit
-	// Poll is the time between two polls of a source's topics; 0 means 5 s.
-	Poll   time.Duration
-	Clock  clock.Clock
-	Logger *slog.Logger
-}
+type Options = target.Options
 
-const (
-	defaultPoll = 5 * time.Second
-	// retryPause is the pause after a failure.
-	retryPause = time.Second
-	// requestMax limits a request to the source, the controller or another node.
-	requestMax = 30 * time.Second
-)
-
-// Service runs the links of the metadata on this node.
+// Service runs the links of the metadata on this node, and takes the operator's commands.
 type Service struct {
-	o      Options
-	logins logins
-	jobs   jobs
-	mu     struct {
+	*target.Cluster
+	check.Checker
+	*cutover.Runner
+	mu struct {
 		sync.Mutex
 		running map[string]*running
 	}
@@ -74,28 +40,22 @@ type Service struct {
 // running is the state of a link on this node. It is replaced when the link changes.
 type running struct {
 	link    *metadata.Link
-	fetcher *fetcher
-	speed   speedometer
+	fetcher *feed.Fetcher
 	stop    func()
-	copier  *copier // only for lead
+	copier  *settings.Copier // only for lead
 
 	mu       sync.Mutex
-	failed   map[string]string   // by activity, why it fails
-	problems []string            // of the last discovery on this node
-	found    map[string]findings // of the last copy of each part on this node
+	failed   map[string]string       // by activity, why it fails
+	problems []string                // of the last discovery on this node
+	found    map[string]finding.List // of the last copy of each part on this node
 }
 
 // New returns a Service; Run starts it.
 func New(o Options) *Service {
-	o.Poll = cmp.Or(o.Poll, defaultPoll)
-	s := &Service{o: o}
-	s.logins.o, s.logins.tokens = &s.o, &login.Tokens{Clock: o.Clock}
-	if o.Peers != nil {
-		statusRPC.Handle(o.Peers, s.serveStatus)
-		loginRPC.Handle(o.Peers, s.logins.serve)
-		offsetsRPC.Handle(o.Peers, s.serveOffsets)
-		surveyRPC.Handle(o.Peers, s.serveSurvey)
-		abortRPC.Handle(o.Peers, s.serveAbort)
+	c := target.New(o)
+	s := &Service{Cluster: c, Checker: check.Checker{Cluster: c}, Runner: cutover.NewRunner(c)}
+	if c.Serve(s.Local); o.Peers != nil {
+		settings.ServeCopies(c)
 	}
 	return s
 }
@@ -122,15 +82,15 @@ func (feeder) Refusal(img *metadata.Image, name string) error {
 
 // Run works until ctx ends. Without links, it only reads the events of the metadata.
 func (s *Service) Run(ctx context.Context) {
-	img := s.o.Store.Image()
-	cursor := s.o.Store.Subscribe("links", img.Offset())
+	img := s.Store.Image()
+	cursor := s.Store.Subscribe("links", img.Offset())
 	changed := make(chan struct{}, 1)
-	defer service.Start(ctx, func(ctx context.Context) { s.logins.sweep(ctx, changed) })()
+	defer service.Start(ctx, func(ctx context.Context) { s.Logins.Sweep(ctx, changed) })()
 	defer s.reconcile(ctx, metadata.Empty())
-	defer s.jobs.stop()
+	defer s.StopJobs()
 	s.reconcile(ctx, img)
 	for range cursor.Batches(ctx) {
-		if s.reconcile(ctx, s.o.Store.Image()) {
+		if s.reconcile(ctx, s.Store.Image()) {
 			chans.Signal(changed)
 		}
 	}
@@ -149,7 +109,7 @@ func (s *Service) reconcile(ctx context.Context, img *metadata.Image) (changed b
 	for name, r := range before {
 		if l := img.Link(name); img.Follows() == "" && r.link.SameSettings(l) {
 			after[name] = r
-			chans.Signal(r.fetcher.wake)
+			r.fetcher.Wake()
 		} else {
 			r.stop()
 			changed = true
@@ -157,8 +117,8 @@ func (s *Service) reconcile(ctx context.Context, img *metadata.Image) (changed b
 	}
 	for l := range img.Links() {
 		if after[l.Name] == nil && img.Follows() == "" {
-			r := &running{link: l, failed: map[string]string{}, found: map[string]findings{}}
-			r.fetcher = newFetcher(s, r, img)
+			r := &running{link: l, failed: map[string]string{}, found: map[string]finding.List{}}
+			r.fetcher = feed.NewFetcher(s.Cluster, l, img, func(ctx context.Context, what string, err error) { s.note(ctx, r, what, err) })
 			r.stop = service.Start(ctx, func(ctx context.Context) { s.run(ctx, r) })
 			after[l.Name], changed = r, true
 		}
@@ -177,45 +137,46 @@ const releasing = "release empty topics"
 
 // run connects to the source, and again when the login has changed.
 func (s *Service) run(ctx context.Context, r *running) {
-	defer service.Start(ctx, func(ctx context.Context) { r.speed.run(ctx, r.fetcher) })()
+	defer service.Start(ctx, r.fetcher.Measure)()
 	for ctx.Err() == nil {
-		source, err := s.Connect(ctx, r.link) // also while paused, so that the node gets the login
+		src, err := s.Connect(ctx, r.link) // also while paused, so that the node gets the login
 		if s.note(ctx, r, connecting, err); err != nil {
 			var held error
-			if s.o.Store.Controller() == s.o.NodeID {
-				held = s.release(ctx, r.link.Name) // again after the pause
+			if s.Store.Controller() == s.NodeID {
+				held = settings.NewCopier(s.Cluster, r.link, nil).Release(ctx) // again after the pause
 			}
 			s.note(ctx, r, releasing, held)
-			clock.Sleep(ctx, s.o.Clock, min(retryPause, s.o.Poll))
+			clock.Sleep(ctx, s.Clock, min(target.RetryPause, s.Poll))
 			continue
 		}
 		s.note(ctx, r, releasing, nil) // from here on, lead does it
 		if r.link.Paused {
-			source.Close()
+			src.Close()
 			return
 		}
-		stop := service.Start(ctx, func(ctx context.Context) { r.fetcher.run(ctx, source) })
-		for ctx.Err() == nil && s.logins.current(r.link, source.properties) {
-			s.lead(ctx, r, source)
-			clock.Sleep(ctx, s.o.Clock, s.o.Poll)
+		stop := service.Start(ctx, func(ctx context.Context) { r.fetcher.Run(ctx, src) })
+		for ctx.Err() == nil && s.Logins.Current(r.link, src.Properties) {
+			s.lead(ctx, r, src)
+			clock.Sleep(ctx, s.Clock, s.Poll)
 		}
 		stop()
-		source.Close()
+		src.Close()
 	}
 }
 
 // lead does the link's cluster-wide work, which only the controller's node does.
-func (s *Service) lead(ctx context.Context, r *running, source *Source) {
+func (s *Service) lead(ctx context.Context, r *running, src *source.Client) {
 	var problems []string
-	var left findings
+	var left finding.List
 	var err error
-	if s.o.Store.Controller() == s.o.NodeID {
-		problems, left, err = s.discover(ctx, r.link, source)
-		err = errors.Join(err, s.release(ctx, r.link.Name))
+	if s.Store.Controller() == s.NodeID {
+		c := settings.NewCopier(s.Cluster, r.link, src)
+		problems, left, err = c.Discover(ctx)
+		err = errors.Join(err, c.Release(ctx))
 	}
 	s.note(ctx, r, "discover topics", err)
-	s.keepFindings(r, leftTopics, left)
-	grown, err := s.watch(ctx, r.link, source)
+	s.keepFindings(r, settings.LeftTopics, left)
+	grown, err := s.watch(ctx, r.link, src)
 	s.note(ctx, r, "watch the source of open topics", err)
 	problems = append(problems, grown...)
 	r.mu.Lock()
@@ -223,12 +184,23 @@ func (s *Service) lead(ctx context.Context, r *running, source *Source) {
 	r.problems = problems
 	r.mu.Unlock()
 	if len(problems) > 0 && !slices.Equal(before, problems) && ctx.Err() == nil {
-		s.o.Logger.Warn("a link cannot copy everything; see chronik link status", "link", r.link.Name, "problems", len(problems), "first", problems[0])
+		s.Logger.Warn("a link cannot copy everything; see chronik link status", "link", r.link.Name, "problems", len(problems), "first", problems[0])
 	}
-	if s.o.Store.Controller() != s.o.NodeID {
-		s.stopCopying(ctx, r)
-	} else if err == nil {
-		s.copyParts(ctx, r, source)
+	done := func(part string, found finding.List, err error) {
+		s.note(ctx, r, "copy "+part, err)
+		s.keepFindings(r, part, found)
+	}
+	switch controls := s.Store.Controller() == s.NodeID; {
+	case !controls && r.copier != nil: // the new controller reports its own findings
+		r.copier = nil
+		for _, part := range shownParts {
+			done(part, nil, nil)
+		}
+	case controls && err == nil:
+		if r.copier == nil || r.copier.Source != src {
+			r.copier = settings.NewCopier(s.Cluster, r.link, src)
+		}
+		r.copier.CopyDue(ctx, done)
 	}
 }
 
@@ -245,16 +217,115 @@ func (s *Service) note(ctx context.Context, r *running, what string, err error) 
 	r.mu.Unlock()
 	switch {
 	case err != nil && !failed:
-		s.o.Logger.Warn("a link fails; trying again", "link", r.link.Name, "what", what, "error", err)
+		s.Logger.Warn("a link fails; trying again", "link", r.link.Name, "what", what, "error", err)
 	case err == nil && failed:
-		s.o.Logger.Info("a link works again", "link", r.link.Name, "what", what)
+		s.Logger.Info("a link works again", "link", r.link.Name, "what", what)
 	}
 }
 
-// Change commits a change of a link, with this node's time.
-func (s *Service) Change(ctx context.Context, cmd metadata.ChangeLink, validateOnly bool) error {
-	ctx, cancel := context.WithTimeout(ctx, requestMax)
-	defer cancel()
-	cmd.Time = s.o.Clock.Now()
-	return s.o.Store.ChangeLink(ctx, cmd, validateOnly)
+// watch returns the problems of open topics whose source has got records since the cutover.
+func (s *Service) watch(ctx context.Context, l *metadata.Link, src *source.Client) ([]string, error) {
+	if s.Store.Controller() != s.NodeID {
+		return nil, nil
+	}
+	img := s.Store.Image()
+	var open []target.Topic
+	for topic, t := range img.LinkedTopics(l.Name) {
+		if t.State == metadata.LinkOpen {
+			open = append(open, target.Topic{Topic: topic, LinkedTopic: t})
+		}
+	}
+	grown, err := cutover.Growth(ctx, src, img, open)
+	slices.Sort(grown)
+	return grown, err
+}
+
+// shownParts are the keys of running.found. The most important come first, since the status shows
+// only the first lines.
+var shownParts = []string{settings.LeftTopics, settings.LeftGroups, source.PartGroups, source.PartACLs, source.PartQuotas, source.PartSchemas, source.PartConfig}
+
+func (s *Service) keepFindings(r *running, part string, found finding.List) {
+	r.mu.Lock()
+	before := r.found[part]
+	r.found[part] = found
+	r.mu.Unlock()
+	for _, f := range found {
+		if f.Severity != finding.Notice && !slices.Contains(before, f) {
+			s.Logger.Warn("a link does not copy everything; see chronik link status", "link", r.link.Name, "what", part, "first", f.Text)
+			break
+		}
+	}
+}
+
+// findingsLocked returns the things that the link does not copy: problems for failures, and notes
+// for those left out by design.
+func (r *running) findingsLocked() (problems, notes []string) {
+	for _, part := range shownParts {
+		for _, f := range r.found[part] {
+			if f.Severity == finding.Notice {
+				notes = append(notes, f.About+": "+f.Text)
+			} else {
+				problems = append(problems, f.About+": "+f.Text)
+			}
+		}
+	}
+	return problems, notes
+}
+
+// Local returns this node's view of a link. It uses no network.
+func (s *Service) Local(link string) *target.NodeStatus {
+	n, img := &target.NodeStatus{Node: s.NodeID}, s.Store.Image()
+	s.mu.Lock()
+	r := s.mu.running[link]
+	s.mu.Unlock()
+	var usual float64
+	if r != nil {
+		n.Bytes, n.Speed, usual = r.fetcher.Totals()
+	}
+	for topic, linked := range img.LinkedTopics(link) {
+		for m := range topic.Partitions.All() {
+			if m.Leader != s.NodeID {
+				continue
+			}
+			if p, ok := s.PartitionStatus(topic, m, linked.State); ok {
+				if r != nil {
+					r.describe(topic.TopicPartition(m.Index), linked.State, &p, usual)
+				}
+				n.Partitions = append(n.Partitions, p)
+			}
+		}
+	}
+	if r == nil {
+		return n
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	n.Problems, n.Notes = r.findingsLocked()
+	n.Problems = append(n.Problems, r.problems...)
+	for _, what := range slices.Sorted(maps.Keys(r.failed)) {
+		n.Problems = append(n.Problems, fmt.Sprintf("node %d cannot %s: %s", n.Node, what, r.failed[what]))
+	}
+	return n
+}
+
+// LocalPartition returns the status of a partition; false unless this node leads it.
+func (s *Service) LocalPartition(topic *metadata.Topic, m *metadata.Partition, linked *metadata.LinkedTopic) (target.PartitionStatus, bool) {
+	s.mu.Lock()
+	r := s.mu.running[linked.Link]
+	s.mu.Unlock()
+	p, ok := s.PartitionStatus(topic, m, linked.State)
+	if ok && r != nil {
+		r.describe(topic.TopicPartition(m.Index), linked.State, &p, 0)
+	}
+	return p, ok
+}
+
+// describe adds the fetcher's state to status, or the reason why the fetcher has never run.
+func (r *running) describe(id kafka.TopicPartition, state metadata.LinkState, status *target.PartitionStatus, usual float64) {
+	r.fetcher.Describe(id, status, usual)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if why := r.failed[connecting]; why != "" && state.Fetches() {
+		status.Waits = why
+	}
 }

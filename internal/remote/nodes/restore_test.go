@@ -82,7 +82,7 @@ func TestRestoreFromBucket(t *testing.T) {
 			plan, err = lost.Backups.Plan(ctx, lost.Image().ClusterID())
 			return tier != nil && tier.End > 300 && err == nil && plan.Records == int64(tier.End)+1 && plan.Groups == 2 && plan.Topics == 4
 		})
-		testkit.Eventually(t, "the table has all records", func() bool { return rowsOf(ctx, lost, "orders") == records })
+		testkit.Eventually(t, "the table has all records", func() bool { return nodetest.TableRows(ctx, lost, "orders") == records })
 
 		found := nodetest.Start(t, set...)
 		adm = kadm.NewClient(found.Client(t))
@@ -157,7 +157,7 @@ func TestRestoreFromBucket(t *testing.T) {
 		if err != nil || r.Offset != int64(tier.End) {
 			t.Errorf("the next record has the offset %d, %v, want %d", r.Offset, err, tier.End)
 		}
-		testkit.Eventually(t, "the table has the records of the restored topic", func() bool { return rowsOf(ctx, found, "orders") == int64(tier.End)+1 })
+		testkit.Eventually(t, "the table has the records of the restored topic", func() bool { return nodetest.TableRows(ctx, found, "orders") == int64(tier.End)+1 })
 		for group, want := range map[string]int64{"readers": 100, "done": int64(tier.End)} {
 			committed, err := adm.FetchOffsets(ctx, group)
 			o, ok := committed.Lookup("orders", 0)
@@ -206,15 +206,6 @@ func TestBackupWithoutQuorum(t *testing.T) {
 		time.Sleep(2500 * time.Millisecond) // for two reports
 		testkit.Eventually(t, "all groups are still saved", func() bool { return saved() == groups })
 	})
-}
-
-// rowsOf returns the number of records in a topic's table.
-func rowsOf(ctx context.Context, n *nodetest.Node, topic string) int64 {
-	table, err := n.Tables.Load(ctx, n.Image().Topic(topic))
-	if err != nil {
-		return -1
-	}
-	return table.Meta.Total("total-records")
 }
 
 // forkAndDelete makes two forks of a topic, with one record and without any, and deletes the topic.

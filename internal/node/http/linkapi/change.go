@@ -12,7 +12,11 @@ import (
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/node/http/api"
 	"chronik/internal/node/http/web"
-	"chronik/internal/remote/link"
+	"chronik/internal/remote/link/check"
+	"chronik/internal/remote/link/cutover"
+	"chronik/internal/remote/link/finding"
+	"chronik/internal/remote/link/source"
+	"chronik/internal/remote/link/target"
 )
 
 // link returns the link that the path names. All changes of links need the right to alter the
@@ -40,7 +44,7 @@ func loginOf(l *metadata.Link, given *api.LinkLogin) (map[string]string, error) 
 	case given.OnNodes && len(given.Properties) > 0:
 		return nil, web.RefuseField("login", "want either properties or on_nodes")
 	case given.OnNodes:
-		l.Login = link.OwnLogin(l.Name)
+		l.Login = source.OwnLogin(l.Name)
 	case len(given.Properties) == 0:
 		l.Login = ""
 	default:
@@ -87,7 +91,7 @@ func newLink(body *api.NewLink) (metadata.Link, error) {
 	if l.Topics == nil {
 		l.Topics = []string{"*"}
 	}
-	err := link.SetScope(&l, link.Scope(body.Scope))
+	err := source.SetScope(&l, source.Scope(body.Scope))
 	return l, err
 }
 
@@ -106,7 +110,7 @@ func (a *API) changeLink(ctx context.Context, r *web.Request, body *api.LinkChan
 	l.Exclude, l.BytesPerSecond = *cmp.Or(body.Exclude, &l.Exclude), *cmp.Or(body.BytesPerSecond, &l.BytesPerSecond)
 	l.Paused = *cmp.Or(body.Paused, &l.Paused)
 	if body.Scope != nil {
-		if err := link.SetScope(&l, link.Scope(*body.Scope)); err != nil {
+		if err := source.SetScope(&l, source.Scope(*body.Scope)); err != nil {
 			return v, err
 		}
 	}
@@ -148,7 +152,7 @@ func (a *API) resumeLink(ctx context.Context, r *web.Request, body *api.LinkResu
 		return v, err
 	}
 	img := a.Metadata.Image()
-	topic, _, err := link.Linked(img, l.Name, body.Topic)
+	topic, _, err := target.Linked(img, l.Name, body.Topic)
 	if err != nil {
 		return v, err
 	}
@@ -201,7 +205,7 @@ func (a *API) checkLink(ctx context.Context, r *web.Request, body *api.NewLink) 
 		return v, err
 	}
 	v.Check = &api.LinkCheck{
-		Possible: !slices.ContainsFunc(found.Findings, func(f link.Finding) bool { return f.Severity == link.Blocker }),
+		Possible: !slices.ContainsFunc(found.Findings, func(f finding.Finding) bool { return f.Severity == finding.Blocker }),
 		Cluster:  found.ClusterID, Brokers: found.Brokers, Version: found.Version, Topics: []api.CheckedTopic{},
 		Bytes: found.Bytes, Replicas: found.Replicas, DiskBytes: found.DiskBytes, BucketBytes: found.BucketBytes, FreeBytes: found.FreeBytes,
 		BytesPerSecond: found.BytesPerSecond, Growth: found.Growth, Seconds: found.Seconds,
@@ -214,7 +218,7 @@ func (a *API) checkLink(ctx context.Context, r *web.Request, body *api.NewLink) 
 	return v, nil
 }
 
-func linkFindings(found []link.Finding) []api.LinkFinding {
+func linkFindings(found []finding.Finding) []api.LinkFinding {
 	all := []api.LinkFinding{}
 	for _, f := range found {
 		all = append(all, api.LinkFinding{Severity: string(f.Severity), About: f.About, Text: f.Text})
@@ -238,7 +242,7 @@ func (a *API) accountForLink(ctx context.Context, r *web.Request, body *api.Link
 	return v, err
 }
 
-func linkAccount(items []link.Item) (all []api.LinkItem) {
+func linkAccount(items []check.Item) (all []api.LinkItem) {
 	for _, it := range items {
 		all = append(all, api.LinkItem{Part: it.Part, Outcome: string(it.Outcome), Why: it.Why, Names: it.Names})
 	}
@@ -246,18 +250,18 @@ func linkAccount(items []link.Item) (all []api.LinkItem) {
 }
 
 func (a *API) verifyLink(ctx context.Context, r *web.Request, body *api.LinkVerification) (api.ResultView, error) {
-	return a.advanceLink(ctx, r, link.Request{Topics: body.Topics, Run: body.Run}, a.Links.Verify)
+	return a.advanceLink(ctx, r, cutover.Request{Topics: body.Topics, Run: body.Run}, a.Links.Verify)
 }
 
 func (a *API) cutOverLink(ctx context.Context, r *web.Request, body *api.LinkCutover) (v api.ResultView, err error) {
 	if err := r.Needs(acl.Alter); err != nil {
 		return v, err
 	}
-	step := link.Request{Topics: body.Topics, Fence: link.Fence(body.Fence), NoVerify: body.NoVerify, Force: body.Force, Cancel: body.Cancel, Run: body.Run}
+	step := cutover.Request{Topics: body.Topics, Fence: cutover.Fence(body.Fence), NoVerify: body.NoVerify, Force: body.Force, Cancel: body.Cancel, Run: body.Run}
 	switch {
 	case len(step.Topics) == 0:
 		return v, web.RefuseField("topics", "want at least one topic")
-	case !slices.Contains([]link.Fence{"", link.FenceAuto, link.FenceDeny, link.FenceAllow, link.FenceNone}, step.Fence):
+	case !slices.Contains([]cutover.Fence{"", cutover.FenceAuto, cutover.FenceDeny, cutover.FenceAllow, cutover.FenceNone}, step.Fence):
 		return v, web.RefuseField("fence", "want auto, deny, deny-and-allow or none")
 	case step.Cancel && (step.Force || step.NoVerify || step.Fence != ""):
 		return v, web.RefuseField("cancel", "excludes force, no_verify and fence")
@@ -282,12 +286,12 @@ func (a *API) returnLink(ctx context.Context, r *web.Request, body *api.LinkRetu
 			return api.ResultView{}, err
 		}
 	}
-	return a.advanceLink(ctx, r, link.Request{Topics: body.Topics, Cancel: body.Cancel, Force: body.Force, Run: body.Run}, a.Links.Back)
+	return a.advanceLink(ctx, r, cutover.Request{Topics: body.Topics, Cancel: body.Cancel, Force: body.Force, Run: body.Run}, a.Links.Back)
 }
 
 // advanceLink takes the next steps. They read this cluster's records with the client's rights.
 func (a *API) advanceLink(
-	ctx context.Context, r *web.Request, step link.Request, advance func(context.Context, link.Request) (*link.Progress, error),
+	ctx context.Context, r *web.Request, step cutover.Request, advance func(context.Context, cutover.Request) (*cutover.Progress, error),
 ) (v api.ResultView, err error) {
 	if len(step.Run) > 64 {
 		return v, web.RefuseField("run", "want the value of the previous response")

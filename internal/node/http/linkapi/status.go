@@ -18,6 +18,8 @@ import (
 	"chronik/internal/node/observe/health"
 	"chronik/internal/node/observe/metrics"
 	"chronik/internal/remote/link"
+	"chronik/internal/remote/link/source"
+	"chronik/internal/remote/link/target"
 )
 
 // API serves the routes.
@@ -57,8 +59,8 @@ func (a *API) getLinks(r *web.Request) (any, error) {
 func linkView(img *metadata.Image, l *metadata.Link) api.LinkView {
 	v := api.LinkView{
 		Name: l.Name, Source: l.Bootstrap, Cluster: l.ClusterID, Topics: l.Topics, Exclude: append([]string{}, l.Exclude...),
-		BytesPerSecond: l.BytesPerSecond, TopicConfig: l.TopicConfig, Paused: l.Paused, Created: l.Created, Scope: api.LinkScope(link.ScopeOf(l)), States: map[string]int{},
-		Login: cmp.Or(map[string]string{"": "none", link.OwnLogin(l.Name): "on_nodes"}[l.Login], "sent"),
+		BytesPerSecond: l.BytesPerSecond, TopicConfig: l.TopicConfig, Paused: l.Paused, Created: l.Created, Scope: api.LinkScope(source.ScopeOf(l)), States: map[string]int{},
+		Login: cmp.Or(map[string]string{"": "none", source.OwnLogin(l.Name): "on_nodes"}[l.Login], "sent"),
 	}
 	for topic, t := range img.LinkedTopics(l.Name) {
 		v.States[string(t.State)]++
@@ -90,7 +92,7 @@ func (a *API) getLink(r *web.Request) (any, error) {
 	return v, nil
 }
 
-func linkStatusView(s *link.Status, now time.Time) api.LinkStatusView {
+func linkStatusView(s *target.Status, now time.Time) api.LinkStatusView {
 	w := watchLink(s.Image, s.Link, now)
 	v := api.LinkStatusView{
 		Link: linkView(s.Image, s.Link), Idle: w.idle, Problems: append([]string{}, s.Problems...), Notes: s.Notes, Topics: []api.LinkedTopicView{},
@@ -105,7 +107,7 @@ func linkStatusView(s *link.Status, now time.Time) api.LinkStatusView {
 		t := s.Image.LinkedTopic(topic.ID)
 		tv := api.LinkedTopicView{Name: topic.Name, State: string(t.State), Since: t.Since, PartitionCount: topic.Partitions.Len()}
 		for m := range topic.Partitions.All() {
-			status, known := s.Partitions[link.Name{Topic: topic.Name, Index: m.Index}]
+			status, known := s.Partitions[source.Name{Topic: topic.Name, Index: m.Index}]
 			p := w.partition(topic, m.Index, status, known)
 			p.addTo(&tv.Lag)
 			p.addTo(&v.Lag)
@@ -152,7 +154,7 @@ type linkedPartition struct {
 }
 
 // partition describes a partition. known means that status is from its leader.
-func (w linkWatch) partition(topic *metadata.Topic, index int32, status link.PartitionStatus, known bool) linkedPartition {
+func (w linkWatch) partition(topic *metadata.Topic, index int32, status target.PartitionStatus, known bool) linkedPartition {
 	t, state := w.img.LinkedTopic(topic.ID), w.img.LinkedPartition(topic.TopicPartition(index))
 	p := linkedPartition{LinkedPartitionView: api.LinkedPartitionView{Partition: index, End: kafka.NoOffset, SourceEnd: kafka.NoOffset, Skipped: state.Skipped}}
 	if t == nil { // the link was deleted a moment ago
@@ -253,7 +255,7 @@ func (a *API) shownLink(r *web.Request, v api.LinkView) api.LinkView {
 // explanations. None of it asks another node or the source.
 
 // ledPartitions yields the partitions of a node's status with the names of their topics.
-func (w linkWatch) ledPartitions(n *link.NodeStatus) iter.Seq2[string, linkedPartition] {
+func (w linkWatch) ledPartitions(n *target.NodeStatus) iter.Seq2[string, linkedPartition] {
 	return func(yield func(string, linkedPartition) bool) {
 		for _, status := range n.Partitions {
 			if topic := w.img.Topic(status.Topic); topic != nil && !yield(topic.Name, w.partition(topic, status.Index, status, true)) {

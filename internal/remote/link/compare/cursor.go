@@ -1,0 +1,277 @@
+package compare
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/base/clock"
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/pace"
+	"chronik/internal/base/rangeread"
+	"chronik/internal/base/record"
+	"chronik/internal/remote/link/finding"
+	"chronik/internal/remote/link/source"
+	"chronik/internal/remote/link/target"
+)
+
+// Call runs a request of Kafka's API on a node of this cluster, with the operator's permissions.
+type Call func(ctx context.Context, node kafka.BrokerID, req kmsg.Request) (kmsg.Response, error)
+
+// sidePatience is how long a job retries a request. It covers the restart of a broker.
+const sidePatience = 2 * time.Minute
+
+// Side is a job's client for one of the two clusters.
+type Side struct {
+	Cluster *target.Cluster
+	name    string // for messages
+	// locate returns the leader of a partition and the topic's ID. fresh bypasses a cache.
+	locate func(ctx context.Context, n source.Name, fresh bool) (kafka.BrokerID, kafka.TopicID, error)
+	Call   Call
+	// Spend is called with the size of each response or request that has records.
+	Spend func(ctx context.Context, bytes int)
+}
+
+// Here returns the side for this cluster. It pins the topics' current IDs, and adds the
+// bytes that it reads to read.
+func Here(s *target.Cluster, call Call, read *atomic.Int64) *Side {
+	first := s.Store.Image()
+	locate := func(_ context.Context, n source.Name, _ bool) (kafka.BrokerID, kafka.TopicID, error) {
+		if topic := first.Topic(n.Topic); topic != nil {
+			if p := s.Store.Image().Partition(topic.TopicPartition(n.Index)); p != nil {
+				return p.Leader, topic.ID, nil
+			}
+		}
+		return kafka.NoLeader, kafka.TopicID{}, finding.Refusal("the topic was deleted")
+	}
+	spend := func(_ context.Context, bytes int) { read.Add(int64(bytes)) }
+	return &Side{Cluster: s, name: "this cluster", locate: locate, Call: call, Spend: spend}
+}
+
+// There returns the side for the source, limited to the link's rate. It pins the topic IDs in
+// catalog.
+func There(s *target.Cluster, src *source.Client, catalog *source.Catalog) *Side {
+	var mu sync.Mutex
+	newer := map[string]*source.Topic{}
+	locate := func(ctx context.Context, n source.Name, fresh bool) (kafka.BrokerID, kafka.TopicID, error) {
+		first := catalog.Topics[n.Topic]
+		if fresh {
+			now, err := src.Catalog(ctx, []string{n.Topic})
+			if err != nil {
+				return kafka.NoLeader, first.ID, err
+			}
+			mu.Lock()
+			newer[n.Topic] = now.Topics[n.Topic]
+			mu.Unlock()
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		t := newer[n.Topic]
+		if t == nil {
+			t = first
+		}
+		switch {
+		case t.Err != nil:
+			return kafka.NoLeader, first.ID, t.Err
+		case t.ID != first.ID && !t.ID.IsZero() && !first.ID.IsZero():
+			return kafka.NoLeader, first.ID, finding.Refusal("the topic was created anew")
+		case int(n.Index) >= len(t.Partitions):
+			return kafka.NoLeader, first.ID, kerr.UnknownTopicOrPartition
+		}
+		return t.Partitions[n.Index].Leader, first.ID, nil
+	}
+	call := func(ctx context.Context, node kafka.BrokerID, req kmsg.Request) (kmsg.Response, error) {
+		return src.Broker(int(node)).Request(ctx, req)
+	}
+	var limiter pace.Limiter
+	rate := pace.Rate{PerSecond: float64(src.Link.BytesPerSecond), Credit: 100 * time.Millisecond}
+	spend := func(ctx context.Context, bytes int) {
+		_ = limiter.Wait(ctx, s.Clock, rate, float64(bytes)) // the next request fails if ctx has ended
+	}
+	return &Side{Cluster: s, name: "the source", locate: locate, Call: call, Spend: spend}
+}
+
+// AtLeader calls try until it succeeds or fails for good, or sidePatience has passed.
+func (d *Side) AtLeader(ctx context.Context, n source.Name, try func(context.Context, kafka.BrokerID, kafka.TopicID) error) error {
+	clk := d.Cluster.Clock
+	for began, fails := clk.Now(), 0; ; fails++ {
+		leader, id, err := d.locate(ctx, n, fails > 0)
+		if err == nil && leader < 0 {
+			err = kerr.LeaderNotAvailable
+		}
+		if err == nil {
+			once, cancel := context.WithTimeout(ctx, source.RequestMax)
+			err = try(once, leader, id)
+			cancel()
+		}
+		if err == nil {
+			return nil
+		}
+		if !finding.Lasting(err) && clk.Now().Sub(began) > sidePatience { // a new job would only meet it again
+			err = finding.Refusal("failing for %s: %v", sidePatience, err)
+		}
+		if finding.Lasting(err) || !clock.Sleep(ctx, clk, pace.Backoff(20*time.Millisecond, target.RetryPause, fails)) {
+			return fmt.Errorf("%s in %s: %w", n, d.name, err)
+		}
+	}
+}
+
+// Isolation levels.
+const (
+	ReadUncommitted int8 = iota
+	readCommitted
+)
+
+// offsetAt returns the start or the end of a partition.
+func (d *Side) offsetAt(ctx context.Context, leader kafka.BrokerID, n source.Name, position int64, isolation int8) (kafka.Offset, error) {
+	p := kmsg.NewListOffsetsRequestTopicPartition()
+	p.Partition, p.Timestamp = n.Index, position
+	req := kmsg.NewPtrListOffsetsRequest()
+	req.IsolationLevel, req.Topics = isolation, []kmsg.ListOffsetsRequestTopic{{Topic: n.Topic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{p}}}
+	response, err := d.Call(ctx, leader, req)
+	if err != nil {
+		return 0, err
+	}
+	resp := response.(*kmsg.ListOffsetsResponse)
+	if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
+		return 0, rangeread.ErrNoAnswer
+	}
+	answer := resp.Topics[0].Partitions[0]
+	if err = kerr.ErrorForCode(answer.ErrorCode); err == nil && answer.Offset < 0 {
+		err = errors.New("the leader returned no offset")
+	}
+	return kafka.Offset(answer.Offset), err
+}
+
+// End returns the high watermark or the last stable offset of a partition.
+func (d *Side) End(ctx context.Context, n source.Name, isolation int8) (offset kafka.Offset, err error) {
+	err = d.AtLeader(ctx, n, func(ctx context.Context, leader kafka.BrokerID, _ kafka.TopicID) (err error) {
+		offset, err = d.offsetAt(ctx, leader, n, source.Latest, isolation)
+		return err
+	})
+	return offset, err
+}
+
+// cursorBytes is the size of a cursor's fetches. A larger batch arrives whole.
+const cursorBytes = 1 << 20
+
+// Cursor iterates over a range of a partition. It stops at every record, including markers and
+// aborted records. A read_committed fetch returns those too, so one pass serves both isolation
+// levels.
+type Cursor struct {
+	Side        *Side
+	Name        source.Name
+	From, To    kafka.Offset // from rises if the log's start passes the cursor
+	Uncommitted bool         // also read open transactions; aborted is then never set
+	Compacted   bool
+
+	// The current record, if ok. Its memory is valid until the next advance.
+	record.View
+	OK    bool
+	Batch rangeread.Batches // of the last response
+
+	next    kafka.Offset // of the next fetch
+	skip    kafka.Offset // of the last fetch; a response may repeat earlier batches
+	Records record.Cursor
+	memory  []byte
+}
+
+// Advance moves to the next record, or clears ok.
+func (c *Cursor) Advance(ctx context.Context) error {
+	for c.OK = false; ; {
+		var err error
+		switch {
+		case c.Batch.Batch != nil && c.Records.Next() && c.Records.View(&c.View):
+			if c.Offset >= c.From {
+				c.OK = c.Offset < c.To
+				return nil
+			}
+		case c.Records.Err != nil:
+			err = c.unreadable(c.Records.Err)
+		case c.Batch.Next():
+			err = c.beginBatch()
+		case max(c.next, c.From) >= c.To:
+			return nil
+		default:
+			err = c.fetch(ctx)
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+func (c *Cursor) unreadable(err error) error {
+	return finding.Refusal("%s in %s: the batch at offset %d cannot be read: %v", c.Name, c.Side.name, c.Batch.BaseOffset(), err)
+}
+
+func (c *Cursor) beginBatch() error {
+	b := c.Batch.Batch
+	if b.NextOffset() <= c.skip {
+		c.Records = record.Cursor{}
+		return nil
+	}
+	data, memory, err := c.Side.Cluster.Codecs.PlainWithin(c.memory, b, source.ResponseMax)
+	if err != nil {
+		return c.unreadable(err)
+	}
+	c.Records, c.memory = b.Cursor(data), memory
+	return nil
+}
+
+// fetch reads the next batches, and advances next.
+func (c *Cursor) fetch(ctx context.Context) error {
+	at, size, empty := max(c.next, c.From), 0, 0
+	c.Batch, c.skip = rangeread.Batches{}, at
+	err := c.Side.AtLeader(ctx, c.Name, func(ctx context.Context, leader kafka.BrokerID, id kafka.TopicID) error {
+		answer, err := c.fetchAt(ctx, leader, id, at)
+		if errors.Is(err, kerr.OffsetOutOfRange) {
+			if start, err := c.Side.offsetAt(ctx, leader, c.Name, source.Earliest, ReadUncommitted); err == nil && start > at {
+				c.From = start
+				return nil
+			}
+		}
+		if err != nil {
+			return fmt.Errorf("fetch offset %d: %w", at, err)
+		}
+		if answer.RecordBatches, _, err = source.WholeBatches(c.Side.Cluster.Codecs, answer.RecordBatches); err != nil {
+			return err
+		}
+		for w := answer.Batches(); w.Next(); {
+			c.next = max(c.next, w.NextOffset())
+		}
+		if c.next > at {
+			c.Batch, size = answer.Batches(), len(answer.RecordBatches)
+			return nil
+		}
+		if answer.Throttled {
+			return fmt.Errorf("a quota holds back the records from offset %d on", at)
+		}
+		// A slow disk or tier also leaves a response empty, so one such response proves no gap.
+		if empty++; c.Compacted && answer.End > at && empty > 3 {
+			c.next = answer.End
+			return nil
+		}
+		return fmt.Errorf("no record arrives from offset %d on; the readable records end at %d", at, answer.End)
+	})
+	c.Side.Spend(ctx, size)
+	return err
+}
+
+func (c *Cursor) fetchAt(ctx context.Context, leader kafka.BrokerID, id kafka.TopicID, at kafka.Offset) (*rangeread.Result, error) {
+	from := rangeread.Position{Topic: c.Name.Topic, ID: id, Partition: c.Name.Index, Offset: at, MaxBytes: cursorBytes}
+	req := rangeread.Request{From: []rangeread.Position{from}, Uncommitted: c.Uncommitted, MaxBytes: cursorBytes, Wait: 500 * time.Millisecond}
+	results, err := req.Send(ctx, func(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
+		return c.Side.Call(ctx, leader, req)
+	})
+	if err != nil {
+		return nil, err
+	}
+	return &results[0], results[0].Err
+}

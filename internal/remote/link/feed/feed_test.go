@@ -1,0 +1,57 @@
+package feed
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/record"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/remote/link/target"
+)
+
+func TestEpochsNeverFall(t *testing.T) {
+	take := func(epochs ...kafka.LeaderEpoch) (CompactedRange, *metadata.LinkReport) {
+		var batches []byte
+		for i, epoch := range epochs {
+			b := record.NewBuilder()
+			b.BaseOffset, b.LeaderEpoch = kafka.Offset(i), epoch
+			b.Add(0, nil, nil)
+			batches = append(batches, b.Build()...)
+		}
+		s := &fetchState{partition: &partition{epoch: 100}, lastEpoch: kafka.NoLeaderEpoch}
+		return s.take(batches, s.synced)
+	}
+	r, report := take(-1, 7, -1)
+	var got []kafka.LeaderEpoch
+	for b, rest, _ := record.Next(r.Batches); b != nil; b, rest, _ = record.Next(rest) {
+		got = append(got, b.LeaderEpoch())
+	}
+	if report != nil || !slices.Equal(got, []kafka.LeaderEpoch{0, 7, 7}) {
+		t.Errorf("epochs %v, report %v", got, report)
+	}
+	if _, report := take(7, 6); report == nil || report.Stop == nil {
+		t.Errorf("a falling epoch: %v", report)
+	}
+	if _, report := take(7, 250); report == nil || *report.SourceEpoch != 250 {
+		t.Errorf("an epoch above the leader's: %v", report)
+	}
+}
+
+func TestSpeedForgetsOldSamples(t *testing.T) {
+	var m speedometer
+	s := speedSample{at: time.Unix(0, 0)}
+	if m.add(s); m.read() != (target.Speed{}) {
+		t.Errorf("one sample gives %v", m.read())
+	}
+	for _, want := range []target.Speed{{Copied: 1000, Growth: 10}, {Copied: 20, Growth: 30}} {
+		for range speedSamples {
+			s = speedSample{s.at.Add(5 * time.Second), s.copied + 5*want.Copied, s.grown + 5*want.Growth}
+			m.add(s)
+		}
+		if got := m.read(); got != want {
+			t.Errorf("%v, want %v", got, want)
+		}
+	}
+}

@@ -1,0 +1,191 @@
+package settings
+
+import (
+	"context"
+	"encoding/base64"
+	"errors"
+	"maps"
+	"slices"
+	"time"
+
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/remote/link/finding"
+	"chronik/internal/remote/link/source"
+	"chronik/internal/remote/link/target"
+)
+
+const (
+	// Copying one part takes at most 1/copyShare of the time.
+	copyShare = 50
+	// copyPollsMax limits the pause between two copies of a part, in polls.
+	copyPollsMax = 24
+)
+
+// Copier copies everything of a link except records: schemas, configuration, offsets, ACLs and
+// quotas. Its state is only a cache, so another node can take over at any time.
+type Copier struct {
+	*target.Cluster
+	Link   *metadata.Link
+	Source *source.Client
+	due    map[string]time.Time // by part
+	// groups has a hash of each group's offsets that are copied completely.
+	groups      map[string]uint64
+	groupsSince time.Time // when groups was last empty
+	Registry    Registry
+}
+
+// NewCopier returns a copier with an empty cache. It is not safe for concurrent copies.
+func NewCopier(s *target.Cluster, l *metadata.Link, src *source.Client) *Copier {
+	return &Copier{Cluster: s, Link: l, Source: src, due: map[string]time.Time{}, groups: map[string]uint64{}}
+}
+
+// copiedParts lists the parts in the order in which they are copied. Topics with validation need
+// the schemas, and ACLs for all groups may need the groups.
+var copiedParts = []struct {
+	name string
+	copy func(*Copier, context.Context, *Ownership) (finding.List, error)
+}{
+	{source.PartSchemas, (*Copier).copySchemas},
+	{source.PartConfig, (*Copier).copyConfigs},
+	{source.PartGroups, (*Copier).copyGroups},
+	{source.PartACLs, (*Copier).copyACLs},
+	{source.PartQuotas, (*Copier).copyQuotas},
+	{LeftGroups, (*Copier).nameGroupsLeft}, // at its own pace, so that the offsets do not wait for it
+}
+
+// CopyDue copies the parts that are due, and passes each result to done. The caller has checked the
+// source's cluster ID.
+func (c *Copier) CopyDue(ctx context.Context, done func(part string, found finding.List, err error)) {
+	for _, part := range copiedParts {
+		began := c.Clock.Now()
+		if source.ScopeOf(c.Link).Skips(part.name) || began.Before(c.due[part.name]) || ctx.Err() != nil {
+			continue
+		}
+		var found finding.List
+		var err error
+		// Clients that have moved may still register their schemas at the source.
+		if e := NewOwnership(c.Store.Image(), c.Link, nil); !e.moved || len(e.Topics.Linked) > 0 || part.name == source.PartSchemas {
+			found, err = part.copy(c, ctx, e)
+		}
+		c.due[part.name] = began.Add(min(copyShare*c.Clock.Now().Sub(began), copyPollsMax*c.Poll))
+		done(part.name, found, err)
+	}
+}
+
+// CopySettings copies schemas, configuration, ACLs and quotas now, for a cutover. It returns the
+// items that failed. Any node can call it, and repeat it.
+func (c *Copier) CopySettings(ctx context.Context) (problems []string) {
+	for _, part := range copiedParts {
+		if part.name == source.PartGroups || part.name == LeftGroups || source.ScopeOf(c.Link).Skips(part.name) {
+			continue
+		}
+		found, err := part.copy(c, ctx, NewOwnership(c.Store.Image(), c.Link, nil))
+		if err != nil {
+			found.Add(finding.Warning, part.name, "not copied: %v", err)
+		}
+		for _, f := range found {
+			if f.Severity != finding.Notice {
+				problems = append(problems, f.About+": "+f.Text)
+			}
+		}
+	}
+	return problems
+}
+
+// Ownership divides this cluster's topics and groups into those that a link feeds and the cluster's
+// own. Copying must never affect the latter.
+//
+// Suppose that this cluster already has a topic "payments", and the source has an ACL that lets
+// User:reports read all topics. Copied as it is, that ACL would open "payments" to that user. So an
+// ACL that covers own topics or groups is narrowed to the linked ones, or left out and reported.
+type Ownership struct {
+	Image  *metadata.Image
+	link   *metadata.Link // as in img, if it exists
+	Topics Names
+	groups Names // only after addGroups
+	// moved is true once the cutover of any topic has begun. From then on, something that
+	// disappears at the source may have been removed by an operator who is shutting the source
+	// down.
+	moved bool
+}
+
+// Names are sorted lists of topics or groups. A topic counts as own after its cutover, and so does
+// a group that reads an own topic.
+type Names struct{ Linked, own []string }
+
+// NewOwnership returns the ownership for a link, as if the link also fed the planned topics.
+func NewOwnership(img *metadata.Image, l *metadata.Link, planned []string) *Ownership {
+	e := &Ownership{Image: img, link: l, Topics: Names{Linked: slices.Clone(planned)}}
+	if now := img.Link(l.Name); now != nil && now.Created.Equal(l.Created) {
+		e.link = now
+	}
+	for topic := range img.Topics() {
+		t := img.LinkedTopic(topic.ID)
+		ours := t != nil && t.Link == l.Name
+		if e.moved = e.moved || ours && t.State != metadata.LinkFollowing; ours && t.State.Fed() {
+			e.Topics.Linked = append(e.Topics.Linked, topic.Name)
+		} else if !topic.Internal && !slices.Contains(planned, topic.Name) {
+			e.Topics.own = append(e.Topics.own, topic.Name)
+		}
+	}
+	slices.Sort(e.Topics.Linked)
+	slices.Sort(e.Topics.own)
+	return e
+}
+
+// shared reports whether this cluster has topics of its own, and so clients besides those that
+// migrate with the link.
+func (e *Ownership) shared() bool { return len(e.Topics.own) > 0 }
+
+// addGroups classifies groups as own or linked, by the topics in which they have offsets.
+func (e *Ownership) addGroups(groups map[string][]string) {
+	for _, id := range slices.Sorted(maps.Keys(groups)) {
+		switch {
+		case slices.ContainsFunc(groups[id], func(topic string) bool { return source.Contains(e.Topics.own, topic) }):
+			e.groups.own = append(e.groups.own, id)
+		case slices.ContainsFunc(groups[id], func(topic string) bool { return source.Contains(e.Topics.Linked, topic) }):
+			e.groups.Linked = append(e.groups.Linked, id)
+		}
+	}
+}
+
+// ledger has the hashes of the ACLs or quotas that a link has created in this cluster. The link
+// changes only those, and does not recreate one that an operator has removed.
+type ledger map[[8]byte]bool
+
+func (e *Ownership) ledger(kind string) ledger {
+	l := ledger{}
+	all, _ := base64.RawStdEncoding.DecodeString(e.link.Options[metadata.LinkCopiedPrefix+kind]) // from String
+	for ; len(all) >= 8; all = all[8:] {
+		l[[8]byte(all)] = true
+	}
+	return l
+}
+
+func (l ledger) String() string {
+	var all []byte
+	for _, hash := range slices.SortedFunc(maps.Keys(l), func(a, b [8]byte) int { return slices.Compare(a[:], b[:]) }) {
+		all = append(all, hash[:]...)
+	}
+	return base64.RawStdEncoding.EncodeToString(all)
+}
+
+// commitAccess commits a change of ACLs or quotas together with the next ledger, unless nothing
+// changes.
+func (c *Copier) commitAccess(ctx context.Context, e *Ownership, change metadata.CopyAccess, next ledger) error {
+	change.Base, change.Copied = e.link.Offset, next.String()
+	if len(change.Add)+len(change.Remove)+len(change.Quotas) == 0 && change.Copied == e.link.Options[metadata.LinkCopiedPrefix+change.Kind] {
+		return nil
+	}
+	return c.Change(ctx, metadata.ChangeLink{Link: c.Link.Name, Reason: "as in the source of link " + c.Link.Name, Access: &change}, false)
+}
+
+// Unreadable turns the error of a part that cannot be read into a finding that says what to do.
+func Unreadable(part string, err error) (found finding.List) {
+	if errors.Is(err, source.ErrNoAPI) {
+		found.Add(finding.Notice, part, "not copied: %v", err)
+	} else {
+		found.Add(finding.Warning, part, "not copied: %v; to do without them, use --skip %s", err, part)
+	}
+	return found
+}

@@ -1,13 +1,23 @@
 package link
 
 import (
+	"cmp"
+	"errors"
+	"fmt"
 	"io"
+	"math"
 	"net/http"
+	"os"
 	"slices"
+	"strconv"
+	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"chronik/internal/base/config"
+	"chronik/internal/base/login"
+	"chronik/internal/base/units"
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/exit"
 	"chronik/internal/cli/input"
@@ -244,4 +254,200 @@ one.`,
 		return out.Err
 	}
 	return cmd
+}
+
+// sourceFlags say how the nodes log in at the source.
+type sourceFlags struct {
+	file    string
+	onNodes bool
+}
+
+func addSourceFlags(cmd *cobra.Command) *sourceFlags {
+	s := &sourceFlags{}
+	cmd.Flags().StringVar(&s.file, "source-config", "",
+		"log in at the source with the Kafka client properties in this `FILE`, which the nodes receive with the truststore and the keystore that it names")
+	cmd.Flags().BoolVar(&s.onNodes, "node-config", false,
+		"log in with links/NAME.properties in each node's data directory, which may name the node's files and use its AWS credentials")
+	cmd.MarkFlagsMutuallyExclusive("source-config", "node-config")
+	return s
+}
+
+// login returns nil if no flag was given.
+func (s *sourceFlags) login(cmd *cobra.Command) (*api.LinkLogin, error) {
+	if s.onNodes {
+		return &api.LinkLogin{OnNodes: true}, nil
+	}
+	if s.file == "" {
+		return nil, nil
+	}
+	text, err := os.ReadFile(s.file)
+	if err != nil {
+		return nil, exit.Usagef("--source-config: %v", err)
+	}
+	p, err := login.Read(text)
+	if err == nil {
+		err = p.CheckProtocol()
+	}
+	if err == nil {
+		p, err = login.Inline(p, os.ReadFile)
+	}
+	var settings *login.Settings
+	if err == nil {
+		settings, err = login.Parse(p)
+	}
+	if err != nil {
+		return nil, exit.Usagef("--source-config %s: %v", s.file, err)
+	}
+	for _, name := range settings.Ignored {
+		delete(p, name)
+	}
+	if len(settings.Ignored) > 0 {
+		output.Note(cmd, "--source-config %s: ignored: %s", s.file, strings.Join(settings.Ignored, ", "))
+	}
+	return &api.LinkLogin{Properties: p}, nil
+}
+
+// checkAddresses does not quote an address, which may contain a password.
+func checkAddresses(addresses []string) error {
+	for _, address := range addresses {
+		if host, _, err := config.SplitHostPort(address); err != nil || host == "" || strings.ContainsAny(address, "/@") {
+			return exit.Usagef("an address of the source is not HOST:PORT, such as kafka:9092; for TLS or SASL, give --source-config")
+		}
+	}
+	return nil
+}
+
+// trim removes the blanks that follow the commas of lists.
+func trim(lists ...[]string) {
+	for _, list := range lists {
+		for i := range list {
+			list[i] = strings.TrimSpace(list[i])
+		}
+	}
+}
+
+// rate is a flag with a number of bytes per second.
+type rate int64
+
+func (r *rate) Type() string { return "RATE" }
+
+func (r *rate) String() string { return strconv.FormatInt(int64(*r), 10) }
+
+func (r *rate) Set(text string) error {
+	plain, err := units.BytesPerSecond.Plain(strings.TrimSuffix(text, "/s"))
+	n, notNumber := strconv.ParseFloat(plain, 64)
+	if err != nil || notNumber != nil || !(n == 0 || n >= 1 && n < math.MaxInt64) {
+		return errors.New("want bytes per second, such as 100MB or 1GiB, or 0 for no limit")
+	}
+	*r = rate(n)
+	return nil
+}
+
+// topicsShown is the number of topics in the table of a check; --json has all.
+const topicsShown = 20
+
+func newCheck(c *connect.ClusterFlags) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "check HOST:PORT[,HOST:PORT...]",
+		Short: "Check whether another Kafka cluster can be migrated here",
+		Long: `Say what a link with these flags would copy, how much disk and time it needs,
+and what it would leave out. A node reads the source's metadata and a sample of
+up to 128 MiB. Neither cluster changes. The exit code is 1 if a finding is an
+error.`,
+		Example: `  chronik link check kafka:9092
+  chronik link check kafka:9093 --source-config client.properties \
+    --topics 'orders,payments.*' --rate 100MB`,
+		Args: cobra.ExactArgs(1),
+	}
+	flags := addLinkFlags(cmd)
+	c.AddJSON(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		body, err := flags.link(cmd, args[0])
+		if err != nil {
+			return err
+		}
+		result, err := send(cmd, c, request{method: http.MethodPost, path: "/v1/link-check", body: body, secret: flags.source.file != ""})
+		if err != nil {
+			return err
+		}
+		err = c.Print(cmd, result.Check, func(w io.Writer) error { return printCheck(w, result.Check) })
+		if err == nil && !result.Check.Possible {
+			return exit.With(exit.Failure, nil)
+		}
+		return err
+	}
+	return cmd
+}
+
+func printCheck(w io.Writer, r *api.LinkCheck) error {
+	p := &output.Lines{W: w}
+	source := fmt.Sprintf("cluster %s, %s", r.Cluster, output.Counted(r.Brokers, "broker"))
+	if r.Version != "" {
+		source += ", requests of Kafka " + r.Version
+	}
+	p.Printf("source   %s", source)
+	partitions := 0
+	for _, t := range r.Topics {
+		partitions += t.Partitions
+	}
+	p.Printf("topics   %d, with %s and %s", len(r.Topics), output.Counted(partitions, "partition"), output.Size(r.Bytes))
+	disk := fmt.Sprintf("%s for %s", output.Size(r.DiskBytes), output.Counted(r.Replicas, "replica"))
+	if r.FreeBytes >= 0 {
+		disk += ", of " + output.Size(r.FreeBytes) + " free"
+	}
+	if r.BucketBytes > 0 {
+		disk += "; " + output.Size(r.BucketBytes) + " in the bucket"
+	}
+	p.Printf("disk     %s", disk)
+	switch {
+	case r.Seconds < 0:
+		p.Printf("time     unknown")
+	case r.Bytes > 0:
+		p.Printf("time     about %s at %s/s, while the topics grow by %s/s",
+			output.Duration(time.Duration(min(r.Seconds, 1<<32))*time.Second), output.Size(r.BytesPerSecond), output.Size(r.Growth))
+	}
+	var parts []string
+	for i, n := range []int{r.Groups, r.Rules, r.Quotas, r.Subjects} {
+		if n >= 0 {
+			parts = append(parts, output.Counted(n, []string{"group", "rule", "quota", "subject"}[i]))
+		}
+	}
+	if parts != nil {
+		p.Printf("also     %s", strings.Join(parts, ", "))
+	}
+	printTopics(p, r.Topics)
+	p.Printf("")
+	for _, f := range r.Findings {
+		p.Printf("%s", findingText(f))
+	}
+	if r.Possible {
+		p.Printf("the source can move: run `chronik link create` with the same arguments")
+	} else {
+		p.Printf("the source cannot move like this: see the errors")
+	}
+	return p.Err
+}
+
+func findingText(f api.LinkFinding) string {
+	return output.Printable(f.Severity + ": " + f.About + ": " + f.Text)
+}
+
+// printTopics prints the largest topics.
+func printTopics(p *output.Lines, topics []api.CheckedTopic) {
+	if len(topics) == 0 {
+		return
+	}
+	var rows [][]string
+	largest := slices.SortedStableFunc(slices.Values(topics), func(a, b api.CheckedTopic) int { return cmp.Compare(b.Bytes, a.Bytes) })
+	for _, t := range largest[:min(topicsShown, len(topics))] {
+		size := output.Size(t.Bytes)
+		if t.Estimated {
+			size = "about " + size
+		}
+		rows = append(rows, output.Row(t.Name, t.Partitions, t.Offsets, size, t.Policy))
+	}
+	p.Printf("")
+	if p.Table([]string{"TOPIC", "PARTITIONS", "OFFSETS", "SIZE", "CLEANUP"}, rows); len(topics) > topicsShown {
+		p.Printf("and %d smaller ones; --json lists all", len(topics)-topicsShown)
+	}
 }

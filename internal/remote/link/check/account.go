@@ -370,10 +370,8 @@ func (a *accountant) forReturnedGroups(ctx context.Context, returned, pending []
 			a.add(source.PartGroups, LeftOut, "no offsets in these topics", id)
 		case otherType[id]:
 			a.add(source.PartGroups, Failed, "the source has a group of that name and of another type; delete it there", id)
-		case slices.Contains(nodes.Shares, id):
-			groups = append(groups, &source.Group{ID: id, Kind: group.ShareType})
 		default:
-			groups = append(groups, &source.Group{ID: id})
+			groups = append(groups, source.NewGroup(id, slices.Contains(nodes.Shares, id)))
 		}
 	}
 	a.Source.ReadOffsets(ctx, groups, topics, false)
@@ -387,7 +385,7 @@ func (a *accountant) forReturnedGroups(ctx context.Context, returned, pending []
 // return translates them and the group may have run at the source since.
 func returnOf(there *source.Group, here []source.Offset, pending []string) (_ Outcome, why string) {
 	missing := func(o source.Offset) bool {
-		_, ok := slices.BinarySearchFunc(there.Offsets, o, source.CompareOffsets)
+		_, ok := there.OffsetIn(o.Topic, o.Index)
 		return !ok && !source.Contains(pending, o.Topic)
 	}
 	switch {

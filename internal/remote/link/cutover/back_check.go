@@ -16,7 +16,6 @@ import (
 	"chronik/internal/base/acl"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
-	"chronik/internal/coord/group"
 	"chronik/internal/remote/link/finding"
 	"chronik/internal/remote/link/source"
 	"chronik/internal/remote/link/target"
@@ -233,9 +232,7 @@ func (c *steps) addDropped(ctx context.Context, all map[source.Name][]*groupOffs
 	})
 	there := make([]*source.Group, len(copies))
 	for i, g := range copies {
-		if there[i] = (&source.Group{ID: string(g.ID)}); g.Share {
-			there[i].Kind = group.ShareType
-		}
+		there[i] = source.NewGroup(string(g.ID), g.Share)
 	}
 	c.source.ReadOffsets(ctx, there, topics, false)
 	for i, g := range there {
@@ -246,12 +243,9 @@ func (c *steps) addDropped(ctx context.Context, all map[source.Name][]*groupOffs
 		case g.Err != nil:
 			return fmt.Errorf("read the offsets of group %q at the source: %w", g.ID, g.Err)
 		}
-		kept := map[source.Name]bool{}
-		for _, o := range g.Offsets {
-			kept[source.Name{Topic: o.Topic, Index: o.Index}] = true
-		}
 		for _, o := range copies[i].Offsets {
-			if n := (source.Name{Topic: o.Topic, Index: o.Index}); !kept[n] {
+			if _, kept := g.OffsetIn(o.Topic, o.Index); !kept {
+				n := source.Name{Topic: o.Topic, Index: o.Index}
 				all[n] = append(all[n], &groupOffset{group: g.ID, metadata: string(o.Metadata), here: o.Offset, share: g.IsShare(), copied: true})
 			}
 		}
@@ -261,7 +255,7 @@ func (c *steps) addDropped(ctx context.Context, all map[source.Name][]*groupOffs
 
 // commitThere commits translated offsets at the source. It moves no group backwards: the group
 // may have run there since.
-func (c *steps) commitThere(ctx context.Context, all map[source.Name][]*groupOffset) error {
+func (c *steps) commitThere(ctx context.Context, topics []string, all map[source.Name][]*groupOffset) error {
 	byGroup, shares := map[string]map[source.Name]*groupOffset{}, map[string]bool{}
 	for n, offsets := range all {
 		for _, o := range offsets {
@@ -271,26 +265,23 @@ func (c *steps) commitThere(ctx context.Context, all map[source.Name][]*groupOff
 			byGroup[o.group][n], shares[o.group] = o, o.share
 		}
 	}
-	var topics []string
-	for n := range all {
-		topics = append(topics, n.Topic)
-	}
-	slices.Sort(topics)
 	for _, id := range slices.Sorted(maps.Keys(byGroup)) {
-		have, err := c.source.OffsetsOf(ctx, id, shares[id], topics)
+		have := source.NewGroup(id, shares[id])
+		c.source.ReadOffsets(ctx, []*source.Group{have}, topics, false)
+		err := have.Err
 		if errors.Is(err, source.ErrNoAPI) {
 			c.warn("the source has no share groups, so the offsets of group %q are not returned", id)
 			continue
-		} else if err != nil && !errors.Is(err, kerr.GroupIDNotFound) {
+		} else if err != nil {
 			return fmt.Errorf("read the offsets of group %q at the source: %w", id, err)
 		}
 		var offsets kadm.Offsets
 		var moved []string
 		for n, o := range byGroup[id] {
-			if old, ok := have.Lookup(n.Topic, n.Index); !ok || old.At < 0 || old.At < int64(o.there) && !o.copied {
+			if old, ok := have.OffsetIn(n.Topic, n.Index); !ok || old < o.there && !o.copied {
 				offsets.Add(kadm.Offset{Topic: n.Topic, Partition: n.Index, At: int64(o.there), LeaderEpoch: -1, Metadata: o.metadata})
 				moved = append(moved, fmt.Sprintf("%s %d as %d", n, o.here, o.there))
-			} else if old.At > int64(o.there) {
+			} else if old > o.there {
 				c.warn("group %q is further at the source than here, and keeps those offsets", id)
 			}
 		}

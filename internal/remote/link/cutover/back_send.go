@@ -92,7 +92,7 @@ func (c *steps) sendAll(ctx context.Context, j *job, status *target.Status, cata
 	} else if cleaned != "" {
 		c.warn("%s", cleaned)
 	}
-	if err := c.commitThere(ctx, offsets); err != nil {
+	if err := c.commitThere(ctx, target.NamesOf(topics), offsets); err != nil {
 		return err
 	}
 	var changes []metadata.ChangeLinkedTopic

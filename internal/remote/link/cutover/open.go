@@ -13,6 +13,7 @@ import (
 	"chronik/internal/remote/link/finding"
 	"chronik/internal/remote/link/source"
 	"chronik/internal/remote/link/target"
+	"chronik/internal/storage/log"
 )
 
 // Open opens sealed topics for writing at the ends in status, all in one change of the metadata. It
@@ -141,7 +142,7 @@ func (s *Runner) serveAbort(ctx context.Context, _ peer.Identity, r *abortReques
 	if err != nil {
 		return nil, err
 	}
-	resp, markers := &abortResponse{}, feed.CompactedRange{From: end, Next: end}
+	resp, markers := &abortResponse{}, log.CompactedRange{From: end, Next: end}
 	for _, producer := range producers {
 		if producer.TransactionStart == kafka.NoOffset {
 			continue

@@ -9,10 +9,11 @@ import (
 	"chronik/internal/base/record"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/remote/link/target"
+	"chronik/internal/storage/log"
 )
 
 func TestEpochsNeverFall(t *testing.T) {
-	take := func(epochs ...kafka.LeaderEpoch) (CompactedRange, *metadata.LinkReport) {
+	take := func(epochs ...kafka.LeaderEpoch) (log.CompactedRange, *metadata.LinkReport) {
 		var batches []byte
 		for i, epoch := range epochs {
 			b := record.NewBuilder()

@@ -10,10 +10,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"chronik/internal/base/chans"
 	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/rangeread"
+	"chronik/internal/base/record"
+	"chronik/internal/cluster/metadata"
 	"chronik/internal/remote/link/source"
+	"chronik/internal/remote/link/target"
 	"chronik/internal/storage/log"
 )
 
@@ -34,8 +38,6 @@ const (
 	// assumed.
 	gapResponses = 10
 )
-
-type CompactedRange = log.CompactedRange
 
 // session fetches from one broker of the source, in a fetch session (KIP-227): requests and
 // responses name only the partitions that have changed. One goroutine fetches while a second one
@@ -61,7 +63,7 @@ type session struct {
 // piece has the batches that one response adds to a partition.
 type piece struct {
 	*fetchState
-	CompactedRange
+	log.CompactedRange
 }
 
 func (f *Fetcher) sessionLocked(ctx context.Context, src *source.Client, broker kafka.BrokerID) *session {
@@ -231,4 +233,239 @@ func (s *session) settle(p *piece, appended int, err error) {
 	case p.liveLocked():
 		f.failLocked(p.partition, fmt.Errorf("store offsets %d to %d: %w", p.From, p.Next-1, err))
 	}
+}
+
+// arrived is the part of a response for one partition.
+type arrived struct {
+	*kmsg.FetchResponseTopicPartition
+	id        kafka.TopicID
+	topic     string
+	batches   []byte // complete, and of format 2
+	converted int
+	err       error
+}
+
+// receive returns the pieces that a response adds to the logs, and the size of its records.
+func (s *session) receive(resp *kmsg.FetchResponse, began time.Time) (pieces []piece, size int, err error) {
+	f := s.f
+	var all []arrived
+	for i := range resp.Topics {
+		t := &resp.Topics[i]
+		for j := range t.Partitions {
+			a := arrived{FetchResponseTopicPartition: &t.Partitions[j], id: t.TopicID, topic: t.Topic}
+			if a.err = kerr.ErrorForCode(a.ErrorCode); a.err == nil {
+				a.batches, a.converted, a.err = source.WholeBatches(f.s.Codecs, a.RecordBatches)
+			}
+			all, size = append(all, a), size+len(a.RecordBatches)
+		}
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if ok, err := s.continueLocked(resp); !ok {
+		return nil, 0, err
+	}
+	for i := range all {
+		a := &all[i]
+		if a.topic == "" {
+			a.topic = s.names[a.id]
+		}
+		// A partition that was added during the request is not known yet.
+		if t := s.known[source.Name{Topic: a.topic, Index: a.Partition}]; t != nil {
+			if r, ok := s.receiveLocked(t, a, began); ok {
+				pieces = append(pieces, piece{t, r})
+			}
+		}
+	}
+	if resp.ThrottleMillis == 0 { // beyond its quota, a client gets no records
+		if s.answered = began; size == 0 {
+			pieces = append(pieces, s.passGapsLocked(began)...)
+		}
+	}
+	return pieces, size, nil
+}
+
+// passGapsLocked is called after a response without any records, although it had room for a batch.
+// Older releases of Kafka can compact away a log's last batch (KAFKA-17076), which leaves no record
+// below the high watermark. Normally the next record closes such a gap. A cutover cannot wait for
+// one, so while a topic drains, the log skips to the source's end; the cutover's verification reads
+// that range again.
+func (s *session) passGapsLocked(now time.Time) (pieces []piece) {
+	for name, t := range s.behind {
+		if linked := s.f.s.Store.Image().LinkedTopic(t.topic.ID); linked == nil || linked.State != metadata.LinkDraining {
+			continue
+		}
+		if t.empty++; t.empty < gapResponses {
+			continue
+		}
+		if report := t.checkPause(now); report != nil {
+			s.f.reportLocked(t.partition, report)
+			continue
+		}
+		pieces = append(pieces, piece{t, log.CompactedRange{From: t.end, Next: t.sourceEnd}})
+		t.end, t.last, s.changed[name] = t.sourceEnd, nil, t
+		delete(s.behind, name)
+	}
+	return pieces
+}
+
+func (s *session) receiveLocked(t *fetchState, a *arrived, began time.Time) (r log.CompactedRange, ok bool) {
+	f, p := s.f, t.partition
+	// Tolerate one NOT_LEADER_OR_FOLLOWER. A chronik source returns it once to make clients refresh
+	// their metadata after a topic has got partitions. The leader epoch in the fetch makes a retry
+	// safe.
+	if t.doubted = !t.doubted && t.sourceEpoch >= 0 && errors.Is(a.err, kerr.NotLeaderForPartition); t.doubted {
+		return r, false
+	}
+	if a.err != nil {
+		p.outside = errors.Is(a.err, kerr.OffsetOutOfRange)
+		f.failLocked(p, fmt.Errorf("fetch offset %d from the source: %w", t.offset(), a.err))
+		return r, false
+	}
+	p.synced, p.waits, p.fresh = p.syncedLocked(), "", false
+	p.sourceStart, p.sourceStable, p.sourceEnd = kafka.Offset(a.LogStartOffset), kafka.Offset(a.LastStableOffset), kafka.Offset(a.HighWatermark)
+	if t.mustBegin(a.batches) {
+		if p.beginAt != kafka.NoOffset {
+			f.releaseLocked(p)
+		}
+		return r, false
+	}
+	before := t.offset()
+	r, report := t.take(a.batches, began)
+	if report != nil {
+		f.reportLocked(p, report)
+		return r, false
+	}
+	if t.offset() != before {
+		s.changed[t.name], t.empty = t, 0
+	}
+	if delete(s.behind, t.name); t.end < p.sourceEnd && t.Config().CleanupPolicy.Compact {
+		s.behind[t.name] = t
+	}
+	p.bytes, p.offsets, p.converted = p.bytes+int64(len(r.Batches)), p.offsets+int64(r.Next-r.From), p.converted+int64(a.converted)
+	if t.last != nil {
+		return r, false
+	}
+	if p.sourceStart > 0 && p.sourceStart > p.LogStart() && !ownRetention(f.link) {
+		p.trimTo = p.sourceStart
+		chans.Signal(f.wake)
+	}
+	if t.end >= p.mark.end {
+		p.synced, p.mark.end, p.mark.at = target.Later(p.synced, p.mark.at), p.sourceEnd, began
+	}
+	if len(r.Batches) == 0 {
+		p.fails = 0
+	}
+	return r, r.Next > r.From
+}
+
+// ownRetention reports whether the link's topics keep records that the source has deleted.
+func ownRetention(l *metadata.Link) bool {
+	return l.TopicConfig["retention.ms"] != "" || l.TopicConfig["retention.bytes"] != ""
+}
+
+// mustBegin reports whether the log's start must be moved up to where the copy begins before
+// batches can be appended. A log that began with a gap could not be uploaded. It sets beginAt once
+// that offset is known: the first batch may begin below the configured start.
+func (t *fetchState) mustBegin(batches []byte) bool {
+	start := t.state.Start
+	if start == 0 || t.end > start {
+		return false
+	}
+	if len(batches) > 0 {
+		start = max(t.end, min(start, record.Batch(batches).BaseOffset()))
+	} else if t.sourceEnd > start {
+		return true // the response had no room for the first batch
+	}
+	if t.end == start && t.LocalStart() == start {
+		return false
+	}
+	t.beginAt = start
+	return true
+}
+
+// take returns the batches that continue the log, and advances t.end. It fills in missing leader
+// epochs.
+func (t *fetchState) take(batches []byte, now time.Time) (log.CompactedRange, *metadata.LinkReport) {
+	r, epoch, cleaned := log.CompactedRange{From: t.end, Next: t.end}, t.lastEpoch, false
+	var timestamp int64
+	for rest := batches; len(rest) > 0; {
+		b := record.Batch(rest[:record.Batch(rest).Size()])
+		if t.last != nil && b.NextOffset() >= t.end {
+			if how := t.compare(b); how != "" {
+				return r, t.differs(t.end-1, how)
+			}
+			t.last = nil
+		}
+		switch {
+		case b.NextOffset() <= r.From && r.Batches == nil: // the log has it
+			rest = rest[len(b):]
+			continue
+		case b.BaseOffset() < r.Next && b.Count() == 0 && r.Batches == nil: // it stands for a gap
+			r.Next, cleaned, rest = b.NextOffset(), true, rest[len(b):]
+			continue
+		case b.BaseOffset() < r.Next:
+			return r, t.differs(r.Next, fmt.Sprintf("its batch begins at offset %d", b.BaseOffset()))
+		case b.LeaderEpoch() < 0:
+			b.SetLeaderEpoch(max(epoch, 0))
+		case b.LeaderEpoch() < epoch:
+			return r, t.differs(b.BaseOffset(), fmt.Sprintf("its leader epoch falls from %d to %d", epoch, b.LeaderEpoch()))
+		case b.LeaderEpoch() >= t.epoch:
+			return r, &metadata.LinkReport{SourceEpoch: new(b.LeaderEpoch())}
+		}
+		if r.Batches == nil {
+			r.Batches = rest
+		}
+		cleaned = cleaned || b.BaseOffset() > r.Next || b.Count() <= b.LastOffsetDelta()
+		r.Next, epoch, timestamp, rest = b.NextOffset(), b.LeaderEpoch(), b.MaxTimestamp(), rest[len(b):]
+	}
+	if cleaned {
+		if report := t.checkPause(now); report != nil {
+			return r, report
+		}
+	}
+	if t.end, t.lastEpoch = r.Next, epoch; r.Batches != nil {
+		t.lastTimestamp = timestamp
+	}
+	return r, nil
+}
+
+// compare returns how the source's batch at the log's last offset differs from the local one, or
+// "". Each side compacts on its own, which either removes a batch or keeps its offsets and
+// producer.
+func (t *fetchState) compare(b record.Batch) string {
+	own, compacted := t.last, t.Config().CleanupPolicy.Compact
+	switch {
+	case compacted && (b.BaseOffset() >= t.end || b.Count() == 0):
+		return ""
+	case b.NextOffset() != t.end:
+		return fmt.Sprintf("its batch has offsets %d to %d", b.BaseOffset(), b.LastOffset())
+	case b.ProducerID() != own.ProducerID() || b.BaseSequence() != own.BaseSequence():
+		return "its batch is from another producer"
+	case b.LeaderEpoch() >= 0 && b.LeaderEpoch() != own.LeaderEpoch():
+		return fmt.Sprintf("its batch has leader epoch %d instead of %d", b.LeaderEpoch(), own.LeaderEpoch())
+	case b.CRC() != own.CRC() && !compacted:
+		return "its batch has another checksum"
+	}
+	return ""
+}
+
+// checkPause is called when the source has compacted records that this log does not have yet. It
+// stops the partition if tombstones may have been missed.
+//
+// Suppose that delete.retention.ms is one day, and the link was paused for two. A key that this log
+// has was deleted at the source during the pause, and compaction has since removed the tombstone.
+// The copy would keep the key forever; a removed marker would likewise leave a transaction open.
+// Anything written after synced stays for delete.retention.ms, so a shorter lag is safe.
+//
+// With this rule the log has the tombstones of all its records, so its replicas need no
+// log.CompactedRange.Deletes.
+func (t *fetchState) checkPause(now time.Time) *metadata.LinkReport {
+	c, behind := t.Config(), now.Sub(t.synced)
+	if !c.CleanupPolicy.Compact || behind.Milliseconds() <= c.DeleteRetentionMillis || t.end < t.state.AcceptedTo ||
+		t.end <= max(t.LocalStart(), t.state.Start) {
+		return nil
+	}
+	return t.stop(metadata.StopCompacted, t.end, t.sourceEnd, "the copy was behind for %s, longer than delete.retention.ms, and the source has "+
+		"compacted offsets from %d on, so that deletions may be missing; copy the topic anew with `chronik link resume %s --recopy`",
+		behind.Round(time.Second), t.end, t.name.Topic)
 }

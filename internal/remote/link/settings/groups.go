@@ -149,11 +149,7 @@ func (c *Copier) ReadGroupsLast(ctx context.Context, topics []string) ([]*source
 	var unlisted []*source.Group
 	for _, id := range slices.Sorted(maps.Keys(nodes.Groups)) {
 		if scope.SelectsGroup(id) && slices.ContainsFunc(nodes.Groups[id], func(topic string) bool { return source.Contains(topics, topic) }) {
-			g := &source.Group{ID: id}
-			if slices.Contains(nodes.Shares, id) {
-				g.Kind = group.ShareType
-			}
-			unlisted = append(unlisted, g)
+			unlisted = append(unlisted, source.NewGroup(id, slices.Contains(nodes.Shares, id)))
 		}
 	}
 	c.Source.ReadOffsets(ctx, slices.Concat(groups, unlisted), topics, true)

@@ -196,6 +196,23 @@ func WhyUnread(err error) string {
 	return err.Error()
 }
 
+// NewGroup returns a group whose offsets ReadOffsets can read.
+func NewGroup(id string, share bool) *Group {
+	if share {
+		return &Group{ID: id, Kind: group.ShareType}
+	}
+	return &Group{ID: id}
+}
+
+// OffsetIn returns the group's offset in a partition; false if it has none.
+func (g *Group) OffsetIn(topic string, index int32) (kafka.Offset, bool) {
+	i, ok := slices.BinarySearchFunc(g.Offsets, Offset{Topic: topic, Index: index}, CompareOffsets)
+	if !ok {
+		return kafka.NoOffset, false
+	}
+	return g.Offsets[i].Offset, true
+}
+
 func (g *Group) IsShare() bool { return g.Kind == group.ShareType }
 
 func IDsOf(groups []*Group) (ids []string) {
@@ -240,19 +257,6 @@ func appendDenied(ids []string, resp *kmsg.DescribeGroupsResponse) []string {
 		}
 	}
 	return ids
-}
-
-// OffsetsOf returns the offsets of a group in at least the topics, which are sorted.
-func (s *Client) OffsetsOf(ctx context.Context, id string, share bool, topics []string) (all kadm.Offsets, err error) {
-	if !share {
-		fetched, err := kadm.NewClient(s.Client).FetchOffsets(ctx, id)
-		return fetched.Offsets(), err
-	}
-	starts, _, err := s.shareStarts(ctx, id, topics)
-	for _, o := range starts {
-		all.AddOffset(o.Topic, o.Index, int64(o.Offset), -1)
-	}
-	return all, err
 }
 
 func (s *Client) Commit(ctx context.Context, id string, share bool, offsets kadm.Offsets) error {

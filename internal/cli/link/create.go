@@ -26,7 +26,7 @@ import (
 )
 
 const (
-	topicsHelp = "copy the topics that match these `PATTERNS`, also later ones; only a pattern that begins with _ matches a name that does"
+	topicsHelp = "copy the topics that match these `PATTERNS`, also later ones; names that begin with _ need a pattern that begins with _"
 	rateHelp   = "limit the bytes per second of all nodes together, such as 100MB; 0 for no limit"
 	dryRunHelp = "check the request and change nothing"
 )
@@ -54,7 +54,7 @@ func addScopeFlags(cmd *cobra.Command, s *api.LinkScope) {
 	f.StringSliceVar(&s.Skip, "skip", nil, "do not copy these `PARTS`: groups, acls, quotas, schemas")
 	f.StringSliceVar(&s.Groups, "groups", nil, "copy only the offsets of the groups that match these `PATTERNS`")
 	f.StringVar(&s.SchemasTopic, "schemas-topic", "", "the `TOPIC` of the source's schema registry, if not _schemas")
-	f.StringVar(&s.SchemaContext, "schema-context", "", "copy the source's schemas into this `CONTEXT`, such as .old, where their IDs are free")
+	f.StringVar(&s.SchemaContext, "schema-context", "", "copy the source's schemas into this `CONTEXT`, such as .old, if their IDs are already used here")
 }
 
 // changedScope returns the scope with the flags that were given; nil if none was.
@@ -110,8 +110,8 @@ func newCreate(c *connect.ClusterFlags) *cobra.Command {
 		Short: "Begin to copy topics from another Kafka cluster",
 		Long: `Begin to copy topics from another Kafka cluster, which does not change. The link
 needs READ and DESCRIBE_CONFIGS permission on the topics there. If a topic of
-the same name exists here, the link takes it over, or is refused if that topic
-has ever had a record.
+the same name exists here and has never had a record, the link replaces it. If
+it has had one, the command is refused.
 
 The link also copies offsets of groups, ACLs, quotas and schemas, and names
 those that it has to leave out.`,
@@ -149,8 +149,8 @@ func newUpdate(c *connect.ClusterFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "update [LINK]",
 		Short: "Change what a link copies, its rate or its login, or pause it",
-		Long: `Change a link. A topic that is linked goes on following when the link no longer
-selects it, but can then be deleted.`,
+		Long: `Change a link. Excluding a topic that is already linked does not stop its copy,
+but allows you to delete the topic here.`,
 		Example: `  chronik link update --rate 500MB
   chronik link update kafka --source-config client.properties`,
 		Args: cobra.MaximumNArgs(1),
@@ -163,7 +163,7 @@ selects it, but can then be deleted.`,
 	f.StringSliceVar(&body.Source, "source", nil, "other addresses of the same cluster, `HOST:PORT,...`; give the login again")
 	f.StringSliceVar(&body.Topics, "topics", nil, topicsHelp)
 	f.StringSliceVar(&exclude, "exclude", nil, "also leave out the topics that match these `PATTERNS`")
-	f.StringSliceVar(&include, "unexclude", nil, "take back these `PATTERNS` of --exclude")
+	f.StringSliceVar(&include, "unexclude", nil, "remove these `PATTERNS` from those of --exclude")
 	f.Var((*rate)(&bytesPerSecond), "rate", rateHelp)
 	f.BoolVar(&paused, "paused", false, "stop fetching; --paused=false continues")
 	f.BoolVar(&dryRun, "dry-run", false, dryRunHelp)
@@ -223,9 +223,9 @@ func newDelete(c *connect.ClusterFlags) *cobra.Command {
 		Use:   "delete LINK",
 		Short: "Delete a link and its login",
 		Long: `Delete a link and its login. Topics that are open for writing stay. The source
-does not change. The command accounts for each topic, group and schema of the
-source. Without --delete-topics, it is refused while the link has failed to copy
-one.`,
+does not change. The command lists each topic, group and schema of the source as
+copied, left out or failed. If one has failed, the link is deleted only with
+--delete-topics.`,
 		Example: `  chronik link delete kafka`,
 		Args:    cobra.ExactArgs(1),
 	}
@@ -265,9 +265,9 @@ type sourceFlags struct {
 func addSourceFlags(cmd *cobra.Command) *sourceFlags {
 	s := &sourceFlags{}
 	cmd.Flags().StringVar(&s.file, "source-config", "",
-		"log in at the source with the Kafka client properties in this `FILE`, which the nodes receive with the truststore and the keystore that it names")
+		"log in at the source with the Kafka client properties in this `FILE`; the nodes receive a copy, and its truststore and keystore")
 	cmd.Flags().BoolVar(&s.onNodes, "node-config", false,
-		"log in with links/NAME.properties in each node's data directory, which may name the node's files and use its AWS credentials")
+		"log in with the file links/NAME.properties in each node's data directory; it may refer to local files and use the node's AWS credentials")
 	cmd.MarkFlagsMutuallyExclusive("source-config", "node-config")
 	return s
 }
@@ -409,7 +409,7 @@ func printCheck(w io.Writer, r *api.LinkCheck) error {
 	var parts []string
 	for i, n := range []int{r.Groups, r.Rules, r.Quotas, r.Subjects} {
 		if n >= 0 {
-			parts = append(parts, output.Counted(n, []string{"group", "rule", "quota", "subject"}[i]))
+			parts = append(parts, output.Counted(n, []string{"group", "ACL", "quota", "subject"}[i]))
 		}
 	}
 	if parts != nil {

@@ -24,19 +24,19 @@ The command blocks writes at the source, waits for its last records, verifies
 them, copies the offsets of groups, and then opens all these topics for writing
 at once. After any failure, repeat it to continue.
 
-The command accounts for each topic, group and schema of the source. It does not
-begin while the link has failed to copy a group or a schema, or with --all a
-topic.`,
+The command lists each topic, group and schema of the source as copied, left out
+or failed. It does not begin if a group or a schema has failed. With --all, a
+failed topic also stops it.`,
 		Example: `  chronik link cutover orders payments --dry-run
   chronik link cutover --all`,
 	}
 	var body api.LinkCutover
 	s, f := addStepFlags(cmd, c), cmd.Flags()
 	all, name := f.Bool("all", false, "all topics of the link"), f.String("link", "", linkHelp)
-	f.StringVar(&body.Fence, "fence", "", "`MODE` of the rules at the source: auto (the default), deny, deny-and-allow or none")
+	f.StringVar(&body.Fence, "fence", "", "how ACLs block writes at the source; `MODE` is auto (the default), deny, deny-and-allow or none")
 	f.BoolVar(&body.NoVerify, "no-verify", false, "do not compare the records")
 	f.BoolVar(&body.Force, "force", false, "for a lost source: open the topics as they are, and abort their open transactions")
-	f.BoolVar(&body.Cancel, "cancel", false, "take back an incomplete cutover: remove the fence, and follow the source again")
+	f.BoolVar(&body.Cancel, "cancel", false, "cancel an incomplete cutover: allow writes at the source, and follow the source again")
 	f.BoolVar(&s.dryRun, "dry-run", false, "verify the records, say what would be done, and change nothing")
 	cmd.MarkFlagsMutuallyExclusive("cancel", "force", "fence")
 	cmd.MarkFlagsMutuallyExclusive("cancel", "no-verify")
@@ -92,7 +92,7 @@ func (s *stepper) cutOver(cmd *cobra.Command, link string, named []string, body 
 			out.Table([]string{"TOPIC", "PARTITION", "CUTOVER"}, rows)
 			out.Printf("the topics are open for writing; start their clients with the address of this cluster")
 		} else if p.Did == nil {
-			out.Printf("no cutover of these topics has changed anything; one that still verifies them ends with Ctrl-C")
+			out.Printf("nothing to cancel: no cutover of these topics has changed anything. If one is still verifying, stop it with Ctrl-C")
 		}
 		return out.Err
 	}), failed)
@@ -114,10 +114,12 @@ func newBack(c *connect.ClusterFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "back TOPIC...",
 		Short: "Undo a cutover: copy the new records back to the source",
-		Long: `Undo a cutover. This cluster stops accepting writes to the topics, the source
-accepts them again, and gets the committed records that were written here and
-the offsets of groups. The command says where offsets differ. After any failure,
-repeat it to continue.
+		Long: `Move topics back to the source. Stop their producers and consumers first.
+
+The command blocks writes here, and allows them at the source again. It then
+copies the records committed since the cutover, and the offsets of groups.
+Records can get other offsets at the source; the command says where. After any
+failure, repeat it to continue.
 
 The command lists each topic, group and schema as returned, left out or failed.
 Without --force, it does not begin if the offsets of a group cannot be returned.`,
@@ -126,8 +128,8 @@ Without --force, it does not begin if the offsets of a group cannot be returned.
 	var body api.LinkReturn
 	s, f := addStepFlags(cmd, c), cmd.Flags()
 	all, name := f.Bool("all", false, "all topics of the link that were opened"), f.String("link", "", linkHelp)
-	f.BoolVar(&body.Cancel, "cancel", false, "open the topics for writing again, and fence the source again")
-	f.BoolVar(&body.Force, "force", false, "go on although the source has grown, has members of the groups, may keep deleted keys, or has no rule that lets the link write")
+	f.BoolVar(&body.Cancel, "cancel", false, "cancel a return: allow writes here, and block them at the source again")
+	f.BoolVar(&body.Force, "force", false, "return the topics even if the source has new records, has active groups, may keep deleted keys, cannot take some offsets, or has no ACL that lets the link write")
 	f.BoolVar(&s.dryRun, "dry-run", false, "say what would be done, and change nothing")
 	cmd.MarkFlagsMutuallyExclusive("cancel", "force")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -178,8 +180,8 @@ func newVerify(c *connect.ClusterFlags) *cobra.Command {
 		Use:   "verify [TOPIC...]",
 		Short: "Read both clusters again, and compare their records",
 		Long: `Compare the offset, timestamp, key, value and headers of each record with the
-source, and whether it is committed. Of compacted topics, compare the last value
-of each key. Producers may run meanwhile. The command fails if there is a
+source, and whether it is committed. For compacted topics, compare the last
+value of each key. Producers may run meanwhile. The command fails if there is a
 difference, and prints the first one of each partition. A later cutover compares
 only the newer records.`,
 		Example: `  chronik link verify

@@ -70,8 +70,8 @@ func send(cmd *cobra.Command, c *connect.ClusterFlags, r request) (result api.Re
 	return result, err
 }
 
-// sendAsking is send for a request that may delete records. If a person is there to be asked, a dry
-// run comes first, and purpose returns what it would delete, or "".
+// sendAsking is send for a request that may delete records. On a terminal it makes a dry run first,
+// and asks for confirmation if purpose returns a description of the deletion.
 func sendAsking(
 	cmd *cobra.Command, c *connect.ClusterFlags, r request, question input.Question, purpose func(plan *api.LinkResult) string,
 ) (api.ResultView, error) {
@@ -124,12 +124,12 @@ type stepper struct {
 	waitMax time.Duration
 	dryRun  bool
 	back    bool   // the command is a return
-	undo    string // says how to take back what was done so far
+	undo    string // advice on how to cancel the steps taken so far
 }
 
 func addStepFlags(cmd *cobra.Command, c *connect.ClusterFlags) *stepper {
 	s := &stepper{c: c}
-	cmd.Flags().DurationVar(&s.waitMax, "max-wait", 5*time.Minute, "give up after this time without reading or completing a step")
+	cmd.Flags().DurationVar(&s.waitMax, "max-wait", 5*time.Minute, "give up after this time without progress")
 	c.AddJSON(cmd)
 	return s
 }
@@ -189,7 +189,7 @@ func waiting(p *api.LinkProgress) string {
 	return strings.TrimPrefix(p.Step+": "+p.Waits, ": ")
 }
 
-// print prints what is new in next, and adds to next what the earlier responses have said.
+// print prints the new changes and warnings in next, and then adds the earlier ones to next.
 func (s *stepper) print(cmd *cobra.Command, before, next *api.LinkProgress) error {
 	out := output.Lines{W: cmd.OutOrStdout()}
 	for _, what := range next.Did {
@@ -253,8 +253,8 @@ func inStates(cmd *cobra.Command, c *connect.ClusterFlags, link string, states .
 
 const linkHelp = "the `NAME` of the link, if there are several"
 
-// account asks what has become of all that the source has. It waits for up to patience for what
-// the link is about to copy. topics are those that the command names; nil stands for all.
+// account returns the outcome of each topic, group and schema. It waits up to patience for pending
+// items. topics are the command's arguments; nil stands for all.
 func (s *stepper) account(cmd *cobra.Command, link string, topics []string, patience time.Duration) ([]api.LinkItem, error) {
 	for began, noted := time.Now(), time.Now(); ; {
 		result, err := send(cmd, s.c, request{method: http.MethodPost, path: linkPath(link) + "/account", body: api.LinkAccounting{Topics: topics, Back: s.back}})
@@ -303,7 +303,7 @@ func (s *stepper) incomplete(items []api.LinkItem, link string, topics []string,
 		"To do without these, use `chronik link update %[1]s` with --exclude, --groups or --skip", link, strings.Join(lines, "\n"))
 }
 
-// lineOf names all that has failed, and some of the rest.
+// lineOf formats an item. It lists all names of a failed item, and only the first few of others.
 func lineOf(it api.LinkItem) string {
 	line := it.Part + ": " + it.Outcome
 	switch {
@@ -326,8 +326,8 @@ func printAccount(w io.Writer, items []api.LinkItem) error {
 	return out.Err
 }
 
-// settle adds the account to the result of a step, and returns why the command fails. Without an
-// account it fails only if sure is set: the source may be lost or switched off.
+// settle adds the account to the result of a step, and returns an error if items have failed. An
+// unavailable account is an error only if sure is set, because the source may be switched off.
 func (s *stepper) settle(cmd *cobra.Command, p *api.LinkProgress, link string, topics []string, sure bool) (err error) {
 	patience, failures := s.waitMax, []string{api.LinkPending, api.LinkFailed}
 	if s.back && s.dryRun { // everything that would be returned is pending

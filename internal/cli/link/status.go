@@ -49,8 +49,8 @@ func newStatus(c *connect.ClusterFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "status [LINK]", Short: "Show a link's lag, and why partitions have stopped",
 		Long: `Show the lag of a link in records, bytes and seconds, the time left, and why
-partitions have stopped or wait. Of many topics or partitions, the command lists
-those that need attention or are furthest behind. JSON has all of them.`,
+partitions have stopped or wait. Long lists show only the topics or partitions
+that need attention or are furthest behind; --all and --json show all.`,
 		Example: `  chronik link status
   chronik link status --topic orders`,
 		Args: cobra.MaximumNArgs(1),
@@ -234,8 +234,9 @@ func newResume(c *connect.ClusterFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "resume TOPIC[/PARTITION]",
 		Short: "Let stopped partitions follow their source again",
-		Long: `Let stopped partitions follow their source again. Without a flag, they stop
-again if the cause remains. 'chronik link status' says which flag helps.`,
+		Long: `Continue to copy partitions that have stopped. Each of --skip, --discard and
+--recopy can delete records here; 'chronik link status' says which one helps.
+Without a flag, the partitions stop again if the cause remains.`,
 		Example: `  chronik link resume orders/3 --skip`,
 		Args:    cobra.ExactArgs(1),
 	}

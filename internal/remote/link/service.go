@@ -42,7 +42,7 @@ type running struct {
 	link    *metadata.Link
 	fetcher *feed.Fetcher
 	stop    func()
-	copier  *settings.Copier // only for lead
+	copier  *settings.Copier // used only by Service.lead
 
 	mu       sync.Mutex
 	failed   map[string]string       // by activity, why it fails
@@ -132,7 +132,7 @@ func (s *Service) reconcile(ctx context.Context, img *metadata.Image) (changed b
 // connecting is the name of the activity that connects to the source.
 const connecting = "connect"
 
-// releasing lets clients write the empty topics again that a link without a source cannot take.
+// releasing is the activity that unblocks claimed empty topics while the source is unreachable.
 const releasing = "release empty topics"
 
 // run connects to the source, and again when the login has changed.

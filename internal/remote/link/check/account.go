@@ -86,6 +86,7 @@ func (s *Checker) Visit(ctx context.Context, link string) (status *target.Status
 	return status, src, catalog, err
 }
 
+// AccountOf is Account with the results of Visit.
 func (s *Checker) AccountOf(ctx context.Context, status *target.Status, src *source.Client, catalog *source.Catalog, topics []string) []Item {
 	a := &accountant{settings.NewCopier(s.Cluster, status.Link, src), status, map[[3]string][]string{}, status.Link.Paused}
 	a.forTopics(ctx, catalog)
@@ -196,7 +197,7 @@ func (a *accountant) forGroups(ctx context.Context, topics []string) {
 		case a.WhyRefused(g, fed, nodes) != "":
 			a.add(source.PartGroups, Failed, a.WhyRefused(g, fed, nodes), g.ID)
 		case slices.ContainsFunc(g.Offsets, lacking):
-			a.add(source.PartGroups, LeftOut, "their offsets in open topics were committed after the cutover, or deleted here", g.ID)
+			a.add(source.PartGroups, LeftOut, "their offsets were committed at the source after the cutover, or were deleted here", g.ID)
 		default:
 			a.add(source.PartGroups, Copied, "", g.ID)
 		}
@@ -259,7 +260,7 @@ func (a *accountant) forSchemas(ctx context.Context) {
 	defer cancel()
 	unparsed, err := a.Schemas.Unparsed(ctx, a.Registry.Foreign)
 	if err != nil {
-		a.add(source.PartSchemas, Copied, "some may be only text: they are too many to tell whether this registry can parse them all")
+		a.add(source.PartSchemas, Copied, "there are too many to check whether this registry can parse them all; it serves those that it cannot parse as text")
 	}
 	for _, name := range m.Present {
 		if source.Contains(unparsed, name) {

@@ -206,7 +206,7 @@ func (c *inspection) checkACLs(ctx context.Context, e *settings.Ownership, readi
 	switch {
 	case errors.Is(err, kerr.SecurityDisabled):
 		if c.Rules = 0; access.Control && !access.AllowUncovered {
-			found.Add(finding.Warning, source.PartACLs, "the source has no access control, and this cluster has: its clients need rules here")
+			found.Add(finding.Warning, source.PartACLs, "the source has no access control, but this cluster has: add ACLs here for its clients")
 		}
 		return nil, found
 	case err != nil:
@@ -223,9 +223,9 @@ func (c *inspection) checkACLs(ctx context.Context, e *settings.Ownership, readi
 		principals = append(principals, r.Principal)
 	}
 	if !access.Control && len(theirs) > 0 {
-		found.Add(finding.Warning, source.PartACLs, "the source has access control, and this cluster has none: rules apply only with acl=true")
+		found.Add(finding.Warning, source.PartACLs, "the source has access control, and this cluster has none: the copied ACLs apply only with acl=true")
 	} else if bare := p.Uncovered(); access.Control && !access.AllowUncovered && bare != nil {
-		found.Add(finding.Warning, source.PartACLs, "only super users can use these topics here, because no rule applies to them; "+
+		found.Add(finding.Warning, source.PartACLs, "only super users can use these topics here, because no ACL applies to them; "+
 			"the source may allow them by roles, policies or allow.everyone.if.no.acl.found: %s", finding.SomeOf(bare))
 	}
 	return principals, found
@@ -258,7 +258,7 @@ func (c *inspection) checkUsers(ctx context.Context, img *metadata.Image, princi
 		found.Add(finding.Warning, "users", "passwords cannot be copied; create these users with `chronik user add`: %s", finding.SomeOf(passwords))
 	}
 	if others != nil {
-		found.Add(finding.Warning, "users", "these have rules, and need a password, a certificate or a token that this cluster accepts: %s", finding.SomeOf(others))
+		found.Add(finding.Warning, "users", "these users have ACLs, and need a password, a certificate or a token that this cluster accepts: %s", finding.SomeOf(others))
 	}
 	c.Users = slices.Compact(slices.Sorted(slices.Values(append(passwords, others...))))
 	return found
@@ -322,7 +322,7 @@ func (s *Checker) TryPlan(ctx context.Context, l *metadata.Link, sent login.Prop
 	var blockers []string
 	for i, f := range c.Findings {
 		if f.Severity == finding.Blocker {
-			blockers, c.Findings[i].Severity = append(blockers, f.Text), finding.Warning // a change may be the repair
+			blockers, c.Findings[i].Severity = append(blockers, f.Text), finding.Warning // an update must stay possible: it may be the fix
 		}
 	}
 	if l.Offset == 0 && blockers != nil {
@@ -370,12 +370,12 @@ func (c *inspection) checkBrokers(ctx context.Context) (found finding.List) {
 
 func checkVersions(v *kversion.Versions) (found finding.List) {
 	if metadata, _ := v.LookupMaxKeyVersion(kmsg.Metadata.Int16()); metadata < 7 {
-		found.Add(finding.Notice, "brokers", "the source names no leader epochs (Kafka 2.1), so that only the last batch shows a truncation")
+		found.Add(finding.Notice, "brokers", "the source has no leader epochs (Kafka 2.1), so the link detects a truncation only by comparing the last batch")
 	} else if metadata < 10 {
-		found.Add(finding.Notice, "brokers", "the source has no topic IDs (Kafka 2.8), so that only its records show that a topic was recreated")
+		found.Add(finding.Notice, "brokers", "the source has no topic IDs (Kafka 2.8), so the link detects a recreated topic only by its records")
 	}
 	if fetch, _ := v.LookupMaxKeyVersion(kmsg.OffsetFetch.Int16()); fetch < 7 {
-		found.Add(finding.Notice, source.PartGroups, "the source does not say which offsets are in an open transaction (Kafka 2.5): stop such groups cleanly")
+		found.Add(finding.Notice, source.PartGroups, "the source does not report offsets that are in an open transaction (Kafka 2.5): stop transactional consumers cleanly before the cutover")
 	}
 	return found
 }

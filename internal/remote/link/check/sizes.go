@@ -38,7 +38,7 @@ type Need struct {
 	Replicas    int
 	DiskBytes   int64 // of all replicas, without the topics that are tiered here
 	BucketBytes int64
-	FreeBytes   int64 // of all nodes
+	FreeBytes   int64 // on all nodes together
 	// BytesPerSecond is the rate of a sample, or the link's limit if that is lower.
 	BytesPerSecond int64
 	// Growth is the bytes per second that were written to the topics in the last hour.
@@ -109,7 +109,7 @@ func (c *inspection) checkSizes(ctx context.Context) (found finding.List) {
 	found = append(found, c.checkTime(follow, rate)...)
 	if all.offsets == 0 && slices.ContainsFunc(c.Topics, func(t TopicReport) bool { return t.Estimated }) {
 		c.Seconds = -1
-		found.Add(finding.Warning, "sizes", "the source has sent no sample, so that the topics need more disk than shown; repeat the check")
+		found.Add(finding.Warning, "sizes", "no sample could be read from the source, so the sizes shown are too small; repeat the check")
 	}
 	nodes, err := c.Survey(ctx, target.SurveyRequest{})
 	if err != nil {
@@ -187,7 +187,7 @@ func (c *inspection) checkTime(follow []metadata.FollowTopic, measured int64) (f
 // sample reads the beginnings of partitions from all leaders together. The rate is negative if
 // nothing was read.
 func (c *inspection) sample(ctx context.Context, from []source.Position, ends map[source.Name]kafka.Offset) (samples map[string]sampled, bytesPerSecond int64) {
-	slices.SortStableFunc(from, func(a, b source.Position) int { return cmp.Compare(a.Index, b.Index) }) // each topic comes early
+	slices.SortStableFunc(from, func(a, b source.Position) int { return cmp.Compare(a.Index, b.Index) }) // so that a short sample covers all topics
 	budget, began := int64(sampleBytes), c.Clock.Now()
 	if limit := c.Link.BytesPerSecond; limit > 0 {
 		budget = min(budget, scale(limit, int64(sampleTime), int64(time.Second)))

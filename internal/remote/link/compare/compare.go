@@ -40,7 +40,7 @@ type Depth int
 
 const (
 	Everything Depth = iota
-	OnDoubt          // a compacted partition, if both sides lack a newer offset
+	OnDoubt          // all of a compacted partition, if its new records have a gap on both sides
 	Nothing
 )
 
@@ -158,6 +158,7 @@ func appendRecord(dst []byte, c *Cursor) []byte {
 	return AppendContent(append(dst, c.kind()[0]), &c.View)
 }
 
+// AppendContent appends a record's key, value and headers in an unambiguous form, for comparisons.
 func AppendContent(dst []byte, v *record.View) []byte {
 	dst = appendField(appendField(dst, v.Key), v.Value)
 	for name, value := range v.Headers() {

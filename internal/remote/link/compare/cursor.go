@@ -113,7 +113,7 @@ func (d *Side) AtLeader(ctx context.Context, n source.Name, try func(context.Con
 		if err == nil {
 			return nil
 		}
-		if !finding.Lasting(err) && clk.Now().Sub(began) > sidePatience { // a new job would only meet it again
+		if !finding.Lasting(err) && clk.Now().Sub(began) > sidePatience { // make it permanent: a new job would fail the same way
 			err = finding.Refusal("failing for %s: %v", sidePatience, err)
 		}
 		if finding.Lasting(err) || !clock.Sleep(ctx, clk, pace.Backoff(20*time.Millisecond, target.RetryPause, fails)) {

@@ -135,7 +135,7 @@ func (c *steps) quiet(ctx context.Context, status *target.Status, topics []targe
 			return fmt.Errorf("%s has an open transaction, or its leader has not committed all records yet", n)
 		}
 	}
-	if c.s.jobs.has(c.jobKey("back", topics...)) { // it has read the offsets
+	if c.s.jobs.has(c.jobKey("back", topics...)) { // the running job has already read the offsets
 		return nil
 	}
 	nodes, err := c.s.Survey(ctx, target.SurveyRequest{Groups: true, Topics: target.NamesOf(topics)})

@@ -66,8 +66,8 @@ func (c *steps) grownBeforeReturn(ctx context.Context, img *metadata.Image, topi
 	if where == nil {
 		return "", err
 	}
-	return fmt.Sprintf("the source has got records since the cutover (%s): returned groups skip them, "+
-		"and if a copy of this cluster has returned them, the source gets them twice", finding.Some(where)), err
+	return fmt.Sprintf("the source has received records since the cutover (%s): returned groups would skip them, "+
+		"and they would be duplicated if they came from a return by a copy of this cluster", finding.Some(where)), err
 }
 
 // checkGroupsThere returns an error if the source would refuse a group's offsets. The string is a
@@ -111,7 +111,7 @@ func (c *steps) checkWriting(ctx context.Context, topics []target.Topic) (string
 	if err != nil {
 		return "", err
 	}
-	rules, _ := c.source.ACLsOn(ctx, acl.Topic) // without them, only the login's permissions tell
+	rules, _ := c.source.ACLsOn(ctx, acl.Topic) // on an error, the login's permissions alone decide
 	mayAlter := c.source.MayAlter(ctx) == nil
 	var stay, barred []string
 	for _, t := range topics {
@@ -126,7 +126,7 @@ func (c *steps) checkWriting(ctx context.Context, topics []target.Topic) (string
 	}
 	var text string
 	if stay != nil {
-		text = fmt.Sprintf("the source has a rule DENY WRITE for %s that this link has not made or may not remove; remove it there: %s", acl.AnyPrincipal, finding.Some(stay))
+		text = fmt.Sprintf("the source has an ACL DENY WRITE for %s that this link has not made or may not remove; remove it there: %s", acl.AnyPrincipal, finding.Some(stay))
 	}
 	if barred != nil {
 		return strings.TrimSuffix(fmt.Sprintf("%s (%s); %s", mayNotWrite, finding.Some(barred), text), "; "), nil
@@ -197,7 +197,7 @@ func (c *steps) ownGroups(ctx context.Context, topics []target.Topic) (map[sourc
 	var unselected, withMembers []string
 	for _, g := range nodes.Own {
 		id := string(g.ID)
-		if scope.Skips(source.PartGroups) || !scope.SelectsGroup(id) { // the source's group may be another one
+		if scope.Skips(source.PartGroups) || !scope.SelectsGroup(id) { // the source may have an unrelated group of that name
 			unselected = append(unselected, id)
 			continue
 		}
@@ -239,7 +239,7 @@ func (c *steps) addDropped(ctx context.Context, all map[source.Name][]*groupOffs
 		switch {
 		case errors.Is(g.Err, source.ErrNoAPI):
 			continue
-		case errors.Is(g.Err, kerr.GroupAuthorizationFailed): // as if it had none, for which checkGroupsThere names the permission
+		case errors.Is(g.Err, kerr.GroupAuthorizationFailed): // treat as no offsets; checkGroupsThere then names the missing permission
 		case g.Err != nil:
 			return fmt.Errorf("read the offsets of group %q at the source: %w", g.ID, g.Err)
 		}

@@ -46,7 +46,7 @@ const (
 // there, or it would skip a record.
 type sender struct {
 	own      compare.Cursor
-	sent     compare.Cursor // at the source, over what it has got since the return began
+	sent     compare.Cursor // reads the records that the source has received since the return began
 	topic    kafka.TopicID
 	producer kafka.Producer
 	limit    int          // of a batch, in bytes
@@ -139,7 +139,7 @@ func (d *sender) next(ctx context.Context) error {
 	}
 }
 
-// place notes the offset that a record has got at the source.
+// place records a record's offset at the source, and translates the groups' offsets up to it.
 func (d *sender) place(here, there kafka.Offset) {
 	if here != there && d.differs == "" {
 		d.differs = fmt.Sprintf("offsets differ from %d on, which is %d there", here, there)

@@ -135,7 +135,7 @@ func (c *cutover) sourceEnds(ctx context.Context, status *target.Status, topics 
 		there := catalog.Topics[t.Name]
 		switch missing, err := target.Absent(t, there); {
 		case errors.Is(err, kerr.TopicAuthorizationFailed) && Fence(t.Notes[FenceNote]) == FenceDeny:
-			return nil, finding.Refusal("%v; if the fence is its first rule, all readers are locked out: "+
+			return nil, finding.Refusal("%v; if the fence is the topic's only ACL, all readers are locked out: "+
 				"use --cancel at once, and then --fence %s", err, FenceAllow)
 		case err != nil:
 			return nil, err
@@ -192,7 +192,7 @@ func (c *cutover) drain(ctx context.Context, status *target.Status, topics []tar
 		c.waited = true
 		return errAgain
 	}
-	return errors.New("the source has got records a moment ago; stop its producers")
+	return errors.New("the source still receives records; stop its producers")
 }
 
 // open opens the sealed topics at the ends in status. Sealed logs cannot grow, and the change fails
@@ -224,7 +224,7 @@ func (c *cutover) open(ctx context.Context, status *target.Status, topics []targ
 	}
 	for _, t := range topics { // the fence takes a moment to reach all brokers
 		if c.s.Clock.Now().Sub(t.Since).Abs() < c.s.Poll {
-			return fmt.Errorf("the source has to stand still for %s", c.s.Poll)
+			return fmt.Errorf("waiting until the source has received no record for %s", c.s.Poll)
 		}
 	}
 	c.Step = StepGroups

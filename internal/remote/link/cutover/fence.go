@@ -174,7 +174,7 @@ func (c *steps) fence(ctx context.Context, topics []target.Topic) error {
 		}
 	}
 	if len(allowed) > 0 {
-		c.did("%s ALLOW ALL for %s at the source, to keep the access to topics without rules: %s", verb, acl.AnyPrincipal, finding.Some(allowed))
+		c.did("%s ALLOW ALL for %s at the source, so that clients can still read topics that had no ACLs: %s", verb, acl.AnyPrincipal, finding.Some(allowed))
 	}
 	c.did("%s DENY WRITE for %s at the source: %s", verb, acl.AnyPrincipal, finding.Some(denied))
 	return nil
@@ -219,7 +219,7 @@ func (c *steps) unfence(ctx context.Context, topics []target.Topic) error {
 	}
 	switch {
 	case errors.Is(err, kerr.ClusterAuthorizationFailed), errors.Is(err, kerr.SecurityDisabled):
-		c.warn("the link may not change the source's rules; if it has DENY WRITE for %s, remove that there: %s", acl.AnyPrincipal, finding.Some(names))
+		c.warn("the link may not change the source's ACLs; if it has DENY WRITE for %s, remove that there: %s", acl.AnyPrincipal, finding.Some(names))
 	case err != nil:
 		return fmt.Errorf("remove the fence at the source: %w", err)
 	default:

@@ -341,7 +341,7 @@ func (c *steps) await(key string, work func(ctx context.Context, own *steps, j *
 	j.cancel()
 	c.Did, c.Warnings = append(c.Did, j.result.Did...), append(c.Warnings, j.result.Warnings...)
 	c.Compared = append(c.Compared, j.result.Compared...)
-	if j.err != nil && !finding.Lasting(j.err) { // the next job hides it at once
+	if j.err != nil && !finding.Lasting(j.err) { // report it now, before the next call restarts the job
 		c.warn("step %s has failed, and begins again: %s", c.Step, finding.Text(j.err))
 	}
 	return j.err

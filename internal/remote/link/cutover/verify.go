@@ -107,7 +107,7 @@ func (c *steps) compareAll(ctx context.Context, j *job, again compare.Depth) err
 	if again == compare.Everything {
 		markStops(status.Image, all)
 	}
-	if err != nil && again == compare.Everything { // the result stands; a cutover reads more
+	if err != nil && again == compare.Everything { // the result is valid; a cutover just has to read these records again
 		c.warn("the result was not saved for the cutover: %s", finding.Text(err))
 		return nil
 	}

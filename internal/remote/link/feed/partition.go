@@ -185,6 +185,7 @@ func (p *partition) skip(to kafka.Offset) (*metadata.LinkReport, error) {
 	return nil, p.feed().Append(r)
 }
 
+// AbortMarker returns the marker that aborts a producer's open transaction.
 func AbortMarker(producer log.ProducerState, at kafka.Offset, epoch kafka.LeaderEpoch, millis int64) record.Batch {
 	marker := record.Batch(record.AppendEndTransaction(nil, producer.ID, producer.Epoch,
 		record.EndTransaction{Type: record.ControlAbort, CoordinatorEpoch: max(producer.CoordinatorEpoch, 0)}, millis))
@@ -357,7 +358,7 @@ func (c *candidate) compareEpoch(p kmsg.OffsetForLeaderEpochResponseTopicPartiti
 		c.report = c.differs(c.end-1, "its leader epoch is lower")
 		return
 	case errors.Is(err, kerr.ClusterAuthorizationFailed), err == nil && (p.LeaderEpoch < 0 || p.EndOffset < 0):
-		return // before Kafka 2.3, or the source does not know; the last batch decides
+		return // before Kafka 2.3, or an unknown epoch: rely on comparing the last batch
 	case err != nil:
 		c.err = fmt.Errorf("compare leader epochs with the source: %w", err)
 		return
@@ -398,7 +399,7 @@ func (f *Fetcher) compareBounds(ctx context.Context, src *source.Client, all []*
 			c.report = c.differs(end, "it ends there, before the copy begins")
 		case end < next:
 			c.report = c.truncated(end, next)
-		case start == next: // the source has deleted the batch to compare with
+		case start == next: // the source has deleted our last batch, so it cannot be compared
 			c.last = nil
 		}
 	}

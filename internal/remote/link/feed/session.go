@@ -81,7 +81,7 @@ func (s *session) addLocked(t *fetchState) {
 	t.partition.fetchState, t.session = t, s
 	s.states[t.name], s.changed[t.name], s.names[t.sourceID] = t, t, t.name.Topic
 	if _, again := s.removed[t.name]; again || t.sourceID.IsZero() && !s.byName {
-		s.epoch = 0 // the source would be silent about a partition that it has described before
+		s.epoch = 0 // start a new session, or the source would omit a partition that it already knows
 	}
 	s.byName = s.byName || t.sourceID.IsZero()
 }
@@ -400,7 +400,7 @@ func (t *fetchState) take(batches []byte, now time.Time) (log.CompactedRange, *m
 		case b.NextOffset() <= r.From && r.Batches == nil: // the log has it
 			rest = rest[len(b):]
 			continue
-		case b.BaseOffset() < r.Next && b.Count() == 0 && r.Batches == nil: // it stands for a gap
+		case b.BaseOffset() < r.Next && b.Count() == 0 && r.Batches == nil: // an empty batch that spans compacted offsets
 			r.Next, cleaned, rest = b.NextOffset(), true, rest[len(b):]
 			continue
 		case b.BaseOffset() < r.Next:

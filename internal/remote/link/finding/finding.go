@@ -30,8 +30,10 @@ type Finding struct {
 	Text     string   `json:"text"`
 }
 
+// List collects findings.
 type List []Finding
 
+// Add adds a finding.
 func (f *List) Add(s Severity, about, format string, args ...any) {
 	*f = append(*f, Finding{s, about, fmt.Sprintf(format, args...)})
 }
@@ -39,6 +41,7 @@ func (f *List) Add(s Severity, about, format string, args ...any) {
 // Tally groups names by a statement about them, so that thousands of names yield one finding.
 type Tally map[string][]string
 
+// Add notes that a statement applies to a name.
 func (t Tally) Add(statement, name string) { t[statement] = append(t[statement], name) }
 
 // AddAll adds a finding for each statement. format gets the statement, then the names.
@@ -83,6 +86,7 @@ func Text(err error) string {
 	return err.Error()
 }
 
+// ReasonOf returns an error's message, and "" for nil.
 func ReasonOf(err error) string {
 	if err == nil {
 		return ""

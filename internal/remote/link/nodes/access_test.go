@@ -82,7 +82,7 @@ func TestLinkCopiesRulesIntoAClusterInUse(t *testing.T) {
 			t.Fatal(err)
 		}
 		l.changeRules(l.source, []acl.Rule{linkRule(acl.Deny, "shop", acl.All, acl.Topic, "o*")}, []acl.Rule{write, prefix})
-		l.awaitSaid("the source has lost", "User:shop WRITE on topic orders")
+		l.awaitSaid("were removed at the source", "User:shop WRITE on topic orders")
 		l.awaitRules(append(stay, linkRule(acl.Deny, "shop", acl.All, acl.Topic, "other"))...)
 	})
 }

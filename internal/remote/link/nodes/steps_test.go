@@ -148,7 +148,7 @@ func TestBackChecksBeforeItBarsClients(t *testing.T) {
 		})
 
 		l.write(l.there, "orders", 0, 3)
-		l.refused("back", orders, "has got records since the cutover (orders-0 offsets 0 to 2)")
+		l.refused("back", orders, "has received records since the cutover (orders-0 offsets 0 to 2)")
 		if l.wantState("orders", metadata.LinkOpen); l.sourceEnd() != 3 {
 			t.Errorf("the source ends at %d", l.sourceEnd())
 		}

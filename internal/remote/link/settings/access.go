@@ -30,7 +30,7 @@ func (c *Copier) copyACLs(ctx context.Context, _ *Ownership) (finding.List, erro
 	} else if err != nil {
 		return Unreadable(source.PartACLs, err), nil
 	}
-	e := NewOwnership(c.Store.Image(), c.Link, nil) // has the state of each topic whose fence is in theirs
+	e := NewOwnership(c.Store.Image(), c.Link, nil) // after reading the ACLs, so that it knows every cutover whose fence they include
 	p, err := c.PlanACLs(ctx, e, theirs, nil)
 	if err != nil {
 		return nil, err
@@ -64,8 +64,8 @@ func (c *Copier) PlanACLs(ctx context.Context, e *Ownership, theirs []acl.Rule, 
 		}
 		if len(nodes.OmitACL) > 0 {
 			p.next = p.copied
-			p.Found.Add(finding.Warning, source.PartACLs, "the source's %d rules are not copied: nodes %v lack the key acl, and would not start again "+
-				"in a cluster with rules; set acl=true or acl=false on all nodes, or use --skip acls", len(theirs), nodes.OmitACL)
+			p.Found.Add(finding.Warning, source.PartACLs, "the source's %d ACLs are not copied: nodes %v lack the key acl, and would not start again "+
+				"in a cluster with ACLs; set acl=true or acl=false on all nodes, or use --skip acls", len(theirs), nodes.OmitACL)
 			return p, nil
 		}
 		for id, topics := range planned {
@@ -99,7 +99,7 @@ func (p *ACLPlan) want(r acl.Rule) {
 
 func (p *ACLPlan) follow(theirs []acl.Rule) error {
 	there := map[acl.Rule]bool{}
-	wide := map[acl.Rule][]acl.Rule{} // by what they grant
+	wide := map[acl.Rule][]acl.Rule{} // by their grantOf
 	for _, r := range theirs {
 		if there[r] = true; isWide(r) {
 			wide[grantOf(r)] = append(wide[grantOf(r)], r)
@@ -115,7 +115,7 @@ func (p *ACLPlan) follow(theirs []acl.Rule) error {
 			p.add(r)
 		}
 		if len(p.next) > aclsMax {
-			return fmt.Errorf("this cluster would get more than %d rules; add them yourself, with prefixes, and use --skip acls", aclsMax)
+			return fmt.Errorf("this cluster would get more than %d ACLs; add them yourself, with prefixes, and use --skip acls", aclsMax)
 		}
 	}
 	for r := range p.have.Rules() {
@@ -126,7 +126,7 @@ func (p *ACLPlan) follow(theirs []acl.Rule) error {
 			p.next[hash] = true
 		case p.inUse(r):
 			p.next[hash] = true
-			p.noted.Add("the source has lost these rules, which stay because clients may use them here", r.String())
+			p.noted.Add("these ACLs were removed at the source, but stay here because migrated clients may need them", r.String())
 		default:
 			p.Change.Remove = append(p.Change.Remove, r)
 		}
@@ -152,7 +152,7 @@ func (p *ACLPlan) add(r acl.Rule) {
 		}
 		switch {
 		case len(linked) > 0:
-			p.noted.Add("copied as one rule for each linked name, to spare this cluster's own", r.String())
+			p.noted.Add("copied as one ACL for each linked name, so that they do not apply to this cluster's own topics or groups", r.String())
 		case r.Resource == acl.Group && !p.moved:
 			p.left.Add(shared+"groups", r.String())
 		default:

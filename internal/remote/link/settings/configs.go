@@ -43,11 +43,11 @@ func ownKey(key string) string {
 	case k == nil:
 		return "this cluster has no such key"
 	case key == "min.insync.replicas", key == "unclean.leader.election.enable", strings.HasSuffix(key, ".throttled.replicas"):
-		return "replication is this cluster's own"
+		return "this cluster keeps its own replication settings"
 	case strings.HasPrefix(key, "remote."), strings.HasPrefix(key, "local.retention."):
-		return "tiering is this cluster's own; see --topic-config"
+		return "this cluster keeps its own tiering settings; see --topic-config"
 	case key == metadata.SchemasKey:
-		return "the registry is this cluster's own"
+		return "this cluster keeps its own registry settings"
 	case k.NoEffect != "":
 		return "it has no effect here"
 	}
@@ -57,7 +57,7 @@ func ownKey(key string) string {
 // translated returns the source's values in the terms of this cluster.
 func translated(c source.Config) map[string]string {
 	const unlimited = "9223372036854775807"
-	values := map[string]string{"retention.ms": "-1", "retention.bytes": "-1", "cleanup.policy": "delete"} // for sources that do not say
+	values := map[string]string{"retention.ms": "-1", "retention.bytes": "-1", "cleanup.policy": "delete"} // for sources that do not show these keys
 	for _, key := range slices.Concat(keptKeys, c.Set) {
 		if value, ok := c.Values[key]; ok && key != differenceKey {
 			values[key] = value
@@ -85,7 +85,7 @@ func (c *Copier) TopicConfig(topic string, there source.Config, left finding.Tal
 		return nil, fmt.Errorf("cannot read its configuration, which needs DESCRIBE_CONFIGS at the source: %w", there.Err)
 	}
 	if len(there.Values) == 0 {
-		left.Add("the source does not show its configuration, so only the source's deletions apply", topic)
+		left.Add("the source does not show its configuration, so records are deleted here only when the source deletes them", topic)
 	}
 	values := translated(there)
 	if context := source.ScopeOf(c.Link).SchemaContext; context != "" && slices.ContainsFunc(there.Set, func(key string) bool {
@@ -142,7 +142,7 @@ func (c *Copier) copyConfigs(ctx context.Context, e *Ownership) (found finding.L
 	}
 	left, failed, changed := finding.Tally{}, finding.Tally{}, map[string]map[string]string{}
 	for _, name := range e.Topics.Linked {
-		if errors.Is(configs[name].Err, kerr.UnknownTopicOrPartition) { // its partitions say so
+		if errors.Is(configs[name].Err, kerr.UnknownTopicOrPartition) { // the fetcher reports that for its partitions
 			continue
 		}
 		if want, err := c.TopicConfig(name, configs[name], left); err != nil {

@@ -52,6 +52,7 @@ func (c *Copier) CopyGroups(ctx context.Context, topics []string) (warnings []st
 	}
 }
 
+// ErrDenied means that the login lacks the permission to read the offsets of a group.
 var ErrDenied = errors.New(source.WhyUnread(kerr.GroupAuthorizationFailed))
 
 func (c *Copier) copyGroupsLast(ctx context.Context, topics []string) (warnings []string, err error) {
@@ -221,7 +222,7 @@ func (c *Copier) copyGroups(ctx context.Context, e *Ownership) (found finding.Li
 func hashOffsets(img *metadata.Image, offsets []source.Offset) uint64 {
 	h := fnv.New64a()
 	for _, o := range offsets {
-		id := img.Topic(o.Topic).ID // a new copy of the topic has no offsets, and another state drops these
+		id := img.Topic(o.Topic).ID // copy again after the topic was recreated or has changed its state
 		fmt.Fprintf(h, "%s %s %d %d %q", id[:], img.LinkedTopic(id).State, o.Index, o.Offset, o.Metadata)
 	}
 	return h.Sum64()

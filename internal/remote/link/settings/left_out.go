@@ -12,7 +12,7 @@ import (
 	"chronik/internal/remote/link/target"
 )
 
-// Keys of running.found besides the parts that are copied.
+// Pseudo-parts under which the status lists the topics and groups that are not selected.
 const (
 	LeftTopics = "names of topics"
 	LeftGroups = "names of groups"
@@ -46,7 +46,7 @@ func WhyLeftOut(img *metadata.Image, l *metadata.Link, scope source.Scope, t *so
 	case patterns.Selects(t.Name) && !l.Created.IsZero():
 		return "excluded, by --exclude or by a deletion here; `chronik link update " + l.Name + " --unexclude` takes that back", false
 	case strings.HasPrefix(t.Name, "_") && !patterns.Selects(t.Name) && patterns.Selects("x"+t.Name):
-		return "names that begin with _ are copied only if a pattern of --topics does", false
+		return "names that begin with _ need a pattern of --topics that begins with _", false
 	}
 	return "not selected", false
 }

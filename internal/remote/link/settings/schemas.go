@@ -18,6 +18,7 @@ import (
 	"chronik/internal/remote/link/target"
 )
 
+// SchemasTooLarge says why large schemas are not copied, and what to do.
 const SchemasTooLarge = "they, or schemas that they refer to, exceed max.message.bytes of this cluster's topic _schemas; raise it"
 
 // Registry has the source's schemas, as read from its registry's topic so far.

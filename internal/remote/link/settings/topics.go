@@ -27,7 +27,7 @@ type Plan struct {
 	Findings []finding.Finding
 
 	Configs map[string]source.Config // of the new topics
-	Left    finding.Tally            // what their configurations leave out
+	Left    finding.Tally            // the keys that are not copied
 }
 
 // NotCreated begins the text of a problem that appears only when a plan is carried out.
@@ -73,7 +73,7 @@ func (c *Copier) Discover(ctx context.Context) (problems []string, left finding.
 		switch f := plan.Follow[i]; {
 		case err == nil && f.Replaces != nil:
 			c.Logger.Info("a link has taken over a topic that never had a record", "link", c.Link.Name, "topic", f.Name)
-		case errors.Is(err, kafka.ErrTopicAlreadyExists), errors.Is(err, kafka.ErrInvalidUpdateVersion): // the next plan says why
+		case errors.Is(err, kafka.ErrTopicAlreadyExists), errors.Is(err, kafka.ErrInvalidUpdateVersion): // the next plan reports the cause
 		case err != nil:
 			plan.Problems = append(plan.Problems, fmt.Sprintf("topic %s: %s%v", f.Name, NotCreated, err))
 		}
@@ -189,7 +189,7 @@ var (
 	// was since deleted.
 	errUsed     = errors.New("this cluster has another topic of that name, whose records the source may lack; leave the name out with --exclude")
 	errUnproven = errors.New("this cluster has another topic of that name, which the link takes over if it is empty; " +
-		"to tell that, all its replicas have to be in sync, and their leaders to respond")
+		"it can check that only while all replicas of the topic are in sync and their leaders respond")
 )
 
 // emptiness returns, for each topic, nil if its leaders in the image's epochs confirm that it has

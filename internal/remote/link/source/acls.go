@@ -73,6 +73,7 @@ func Coverage(rules []acl.Rule, topic string) (covered, fenced bool) {
 	return covered, fenced
 }
 
+// ForEveryone reports whether an ACL is on topics, and applies to all users and hosts.
 func ForEveryone(r acl.Rule) bool {
 	return r.Resource == acl.Topic && r.Principal == acl.AnyPrincipal && r.Host == acl.Any
 }
@@ -122,6 +123,7 @@ func (s *Client) Principal() string {
 // Permissions is a set of operations, as Kafka's responses encode it.
 type Permissions int32
 
+// Has reports whether an operation is permitted.
 func (p Permissions) Has(o acl.Operation) bool { return p&(1<<o) != 0 }
 
 // Permissions returns the login's permissions on the topics, or with nil on all. It omits topics

@@ -201,7 +201,7 @@ func (s *Client) Settled(ctx context.Context, partitions []Name, ends map[Name]k
 			return fmt.Errorf("%s has records from offset %d on that the source's replicas have not committed yet", n, ends[n])
 		}
 	}
-	if e, ok := errors.AsType[*kerr.Error](err); ok && !e.Retriable { // the source tells only consumers
+	if e, ok := errors.AsType[*kerr.Error](err); ok && !e.Retriable { // the source does not answer debugging clients
 		return nil
 	}
 	return err

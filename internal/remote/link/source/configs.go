@@ -22,6 +22,7 @@ type Config struct {
 	Err    error
 }
 
+// Tiered reports whether the source keeps records of the topic in remote storage.
 func (c Config) Tiered() bool {
 	return c.Values[metadata.RemoteStorageKey] == "true" || c.Values["confluent.tier.enable"] == "true" || c.Values["redpanda.remote.write"] == "true"
 }
@@ -91,6 +92,7 @@ func (s *Client) BrokerConfig(ctx context.Context, broker int32, keys []string) 
 	return values, nil
 }
 
+// AllowAllKey is the broker setting that lets everyone use resources without ACLs.
 const AllowAllKey = "allow.everyone.if.no.acl.found"
 
 // AllowsUncovered returns the source's allow.everyone.if.no.acl.found, if the source shows it.

@@ -42,6 +42,7 @@ func (s *Client) FetchOnce(ctx context.Context, leader kafka.BrokerID, from []Po
 	return req.Send(ctx, s.Broker(int(leader)).RetriableRequest)
 }
 
+// ByLeader groups positions by the leaders of their partitions.
 func (c *Catalog) ByLeader(from []Position) map[kafka.BrokerID][]Position {
 	all := map[kafka.BrokerID][]Position{}
 	for _, at := range from {

@@ -40,15 +40,18 @@ type Offset struct {
 	Initial  bool         `json:"initial,omitempty"` // see group.CopiedShare
 }
 
+// CompareOffsets orders by topic, then by partition.
 func CompareOffsets(a, b Offset) int {
 	return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Index, b.Index))
 }
 
+// CompareGroups orders by ID.
 func CompareGroups(a, b *Group) int { return cmp.Compare(a.ID, b.ID) }
 
 // Reads reports whether ReadOffsets has found the group in any of the topics.
 func (g *Group) Reads() bool { return g.Offsets != nil || g.Unstarted != nil }
 
+// HasMembers reports whether the group is known to be active; see ReadStates.
 func (g *Group) HasMembers() bool {
 	return g.state != "" && g.state != "Empty" && g.state != "Dead"
 }
@@ -213,8 +216,10 @@ func (g *Group) OffsetIn(topic string, index int32) (kafka.Offset, bool) {
 	return g.Offsets[i].Offset, true
 }
 
+// IsShare reports whether g is a share group.
 func (g *Group) IsShare() bool { return g.Kind == group.ShareType }
 
+// IDsOf returns the IDs of groups.
 func IDsOf(groups []*Group) (ids []string) {
 	for _, g := range groups {
 		ids = append(ids, g.ID)
@@ -259,6 +264,7 @@ func appendDenied(ids []string, resp *kmsg.DescribeGroupsResponse) []string {
 	return ids
 }
 
+// Commit sets the offsets of a group that has no members.
 func (s *Client) Commit(ctx context.Context, id string, share bool, offsets kadm.Offsets) error {
 	if share {
 		return s.setShareStarts(ctx, id, offsets)

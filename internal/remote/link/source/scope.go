@@ -65,12 +65,16 @@ func SetScope(l *metadata.Link, s Scope) error {
 	return nil
 }
 
+// Skips reports whether --skip names a part.
 func (s Scope) Skips(part string) bool { return slices.Contains(s.Skip, part) }
 
+// RegistryTopic returns SchemasTopic, or its default.
 func (s Scope) RegistryTopic() string { return cmp.Or(s.SchemasTopic, metadata.SchemasTopic) }
 
+// RegistryContext returns SchemaContext, or its default.
 func (s Scope) RegistryContext() string { return cmp.Or(s.SchemaContext, schemas.DefaultContext) }
 
+// SelectsGroup reports whether --groups matches a group.
 func (s Scope) SelectsGroup(id string) bool {
 	flat := func(name string) string { return strings.ReplaceAll(name, "/", "\x00") } // or * would stop there
 	return len(s.Groups) == 0 || slices.ContainsFunc(s.Groups, func(pattern string) bool {
@@ -79,6 +83,7 @@ func (s Scope) SelectsGroup(id string) bool {
 	})
 }
 
+// Contains reports whether a sorted list has a name.
 func Contains(sorted []string, name string) bool {
 	_, ok := slices.BinarySearch(sorted, name)
 	return ok

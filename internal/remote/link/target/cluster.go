@@ -175,6 +175,7 @@ func (s *Cluster) Change(ctx context.Context, cmd metadata.ChangeLink, validateO
 	return s.Store.ChangeLink(ctx, cmd, validateOnly)
 }
 
+// ChangeTopics commits changes of states or notes, all or none.
 func (s *Cluster) ChangeTopics(ctx context.Context, link string, changes []metadata.ChangeLinkedTopic) error {
 	if len(changes) == 0 {
 		return nil
@@ -200,6 +201,7 @@ type Topic struct {
 	*metadata.LinkedTopic
 }
 
+// TopicID returns the topic's ID in this cluster.
 func (t Topic) TopicID() kafka.TopicID { return t.Topic.ID }
 
 // Linked returns a topic of a link by its name.
@@ -236,6 +238,7 @@ func InState(topics []Topic, states ...metadata.LinkState) []Topic {
 	return slices.DeleteFunc(slices.Clone(topics), func(t Topic) bool { return !slices.Contains(states, t.State) })
 }
 
+// NamesOf returns the names of topics.
 func NamesOf(topics []Topic) []string {
 	names := make([]string, len(topics))
 	for i, t := range topics {
@@ -244,6 +247,7 @@ func NamesOf(topics []Topic) []string {
 	return names
 }
 
+// PartitionsOf returns all partitions of topics, in order.
 func PartitionsOf(topics ...Topic) (all []source.Name) {
 	for _, t := range topics {
 		for p := range t.Partitions.All() {
@@ -258,6 +262,7 @@ func StartOf(img *metadata.Image, topic *metadata.Topic, p PartitionStatus) kafk
 	return max(p.Start, img.LinkedPartition(topic.TopicPartition(p.Index)).Start)
 }
 
+// Recreated reports whether the source's topic has another ID than the one that was copied.
 func Recreated(t *metadata.LinkedTopic, there *source.Topic) bool {
 	return !t.SourceID.IsZero() && !there.ID.IsZero() && t.SourceID != there.ID
 }
@@ -292,6 +297,7 @@ func HashOf(fields ...string) [8]byte {
 	return [8]byte(sum[:])
 }
 
+// Later returns the later of two times.
 func Later(a, b time.Time) time.Time {
 	if b.After(a) {
 		return b

@@ -23,7 +23,7 @@ type NodeStatus struct {
 	Bytes      int64             `json:"bytes"`
 	Speed      Speed             `json:"speed"`
 	Problems   []string          `json:"problems"`
-	Notes      []string          `json:"notes,omitempty"` // what the link leaves out by design
+	Notes      []string          `json:"notes,omitempty"` // items that the link leaves out on purpose
 	Partitions []PartitionStatus `json:"partitions"`      // that the node leads
 }
 
@@ -84,6 +84,7 @@ func (s *Cluster) serveStatus(_ context.Context, _ peer.Identity, r *statusReque
 	return s.view(r.Link), nil
 }
 
+// PartitionStatus returns the offsets of a partition's log; false unless this node leads it.
 func (s *Cluster) PartitionStatus(topic *metadata.Topic, m *metadata.Partition, state metadata.LinkState) (status PartitionStatus, ok bool) {
 	p := s.Leading(topic.TopicPartition(m.Index), m.LeaderEpoch)
 	if p == nil {
@@ -175,6 +176,7 @@ func nextSteps(img *metadata.Image, link string) (notes []string) {
 	return notes
 }
 
+// MigrateAgain returns the advice for a topic that was returned to the source.
 func MigrateAgain(topic string) string {
 	return fmt.Sprintf("to migrate again, run `chronik topic delete %s` here, then `chronik link update --unexclude %[1]s`", topic)
 }

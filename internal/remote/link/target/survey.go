@@ -22,7 +22,7 @@ import (
 	"chronik/internal/remote/link/source"
 )
 
-// Survey collects state from the nodes that is not in the metadata.
+// Survey is state that the metadata lack, collected from the nodes.
 type Survey struct {
 	Disks []Disk `json:"disks"`
 	// OmitACL lists the nodes whose configuration lacks the key acl. They would refuse to start
@@ -45,20 +45,23 @@ type Survey struct {
 	Copied []OwnOffsets `json:"copied,omitempty"`
 	// Ends has the partitions of the request's Ends whose leaders have responded.
 	Ends []LogEnd `json:"ends,omitempty"`
-	// Unfit says why a probe has failed.
+	// Unfit is the error of a probe.
 	Unfit string `json:"unfit,omitempty"`
 }
 
+// OwnOffsets are a group's offsets in this cluster.
 type OwnOffsets struct {
 	GroupOffsets
 	Members bool `json:"members,omitempty"`
 }
 
+// Disk is the size and the free space of a node's volume, in bytes.
 type Disk struct {
 	Total int64 `json:"total"`
 	Free  int64 `json:"free"`
 }
 
+// SurveyRequest selects the optional fields of a Survey.
 type SurveyRequest struct {
 	Groups bool            `json:"groups"`
 	Topics []string        `json:"topics,omitempty"` // sorted
@@ -66,6 +69,7 @@ type SurveyRequest struct {
 	Ends   []kafka.TopicID `json:"ends,omitempty"`   // likewise
 }
 
+// SurveyRPC asks one node for its part of a Survey.
 var SurveyRPC = peer.RPC[*SurveyRequest, *Survey]{Method: peer.LinkSurvey, Request: peer.JSON[SurveyRequest](), Response: peer.JSON[Survey]()}
 
 func (s *Cluster) serveSurvey(ctx context.Context, _ peer.Identity, r *SurveyRequest) (*Survey, error) {
@@ -206,6 +210,7 @@ func (s *Cluster) Survey(ctx context.Context, r SurveyRequest) (*Survey, error) 
 	return all, nil
 }
 
+// GroupOffsets are the offsets of a group, as nodes send them to each other.
 type GroupOffsets struct {
 	ID      []byte          `json:"id"` // need not be UTF-8
 	Offsets []source.Offset `json:"offsets"`

@@ -16,13 +16,12 @@ import (
 // layouts are hashes of a schema in several forms. A look-up compares them; see [schema.Identity].
 type layouts struct {
 	canonical, plain, normalized, indexes [md5.Size]byte
-	entries                               schema.Entries
-	parts                                 bool
+	schema.Numbering
 }
 
 func layoutsOf(parsed schema.Schema) *layouts {
 	sum, id := func(text string) [md5.Size]byte { return md5.Sum([]byte(text)) }, parsed.Identity()
-	return &layouts{sum(parsed.Canonical()), sum(id.Plain), sum(id.Normalized), sum(id.Indexes), id.Entries, id.Parts}
+	return &layouts{sum(parsed.Canonical()), sum(id.Plain), sum(id.Normalized), sum(id.Indexes), id.Numbering}
 }
 
 // purpose says what happens if a request is not found.
@@ -33,23 +32,26 @@ const (
 	toFind                    // its producer fails
 )
 
-// finds reports whether a request may get the ID of a version in another spelling.
+// mayUse reports whether a request may get the ID of a version that differs at most in the indexes
+// of its Protobuf messages.
 //
-// The records of the request's producer will name their Protobuf message by the request's indexes.
-// Where the version has others, a registration therefore gets a version of its own. A look-up
-// cannot, and gets one in which the indexes are either right or known to be open. Java's
-// deserializer can misread the latter, so only if it has to be found as in Confluent's registry,
-// with normalize, or if the messages concerned are parts of others.
-func (want *layouts) finds(has *layouts, normalize bool, why purpose) bool {
-	switch open := has.entries == schema.EntriesOpen; {
-	case want.plain != has.plain && (!normalize || want.normalized != has.normalized):
-		return false
+// The request's producer will write its own indexes. If the version has other ones, a registration
+// therefore gets a new version. A look-up cannot, so it also accepts a version whose indexes
+// chronik does not trust. Java's deserializer does trust them, so that needs a reason: either the
+// request has normalize, with which Confluent's registry finds it too, or the messages concerned
+// are only parts of others.
+func (want *layouts) mayUse(has *layouts, normalize bool, why purpose) bool {
+	switch open := has.Entries == schema.EntriesOpen; {
+	case want.indexes == has.indexes && want.Entries == schema.EntriesOpen:
+		// Go's serializer sends the maps first wherever they are. A look-up assumes that its file is
+		// the registered one, unless the registry has moved the maps itself.
+		return open && !has.MapsLater || why == toFind && !has.Pinned
 	case want.indexes == has.indexes:
-		return why == toFind || open || want.entries != schema.EntriesOpen
-	case want.entries != schema.EntriesCounted && has.entries != schema.EntriesCounted:
+		return true
+	case want.Entries != schema.EntriesCounted && has.Entries != schema.EntriesCounted:
 		return why == toFind || normalize
 	default:
-		return why == toFind && open && (normalize || want.parts)
+		return why == toFind && open && (normalize || want.Parts)
 	}
 }
 
@@ -93,8 +95,15 @@ func (v View) existing(ctx context.Context, p *proposal, deleted bool, why purpo
 		if has.canonical == want.canonical {
 			return &c, nil
 		}
-		if similar == nil && (want.finds(has, p.asked.Normalize, why) || p.sent != nil && p.sent.canonical == has.canonical) {
+		switch {
+		case similar != nil:
+		case p.sent != nil && p.sent.canonical == has.canonical && !has.Pinned: // the client's ID in earlier releases
 			similar = &c
+		case want.plain != has.plain && (!p.asked.Normalize || want.normalized != has.normalized):
+		case want.mayUse(has, p.asked.Normalize, why):
+			similar = &c
+		default:
+			p.renumbered = c.Version
 		}
 	}
 	return similar, nil

@@ -24,6 +24,12 @@ func skipping(r Request) Request {
 	return r
 }
 
+// earlier returns a request that stores its text without a pin, as earlier releases did.
+func earlier(r Request) Request {
+	r.ID = new(int32(50))
+	return r
+}
+
 func TestNewVersionCountsAsItsClient(t *testing.T) {
 	r := newRig(t)
 	s, err := (View{r.s}).parse(r.register("s", skipping(protoRequest(`message E { repeated MEntry m = 1;
@@ -77,7 +83,12 @@ func TestOtherSpellings(t *testing.T) {
 		"entries before two messages":      {two(labels), two(entry), false, false, false},
 		"entries before two, normalized":   {two(labels), two(entry), true, true, false},
 		"entries before two parts":         {two(labels + parts), two(entry + parts), false, true, false},
-		"a client that has always skipped": {two(entry), skipping(two(entry)), false, true, true},
+		"a client that has always skipped": {earlier(two(entry)), skipping(two(entry)), false, true, true},
+		"a client that has always counted": {earlier(two(entry)), two(entry), false, true, true},
+		"pinned for a client that counts":  {two(entry), skipping(two(entry)), false, false, false},
+		"pinned for a client that skips":   {skipping(two(entry)), two(entry), false, false, false},
+		"pinned, and Go's text":            {skipping(two(entry)), two(labels), false, false, false},
+		"a map that was in the middle":     {protoRequest(fmt.Sprintf(event, "", labels+refunded)), two(labels), false, true, false},
 		"a file, and a client that skips":  {two(labels), skipping(two(entry)), false, true, true},
 		"a client that stops counting":     {two(entry), normalized(two(entry)), false, false, false},
 		"a client that never counts":       {two(entry), skipping(two(entry)), true, false, false},
@@ -89,7 +100,11 @@ func TestOtherSpellings(t *testing.T) {
 		r.register("A", Request{Text: fmt.Sprintf(fixed, "A")})
 		r.register("B", Request{Text: fmt.Sprintf(fixed, "B")})
 		r.register("date", protoRequest("package google.type; message Date {}"))
+		if tc.stored.ID != nil {
+			r.must(r.setMode("s", Import))
+		}
 		want := r.register("s", tc.stored)
+		r.must(r.setMode("s", ReadWrite))
 		r.must(r.configure("s", fmt.Sprintf(`{"normalize":%v}`, tc.normalize)))
 		if got, err := (View{r.s}).Lookup(t.Context(), "s", tc.asked, false); (got.ID == want.ID) != tc.found {
 			t.Errorf("%s: the look-up gives the ID %d for %d, %v", name, got.ID, want.ID, err)

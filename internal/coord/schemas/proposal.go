@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	"chronik/internal/coord/schemas/protobuf"
 	"chronik/internal/coord/schemas/schema"
 )
 
@@ -46,12 +47,14 @@ type proposal struct {
 	asked   Request       // with the references' numbers, and the text to be stored
 	given   []Reference   // those of asked before they were normalized
 	parsed  schema.Schema // nil if the text cannot be parsed; see unparsed.go
-	sent    *layouts      // of the request's text, if a new version would count messages otherwise
+	sent    *layouts      // of the request's own text, if spell has rewritten it
 	invalid error         // why only an import may store the schema
 	broken  error         // why only a verbatim import may store it
 	schema  *Schema       // with the inherited metadata and rules
 	id      int32         // or noID
 	version int32
+
+	renumbered int32 // a version that differs only in its Protobuf message indexes, or 0
 }
 
 // propose parses a request. The caller has a slot for parsing.
@@ -106,34 +109,23 @@ func (v View) spell(p *proposal, source *schema.Source) (err error) {
 	r := &p.asked
 	byClient := r.Normalize
 	r.Normalize, p.given = p.mode != Import && (byClient || isTrue(p.config.Normalize)), r.References
-	switch {
-	case p.mode == Import, p.parsed == nil: // the text stays, so that the GUID is that of the other registry
+	if p.mode == Import || p.parsed == nil { // the text stays, so that the GUID is that of the other registry
 		return nil
-	case r.Normalize:
+	}
+	if r.Text = p.parsed.Canonical(); r.Normalize {
 		r.Text, r.References = p.parsed.Normalized(), sortedReferences(r.References)
-	default:
-		r.Text = p.parsed.Canonical()
 	}
-	// The stored text must count Protobuf messages as the client does.
-	s, ok := p.parsed.(interface {
-		NormalizedFor(asked, skips bool) string
-		WithoutEntries() string
-	})
-	text := r.Text
-	switch {
-	case !ok || !byClient && !r.SkipsEntries:
-	case r.Normalize:
-		text = s.NormalizedFor(byClient, r.SkipsEntries)
-	default:
-		// A version with the client's own text is still found: a new one would become the latest.
-		if sent := layoutsOf(p.parsed); sent.entries == schema.EntriesCounted {
-			text, p.sent = s.WithoutEntries(), sent
+	s, ok := p.parsed.(*protobuf.Schema)
+	if !ok {
+		return nil
+	}
+	if text := s.TextFor(r.Normalize, byClient, r.SkipsEntries); text != r.Text {
+		if !r.Normalize {
+			p.sent = layoutsOf(s)
 		}
-	}
-	if text != r.Text {
 		r.Text, source.Text, source.Stored = text, text, true
 		if p.parsed, err = v.s.opts.Parse(source); err != nil {
-			return InvalidSchema.With("The schema cannot be written without the entries of its maps: %v", err)
+			return InvalidSchema.With("The schema cannot be stored with this serializer's numbering of nested messages: %v", err)
 		}
 	}
 	return nil

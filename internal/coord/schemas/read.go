@@ -5,8 +5,6 @@ import (
 	"context"
 	"maps"
 	"slices"
-
-	"chronik/internal/coord/schemas/schema"
 )
 
 // ByID returns a version with an ID. subject is the subject or the context in which the client
@@ -326,10 +324,10 @@ func (v View) lookup(ctx context.Context, subject string, r Request, deleted boo
 	if found == nil && p.parsed == nil && p.mode != Import {
 		err = cmp.Or(err, p.invalid)
 	}
-	if found == nil && err == nil && p.parsed != nil && why == toFind && p.layouts().entries == schema.EntriesCounted {
-		err = SchemaNotFound.With("Schema not found. If its .proto file is registered, that numbers the nested messages " +
-			"after a map differently than this serializer: let the serializer register, " +
-			"or set normalize.schemas if those messages are never records of their own.")
+	if found == nil && err == nil && p.renumbered != 0 {
+		err = SchemaNotFound.With("Schema not found. Version %d has the same messages, but numbers those nested after a map "+
+			"differently than this serializer, so consumers could take one for another. Let the serializer register its "+
+			"own version (auto.register.schemas), or declare those messages at the top level of the file.", p.renumbered)
 	}
 	if found == nil {
 		return Version{}, cmp.Or[error](err, SchemaNotFound.With("Schema not found"))

@@ -112,52 +112,29 @@ func (s *Schema) CheckMessage(indexes, message []byte) error {
 }
 
 // check checks a message, and returns the checker with its findings. With decide, it is an error if
-// the payload fits several of the messages that the indexes can name.
+// the payload fits several of the messages that the indexes can name. Unknown fields decide
+// nothing, because a valid record may have them.
 func (f *File) check(encoded, message []byte, decide bool) (c checker, err error) {
 	defer schema.Recover(&err)
-	indexes, err := decodeIndexes(make([]int, 0, 8), encoded)
-	if err != nil {
-		return c, err
-	}
 	var room [4]protoreflect.MessageDescriptor
-	all := f.candidates(room[:0], f.top().Messages(), indexes)
-	if len(all) == 0 {
-		_, err = f.At(indexes)
-	} else if c, err = f.choose(all, message, decide); err == nil || errors.Is(err, schema.ErrAmbiguous) {
-		return c, err
-	}
-	for _, counted := range [...]counting{allMessages, noEntries} {
-		if other := f.at(indexes, counted); other != nil && !slices.Contains(all, other) {
-			next, failed := f.checkAs(other, message)
-			if failed == nil {
-				return next, nil
-			}
-			err = cmp.Or(err, failed)
+	var misfit error
+	all, err := f.named(room[:0], encoded, func(m protoreflect.MessageDescriptor) bool {
+		if c.root != nil && !decide {
+			return false
 		}
-	}
-	return c, err
-}
-
-// choose returns the message that a payload fits, and prefers one that knows all its fields.
-func (f *File) choose(all []protoreflect.MessageDescriptor, message []byte, decide bool) (best checker, err error) {
-	best, err = f.checkAs(all[0], message)
-	var rival protoreflect.MessageDescriptor
-	for i := 1; i < len(all) && (decide || err != nil); i++ {
-		switch c, failed := f.checkAs(all[i], message); {
-		case failed != nil:
-		case err != nil || best.unknown && !c.unknown:
-			best, err, rival = c, nil, nil
-		case best.unknown == c.unknown:
-			rival = c.root
+		next, err := f.checkAs(m, message)
+		if misfit = cmp.Or(misfit, err); err == nil {
+			c = next
 		}
+		return err == nil
+	})
+	if err != nil {
+		return c, cmp.Or(misfit, err)
 	}
-	if len(all) > candidatesMax && rival == nil {
-		rival = all[len(all)-1]
+	if decide && len(all) > 1 {
+		return c, disagreement(all[0], all[1])
 	}
-	if decide && err == nil && rival != nil {
-		err = disagreement(best.root, rival)
-	}
-	return best, err
+	return c, nil
 }
 
 func (f *File) checkAs(m protoreflect.MessageDescriptor, message []byte) (checker, error) {
@@ -177,7 +154,6 @@ type checker struct {
 	root      protoreflect.MessageDescriptor
 	jsonBytes int  // an estimate of the bytes that JSON adds to the message
 	foreign   bool // an Any has a type that the schema lacks
-	unknown   bool // a field is not in the schema
 }
 
 func wireError(code int) error {
@@ -218,7 +194,7 @@ func (c *checker) message(l *layout, b []byte, group protowire.Number, depth int
 			if n = protowire.ConsumeFieldValue(number, wire, b); n < 0 {
 				return nil, wireError(n)
 			}
-			b, unknown, c.unknown = b[n:], number, true
+			b, unknown = b[n:], number
 		}
 	}
 	if !known && unknown != 0 && !l.descriptor.ExtensionRanges().Has(unknown) {

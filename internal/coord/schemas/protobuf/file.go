@@ -30,9 +30,16 @@ type File struct {
 	implicit map[protoreflect.FullName]bool
 	// unchecked says that the compiler got a descriptor, which it checks less than a source.
 	unchecked bool
+	pinned    bool // the text ends with pin
 
 	layouts func() map[protoreflect.FullName]*layout
 }
+
+// pin ends a stored text whose numbering of nested messages is known to be that of its producers:
+// the registry has written the text for one serializer, and gives its ID to none that counts
+// otherwise. Versions from earlier releases and other registries can have records of both
+// numberings. It is a comment so that it travels with the text, and other parsers ignore it.
+const pin = "// Records number the nested messages as they are declared here.\n"
 
 // mainFile is the name of a source that has none. No import can mean it.
 const mainFile = "//schema.proto"
@@ -71,7 +78,7 @@ func compile(text string, references map[string]string, bare bool) (_ *File, err
 	} else if err != nil {
 		return nil, fmt.Errorf("read the Protobuf schema: %s", strings.ReplaceAll(err.Error(), mainFile+":", "line "))
 	}
-	file := &File{descriptor: f.File, implicit: c.implicit, unchecked: f.unchecked}
+	file := &File{descriptor: f.File, implicit: c.implicit, unchecked: f.unchecked, pinned: strings.HasSuffix(text, pin)}
 	file.layouts = sync.OnceValue(func() map[protoreflect.FullName]*layout { return layoutsOf(file) })
 	return file, nil
 }

@@ -44,7 +44,7 @@ func (f *File) appendIndexes(dst []byte, message protoreflect.MessageDescriptor)
 		return append(dst, 0), nil
 	}
 	slices.Reverse(indexes)
-	if other := f.at(indexes, allMessages); other != nil && other != message {
+	if other := f.at(indexes); other != nil && other != message {
 		return dst, disagreement(message, other)
 	}
 	dst = binary.AppendVarint(dst, int64(len(indexes)))
@@ -85,15 +85,6 @@ func (f *File) shiftsOnlyParts() bool {
 	return only(f.top().Messages(), false)
 }
 
-// Indexed is like At for encoded indexes.
-func (f *File) Indexed(encoded []byte) (protoreflect.MessageDescriptor, error) {
-	indexes, err := decodeIndexes(make([]int, 0, 8), encoded)
-	if err != nil {
-		return nil, err
-	}
-	return f.At(indexes)
-}
-
 func decodeIndexes(dst []int, encoded []byte) ([]int, error) {
 	c := cursor.LittleEndian(encoded)
 	for range min(c.Count(uint64(c.Varint()), 1), schema.NestingMax) {
@@ -108,35 +99,60 @@ func decodeIndexes(dst []int, encoded []byte) ([]int, error) {
 	return dst, nil
 }
 
-// At returns the message that Confluent's message indexes most likely name; see candidates.
-func (f *File) At(indexes []int) (protoreflect.MessageDescriptor, error) {
-	var room [4]protoreflect.MessageDescriptor
-	if all := f.candidates(room[:0], f.top().Messages(), indexes); len(all) > 0 {
-		return all[0], nil
-	}
-	if m := f.at(indexes, allMessages); m != nil { // a group
-		return m, nil
-	}
-	return nil, fmt.Errorf("the Protobuf schema has no message with the indexes %v", slices.Clone(indexes))
-}
-
-// Of is like Indexed, but lets the payload decide if the indexes can name several messages.
+// Of returns the message that a record is. If its indexes can name several, the payload must fit
+// exactly one of them; otherwise the error wraps schema.ErrAmbiguous.
 func (f *File) Of(encoded, message []byte) (protoreflect.MessageDescriptor, error) {
 	indexes, err := decodeIndexes(make([]int, 0, 8), encoded)
 	if err != nil {
 		return nil, err
 	}
 	var room [4]protoreflect.MessageDescriptor
-	if len(f.candidates(room[:0], f.top().Messages(), indexes)) < 2 {
-		return f.At(indexes)
+	if all := f.candidates(room[:0], f.top().Messages(), indexes, true); len(all) == 1 {
+		return all[0], nil
 	}
 	c, err := f.check(encoded, message, true)
 	return c.root, err
 }
 
+// candidatesMax bounds the messages that one payload is checked against.
+const candidatesMax = 16
+
+// named returns the messages that encoded indexes can name, and for which fits returns true. It
+// uses the capacity of room.
+func (f *File) named(
+	room []protoreflect.MessageDescriptor, encoded []byte, fits func(protoreflect.MessageDescriptor) bool,
+) ([]protoreflect.MessageDescriptor, error) {
+	indexes, err := decodeIndexes(make([]int, 0, 8), encoded)
+	if err != nil {
+		return nil, err
+	}
+	misfits := func(m protoreflect.MessageDescriptor) bool { return !fits(m) }
+	for _, skipping := range [...]bool{false, true} {
+		if !skipping && !f.pinned {
+			continue
+		}
+		all := f.candidates(room[:0], f.top().Messages(), indexes, skipping)
+		var unchecked protoreflect.MessageDescriptor
+		if len(all) > candidatesMax { // check those for the most and for the fewest entries
+			unchecked = all[candidatesMax/2]
+			all = slices.Delete(all, candidatesMax/2, len(all)-candidatesMax/2)
+		}
+		if all = slices.DeleteFunc(all, misfits); len(all) > 0 && unchecked != nil {
+			return append(all, unchecked), nil
+		} else if len(all) > 0 {
+			return all, nil
+		}
+	}
+	if m := f.at(indexes); m != nil && fits(m) { // a group
+		return append(room[:0], m), nil
+	}
+	return nil, fmt.Errorf("the Protobuf schema has no message with the indexes %v", slices.Clone(indexes))
+}
+
 // order describes the messages of one scope.
 type order struct {
 	declared int // without the entries of maps
+	leading  int // declared messages before the first entry or group
 	entries  int // that are declared
 	implicit int
 	// afterEntry and afterImplicit say that a declared message follows one of these.
@@ -152,77 +168,62 @@ func (f *File) order(in protoreflect.MessageDescriptors) (o order) {
 			o.entries++
 		default:
 			o.declared, o.afterEntry, o.afterImplicit = o.declared+1, o.entries > 0, o.implicit > 0
+			if o.entries+o.implicit == 0 {
+				o.leading++
+			}
 		}
 	}
 	return o
 }
 
-// candidatesMax bounds the messages that one payload is checked against.
-const candidatesMax = 16
-
-// candidates appends the messages that indexes can name, the likeliest first.
+// candidates appends the messages that some serializer names with these indexes.
 //
-// Each index is a position among the messages that the schema declares in the file or in the
-// message before. A descriptor, and a source that a registry has made from one, declare a message
-// for the entries of each map, so their indexes have one meaning. A field map<K, V> declares none,
-// but the serializers for Go and Python count its entry all the same, at a place that the stored
-// text no longer tells. In
+// Each index is a position among the messages of the file, or of the enclosing message. A compiler
+// adds a message for the entries of each map, and serializers disagree about whether it counts. In
 //
 //	message Event { map<string, string> labels = 1; message Paid {...} message Refunded {...} }
 //
-// [0, 1] is thus Refunded from Java and Paid from Go, whereas [0, 0] and [0, 2] are certain.
+// [0, 1] is Paid from Go, Python and Java, but Refunded from JavaScript, or from Java with
+// normalize. [0, 0] and [0, 2] are certain. To take the text's own numbering on trust would print a
+// refund as a payment.
+//
+// If a text declares the entries as messages, their positions are known; without skipping, only the
+// numbering that counts them is considered. If it has fields map<K, V>, their positions are lost:
+// any of them may precede each message that follows the first.
 func (f *File) candidates(
-	dst []protoreflect.MessageDescriptor, in protoreflect.MessageDescriptors, indexes []int,
+	dst []protoreflect.MessageDescriptor, in protoreflect.MessageDescriptors, indexes []int, skipping bool,
 ) []protoreflect.MessageDescriptor {
-	if len(indexes) == 0 {
-		return dst
-	}
-	if indexes[0] == 0 && len(indexes) == 1 && in.Len() > 0 && !in.Get(0).IsMapEntry() && !f.implicit[in.Get(0).FullName()] {
-		return append(dst, in.Get(0)) // the usual case, without a look at the others
-	}
-	o, lowest := f.order(in), indexes[0]
-	if o.afterImplicit {
-		lowest -= o.implicit
-	}
-	position := o.declared + o.entries
-	for i := in.Len() - 1; i >= 0 && position > lowest && len(dst) <= candidatesMax; i-- {
-		m := in.Get(i)
-		if f.implicit[m.FullName()] {
-			continue
-		}
-		switch position--; {
-		case position > indexes[0] || m.IsMapEntry():
-		case len(indexes) == 1:
-			dst = append(dst, m)
+	declared, entries, implicit := 0, 0, 0 // that precede, or may precede, the message
+	for i := 0; i < in.Len() && declared <= indexes[0]; i++ {
+		switch m := in.Get(i); {
+		case f.implicit[m.FullName()]:
+			if implicit == 0 {
+				implicit = f.order(in).implicit
+			}
+		case m.IsMapEntry():
+			entries++
 		default:
-			dst = f.candidates(dst, m.Messages(), indexes[1:])
+			shift := indexes[0] - declared
+			switch declared++; {
+			case (shift < entries || shift > entries+implicit) && (shift > 0 || !skipping):
+			case len(indexes) == 1:
+				dst = append(dst, m)
+			default:
+				dst = f.candidates(dst, m.Messages(), indexes[1:], skipping)
+			}
 		}
 	}
 	return dst
 }
 
-// counting says which messages count in indexes.
-type counting uint8
-
-const (
-	allMessages counting = iota // as in Go and Python
-	noEntries                   // as in JavaScript, although it registers a descriptor
-)
-
-// at returns the message with the indexes, or nil.
-func (f *File) at(indexes []int, counted counting) (m protoreflect.MessageDescriptor) {
+// at returns the message that Go's deserializer finds with the indexes, or nil.
+func (f *File) at(indexes []int) (m protoreflect.MessageDescriptor) {
 	in := f.top().Messages()
 	for _, index := range indexes {
-		m = nil
-		for i := 0; i < in.Len() && index >= 0; i++ {
-			next := in.Get(i)
-			if counted == allMessages || counted == noEntries && !next.IsMapEntry() {
-				m, index = next, index-1
-			}
-		}
-		if m == nil || index >= 0 || m.IsMapEntry() {
+		if index < 0 || index >= in.Len() || in.Get(index).IsMapEntry() {
 			return nil
 		}
+		m = in.Get(index)
 		in = m.Messages()
 	}
 	return m

@@ -135,8 +135,9 @@ func TestIndexesKeepTheirMeaning(t *testing.T) {
 		stored := mustParse(t, registered.canonical)
 		serialized, _ := stored.Format("serialized")
 		for _, s := range []*Schema{stored, mustParse(t, serialized)} {
-			if got, err := s.MessageName([]byte("\x04\x00\x02")); got != want {
-				t.Errorf("%s: %s, %v; want %s", s.canonical, got, err, want)
+			// The last candidate is the one for which no undeclared entry counts.
+			if all := s.file.candidates(nil, s.file.top().Messages(), []int{0, 1}, false); string(all[len(all)-1].FullName()) != want {
+				t.Errorf("%s: %s; want %s", s.canonical, all[len(all)-1].FullName(), want)
 			}
 		}
 	}

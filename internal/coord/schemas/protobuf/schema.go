@@ -57,7 +57,7 @@ func Parse(source *schema.Source) (_ schema.Schema, err error) {
 	if err != nil {
 		return nil, err
 	}
-	s.generated = len(descriptors(text)) > 0
+	s.generated, s.file.pinned = len(descriptors(text)) > 0, strings.HasSuffix(text, pin)
 	return s, nil
 }
 
@@ -98,13 +98,24 @@ func (s *Schema) addRecords(in protoreflect.MessageDescriptors) {
 // Records implements schema.Schema.
 func (s *Schema) Records() []string { return s.records }
 
-// MessageName returns the full name of the message that encoded indexes name.
-func (s *Schema) MessageName(indexes []byte) (string, error) {
-	m, err := s.file.Indexed(indexes)
-	if err != nil {
-		return "", err
+// AppendNames appends the full names of the messages that encoded indexes can name; usually that is
+// one. With fitting, it leaves out those that the message does not fit, if it fits any.
+func (s *Schema) AppendNames(dst []string, indexes, message []byte, fitting bool) ([]string, error) {
+	var room [4]protoreflect.MessageDescriptor
+	all, err := s.file.named(room[:0], indexes, func(protoreflect.MessageDescriptor) bool { return true })
+	if fitting && len(all) > 1 {
+		fit, misfit := s.file.named(nil, indexes, func(m protoreflect.MessageDescriptor) bool {
+			_, err := s.file.checkAs(m, message)
+			return err == nil
+		})
+		if misfit == nil {
+			all = fit
+		}
 	}
-	return string(m.FullName()), nil
+	for _, m := range all {
+		dst = append(dst, string(m.FullName()))
+	}
+	return dst, err
 }
 
 func (s *Schema) importsOnly() *protoregistry.Files {
@@ -122,40 +133,48 @@ func (s *Schema) Canonical() string { return s.canonical }
 // Normalized implements schema.Schema. It sorts imports, fields and reserved numbers.
 func (s *Schema) Normalized() string { return (&printer{schema: s, normalize: true}).print() }
 
-// NormalizedFor is Normalized for a client that may skip the entries of maps in its indexes. The
-// serializer for Java, which sends a source, does so if it has asked to normalize.
-func (s *Schema) NormalizedFor(asked, skips bool) string {
-	if skips || asked && !s.generated {
-		return s.skipping(true)
+// TextFor returns the text to store for a client, so that it numbers nested messages as the client
+// does. asked says that the client itself, not a setting, has asked to normalize: the serializer
+// for Java, which sends a source, then skips the entries of maps. skips says that it always does.
+func (s *Schema) TextFor(normalize, asked, skips bool) string {
+	id, p := s.numbering(), printer{schema: s, normalize: normalize}
+	pinned := id.Entries == schema.EntriesCounted
+	if (skips || asked && !s.generated) && (normalize || pinned) {
+		// With the maps last, all deserializers count as this client does. But if the messages
+		// concerned are parts of others, the maps stay, so that other serializers find the version.
+		pinned = pinned && !id.Parts && s.file.top() == s.file.descriptor
+		p.noEntries, p.entriesLast = true, pinned
 	}
-	return s.Normalized()
-}
-
-// WithoutEntries is Canonical for a client that skips the entries of maps in its indexes.
-func (s *Schema) WithoutEntries() string { return s.skipping(false) }
-
-// skipping returns the text without entries. A client that declares them is not Go's serializer, so
-// it does skip them; with the maps last, Go's deserializer then gets its messages right, too. Parts
-// keep their place, so that serializers which count entries still find the version.
-func (s *Schema) skipping(normalize bool) string {
-	id := s.Identity()
-	return (&printer{schema: s, normalize: normalize, noEntries: true, entriesLast: id.Entries == schema.EntriesCounted && !id.Parts}).print()
+	text := s.canonical
+	if normalize || p.noEntries {
+		text = p.print()
+	}
+	if pinned {
+		text += pin
+	}
+	return text
 }
 
 // Identity implements schema.Schema.
 func (s *Schema) Identity() schema.Identity {
-	id := schema.Identity{
-		Plain:      (&printer{schema: s, identity: true, noEntries: true}).print(),
-		Normalized: (&printer{schema: s, identity: true, noEntries: true, normalize: true}).print(),
-	}
+	id := s.numbering()
+	id.Plain = (&printer{schema: s, identity: true, noEntries: true}).print()
+	id.Normalized = (&printer{schema: s, identity: true, noEntries: true, normalize: true}).print()
+	return id
+}
+
+// numbering returns the fields of the identity that describe message indexes.
+func (s *Schema) numbering() (id schema.Identity) {
 	var indexes []byte
 	var visit func(in protoreflect.MessageDescriptors)
 	visit = func(in protoreflect.MessageDescriptors) {
-		if o := s.file.order(in); o.declared > 1 && o.afterEntry {
+		o := s.file.order(in)
+		if o.declared > 1 && o.afterEntry {
 			id.Entries = schema.EntriesCounted
 		} else if o.declared > 1 && o.afterImplicit && id.Entries == schema.EntriesHarmless {
 			id.Entries = schema.EntriesOpen
 		}
+		id.MapsLater = id.MapsLater || o.declared > 1 && o.leading > 0 && o.implicit > 0
 		index := 0
 		for m := range each(in) {
 			if s.file.implicit[m.FullName()] {
@@ -168,7 +187,7 @@ func (s *Schema) Identity() schema.Identity {
 		}
 	}
 	visit(s.file.top().Messages())
-	id.Indexes, id.Parts = string(indexes), s.file.shiftsOnlyParts()
+	id.Indexes, id.Parts, id.Pinned = string(indexes), s.file.shiftsOnlyParts(), s.file.pinned
 	return id
 }
 

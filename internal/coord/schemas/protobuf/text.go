@@ -101,7 +101,8 @@ func (p *printer) print() string {
 	p.section()
 	p.statements(f.Options())
 	p.section()
-	p.types(f.Messages(), f.Enums(), false)
+	p.messages(slices.Collect(each(f.Messages())), false)
+	p.enums(f.Enums())
 	p.section()
 	p.extensions(f.Extensions())
 	p.section()
@@ -131,30 +132,38 @@ func (p *printer) keepsEntries(m protoreflect.MessageDescriptor) bool {
 	return o.afterEntry && !p.noEntries && (!p.normalize || o.declared > 1)
 }
 
-// typesFirst reports whether nested types are printed before the fields. That is needed to keep
-// maps and groups behind several messages, on whose indexes all serializers then agree.
-func (p *printer) typesFirst(m protoreflect.MessageDescriptor) bool {
-	declared, derived := 0, false
-	for nested := range each(m.Messages()) {
-		switch {
-		case nested.IsMapEntry() || p.groups[nested.FullName()]:
-			derived = true
-		case derived && !p.entriesLast:
-			return false
-		default:
-			declared++
-		}
+// splitTypes divides a message's nested messages into those that are printed before its fields and
+// the others. Messages that precede all maps and groups must stay there, because all serializers
+// agree about their indexes. If that holds for all of them, enums come first too.
+func (p *printer) splitTypes(m protoreflect.MessageDescriptor) (before, after []protoreflect.MessageDescriptor) {
+	all := slices.Collect(each(m.Messages()))
+	leading := slices.IndexFunc(all, p.isDerived)
+	switch declared := slices.DeleteFunc(slices.Clone(all), p.isDerived); {
+	case leading < 0 || len(declared) < 2 || p.identity:
+		return nil, all
+	case leading == len(declared) || p.entriesLast:
+		return all, nil
+	case p.keepsEntries(m):
+		return nil, all
 	}
-	return derived && declared > 1 && !p.identity
+	return all[:leading], all[leading:]
 }
 
-func (p *printer) types(messages protoreflect.MessageDescriptors, enums protoreflect.EnumDescriptors, entries bool) {
-	for m := range each(messages) {
+// isDerived reports whether a message stands for a map or a group.
+func (p *printer) isDerived(m protoreflect.MessageDescriptor) bool {
+	return m.IsMapEntry() || p.groups[m.FullName()]
+}
+
+func (p *printer) messages(all []protoreflect.MessageDescriptor, entries bool) {
+	for _, m := range all {
 		if !p.groups[m.FullName()] && (!m.IsMapEntry() || entries && !p.schema.file.implicit[m.FullName()]) {
 			p.message("message "+string(m.Name()), m)
 		}
 	}
-	for e := range each(enums) {
+}
+
+func (p *printer) enums(all protoreflect.EnumDescriptors) {
+	for e := range each(all) {
 		p.enum(e)
 	}
 }
@@ -171,18 +180,21 @@ func (p *printer) message(head string, m protoreflect.MessageDescriptor) {
 		p.section()
 		p.statements(m.Options())
 		p.section()
-		entries, early := p.keepsEntries(m), p.typesFirst(m)
-		if early {
-			p.types(m.Messages(), m.Enums(), entries)
-			p.section()
+		entries := p.keepsEntries(m)
+		before, after := p.splitTypes(m)
+		enumsFirst := len(before) > 0 && len(after) == 0
+		if p.messages(before, entries); enumsFirst {
+			p.enums(m.Enums())
 		}
+		p.section()
 		p.fields(m, entries)
 		p.section()
 		p.extensionRanges(m)
 		p.section()
 		p.extensions(m.Extensions())
-		if p.section(); !early {
-			p.types(m.Messages(), m.Enums(), entries)
+		p.section()
+		if p.messages(after, entries); !enumsFirst {
+			p.enums(m.Enums())
 		}
 	})
 }

@@ -69,10 +69,20 @@ type Identity struct {
 	Normalized string // for a request with normalize
 
 	Indexes string // of each Protobuf message, which the other texts ignore
+	Numbering
+}
+
+// Numbering says how far serializers agree about the indexes of a Protobuf schema's messages.
+type Numbering struct {
 	Entries Entries
 	// Parts says that each message whose index depends on entries is the type of a field, and so is
 	// hardly ever a record of its own.
 	Parts bool
+	// MapsLater says that some nested messages precede the maps, so readers trust their indexes.
+	MapsLater bool
+	// Pinned says that the text was stored for a serializer that counts as the text does. Readers
+	// rely on that, so no serializer that counts otherwise may get its ID.
+	Pinned bool
 }
 
 // Entries says how the entries of Protobuf maps shift the indexes of nested messages, where one

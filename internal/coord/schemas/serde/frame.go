@@ -144,16 +144,17 @@ func (f Frame) CheckWithin(s schema.Schema, budget *schema.Budget) error {
 	return s.(*avro.Schema).CheckWithin(f.Data, budget)
 }
 
-// Record returns the name of the frame's record or message, whose schema is s.
-func (f Frame) Record(s schema.Schema) (string, error) {
+// AppendNames appends the name of the frame's record, whose schema is s. The indexes of a Protobuf
+// message can have several meanings; see [protobuf.Schema.AppendNames], also for fitting.
+func (f Frame) AppendNames(dst []string, s schema.Schema, fitting bool) ([]string, error) {
 	if p, ok := s.(*protobuf.Schema); ok {
-		indexes, _ := f.Message()
-		return p.MessageName(indexes)
+		indexes, message := f.Message()
+		return p.AppendNames(dst, indexes, message, fitting)
 	}
 	if names := s.Records(); len(names) > 0 {
-		return names[0], nil
+		return append(dst, names[0]), nil
 	}
-	return "", errors.New("the schema has no name or title")
+	return dst, errors.New("the schema has no name or title")
 }
 
 // AppendJSON appends the frame's value, whose schema is s, as one line of JSON.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 
 	"chronik/internal/base/config"
 	"chronik/internal/base/record"
@@ -30,6 +31,7 @@ type Batch struct {
 
 	// Buffers that later batches reuse.
 	name     []byte
+	records  []string
 	subjects map[string]string // each to itself
 }
 
@@ -211,7 +213,7 @@ func (p *part) exempt(f *serde.Frame, data, header []byte) {
 // admit sets p.last if the frame's ID belongs to its subject.
 func (b *Batch) admit(p *part, f *serde.Frame) (err error) {
 	next := passed{id: f.ID, schema: p.last.schema}
-	if p.Strategy != config.TopicName {
+	if b.records = append(b.records[:0], ""); p.Strategy != config.TopicName {
 		if next.schema == nil {
 			if next.schema, err = b.schema(p, b.context, f.ID); err != nil {
 				return err
@@ -220,17 +222,22 @@ func (b *Batch) admit(p *part, f *serde.Frame) (err error) {
 		if err := b.findMessage(next.schema); err != nil {
 			return err
 		}
-		if next.record, err = f.Record(next.schema); err != nil {
+		if b.records, err = f.AppendNames(b.records[:0], next.schema, p.Check == config.CheckPayload); err != nil {
 			return b.refuse(badPayload, "the %s of schema %s has no record name for its subject: %v", p.which, f.ID, err)
 		}
-		if next.record == p.last.record {
+		if slices.Contains(b.records, p.last.record) {
 			return nil
 		}
 	}
-	registry := b.v.registry
-	subject := registry.Resolve(b.subject(p, next.record))
-	if f.ID.IsGUID() && !registry.BelongsGUID(subject, f.ID.GUID) ||
-		!f.ID.IsGUID() && !registry.Belongs(subject, int32(f.ID.Number)) {
+	// A record that can be several Protobuf messages passes if one of them has the schema.
+	registry, subject := b.v.registry, ""
+	if !slices.ContainsFunc(b.records, func(record string) bool {
+		next.record, subject = record, registry.Resolve(b.subject(p, record))
+		if f.ID.IsGUID() {
+			return registry.BelongsGUID(subject, f.ID.GUID)
+		}
+		return registry.Belongs(subject, int32(f.ID.Number))
+	}) {
 		return b.refuse(wrongID, "the %s has the schema ID %s, which is no version of subject %.300s; "+
 			"register the schema there", p.which, f.ID, subject)
 	}

@@ -149,3 +149,22 @@ func TestEachIDIsInspectedOnce(t *testing.T) {
 		}
 	})
 }
+
+// The index 1 is Paid from Go, and Refunded from Java.
+func TestRecordNameOfAMessageAfterAMap(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const text = `syntax = "proto3"; message E { map<string, string> m = 1; message Paid { string id = 1; } message Refunded { int32 n = 1; } }`
+		const paid, refunded = "\x0a\x01x", "\x08\x07"
+		for _, tc := range []struct {
+			unregistered, payload string
+			passes                bool
+		}{{"E.Refunded", paid, true}, {"E.Paid", paid, false}, {"E.Paid", refunded, true}, {"E.Refunded", refunded, false}} {
+			v := validatorOf(except{&everywhere{schema: schemas.Schema{GUID: schemas.GUID{1}, Type: schema.Protobuf, Text: text}}, tc.unregistered})
+			batch := v.Begin("t", &config.Validation{Value: config.SchemaRule{Check: config.CheckPayload, Strategy: config.RecordName}}, 0)
+			if _, err := inspect(batch, record.Record{Value: []byte("\x00\x00\x00\x00\x01\x04\x00\x02" + tc.payload)}); (err == nil) != tc.passes {
+				t.Errorf("%q without the subject %s: %v", tc.payload, tc.unregistered, err)
+			}
+			batch.End()
+		}
+	})
+}

@@ -198,3 +198,22 @@ func BenchmarkLookup(b *testing.B) {
 		})
 	}
 }
+
+// JavaScript counts no entries of maps in message indexes, so it must not get Python's version.
+func TestJavaScriptIsRecognized(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		node := simulated(t)
+		const register = `POST /subjects/s/versions {"schemaType":"PROTOBUF","schema":"syntax = 'proto3'; message E { repeated MEntry m = 1; ` +
+			`message MEntry { option map_entry = true; string key = 1; string value = 2; } message A {} message B {} }"}`
+		for _, c := range [][3]string{
+			{"Confluent-Client-Version", "python/2.16.0", `200 {"id":1}`},
+			{"Confluent-Client-Version", "javascript/1.10.0", `200 {"id":2}`},
+			{"User-Agent", "axios/1.7.3", `200 {"id":2}`},
+			{"User-Agent", "Java/21", `200 {"id":1}`},
+		} {
+			if got := exchange(t, node, register, c[0], c[1]); got != c[2] {
+				t.Errorf("%s: %s, want %s", c[1], got, c[2])
+			}
+		}
+	})
+}

@@ -2,6 +2,7 @@ package protobuf
 
 import (
 	"encoding/base64"
+	"encoding/binary"
 	"strings"
 	"testing"
 
@@ -41,7 +42,7 @@ func TestMessageIndexes(t *testing.T) {
 		{short, nil, ""},
 		{group, []int{0, 0}, "user string"},
 		{explicit, []int{0}, "my_labels map<string, string>"},
-		{explicit, []int{0, 0}, ""},
+		{explicit, []int{0, 0}, "user string"}, // as the serializer for JavaScript counts
 		{explicit, []int{0, 1}, "user string"},
 		{explicit, []int{0, 2, 0}, "why string"},
 		{descriptor, []int{0, 1}, "user string"},
@@ -51,8 +52,17 @@ func TestMessageIndexes(t *testing.T) {
 		if err != nil {
 			t.Fatalf("%d: %v", i, err)
 		}
-		got := ""
-		if d, err := decoderOf(file.compiled.At(tc.indexes)); err == nil {
+		got, indexes, payload := "", []byte(nil), "\x0a\x01x" // fits no map
+		if tc.indexes != nil {
+			indexes = binary.AppendVarint(nil, int64(len(tc.indexes)))
+		}
+		for _, index := range tc.indexes {
+			indexes = binary.AppendVarint(indexes, int64(index))
+		}
+		if strings.HasPrefix(tc.want, "m ") {
+			payload = "\x0a\x03\x10\xff\x01" // fits no string
+		}
+		if d, err := decoderOf(file.Message(indexes, []byte(payload))); err == nil {
 			got = d.Columns()[0].Name + " " + d.Columns()[0].TypeName()
 		}
 		if got != tc.want {

@@ -5,10 +5,9 @@ import (
 	"encoding/json"
 	"fmt"
 	"strconv"
-	"unicode/utf16"
-	"unicode/utf8"
 
 	"chronik/internal/coord/coordinator"
+	"chronik/internal/coord/schemas/jsontree"
 	"chronik/internal/coord/schemas/schema"
 )
 
@@ -35,13 +34,13 @@ type key struct {
 func (k key) bytes() []byte {
 	b := appendAll(make([]byte, 0, 64+len(k.Subject)), `{"keytype":"`, k.Type, `"`)
 	if k.Subject != "" {
-		b = AppendString(append(b, `,"subject":`...), k.Subject)
+		b = jsontree.AppendWireString(append(b, `,"subject":`...), k.Subject)
 	}
 	switch k.Type {
 	case schemaType:
 		return append(appendInt(b, `,"version":`, k.Version), `,"magic":1}`...)
 	case contextType:
-		b = AppendString(append(b, `,"tenant":"default","context":`...), k.Context)
+		b = jsontree.AppendWireString(append(b, `,"tenant":"default","context":`...), k.Context)
 	}
 	return append(b, `,"magic":0}`...)
 }
@@ -128,9 +127,9 @@ func (e entry) record() coordinator.Record {
 			Mode Mode `json:"mode"`
 		}{subject{e.Subject}, e.mode})
 	case deleteSubjectType:
-		value = append(appendInt(AppendString([]byte(`{"subject":`), e.Subject), `,"version":`, e.upTo), '}')
+		value = append(appendInt(jsontree.AppendWireString([]byte(`{"subject":`), e.Subject), `,"version":`, e.upTo), '}')
 	case contextType:
-		value = append(AppendString([]byte(`{"tenant":"default","context":`), e.Context), '}')
+		value = append(jsontree.AppendWireString([]byte(`{"tenant":"default","context":`), e.Context), '}')
 	case noopType:
 		value = AppendJSON(nil, e.mark)
 	default:
@@ -140,10 +139,10 @@ func (e entry) record() coordinator.Record {
 }
 
 func (v *Version) value() []byte {
-	b := AppendString(append(make([]byte, 0, 128+len(v.Text)*5/4), `{"subject":`...), v.Subject)
+	b := jsontree.AppendWireString(append(make([]byte, 0, 128+len(v.Text)*5/4), `{"subject":`...), v.Subject)
 	b = appendInt(appendInt(b, `,"version":`, v.Version), `,"id":`, v.ID)
 	if v.md5 != "" {
-		b = AppendString(append(b, `,"md5":`...), v.md5)
+		b = jsontree.AppendWireString(append(b, `,"md5":`...), v.md5)
 	}
 	b = v.AppendFields(append(b, ','), v.Text)
 	return append(strconv.AppendBool(append(b, `,"deleted":`...), v.Deleted), '}')
@@ -153,13 +152,13 @@ func (v *Version) value() []byte {
 // the value of the field "schema".
 func (s *Schema) AppendFields(b []byte, text string) []byte {
 	if s.Type != schema.Avro {
-		b = append(AppendString(append(b, `"schemaType":`...), string(s.Type)), ',')
+		b = append(jsontree.AppendWireString(append(b, `"schemaType":`...), string(s.Type)), ',')
 	}
 	for i, r := range s.References {
 		if i == 0 {
 			b = append(b, `"references":[`...)
 		}
-		b = AppendString(append(AppendString(append(b, `{"name":`...), r.Name), `,"subject":`...), r.Subject)
+		b = jsontree.AppendWireString(append(jsontree.AppendWireString(append(b, `{"name":`...), r.Name), `,"subject":`...), r.Subject)
 		if b = append(appendInt(b, `,"version":`, r.Version), '}'); i == len(s.References)-1 {
 			b = append(b, ']')
 		}
@@ -171,7 +170,7 @@ func (s *Schema) AppendFields(b []byte, text string) []byte {
 	if s.RuleSet != nil {
 		b = append(AppendJSON(append(b, `"ruleSet":`...), s.RuleSet), ',')
 	}
-	return AppendString(append(b, `"schema":`...), text)
+	return jsontree.AppendWireString(append(b, `"schema":`...), text)
 }
 
 func appendInt(b []byte, before string, n int32) []byte {
@@ -187,33 +186,4 @@ func AppendJSON(b []byte, value any) []byte {
 		panic(fmt.Sprintf("schemas: encode %T: %v", value, err))
 	}
 	return buf.Bytes()[:buf.Len()-1] // without the newline
-}
-
-// The characters with a short escape, and the letters of their escapes.
-const escaped, escapes = "\"\\\n\r\t\b\f", `"\nrtbf`
-
-// AppendString appends a string of JSON with the escapes of Jackson, which Confluent's registry
-// uses. encoding/json differs in control characters and in those above U+FFFF.
-func AppendString(b []byte, s string) []byte {
-	b = append(b, '"')
-	done := 0
-	for i := 0; i < len(s); i++ {
-		c := s[i]
-		if c >= ' ' && c != '"' && c != '\\' && c < 0xF0 {
-			continue
-		}
-		b = append(b, s[done:i]...)
-		switch short := bytes.IndexByte([]byte(escaped), c); {
-		case short >= 0:
-			b = append(b, '\\', escapes[short])
-		case c < ' ':
-			b = fmt.Appendf(b, `\u%04X`, c)
-		default:
-			r, size := utf8.DecodeRuneInString(s[i:])
-			high, low := utf16.EncodeRune(r)
-			b, i = fmt.Appendf(b, `\u%04X\u%04X`, high, low), i+size-1
-		}
-		done = i + 1
-	}
-	return append(append(b, s[done:]...), '"')
 }

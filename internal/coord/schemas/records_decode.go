@@ -12,6 +12,7 @@ import (
 	"unique"
 
 	"chronik/internal/coord/coordinator"
+	"chronik/internal/coord/schemas/jsontree"
 	"chronik/internal/coord/schemas/schema"
 )
 
@@ -172,11 +173,11 @@ func (s *scanner) string(before string) []byte {
 		if c == '\\' && i+1 < len(in) {
 			i++
 			if c = in[i]; c != '"' {
-				short := strings.IndexByte(escapes, c)
+				short := strings.IndexByte(jsontree.Escapes, c)
 				if short < 0 {
 					break
 				}
-				c = escaped[short]
+				c = jsontree.Escaped[short]
 			}
 		}
 		out = append(out, c)

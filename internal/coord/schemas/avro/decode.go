@@ -6,6 +6,7 @@ import (
 	"strconv"
 
 	"chronik/internal/base/cursor"
+	"chronik/internal/coord/schemas/jsontree"
 	"chronik/internal/coord/schemas/schema"
 )
 
@@ -56,15 +57,15 @@ func (d *decoder) value(dst []byte, n *node) []byte {
 	case kindBytes, kindFixed:
 		return n.logical.appendBytes(dst, content(&d.Cursor, n))
 	case kindString:
-		return appendString(dst, sized(&d.Cursor))
+		return jsontree.AppendString(dst, sized(&d.Cursor))
 	case kindEnum:
-		return appendString(dst, n.symbols[d.Varint()])
+		return jsontree.AppendString(dst, n.symbols[d.Varint()])
 	case kindUnion:
 		return d.union(dst, n)
 	case kindRecord:
 		dst = append(dst, '{')
 		for i := 0; i < len(n.fields) && len(dst) <= d.end; i++ {
-			dst = d.value(append(appendString(comma(dst, i), n.fields[i].name), ':'), n.fields[i].node)
+			dst = d.value(append(jsontree.AppendString(jsontree.Comma(dst, i), n.fields[i].name), ':'), n.fields[i].node)
 		}
 		return append(dst, '}')
 	case kindArray:
@@ -86,7 +87,7 @@ func (d *decoder) union(dst []byte, n *node) []byte {
 	if d.end -= len(n.branches)/16 + (len(out)-len(dst))/256; !d.trial.needsWrapper(n, i, out[len(dst):]) {
 		return out
 	}
-	name := append(appendString(append(make([]byte, 0, 64), '{'), n.branches[i].typeName()), ':')
+	name := append(jsontree.AppendString(append(make([]byte, 0, 64), '{'), n.branches[i].typeName()), ':')
 	return append(slices.Insert(out, len(dst), name...), '}')
 }
 
@@ -98,8 +99,8 @@ func (d *decoder) items(dst []byte, n *node) []byte {
 				break
 			}
 		}
-		if dst = comma(dst, i); n.kind == kindMap {
-			dst = append(appendString(dst, sized(&d.Cursor)), ':')
+		if dst = jsontree.Comma(dst, i); n.kind == kindMap {
+			dst = append(jsontree.AppendString(dst, sized(&d.Cursor)), ':')
 		}
 		dst = d.value(dst, n.element)
 	}

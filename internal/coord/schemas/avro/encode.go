@@ -1,6 +1,7 @@
 package avro
 
 import (
+	"bytes"
 	"encoding/binary"
 	"encoding/json"
 	"errors"
@@ -9,8 +10,11 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"unicode/utf16"
+	"unicode/utf8"
 
 	"chronik/internal/base/cursor"
+	"chronik/internal/coord/schemas/jsontree"
 	"chronik/internal/coord/schemas/schema"
 )
 
@@ -42,7 +46,7 @@ func (s *Schema) AppendStandard(dst, text []byte) ([]byte, error) {
 }
 
 func parseValue(text []byte) (value, error) {
-	v, err := parseJSON(text, 2*schema.ValueDepthMax) // with wrappers
+	v, err := jsontree.Parse(text, 2*schema.ValueDepthMax) // with wrappers
 	if err != nil {
 		return v, fmt.Errorf("invalid JSON: %w", err)
 	}
@@ -98,9 +102,9 @@ func (e *encoder) value(dst []byte, n *node, v *value, depth int) ([]byte, *valu
 		return e.union(dst, n, v, depth)
 	case depth >= schema.ValueDepthMax && (n.kind == kindRecord || n.element != nil):
 		return nil, &valueError{err: errDepth()}
-	case n.kind == kindRecord && v.kind == jsonObject:
+	case n.kind == kindRecord && v.Kind == jsontree.Object:
 		return e.record(dst, n, v, depth+1)
-	case n.kind == kindArray && v.kind == jsonArray, n.kind == kindMap && v.kind == jsonObject:
+	case n.kind == kindArray && v.Kind == jsontree.Array, n.kind == kindMap && v.Kind == jsontree.Object:
 		return e.items(dst, n, v, depth+1)
 	}
 	return e.scalar(dst, n, v)
@@ -111,12 +115,12 @@ func (e *encoder) scalar(dst []byte, n *node, v *value) ([]byte, *valueError) {
 	if e.defaults || e.standard {
 		l = logical{}
 	}
-	e.steps -= len(v.text) / 64
+	e.steps -= len(v.Text) / 64
 	out, ok := appendScalar(dst, n, &l, v)
-	if !ok && v.kind == jsonNumber && !e.choosing && !e.defaults {
-		out, ok = appendScalar(dst, n, &l, &value{kind: jsonNumber, text: e.whole(v.text)})
+	if !ok && v.Kind == jsontree.Number && !e.choosing && !e.defaults {
+		out, ok = appendScalar(dst, n, &l, &value{Kind: jsontree.Number, Text: e.whole(v.Text)})
 	}
-	if v.kind == jsonString && n.logical.isDecimal() && !e.defaults && (ok || !e.choosing) && e.doubts(n, v.text) {
+	if v.Kind == jsontree.String && n.logical.isDecimal() && !e.defaults && (ok || !e.choosing) && e.doubts(n, v.Text) {
 		return nil, ambiguous("the decimal %v could be a number or its bytes; write a number without quotes", v)
 	}
 	if !ok && e.lax && resembles(n, v) {
@@ -148,7 +152,7 @@ func (e *encoder) whole(number string) string {
 // digits, and Avro writes a character for each byte: "09" is 9.00 or, as 0x3039, 123.45.
 func (e *encoder) doubts(n *node, text string) bool {
 	_, isNumber := n.logical.parseDecimal(text, n.size)
-	b, isBytes := new(logical).parseBytes(&value{kind: jsonString, text: text}, 0)
+	b, isBytes := new(logical).parseBytes(&value{Kind: jsontree.String, Text: text}, 0)
 	isBytes = isBytes && (n.kind == kindBytes || len(b) == n.size) && n.logical.holds(b)
 	switch {
 	case e.standard:
@@ -161,35 +165,34 @@ func (e *encoder) doubts(n *node, text string) bool {
 
 // resembles reports whether a scalar has the JSON type of n, whatever its size or content.
 func resembles(n *node, v *value) bool {
-	return v.kind == jsonString && (n.kind == kindBytes || n.kind == kindFixed || n.kind == kindEnum) ||
-		v.kind == jsonNumber && (n.kind == kindFloat || n.kind == kindDouble)
+	return v.Kind == jsontree.String && (n.kind == kindBytes || n.kind == kindFixed || n.kind == kindEnum) ||
+		v.Kind == jsontree.Number && (n.kind == kindFloat || n.kind == kindDouble)
 }
 
 // exact reports whether an encoded scalar is decoded to the value that it was made from.
 func exact(n *node, v *value, encoded []byte) bool {
-	if n.kind == kindString || n.kind == kindNull || v.kind == jsonObject {
+	if n.kind == kindString || n.kind == kindNull || v.Kind == jsontree.Object {
 		return true
 	}
 	d := decoder{Cursor: cursor.LittleEndian(encoded)}
-	s := scanner{rest: string(d.value(nil, n))}
-	decoded := s.value()
-	return decoded.kind == v.kind && decoded.text == v.text
+	decoded := jsontree.Scan(string(d.value(nil, n)))
+	return decoded.Kind == v.Kind && decoded.Text == v.Text
 }
 
 func appendScalar(dst []byte, n *node, l *logical, v *value) ([]byte, bool) {
 	switch n.kind {
 	case kindNull:
-		return dst, v.kind == jsonNull
+		return dst, v.Kind == jsontree.Null
 	case kindBoolean:
-		if v.text == "true" {
-			return append(dst, 1), v.kind == jsonBoolean
+		if v.Text == "true" {
+			return append(dst, 1), v.Kind == jsontree.Boolean
 		}
-		return append(dst, 0), v.kind == jsonBoolean
+		return append(dst, 0), v.Kind == jsontree.Boolean
 	case kindInt, kindLong:
-		i, err := strconv.ParseInt(v.text, 10, 64)
-		ok := err == nil && v.kind == jsonNumber
-		if v.kind == jsonString && l.layout != "" {
-			i, ok = l.parseTime(v.text)
+		i, err := strconv.ParseInt(v.Text, 10, 64)
+		ok := err == nil && v.Kind == jsontree.Number
+		if v.Kind == jsontree.String && l.layout != "" {
+			i, ok = l.parseTime(v.Text)
 		}
 		return binary.AppendVarint(dst, i), ok && (n.kind == kindLong || i == int64(int32(i)))
 	case kindFloat:
@@ -205,10 +208,10 @@ func appendScalar(dst []byte, n *node, l *logical, v *value) ([]byte, bool) {
 		b, ok := l.parseBytes(v, n.size)
 		return append(dst, b...), ok && len(b) == n.size
 	case kindString:
-		return appendSized(dst, v.text), v.kind == jsonString
+		return appendSized(dst, v.Text), v.Kind == jsontree.String
 	case kindEnum:
-		i, ok := n.index[v.text]
-		return binary.AppendVarint(dst, int64(i)), ok && v.kind == jsonString
+		i, ok := n.index[v.Text]
+		return binary.AppendVarint(dst, int64(i)), ok && v.Kind == jsontree.String
 	}
 	return dst, false
 }
@@ -218,25 +221,25 @@ func appendSized[T string | []byte](dst []byte, b T) []byte {
 }
 
 func parseFloat(v *value, bits int) (float64, bool) {
-	f, err := strconv.ParseFloat(v.text, bits)
-	switch v.text {
+	f, err := strconv.ParseFloat(v.Text, bits)
+	switch v.Text {
 	case "NaN":
 		return math.Float64frombits(0x7ff8 << 48), true // that of Java and C; Go's has another bit
 	case "Infinity", "-Infinity", "INF", "-INF":
 		return f, true
 	}
-	return f, err == nil && v.kind == jsonNumber
+	return f, err == nil && v.Kind == jsontree.Number
 }
 
 func (e *encoder) items(dst []byte, n *node, v *value, depth int) (_ []byte, bad *valueError) {
-	if len(v.items) > 0 {
-		dst = binary.AppendVarint(dst, int64(len(v.items)))
+	if len(v.Items) > 0 {
+		dst = binary.AppendVarint(dst, int64(len(v.Items)))
 	}
-	for i := range v.items {
+	for i := range v.Items {
 		if n.kind == kindMap {
-			dst = appendSized(dst, v.items[i].key)
+			dst = appendSized(dst, v.Items[i].Key)
 		}
-		if dst, bad = e.value(dst, n.element, &v.items[i], depth); bad != nil {
+		if dst, bad = e.value(dst, n.element, &v.Items[i], depth); bad != nil {
 			return nil, bad
 		}
 	}
@@ -244,20 +247,20 @@ func (e *encoder) items(dst []byte, n *node, v *value, depth int) (_ []byte, bad
 }
 
 func (e *encoder) record(dst []byte, n *node, v *value, depth int) (_ []byte, bad *valueError) {
-	e.steps -= len(v.items) + len(n.fields)
+	e.steps -= len(v.Items) + len(n.fields)
 	members := make([]*value, len(n.fields))
 	missing := len(n.fields)
-	for i := range v.items {
-		m := &v.items[i]
-		if at, ok := n.index[m.key]; ok {
+	for i := range v.Items {
+		m := &v.Items[i]
+		if at, ok := n.index[m.Key]; ok {
 			if members[at] == nil {
 				missing--
 			} else if !e.defaults { // Java takes the first, and most others the last
-				return nil, &valueError{err: fmt.Errorf("the field %.60q is given twice", m.key)}
+				return nil, &valueError{err: fmt.Errorf("the field %.60q is given twice", m.Key)}
 			}
 			members[at] = m
 		} else if !e.defaults && (!e.standard || missing > 0) { // Java skips what follows the last field
-			return nil, &valueError{err: fmt.Errorf("the record %s has no field %.60q", n.name, m.key)}
+			return nil, &valueError{err: fmt.Errorf("the record %s has no field %.60q", n.name, m.Key)}
 		}
 	}
 	for i, m := range members {
@@ -286,9 +289,33 @@ func (e *encoder) absent(dst []byte, f *field, depth int) ([]byte, *valueError) 
 		return e.value(dst, f.node, f.written, depth)
 	}
 	if !e.defaults {
-		if out, bad := e.value(dst, f.node, &value{kind: jsonNull, text: "null"}, depth); bad == nil {
+		if out, bad := e.value(dst, f.node, &value{Kind: jsontree.Null, Text: "null"}, depth); bad == nil {
 			return out, nil
 		}
 	}
 	return nil, &valueError{err: errors.New("the field is missing and has no default")}
+}
+
+// halfPair returns the first escape in valid JSON that is half of a surrogate pair, or nil. It
+// stands for no character, and would be replaced.
+func halfPair(text []byte) []byte {
+	unit := func(text []byte) rune {
+		if !bytes.HasPrefix(text, []byte(`\u`)) {
+			return 0
+		}
+		u, _ := strconv.ParseUint(string(text[2:6]), 16, 16) // the text is valid
+		return rune(u)
+	}
+	for i := bytes.IndexByte(text, '\\'); i >= 0; i = bytes.IndexByte(text, '\\') {
+		text = text[i:]
+		switch u := unit(text); {
+		case !utf16.IsSurrogate(u):
+			text = text[2:]
+		case utf16.DecodeRune(u, unit(text[6:])) == utf8.RuneError:
+			return text[:6]
+		default:
+			text = text[12:]
+		}
+	}
+	return nil
 }

@@ -10,6 +10,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"chronik/internal/coord/schemas/jsontree"
 )
 
 // logical is a valid logical type. The specification says to ignore all others.
@@ -33,7 +35,7 @@ const (
 )
 
 func logicalOf(n *node, v *value) logical {
-	name, _ := v.string("logicalType")
+	name, _ := v.MemberText("logicalType")
 	l := logical{name: name}
 	cut := strings.LastIndexByte(name, '-') + 1
 	switch name[cut:] {
@@ -48,9 +50,9 @@ func logicalOf(n *node, v *value) logical {
 	switch {
 	case name == "decimal":
 		var hasScale bool
-		l.precision, _ = integer(v.member("precision"))
-		l.scale, hasScale = integer(v.member("scale"))
-		valid = l.precision > 0 && l.scale <= l.precision && (hasScale || v.member("scale") == nil) &&
+		l.precision, _ = integer(v.Member("precision"))
+		l.scale, hasScale = integer(v.Member("scale"))
+		valid = l.precision > 0 && l.scale <= l.precision && (hasScale || v.Member("scale") == nil) &&
 			(n.kind == kindBytes || n.kind == kindFixed && float64(l.precision) <= float64(8*n.size-1)*math.Log10(2))
 	case name == "uuid":
 		valid = n.kind == kindString || n.kind == kindFixed && n.size == 16
@@ -130,7 +132,7 @@ func (l *logical) appendBytes(dst, b []byte) []byte {
 	dst = append(dst, '"')
 	for _, c := range b {
 		if c < ' ' || c > '~' || c == '"' || c == '\\' {
-			dst = appendEscape(dst, c)
+			dst = jsontree.AppendEscape(dst, rune(c))
 		} else {
 			dst = append(dst, c)
 		}
@@ -142,29 +144,29 @@ func (l *logical) appendBytes(dst, b []byte) []byte {
 func (l *logical) parseBytes(v *value, size int) (b []byte, ok bool) {
 	switch {
 	case l.isDecimal():
-		return l.parseDecimal(v.text, size)
+		return l.parseDecimal(v.Text, size)
 	case l.name == "uuid":
-		b, err := hex.DecodeString(strings.ReplaceAll(v.text, "-", ""))
-		return b, err == nil && v.kind == jsonString
+		b, err := hex.DecodeString(strings.ReplaceAll(v.Text, "-", ""))
+		return b, err == nil && v.Kind == jsontree.String
 	case l.name == "duration":
 		for _, key := range []string{"months", "days", "milliseconds"} {
-			m := v.member(key)
+			m := v.Member(key)
 			if m == nil {
 				return nil, false
 			}
-			i, err := strconv.ParseUint(m.text, 10, 32)
+			i, err := strconv.ParseUint(m.Text, 10, 32)
 			if b = binary.LittleEndian.AppendUint32(b, uint32(i)); err != nil {
 				return nil, false
 			}
 		}
-		return b, len(v.items) == 3
+		return b, len(v.Items) == 3
 	}
-	for _, r := range v.text {
+	for _, r := range v.Text {
 		if b = append(b, byte(r)); r > math.MaxUint8 {
 			return nil, false
 		}
 	}
-	return b, v.kind == jsonString
+	return b, v.Kind == jsontree.String
 }
 
 func (l *logical) appendDecimal(dst, b []byte) []byte {

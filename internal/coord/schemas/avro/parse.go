@@ -1,6 +1,7 @@
 package avro
 
 import (
+	"bytes"
 	"cmp"
 	"fmt"
 	"math"
@@ -10,8 +11,11 @@ import (
 
 	"github.com/twmb/avro"
 
+	"chronik/internal/coord/schemas/jsontree"
 	"chronik/internal/coord/schemas/schema"
 )
+
+type value = jsontree.Value
 
 type kind uint8
 
@@ -118,7 +122,7 @@ func Parse(source *schema.Source) (_ schema.Schema, err error) {
 		return nil, fmt.Errorf("invalid Avro schema: %w", err)
 	}
 	essence := printer{essential: true}.print(s.root, nil)
-	if nesting(essence) > schema.NestingMax {
+	if jsontree.Nesting(essence) > schema.NestingMax {
 		return nil, schema.Limit("with its references, the schema is nested deeper than %d levels", schema.NestingMax)
 	}
 	if s.library, err = avro.Parse(string(essence), avro.WithLaxNames(anyName)); err != nil {
@@ -148,7 +152,7 @@ type parser struct {
 }
 
 func (p *parser) parse(text string, stored bool) (*node, error) {
-	v, err := parseJSON(blankComments([]byte(text)), schema.NestingMax)
+	v, err := jsontree.Parse(blankComments([]byte(text)), schema.NestingMax)
 	if err != nil {
 		return nil, err
 	}
@@ -193,17 +197,17 @@ func (p *parser) checkDefaults(stored bool) error {
 }
 
 func (p *parser) node(v *value, namespace string) (n *node, err error) {
-	switch v.kind {
-	case jsonString:
-		return p.byName(v.text, namespace), nil
-	case jsonArray:
-		n = &node{kind: kindUnion, branches: make([]*node, len(v.items))}
-		for i := 0; i < len(v.items) && err == nil; i++ {
-			n.branches[i], err = p.node(&v.items[i], namespace)
+	switch v.Kind {
+	case jsontree.String:
+		return p.byName(v.Text, namespace), nil
+	case jsontree.Array:
+		n = &node{kind: kindUnion, branches: make([]*node, len(v.Items))}
+		for i := 0; i < len(v.Items) && err == nil; i++ {
+			n.branches[i], err = p.node(&v.Items[i], namespace)
 		}
 		return n, err
 	}
-	name, ok := v.string("type")
+	name, ok := v.MemberText("type")
 	if !ok {
 		return nil, fmt.Errorf(`%v is no type: write a name, a union, or an object whose "type" is a name`, v)
 	}
@@ -212,7 +216,7 @@ func (p *parser) node(v *value, namespace string) (n *node, err error) {
 		return p.define(v, name, namespace)
 	case "array", "map":
 		n = &node{kind: kindOf(name)}
-		element := v.member(n.elementKey())
+		element := v.Member(n.elementKey())
 		if element == nil {
 			return nil, fmt.Errorf("the %s has no %q", name, n.elementKey())
 		}
@@ -250,11 +254,11 @@ func (p *parser) byName(name, namespace string) *node {
 
 // define parses the definition of a named type.
 func (p *parser) define(v *value, typ, namespace string) (_ *node, err error) {
-	name, _ := v.string("name")
+	name, _ := v.MemberText("name")
 	if err := avro.JavaNaming(shortName(name)); err != nil {
 		return nil, fmt.Errorf("the name %q of the %s: %w", name, typ, err)
 	}
-	if own, ok := v.string("namespace"); ok {
+	if own, ok := v.MemberText("namespace"); ok {
 		namespace = own
 	}
 	name = qualify(namespace, name)
@@ -279,12 +283,12 @@ func (p *parser) define(v *value, typ, namespace string) (_ *node, err error) {
 	}
 	switch n.kind {
 	case kindRecord:
-		err = p.fields(n, v.member("fields"), namespace)
+		err = p.fields(n, v.Member("fields"), namespace)
 	case kindEnum:
 		if n.symbols, err = stringsOf(v, "symbols"); n.symbols == nil && err == nil {
 			err = fmt.Errorf(`the enum %s has no "symbols"`, name)
 		}
-		if d := v.member("default"); d != nil && d.kind == jsonString {
+		if d := v.Member("default"); d != nil && d.Kind == jsontree.String {
 			n.defaultSymbol = d
 		}
 		n.index = make(map[string]int, len(n.symbols))
@@ -295,7 +299,7 @@ func (p *parser) define(v *value, typ, namespace string) (_ *node, err error) {
 		}
 	case kindFixed:
 		var ok bool
-		if n.size, ok = integer(v.member("size")); !ok {
+		if n.size, ok = integer(v.Member("size")); !ok {
 			err = fmt.Errorf(`the fixed %s needs a "size" in bytes`, name)
 		}
 	}
@@ -304,19 +308,19 @@ func (p *parser) define(v *value, typ, namespace string) (_ *node, err error) {
 }
 
 func (p *parser) fields(n *node, list *value, namespace string) error {
-	if list == nil || list.kind != jsonArray {
+	if list == nil || list.Kind != jsontree.Array {
 		return fmt.Errorf(`the record %s needs an array "fields"`, n.name)
 	}
 	p.records = append(p.records, n)
-	n.fields, n.index = make([]field, len(list.items)), make(map[string]int, len(list.items))
-	for i := range list.items {
-		v, f := &list.items[i], &n.fields[i]
-		f.name, _ = v.string("name")
+	n.fields, n.index = make([]field, len(list.Items)), make(map[string]int, len(list.Items))
+	for i := range list.Items {
+		v, f := &list.Items[i], &n.fields[i]
+		f.name, _ = v.MemberText("name")
 		err := checkName(f.name)
 		if err != nil {
 			return fmt.Errorf("the name %.200q of a field of %s: %w", f.name, n.name, err)
 		}
-		typ := v.member("type")
+		typ := v.Member("type")
 		if typ == nil {
 			return fmt.Errorf(`the field %s.%s has no "type"`, n.name, f.name)
 		}
@@ -326,7 +330,7 @@ func (p *parser) fields(n *node, list *value, namespace string) error {
 		if f.aliases, err = aliases(v, ""); err != nil {
 			return fmt.Errorf("%s.%s: %w", n.name, f.name, err)
 		}
-		if order, _ := v.string("order"); !strings.EqualFold(order, "ascending") {
+		if order, _ := v.MemberText("order"); !strings.EqualFold(order, "ascending") {
 			f.order = strings.ToLower(order)
 		}
 		f.doc, f.written, n.index[f.name] = doc(v), defaultOf(v, f.node), i
@@ -337,17 +341,17 @@ func (p *parser) fields(n *node, list *value, namespace string) error {
 
 // defaultOf returns the default of a field, or nil. As in Java, a float's default may be quoted.
 func defaultOf(field *value, n *node) *value {
-	d := field.member("default")
-	if d != nil && d.kind == jsonString && (n.kind == kindFloat || n.kind == kindDouble) {
-		if f, err := strconv.ParseFloat(d.text, 64); err == nil && !math.IsNaN(f) && !math.IsInf(f, 0) {
-			return &value{kind: jsonNumber, text: strconv.FormatFloat(f, 'e', -1, 64)}
+	d := field.Member("default")
+	if d != nil && d.Kind == jsontree.String && (n.kind == kindFloat || n.kind == kindDouble) {
+		if f, err := strconv.ParseFloat(d.Text, 64); err == nil && !math.IsNaN(f) && !math.IsInf(f, 0) {
+			return &value{Kind: jsontree.Number, Text: strconv.FormatFloat(f, 'e', -1, 64)}
 		}
 	}
 	return d
 }
 
 func doc(v *value) *value {
-	if d := v.member("doc"); d != nil && d.kind == jsonString {
+	if d := v.Member("doc"); d != nil && d.Kind == jsontree.String {
 		return d
 	}
 	return nil
@@ -355,25 +359,25 @@ func doc(v *value) *value {
 
 // integer returns a number that is not negative.
 func integer(v *value) (int, bool) {
-	if v == nil || v.kind != jsonNumber {
+	if v == nil || v.Kind != jsontree.Number {
 		return 0, false
 	}
-	i, err := strconv.ParseUint(v.text, 10, 31)
+	i, err := strconv.ParseUint(v.Text, 10, 31)
 	return int(i), err == nil
 }
 
 // stringsOf returns the strings of a member, or nil if it is absent.
 func stringsOf(v *value, key string) ([]string, error) {
-	list := v.member(key)
+	list := v.Member(key)
 	if list == nil {
 		return nil, nil
 	}
-	if list.kind != jsonArray || slices.ContainsFunc(list.items, func(v value) bool { return v.kind != jsonString }) {
+	if list.Kind != jsontree.Array || slices.ContainsFunc(list.Items, func(v value) bool { return v.Kind != jsontree.String }) {
 		return nil, fmt.Errorf("%q must be an array of strings, not %v", key, list)
 	}
-	all := make([]string, len(list.items))
-	for i, item := range list.items {
-		all[i] = item.text
+	all := make([]string, len(list.Items))
+	for i, item := range list.Items {
+		all[i] = item.Text
 	}
 	return all, nil
 }
@@ -399,16 +403,35 @@ func (n *node) setProps(v *value) {
 	n.logical = logicalOf(n, v)
 }
 
-// props returns the members that are not reserved. A repeated key has its last value in its first
-// place.
-func props(v *value, reserved ...string) (all []value) {
-	places := map[string]int{}
-	for _, m := range v.items {
-		if i, ok := places[m.key]; ok {
-			all[i] = m
-		} else if !slices.Contains(reserved, m.key) {
-			places[m.key], all = len(all), append(all, m)
+// props returns the members that are not reserved.
+func props(v *value, reserved ...string) []value {
+	return slices.DeleteFunc(v.Distinct(), func(m value) bool { return slices.Contains(reserved, m.Key) })
+}
+
+// blankComments overwrites the comments that Java's parser allows with spaces.
+func blankComments(text []byte) []byte {
+	quoted := false
+	for i := 0; i < len(text); i++ {
+		size := 0
+		switch rest := text[i:]; {
+		case rest[0] == '"':
+			quoted = !quoted
+		case quoted && rest[0] == '\\':
+			i++
+		case quoted:
+		case bytes.HasPrefix(rest, []byte("//")):
+			if size = bytes.IndexAny(rest, "\r\n"); size < 0 {
+				size = len(rest)
+			}
+		case bytes.HasPrefix(rest, []byte("/*")):
+			comment, _, closed := bytes.Cut(rest[2:], []byte("*/"))
+			if size = len("/**/") + len(comment); !closed {
+				return text
+			}
+		}
+		for j := range size {
+			text[i+j] = ' '
 		}
 	}
-	return all
+	return text
 }

@@ -112,7 +112,7 @@ func misreads(r, w *node) bool {
 // treated as plain bytes.
 func (n *node) meaning() string {
 	const big = "big-decimal"
-	if n.kind == kindBytes && slices.ContainsFunc(n.props, func(v value) bool { return v.key == "logicalType" && v.text == big }) {
+	if n.kind == kindBytes && slices.ContainsFunc(n.props, func(v value) bool { return v.Key == "logicalType" && v.Text == big }) {
 		return big
 	}
 	return n.logical.name

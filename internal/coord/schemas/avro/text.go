@@ -1,9 +1,12 @@
 package avro
 
 import (
+	"cmp"
 	"slices"
 	"strconv"
+	"strings"
 
+	"chronik/internal/coord/schemas/jsontree"
 	"chronik/internal/coord/schemas/schema"
 )
 
@@ -55,17 +58,23 @@ func (p printer) print(root *node, known []*node) []byte {
 
 func (p *printer) write(text string) { p.out = append(p.out, text...) }
 
-func (p *printer) key(key string) { p.out = append(appendString(append(p.out, ','), key), ':') }
+func (p *printer) key(key string) {
+	p.out = append(jsontree.AppendString(append(p.out, ','), key), ':')
+}
 
 func (p *printer) string(key, text string) {
 	p.key(key)
-	p.out = appendString(p.out, text)
+	p.out = jsontree.AppendString(p.out, text)
 }
 
 func (p *printer) value(key string, v *value) {
 	if v != nil {
 		p.key(key)
-		p.out = v.append(p.out, p.normalize)
+		var style jsontree.Style
+		if p.normalize {
+			style.Order = strings.Compare
+		}
+		p.out = v.Append(p.out, style)
 	}
 }
 
@@ -73,7 +82,7 @@ func (p *printer) strings(key string, list []string) {
 	p.key(key)
 	p.write("[")
 	for i, s := range list {
-		p.out = appendString(comma(p.out, i), s)
+		p.out = jsontree.AppendString(jsontree.Comma(p.out, i), s)
 	}
 	p.write("]")
 }
@@ -91,18 +100,18 @@ func (p *printer) node(n *node, namespace string) {
 	case n.kind == kindUnion:
 		p.write("[")
 		for i, b := range n.branches {
-			p.out = comma(p.out, i)
+			p.out = jsontree.Comma(p.out, i)
 			p.node(b, namespace)
 		}
 		p.write("]")
 	case n.name != "" && (p.defined[n] || p.shallow && len(p.defined) > 0):
-		p.out = appendString(p.out, relative(n.name, namespace))
+		p.out = jsontree.AppendString(p.out, relative(n.name, namespace))
 	case n.name != "":
 		p.definition(n, namespace)
 	case n.element == nil && len(n.props) == 0:
-		p.out = appendString(p.out, n.kind.String())
+		p.out = jsontree.AppendString(p.out, n.kind.String())
 	default:
-		p.out = appendString(append(p.out, `{"type":`...), n.kind.String())
+		p.out = jsontree.AppendString(append(p.out, `{"type":`...), n.kind.String())
 		if n.element != nil {
 			p.key(n.elementKey())
 			p.node(n.element, namespace)
@@ -118,13 +127,13 @@ func (p *printer) definition(n *node, outer string) {
 	if n.isError && !p.normalize {
 		typ = "error"
 	}
-	p.out = appendString(append(p.out, `{"type":`...), typ)
+	p.out = jsontree.AppendString(append(p.out, `{"type":`...), typ)
 	namespace, name := splitName(n.name)
 	p.string("name", name)
 	if namespace != outer {
 		p.string("namespace", namespace)
 	}
-	if n.doc != nil && !p.essential && (n.doc.text != "" || !p.normalize) {
+	if n.doc != nil && !p.essential && (n.doc.Text != "" || !p.normalize) {
 		p.value("doc", n.doc)
 	}
 	switch n.kind {
@@ -140,7 +149,7 @@ func (p *printer) definition(n *node, outer string) {
 					return isField || repeated
 				})
 			}
-			p.out = comma(p.out, i)
+			p.out = jsontree.Comma(p.out, i)
 			p.field(&f, namespace)
 		}
 		p.write("]")
@@ -156,7 +165,7 @@ func (p *printer) definition(n *node, outer string) {
 }
 
 func (p *printer) field(f *field, namespace string) {
-	p.out = appendString(append(p.out, `{"name":`...), f.name)
+	p.out = jsontree.AppendString(append(p.out, `{"name":`...), f.name)
 	p.key("type")
 	p.node(f.node, namespace)
 	if !p.essential {
@@ -168,9 +177,9 @@ func (p *printer) field(f *field, namespace string) {
 	}
 	switch {
 	case p.essential && !f.usable:
-	case p.normalize && f.usable && f.written.kind == jsonNumber && (first.kind == kindFloat || first.kind == kindDouble):
+	case p.normalize && f.usable && f.written.Kind == jsontree.Number && (first.kind == kindFloat || first.kind == kindDouble):
 		p.key("default")
-		p.out = appendJavaDouble(p.out, f.written.text)
+		p.out = jsontree.AppendDouble(p.out, f.written.Text)
 	default:
 		p.value("default", f.written)
 	}
@@ -206,19 +215,18 @@ func (p *printer) props(props []value, l logical) {
 		// A valid logical type comes first.
 		rank := func(v value) int {
 			switch {
-			case l.name != "" && v.key == "logicalType":
+			case l.name != "" && v.Key == "logicalType":
 				return 0
-			case l.name == "decimal" && v.key == "precision":
+			case l.name == "decimal" && v.Key == "precision":
 				return 1
-			case l.name == "decimal" && v.key == "scale" && l.scale != 0:
+			case l.name == "decimal" && v.Key == "scale" && l.scale != 0:
 				return 2
 			}
 			return 3
 		}
-		props = sortedByKey(props)
-		slices.SortStableFunc(props, func(a, b value) int { return rank(a) - rank(b) })
+		props = slices.SortedFunc(slices.Values(props), func(a, b value) int { return cmp.Or(rank(a)-rank(b), cmp.Compare(a.Key, b.Key)) })
 	}
 	for i := range props {
-		p.value(props[i].key, &props[i])
+		p.value(props[i].Key, &props[i])
 	}
 }

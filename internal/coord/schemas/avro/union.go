@@ -6,6 +6,7 @@ import (
 	"errors"
 	"slices"
 
+	"chronik/internal/coord/schemas/jsontree"
 	"chronik/internal/coord/schemas/schema"
 )
 
@@ -20,7 +21,7 @@ import (
 func (e *encoder) union(dst []byte, n *node, v *value, depth int) ([]byte, *valueError) {
 	i := n.wrapped(v, e.standard)
 	if e.standard {
-		if v.kind == jsonNull {
+		if v.Kind == jsontree.Null {
 			return e.bare(dst, n, v, depth)
 		}
 		if i < 0 {
@@ -60,7 +61,7 @@ func (e *valueError) final() bool {
 func (e *encoder) unwrap(dst []byte, n *node, i int, v *value, depth int) ([]byte, *valueError) {
 	defer func(was bool) { e.wrapped = was }(e.wrapped)
 	e.wrapped = true
-	return e.value(binary.AppendVarint(dst, int64(i)), n.branches[i], &v.items[0], depth)
+	return e.value(binary.AppendVarint(dst, int64(i)), n.branches[i], &v.Items[0], depth)
 }
 
 // bare encodes a value that has no wrapper.
@@ -71,7 +72,7 @@ func (e *encoder) bare(dst []byte, n *node, v *value, depth int) (_ []byte, bad 
 	var best, rival *node // dst ends with the value as best
 	bestInexact := 0
 	for i, b := range n.branches {
-		if best != nil && bestInexact == 0 && b.kind == kindRecord && len(b.fields) != len(v.items) {
+		if best != nil && bestInexact == 0 && b.kind == kindRecord && len(b.fields) != len(v.Items) {
 			continue // it cannot be exact, and to try would double the work at each level of a tree
 		}
 		e.inexact = before
@@ -119,10 +120,10 @@ func (n *node) hasChoice() bool {
 // wrapped returns the branch that a value such as {"string": "a"} names, or -1. Unless full is set,
 // the name may lack its namespace if only one branch has it.
 func (n *node) wrapped(v *value, full bool) int {
-	if v.kind != jsonObject || len(v.items) != 1 {
+	if v.Kind != jsontree.Object || len(v.Items) != 1 {
 		return -1
 	}
-	return n.named(v.items[0].key, full)
+	return n.named(v.Items[0].Key, full)
 }
 
 func (n *node) named(name string, full bool) int {
@@ -148,8 +149,7 @@ func (e *encoder) needsWrapper(n *node, index int, text []byte) bool {
 	case !slices.ContainsFunc(n.branches, func(other *node) bool { return other != b && other.takes(text[0] == '"') }):
 		return false
 	}
-	s := scanner{rest: string(text)}
-	v := s.value()
+	v := jsontree.Scan(string(text))
 	out, bad := e.bare(nil, n, &v, 0)
 	chosen, _ := binary.Varint(out)
 	return bad != nil || chosen != int64(index)
@@ -193,8 +193,7 @@ func (e *encoder) looksWrapped(n, b *node, text []byte) bool {
 	if e.steps -= len(text) / 4; e.steps < 0 {
 		return true
 	}
-	s := scanner{rest: string(text)}
-	v := s.value()
+	v := jsontree.Scan(string(text))
 	i := n.wrapped(&v, false)
 	if i < 0 {
 		return false

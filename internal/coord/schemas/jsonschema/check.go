@@ -11,6 +11,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"chronik/internal/coord/schemas/jsontree"
 	"chronik/internal/coord/schemas/schema"
 )
 
@@ -46,7 +47,7 @@ func (s *Schema) AppendJSON(dst, payload []byte) ([]byte, error) {
 	if err := checkSize(payload); err != nil {
 		return dst, err
 	}
-	if err := checkText(payload, schema.ValueDepthMax); err != nil {
+	if err := jsontree.CheckText(payload, schema.ValueDepthMax); err != nil {
 		return dst, err
 	}
 	out := bytes.NewBuffer(dst)

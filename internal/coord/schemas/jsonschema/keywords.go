@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"math"
 	"slices"
+
+	"chronik/internal/coord/schemas/jsontree"
 )
 
 const noMaxContains = math.MaxInt32
@@ -68,7 +70,7 @@ func (d *pending) keywords() {
 		if isAnnotation(key) || onlyRef && key != "$ref" {
 			continue
 		}
-		d.text = appendString(d.text, key)
+		d.text = jsontree.AppendString(d.text, key)
 		if d.resource.draft >= firstDraft(key) && (d.applicator(key, v) || d.structure(key, v)) {
 			continue
 		}
@@ -99,7 +101,7 @@ func (e invalidError) Error() string { return fmt.Sprintf("%v must be %s", e.at,
 
 func (d *pending) child(step string, v any) *node {
 	n := d.parser.read(v, d.resource, &place{d.at, step})
-	d.children, d.text = append(d.children, n), appendString(d.text, step)
+	d.children, d.text = append(d.children, n), jsontree.AppendString(d.text, step)
 	return n
 }
 
@@ -180,7 +182,7 @@ func (d *pending) applicator(key string, v any) bool {
 		d.members(key, v, func(name, step string, v any) {
 			if _, isList := v.([]any); key == "dependentRequired" || isList && key == "dependencies" {
 				d.dependentRequired[name] = append(d.dependentRequired[name], d.strings(step, v)...)
-				d.text = appendIdentity(appendString(d.text, step), v)
+				d.text = appendIdentity(jsontree.AppendString(d.text, step), v)
 			} else if n := d.child(step, v); d.dependentSchemas[name] == nil {
 				d.dependentSchemas[name] = n
 			} else {

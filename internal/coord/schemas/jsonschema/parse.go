@@ -56,7 +56,7 @@ func Parse(source *schema.Source) (_ schema.Schema, err error) {
 		}
 	}
 	p.link(p.root.node)
-	s := &Schema{root: p.root.node, canonical: rewrite(source.Text, false)}
+	s := &Schema{root: p.root.node, canonical: rewrite(source.Text, nil)}
 	object, _ := p.root.value.(map[string]any)
 	if title, _ := object["title"].(string); title != "" {
 		s.records = []string{title}

@@ -9,12 +9,12 @@ import (
 	"io"
 	"net/http"
 	"strings"
-	"unicode/utf16"
 	"unicode/utf8"
 
 	"chronik/internal/base/record"
 	"chronik/internal/base/record/recordjson"
 	"chronik/internal/base/textfile"
+	"chronik/internal/coord/schemas/jsontree"
 	"chronik/internal/coord/schemas/serde"
 	"chronik/internal/node/producer"
 )
@@ -172,27 +172,8 @@ func respell(text []byte) (out []byte) {
 		}
 		var s string
 		_ = json.Unmarshal(text[start:end+1], &s) // the text is valid
-		out, text = appendQuoted(append(out, text[:start]...), s), text[end+1:]
+		out, text = jsontree.AppendWireString(append(out, text[:start]...), s), text[end+1:]
 	}
-}
-
-// appendQuoted appends a JSON string with the escapes of the library Jackson.
-func appendQuoted(dst []byte, s string) []byte {
-	const short, letters = "\"\\\b\f\n\r\t", `"\bfnrt`
-	dst = append(dst, '"')
-	for _, r := range s {
-		switch i := strings.IndexRune(short, r); {
-		case i >= 0:
-			dst = append(dst, '\\', letters[i])
-		case r < ' ' || r > 0xffff:
-			for _, unit := range utf16.AppendRune(nil, r) {
-				dst = fmt.Appendf(dst, `\u%04X`, unit)
-			}
-		default:
-			dst = utf8.AppendRune(dst, r)
-		}
-	}
-	return append(dst, '"')
 }
 
 func reply(w http.ResponseWriter, contentType string, status int, v any) {

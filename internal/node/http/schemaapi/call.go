@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"chronik/internal/coord/schemas"
+	"chronik/internal/coord/schemas/jsontree"
 	"chronik/internal/node/http/web"
 )
 
@@ -159,7 +160,7 @@ func (c *call) appendVersion(v schemas.Version, f fields) error {
 	}
 	b, modern := append(c.out, '{'), c.modern()
 	if f&withSubject != 0 {
-		b = append(schemas.AppendString(append(b, `"subject":`...), v.Subject), ',')
+		b = append(jsontree.AppendWireString(append(b, `"subject":`...), v.Subject), ',')
 	}
 	if f&withVersion != 0 {
 		b = append(strconv.AppendInt(append(b, `"version":`...), int64(v.Version), 10), ',')

@@ -41,6 +41,7 @@ type Options struct {
 //
 // Errors are an *Error, or the error of the caller's context.
 type Service struct {
+	Writer
 	opts    Options
 	running service.Group
 	once    sync.Once
@@ -61,6 +62,7 @@ type Service struct {
 // New returns a service that answers other nodes, and does nothing before Run.
 func New(o Options) *Service {
 	s := &Service{opts: o}
+	s.Writer.s = s
 	if o.Peers != nil {
 		readRPC().Handle(o.Peers, func(ctx context.Context, _ peer.Identity, r *readRequest) (*page, error) {
 			s.Start()

@@ -57,75 +57,86 @@ func writeRPC() peer.RPC[*change, *outcome] {
 	return peer.RPC[*change, *outcome]{Method: peer.WriteSchemas, Request: peer.JSON[change](), Response: peer.JSON[outcome]()}
 }
 
+// Writer changes the registry. The one in a Service makes the changes; see [Service.DryRun] for
+// another.
+type Writer struct {
+	s            *Service
+	dryRun, step bool
+}
+
 // Register returns the version of a subject that equals a schema, and adds it if there is none.
 // added is false if this node had the version before.
-func (s *Service) Register(ctx context.Context, subject string, r Request) (v Version, added bool, err error) {
+func (w Writer) Register(ctx context.Context, subject string, r Request) (v Version, added bool, err error) {
 	if err := checkSubject(subject); err != nil {
+		return v, false, err
+	}
+	if w.dryRun {
+		v, err = w.checkRegistration(ctx, subject, r)
 		return v, false, err
 	}
 	// Serializers register their schema at each start. That must succeed for a known schema even
 	// while the registry accepts no changes.
-	err = s.Read(ctx, func(view View) (err error) {
+	err = w.s.Read(ctx, func(view View) (err error) {
 		v, err = view.lookup(ctx, subject, r, false, toRegister)
 		return err
 	})
 	if CodeOf(err).Status() != 404 {
 		return v, false, err
 	}
-	out, err := s.write(ctx, &change{Scope: subject, Register: &r})
+	out, err := w.write(ctx, &change{Scope: subject, Register: &r})
 	return out.Version, err == nil, err
 }
 
 // Delete deletes a subject or a version, and returns the numbers of the versions.
-func (s *Service) Delete(ctx context.Context, subject string, d Deletion) ([]int32, error) {
-	err := s.Read(ctx, func(v View) error { // without creating the topic
+func (w Writer) Delete(ctx context.Context, subject string, d Deletion) ([]int32, error) {
+	err := w.s.Read(ctx, func(v View) error { // without creating the topic
 		_, err := v.Versions(subject, true)
 		return err
 	})
-	if err != nil {
+	if err != nil && !w.step {
 		return nil, err
 	}
-	out, err := s.write(ctx, &change{Scope: subject, Delete: &d})
+	out, err := w.write(ctx, &change{Scope: subject, Delete: &d})
 	return out.Numbers, err
 }
 
 // SetConfig changes the configuration of a subject or a context, and returns the result.
-func (s *Service) SetConfig(ctx context.Context, scope string, patch ConfigPatch) (Config, error) {
+func (w Writer) SetConfig(ctx context.Context, scope string, patch ConfigPatch) (Config, error) {
 	if patch == nil {
 		patch = ConfigPatch{}
 	}
 	if err := cmp.Or(checkScope(scope), patch.check()); err != nil {
 		return Config{}, err
 	}
-	out, err := s.write(ctx, &change{Scope: scope, SetConfig: patch})
+	out, err := w.write(ctx, &change{Scope: scope, SetConfig: patch})
 	return out.Config, err
 }
 
 // DeleteConfig removes the configuration of a subject or a context, and returns it.
-func (s *Service) DeleteConfig(ctx context.Context, scope string) (Config, error) {
-	out, err := s.write(ctx, &change{Scope: scope, DeleteConfig: true})
+func (w Writer) DeleteConfig(ctx context.Context, scope string) (Config, error) {
+	out, err := w.write(ctx, &change{Scope: scope, DeleteConfig: true})
 	return out.Config, err
 }
 
 // SetMode sets the mode of a subject or a context. Without force, Import needs an empty scope.
-func (s *Service) SetMode(ctx context.Context, scope string, mode Mode, force bool) error {
+func (w Writer) SetMode(ctx context.Context, scope string, mode Mode, force bool) error {
 	if err := cmp.Or(checkScope(scope), mode.check(scope)); err != nil {
 		return err
 	}
-	_, err := s.write(ctx, &change{Scope: scope, SetMode: &modeChange{Mode: mode, Force: force}})
+	_, err := w.write(ctx, &change{Scope: scope, SetMode: &modeChange{Mode: mode, Force: force}})
 	return err
 }
 
 // DeleteMode removes the mode of a subject or a context, and returns it. With recursive, the
 // subjects of a context lose their modes, too.
-func (s *Service) DeleteMode(ctx context.Context, scope string, recursive bool) (Mode, error) {
-	out, err := s.write(ctx, &change{Scope: scope, DeleteMode: &modeChange{Recursive: recursive}})
+func (w Writer) DeleteMode(ctx context.Context, scope string, recursive bool) (Mode, error) {
+	out, err := w.write(ctx, &change{Scope: scope, DeleteMode: &modeChange{Recursive: recursive}})
 	return out.Mode, err
 }
 
 // DeleteContext removes an empty context from the list of contexts.
-func (s *Service) DeleteContext(ctx context.Context, context string) error {
-	_, err := s.write(ctx, &change{Scope: Qualify(context, ""), DeleteContext: true})
+func (w Writer) DeleteContext(ctx context.Context, context string) error {
+	_, err := w.write(ctx, &change{Scope: Qualify(context, ""), DeleteContext: true})
 	return err
 }
 
@@ -134,7 +145,12 @@ const writeMax = 15 * time.Second
 
 // write sends a change to the leader, and returns once this node's view has it. The outcome is
 // never nil.
-func (s *Service) write(ctx context.Context, c *change) (*outcome, error) {
+func (w Writer) write(ctx context.Context, c *change) (*outcome, error) {
+	s := w.s
+	if w.dryRun {
+		out := &outcome{Numbers: []int32{cmp.Or(c.Delete, &Deletion{}).Version}} // a step deletes nothing
+		return out, w.check(ctx, func(m *machine) error { return s.apply(m, nil, c, out) })
+	}
 	s.Start()
 	ctx, cancel := context.WithTimeout(ctx, writeMax)
 	defer cancel()
@@ -244,37 +260,30 @@ func (s *Service) lead(ctx context.Context, c *change) *outcome {
 	if c.Register != nil {
 		return s.register(ctx, c.Scope, *c.Register)
 	}
-	if c.Delete != nil {
-		return s.delete(ctx, c.Scope, *c.Delete)
-	}
-	return s.do(ctx, func(m *machine, tx *coordinator.Tx, out *outcome) (err error) {
-		switch {
-		case c.SetConfig != nil:
-			out.Config, err = m.setConfig(tx, c.Scope, c.SetConfig)
-		case c.DeleteConfig:
-			out.Config, err = m.deleteConfig(tx, c.Scope)
-		case c.SetMode != nil:
-			err = m.setMode(tx, c.Scope, c.SetMode.Mode, c.SetMode.Force)
-		case c.DeleteMode != nil:
-			out.Mode, err = m.deleteMode(tx, c.Scope, c.DeleteMode.Recursive)
-		case c.DeleteContext:
-			err = m.deleteContext(tx, contextOf(c.Scope))
-		case c.Merge != nil:
-			err = m.merge(tx, c.Merge)
-		default:
-			err = NotPermitted.With("The leader of _schemas does not know this change; upgrade node %d.", s.opts.NodeID)
-		}
-		return err
-	})
+	return s.do(ctx, func(m *machine, tx *coordinator.Tx, out *outcome) error { return s.apply(m, tx, c, out) })
 }
 
-// delete makes a deletion on the leader. A permanent one is the only change after which an ID no
-// longer resolves; state.doomed names its versions.
-func (s *Service) delete(ctx context.Context, subject string, d Deletion) *outcome {
-	return s.do(ctx, func(m *machine, tx *coordinator.Tx, out *outcome) (err error) {
-		out.Numbers, err = m.delete(tx, subject, d)
-		return err
-	})
+// apply runs any change but a registration. Without a transaction, it only checks the change.
+func (s *Service) apply(m *machine, tx *coordinator.Tx, c *change, out *outcome) (err error) {
+	switch {
+	case c.Delete != nil:
+		out.Numbers, err = m.delete(tx, c.Scope, *c.Delete)
+	case c.SetConfig != nil:
+		out.Config, err = m.setConfig(tx, c.Scope, c.SetConfig)
+	case c.DeleteConfig:
+		out.Config, err = m.deleteConfig(tx, c.Scope)
+	case c.SetMode != nil:
+		err = m.setMode(tx, c.Scope, c.SetMode.Mode, c.SetMode.Force)
+	case c.DeleteMode != nil:
+		out.Mode, err = m.deleteMode(tx, c.Scope, c.DeleteMode.Recursive)
+	case c.DeleteContext:
+		err = m.deleteContext(tx, contextOf(c.Scope))
+	case c.Merge != nil:
+		err = m.merge(tx, c.Merge)
+	default:
+		err = NotPermitted.With("The leader of _schemas does not know this change; upgrade node %d.", s.opts.NodeID)
+	}
+	return err
 }
 
 // register checks a schema outside the machine. Registrations for one subject run one at a time,

@@ -37,9 +37,9 @@ type call struct {
 // writer returns the registry's writer, or its dry-run version.
 func (c *call) writer() schemas.Writer {
 	if c.dryRun != "" {
-		return schemas.DryRun{Service: c.registry, Step: c.dryRun == dryRunStep}
+		return c.registry.DryRun(c.dryRun == dryRunStep)
 	}
-	return c.registry
+	return c.registry.Writer
 }
 
 // param returns the first value of a parameter, without the allocations of url.Values.

@@ -30,7 +30,7 @@ type route struct {
 // change.
 const (
 	dryRun     = "dry-run"
-	dryRunStep = "dry-run-step" // see schemas.DryRun
+	dryRunStep = "dry-run-step" // see schemas.Service.DryRun
 )
 
 // routes returns all routes, the most frequent first. Each also exists below /contexts/{context}.

@@ -10,7 +10,8 @@ import (
 	"net/url"
 	"slices"
 	"strings"
-	"sync"
+
+	"golang.org/x/sync/errgroup"
 
 	"chronik/internal/cli/subject"
 	"chronik/internal/coord/schemas"
@@ -49,22 +50,18 @@ const parallel = 8
 
 // each returns the results of f for all items, in order, or the first error.
 func each[T, R any](ctx context.Context, items []T, f func(context.Context, T) (R, error)) ([]R, error) {
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
+	workers, ctx := errgroup.WithContext(ctx)
+	workers.SetLimit(parallel)
 	results := make([]R, len(items))
-	var workers sync.WaitGroup
-	for first := range parallel {
-		workers.Go(func() {
-			for i := first; i < len(items) && ctx.Err() == nil; i += parallel {
-				var err error
-				if results[i], err = f(ctx, items[i]); err != nil {
-					cancel(err)
-				}
+	for i, item := range items {
+		workers.Go(func() (err error) {
+			if err = ctx.Err(); err == nil {
+				results[i], err = f(ctx, item)
 			}
+			return err
 		})
 	}
-	workers.Wait()
-	return results, context.Cause(ctx)
+	return results, workers.Wait()
 }
 
 // listSubjects returns the subjects of all contexts, and the scopes of the contexts.

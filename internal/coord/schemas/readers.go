@@ -1,9 +1,11 @@
 package schemas
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math"
+	"strings"
 
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
@@ -11,7 +13,7 @@ import (
 	"chronik/internal/coord/schemas/serde"
 )
 
-// This file has the methods with which search and tables decode records.
+// This file has the methods with which search, tables and validation find the schemas of records.
 
 // Exists reports whether a cluster has a registry to read: its own, or the topic of another one.
 func Exists(img *metadata.Image) bool { return !placeOf(img).topic.IsZero() }
@@ -74,4 +76,89 @@ func (s *Service) Position() kafka.Offset {
 	s.view.RLock()
 	defer s.view.RUnlock()
 	return s.view.next
+}
+
+// members are the IDs and GUIDs of a subject's versions. The sets never change.
+type members struct {
+	ids   map[int32]struct{}
+	guids map[GUID]struct{}
+	alias string // the subject that this one stands for, if any
+}
+
+// Belongs reports whether an ID belongs to a version of a subject, which may be deleted softly. It
+// does not wait, and after the first call for a subject that exists it neither locks nor allocates.
+// The result false is final only after [Service.CatchUp].
+func (s *Service) Belongs(subject string, id int32) bool {
+	_, ok := s.membersOf(subject).ids[id]
+	return ok
+}
+
+// BelongsGUID is [Service.Belongs] for a GUID.
+func (s *Service) BelongsGUID(subject string, guid GUID) bool {
+	_, ok := s.membersOf(subject).guids[guid]
+	return ok
+}
+
+// Resolve is [View.Resolve] with the properties of [Service.Belongs].
+func (s *Service) Resolve(subject string) string { return cmp.Or(s.membersOf(subject).alias, subject) }
+
+// Peek returns a version of a context that has a GUID or, if the GUID is zero, an ID. It does not
+// wait or allocate. The result false is final only after [Service.CatchUp].
+func (s *Service) Peek(context string, id int32, guid GUID) (Version, bool) {
+	v := s.peek(func(state *state) *Version {
+		uses := state.guids[guid]
+		if guid == (GUID{}) {
+			uses = state.ids[idKey{context, id}]
+		}
+		return preferred(uses, func(subject string) bool { return contextOf(subject) == context })
+	})
+	return v, v.Schema != nil && contextOf(v.Subject) == context
+}
+
+func (s *Service) membersOf(subject string) *members {
+	if m, ok := s.members.Load(subject); ok {
+		return m.(*members)
+	}
+	s.Start()
+	s.view.RLock()
+	defer s.view.RUnlock()
+	return s.setMembersLocked(strings.Clone(subject)) // the caller's string does not escape
+}
+
+func (s *Service) setMembersLocked(subject string) *members {
+	m := &members{ids: map[int32]struct{}{}, guids: map[GUID]struct{}{}}
+	if state := s.view.state; state != nil {
+		for _, v := range state.subjects[subject] {
+			m.ids[v.ID], m.guids[v.GUID] = struct{}{}, struct{}{}
+		}
+		if state.configs[subject].Alias != "" {
+			m.alias = state.resolve(subject)
+		}
+	}
+	if len(m.ids) > 0 || m.alias != "" {
+		s.members.Store(subject, m)
+	} else {
+		s.members.Delete(subject)
+	}
+	return m
+}
+
+// updateMembersLocked renews the sets of the subjects that entries have changed, or all sets.
+func (s *Service) updateMembersLocked(entries []entry, all bool) {
+	changed := map[string]bool{}
+	for _, e := range entries {
+		if all = all || e.Type == clearSubjectType; e.Type == schemaType || e.Type == configType {
+			_, changed[e.Subject] = s.members.Load(e.Subject)
+		}
+	}
+	if all {
+		for subject := range s.members.Range {
+			changed[subject.(string)] = true
+		}
+	}
+	for subject, asked := range changed {
+		if asked {
+			s.setMembersLocked(subject)
+		}
+	}
 }

@@ -82,7 +82,9 @@ func (s *Service) Format(ctx context.Context, v Version, format string) (string,
 	if err != nil {
 		return "", InvalidSchema.With("The schema with the ID %d cannot be converted: %v", v.ID, err)
 	}
-	if text, ok := parsed.Format(format); ok {
+	if format == "default" {
+		return parsed.Canonical(), nil
+	} else if text, ok := parsed.Format(format); ok {
 		return text, nil
 	}
 	return v.Text, nil

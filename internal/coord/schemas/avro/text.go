@@ -28,13 +28,10 @@ func (s *Schema) Identity() schema.Identity {
 
 // Format implements schema.Schema. The format "resolved" needs no references.
 func (s *Schema) Format(name string) (string, bool) {
-	switch name {
-	case "", "default":
-		return s.canonical, true
-	case "resolved":
-		return string(printer{}.print(s.root, nil)), true
+	if name != "resolved" {
+		return "", false
 	}
-	return "", false
+	return string(printer{}.print(s.root, nil)), true
 }
 
 type printer struct {

@@ -27,12 +27,7 @@ func (s *Schema) Identity() schema.Identity {
 }
 
 // Format implements schema.Schema. JSON Schema has only the default format.
-func (s *Schema) Format(name string) (string, bool) {
-	if name != "" && name != "default" {
-		return "", false
-	}
-	return s.canonical, true
-}
+func (s *Schema) Format(string) (string, bool) { return "", false }
 
 // decode reads exactly one JSON value, with its numbers as json.Number.
 func decode(text []byte, depthMax int) (v any, err error) {

@@ -194,8 +194,6 @@ func (s *Schema) numbering() (id schema.Identity) {
 // Format implements schema.Schema. The format "serialized" is a descriptor in base64.
 func (s *Schema) Format(name string) (string, bool) {
 	switch name {
-	case "", "default":
-		return s.canonical, true
 	case "ignore_extensions":
 		return (&printer{schema: s, noExtensions: true}).print(), true
 	case "serialized":

@@ -42,6 +42,7 @@ type Schema interface {
 	// Identity returns the texts that a look-up compares.
 	Identity() Identity
 	// Format returns the text for the REST API's parameter format, or false for an unknown format.
+	// The format "default" is Canonical.
 	Format(name string) (string, bool)
 	// Records returns the names from which serializers derive subjects: the full name of an Avro
 	// type, the title of a JSON Schema, or the full names of all messages. It does not allocate.

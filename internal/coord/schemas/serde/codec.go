@@ -124,7 +124,7 @@ func (id ID) prefix(size int) []byte {
 
 // set sets the part of a record to a payload with its prefix.
 func (p Part) set(r *record.Record, id ID, s schema.Schema, encoded []byte) {
-	data, header := p.of(r)
+	data, header := p.of(r), p.Header()
 	r.Headers = slices.DeleteFunc(slices.Clone(r.Headers), func(h record.Header) bool { return h.Key == header })
 	if id.IsGUID() {
 		var indexes []byte

@@ -57,12 +57,12 @@ func (p Part) Header() string {
 	return "__value_schema_id"
 }
 
-// of returns the part of a record, and the name of its header.
-func (p Part) of(r *record.Record) (data *[]byte, header string) {
+// of returns the part of a record.
+func (p Part) of(r *record.Record) *[]byte {
 	if p == Key {
-		return &r.Key, p.Header()
+		return &r.Key
 	}
-	return &r.Value, p.Header()
+	return &r.Value
 }
 
 const (
@@ -86,7 +86,7 @@ type Frame struct {
 // deserializers, a header that is not null takes precedence over the prefix even if it is
 // malformed, and then there is no ID. Of several such headers the last one counts.
 func Unframe(r *record.Record, p Part) (Frame, bool) {
-	data, name := p.of(r)
+	data, name := p.of(r), p.Header()
 	for _, h := range slices.Backward(r.Headers) {
 		if h.Key == name && h.Value != nil {
 			return UnframeBytes(*data, h.Value)

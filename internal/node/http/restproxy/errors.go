@@ -36,13 +36,6 @@ const (
 	kafkaRetriable     code = 50003
 )
 
-func (c code) status() int {
-	for c >= 1000 {
-		c /= 10
-	}
-	return int(c)
-}
-
 func (c code) with(format string, args ...any) *Error {
 	return &Error{Code: c, Message: fmt.Sprintf(format, args...)}
 }
@@ -118,5 +111,5 @@ func failure(c Client, r producer.Result) *Error {
 
 func fail(w http.ResponseWriter, contentType string, c Client, err error) {
 	e := errorOf(c, err)
-	reply(w, contentType, e.Code.status(), e)
+	reply(w, contentType, schemas.Code(e.Code).Status(), e)
 }

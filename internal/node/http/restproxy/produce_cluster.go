@@ -225,7 +225,7 @@ func (in *dataV3) schemaRef(format string) (*producer.SchemaRef, error) {
 	default:
 		return nil, errors.New("subject_name_strategy: want TOPIC_NAME, RECORD_NAME or TOPIC_RECORD_NAME")
 	}
-	switch ref.Type = schemaType(format); {
+	switch ref.Type = schemaTypes[format]; {
 	case format == formatBinary || format == formatString || format == formatJSON:
 		if ref != (producer.SchemaRef{}) || in.Strategy != "" {
 			return nil, errors.New("the type " + format + " cannot be used with a subject or a schema")

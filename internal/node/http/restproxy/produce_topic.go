@@ -17,35 +17,18 @@ import (
 
 const typeV2 = "application/vnd.kafka.v2+json"
 
-// formatV2 returns the format of keys and values that a Content-Type names; "" for none.
-func formatV2(contentType string) string {
-	switch kind, _, _ := mime.ParseMediaType(contentType); kind {
-	case "application/vnd.kafka.binary.v2+json", typeV2:
-		return formatBinary
-	case "application/vnd.kafka.json.v2+json":
-		return formatJSON
-	case "application/vnd.kafka.avro.v2+json":
-		return formatAvro
-	case "application/vnd.kafka.jsonschema.v2+json":
-		return formatJSONSchema
-	case "application/vnd.kafka.protobuf.v2+json":
-		return formatProtobuf
-	}
-	return ""
+// formatsV2 has the format of keys and values for each Content-Type.
+var formatsV2 = map[string]string{
+	typeV2:                                     formatBinary,
+	"application/vnd.kafka.binary.v2+json":     formatBinary,
+	"application/vnd.kafka.json.v2+json":       formatJSON,
+	"application/vnd.kafka.avro.v2+json":       formatAvro,
+	"application/vnd.kafka.jsonschema.v2+json": formatJSONSchema,
+	"application/vnd.kafka.protobuf.v2+json":   formatProtobuf,
 }
 
-// schemaType returns the type of the schemas of a format; "" if the format has none.
-func schemaType(format string) schema.Type {
-	switch format {
-	case formatAvro:
-		return schema.Avro
-	case formatJSONSchema:
-		return schema.JSON
-	case formatProtobuf:
-		return schema.Protobuf
-	}
-	return ""
-}
+// schemaTypes has the formats that need a schema.
+var schemaTypes = map[string]schema.Type{formatAvro: schema.Avro, formatJSONSchema: schema.JSON, formatProtobuf: schema.Protobuf}
 
 type requestV2 struct {
 	KeySchema     string `json:"key_schema"`
@@ -107,7 +90,8 @@ func ProduceV2(w http.ResponseWriter, r *http.Request, c Client) {
 
 // recordsV2 returns the records of a request, and sets the IDs of their schemas in resp.
 func recordsV2(r *http.Request, c Client, resp *responseV2) ([]producer.Record, error) {
-	format := formatV2(r.Header.Get("Content-Type"))
+	kind, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type")) // empty if malformed
+	format := formatsV2[kind]
 	if format == "" {
 		return nil, unsupportedMedia.with("want the Content-Type application/vnd.kafka.FORMAT.v2+json, " +
 			"where FORMAT is binary, json, avro, jsonschema or protobuf")
@@ -148,7 +132,7 @@ func recordsV2(r *http.Request, c Client, resp *responseV2) ([]producer.Record, 
 			part, e, invalid := serde.Part(part), encoders[part], invalidPayload
 			if e != nil {
 				invalid = conversionFailed
-			} else if schemaType(format) != "" && !isNull(data) {
+			} else if schemaTypes[format] != "" && !isNull(data) {
 				missing := [2]code{serde.Key: keySchemaMissing, serde.Value: valueSchemaMissing}[part]
 				return nil, missing.with("Request includes %[1]vs but does not include %[1]v schema", part)
 			}
@@ -181,7 +165,7 @@ func (req *requestV2) encoders(c Client, topic, format string) (encoders [2]*pro
 		serde.Value: {ID: int32(req.ValueSchemaID), Text: req.ValueSchema},
 	}
 	for part, ref := range refs {
-		ref.Topic, ref.Part, ref.Type = topic, serde.Part(part), schemaType(format)
+		ref.Topic, ref.Part, ref.Type = topic, serde.Part(part), schemaTypes[format]
 		if ref.Type == "" || ref.ID == 0 && ref.Text == "" {
 			continue
 		}

@@ -17,8 +17,8 @@ import (
 	"chronik/internal/coord/schemas/serde"
 )
 
-// This file has the schemas of `chronik apply` and `chronik export`. Versions with IDs take the way
-// of an import, and the others that of a registration.
+// This file has the schemas of `chronik apply` and `chronik export`. Versions with IDs are imported,
+// and the others are registered.
 
 // Export returns the content of a registry.
 func Export(ctx context.Context, client *serde.Client) (map[string]state.Subject, error) {
@@ -61,7 +61,7 @@ type Step struct {
 	Run func(ctx context.Context, check bool) error
 }
 
-// Difference is what makes a registry match a file.
+// Difference lists the steps that make a registry match a file.
 type Difference struct {
 	Steps []Step   // in order
 	Kept  []string // what would be deleted with prune
@@ -353,8 +353,8 @@ func (d *Difference) planRegistration(ctx context.Context, v state.Version) erro
 	return nil
 }
 
-// checkCompatible applies the registry's rules here, because the registry cannot compare with
-// versions, or under settings, that it does not have yet.
+// checkCompatible checks compatibility in the command itself. The registry cannot: the earlier
+// versions and the settings may be added only by earlier steps.
 func (d *Difference) checkCompatible(ctx context.Context, v subject.Version, earlier []int32) error {
 	parsed, err := serde.Parse(d.after.source(keyOf(v)))
 	if err != nil {

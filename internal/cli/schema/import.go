@@ -72,11 +72,11 @@ func newImport(c flags) *cobra.Command {
 deleted ones, and the compatibility levels and modes. The file - is standard
 input.
 
-It writes nothing if an ID or a version has another meaning here, or if the
-registry would refuse a change. It names the schemas that are served only as
-text, invalid rules, and the settings that this registry lacks. If a schema is
-too large, it copies the others, names that one, and exits with 1. Repeat it to
-copy what is new, or to finish after an interruption.
+It writes nothing if this registry uses one of the IDs or versions for another
+schema, or would refuse a change. It lists the schemas that chronik stores but
+cannot parse, invalid rules, and unsupported settings. If a schema is too large,
+it copies the others and exits with 1. Run it again to copy new versions, or to
+finish after an interruption.
 
 The credentials for the URL are in ` + envSourceAuth + `, as USER:PASSWORD or a
 token, or in the URL.`,
@@ -123,7 +123,7 @@ func (f *importFlags) run(cmd *cobra.Command, source string) error {
 	})
 }
 
-// copy has the registry check all changes before it makes the first.
+// copy sends all changes as a dry run first, so that a refusal leaves the registry unchanged.
 func (f *importFlags) copy(cmd *cobra.Command, client *serde.Client, from, to *snapshot) error {
 	ctx := cmd.Context()
 	dry, err := rehearsal(ctx, client, asStep)
@@ -164,7 +164,8 @@ func (f *importFlags) copy(cmd *cobra.Command, client *serde.Client, from, to *s
 		output.Counted(len(p.tooLarge), "version"))
 }
 
-// read reads the source. No error has its name, which may be a mistyped URL with credentials.
+// read reads the source. Its errors never quote the argument, which may be a mistyped URL with
+// credentials.
 func (f *importFlags) read(cmd *cobra.Command, source string) (*snapshot, error) {
 	if !strings.HasPrefix(source, "https://") {
 		input.NoEffect(cmd, "without an https:// source", "source-ca")
@@ -275,7 +276,7 @@ func (f *importFlags) report(cmd *cobra.Command, p *plan, leftOut, invalidRules 
 	})
 }
 
-// apply writes. Each step leaves a state from which a new plan continues.
+// apply carries out the plan. If it is interrupted, a new plan finds the remaining changes.
 func (p *plan) apply(ctx context.Context, client *serde.Client) error {
 	scopes := slices.Sorted(maps.Keys(p.settings))
 	slices.SortStableFunc(scopes, func(a, b string) int { return cmp.Compare(depth(a), depth(b)) })

@@ -42,7 +42,7 @@ func targetOf(v subject.Version, r schemas.Reference) versionKey {
 	return versionKey{schemas.Qualify(contextOf(v.Subject), r.Subject), r.Version}
 }
 
-// content is a snapshot by versions and IDs.
+// content is a snapshot, indexed by version and by ID.
 type content struct {
 	*snapshot
 	versions map[versionKey]subject.Version
@@ -103,13 +103,13 @@ func decoded[T any](text json.RawMessage) *T {
 	return value
 }
 
-// plan is what an import has to do.
+// plan lists the changes that make the target registry (to) hold the content of the source (from).
 type plan struct {
 	from, to *content
 
 	add       []subject.Version   // each after those that it refers to
 	hide      []subject.Version   // to be deleted softly, each before those that it refers to
-	settings  map[string]settings // of all scopes that the import writes to, afterwards
+	settings  map[string]settings // the final settings of each scope that the import writes to
 	changed   []string            // scopes whose settings change
 	present   int                 // versions that the target has
 	conflicts []string
@@ -193,7 +193,7 @@ func (p *plan) planVersion(v subject.Version) {
 	case exists:
 		p.present++
 	default:
-		if taken { // an ID has one spelling
+		if taken { // the registry accepts only its own text for this ID
 			twin = holder
 		}
 		v.Text, v.References = twin.Text, twin.References
@@ -230,7 +230,7 @@ func (p *plan) planSettings(withSettings bool) {
 				want.Mode = ""
 			}
 		}
-		if isContext(scope) { // what the source does not say stays
+		if isContext(scope) { // keep the settings that the source does not report
 			if want.Mode = cmp.Or(want.Mode, have.Mode); want.Config == nil {
 				want.Config = have.Config
 			}
@@ -255,7 +255,8 @@ func (p *plan) planSettings(withSettings bool) {
 	p.planLocks(withSettings)
 }
 
-// planLocks lets the import write to a context that is read-only because the source is.
+// planLocks handles contexts that are read-only in the target. If an earlier import has copied that
+// mode from the source, this one lifts it while it writes. Otherwise the mode is a conflict.
 func (p *plan) planLocks(withSettings bool) {
 	locked := map[string]bool{}
 	for scope := range p.settings {

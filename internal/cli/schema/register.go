@@ -152,7 +152,7 @@ versions.
 	return cmd
 }
 
-// rehearseRegistration is a check that also finds a missing right, or a mode that forbids it.
+// rehearseRegistration is a dry run. Unlike a check, it also finds a missing permission, or a read-only mode.
 func (f *fileFlags) rehearseRegistration(cmd *cobra.Command, c flags, client *serde.Client, p proposal) error {
 	if err := f.checkAll(cmd, c, client, []proposal{p}); err != nil {
 		return err
@@ -212,7 +212,7 @@ type verdict struct {
 	Subject string   `json:"subject"`
 	Passes  bool     `json:"passes"`
 	First   bool     `json:"first"`             // the subject has no versions
-	Version int32    `json:"version,omitempty"` // that is this schema already
+	Version int32    `json:"version,omitempty"` // the existing version with this schema, if any
 	Reasons []string `json:"reasons"`
 }
 
@@ -300,9 +300,9 @@ const (
 )
 
 // NoDryRun is the note about a registry that lacks these routes.
-const NoDryRun = "this registry has no dry run, so your permissions there and its own rules are not checked"
+const NoDryRun = "this registry has no dry run, so it may still refuse the change, for example for a missing permission"
 
-// rehearsal returns a client whose changes are only checked; nil if the registry cannot do that.
+// rehearsal returns a client whose changes are dry runs; nil if the registry has none.
 func rehearsal(ctx context.Context, client *serde.Client, prefix string) (*serde.Client, error) {
 	dry := client.Below(prefix)
 	err := dry.Do(ctx, http.MethodGet, "/", nil, &struct{}{})
@@ -312,7 +312,7 @@ func rehearsal(ctx context.Context, client *serde.Client, prefix string) (*serde
 	return dry, err
 }
 
-// rehearse has the registry check a change.
+// rehearse sends a change as a dry run.
 func rehearse(cmd *cobra.Command, client *serde.Client, change func(*serde.Client) error) error {
 	dry, err := rehearsal(cmd.Context(), client, whole)
 	if err == nil && dry == nil {

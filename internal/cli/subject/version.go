@@ -73,7 +73,7 @@ func Code(err error) schemas.Code {
 // exist. The status 404 alone can mean a wrong address.
 func NotFound(err error) bool { return Code(err)/100 == http.StatusNotFound }
 
-// Explain returns the registry's message alone if the request was wrong.
+// Explain shortens the error for a refused request to the registry's message, and adds advice.
 func Explain(err error) error {
 	r, ok := errors.AsType[*serde.Refusal](err)
 	switch {
@@ -107,7 +107,7 @@ func Get(ctx context.Context, c *serde.Client, name string) (v Version, err erro
 	return v, nil
 }
 
-// LookUp returns the version of a subject that is a schema.
+// LookUp returns the version of a subject that equals the schema v.
 func LookUp(ctx context.Context, c *serde.Client, subject string, v Version, normalize bool) (Version, error) {
 	var found Version
 	err := c.Do(ctx, http.MethodPost, Path(subject)+Normalize(normalize), v.Request(), &found)
@@ -120,7 +120,8 @@ func LookUp(ctx context.Context, c *serde.Client, subject string, v Version, nor
 	return found, err
 }
 
-// Register returns the version of a subject that is a schema, and whether it had to be added.
+// Register adds the schema v to a subject unless it is there. It returns its version, and whether
+// it was added.
 func Register(ctx context.Context, c *serde.Client, subject string, v Version, normalize bool) (Version, bool, error) {
 	if found, err := LookUp(ctx, c, subject, v, normalize); !NotFound(err) {
 		return found, false, err
@@ -178,7 +179,7 @@ func typeOf(file string) schema.Type {
 // Read reads a schema from a file, or from stdin for "-". Without a type, the file's name says it.
 func Read(file string, stdin io.Reader, t schema.Type) (Version, error) {
 	if t == "" && typeOf(file) == "" {
-		return Version{}, exit.Usagef("%s: the name does not say the schema's type: "+
+		return Version{}, exit.Usagef("%s: cannot tell the schema's type from the file name: "+
 			"end it with .avsc, .proto or .json, or set --type", file)
 	}
 	if file != "-" {

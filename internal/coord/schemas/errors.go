@@ -51,7 +51,7 @@ func (c Code) With(format string, args ...any) *Error {
 	return &Error{Code: c, Message: fmt.Sprintf(format, args...)}
 }
 
-// Error is a refusal of the registry, in the form of the REST API.
+// Error is an error response of the REST API.
 type Error struct {
 	Code    Code   `json:"error_code"`
 	Message string `json:"message"`

@@ -184,7 +184,7 @@ type Deletion struct {
 	Verbatim bool `json:",omitempty"`
 }
 
-// doomed returns the versions that a deletion removes, or why it is refused.
+// doomed returns the versions that a deletion removes, or an error if it is not allowed.
 func (s *state) doomed(subject string, d Deletion) ([]*Version, error) {
 	all := s.subjects[subject]
 	if len(all) == 0 {

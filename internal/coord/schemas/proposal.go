@@ -104,7 +104,8 @@ func (v View) parseProposal(p *proposal, source *schema.Source) {
 	}
 }
 
-// spell sets the text and the references that a registration would store.
+// spell sets the text and the references that a registration would store. A Protobuf text must
+// number nested messages as the client does; see [protobuf.Schema.TextFor].
 func (v View) spell(p *proposal, source *schema.Source) (err error) {
 	r := &p.asked
 	byClient := r.Normalize

@@ -32,7 +32,7 @@ func (c *call) visible(versions []schemas.Version) []schemas.Version {
 // not reveal the subject.
 func (c *call) requireUse(v schemas.Version) error {
 	if c.require(acl.Describe, v.Subject) != nil {
-		return forbidden.With("The client lacks the permission DESCRIBE on all topics whose subjects have the schema %s.", c.args[0])
+		return forbidden.With("To read the schema %s, the client needs the permission DESCRIBE on a topic whose subject has it.", c.args[0])
 	}
 	return nil
 }

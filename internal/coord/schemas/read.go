@@ -327,7 +327,8 @@ func (v View) lookup(ctx context.Context, subject string, r Request, deleted boo
 	if found == nil && err == nil && p.renumbered != 0 {
 		err = SchemaNotFound.With("Schema not found. Version %d has the same messages, but numbers those nested after a map "+
 			"differently than this serializer, so consumers could take one for another. Let the serializer register its "+
-			"own version (auto.register.schemas), or declare those messages at the top level of the file.", p.renumbered)
+			"own version (auto.register.schemas), or declare those messages at the top level of the file. If they are never "+
+			"records of their own, and the version is from a .proto file, normalize.schemas also finds it.", p.renumbered)
 	}
 	if found == nil {
 		return Version{}, cmp.Or[error](err, SchemaNotFound.With("Schema not found"))

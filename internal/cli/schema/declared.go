@@ -17,8 +17,8 @@ import (
 	"chronik/internal/coord/schemas/serde"
 )
 
-// This file has the schemas of `chronik apply` and `chronik export`. Versions with IDs are imported,
-// and the others are registered.
+// This file has the schemas of `chronik apply` and `chronik export`. Versions with IDs are
+// imported, and the others are registered.
 
 // Export returns the content of a registry.
 func Export(ctx context.Context, client *serde.Client) (map[string]state.Subject, error) {

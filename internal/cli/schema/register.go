@@ -152,7 +152,8 @@ versions.
 	return cmd
 }
 
-// rehearseRegistration is a dry run. Unlike a check, it also finds a missing permission, or a read-only mode.
+// rehearseRegistration is a dry run. Unlike a check, it also finds a missing permission, or a
+// read-only mode.
 func (f *fileFlags) rehearseRegistration(cmd *cobra.Command, c flags, client *serde.Client, p proposal) error {
 	if err := f.checkAll(cmd, c, client, []proposal{p}); err != nil {
 		return err

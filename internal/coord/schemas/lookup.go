@@ -43,8 +43,8 @@ const (
 func (want *layouts) mayUse(has *layouts, normalize bool, why purpose) bool {
 	switch open := has.Entries == schema.EntriesOpen; {
 	case want.indexes == has.indexes && want.Entries == schema.EntriesOpen:
-		// Go's serializer sends the maps first wherever they are. A look-up assumes that its file is
-		// the registered one, unless the registry has moved the maps itself.
+		// Go's serializer sends the maps first wherever they are. A look-up assumes that its file
+		// is the registered one, unless the registry has moved the maps itself.
 		return open && !has.MapsLater || why == toFind && !has.Pinned
 	case want.indexes == has.indexes:
 		return true

@@ -144,14 +144,11 @@ func topicChanges(body kmsg.Request, add func(string, ...any)) {
 		if purges(req) {
 			add("purge")
 		}
-		for _, name := range req.TopicNames {
-			add("topic %s", name)
-		}
-		for _, t := range req.Topics {
-			if t.Topic != nil {
-				add("topic %s", *t.Topic)
+		for _, t := range requestedDeletions(req) {
+			if t.name != nil {
+				add("topic %s", *t.name)
 			} else {
-				add("topic with ID %s", kafka.TopicID(t.TopicID))
+				add("topic with ID %s", t.id)
 			}
 		}
 	case *kmsg.CreatePartitionsRequest:

@@ -111,10 +111,15 @@ func (d *deletion) missing(staleErr error) error {
 	return kafka.ErrUnknownTopicID.With("unknown topic ID %s", d.id)
 }
 
+// requestedDeletions returns the topics of a request. An encoded request has either Topics or,
+// before version 6, TopicNames. A request from inside the node is not encoded, and may have the
+// same topics in both.
 func requestedDeletions(req *kmsg.DeleteTopicsRequest) []deletion {
 	var topics []deletion
-	for i := range req.TopicNames {
-		topics = append(topics, deletion{name: &req.TopicNames[i]})
+	if len(req.Topics) == 0 {
+		for i := range req.TopicNames {
+			topics = append(topics, deletion{name: &req.TopicNames[i]})
+		}
 	}
 	for i := range req.Topics {
 		topics = append(topics, deletion{name: req.Topics[i].Topic, id: req.Topics[i].TopicID})

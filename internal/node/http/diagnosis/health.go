@@ -29,7 +29,7 @@ type API struct {
 	Checks []Check
 	// ClusterProblems returns the problems that every node could find. Only the node that has
 	// received the request calls it.
-	ClusterProblems func() []api.HealthProblem
+	ClusterProblems func(*web.Request) []api.HealthProblem
 	Explainers      []Explainer
 
 	checker health.Checker
@@ -77,7 +77,7 @@ func (a *API) getHealth(r *web.Request) (any, error) {
 	reports, silent := web.AskLive(r, "/v1/health", local)
 	comparing.Wait()
 	if own, ok := reports[a.NodeID]; ok && visible == nil { // the same on all nodes
-		own.Problems = append(own.Problems, a.ClusterProblems()...)
+		own.Problems = append(own.Problems, a.ClusterProblems(r)...)
 		reports[a.NodeID] = own
 	}
 	for id, report := range reports {
@@ -115,7 +115,11 @@ func (a *API) healthReport(ctx context.Context, r *web.Request, visible func(top
 	if a.ApplyFile != nil {
 		digest, unapplied := a.ApplyFile()
 		if unapplied != nil {
-			b.Add(*unapplied)
+			f := *unapplied // its error can quote the file, with keys and ACLs
+			if r.MayRead(acl.DescribeConfigs, acl.Cluster, acl.ClusterName) != nil {
+				f.Why = "the cause is shown with the permission DESCRIBE_CONFIGS on the cluster"
+			}
+			b.Add(f)
 		}
 		if !report.OwnTopics {
 			report.ApplyDigest = digest

@@ -133,14 +133,7 @@ func (a *API) getGroup(r *web.Request) (any, error) {
 	if v.Type == group.ShareType {
 		logs.Time(ctx, v)
 	}
-	return a.groupView(ctx, &v, logs, a.visibility(r)), nil
-}
-
-// visibility reports whether a client may describe a resource.
-type visibility func(resource acl.Resource, name string) bool
-
-func (a *API) visibility(r *web.Request) visibility {
-	return func(resource acl.Resource, name string) bool { return r.Describable(resource)(name) }
+	return a.groupView(ctx, r, &v, logs), nil
 }
 
 // visibleViews keeps the groups, and their topics, that the client may describe.
@@ -153,11 +146,11 @@ func (a *API) visibleViews(r *web.Request, views []group.View) []group.View {
 	return views
 }
 
-// groupView explains a group. Its sentences name only what is visible.
-func (a *API) groupView(ctx context.Context, v *group.View, logs *lag.Logs, visible visibility) api.GroupView {
+// groupView explains a group. Its sentences name only what the client may see.
+func (a *API) groupView(ctx context.Context, r *web.Request, v *group.View, logs *lag.Logs) api.GroupView {
 	now := time.Now()
 	offsets, summary := logs.Offsets(v, now), logs.Summary(v, now)
-	waits := slices.Concat(v.WaitsFor, a.waitsOf(ctx, v, logs, offsets, visible))
+	waits := slices.Concat(v.WaitsFor, a.waitsOf(ctx, r, v, logs, offsets))
 	g := api.GroupView{
 		Node: a.NodeID, GroupRow: summary.GroupRow, LagSeconds: summary.LagSeconds, Protocol: v.Protocol,
 		WaitsFor: api.OrEmpty(waits), Offsets: offsets, WithoutCommit: logs.WithoutCommit(v), Queue: summary.Queue,
@@ -263,7 +256,7 @@ func (a *API) visibleGroup(ctx context.Context, r *web.Request, name string) (ap
 	v.KeepTopics(r.Describable(acl.Topic))
 	logs := a.logsOf(ctx, v)
 	logs.Time(ctx, v)
-	return a.groupView(ctx, &v, logs, a.visibility(r)), nil
+	return a.groupView(ctx, r, &v, logs), nil
 }
 
 func (a *API) getLagHistory(r *web.Request) (any, error) {

@@ -31,26 +31,43 @@ func (a *API) lagFinder() lag.Finder {
 }
 
 // waitsOf returns what a group waits for outside of its coordinator.
-func (a *API) waitsOf(
-	ctx context.Context, v *group.View, logs *lag.Logs, offsets []api.GroupOffset, visible visibility,
-) (waits []string) {
+func (a *API) waitsOf(ctx context.Context, r *web.Request, v *group.View, logs *lag.Logs, offsets []api.GroupOffset) (waits []string) {
 	if v.Type == group.ShareType {
-		own := a.Metadata.Image().Config(metadata.Resource{Type: metadata.GroupResource, Name: v.Group})
-		keys := a.Kafka.Config.Load().ResolveShareGroup(own)
-		waits = logs.QueueWaits(v, a.Now(), visible(acl.Topic, keys.DeadLetterTopic))
-		if waits = append(waits, a.queueRisks(v, &keys, offsets, visible)...); !keys.ReadCommitted {
+		keys := a.keysOf(v.Group)
+		named := seesDeadLetterTopic(r, v.Group, keys.DeadLetterTopic)
+		waits = logs.QueueWaits(v, a.Now(), named)
+		if waits = append(waits, a.queueRisks(v, &keys, offsets, named)...); !keys.ReadCommitted {
 			return waits
 		}
 	}
-	named := func(id string) bool { return visible(acl.TransactionalID, id) }
-	return append(waits, a.transactionWaits(ctx, v, offsets, named)...)
+	return append(waits, a.transactionWaits(ctx, v, offsets, r.Describable(acl.TransactionalID))...)
+}
+
+func (a *API) keysOf(group string) config.ShareGroups {
+	own := a.Metadata.Image().Config(metadata.Resource{Type: metadata.GroupResource, Name: group})
+	return a.Kafka.Config.Load().ResolveShareGroup(own)
+}
+
+// seesDeadLetterTopic reports whether a client may read the errors about a group's dead-letter
+// topic. They contain the topic's name, which over Kafka is a key of the group's configuration.
+func seesDeadLetterTopic(r *web.Request, group, topic string) bool {
+	return r.MayRead(acl.DescribeConfigs, acl.Group, group) == nil && r.MayRead(acl.Describe, acl.Topic, topic) == nil
+}
+
+// shownCause returns an error about a group's dead-letter topic, if the client may read it.
+func shownCause(r *web.Request, group, topic, cause string) string {
+	if seesDeadLetterTopic(r, group, topic) {
+		return cause
+	}
+	return "the cause is shown with the permissions DESCRIBE_CONFIGS on the group and DESCRIBE on its dead-letter topic"
 }
 
 // queueRisks returns what will stop a share group or lose its records, like [lag.Logs.QueueWaits].
-func (a *API) queueRisks(v *group.View, keys *config.ShareGroups, offsets []api.GroupOffset, visible visibility) (waits []string) {
+// named allows sentences about the dead-letter topic.
+func (a *API) queueRisks(v *group.View, keys *config.ShareGroups, offsets []api.GroupOffset, named bool) (waits []string) {
 	img, cfg := a.Metadata.Image(), a.Kafka.Config.Load()
 	failing := slices.ContainsFunc(offsets, func(o api.GroupOffset) bool { return o.Queue != nil && o.Queue.DeadLettersFail })
-	if name := keys.DeadLetterTopic; name != "" && !failing && visible(acl.Topic, name) {
+	if name := keys.DeadLetterTopic; name != "" && !failing && named {
 		if err := a.checkDeadLetterTopic(name); err != nil {
 			waits = append(waits, fmt.Sprintf("a dead-letter topic, without which dead records will fill its window: %v", err))
 		}
@@ -85,11 +102,11 @@ func (a *API) checkDeadLetterTopic(name string) error {
 const brokenGroupsMax = 5
 
 // DeadLetterProblems reports broken dead-letter topics before a letter fails.
-func (a *API) DeadLetterProblems() []api.HealthProblem {
+func (a *API) DeadLetterProblems(r *web.Request) []api.HealthProblem {
 	var causes []string
 	for group, topic := range kafkaapi.DeadLetterTopics(a.Metadata.Image()) {
 		if err := a.checkDeadLetterTopic(topic); err != nil {
-			causes = append(causes, fmt.Sprintf("group %q: %v", web.Clip(group), err))
+			causes = append(causes, fmt.Sprintf("group %q: %s", web.Clip(group), shownCause(r, group, topic, err.Error())))
 		}
 	}
 	if more := len(causes) - brokenGroupsMax; more > 0 {
@@ -103,7 +120,7 @@ func (a *API) DeadLetterProblems() []api.HealthProblem {
 }
 
 // CheckHealth adds the problems of share groups in the partitions of this node. A cause names a
-// group and maybe a topic, so only a client that may describe the cluster gets it.
+// group, so only a client that may describe the cluster gets it.
 func (a *API) CheckHealth(r *web.Request, b *health.Builder) {
 	type finding struct {
 		kind *health.Kind
@@ -123,7 +140,8 @@ func (a *API) CheckHealth(r *web.Request, b *health.Builder) {
 	}
 	for _, s := range a.Kafka.Shares.Statuses() {
 		if s.DeadLetterError != "" {
-			add(&health.DeadLetters, s.Key, time.Time{}, "a share group keeps the records that it has given up", s.DeadLetterError)
+			cause := shownCause(r, s.Key.Group, a.keysOf(s.Key.Group).DeadLetterTopic, s.DeadLetterError)
+			add(&health.DeadLetters, s.Key, time.Time{}, "a share group keeps the records that it has given up", cause)
 		}
 	}
 	const deleted, unread = "deleted by retention, compaction or a client, and count as dead", "no member reads the topic, and retention or compaction waits"

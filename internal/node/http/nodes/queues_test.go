@@ -184,6 +184,15 @@ func TestQueuesOfSmallUser(t *testing.T) {
 			n.WantShown(t, reader, request, 200, shown, "secret")
 		}
 		n.WantShown(t, admin, "GET /v1/consumer-groups/g", 200, "dlq.secret", "")
+		// Over Kafka, the name of the dead-letter topic needs DESCRIBE_CONFIGS on the group.
+		n.WantShown(t, admin, "GET /v1/health", 200, "dlq.secret", "")
+		for _, kind := range []string{`"dead_letters"`, `"dead_letter_topic"`} {
+			n.WantShown(t, nodetest.User("monitor", ""), "GET /v1/health", 200, kind, "dlq.secret")
+		}
+		n.WantShown(t, admin, `POST /v1/acls {"user": "reader", "operations": ["describe"], "topics": ["dlq.secret"]}`, 201, "", "")
+		n.WantShown(t, reader, "GET /v1/consumer-groups/g", 200, "dead letters of payroll/0", "dlq.secret")
+		n.WantShown(t, admin, `POST /v1/acls {"user": "reader", "operations": ["describe-configs"], "groups": ["g"]}`, 201, "", "")
+		n.WantShown(t, reader, "GET /v1/consumer-groups/g", 200, "dlq.secret", "")
 		n.WantShown(t, reader, "GET /v1/lag/g", 403, "", "secret")
 		n.WantShown(t, reader, "GET /v1/consumer-groups/secret-group", 403, "", "payroll")
 	})

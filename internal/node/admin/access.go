@@ -78,7 +78,7 @@ func (c Client) DeleteUser(ctx context.Context, user string, mechanisms []int8) 
 
 func (c Client) alterCredentials(ctx context.Context, req *kmsg.AlterUserSCRAMCredentialsRequest) error {
 	if c.DryRun {
-		return nil
+		req = kafkaapi.CheckCredentials(req)
 	}
 	resp, err := req.RequestWith(ctx, c)
 	if err != nil {

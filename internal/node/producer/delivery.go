@@ -15,6 +15,7 @@ import (
 	"chronik/internal/base/record"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/cluster/peer"
+	"chronik/internal/node/kafka/kafkaapi"
 )
 
 const (
@@ -41,6 +42,7 @@ type delivery struct {
 	id      kafka.Producer
 	records []Record
 	results []Result
+	dryRun  bool // the leaders only check the batches; id is not used
 	begun   bool // an earlier round has had a result
 }
 
@@ -92,6 +94,12 @@ func (d *delivery) queues() (queues []*queue) {
 	return queues
 }
 
+// target identifies the calls of a round.
+type target struct {
+	leader    kafka.BrokerID
+	partition int32 // only in a dry run, whose requests have room for one batch
+}
+
 // call is a Produce request to one leader.
 type call struct {
 	queues     []*queue
@@ -104,7 +112,7 @@ type call struct {
 // partitions that do not fit are moved to the front, so that a stuck partition blocks no other.
 func (d *delivery) round(ctx context.Context, queues []*queue) (progress bool) {
 	img, batchBytes := d.cluster.Image(), min(d.cluster.BatchBytes(d.topic), callBytes)
-	calls, skipped := map[kafka.BrokerID]*call{}, 0
+	calls, skipped := map[target]*call{}, 0
 	for i, q := range queues {
 		p := img.Partition(d.topic.TopicPartition(q.partition))
 		switch {
@@ -115,10 +123,15 @@ func (d *delivery) round(ctx context.Context, queues []*queue) (progress bool) {
 		case p.Leader == kafka.NoLeader:
 			q.cause = kafka.ErrLeaderNotAvailable.With("%s-%d has no leader", d.topic.Name, q.partition)
 			continue
-		case calls[p.Leader] == nil:
-			calls[p.Leader] = &call{}
 		}
-		c := calls[p.Leader]
+		to := target{leader: p.Leader}
+		if d.dryRun {
+			to.partition = q.partition
+		}
+		if calls[to] == nil {
+			calls[to] = &call{}
+		}
+		c := calls[to]
 		if c.bytes >= callBytes {
 			queues[skipped], queues[i] = q, queues[skipped]
 			skipped++
@@ -129,8 +142,8 @@ func (d *delivery) round(ctx context.Context, queues []*queue) (progress bool) {
 		c.partitions = append(c.partitions, kmsg.ProduceRequestTopicPartition{Partition: q.partition, Records: batch})
 	}
 	var running sync.WaitGroup
-	for leader, c := range calls {
-		running.Go(func() { d.send(ctx, leader, c) })
+	for to, c := range calls {
+		running.Go(func() { d.send(ctx, to.leader, c) })
 	}
 	running.Wait()
 	for _, c := range calls {
@@ -159,7 +172,9 @@ func (d *delivery) build(q *queue, batchBytes int) []byte {
 		}
 	}
 	b := record.NewBuilder()
-	b.ProducerID, b.ProducerEpoch, b.BaseSequence = d.id.ID, d.id.Epoch, q.sequence
+	if !d.dryRun {
+		b.ProducerID, b.ProducerEpoch, b.BaseSequence = d.id.ID, d.id.Epoch, q.sequence
+	}
 	for _, i := range q.waiting[:q.batch] {
 		r := &d.records[i]
 		b.Add(r.Timestamp, r.Key, r.Value, r.Headers...)
@@ -169,13 +184,20 @@ func (d *delivery) build(q *queue, batchBytes int) []byte {
 
 func (d *delivery) send(ctx context.Context, leader kafka.BrokerID, c *call) {
 	req := kmsg.NewPtrProduceRequest()
-	req.Acks, req.TimeoutMillis = -1, int32(attemptMax.Milliseconds())
 	req.Topics = []kmsg.ProduceRequestTopic{{Topic: d.topic.Name, TopicID: d.topic.ID, Partitions: c.partitions}}
+	if d.dryRun {
+		req = kafkaapi.CheckAppend(d.topic.Name, d.topic.ID, c.partitions[0].Partition, c.partitions[0].Records)
+	}
+	req.Acks, req.TimeoutMillis = -1, int32(attemptMax.Milliseconds())
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer d.clock.AfterFunc(attemptMax+attemptGrace, cancel).Stop()
 	response, err := d.cluster.Call(ctx, leader, req)
 	resp, _ := response.(*kmsg.ProduceResponse)
+	if d.dryRun && resp != nil && len(resp.Topics) == 1 && len(resp.Topics[0].Partitions) == 0 {
+		// A leader of an earlier release cannot check a batch, and so has no objection.
+		resp.Topics[0].Partitions = make([]kmsg.ProduceResponseTopicPartition, 1)
+	}
 	if err == nil && (resp == nil || len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != len(c.queues)) {
 		err = errors.New("the request was interrupted")
 	}
@@ -189,7 +211,7 @@ func (d *delivery) send(ctx context.Context, leader kafka.BrokerID, c *call) {
 			continue
 		}
 		if err != nil {
-			q.unknown = q.unknown || !errors.Is(err, peer.ErrNotSent)
+			q.unknown = q.unknown || !d.dryRun && !errors.Is(err, peer.ErrNotSent)
 			q.cause = kafka.ErrNetwork.With("no response from node %d, the leader of %s-%d: %v",
 				leader, d.topic.Name, q.partition, err)
 			continue
@@ -204,6 +226,9 @@ func (d *delivery) send(ctx context.Context, leader kafka.BrokerID, c *call) {
 func (d *delivery) settle(q *queue, answer *kmsg.ProduceResponseTopicPartition) {
 	if answer.ErrorCode == 0 {
 		for n, i := range q.waiting[:q.batch] {
+			if d.dryRun {
+				break
+			}
 			d.results[i].Offset = kafka.Offset(answer.BaseOffset) + kafka.Offset(n)
 			if answer.LogAppendTime >= 0 {
 				d.results[i].Timestamp = answer.LogAppendTime
@@ -219,8 +244,8 @@ func (d *delivery) settle(q *queue, answer *kmsg.ProduceResponseTopicPartition) 
 	}
 	// An answer has an offset if the batch was appended. After a failure of the disk or of the
 	// leader itself, a part of the append may have happened.
-	q.unknown = q.unknown || answer.BaseOffset >= 0 ||
-		is(cause, kafka.ErrKafkaStorageError, kafka.ErrUnknownServerError)
+	appended := answer.BaseOffset >= 0 || is(cause, kafka.ErrKafkaStorageError, kafka.ErrUnknownServerError)
+	q.unknown = q.unknown || appended && !d.dryRun
 	q.cause = cause
 	switch {
 	case Retriable(cause):

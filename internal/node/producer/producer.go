@@ -70,7 +70,7 @@ type Request struct {
 	Records []Record
 	// Create creates a missing topic, if a Kafka producer with the client's permissions would.
 	Create bool
-	// DryRun checks the client's permission, the topic and the partitions, and writes nothing.
+	// DryRun lets the leaders check the records as they would for an append, and writes nothing.
 	DryRun bool
 }
 
@@ -109,15 +109,16 @@ func (p *Producer) Produce(ctx context.Context, c Cluster, req Request) ([]Resul
 		return nil, err
 	}
 	results, err := assign(topic, req.Records)
-	if err != nil || req.DryRun || len(results) == 0 {
+	if err != nil || len(results) == 0 {
 		return results, err
 	}
-	id, err := p.take(ctx, c)
-	if err != nil {
-		return nil, err
+	d := delivery{cluster: c, clock: p.Clock, topic: topic, records: req.Records, results: results, dryRun: req.DryRun}
+	if !req.DryRun {
+		if d.id, err = p.take(ctx, c); err != nil {
+			return nil, err
+		}
+		defer p.release(d.id)
 	}
-	defer p.release(id)
-	d := delivery{cluster: c, clock: p.Clock, topic: topic, id: id, records: req.Records, results: results}
 	d.run(ctx)
 	return results, nil
 }
@@ -216,7 +217,7 @@ func (p *Producer) release(id kafka.Producer) {
 
 // Summary returns an error that describes the failures among results; nil if there are none. Its
 // code is that of the first failure, or of the first one whose outcome is unknown.
-func Summary(results []Result) error {
+func Summary(results []Result, dryRun bool) error {
 	first, failed, unknown := -1, 0, 0
 	for i, r := range results {
 		switch {
@@ -237,7 +238,11 @@ func Summary(results []Result) error {
 	if len(results) == 1 {
 		return cause
 	}
-	text := fmt.Sprintf("%d of %d records were written", len(results)-failed-unknown, len(results))
+	verb := "were"
+	if dryRun {
+		verb = "would be"
+	}
+	text := fmt.Sprintf("%d of %d records %s written", len(results)-failed-unknown, len(results), verb)
 	if unknown > 0 {
 		text += fmt.Sprintf(", and %d may have been", unknown)
 	}

@@ -269,7 +269,7 @@ func TestManyInvalidRecords(t *testing.T) {
 		values := slices.Concat(slices.Repeat([]string{"invalid"}, count), slices.Repeat([]string{"valid"}, count))
 		results, err := p.Produce(t.Context(), s, Request{Topic: "t", Records: recordsOf(0, values...)})
 		if err != nil || !errors.Is(results[count-1].Err, kafka.ErrInvalidRecord) || results[2*count-1].Offset != count-1 {
-			t.Fatal(err, Summary(results))
+			t.Fatal(err, Summary(results, false))
 		}
 		if s.sent > 3*len(values) {
 			t.Errorf("%d records were sent for %d", s.sent, len(values))

@@ -1,9 +1,11 @@
 package nodes
 
 import (
+	"reflect"
 	"strings"
 	"testing"
 
+	"chronik/internal/cluster/metadata"
 	"chronik/internal/testing/nodetest"
 )
 
@@ -70,4 +72,37 @@ func requestAccess(t *testing.T, doc *httpDocument) {
 	if strings.Contains(n.Log.String(), "top secret") {
 		t.Errorf("the log has a password:\n%s", n.Log)
 	}
+}
+
+// The dry run of a user's change has the result of the real change, through every node.
+func TestDryRunOfUsers(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		c := nodetest.NewCluster(t, 3, "http.admin.tokens="+nodetest.TokenFile(t))
+		c.Nodes[0].Change(t, "POST /v1/users", `{"name":"bob","password":"secret"}`)
+		before, _ := c.Nodes[0].Image().ScramCredential("bob", metadata.ScramSHA256)
+		changes := []string{
+			`POST /v1/users?dry_run=true {"name":"eve","password":"other"}`, `PATCH /v1/users/bob?dry_run=true {"password":"other"}`,
+			`PATCH /v1/users/bob?dry_run=true {"password":"other","end_connections":true}`, "DELETE /v1/users/bob?dry_run=true",
+		}
+		for _, n := range c.Nodes {
+			for _, change := range changes {
+				n.WantJSON(t, change, "200")
+			}
+			after, _ := n.Image().ScramCredential("bob", metadata.ScramSHA256)
+			if !reflect.DeepEqual(before, after) || n.Image().ScramCredentialCount() != 2 {
+				t.Errorf("the dry runs have changed the users: %d credentials", n.Image().ScramCredentialCount())
+			}
+		}
+		// A cluster that follows another one takes its users from there.
+		follow := metadata.SetConfig{Resource: metadata.Resource{Type: metadata.BrokerResource}, Values: map[string]*string{metadata.FollowsKey: new("other")}}
+		if err := c.Nodes[0].Controller.SetConfig(t.Context(), follow, false); err != nil {
+			t.Fatal(err)
+		}
+		for _, n := range c.Nodes {
+			for _, change := range changes {
+				n.WantJSON(t, change, "400 this cluster follows")
+				n.WantJSON(t, strings.Replace(change, "?dry_run=true", "", 1), "400 this cluster follows")
+			}
+		}
+	})
 }

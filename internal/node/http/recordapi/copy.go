@@ -49,17 +49,15 @@ func (a *API) copyRecords(r *web.Request) (any, error) {
 	status, produced := producedView(results, r.DryRun)
 	r.Status, view.DryRun, view.Error, view.Code = status, r.DryRun, produced.Error, produced.Code
 	view.First, view.Last = &originals[0], &originals[len(originals)-1]
-	if r.DryRun {
-		view.Records = len(originals)
-		return view, nil
-	}
 	for i, result := range results {
-		if result.Err == nil {
+		if result.Err != nil {
+			continue
+		}
+		if view.Records++; !r.DryRun {
 			view.Copies = append(view.Copies,
 				api.CopiedRecord{Original: originals[i], Partition: result.Partition, Offset: result.Offset})
 		}
 	}
-	view.Records = len(view.Copies)
 	return view, nil
 }
 

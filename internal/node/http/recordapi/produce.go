@@ -90,11 +90,11 @@ func producedView(results []producer.Result, dryRun bool) (status int, view api.
 		}
 		if r.Unknown {
 			out.Outcome = api.Unknown
-		} else if dryRun {
+		} else if dryRun && r.Err == nil {
 			out.Outcome = api.Checked
 		}
 	}
-	err := producer.Summary(results)
+	err := producer.Summary(results, dryRun)
 	if err == nil {
 		return http.StatusOK, view
 	}

@@ -94,3 +94,33 @@ func (h *Handlers) checkNewACLs(ctx context.Context, content []byte) error {
 	_, err := decide.State{Image: h.Store.Image()}.Decide(cmd)
 	return h.clientError("change access control", err)
 }
+
+// CheckCredentials returns a request whose results are those that req would have. The response of
+// an earlier release has no result.
+func CheckCredentials(req *kmsg.AlterUserSCRAMCredentialsRequest) *kmsg.AlterUserSCRAMCredentialsRequest {
+	check := kmsg.NewPtrAlterUserSCRAMCredentialsRequest()
+	check.UnknownTags.Set(checkTag, req.AppendTo(nil))
+	return check
+}
+
+// checkCredentials is the dry run of Store.ChangeScramCredentials.
+func (h *Handlers) checkCredentials(ctx context.Context, cmd metadata.ChangeScramCredentials) ([]error, error) {
+	// Invalid credentials of the same users pass the same guards and reach the controller, which
+	// refuses each of them.
+	var probe metadata.ChangeScramCredentials
+	for _, c := range cmd.Changes {
+		probe.Changes = append(probe.Changes, metadata.ScramChange{User: c.User, Credential: metadata.ScramCredential{Iterations: -1}})
+	}
+	if _, err := h.Store.ChangeScramCredentials(ctx, probe); err != nil {
+		return nil, err
+	}
+	if err := h.Store.Barrier(ctx); err != nil {
+		return nil, err
+	}
+	img := h.Store.Image()
+	d, err := decide.State{Image: img}.Decide(cmd)
+	if err != nil {
+		return nil, err
+	}
+	return d.Answer(img).([]error), nil
+}

@@ -73,6 +73,14 @@ func endsConnections(req *kmsg.AlterUserSCRAMCredentialsRequest) (ends bool) {
 // node derives the keys to store.
 func (h *Handlers) alterUserScramCredentials(ctx context.Context, r *Request,
 	req *kmsg.AlterUserSCRAMCredentialsRequest, resp *kmsg.AlterUserSCRAMCredentialsResponse) {
+	change := h.Store.ChangeScramCredentials
+	if content, ok := tagged(&req.UnknownTags, checkTag); ok {
+		change, req = h.checkCredentials, kmsg.NewPtrAlterUserSCRAMCredentialsRequest()
+		if err := req.ReadFrom(content); err != nil {
+			resp.Results = []kmsg.AlterUserSCRAMCredentialsResponseResult{{ErrorCode: kafka.ErrInvalidRequest.Code, ErrorMessage: kafka.Message(invalid(err))}}
+			return
+		}
+	}
 	cmd := metadata.ChangeScramCredentials{Reason: reason(r, "AlterUserScramCredentials"), EndConnections: endsConnections(req)}
 	for _, d := range req.Deletions {
 		cmd.Changes = append(cmd.Changes, metadata.ScramChange{User: metadata.ScramUser{Name: d.Name, Mechanism: metadata.ScramMechanism(d.Mechanism)}})
@@ -85,7 +93,7 @@ func (h *Handlers) alterUserScramCredentials(ctx context.Context, r *Request,
 		}
 		cmd.Changes = append(cmd.Changes, metadata.ScramChange{User: user, Credential: credential})
 	}
-	errs := h.changeCredentials(ctx, r, &cmd)
+	errs := h.changeCredentials(ctx, r, &cmd, change)
 	for i, c := range cmd.Changes {
 		resp.Results = append(resp.Results, kmsg.AlterUserSCRAMCredentialsResponseResult{User: c.User.Name,
 			ErrorCode: kafka.CodeOf(errs[i]), ErrorMessage: kafka.Message(errs[i])})
@@ -94,7 +102,8 @@ func (h *Handlers) alterUserScramCredentials(ctx context.Context, r *Request,
 
 // changeCredentials removes repeated users from the command, and returns an error for each
 // remaining change. A user that the request names more than once is not changed.
-func (h *Handlers) changeCredentials(ctx context.Context, r *Request, cmd *metadata.ChangeScramCredentials) []error {
+func (h *Handlers) changeCredentials(ctx context.Context, r *Request, cmd *metadata.ChangeScramCredentials,
+	change func(context.Context, metadata.ChangeScramCredentials) ([]error, error)) []error {
 	key := func(c metadata.ScramChange) metadata.ScramUser {
 		if cmd.EndConnections {
 			return c.User
@@ -131,7 +140,7 @@ func (h *Handlers) changeCredentials(ctx context.Context, r *Request, cmd *metad
 	}
 	ctx, cancel := h.within(ctx, alterConfigsMillis)
 	defer cancel()
-	results, err := h.Store.ChangeScramCredentials(ctx, metadata.ChangeScramCredentials{Changes: valid, EndConnections: cmd.EndConnections, Reason: cmd.Reason})
+	results, err := change(ctx, metadata.ChangeScramCredentials{Changes: valid, EndConnections: cmd.EndConnections, Reason: cmd.Reason})
 	err = h.clientError("change credentials", err)
 	for i, position := range at {
 		if errs[position] = err; err == nil {

@@ -30,6 +30,7 @@
 // The other packages serve both ports:
 //
 //   - auth: logins
+//   - inproc: a client of Kafka's API inside the node
 //   - producer, deadletter: write the records of HTTP clients, and the dead letters of share groups
 //   - records: reads pages, exports and streams of records
 //   - admin: changes topics, groups, users, ACLs and quotas, for commands and routes

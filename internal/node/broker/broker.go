@@ -37,6 +37,7 @@ import (
 	"chronik/internal/node/deadletter"
 	"chronik/internal/node/http/schemaapi"
 	"chronik/internal/node/http/web"
+	"chronik/internal/node/inproc"
 	"chronik/internal/node/kafka/kafkaapi"
 	"chronik/internal/node/kafka/listener"
 	"chronik/internal/node/observe/lag"
@@ -116,6 +117,7 @@ type Broker struct {
 	newData    bool // this process created the data directory
 
 	handlers     *kafkaapi.Handlers
+	calls        *inproc.Node
 	server       *listener.Server
 	admin        *web.Server
 	timeline     *timeline.Timeline // nil without admin

@@ -72,7 +72,7 @@ func (b *Broker) attachEarly(m web.Metadata) {
 // requests that other nodes forward for their HTTP clients.
 func (b *Broker) attachComplete(ctx context.Context) {
 	n := &web.Node{
-		NodeID: b.id, Memory: b.cfg.Memory, Metadata: b.controller, Kafka: b.handlers, Listener: b.server, Peers: b.peers,
+		NodeID: b.id, Memory: b.cfg.Memory, Metadata: b.controller, Kafka: b.handlers, Listener: b.server, Calls: b.calls,
 		Now: b.deps.Clock.Now,
 	}
 	cluster := &clusterapi.API{
@@ -97,4 +97,5 @@ func (b *Broker) attachComplete(ctx context.Context) {
 		cluster.CountEvents()
 	}
 	n.ServePeers()
+	b.calls.ServePeers()
 }

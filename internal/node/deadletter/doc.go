@@ -6,6 +6,5 @@
 // letters, and repeats what has failed. A letter is therefore never lost, but may be written twice.
 // A record that cannot be copied still gets a letter, which says why.
 //
-// Start reading at writer.go, which also has the way to the leaders of the dead-letter topic.
-// letter.go has the headers, and read.go the reading of the source.
+// Start reading at writer.go. letter.go has the headers, and read.go the reading of the source.
 package deadletter

@@ -9,14 +9,12 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"chronik/internal/base/acl"
 	"chronik/internal/base/chans"
 	"chronik/internal/base/clock"
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 	"chronik/internal/cluster/metadata"
-	"chronik/internal/cluster/peer"
 	"chronik/internal/cluster/replica"
 	"chronik/internal/coord/share"
 	"chronik/internal/node/producer"
@@ -31,16 +29,11 @@ const (
 
 // Options configure a Writer.
 type Options struct {
-	Node     kafka.BrokerID
-	Image    func() *metadata.Image
+	Cluster  producer.Cluster // with all permissions and without quotas
 	Config   *config.Live
 	Replicas *replica.Manager
 	Codecs   *record.Codecs
 	Clock    clock.Clock
-	Peers    peer.Endpoint // nil on a single node
-	// Call runs a request on this node in its newest version, with all permissions and without
-	// quotas.
-	Call func(context.Context, kmsg.Request) (kmsg.Response, error)
 	// MayCopy reports whether a group with this configuration may copy the records of a topic.
 	MayCopy func(group map[string]string, source string) bool
 }
@@ -53,13 +46,10 @@ type Writer struct {
 	unpack   sync.Mutex      // one batch at a time: 1 MiB can have 256 MiB of records
 }
 
-// New returns a Writer that also serves other nodes. It runs nothing in the background.
+// New returns a Writer. It runs nothing in the background.
 func New(o Options) *Writer {
 	w := &Writer{o: o, slots: make(chans.Semaphore, o.Config.Load().Memory.Count(bundlesMax, 2))}
 	w.producer.Clock = o.Clock
-	if o.Peers != nil {
-		produceRPC.Handle(o.Peers, cluster{&w.o}.serve)
-	}
 	return w
 }
 
@@ -89,7 +79,7 @@ func (w *Writer) Write(ctx context.Context, key share.Key, runs []share.Run) (ka
 
 // begin returns an empty bundle for the group's current configuration; nil if it has no topic.
 func (w *Writer) begin(ctx context.Context, key share.Key, runs []share.Run) (*bundle, error) {
-	img := w.o.Image()
+	img := w.o.Cluster.Image()
 	values := img.Config(metadata.Resource{Type: metadata.GroupResource, Name: key.Group})
 	group, source := w.o.Config.Load().ResolveShareGroup(values), img.TopicByID(key.Partition.Topic)
 	switch {
@@ -126,7 +116,7 @@ func (w *Writer) begin(ctx context.Context, key share.Key, runs []share.Run) (*b
 // target returns a topic that takes dead letters. It creates a missing one if that is enabled.
 func (w *Writer) target(ctx context.Context, name string) (*metadata.Topic, error) {
 	cfg := w.o.Config.Load()
-	if w.o.Image().Topic(name) == nil {
+	if w.o.Cluster.Image().Topic(name) == nil {
 		if err := cfg.CheckDeadLetterTopic(name, false, nil); err != nil {
 			return nil, err
 		}
@@ -134,7 +124,7 @@ func (w *Writer) target(ctx context.Context, name string) (*metadata.Topic, erro
 			return nil, fmt.Errorf("create the dead-letter topic %s: %w", name, err)
 		}
 	}
-	t := w.o.Image().Topic(name)
+	t := w.o.Cluster.Image().Topic(name)
 	if t == nil {
 		return nil, kafka.ErrLeaderNotAvailable.With("the dead-letter topic %s is being created", name)
 	}
@@ -148,7 +138,7 @@ func (w *Writer) create(ctx context.Context, name string) error {
 			{Name: config.DeadLetterEnableKey, Value: kmsg.StringPtr("true")},
 			{Name: "cleanup.policy", Value: kmsg.StringPtr("delete")},
 		}}}
-	resp, err := w.o.Call(ctx, req)
+	resp, err := w.o.Cluster.Call(ctx, w.o.Cluster.Self(), req)
 	if err != nil {
 		return err
 	}
@@ -177,7 +167,7 @@ func (w *Writer) write(ctx context.Context, source kafka.TopicPartition, b *bund
 		for i := range letters {
 			letters[i].Timestamp = now
 		}
-		results, err := w.producer.Produce(ctx, cluster{&w.o}, producer.Request{Topic: b.target, Records: letters})
+		results, err := w.producer.Produce(ctx, w.o.Cluster, producer.Request{Topic: b.target, Records: letters})
 		if err == nil {
 			letters, err = unwritten(letters, results)
 		}
@@ -209,54 +199,4 @@ func unwritten(letters []producer.Record, results []producer.Result) ([]producer
 		rest[len(rest)-1].Record = record.Record{Offset: letters[i].Offset, Headers: l.AppendHeaders(nil)}
 	}
 	return rest, nil
-}
-
-// produceVersion is part of the format.
-const produceVersion = 13
-
-var produceRPC = peer.RPC[[]byte, []byte]{Method: peer.DeadLetters, Request: peer.Raw, Response: peer.Raw}
-
-// cluster is the producer.Cluster of the node itself.
-type cluster struct{ o *Options }
-
-func (c cluster) Self() kafka.BrokerID   { return c.o.Node }
-func (c cluster) Image() *metadata.Image { return c.o.Image() }
-
-// Require allows everything. As in Kafka, a topic's configuration, not an ACL, decides whether it
-// accepts dead letters.
-func (cluster) Require(acl.Operation, acl.Resource, string) error { return nil }
-
-func (c cluster) BatchBytes(t *metadata.Topic) int {
-	resolved, _ := c.o.Config.Load().ResolveTopic(t.Config) // has defaults for unknown keys
-	return int(resolved.MaxMessageBytes)
-}
-
-// Call runs a request on a node. Only Produce requests are sent to other nodes.
-func (c cluster) Call(ctx context.Context, node kafka.BrokerID, req kmsg.Request) (kmsg.Response, error) {
-	if node == c.o.Node {
-		return c.o.Call(ctx, req)
-	}
-	if c.o.Peers == nil {
-		return nil, peer.ErrNotSent
-	}
-	req.SetVersion(produceVersion)
-	body, err := produceRPC.Call(ctx, c.o.Peers, node, req.AppendTo(nil))
-	if err != nil {
-		return nil, err
-	}
-	resp := req.ResponseKind()
-	return resp, resp.ReadFrom(body)
-}
-
-func (c cluster) serve(ctx context.Context, _ peer.Identity, body []byte) ([]byte, error) {
-	req := &kmsg.ProduceRequest{Version: produceVersion}
-	if err := req.ReadFrom(body); err != nil {
-		return nil, err
-	}
-	resp, err := c.o.Call(ctx, req)
-	if err != nil {
-		return nil, err
-	}
-	resp.SetVersion(produceVersion)
-	return resp.AppendTo(nil), nil
 }

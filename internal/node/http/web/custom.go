@@ -1,8 +1,9 @@
 package web
 
 import (
-	"bytes"
+	"cmp"
 	"io"
+	"math"
 	"net/http"
 	"strconv"
 	"time"
@@ -159,17 +160,7 @@ func (t ownTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 		r.Body = http.NoBody
 	}
 	r.RemoteAddr = "127.0.0.1:0"
-	w := &ownResponse{header: http.Header{}, status: http.StatusOK}
+	w := &bufferedResponse{header: http.Header{}, limit: math.MaxInt}
 	t.s.opts.Custom.Serve(w, r, CustomClient{s: t.s, r: r, principal: t.principal, own: true})
-	return &http.Response{StatusCode: w.status, Header: w.header, Body: io.NopCloser(&w.Buffer)}, r.Body.Close()
+	return &http.Response{StatusCode: cmp.Or(w.status, http.StatusOK), Header: w.header, Body: io.NopCloser(&w.body)}, r.Body.Close()
 }
-
-type ownResponse struct {
-	bytes.Buffer
-	header http.Header
-	status int
-}
-
-func (w *ownResponse) Header() http.Header { return w.header }
-
-func (w *ownResponse) WriteHeader(status int) { w.status = status }

@@ -10,14 +10,12 @@ import (
 	"chronik/internal/cluster/peer"
 	"chronik/internal/node/auth"
 	"chronik/internal/node/http/api"
+	"chronik/internal/node/inproc"
 	"chronik/internal/node/kafka/kafkaapi"
-	"chronik/test/golden"
 )
 
-func TestFormats(t *testing.T) {
-	golden.Check(t, "methods", []byte{byte(peer.ClientCall), byte(peer.ClientGet)})
-	client := &kafkaapi.Conn{Principal: "User:alice", Remote: netip.MustParseAddr("2001:db8::7"), Listener: consoleListener}
-	golden.Encoding(t, "request of a client", passRPC(peer.ClientGet).Request, passed{client, []byte("/v1/cluster")})
+func clientAt(n *Node, conn *kafkaapi.Conn) Client {
+	return Client{inproc.Client{Conn: conn, Node: &inproc.Node{ID: n.NodeID}}, n}
 }
 
 // A client has the same rights in a forwarded request as at the listener.
@@ -35,7 +33,7 @@ func TestRightsOfForwardedRequests(t *testing.T) {
 		} {
 			var topic api.TopicDetail
 			status := http.StatusOK
-			if err := (Client{client, c}).Get(t.Context(), c.NodeID, "/v1/topics/orders", &topic); err != nil {
+			if err := clientAt(c, client).Get(t.Context(), c.NodeID, "/v1/topics/orders", &topic); err != nil {
 				status = RefusalOf(err).Status
 			}
 			if status != want || (topic.Name == "orders") != (want == 200) {
@@ -44,10 +42,10 @@ func TestRightsOfForwardedRequests(t *testing.T) {
 		}
 		c.Kafka.Authorizer = nil // so it would show everything
 		limited, eve := as(t.Context(), caller{limited: true}), &kafkaapi.Conn{Principal: "User:eve", Remote: other}
-		if err := (Client{eve, c}).Get(limited, c.NodeID, "/v1/topics/orders", new(api.TopicDetail)); err == nil {
+		if err := clientAt(c, eve).Get(limited, c.NodeID, "/v1/topics/orders", new(api.TopicDetail)); err == nil {
 			t.Error("a node without access control responds for a client that another node limits")
 		}
-		err := (Client{&kafkaapi.Conn{}, c}).Get(t.Context(), c.NodeID+1, "/v1/cluster", nil)
+		err := clientAt(c, &kafkaapi.Conn{}).Get(t.Context(), c.NodeID+1, "/v1/cluster", nil)
 		if !errors.Is(err, peer.ErrNotSent) || RefusalOf(err).Status != http.StatusServiceUnavailable {
 			t.Errorf("a node that is not connected: %v", err)
 		}

@@ -22,11 +22,10 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/memory"
 	"chronik/internal/base/service"
-	"chronik/internal/base/wire"
 	"chronik/internal/cluster/controller"
 	"chronik/internal/cluster/metadata"
-	"chronik/internal/cluster/peer"
 	"chronik/internal/node/auth"
+	"chronik/internal/node/inproc"
 	"chronik/internal/node/kafka/kafkaapi"
 	"chronik/internal/node/kafka/listener"
 	"chronik/internal/node/observe/auditlog"
@@ -44,7 +43,7 @@ type Options struct {
 	Listen func(network, address string) (net.Listener, error)
 	// Connections is the limit of open connections; 0 means 256.
 	Connections int
-	// Memory is the node's memory limit, which lowers the limit of forwarded bytes.
+	// Memory is the node's memory limit, which for the metrics.
 	Memory memory.Limit
 	// Tokens is the file with the tokens that allow changes; empty for none.
 	Tokens string
@@ -104,7 +103,6 @@ type Server struct {
 	origins  *http.CrossOriginProtection
 
 	pools     sync.Map      // the slots of each Pool
-	sending   *wire.Budget  // bytes of requests to other nodes
 	streams   atomic.Int32  // open event streams
 	answerMax time.Duration // time in which a client must have read its response
 
@@ -140,7 +138,7 @@ func New(opts Options) (*Server, error) {
 	l = &boundedListener{Listener: l, slots: make(chan struct{}, opts.Connections)}
 	s := &Server{
 		opts: opts, listener: l, origins: http.NewCrossOriginProtection(), answerMax: answerMax,
-		attached: make(chan struct{}), sending: wire.NewBudget(opts.Memory.Scale(sendingBytes)),
+		attached: make(chan struct{}),
 	}
 	s.node.Store(new(Node))
 	s.Attach(new(Node))
@@ -218,7 +216,7 @@ type Node struct {
 	// The following are nil until the node is complete.
 	Kafka    *kafkaapi.Handlers
 	Listener *listener.Server
-	Peers    *peer.Node // always nil on a node without a cluster listener
+	Calls    *inproc.Node
 	Now      func() time.Time
 	// PeerOnly has the responses to paths that only other nodes can request.
 	PeerOnly map[string]func() any

@@ -2,7 +2,6 @@ package groupapi
 
 import (
 	"context"
-	"fmt"
 	"net/http"
 	"slices"
 	"strings"
@@ -84,6 +83,7 @@ func (a *API) shardViews(ctx context.Context) (views []group.View, responded map
 // groupsWait bounds how long a request waits for the coordinators of groups.
 const groupsWait = 3 * time.Second
 
+// getGroups and getGroup are older than /v1/consumer-groups, and know only this node's groups.
 func (a *API) getGroups(r *web.Request) (any, error) {
 	if !a.Serves() {
 		return nil, web.Errorf(http.StatusServiceUnavailable, "%v", web.ErrStarting)
@@ -109,31 +109,20 @@ func (a *API) getGroup(r *web.Request) (any, error) {
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), groupsWait)
 	defer cancel()
-	unknown := fmt.Errorf("there is no group %s", id)
-	noCoordinator := fmt.Errorf("group %s has no coordinator at the moment", id)
+	var v group.View
+	err := groupNames().unavailable(id)
 	switch coordinator := a.Groups.LeaderOf(id); {
 	case coordinator == a.NodeID:
+		v, err = a.ownGroup(ctx, id)
 	case coordinator != kafka.NoLeader:
 		return nil, web.Errorf(http.StatusMisdirectedRequest, "the coordinator of group %s is node %d: send the request there", id, coordinator)
 	case a.Metadata.Image().Topic(kafka.OffsetsTopic) == nil: // no group has been created in this cluster
-		return nil, web.Errorf(http.StatusNotFound, "%v", unknown)
-	default:
-		return nil, web.Errorf(http.StatusServiceUnavailable, "%v", noCoordinator)
+		err = groupNames().notFound(id)
 	}
-	v, ok, err := a.Groups.View(ctx, id)
-	switch {
-	case err != nil:
-		return nil, web.Errorf(http.StatusServiceUnavailable, "%v", noCoordinator)
-	case !ok:
-		return nil, web.Errorf(http.StatusNotFound, "%v", unknown)
+	if err != nil { // this route's errors have neither a code nor advice
+		return nil, web.Errorf(web.RefusalOf(err).Status, "%s", strings.TrimSuffix(err.Error(), "; try again"))
 	}
-	lag.AddStarts(&v)
-	v.KeepTopics(r.Describable(acl.Topic))
-	logs := a.logsOf(ctx, v)
-	if v.Type == group.ShareType {
-		logs.Time(ctx, v)
-	}
-	return a.groupView(ctx, r, &v, logs), nil
+	return a.groupView(ctx, r, &v, v.Type == group.ShareType), nil
 }
 
 // visibleViews keeps the groups, and their topics, that the client may describe.
@@ -146,8 +135,14 @@ func (a *API) visibleViews(r *web.Request, views []group.View) []group.View {
 	return views
 }
 
-// groupView explains a group. Its sentences name only what the client may see.
-func (a *API) groupView(ctx context.Context, r *web.Request, v *group.View, logs *lag.Logs) api.GroupView {
+// groupView explains a group. Its sentences name only what the client may see. timed
+// adds the lags in seconds, for which the leaders must read records.
+func (a *API) groupView(ctx context.Context, r *web.Request, v *group.View, timed bool) api.GroupView {
+	v.KeepTopics(r.Describable(acl.Topic))
+	logs := a.logsOf(ctx, *v)
+	if timed {
+		logs.Time(ctx, *v)
+	}
 	now := time.Now()
 	offsets, summary := logs.Offsets(v, now), logs.Summary(v, now)
 	waits := slices.Concat(v.WaitsFor, a.waitsOf(ctx, r, v, logs, offsets))
@@ -253,10 +248,7 @@ func (a *API) visibleGroup(ctx context.Context, r *web.Request, name string) (ap
 	if err != nil {
 		return api.GroupView{}, err
 	}
-	v.KeepTopics(r.Describable(acl.Topic))
-	logs := a.logsOf(ctx, v)
-	logs.Time(ctx, v)
-	return a.groupView(ctx, r, &v, logs), nil
+	return a.groupView(ctx, r, &v, true), nil
 }
 
 func (a *API) getLagHistory(r *web.Request) (any, error) {

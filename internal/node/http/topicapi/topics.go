@@ -55,9 +55,11 @@ func (a *API) getTopics(r *web.Request) (any, error) {
 		}
 		limit = n
 	}
-	v := topicsView(a.Metadata.Image(), r.URL.Query().Get("after"), limit, r.Describable(acl.Topic))
-	for i := range v.Topics {
-		v.Topics[i] = a.shownTopic(r, v.Topics[i])
+	img, visible := a.Metadata.Image(), r.Describable(acl.Topic)
+	topics, next, _ := pageOfTopics(img, r.URL.Query().Get("after"), limit, func(t *metadata.Topic) bool { return visible(t.Name) })
+	v := api.TopicsView{Offset: int64(img.Offset()), Topics: []api.TopicView{}, Next: next}
+	for _, t := range topics {
+		v.Topics = append(v.Topics, shownTopic(r, img, t))
 	}
 	return v, nil
 }
@@ -68,13 +70,17 @@ func (a *API) getTopic(r *web.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	v := topicDetail(img, t)
-	v.TopicView = a.shownTopic(r, v.TopicView)
+	v := api.TopicDetail{TopicView: shownTopic(r, img, t), Detail: []api.PartitionView{}}
+	v.MinInsync = img.MinInsyncReplicas(t, v.Replicas)
+	for p := range t.Partitions.All() {
+		v.Detail = append(v.Detail, clusterapi.PartitionView(p))
+	}
 	return v, nil
 }
 
-// shownTopic removes from a topic what needs the right to describe its configuration.
-func (a *API) shownTopic(r *web.Request, v api.TopicView) api.TopicView {
+// shownTopic returns a topic, without its configuration unless the client may describe that.
+func shownTopic(r *web.Request, img *metadata.Image, t *metadata.Topic) api.TopicView {
+	v := topicView(img, t)
 	if err := r.MayRead(acl.DescribeConfigs, acl.Topic, v.Name); err != nil {
 		v.Config, v.ForkOf, v.ConfigWithheld = map[string]string{}, "", err.Error()
 	}
@@ -95,28 +101,22 @@ func topicView(img *metadata.Image, t *metadata.Topic) api.TopicView {
 	return v
 }
 
-func topicsView(img *metadata.Image, after string, limit int, visible func(topic string) bool) api.TopicsView {
-	v := api.TopicsView{Offset: int64(img.Offset()), Topics: []api.TopicView{}}
+// pageOfTopics returns the first topics after a name that match, the name after which the next page
+// begins, and the number of matches on all pages.
+func pageOfTopics(img *metadata.Image, after string, limit int, match func(*metadata.Topic) bool) (page []*metadata.Topic, next string, total int) {
 	for t := range img.Topics() {
-		if t.Name <= after || !visible(t.Name) {
+		if !match(t) {
 			continue
 		}
-		if len(v.Topics) == limit {
-			v.Next = v.Topics[limit-1].Name
-			break
+		switch total++; {
+		case t.Name <= after:
+		case len(page) == limit:
+			next = page[limit-1].Name
+		default:
+			page = append(page, t)
 		}
-		v.Topics = append(v.Topics, topicView(img, t))
 	}
-	return v
-}
-
-func topicDetail(img *metadata.Image, t *metadata.Topic) api.TopicDetail {
-	v := api.TopicDetail{TopicView: topicView(img, t), Detail: []api.PartitionView{}}
-	v.MinInsync = img.MinInsyncReplicas(t, v.Replicas)
-	for p := range t.Partitions.All() {
-		v.Detail = append(v.Detail, clusterapi.PartitionView(p))
-	}
-	return v
+	return page, next, total
 }
 
 func (a *API) getTopicSummaries(r *web.Request) (any, error) {
@@ -128,20 +128,13 @@ func (a *API) getTopicSummaries(r *web.Request) (any, error) {
 	}
 	img, may := a.Metadata.Image(), r.Permissions(acl.Topic)
 	only, contains, after := q.Get("topic"), strings.ToLower(q.Get("contains")), q.Get("after")
-	page := api.TopicPage{Topics: []api.TopicSummary{}, Missing: []string{}}
-	var topics []*metadata.Topic
-	for t := range img.Topics() {
-		if only != "" && t.Name != only || t.Internal && !internal || !strings.Contains(strings.ToLower(t.Name), contains) ||
-			problems && !hasProblems(topicView(img, t).Health) || !may(acl.Describe, t.Name) {
-			continue
-		}
-		switch page.Total++; {
-		case t.Name <= after:
-		case len(topics) == limit:
-			page.Next = topics[limit-1].Name
-		default:
-			topics, page.Topics = append(topics, t), append(page.Topics, a.topicSummary(img, t, may))
-		}
+	topics, next, total := pageOfTopics(img, after, limit, func(t *metadata.Topic) bool {
+		return (only == "" || t.Name == only) && (internal || !t.Internal) && strings.Contains(strings.ToLower(t.Name), contains) &&
+			(!problems || hasProblems(topicView(img, t).Health)) && may(acl.Describe, t.Name)
+	})
+	page := api.TopicPage{Topics: []api.TopicSummary{}, Missing: []string{}, Next: next, Total: total}
+	for _, t := range topics {
+		page.Topics = append(page.Topics, a.topicSummary(img, t, may))
 	}
 	if sizes {
 		found := a.gatherSizes(r, img, topics, -1, 0)

@@ -50,6 +50,7 @@ import (
 	"chronik/internal/remote/recall"
 	"chronik/internal/remote/standby"
 	"chronik/internal/remote/tier"
+	"chronik/internal/remote/undo"
 	"chronik/internal/storage/store"
 	"chronik/internal/views/search"
 	"chronik/internal/views/table"
@@ -130,12 +131,15 @@ type Broker struct {
 	retention    atomic.Pointer[share.Retention] // see held
 	shareLeaders *lag.Leaders
 	txns         *txn.Service
+	markers      *txn.Writer
+	producerIDs  *txn.ProducerIDs
 	balancer     *rebalance.Balancer // nil on a node without a cluster listener
 	bucket       bucket.Bucket       // nil without a bucket, as are remote and tables
 	remote       *recall.Reader
 	refusals     tier.Refusals
 	uploads      *tier.Manager   // nil without a bucket
 	backups      *backup.Service // nil without a bucket
+	undo         *undo.Service   // nil without a bucket
 	custody      *backup.Custody
 	local        *backup.Node
 	publisher    *publish.Publisher // nil without a bucket

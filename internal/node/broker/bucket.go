@@ -103,7 +103,6 @@ func (b *Broker) openBackups(ctx context.Context) error {
 		},
 		Clock: b.deps.Clock, Logger: b.logger("backup"),
 	})
-	b.handlers.ClaimBucket, b.handlers.ProbeBucket = b.backups.Claim, b.backups.CheckWrites
 	b.background.Go(b.backups.Run)
 	return nil
 }
@@ -126,15 +125,14 @@ func (b *Broker) startUploads(context.Context) error {
 		Written: b.store.Written, DiskFull: b.store.DiskFull, Fenced: b.backups.Fenced, Barred: b.backups.Barred, Confirm: b.backups.Confirm,
 		Saved: b.backups.Deletable, Save: b.backups.SaveUpTo, Flushed: b.backups.SaveFlushed, Clock: b.deps.Clock, Logger: b.logger("tier"),
 		Load: func(ctx context.Context, id kafka.TopicPartition, epoch kafka.LeaderEpoch) (bool, error) {
-			return b.handlers.Undo.Load(ctx, id, epoch)
+			return b.undo.Load(ctx, id, epoch)
 		},
 		Held: b.held,
 	})
-	b.handlers.Undo = undo.New(undo.Options{
+	b.undo = undo.New(undo.Options{
 		NodeID: b.id, Store: b.controller, Bucket: b.backups.Guarded(), Tier: b.uploads, Replicas: b.replicas, Groups: b.groups,
 		Peers: b.endpoint(), Memory: b.cfg.Memory, Clock: b.deps.Clock,
 	})
-	b.handlers.Tier, b.handlers.FlushTier, b.handlers.FlushPartition = b.uploads, b.uploads.FlushTopic, b.uploads.FlushPartition
 	b.uploads.Publishes(false) // until the publisher's first round
 	b.background.Go(b.uploads.Run)
 	return nil
@@ -168,7 +166,6 @@ func (b *Broker) startPublisher(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), fenceCheckMax)
 	defer cancel()
 	b.publisher.Check(ctx)
-	b.handlers.AwaitSaved = b.publisher.Await
 	b.background.Go(b.publisher.Run)
 	return nil
 }

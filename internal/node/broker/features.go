@@ -98,9 +98,8 @@ func (b *Broker) startTimeline(ctx context.Context) {
 	}
 }
 
-// startRates begins to count the traffic of clients. It runs before the first request.
+// startRates begins to sample the traffic of clients.
 func (b *Broker) startRates(ctx context.Context) *traffic.Rates {
-	b.handlers.Traffic = traffic.NewMeter()
 	rates := traffic.NewRates(b.handlers.Traffic, func() []int64 { return b.server.Latency(int16(kmsg.Produce)) }, b.deps.Clock)
 	b.run(ctx, rates.Run)
 	return rates

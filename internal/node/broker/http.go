@@ -63,7 +63,6 @@ func (b *Broker) startHTTP(ctx context.Context, listeners []listener.ListenerOpt
 		return b.inUse(err, "http")
 	}
 	b.attachEarly(nil)
-	_, b.handlers.HTTPPort, _ = config.SplitHostPort(b.admin.Addr().String())
 	b.run(ctx, b.admin.Run)
 	b.onStop(b.admin.Shutdown)
 	return nil

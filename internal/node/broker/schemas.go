@@ -4,13 +4,11 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"net"
 	"net/netip"
 
 	"chronik/internal/base/config"
 	"chronik/internal/coord/schemas"
 	"chronik/internal/coord/schemas/serde"
-	"chronik/internal/coord/schemas/validate"
 	"chronik/internal/node/http/schemaapi"
 	"chronik/internal/node/http/web"
 	"chronik/internal/node/kafka/listener"
@@ -42,10 +40,6 @@ func (b *Broker) openSchemas(ctx context.Context, listeners []listener.ListenerO
 	if b.schemaServer, err = web.New(o); err != nil {
 		return b.inUse(err, "schemas")
 	}
-	_, port, _ := config.SplitHostPort(b.schemaServer.Addr().String())
-	if b.handlers.SchemasAddress = net.JoinHostPort(host, fmt.Sprint(port)); b.cfg.SchemasTLS {
-		b.handlers.SchemasAddress = "https://" + b.handlers.SchemasAddress
-	}
 	b.run(ctx, b.schemaServer.Run)
 	b.onStop(b.schemaServer.Shutdown) // closes the socket if the start fails
 	return nil
@@ -74,7 +68,6 @@ func (b *Broker) startSchemas(ctx context.Context) error {
 		o.Archive = b.backups.Schemas()
 	}
 	b.schemas = schemas.New(o)
-	b.handlers.Validator = validate.New(b.schemas, b.deps.Clock, o.Logger)
 	b.run(ctx, b.schemas.Run)
 	if b.schemaServer != nil {
 		b.schemas.Start()

@@ -3,10 +3,17 @@ package broker
 import (
 	"context"
 	"errors"
+	"fmt"
+	"net"
 	"slices"
 	"time"
 
+	"chronik/internal/base/config"
 	"chronik/internal/base/service"
+	"chronik/internal/coord/schemas/validate"
+	"chronik/internal/node/kafka/kafkaapi"
+	"chronik/internal/node/observe/auditlog"
+	"chronik/internal/node/observe/traffic"
 )
 
 // abortLimit is the timeout of Close after a failed start.
@@ -43,11 +50,12 @@ var services = []struct {
 	{startingListeners, (*Broker).startTables},
 	{startingListeners, (*Broker).startSearch},
 	{startingListeners, (*Broker).startTokenSweep},
-	{startingListeners, (*Broker).startBackground}, // the backups and the next five stop together
-	{startingListeners, (*Broker).startBalancer},
+	{startingListeners, (*Broker).startBackground}, // the backups, and the services from here to the links, stop together
 	{startingListeners, (*Broker).startUploads},
 	{startingListeners, (*Broker).startPublisher},
 	{startingListeners, (*Broker).startStandby},
+	{startingListeners, (*Broker).completeHandlers},
+	{startingListeners, (*Broker).startBalancer},
 	{startingListeners, (*Broker).startLinks},
 	{startingListeners, (*Broker).serve},
 	{fenced, (*Broker).ready},
@@ -119,5 +127,43 @@ func (b *Broker) onClose(stop func()) {
 
 func (b *Broker) startBackground(ctx context.Context) error {
 	b.run(ctx, b.background.Run)
+	return nil
+}
+
+// newHandlers creates the handlers of Kafka's API, which the listener needs before any service has
+// started. openMetadata adds the store, and completeHandlers all the rest.
+func (b *Broker) newHandlers(audit *auditlog.Log) {
+	b.handlers = &kafkaapi.Handlers{
+		Authorizer: kafkaapi.NewAuthorizer(b.cfg.Access), Audit: audit,
+		NodeID: b.id, Static: b.cfg, Config: b.live, Clock: b.deps.Clock,
+		Logger: b.logger("api"), APIs: kafkaapi.Table(), Unreachable: b.connectionLost, LeaseValid: b.leaseValid,
+		Volume: func() (int64, int64, error) { return b.store.Volume() },
+	}
+	b.handlers.Telemetry = b.handlers.NewTelemetry(b.codecs)
+}
+
+// completeHandlers gives the handlers the services that they call. It runs before the services that
+// call the handlers.
+func (b *Broker) completeHandlers(context.Context) error {
+	h := b.handlers
+	h.Replicas, h.Written, h.Bounds = b.replicas, b.store.Written, b.bounds.AtLeaders
+	h.Groups, h.Shares, h.Retention = b.groups, b.shares, b.retention.Load()
+	h.Txns, h.Markers, h.IDs = b.txns, b.markers, b.producerIDs
+	h.Validator = validate.New(b.schemas, b.deps.Clock, b.logger("schemas"))
+	if b.bucket != nil {
+		h.Tier, h.FlushTier, h.FlushPartition, h.Undo = b.uploads, b.uploads.FlushTopic, b.uploads.FlushPartition, b.undo
+		h.ClaimBucket, h.ProbeBucket, h.AwaitSaved = b.backups.Claim, b.backups.CheckWrites, b.publisher.Await
+	}
+	if b.admin != nil {
+		_, h.HTTPPort, _ = config.SplitHostPort(b.admin.Addr().String())
+		h.Traffic = traffic.NewMeter()
+	}
+	if b.schemaServer != nil {
+		host, _, _ := config.SplitHostPort(b.cfg.Schemas) // validated with the configuration
+		_, port, _ := config.SplitHostPort(b.schemaServer.Addr().String())
+		if h.SchemasAddress = net.JoinHostPort(host, fmt.Sprint(port)); b.cfg.SchemasTLS {
+			h.SchemasAddress = "https://" + h.SchemasAddress
+		}
+	}
 	return nil
 }

@@ -16,7 +16,7 @@ func (b *Broker) startShares(ctx context.Context) error {
 		Metadata: b.controller, Replicas: b.replicas, LeaseValid: b.leaseValid, Config: b.live,
 		Store: b.groups.Shares(), DeadLetters: b.letters, Codecs: b.codecs, Clock: b.deps.Clock, Logger: b.logger("share"),
 	})
-	b.shares, b.handlers.Shares, b.handlers.Retention = shares, shares, retention
+	b.shares = shares
 	b.retention.Store(retention)
 	b.run(ctx, shares.Run)
 	b.run(ctx, retention.Run)

@@ -16,7 +16,6 @@ import (
 	"chronik/internal/coord/group"
 	"chronik/internal/coord/txn"
 	"chronik/internal/node/auth"
-	"chronik/internal/node/kafka/kafkaapi"
 	"chronik/internal/node/kafka/listener"
 	"chronik/internal/node/observe/auditlog"
 	"chronik/internal/remote/link"
@@ -45,13 +44,7 @@ func (b *Broker) openListeners(ctx context.Context) (err error) {
 		return err
 	}
 	b.onClose(audit.Close)
-	b.handlers = &kafkaapi.Handlers{
-		Authorizer: kafkaapi.NewAuthorizer(b.cfg.Access), Audit: audit,
-		NodeID: b.id, Static: b.cfg, Config: b.live, Clock: b.deps.Clock,
-		Logger: b.logger("api"), APIs: kafkaapi.Table(), Unreachable: b.connectionLost, LeaseValid: b.leaseValid,
-		Volume: func() (int64, int64, error) { return b.store.Volume() },
-	}
-	b.handlers.Telemetry = b.handlers.NewTelemetry(b.codecs)
+	b.newHandlers(audit)
 	opts := listener.Options{
 		Listeners: b.listeners(), Handlers: b.handlers, Clock: b.deps.Clock, Logger: b.logger("server"), Listen: b.deps.Listen,
 		ConnectionLimits: b.connectionLimits, Quotas: b.quotas, Audit: audit,
@@ -190,7 +183,6 @@ func (b *Broker) startReplicas(ctx context.Context) error {
 		Peers:   b.endpointFrom(compareLevel, "replicas are compared from cluster level %d on, it is %d"),
 		Sources: []replica.Source{standby.Source, undo.Source, link.Feeder}, Barred: (*metadata.Image).LinkRefusal, Keeper: keeper, Refusal: b.refusals.For,
 	})
-	b.handlers.Replicas, b.handlers.Written = b.replicas, b.store.Written
 	if err := b.openBucket(ctx); err != nil {
 		return err
 	}
@@ -244,19 +236,17 @@ func (b *Broker) startGroups(ctx context.Context) error {
 		NodeID: b.id, Store: b.controller, Open: group.OnReplicas(b.replicas, b.controller), HasRecord: b.bounds.HasRecord, Config: b.live,
 		Clock: b.deps.Clock, Logger: b.logger("group"), Peers: b.endpoint(),
 	})
-	b.handlers.Groups, b.handlers.Bounds = b.groups, b.bounds.AtLeaders
 	b.run(ctx, b.groups.Run)
 	return nil
 }
 
 func (b *Broker) startTransactions(ctx context.Context) error {
-	ids := &txn.ProducerIDs{Allocate: b.controller.AllocateProducerIDs}
-	writer := &txn.Writer{Store: b.controller, Replicas: b.replicas, Clock: b.deps.Clock, Offsets: b.groups.EndTransaction}
+	b.producerIDs = &txn.ProducerIDs{Allocate: b.controller.AllocateProducerIDs}
+	b.markers = &txn.Writer{Store: b.controller, Replicas: b.replicas, Clock: b.deps.Clock, Offsets: b.groups.EndTransaction}
 	b.txns = txn.NewService(txn.Options{
 		NodeID: b.id, Store: b.controller, Open: group.OnReplicas(b.replicas, b.controller), Config: b.live,
-		Clock: b.deps.Clock, Logger: b.logger("transactions"), IDs: ids, Writer: writer, Peers: b.endpoint(),
+		Clock: b.deps.Clock, Logger: b.logger("transactions"), IDs: b.producerIDs, Writer: b.markers, Peers: b.endpoint(),
 	})
-	b.handlers.Txns, b.handlers.Markers, b.handlers.IDs = b.txns, writer, ids
 	b.run(ctx, b.txns.Run)
 	return nil
 }

@@ -147,7 +147,7 @@ func AddHealth(h *api.Health, img *metadata.Image, t *metadata.Topic, p *metadat
 	}
 }
 
-// PartitionView returns what the metadata say about a partition.
+// PartitionView returns the state of a partition in the metadata.
 func PartitionView(p *metadata.Partition) api.PartitionView {
 	v := api.PartitionView{
 		Partition: p.Index, Leader: p.Leader, LeaderEpoch: p.LeaderEpoch,
@@ -249,8 +249,8 @@ func (a *API) getMayStop(r *web.Request) (any, error) {
 	return api.MayStopView{MayStop: len(reasons) == 0, Reasons: api.OrEmpty(reasons)}, nil
 }
 
-// mayNotStop returns what the cluster would lack without the broker: a quorum, a leader, or in-sync
-// replicas for acks=all. A broker that was stopped before must have recovered.
+// mayNotStop returns the reasons against stopping a broker: the cluster would lose its quorum, a
+// leader, or in-sync replicas for acks=all. A broker that was stopped before must have recovered.
 func mayNotStop(img *metadata.Image, voters []kafka.BrokerID, id kafka.BrokerID) (reasons []string) {
 	left := 0
 	for _, v := range voters {

@@ -271,7 +271,7 @@ func (x *explainer) whyAbsent(id kafka.BrokerID) string {
 	return sentence + " and has caught up; the leader proposes to add it to the in-sync set"
 }
 
-// waits says what a partition lacks according to the metadata.
+// waits returns sentences about a missing leader or missing replicas, according to the metadata.
 func (x *explainer) waits() []string {
 	var w []string
 	add := func(format string, args ...any) { w = append(w, fmt.Sprintf(format, args...)) }
@@ -304,7 +304,7 @@ func (x *explainer) waits() []string {
 	return w
 }
 
-// leaderWaits says what the leader waits for.
+// leaderWaits returns sentences about the delays that only the leader knows.
 func leaderWaits(s *replica.Status) []string {
 	var w []string
 	if s.Proposal != nil {

@@ -28,7 +28,15 @@ const (
 	rowsMax     = 10_000
 )
 
-// coordinated is a kind of names that have coordinators.
+// coordinated describes groups or transactional IDs: names whose state only their coordinator has.
+//
+// The coordinator of a name is the leader of one partition of an internal topic. A client may ask
+// any node, which forwards a request for one name (atCoordinator), or asks all coordinators for a
+// page and merges them (fromCoordinators). Each coordinator returns its first rows after the same
+// key, so the first rows of the merged pages are those of the whole list. A list must be useful
+// during a failure: if node 3 is down, the response has the groups of nodes 1 and 2, and a sentence
+// in its field missing. Without that sentence, a script would take the groups of node 3 for
+// deleted.
 type coordinated struct {
 	noun     string
 	topic    string // whose leaders are the coordinators
@@ -125,7 +133,8 @@ func fromCoordinators[P any](
 	return pages, slices.DeleteFunc(missing, func(s string) bool { return s == "" })
 }
 
-// loading returns a sentence if fewer of this node's coordinators have responded than it has.
+// loading returns a sentence if this node leads more partitions of the internal topic than have
+// responded. The others are still loading their state.
 func (a *API) loading(k coordinated, responded int) []string {
 	if topic := a.Metadata.Image().Topic(k.topic); topic != nil {
 		for i := range int32(topic.Partitions.Len()) {

@@ -162,15 +162,16 @@ func (a *API) groupView(ctx context.Context, r *web.Request, v *group.View, time
 	return g
 }
 
-// logsOf returns what the lag of groups in records is computed from.
+// logsOf finds the bounds of the partitions that the groups read, and counts the records of their
+// lags.
 func (a *API) logsOf(ctx context.Context, views ...group.View) *lag.Logs {
 	logs := lag.Find(ctx, a.Metadata.Image(), a.lagFinder(), time.Now(), views...)
 	logs.Count(ctx, views...)
 	return logs
 }
 
-// watchedLags is the number of a coordinator's largest lags that a list makes it sample, so that
-// these groups have a history when somebody opens them.
+// watchedLags is the number of groups with the largest lags whose history a coordinator begins to
+// record when they are listed. Somebody is likely to open them next.
 const watchedLags = 10
 
 func (a *API) getConsumerGroups(r *web.Request) (any, error) {
@@ -242,7 +243,8 @@ func (a *API) getConsumerGroup(r *web.Request) (any, error) {
 	})
 }
 
-// visibleGroup returns what a client may see of a group that this node coordinates.
+// visibleGroup returns a group that this node coordinates, without the topics that the client may
+// not describe.
 func (a *API) visibleGroup(ctx context.Context, r *web.Request, name string) (api.GroupView, error) {
 	v, err := a.ownGroup(ctx, name)
 	if err != nil {

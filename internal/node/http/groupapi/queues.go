@@ -30,7 +30,8 @@ func (a *API) lagFinder() lag.Finder {
 	}{a.Bounds, a.ShareLeaders}
 }
 
-// waitsOf returns what a group waits for outside of its coordinator.
+// waitsOf returns sentences about the causes of a group's delay that its coordinator does not know:
+// open transactions, and the state of a queue at the partitions' leaders.
 func (a *API) waitsOf(ctx context.Context, r *web.Request, v *group.View, logs *lag.Logs, offsets []api.GroupOffset) (waits []string) {
 	if v.Type == group.ShareType {
 		keys := a.keysOf(v.Group)
@@ -62,7 +63,7 @@ func shownCause(r *web.Request, group, topic, cause string) string {
 	return "the cause is shown with the permissions DESCRIBE_CONFIGS on the group and DESCRIBE on its dead-letter topic"
 }
 
-// queueRisks returns what will stop a share group or lose its records, like [lag.Logs.QueueWaits].
+// queueRisks returns sentences about settings that will stop a share group or lose its records.
 // named allows sentences about the dead-letter topic.
 func (a *API) queueRisks(v *group.View, keys *config.ShareGroups, offsets []api.GroupOffset, named bool) (waits []string) {
 	img, cfg := a.Metadata.Image(), a.Kafka.Config.Load()

@@ -19,8 +19,8 @@ import (
 	"chronik/internal/remote/link/target"
 )
 
-// link returns the link that the path names. All changes of links need the right to alter the
-// cluster, with which a user can give any right to anybody.
+// link returns the link that the path names. All changes of links need the permission to alter the
+// cluster, with which a user can give any permission to anybody.
 func (a *API) link(ctx context.Context, r *web.Request) (*metadata.Link, error) {
 	if err := r.Needs(acl.Alter); err != nil {
 		return nil, err
@@ -135,7 +135,7 @@ func (a *API) deleteLink(ctx context.Context, r *web.Request, body *api.LinkDele
 	return v, a.auditLink(r, err, "delete link %s, with its topics: %t", l.Name, body.Topics)
 }
 
-// mayDelete returns why DeleteTopics would refuse the client.
+// mayDelete returns the error with which DeleteTopics would refuse the client, or nil.
 func (a *API) mayDelete(r *web.Request, topic string) error {
 	if err := r.Client.Require(acl.Delete, acl.Topic, topic); err != nil {
 		return err
@@ -185,7 +185,7 @@ func (a *API) resumeLink(ctx context.Context, r *web.Request, body *api.LinkResu
 	return v, a.auditLink(r, a.Links.Change(ctx, cmd, r.DryRun), "resume topic %s of link %s: %s %v", topic.Name, l.Name, order, v.Link.Resumed)
 }
 
-// checkLink changes nothing. It needs the rights of a change because the node connects to an
+// checkLink changes nothing. It needs the permissions of a change because the node connects to an
 // address that the client names.
 func (a *API) checkLink(ctx context.Context, r *web.Request, body *api.NewLink) (v api.ResultView, err error) {
 	r.DryRun = true
@@ -289,7 +289,8 @@ func (a *API) returnLink(ctx context.Context, r *web.Request, body *api.LinkRetu
 	return a.advanceLink(ctx, r, cutover.Request{Topics: body.Topics, Cancel: body.Cancel, Force: body.Force, Run: body.Run}, a.Links.Back)
 }
 
-// advanceLink takes the next steps. They read this cluster's records with the client's rights.
+// advanceLink runs the next steps of a verification, a cutover or a return. They read this
+// cluster's records with the client's permissions.
 func (a *API) advanceLink(
 	ctx context.Context, r *web.Request, step cutover.Request, advance func(context.Context, cutover.Request) (*cutover.Progress, error),
 ) (v api.ResultView, err error) {

@@ -149,8 +149,8 @@ func watchLink(img *metadata.Image, l *metadata.Link, now time.Time) linkWatch {
 
 type linkedPartition struct {
 	api.LinkedPartitionView
-	follows bool // the partition is meant to
-	waiting bool // because of a failure
+	follows bool // the partition is meant to follow the source
+	waiting bool // it is retried after a failure
 }
 
 // partition describes a partition. known means that status is from its leader.
@@ -208,8 +208,8 @@ func (p *linkedPartition) addTo(lag *api.LinkLag) {
 	}
 }
 
-// linkHolds groups partitions by why they make no progress: a broker of the source that fails holds
-// thousands.
+// linkHolds groups partitions by the reason why they make no progress. One failed broker at the
+// source can hold up thousands of them.
 type linkHolds struct {
 	all []api.LinkHold
 	at  map[string]int

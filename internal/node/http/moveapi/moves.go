@@ -205,7 +205,7 @@ func (a *API) reassign(ctx context.Context, r *web.Request, img *metadata.Image,
 	}
 	var errs []error
 	if r.DryRun {
-		// Kafka's request has no dry run, so apply the controller's rules to this node's metadata.
+		// Kafka's request has no dry run, so apply the controller's checks to this node's metadata.
 		if err := r.Needs(acl.Alter); err != nil {
 			return nil, err
 		}

@@ -199,7 +199,7 @@ func planMove(c rebalance.Cluster, topic *metadata.Topic, q url.Values) (plan re
 	return planReassign(c, move)
 }
 
-// planReassign plans a move or its cancellation. It applies the controller's rules.
+// planReassign plans a move or its cancellation. It applies the controller's checks.
 func planReassign(c rebalance.Cluster, move metadata.Reassign) (plan rebalance.Plan, err error) {
 	d, err := decide.State{Image: c.Image}.Decide(metadata.ReassignPartitions{Partitions: []metadata.Reassign{move}})
 	if err == nil {

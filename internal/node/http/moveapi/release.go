@@ -102,7 +102,7 @@ func releases(img *metadata.Image, v api.PlacedView) (all []metadata.Reassign) {
 }
 
 // withRelease returns the cluster as it would be after the release that the parameters describe,
-// and the released partitions and nodes. It applies the controller's rules.
+// and the released partitions and nodes. It applies the controller's checks.
 func withRelease(c rebalance.Cluster, q url.Values) (rebalance.Cluster, *api.PlacedView, error) {
 	r, err := releaseOf(c.Image, q)
 	if r == nil {

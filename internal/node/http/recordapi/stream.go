@@ -80,8 +80,8 @@ var (
 	errNoAccess = errors.New("the client's login or its permission to read the topic has ended")
 )
 
-// cause replaces an error by the reason why ctx has ended, if it has. A client that has
-// disconnected does not see that the reason is wrong.
+// cause replaces an error by the reason why ctx has ended, if it has. The third possible reason is
+// a disconnected client, which does not see the result.
 func (q *recordsRequest) cause(ctx context.Context, err error) error {
 	switch {
 	case err == nil || ctx.Err() == nil:
@@ -221,7 +221,7 @@ func (f *exportFile) flush() error {
 }
 
 // clientStreamsMax is the number of record streams of one user, or of one address without a login.
-// The right to read one topic must not suffice to take all streams.
+// The permission to read one topic must not suffice to take all streams.
 const clientStreamsMax = web.StreamsMax / 2
 
 // streamCounts counts the open record streams by client.

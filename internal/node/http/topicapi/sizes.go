@@ -69,7 +69,8 @@ func (a *API) getReplicaSizes(r *web.Request) (any, error) {
 	return a.replicaSizes(topics, after, limit), nil
 }
 
-// replicaSizes sums up this node's replicas, and lists those of the limit partitions after after.
+// replicaSizes sums up this node's replicas, and lists those of the partitions after+1 to
+// after+limit.
 func (a *API) replicaSizes(topics []*metadata.Topic, after, limit int) api.ReplicaSizes {
 	view := api.ReplicaSizes{Node: a.NodeID, Topics: []api.TopicReplicas{}}
 	for _, t := range topics {

@@ -148,7 +148,7 @@ func (a *API) getTopicSummaries(r *web.Request) (any, error) {
 
 func hasProblems(h api.Health) bool { return h.Offline+h.UnderMinISR+h.UnderReplicated > 0 }
 
-// topicSummary returns what the metadata say about a topic.
+// topicSummary returns the state of a topic in the metadata, without sizes.
 func (a *API) topicSummary(img *metadata.Image, t *metadata.Topic, may func(acl.Operation, string) bool) api.TopicSummary {
 	v := topicView(img, t)
 	s := api.TopicSummary{Name: v.Name, ID: v.ID, Internal: v.Internal, Replicas: v.Replicas, Health: v.Health, Features: []string{}}

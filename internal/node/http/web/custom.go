@@ -105,8 +105,8 @@ type CustomClient struct {
 	s         *Server
 	r         *http.Request
 	principal string
-	own       bool   // the node itself, which has all rights
-	client    Client // set by the first check of a right
+	own       bool   // the node itself, which has all permissions
+	client    Client // set by the first check of a permission
 }
 
 func (c *CustomClient) check(o acl.Operation, resource acl.Resource, name string) error {
@@ -120,12 +120,12 @@ func (c *CustomClient) check(o acl.Operation, resource acl.Resource, name string
 	return c.client.Require(o, resource, name)
 }
 
-// May reports whether the client has a right.
+// May reports whether the client has a permission.
 func (c *CustomClient) May(o acl.Operation, resource acl.Resource, name string) bool {
 	return c.check(o, resource, name) == nil
 }
 
-// Require returns an error, and records the refusal, unless the client has a right.
+// Require returns an error, and records the refusal, unless the client has a permission.
 func (c *CustomClient) Require(o acl.Operation, resource acl.Resource, name string) error {
 	err := c.check(o, resource, name)
 	if err != nil {
@@ -147,7 +147,7 @@ func (c *CustomClient) Changed(change string, code int) {
 }
 
 // OwnTransport returns a transport on which the node itself calls the server's CustomAPI, with all
-// rights and without a connection. principal is for the audit log.
+// permissions and without a connection. principal is for the audit log.
 func (s *Server) OwnTransport(principal string) http.RoundTripper { return ownTransport{s, principal} }
 
 type ownTransport struct {

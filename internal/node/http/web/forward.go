@@ -83,10 +83,10 @@ func (c Client) Call(ctx context.Context, node kafka.BrokerID, req kmsg.Request)
 	return resp, refusalOfCall(err)
 }
 
-// Get decodes the response of this or another node to a GET of /v1 into out. The node applies
-// its rules to the client as if the client had logged in there, but shows no more than the client's
-// ACLs allow if they limit the request of ctx. A response other than 200 is returned as a refusal
-// with the same status; other errors are as for Call.
+// Get sends a GET of /v1 to this or another node, and decodes the response into out. That node
+// treats the client as if it had logged in there. If ACLs limit what the request of ctx may see,
+// they limit the response, too, even if that node would not check reads. A response other than 200
+// is returned as a refusal with the same status; other errors are as for Call.
 func (c Client) Get(ctx context.Context, node kafka.BrokerID, pathAndQuery string, out any) (err error) {
 	var response []byte
 	body := append(kbin.AppendBool(nil, callerIn(ctx).limited), pathAndQuery...)

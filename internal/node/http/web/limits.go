@@ -32,8 +32,14 @@ func (s *Server) inTime(h http.HandlerFunc) http.HandlerFunc {
 	}
 }
 
-// Pool limits the requests in progress. Routes with equal Pools share its slots, so that slow
-// requests of one kind, such as exports, cannot keep out those of another kind.
+// Pool limits the requests in progress. Routes with equal Pools share its slots.
+//
+// The port serves probes, scrapers, scripts and people at once, and one slow kind of request must
+// not keep out the others. With one common limit, a few exports of large topics would make
+// /v1/health fail just when an operator needs it. So reads, changes, pages of records, exports and
+// writes each have a pool, and probes and metrics need none. A request that finds its pool full
+// gets status 503 at once, because a queue would only hold connections until their clients give up.
+// Passwords are checked before a slot is taken; see [Server.loginFirst].
 type Pool struct {
 	Name string
 	Size int

@@ -13,9 +13,8 @@ import (
 	"chronik/internal/node/auth"
 )
 
-// guarded applies the checks that all routes share: the check for foreign sites, and the right to
-// describe the cluster for reads. Changes, and the routes whose patterns are in own, check their
-// own rights.
+// guarded applies the checks that all routes share: it refuses requests from other sites, and reads
+// of clients without DESCRIBE on the cluster. The patterns in own have another kind of [Access].
 func (n *Node) guarded(mux *http.ServeMux, own map[string]bool) http.Handler {
 	s := n.server
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -61,7 +60,7 @@ func (n *Node) guarded(mux *http.ServeMux, own map[string]bool) http.Handler {
 
 // identified finds out who the client of a [Filtered] route is, and whether it may describe the
 // cluster. Where everyone may read the metadata, a client whose login fails is anonymous.
-// Elsewhere, a client that may see nothing is refused, and told which right it lacks.
+// Elsewhere, a client that may see nothing is refused, and told which permission it lacks.
 func (n *Node) identified(next http.HandlerFunc) http.HandlerFunc {
 	s := n.server
 	return func(w http.ResponseWriter, r *http.Request) {
@@ -97,7 +96,8 @@ func (n *Node) identified(next http.HandlerFunc) http.HandlerFunc {
 	}
 }
 
-// refuseRead refuses a client that could read before the node was secured.
+// refuseRead refuses a read. The client may be a scraper from before the node was secured, so the
+// response and the log say what it needs now.
 func (s *Server) refuseRead(w http.ResponseWriter, r *http.Request, err error) {
 	if callerOf(r).via == viaListener && RefusalOf(err).retryAfter == 0 {
 		s.warnScraper.Do(func() {
@@ -110,7 +110,7 @@ func (s *Server) refuseRead(w http.ResponseWriter, r *http.Request, err error) {
 	s.refuseClient(w, r, err)
 }
 
-// readsNeed is added to refusals of clients that could read before the node was secured.
+// readsNeed is the advice of refuseRead.
 const readsNeed = "; to read over HTTP, clients need a user with the permission DESCRIBE on the cluster, or " + config.AuthorizeReadsKey + "=false on this node"
 
 func isRead(r *http.Request) bool { return r.Method == http.MethodGet || r.Method == http.MethodHead }
@@ -121,18 +121,18 @@ func (s *Server) isLocal(r *http.Request) bool {
 	return remote(r).IsLoopback() && !callerOf(r).visitor && s.opts.PublicURL == nil
 }
 
-// checksScraper reports whether the client needs a login and rights to read metrics.
+// checksScraper reports whether the client needs a login and permissions to read metrics.
 func (s *Server) checksScraper(r *http.Request) bool {
 	return s.opts.AuthorizeReads && (s.opts.AuthorizeLoopback || !s.isLocal(r))
 }
 
-// checksReads reports whether the client's login and rights decide which metadata it sees.
+// checksReads reports whether the client's login and permissions decide which metadata it sees.
 func (s *Server) checksReads(r *http.Request) bool {
 	return s.checksScraper(r) || s.opts.KafkaAdmits != nil && (s.opts.AuthorizeReads || !s.opts.KafkaAdmits(s.isLocal(r)))
 }
 
-// needsDescribe reports whether the client needs the right to describe the cluster for a route
-// that does not check rights itself.
+// needsDescribe reports whether the client needs DESCRIBE on the cluster for a route
+// that does not check permissions itself.
 //
 // Rolling restarts wait for `cluster status --check` and `cluster may-stop`. If these commands have
 // no safe way to log in, their routes are as open as the metrics, which reveal more.
@@ -288,7 +288,7 @@ const (
 // consoleListener is the listener of clients that are visitors of the console.
 const consoleListener = "console"
 
-// caller is what the server knows about the client of one request. It travels in the request's
+// caller has the origin and the login of one request. It travels in the request's
 // context, where no client can set it. Only the request's goroutine changes it.
 type caller struct {
 	via       via

@@ -30,7 +30,7 @@ type Refusal struct {
 	// Only for refusals with status 401 or 403:
 	foreign bool           // the request may be from a web page
 	Audited bool           // already written to the audit log as a failed login
-	event   auditlog.Event // the principal and the missing right, if any
+	event   auditlog.Event // the principal and the missing permission, if any
 }
 
 func (r *Refusal) Error() string { return r.Problem.Error }
@@ -183,7 +183,7 @@ func (n *Node) Starting() error {
 	return fmt.Errorf("%w; if that lasts, its log says why", ErrStarting)
 }
 
-// NoController returns what to do about a missing controller; "" if the node knows one.
+// NoController returns advice for a node that knows no controller; "" if the node knows one.
 func (n *Node) NoController() string {
 	if n.Metadata.Status().Leader >= 0 {
 		return ""
@@ -193,8 +193,8 @@ func (n *Node) NoController() string {
 		n.NodeID, len(voters)/2+1, voters)
 }
 
-// explainTimeout adds to the timeout of a change what the node knows. It returns other errors as
-// they are.
+// explainTimeout improves the error of a change that has timed out: a dry run has changed nothing,
+// and the cause may be a missing controller. It returns other errors as they are.
 func (n *Node) explainTimeout(err error, dryRun bool) error {
 	if err == nil || RefusalOf(err).Status != http.StatusGatewayTimeout {
 		return err

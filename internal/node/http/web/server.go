@@ -43,20 +43,21 @@ type Options struct {
 	Listen func(network, address string) (net.Listener, error)
 	// Connections is the limit of open connections; 0 means 256.
 	Connections int
-	// Memory is the node's memory limit, which for the metrics.
+	// Memory is the node's memory limit, which the metrics report.
 	Memory memory.Limit
 	// Tokens is the file with the tokens that allow changes; empty for none.
 	Tokens string
 	// ClientCertificates lets a client certificate that TLS has verified authorize changes.
 	ClientCertificates bool
 	PrincipalRules     config.PrincipalRules // map client certificates to principals
-	// AuthorizeReads makes clients on other hosts need the right to describe the cluster to read
+	// AuthorizeReads makes clients on other hosts need DESCRIBE on the cluster to read
 	// anything but the node's health.
 	AuthorizeReads bool
 	// AuthorizeLoopback extends AuthorizeReads to clients on this machine, which may be proxies.
 	AuthorizeLoopback bool
 	// KafkaAdmits reports whether a client on this machine, or on another one, can use Kafka
-	// without a login. If it is not nil, reads other than metrics need what they need over Kafka.
+	// without a login. If it is not nil, reads other than metrics need the same login and ACLs as
+	// over Kafka.
 	KafkaAdmits func(local bool) bool
 	// LoginFailures is the limit of failed logins of an address in a minute; 0 for none.
 	LoginFailures int
@@ -92,7 +93,7 @@ type Options struct {
 	Healthy func() error
 }
 
-// Server is the node's HTTP server.
+// Server is the node's HTTP server. It owns its listener and its goroutines.
 type Server struct {
 	opts     Options
 	listener net.Listener

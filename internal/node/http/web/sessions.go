@@ -45,7 +45,13 @@ func (s *Server) withConsole(routes http.Handler) http.Handler {
 	})
 }
 
-// visitors implements [console.Node].
+// visitors implements [console.Node]: it gives the console's browsers their sessions.
+//
+// No node stores a session, so that a load balancer may send each request to another node. The
+// cookie is a ticket, sealed with the cluster's secret, that has an expiry and evidence of the
+// login: a proof of the password, or the token. Each request checks the evidence again. So when
+// alice's password changes or her token is removed, her sessions end on all nodes without any
+// message. A logout changes no credential, and needs a list; see [logouts].
 type visitors struct {
 	*Server
 	routes http.Handler
@@ -138,7 +144,7 @@ func (n visitors) resume(r *http.Request, session string) *login {
 	if !ok || !current() {
 		return nil
 	}
-	who := n.evidenced(r, ticket)
+	who := n.loginOf(r, ticket)
 	if who == nil || n.loggedOut(who.principal, ticket) {
 		return nil
 	}
@@ -147,8 +153,8 @@ func (n visitors) resume(r *http.Request, session string) *login {
 	return who
 }
 
-// evidenced returns the login that a ticket's evidence proves now, or nil.
-func (n visitors) evidenced(r *http.Request, t auth.Ticket) *login {
+// loginOf returns the login that a ticket's evidence proves now, or nil.
+func (n visitors) loginOf(r *http.Request, t auth.Ticket) *login {
 	if t.User != "" {
 		valid := func() bool {
 			return slices.ContainsFunc(n.opts.Passwords, func(a *auth.Authenticator) bool { return a.Proves(t.User, t.Evidence) })
@@ -185,7 +191,7 @@ func (v *visitor) Name() string {
 }
 
 func (v *visitor) ReadOnly() string {
-	if _, err := v.allowed(v.own(&http.Request{Method: http.MethodPost, Header: http.Header{}})); err != nil {
+	if _, err := v.allowed(v.asVisitor(&http.Request{Method: http.MethodPost, Header: http.Header{}})); err != nil {
 		return err.Error()
 	}
 	return ""
@@ -200,11 +206,11 @@ func (v *visitor) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			panic(http.ErrAbortHandler) // the response is incomplete
 		}
 	}()
-	v.routes.ServeHTTP(w, v.own(r))
+	v.routes.ServeHTTP(w, v.asVisitor(r))
 }
 
-// own returns a request of the console with the visitor's identity, and no other credentials.
-func (v *visitor) own(r *http.Request) *http.Request {
+// asVisitor returns a request of the console with the visitor's identity, and no other credentials.
+func (v *visitor) asVisitor(r *http.Request) *http.Request {
 	r = r.Clone(as(r.Context(), caller{via: viaConsole, visitor: true, proxied: proxied(v.browser), login: v.login}))
 	r.Host, r.RemoteAddr, r.TLS = v.browser.Host, v.browser.RemoteAddr, nil
 	if v.browser.TLS != nil {
@@ -214,17 +220,20 @@ func (v *visitor) own(r *http.Request) *http.Request {
 	return r
 }
 
-// No node stores sessions, so the metadata list those that have ended early. A principal's list
-// maps the ID of each such ticket to its expiry in seconds, after which the entry is removed.
-//
-// Any user can add entries, so the list is limited. The entry that is dropped for a new one comes
-// back with the prefix andOlder, and then also ends the principal's tickets that expire before it.
 const (
 	logoutsMax = 64
 	andOlder   = "<"
 	logoutMax  = 10 * time.Second // longer than an election
 )
 
+// logouts lists the sessions of one principal that have ended early. It maps the ID of each ticket
+// to its expiry in seconds, after which the entry is removed. The metadata have the lists, because
+// deleting the cookie in the browser would leave its copies valid.
+//
+// Any user can add entries by logging in and out, so a list has at most logoutsMax of them. Simply
+// dropping the oldest entry would revive its session. Instead, the next one gets the prefix
+// andOlder, and then also ends all tickets of the principal that expire before it. A user who logs
+// out that often may thus lose an old session, but never regains one.
 type logouts map[string]string
 
 func (l logouts) expiry(id string) int64 {
@@ -307,7 +316,7 @@ func (n visitors) Logout(r *http.Request) (failed error) {
 		if !ok || !time.Now().Before(ticket.Expires) {
 			continue
 		}
-		who := n.evidenced(r, ticket)
+		who := n.loginOf(r, ticket)
 		if who == nil {
 			continue
 		}

@@ -2,12 +2,15 @@ package broker
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"slices"
+	"syscall"
 	"time"
 
 	"chronik/internal/base/certs"
+	"chronik/internal/base/compat"
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/controller"
@@ -256,4 +259,81 @@ func (b *Broker) startBalancer(context.Context) error {
 	})
 	b.background.Go(b.balancer.Run)
 	return nil
+}
+
+// compareLevel is the first cluster level at which leaders compare their replicas with the replicas
+// on other brokers.
+const compareLevel = 2
+
+// endpoint returns the endpoint for calls between nodes; nil on a node without a cluster listener.
+func (b *Broker) endpoint() peer.Endpoint {
+	if b.peers == nil {
+		return nil
+	}
+	return b.peers
+}
+
+// endpointFrom is like endpoint, but its calls fail below a cluster level. refusal is the format of
+// the error, with the required and the current level.
+func (b *Broker) endpointFrom(level compat.Level, refusal string) peer.Endpoint {
+	if b.peers == nil {
+		return nil
+	}
+	return &leveledEndpoint{Endpoint: b.peers, broker: b, level: level, refusal: refusal}
+}
+
+type leveledEndpoint struct {
+	peer.Endpoint
+	broker  *Broker
+	level   compat.Level
+	refusal string
+}
+
+func (e *leveledEndpoint) Call(ctx context.Context, to kafka.BrokerID, m peer.Method, body []byte) ([]byte, error) {
+	if level := e.broker.controller.Image().Level(); level < e.level {
+		return nil, kafka.ErrUnsupportedVersion.With(e.refusal, e.level, level)
+	}
+	return e.Endpoint.Call(ctx, to, m, body)
+}
+
+// handOverLimit is the time for other nodes to take over leaderships.
+const handOverLimit = 3 * time.Second
+
+// errNoQuorum ends a handover: leaders cannot be elected without a majority of the voters.
+var errNoQuorum = errors.New("a majority of the voters has stopped")
+
+// handOver moves leaderships to other nodes.
+func (b *Broker) handOver(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, handOverLimit)
+	defer cancel()
+	ctx, cancelCause := context.WithCancelCause(ctx)
+	defer cancelCause(nil)
+	b.cancelHandOver.Store(&cancelCause)
+	b.watchQuorum()
+	err := b.agent.Shutdown(ctx)
+	switch {
+	case err == nil:
+	case errors.Is(context.Cause(ctx), errNoQuorum):
+		b.log.Info("stopping without moving leaderships", "reason", errNoQuorum)
+	default:
+		b.log.Warn("stopping while this node still leads partitions: no other node took over", "error", err)
+	}
+}
+
+// watchQuorum cancels a handover once a majority of the voters has stopped. A voter counts as
+// stopped if it announced its stop or refuses connections, not if it is merely disconnected.
+func (b *Broker) watchQuorum() {
+	cancel := b.cancelHandOver.Load()
+	if cancel == nil {
+		return
+	}
+	voters, stopped := b.controller.Image().Voters(), 0
+	for _, v := range voters {
+		if s, ok := b.peers.Status(v.ID); ok && !s.Connected && (s.Left || s.Refused || errors.Is(s.Err, syscall.ECONNREFUSED)) {
+			stopped++
+		}
+	}
+	if len(voters)-stopped <= len(voters)/2 {
+		(*cancel)(errNoQuorum)
+	}
 }

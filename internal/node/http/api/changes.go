@@ -1,7 +1,11 @@
 package api
 
 import (
+	"fmt"
+	"strings"
+
 	"chronik/internal/base/compat"
+	"chronik/internal/base/human"
 	"chronik/internal/base/kafka"
 )
 
@@ -114,4 +118,162 @@ type DrainTarget struct {
 	// To is the node that takes the replicas and the vote, to replace the draining node; by default
 	// any node.
 	To *kafka.BrokerID `json:"to,omitempty"`
+}
+
+// The goals of a MoveView or an UnmetView that clients act on.
+const (
+	GoalEvacuate = "evacuate" // a replica leaves a node that is lost, removed or draining
+	GoalDisks    = "disks"    // a disk is too full
+)
+
+// PostponedDisabled is MoveView.Postponed of a move that starts only once an operator allows it.
+const PostponedDisabled = "rebalance.enable is false"
+
+// BalanceView is the response to GET /v1/rebalance.
+type BalanceView struct {
+	Offset  int64        `json:"metadata_offset"` // the metadata on which the plan is based
+	Moving  []MovingView `json:"moving"`          // moves in progress
+	Planned []MoveView   `json:"planned"`         // moves that have not started
+	Seconds int64        `json:"planned_seconds"` // time that the planned moves take at the nodes' rate limits
+	Unmet   []UnmetView  `json:"unmet"`
+	Brokers []LoadView   `json:"brokers"`
+	// Disabled is true while rebalance.enable is false, so that only drains and removals move
+	// replicas.
+	Disabled bool `json:"disabled,omitempty"`
+	// Placed lists the placements by operators that the plan leaves alone, and Released the
+	// placements that the request's parameters release. Both are absent in older releases.
+	Placed   *PlacedView `json:"placed,omitempty"`
+	Released *PlacedView `json:"released,omitempty"`
+}
+
+// MovingView is a reassignment that is in progress.
+type MovingView struct {
+	Topic     string           `json:"topic"`
+	Partition int32            `json:"partition"`
+	From      []kafka.BrokerID `json:"from"`
+	To        []kafka.BrokerID `json:"to"`
+	WaitsFor  []kafka.BrokerID `json:"waits_for"`        // replicas that are not in sync yet
+	Bytes     int64            `json:"bytes"`            // bytes to copy
+	Copied    int64            `json:"bytes_copied"`     // the part of those bytes that is already copied
+	Rate      int64            `json:"bytes_per_second"` // 0 if nothing was copied recently
+	Seconds   int64            `json:"seconds_left"`     // until the expected end; -1 if unknown
+	Reasons   []string         `json:"reasons"`          // why the move is stalled or does not finish
+}
+
+// MoveView is a planned change of a partition's replicas.
+type MoveView struct {
+	Topic     string           `json:"topic"`
+	Partition int32            `json:"partition"`
+	From      []kafka.BrokerID `json:"from"`
+	To        []kafka.BrokerID `json:"to"`
+	Bytes     int64            `json:"bytes"`
+	Goal      string           `json:"goal"`
+	Postponed string           `json:"postponed"` // why the move cannot start now; empty if it can
+	// PartitionEpoch is the partition epoch that the move is based on; absent in older releases.
+	PartitionEpoch *kafka.PartitionEpoch `json:"partition_epoch,omitempty"`
+}
+
+// UnmetView is a goal that cannot be met. Topic is empty if the goal concerns a broker.
+type UnmetView struct {
+	Topic     string `json:"topic"`
+	Partition int32  `json:"partition"`
+	Goal      string `json:"goal"`
+	// Broker is the broker with the replica or the disk; absent if the goal concerns several
+	// brokers.
+	Broker *kafka.BrokerID `json:"broker,omitempty"`
+	Reason string          `json:"reason"`
+	// WaitsFor are the nodes that can take the replica, or have its records, once they are running.
+	// If there are no such nodes, the cluster has to be changed first.
+	WaitsFor []kafka.BrokerID `json:"waits_for"`
+}
+
+// LoadView is a broker's share before and after the planned moves.
+type LoadView struct {
+	ID              kafka.BrokerID `json:"id"`
+	Leaves          bool           `json:"leaves"` // drained, lost or removed
+	ReplicasBefore  int            `json:"replicas_before"`
+	Replicas        int            `json:"replicas"`
+	PreferredBefore int            `json:"preferred_leaders_before"`
+	Preferred       int            `json:"preferred_leaders"`
+	DiskBefore      int64          `json:"disk_bytes_before"`
+	Disk            int64          `json:"disk_bytes"`
+	DiskPeak        int64          `json:"disk_bytes_peak"`
+	DiskCapacity    int64          `json:"disk_bytes_capacity"` // 0 if unknown
+	// Vacated is how many more replicas operators have moved off the broker than onto it. While the
+	// number is positive, the cluster does not refill the broker.
+	Vacated int `json:"replicas_vacated"`
+}
+
+// PlacedView lists the partitions that operators have placed and the nodes that operators have
+// emptied, or the partitions and nodes that a change releases.
+type PlacedView struct {
+	Topics  []PlacedTopicView `json:"topics"`
+	Emptied []kafka.BrokerID  `json:"emptied_nodes"`
+}
+
+// PlacedTopicView has the placed partitions of a topic.
+type PlacedTopicView struct {
+	Name       string  `json:"name"`
+	Partitions []int32 `json:"partitions"`
+}
+
+// ProgressView is the state of the moves of replicas, in the events of GET /v1/rebalance/progress.
+type ProgressView struct {
+	Offset       int64        `json:"metadata_offset"`
+	Moving       []MovingView `json:"moving"`        // moves in progress
+	Bytes        int64        `json:"bytes"`         // bytes to copy for the moves in progress
+	Copied       int64        `json:"bytes_copied"`  // the part of those bytes that is already copied
+	Planned      int          `json:"planned"`       // partitions whose move has not started
+	PlannedBytes int64        `json:"planned_bytes"` // bytes to copy for the planned moves
+	Unmet        []UnmetView  `json:"unmet"`
+	Replicas     *int         `json:"replicas,omitempty"` // replicas left on the node that the parameter "node" names
+}
+
+// CheckDrain returns an error that names the partitions that would stay on a node. Partitions that
+// only wait for other nodes to return do not prevent the drain. v must be the plan of the drain.
+func (v *BalanceView) CheckDrain(id kafka.BrokerID) error {
+	var names []string
+	reason, first := "", ""
+	for _, u := range v.Unmet {
+		if u.Goal == GoalEvacuate && len(u.WaitsFor) == 0 && (u.Broker == nil || *u.Broker == id) {
+			names, reason = append(names, fmt.Sprintf("%s/%d", u.Topic, u.Partition)), u.Reason
+			if kafka.IsInternalTopic(u.Topic) {
+				first = "; " + u.Topic + " keeps a lower number only after 'chronik cluster rebalance --stop', which --start can end once the node drains"
+			}
+		}
+	}
+	if len(names) == 0 || v.ReplicasOn(id) == 0 {
+		return nil
+	}
+	return fmt.Errorf("node %d cannot be drained: %s would stay on it: %s; "+
+		"add a node, or lower the topics' number of replicas with 'chronik topic alter --replicas'%s",
+		id, human.List(names, 5), reason, first)
+}
+
+// CheckMove returns an error that names the disks that would be too full. v must be the plan of one
+// partition's move.
+func (v *BalanceView) CheckMove() error {
+	var name string
+	var reasons []string
+	for _, u := range v.Unmet {
+		if u.Goal == GoalDisks {
+			name, reasons = fmt.Sprintf("%s/%d", u.Topic, u.Partition), append(reasons, u.Reason)
+		}
+	}
+	if len(reasons) == 0 {
+		return nil
+	}
+	return fmt.Errorf("%s cannot move: %s; choose other nodes, or free space first: move other partitions away, or shorten the retention of large topics",
+		name, strings.Join(reasons, "; "))
+}
+
+// ReplicasOn returns the number of replicas that the node has after the planned moves, and while
+// one moves.
+func (v *BalanceView) ReplicasOn(id kafka.BrokerID) int {
+	for _, b := range v.Brokers {
+		if b.ID == id {
+			return b.Replicas
+		}
+	}
+	return 0
 }

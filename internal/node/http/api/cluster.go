@@ -121,3 +121,120 @@ func (v *ClusterView) Broker(id kafka.BrokerID) *BrokerView {
 	}
 	return nil
 }
+
+// AuditView is the response to GET /v1/audit: the results of integrity checks of the responding
+// node's replicas since the node started.
+type AuditView struct {
+	Node        kafka.BrokerID `json:"node"`
+	Running     bool           `json:"running"`      // a pass is in progress
+	PassStarted *time.Time     `json:"pass_started"` // start of the last pass; null if no pass has started
+	PassEnded   *time.Time     `json:"pass_ended"`   // end of the last complete pass over all topics
+	PassBytes   int64          `json:"pass_bytes"`   // bytes that the last pass has to read
+	PassRead    int64          `json:"pass_bytes_read"`
+	Request     string         `json:"completed_request"` // the last completed value of broker.audit; empty if there is none
+	Replicas    []ReplicaView  `json:"replicas"`          // by topic and partition
+	Offset      int64          `json:"metadata_offset"`
+}
+
+// ReplicaView is the state of one replica.
+type ReplicaView struct {
+	Topic     string `json:"topic"`
+	Partition int32  `json:"partition"`
+	Leader    bool   `json:"leader"`
+	// Verified is when all checksums were last compared; null if never since the node started.
+	Verified  *time.Time     `json:"verified"`
+	Damaged   []DamageView   `json:"damaged"` // damaged ranges, which are not served
+	Repairing bool           `json:"repairing"`
+	Alone     bool           `json:"only_replica,omitempty"` // no other replica exists to repair from
+	Repaired  *time.Time     `json:"repaired"`               // time of the last repair; null if there was none
+	Repairs   int            `json:"repairs"`
+	Compared  []ComparedView `json:"compared"` // comparisons with the other replicas; only on the leader
+	SetAside  bool           `json:"set_aside"`
+}
+
+// DamageView is a range of damaged records.
+type DamageView struct {
+	First  kafka.Offset `json:"first_offset"`
+	End    kafka.Offset `json:"end_offset"` // exclusive
+	File   string       `json:"file"`
+	Reason string       `json:"reason"`
+}
+
+// ComparedView is the last comparison of the leader's records with the records of another replica.
+type ComparedView struct {
+	Broker     kafka.BrokerID `json:"broker"`
+	At         time.Time      `json:"at"`
+	From       kafka.Offset   `json:"from_offset"`
+	To         kafka.Offset   `json:"to_offset"`           // exclusive
+	Compacted  bool           `json:"compacted,omitempty"` // the comparison omits records that a replica has compacted
+	Difference string         `json:"difference,omitempty"`
+	Unchecked  string         `json:"unchecked,omitempty"` // why the comparison is not complete
+}
+
+// AuditScope is the body of POST /v1/audit.
+type AuditScope struct {
+	Topic *string `json:"topic,omitempty"` // by default all topics
+}
+
+// EventTypes are the types of an EventView.
+var EventTypes = []string{"TopicCreated", "TopicDeleted", "PartitionAssigned", "PartitionLeaderChanged", "ISRUpdated", "TierChanged", "ConfigChanged",
+	"BrokerRegistered", "BrokerFenced", "BrokerUnfenced", "BrokerStateChanged", "BrokerRemoved", "VotersChanged", "LevelRaised", "SnapshotInstalled"}
+
+// EventView is one event of GET /v1/events. Fields that do not apply to the event's type are
+// absent.
+type EventView struct {
+	Type   string `json:"type"`
+	Offset int64  `json:"metadata_offset"`
+	Cause  string `json:"cause"`
+
+	Topic     string         `json:"topic,omitempty"`
+	TopicID   string         `json:"topic_id,omitempty"`
+	Partition *PartitionView `json:"partition,omitempty"`
+
+	Broker      *kafka.BrokerID   `json:"broker,omitempty"`
+	BrokerEpoch kafka.BrokerEpoch `json:"broker_epoch,omitempty"`
+	Incarnation string            `json:"incarnation,omitempty"`
+
+	ResourceType string `json:"resource_type,omitempty"` // topic, broker, group, client-metrics
+	Resource     string `json:"resource,omitempty"`
+
+	// From is set in SnapshotInstalled: the following events, up to the next event with an SSE id,
+	// are the difference between the metadata at From and at Offset. Changes in between that were
+	// undone are missing.
+	From *int64 `json:"from,omitempty"`
+}
+
+// TimelineView is the response to GET /v1/timeline.
+type TimelineView struct {
+	Node kafka.BrokerID `json:"node"` // the node that responded
+	// Since is the time from which the node knows the events, except in entries of the kind gap.
+	Since time.Time `json:"since"`
+	// Started is when the node started. It knows changes of the controller only from then on.
+	Started time.Time       `json:"started"`
+	Entries []TimelineEntry `json:"entries"`        // newest first
+	Next    string          `json:"next,omitempty"` // the parameter until of the next page
+}
+
+// TimelineEntry is an event, or several events of one kind and cause within seconds.
+type TimelineEntry struct {
+	Time     time.Time       `json:"time"`     // of the first event
+	Last     time.Time       `json:"last"`     // the time of the last event
+	Category string          `json:"category"` // nodes, partitions, topics, configuration or moves
+	Kind     string          `json:"kind"`     // see docs/reference/http.md
+	Severity string          `json:"severity"` // ok, warning or critical
+	Node     *kafka.BrokerID `json:"node,omitempty"`
+	Summary  string          `json:"summary"`
+	Cause    string          `json:"cause"` // of the first event
+	Count    int             `json:"count"` // of events
+	// Examples are a few of the topics, or of the partitions as TOPIC/PARTITION.
+	Examples []string `json:"examples,omitempty"`
+}
+
+// The categories of a TimelineEntry.
+const (
+	TimelineNodes         = "nodes"
+	TimelinePartitions    = "partitions"
+	TimelineTopics        = "topics"
+	TimelineConfiguration = "configuration"
+	TimelineMoves         = "moves"
+)

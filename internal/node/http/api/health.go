@@ -61,3 +61,86 @@ type Difference struct {
 	Key   string             `json:"key"`
 	Nodes [][]kafka.BrokerID `json:"nodes"` // a list for each value
 }
+
+// Explanation is the response to GET /v1/explain/TOPIC/PARTITION: the state of a partition, its
+// causes, and what it waits for. All fields except Live come from the metadata, whose snapshots
+// keep the history of each partition.
+type Explanation struct {
+	Topic   string         `json:"topic"`
+	TopicID string         `json:"topic_id"`
+	Node    kafka.BrokerID `json:"node"`            // the node that responded
+	Offset  int64          `json:"metadata_offset"` // applied by the responding node
+	PartitionView
+	MinInsync   int          `json:"min_insync_replicas"`
+	LeaderSince *ChangeView  `json:"leader_since"` // the change that elected the leader in its current epoch
+	ISRSince    *ChangeView  `json:"isr_since"`    // the change that resulted in the current in-sync set
+	OutOfSync   []Absent     `json:"out_of_sync"`
+	WaitsFor    []string     `json:"waits_for"` // sentences; empty if the partition is healthy
+	Notes       []string     `json:"notes"`     // sentences about anything else that is unusual
+	History     []ChangeView `json:"history"`   // oldest first
+	Live        *LiveView    `json:"live"`      // null if the responding node has no replica
+}
+
+// ChangeView is one change of a partition.
+type ChangeView struct {
+	Offset      int64             `json:"metadata_offset"`
+	Time        time.Time         `json:"time"`
+	Cause       string            `json:"cause"`
+	Leader      kafka.BrokerID    `json:"leader"`
+	LeaderEpoch kafka.LeaderEpoch `json:"leader_epoch"`
+	ISR         []kafka.BrokerID  `json:"isr"`
+	// OrBefore is set if older history was dropped, so that this may not be the first such change.
+	OrBefore bool `json:"or_before,omitempty"`
+}
+
+// Absent is a replica that is not in the in-sync set.
+type Absent struct {
+	Broker   kafka.BrokerID `json:"broker"`
+	Eligible bool           `json:"eligible"` // an eligible leader replica (KIP-966)
+	Why      string         `json:"why"`
+}
+
+// LiveView is the state of the local replica on the node that responded.
+type LiveView struct {
+	Role          string            `json:"role"` // leader or follower
+	LeaderEpoch   kafka.LeaderEpoch `json:"leader_epoch"`
+	LogStart      kafka.Offset      `json:"log_start"`
+	LogEnd        kafka.Offset      `json:"log_end"`
+	Durable       kafka.Offset      `json:"durable_end"`
+	HighWatermark kafka.Offset      `json:"high_watermark"`
+	Damaged       int               `json:"damaged_ranges"` // ranges of offsets that are corrupt and not served
+	Lease         bool              `json:"lease"`
+	Proposed      []kafka.BrokerID  `json:"proposed_isr,omitempty"`
+	Followers     []FollowerView    `json:"followers,omitempty"` // only on the leader
+	// Storage compares this node's files with the bucket; absent if the partition has no remote
+	// storage.
+	Storage *Description `json:"storage,omitempty"`
+}
+
+// Description says which part of a partition is in the bucket, and which is on the node.
+type Description struct {
+	Partition   int32        `json:"partition"`
+	Start       kafka.Offset `json:"start_offset"`       // of the whole log
+	LocalStart  kafka.Offset `json:"local_start_offset"` // of the node's files
+	BucketEnd   kafka.Offset `json:"bucket_end_offset"`
+	End         kafka.Offset `json:"end_offset"`
+	LocalBytes  int64        `json:"local_bytes"`
+	BucketBytes int64        `json:"bucket_bytes"`
+	Objects     int32        `json:"bucket_objects"`
+	// WaitingBytes are the bytes on the node that are not in the bucket. Waits is the reason, and
+	// is set only on the leader.
+	WaitingBytes int64  `json:"waiting_bytes"`
+	Waits        string `json:"waits,omitempty"`
+	Failing      bool   `json:"failing"` // the last upload failed
+}
+
+// FollowerView is a follower's progress as known to the leader.
+type FollowerView struct {
+	Broker    kafka.BrokerID `json:"broker"`
+	Connected bool           `json:"connected"`   // the follower replicates in the leader's epoch
+	Since     time.Time      `json:"since"`       // the last change of Connected
+	Durable   kafka.Offset   `json:"durable_end"` // -1 if the follower has not acknowledged any offset
+	Lag       int64          `json:"lag"`         // in records; -1 if the follower has not acknowledged any offset
+	// Lagging is why the follower does not belong in the in-sync set; "" if it belongs there.
+	Lagging string `json:"lagging"`
+}

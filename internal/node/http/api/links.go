@@ -1,6 +1,10 @@
 package api
 
-import "time"
+import (
+	"time"
+
+	"chronik/internal/base/kafka"
+)
 
 // NewLink is the body of POST /v1/links.
 type NewLink struct {
@@ -85,4 +89,221 @@ type LinkView struct {
 	Created        time.Time         `json:"created"`
 	States         map[string]int    `json:"states"` // the number of topics in each state
 	Stopped        int               `json:"stopped_partitions"`
+}
+
+// LinkStatusView is the response to GET /v1/links/{link}.
+type LinkStatusView struct {
+	Link LinkView `json:"link"`
+	// Idle says why the link fetches nothing although nothing fails, as while it is paused.
+	Idle string  `json:"idle,omitempty"`
+	Lag  LinkLag `json:"lag"` // of all topics
+	// CopiedPerSecond and GrowthPerSecond are the bytes that the nodes have copied, and that the
+	// source has got, on average in the last minute.
+	CopiedPerSecond int64 `json:"copied_bytes_per_second"`
+	GrowthPerSecond int64 `json:"source_bytes_per_second"`
+	// SecondsLeft is the time until the slowest node has caught up; null if that is unknown, or if
+	// the source grows faster.
+	SecondsLeft *float64          `json:"seconds_left"`
+	Problems    []string          `json:"problems"`
+	Notes       []string          `json:"notes,omitempty"` // what the link leaves out by design
+	Holds       []LinkHold        `json:"holds"`           // stops first
+	Topics      []LinkedTopicView `json:"topics"`
+}
+
+// LinkLag sums up the partitions that are meant to follow the source.
+type LinkLag struct {
+	Partitions int `json:"partitions"`
+	Stopped    int `json:"stopped"` // until an operator decides
+	Waiting    int `json:"waiting"` // after a failure, and are tried again
+	Unknown    int `json:"unknown"` // whose lag is not in records and bytes
+	// Records counts offsets: markers and records that compaction has removed count, too.
+	Records int64    `json:"records"`
+	Bytes   int64    `json:"bytes"`   // an estimate
+	Seconds *float64 `json:"seconds"` // the largest that is known
+	// Skipped is the number of offsets that the source deleted before they were copied.
+	Skipped int64 `json:"skipped_records"`
+}
+
+// LinkHold is a cause for which partitions make no progress.
+type LinkHold struct {
+	Stopped    string   `json:"stopped,omitempty"` // as in a partition; otherwise they wait
+	Why        string   `json:"why"`               // for the first example
+	Partitions int      `json:"partitions"`
+	Examples   []string `json:"examples"` // TOPIC/PARTITION
+}
+
+// LinkedTopicView is a topic that a link has created.
+type LinkedTopicView struct {
+	Name           string                `json:"name"`
+	State          string                `json:"state"` // following, draining, sealed, open, returning or returned
+	Since          time.Time             `json:"since"`
+	PartitionCount int                   `json:"partition_count"`
+	Lag            LinkLag               `json:"lag"`
+	Partitions     []LinkedPartitionView `json:"partitions,omitempty"`
+}
+
+// LinkedPartitionView compares a partition with the same partition of the source.
+type LinkedPartitionView struct {
+	Partition int32        `json:"partition"`
+	End       kafka.Offset `json:"end_offset"`        // of the committed records; -1 if unknown
+	SourceEnd kafka.Offset `json:"source_end_offset"` // as last fetched; -1 if unknown
+	// LagRecords is null if the source's end is unknown.
+	LagRecords *int64 `json:"lag_records"`
+	LagBytes   int64  `json:"lag_bytes"` // an estimate
+	// LagSeconds is the time since synced. In the first copy, it is the age of the newest record.
+	LagSeconds *float64 `json:"lag_seconds"`
+	// Synced is a time at which the source had no record that the copy lacks, or the start of the
+	// first copy.
+	Synced    *time.Time    `json:"synced"`
+	Waits     string        `json:"waits,omitempty"`   // why the partition makes no progress
+	Stopped   string        `json:"stopped,omitempty"` // lost, truncated, recreated, differs or compacted
+	Skipped   int64         `json:"skipped_records,omitempty"`
+	Converted int64         `json:"converted_records,omitempty"` // from message formats 0 and 1
+	Cutover   *kafka.Offset `json:"cutover_offset,omitempty"`
+}
+
+// LinkScope says what a link copies besides topics. By default that is everything.
+type LinkScope struct {
+	Skip   []string `json:"skip,omitempty"`   // groups, acls, quotas or schemas
+	Groups []string `json:"groups,omitempty"` // patterns of the groups whose offsets are copied
+	// SchemasTopic is the topic of the source's schema registry; by default _schemas.
+	SchemasTopic string `json:"schemas_topic,omitempty"`
+	// SchemaContext is the context, such as .old, that gets the schemas of the source's default
+	// context.
+	SchemaContext string `json:"schema_context,omitempty"`
+}
+
+// LinkFinding is something that a link does not copy, or that differs between the two clusters.
+type LinkFinding struct {
+	Severity string `json:"severity"` // error, warning or note
+	About    string `json:"about"`
+	Text     string `json:"text"`
+}
+
+// LinkCheck says whether a source can move to this cluster. Numbers that are unknown are -1.
+type LinkCheck struct {
+	Possible bool           `json:"possible"` // no finding is an error
+	Cluster  string         `json:"cluster"`  // the ID of the source
+	Brokers  int            `json:"brokers"`
+	Version  string         `json:"version"` // of Kafka, guessed from the requests that the source knows
+	Topics   []CheckedTopic `json:"topics"`  // that the link would create
+
+	Bytes       int64 `json:"bytes"` // of one replica of these topics
+	Replicas    int   `json:"replicas"`
+	DiskBytes   int64 `json:"disk_bytes"`   // of all replicas, without the topics that are tiered here
+	BucketBytes int64 `json:"bucket_bytes"` // of the topics that are tiered here
+	FreeBytes   int64 `json:"free_bytes"`   // on the disks of all nodes
+	// BytesPerSecond is the rate at which one node has read a sample, or the link's limit.
+	BytesPerSecond int64 `json:"bytes_per_second"`
+	Growth         int64 `json:"growth_bytes_per_second"` // of the topics, in the last hour
+	Seconds        int64 `json:"seconds"`                 // until the copy has caught up
+
+	Groups   int           `json:"groups"` // with offsets in the topics
+	Rules    int           `json:"rules"`
+	Quotas   int           `json:"quotas"`
+	Subjects int           `json:"subjects"`
+	Users    []string      `json:"users"`    // with a password or rules at the source, and no password here
+	Findings []LinkFinding `json:"findings"` // the most severe first
+}
+
+// CheckedTopic is a topic of the source.
+type CheckedTopic struct {
+	Name       string `json:"name"`
+	Partitions int    `json:"partitions"`
+	Offsets    int64  `json:"offsets"`   // from the starts to the ends
+	Bytes      int64  `json:"bytes"`     // of one replica
+	Estimated  bool   `json:"estimated"` // the bytes are computed from a sample
+	Policy     string `json:"cleanup_policy"`
+}
+
+// LinkVerification is the body of POST /v1/links/{link}/verify. The client repeats the request, at
+// the same node, until the step is done.
+type LinkVerification struct {
+	Topics []string `json:"topics,omitempty"` // by default all
+	Run    string   `json:"run,omitempty"`    // of the previous response
+}
+
+// LinkCutover is the body of POST /v1/links/{link}/cutover. The client repeats the request until
+// the step is done.
+type LinkCutover struct {
+	Topics []string `json:"topics"` // they open together
+	// Fence is auto (the default), deny, deny-and-allow or none.
+	Fence    string `json:"fence,omitempty"`
+	NoVerify bool   `json:"no_verify,omitempty"`
+	Force    bool   `json:"force,omitempty"`  // do not ask the source, and abort open transactions
+	Cancel   bool   `json:"cancel,omitempty"` // remove the fence, and follow the source again
+	Run      string `json:"run,omitempty"`    // of the previous response, so that a cancellation ends the cutover
+}
+
+// LinkReturn is the body of POST /v1/links/{link}/back. The client repeats the request until the
+// step is done.
+type LinkReturn struct {
+	Topics []string `json:"topics"`
+	Cancel bool     `json:"cancel,omitempty"` // open the topics for writing again
+	Force  bool     `json:"force,omitempty"`  // although records may be skipped, repeated or kept
+	Run    string   `json:"run,omitempty"`    // of the previous response, so that a cancellation ends the return
+}
+
+// LinkStepDone is the last step of a verification, a cutover or a return.
+const LinkStepDone = "done"
+
+// LinkProgress says how far a verification, a cutover or a return has come.
+type LinkProgress struct {
+	Step  string `json:"step"`            // check, verify, fence, drain, groups, open, copy or done
+	Waits string `json:"waits,omitempty"` // why the step is not complete
+	// Did are the changes of this request; in a dry run, those that would follow.
+	Did      []string `json:"did,omitempty"`
+	Warnings []string `json:"warnings,omitempty"`
+	Bytes    int64    `json:"bytes,omitempty"` // that the step has read so far
+	Run      string   `json:"run,omitempty"`   // for the next request
+
+	Compared []ComparedPartition `json:"compared,omitempty"`
+	Cutovers []CutoverPartition  `json:"cutovers,omitempty"`
+	// Account is only in the output of commands; see LinkAccounting.
+	Account []LinkItem `json:"account,omitempty"`
+}
+
+// ComparedPartition is the result of the verification of a partition.
+type ComparedPartition struct {
+	Topic     string       `json:"topic"`
+	Partition int32        `json:"partition"`
+	From      kafka.Offset `json:"from_offset"`
+	To        kafka.Offset `json:"to_offset"` // exclusive
+	// SourceStart is below from_offset if the source has older records than this cluster.
+	SourceStart kafka.Offset `json:"source_start_offset"`
+	// SourceEnd is above to_offset if the source has newer records than were compared.
+	SourceEnd  kafka.Offset `json:"source_end_offset"`
+	Compacted  bool         `json:"compacted"`         // the last value of each key was compared
+	Records    int64        `json:"records"`           // that both clusters have, without markers
+	Committed  int64        `json:"committed_records"` // those that a read_committed consumer gets
+	Hash       string       `json:"sha256,omitempty"`  // of those records and the markers
+	Difference string       `json:"difference,omitempty"`
+}
+
+// CutoverPartition has the first offset of a partition that did not come from the source.
+type CutoverPartition struct {
+	Topic     string       `json:"topic"`
+	Partition int32        `json:"partition"`
+	Offset    kafka.Offset `json:"offset"`
+}
+
+// LinkAccounting is the body of POST /v1/links/{link}/account.
+type LinkAccounting struct {
+	Topics []string `json:"topics,omitempty"` // in which the offsets of groups count; by default all
+	// Back asks for the account of a return of these topics, which covers both clusters.
+	Back bool `json:"back,omitempty"`
+}
+
+// Outcomes of a LinkItem that the commands act on.
+const (
+	LinkPending = "pending"
+	LinkFailed  = "failed"
+)
+
+// LinkItem says what has become of topics, groups or schemas of a link's source.
+type LinkItem struct {
+	Part    string   `json:"part"`    // topics, groups or schemas
+	Outcome string   `json:"outcome"` // copied, returned, left out, pending or failed
+	Why     string   `json:"why,omitempty"`
+	Names   []string `json:"names,omitempty"` // without any, the item is about the whole part
 }

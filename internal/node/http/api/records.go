@@ -1,7 +1,10 @@
 package api
 
 import (
+	"bytes"
+	"encoding/base64"
 	"encoding/json"
+	"unicode/utf8"
 
 	"chronik/internal/base/kafka"
 )
@@ -142,4 +145,251 @@ type CopiedRecord struct {
 	Original  kafka.Offset `json:"original"` // the offset of the record that was copied
 	Partition int32        `json:"partition"`
 	Offset    kafka.Offset `json:"offset"`
+}
+
+// TypeOf returns the type of a key or value, without regard to schemas.
+func TypeOf(data []byte) string {
+	switch {
+	case data == nil:
+		return TypeNull
+	case len(data) == 0:
+		return TypeEmpty
+	case !IsText(data):
+		return TypeBinary
+	}
+	if t := bytes.TrimSpace(data); len(t) > 0 && (t[0] == '{' || t[0] == '[') && json.Valid(data) {
+		return TypeJSON
+	}
+	return TypeText
+}
+
+// IsText reports whether bytes are UTF-8 without control characters, except those of logs and
+// terminals: tab, line ends and escape.
+func IsText(data []byte) bool {
+	for _, c := range data {
+		if c < ' ' && c != '\t' && c != '\n' && c != '\r' && c != 0x1b {
+			return false
+		}
+	}
+	return utf8.Valid(data)
+}
+
+// Nesting returns the depth of a JSON text.
+func Nesting(text []byte) (deepest int) {
+	depth, quoted := 0, false
+	for i := 0; i < len(text); i++ {
+		switch c := text[i]; {
+		case c == '\\':
+			i++
+		case c == '"':
+			quoted = !quoted
+		case quoted:
+		case c == '[' || c == '{':
+			depth++
+			deepest = max(deepest, depth)
+		case c == ']' || c == '}':
+			depth--
+		}
+	}
+	return deepest
+}
+
+// Start returns at most n bytes, and does not split a character.
+func Start(data []byte, n int) []byte {
+	if len(data) <= n {
+		return data
+	}
+	for i := n; i >= 0 && i > n-utf8.UTFMax; i-- {
+		if utf8.RuneStart(data[i]) {
+			return data[:i]
+		}
+	}
+	return data[:n]
+}
+
+// OrEmpty avoids null in JSON.
+func OrEmpty[T any](s []T) []T {
+	if s == nil {
+		return []T{}
+	}
+	return s
+}
+
+// NewRecord is a record in the body of POST /v1/topics/{topic}/records. The body has one such
+// object, an array of them, or one on each line. A record that was read is accepted as it is.
+type NewRecord struct {
+	// Key is a string, null, or any other JSON value, whose text is stored byte for byte.
+	Key       json.RawMessage `json:"key,omitempty"`
+	KeyBase64 string          `json:"key_base64,omitempty"`
+	// Value is a string, null, or any other JSON value, whose text is stored byte for byte.
+	Value       json.RawMessage `json:"value,omitempty"`
+	ValueBase64 string          `json:"value_base64,omitempty"`
+	// KeyJSON is what the parameter key_schema encodes, instead of key.
+	KeyJSON json.RawMessage `json:"key_json,omitempty"`
+	// ValueJSON is what the parameter schema encodes, instead of value.
+	ValueJSON json.RawMessage `json:"value_json,omitempty"`
+	// Headers is a list of objects with name or name_base64, and value or value_base64; or an
+	// object of names and values.
+	Headers   json.RawMessage `json:"headers,omitempty"`
+	Partition *int32          `json:"partition,omitempty"` // by default the key decides
+	Timestamp *int64          `json:"timestamp,omitempty"` // milliseconds since 1970; by default now
+}
+
+// The outcomes of a produced record.
+const (
+	Written = "written" // the record is durable on all in-sync replicas
+	Failed  = "failed"  // the record was not written
+	Unknown = "unknown" // the record may have been written
+	Checked = "checked" // the request was a dry run
+)
+
+// ProducedView is the response to POST /v1/topics/{topic}/records, with any status.
+type ProducedView struct {
+	// Error says why the request was refused, or why some of its records were not written.
+	Error string `json:"error,omitempty"`
+	Code  string `json:"code,omitempty"`  // the name of Kafka's error code
+	Field string `json:"field,omitempty"` // the parameter that was refused
+	// Records has the outcomes in the order of the request. It is absent if the whole request was
+	// refused, in which case nothing was written.
+	Records []ProducedRecord `json:"records,omitempty"`
+}
+
+// ProducedRecord is the outcome of one record.
+type ProducedRecord struct {
+	// Outcome is written, failed (not written), unknown (perhaps written), or checked in a dry run.
+	Outcome   string       `json:"outcome"`
+	Partition int32        `json:"partition"`
+	Offset    kafka.Offset `json:"offset"`    // -1 unless the record was written
+	Timestamp int64        `json:"timestamp"` // milliseconds since 1970
+	Error     string       `json:"error,omitempty"`
+	Code      string       `json:"code,omitempty"` // the name of Kafka's error code
+}
+
+// SearchView is the response to GET /v1/search and GET /v1/trace.
+type SearchView struct {
+	Records []FoundRecord `json:"records"`
+	More    bool          `json:"more"`    // there may be more matching records: the limit was reached
+	Covered []CoveredView `json:"covered"` // the ranges that were searched
+	// Missing are the ranges that could not be searched.
+	Missing []MissingView `json:"missing"`
+	// WithoutIndex are the topics without chronik.search=true, whose records were all read.
+	WithoutIndex []string `json:"without_index"`
+	Milliseconds float64  `json:"milliseconds"` // duration of the search
+	// Hints are sentences about parts of the query that probably do not mean what the user
+	// intended, and about records that an open transaction holds back.
+	Hints []string `json:"hints,omitempty"`
+}
+
+// FoundRecord is a record. Bytes that are not valid UTF-8 are in the fields with base64.
+type FoundRecord struct {
+	Topic       string       `json:"topic"`
+	Partition   int32        `json:"partition"`
+	Offset      kafka.Offset `json:"offset"`
+	Timestamp   int64        `json:"timestamp"` // milliseconds since 1970; -1 for none
+	Key         *string      `json:"key"`
+	KeyBase64   string       `json:"key_base64,omitempty"`
+	Value       *string      `json:"value"`
+	ValueBase64 string       `json:"value_base64,omitempty"`
+	// KeyDecoded is the key as a JSON text, if it has a schema in the cluster's registry.
+	KeyDecoded string `json:"key_decoded,omitempty"`
+	// ValueDecoded is the value as a JSON text, if it has a schema there and the text has at most 1
+	// MiB.
+	ValueDecoded string `json:"value_decoded,omitempty"`
+	// ValueSize is the full size in bytes of a value that was truncated because it is larger than 1
+	// MiB.
+	ValueSize int           `json:"value_size,omitempty"`
+	Headers   []FoundHeader `json:"headers,omitempty"`
+}
+
+// FoundHeader is a header of a record.
+type FoundHeader struct {
+	Name        *string `json:"name"`
+	NameBase64  string  `json:"name_base64,omitempty"`
+	Value       *string `json:"value"`
+	ValueBase64 string  `json:"value_base64,omitempty"`
+}
+
+// HeaderOf returns the JSON form of a header.
+func HeaderOf(name, value []byte) (h FoundHeader) {
+	h.Name, h.NameBase64 = Text(name)
+	h.Value, h.ValueBase64 = Text(value)
+	return h
+}
+
+// Text returns bytes as text or, if they are not valid UTF-8, in base64.
+func Text(b []byte) (text *string, encoded string) {
+	if b == nil {
+		return nil, ""
+	}
+	if !utf8.Valid(b) {
+		return nil, base64.StdEncoding.EncodeToString(b)
+	}
+	return new(string(b)), ""
+}
+
+// CoveredView is a range of offsets that was searched.
+type CoveredView struct {
+	Topic     string       `json:"topic"`
+	Partition int32        `json:"partition"`
+	From      kafka.Offset `json:"from"`
+	To        kafka.Offset `json:"to"` // exclusive
+	// Read is the number of offsets whose records were compared; the index excluded the other
+	// offsets.
+	Read int64 `json:"read"`
+}
+
+// MissingView is a range of offsets that could not be searched.
+type MissingView struct {
+	Topic     string       `json:"topic"`
+	Partition int32        `json:"partition"`
+	From      kafka.Offset `json:"from"` // -1 if unknown
+	To        kafka.Offset `json:"to"`   // exclusive; -1 if unknown
+	Reason    string       `json:"reason"`
+}
+
+// SubjectPage is the response to GET /v1/subjects: subjects sorted by name, without deleted ones.
+type SubjectPage struct {
+	Subjects []SubjectSummary `json:"subjects"`
+	Total    int              `json:"total"`          // subjects that match the filters, on all pages
+	Next     string           `json:"next,omitempty"` // the parameter after for the next page; absent on the last page
+}
+
+// SubjectSummary is a subject of the schema registry.
+type SubjectSummary struct {
+	Subject string `json:"subject"`
+	// Topic is the topic that the subject is named after; absent if there is no such topic.
+	Topic         string         `json:"topic,omitempty"`
+	Latest        SubjectVersion `json:"latest"`
+	Compatibility string         `json:"compatibility"` // the level that holds, such as BACKWARD
+	Mode          string         `json:"mode"`          // the mode that holds, such as READWRITE
+}
+
+// SubjectVersion is a version of a subject.
+type SubjectVersion struct {
+	Version int32  `json:"version"`
+	ID      int32  `json:"id"`
+	Type    string `json:"type"`              // AVRO, PROTOBUF or JSON
+	Deleted bool   `json:"deleted,omitempty"` // softly: the ID still resolves
+}
+
+// SubjectDetail is the response to GET /v1/subjects/SUBJECT.
+type SubjectDetail struct {
+	SubjectSummary
+	Versions   []SubjectVersion   `json:"versions"` // oldest first, with those that are deleted softly
+	Selected   SubjectVersion     `json:"selected"` // the version that the following fields describe
+	Schema     string             `json:"schema"`   // JSON is indented
+	References []SubjectReference `json:"references"`
+	// From is the version that the selected one is compared with; absent if there is none.
+	From int32 `json:"from,omitempty"`
+	// Diff has the differences in the unified format; empty if only the layout differs.
+	Diff string `json:"diff"`
+	// NoDiff is why the versions were not compared.
+	NoDiff string `json:"no_diff,omitempty"`
+}
+
+// SubjectReference is a version that a schema imports.
+type SubjectReference struct {
+	Name    string `json:"name"`
+	Subject string `json:"subject"`
+	Version int32  `json:"version"`
 }

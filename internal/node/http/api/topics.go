@@ -1,6 +1,12 @@
 package api
 
-import "chronik/internal/base/kafka"
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"chronik/internal/base/kafka"
+)
 
 // TopicView is one topic of GET /v1/topics.
 type TopicView struct {
@@ -53,4 +59,204 @@ type BucketView struct {
 	End     kafka.Offset `json:"end_offset"`
 	Objects int32        `json:"objects"`
 	Bytes   int64        `json:"bytes"` // size of the record batches
+}
+
+// TopicPage is the response to GET /v1/topic-summaries: topics sorted by name.
+type TopicPage struct {
+	Topics []TopicSummary `json:"topics"`
+	Total  int            `json:"total"`          // topics that match the filters, on all pages
+	Next   string         `json:"next,omitempty"` // the parameter after for the next page; absent on the last page
+	// Missing has a sentence for each node whose replicas are not included in the sizes.
+	Missing []string `json:"missing"`
+}
+
+// TopicSummary is a topic with its sizes.
+type TopicSummary struct {
+	Name     string `json:"name"`
+	ID       string `json:"id"`
+	Internal bool   `json:"internal"`
+	Replicas int    `json:"replicas"` // number of replicas of partition 0
+	Health
+	// ForkOf is the topic that this topic was forked from, or that topic's ID if it was deleted;
+	// absent if the client may not describe that topic.
+	ForkOf string `json:"fork_of,omitempty"`
+	// Features has compacted, tiered, indexed, table and validated, as far as they apply; empty if
+	// the client may not read the topic's configuration.
+	Features    []string `json:"features"`
+	DiskBytes   int64    `json:"disk_bytes"`   // of all replicas on the nodes that responded
+	BucketBytes int64    `json:"bucket_bytes"` // of the record batches in the bucket
+	// Offsets is the sum of the partitions' end offsets minus their start offsets. It exceeds the
+	// number of records by markers and by records that compaction has removed.
+	Offsets int64 `json:"offsets"`
+	// Partial is set if the offsets of some partitions are unknown, and not included.
+	Partial bool `json:"partial,omitempty"`
+}
+
+// The features of a TopicSummary.
+const (
+	FeatureCompacted = "compacted"
+	FeatureTiered    = "tiered"
+	FeatureIndexed   = "indexed"
+	FeatureTable     = "table"
+	FeatureValidated = "validated"
+	FeatureLinked    = "linked" // a link keeps clients from writing the topic
+)
+
+// TopicPartitions is the response to GET /v1/topics/TOPIC/partitions.
+type TopicPartitions struct {
+	Topic      TopicSummary     `json:"topic"`
+	MinInsync  int              `json:"min_insync_replicas"`
+	Partitions []SizedPartition `json:"partitions"`
+	Next       string           `json:"next,omitempty"` // the parameter after for the next page; absent on the last page
+	// Missing has a sentence for each node whose replicas are not included in the sizes.
+	Missing []string `json:"missing"`
+}
+
+// SizedPartition is a partition with what its replicas report.
+type SizedPartition struct {
+	PartitionView
+	Start kafka.Offset `json:"start_offset"` // -1 if unknown
+	End   kafka.Offset `json:"end_offset"`   // the high watermark; -1 if unknown
+	// DiskBytes has the size of each replica, in the order of the field replicas; -1 if unknown.
+	DiskBytes []int64 `json:"disk_bytes"`
+}
+
+// ReplicaSizes is the response to GET /v1/replica-sizes: the replicas of one node.
+type ReplicaSizes struct {
+	Node   kafka.BrokerID  `json:"node"`
+	Topics []TopicReplicas `json:"topics"`
+}
+
+// TopicReplicas are the replicas of a topic on one node.
+type TopicReplicas struct {
+	Topic     string        `json:"topic"`
+	DiskBytes int64         `json:"disk_bytes"`
+	Leads     int           `json:"leads"`   // partitions that the node leads, and whose end it knows
+	Offsets   int64         `json:"offsets"` // in these partitions
+	Replicas  []ReplicaSize `json:"replicas"`
+}
+
+// ReplicaSize is one replica.
+type ReplicaSize struct {
+	Partition int32        `json:"partition"`
+	DiskBytes int64        `json:"disk_bytes"`
+	Start     kafka.Offset `json:"start_offset"` // -1 unless the node leads the partition
+	End       kafka.Offset `json:"end_offset"`   // the high watermark; -1 unless the node leads the partition
+}
+
+// TopicConfig is the response to GET /v1/topics/TOPIC/config.
+type TopicConfig struct {
+	Keys []TopicKey `json:"keys"`
+}
+
+// TopicKey is one key of a topic's configuration.
+type TopicKey struct {
+	Name  string `json:"name"`
+	Value string `json:"value"`
+	// Source is topic, broker (the responding node's configuration) or default.
+	Source string `json:"source"`
+	// Inherited is the value that the topic has if the key is not set on the topic.
+	Inherited string `json:"inherited"`
+	Valid     string `json:"valid,omitempty"` // the accepted values, for people
+	Doc       string `json:"doc"`
+	NoEffect  bool   `json:"no_effect,omitempty"` // the key exists only for Kafka's tools
+}
+
+// The sources of a TopicKey.
+const (
+	SourceTopic   = "topic"
+	SourceBroker  = "broker"
+	SourceDefault = "default"
+)
+
+// Loss is what a change of configuration deletes. The numbers are estimates for the present
+// records.
+type Loss struct {
+	Reasons []string `json:"reasons,omitempty"` // a sentence for each key
+	Records int64    `json:"records"`           // by offsets
+	Of      int64    `json:"of_records"`        // all records of the topics
+	Bytes   int64    `json:"bytes"`             // of one replica; -1 if unknown, as without DESCRIBE on the cluster
+	// Held counts the further records that it deletes once share groups have finished them.
+	Held int64 `json:"held,omitempty"`
+	// AtMost is set if the numbers are only upper limits, as for compaction.
+	AtMost bool `json:"at_most,omitempty"`
+	// Unknown says why partitions are missing from the numbers.
+	Unknown string `json:"unknown,omitempty"`
+	Backup  bool   `json:"backup,omitempty"` // the topic's backup is deleted
+}
+
+// Add returns the sum of the numbers of two losses.
+func (l Loss) Add(more Loss) Loss {
+	bytes := l.Bytes + more.Bytes
+	if min(l.Bytes, more.Bytes) < 0 {
+		bytes = -1
+	}
+	return Loss{
+		Records: l.Records + more.Records, Of: l.Of + more.Of, Bytes: bytes, Held: l.Held + more.Held,
+		AtMost: l.AtMost || more.AtMost, Unknown: cmp.Or(l.Unknown, more.Unknown),
+	}
+}
+
+// Deletes reports whether the change may delete something now. It accepts nil.
+func (l *Loss) Deletes() bool { return l != nil && (l.Records > 0 || l.Unknown != "" || l.Backup) }
+
+// Amount says how much the change deletes, as in "deletes about 5 of 8 records now (340 B)".
+func (l *Loss) Amount(size func(bytes int64) string) string {
+	if l.Held > 0 {
+		return fmt.Sprintf("%s; up to %d follow when share groups have finished them", l.amountNow(size), l.Held)
+	}
+	return l.amountNow(size)
+}
+
+func (l *Loss) amountNow(size func(bytes int64) string) string {
+	about := "about"
+	switch {
+	case l.Unknown != "" && l.Records == 0:
+		return "deletes an unknown number of records (" + l.Unknown + ")"
+	case l.Records == 0 && l.Backup:
+		return "deletes no records on the nodes now"
+	case l.Records == 0:
+		return "deletes no records now"
+	case l.AtMost:
+		about = "up to"
+	}
+	text := fmt.Sprintf("deletes %s %d of %d records now", about, l.Records, l.Of)
+	if l.Bytes >= 0 {
+		text += " (" + size(l.Bytes) + ")"
+	}
+	if l.Unknown != "" {
+		text += ", and an unknown number of others (" + l.Unknown + ")"
+	}
+	return text
+}
+
+// DeletedTopicView is a deleted topic that can be restored.
+type DeletedTopicView struct {
+	Topic     string    `json:"topic"`
+	ID        string    `json:"id"`
+	Deleted   time.Time `json:"deleted"`
+	KeptUntil time.Time `json:"kept_until"`
+}
+
+// TopicDeletionView is the result of the deletion of a topic.
+type TopicDeletionView struct {
+	KeptUntil *time.Time `json:"kept_until"`      // null if the topic cannot be restored
+	Notes     []string   `json:"notes,omitempty"` // where records stay after a purge, and which groups lose their dead letters
+}
+
+// RestoredTopicView is what a restore has brought back, or would.
+type RestoredTopicView struct {
+	Source     string              `json:"source"`
+	SourceID   string              `json:"source_id"`
+	Deleted    *time.Time          `json:"deleted"` // null if the source exists
+	Partitions []RestoredPartition `json:"partitions"`
+	Groups     int                 `json:"groups"` // that get their offsets
+	Notes      []string            `json:"notes"`  // what differs from what one may expect
+}
+
+// RestoredPartition has the offsets of a restored partition.
+type RestoredPartition struct {
+	Partition int32 `json:"partition"`
+	Start     int64 `json:"start_offset"`
+	End       int64 `json:"end_offset"`
 }

@@ -1,0 +1,276 @@
+package api
+
+import (
+	"time"
+
+	"chronik/internal/base/kafka"
+)
+
+// BackupsView is the response to GET /v1/backups: the clusters that can be restored from the
+// bucket.
+type BackupsView struct {
+	Bucket    string       `json:"bucket"`
+	Directory string       `json:"directory"`        // this cluster's directory in the bucket
+	Fenced    string       `json:"fenced,omitempty"` // why this cluster does not use the bucket
+	Clusters  []BackupView `json:"clusters"`
+}
+
+// BackupView is a cluster's newest backup.
+type BackupView struct {
+	Directory  string       `json:"directory"`
+	Cluster    string       `json:"cluster"` // the ID of the cluster that uses the directory now
+	Saved      time.Time    `json:"saved"`
+	Topics     int          `json:"topics"`
+	Partitions int          `json:"partitions"`
+	HasObjects bool         `json:"has_objects"` // the bucket has objects of topics, which may be newer than the backup
+	Restoring  bool         `json:"restoring"`   // a restore is in progress
+	Restored   *RestoreView `json:"restored"`    // this cluster's restore from the directory; null if no restore has finished
+}
+
+// ProtectionView is the response to GET /v1/backups/topics: how far the topics would survive the
+// loss of the cluster.
+type ProtectionView struct {
+	Enabled bool                  `json:"enabled"` // the cluster has backup.enable
+	Topics  []TopicProtectionView `json:"topics"`  // by name, without internal topics
+	// Barred says why this cluster cannot write to the bucket, whatever its keys are.
+	Barred string `json:"barred,omitempty"`
+	// KeepSeconds is how long deleted topics and records can be restored.
+	KeepSeconds float64            `json:"keep_seconds"`
+	Deleted     []DeletedTopicView `json:"deleted"` // that can be restored, the latest first
+}
+
+// TopicProtectionView is the state of a topic.
+type TopicProtectionView struct {
+	Topic string `json:"topic"`
+	State string `json:"state"` // protected, behind, unprotected, opted_out, or stuck while it is restored
+	// AgeSeconds is the age from which all committed records are in the bucket; null if unknown.
+	AgeSeconds *float64 `json:"age_seconds"`
+	Why        string   `json:"why,omitempty"` // why the topic is not protected
+}
+
+// Some states of a TopicProtectionView.
+const (
+	TopicProtected = "protected"
+	TopicOptedOut  = "opted_out"
+	TopicStuck     = "stuck"
+)
+
+// RestoreView describes a restore or, with the parameter directory, the plan of a restore.
+type RestoreView struct {
+	Directory string     `json:"directory"`
+	Saved     time.Time  `json:"saved"`    // when the backup was written
+	Finished  *time.Time `json:"finished"` // null for a plan
+	Topics    int        `json:"topics"`
+	Groups    int        `json:"groups"`
+	Records   int64      `json:"records"` // number of offsets in the bucket
+	Lost      []LostView `json:"lost"`    // records that the cluster had and the bucket lacks
+	Failed    []string   `json:"failed"`
+	// Reported is the time up to which the list in lost is complete; null if unknown.
+	Reported *time.Time `json:"reported"`
+	// AbortedIn are the topics in which the restore aborts committed transactions, because the
+	// transactions were not published completely. Empty in a plan.
+	AbortedIn []string `json:"aborted_in"`
+	// EmptyTopics had no remote storage: the topics are restored, but without their records.
+	EmptyTopics    []string             `json:"empty_topics"`
+	DroppedOffsets []DroppedOffsetsView `json:"dropped_offsets"`
+	Skipped        []SkippedView        `json:"skipped"` // records in the bucket that are not restored
+	Notes          []string             `json:"notes"`   // what an operator should check
+	// Saving is true until the cluster's own backups and tiers contain everything that the restore
+	// took over.
+	Saving bool `json:"saving"`
+}
+
+// DroppedOffsetsView names the topics in which the offsets of a group are not restored.
+type DroppedOffsetsView struct {
+	Group  string   `json:"group"`
+	Topics []string `json:"topics"`
+}
+
+// SkippedView is a range of records whose objects are not used, and may be deleted.
+type SkippedView struct {
+	Topic     string       `json:"topic"`
+	Partition int32        `json:"partition"`
+	From      kafka.Offset `json:"from_offset"`
+	To        kafka.Offset `json:"to_offset"` // exclusive
+	Prefix    string       `json:"prefix"`    // common prefix of the objects' keys
+	Reason    string       `json:"reason"`
+}
+
+// LostView is a range of lost records.
+type LostView struct {
+	Topic     string       `json:"topic"`
+	Partition int32        `json:"partition"`
+	From      kafka.Offset `json:"from_offset"`
+	To        kafka.Offset `json:"to_offset"` // exclusive, as last reported
+	Reported  time.Time    `json:"reported"`
+}
+
+// TierVerification is the response to GET /v1/tier/verify.
+type TierVerification struct {
+	Node     kafka.BrokerID `json:"node"`
+	Objects  int            `json:"objects"` // objects that passed verification in this part
+	Bytes    int64          `json:"bytes"`   // size of the record batches in these objects
+	Findings []TierFinding  `json:"findings"`
+	Next     string         `json:"next,omitempty"` // absent after the last part
+}
+
+// TierFinding is an object that differs from the metadata.
+type TierFinding struct {
+	Kind      string `json:"kind"`            // missing, damaged or unreferenced
+	Topic     string `json:"topic,omitempty"` // absent if the cluster has no such topic
+	Partition int32  `json:"partition"`
+	Object    string `json:"object"`
+	Detail    string `json:"detail"`
+}
+
+// The kinds of a TierFinding that mean lost records.
+const (
+	FindingMissing = "missing"
+	FindingDamaged = "damaged"
+)
+
+// RegionView is the response to GET /v1/region: how this cluster follows another one.
+type RegionView struct {
+	// Follows is the followed cluster's directory in the bucket; empty if this cluster follows no
+	// other.
+	Follows string `json:"follows"`
+	Cluster string `json:"cluster"` // the ID of the cluster that uses the directory now
+	// Fenced is why this cluster does not use its directory in the bucket, if it follows no other
+	// cluster.
+	Fenced   string     `json:"fenced,omitempty"`
+	Saved    *time.Time `json:"saved"` // when the other cluster last saved its metadata
+	Promotes bool       `json:"promotes"`
+	// Published is true if the followed cluster publishes its new records
+	// (region.publish.interval.ms).
+	Published bool `json:"published"`
+	// Unread is true while the nodes have not read the bucket far enough to know Published.
+	Unread bool `json:"unread,omitempty"`
+	// LagSeconds is the age of the newest records that this cluster has completely; null if the
+	// followed cluster does not publish records, or no records are known to be complete.
+	LagSeconds *float64 `json:"lag_seconds"`
+	LagBytes   int64    `json:"lag_bytes"` // published, but not yet in this cluster
+	// LagRecords is the number of offsets that the followed cluster is known to have and this
+	// cluster lacks.
+	LagRecords int64                 `json:"lag_records"`
+	Problems   []string              `json:"problems"`
+	Partitions []RegionPartitionView `json:"partitions"`
+}
+
+// RegionPartitionView compares a partition with the same partition in the followed cluster.
+type RegionPartitionView struct {
+	Topic     string       `json:"topic"`
+	Partition int32        `json:"partition"`
+	End       kafka.Offset `json:"end_offset"`
+	KnownEnd  kafka.Offset `json:"known_end_offset"` // in the followed cluster, as last reported
+	Reported  *time.Time   `json:"reported"`
+	Missing   int64        `json:"missing_records"`
+	Waits     string       `json:"waits,omitempty"` // why the partition makes no progress
+	// Differs is true if this cluster has records that the followed cluster has lost; see chronik
+	// region discard.
+	Differs bool `json:"differs,omitempty"`
+}
+
+// TablesView is the response to GET /v1/tables.
+type TablesView struct {
+	Tables []TableView `json:"tables"`
+}
+
+// TableView is the table of a topic with chronik.table=iceberg.
+type TableView struct {
+	Topic string `json:"topic"`
+	// Followed is true in a second region, which does not write the table; error says who does.
+	Followed bool `json:"followed,omitempty"`
+	// Records, files and bytes of the last commit.
+	Records int64 `json:"records"`
+	Files   int64 `json:"files"`
+	Bytes   int64 `json:"bytes"`
+	// LagRecords is the number of committed offsets that were not in the table after the last
+	// attempt to extend the table; -1 if unknown.
+	LagRecords int64 `json:"lag_records"`
+	// LagSeconds is the time since the table had all committed records; 0 while the table is up to
+	// date.
+	LagSeconds float64 `json:"lag_seconds"`
+	// Skipped is the number of offsets that retention deleted before they were in the table.
+	Skipped int64 `json:"skipped"`
+	// KeptWhole is the number of values that are in the column kafka.value, because some field has
+	// no column.
+	KeptWhole int64 `json:"kept_whole"`
+	// Unmatched is the number of values that have no schema or do not match their schema; these
+	// values are in kafka.value, too.
+	Unmatched int64 `json:"unmatched"`
+	// Error is why the last attempt to extend the table failed.
+	Error string `json:"error,omitempty"`
+}
+
+// TableDetail is the response to GET /v1/tables/TOPIC.
+type TableDetail struct {
+	TableView
+	// Location is the directory of the table, and metadata_location the metadata file of the
+	// table's last version; empty before the first commit.
+	Location         string       `json:"location"`
+	MetadataLocation string       `json:"metadata_location"`
+	Committed        *time.Time   `json:"committed"`
+	Snapshots        int          `json:"snapshots"`
+	Columns          []ColumnView `json:"columns"`
+	// ColumnsWithheld is why columns is empty for this client: seeing the names of columns requires
+	// the right to read the topic.
+	ColumnsWithheld string `json:"columns_withheld,omitempty"`
+}
+
+// ColumnView is a column of a table, or a field of a struct column. The name of a field begins with
+// the name of its column and a dot.
+type ColumnView struct {
+	Name string `json:"name"`
+	Type string `json:"type"`
+	// Field is the field of the record values that the column holds; absent if field and column
+	// have the same name.
+	Field *string `json:"field,omitempty"`
+}
+
+// CatalogConfig is the response to GET /iceberg/v1/config.
+type CatalogConfig struct {
+	Defaults  map[string]string `json:"defaults"`
+	Overrides map[string]string `json:"overrides"`
+	Endpoints []string          `json:"endpoints"`
+}
+
+// CatalogNamespaces lists the namespaces of the catalog.
+type CatalogNamespaces struct {
+	Namespaces [][]string `json:"namespaces"`
+}
+
+// CatalogNamespace is a namespace of the catalog.
+type CatalogNamespace struct {
+	Namespace  []string          `json:"namespace"`
+	Properties map[string]string `json:"properties"`
+}
+
+// CatalogTables lists the tables of a namespace.
+type CatalogTables struct {
+	Identifiers []CatalogTable `json:"identifiers"`
+}
+
+// CatalogTable is the name of a table.
+type CatalogTable struct {
+	Namespace []string `json:"namespace"`
+	Name      string   `json:"name"`
+}
+
+// CatalogLoaded is a table with the metadata of its last version, as Iceberg specifies them.
+type CatalogLoaded struct {
+	MetadataLocation string            `json:"metadata-location"`
+	Metadata         any               `json:"metadata"`
+	Config           map[string]string `json:"config"`
+}
+
+// CatalogProblem is the body of every response of the catalog that reports an error.
+type CatalogProblem struct {
+	Error CatalogError `json:"error"`
+}
+
+// CatalogError is an error in Iceberg's form.
+type CatalogError struct {
+	Message string `json:"message"`
+	Type    string `json:"type"`
+	Code    int    `json:"code"`
+}

@@ -3,14 +3,19 @@ package query
 import (
 	"bytes"
 	"cmp"
+	"encoding/binary"
+	"encoding/hex"
 	"math"
+	"math/bits"
 	"slices"
 	"strings"
 	"unicode/utf8"
+
+	"chronik/internal/views/search/text"
 )
 
 // needle is a text that every matching record contains, in upper or lower case, unless it is hidden
-// (hidden.go).
+// (see hidingLeads).
 //
 // Splitting records into words is the slow part of a scan. For the query timeout, the scanner first
 // searches the raw bytes of the batch for "timeout", which is several times as fast, and splits
@@ -160,4 +165,115 @@ func endOfName(name string) []byte {
 		return nil
 	}
 	return append([]byte(strings.ToLower(name)), '"')
+}
+
+// caseBit is the bit in which the cases of an ASCII letter differ.
+const caseBit = 0x20
+
+// pair is two bytes of a needle, with their distance. Few positions in a text have both, and vector
+// instructions test many positions at once.
+type pair struct {
+	at            int // position of the first byte in the needle
+	distance      int
+	first, second byte
+}
+
+// in returns the first position at which data has the pair, -1 if there is none. It ignores the
+// caseBit of all bytes.
+func (p *pair) in(data []byte) int {
+	if len(data) <= p.distance {
+		return -1
+	}
+	return indexPair(data[:len(data)-p.distance], data[p.distance:], p.first, p.second)
+}
+
+// indexPairPortable returns the first position at which firsts has first and seconds has second,
+// apart from their caseBit; -1 if there is none. Both slices have the same length.
+func indexPairPortable(firsts, seconds []byte, first, second byte) int {
+	const ones, highBits = 0x0101010101010101, 0x8080808080808080
+	i := 0
+	for ; i+8 <= len(firsts); i += 8 {
+		a, b := binary.LittleEndian.Uint64(firsts[i:i+8]), binary.LittleEndian.Uint64(seconds[i:i+8])
+		differs := ((a ^ uint64(first)*ones) | (b ^ uint64(second)*ones)) &^ (caseBit * ones)
+		if zeros := (differs - ones) &^ differs & highBits; zeros != 0 { // its lowest bit is in the first byte that is 0
+			return i + bits.TrailingZeros64(zeros)/8
+		}
+	}
+	for ; i < len(firsts); i++ {
+		if ((firsts[i]^first)|(seconds[i]^second))&^caseBit == 0 {
+			return i
+		}
+	}
+	return -1
+}
+
+// A record can contain a word without containing the bytes of its needle: "gr\u006fss" and groß
+// both match gross. The needle is then "hidden". Records with such characters are always compared
+// in full.
+
+// hidingLeads returns the first bytes in UTF-8 of the characters that may hide a needle of a query.
+func hidingLeads(query string) (leads []byte) {
+	folded := text.Fold([]byte(query))
+	for r, folding := range text.FoldingsToASCII() {
+		hides := bytes.Contains(folded, []byte(folding))
+		for n := 1; n < len(folding); n++ { // gros* finds groß
+			hides = hides || bytes.Contains(folded, []byte(folding[:n]+"*"))
+		}
+		if lead := string(r)[0]; hides && !slices.Contains(leads, lead) {
+			leads = append(leads, lead)
+		}
+	}
+	return leads
+}
+
+// beforeHidden returns the number of bytes before the first character that may hide a needle.
+func beforeHidden(data, leads []byte) int {
+	const step = 4 << 10 // so that no search runs far beyond a position that another search finds
+	for at := 0; at < len(data); at += step {
+		limit := min(step, len(data)-at)
+		n := beforeEscape(data[at:], limit)
+		for _, lead := range leads {
+			n = beforeFolded(data[at:], n, lead)
+		}
+		if n < limit {
+			return at + n
+		}
+	}
+	return len(data)
+}
+
+// beforeEscape returns the position of the first JSON escape of a printable ASCII character or of
+// one that folds to ASCII; limit if none begins before it.
+func beforeEscape(data []byte, limit int) int {
+	for at := 0; ; at++ {
+		i := bytes.IndexByte(data[at:limit], '\\')
+		if i < 0 || at+i+len(`\u0000`) > len(data) {
+			return limit
+		}
+		var unit [2]byte
+		if at += i; data[at+1] != 'u' {
+			continue
+		}
+		if _, err := hex.Decode(unit[:], data[at+2:at+6]); err != nil {
+			continue
+		}
+		if r := rune(binary.BigEndian.Uint16(unit[:])); ' ' <= r && r < utf8.RuneSelf || text.FoldsToASCII(r) {
+			return at
+		}
+	}
+}
+
+// beforeFolded returns the position of the first character that begins with lead and folds to
+// ASCII; limit if none begins before it.
+func beforeFolded(data []byte, limit int, lead byte) int {
+	for at := 0; ; at++ {
+		i := bytes.IndexByte(data[at:limit], lead)
+		if i < 0 {
+			return limit
+		}
+		at += i
+		if r, _ := utf8.DecodeRune(data[at:]); text.FoldsToASCII(r) {
+			return at
+		}
+	}
 }

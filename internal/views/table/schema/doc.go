@@ -10,5 +10,5 @@
 // price_double and price_text. A value is in the first column that holds it without loss. Column
 // names are those of the JSON fields, unless an engine that ignores case could confuse two.
 //
-// Start reading at schema.go, then shape.go and evolve.go.
+// Start reading at schema.go, then evolve.go.
 package schema

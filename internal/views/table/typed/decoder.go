@@ -2,6 +2,7 @@ package typed
 
 import (
 	"errors"
+	"iter"
 
 	"github.com/parquet-go/parquet-go"
 
@@ -68,4 +69,188 @@ func (a *Arena) Make(n int) []Value {
 func (a *Arena) Reset() {
 	clear(a.all[:a.used])
 	a.used = 0
+}
+
+// Part maps one type to its columns; V is the decoder's representation of a value. Most types have
+// one column.
+type Part[V any] struct {
+	Columns []*schema.Field
+	// Put stores a value in the columns. It reports whether they hold the whole value.
+	Put func(a *Arena, v V, columns []Value) bool
+}
+
+// Limits of stated types. Types beyond these limits become JSON text.
+const (
+	depthMax   = 12
+	columnsMax = 4 * schema.LeavesMax // schema.Evolve takes the first schema.LeavesMax
+)
+
+// Budget bounds the columns of one schema: a few types that contain each other many times could
+// have millions.
+type Budget struct{ columns, depth int }
+
+// Enter reports whether a nested type can have columns. Leave it afterwards.
+func (b *Budget) Enter() bool { b.depth++; return b.depth <= depthMax && b.columns < columnsMax }
+
+// Leave ends a nested type.
+func (b *Budget) Leave() { b.depth-- }
+
+// Scalar returns a part with one column. put returns false for a value that the column does not
+// hold.
+func Scalar[V any](b *Budget, name string, column schema.Field, put func(v V) (parquet.Value, bool)) Part[V] {
+	b.columns++
+	column.Name, column.Source = name, name
+	return Part[V]{Columns: []*schema.Field{&column}, Put: func(_ *Arena, v V, columns []Value) bool {
+		scalar, ok := put(v)
+		if ok {
+			columns[0].Scalar = scalar
+		}
+		return ok
+	}}
+}
+
+// Struct returns the Part for a type with fields. field returns the value of one field, or false if
+// it is null. Tables have no empty structs, so a struct without fields becomes a boolean that is
+// always true.
+func Struct[V any](b *Budget, name string, fields []Part[V], field func(v V, i int) (V, bool)) Part[V] {
+	s := &schema.Field{Name: name, Source: name, Kind: schema.Struct}
+	for _, f := range fields {
+		s.Fields = append(s.Fields, f.Columns...)
+	}
+	if len(s.Fields) == 0 {
+		return Scalar(b, name, schema.Field{Kind: schema.Boolean}, func(V) (parquet.Value, bool) { return parquet.BooleanValue(true), true })
+	}
+	return Part[V]{Columns: []*schema.Field{s}, Put: func(a *Arena, v V, columns []Value) bool {
+		columns[0].Items = a.Make(len(s.Fields))
+		return PutFields(a, v, fields, columns[0].Items, field)
+	}}
+}
+
+// PutFields stores the fields of v in consecutive columns.
+func PutFields[V any](a *Arena, v V, fields []Part[V], columns []Value, field func(v V, i int) (V, bool)) bool {
+	complete := true
+	for i := range fields {
+		n := len(fields[i].Columns)
+		if value, ok := field(v, i); ok {
+			complete = fields[i].Put(a, value, columns[:n:n]) && complete
+		}
+		columns = columns[n:]
+	}
+	return complete
+}
+
+// List returns the Part for a list. elements returns its elements, and false for an element that is
+// null.
+func List[V any](name string, element Part[V], elements func(v V) (int, iter.Seq2[V, bool])) Part[V] {
+	element = inner(element, "element")
+	list := &schema.Field{Name: name, Source: name, Kind: schema.List, Fields: element.Columns}
+	return Part[V]{Columns: []*schema.Field{list}, Put: func(a *Arena, v V, columns []Value) bool {
+		n, all := elements(v)
+		items, complete := a.Make(n), true
+		columns[0].Items = items
+		for e, ok := range all {
+			if ok {
+				complete = element.Put(a, e, items[:1:1]) && complete
+			}
+			items = items[1:]
+		}
+		return complete
+	}}
+}
+
+// Map returns the Part for a map. entries returns the number of entries, and their alternating keys
+// and values, with false for a value that is null.
+func Map[V any](name string, key, value Part[V], entries func(v V) (int, iter.Seq2[V, bool])) Part[V] {
+	key, value = inner(key, "key"), inner(value, "value")
+	key.Columns[0].Required = true
+	m := &schema.Field{Name: name, Source: name, Kind: schema.Map, Fields: []*schema.Field{key.Columns[0], value.Columns[0]}}
+	return Part[V]{Columns: []*schema.Field{m}, Put: func(a *Arena, v V, columns []Value) bool {
+		n, all := entries(v)
+		items, complete, isKey := a.Make(2*n), true, false
+		columns[0].Items = items
+		for e, ok := range all {
+			isKey = !isKey
+			switch {
+			case isKey:
+				if !key.Put(a, e, items[:1:1]) { // keys cannot be null
+					columns[0].Items = nil
+					return false
+				}
+			case ok:
+				complete = value.Put(a, e, items[:1:1]) && complete
+			}
+			items = items[1:]
+		}
+		return complete
+	}}
+}
+
+// inner adapts a part to be the element of a list or map, which must be one column. Several columns
+// are wrapped in a struct.
+func inner[V any](p Part[V], name string) Part[V] {
+	if len(p.Columns) > 1 {
+		fields, put := p.Columns, p.Put
+		p = Part[V]{Columns: []*schema.Field{{Kind: schema.Struct, Fields: fields}}, Put: func(a *Arena, v V, columns []Value) bool {
+			columns[0].Items = a.Make(len(fields))
+			return put(a, v, columns[0].Items)
+		}}
+	}
+	column := *p.Columns[0]
+	column.Name, column.Source = name, ""
+	p.Columns = []*schema.Field{&column}
+	return p
+}
+
+// Query engines support only the years 1 to 9999.
+const (
+	firstDay, lastDay = -719162, 2932896
+	dayMicros         = 24 * 3600 * 1_000_000
+)
+
+// Date converts days since 1970, and reports whether they are in range.
+func Date(days int64) (parquet.Value, bool) {
+	return parquet.Int32Value(int32(days)), days >= firstDay && days <= lastDay
+}
+
+// Time converts microseconds since midnight, and reports whether they are in range.
+func Time(micros int64) (parquet.Value, bool) {
+	return parquet.Int64Value(micros), micros >= 0 && micros < dayMicros
+}
+
+// Millis converts milliseconds since 1970, and reports whether they are in range.
+func Millis(millis int64) (parquet.Value, bool) {
+	return parquet.Int64Value(millis * 1000), millis >= firstDay*(dayMicros/1000) && millis < (lastDay+1)*(dayMicros/1000)
+}
+
+// Micros converts microseconds since 1970, and reports whether they are in range.
+func Micros(micros int64) (parquet.Value, bool) {
+	return parquet.Int64Value(micros), micros >= firstDay*dayMicros && micros < (lastDay+1)*dayMicros
+}
+
+// NanosSuffix is appended to the Source of a time for the column with its nanoseconds.
+const NanosSuffix = ".nanos"
+
+// NanosField returns the column for the nanoseconds of the time in another column.
+func NanosField(name, source string) *schema.Field {
+	return &schema.Field{Name: name + "_nanos", Source: source + NanosSuffix, Kind: schema.Long}
+}
+
+// Nanos returns the Part for a time with nanoseconds, which tables do not have. A second column,
+// such as created_nanos, has the nanoseconds beyond the microsecond; it is null if there are none.
+// split returns the microseconds since 1970 and the nanoseconds after them.
+func Nanos[V any](b *Budget, name string, kind schema.Kind, split func(v V) (micros, nanos int64)) Part[V] {
+	b.columns += 2
+	columns := []*schema.Field{{Name: name, Source: name, Kind: kind}, NanosField(name, name)}
+	return Part[V]{Columns: columns, Put: func(_ *Arena, v V, columns []Value) bool {
+		micros, nanos := split(v)
+		scalar, ok := Micros(micros)
+		if !ok || nanos < 0 || nanos > 999 {
+			return false
+		}
+		columns[0].Scalar = scalar
+		if nanos > 0 {
+			columns[1].Scalar = parquet.Int64Value(nanos)
+		}
+		return true
+	}}
 }

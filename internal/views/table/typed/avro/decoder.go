@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"unicode/utf8"
 
+	"github.com/parquet-go/parquet-go"
 	"github.com/twmb/avro"
 
 	"chronik/internal/views/table/schema"
@@ -117,4 +119,111 @@ func fieldOf(names []string) func(v any, i int) (any, bool) {
 		f := v.(map[string]any)[names[i]]
 		return f, f != nil
 	}
+}
+
+// scalar returns the Part for a type without inner types.
+func (c *compiler) scalar(name string, n *avro.SchemaNode) typed.Part[any] {
+	logical := n.LogicalType
+	if !n.OkLogicalType() {
+		logical = ""
+	}
+	one := func(k schema.Kind, put func(v any) (parquet.Value, bool)) typed.Part[any] {
+		return typed.Scalar(&c.budget, name, schema.Field{Kind: k}, put)
+	}
+	switch logical {
+	case "date":
+		return one(schema.Date, func(v any) (parquet.Value, bool) { return typed.Date(int64(v.(int32))) })
+	case "time-millis":
+		return one(schema.Time, func(v any) (parquet.Value, bool) { return typed.Time(int64(v.(int32)) * 1000) })
+	case "time-micros":
+		return one(schema.Time, func(v any) (parquet.Value, bool) { return typed.Time(v.(int64)) })
+	case "timestamp-millis", "timestamp-micros", "timestamp-nanos":
+		return timestamp(&c.budget, name, schema.Timestamp, logical[len("timestamp-"):])
+	case "local-timestamp-millis", "local-timestamp-micros", "local-timestamp-nanos":
+		return timestamp(&c.budget, name, schema.LocalTimestamp, logical[len("local-timestamp-"):])
+	case "decimal":
+		return c.decimal(name, n)
+	case "duration":
+		return c.duration(name)
+	case "uuid":
+		if n.Type == "fixed" {
+			return one(schema.UUID, func(v any) (parquet.Value, bool) { return parquet.FixedLenByteArrayValue(v.([]byte)), true })
+		}
+		return one(schema.UUID, func(v any) (parquet.Value, bool) {
+			id, ok := schema.AsUUID(v.(string))
+			return parquet.FixedLenByteArrayValue(id), ok
+		})
+	}
+	switch n.Type {
+	case "boolean":
+		return one(schema.Boolean, func(v any) (parquet.Value, bool) { return parquet.BooleanValue(v.(bool)), true })
+	case "int": // a field of type int often becomes a long later
+		return one(schema.Long, func(v any) (parquet.Value, bool) { return parquet.Int64Value(int64(v.(int32))), true })
+	case "long":
+		return one(schema.Long, func(v any) (parquet.Value, bool) { return parquet.Int64Value(v.(int64)), true })
+	case "float":
+		return one(schema.Float, func(v any) (parquet.Value, bool) { return parquet.FloatValue(v.(float32)), true })
+	case "double":
+		return one(schema.Double, func(v any) (parquet.Value, bool) { return parquet.DoubleValue(v.(float64)), true })
+	case "string", "enum":
+		return one(schema.String, text)
+	}
+	return one(schema.Binary, func(v any) (parquet.Value, bool) { return parquet.ByteArrayValue(v.([]byte)), true })
+}
+
+func text(v any) (parquet.Value, bool) {
+	s := v.(string)
+	return parquet.ValueOf(s), utf8.ValidString(s)
+}
+
+// timestamp returns the Part for a time since 1970. Nanoseconds have a second column for the digits
+// beyond microseconds.
+func timestamp(b *typed.Budget, name string, kind schema.Kind, unit string) typed.Part[any] {
+	column := schema.Field{Kind: kind}
+	switch unit {
+	case "millis":
+		return typed.Scalar(b, name, column, func(v any) (parquet.Value, bool) { return typed.Millis(v.(int64)) })
+	case "micros":
+		return typed.Scalar(b, name, column, func(v any) (parquet.Value, bool) { return typed.Micros(v.(int64)) })
+	}
+	return typed.Nanos(b, name, kind, func(v any) (int64, int64) {
+		nanos := v.(int64)
+		micros, rest := nanos/1000, nanos%1000
+		if rest < 0 {
+			micros, rest = micros-1, rest+1000
+		}
+		return micros, rest
+	})
+}
+
+// decimalTextMax is the largest decimal that is converted to text, in bytes. Decimals become text
+// if their precision is too high for tables.
+const decimalTextMax = 1024
+
+func (c *compiler) decimal(name string, n *avro.SchemaNode) typed.Part[any] {
+	if n.Precision > schema.PrecisionMax {
+		return typed.Scalar(&c.budget, name, schema.Field{Kind: schema.String}, func(v any) (parquet.Value, bool) {
+			unscaled := v.([]byte)
+			if len(unscaled) > decimalTextMax { // the conversion would take too long
+				return parquet.Value{}, false
+			}
+			return parquet.ValueOf(avro.RatFromBytes(unscaled, n.Scale).FloatString(n.Scale)), true
+		})
+	}
+	column := schema.Field{Kind: schema.Decimal, Precision: n.Precision, Scale: n.Scale}
+	return typed.Scalar(&c.budget, name, column, func(v any) (parquet.Value, bool) {
+		unscaled := v.([]byte)
+		return parquet.ByteArrayValue(unscaled), schema.DecimalHolds(unscaled, n.Precision)
+	})
+}
+
+// duration returns the Part for a duration, which has three independent numbers.
+func (c *compiler) duration(name string) typed.Part[any] {
+	var fields []typed.Part[any]
+	for i, unit := range []string{"months", "days", "millis"} {
+		fields = append(fields, typed.Scalar(&c.budget, unit, schema.Field{Kind: schema.Long}, func(v any) (parquet.Value, bool) {
+			return parquet.Int64Value(int64(binary.LittleEndian.Uint32(v.([]byte)[4*i:]))), true
+		}))
+	}
+	return typed.Struct(&c.budget, name, fields, func(v any, _ int) (any, bool) { return v, true })
 }

@@ -1,6 +1,6 @@
 // Package avro decodes Avro values into columns.
 //
 // [New] translates a schema once into typed.Parts, which map types to columns (types.go for complex
-// types, scalar.go for the others). [Decoder.Decode] lets twmb/avro decode a value, and passes the
+// types, decoder.go for the others). [Decoder.Decode] lets twmb/avro decode a value, and passes the
 // result to the parts.
 package avro

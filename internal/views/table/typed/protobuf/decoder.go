@@ -1,8 +1,14 @@
 package protobuf
 
 import (
+	"bytes"
+	"encoding/json"
 	"errors"
+	"strconv"
 
+	"github.com/parquet-go/parquet-go"
+	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
@@ -113,4 +119,131 @@ func decoderOf(m protoreflect.MessageDescriptor, err error) (*Decoder, error) {
 		return nil, err
 	}
 	return newDecoder(m), nil
+}
+
+// special returns the Part for a well-known type that does not become a struct, such as Timestamp.
+func (c *compiler) special(name string, m protoreflect.MessageDescriptor) (typed.Part[value], bool) {
+	switch m.FullName() {
+	case "google.protobuf.Timestamp":
+		seconds, nanos := m.Fields().ByNumber(1), m.Fields().ByNumber(2)
+		return known(typed.Nanos(&c.budget, name, schema.Timestamp, func(v value) (int64, int64) {
+			s, n := v.Message().Get(seconds).Int(), v.Message().Get(nanos).Int()
+			if n < 0 || n >= 1e9 || s < -secondsMax || s > secondsMax {
+				return 0, -1
+			}
+			return s*1e6 + n/1000, n % 1000
+		})), true
+	case "google.protobuf.DoubleValue", "google.protobuf.FloatValue", "google.protobuf.Int64Value", "google.protobuf.UInt64Value", "google.protobuf.Int32Value",
+		"google.protobuf.UInt32Value", "google.protobuf.BoolValue", "google.protobuf.StringValue", "google.protobuf.BytesValue":
+		f := m.Fields().ByNumber(1)
+		p := c.single(name, f)
+		put := p.Put
+		p.Put = func(a *typed.Arena, v value, columns []typed.Value) bool { return put(a, v.Message().Get(f), columns) }
+		return known(p), true
+	case "google.protobuf.Struct", "google.protobuf.Value", "google.protobuf.ListValue":
+		return c.text(name), true
+	}
+	return typed.Part[value]{}, false
+}
+
+const secondsMax = 1e12 // beyond all years that tables have
+
+var encoding = protojson.MarshalOptions{UseProtoNames: true, AllowPartial: true, Resolver: new(protoregistry.Types)}
+
+// text returns the Part for a message that becomes JSON text.
+func (c *compiler) text(name string) typed.Part[value] {
+	return typed.Scalar(&c.budget, name, schema.Field{Kind: schema.String}, func(v value) (parquet.Value, bool) {
+		m := v.Message()
+		b, err := encoding.Marshal(m.Interface())
+		var compact bytes.Buffer // protojson adds spaces at random
+		if err != nil || json.Compact(&compact, b) != nil {
+			return parquet.Value{}, false
+		}
+		return parquet.ByteArrayValue(compact.Bytes()), !unknown(m)
+	})
+}
+
+// unknown reports whether a message has fields that its schema lacks, at any depth. JSON text would
+// lose them.
+func unknown(m protoreflect.Message) bool {
+	found := len(m.GetUnknown()) > 0
+	m.Range(func(f protoreflect.FieldDescriptor, v value) bool {
+		switch {
+		case f.IsMap() && f.MapValue().Message() != nil:
+			v.Map().Range(func(_ protoreflect.MapKey, e value) bool { found = found || unknown(e.Message()); return !found })
+		case f.IsList() && f.Message() != nil:
+			for i := range v.List().Len() {
+				found = found || unknown(v.List().Get(i).Message())
+			}
+		case f.Message() != nil && !f.IsMap():
+			found = found || unknown(v.Message())
+		}
+		return !found
+	})
+	return found
+}
+
+// fieldMeta is the number of the option confluent.field_meta. Its field params is a map with the
+// number 2.
+const fieldMeta = 1088
+
+// submessages returns the contents of the length-delimited fields with that number. It is needed
+// because the options of a descriptor arrive undecoded.
+func submessages(b []byte, number protowire.Number) [][]byte {
+	var all [][]byte
+	for len(b) > 0 {
+		field, typ, n := protowire.ConsumeTag(b)
+		if n < 0 {
+			break
+		}
+		size := protowire.ConsumeFieldValue(field, typ, b[n:])
+		if size < 0 {
+			break
+		}
+		if field == number && typ == protowire.BytesType {
+			content, _ := protowire.ConsumeBytes(b[n:])
+			all = append(all, content)
+		}
+		b = b[n+size:]
+	}
+	return all
+}
+
+// decimal returns the Part for a confluent.type.Decimal if the field's options state its precision
+// and scale. Without them, it is a struct.
+func (c *compiler) decimal(name string, f protoreflect.FieldDescriptor) (typed.Part[value], bool) {
+	m := f.Message()
+	if m.FullName() != "confluent.type.Decimal" || f.Options() == nil {
+		return typed.Part[value]{}, false
+	}
+	column := schema.Field{Kind: schema.Decimal}
+	options, _ := proto.Marshal(f.Options())
+	for _, meta := range submessages(options, fieldMeta) {
+		for _, entry := range submessages(meta, 2) {
+			key, value := submessages(entry, 1), submessages(entry, 2)
+			if len(key) != 1 || len(value) != 1 {
+				continue
+			}
+			switch n, _ := strconv.Atoi(string(value[0])); string(key[0]) {
+			case "precision":
+				column.Precision = n
+			case "scale":
+				column.Scale = n
+			}
+		}
+	}
+	unscaled, scale := m.Fields().ByName("value"), m.Fields().ByName("scale")
+	if column.Precision < 1 || column.Precision > schema.PrecisionMax || column.Scale < 0 || column.Scale > column.Precision ||
+		!hasOne(unscaled, protoreflect.BytesKind) || !hasOne(scale, protoreflect.Int32Kind) {
+		return typed.Part[value]{}, false
+	}
+	return known(typed.Scalar(&c.budget, name, column, func(v value) (parquet.Value, bool) {
+		b := v.Message().Get(unscaled).Bytes()
+		return parquet.ByteArrayValue(b), int(v.Message().Get(scale).Int()) == column.Scale && schema.DecimalHolds(b, column.Precision)
+	})), true
+}
+
+// hasOne reports whether a field exists and has one value of that kind.
+func hasOne(f protoreflect.FieldDescriptor, k protoreflect.Kind) bool {
+	return f != nil && f.Kind() == k && f.Cardinality() != protoreflect.Repeated
 }

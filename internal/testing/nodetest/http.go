@@ -4,8 +4,10 @@ import (
 	"bufio"
 	"encoding/json"
 	"fmt"
+	"html"
 	"io"
 	"net/http"
+	"net/url"
 	"os"
 	"path/filepath"
 	"slices"
@@ -14,6 +16,7 @@ import (
 	"time"
 
 	"chronik/internal/node/http/api"
+	"chronik/internal/node/http/console"
 	"chronik/internal/testing/testkit"
 )
 
@@ -230,3 +233,159 @@ func Transport(t *testing.T) *http.Transport {
 
 // HTTP returns a client with a new [Transport].
 func HTTP(t *testing.T) *http.Client { return &http.Client{Transport: Transport(t)} }
+
+// Tab is a browser at the console of a node.
+type Tab struct {
+	t      *testing.T
+	node   *Node
+	Cookie *http.Cookie
+	Header http.Header
+}
+
+// VisitTab returns a browser without a session.
+func VisitTab(t *testing.T, n *Node) Tab { return Tab{t: t, node: n} }
+
+// Request gets a page, or posts a form, given as names and values.
+func (b Tab) Request(page string, form ...string) (*http.Response, string) {
+	b.t.Helper()
+	method, values := http.MethodGet, url.Values{}
+	for i := 0; i < len(form); i += 2 {
+		method, values[form[i]] = http.MethodPost, form[i+1:i+2]
+	}
+	_, addr := b.node.Serves()
+	req, err := http.NewRequestWithContext(testkit.Context(b.t, time.Minute), method, "http://"+addr+console.Path+page, strings.NewReader(values.Encode()))
+	if err != nil {
+		b.t.Fatal(err)
+	}
+	for name := range b.Header {
+		req.Header.Set(name, b.Header.Get(name))
+	}
+	req.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+	if b.Cookie != nil {
+		req.AddCookie(b.Cookie)
+	}
+	resp, err := Transport(b.t).RoundTrip(req)
+	if err != nil {
+		b.t.Fatal(err)
+	}
+	defer func() { _ = resp.Body.Close() }()
+	text, err := io.ReadAll(resp.Body)
+	if err != nil {
+		b.t.Fatal(err)
+	}
+	return resp, html.UnescapeString(string(text))
+}
+
+// Want requests a page, which must have the status, and part in its text or its redirection.
+func (b Tab) Want(page string, status int, part string, form ...string) {
+	b.t.Helper()
+	if resp, text := b.Request(page, form...); resp.StatusCode != status || !strings.Contains(resp.Header.Get("Location")+text, part) {
+		_, main, _ := strings.Cut(text, "<main")
+		b.t.Errorf("%s: status %d, want %d with %q: %s", page, resp.StatusCode, status, part, main)
+	}
+}
+
+// Login returns the browser with a session. A token is a secret without a user.
+func (b Tab) Login(user, secret string) Tab {
+	b.t.Helper()
+	resp, text := b.Request("login", "user", user, "secret", secret)
+	if len(resp.Cookies()) != 1 {
+		b.t.Fatalf("login of %q: status %d: %s", user, resp.StatusCode, text)
+	}
+	b.Cookie = resp.Cookies()[0]
+	return b
+}
+
+// At returns the browser, with its session, at another node.
+func (b Tab) At(n *Node) Tab {
+	b.node = n
+	return b
+}
+
+// WantLoggedOut expects that the browser is sent to the login.
+func (b Tab) WantLoggedOut() {
+	b.t.Helper()
+	b.Want("users", http.StatusSeeOther, "login")
+}
+
+// WithRegistry is the setting that gives a node a schema registry.
+const WithRegistry = "schemas=127.0.0.1:0"
+
+// Registry is a client of a node's REST API.
+type Registry struct {
+	T      *testing.T
+	URL    string
+	Header http.Header
+}
+
+// RegistryOf returns a client without credentials.
+func RegistryOf(t *testing.T, n *Node) Registry {
+	return Registry{t, n.SchemasURL(), http.Header{}}
+}
+
+// Try sends a request once, and returns the status and the body of the response.
+func (r Registry) Try(method, path, body string) (int, string, error) {
+	req, err := http.NewRequestWithContext(testkit.Context(r.T, time.Minute), method, r.URL+path, strings.NewReader(body))
+	if err != nil {
+		return 0, "", err
+	}
+	req.Header, req.Close = r.Header, true
+	resp, err := HTTP(r.T).Do(req)
+	if err != nil {
+		return 0, "", err
+	}
+	defer resp.Body.Close()
+	text, err := io.ReadAll(resp.Body)
+	return resp.StatusCode, string(text), err
+}
+
+// Send repeats a request after the errors that clients retry.
+func (r Registry) Send(method, path, body string) (status int, text string) {
+	r.T.Helper()
+	testkit.Eventually(r.T, method+" "+path+" gets a response", func() bool {
+		var err error
+		if status, text, err = r.Try(method, path, body); err != nil {
+			r.T.Fatal(err)
+		}
+		return status != http.StatusInternalServerError
+	})
+	return status, text
+}
+
+// Want checks that the response contains a text.
+func (r Registry) Want(method, path, body, want string) {
+	r.T.Helper()
+	if _, got := r.Send(method, path, body); !strings.Contains(got, want) {
+		r.T.Fatalf("%s %s: got %s, want %s", method, path, got, want)
+	}
+}
+
+// Numbered returns a request for a schema that differs from those of other numbers, and is
+// compatible with them.
+func Numbered(n int) string {
+	return fmt.Sprintf(`{"schema":%q}`, fmt.Sprintf(`{"type":"record","name":"R","fields":[{"name":"f%d_","type":"int","default":0}]}`, n))
+}
+
+// Register registers the schema [Numbered] n, and returns its ID.
+func (r Registry) Register(subject string, n int) int {
+	r.T.Helper()
+	status, text := r.Send("POST", "/subjects/"+subject+"/versions", Numbered(n))
+	var got struct{ ID int }
+	if err := json.Unmarshal([]byte(text), &got); err != nil || status != http.StatusOK {
+		r.T.Fatalf("register %d in %s: %d %s", n, subject, status, text)
+	}
+	return got.ID
+}
+
+// WantID expects that an ID stands for the schema [Numbered] n.
+func (r Registry) WantID(id, n int) {
+	r.T.Helper()
+	r.Want("GET", fmt.Sprint("/schemas/ids/", id), "", fmt.Sprintf("f%d_", n))
+}
+
+// Purge deletes a subject permanently.
+func (r Registry) Purge(subject string) {
+	r.T.Helper()
+	r.Want("DELETE", "/subjects/"+subject, "", "[")
+	r.Want("DELETE", "/subjects/"+subject+"?permanent=true", "", "[")
+}

@@ -1,14 +1,25 @@
 package nodetest
 
 import (
+	"bufio"
 	"bytes"
 	"context"
+	"fmt"
+	"io"
 	"log/slog"
+	"net"
 	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"chronik/internal/base/clock"
 	"chronik/internal/base/config"
@@ -17,6 +28,7 @@ import (
 	"chronik/internal/cluster/replica"
 	"chronik/internal/node/broker"
 	"chronik/internal/testing/testkit"
+	"chronik/internal/testing/vfstest"
 )
 
 // Lines collects log lines.
@@ -140,4 +152,163 @@ func (n *Node) Partition(t *testing.T, topic string) *replica.Partition {
 		t.Fatal(err)
 	}
 	return p
+}
+
+// Texts that only some clients may see, or none.
+const (
+	RecordField      = "field-of-a-record"
+	RecordValue      = "value-of-a-record"
+	RegistryPassword = "password-of-the-registry"
+)
+
+// Secured has access control, the topic payroll with a table, and users whose password is
+// "of NAME". alice and admin are super users; alice and nobody also have tokens.
+type Secured struct {
+	*Node
+	Admin     *kgo.Client
+	AuditFile string
+	elsewhere atomic.Bool // new connections seem to come from another host
+}
+
+// NobodyToken is the token of a user without rights.
+const NobodyToken = "a-token-of-32-characters-for-nobody"
+
+// StartSecured starts a node with further settings.
+func StartSecured(t *testing.T, set ...string) *Secured {
+	t.Helper()
+	n := &Secured{AuditFile: filepath.Join(t.TempDir(), "audit")}
+	tokens := TokenFile(t)
+	if err := os.WriteFile(tokens, []byte("alice "+AliceToken+"\nnobody "+NobodyToken+"\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	cfg := Load(t, "/data", append([]string{"kafka=sasl://127.0.0.1:0", "acl=true", "super.users=User:admin;User:alice", "bucket=file:///bucket",
+		"http.admin.tokens=" + tokens, "audit.log=" + n.AuditFile, "connection.failed.authentication.delay.ms=0",
+		"log.retention.check.interval.ms=1000", "schema.registry.basic.auth.user.info=user:" + RegistryPassword}, set...)...)
+	cfg.Users = config.Passwords{}
+	for _, user := range []string{"admin", "nobody", "monitor", "reader", "analyst"} {
+		cfg.Users[user] = "of " + user
+	}
+	fs := vfstest.NewMem(0)
+	if err := fs.MkdirAll("/bucket"); err != nil {
+		t.Fatal(err)
+	}
+	n.Node = NewNode(t, cfg, fs)
+	n.Serve(t)
+	n.fill(t)
+	return n
+}
+
+// Serve starts the node with listeners that can disguise their clients.
+func (n *Secured) Serve(t *testing.T) {
+	t.Helper()
+	n.Deps.Listen = func(network, address string) (net.Listener, error) {
+		l, err := Listen(t)(network, address)
+		return disguising{l, &n.elsewhere}, err
+	}
+	if err := n.Start(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func (n *Secured) fill(t *testing.T) {
+	t.Helper()
+	n.Admin = n.Client(t, kgo.SeedBrokers(n.Server.Addrs()[0].String()), kgo.SASL(scram.Auth{User: "admin", Pass: "of admin"}.AsSha256Mechanism()))
+	ctx, adm := testkit.Context(t, time.Minute), kadm.NewClient(n.Admin)
+	keys := map[string]*string{"chronik.table": new("iceberg"), "chronik.table.interval.ms": new("1000"), "remote.storage.enable": new("true")}
+	if _, err := adm.CreateTopic(ctx, 1, 1, keys, "payroll"); err != nil {
+		t.Fatal(err)
+	}
+	if err := n.Admin.ProduceSync(ctx, &kgo.Record{Topic: "payroll", Value: fmt.Appendf(nil, `{%q: %q}`, RecordField, RecordValue)}).FirstErr(); err != nil {
+		t.Fatal(err)
+	}
+	for _, rule := range []*kadm.ACLBuilder{
+		kadm.NewACLs().Clusters().Allow("User:monitor", "User:analyst").Operations(kadm.OpDescribe),
+		kadm.NewACLs().Topics("payroll").Allow("User:reader", "User:analyst").Operations(kadm.OpRead),
+		kadm.NewACLs().Groups("g").TransactionalIDs("g").Allow("User:reader").Operations(kadm.OpDescribe),
+	} {
+		if _, err := adm.CreateACLs(ctx, rule.AllowHosts().ResourcePatternType(kadm.ACLPatternLiteral)); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+// disguising changes the address of its clients while elsewhere is set.
+type disguising struct {
+	net.Listener
+	elsewhere *atomic.Bool
+}
+
+func (l disguising) Accept() (net.Conn, error) {
+	conn, err := l.Listener.Accept()
+	if err == nil && l.elsewhere.Load() {
+		conn = disguised{conn}
+	}
+	return conn, err
+}
+
+type disguised struct{ net.Conn }
+
+func (disguised) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(192, 0, 2, 7), Port: 1} }
+
+// Caller is a kind of client of the HTTP server.
+type Caller struct {
+	User, Password, Token string
+	Host, Site            string // the headers Host and Sec-Fetch-Site, if they are not the usual ones
+	Local                 bool
+	Rights                string // what it has of the needs in the docs
+}
+
+// User returns a caller who logs in with the password that a [Secured] node knows.
+func User(name, rights string) Caller {
+	return Caller{User: name, Password: "of " + name, Rights: rights}
+}
+
+// Send returns the status and the body of a response; of a stream, only the status and the first
+// records.
+func (n *Secured) Send(t *testing.T, c Caller, method, path, body string) (int, string) {
+	t.Helper()
+	n.elsewhere.Store(!c.Local)
+	defer n.elsewhere.Store(false)
+	_, addr := n.Serves()
+	req, err := http.NewRequestWithContext(t.Context(), method, "http://"+addr+path, strings.NewReader(body))
+	if err != nil {
+		t.Fatal(err)
+	}
+	req.Host = c.Host
+	req.Header.Set("Content-Type", "application/json")
+	req.Header.Set("Sec-Fetch-Site", c.Site)
+	if c.User != "" {
+		req.SetBasicAuth(c.User, c.Password)
+	} else if c.Token != "" {
+		req.Header.Set("Authorization", "Bearer "+c.Token)
+	}
+	transport := Transport(t)
+	transport.DisableCompression = true
+	resp, err := (&http.Client{Transport: transport}).Do(req)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = resp.Body.Close() }()
+	if resp.Header.Get("Content-Type") == "text/event-stream" {
+		if strings.Contains(path, "/stream") {
+			return resp.StatusCode, (&RecordStream{Scanner: bufio.NewScanner(resp.Body)}).Next(t, 1)
+		}
+		return resp.StatusCode, ""
+	}
+	text, err := io.ReadAll(resp.Body)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return resp.StatusCode, string(text)
+}
+
+// WantShown sends "METHOD PATH [BODY]". The response must have one text, and lack another.
+func (n *Secured) WantShown(t *testing.T, c Caller, request string, status int, has, lacks string) {
+	t.Helper()
+	method, rest, _ := strings.Cut(request, " ")
+	path, body, _ := strings.Cut(rest, " ")
+	got, text := n.Send(t, c, method, path, body)
+	if got != status || !strings.Contains(text, has) || lacks != "" && strings.Contains(text, lacks) {
+		t.Errorf("%s, %s: status %d, want %d with %q and without %q: %s", c.User, request, got, status, has, lacks, text)
+	}
 }

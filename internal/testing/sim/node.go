@@ -5,8 +5,10 @@ import (
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
+	"net"
 	"path"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -245,4 +247,199 @@ func (n *node) image() *metadata.Image {
 	default:
 	}
 	return nil
+}
+
+// nodeClock is a node's clock: fake time plus its jumps. Its timers wait while the node is paused.
+type nodeClock struct {
+	gate  *gate
+	ahead atomic.Int64 // a time.Duration
+}
+
+var _ clock.Clock = (*nodeClock)(nil)
+
+func (c *nodeClock) Now() time.Time { return time.Now().Add(time.Duration(c.ahead.Load())) }
+
+// jump sets the clock forward, as after a suspended machine resumes.
+func (c *nodeClock) jump(d time.Duration) { c.ahead.Add(int64(d)) }
+
+func (c *nodeClock) AfterFunc(d time.Duration, f func()) clock.Timer {
+	return c.timer(d, 0, nil, f)
+}
+
+func (c *nodeClock) NewTimer(d time.Duration) clock.Timer {
+	return c.timer(d, 0, make(chan time.Time, 1), nil)
+}
+
+func (c *nodeClock) NewTicker(d time.Duration) clock.Ticker {
+	return ticker{c.timer(d, d, make(chan time.Time, 1), nil)}
+}
+
+func (c *nodeClock) timer(d, again time.Duration, channel chan time.Time, f func()) *nodeTimer {
+	t := &nodeTimer{clock: c, again: again, channel: channel, run: f}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.armLocked(d)
+	return t
+}
+
+// nodeTimer is a timer or, if again is set, a ticker.
+type nodeTimer struct {
+	clock   *nodeClock
+	again   time.Duration
+	channel chan time.Time
+	run     func()
+
+	mu struct {
+		sync.Mutex
+		timer  *time.Timer
+		round  int // incremented by Stop and Reset, so that an expiry that waits at the gate has no effect
+		active bool
+	}
+}
+
+func (t *nodeTimer) armLocked(d time.Duration) {
+	t.mu.round++
+	round := t.mu.round
+	t.mu.active = true
+	t.mu.timer = time.AfterFunc(d, func() { t.fire(round) })
+}
+
+func (t *nodeTimer) fire(round int) {
+	t.clock.gate.wait()
+	now := t.clock.Now()
+	t.mu.Lock()
+	if round != t.mu.round {
+		t.mu.Unlock()
+		return
+	}
+	t.mu.active = false
+	select {
+	case t.channel <- now:
+	default:
+	}
+	if t.again > 0 {
+		t.armLocked(t.again)
+	}
+	t.mu.Unlock()
+	if t.run != nil {
+		t.run()
+	}
+}
+
+func (t *nodeTimer) C() <-chan time.Time { return t.channel }
+
+func (t *nodeTimer) Stop() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.stopLocked()
+}
+
+func (t *nodeTimer) stopLocked() bool {
+	was := t.mu.active
+	t.mu.active = false
+	t.mu.round++
+	t.mu.timer.Stop()
+	select {
+	case <-t.channel:
+	default:
+	}
+	return was
+}
+
+func (t *nodeTimer) Reset(d time.Duration) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	was := t.stopLocked()
+	t.armLocked(d)
+	return was
+}
+
+type ticker struct{ *nodeTimer }
+
+func (t ticker) Stop() { t.nodeTimer.Stop() }
+
+// gate blocks a paused node: its disk, network and timers wait there. Code between two waits still
+// runs, as in a process that is about to be stopped.
+type gate struct {
+	mu     sync.Mutex
+	opened sync.Cond
+	closed bool
+}
+
+func newGate() *gate {
+	g := &gate{}
+	g.opened.L = &g.mu
+	return g
+}
+
+func (g *gate) set(closed bool) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.closed = closed
+	g.opened.Broadcast()
+}
+
+func (g *gate) wait() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for g.closed {
+		g.opened.Wait()
+	}
+}
+
+// sockets is a node's network. Calls wait while the node is paused.
+type sockets struct {
+	gate       *gate
+	process    *simnet.Process
+	unresolved *atomic.Pointer[string]
+}
+
+func (s sockets) listen(network, address string) (net.Listener, error) {
+	l, err := s.process.Listen(network, address)
+	if err != nil {
+		return nil, err
+	}
+	return gatedListener{l, s.gate}, nil
+}
+
+func (s sockets) dial(ctx context.Context, network, address string) (net.Conn, error) {
+	s.gate.wait()
+	if host := s.unresolved.Load(); host != nil && strings.HasPrefix(address, *host+":") {
+		return nil, &net.DNSError{Err: "no such host", Name: *host, IsNotFound: true}
+	}
+	c, err := s.process.Dial(ctx, network, address)
+	if err != nil {
+		return nil, err
+	}
+	return gatedConn{c, s.gate}, nil
+}
+
+type gatedListener struct {
+	net.Listener
+	gate *gate
+}
+
+func (l gatedListener) Accept() (net.Conn, error) {
+	c, err := l.Listener.Accept()
+	l.gate.wait()
+	if err != nil {
+		return nil, err
+	}
+	return gatedConn{c, l.gate}, nil
+}
+
+type gatedConn struct {
+	net.Conn
+	gate *gate
+}
+
+func (c gatedConn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	c.gate.wait()
+	return n, err
+}
+
+func (c gatedConn) Write(b []byte) (int, error) {
+	c.gate.wait()
+	return c.Conn.Write(b)
 }

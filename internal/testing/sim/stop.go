@@ -1,11 +1,18 @@
 package sim
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+
+	"chronik/internal/base/pace"
+	"chronik/internal/node/broker"
 )
 
 // stallTime is longer than all limits of a stop.
@@ -88,4 +95,118 @@ func (c *cluster) stall(rng *rand.Rand) {
 		time.Sleep(stallTime + time.Duration(order[n.id-1])*step)
 		n.gate.set(false)
 	})
+}
+
+// roller restarts one node after the other, as a StatefulSet does.
+type roller struct {
+	*workload
+	rng *rand.Rand
+}
+
+// RunRolling restarts three nodes in turn under load: no in-sync set may fall below its minimum,
+// and no record may be lost, even if nodes fail during a stop. It must be called in a bubble of
+// testing/synctest.
+func RunRolling(seed uint64) Report {
+	p := &plan{seed: seed, nodes: 3, partitions: 3, syncTime: slices.Repeat([]time.Duration{200 * time.Microsecond}, 3),
+		delayMin: 50 * time.Microsecond, delayMax: 200 * time.Microsecond, set: []string{"shutdown.max.ms=60000"}}
+	c := newCluster(p)
+	began := time.Now()
+	r := &roller{workload: newWorkload(c), rng: rand.New(rand.NewPCG(seed, 37))}
+	// The records of a restart and of the next stop's wait, 40 s, must pass the throttle in 30 s.
+	r.producerRate = pace.Rate{PerSecond: 180_000, Credit: 5 * time.Second}
+	c.startNodes()
+	if c.converge("at the start") && r.createThrottled() {
+		r.spawn(1, r.produce)
+		r.roll()
+		r.failDuringStop()
+		c.healAll()
+		c.converge("after the restarts")
+		r.stop(time.Minute)
+		r.checkLog()
+	}
+	c.end()
+	return Report{Seed: seed, Failures: c.failures(), Acked: int(r.acked.Load()), Took: time.Since(began), Trace: c.trace.bytes()}
+}
+
+// createThrottled creates the main topic, whose replicas need seconds to catch up.
+func (r *roller) createThrottled() bool {
+	client := r.client()
+	defer client.Close()
+	rate := []kadm.AlterConfig{{Name: "leader.replication.throttled.rate", Value: new("300000")}}
+	results, err := kadm.NewClient(client).AlterBrokerConfigs(context.Background(), rate, 1, 2, 3)
+	for _, result := range results {
+		err = errors.Join(err, result.Err)
+	}
+	if err != nil {
+		r.fail("set the throttle: %v", err)
+		return false
+	}
+	_, ok := r.cluster.createTopic(topic, r.plan.partitions, map[string]*string{"leader.replication.throttled.replicas": new("*")})
+	return ok && r.converge("with its topic")
+}
+
+// roll restarts each node twice. The first round goes on as soon as a node serves, so that the next
+// stop has to wait, also through a pause of that node. The second one waits for InSync, while
+// another node cannot resolve the name of the restarted one for some time.
+func (r *roller) roll() {
+	var longest time.Duration
+	order := r.rng.Perm(len(r.nodes))
+	for _, i := range order {
+		longest = max(longest, r.restart(r.nodes[i], (*broker.Broker).Ready))
+		r.later(200*time.Millisecond, func() { r.nodes[i].gate.set(true) })
+		r.later(1200*time.Millisecond, func() { r.nodes[i].gate.set(false) })
+	}
+	if longest < time.Second {
+		r.fail("no stop has waited for replicas: the longest took %v", longest)
+	}
+	for _, i := range order {
+		n, other := r.nodes[i], r.nodes[(i+1+r.rng.IntN(2))%len(r.nodes)]
+		stale := between(r.rng, 15*time.Second, 25*time.Second)
+		other.unresolved.Store(&n.ip)
+		r.later(stale, func() { other.unresolved.Store(nil) })
+		if r.restart(n, (*broker.Broker).InSync); other.unresolved.Load() != nil {
+			r.fail("n%d is in sync, although n%d cannot connect to it", n.id, other.id)
+		}
+	}
+}
+
+// restart stops a node, starts it some seconds later and waits for ready. It returns the duration
+// of the stop.
+func (r *roller) restart(n *node, ready func(*broker.Broker) error) time.Duration {
+	began := time.Now()
+	n.stop(closeLimit - time.Second)
+	took := time.Since(began)
+	time.Sleep(between(r.rng, 6*time.Second, 9*time.Second))
+	n.start()
+	if !within(convergeLimit, 100*time.Millisecond, func() bool { return n.image() != nil && ready(n.running().broker) == nil }) {
+		r.fail("n%d is not ready %v after its start", n.id, convergeLimit)
+	}
+	for p := range r.newest().Topic(topic).Partitions.All() {
+		for _, change := range p.History {
+			if len(change.ISR) < 2 {
+				r.fail("partition %d had the in-sync set %v: %s", p.Index, change.ISR, change.Reason)
+			}
+		}
+	}
+	return took
+}
+
+// failDuringStop takes the power from one of the other nodes, or both, while a stop waits for
+// replicas. They cannot catch up any more, so the stop must go on.
+func (r *roller) failDuringStop() {
+	r.converge("after the rolling restarts")
+	order := r.rng.Perm(len(r.nodes))
+	behind, stopping, third := r.nodes[order[0]], r.nodes[order[1]], r.nodes[order[2]]
+	r.restart(behind, (*broker.Broker).Ready)
+	failing := [][]*node{{behind}, {third}, {behind, third}}[r.plan.seed%3]
+	r.later(between(r.rng, 0, 500*time.Millisecond), func() {
+		for _, n := range failing {
+			n.crash(r.rng, true)
+		}
+	})
+	began := time.Now()
+	if stopping.stop(closeLimit - time.Second); failing[0] == behind && time.Since(began) > 20*time.Second {
+		r.fail("n%d has waited %v for a node without power", stopping.id, time.Since(began))
+	}
+	time.Sleep(time.Second)
 }

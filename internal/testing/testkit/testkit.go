@@ -5,6 +5,7 @@ import (
 	"iter"
 	"os"
 	"regexp"
+	"runtime"
 	"runtime/pprof"
 	"strconv"
 	"strings"
@@ -93,3 +94,36 @@ func Stacks() string {
 
 // addresses are the machine addresses in a goroutine profile.
 var addresses = regexp.MustCompile(`(?m)(^#)?\t?0x[0-9a-f]+\t?|( @( 0x[0-9a-f]+)+)`)
+
+// Words splits a command line or a list of settings at spaces, but not inside the directory of
+// temporary files, whose name may have some.
+func Words(text string) []string {
+	const mark = "\x00"
+	dir := strings.TrimSuffix(os.TempDir(), "/")
+	words := strings.Fields(strings.ReplaceAll(text, dir+"/", mark))
+	for i := range words {
+		words[i] = strings.ReplaceAll(words[i], mark, dir+"/")
+	}
+	return words
+}
+
+// HeapOf returns how many bytes each of n values from build keeps in memory. The result depends
+// neither on time nor on other processes, but no other goroutine should allocate meanwhile.
+func HeapOf(n int, build func(i int) any) int64 {
+	values := make([]any, n)
+	before := liveHeap()
+	for i := range values {
+		values[i] = build(i)
+	}
+	each := (liveHeap() - before) / int64(n)
+	runtime.KeepAlive(values)
+	return each
+}
+
+func liveHeap() int64 {
+	runtime.GC()
+	runtime.GC() // the second collection empties the pools
+	var m runtime.MemStats
+	runtime.ReadMemStats(&m)
+	return int64(m.HeapAlloc)
+}

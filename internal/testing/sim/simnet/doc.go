@@ -11,5 +11,5 @@
 // or both directions (data waits and is not lost), live hosts that refuse dials, resets, slow
 // links.
 //
-// The mutex of [Network] guards all state. Start reading at network.go, then pipe.go.
+// The mutex of [Network] guards all state. Start reading at network.go, then conn.go.
 package simnet

@@ -48,21 +48,13 @@ type backups struct {
 // of the committed ones. It must be called in a bubble of testing/synctest.
 func RunBackups(seed uint64) Report {
 	b := &backups{succession: succession{rng: rand.New(rand.NewPCG(seed, 0x626163))}}
-	first := newCluster(b.plan(seed))
-	began := time.Now()
-	b.all, b.now = []*cluster{first}, first
-	first.bucket.SetFaults(buckettest.Faults{})
+	first := b.begin(b.plan(seed))
 	if b.start(first) && b.createTopics() {
 		b.directory = first.nodes[0].image().ClusterID()
 		for len(b.all) < 3 && len(first.failures()) == 0 && b.replace() {
 		}
 	}
-	var failures []string
-	for _, c := range b.all {
-		c.end()
-		failures = append(failures, c.failures()...)
-	}
-	return Report{Seed: seed, Failures: failures, Acked: b.acked, Kills: b.kills, Took: time.Since(began), Trace: first.trace.bytes()}
+	return b.end()
 }
 
 func (b *backups) plan(seed uint64) *plan {

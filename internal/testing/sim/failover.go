@@ -62,7 +62,6 @@ func RunFailover(seed uint64) Report {
 	limits, id := failovers[seed/3%uint64(len(failovers))], 1+int(seed%3)
 	var out outage
 	c := newCluster(p)
-	began := time.Now()
 	m := &nemesis{cluster: c}
 	m.startNodes()
 	if c.converge("at the start") && c.createMainTopic() && c.converge("with its topic") {
@@ -81,7 +80,7 @@ func RunFailover(seed uint64) Report {
 	}
 	measured := fmt.Sprintf("%s: cluster %v, misled %v, clients %v", what,
 		out.cluster.Round(time.Millisecond), out.misled.Round(time.Millisecond), out.clients.Round(time.Millisecond))
-	return Report{Seed: seed, Failures: c.failures(), Took: time.Since(began), Measured: measured, Trace: c.trace.bytes()}
+	return Report{Measured: measured}.of(c)
 }
 
 func (m *nemesis) measure(f fault, out *outage) {

@@ -77,7 +77,6 @@ func RunLink(seed uint64) Report {
 	m.operator, _ = m.target.clientMachine()
 	m.mu.serving = 1
 	c.trace.note("plan: %d nodes in the target, tiered %v, own producers %v, cancels %v, forces %v", q.nodes, q.tiered, m.own, m.cancels, m.forces)
-	began := time.Now()
 	m.run()
 	for _, w := range []*workload{m.source, m.target} {
 		w.cancel()
@@ -85,8 +84,7 @@ func RunLink(seed uint64) Report {
 		w.end()
 		w.running.Wait()
 	}
-	return Report{Seed: seed, Failures: append(c.failures(), m.target.failures()...), Acked: int(m.source.acked.Load() + m.target.acked.Load()),
-		Kills: m.kills, Took: time.Since(began), Trace: c.trace.bytes()}
+	return Report{Acked: int(m.source.acked.Load() + m.target.acked.Load()), Kills: m.kills}.of(c, m.target.cluster)
 }
 
 func (m *migration) run() {

@@ -78,16 +78,15 @@ func RunMistakes(seed uint64) Report {
 	c := newCluster(p)
 	c.bucket.SetFaults(buckettest.Faults{})
 	c.trace.note("plan: %s; %d nodes, highest level %d, %v", kind.name, p.nodes, p.highest, p.set)
-	began := time.Now()
 	m.original = m.add(c, c.bucket)
 	m.owner.Store(m.original)
 	kind.run(m)
-	var failures []string
+	var all []*cluster
 	for _, s := range m.sites {
 		s.end()
-		failures = append(failures, s.failures()...)
+		all = append(all, s.cluster)
 	}
-	return Report{Seed: seed, Failures: failures, Acked: m.acked, Kills: m.kills, Took: time.Since(began), Trace: c.trace.bytes()}
+	return Report{Acked: m.acked, Kills: m.kills}.of(all...)
 }
 
 func (m *mistakes) add(c *cluster, b *buckettest.Mem) *site {

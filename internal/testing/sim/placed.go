@@ -35,7 +35,6 @@ func RunPlaced(seed uint64) Report {
 	p := &plan{seed: seed, nodes: 5, partitions: 15, syncTime: slices.Repeat([]time.Duration{200 * time.Microsecond}, 5),
 		delayMin: 50 * time.Microsecond, delayMax: 200 * time.Microsecond, set: []string{"rebalance.delay.ms=1000", "rebalance.lost.ms=6000"}}
 	c := newCluster(p)
-	began := time.Now()
 	o := &placer{nemesis: &nemesis{cluster: c}, rng: rand.New(rand.NewPCG(seed, 31)), want: map[int32][]kafka.BrokerID{}}
 	o.emptied = kafka.BrokerID(1 + o.rng.IntN(p.nodes))
 	o.startNodes()
@@ -45,7 +44,7 @@ func RunPlaced(seed uint64) Report {
 		}
 	}
 	c.end()
-	return Report{Seed: seed, Failures: c.failures(), Took: time.Since(began), Trace: c.trace.bytes()}
+	return Report{}.of(c)
 }
 
 func (o *placer) run() error {

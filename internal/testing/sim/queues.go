@@ -53,7 +53,7 @@ func RunQueues(seed uint64) Report {
 	if !p.tiered {
 		p.set = append(p.set, "log.retention.check.interval.ms=500")
 	}
-	c, began := newCluster(p), time.Now()
+	c := newCluster(p)
 	q := &queues{workload: newWorkload(c), admin: c.client()}
 	rng := rand.New(rand.NewPCG(seed, 0x717565))
 	if c.startNodes(); c.converge("at the start") && q.create(rng) {
@@ -61,7 +61,7 @@ func RunQueues(seed uint64) Report {
 	}
 	q.admin.Close()
 	c.end()
-	return Report{Seed: seed, Failures: c.failures(), Acked: int(q.acked.Load()), Took: time.Since(began), Trace: c.trace.bytes()}
+	return Report{Acked: int(q.acked.Load())}.of(c)
 }
 
 // create creates the topics and configures the groups. Each option is on in one group at least, and
@@ -355,10 +355,10 @@ func (q *queues) enqueueTransaction(client *kgo.Client, kind behaviour, rng *ran
 // RunQueueHandover replaces a leader that has lost the other nodes but still has its lease and a
 // member (invariant 36). It must be called in a bubble of testing/synctest.
 func RunQueueHandover(seed uint64) Report {
-	c, began := newCluster(&plan{
+	c := newCluster(&plan{
 		seed: seed, nodes: 5, partitions: 1, syncTime: slices.Repeat([]time.Duration{200 * time.Microsecond}, 5),
 		delayMin: 50 * time.Microsecond, delayMax: 200 * time.Microsecond,
-	}), time.Now()
+	})
 	q := &queues{workload: newWorkload(c), admin: c.client()}
 	g := &queue{
 		queues: q, name: "queue", limit: 5,
@@ -375,7 +375,7 @@ func RunQueueHandover(seed uint64) Report {
 	}
 	q.admin.Close()
 	c.end()
-	return Report{Seed: seed, Failures: c.failures(), Took: time.Since(began), Trace: c.trace.bytes()}
+	return Report{}.of(c)
 }
 
 func (g *queue) handOver(rng *rand.Rand) {

@@ -67,14 +67,12 @@ func RunRegion(seed uint64) Report {
 	r.reader = newWorkload(r.second)
 	defer r.reader.cancel()
 	c.trace.note("plan: %d nodes in the second cluster, publishes %v, restores %v, quiet %v", q.nodes, p.publishes, r.restores, r.quiet)
-	began := time.Now()
 	r.run()
 	r.cancel()
 	c.end()
 	r.second.end()
 	r.running.Wait()
-	return Report{Seed: seed, Failures: append(c.failures(), r.second.failures()...), Acked: int(r.acked.Load()),
-		Kills: r.kills, Took: time.Since(began), Trace: c.trace.bytes()}
+	return Report{Acked: int(r.acked.Load()), Kills: r.kills}.of(c, r.second)
 }
 
 // exact reports whether the first cluster writes cuts.

@@ -30,6 +30,16 @@ type Report struct {
 	Trace    []byte        // ends with a digest of all bytes on the network
 }
 
+// of adds to r what all scenarios report. The clusters of a run share the first one's trace.
+func (r Report) of(clusters ...*cluster) Report {
+	first := clusters[0]
+	r.Seed, r.Took, r.Trace = first.plan.seed, time.Since(first.trace.began), first.trace.bytes()
+	for _, c := range clusters {
+		r.Failures = append(r.Failures, c.failures()...)
+	}
+	return r
+}
+
 // Run runs a seed. It must be called in a bubble of testing/synctest.
 func Run(seed uint64) Report {
 	p := drawPlan(seed)
@@ -37,15 +47,11 @@ func Run(seed uint64) Report {
 	for _, f := range p.faults {
 		c.trace.note("plan: %s", f)
 	}
-	began := time.Now()
 	w := newWorkload(c)
 	m := &nemesis{cluster: c}
 	c.phases(w, m)
 	c.end()
-	return Report{
-		Seed: seed, Failures: c.failures(), Acked: int(w.acked.Load()), Took: time.Since(began), Slowest: c.mu.slowest,
-		Plan: m.digest(), Trace: c.trace.bytes(),
-	}
+	return Report{Acked: int(w.acked.Load()), Slowest: c.mu.slowest, Plan: m.digest()}.of(c)
 }
 
 // powerLosses is the number of power losses of all nodes at the end of a run. Each loss interrupts

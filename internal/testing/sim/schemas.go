@@ -32,7 +32,7 @@ func RunSchemas(seed uint64) Report {
 	for ; seed%2 == 0 && p.nodes < 5; p.nodes++ {
 		p.syncTime = append(p.syncTime, time.Millisecond)
 	}
-	c, began := newCluster(p), time.Now()
+	c := newCluster(p)
 	r := &registry{nemesis: &nemesis{cluster: c}, meanings: map[schemaID]string{}}
 	r.startNodes()
 	if c.converge("at the start") {
@@ -41,7 +41,7 @@ func RunSchemas(seed uint64) Report {
 		}
 	}
 	c.end()
-	return Report{Seed: seed, Failures: c.failures(), Acked: r.acked, Took: time.Since(began), Trace: c.trace.bytes()}
+	return Report{Acked: r.acked}.of(c)
 }
 
 func (r *registry) run() error {

@@ -26,7 +26,6 @@ func RunStop(seed uint64) Report {
 	p := &plan{seed: seed, nodes: 3, partitions: 3, syncTime: slices.Repeat([]time.Duration{between(rng, 0, 5*time.Millisecond)}, 3),
 		delayMin: 50 * time.Microsecond, delayMax: 200 * time.Microsecond}
 	c := newCluster(p)
-	began := time.Now()
 	c.startNodes()
 	var stops []time.Duration
 	if c.converge("at the start") && c.createMainTopic() {
@@ -35,7 +34,7 @@ func RunStop(seed uint64) Report {
 		}
 	}
 	c.end()
-	return Report{Seed: seed, Failures: c.failures(), Took: time.Since(began), Measured: fmt.Sprint("stops of ", stops), Trace: c.trace.bytes()}
+	return Report{Measured: fmt.Sprint("stops of ", stops)}.of(c)
 }
 
 // stopCoordinator stops and starts the coordinator of a new group, and returns the duration of the
@@ -110,7 +109,6 @@ func RunRolling(seed uint64) Report {
 	p := &plan{seed: seed, nodes: 3, partitions: 3, syncTime: slices.Repeat([]time.Duration{200 * time.Microsecond}, 3),
 		delayMin: 50 * time.Microsecond, delayMax: 200 * time.Microsecond, set: []string{"shutdown.max.ms=60000"}}
 	c := newCluster(p)
-	began := time.Now()
 	r := &roller{workload: newWorkload(c), rng: rand.New(rand.NewPCG(seed, 37))}
 	// The records of a restart and of the next stop's wait, 40 s, must pass the throttle in 30 s.
 	r.producerRate = pace.Rate{PerSecond: 180_000, Credit: 5 * time.Second}
@@ -125,7 +123,7 @@ func RunRolling(seed uint64) Report {
 		r.checkLog()
 	}
 	c.end()
-	return Report{Seed: seed, Failures: c.failures(), Acked: int(r.acked.Load()), Took: time.Since(began), Trace: c.trace.bytes()}
+	return Report{Acked: int(r.acked.Load())}.of(c)
 }
 
 // createThrottled creates the main topic, whose replicas need seconds to catch up.

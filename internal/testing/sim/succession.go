@@ -64,24 +64,29 @@ type committedAt struct {
 // result must be true. It must be called in a bubble of testing/synctest.
 func RunSuccession(seed uint64) Report {
 	s := &succession{rng: rand.New(rand.NewPCG(seed, 0x737563)), topics: map[string]*written{}, groups: map[string]*committedAt{}}
-	first := newCluster(s.plan(seed, false))
-	began := time.Now()
-	s.all, s.now = []*cluster{first}, first
-	first.bucket.SetFaults(buckettest.Faults{})
+	first := s.begin(s.plan(seed, false))
 	if s.start(first) {
 		s.directory = first.nodes[0].image().ClusterID()
 		for len(s.all) < generations && len(first.failures()) == 0 && s.replace() {
 		}
 	}
-	var failures []string
+	return s.end()
+}
+
+// begin creates the first cluster, with a bucket that does not fail.
+func (s *succession) begin(p *plan) *cluster {
+	first := newCluster(p)
+	s.all, s.now = []*cluster{first}, first
+	first.bucket.SetFaults(buckettest.Faults{})
+	return first
+}
+
+// end ends all clusters and returns the result of the run.
+func (s *succession) end() Report {
 	for _, c := range s.all {
 		c.end()
-		failures = append(failures, c.failures()...)
 	}
-	return Report{
-		Seed: seed, Failures: failures, Acked: s.acked, Kills: s.kills,
-		Took: time.Since(began), Trace: first.trace.bytes(),
-	}
+	return Report{Acked: s.acked, Kills: s.kills}.of(s.all...)
 }
 
 func (s *succession) fail(format string, args ...any) {

@@ -35,13 +35,12 @@ func RunTables(seed uint64) Report {
 		set: []string{"bucket=file:///bucket", "log.retention.check.interval.ms=500", "remote.log.manager.task.interval.ms=2000"}}
 	c := newCluster(p)
 	w := newWorkload(c)
-	began := time.Now()
 	kills := w.killWriters(rng)
 	w.cancel()
 	w.lose()
 	c.end()
 	w.running.Wait()
-	return Report{Seed: seed, Failures: c.failures(), Acked: int(w.acked.Load()), Kills: kills, Took: time.Since(began), Trace: c.trace.bytes()}
+	return Report{Acked: int(w.acked.Load()), Kills: kills}.of(c)
 }
 
 func (w *workload) killWriters(rng *rand.Rand) (kills int) {

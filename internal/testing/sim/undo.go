@@ -48,10 +48,7 @@ func RunUndo(seed uint64) Report {
 	case 1: // the keys are distinct, so that compaction removes only markers and aborted records
 		u.config["cleanup.policy"], u.config["delete.retention.ms"] = new("compact,delete"), new("1000")
 	}
-	first := newCluster(u.plan(seed))
-	began := time.Now()
-	u.all, u.now = []*cluster{first}, first
-	first.bucket.SetFaults(buckettest.Faults{})
+	first := u.begin(u.plan(seed))
 	ok := u.start(first) && u.try("create the topic", func(ctx context.Context, adm *kadm.Client) error {
 		_, err := adm.CreateTopic(ctx, 1, -1, u.config, u.topic)
 		return err
@@ -62,12 +59,7 @@ func RunUndo(seed uint64) Report {
 	if ok {
 		u.expire()
 	}
-	var failures []string
-	for _, c := range u.all {
-		c.end()
-		failures = append(failures, c.failures()...)
-	}
-	return Report{Seed: seed, Failures: failures, Acked: u.acked, Kills: u.kills, Took: time.Since(began), Trace: first.trace.bytes()}
+	return u.end()
 }
 
 func (u *undoing) plan(seed uint64) *plan {

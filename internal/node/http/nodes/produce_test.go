@@ -107,7 +107,7 @@ func TestProduceOverHTTP(t *testing.T) {
 			{"refusals", `"partitions": 1`, producing.refusals},
 			{"keys", `"partitions": 6`, producing.keys},
 			{"rules", `"partitions": 1, "config": {"cleanup.policy": "compact", "max.message.bytes": "500"}`, producing.rules},
-			{"schemas", `"partitions": 1, "config": {"confluent.value.schema.validation": "true"}`, producing.schemas},
+			{"schemas", `"partitions": 1, "config": {"confluent.value.schema.validation": "true"}`, producing.withSchemas},
 			{"v2", `"partitions": 1`, producing.v2},
 			{"v3", `"partitions": 1`, producing.v3},
 			{"confluent", `"partitions": 2`, producing.likeConfluent},
@@ -218,7 +218,7 @@ func (p producing) rules() {
 	p.wantStored(`"a" null`, `"b" null`)
 }
 
-func (p producing) schemas() {
+func (p producing) withSchemas() {
 	const v2 = "application/vnd.kafka.avro.v2+json"
 	p.post(1, "/topics/TOPIC", v2, fmt.Sprintf(`{"value_schema": %q, "records": [{"value": {"n": {"long": 1}}}]}`, countSchema), 200,
 		`"key_schema_id":null,"value_schema_id":1`)

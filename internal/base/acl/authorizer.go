@@ -89,3 +89,165 @@ var supported = [8][]Operation{
 	DelegationToken: {Describe},
 	User:            {CreateTokens, DescribeTokens},
 }
+
+// Request asks whether a principal may run an operation on a resource.
+type Request struct {
+	Principal string // "User:alice"
+	Host      string // the client's address, as HostOf returns it
+	Operation Operation
+	Resource  Resource
+	Name      string
+}
+
+// Result is the result of a decision.
+type Result uint8
+
+const (
+	// Uncovered means that no ACL at all, for whatever principal, covers the resource.
+	Uncovered Result = iota
+	// Unmatched means that ACLs cover the resource, but none matches the request.
+	Unmatched
+	// Denied means that an ACL denies the request, even if other ACLs allow it.
+	Denied
+	// Allowed means that an ACL allows the request and none denies it.
+	Allowed
+)
+
+// Decide evaluates the ACLs. If the result is Allowed or Denied, it also returns a deciding ACL.
+func (s *Set) Decide(q Request) (Result, Rule) {
+	groups := s.matching(&q)
+	result, by := decide(&q, &groups)
+	if result < Denied {
+		if s.covers(&q) {
+			result = Unmatched
+		}
+		return result, Rule{}
+	}
+	r := Rule{Resource: q.Resource, Principal: q.Principal, Host: Any, Permission: Allow}
+	if by%2 == 1 {
+		r.Principal = AnyPrincipal
+	}
+	if by >= 2 {
+		r.Host = q.Host
+	}
+	if result == Denied {
+		r.Permission = Deny
+	}
+	return result, groups[by].deciding(r, q)
+}
+
+// matching returns the groups with ACLs that can match the request: the groups of the principal and
+// of AnyPrincipal for all hosts, then their groups for the request's host.
+func (s *Set) matching(q *Request) (all [4]*group) {
+	if s == nil {
+		return all
+	}
+	for i, p := range [2]*principal{s.principals[q.Principal], s.everyone} {
+		if p == nil {
+			continue
+		}
+		all[i] = p.any[q.Resource&7]
+		if len(p.hosts) > 0 {
+			if of := p.hosts[q.Host]; of != nil {
+				all[2+i] = of[q.Resource&7]
+			}
+		}
+	}
+	return all
+}
+
+// decide returns the result and the index of the group that decides. It does not distinguish
+// Uncovered from Unmatched.
+func decide(q *Request, groups *[4]*group) (_ Result, by int) {
+	by = -1
+	denies, allows := denying(q.Operation), allowing[q.Operation&15]
+	for i, g := range groups {
+		if g == nil || g.any.deny&denies == 0 && (by >= 0 || g.any.allow&allows == 0) {
+			continue // no ACL of the group can change the result
+		}
+		allow, deny := g.grants(q.Name)
+		if deny&denies != 0 {
+			return Denied, i
+		}
+		if by < 0 && allow&allows != 0 {
+			by = i
+		}
+	}
+	if by >= 0 {
+		return Allowed, by
+	}
+	return Uncovered, by
+}
+
+// covers reports whether any ACL, for whatever principal, covers the resource.
+func (s *Set) covers(q *Request) bool {
+	if s == nil {
+		return false
+	}
+	g := s.covered[q.Resource&7]
+	return g != nil && (g.every.rules > 0 || g.literal[q.Name].rules > 0 || g.longest(q.Name) >= 0)
+}
+
+// allowing has, for each operation, the operations whose ALLOW implies it.
+var allowing = func() (by [16]operations) {
+	for o := range by {
+		by[o] = bit(Operation(o)) | bit(All)
+	}
+	by[Describe] |= bit(Read) | bit(Write) | bit(Delete) | bit(Alter)
+	by[DescribeConfigs] |= bit(AlterConfigs)
+	return by
+}()
+
+// denying returns the operations whose DENY applies to an operation. Unlike ALLOW, DENY implies
+// nothing.
+func denying(o Operation) operations { return bit(o) | bit(All) }
+
+// grants returns the operations that the ACLs matching the name allow and deny.
+func (g *group) grants(name string) (allow, deny operations) {
+	own := g.literal[name]
+	allow, deny = g.every.allow|own.allow, g.every.deny|own.deny
+	if len(g.prefixes) > 0 {
+		if i := g.longest(name); i >= 0 {
+			allow |= g.prefixes[i].all.allow
+			deny |= g.prefixes[i].all.deny
+		}
+	}
+	return allow, deny
+}
+
+// deciding fills in r from the group's ACL that matches the request and has r's permission. It
+// prefers the ACL with the longest name, and the request's own operation to an operation that
+// implies it.
+func (g *group) deciding(r Rule, q Request) Rule {
+	by := denying(q.Operation)
+	if r.Permission == Allow {
+		by = allowing[q.Operation&15]
+	}
+	found := func(own grant) bool {
+		of := own.deny
+		if r.Permission == Allow {
+			of = own.allow
+		}
+		if of &= by; of == 0 {
+			return false
+		}
+		for r.Operation = q.Operation; of&bit(r.Operation) == 0; {
+			r.Operation = (r.Operation + 1) & 15
+		}
+		return true
+	}
+	r.Pattern, r.Name = Literal, q.Name
+	if found(g.literal[q.Name]) {
+		return r
+	}
+	r.Pattern = Prefixed
+	for i := g.longest(q.Name); i >= 0; i = g.prefixes[i].parent {
+		if found(g.prefixes[i].own) {
+			r.Name = g.prefixes[i].name
+			return r
+		}
+	}
+	r.Pattern, r.Name = Literal, Any
+	found(g.every)
+	return r
+}

@@ -10,5 +10,5 @@
 // and each prefix links to the next shorter prefix that it begins with, so that one binary search
 // finds all matching prefixes.
 //
-// Start reading at rule.go, then set.go and decide.go.
+// Start reading at rule.go, then set.go and authorizer.go.
 package acl

@@ -4,6 +4,9 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"net/url"
+	"slices"
+	"strconv"
 	"strings"
 	"time"
 )
@@ -62,4 +65,88 @@ func Names(c *x509.Certificate) []string {
 		names = append(names, uri.String())
 	}
 	return names
+}
+
+// NodeName is the name of each node of a cluster in its certificate: a DNS name or a URI, with {id}
+// for the node's ID. It differs between clusters that trust the same authority.
+type NodeName string
+
+// DefaultNodeName is the name unless another one is configured.
+const DefaultNodeName NodeName = "node-{id}.chronik.internal"
+
+const idMark = "{id}"
+
+// Check returns an error if n is not a DNS name or a URI with exactly one {id}.
+func (n NodeName) Check() error {
+	_, after, ok := strings.Cut(string(n), idMark)
+	switch {
+	case !ok || strings.Contains(after, idMark):
+		return fmt.Errorf("%q does not contain %s once: want a DNS name or a URI such as node-{id}.example.com", string(n), idMark)
+	case n.isURI():
+		_, err := url.Parse(n.Of(1))
+		return err
+	case !isDNSName(n.Of(1)):
+		return fmt.Errorf("%q is neither a DNS name nor a URI", string(n))
+	}
+	return nil
+}
+
+func (n NodeName) isURI() bool { return strings.Contains(string(n), ":") }
+
+// Of returns the name of a node.
+func (n NodeName) Of(id int32) string {
+	return strings.Replace(string(n), idMark, strconv.Itoa(int(id)), 1)
+}
+
+// Nodes returns the IDs of the nodes that the certificate names. A wildcard names no node.
+func (n NodeName) Nodes(c *x509.Certificate) (ids []int32) {
+	names := c.DNSNames
+	if n.isURI() {
+		names = nil
+		for _, uri := range c.URIs {
+			names = append(names, uri.String())
+		}
+	}
+	before, after, _ := strings.Cut(string(n), idMark)
+	for _, name := range names {
+		if len(name) <= len(before)+len(after) {
+			continue
+		}
+		id, err := strconv.ParseInt(name[len(before):len(name)-len(after)], 10, 32)
+		if err != nil || id < 0 {
+			continue
+		}
+		want := n.Of(int32(id))
+		if name == want || !n.isURI() && strings.EqualFold(name, want) {
+			ids = append(ids, int32(id))
+		}
+	}
+	return ids
+}
+
+// Named returns an error if the certificate does not name this node.
+func (n NodeName) Named(c *x509.Certificate, id int32) error {
+	if slices.Contains(n.Nodes(c), id) {
+		return nil
+	}
+	return fmt.Errorf("%s does not have the name of node %d, %s", Describe(c), id, n.Of(id))
+}
+
+// CheckNode returns a check for [Options] of the certificate that a node presents to the other
+// nodes. The certificate must name the node, and nodes with the same authorities must accept it
+// from a server and from a client.
+func (n NodeName) CheckNode(id int32) func(*Loaded, time.Time) error {
+	return func(l *Loaded, now time.Time) error {
+		if l.Authorities == nil {
+			return errors.New("no authorities for the certificates of other nodes")
+		}
+		now = LastValid(l.chain[0], now) // an expired certificate is reported separately, and must not prevent the use of new authorities
+		for _, usage := range []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth} {
+			if err := l.Verify(l.chain, usage, now); err != nil {
+				return fmt.Errorf("other nodes would refuse this node's certificate: %w; it must be valid for servers and clients, and "+
+					"issued by one of the authorities", err)
+			}
+		}
+		return n.Named(l.chain[0], id)
+	}
 }

@@ -1,9 +1,13 @@
 package config
 
 import (
+	"fmt"
 	"math"
 	"slices"
+	"strconv"
 	"time"
+
+	"chronik/internal/base/memory"
 )
 
 // ShutdownLimitKey is the key of [Config.ShutdownLimit].
@@ -285,4 +289,128 @@ var searchKeys = []Key{
 			"Half of them may be used while the node writes less than 5,000 records per second. "+
 			"A new index covers the newest records first, and searches read what it does not cover.").own().dynamic(),
 	forTopic("search.index.enable", "chronik.search", 1).dynamic().level(4),
+}
+
+// cleanerKeys configure log compaction on this node.
+var cleanerKeys = []Key{
+	boolean("log.cleaner.enable", true, func(c *Config) *bool { return &c.CleanerEnabled },
+		"Whether topics with cleanup.policy=compact are compacted. If false they grow without limit, including the internal topics."),
+	number("log.cleaner.threads", Int, 1, 1, 64, func(c *Config) *int { return &c.CleanerThreads },
+		"The maximum number of logs that are compacted at the same time.").dynamic(),
+	number("log.cleaner.dedupe.buffer.size", Long, 128*mib, 64<<10, 1<<40, func(c *Config) *int64 { return &c.CleanerDedupeBytes },
+		"The maximum memory for record keys during compaction, for all threads together, in bytes; "+
+			"each key takes 24 bytes. A log with more keys is compacted in several passes. "+
+			"Memory is allocated only during compaction, and only as much as the log needs.").dynamic(),
+	number("log.cleaner.io.buffer.size", Int, 512<<10, 8<<10, math.MaxInt32, func(c *Config) *int { return &c.CleanerIOBytes },
+		"The memory for read and write buffers during compaction, for all threads together, in bytes. A larger batch is processed anyway.").dynamic(),
+	fraction("log.cleaner.io.buffer.load.factor", 0.9, 0.01, 0.99, func(c *Config) *float64 { return &c.CleanerLoadFactor },
+		"The maximum load factor of the table of keys. A higher value compacts more of a log in one pass but makes lookups slower.").dynamic(),
+	fraction("log.cleaner.io.max.bytes.per.second", math.MaxFloat64, 1024, math.MaxFloat64, func(c *Config) *float64 { return &c.CleanerBytesPerSecond },
+		"The maximum rate at which compaction reads and writes, for all threads together, in bytes per second.").dynamic(),
+	duration("log.cleaner.backoff.ms", Long, 15_000, 1, func(c *Config) *time.Duration { return &c.CleanerBackoff },
+		"The time until the next check if no log needs compaction, in milliseconds.").dynamic(),
+	forTopic("log.cleaner.min.cleanable.ratio", "min.cleanable.dirty.ratio", 1).dynamic(),
+	forTopic("log.cleaner.delete.retention.ms", "delete.retention.ms", 1).dynamic(),
+	forTopic("log.cleaner.min.compaction.lag.ms", "min.compaction.lag.ms", 1).dynamic(),
+	forTopic("log.cleaner.max.compaction.lag.ms", "max.compaction.lag.ms", 1).dynamic(),
+}
+
+// fraction returns a key with a floating-point value.
+func fraction(name string, def, lowest, highest float64, field func(*Config) *float64, doc string) Key {
+	text := func(f float64) string {
+		if f == math.MaxFloat64 {
+			return "1.7976931348623157E308" // as Kafka's tools print it
+		}
+		return strconv.FormatFloat(f, 'f', -1, 64)
+	}
+	valid := fmt.Sprintf("%s to %s", text(lowest), text(highest))
+	if highest == math.MaxFloat64 {
+		valid = "at least " + text(lowest)
+	}
+	if lowest == -math.MaxFloat64 {
+		valid = ""
+	}
+	return Key{Name: name, Type: Double, Default: text(def), Valid: valid, Doc: doc, set: func(c *Config, value string) error {
+		f, err := strconv.ParseFloat(value, 64)
+		if err != nil || math.IsNaN(f) {
+			return fmt.Errorf("%q is not a number of type double", value)
+		}
+		if f < lowest || f > highest {
+			return fmt.Errorf("%s is out of range, want %s", value, valid)
+		}
+		*field(c) = f
+		return nil
+	}}
+}
+
+// MemoryLimitKey replaces the limit of the cgroup.
+const MemoryLimitKey = "memory.limit.bytes"
+
+var memoryKey = number(MemoryLimitKey, Long, none, -1, math.MaxInt64, func(c *Config) *memory.Limit { return &c.Memory },
+	"The memory that the node may use together with its page cache, in bytes; by default the limit of its cgroup, and -1 for no limit. "+
+		"Below 2 GiB, the defaults of the keys that limit memory are lower in proportion.").own()
+
+// fittedKeys are the keys whose defaults follow a small memory limit. Their defaults are scaled
+// from full, or from the key's own default if full is 0, and stay between least and that default.
+var fittedKeys = []struct {
+	name        string
+	full, least int64
+}{
+	{name: "requests.in.flight.max.bytes"},
+	{name: "requests.decoded.max.bytes"},
+	{name: "responses.in.flight.max.bytes"},
+	// Clients cannot find out this limit, and would retry a refused request forever. So the limit
+	// stays high.
+	{name: "socket.request.max.bytes", full: 512 * mib},
+	{name: "fetch.max.bytes"},
+	{name: "fetch.session.partitions.max"},
+	{name: "max.connections", full: 1 << 16},
+	{name: "log.cleaner.dedupe.buffer.size"},
+	{name: "remote.log.manager.copier.thread.pool.size", least: 1},
+	{name: "remote.log.reader.threads", least: 4},
+}
+
+// WithMemoryLimit returns c for a node with that limit. Keys that were given keep their values.
+func (c *Config) WithMemoryLimit(limit memory.Limit) *Config {
+	with := *c
+	if _, given := c.set[MemoryLimitKey]; !given {
+		with.Memory = limit
+		with.fitMemory()
+	}
+	return &with
+}
+
+// fitMemory lowers the defaults of fittedKeys.
+func (c *Config) fitMemory() {
+	if !c.Memory.Small() {
+		return
+	}
+	c.fitted = map[string]string{}
+	for _, f := range fittedKeys {
+		k := brokerIndex[f.name]
+		usual, _ := strconv.ParseInt(k.Default, 10, 64) // a test checks the table
+		full := f.full
+		if full == 0 {
+			full = usual
+		}
+		c.fitted[f.name] = strconv.FormatInt(min(max(c.Memory.Scale(full), f.least), usual), 10)
+		if _, given := c.set[f.name]; !given {
+			_ = k.set(c, c.fitted[f.name])
+		}
+	}
+}
+
+// defaultOf returns the default of a broker key on this node.
+func (c *Config) defaultOf(name string) string {
+	if value, ok := c.fitted[name]; ok {
+		return value
+	}
+	return brokerIndex[name].Default
+}
+
+// AdmitsOversize reports whether a request may exceed requests.in.flight.max.bytes, which the
+// memory limit has lowered. Such a request is the only large one in progress.
+func (c *Config) AdmitsOversize() bool {
+	_, given := c.set["requests.in.flight.max.bytes"]
+	return c.Memory.Small() && !given
 }

@@ -14,5 +14,5 @@
 //
 // The package reads neither files nor the environment. A [Config] in use does not change:
 // [Config.WithDynamic] returns a new one. Start reading at config.go, then broker_keys.go and
-// topic_keys.go.
+// topic.go.
 package config

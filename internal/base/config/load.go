@@ -1,12 +1,17 @@
 package config
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
+	"unicode/utf8"
+
+	"github.com/magiconair/properties"
+	"github.com/pelletier/go-toml/v2"
 
 	"chronik/internal/base/units"
 )
@@ -270,4 +275,214 @@ func notAKey(variable, value string) bool {
 		return true
 	}
 	return isServiceLink(variable, value) || strings.HasPrefix(name, "TEST_") || imageVariables[variable] != ""
+}
+
+// toml reads a TOML file. Keys contain dots, and mean the same whether they are quoted, dotted or
+// nested in tables.
+func (l *loading) toml(fileName string, file []byte) error {
+	var table map[string]any
+	if err := toml.Unmarshal(file, &table); err != nil {
+		return tomlError(fileName, file, err)
+	}
+	lines := tomlLines(file)
+	eachKey("", table, func(name string, value any) {
+		at := append(lines[name], 0, 0) // 0 is unknown
+		if _, ok := l.settings[name]; ok {
+			l.errs = append(l.errs, fmt.Errorf("%s: %s is already set on line %d", placeOf(fileName, at[1]), name, at[0]))
+			return
+		}
+		l.add(name, tomlValue(value), placeOf(fileName, at[0]))
+	})
+	return nil
+}
+
+// eachKey calls f for each key of a table and of the tables in it, sorted. An empty table is a key
+// without a value.
+func eachKey(prefix string, table map[string]any, f func(name string, value any)) {
+	for _, key := range slices.Sorted(maps.Keys(table)) {
+		if inner, ok := table[key].(map[string]any); ok && len(inner) > 0 {
+			eachKey(prefix+key+".", inner, f)
+		} else {
+			f(prefix+key, table[key])
+		}
+	}
+}
+
+func tomlValue(v any) string {
+	switch v := v.(type) {
+	case []any:
+		elements := make([]string, len(v))
+		for i := range v {
+			elements[i] = fmt.Sprint(v[i])
+		}
+		return strings.Join(elements, ",")
+	case map[string]any: // an empty table
+		return ""
+	default:
+		return fmt.Sprint(v)
+	}
+}
+
+func placeOf(fileName string, line int) string {
+	if line == 0 {
+		return fileName
+	}
+	return fmt.Sprintf("%s:%d", fileName, line)
+}
+
+// tomlLines returns the lines that set each key, and under "[name]" the lines of table headers. It
+// does not look into inline tables.
+func tomlLines(file []byte) map[string][]int {
+	lines := map[string][]int{}
+	table, number := "", 0
+	for line := range strings.Lines(string(file)) {
+		number++
+		name, _, isKey := strings.Cut(strings.TrimSpace(line), "=")
+		if header, ok := strings.CutPrefix(name, "["); ok && strings.Contains(header, "]") {
+			name = plainKey(header[:strings.IndexByte(header, ']')])
+			table, name = name+".", "["+name+"]"
+		} else if isKey && name[:min(1, len(name))] != "#" {
+			name = table + plainKey(name)
+		} else {
+			continue
+		}
+		lines[name] = append(lines[name], number)
+	}
+	return lines
+}
+
+func plainKey(key string) string {
+	parts := strings.Split(key, ".")
+	for i := range parts {
+		parts[i] = strings.TrimSpace(parts[i])
+	}
+	return strings.NewReplacer(`"`, "", "'", "").Replace(strings.Join(parts, "."))
+}
+
+// tomlError adds the position to a syntax error and, for common mistakes, the correct form.
+func tomlError(fileName string, file []byte, err error) error {
+	if !utf8.Valid(file) {
+		row := 1
+		for line := range bytes.Lines(file) {
+			if !utf8.Valid(line) {
+				break
+			}
+			row++
+		}
+		return fmt.Errorf("%s:%d: invalid UTF-8: save the file as UTF-8", fileName, row)
+	}
+	var at *toml.DecodeError
+	if !errors.As(err, &at) || strings.Contains(at.Error(), " already ") {
+		return keyConflict(fileName, tomlLines(file), err)
+	}
+	row, column := at.Position()
+	hint := ""
+	if lines := strings.Split(string(file), "\n"); row > 0 && row <= len(lines) {
+		key, value, ok := strings.Cut(lines[row-1], "=")
+		if value = strings.TrimSpace(value); ok && value != "" && !strings.ContainsAny(value, "\"'[{#") {
+			hint = fmt.Sprintf(" (put text in quotes: %s = %q)", strings.TrimSpace(key), value)
+		}
+	}
+	return fmt.Errorf("%s:%d:%d: %s%s", fileName, row, column, at.Error(), hint)
+}
+
+// keyConflict describes an error about two keys. The decoder names only one of them.
+func keyConflict(fileName string, lines map[string][]int, err error) error {
+	for _, name := range slices.Sorted(maps.Keys(lines)) {
+		at := lines[name]
+		if len(at) > 1 {
+			return fmt.Errorf("%s:%d: %s is already set on line %d", fileName, at[1], name, at[0])
+		}
+		for i := range name {
+			if outer := name[:i]; name[i] == '.' && lines[outer] != nil {
+				return fmt.Errorf("%s:%d: %s conflicts with %s on line %d: put the shorter key in quotes, as in \"log.sync\" = \"commit\"",
+					fileName, at[0], name, outer, lines[outer][0])
+			}
+		}
+	}
+	return fmt.Errorf("%s: %w", fileName, err)
+}
+
+// kafkaFile matches a line of Kafka's server.properties: in TOML the value would be in quotes.
+var kafkaFile = lazyRegexp(`(?m)^\s*(process\.roles|broker\.id|node\.id|listeners|log\.dirs|zookeeper\.connect)\s*[=:]\s*[^\s"'\[0-9]`)
+
+func isProperties(name string, file []byte) bool {
+	name = strings.ToLower(name)
+	return strings.HasSuffix(name, ".properties") || !strings.HasSuffix(name, ".toml") && kafkaFile().Match(file)
+}
+
+// ParseProperties parses a properties file without expanding references. Java reads such files as
+// ISO 8859-1, but most editors save them as UTF-8. Its errors may quote passwords.
+func ParseProperties(file []byte) (*properties.Properties, error) {
+	encoding := properties.UTF8
+	if !utf8.Valid(file) {
+		encoding = properties.ISO_8859_1
+	}
+	loader := properties.Loader{Encoding: encoding, DisableExpansion: true}
+	return loader.LoadBytes(bytes.ReplaceAll(file, []byte("\r\n"), []byte("\n"))) // the library does not continue a line that ends with \ and CR LF
+}
+
+// uncleanElection is the topic key for elections that lose records, and the broker key for its
+// default.
+const uncleanElection = "unclean.leader.election.enable"
+
+// properties reads Kafka's server.properties. Unknown names are ignored, as Kafka does, and
+// reported.
+func (l *loading) properties(fileName string, file []byte) error {
+	p, err := ParseProperties(file)
+	if err != nil {
+		return fmt.Errorf("%s: %w", fileName, err)
+	}
+	lines := propertyLines(file)
+	for _, name := range p.Keys() {
+		value, _ := p.Get(name)
+		l.property(name, value, placeOf(fileName, lines[name]))
+	}
+	return nil
+}
+
+// property adds a line of server.properties, or a variable that stands for one.
+func (l *loading) property(name, value, place string) {
+	trimmed := strings.TrimSpace(value)
+	quoted := len(trimmed) > 1 && strings.ContainsRune(`"'`, rune(trimmed[0])) && trimmed[0] == trimmed[len(trimmed)-1]
+	unknown := brokerIndex[name] == nil && !strings.HasPrefix(name, listenerPrefix) && !(isOldAddress(name) && isVariable(place))
+	if quoted && !(unknown && isVariable(place)) { // a list in a compose file keeps the quotes
+		l.errs = append(l.errs, fmt.Errorf("%s: %s: remove the quotes: they are part of the value", place, name))
+		return
+	}
+	if unknown {
+		why := unknownName
+		if because, ok := refusedBecause(name, refusedBrokerKeys); ok {
+			why = because
+		} else if meant := misspelled(name, brokerIndex); meant != "" {
+			why = fmt.Sprintf("no such key, did you mean %s?", meant)
+		}
+		if name == zookeeper && isVariable(place) {
+			why += "; without cluster.voters or cluster.join the node runs alone"
+		}
+		l.ignored = append(l.ignored, Ignored{Name: name, Place: place, Why: why})
+		if name != zookeeper {
+			return
+		}
+	}
+	if name == uncleanElection && strings.EqualFold(strings.TrimSpace(value), "true") { // the default of old releases and of managed clusters
+		l.ignored = append(l.ignored, Ignored{Name: name, Place: place, Why: "such an election must be requested: chronik cluster elect --unclean"})
+		return
+	}
+	l.settings[name] = Setting{Value: value, Place: place}
+}
+
+// propertyLines returns the last line that sets each key. Keys with escapes are not found.
+func propertyLines(file []byte) map[string]int {
+	lines := map[string]int{}
+	number := 0
+	for line := range bytes.Lines(file) {
+		number++
+		if name := strings.TrimLeft(string(line), " \t\f"); name != "" && !strings.ContainsRune("#!", rune(name[0])) {
+			if i := strings.IndexAny(name, "=: \t\r\n"); i >= 0 {
+				lines[name[:i]] = number
+			}
+		}
+	}
+	return lines
 }

@@ -1,6 +1,11 @@
 package config
 
-import "sync"
+import (
+	"errors"
+	"fmt"
+	"math"
+	"sync"
+)
 
 // Topic is the resolved configuration of one topic: its overrides, then the broker's values, then
 // the defaults.
@@ -144,4 +149,222 @@ func (s *TopicSet) Of(t Topic) *Topic {
 	*c = t
 	s.all[t] = c
 	return c
+}
+
+const (
+	week = 7 * 24 * 3600 * 1000 // milliseconds
+	mib  = 1 << 20
+)
+
+// topicKeys are all topic keys, sorted by name.
+var topicKeys = []Key{
+	boolean("chronik.backup", true, discard[bool],
+		"Whether the topic's records are saved in the bucket if the cluster has backup.enable. "+
+			"false deletes what was saved. It has no effect on a topic with remote.storage.enable.").own().level(12),
+	boolean("chronik.schemas", false, discard[bool],
+		"Whether the topic _schemas belongs to the built-in schema registry, which is then its only writer. "+
+			"Set it to true to take over the topic of another registry, and to false to hand the topic to one.").own().level(9),
+	boolean("chronik.search", false, func(c *Config) *bool { return &c.Topic.Search },
+		"Whether the leaders of the topic's partitions build a search index. "+
+			"It takes about 4% of the size of the records. Without it, a search reads all records.").own().level(4),
+	oneOf(TableKey, []string{"none", TableIceberg}, []bool{false, true}, func(c *Config) *bool { return &c.Topic.Table },
+		"Whether the topic's committed records are also written as an Apache Iceberg table into the bucket, "+
+			"where DuckDB, Spark, Trino and pyiceberg read them.").own().level(4),
+	number("chronik.table.interval.ms", Long, 60_000, 1000, math.MaxInt64, func(c *Config) *int64 { return &c.Topic.TableIntervalMillis },
+		"The time between two commits of the topic's table, in milliseconds. "+
+			"A shorter time makes more and smaller files, which are merged later.").own().level(4),
+	text("chronik.table.message", "", func(c *Config) *string { return &c.Topic.TableMessage }, nil,
+		"The name of the message in chronik.table.schema that the values are, with chronik.table.value=protobuf. By default the first one.").own().level(5),
+	text("chronik.table.schema", "", func(c *Config) *string { return &c.Topic.TableSchema }, nil,
+		"The schema of the values. With chronik.table.value=avro the JSON of an Avro schema; "+
+			"with protobuf a .proto file, or a descriptor set in base64; "+
+			"with json the types of some columns, such as `price decimal(12,2), created timestamptz`.").own().level(5),
+	words("chronik.table.value", []string{TableJSON, TableBytes, TableAvro, TableProtobuf, TableRegistry},
+		func(c *Config) *string { return &c.Topic.TableValue },
+		"How the topic's table stores values. json: the fields of JSON objects become columns; other values are "+
+			"bytes. bytes: all values are bytes. avro, protobuf: the values have the schema in chronik.table.schema. "+
+			"registry: each value begins with the number of its schema in the registry at schema.registry.url, or else in the built-in one.").
+		own().level(5, TableJSON, TableBytes).knownFrom(4),
+	cleanupPolicy("cleanup.policy",
+		"How old records are removed. delete: whole segments beyond retention.ms or retention.bytes. compact: "+
+			"all but the last record of each key; records without a key are rejected. compact,delete: both."),
+	compressionLevel("compression.gzip.level", -1, -1, 9, func(c *Config) *int32 { return &c.Topic.CompressionLevels.Gzip },
+		"The level for recompression with gzip, 1 to 9; -1 for the codec's default. Only used if compression.type is gzip.").valid("-1, or 1 to 9"),
+	compressionLevel("compression.lz4.level", 9, 1, 17, func(c *Config) *int32 { return &c.Topic.CompressionLevels.LZ4 },
+		"The level for recompression with lz4; 9 is the fastest. Only used if compression.type is lz4."),
+	oneOf("compression.type",
+		[]string{"producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"},
+		[]CompressionType{CompressionProducer, CompressionUncompressed, CompressionGzip, CompressionSnappy, CompressionLZ4, CompressionZstd},
+		func(c *Config) *CompressionType { return &c.Topic.CompressionType },
+		"The codec of stored batches. producer keeps batches as they were sent; any other value recompresses batches that use another codec."),
+	compressionLevel("compression.zstd.level", 3, -131072, 22, func(c *Config) *int32 { return &c.Topic.CompressionLevels.Zstd },
+		"The level for recompression with zstd. Only used if compression.type is zstd."),
+	schemaCheck("confluent.key.schema.validation", func(c *Config) *SchemaCheck { return &c.Topic.Validation.Key.Check },
+		"Like confluent.value.schema.validation, for keys."),
+	subjectStrategy("confluent.key.subject.name.strategy",
+		func(c *Config) *SubjectStrategy { return &c.Topic.Validation.Key.Strategy },
+		"Like confluent.value.subject.name.strategy, for keys."),
+	validationContext("confluent.schema.validation.context.name",
+		"The context of the schema registry that has the subjects against which records are validated."),
+	schemaCheck("confluent.value.schema.validation",
+		func(c *Config) *SchemaCheck { return &c.Topic.Validation.Value.Check },
+		"Whether values are validated against the built-in schema registry. true: a value must have the ID of a "+
+			"version of its subject. payload: it must also decode with that schema. Null values pass. "+
+			"A batch with another value is rejected with INVALID_RECORD."),
+	subjectStrategy("confluent.value.subject.name.strategy",
+		func(c *Config) *SubjectStrategy { return &c.Topic.Validation.Value.Strategy },
+		"The subject against which values are validated: TOPIC-value, the record's name, or TOPIC-NAME. "+
+			"The prefix io.confluent.kafka.serializers.subject. is allowed."),
+	number("delete.retention.ms", Long, 24*hour, 0, math.MaxInt64, func(c *Config) *int64 { return &c.Topic.DeleteRetentionMillis },
+		"How long a compacted topic keeps a tombstone (a record without a value) after older records "+
+			"of its key are gone, and markers of transactions without records, in milliseconds. "+
+			"A consumer that reads the topic from the start within this time sees every deletion."),
+	boolean(DeadLetterEnableKey, false, func(c *Config) *bool { return &c.Topic.DeadLetters },
+		"Whether share groups may write their dead letters to the topic.").hidden().level(11),
+	inert("file.delete.delay.ms", Long, "60000", "0..").because("the files of a segment are deleted as soon as no request reads them").level(1),
+	number("flush.messages", Long, math.MaxInt64, 1, math.MaxInt64, func(c *Config) *int64 { return &c.Topic.FlushMessages }, "").
+		because(flushedAnyway).level(1),
+	number("flush.ms", Long, math.MaxInt64, 0, math.MaxInt64, func(c *Config) *int64 { return &c.Topic.FlushMillis }, "").
+		because(flushedAnyway).level(1),
+	throttledReplicas("follower.replication.throttled.replicas",
+		"The replicas for which follower.replication.throttled.rate limits the broker that has them, "+
+			"while they are not in sync: partition:broker, separated by commas, or * for all."),
+	number("index.interval.bytes", Int, 4096, 0, math.MaxInt32, func(c *Config) *int32 { return &c.Topic.IndexIntervalBytes },
+		"The number of bytes between two entries of a segment's offset index. Each interval has its own checksum."),
+	throttledReplicas("leader.replication.throttled.replicas",
+		"The partitions and their leaders for which leader.replication.throttled.rate limits the leader's broker, "+
+			"while the receiving replica is not in sync: partition:broker, separated by commas, or * for all."),
+	number("local.retention.bytes", Long, asTotal, asTotal, math.MaxInt64, func(c *Config) *int64 { return &c.Topic.LocalRetentionBytes },
+		"The size of a partition on a node's disk beyond which segments that are in the bucket are deleted "+
+			"from the disk, in bytes; -2 for retention.bytes. Only used with remote.storage.enable.").level(1),
+	number("local.retention.ms", Long, asTotal, asTotal, math.MaxInt64, func(c *Config) *int64 { return &c.Topic.LocalRetentionMillis },
+		"How long segments that are in the bucket also stay on the nodes' disks, in milliseconds; "+
+			"-2 for retention.ms. Only used with remote.storage.enable.").level(1),
+	number("max.compaction.lag.ms", Long, math.MaxInt64, 1, math.MaxInt64, func(c *Config) *int64 { return &c.Topic.MaxCompactionLagMillis },
+		"The maximum time that a record of a compacted topic stays uncompacted, in milliseconds. The first append after this time starts a new segment."),
+	number("max.message.bytes", Int, mib+12, 0, math.MaxInt32, func(c *Config) *int32 { return &c.Topic.MaxMessageBytes },
+		"The maximum size of a batch after compression, in bytes. A larger one is rejected with MESSAGE_TOO_LARGE."),
+	inert("message.downconversion.enable", Boolean, "true", "").because("removed in Kafka 4, with the clients that need it").level(1).hidden(),
+	inert("message.format.version", String, "3.0-IV1", "").because("removed in Kafka 4, with all formats but version 2").level(1).hidden(),
+	number("message.timestamp.after.max.ms", Long, 3_600_000, 0, math.MaxInt64,
+		func(c *Config) *int64 { return &c.Topic.TimestampAfterMaxMillis },
+		"How far a record's timestamp may be ahead of the broker's clock, in milliseconds, "+
+			"with message.timestamp.type=CreateTime. Other records are rejected with INVALID_TIMESTAMP."),
+	number("message.timestamp.before.max.ms", Long, math.MaxInt64, 0, math.MaxInt64,
+		func(c *Config) *int64 { return &c.Topic.TimestampBeforeMaxMillis },
+		"How far a record's timestamp may be before the broker's clock, in milliseconds, "+
+			"with message.timestamp.type=CreateTime. Other records are rejected with INVALID_TIMESTAMP."),
+	oneOf("message.timestamp.type", []string{"CreateTime", "LogAppendTime"}, []TimestampType{CreateTime, LogAppendTime},
+		func(c *Config) *TimestampType { return &c.Topic.TimestampType },
+		"Whether a record keeps the producer's timestamp (CreateTime) or gets the broker's time (LogAppendTime)."),
+	fraction("min.cleanable.dirty.ratio", 0.5, 0, 1, func(c *Config) *float64 { return &c.Topic.MinCleanableDirtyRatio },
+		"The share of a log that must have been written since its last compaction before it is compacted again. "+
+			"A lower value saves space but causes more I/O."),
+	number("min.compaction.lag.ms", Long, 0, 0, math.MaxInt64, func(c *Config) *int64 { return &c.Topic.MinCompactionLagMillis },
+		"The minimum time that a record of a compacted topic stays uncompacted, in milliseconds."),
+	number("min.insync.replicas", Int, 1, 1, math.MaxInt32, func(c *Config) *int32 { return &c.Topic.MinInsyncReplicas },
+		"The number of in-sync replicas that must have a record before it is acknowledged with acks=all, "+
+			"but not more than the partition has replicas. If nothing sets it, it is 2 in a cluster of at least "+
+			"three brokers. If fewer are in sync, produce requests with acks=all fail with NOT_ENOUGH_REPLICAS."),
+	inert("preallocate", Boolean, "false", "").because("segments grow as they are written").level(1, "false"),
+	inert("remote.copy.lag.bytes", Long, "0", "-1..").because(uploadedAtOnce).level(1).hidden(),
+	inert("remote.copy.lag.ms", Long, "0", "-1..").because(uploadedAtOnce).level(1).hidden(),
+	boolean("remote.log.copy.disable", false, func(c *Config) *bool { return &c.Topic.RemoteCopyDisabled },
+		"Whether uploads to the bucket stop. What is there stays readable until it expires.").level(1),
+	boolean("remote.log.delete.on.disable", false, func(c *Config) *bool { return &c.Topic.RemoteDeleteOnDisable },
+		"Whether the topic's records in the bucket are deleted when remote.storage.enable becomes false.").level(1),
+	boolean(remoteStorageKey, false, func(c *Config) *bool { return &c.Topic.RemoteStorage },
+		"Whether sealed segments are uploaded to the bucket. "+
+			"retention.ms and retention.bytes then apply to the whole log, local.retention.ms and "+
+			"local.retention.bytes to the nodes' disks. Compacted topics cannot have remote storage.").
+		level(4, "false").knownFrom(1),
+	number("retention.bytes", Long, -1, math.MinInt64, math.MaxInt64, func(c *Config) *int64 { return &c.Topic.RetentionBytes },
+		"The size of a partition beyond which its oldest segments are deleted, in bytes; -1 for no limit. A segment "+
+			"has at most an eighth of this size, but at least 1 MiB, so that a log is hardly larger than the limit."),
+	number("retention.ms", Long, week, -1, math.MaxInt64, func(c *Config) *int64 { return &c.Topic.RetentionMillis },
+		"How long records are kept, by their timestamps, in milliseconds; -1 for ever. Whole segments are deleted. "+
+			"A segment spans at most an eighth of this time (but at least log.retention.check.interval.ms), so a "+
+			"record is kept longer by at most that time and one check interval, unless another one in its segment "+
+			"has a timestamp in the future. Records without a timestamp are as old as the last write to their segment."),
+	number("segment.bytes", Int, 1<<30, mib, math.MaxInt32, func(c *Config) *int32 { return &c.Topic.SegmentBytes },
+		"The size at which a partition starts a new segment file, in bytes. Retention deletes whole segments."),
+	inert("segment.index.bytes", Int, "10485760", "4..").because("an index grows with its segment; see index.interval.bytes").level(1),
+	inert("segment.jitter.ms", Long, "0", "0..").because("segments roll by segment.ms alone").level(1),
+	number("segment.ms", Long, week, 1, math.MaxInt64, func(c *Config) *int64 { return &c.Topic.SegmentMillis },
+		"The age at which a partition starts a new segment file even if the current one is not full, in milliseconds."),
+	oneOf("sync", []string{"commit", "interval"}, []SyncMode{SyncCommit, SyncInterval},
+		func(c *Config) *SyncMode { return &c.Topic.Sync },
+		"When a record is acknowledged. commit: after an fsync, so that it survives a power loss. "+
+			"interval: at once, as in Kafka; it survives a kill of one node, "+
+			"also of a single one, and is synced within the broker's log.sync.interval.ms.").own(),
+	never(uncleanElection, "Whether a replica outside the in-sync set can be elected leader, which loses acknowledged records.",
+		"request such an election with chronik cluster elect --unclean"),
+}
+
+// Reasons that several keys share.
+const (
+	uploadedAtOnce = "sealed segments are uploaded at once"
+	flushedAnyway  = "records are on disk at least as soon, also with sync=interval"
+)
+
+// refusedTopicKeys are names from Kafka that are not topic keys, with the reason or the
+// alternative.
+var refusedTopicKeys = map[string]string{
+	"sync.interval.ms":                    "use the broker key log.sync.interval.ms",
+	"internal.segment.bytes":              "it is for Kafka's own tests; use segment.bytes",
+	"message.timestamp.difference.max.ms": "removed in Kafka 4; use message.timestamp.before.max.ms and message.timestamp.after.max.ms",
+
+	"redpanda.key.schema.id.validation":    "use confluent.key.schema.validation",
+	"redpanda.key.subject.name.strategy":   "use confluent.key.subject.name.strategy",
+	"redpanda.value.schema.id.validation":  "use confluent.value.schema.validation",
+	"redpanda.value.subject.name.strategy": "use confluent.value.subject.name.strategy",
+}
+
+func compressionLevel(name string, def, lowest, highest int64, field func(*Config) *int32, doc string) Key {
+	k := number(name, Int, def, lowest, highest, field, doc).level(1)
+	set := k.set
+	k.set = func(c *Config, value string) error {
+		if err := set(c, value); err != nil || lowest != -1 || *field(c) != 0 {
+			return err
+		}
+		return errors.New("0 is out of range, want -1, or 1 to 9") // gzip's levels have a gap
+	}
+	return k
+}
+
+// throttledReplicas returns a key that `kafka-reassign-partitions --throttle` sets. Package
+// rebalance reads it from the metadata.
+func throttledReplicas(name, doc string) Key {
+	k := text(name, "", discard[string], nil, doc).level(1).valid("partition:broker, ... or *")
+	k.Type = List
+	k.set = func(_ *Config, value string) error {
+		for _, e := range SplitList(value) {
+			if value != "*" && !partitionAndBroker().MatchString(e) {
+				return fmt.Errorf("%q is not partition:broker", e)
+			}
+		}
+		return nil
+	}
+	return k
+}
+
+var partitionAndBroker = lazyRegexp(`^\d+:\d+$`)
+
+func cleanupPolicy(name, doc string) Key {
+	return Key{Name: name, Type: List, Default: "delete", Valid: "delete, compact", Doc: doc,
+		set: func(c *Config, value string) error {
+			var p CleanupPolicy
+			for _, e := range SplitList(value) {
+				switch e {
+				case "delete":
+					p.Delete = true
+				case "compact":
+					p.Compact = true
+				default:
+					return fmt.Errorf("%q is not one of delete, compact", e)
+				}
+			}
+			c.Topic.CleanupPolicy = p
+			return nil
+		}}
 }

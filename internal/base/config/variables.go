@@ -2,7 +2,9 @@ package config
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
+	"io/fs"
 	"path"
 	"slices"
 	"strconv"
@@ -260,4 +262,214 @@ func (t *translator) checkEarlierVolume() {
 		t.fail("data", "%s has no data, but %s has that of an earlier image, which ignored this key: "+
 			"remove the key, or use --data to start without that data", dir, volume)
 	}
+}
+
+// mountPoints are the directories in which Apache's image and Bitnami's look for users' files.
+var mountPoints = []string{"/mnt/shared/config/", "/bitnami/kafka/config/", "/opt/bitnami/kafka/config/"}
+
+// mounted returns the path of a file in one of the mountPoints, or "". The file may be unreadable.
+func mounted(host Host, name string) string {
+	for _, dir := range mountPoints {
+		if _, err := host.ReadFile(dir + name); !errors.Is(err, fs.ErrNotExist) {
+			return dir + name
+		}
+	}
+	return ""
+}
+
+// mountedProperties reads a mounted server.properties, unless the user has named another file.
+func (l *loading) mountedProperties(name string, src Sources) {
+	if src.FileName != "" {
+		if src.FileName != name {
+			l.ignored = append(l.ignored, Ignored{Name: "server.properties", Place: name, Why: "the configuration file is " + src.FileName})
+		}
+		return
+	}
+	text, err := src.Host.ReadFile(name)
+	if err == nil {
+		err = l.properties(name, text)
+	}
+	if err != nil {
+		l.errs = append(l.errs, err)
+	}
+}
+
+// loginOption matches the JVM's option for a JAAS file. Without quotes, the name ends before the
+// next option.
+var loginOption = lazyRegexp(`(?m)Djava\.security\.auth\.login\.config==?(?:"([^"]*)"|'([^']*)'|(.*?)(?:["']|\s+-|\s+["']|\s*$))`)
+
+// loginFile returns the JAAS file in the options of a JVM, or "". The last option wins.
+func loginFile(options string) (name string) {
+	for _, match := range loginOption().FindAllStringSubmatch(options, -1) {
+		name = match[1] + match[2] + match[3]
+	}
+	if url, ok := strings.CutPrefix(name, "file:"); ok {
+		return strings.TrimPrefix(url, "//")
+	}
+	return name
+}
+
+// logins returns the lines of server.properties for the JAAS file that is the value of v.
+func (l *loading) logins(v variable, host Host) []variable {
+	text, err := host.ReadFile(v.value)
+	if err != nil {
+		l.errs = append(l.errs, fmt.Errorf("%s: %w", v.name, err))
+		return nil
+	}
+	modules, err := loginModules(string(text), v.name)
+	if err != nil {
+		l.errs = append(l.errs, fmt.Errorf("JAAS file %s: %w", v.value, err))
+	} else if len(modules) == 0 {
+		l.ignore(v, "the JAAS file has no PlainLoginModule in a section KafkaServer")
+	}
+	return modules
+}
+
+// jaasToken matches a comment, a quoted text, a word or a single character of a JAAS file. Java has
+// no comments with #, but their meaning is clear.
+var jaasToken = lazyRegexp(`(?s)(?://|#)[^\n]*|/\*.*?\*/|"(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*'|[^{};"'/\s]+|.`)
+
+// loginModules returns the PLAIN users of a JAAS file as sasl.jaas.config: those of the section
+// KafkaServer for all listeners, and those of NAME.KafkaServer for one. Its errors do not quote the
+// file, which has secrets.
+func loginModules(text, place string) ([]variable, error) {
+	var modules []variable
+	var section string
+	var entry strings.Builder
+	for _, token := range jaasToken().FindAllString(text, -1) {
+		switch {
+		case strings.HasPrefix(token, "//") || strings.HasPrefix(token, "/*") || token[0] == '#':
+			entry.WriteByte(' ')
+			continue
+		case token == "{":
+			words := strings.Fields(entry.String())
+			if len(words) != 1 || section != "" {
+				return nil, errors.New("want sections of the form NAME { MODULE required OPTION=\"VALUE\"; };")
+			}
+			section = strings.Trim(words[0], `"`)
+		case token == ";":
+			module := strings.TrimSpace(entry.String()) + ";"
+			listener, ours := strings.CutSuffix(section, "KafkaServer")
+			if ours && (listener == "" || strings.HasSuffix(listener, ".")) && strings.HasSuffix(strings.Fields(module)[0], "PlainLoginModule") {
+				if listener != "" {
+					listener = listenerPrefix + strings.ToLower(listener)
+				}
+				modules = append(modules, variable{name: place, key: listener + "sasl.jaas.config", value: module})
+			}
+		case token == "}" && strings.TrimSpace(entry.String()) != "":
+			return nil, errors.New("a login module does not end with a semicolon")
+		case token == "}":
+			section = ""
+		default:
+			entry.WriteString(token)
+			continue
+		}
+		entry.Reset()
+	}
+	if section != "" {
+		return nil, errors.New("a section does not end with }")
+	}
+	return modules, nil
+}
+
+// secretsDirectory is where Apache's and Confluent's images look for key stores.
+const secretsDirectory = "/etc/kafka/secrets/"
+
+// scriptVariables handles the variables that the start scripts of Kafka's images interpret. It
+// returns the lines of server.properties that they stand for, and then the other variables.
+func (l *loading) scriptVariables(given forImages, host Host) []variable {
+	var lines, others []variable
+	variables, logins := given.variables, variable{name: given.logins, value: given.logins}
+	for _, v := range variables {
+		line := func(key, value string) { lines = append(lines, variable{name: v.name, key: key, value: value}) }
+		var err error
+		switch listener := clientAuthVariable().FindStringSubmatch(v.name); {
+		case v.name == clusterID || v.name == "KAFKA_KRAFT_CLUSTER_ID":
+			l.ignore(v, "the cluster chooses a unique ID, which chronik cluster status shows")
+		case v.name == createTopics:
+			l.ignore(v, createTopicsWhy)
+		case v.name == "KAFKA_SSL_KEYSTORE_FILENAME" || v.name == "KAFKA_SSL_TRUSTSTORE_FILENAME":
+			line(strings.TrimSuffix(v.key, "filename")+"location", secretsDirectory+v.value)
+		case v.name == "KAFKA_TLS_CLIENT_AUTH":
+			line("ssl.client.auth", v.value)
+		case listener != nil:
+			line(listenerPrefix+strings.ToLower(listener[1])+".ssl.client.auth", v.value)
+		case v.name == initialControllers:
+			line(quorumVoters, directoryID().ReplaceAllString(v.value, "$1"))
+		case v.key == quorumVoters && voterWithoutHost().MatchString(v.value): // Kafka then connects to itself
+			line(quorumVoters, voterWithoutHost().ReplaceAllString(v.value, "$1@localhost:$2"))
+		case v.name == clientUsersName:
+			var module string
+			module, err = clientUsers(v.value, variables, host)
+			line("sasl.jaas.config", module)
+			line("sasl.enabled.mechanisms", Plain+","+ScramSHA256+","+ScramSHA512)
+		case v.name == clientPasswords || v.name == clientPasswords+"_FILE":
+			if !slices.ContainsFunc(variables, func(v variable) bool { return v.name == clientUsersName }) {
+				l.ignore(v, clientUsersName+" is not set")
+			} else if v.name == clientPasswords && slices.ContainsFunc(variables, func(v variable) bool { return v.name == clientPasswords+"_FILE" }) {
+				l.ignore(v, "overridden by "+clientPasswords+"_FILE")
+			}
+		case v.name == "KAFKA_OPTS" && loginFile(v.value) != "":
+			logins = variable{name: v.name, value: loginFile(v.value)}
+		case strings.HasSuffix(v.name, "_OPTS") || strings.HasPrefix(v.name, "KAFKA_JMX_") || strings.HasPrefix(v.name, "KAFKA_LOG4J_"):
+			l.ignore(v, "there is no JVM")
+		default:
+			v.value = unescaped(v.value)
+			others = append(others, v)
+		}
+		if err != nil {
+			l.errs = append(l.errs, fmt.Errorf("%s: %w", v.name, err))
+		}
+	}
+	if logins.name != "" {
+		lines = append(lines, l.logins(logins, host)...)
+	}
+	// If the user has a variable for the key, it silently replaces the default of the scripts.
+	lines = slices.DeleteFunc(lines, func(line variable) bool {
+		return line.key == "sasl.enabled.mechanisms" && slices.ContainsFunc(others, func(v variable) bool { return v.key == line.key })
+	})
+	return append(lines, others...)
+}
+
+var (
+	clientAuthVariable = lazyRegexp(`^KAFKA_TLS_(.+)_CLIENT_AUTH$`)
+	voterWithoutHost   = lazyRegexp(`^(\d+)@(?:0\.0\.0\.0)?:(\d+)$`)
+	directoryID        = lazyRegexp(`(:\d+):[\w-]+`) // the end of ID@host:port:DIRECTORY
+)
+
+const (
+	initialControllers = "KAFKA_INITIAL_CONTROLLERS"
+	clientUsersName    = "KAFKA_CLIENT_USERS"
+	clientPasswords    = "KAFKA_CLIENT_PASSWORDS"
+)
+
+// clientUsers returns a login module with Bitnami's lists of users and passwords. Bitnami's default
+// password is public, and does not apply.
+func clientUsers(users string, variables []variable, host Host) (string, error) {
+	split := func(list string) []string {
+		return strings.FieldsFunc(list, func(r rune) bool { return strings.ContainsRune(",; \r\n", r) })
+	}
+	var passwords []string
+	for _, v := range variables {
+		if v.name == clientPasswords+"_FILE" {
+			text, err := host.ReadFile(v.value)
+			if err != nil {
+				return "", fmt.Errorf("%s: %w", v.name, err)
+			}
+			passwords = split(string(text))
+			break
+		} else if v.name == clientPasswords {
+			passwords = split(v.value)
+		}
+	}
+	names := split(users)
+	if len(names) != len(passwords) {
+		return "", fmt.Errorf("%d users, but %d passwords in %s: want one for each user, separated by commas", len(names), len(passwords), clientPasswords)
+	}
+	escape := strings.NewReplacer(`\`, `\\`, `"`, `\"`).Replace
+	module := "PlainLoginModule required"
+	for i, name := range names {
+		module += fmt.Sprintf(` "%s%s"="%s"`, userOption, escape(name), escape(passwords[i]))
+	}
+	return module + ";", nil
 }

@@ -2,5 +2,5 @@
 // request headers, checks the structure of requests before kmsg decodes them, and encodes
 // responses, including those with sections of files.
 //
-// Start reading at frame_reader.go and guard.go.
+// Start reading at frame.go and guard.go.
 package wire

@@ -4,7 +4,11 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"io"
+	"net"
 	"runtime"
+	"sync/atomic"
+	"syscall"
 	"weak"
 )
 
@@ -200,4 +204,274 @@ func ParseHeader(frame []byte) (Header, error) {
 	}
 	h.Body = frame[w.pos:]
 	return h, nil
+}
+
+const (
+	chunkBytes = 16 << 10 // read at once, so that small frames need few system calls
+	maxProven  = 4 << 20  // largest buffer allocated for a length prefix, once a frame of that size has arrived
+)
+
+// FrameReader reads frames from a connection. While it waits for a frame on a plain socket, it uses
+// no buffer. The buffer of a frame grows with the bytes received, so that a length prefix alone
+// allocates no memory.
+//
+// Next must be called from one goroutine at a time; BytesRead and Partial may be called
+// concurrently.
+type FrameReader struct {
+	conn   net.Conn
+	raw    syscall.RawConn // nil if conn is not a plain socket; the reader then uses no chunks
+	frames *Frames
+	limit  int32
+
+	header  [4]byte
+	headerN int
+	chunk   *Buffer // nil, or bytes read after the last frame: chunk.B[at:]
+	at      int
+	proven  int // size of the largest frame received
+
+	into []byte // destination of the current read
+	n    int
+	err  error
+	read func(fd uintptr) bool
+	fill func(fd uintptr) bool
+
+	bytes    atomic.Int64
+	progress frameProgress
+}
+
+// frameProgress is the progress of a partially received frame.
+type frameProgress struct {
+	size    atomic.Int64 // 0 unless the reader waits for the client to send the rest
+	arrived atomic.Int64 // bytes
+}
+
+// NewFrameReader returns a reader for frames of at most limit bytes.
+func NewFrameReader(conn net.Conn, frames *Frames, limit int32) *FrameReader {
+	r := &FrameReader{conn: conn, frames: frames, limit: limit}
+	r.read, r.fill = r.readOnce, r.fillOnce
+	if s, ok := conn.(*net.TCPConn); ok {
+		if raw, err := s.SyscallConn(); err == nil {
+			r.raw = raw
+		}
+	}
+	return r
+}
+
+// SetLimit changes the size of the largest frame, in bytes. It must not be called during Next.
+func (r *FrameReader) SetLimit(limit int32) { r.limit = limit }
+
+// BytesRead returns the number of bytes received.
+func (r *FrameReader) BytesRead() int64 { return r.bytes.Load() }
+
+// Partial returns the size of the frame that the client has sent partially, and the number of its
+// bytes that have arrived; 0 if there is none.
+func (r *FrameReader) Partial() (size, arrived int64) {
+	return r.progress.size.Load(), r.progress.arrived.Load()
+}
+
+// Next reads the next frame into f. It returns io.EOF if the connection ends before a frame,
+// io.ErrUnexpectedEOF if it ends inside one, a *[FrameSizeError], [ErrCanceled] if done is closed
+// while it waits for memory, or an error of the connection.
+func (r *FrameReader) Next(f *Frame, done <-chan struct{}) error {
+	if err := r.readHeader(); err != nil {
+		return err
+	}
+	size := int32(binary.BigEndian.Uint32(r.header[:]))
+	if size < 0 || size > r.limit || int64(size) > r.frames.MaxFrame() {
+		return &FrameSizeError{Size: size, Limit: r.limit}
+	}
+	if err := r.readBody(f, int(size), done); err != nil {
+		f.Release()
+		return err
+	}
+	r.headerN = 0
+	r.proven = max(r.proven, int(size))
+	return nil
+}
+
+// Close releases the reader's buffer. It must not be called during Next.
+func (r *FrameReader) Close() { r.dropChunk() }
+
+func (r *FrameReader) dropChunk() {
+	r.frames.Free(r.chunk)
+	r.chunk, r.at = nil, 0
+}
+
+// take copies bytes from the chunk to p and returns their number.
+func (r *FrameReader) take(p []byte) int {
+	if r.chunk == nil {
+		return 0
+	}
+	n := copy(p, r.chunk.B[r.at:])
+	r.at += n
+	if r.at == len(r.chunk.B) {
+		r.dropChunk()
+	}
+	return n
+}
+
+func (r *FrameReader) readHeader() error {
+	for {
+		r.headerN += r.take(r.header[r.headerN:])
+		if r.headerN == len(r.header) {
+			return nil
+		}
+		var err error
+		if r.raw != nil {
+			err = r.fillChunk()
+		} else {
+			var n int
+			n, err = r.receive(r.header[r.headerN:])
+			r.headerN += n
+		}
+		if err == io.EOF && r.headerN > 0 {
+			err = io.ErrUnexpectedEOF
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+func (r *FrameReader) readBody(f *Frame, size int, done <-chan struct{}) error {
+	have := 0
+	if r.chunk != nil {
+		have = len(r.chunk.B) - r.at
+	}
+	room := size // of the first buffer
+	var err error
+	if have < size && size > min(r.proven, maxProven) {
+		room = min(size, max(have, 512))
+		err = f.reserveBeginning(r.frames, int64(room), done)
+	} else {
+		err = f.reserveWhole(r.frames, int64(size), done)
+	}
+	if err != nil {
+		return err
+	}
+	f.buffer = r.frames.Get(room)
+	n := r.take(f.buffer.B[:room])
+	if n < size {
+		if err := r.readRest(f, n, room, size, done); err != nil {
+			return err
+		}
+	}
+	f.Bytes = f.buffer.B[:size]
+	return nil
+}
+
+// readRest reads the bytes of a frame after the first n.
+func (r *FrameReader) readRest(f *Frame, n, room, size int, done <-chan struct{}) error {
+	defer r.progress.size.Store(0)
+	r.progress.arrived.Store(int64(n))
+	for n < size {
+		if n == room {
+			var err error
+			if room, err = r.grow(f, n, size, done); err != nil {
+				return err
+			}
+		}
+		r.progress.size.Store(int64(size))
+		got, err := r.receive(f.buffer.B[n:room])
+		if err == io.EOF {
+			err = io.ErrUnexpectedEOF
+		}
+		if err != nil {
+			return err
+		}
+		n += got
+		r.progress.arrived.Store(int64(n))
+	}
+	return nil
+}
+
+// grow enlarges the buffer of a frame of which n bytes have arrived. The new size is four times n,
+// or four times the connection's largest frame so far if that is more. Before the first growth,
+// grow reserves memory for the whole frame.
+func (r *FrameReader) grow(f *Frame, n, size int, done <-chan struct{}) (room int, err error) {
+	room = min(size, 4*max(n, r.proven))
+	if f.reserved < int64(size) {
+		r.progress.size.Store(0) // the reader does not wait for the client
+		if err := f.reserveWhole(r.frames, int64(size), done); err != nil {
+			return 0, err
+		}
+	}
+	var larger *Buffer
+	if f.oversize = int64(size) > r.frames.large.limit; f.oversize {
+		larger, room = r.frames.oversizeBuffer(size), size
+	} else {
+		larger = r.frames.Get(room)
+	}
+	copy(larger.B[:n], f.buffer.B[:n])
+	r.frames.Free(f.buffer)
+	f.buffer = larger
+	return room, nil
+}
+
+// receive reads at least one byte into p.
+func (r *FrameReader) receive(p []byte) (int, error) {
+	if r.raw == nil {
+		n, err := r.conn.Read(p)
+		r.bytes.Add(int64(n))
+		if n > 0 {
+			err = nil
+		}
+		return n, err
+	}
+	r.into = p
+	err := r.raw.Read(r.read)
+	r.into = nil
+	if err == nil {
+		err = r.err
+	}
+	if err != nil {
+		return 0, err
+	}
+	r.bytes.Add(int64(r.n))
+	return r.n, nil
+}
+
+// fillChunk waits until the socket is readable, and then allocates the chunk.
+func (r *FrameReader) fillChunk() error {
+	if err := r.raw.Read(r.fill); err != nil {
+		return err
+	}
+	if r.err != nil {
+		return r.err
+	}
+	r.bytes.Add(int64(r.n))
+	return nil
+}
+
+func (r *FrameReader) fillOnce(fd uintptr) bool {
+	b := r.frames.Get(chunkBytes)
+	r.into = b.B[:chunkBytes]
+	readable := r.readOnce(fd)
+	r.into = nil
+	if !readable || r.err != nil {
+		r.frames.Free(b)
+		return readable
+	}
+	b.B = b.B[:r.n]
+	r.chunk, r.at = b, 0
+	return true
+}
+
+func (r *FrameReader) readOnce(fd uintptr) bool {
+	for {
+		n, err := readNow(fd, r.into)
+		switch {
+		case err == syscall.EINTR:
+			continue
+		case err == syscall.EAGAIN:
+			return false
+		case err != nil:
+			r.n, r.err = 0, err
+		case n == 0:
+			r.n, r.err = 0, io.EOF
+		default:
+			r.n, r.err = n, nil
+		}
+		return true
+	}
 }

@@ -11,7 +11,7 @@
 // the in-sync set, the high watermark and the requests that wait for it, all under one mutex that
 // is never held over I/O. Changes that a leader requests of its follower's log are ordered against
 // changes of leadership by a slot (Partition.ordered). The decisions are pure functions:
-// watermark.go, isr.go, compareLogs and truncationOffset.
+// progress.go, compareLogs and truncationOffset.
 //
 // Features attach at two seams. A [Source] feeds partitions in place of clients, with the offsets
 // of another cluster (feed.go). A [Remote] reads the older records, which are no longer in the
@@ -34,9 +34,9 @@
 //     case.
 //   - A log is truncated where its leader epochs diverge from the leader's (KIP-101, KIP-279),
 //     never by the high watermark. Committed records are not truncated, and a member of the in-sync
-//     set does not reset a log that has records (straddle.go).
+//     set does not reset a log that has records (follower.go).
 //   - A waiting request is answered only for the leader epoch in which its records were appended.
 //
-// Start reading at partition.go, then watermark.go, isr.go, partition_sessions.go, follower.go and
+// Start reading at partition.go, then progress.go, partition_sessions.go, follower.go and
 // manager.go.
 package replica

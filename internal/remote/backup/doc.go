@@ -1,6 +1,6 @@
 // Package backup saves the state that tiering does not upload, so that a cluster can be restored
 // from the bucket alone: the metadata, the committed offsets of groups, and the states of share
-// groups (offsets.go).
+// groups (node.go).
 //
 // The controller's node writes the metadata as a numbered object whenever the metadata have changed
 // (chain.go). A number is written once, and each object names the clusters that have owned the
@@ -14,13 +14,13 @@
 // the replicas whether they may delete their copies of uploaded records.
 //
 // Each node also writes the state that only this node knows: the ends of the partitions that it
-// leads, and the offsets of the groups that it coordinates (node.go, reporting.go). A restore
+// leads, and the offsets of the groups that it coordinates (node.go, report.go). A restore
 // (restore.go) runs on the controller's node, and continues after a change of the controller; the
-// groups' coordinators commit the saved offsets (offsets.go).
+// groups' coordinators commit the saved offsets (node.go).
 //
 // The bucket may have uploads that the last backup lacks. A restore adds them to its image
 // (found.go), and accounts for everything else in its result (result.go). The new cluster then
-// saves the records that it took over (takeover.go).
+// saves the records that it took over (save.go).
 //
 // The formats are in docs/internals/format/backup.md.
 package backup

@@ -1,15 +1,23 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
+	"path"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"chronik/internal/base/chans"
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/vfs"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/remote/bucket"
+	"chronik/internal/remote/format"
 )
 
 // freshFor is how long after a check of the directory's owner this node may write and delete.
@@ -145,3 +153,214 @@ func (s *Service) shared() error {
 
 // Wake makes Run check the bucket soon.
 func (s *Service) Wake() { chans.Signal(s.changed) }
+
+// Confirm reads from the bucket which cluster owns the directory, and returns an error if another
+// cluster does, like [Service.Fenced]. Any object written before the call is visible to a cluster
+// that takes the directory over later.
+func (s *Service) Confirm(ctx context.Context) error {
+	c := &chain{s.o.Bucket, s.o.Store.Image().BucketDirectory()}
+	if _, err := s.check(ctx, c, 0); err != nil {
+		return err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.mu.confirmed = s.mu.learned
+	return cmp.Or(s.lostLocked(), s.mu.history.err)
+}
+
+// known returns the newest backup in a directory that this node has seen; nil if there is none.
+func (s *Service) known(directory string) *Entry {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.mu.directory != directory {
+		return nil
+	}
+	return s.mu.last
+}
+
+// publishInterval returns the time between two packs of this node; 0 if it publishes none.
+func (s *Service) publishInterval() time.Duration {
+	return s.o.Store.Image().PublishInterval(s.o.Config.Load().RegionPublishInterval)
+}
+
+// interval returns the time between two steps: it is shorter while the node publishes.
+func (s *Service) interval() time.Duration {
+	c := s.o.Config.Load()
+	if every := s.publishInterval(); every > 0 && s.o.Store.Image().Level() >= metadata.RegionLevel {
+		return min(c.BackupInterval, every)
+	}
+	return c.BackupInterval
+}
+
+// backupOnly reports whether steps are frequent only because of metadata.BackupKey. Such steps read
+// the bucket only before they write, so that an idle cluster makes no extra requests.
+func (s *Service) backupOnly() bool {
+	c := s.o.Config.Load()
+	return c.RegionPublishInterval == 0 && 4*s.interval() <= c.BackupInterval && s.Fenced() == nil
+}
+
+// newest returns the last backup in the directory. owned is an error if another cluster owns the
+// directory. If Confirm has just read the bucket, newest reuses its result.
+func (s *Service) newest(ctx context.Context, c *chain) (last *Entry, owned, err error) {
+	// A copy's probation assumes that the original checks the bucket every one and a half
+	// intervals; see settles.
+	every := s.o.Config.Load().BackupInterval
+	limit := min(s.interval(), every/4)
+	if s.backupOnly() {
+		limit = every + every/4
+	}
+	s.mu.Lock()
+	last, owned = s.mu.last, s.ownedLocked()
+	age := s.o.Clock.Now().UnixMilli() - s.mu.confirmed
+	recent := s.mu.failed == nil && s.mu.directory == c.directory && age >= 0 && age < limit.Milliseconds()
+	s.mu.Unlock()
+	if recent {
+		return last, owned, nil
+	}
+	if last, err = s.check(ctx, c, 0); err != nil {
+		return nil, nil, err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return last, s.ownedLocked(), nil
+}
+
+// admitMax limits how long a start waits for the other nodes to look for this node's probe.
+const admitMax = 3 * time.Second
+
+// CustodyOptions configure a Custody.
+type CustodyOptions struct {
+	// Leave Uses and Changed unset: the Custody provides them.
+	SharingOptions
+	FS  vfs.FS
+	Dir string // the data directory
+	// Hold says whether replicas must keep their local copies of uploaded records.
+	Hold func(bool)
+	// Refuse makes the node refuse records for tiered topics with an error; nil makes it accept
+	// them again.
+	Refuse func(error)
+}
+
+// Custody decides whether this node's replicas may delete their local copies of uploaded records.
+//
+// An upload is only as good as the bucket that the next reader has. Suppose that node 1 uploads
+// offsets 0 to 999 to a directory that is mistakenly local to its machine. The commit reaches all
+// nodes, and local retention would delete those offsets everywhere, although nodes 2 and 3 cannot
+// read the object. So replicas keep everything until there are two proofs: that this cluster owns
+// the directory (Service.Proven), and that all live brokers see the same bucket (Sharing.Unanimous;
+// a standby does without it). If the bucket has a newer history of this cluster, Custody also makes
+// the node refuse records for tiered topics.
+type Custody struct {
+	o       CustodyOptions
+	sharing *Sharing
+	backups atomic.Pointer[Service] // set by Open
+	mu      sync.Mutex              // orders the calls of changed
+	shared  bool                    // a majority of the voters use this node's bucket
+}
+
+// NewCustody returns a Custody. From now on the replicas keep their local copies of uploaded
+// records until the bucket is proven to be the right one.
+func NewCustody(o CustodyOptions) *Custody {
+	o.Hold(true)
+	c := &Custody{o: o}
+	o.Changed = c.changed
+	o.Uses = func() bool {
+		backups := c.backups.Load()
+		return backups != nil && backups.Proven()
+	}
+	c.sharing = NewSharing(o.SharingOptions)
+	return c
+}
+
+// Admit refuses to start a node whose bucket is not the cluster's bucket. Call it before the
+// replicas run.
+func (c *Custody) Admit(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, admitMax)
+	defer cancel()
+	return c.sharing.Admit(ctx)
+}
+
+// Run compares the bucket with those of the other nodes until ctx ends.
+func (c *Custody) Run(ctx context.Context) { c.sharing.Run(ctx) }
+
+// Open returns the node's Service. It checks, until ctx ends, who owns the bucket. Call it before
+// clients connect, so that a copy of a cluster refuses the clients' records from the start.
+func (c *Custody) Open(ctx context.Context, o Options) *Service {
+	o.HasUpload, o.Shared, o.Changed = c.hasUpload, c.sharing.Majority, c.changed
+	o.Differed, o.SetDiffered = c.differed(), c.setDiffered
+	s := New(o)
+	c.backups.Store(s)
+	if img := o.Store.Image(); img.Level() >= metadata.TierLevel && UsesBucket(img) != "" {
+		_ = s.Confirm(ctx) // Run retries the check
+	}
+	if o.Peers != nil {
+		saveReportRPC.Handle(o.Peers, s.answerSaveReport)
+	}
+	return s
+}
+
+// differedName is an empty file in the data directory; see Options.Differed.
+const differedName = "bucket-differs"
+
+func (c *Custody) differed() bool {
+	_, err := c.o.FS.Stat(path.Join(c.o.Dir, differedName))
+	return err == nil
+}
+
+func (c *Custody) setDiffered(differed bool) error {
+	name := path.Join(c.o.Dir, differedName)
+	if differed {
+		return vfs.ReplaceFile(c.o.FS, name, nil)
+	}
+	if err := c.o.FS.Remove(name); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return c.o.FS.SyncDir(c.o.Dir)
+}
+
+// hasUpload reports whether the bucket has the manifest or the last object of a tier. Package tier
+// replaces the manifest if only the manifest is lost.
+func (c *Custody) hasUpload(ctx context.Context, directory string, id kafka.TopicPartition, t metadata.Tier) (bool, error) {
+	if _, err := c.o.Bucket.Stat(ctx, format.ManifestKey(directory, id, t.Manifest)); !errors.Is(err, bucket.ErrNotFound) {
+		return err == nil, err
+	}
+	for o, err := range c.o.Bucket.List(ctx, format.PartitionPrefix(directory, id), "") {
+		if name, ok := format.ParseKey(o.Key); err != nil || ok && name.End == t.End {
+			return err == nil, err
+		}
+	}
+	return false, nil
+}
+
+func (c *Custody) changed() {
+	backups := c.backups.Load()
+	if backups == nil {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	hold := !backups.Proven() || c.o.Store.Image().Follows() == "" && !c.sharing.Unanimous()
+	c.o.Hold(hold)
+	var refusal error
+	if err := backups.Problem(); errors.Is(err, ErrSuperseded) {
+		refusal = kafka.ErrPolicyViolation.With("%v", err)
+	}
+	c.o.Refuse(refusal)
+	shared := c.sharing.Majority() == nil
+	if shared && !c.shared {
+		backups.Wake()
+	}
+	c.shared = shared
+}
+
+// Problems returns why nodes cannot use the bucket until an operator acts, as far as this
+// node knows.
+func (c *Custody) Problems() []string {
+	problems := c.sharing.Problems()
+	if backups := c.backups.Load(); backups != nil {
+		if err := backups.Problem(); err != nil {
+			problems = append(problems, err.Error())
+		}
+	}
+	return problems
+}

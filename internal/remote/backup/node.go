@@ -2,6 +2,11 @@ package backup
 
 import (
 	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
@@ -10,6 +15,7 @@ import (
 	"chronik/internal/cluster/peer"
 	"chronik/internal/cluster/replica"
 	"chronik/internal/coord/group"
+	"chronik/internal/coord/share"
 )
 
 // Node gives backups access to state that is not in the metadata: the ends of this node's logs, and
@@ -81,4 +87,268 @@ func groupOf(v *group.View) Group {
 			Offset: s.State.End, State: s.State.AppendTo(nil), Committed: max(s.Written.UnixMilli(), 0)})
 	}
 	return g
+}
+
+// commitVersion is the version of the OffsetCommit messages between nodes, and so part of the peer
+// protocol.
+const commitVersion = 9
+
+var commitRPC = peer.RPC[*kmsg.OffsetCommitRequest, peer.None]{
+	Method: peer.CommitOffsets, Request: peer.Kafka[kmsg.OffsetCommitRequest](commitVersion), Response: peer.Empty,
+}
+
+var followRPC = peer.RPC[*Group, peer.None]{
+	Method: peer.FollowOffsets, Request: peer.JSON[Group](), Response: peer.Empty,
+}
+
+// Serve registers the handlers for calls that Restore and Follow make from other nodes.
+func (n *Node) Serve() {
+	if n.Peers == nil {
+		return
+	}
+	commitRPC.Handle(n.Peers, func(ctx context.Context, _ peer.Identity, req *kmsg.OffsetCommitRequest) (peer.None, error) {
+		return peer.None{}, n.restoreHere(ctx, req)
+	})
+	follow := func(ctx context.Context, _ peer.Identity, g *Group) (peer.None, error) {
+		return peer.None{}, n.followHere(ctx, *g)
+	}
+	followRPC.Handle(n.Peers, follow)
+	sharesRPC.Handle(n.Peers, follow)
+}
+
+// coordinator returns the broker that coordinates a group.
+func (n *Node) coordinator(ctx context.Context, g Group) (kafka.BrokerID, error) {
+	id, err := n.Groups.Coordinator(ctx, string(g.ID))
+	if err == nil && id == kafka.NoLeader {
+		err = kafka.ErrCoordinatorNotAvailable.With("group %s has no coordinator", g.ID)
+	}
+	return id, err
+}
+
+func (o Offset) message() kmsg.OffsetCommitRequestTopicPartition {
+	p := kmsg.NewOffsetCommitRequestTopicPartition()
+	p.Partition, p.Offset, p.LeaderEpoch = o.Partition, int64(o.Offset), -1
+	if o.Metadata != "" {
+		p.Metadata = (*string)(&o.Metadata)
+	}
+	return p
+}
+
+// topicPartition names a partition as the offsets of groups do.
+type topicPartition struct {
+	topic     string
+	partition int32
+}
+
+// committed returns the offsets of a group that this node coordinates, and whether the group has
+// members.
+func (n *Node) committed(ctx context.Context, id string) (map[topicPartition]group.OffsetView, bool, error) {
+	v, _, err := n.Groups.View(ctx, id)
+	offsets := map[topicPartition]group.OffsetView{}
+	for _, o := range v.Offsets {
+		offsets[topicPartition{o.Topic, o.Partition}] = o
+	}
+	return offsets, len(v.Members) > 0, err
+}
+
+// Restore commits the saved offsets of a group at its coordinator.
+func (n *Node) Restore(ctx context.Context, g Group) error {
+	req := kmsg.NewPtrOffsetCommitRequest()
+	req.Version, req.Group, req.Generation = commitVersion, string(g.ID), -1
+	for _, o := range g.Offsets {
+		if last := len(req.Topics) - 1; last < 0 || req.Topics[last].Topic != o.Topic {
+			t := kmsg.NewOffsetCommitRequestTopic()
+			t.Topic = o.Topic
+			req.Topics = append(req.Topics, t)
+		}
+		t := &req.Topics[len(req.Topics)-1]
+		t.Partitions = append(t.Partitions, o.message())
+	}
+	coordinator, err := n.coordinator(ctx, g)
+	if err != nil {
+		return err
+	}
+	if coordinator == n.ID {
+		return n.restoreHere(ctx, req)
+	}
+	_, err = commitRPC.Call(ctx, n.Peers, coordinator, req)
+	return err
+}
+
+// restoreHere commits the offsets of a group that this node coordinates, but skips partitions that
+// already have a committed offset: if a restore is repeated, the existing offsets are newer.
+func (n *Node) restoreHere(ctx context.Context, req *kmsg.OffsetCommitRequest) error {
+	if err := n.Store.Barrier(ctx); err != nil { // the topics may be new
+		return err
+	}
+	have, _, err := n.committed(ctx, req.Group)
+	if err != nil {
+		return err
+	}
+	img := n.Store.Image()
+	c := &group.Commit{Group: req.Group, Version: req.Version, Generation: req.Generation, RetentionMillis: -1}
+	for _, t := range req.Topics {
+		t.Partitions = slices.DeleteFunc(t.Partitions, func(p kmsg.OffsetCommitRequestTopicPartition) bool {
+			_, ok := have[topicPartition{t.Topic, p.Partition}]
+			return ok
+		})
+		if topic := img.Topic(t.Topic); topic != nil && len(t.Partitions) > 0 {
+			c.Topics = append(c.Topics, group.CommitTopic{Name: t.Topic, ID: topic.ID, Partitions: t.Partitions})
+		}
+	}
+	return n.commit(ctx, c)
+}
+
+// Follow takes a group's offsets from the followed cluster and commits them at the group's
+// coordinator in this cluster.
+func (n *Node) Follow(ctx context.Context, g Group) error {
+	coordinator, err := n.coordinator(ctx, g)
+	if err != nil {
+		return err
+	}
+	if coordinator == n.ID {
+		return n.followHere(ctx, g)
+	}
+	rpc := followRPC
+	if g.Shares != nil {
+		rpc = sharesRPC
+	}
+	_, err = rpc.Call(ctx, n.Peers, coordinator, &g)
+	return err
+}
+
+// renewAfter is the age at which a followed offset is committed again, so that the offset does not
+// expire in this cluster while the group has members in the followed cluster.
+const renewAfter = 12 * time.Hour
+
+// followHere commits offsets of a group that this node coordinates. The later of two commits wins,
+// whichever cluster it was made in. While the group has members in this cluster, the members'
+// commits win.
+func (n *Node) followHere(ctx context.Context, g Group) error {
+	if err := n.Store.Barrier(ctx); err != nil { // the topics may be new
+		return err
+	}
+	if n.Store.Image().Follows() == "" {
+		return kafka.ErrInvalidRequest.With("this cluster follows no other one any more: group %s keeps its offsets", g.ID)
+	}
+	if ok, err := n.makeRoom(ctx, g); !ok {
+		return err
+	}
+	if g.Shares != nil {
+		return n.followShares(ctx, g)
+	}
+	have, active, err := n.committed(ctx, string(g.ID))
+	if err != nil {
+		return err
+	}
+	img, now := n.Store.Image(), n.Clock.Now()
+	c := &group.Commit{Group: string(g.ID), Version: commitVersion, Generation: -1, RetentionMillis: -1, Copied: true}
+	for _, o := range g.Offsets {
+		at := o.Committed
+		if old, ok := have[topicPartition{o.Topic, o.Partition}]; ok && active {
+			continue
+		} else if ok {
+			was := old.Committed.UnixMilli()
+			same := old.Offset == o.Offset && old.Metadata == string(o.Metadata)
+			switch {
+			case at >= was && !same:
+			case same && now.Sub(old.Committed) > renewAfter:
+				at = now.UnixMilli()
+			default:
+				continue
+			}
+		}
+		topic := img.Topic(o.Topic)
+		if topic == nil {
+			continue
+		}
+		if last := len(c.Topics) - 1; last < 0 || c.Topics[last].Name != o.Topic {
+			c.Topics = append(c.Topics, group.CommitTopic{Name: o.Topic, ID: topic.ID})
+		}
+		t := &c.Topics[len(c.Topics)-1]
+		t.Partitions, t.Times = append(t.Partitions, o.message()), append(t.Times, at)
+	}
+	return n.commit(ctx, c)
+}
+
+// commit commits the offsets and returns the first error of the request or of a partition.
+func (n *Node) commit(ctx context.Context, c *group.Commit) error {
+	if len(c.Topics) == 0 {
+		return nil
+	}
+	codes, err := n.Groups.Commit(c).Wait(ctx)
+	if err != nil {
+		return err
+	}
+	for i, partitions := range codes {
+		for j, code := range partitions {
+			if err := kafka.ByCode(code); err != nil {
+				return fmt.Errorf("partition %s/%d: %w", c.Topics[i].Name, c.Topics[i].Partitions[j].Partition, err)
+			}
+		}
+	}
+	return nil
+}
+
+var sharesRPC = peer.RPC[*Group, peer.None]{Method: peer.CopyShares, Request: peer.JSON[Group](), Response: peer.Empty}
+
+// lastChange returns the latest time of the offsets; -1 without any.
+func lastChange(offsets ...[]Offset) int64 {
+	last := int64(-1)
+	for _, o := range slices.Concat(offsets...) {
+		last = max(last, o.Committed)
+	}
+	return last
+}
+
+// splitShares moves a share group's states from Offsets to Shares. If the group ID was reused for
+// another type of group, the reports have both kinds, and the newer kind wins.
+func (g *Group) splitShares() {
+	g.Shares = slices.DeleteFunc(slices.Clone(g.Offsets), func(o Offset) bool { return o.State == nil })
+	g.Offsets = slices.DeleteFunc(g.Offsets, func(o Offset) bool { return o.State != nil })
+	if len(g.Shares) == 0 || lastChange(g.Offsets) > lastChange(g.Shares) {
+		g.Shares = nil
+	} else {
+		g.Offsets = nil
+	}
+}
+
+// sharesLeft says why a cluster does not get the source's share groups; nil if it does.
+func (s *source) sharesLeft(img *metadata.Image) []string {
+	if err := group.CheckShares(img); err != nil && s.known.shares {
+		return []string{fmt.Sprintf("states of share groups: %v", err)}
+	}
+	return nil
+}
+
+// makeRoom deletes the local group with g's ID if exactly one of the two is a share group, so that
+// g can be stored. It returns false if the local group must stay: it has members, or was changed
+// more recently.
+func (n *Node) makeRoom(ctx context.Context, g Group) (bool, error) {
+	v, exists, err := n.Groups.View(ctx, string(g.ID))
+	if err != nil || !exists || (v.Type == group.ShareType) == (g.Shares != nil) {
+		return err == nil, err
+	}
+	if own := groupOf(&v); len(v.Members) > 0 || lastChange(own.Offsets, own.Shares) > lastChange(g.Offsets, g.Shares) {
+		return false, nil
+	}
+	_, err = n.Groups.Delete(v.Group).Wait(ctx)
+	return err == nil, err
+}
+
+// followShares stores the states of a share group that this node coordinates.
+func (n *Node) followShares(ctx context.Context, g Group) error {
+	c := &group.ShareCopy{Group: string(g.ID), Current: func(kafka.TopicID) bool { return n.Store.Image().Follows() != "" }}
+	for _, o := range g.Shares {
+		state, err := share.DecodeState(o.State)
+		if err != nil {
+			return fmt.Errorf("partition %s/%d: %w", o.Topic, o.Partition, err)
+		}
+		if topic := n.Store.Image().Topic(o.Topic); topic != nil {
+			c.States = append(c.States, group.CopiedShare{
+				Partition: topic.TopicPartition(o.Partition), State: state.Below(max(o.Offset, 0)), Written: o.Committed})
+		}
+	}
+	_, err := n.Groups.CopyShares(c).Wait(ctx)
+	return err
 }

@@ -7,8 +7,12 @@ import (
 	"fmt"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"chronik/internal/base/compat"
+	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
+	"chronik/internal/cluster/peer"
 	"chronik/internal/remote/bucket"
 )
 
@@ -90,4 +94,132 @@ func (s *Service) atOnce(ctx context.Context, again error, write func(*chain) er
 		<-s.o.Clock.NewTimer(savePause).C()
 	}
 	return err
+}
+
+const (
+	// stopSaveLimit is how long a stopping node waits for the bucket.
+	stopSaveLimit = 3 * time.Second
+	// reportsLimit is how long a flush waits for the reports of the nodes.
+	reportsLimit = 3 * time.Second
+)
+
+var saveReportRPC = peer.RPC[peer.None, peer.None]{Method: peer.SaveReport, Request: peer.Empty, Response: peer.Empty}
+
+// saveCommitted returns once a backup has all changes that were committed before the call.
+func (s *Service) saveCommitted(ctx context.Context) error {
+	if err := s.o.Store.Barrier(ctx); err != nil {
+		return err
+	}
+	return s.SaveMetadata(ctx)
+}
+
+// saveReports makes all live nodes save the ends of their logs and the offsets of their groups.
+// Below SaveLevel only this node saves its report.
+func (s *Service) saveReports(ctx context.Context) error {
+	img := s.o.Store.Image()
+	var calls errgroup.Group
+	calls.Go(func() error { return s.SaveReport(ctx) })
+	for node := range img.Brokers() {
+		if node.Fenced || node.ID == s.o.NodeID || s.o.Peers == nil || img.Level() < SaveLevel {
+			continue
+		}
+		calls.Go(func() error {
+			if _, err := saveReportRPC.Call(ctx, s.o.Peers, node.ID, peer.None{}); err != nil {
+				return fmt.Errorf("node %d: %w", node.ID, err)
+			}
+			return nil
+		})
+	}
+	return calls.Wait()
+}
+
+// SaveAll saves the metadata and the reports of the nodes.
+func (s *Service) SaveAll(ctx context.Context) error {
+	if err := s.saveCommitted(ctx); err != nil {
+		return err
+	}
+	return s.saveReports(ctx)
+}
+
+// answerSaveReport handles the saveReports calls of other nodes.
+func (s *Service) answerSaveReport(ctx context.Context, _ peer.Identity, _ peer.None) (peer.None, error) {
+	if err := s.o.Store.Barrier(ctx); err != nil { // a promotion may just have ended
+		return peer.None{}, err
+	}
+	return peer.None{}, s.SaveReport(ctx)
+}
+
+// SaveFlushed follows a flush. It saves the metadata, which refer to the new objects, and the
+// nodes' reports, which a restore also needs.
+func (s *Service) SaveFlushed(ctx context.Context) error {
+	if err := s.saveCommitted(ctx); err != nil {
+		return kafka.ErrKafkaStorageError.With("the records are uploaded, but the backup that names them is not: %v", err)
+	}
+	ctx, cancel := context.WithTimeout(ctx, reportsLimit)
+	defer cancel()
+	if err := s.saveReports(ctx); err != nil {
+		s.o.Logger.Warn("not all offsets of groups were saved with a flush; the next backup has them", "error", err)
+	}
+	return nil
+}
+
+// SaveAtStop saves the changes since the last backup. Saving the metadata needs no quorum; the
+// reports need a valid lease.
+func (s *Service) SaveAtStop(ctx context.Context, leaseValid func() bool) {
+	if ctx.Err() != nil || s.o.Store.Image().Follows() != "" {
+		return
+	}
+	limit := stopSaveLimit
+	if deadline, ok := ctx.Deadline(); ok { // the rest of the stop needs time, too
+		limit = min(limit, time.Until(deadline)/4)
+	}
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	err := s.SaveMetadata(ctx)
+	if err == nil && leaseValid() {
+		err = s.saveReports(ctx)
+	}
+	if err != nil && !errors.Is(err, ErrFenced) {
+		s.o.Logger.Warn("stopping without a complete backup in the bucket; a restore would use the last one", "error", err)
+	}
+}
+
+// Right after a promotion or restore, the newest records are only on the new cluster's disks and in
+// the old cluster's packs. The new cluster then uploads them to its tiers, saves a backup, and
+// writes an object under savedKey. Until that object exists, the old packs stay, and a restore of
+// the new cluster uses them.
+
+func savedKey(directory, cluster string) string {
+	return directory + "/restores/" + cluster + ".saved.json"
+}
+
+// Takeover returns the result of a cluster's restore or promotion in a directory, nil if there is
+// none, and whether the cluster has yet to save the records that it took over.
+func Takeover(ctx context.Context, b bucket.Bucket, directory, cluster string) (r *Result, unsaved bool, err error) {
+	if r, err = readResult(ctx, b, resultKey(directory, cluster)); r == nil {
+		return nil, false, err
+	}
+	_, err = b.Stat(ctx, savedKey(directory, cluster))
+	if errors.Is(err, bucket.ErrNotFound) {
+		return r, true, nil
+	}
+	return r, false, err
+}
+
+// MarkSaved says that the tiers and the backups of a cluster have all records that it took over.
+func MarkSaved(ctx context.Context, b bucket.Bucket, directory, cluster string, now int64) error {
+	content := fmt.Appendf(nil, `{"version":%d,"saved":%d}`, version, now)
+	return bucket.Ensure(ctx, b, savedKey(directory, cluster), content)
+}
+
+// TransactionsOf returns [Entry.Transactions] of a backup; empty if the backup was deleted.
+func TransactionsOf(ctx context.Context, b bucket.Bucket, directory string, number int64) (string, error) {
+	e, err := (&chain{b, directory}).entry(ctx, number)
+	switch {
+	case errors.Is(err, bucket.ErrNotFound):
+		return "", nil
+	case err != nil:
+		return "", err
+	}
+	return e.Transactions, nil
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -413,4 +414,59 @@ func (s *Service) add(ctx context.Context, c *chain, e Entry) error {
 		return nil
 	}
 	return c.prune(ctx, written.Number, cmp.Or(written.Restoring, written.Number))
+}
+
+// enable copies metadata.BackupKey and metadata.KeepKey from this node's configuration file to the
+// metadata, unless they are set there. Only the metadata count, so that all nodes, and a restore,
+// agree on which topics are copied and how long deletions are kept.
+func (s *Service) enable(ctx context.Context) error {
+	img, all := s.o.Store.Image(), metadata.Resource{Type: metadata.BrokerResource}
+	if s.o.Static == nil || img.Level() < metadata.BackupLevel || img.Follows() != "" {
+		return nil
+	}
+	values := map[string]*string{}
+	if _, set := img.Config(all)[metadata.BackupKey]; !set && s.o.Static.Backup {
+		values[metadata.BackupKey] = new("true")
+	}
+	if _, set := img.Config(all)[metadata.KeepKey]; !set && s.o.Static.BackupKeep > 0 {
+		values[metadata.KeepKey] = new(strconv.FormatInt(s.o.Static.BackupKeep.Milliseconds(), 10))
+	}
+	if len(values) == 0 || s.Fenced() != nil {
+		return nil
+	}
+	return s.o.Store.SetConfig(ctx, metadata.SetConfig{Resource: all, Base: img.Offset(), Values: values,
+		Reason: "set in the configuration of node " + strconv.Itoa(int(s.o.NodeID))}, false)
+}
+
+const (
+	// topicsDelay postpones the backup after a change of a topic, so that it includes related
+	// changes and the topic's first records.
+	topicsDelay = time.Second
+	// topicsPause is the least time between two backups because of topics.
+	topicsPause = 5 * time.Second
+)
+
+// watchTopics requests a backup soon after a topic was created or configured. Only backups have a
+// topic's configuration, and a restore would not even know of a new topic that has no objects.
+func (s *Service) watchTopics(ctx context.Context, cursor *metadata.Cursor, changed chan<- struct{}) {
+	var last time.Time
+	var signaled metadata.Offset
+	for batch := range cursor.Batches(ctx) {
+		if batch.Image.Offset() <= signaled || batch.Image.Follows() != "" || !slices.ContainsFunc(batch.Events, definesTopic) {
+			continue
+		}
+		clock.Sleep(ctx, s.o.Clock, max(topicsDelay, topicsPause-s.o.Clock.Now().Sub(last).Abs()))
+		last, signaled = s.o.Clock.Now(), s.o.Store.Image().Offset()
+		chans.Signal(changed)
+	}
+}
+
+func definesTopic(event metadata.Event) bool {
+	switch e := event.(type) {
+	case metadata.PartitionAssigned: // of a new topic, or added to one
+		return e.Partition.PartitionEpoch == 0
+	case metadata.ConfigChanged:
+		return e.Resource.Type == metadata.TopicResource
+	}
+	return false
 }

@@ -1,11 +1,17 @@
 package bucket
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
+	"fmt"
+	"io"
+	"slices"
 	"strings"
+	"sync"
+	"time"
 
 	"github.com/minio/minio-go/v7"
 )
@@ -101,4 +107,176 @@ func (s *s3Bucket) probe(ctx context.Context, google bool) error {
 		err = nil
 	}
 	return cmp.Or(err, s.delete(ctx, []minio.ObjectInfo{{Key: s.prefix + key}}))
+}
+
+// Step is one part of a [Check].
+type Step struct {
+	Name  string // such as "read the object"
+	Err   error  // nil if it succeeded
+	Bytes int64  // transferred; 0 if the step does not measure the rate
+	Took  time.Duration
+}
+
+// Check tries all operations that tiered storage needs, with objects that it deletes, and calls
+// report after each one. A transfer of size bytes measures the rate. It continues after errors, so
+// that all missing permissions are found at once, but without an object there is nothing to read.
+func Check(ctx context.Context, b Bucket, size int64, report func(Step)) {
+	small, large := checkPrefix+rand.Text(), checkPrefix+rand.Text()
+	step := func(name string, transferred int64, do func() error) bool {
+		begun := time.Now()
+		err := do()
+		report(Step{Name: name, Err: err, Bytes: transferred, Took: time.Since(begun)})
+		return err == nil
+	}
+	create := func() error { return b.Create(ctx, small, strings.NewReader("test"), 4) }
+	if !step("create an object", 0, create) {
+		return
+	}
+	step("refuse to overwrite it", 0, func() error {
+		err := create()
+		if err == nil {
+			return overwrites(b)
+		}
+		if errors.Is(err, ErrExists) {
+			return nil
+		}
+		return err
+	})
+	step("read it", 0, func() error {
+		content, err := ReadAll(ctx, b, small, 100)
+		if err == nil && string(content) != "test" {
+			err = &Error{Op: "read", Bucket: b.Name(), Key: small, Kind: ErrChanged}
+		}
+		return err
+	})
+	step("list it", 0, func() error {
+		found := false
+		for o, err := range b.List(ctx, checkPrefix, "") {
+			if err != nil {
+				return err
+			}
+			found = found || o.Key == small
+		}
+		if !found {
+			return &Error{Op: "list", Bucket: b.Name(), Key: small, Kind: ErrNotFound, Advice: "use a store that lists new objects at once"}
+		}
+		return nil
+	})
+	if step("upload", size, func() error { return b.Create(ctx, large, io.LimitReader(&repeated{block: randomBlock()}, size), size) }) {
+		step("download", size, func() error { return fetchBlocks(ctx, b, large, size) })
+	}
+	step("list after a key", 0, func() error { return checkListing(ctx, b) })
+	step("replace an object", 0, func() error { return checkReplace(ctx, b, small) })
+	if step("delete the objects", 0, func() error { return checkDelete(ctx, b, small, large) }) {
+		step("delete a missing object", 0, func() error { return b.Delete(ctx, small) })
+	}
+	step("find unfinished uploads", 0, func() error {
+		_, err := b.Sweep(ctx, checkPrefix, time.Now().Add(-24*time.Hour))
+		return err
+	})
+}
+
+// checkListing checks the listings that find backups: in order, in pages, from a part of a name on,
+// and after a key that may not exist.
+func checkListing(ctx context.Context, b Bucket) (err error) {
+	dir := checkPrefix + rand.Text() + "/"
+	keys := []string{dir + "a/1", dir + "a/3", dir + "b/1", dir + "c1"}
+	defer func() { err = cmp.Or(err, b.Delete(ctx, keys...)) }()
+	for _, i := range []int{2, 0, 3, 1} {
+		if err := b.Create(ctx, keys[i], strings.NewReader("test"), 4); err != nil {
+			return err
+		}
+	}
+	for _, l := range []struct {
+		prefix, after string
+		want          []string
+	}{{dir, "", keys}, {dir + "c", "", keys[3:]}, {dir, keys[0], keys[1:]}, {dir, dir + "a0", keys[2:]}, {dir, keys[3], nil}} {
+		objects := b.List(ctx, l.prefix, l.after)
+		if s, ok := b.(*s3Bucket); ok {
+			objects = s.list(ctx, l.prefix, l.after, 2)
+		}
+		var got []string
+		for o, err := range objects {
+			if err != nil {
+				return err
+			}
+			if !Foreign(o.Key) {
+				got = append(got, o.Key)
+			}
+			if len(got) > len(keys) { // the store repeats a page
+				break
+			}
+		}
+		if !slices.Equal(got, l.want) {
+			return &Error{Op: "list", Bucket: b.Name(), Key: l.prefix, Kind: ErrMisconfigured,
+				Err:    fmt.Errorf("after %q the store lists %q, want %q", l.after, got, l.want),
+				Advice: "use a store whose ListObjectsV2 sorts keys and supports prefix, start-after and continuation-token"}
+		}
+	}
+	return nil
+}
+
+// checkReplace checks that an object can be overwritten, as the version hint of a table must be.
+func checkReplace(ctx context.Context, b Bucket, key string) error {
+	if err := b.Replace(ctx, key, []byte("other")); err != nil {
+		return err
+	}
+	o, err := b.Stat(ctx, key)
+	if err == nil && o.Size != int64(len("other")) {
+		err = &Error{Op: "replace", Bucket: b.Name(), Key: key, Kind: ErrMisconfigured, Err: errors.New("the store returns the former object"),
+			Advice: "turn off the cache in front of the store"}
+	}
+	return err
+}
+
+func checkDelete(ctx context.Context, b Bucket, keys ...string) error {
+	if err := b.Delete(ctx, keys...); err != nil {
+		return err
+	}
+	switch _, err := b.Stat(ctx, keys[0]); {
+	case err == nil:
+		return &Error{Op: "delete", Bucket: b.Name(), Key: keys[0], Kind: ErrMisconfigured, Err: errors.New("the store still has the object")}
+	case !errors.Is(err, ErrNotFound):
+		return err
+	}
+	return nil
+}
+
+func randomBlock() []byte {
+	block := make([]byte, 1<<20)
+	_, _ = rand.Read(block) // never fails
+	return block
+}
+
+// repeated reads the same block for ever.
+type repeated struct {
+	block []byte
+	at    int
+}
+
+func (r *repeated) Read(p []byte) (int, error) {
+	n := copy(p, r.block[r.at:])
+	r.at = (r.at + n) % len(r.block)
+	return n, nil
+}
+
+// fetchBlocks reads an object made of equal blocks of 1 MiB, several parts at a time.
+func fetchBlocks(ctx context.Context, b Bucket, key string, size int64) error {
+	var reading sync.WaitGroup
+	errs := make([]error, partsInFlight)
+	for i := range errs {
+		reading.Go(func() {
+			part := make([]byte, min(PartSize, size))
+			for at := int64(i) * PartSize; at < size && errs[i] == nil; at += partsInFlight * PartSize {
+				p := part[:min(PartSize, size-at)]
+				_, err := b.ReadAt(ctx, key, p, at)
+				if err == nil && len(p) > 2<<20 && !bytes.Equal(p[:1<<20], p[1<<20:2<<20]) {
+					err = &Error{Op: "read", Bucket: b.Name(), Key: key, Kind: ErrChanged, Err: fmt.Errorf("other content at %d", at)}
+				}
+				errs[i] = err
+			}
+		})
+	}
+	reading.Wait()
+	return errors.Join(errs...)
 }

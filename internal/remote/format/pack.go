@@ -7,11 +7,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
 
 	"chronik/internal/base/crc32c"
+	"chronik/internal/base/cursor"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 	"chronik/internal/base/vfs"
@@ -206,4 +208,254 @@ func (e *PackEntry) Check(b []byte) error {
 		next, b = batch.NextOffset(), rest
 	}
 	return nil
+}
+
+// Both sections of a pack list partitions by topic: the topic's ID, the number of items, and for
+// each item the distance of its partition from the previous item's partition. Numbers are varints.
+
+var errPackSection = errors.New("a section of the pack is malformed")
+
+// appendTopics appends items, which are sorted by partition.
+func appendTopics[T any](b []byte, items []T, partition func(*T) kafka.TopicPartition, encode func([]byte, *T) []byte) []byte {
+	for len(items) > 0 {
+		topic := partition(&items[0]).Topic
+		n := 1
+		for n < len(items) && partition(&items[n]).Topic == topic {
+			n++
+		}
+		b = append(b, topic[:]...)
+		b = binary.AppendUvarint(b, uint64(n))
+		last := int32(0)
+		for i := range items[:n] {
+			index := partition(&items[i]).Partition
+			b = binary.AppendUvarint(b, uint64(index-last))
+			b = encode(b, &items[i])
+			last = index
+		}
+		items = items[n:]
+	}
+	return b
+}
+
+// packDecoder reads the numbers of a section, each within its range.
+type packDecoder struct{ cursor.Cursor }
+
+// number reads an unsigned varint of at most limit.
+func (d *packDecoder) number(limit uint64) uint64 {
+	if v := d.Uvarint(); v <= limit {
+		return v
+	}
+	d.Fail(cursor.ErrInvalid)
+	return 0
+}
+
+func (d *packDecoder) offset() kafka.Offset { return kafka.Offset(d.number(math.MaxInt64)) }
+
+// after reads the distance of an offset from another one.
+func (d *packDecoder) after(o kafka.Offset) kafka.Offset {
+	return o + kafka.Offset(d.number(uint64(math.MaxInt64-o)))
+}
+
+func (d *packDecoder) epoch() kafka.LeaderEpoch { return kafka.LeaderEpoch(d.number(math.MaxInt32)) }
+
+// topics is the inverse of appendTopics. item reads what follows the partition.
+func (d *packDecoder) topics(item func(kafka.TopicPartition)) error {
+	var before kafka.TopicPartition
+	for first := true; d.Len() > 0; first = false {
+		p := kafka.TopicPartition{Topic: d.ID()}
+		if !first && p.Compare(kafka.TopicPartition{Topic: before.Topic}) <= 0 {
+			return fmt.Errorf("%w: the topics are not ascending", errPackSection)
+		}
+		n := d.number(math.MaxInt64)
+		if n == 0 {
+			return errPackSection
+		}
+		for ; n > 0 && d.Err() == nil; n-- {
+			p.Partition += int32(d.number(uint64(math.MaxInt32 - p.Partition)))
+			item(p)
+		}
+		before = p
+	}
+	if d.Err() != nil {
+		return errPackSection
+	}
+	return nil
+}
+
+func (p *Pack) encodeIndex() []byte {
+	b := binary.AppendUvarint(nil, uint64(p.Node))
+	b = binary.AppendUvarint(b, uint64(len(p.Cluster)))
+	b = append(b, p.Cluster...)
+	return appendTopics(b, p.Entries, func(e *PackEntry) kafka.TopicPartition { return e.Partition }, func(b []byte, e *PackEntry) []byte {
+		b = binary.AppendUvarint(b, uint64(e.LeaderEpoch))
+		b = binary.AppendUvarint(b, uint64(e.Start))
+		b = binary.AppendUvarint(b, uint64(e.End-e.Start))
+		b = binary.AppendUvarint(b, uint64(e.Length))
+		b = binary.BigEndian.AppendUint32(b, e.CRC)
+		b = binary.AppendVarint(b, e.MaxTimestamp)
+		b = binary.AppendUvarint(b, uint64(len(e.Markers)))
+		for _, m := range e.Markers {
+			b = binary.AppendUvarint(b, uint64(m.Offset-e.Start))
+			b = binary.AppendUvarint(b, uint64(m.ProducerID))
+			b = binary.AppendUvarint(b, uint64(m.ProducerEpoch))
+			commit := uint64(0)
+			if m.Commit {
+				commit = 1
+			}
+			b = binary.AppendUvarint(b, commit)
+		}
+		return b
+	})
+}
+
+func (p *Pack) decodeIndex(b []byte) error {
+	d := packDecoder{cursor.BigEndian(b)}
+	p.Node = kafka.BrokerID(d.number(math.MaxInt32))
+	p.Cluster = string(d.Bytes(int(d.number(math.MaxUint8))))
+	position, ok := int64(0), true
+	err := d.topics(func(at kafka.TopicPartition) {
+		e := PackEntry{Partition: at, LeaderEpoch: d.epoch(), Start: d.offset(), Position: position}
+		e.End = d.after(e.Start)
+		e.Length = int64(d.number(uint64(p.Bytes - position)))
+		e.CRC = d.Uint32()
+		e.MaxTimestamp = d.Varint()
+		for n := d.number(math.MaxInt64); n > 0 && d.Err() == nil; n-- {
+			e.Markers = append(e.Markers, PackMarker{Offset: d.after(e.Start), ProducerID: kafka.ProducerID(d.number(math.MaxInt64)),
+				ProducerEpoch: kafka.ProducerEpoch(d.number(math.MaxInt16)), Commit: d.number(1) == 1})
+		}
+		if n := len(p.Entries); e.Length == 0 || e.End == e.Start || n > 0 && p.Entries[n-1].Partition == at && p.Entries[n-1].End > e.Start {
+			ok = false
+		}
+		position += e.Length
+		p.Entries = append(p.Entries, e)
+	})
+	if err == nil && (!ok || position != p.Bytes) {
+		err = fmt.Errorf("%w: its entries do not fit %d bytes of records", errPackSection, p.Bytes)
+	}
+	return err
+}
+
+func (p *Pack) encodeEnds() []byte {
+	return appendTopics(nil, p.Ends, func(e *PackEnd) kafka.TopicPartition { return e.Partition }, func(b []byte, e *PackEnd) []byte {
+		b = binary.AppendUvarint(b, uint64(e.LeaderEpoch))
+		b = binary.AppendUvarint(b, uint64(e.LogStart))
+		b = binary.AppendUvarint(b, uint64(e.Start))
+		b = binary.AppendUvarint(b, uint64(e.End-e.Start))
+		return binary.AppendUvarint(b, uint64(e.HighWatermark-e.End))
+	})
+}
+
+func (p *Pack) decodeEnds(b []byte) error {
+	d := packDecoder{cursor.BigEndian(b)}
+	ok := true
+	err := d.topics(func(at kafka.TopicPartition) {
+		e := PackEnd{Partition: at, LeaderEpoch: d.epoch(), LogStart: d.offset(), Start: d.offset()}
+		e.End = d.after(e.Start)
+		e.HighWatermark = d.after(e.End)
+		if n := len(p.Ends); n > 0 && p.Ends[n-1].Partition == at {
+			ok = false
+		}
+		p.Ends = append(p.Ends, e)
+	})
+	if err == nil && !ok {
+		err = fmt.Errorf("%w: a partition is listed twice", errPackSection)
+	}
+	return err
+}
+
+// PackSource is the log from which batches are added to a pack. store.Reader documents the method.
+type PackSource interface {
+	ReadCopy(dst []byte, from kafka.Offset, maxBytes int, limit kafka.Offset, atLeastOne bool) (b []byte, next kafka.Offset, err error)
+}
+
+// PackWriter builds a pack in memory. The zero value is ready to use; Reset prepares a used writer
+// for the next pack, and keeps its memory.
+type PackWriter struct {
+	buf     []byte
+	entries []PackEntry
+	codecs  record.Codecs
+}
+
+// Reset removes all batches.
+func (w *PackWriter) Reset() { w.buf, w.entries = w.buf[:0], w.entries[:0] }
+
+// Len returns the bytes of the batches that were added.
+func (w *PackWriter) Len() int { return len(w.buf) }
+
+// Cap returns the bytes of memory that the writer keeps for batches.
+func (w *PackWriter) Cap() int { return cap(w.buf) }
+
+// Add adds the batches of a partition from an offset on, about maxBytes at most but at least one,
+// and returns the offset to continue from. It returns from if the log has no batch below limit.
+// Calls for the same partition follow one another, in the order of the offsets.
+func (w *PackWriter) Add(log PackSource, p kafka.TopicPartition, epoch kafka.LeaderEpoch, from, limit kafka.Offset, maxBytes int) (kafka.Offset, error) {
+	at := len(w.buf)
+	b, next, err := log.ReadCopy(w.buf, from, min(maxBytes, PackEntryBytes), limit, true)
+	if err != nil || len(b) == at {
+		return from, err
+	}
+	e := PackEntry{Partition: p, LeaderEpoch: epoch, Start: from, End: next, Position: int64(at), Length: int64(len(b) - at),
+		CRC: crc32c.Sum(b[at:]), MaxTimestamp: record.NoTimestamp}
+	if err := w.include(&e, b[at:]); err != nil {
+		return from, err
+	}
+	w.buf, w.entries = b, append(w.entries, e)
+	return next, nil
+}
+
+// include verifies the batches of an entry and describes them.
+func (w *PackWriter) include(e *PackEntry, b []byte) error {
+	for first := true; len(b) > 0; first = false {
+		batch, rest, err := record.Next(b)
+		if err != nil {
+			return fmt.Errorf("read the log at offset %d: %w", e.Start, err)
+		}
+		if first { // DeleteRecords may have moved the start of the log into a batch
+			e.Start = min(e.Start, batch.BaseOffset())
+		}
+		if !batch.VerifyCRC() || batch.LastOffsetDelta() < 0 || batch.BaseOffset() < e.Start || batch.NextOffset() > e.End {
+			return kafka.ErrCorruptMessage.With("damaged record batch at offset %d", batch.BaseOffset())
+		}
+		if batch.Count() > 0 {
+			e.MaxTimestamp = max(e.MaxTimestamp, batch.MaxTimestamp())
+		}
+		if batch.Control() {
+			m, _, ok, err := w.codecs.ReadEndTransaction(batch)
+			if err != nil {
+				return fmt.Errorf("transaction marker at offset %d: %w", batch.BaseOffset(), err)
+			}
+			if ok && batch.HasProducerID() {
+				e.Markers = append(e.Markers, PackMarker{batch.BaseOffset(), batch.ProducerID(), batch.ProducerEpoch(), m.Type == record.ControlCommit})
+			}
+		}
+		b = rest
+	}
+	return nil
+}
+
+// Finish returns the content of the pack with the given head and ends, which need not be sorted.
+// The content is valid until the next Reset.
+func (w *PackWriter) Finish(cluster string, node kafka.BrokerID, millis int64, ends []PackEnd) ([]byte, error) {
+	p := &Pack{Cluster: cluster, Node: node, Written: millis, Bytes: int64(len(w.buf)), Entries: w.entries, Ends: ends}
+	if !slices.IsSortedFunc(w.entries, func(a, b PackEntry) int {
+		return cmp.Or(a.Partition.Compare(b.Partition), cmp.Compare(a.Start, b.Start))
+	}) {
+		return nil, errors.New("the entries of the pack are not sorted")
+	}
+	if i := slices.IndexFunc(ends, func(e PackEnd) bool {
+		return min(e.LogStart, e.Start) < 0 || e.End < e.Start || e.HighWatermark < e.End
+	}); i >= 0 {
+		return nil, fmt.Errorf("a pack cannot describe %+v", ends[i])
+	}
+	slices.SortFunc(p.Ends, func(a, b PackEnd) int { return a.Partition.Compare(b.Partition) })
+	content := w.buf
+	var sections [packSections]section
+	for i, b := range [packSections][]byte{p.encodeIndex(), p.encodeEnds()} {
+		if len(b) > packSectionsMax {
+			return nil, fmt.Errorf("a section of the pack has %d bytes, limit %d", len(b), packSectionsMax)
+		}
+		sections[i] = section{uint32(len(b)), crc32c.Sum(b)}
+		content = append(content, b...)
+	}
+	return append(content, p.encodeFooter(sections)...), nil
 }

@@ -2,6 +2,7 @@ package recall
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"log/slog"
 	"path"
@@ -11,6 +12,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sys/unix"
+
+	"chronik/internal/base/chans"
 	"chronik/internal/base/clock"
 	"chronik/internal/base/config"
 	"chronik/internal/base/crc32c"
@@ -18,6 +22,7 @@ import (
 	"chronik/internal/base/record"
 	"chronik/internal/base/vfs"
 	"chronik/internal/remote/bucket"
+	"chronik/internal/remote/format"
 )
 
 // cache keeps parts of objects: the newest in memory, the others in files. It evicts the least
@@ -285,4 +290,193 @@ func (c *cache) crowded() bool {
 	defer c.memory.Unlock()
 	c.missLocked()
 	return full()
+}
+
+// part is the unit in which an object is verified, cached and sent: as many whole intervals as fit
+// into partBytes. Parts are small so that they stay in the CPU cache. The unit of a download is a
+// span of about 8 parts.
+type part struct {
+	object      *format.Object
+	segment     *format.Segment
+	first, last int // intervals
+	end         int // the last interval of the span
+}
+
+// partBytes is the size of a part, unless one interval is larger.
+const partBytes = 1 << 20
+
+// partOf returns the part with an interval. A span consists of the intervals that begin in the same
+// upload part (bucket.PartSize) of the object.
+func partOf(o *format.Object, s *format.Segment, interval int) part {
+	first, end := interval, interval
+	n := s.Intervals[interval].Position / bucket.PartSize
+	for first > 0 && s.Intervals[first-1].Position/bucket.PartSize == n {
+		first--
+	}
+	for end+1 < len(s.Intervals) && s.Intervals[end+1].Position/bucket.PartSize == n {
+		end++
+	}
+	p := startPart(o, s, first, end)
+	for p.last < interval {
+		p = startPart(o, s, p.last+1, end)
+	}
+	return p
+}
+
+func startPart(o *format.Object, s *format.Segment, first, end int) part {
+	p := part{o, s, first, first, end}
+	for p.last < end && s.Intervals[p.last+1].End()-p.position() <= partBytes {
+		p.last++
+	}
+	return p
+}
+
+// next returns the following part of the span; false at its end.
+func (p part) next() (part, bool) {
+	if p.last == p.end {
+		return part{}, false
+	}
+	return startPart(p.object, p.segment, p.last+1, p.end), true
+}
+
+// nextSpan returns the first part of the object's next span; false at the object's end.
+func (p part) nextSpan() (part, bool) {
+	if p.end+1 == len(p.segment.Intervals) {
+		return part{}, false
+	}
+	return partOf(p.object, p.segment, p.end+1), true
+}
+
+func (p part) position() int64 { return p.segment.Intervals[p.first].Position }
+
+func (p part) length() int64 { return p.segment.Intervals[p.last].End() - p.position() }
+
+// rest returns the number of bytes up to the end of the span.
+func (p part) rest() int64 { return p.segment.Intervals[p.end].End() - p.position() }
+
+// partKey identifies a part. The key of an object contains the topic's ID and a UUID, so no other
+// topic or object ever has it.
+type partKey struct {
+	object   string
+	position int64
+}
+
+func (p part) key() partKey { return partKey{p.object.Key, p.position()} }
+
+// span returns the name of the download. It is the same for all parts of a span, so that none of
+// them is downloaded twice at a time.
+func (p part) span() string {
+	return p.object.Key + "@" + strconv.FormatInt(p.position()/bucket.PartSize, 10)
+}
+
+// block is the memory that holds a part. It can be reused when neither the cache nor a response
+// uses it.
+type block struct {
+	batches []byte
+	buffer  []byte // the pool's buffer that contains batches; nil if batches is on the heap
+	pool    *pool
+	refs    atomic.Int32
+}
+
+// hold returns false if the block is no longer in use.
+func (b *block) hold() bool {
+	for n := b.refs.Load(); n > 0; n = b.refs.Load() {
+		if b.refs.CompareAndSwap(n, n+1) {
+			return true
+		}
+	}
+	return false
+}
+
+// Close ends one use.
+func (b *block) Close() error {
+	if b.refs.Add(-1) == 0 && b.buffer != nil {
+		b.pool.put(b.buffer)
+	}
+	return nil
+}
+
+// size returns the memory that the block takes.
+func (b *block) size() int64 { return int64(max(cap(b.batches), len(b.buffer))) }
+
+const (
+	// bufferBytes is the size of a buffer. An interval can be larger than a part.
+	bufferBytes = partBytes + partBytes/4
+	// buffersMax bounds the buffers: those of the cache, of responses and of downloads. Further
+	// downloads wait.
+	buffersMax = 80
+	// freeMax is the number of free buffers beyond which their memory is released.
+	freeMax = 16
+	// smallBytes is the size up to which a part does not need a buffer.
+	smallBytes = bufferBytes / 8
+)
+
+// pool has the buffers. They are outside the heap, because the garbage collector lets the heap grow
+// to a multiple of what is in use.
+type pool struct {
+	used chans.Semaphore // has a token for each buffer in use
+	mu   sync.Mutex
+	free [][]byte // most recently used last: that buffer may still be in the processor's caches
+	keep int      // beyond this number, free buffers are unmapped
+}
+
+func newPool() *pool { return &pool{used: make(chans.Semaphore, buffersMax), keep: freeMax} }
+
+// block returns memory for n bytes. It waits while all buffers are in use.
+func (p *pool) block(ctx context.Context, n int64) (*block, error) {
+	b := &block{pool: p}
+	b.refs.Store(1)
+	if n <= smallBytes || n > bufferBytes {
+		b.batches = make([]byte, n)
+		return b, nil
+	}
+	if err := p.used.Acquire(ctx); err != nil {
+		return nil, err
+	}
+	var err error
+	if b.buffer, err = p.get(); err != nil {
+		p.used.Release()
+		return nil, err
+	}
+	b.batches = b.buffer[:n:n]
+	return b, nil
+}
+
+func (p *pool) get() ([]byte, error) {
+	p.mu.Lock()
+	if n := len(p.free); n > 0 {
+		b := p.free[n-1]
+		p.free = p.free[:n-1]
+		p.mu.Unlock()
+		return b, nil
+	}
+	p.mu.Unlock()
+	b, err := unix.Mmap(-1, 0, bufferBytes, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_PRIVATE|unix.MAP_ANON)
+	if err != nil {
+		return nil, fmt.Errorf("no memory for records from the bucket: %w", err)
+	}
+	return b, nil
+}
+
+func (p *pool) put(b []byte) {
+	p.mu.Lock()
+	keep := len(p.free) < p.keep
+	if keep {
+		p.free = append(p.free, b)
+	}
+	p.mu.Unlock()
+	if !keep {
+		_ = unix.Munmap(b) // it fails only for memory that is not mapped
+	}
+	p.used.Release()
+}
+
+// close releases the free buffers. Responses may still use others.
+func (p *pool) close() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, b := range p.free {
+		_ = unix.Munmap(b)
+	}
+	p.free, p.keep = nil, 0
 }

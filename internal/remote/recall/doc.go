@@ -5,7 +5,7 @@
 //
 //  1. The catalog finds the object with the offset in the tier's manifests (catalog.go).
 //  2. The loader reads the index at the end of the object (loader.go). The index gives the part,
-//     about 1 MiB of batches, with the offset (part.go).
+//     about 1 MiB of batches, with the offset (cache.go).
 //  3. The loader downloads and verifies the part and the rest of its span, and puts them into the
 //     cache (cache.go).
 //  4. The cache cuts the response from the part, in memory or in a file (cache_read.go).
@@ -18,6 +18,6 @@
 //
 // Calls go one way: from the reader to the catalog and the loader, and from those to downloads,
 // streams and the cache, which do not know each other. Each of these types owns its state and its
-// lock. Searches (search.go) and the state of producers (producers.go) also begin at the catalog,
+// lock. Searches (search.go) and the state of producers (reader.go) also begin at the catalog,
 // but wait for the bucket and bypass the cache.
 package recall

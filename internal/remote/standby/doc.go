@@ -22,7 +22,7 @@
 //     wrote is published. So a promotion can leave each transaction in all of its partitions or in
 //     none, together with its offsets (decisions.go).
 //   - The packs of the replaced cluster stay until this cluster has uploaded their records
-//     (save.go).
+//     (promote.go).
 //   - Everything is derived from the metadata, the bucket and the logs. So each step can be
 //     repeated after a crash, by any node.
 //

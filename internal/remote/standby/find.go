@@ -3,9 +3,12 @@ package standby
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
+	"strings"
 
 	"golang.org/x/sync/errgroup"
 
@@ -192,4 +195,243 @@ func (l *listing) findMissing() {
 
 func (l *listing) objects(from, to kafka.Offset) backup.Objects {
 	return backup.Objects{Topic: l.id.Topic.Hex(), Name: l.name, Partition: l.id.Partition, From: from, To: to}
+}
+
+// manifestsMax is the number of a partition's newest manifests that are read.
+const manifestsMax = 4
+
+// Why objects are skipped.
+const (
+	skipGap       = "an object before them, or one of them, is missing or damaged"
+	skipStale     = "their writer was not the leader of the partition any more"
+	skipManifest  = "the list of the partition's earlier objects is missing or damaged"
+	skipFork      = "the topic is a fork that is newer than the backup; create the fork again"
+	skipWithdrawn = "the topic had no remote storage any more when the backup was written"
+)
+
+// continueTier finds the objects that were uploaded after the backup and continue its tier.
+//
+// An object has only records below the last stable offset, so it is valid whether or not its upload
+// was committed. The exception is an object from an earlier leader epoch than the backup's: it was
+// never committed, and may come from a cluster that was replaced.
+func (l *listing) continueTier(ctx context.Context, b bucket.Bucket, q backup.Search) error {
+	if l.tier.Copy || q.Image.Copies(l.topic) { // its objects may be from a rewrite; the packs have their records
+		return nil
+	}
+	later, err := l.laterManifests(ctx, b, q.Directory)
+	if err != nil {
+		return err
+	}
+	if l.topic != nil && !l.topic.Tiered() && l.tier != (metadata.Tier{}) {
+		if l.written > q.Saved { // otherwise its objects are being deleted
+			l.skip(l.tier.End, later, skipWithdrawn)
+		}
+		return nil
+	}
+	own := format.PartitionPrefix(q.Directory, l.id)
+	if l.topic == nil && slices.ContainsFunc(later, func(m *format.Manifest) bool {
+		return len(m.Objects) > 0 && !strings.HasPrefix(m.Objects[0].Key, own)
+	}) {
+		l.skip(later[0].Start(), later, skipFork)
+		return nil
+	}
+	objects, epoch, err := l.chain(ctx, b, later)
+	if err != nil || len(objects) == 0 {
+		l.skip(l.tier.End, later, skipGap)
+		return err
+	}
+	base := &format.Manifest{}
+	if !l.tier.Empty() {
+		if base, err = readManifest(ctx, b, format.ManifestKey(q.Directory, l.id, l.tier.Manifest)); base == nil || base.End() != l.tier.End {
+			l.skip(l.tier.End, later, skipManifest)
+			return err
+		}
+	}
+	l.epoch = epoch
+	l.skip(objects[len(objects)-1].End, later, skipGap)
+	return l.extend(ctx, b, q, base, objects)
+}
+
+// laterManifests returns the newest manifests that reach beyond the saved tier, and notes the
+// topic's name and the time from them.
+func (l *listing) laterManifests(ctx context.Context, b bucket.Bucket, directory string) (later []*format.Manifest, err error) {
+	saved := format.ManifestKey(directory, l.id, l.tier.Manifest)
+	slices.SortFunc(l.manifests, func(a, b bucket.Object) int { return b.Modified.Compare(a.Modified) })
+	at := slices.IndexFunc(l.manifests, func(o bucket.Object) bool { return o.Key == saved })
+	for _, o := range l.manifests[:min(len(l.manifests), manifestsMax)] {
+		if o.Key == saved || at >= 0 && o.Modified.Before(l.manifests[at].Modified) {
+			continue
+		}
+		m, err := readManifest(ctx, b, o.Key)
+		if err != nil {
+			return nil, err
+		}
+		if m != nil && m.End() > l.tier.End && m.LeaderEpoch >= l.epoch {
+			later, l.name, l.written = append(later, m), cmp.Or(l.name, m.Topic), max(l.written, m.Written)
+		}
+	}
+	return later, nil
+}
+
+// readManifest returns nil if the manifest is missing or damaged.
+func readManifest(ctx context.Context, b bucket.Bucket, key string) (*format.Manifest, error) {
+	content, err := bucket.ReadAll(ctx, b, key, format.ManifestBytesMax)
+	if errors.Is(err, bucket.ErrNotFound) || errors.Is(err, bucket.ErrTooLarge) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	name, _ := format.ParseKey(key)
+	if m, damaged := format.DecodeManifest(name.ID, content); damaged == nil {
+		return m, nil
+	}
+	return nil, nil
+}
+
+// chain returns the intact objects that follow the saved tier and one another, and the leader epoch
+// of the last one. If two objects begin at the same offset, the later leader's object counts.
+func (l *listing) chain(ctx context.Context, b bucket.Bucket, later []*format.Manifest) (objects []format.Object, epoch kafka.LeaderEpoch, err error) {
+	slices.SortFunc(l.beyond, func(a, b segment) int {
+		return cmp.Or(cmp.Compare(a.Start, b.Start), cmp.Compare(b.Epoch, a.Epoch), cmp.Compare(b.End, a.End))
+	})
+	at, epoch := l.tier.End, l.epoch
+	for _, s := range l.beyond {
+		// The first upload to an empty tier begins at the log start, which may be above the tier's
+		// end. Only a manifest can tell that from a missing object.
+		begins := l.tier.Empty() && len(objects) == 0 && s.Start > at &&
+			slices.ContainsFunc(later, func(m *format.Manifest) bool { return m.Start() == s.Start })
+		if s.Start != at && !begins || s.Epoch < epoch {
+			continue
+		}
+		content, err := openSegment(ctx, b, s)
+		if err != nil {
+			return nil, 0, err
+		}
+		if content != nil {
+			objects, at, epoch = append(objects, content.Object(s.key, s.size)), s.End, s.Epoch
+		}
+	}
+	return objects, epoch, nil
+}
+
+// openSegment returns nil if the object is gone, damaged, or not what its name says.
+func openSegment(ctx context.Context, b bucket.Bucket, s segment) (*format.Segment, error) {
+	for range wrongMax {
+		content, err := format.Open(bucket.NewReader(ctx, b, s.key), s.size)
+		switch {
+		case errors.Is(err, bucket.ErrNotFound):
+			return nil, nil
+		case bucket.IsError(err):
+			return nil, err
+		case err == nil && content.Partition == s.Partition && content.Start == s.Start && content.End == s.End:
+			return content, nil
+		}
+	}
+	return nil, ctx.Err()
+}
+
+// skip reports the records from an offset on as present in the bucket but not restored.
+func (l *listing) skip(from kafka.Offset, later []*format.Manifest, reason string) {
+	end, stale := from, from
+	for _, m := range later {
+		if m.LeaderEpoch >= l.epoch {
+			end = max(end, m.End())
+		}
+	}
+	for _, s := range l.beyond {
+		if s.Epoch >= l.epoch {
+			end = max(end, s.End)
+		} else {
+			stale = max(stale, s.End)
+		}
+	}
+	if o := l.objects(from, end); end > from {
+		o.Reason = reason
+		l.found.Skipped = append(l.found.Skipped, o)
+	}
+	if o := l.objects(end, stale); stale > end {
+		o.Reason, o.Stale = skipStale, true
+		l.found.Skipped = append(l.found.Skipped, o)
+	}
+}
+
+// extend builds a manifest that adds objects to the saved tier. The result is deterministic, so
+// that a retry writes the same manifest under the same key.
+func (l *listing) extend(ctx context.Context, b bucket.Bucket, q backup.Search, base *format.Manifest, objects []format.Object) error {
+	t := backup.FoundTier{Topic: l.id.Topic.Hex(), Partition: l.id.Partition, From: objects[0].Start, Start: l.tier.Start, LeaderEpoch: l.epoch}
+	if l.tier.Empty() {
+		t.Start = t.From
+	}
+	write := func(m *format.Manifest) error {
+		content, id := m.Encode()
+		if t.Manifest = id.String(); !q.Write {
+			return nil
+		}
+		return bucket.Ensure(ctx, b, format.ManifestKey(q.Directory, l.id, id), content)
+	}
+	m := base
+	m.Cluster, m.Topic, m.TopicID, m.Partition = q.Directory, l.name, t.Topic, t.Partition
+	m.LeaderEpoch, m.Written = l.epoch, q.Saved
+	for _, o := range objects {
+		var older *format.Manifest
+		if m, older = m.Extend(t.Start, o); older != nil {
+			if err := write(older); err != nil {
+				return err
+			}
+		}
+	}
+	if err := write(m); err != nil {
+		return err
+	}
+	count, size := m.Totals()
+	t.End, t.Objects, t.Bytes = m.End(), int32(min(count, math.MaxInt32)), size
+	l.found.Tiers = append(l.found.Tiers, t)
+	return nil
+}
+
+const (
+	// arrivalObjects is the number of a tier's newest objects that may still be on their way to a
+	// replicated bucket.
+	arrivalObjects = 64
+	// arrivalPolls is how long a promotion waits for these objects, as a multiple of Options.Poll:
+	// by default a minute.
+	arrivalPolls = 12
+)
+
+// lacks implements backup.Follower.Lacks. A damaged manifest counts as arrived: it is rebuilt like
+// any other damaged manifest.
+func lacks(ctx context.Context, b bucket.Bucket, directory string, id kafka.TopicPartition, tier metadata.Tier, from kafka.Offset) (string, error) {
+	key := format.ManifestKey(directory, id, tier.Manifest)
+	content, err := bucket.ReadAll(ctx, b, key, format.ManifestBytesMax)
+	if errors.Is(err, bucket.ErrNotFound) {
+		return key, nil
+	}
+	if err != nil {
+		return "", err
+	}
+	m, damaged := format.DecodeManifest(tier.Manifest, content)
+	if damaged != nil {
+		return "", nil
+	}
+	from = max(from, tier.Start)
+	var keys []string
+	for _, older := range m.Older {
+		if older.End > from {
+			keys = append(keys, older.Key)
+		}
+	}
+	for _, o := range m.Objects {
+		if o.End > from {
+			keys = append(keys, o.Key)
+		}
+	}
+	for _, key := range slices.Backward(keys[max(0, len(keys)-arrivalObjects):]) {
+		if _, err := b.Stat(ctx, key); errors.Is(err, bucket.ErrNotFound) {
+			return key, nil
+		} else if err != nil {
+			return "", err
+		}
+	}
+	return "", nil
 }

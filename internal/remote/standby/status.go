@@ -1,18 +1,22 @@
 package standby
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/cluster/peer"
+	"chronik/internal/remote/format"
 )
 
 // NodeStatus is one node's view of the followed cluster.
@@ -225,4 +229,138 @@ func (s *Service) Waits(id kafka.TopicPartition) []string {
 		}
 	}
 	return nil
+}
+
+// gap is a partition that appears only in the packs, or only in the metadata. A promotion would
+// lose its records.
+type gap struct {
+	text  string // empty if there is none
+	since time.Time
+}
+
+// gapAfter is how long a gap must last before it is reported. Every new topic causes a short one.
+const gapAfter = time.Minute
+
+// noteApplied updates the times up to which this node has everything that the followed cluster has
+// acknowledged.
+func (r *reader) noteApplied(img *metadata.Image, newest map[kafka.BrokerID]*format.Pack, all map[kafka.TopicPartition]*led) {
+	if newest == nil { // the packs could not be read
+		return
+	}
+	until, found := r.publishedUntil(img), ""
+	if len(newest) > 0 {
+		found = r.findGap(img, newest)
+	}
+	if found == "" || r.gap.text == "" {
+		r.gap.since = r.s.o.Clock.Now()
+	}
+	r.gap.text = found
+	before := r.applied
+	r.applied = map[kafka.BrokerID]int64{}
+	for node, pack := range newest {
+		if pack.Written < r.own.Saved && !slices.ContainsFunc(pack.Ends, func(e format.PackEnd) bool { return r.published(img, e.Partition) }) {
+			continue // the node's topics were deleted, or stay in the other cluster
+		}
+		lacks := slices.ContainsFunc(pack.Ends, func(e format.PackEnd) bool {
+			p := all[e.Partition]
+			_, holds := r.held[e.Partition]
+			return p != nil && p.claim.LeaderEpoch == e.LeaderEpoch && (p.LogEnd() < e.End && !holds || !r.usable(p))
+		})
+		r.applied[node] = before[node] // 0 if nothing is known to be complete
+		if !lacks && found == "" {
+			r.applied[node] = max(before[node], min(until, r.decided.complete(pack.Written)))
+		}
+	}
+}
+
+func (r *reader) knows(img *metadata.Image, id kafka.TopicPartition) bool {
+	return id.Topic == r.own.Transactions || img.Partition(id) != nil
+}
+
+// published reports whether the followed cluster publishes the records of a partition.
+func (r *reader) published(img *metadata.Image, id kafka.TopicPartition) bool {
+	return id.Topic == r.own.Transactions || img.Partition(id) != nil && img.Uploads(img.TopicByID(id.Topic))
+}
+
+// publishedUntil returns the time before which all partitions in the packs are fully published,
+// across changes of their leaders.
+func (r *reader) publishedUntil(img *metadata.Image) int64 {
+	millis := int64(math.MaxInt64)
+	for id, until := range r.decided.until {
+		if topic := img.TopicByID(id.Topic); topic != nil && img.Uploads(topic) {
+			millis = min(millis, until)
+		}
+	}
+	return millis
+}
+
+// findGap describes a gap; "" if there is none.
+func (r *reader) findGap(img *metadata.Image, newest map[kafka.BrokerID]*format.Pack) string {
+	for _, pack := range newest {
+		for _, e := range pack.Ends {
+			if pack.Written >= r.own.Saved && !r.knows(img, e.Partition) {
+				return fmt.Sprintf("the other cluster publishes partition %s, "+
+					"which is not in its backups or was not copied; check the log of its controller", e.Partition)
+			}
+		}
+	}
+	for topic := range img.Topics() {
+		if !img.Mirrors(topic) || !img.Uploads(topic) {
+			continue
+		}
+		for p := range topic.Partitions.All() {
+			if _, ok := r.decided.until[topic.TopicPartition(p.Index)]; !ok {
+				return fmt.Sprintf("the other cluster does not publish %s/%d; "+
+					"check there that it has a leader which can write to the bucket, and region.publish.interval.ms",
+					topic.Name, p.Index)
+			}
+		}
+	}
+	return ""
+}
+
+// claims tracks, for each partition and leader epoch in ascending order, the time up to which the
+// partition is published. The result does not depend on the order in which packs are read: all
+// nodes must reach the same decisions, including one that has just started or polls less often.
+type claims map[kafka.TopicPartition][]claim
+
+// claim describes the period in which one leader has published a partition, as far as its packs
+// show.
+type claim struct {
+	epoch kafka.LeaderEpoch
+	first int64 // the time of the first of these packs, in milliseconds since 1970
+	until int64 // records committed before this time are published; 0 if it is not known
+}
+
+// claimsMax is the number of most recent leader epochs that are tracked for a partition.
+const claimsMax = 16
+
+func (c claims) add(p *format.Pack) {
+	for _, e := range p.Ends {
+		list := c[e.Partition]
+		i, found := slices.BinarySearchFunc(list, e.LeaderEpoch, func(x claim, epoch kafka.LeaderEpoch) int { return cmp.Compare(x.epoch, epoch) })
+		if !found {
+			list = slices.Insert(list, i, claim{epoch: e.LeaderEpoch, first: p.Written})
+		}
+		x := &list[i]
+		x.first = min(x.first, p.Written)
+		if e.End >= e.HighWatermark {
+			x.until = max(x.until, p.Written-clocksMax.Milliseconds())
+		}
+		if len(list) > claimsMax {
+			list = slices.Delete(list, 0, 1)
+		}
+		c[e.Partition] = list
+	}
+}
+
+// until returns the time before which all of a partition's commits are published. A leader's packs
+// count only up to its successor's first pack, because it may not have known that it was replaced.
+func (c claims) until(id kafka.TopicPartition) int64 {
+	until, next := int64(0), int64(math.MaxInt64)
+	for _, x := range slices.Backward(c[id]) {
+		until = max(until, min(x.until, next))
+		next = min(next, x.first)
+	}
+	return until
 }

@@ -11,5 +11,5 @@
 //     copy's end, whatever was compacted since.
 //   - Objects with kept records are deleted only after the metadata have released them.
 //
-// Start reading at manager.go, then pass.go, upload.go, expire.go, sweep.go, copy.go and keep.go.
+// Start reading at manager.go, then pass.go, upload.go, expire.go, copy.go and keep.go.
 package tier

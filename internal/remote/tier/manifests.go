@@ -1,13 +1,18 @@
 package tier
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"iter"
+	"math"
+	"slices"
 	"sync"
+	"time"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
 	"chronik/internal/remote/bucket"
 	"chronik/internal/remote/format"
 )
@@ -131,4 +136,189 @@ func (c *manifests) all(ctx context.Context, m *format.Manifest) iter.Seq2[forma
 			}
 		}
 	}
+}
+
+// lostManifest is the error for a manifest that is missing from the bucket or damaged.
+type lostManifest struct{ error }
+
+func (e *lostManifest) Unwrap() error { return e.error }
+
+// repairAfter is how long a manifest must be missing before it is rebuilt. A failing store may
+// report existing objects as missing for a while.
+const repairAfter = time.Minute
+
+// repair rebuilds a lost manifest from the keys and footers of the partition's objects. Without a
+// manifest, nothing more could be uploaded or deleted, and no consumer could read from the bucket.
+func (r *pass) repair(ctx context.Context, lost *lostManifest) error {
+	now := r.m.now()
+	if r.lostSince.IsZero() {
+		r.lostSince = now
+	}
+	if now.Sub(r.lostSince) < repairAfter {
+		return lost
+	}
+	if err := r.m.o.Metadata.Barrier(ctx); err != nil {
+		return err
+	}
+	img, tier := r.m.o.Metadata.Image(), r.tier()
+	topic := img.TopicByID(r.id.Topic)
+	if topic == nil || tier.Empty() {
+		return errNotLeader
+	}
+	if tier.Copy { // the disks have the records, and the objects may be from several generations
+		r.checked, r.lostSince = false, time.Time{}
+		r.m.manifests.forget(format.ManifestKey(r.directory(), r.id, tier.Manifest))
+		_, _, err := r.keepCopy(ctx)
+		return err
+	}
+	if end := topic.SharedEnd(r.id.Partition); tier.Generation == 0 && tier.Start < end {
+		return fmt.Errorf("%w; to continue this fork, delete its records before offset %d (DeleteRecords)", lost, end)
+	}
+	objects, err := r.rediscover(ctx, tier, lost)
+	if err != nil {
+		return err
+	}
+	next, err := r.list(ctx, format.Manifest{}, tier.Start, tier.End, objects...)
+	if err != nil {
+		return err
+	}
+	if err := r.move(ctx, tier, next, "the bucket has lost the list of objects"); err != nil {
+		return err
+	}
+	r.retire(tier)
+	r.m.log.Warn("the bucket has lost the list of a partition's objects; wrote a new one",
+		"topic", r.p.Topic(), "partition", r.id.Partition, "objects", next.Objects, "error", lost)
+	return nil
+}
+
+// segment is an object that may belong to the tier.
+type segment struct {
+	format.Name
+	key    string
+	size   int64
+	object *format.Object // nil until its end was read
+}
+
+// rediscover finds the tier's objects by listing the bucket.
+func (r *pass) rediscover(ctx context.Context, tier metadata.Tier, lost error) ([]format.Object, error) {
+	all, err := r.segments(ctx, tier)
+	if err != nil {
+		return nil, err
+	}
+	for {
+		chosen, from := chain(all, tier)
+		if from > tier.Start {
+			return nil, fmt.Errorf("%w; the bucket does not list all objects with records before offset %d, either: "+
+				"if they are lost, delete these records to continue (DeleteRecords)",
+				lost, from)
+		}
+		objects := make([]format.Object, len(chosen))
+		var damaged *segment
+		for i, s := range chosen {
+			if err := r.open(ctx, s); err != nil {
+				return nil, err
+			}
+			if damaged = s; s.object == nil {
+				break
+			}
+			damaged, objects[i] = nil, *s.object
+		}
+		if damaged == nil {
+			return objects, nil
+		}
+		all = slices.DeleteFunc(all, func(s *segment) bool { return s == damaged })
+	}
+}
+
+// segments lists the objects with records of the tier, in the order of their starts.
+func (r *pass) segments(ctx context.Context, tier metadata.Tier) ([]*segment, error) {
+	var all []*segment
+	for o, err := range r.m.o.Bucket.List(ctx, format.PartitionPrefix(r.directory(), r.id), "") {
+		if err != nil {
+			return nil, err
+		}
+		name, ok := format.ParseKey(o.Key)
+		if ok && !name.Manifest && name.Epoch <= r.epoch && name.End > tier.Start && name.End <= tier.End {
+			all = append(all, &segment{Name: name, key: o.Key, size: o.Size})
+		}
+	}
+	slices.SortStableFunc(all, func(a, b *segment) int { return cmp.Compare(a.Start, b.Start) })
+	return all, nil
+}
+
+// open reads an object's footer. If the object is damaged, s.object stays nil.
+func (r *pass) open(ctx context.Context, s *segment) error {
+	if s.object != nil {
+		return nil
+	}
+	if !r.leads() {
+		return errNotLeader
+	}
+	content, err := format.Open(bucket.NewReader(ctx, r.m.o.Bucket, s.key), s.size)
+	if bucket.IsError(err) {
+		return err
+	}
+	if err != nil {
+		r.m.log.Error("an object is damaged", "object", s.key, "error", err)
+		return nil
+	}
+	s.object = new(content.Object(s.key, s.size))
+	return nil
+}
+
+// chain returns the contiguous objects that lead up to the end of the tier, and their first offset.
+// Failed uploads may have left other objects: if two begin at the same offset, the one with the
+// higher leader epoch wins.
+func chain(all []*segment, tier metadata.Tier) (chosen []*segment, from kafka.Offset) {
+	// best has, by start offset, the objects from which a gapless chain reaches the tier's end.
+	best := map[kafka.Offset]*segment{}
+	for _, s := range slices.Backward(all) {
+		if other := best[s.Start]; (s.End == tier.End || best[s.End] != nil) && (other == nil || s.Epoch > other.Epoch) {
+			best[s.Start] = s
+		}
+	}
+	from = tier.End
+	for start := range best {
+		if from > tier.Start && start < from || start <= tier.Start && start > from {
+			from = start
+		}
+	}
+	for at := from; at < tier.End; at = best[at].End {
+		chosen = append(chosen, best[at])
+	}
+	return chosen, from
+}
+
+// list writes a manifest with the objects of base plus objects, and returns a tier that refers to
+// it.
+func (r *pass) list(
+	ctx context.Context, base format.Manifest, start, end kafka.Offset, objects ...format.Object,
+) (next metadata.Tier, err error) {
+	r.stamp = max(r.stamp+1, r.m.now().UnixMilli())
+	m := &base
+	m.Cluster, m.Topic, m.TopicID, m.Partition = r.directory(), r.p.Topic(), r.id.Topic.Hex(), r.id.Partition
+	m.LeaderEpoch, m.Written = r.epoch, r.stamp
+	for _, o := range objects {
+		var older *format.Manifest
+		if m, older = m.Extend(start, o); older != nil {
+			if _, err := r.m.manifests.create(ctx, r.directory(), r.id, older); err != nil {
+				return next, err
+			}
+		}
+	}
+	next = metadata.Tier{Start: start, End: end}
+	n, bytes := m.Totals()
+	next.Objects, next.Bytes = int32(min(n, math.MaxInt32)), bytes
+	next.Manifest, err = r.m.manifests.create(ctx, r.directory(), r.id, m)
+	return next, err
+}
+
+// repaired replaces a manifest if an error says that the bucket has lost it.
+func (r *pass) repaired(ctx context.Context, err error) error {
+	lost := (*lostManifest)(nil)
+	if !errors.As(err, &lost) {
+		r.lostSince = time.Time{}
+		return err
+	}
+	return r.repair(ctx, lost)
 }

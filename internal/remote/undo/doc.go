@@ -3,8 +3,8 @@
 //
 // Before a topic is deleted, its leaders upload the rest of their logs, and the offsets of its
 // groups are saved (delete.go, groups.go). A restore never changes a topic. It creates a fork of
-// what is kept (restore.go), whose partitions serve no client until their leaders have loaded them
-// (load.go). Package tier owns the objects, and the metadata say what is kept.
+// what is kept, whose partitions serve no client until their leaders have loaded them
+// (restore.go). Package tier owns the objects, and the metadata say what is kept.
 //
 // Start reading at restore.go.
 package undo

@@ -17,8 +17,8 @@
 //     Damaged bytes may get their original values again (mend.go).
 //   - An index is derived from its segment and can always be rebuilt. Its checksums detect bytes
 //     that changed on the disk. Reads verify the checksums, except for bytes that were written or
-//     verified recently and are still in the page cache (trust.go, read_verify.go). Damage is
-//     reported and not served.
+//     verified recently and are still in the page cache (trust.go). Damage is reported and not
+//     served.
 //   - The last bytes of a segment may be in memory (tail.go). Their disk space is reserved, and
 //     they are written before the segment is synced, sealed, closed or given to sendfile.
 //   - Only the bytes that the checkpoint declares synced are trusted: an opened log ends at the

@@ -3,8 +3,10 @@ package log
 import (
 	"cmp"
 	"maps"
+	"math"
 	"slices"
 	"sort"
+	"time"
 
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
@@ -281,4 +283,166 @@ func (l *Log) ProducerStates() []ProducerState {
 	}
 	slices.SortFunc(all, func(a, b ProducerState) int { return cmp.Compare(a.ID, b.ID) })
 	return all
+}
+
+// check returns why a leader must reject a batch from a producer in state p, which already includes
+// the earlier batches of the same append. The rules and errors are those of Kafka's
+// ProducerAppendInfo.
+func (p *producer) check(l *Log, b record.Batch, m *marker, origin record.Origin) error {
+	if b.Control() && m == nil {
+		return nil // does not end a transaction
+	}
+	if b.ProducerEpoch() < p.epoch {
+		return kafka.ErrInvalidProducerEpoch.With("producer %d with epoch %d is fenced in %s: a newer instance with epoch %d has taken over",
+			b.ProducerID(), b.ProducerEpoch(), l.o.Name, p.epoch)
+	}
+	if m != nil {
+		if p.coordinatorEpoch > m.CoordinatorEpoch {
+			return kafka.ErrTransactionCoordinatorFenced.With("marker for producer %d in %s has coordinator epoch %d, but the current one is %d",
+				b.ProducerID(), l.o.Name, m.CoordinatorEpoch, p.coordinatorEpoch)
+		}
+		return p.checkMarker(l, b, origin)
+	}
+	if origin == record.FromClient {
+		if err := p.checkSequence(l, b); err != nil {
+			return err
+		}
+		if err := l.checkBegins(p, b); err != nil {
+			return err
+		}
+	}
+	if p.txnFirst != kafka.NoOffset && !b.Transactional() {
+		return kafka.ErrInvalidTxnState.With("producer %d has an open transaction in %s, but the batch is not transactional", b.ProducerID(), l.o.Name)
+	}
+	return nil
+}
+
+func (p *producer) checkSequence(l *Log, b record.Batch) error {
+	first := b.BaseSequence()
+	if p.epoch == record.NoProducerEpoch { // a producer without state (expired, deleted or new) may begin anywhere
+		return l.checkFirst(b)
+	}
+	if b.ProducerEpoch() != p.epoch { // a new epoch begins at 0
+		if first != 0 {
+			return kafka.ErrOutOfOrderSequenceNumber.With("producer %d starts epoch %d in %s with sequence number %d, want 0 (last epoch: %d)",
+				b.ProducerID(), b.ProducerEpoch(), l.o.Name, first, p.epoch)
+		}
+		return nil
+	}
+	last := p.lastSequence()
+	if first == last+1 && last != math.MaxInt32 || first == 0 && last == math.MaxInt32 {
+		return nil
+	}
+	return kafka.ErrOutOfOrderSequenceNumber.With("producer %d sent sequence number %d to %s, but the last one is %d", b.ProducerID(), first, l.o.Name, last)
+}
+
+// staged is a producer's state after the append.
+type staged struct {
+	id kafka.ProducerID
+	p  producer
+}
+
+// stage checks a leader's batches against the producers' states, and leaves the new states in
+// l.w.staged. If a batch repeats one of its producer's last five, stage returns the original.
+func (l *Log) stage(batches []record.Batch, markers []*marker, origin record.Origin) (duplicate *producedBatch, err error) {
+	l.w.staged = l.w.staged[:0]
+	for i, b := range batches {
+		if !b.HasProducerID() {
+			continue
+		}
+		id := b.ProducerID()
+		at := slices.IndexFunc(l.w.staged, func(s staged) bool { return s.id == id })
+		if at < 0 {
+			l.mu.Lock()
+			p := l.mu.producers.get(id)
+			l.mu.Unlock()
+			l.w.staged = append(l.w.staged, staged{id, p})
+			at = len(l.w.staged) - 1
+		}
+		p := &l.w.staged[at].p
+		if origin == record.FromClient {
+			if d := p.duplicate(b); d != nil {
+				copied := *d
+				return &copied, nil
+			}
+		}
+		if p.repeats(b, markers[i], origin) { // the marker is committed once the log's current end is
+			return &producedBatch{lastOffset: l.LogEnd() - 1, timestamp: record.NoTimestamp}, nil
+		}
+		if err := p.check(l, b, markers[i], origin); err != nil {
+			return nil, err
+		}
+		// Update the state that the checks of the next batch need. The transactions are updated
+		// when the append is written.
+		p.setEpoch(b.ProducerEpoch())
+		switch m := markers[i]; {
+		case m != nil:
+			p.txnFirst, p.coordinatorEpoch = kafka.NoOffset, m.CoordinatorEpoch
+		case !b.Control():
+			p.add(producedBatch{lastSequence: b.LastSequence(), offsetDelta: b.LastOffsetDelta()})
+			if b.Transactional() && p.txnFirst == kafka.NoOffset {
+				p.txnFirst = b.BaseOffset()
+			}
+		}
+	}
+	return nil, nil
+}
+
+// refusedBatch is a valid client batch that was refused, for example for lack of replicas. The
+// client sends it again.
+type refusedBatch struct {
+	epoch    kafka.ProducerEpoch
+	sequence int32
+	at       int64 // wall clock, milliseconds
+}
+
+// refusedKept is how long producers retry a batch: the default of delivery.timeout.ms.
+const refusedKept = 2 * time.Minute
+
+// refusedMax is the number of refused batches at which expired entries are removed.
+const refusedMax = 1000
+
+// NoteRefused records that a client's batch was refused with a retriable error, so that the
+// producer's later batches cannot overtake it.
+//
+// A producer without state in this log may begin with any sequence number, because its state may
+// have expired. Suppose that its first batch, 0 to 9, is refused for lack of replicas, and the
+// second, 10 to 19, arrives just after the replicas are back. If the second batch were accepted,
+// every retry of the first would be out of order. So checkFirst rejects it until the first one is
+// in the log.
+func (l *Log) NoteRefused(b record.Batch) {
+	if !b.HasProducerID() || b.BaseSequence() < 0 {
+		return
+	}
+	now := l.o.Clock.Now().UnixMilli()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.mu.producers.byID[b.ProducerID()] != nil { // the producer's state already enforces the order
+		return
+	}
+	if have, ok := l.mu.refused[b.ProducerID()]; ok && have.epoch == b.ProducerEpoch() && have.sequence < b.BaseSequence() {
+		return
+	}
+	if l.mu.refused == nil {
+		l.mu.refused = map[kafka.ProducerID]refusedBatch{}
+	}
+	if len(l.mu.refused) >= refusedMax {
+		maps.DeleteFunc(l.mu.refused, func(_ kafka.ProducerID, r refusedBatch) bool { return r.old(now) })
+	}
+	l.mu.refused[b.ProducerID()] = refusedBatch{b.ProducerEpoch(), b.BaseSequence(), now}
+}
+
+func (r *refusedBatch) old(now int64) bool { return now-r.at > refusedKept.Milliseconds() }
+
+// checkFirst rejects the first batch of a producer if an earlier batch was refused and its retry is
+// still expected.
+func (l *Log) checkFirst(b record.Batch) error {
+	l.mu.Lock()
+	r, ok := l.mu.refused[b.ProducerID()]
+	l.mu.Unlock()
+	if !ok || r.epoch != b.ProducerEpoch() || b.BaseSequence() <= r.sequence || r.old(l.o.Clock.Now().UnixMilli()) {
+		return nil
+	}
+	return kafka.ErrOutOfOrderSequenceNumber.With("producer %d sent sequence number %d to %s, but must first resend %d, which was refused",
+		b.ProducerID(), b.BaseSequence(), l.o.Name, r.sequence)
 }

@@ -2,6 +2,7 @@ package store
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -259,3 +260,183 @@ func (s *Store) release() {
 }
 
 var _ wal.Reference = (*log.SegmentFile)(nil)
+
+// Identity is the content of the file "node" (docs/internals/format/node.md).
+type Identity struct {
+	Directory [16]byte // random, chosen when the directory is created, so a wiped disk gets a new ID
+	NodeID    int32
+	ClusterID string // empty before a cluster is formed or joined
+}
+
+const (
+	clusterIDMax  = 255
+	nodeFixedSize = 8 + 4 + 16 + 4 + 2
+)
+
+var nodeFormat = vfs.Format{Magic: "CHRNNODE", Version: 1, HeaderSize: nodeFixedSize, Order: binary.LittleEndian}
+
+func (id Identity) encode() []byte {
+	b := append([]byte(nil), nodeFormat.Magic...)
+	b = binary.LittleEndian.AppendUint32(b, uint32(nodeFormat.Version))
+	b = append(b, id.Directory[:]...)
+	b = binary.LittleEndian.AppendUint32(b, uint32(id.NodeID))
+	b = binary.LittleEndian.AppendUint16(b, uint16(len(id.ClusterID)))
+	b = append(b, id.ClusterID...)
+	return nodeFormat.Seal(b)
+}
+
+func decodeIdentity(b []byte) (id Identity, err error) {
+	c, err := nodeFormat.Open(b)
+	if err != nil {
+		return id, err
+	}
+	c.Skip(2)
+	id.Directory, id.NodeID = c.ID(), c.Int32()
+	if n := int(c.Uint16()); n != c.Len() {
+		return id, fmt.Errorf("cluster ID of %d bytes does not fit a file of %d bytes", n, len(b))
+	}
+	id.ClusterID = string(c.Rest())
+	return id, nil
+}
+
+// openIdentity reads the identity, or creates one for a new directory.
+func openIdentity(fsys vfs.FS, dir string, nodeID int32) (Identity, error) {
+	name := path.Join(dir, IdentityName)
+	b, err := vfs.ReadFile(fsys, name)
+	if errors.Is(err, fs.ErrNotExist) {
+		// The identity is the first durable file of a directory, so if other files exist, it was
+		// lost.
+		found, err := anyOf(fsys, dir, checkpointName, walDir, metadataDir, partitionsDir)
+		if err == nil && found != "" {
+			err = missing(name, found)
+		}
+		if err != nil {
+			return Identity{}, err
+		}
+		id := Identity{Directory: kafka.NewUUID(), NodeID: nodeID}
+		return id, vfs.ReplaceFile(fsys, path.Join(dir, IdentityName), id.encode())
+	}
+	if err != nil {
+		return Identity{}, err
+	}
+	id, err := decodeIdentity(b)
+	if err != nil {
+		return id, fmt.Errorf("%s: %w", name, err)
+	}
+	if id.NodeID != nodeID {
+		return id, fmt.Errorf("%s belongs to node.id %d, but this node has node.id %d: use another data directory, or restore node.id", dir, id.NodeID, nodeID)
+	}
+	return id, nil
+}
+
+// SetClusterID durably sets the cluster that the directory belongs to. It cannot be changed
+// afterwards.
+func (s *Store) SetClusterID(id string) error {
+	s.mu.Lock()
+	now := s.identity
+	s.mu.Unlock()
+	if now.ClusterID == id {
+		return nil
+	}
+	if now.ClusterID != "" {
+		return s.errorf("belongs to cluster %s, not to %s", now.ClusterID, id)
+	}
+	if len(id) > clusterIDMax {
+		return s.errorf("cluster ID has %d bytes, at most %d are allowed", len(id), clusterIDMax)
+	}
+	now.ClusterID = id
+	if err := vfs.ReplaceFile(s.o.FS, path.Join(s.o.Dir, IdentityName), now.encode()); err != nil {
+		return err
+	}
+	s.mu.Lock()
+	s.identity = now
+	s.mu.Unlock()
+	return nil
+}
+
+// A missing file is damage if other files prove that it existed: recreating it would hide
+// acknowledged records.
+
+// missing returns an error that names a missing file and the proof that it existed.
+func missing(name, proof string) error {
+	return fmt.Errorf("%s is missing, but %s exists: "+
+		"in a cluster, start this node on an empty data directory, and the other nodes replicate everything to it; "+
+		"a single node needs its whole data directory from a backup", name, proof)
+}
+
+// anyOf returns the first of the named files and directories that exists in dir; directories count
+// only if they are not empty. It returns "" if there is none.
+func anyOf(fsys vfs.FS, dir string, names ...string) (string, error) {
+	for _, name := range names {
+		name = path.Join(dir, name)
+		info, err := fsys.Stat(name)
+		if errors.Is(err, fs.ErrNotExist) {
+			continue
+		}
+		if err != nil {
+			return "", err
+		}
+		if !info.Dir {
+			return name, nil
+		}
+		in, err := fsys.ReadDir(name)
+		if err != nil {
+			return "", err
+		}
+		if len(in) > 0 {
+			return path.Join(name, in[0]), nil
+		}
+	}
+	return "", nil
+}
+
+// openCheckpoint reads the checkpoint. A new directory gets a checkpoint before its WAL is created,
+// so that a missing checkpoint always means damage.
+func (s *Store) openCheckpoint() (*checkpoint, error) {
+	// The last process may have been killed between renaming the checkpoint and syncing the
+	// directory. Sync now: otherwise the WAL could reuse files on the strength of a checkpoint that
+	// a power loss then reverts.
+	if err := s.o.FS.SyncDir(s.o.Dir); err != nil {
+		return nil, fmt.Errorf("sync data directory: %w", err)
+	}
+	c, err := readCheckpoint(s.o.FS, s.o.Dir)
+	if !errors.Is(err, fs.ErrNotExist) {
+		return c, err
+	}
+	name := path.Join(s.o.Dir, checkpointName)
+	if s.identity.ClusterID != "" {
+		return nil, missing(name, path.Join(s.o.Dir, IdentityName)+", which names a cluster,")
+	}
+	found, err := anyOf(s.o.FS, s.o.Dir, walDir, partitionsDir)
+	if err != nil {
+		return nil, err
+	}
+	if found != "" {
+		return nil, missing(name, found)
+	}
+	c = &checkpoint{from: 1}
+	return c, vfs.ReplaceFile(s.o.FS, path.Join(s.o.Dir, checkpointName), c.encode())
+}
+
+// checkWAL rejects an empty WAL if partitions have files: a leader logs its epoch before the first
+// record.
+func (s *Store) checkWAL() error {
+	if s.wal.Next() > 1 || s.identity.ClusterID == "" {
+		return nil
+	}
+	dir := path.Join(s.o.Dir, walDir)
+	in, err := wal.Inspect(s.o.FS, dir, 0, nil)
+	if err != nil {
+		return err
+	}
+	for _, f := range in.Files {
+		if f.Number > 0 || f.Damaged {
+			return nil
+		}
+	}
+	found, err := anyOf(s.o.FS, s.o.Dir, partitionsDir)
+	if err != nil || found == "" {
+		return err
+	}
+	return missing(dir, found)
+}

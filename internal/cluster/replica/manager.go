@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -107,9 +108,7 @@ const retryDelay = time.Second
 func NewManager(o Options) *Manager { return newManager(o, onStore{o.Store}) }
 
 func newManager(o Options, s storage) *Manager {
-	if o.Concurrency == 0 {
-		o.Concurrency = 256
-	}
+	o.Concurrency = cmp.Or(o.Concurrency, 256)
 	if o.Codecs == nil {
 		o.Codecs = new(record.Codecs)
 	}

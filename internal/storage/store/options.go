@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"log/slog"
 	"time"
 
@@ -116,21 +117,11 @@ func (o *Options) setDefaults() {
 	if o.Live == nil {
 		o.Live = config.NewLive(o.Config)
 	}
-	if o.OpenFiles == 0 {
-		o.OpenFiles = o.Config.OpenFilesMax
-	}
-	if o.RecoverySyncs == 0 {
-		o.RecoverySyncs = recoverySyncs
-	}
-	if o.ReplayBytes == 0 {
-		o.ReplayBytes = o.Config.Memory.Scale(replayBytes)
-	}
-	if o.WriteBackBytes == 0 {
-		o.WriteBackBytes = writeBackUnit
-	}
-	if o.TailAfter == 0 {
-		o.TailAfter = tailAfter
-	}
+	o.OpenFiles = cmp.Or(o.OpenFiles, o.Config.OpenFilesMax)
+	o.RecoverySyncs = cmp.Or(o.RecoverySyncs, recoverySyncs)
+	o.ReplayBytes = cmp.Or(o.ReplayBytes, o.Config.Memory.Scale(replayBytes))
+	o.WriteBackBytes = cmp.Or(o.WriteBackBytes, writeBackUnit)
+	o.TailAfter = cmp.Or(o.TailAfter, tailAfter)
 	if o.Clock == nil {
 		o.Clock = clock.System{}
 	}

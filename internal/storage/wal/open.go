@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -274,23 +275,13 @@ const (
 )
 
 func (o *Options) setDefaults() {
-	if o.FileSize == 0 {
-		o.FileSize = defaultFileSize
-	}
+	o.FileSize = cmp.Or(o.FileSize, defaultFileSize)
 	o.FileSize = max(o.FileSize, 2*headerBlock)
-	if o.FilesMax == 0 {
-		o.FilesMax = defaultFilesMax
-	}
+	o.FilesMax = cmp.Or(o.FilesMax, defaultFilesMax)
 	o.FilesMax = max(o.FilesMax, 2)
-	if o.GroupBytesMax == 0 {
-		o.GroupBytesMax = defaultGroupBytesMax
-	}
-	if o.ReferenceBytes == 0 {
-		o.ReferenceBytes = defaultReferenceBytes
-	}
-	if o.LazyDelay == 0 {
-		o.LazyDelay = defaultLazyDelay
-	}
+	o.GroupBytesMax = cmp.Or(o.GroupBytesMax, defaultGroupBytesMax)
+	o.ReferenceBytes = cmp.Or(o.ReferenceBytes, defaultReferenceBytes)
+	o.LazyDelay = cmp.Or(o.LazyDelay, defaultLazyDelay)
 	if o.Remove == nil {
 		o.Remove = o.FS.Remove
 	}

@@ -119,9 +119,6 @@ func (d Directory) ClientDir(name string) string { return d.path("client-" + nam
 // NodeFiles returns the files of a node.
 func (d Directory) NodeFiles(id int32) Files { return filesIn(d.NodeDir(id), nodeFile) }
 
-// ClientFiles returns the files of a client.
-func (d Directory) ClientFiles(name string) Files { return filesIn(d.ClientDir(name), clientFile) }
-
 func filesIn(dir, base string) Files {
 	return Files{Cert: filepath.Join(dir, base+certSuffix), Key: filepath.Join(dir, base+keySuffix), CA: filepath.Join(dir, authorityFile+certSuffix)}
 }

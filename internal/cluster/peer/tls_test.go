@@ -18,6 +18,12 @@ import (
 
 const clusterName certs.NodeName = "node-{id}.test.internal"
 
+// clientFiles returns the files that IssueClient writes for a client.
+func clientFiles(d certs.Directory, name string) certs.Files {
+	dir := d.ClientDir(name)
+	return certs.Files{Cert: filepath.Join(dir, "client.crt"), Key: filepath.Join(dir, "client.key"), CA: filepath.Join(dir, "ca.crt")}
+}
+
 // authority issues certificates for three nodes and the client alice.
 func authority(t testing.TB, name certs.NodeName) certs.Directory {
 	t.Helper()
@@ -182,7 +188,7 @@ func TestStrangersAreRefused(t *testing.T) {
 			{"certificate of another authority", mixed(other.NodeFiles(1), trusted), d.NodeFiles(2), "certificate signed by unknown authority", "certificate signed by unknown authority"},
 			{"another cluster with its own authority", other.NodeFiles(1), d.NodeFiles(2), "certificate signed by unknown authority", "does not accept this node's certificate"},
 			{"certificate of another node", d.NodeFiles(3), d.NodeFiles(2), "does not have the name of node 1", "does not have the name of node 1, node-1.test.internal"},
-			{"certificate of a client", d.ClientFiles("alice"), d.NodeFiles(2), "CN=alice", "CN=alice"},
+			{"certificate of a client", clientFiles(d, "alice"), d.NodeFiles(2), "CN=alice", "CN=alice"},
 			{"another cluster of the same authority", mixed(sameNames.NodeFiles(1), bundle), mixed(d.NodeFiles(2), bundle), "node-1.other.internal", "node-1.other.internal"},
 		} {
 			a, aLog := nw.secured(t, 1, withFiles(t, c.stranger, true))

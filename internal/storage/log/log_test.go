@@ -364,3 +364,10 @@ func TestOpenAfterDeletion(t *testing.T) {
 		_ = l.Close()
 	}
 }
+
+// Unsynced returns the number of bytes that Sync would write.
+func (l *Log) Unsynced() int64 {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.unsyncedLocked()
+}

@@ -33,13 +33,7 @@ func (l *Log) syncedLocked() Checkpoint {
 	return c
 }
 
-// Unsynced returns the number of bytes that Sync would write.
-func (l *Log) Unsynced() int64 {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.unsyncedLocked()
-}
-
+// unsyncedLocked returns the number of bytes that Sync would write.
 func (l *Log) unsyncedLocked() int64 {
 	var n int64
 	for _, s := range l.mu.segments {

@@ -102,6 +102,7 @@ func (r *Publisher) settled(g *group) bool {
 	img := r.o.Metadata.Image()
 	for id, end := range g.needs {
 		if !covered(img, id, end) {
+			g.since, g.settled = 0, time.Time{} // they were set if the uploads were off for a while
 			return false
 		}
 		if uploads(img, id) { // otherwise uploads may continue

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
 	"chronik/internal/storage/store"
 )
 
@@ -79,10 +80,11 @@ func (r *Publisher) tellCopies() {
 }
 
 // forgetCopies drops the progress of copied partitions while publishing is off, since their copies
-// and packs are then deleted.
-func (r *Publisher) forgetCopies() {
+// and packs are then deleted. That includes those that this node only knows from its last pack: it
+// would otherwise tell their leaders later that the deleted packs have their records.
+func (r *Publisher) forgetCopies(img *metadata.Image) {
 	r.mu.Lock()
-	maps.DeleteFunc(r.mu.partitions, func(_ kafka.TopicPartition, x *progress) bool { return x.copied })
+	maps.DeleteFunc(r.mu.partitions, func(id kafka.TopicPartition, x *progress) bool { return x.copied || !publishes(img, id) })
 	r.mu.Unlock()
 	r.tellCopies()
 }

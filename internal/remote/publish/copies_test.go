@@ -1,15 +1,22 @@
 package publish
 
 import (
+	"maps"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+	pb "chronik/internal/cluster/metadata/metadatapb"
+	"chronik/internal/remote/format"
 	"chronik/internal/storage/log"
 	"chronik/internal/storage/store"
+	"chronik/internal/testing/clustertest"
 )
 
 // withCopies makes the topic compacted and backed up.
@@ -17,6 +24,33 @@ func withCopies(w *world) {
 	c := *w.topic.Load()
 	c.Copied, c.CleanupPolicy.Compact = true, true
 	w.topic.Store(&c)
+}
+
+// withBackup makes the topic one without tiered storage or transactions, which is published only
+// because the backup is on.
+func withBackup(w *world) {
+	w.live, w.plain = config.NewLive(config.Default()), true
+	w.meta.Apply(&pb.Record{Kind: &pb.Record_LevelRaised{LevelRaised: &pb.LevelRaised{Level: int32(metadata.BackupLevel)}}},
+		clustertest.Configured("orders", nil, metadata.RemoteStorageKey))
+	w.turn(true)
+}
+
+// turn turns the backup on or off. The nodes learn it later.
+func (w *world) turn(on bool) {
+	c := *w.topic.Load()
+	c.Copied, c.RemoteStorage = on, false
+	w.topic.Store(&c)
+	w.meta.Apply(&pb.Record{Kind: &pb.Record_ConfigChanged{ConfigChanged: &pb.ConfigChanged{ResourceType: int32(metadata.BrokerResource),
+		Set: []*pb.ConfigEntry{{Key: metadata.BackupKey, Value: strconv.FormatBool(on)}}}}})
+}
+
+// packed returns the number of different records of partition 0 in the packs.
+func (w *world) packed() int {
+	all := map[kafka.Offset]string{}
+	for _, c := range w.read() {
+		maps.Copy(all, c.records[kafka.TopicPartition{Topic: topicID}])
+	}
+	return len(all)
 }
 
 // transactionalLog is a log that says that it has transactions, and is compacted below an offset.
@@ -27,7 +61,12 @@ type transactionalLog struct {
 
 func (l transactionalLog) CompactedBelow() kafka.Offset { return kafka.Offset(l.w.compacted.Load()) }
 
-func (l transactionalLog) ProducerStates() []log.ProducerState { return []log.ProducerState{{}} }
+func (l transactionalLog) ProducerStates() []log.ProducerState {
+	if l.w.plain {
+		return nil
+	}
+	return []log.ProducerState{{}}
+}
 
 func (r *testReplica) Log() (store.Reader, error) { return transactionalLog{r.Local, r.n.w}, nil }
 
@@ -65,6 +104,85 @@ func TestCutBeforeCompaction(t *testing.T) {
 		}
 		if n := w.checkCut(); n != 2 {
 			t.Errorf("the cut has %d transactions; problem %q", n, w.nodes[0].publisher.Problem())
+		}
+	})
+}
+
+// inBackup runs a test in a world whose node 0 leads both partitions, and has published five
+// records of partition 0.
+func inBackup(t *testing.T, test func(*testing.T, *world)) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, 1, withBackup)
+		defer w.close()
+		w.elect(0, w.nodes[0])
+		w.elect(1, w.nodes[0])
+		w.produce(0, 5, 0)
+		w.pass(time.Minute)
+		test(t, w)
+	})
+}
+
+// The leader changes while the packs wait for the copy, and the former leader writes the next pack.
+// A restore still needs the end of the earlier packs.
+func TestElectionWhileCopyIsAwaited(t *testing.T) {
+	inBackup(t, func(t *testing.T, w *world) {
+		w.produce(0, 5, 0)
+		w.compacted.Store(8)
+		w.pass(time.Minute)
+		w.logs[0].Elect(1)
+		w.nodes[0].Learn()
+		time.Sleep(10 * time.Second)
+		w.pass(time.Minute)
+		var claim format.PackEnd
+		for _, c := range w.read() {
+			if c.Node == 1 {
+				claim = c.Ends[0]
+			}
+		}
+		if claim.Start != 0 || claim.End != 5 {
+			t.Errorf("the new leader says %+v", claim)
+		}
+	})
+}
+
+// A node has led a partition before its restart. The backup is then off until the packs are
+// deleted. When it is on again, that node writes the first pack.
+func TestFormerLeaderAfterBackupWasOff(t *testing.T) {
+	inBackup(t, func(t *testing.T, w *world) {
+		w.nodes[0].stop()
+		w.elect(0, w.nodes[1])
+		w.replicate(0, 5)
+		w.nodes[0].start()
+		w.pass(time.Minute)
+		w.turn(false)
+		if w.pass(time.Hour); w.packed() > 0 {
+			t.Fatal("the packs stay")
+		}
+		w.turn(true)
+		w.produce(1, 1, 0)
+		w.nodes[0].Learn()
+		time.Sleep(10 * time.Second)
+		if w.pass(time.Minute); w.packed() != 5 {
+			t.Errorf("%d records are published", w.packed())
+		}
+	})
+}
+
+// Packs were about to be deleted when the backup was turned on again. They stay until a backup of
+// the metadata has the new copy.
+func TestPacksAfterBackupWasOff(t *testing.T) {
+	inBackup(t, func(t *testing.T, w *world) {
+		w.turn(false)
+		w.pass(settledMin / 2)
+		w.turn(true)
+		w.pass(settledMin)
+		w.setTier(0, 0, 5)
+		w.refresh()
+		if time.Sleep(2 * settledMin); w.packed() != 5 {
+			t.Errorf("%d records are in packs before the copy is in a backup", w.packed())
+		}
+		if w.pass(2 * settledMin); w.packed() != 0 {
+			t.Errorf("%d records stay in packs", w.packed())
 		}
 	})
 }

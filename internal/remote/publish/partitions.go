@@ -39,6 +39,8 @@ type progress struct {
 	// inherited is the offset up to which earlier leaders may have committed records. A new
 	// leader's high watermark starts below it.
 	inherited kafka.Offset
+	// stated is the last end that a pack of this node has given for the partition.
+	stated format.PackEnd
 
 	tier metadata.Tier
 	seen struct { // an earlier end of the tier, and the metadata with it
@@ -53,6 +55,12 @@ type progress struct {
 	logStart  kafka.Offset
 	uploading time.Time    // when the tier was last told to upload the records
 	high      kafka.Offset // the high watermark
+}
+
+// formerlyLed returns the progress of a partition whose leadership has ended with a pack's end.
+func formerlyLed(e format.PackEnd, now time.Time) *progress {
+	return &progress{id: e.Partition, epoch: e.LeaderEpoch, ended: now, known: true, start: e.Start, end: e.End, next: e.End,
+		logStart: e.LogStart, high: e.HighWatermark, stated: e}
 }
 
 // staleMax is the time for which a node keeps listing the end of a partition that it no longer
@@ -98,7 +106,7 @@ func (r *Publisher) follow(img *metadata.Image, now time.Time) {
 			x.known = false
 		}
 		if tier.End < x.tier.End || epoch-x.epoch >= metadata.PromotedEpochs {
-			x.confirmed = time.Time{}
+			x.confirmed, x.stated = time.Time{}, format.PackEnd{}
 		}
 		x.p, x.epoch, x.logStart, x.high = p, epoch, bounds.LogStart, bounds.HighWatermark
 		r.setTier(x, img, tier)
@@ -109,7 +117,9 @@ func (r *Publisher) follow(img *metadata.Image, now time.Time) {
 		if led[id] {
 			continue
 		}
-		if x.p != nil {
+		if !x.known && x.stated.End > 0 { // the next leader and a restore find the packs only by this end
+			*x = *formerlyLed(x.stated, now)
+		} else if x.p != nil {
 			x.p, x.ended = nil, now
 		}
 		r.setTier(x, img, img.TierOf(id))

@@ -227,7 +227,7 @@ func (r *Publisher) round(ctx context.Context, publish bool) error {
 		r.published = r.completed(img)
 		r.confirm(began, complete)
 	} else {
-		r.forgetCopies()
+		r.forgetCopies(img)
 	}
 	return r.clean(ctx, publish)
 }

@@ -57,8 +57,7 @@ func (r *Publisher) begin(ctx context.Context, at place) error {
 			g.last = last
 			for _, e := range pack.Ends {
 				g.need(e.Partition, e.End)
-				partitions[e.Partition] = &progress{id: e.Partition, epoch: e.LeaderEpoch, ended: r.now(), known: true, start: e.Start, end: e.End, next: e.End,
-					logStart: e.LogStart, high: e.HighWatermark}
+				partitions[e.Partition] = formerlyLed(e, r.now())
 			}
 			groups = append(groups, g)
 		}

@@ -43,6 +43,7 @@ type world struct {
 	cuts    *coordinator        // nil without cuts
 	// compacted is the offset below which the logs count as compacted, with transactions.
 	compacted atomic.Int64
+	plain     bool         // the logs have no transactions
 	byteTime  atomic.Int64 // the time that it takes to upload a byte
 	padding   int          // bytes of each value
 }

@@ -157,6 +157,11 @@ func (r *Publisher) write(ctx context.Context, img *metadata.Image, millis int64
 		}
 		x.end = x.next
 	}
+	for _, e := range ends {
+		if e.End > 0 {
+			r.mu.partitions[e.Partition].stated = e
+		}
+	}
 	r.mu.packs++
 	r.mu.bytes += int64(r.writer.Len())
 	r.mu.Unlock()

@@ -128,7 +128,8 @@ type Broker struct {
 	bounds       *bounds.Finder
 	groups       *group.Service
 	shares       *share.Service
-	retention    atomic.Pointer[share.Retention] // see held
+	retention    atomic.Pointer[share.Retention]   // see held
+	cuts         atomic.Pointer[publish.Publisher] // see lastCut
 	shareLeaders *lag.Leaders
 	txns         *txn.Service
 	markers      *txn.Writer

@@ -166,8 +166,20 @@ func (b *Broker) startPublisher(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), fenceCheckMax)
 	defer cancel()
 	b.publisher.Check(ctx)
+	b.cuts.Store(b.publisher)
 	b.background.Go(b.publisher.Run)
 	return nil
+}
+
+// lastCut implements store.Options.LastCut. The store starts before the publisher.
+func (b *Broker) lastCut() time.Time {
+	if p := b.cuts.Load(); p != nil {
+		return p.LastCut()
+	}
+	if b.cfg.Bucket == "" {
+		return b.deps.Clock.Now()
+	}
+	return time.Time{}
 }
 
 // startStandby follows another cluster if the metadata say so.

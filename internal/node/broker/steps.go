@@ -76,7 +76,7 @@ func (b *Broker) openStorage(ctx context.Context) (err error) {
 	b.store, err = store.Open(ctx, store.Options{
 		FS: b.deps.FS, Dir: b.cfg.DataDir, NodeID: b.cfg.NodeID, Config: b.cfg, Live: b.live, Clock: b.deps.Clock,
 		Logger: b.logger("store"), Codecs: b.codecs, Fatal: b.fatal, Name: b.topicName, OpenFiles: b.files.store,
-		RecoverySyncs: b.deps.RecoverySyncs, Held: b.held,
+		RecoverySyncs: b.deps.RecoverySyncs, Held: b.held, LastCut: b.lastCut,
 	})
 	if err != nil {
 		return b.locked(err)

@@ -14,9 +14,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"chronik/internal/base/clock"
+	"chronik/internal/base/vfs"
 	"chronik/internal/remote/bucket"
 	"chronik/internal/testing/buckettest"
 	"chronik/internal/testing/nodetest"
+	"chronik/internal/testing/testkit"
 	"chronik/internal/testing/vfstest"
 )
 
@@ -105,10 +107,12 @@ func TestTransactionsAfterOutage(t *testing.T) {
 	for name, tc := range map[string]struct {
 		refused  string // keys that the bucket still refuses after the outage
 		restarts bool   // the node restarts during the outage, when its packs are old
+		expires  bool   // the producer is silent for longer than producer.id.expiration.ms
 		want     int
 	}{
 		"no cut":                {refused: "/cuts/", want: 5},
 		"no cut, and a restart": {refused: "/cuts/", restarts: true, want: 5},
+		"no cut, much later":    {refused: "/cuts/", expires: true, want: 5},
 		"no new copy":           {refused: ".segment", want: 30},
 		"everything":            {want: 30},
 	} {
@@ -121,6 +125,10 @@ func TestTransactionsAfterOutage(t *testing.T) {
 				c.bucket.SetFaults(buckettest.Faults{Away: true})
 				c.count(50) // compaction waits for a checkpoint, and then for the copy
 				c.checkOvertaken()
+				if tc.expires {
+					c.must(alterCluster(c.ctx, c.adm, "producer.id.expiration.ms", "30000"))
+					time.Sleep(time.Minute)
+				}
 				if tc.restarts {
 					time.Sleep(5 * time.Minute)
 					c.Stop(t)
@@ -172,6 +180,56 @@ func TestTransactionsBeforeFirstUpload(t *testing.T) {
 		time.Sleep(15 * time.Second)
 		if state, events, doubts := c.restore(); state != 0 || events != 0 || doubts != "state" {
 			t.Errorf("the state is %d, the last event is %d, and the report doubts %q", state, events, doubts)
+		}
+	})
+}
+
+// Producers expire again once their transactions are in a cut.
+func TestProducersExpireAfterCut(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		c := newCounting(t)
+		c.turn(true)
+		c.must(alterCluster(c.ctx, c.adm, "producer.id.expiration.ms", "10000"))
+		c.count(1)
+		time.Sleep(20 * time.Second)
+		if producers, err := c.Partition(t, "state").Producers(); err != nil || len(producers) > 0 {
+			t.Errorf("the producers are %v, %v", producers, err)
+		}
+	})
+}
+
+// A restart interrupts a compaction during an outage, so the log is compacted further than it
+// knows. The cluster is lost when its copy is rewritten, before the next pack.
+func TestRewriteAfterInterruptedCompaction(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		c := newCounting(t)
+		c.turn(true)
+		set := func(times int) {
+			for range times {
+				c.number++
+				c.must(c.client.ProduceSync(c.ctx, &kgo.Record{Topic: "state", Key: []byte("count"), Value: fmt.Append(nil, c.number)}).FirstErr())
+				time.Sleep(4 * time.Second)
+			}
+		}
+		set(5)
+		c.awaitProtected()
+		c.bucket.SetFaults(buckettest.Faults{Away: true})
+		set(50)
+		c.checkOvertaken()
+		name := "/data/partitions/" + c.Partition(t, "state").ID().String() + "/cleaner"
+		earlier, err := vfs.ReadFile(c.disk, name)
+		c.must(err)
+		set(30)
+		c.Stop(t)
+		c.must(vfs.ReplaceFile(c.disk, name, earlier))
+		c.start(t, c.bucket)
+		generation := c.tier("state").Generation
+		c.refusing.part.Store("/packs/")
+		c.bucket.SetFaults(buckettest.Faults{})
+		testkit.Eventually(t, "the copy is rewritten", func() bool { return c.tier("state").Generation > generation })
+		c.must(c.Backups.SaveMetadata(c.ctx))
+		if state, _, _ := c.restore(); state != c.number {
+			t.Errorf("the state is %d, want %d", state, c.number)
 		}
 	})
 }

@@ -75,6 +75,20 @@ func (r *Publisher) savedUntil(id kafka.TopicPartition, cuts bool) (until time.T
 	return x.confirmed, true
 }
 
+// LastCut returns the time before which all transactions are in a cut. That is the present if the
+// cluster writes no cuts, and the zero time if this node has not seen one yet.
+func (r *Publisher) LastCut() time.Time {
+	if !r.cuts() {
+		return r.now()
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if !r.mu.cut.any {
+		return time.Time{}
+	}
+	return r.mu.cut.until
+}
+
 // awaitPoll is the time between two checks of Await.
 const awaitPoll = 50 * time.Millisecond
 

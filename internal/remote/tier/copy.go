@@ -98,12 +98,20 @@ func (r *pass) followStart(ctx context.Context, tier metadata.Tier) error {
 }
 
 // plan returns the rewrite that is due; nil if there is none.
+//
+// A rewrite must reach as far as compaction has looked, or it lacks keys whose old value is removed
+// and whose new value is beyond its end. A log does not know that offset if a restart has
+// interrupted the compaction, or if it got compacted records from an earlier leader. So a rewrite
+// also covers all records that this leader began with.
 func (r *pass) plan(ctx context.Context, tier metadata.Tier) (*rewrite, error) {
 	compacted := r.compacted()
 	w := &rewrite{end: max(compacted, tier.End), deletes: r.log.DeletesRemovedBelow()}
 	if r.m.o.Metadata.Image().Borrows(r.id) {
 		w.why = "a restored topic needs a backup of its own"
 		return w, nil
+	}
+	if r.config.CleanupPolicy.Compact && !tier.Empty() {
+		w.end = max(w.end, r.inherited)
 	}
 	if !r.checked && tier.Copy {
 		differs, missing, err := r.check(ctx, tier)

@@ -196,6 +196,8 @@ type progress struct {
 	kind    [2]bool  // RemoteStorage and Copied, as of the last pass
 	checked bool     // the copy was compared with the log and the bucket since the last listing
 	rewrite *rewrite // nil unless the copy is being replaced
+	// inherited is the log end when the task began; see plan.
+	inherited kafka.Offset
 
 	notes  []format.Note // ascending by start; see keep.go
 	listed bool          // notes includes those that earlier leaders wrote
@@ -288,7 +290,7 @@ func (m *Manager) taskLocked(img *metadata.Image, p Partition, now time.Time) *t
 	}
 	t := m.mu.tasks[id]
 	if t == nil || t.epoch != epoch && !t.queued {
-		t = &task{p: p, epoch: epoch, progress: progress{idleEnd: kafka.NoOffset, sweepAt: now.Add(spread(id, sweepSpread))}}
+		t = &task{p: p, epoch: epoch, progress: progress{idleEnd: kafka.NoOffset, inherited: p.LogEnd(), sweepAt: now.Add(spread(id, sweepSpread))}}
 		m.mu.tasks[id] = t
 	}
 	t.seen = true

@@ -86,10 +86,17 @@ func (s *Store) ApplyRetention() {
 func (p *Partition) expireProducers() int {
 	// Before the partition is configured, the dynamic broker settings are not known either, so
 	// producer.id.expiration.ms may be wrong.
-	if l := p.log.Load(); l != nil && p.configured.Load() {
-		return l.ExpireProducers(p.s.o.Clock.Now(), p.s.o.Live.Load().ProducerIDExpiration)
+	l := p.log.Load()
+	if l == nil || !p.configured.Load() {
+		return 0
 	}
-	return 0
+	now := p.s.o.Clock.Now()
+	// Only the producers' states tell uploads that they must wait for a cut (see HasMarkers). So
+	// they do not age while there are no cuts, as in an outage of the bucket.
+	if c := p.topic(); p.s.o.LastCut != nil && (c.Copied || c.RemoteStorage) && HasMarkers(l) {
+		now = p.s.o.LastCut()
+	}
+	return l.ExpireProducers(now, p.s.o.Live.Load().ProducerIDExpiration)
 }
 
 func (p *Partition) retain() {

@@ -186,7 +186,7 @@ func TestTransactionsBeforeFirstUpload(t *testing.T) {
 
 // Producers expire again once their transactions are in a cut.
 func TestProducersExpireAfterCut(t *testing.T) {
-	nodetest.Run(t, func(t *testing.T) {
+	nodetest.RunWithBothProducers(t, func(t *testing.T) {
 		c := newCounting(t)
 		c.turn(true)
 		c.must(alterCluster(c.ctx, c.adm, "producer.id.expiration.ms", "10000"))
@@ -201,7 +201,7 @@ func TestProducersExpireAfterCut(t *testing.T) {
 // A restart interrupts a compaction during an outage, so the log is compacted further than it
 // knows. The cluster is lost when its copy is rewritten, before the next pack.
 func TestRewriteAfterInterruptedCompaction(t *testing.T) {
-	nodetest.Run(t, func(t *testing.T) {
+	nodetest.RunWithBothProducers(t, func(t *testing.T) {
 		c := newCounting(t)
 		c.turn(true)
 		set := func(times int) {

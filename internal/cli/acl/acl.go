@@ -5,16 +5,22 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"math"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/acl"
+	"chronik/internal/base/config"
 	"chronik/internal/base/shell"
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/exit"
 	"chronik/internal/cli/output"
+	"chronik/internal/cluster/metadata"
 	"chronik/internal/node/admin"
 	"chronik/internal/node/http/api"
 )
@@ -241,4 +247,184 @@ func newList(c *connect.Flags) *cobra.Command {
 	}
 	c.AddJSON(cmd)
 	return cmd
+}
+
+func newSuper(c *connect.Flags) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "super",
+		Short: "List and change the super users, who may do everything",
+		Long: `List the super users, who may do everything, whatever the ACLs. 'add' and
+'remove' change the cluster's super users; super.users in a node's configuration
+names more.`,
+		Example: `  chronik acl super
+  chronik acl super add alice
+  chronik acl super remove admin`,
+		Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return c.Administer(cmd, func(ctx context.Context, a admin.Client) error {
+				all, err := superUsers(ctx, a)
+				if err != nil {
+					return err
+				}
+				var table [][]string
+				for _, u := range all {
+					table = append(table, []string{u.Principal, u.From})
+				}
+				return c.PrintList(cmd, all, []string{"PRINCIPAL", "FROM"}, table)
+			})
+		},
+	}
+	c.AddJSON(cmd)
+	cmd.AddCommand(newSuperChange(c, true), newSuperChange(c, false))
+	return cmd
+}
+
+// newSuperChange returns the command that adds super users to the cluster's or, if add is false,
+// removes them.
+func newSuperChange(c *connect.Flags, add bool) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:     "add USER...",
+		Short:   "Add super users, who may do everything",
+		Example: "  chronik acl super add alice",
+		Args:    cobra.MinimumNArgs(1),
+	}
+	op, did := kmsg.IncrementalAlterConfigOpAppend, "is a super user"
+	if !add {
+		cmd.Use, cmd.Short, cmd.Example = "remove USER...", "Remove users from the super users of the cluster", "  chronik acl super remove admin"
+		cmd.Long = `Remove users from the cluster's super users. ACLs then decide what they may do.
+At least one super user who can log in must remain.`
+		op, did = kmsg.IncrementalAlterConfigOpSubtract, "is no super user of the cluster any more"
+	}
+	cmd.RunE = func(cmd *cobra.Command, users []string) error {
+		return c.Administer(cmd, func(ctx context.Context, a admin.Client) error {
+			known, err := a.SuperUsers(ctx)
+			if err != nil {
+				return err
+			}
+			var principals []string
+			for _, user := range users {
+				principals = append(principals, acl.Principal(user))
+				if !add && !slices.Contains(known, acl.Principal(user)) {
+					return fmt.Errorf("%s is no super user of the cluster: `chronik acl super` shows all", acl.Principal(user))
+				}
+			}
+			// Use one request: a user who has removed itself may lack the permission for
+			// a second one.
+			if err := admin.First(a.AlterConfigs(ctx, admin.SuperUsersChange(op, principals))); err != nil {
+				return fmt.Errorf("set %s: %w", metadata.SuperUsersKey, err)
+			}
+			for _, principal := range principals {
+				if err := output.Println(cmd, principal, did); err != nil {
+					return err
+				}
+				if add {
+					noteUnknownUser(ctx, cmd, a, principal)
+				}
+			}
+			return nil
+		})
+	}
+	return cmd
+}
+
+// superUser is a row of `acl super --json`.
+type superUser struct {
+	Principal string `json:"principal"`
+	From      string `json:"from"` // "cluster", or "node 1" for its configuration
+}
+
+// superUsers returns the super users of the cluster, and the super users in the configuration of
+// the live nodes.
+func superUsers(ctx context.Context, a admin.Client) ([]superUser, error) {
+	nodes, err := a.NodeConfigs(ctx, math.MaxInt)
+	if err != nil {
+		return nil, err
+	}
+	from := map[superUser]bool{}
+	for _, node := range nodes {
+		for _, s := range node.Synonyms(metadata.SuperUsersKey)[metadata.SuperUsersKey] {
+			where := "node " + node.Name
+			if s.Source == config.FromAllBrokers {
+				where = "cluster"
+			}
+			for _, principal := range acl.Principals(s.Value) {
+				from[superUser{principal, where}] = true
+			}
+		}
+	}
+	return slices.AppendSeq([]superUser{}, slices.Values(slices.SortedFunc(maps.Keys(from), func(a, b superUser) int {
+		return cmp.Or(cmp.Compare(a.From, b.From), cmp.Compare(a.Principal, b.Principal))
+	}))), nil
+}
+
+func newWhy(c *connect.Flags) *cobra.Command {
+	var r resourceFlags
+	cmd := &cobra.Command{
+		Use:   "why USER OPERATION [TOPIC...]",
+		Short: "Show which ACL allows or denies a request",
+		Long: `Show whether a user may run an operation, and which ACL decides. TOPIC may have
+a partition, as in orders/3. You need permission to read the cluster's state and
+configuration.`,
+		Example: `  chronik acl why alice write orders
+  chronik acl why alice read --group billing --host 10.0.0.7`,
+		Args: cobra.MinimumNArgs(2),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			topics := slices.Clone(args[2:])
+			for i, topic := range topics { // a name has no slash
+				if name, partition, ok := strings.Cut(topic, "/"); ok {
+					if _, err := strconv.ParseUint(partition, 10, 31); err != nil {
+						return exit.Usagef("%s: want TOPIC or TOPIC/PARTITION", topic)
+					}
+					topics[i] = name
+				}
+			}
+			r.literal = true
+			questions, err := r.selection(cmd, slices.Concat(args[:2], topics)).Rules()
+			if err != nil {
+				return usage(err)
+			}
+			return c.Administer(cmd, func(ctx context.Context, a admin.Client) error {
+				rules, err := a.ACLs(ctx)
+				if err != nil {
+					return err
+				}
+				nodes, err := a.NodeConfigs(ctx, 1) // all nodes should have the same access control
+				if err != nil {
+					return err
+				}
+				authorizer := nodes[0].Authorizer()
+				for _, user := range acl.Principals(nodes[0].Value(metadata.SuperUsersKey)) { // includes the cluster's
+					authorizer.SuperUsers[user] = true
+				}
+				return printDecisions(cmd, c.JSON, questions, (*acl.Set)(nil).With(rules, nil), authorizer)
+			})
+		},
+	}
+	r.add(cmd)
+	c.AddJSON(cmd)
+	return cmd
+}
+
+// printDecisions prints the decision about each question. A question is an ACL without a
+// decision to allow or deny.
+func printDecisions(cmd *cobra.Command, asJSON bool, questions []acl.Rule, rules *acl.Set, a *acl.Authorizer) error {
+	var rows []api.DecisionView
+	for _, q := range questions {
+		rows = append(rows, api.DecisionOf(a, rules, q))
+	}
+	if asJSON {
+		return output.JSON(cmd.OutOrStdout(), rows)
+	}
+	for i, d := range rows {
+		word := "refused"
+		if d.Allowed {
+			word = "allowed"
+		}
+		on := questions[i].String()
+		on = on[strings.Index(on, questions[i].Principal):]
+		if err := output.Printf(cmd, "%s: %s\n  because: %s\n", word, on, d.Reason); err != nil {
+			return err
+		}
+	}
+	return nil
 }

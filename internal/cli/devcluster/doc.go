@@ -4,5 +4,5 @@
 //
 // A process belongs to the caller of [Start], and ends with the calling process. All settings of a
 // node are in its node.toml, so that `chronik start --config DIR/node-1/node.toml` runs the same
-// node. Start reading at layout.go, then process.go.
+// node. Start reading at layout.go, then supervisor.go.
 package devcluster

@@ -1,16 +1,23 @@
 package devcluster
 
 import (
+	"bufio"
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
+	"os/exec"
 	"slices"
+	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
 	"chronik/internal/base/clock"
+	"chronik/internal/base/config"
 	"chronik/internal/base/pace"
 )
 
@@ -176,4 +183,235 @@ func (s *Supervisor) end(p *Process, st Status, kill <-chan struct{}) error {
 	st.State, st.Pid, st.Code, st.Why = Stopped, 0, p.ExitCode(), p.Outcome()
 	s.set(st)
 	return nil
+}
+
+// Command is a process to start.
+type Command struct {
+	Binary string
+	Node   Node
+	Args   []string   // nil means start --config node.toml
+	Env    []string   // in addition to Environ
+	Held   []*os.File // stay open in the process until it ends
+	// Orphan is the signal that the process gets when its parent ends: SIGTERM, or SIGKILL in
+	// tests. On other systems than Linux, the process continues instead.
+	Orphan syscall.Signal
+	// Line is called for each line of output, from two goroutines; stderr reports whether it was
+	// written to standard error. May be nil.
+	Line func(line string, stderr bool)
+}
+
+// Process is a node's process.
+type Process struct {
+	Node Node
+
+	cmd    *exec.Cmd
+	serves chan struct{}
+	ended  chan struct{}
+	err    error                  // of Wait; set before ended is closed
+	last   atomic.Pointer[string] // the last line on standard error
+}
+
+// Environ returns the environment of this process without the variables that would override the
+// node's own settings.
+func Environ() []string {
+	dropped := map[string]bool{config.EnvConfig: true}
+	for _, key := range ownKeys {
+		dropped[config.EnvPrefix+strings.ToUpper(strings.ReplaceAll(key, ".", "_"))] = true
+	}
+	return slices.DeleteFunc(os.Environ(), func(e string) bool {
+		name, _, _ := strings.Cut(e, "=")
+		return dropped[name] || strings.HasPrefix(name, config.KafkaPrefix)
+	})
+}
+
+// KafkaVariables returns the sorted names of the KAFKA_* variables, which [Environ] leaves out.
+func KafkaVariables() (names []string) {
+	for _, e := range os.Environ() {
+		if name, _, _ := strings.Cut(e, "="); strings.HasPrefix(name, config.KafkaPrefix) {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return names
+}
+
+// Start starts a node in a new process group, so that it does not receive the SIGINT of a Ctrl-C at
+// the terminal.
+func Start(c Command) (*Process, error) {
+	args := c.Args
+	if args == nil {
+		args = []string{"start", "--config", c.Node.ConfigFile()}
+	}
+	p := &Process{Node: c.Node, cmd: exec.Command(c.Binary, args...), serves: make(chan struct{}), ended: make(chan struct{})}
+	p.cmd.Env, p.cmd.ExtraFiles = append(Environ(), c.Env...), c.Held
+	p.cmd.SysProcAttr = Orphaned(&syscall.SysProcAttr{Setpgid: true}, c.Orphan)
+	line := c.Line
+	if line == nil {
+		line = func(string, bool) {}
+	}
+	stdout, err := p.cmd.StdoutPipe()
+	if err != nil {
+		return nil, fmt.Errorf("start node %d: %w", c.Node.ID, err)
+	}
+	stderr, err := p.cmd.StderrPipe()
+	if err != nil {
+		return nil, fmt.Errorf("start node %d: %w", c.Node.ID, err)
+	}
+	if err := p.cmd.Start(); err != nil {
+		return nil, fmt.Errorf("start node %d: %w", c.Node.ID, err)
+	}
+	go p.follow(stdout, stderr, line)
+	return p, nil
+}
+
+// follow reads the output of the process until it ends.
+func (p *Process) follow(stdout, stderr io.Reader, line func(string, bool)) {
+	var errorReader sync.WaitGroup
+	errorReader.Go(func() {
+		eachLine(stderr, func(s string) {
+			p.last.Store(&s)
+			line(s, true)
+		})
+	})
+	first := true
+	eachLine(stdout, func(s string) {
+		if first && strings.Contains(s, " serves ") {
+			close(p.serves)
+		}
+		first = false
+		line(s, false)
+	})
+	errorReader.Wait()
+	p.err = p.cmd.Wait()
+	close(p.ended)
+}
+
+// eachLine calls line for each line of r. Lines longer than 16 KiB are split.
+func eachLine(r io.Reader, line func(string)) {
+	in := bufio.NewReaderSize(r, 16<<10)
+	for {
+		text, err := in.ReadSlice('\n')
+		if s := string(bytes.TrimRight(text, "\r\n")); s != "" {
+			line(s)
+		}
+		if err != nil && !errors.Is(err, bufio.ErrBufferFull) {
+			return
+		}
+	}
+}
+
+// Pid returns the process ID.
+func (p *Process) Pid() int { return p.cmd.Process.Pid }
+
+// Serves returns a channel that is closed once the node serves clients.
+func (p *Process) Serves() <-chan struct{} { return p.serves }
+
+// Ended returns a channel that is closed once the process has ended.
+func (p *Process) Ended() <-chan struct{} { return p.ended }
+
+// ExitCode returns the exit code; -1 if the process was killed or is running.
+func (p *Process) ExitCode() int {
+	if !closed(p.ended) {
+		return -1
+	}
+	return p.cmd.ProcessState.ExitCode()
+}
+
+// Outcome describes how the process ended. After a failure, it contains the last line of standard
+// error.
+func (p *Process) Outcome() string {
+	if !closed(p.ended) {
+		return "running"
+	}
+	how := p.cmd.ProcessState.String()
+	if last := p.last.Load(); last != nil && p.ExitCode() > 0 {
+		how += ": " + *last
+	}
+	return how
+}
+
+func closed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
+}
+
+// AwaitServing returns once the node serves clients. It returns an error if the process ends
+// before, or after the limit.
+func (p *Process) AwaitServing(limit time.Duration) error {
+	select {
+	case <-p.serves:
+		return nil
+	case <-p.ended:
+		if closed(p.serves) {
+			return nil
+		}
+		return fmt.Errorf("node %d ended during its start: %s", p.Node.ID, p.Outcome())
+	case <-time.After(limit):
+		return fmt.Errorf("node %d does not serve after %v; last log line: %s", p.Node.ID, limit, p.lastLine())
+	}
+}
+
+func (p *Process) lastLine() string {
+	if last := p.last.Load(); last != nil {
+		return *last
+	}
+	return "none"
+}
+
+// Signal sends a signal. It does nothing if the process has ended.
+func (p *Process) Signal(s syscall.Signal) {
+	if !closed(p.ended) {
+		_ = p.cmd.Process.Signal(s) // an error means that the process has just ended
+	}
+}
+
+// Kill kills the process and returns once it has ended.
+func (p *Process) Kill() {
+	p.Signal(syscall.SIGKILL)
+	<-p.ended
+}
+
+// Stop sends SIGTERM, and kills the process after the limit. It returns the error of its exit.
+func (p *Process) Stop(limit time.Duration) error {
+	p.Signal(syscall.SIGTERM)
+	select {
+	case <-p.ended:
+		return p.err
+	case <-time.After(limit):
+		p.Kill()
+		return fmt.Errorf("node %d was killed: still running %v after SIGTERM", p.Node.ID, limit)
+	}
+}
+
+// Freeze suspends the process with SIGSTOP and returns once it is suspended: each thread must run
+// for a moment.
+func (p *Process) Freeze() error {
+	p.Signal(syscall.SIGSTOP)
+	for range 60_000 {
+		switch state(p.Pid()) {
+		case 'T', 'Z', 0:
+			return nil
+		}
+		time.Sleep(time.Millisecond)
+	}
+	return fmt.Errorf("node %d (process %d) was not suspended by SIGSTOP", p.Node.ID, p.Pid())
+}
+
+// Thaw resumes a suspended process.
+func (p *Process) Thaw() { p.Signal(syscall.SIGCONT) }
+
+// state returns the state of a process as in /proc/PID/stat, 0 if it has ended.
+func state(pid int) byte {
+	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
+	if err != nil {
+		return 0
+	}
+	if rest := stat[bytes.LastIndexByte(stat, ')')+1:]; len(rest) > 1 {
+		return rest[1]
+	}
+	return 0
 }

@@ -1,4 +1,3 @@
 // Package fetch lists the offsets of partitions, and reads ranges of them without a consumer. It
-// waits for leaders, and names the partitions that it could not read. Start reading at offsets.go,
-// then cursors.go.
+// waits for leaders, and names the partitions that it could not read.
 package fetch

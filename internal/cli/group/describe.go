@@ -5,15 +5,25 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"net/http"
 	"slices"
 	"strconv"
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/record"
 	"chronik/internal/cli/connect"
+	"chronik/internal/cli/fetch"
 	"chronik/internal/cli/output"
+	"chronik/internal/cluster/bounds"
+	"chronik/internal/node/http/api"
+	"chronik/internal/storage/log"
 )
 
 func newDescribe(c *connect.Flags) *cobra.Command {
@@ -165,4 +175,227 @@ func lagTable(all []groupDescription, byPartition bool) (head []string, rows [][
 		}
 	}
 	return join([]string{"GROUP", "TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "BEHIND"}, output.QueueHead(), "MEMBER"), rows
+}
+
+// queueSource gets the states of a share group's records from the nodes' HTTP API. Kafka's API does
+// not report them.
+type queueSource struct {
+	cmd   *cobra.Command
+	flags *connect.ClusterFlags
+}
+
+// add adds the states of the records of share groups. Other brokers have no such API, and nodes
+// serve it only to their own machines by default, so its lack is an error only with --http.
+func (s queueSource) add(ctx context.Context, all []groupDescription) error {
+	wanted := func(g groupDescription) bool { return g.Type == shareType && g.committed() }
+	if !slices.ContainsFunc(all, wanted) {
+		return nil
+	}
+	nodes, failure := s.flags.Find(ctx)
+	var unknown fetch.UnknownOffsets
+	for i := range all {
+		for g := &all[i]; wanted(*g) && len(nodes) > 0; nodes = nodes[1:] {
+			err := g.getQueue(ctx, nodes[0], &unknown)
+			if err == nil {
+				break
+			}
+			// Other nodes would answer the same for this group. Keep this node for the next one.
+			if failure = err; slices.Contains([]int{http.StatusNotFound, http.StatusGatewayTimeout}, api.Status(err)) {
+				break
+			}
+		}
+	}
+	switch {
+	case !slices.ContainsFunc(all, func(g groupDescription) bool { return wanted(g) && g.Queue == nil }):
+	case s.cmd.Flags().Changed("http"):
+		return errors.Join(fmt.Errorf("records of share groups: %w", failure), unknown.Err())
+	default:
+		output.Note(s.cmd, "waiting, locked, delayed and dead records are unknown without a node's HTTP API (--http): %v", failure)
+	}
+	return unknown.Err()
+}
+
+func (g *groupDescription) getQueue(ctx context.Context, node connect.Node, unknown *fetch.UnknownOffsets) error {
+	ctx, cancel := context.WithTimeout(ctx, connect.NodeTimeout)
+	defer cancel()
+	var v api.GroupView
+	if err := node.Get(ctx, "/v1/consumer-groups/"+api.PathSegment(g.Group), &v); err != nil {
+		return err
+	}
+	if v.Queue == nil {
+		return fmt.Errorf("%s has no share group %s: it may belong to another cluster", node.URL(), g.Group)
+	}
+	offsets := map[fetch.TopicPartition]api.GroupOffset{}
+	for _, o := range v.Offsets {
+		offsets[fetch.TopicPartition{Topic: o.Topic, Partition: o.Partition}] = o
+	}
+	g.Queue, g.TotalLag, g.LagSeconds = v.Queue, v.Lag, v.LagSeconds
+	for i := range g.Partitions {
+		p := &g.Partitions[i]
+		o := offsets[fetch.TopicPartition{Topic: p.Topic, Partition: p.Partition}]
+		if o.Queue == nil {
+			continue
+		}
+		if o.Lag < 0 && p.End >= 0 { // otherwise it is reported already
+			unknown.Add(p.Topic, p.Partition, kerr.LeaderNotAvailable)
+		}
+		p.Committed, p.Start, p.End = int64(o.Offset), int64(o.Start), int64(o.End)
+		p.Lag, p.LagSeconds, p.Queue = o.Lag, o.LagSeconds, o.Queue
+		if r := o.Queue.Oldest; r != nil && r.Lock != nil {
+			p.Member = r.Lock.Member
+		}
+	}
+	return nil
+}
+
+func (r *committedRow) counts() *api.QueueCounts {
+	if r.Queue == nil {
+		return nil
+	}
+	return &r.Queue.QueueCounts
+}
+
+// queueCells formats the records of the group, or of one of its partitions.
+func (g *groupDescription) queueCells(started bool, c *api.QueueCounts) []string {
+	if g.Type != shareType || !started {
+		return slices.Repeat([]string{"-"}, len(output.QueueHead()))
+	}
+	return output.Queue(c)
+}
+
+// lagIn formats the lag of a partition.
+func (g *groupDescription) lagIn(p *committedRow) string {
+	if g.Type == shareType && p.unknownLag() {
+		return "?"
+	}
+	return output.Offset(p.Lag)
+}
+
+func queueTable(g *groupDescription) (head []string, rows [][]string) {
+	for _, p := range g.Partitions {
+		cells := output.Row(p.Topic, p.Partition, output.Offset(p.Committed), output.Offset(p.End), g.lagIn(&p), output.Age(p.LagSeconds))
+		rows = append(rows, slices.Concat(cells, g.queueCells(p.Committed >= 0, p.counts()), []string{p.Member}))
+	}
+	head = []string{"TOPIC", "PARTITION", "START", "END", "LAG", "BEHIND"}
+	return slices.Concat(head, output.QueueHead(), []string{"OLDEST HELD BY"}), rows
+}
+
+// lagReadMax is the time limit for reading the records that groups have not committed.
+const lagReadMax = 5 * time.Second
+
+// backlog is the range of a partition that a group has not committed.
+type backlog struct {
+	fetch.Cursor
+	tally bounds.Tally
+	first *time.Time // of the first record; nil if none was read
+}
+
+func newBacklog(p fetch.TopicPartition, unread fetch.Stretch) *backlog {
+	b := &backlog{tally: bounds.Tally{Next: kafka.Offset(unread.Next), End: kafka.Offset(unread.End)}}
+	b.Cursor = fetch.Cursor{TopicPartition: p, Stretch: unread, Size: int32(b.tally.Wants()), Take: b.add}
+	return b
+}
+
+func (b *backlog) add(got *kmsg.FetchResponseTopicPartition, passed int64) error {
+	if b.first == nil {
+		records, _, err := b.Records(got)
+		if err != nil {
+			return err
+		}
+		if len(records) > 0 && records[0].Offset < b.End {
+			b.first = new(records[0].Timestamp)
+		} else { // the time may be in a batch that is cut
+			got.RecordBatches = wholeBatches(got.RecordBatches)
+		}
+	}
+	var aborted []log.AbortedTransaction
+	for _, a := range got.AbortedTransactions {
+		aborted = append(aborted, log.AbortedTransaction{ProducerID: kafka.ProducerID(a.ProducerID), FirstOffset: kafka.Offset(a.FirstOffset)})
+	}
+	slices.SortFunc(aborted, func(a, b log.AbortedTransaction) int { return cmp.Compare(a.FirstOffset, b.FirstOffset) })
+	b.tally.Add(got.RecordBatches, aborted)
+	b.tally.Pass(kafka.Offset(passed))
+	b.Next, b.Done, b.Size = int64(b.tally.Next), b.tally.Done(), max(b.Size, int32(b.tally.Wants()))
+	b.Uncommitted = b.Uncommitted || b.Next >= got.LastStableOffset // the records of open transactions are lag
+	return nil
+}
+
+// wholeBatches leaves out a last batch of which a response has only a part.
+func wholeBatches(all []byte) []byte {
+	rest := all
+	for len(rest) >= record.HeaderSize {
+		size := record.Batch(rest).Size()
+		if size < record.HeaderSize || size > len(rest) {
+			break
+		}
+		rest = rest[size:]
+	}
+	return all[:len(all)-len(rest)]
+}
+
+// readBacklogs takes markers and aborted records out of the lag, and notes the time of the first
+// record. Offsets that the user may not read, or that are not read in time, still count as lag.
+func readBacklogs(ctx context.Context, client *kgo.Client, all []groupDescription) {
+	type place struct {
+		fetch.TopicPartition
+		fetch.Stretch
+	}
+	placeOf := func(p *committedRow) place {
+		return place{fetch.TopicPartition{Topic: p.Topic, Partition: p.Partition}, fetch.Stretch{Next: p.next(), End: p.End}}
+	}
+	backlogs := map[place]*backlog{}
+	for _, g := range all {
+		for i := range g.Partitions {
+			if at := placeOf(&g.Partitions[i]); g.Partitions[i].Lag > 0 && g.Queue == nil {
+				backlogs[at] = newBacklog(at.TopicPartition, at.Stretch)
+			}
+		}
+	}
+	var cursors []*fetch.Cursor
+	for _, at := range slices.SortedFunc(maps.Keys(backlogs), func(a, b place) int { return cmp.Compare(a.End-a.Next, b.End-b.Next) }) {
+		cursors = append(cursors, &backlogs[at].Cursor)
+	}
+	ctx, cancel := context.WithTimeout(ctx, lagReadMax)
+	defer cancel()
+	fetch.RunCursors(ctx, client, cursors, lagReadMax)
+	for i := range all {
+		for j := range all[i].Partitions {
+			if p := &all[i].Partitions[j]; p.Lag > 0 && all[i].Queue == nil {
+				b := backlogs[placeOf(p)]
+				lag := min(p.Lag, p.End-p.next()-b.tally.Skipped) // a share group may have finished some
+				all[i].TotalLag -= p.Lag - lag
+				p.Lag, p.first = lag, b.first
+			}
+		}
+	}
+}
+
+// addAges adds the age of the first uncommitted record of each partition, if it was read.
+func addAges(all []groupDescription, now time.Time) {
+	for i := range all {
+		g := &all[i]
+		if g.Queue != nil { // it has the ages from its coordinator
+			continue
+		}
+		oldest, known := 0.0, true
+		for j := range g.Partitions {
+			p := &g.Partitions[j]
+			seconds := 0.0
+			switch {
+			case p.Lag < 0:
+				known = known && !p.unknownLag()
+				continue
+			case p.Lag > 0 && p.first == nil:
+				known = false
+				continue
+			case p.Lag > 0:
+				seconds = max(0, now.Sub(*p.first).Seconds())
+			}
+			p.LagSeconds = &seconds
+			oldest = max(oldest, seconds)
+		}
+		if known && g.committed() && (g.TotalLag > 0 || g.Uncommitted == 0) {
+			g.LagSeconds = &oldest
+		}
+	}
 }

@@ -5,5 +5,5 @@
 // members. A retry commits it in the transaction that has the records, and fences any other retry
 // of the group before it reads the position.
 //
-// Start reading at letters.go, then retry.go.
+// Start reading at queue.go, then retry.go.
 package queue

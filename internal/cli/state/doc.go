@@ -4,5 +4,5 @@
 // named no or 010 keeps its name. It checks all that can be checked without a cluster, and returns
 // every error with its line and field.
 //
-// Start reading at state.go, then read.go and write.go. tree.go and values.go have YAML's rules.
+// Start reading at state.go. tree.go has YAML's rules.
 package state

@@ -1,9 +1,20 @@
 package state
 
 import (
+	"bytes"
+	"errors"
 	"fmt"
+	"io"
+	"maps"
+	"math"
+	"regexp"
+	"slices"
 	"strconv"
 	"strings"
+	"sync"
+	"unicode"
+
+	"go.yaml.in/yaml/v3"
 
 	"chronik/internal/base/acl"
 	"chronik/internal/base/config"
@@ -127,3 +138,220 @@ func canonical(k *config.Key, value string) string {
 
 // Decimal returns a number without an exponent.
 func Decimal(f float64) string { return strconv.FormatFloat(f, 'f', -1, 64) }
+
+// Read reads and checks a file. name is for errors, and for the paths of schemas, which are
+// relative to its directory. files are those paths, also after an error.
+func Read(name string, in io.Reader) (s *State, files []string, err error) {
+	text, err := io.ReadAll(io.LimitReader(in, BytesMax+1))
+	if err != nil {
+		return nil, nil, err
+	}
+	if len(text) > BytesMax {
+		return nil, nil, fmt.Errorf("%s has more than %d MiB; split it", name, BytesMax>>20)
+	}
+	r := &reader{file: name}
+	root, err := r.parse(text)
+	if err != nil {
+		return nil, nil, err
+	}
+	s = new(State)
+	sections := r.fields(value{root, Place{File: name, Line: root.Line}},
+		"cluster", "topics", "groups", "acls", "quotas", "schemas")
+	// A section without a value counts as absent: a file that is cut off after "topics:" must not
+	// ask for the deletion of all topics.
+	if v := sections["cluster"]; !isNull(v.Node) {
+		s.Cluster = &Resource{v.Place, r.clusterConfig(r.fields(v, "config")["config"])}
+	}
+	if v := sections["topics"]; !isNull(v.Node) {
+		s.Topics = r.topics(v)
+	}
+	if v := sections["groups"]; !isNull(v.Node) {
+		s.Groups = r.groups(v)
+	}
+	if v := sections["acls"]; !isNull(v.Node) {
+		s.ACLs = r.acls(v)
+	}
+	if v := sections["quotas"]; !isNull(v.Node) {
+		s.Quotas = r.quotas(v)
+	}
+	if v := sections["schemas"]; !isNull(v.Node) {
+		s.Schemas = r.subjects(v)
+	}
+	if err := r.err(); err != nil {
+		return nil, r.files, err
+	}
+	return s, r.files, nil
+}
+
+func (r *reader) topics(v value) map[string]Topic {
+	topics, similar := map[string]Topic{}, map[string]string{}
+	for _, e := range r.entries(v) {
+		dotless := strings.ReplaceAll(e.name, ".", "_")
+		if err := kafka.CheckTopicName(e.name); err != nil {
+			r.fail(e.value, "%s", *kafka.Message(err))
+		} else if IsInternal(e.name) {
+			r.fail(e.value, "the topic is internal; remove it from the file")
+		} else if other := similar[dotless]; other != "" {
+			r.fail(e.value, "the name collides with %s: they differ only in '.' and '_'", other)
+		}
+		similar[dotless] = e.name
+		f := r.fields(e.value, "partitions", "replicas", "config")
+		topics[e.name] = Topic{
+			Resource:   Resource{e.Place, r.config(f["config"], config.TopicKey, config.CheckTopicKey)},
+			Partitions: r.count(f["partitions"], math.MaxInt32), Replicas: r.count(f["replicas"], math.MaxInt16),
+		}
+	}
+	return topics
+}
+
+func (r *reader) groups(v value) map[string]Resource {
+	groups := map[string]Resource{}
+	for _, e := range r.entries(v) {
+		if e.name == "" {
+			r.fail(e.value, "the name of the group is empty")
+		}
+		values := r.config(r.fields(e.value, "config")["config"], config.GroupKey, config.CheckGroupKey)
+		groups[e.name] = Resource{e.Place, values}
+	}
+	return groups
+}
+
+func (r *reader) clusterConfig(v value) map[string]string {
+	return r.config(v, config.BrokerKey, func(name string) error {
+		if config.BrokerKey(name) == nil {
+			return config.CheckBroker(name, "")
+		}
+		if why := Excluded(name, ""); why != "" {
+			return errors.New(why)
+		}
+		return nil
+	})
+}
+
+// config reads a configuration. find returns the keys that check accepts.
+func (r *reader) config(v value, find func(string) *config.Key, check func(string) error) map[string]string {
+	values := map[string]string{}
+	for _, e := range r.entries(v) {
+		if err := check(e.name); err != nil {
+			r.fail(e.value, "%v", err)
+			continue
+		}
+		k, text, ok := find(e.name), "", true
+		if e.name == metadata.SuperUsersKey && e.Kind == yaml.SequenceNode {
+			text = strings.Join(r.names(e.value), ";")
+		} else if text, ok = r.setting(k, e.value); !ok {
+			continue
+		}
+		if err := k.Check(text); err != nil {
+			r.fail(e.value, "%v", err)
+		}
+		values[e.name] = text
+	}
+	return values
+}
+
+// Encode returns the file of a state. Equal states give equal bytes.
+func (s *State) Encode() ([]byte, error) {
+	root := mapping()
+	if s.Cluster != nil {
+		putConfig(put(root, "cluster", mapping()), s.Cluster.Config, config.BrokerKey)
+	}
+	if s.Topics != nil {
+		topics := put(root, "topics", mapping())
+		for _, name := range slices.Sorted(maps.Keys(s.Topics)) {
+			t, m := s.Topics[name], put(topics, name, mapping())
+			if t.Partitions != 0 {
+				put(m, "partitions", plain(t.Partitions))
+			}
+			if t.Replicas != 0 {
+				put(m, "replicas", plain(t.Replicas))
+			}
+			putConfig(m, t.Config, config.TopicKey)
+		}
+	}
+	if s.Groups != nil {
+		groups := put(root, "groups", mapping())
+		for _, name := range slices.Sorted(maps.Keys(s.Groups)) {
+			putConfig(put(groups, name, mapping()), s.Groups[name].Config, config.GroupKey)
+		}
+	}
+	if s.ACLs != nil {
+		put(root, "acls", aclsNode(s.ACLs))
+	}
+	if s.Quotas != nil {
+		put(root, "quotas", quotasNode(s.Quotas))
+	}
+	if s.Schemas != nil {
+		put(root, "schemas", subjectsNode(s.Schemas))
+	}
+	var out bytes.Buffer
+	encoder := yaml.NewEncoder(&out)
+	encoder.SetIndent(2)
+	if err := encoder.Encode(root); err != nil {
+		return nil, err
+	}
+	err := encoder.Close()
+	return out.Bytes(), err
+}
+
+func putConfig(resource *yaml.Node, values map[string]string, find func(string) *config.Key) {
+	if len(values) == 0 {
+		return
+	}
+	m := put(resource, "config", mapping())
+	for _, name := range slices.Sorted(maps.Keys(values)) {
+		switch k := find(name); {
+		case k == nil, k.Type == config.String, k.Type == config.List, k.Type == config.Class:
+			put(m, name, text(values[name]))
+		case len(values[name]) > 15: // tools that read numbers as floats, such as Helm, would round it
+			put(m, name, text(canonical(k, values[name])))
+		default:
+			put(m, name, plain(canonical(k, values[name])))
+		}
+	}
+}
+
+func mapping() *yaml.Node { return &yaml.Node{Kind: yaml.MappingNode} }
+
+// put adds an entry to a mapping, and returns the value.
+func put(m *yaml.Node, name string, value *yaml.Node) *yaml.Node {
+	key := text(name)
+	if key.Style == yaml.LiteralStyle {
+		key.Style = yaml.DoubleQuotedStyle
+	}
+	m.Content = append(m.Content, key, value)
+	return value
+}
+
+// plain returns a number or a boolean.
+func plain(value any) *yaml.Node { return &yaml.Node{Kind: yaml.ScalarNode, Value: fmt.Sprint(value)} }
+
+var (
+	word    = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^[A-Za-z_][-A-Za-z0-9_./]*$`) })
+	keyword = sync.OnceValue(func() *regexp.Regexp {
+		return regexp.MustCompile(`(?i)^(y|n|yes|no|on|off|true|false|null)$`)
+	})
+)
+
+// text returns a node that all versions of YAML read as this text.
+func text(s string) *yaml.Node {
+	n := &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: s, Style: yaml.DoubleQuotedStyle}
+	switch {
+	case word().MatchString(s) && !keyword().MatchString(s):
+		n.Style = 0
+	case strings.ContainsFunc(s, func(c rune) bool { return c != '\n' && !unicode.IsPrint(c) }):
+	case !strings.Contains(s, "\n") && strings.Contains(s, `"`):
+		n.Style = yaml.SingleQuotedStyle
+	case strings.Contains(s, "\n") && s[0] != ' ' && s[0] != '\n' && !strings.HasSuffix(s, "\n\n"):
+		n.Style = yaml.LiteralStyle
+	}
+	return n
+}
+
+func texts(all ...string) *yaml.Node {
+	list := &yaml.Node{Kind: yaml.SequenceNode, Style: yaml.FlowStyle}
+	for _, s := range all {
+		list.Content = append(list.Content, text(s))
+	}
+	return list
+}

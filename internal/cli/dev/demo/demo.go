@@ -2,9 +2,13 @@ package demo
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"slices"
+	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -156,3 +160,222 @@ message Shipment {
 }
 `
 )
+
+const (
+	orderEvery     = time.Second      // on average
+	clicksPerOrder = 4                // on average
+	history        = 5 * time.Minute  // that the first run writes at once
+	analyticsPace  = 2                // records per second
+	analyticsLag   = 30 * time.Minute // at which analytics keeps up
+	firstNumber    = 1001             // see FirstOrder
+)
+
+type product struct {
+	SKU        string `json:"sku"`
+	Name       string `json:"name"`
+	PriceCents int    `json:"price_cents"`
+}
+
+var products = [...]product{
+	{"kettle", "Steel kettle", 4900}, {"teapot", "Glass teapot", 2950}, {"mug", "Stoneware mug", 1200},
+	{"grinder", "Coffee grinder", 8900}, {"sencha", "Sencha, 100 g", 950}, {"espresso", "Espresso beans, 1 kg", 2400},
+	{"filter", "Paper filters", 450}, {"scale", "Kitchen scale", 3500},
+}
+
+type order struct {
+	Order      string  `json:"order"`
+	Customer   string  `json:"customer"`
+	City       string  `json:"city"`
+	Product    product `json:"product"`
+	Quantity   int     `json:"quantity"`
+	TotalCents int     `json:"total_cents"`
+}
+
+func oneOf(choices ...string) string { return choices[rand.IntN(len(choices))] }
+
+func newOrder(number int64) order {
+	o := order{
+		Order: fmt.Sprint("order-", number), Customer: fmt.Sprint("customer-", 1+rand.IntN(80)),
+		City:    oneOf("Lisbon", "Zürich", "Kraków", "Osaka", "Toronto", "Nairobi", "São Paulo"),
+		Product: products[rand.IntN(len(products))], Quantity: 1 + rand.IntN(3),
+	}
+	o.TotalCents = o.Quantity * o.Product.PriceCents
+	return o
+}
+
+type fields = map[string]any
+
+func newRecord(topic, key string, value any, headers ...kgo.RecordHeader) *kgo.Record {
+	text, _ := json.Marshal(value) // of strings and numbers
+	return &kgo.Record{Topic: topic, Key: []byte(key), Value: text, Headers: headers}
+}
+
+func header(name, value string) kgo.RecordHeader {
+	return kgo.RecordHeader{Key: name, Value: []byte(value)}
+}
+
+func headerOf(r *kgo.Record, name string) string {
+	for _, h := range r.Headers {
+		if h.Key == name {
+			return string(h.Value)
+		}
+	}
+	return ""
+}
+
+// produce writes records, and waits until they are acknowledged or ctx ends. ProduceSync could wait
+// for ever: a client whose context has ended keeps its buffered records until it is closed.
+func produce(ctx context.Context, client *kgo.Client, records []*kgo.Record) error {
+	var first kgo.FirstErrPromise
+	for _, r := range records {
+		client.Produce(ctx, r, first.Promise())
+	}
+	if err := client.Flush(ctx); err != nil {
+		return err
+	}
+	return first.Err()
+}
+
+// storefront writes orders and clicks. The orders are numbered by those that the topic has had.
+func (s *Shop) storefront(ctx context.Context, opts []kgo.Opt) error {
+	client, err := kgo.NewClient(opts...)
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	ends, err := kadm.NewClient(client).ListEndOffsets(ctx, Orders)
+	if err = errors.Join(err, ends.Error()); err != nil {
+		return err
+	}
+	number, at := int64(firstNumber), time.Now()
+	ends.Each(func(end kadm.ListedOffset) { number += end.Offset })
+	if number == firstNumber {
+		at = at.Add(-history)
+	}
+	for {
+		var records []*kgo.Record
+		for now := time.Now(); !at.After(now); at, number = at.Add(rand.N(2*orderEvery)), number+1 {
+			if now.Sub(at) > 2*history { // the machine was suspended
+				at = now
+			}
+			records = append(records, visit(newOrder(number), at)...)
+		}
+		if err := produce(ctx, client, records); err != nil {
+			return err
+		}
+		if !clock.Sleep(ctx, clock.System{}, time.Until(at)) {
+			return nil
+		}
+	}
+}
+
+// visit returns the clicks that lead to an order, and the order.
+func visit(o order, at time.Time) (records []*kgo.Record) {
+	for range rand.IntN(2*clicksPerOrder + 1) {
+		records = append(records, newRecord(Clicks, o.Customer, fields{
+			"customer": o.Customer, "page": "/products/" + products[rand.IntN(len(products))].SKU,
+			"device": oneOf("phone", "phone", "laptop", "tablet"),
+		}))
+	}
+	records = append(records, newRecord(Orders, o.Order, o, header("channel", oneOf("web", "app"))))
+	for _, r := range records {
+		r.Timestamp = at
+	}
+	return records
+}
+
+// bill turns each order into exactly one payment. Some transactions abort, and are repeated.
+func (s *Shop) bill(ctx context.Context, opts []kgo.Opt) error {
+	session, err := kgo.NewGroupTransactSession(append(opts, kgo.ConsumerGroup("shop.billing"), kgo.ConsumeTopics(Orders),
+		kgo.TransactionalID("shop.payment-service"), kgo.TransactionTimeout(20*time.Second))...)
+	if err != nil {
+		return err
+	}
+	defer session.Close()
+	for n := 1; ; n++ {
+		fetches := session.PollFetches(ctx)
+		if err := errors.Join(fetches.Err(), session.Begin()); err != nil {
+			return err
+		}
+		var payments []*kgo.Record
+		for r := range fetches.RecordsAll() {
+			var o order
+			if json.Unmarshal(r.Value, &o) != nil || o.Order == "" {
+				continue // a user has produced it
+			}
+			status := "PAID"
+			if strings.HasSuffix(o.Order, "13") {
+				status = "DECLINED"
+			}
+			payment := newRecord(Payments, o.Order, fields{
+				"order": o.Order, "customer": o.Customer, "amount_cents": o.TotalCents, "status": status,
+				"method": oneOf("card", "card", "transfer", "voucher"),
+			}, header("status", status), header("sku", o.Product.SKU), header("city", o.City))
+			if err := s.encode(payment); err != nil {
+				return err
+			}
+			payments = append(payments, payment)
+		}
+		produced := produce(ctx, session.Client(), payments)
+		if _, err := session.End(ctx, kgo.TransactionEndTry(produced == nil && n%50 != 0)); err != nil || produced != nil {
+			return errors.Join(produced, err)
+		}
+	}
+}
+
+// ship sends off the orders that are paid, and reports the stock.
+func (s *Shop) ship(ctx context.Context, opts []kgo.Opt) error {
+	client, err := kgo.NewClient(append(opts, kgo.ConsumerGroup("shop.shipping"), kgo.ConsumeTopics(Payments),
+		kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.DisableAutoCommit())...)
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	for {
+		fetches := client.PollFetches(ctx)
+		if err := fetches.Err(); err != nil {
+			return err
+		}
+		var records []*kgo.Record
+		for r := range fetches.RecordsAll() {
+			if headerOf(r, "status") != "PAID" {
+				continue
+			}
+			shipment := newRecord(Shipments, string(r.Key), fields{
+				"order": string(r.Key), "carrier": oneOf("post", "courier", "bicycle"), "city": headerOf(r, "city"),
+				"weight_grams": 100 + rand.IntN(2000),
+			})
+			if err := s.encode(shipment); err != nil {
+				return err
+			}
+			number, _ := strconv.Atoi(strings.TrimPrefix(string(r.Key), "order-"))
+			sku := headerOf(r, "sku")
+			records = append(records, shipment, newRecord(Stock, sku, fields{"sku": sku, "available": 500 - number%480}))
+		}
+		if err := produce(ctx, client, records); err != nil {
+			return err
+		}
+		_ = client.CommitUncommittedOffsets(ctx) // fails during a rebalance; the next commit makes up for it
+	}
+}
+
+// analyze reads clicks more slowly than they arrive, so that one group has a lag.
+func (s *Shop) analyze(ctx context.Context, opts []kgo.Opt) error {
+	client, err := kgo.NewClient(append(opts, kgo.ConsumerGroup("shop.analytics"), kgo.ConsumeTopics(Clicks),
+		kgo.DisableAutoCommit())...)
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	for {
+		fetches := client.PollRecords(ctx, 5*analyticsPace)
+		if err := fetches.Err(); err != nil {
+			return err
+		}
+		records := fetches.Records()
+		_ = client.CommitRecords(ctx, records...) // as in ship
+		if len(records) > 0 && time.Since(records[0].Timestamp) < analyticsLag {
+			clock.Sleep(ctx, clock.System{}, time.Duration(len(records))*time.Second/analyticsPace)
+		}
+	}
+}

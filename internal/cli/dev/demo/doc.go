@@ -6,5 +6,5 @@
 //	    └───────► shop.clicks (JSON) ─► analytics, which is too slow
 //
 // The package keeps no state outside of the cluster, so a second run continues the first. Start
-// reading at demo.go; shop.go has the services.
+// reading at [Shop.Run].
 package demo

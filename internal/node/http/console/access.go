@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"maps"
 	"math"
 	"net/http"
@@ -8,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 
+	"chronik/internal/base/acl"
 	"chronik/internal/base/units"
 	"chronik/internal/node/http/api"
 )
@@ -245,4 +247,249 @@ func deleteQuota(r *request) (*form, error) {
 			return c, nil
 		},
 	}, nil
+}
+
+// ruleRow is a rule in a table.
+type ruleRow struct{ api.RuleView }
+
+// User returns the principal without the type that nearly all principals have.
+func (r ruleRow) User() string { return strings.TrimPrefix(r.Principal, "User:") }
+
+// Remove returns the URL of the form that removes the ACL; "" for the few ACLs that the form cannot
+// name.
+func (r ruleRow) Remove() string {
+	name := r.Name
+	if r.Pattern == "prefixed" {
+		name += "*"
+	}
+	param := map[string]string{"topic": "topics", "group": "group", "transactional-id": "transactional_id"}[r.Resource]
+	if r.Resource == "cluster" && name == acl.ClusterName {
+		param, name = "cluster", "true"
+	}
+	if param == "" || !strings.HasPrefix(r.Principal, "User:") || param == "topics" && strings.ContainsAny(name, ", ") {
+		return ""
+	}
+	user, literal := r.Principal, ""
+	if r.User() != "" && acl.Principal(r.User()) == r.Principal {
+		user = r.User()
+	}
+	if r.Pattern == "literal" && name != acl.Any && strings.HasSuffix(name, "*") {
+		literal = "true"
+	}
+	return link("acl-remove", "user", user, "permission", r.Permission, "operations", r.Operation, param, name,
+		"literal", literal, "host", strings.TrimPrefix(r.Host, acl.Any))
+}
+
+// changedRules is the result of a change of ACLs.
+type changedRules struct{ api.ResultView }
+
+// Rows returns the first ACLs, for the table.
+func (c *changedRules) Rows() []ruleRow { return ruleRows(c.Rules[:min(len(c.Rules), 4*pageRows)]) }
+
+func ruleRows(rules []api.RuleView) (rows []ruleRow) {
+	for _, rule := range rules {
+		rows = append(rows, ruleRow{rule})
+	}
+	return rows
+}
+
+func ruleTabs(r *request) []anchor {
+	return []anchor{
+		{Label: "ACL list", URL: link("acls", "user", r.param("user")), Current: r.path == "acls"},
+		{Label: "Check a permission", URL: link("acl-why", "user", r.param("user")), Current: r.path == "acl-why"},
+	}
+}
+
+func rulesPage(r *request) (*page, error) {
+	user := r.param("user")
+	view := struct {
+		api.RulesView
+		User   string
+		Rows   []ruleRow
+		Filter filter
+		Pager  pager
+	}{User: user, Filter: r.filter("Filter by user or resource")}
+	skip, _ := strconv.Atoi(r.param("after")) // anything else is the first page
+	path := link(v1("acls"), "user", user, "contains", r.param("q"), "skip", max(skip, 0), "limit", pageRows)
+	if err := r.get(path, &view.RulesView); err != nil {
+		return nil, err
+	}
+	view.Rows = ruleRows(view.Rules)
+	if end, next := max(skip, 0)+len(view.Rules), ""; view.Total > 0 {
+		if end < view.Total {
+			next = strconv.Itoa(end)
+		}
+		view.Pager = r.pagerAfter(next, counted(view.Total, "rule"))
+	}
+	p := &page{
+		Title: "ACLs", Subtitle: "A client may do only what an ACL allows. A denial is stronger than any permission.",
+		Tabs: ruleTabs(r), Command: command("acl", "list"), Template: "acls", Data: view,
+	}
+	if user != "" {
+		p.Title, p.Crumbs, p.Command = "ACLs of "+user, []anchor{{Label: "ACLs", URL: "acls"}}, commandOn("acl list", user)
+	}
+	if view.Enabled {
+		p.Buttons = []anchor{{Label: "Add ACLs", URL: link("acl-add", "user", user), Tone: "primary"}}
+		if user != "" && view.Total > 0 {
+			p.Buttons = append(p.Buttons, anchor{Label: "Remove all ACLs", URL: link("acl-remove", "user", user), Tone: "danger"})
+		}
+	}
+	return p, nil
+}
+
+// selectedRules returns the ACLs that the fields or parameters of a request name.
+func selectedRules(r *request) api.RuleSelection {
+	list := func(name string) []string {
+		return strings.FieldsFunc(r.param(name), func(c rune) bool { return c == ',' || c == ' ' })
+	}
+	s := api.RuleSelection{
+		User: r.param("user"), Permission: r.param("permission"), Operations: list("operations"), Topics: list("topics"),
+		Cluster: r.param("cluster") == "true", Literal: r.param("literal") == "true", Host: r.param("host"),
+	}
+	if group := r.param("group"); group != "" {
+		s.Groups = []string{group}
+	}
+	if id := r.param("transactional_id"); id != "" {
+		s.TransactionalIDs = []string{id}
+	}
+	return s
+}
+
+// ruleCommand returns the subcommand of `chronik acl` with the arguments for a selection.
+func ruleCommand(subcommand string, s api.RuleSelection, flags ...string) string {
+	named := func(flag string, names []string) {
+		for _, name := range names {
+			if strings.ContainsAny(name, ",\"\r\n") { // the flags take lists in CSV
+				name = `"` + strings.ReplaceAll(name, `"`, `""`) + `"`
+			}
+			flags = append(flags, flag, name)
+		}
+	}
+	named("--group", s.Groups)
+	named("--transactional-id", s.TransactionalIDs)
+	if s.Cluster {
+		flags = append(flags, "--cluster")
+	}
+	if s.Literal {
+		flags = append(flags, "--literal")
+	}
+	if s.Host != "" {
+		flags = append(flags, "--host", s.Host)
+	}
+	args := []string{s.User}
+	if len(s.Operations) > 0 {
+		args = slices.Concat(args, []string{strings.Join(s.Operations, ",")}, s.Topics)
+	}
+	if slices.ContainsFunc(args, func(arg string) bool { return strings.HasPrefix(arg, "-") }) {
+		return command(slices.Concat([]string{"acl", subcommand}, flags, []string{"--"}, args)...)
+	}
+	return command(slices.Concat([]string{"acl", subcommand}, args, flags)...)
+}
+
+func operationOptions() (options []option) {
+	for name := range strings.FieldsSeq("read write create delete alter describe describe-configs alter-configs idempotent-write cluster-action all") {
+		options = append(options, option{Value: name})
+	}
+	return options
+}
+
+func addRules(r *request) (*form, error) {
+	return &form{
+		Title: "Add ACLs", Verb: "Add the ACLs", Crumbs: []anchor{{Label: "ACLs", URL: "acls"}},
+		Intro: "A consumer needs read on its topics and its group, a producer write on its topics.",
+		Fields: []field{
+			{Name: "user", Label: "User", Required: true, Help: "* is everyone."},
+			{Name: "permission", Label: "Permission", Kind: "select", Required: true, Options: []option{{"allow", "Allow"}, {"deny", "Deny"}}},
+			{Name: "operations", Label: "Operations", Required: true, Placeholder: "read, write", Options: operationOptions()},
+			{Name: "topics", Label: "Topics", Placeholder: "orders, payments-*",
+				Help: "Here and below, a * at the end stands for all names that begin with the rest."},
+			{Name: "group", Label: "Consumer group"},
+			{Name: "transactional_id", Label: "Transactional ID"},
+			{Name: "cluster", Label: "The cluster itself", Kind: "checkbox", Help: "Its nodes, users, ACLs and quotas."},
+			{Name: "host", Label: "Only from this IP address"},
+		},
+		Change: func() (change, error) {
+			s := selectedRules(r)
+			return change{
+				Method: http.MethodPost, Path: v1("acls"), Body: s, Result: new(changedRules), Details: "acl-changes",
+				Command: ruleCommand(s.Permission, s), Will: "These ACLs will apply at once.", Did: "These ACLs apply now.",
+				Next: anchor{Label: "Show the user's ACLs", URL: link("acls", "user", s.User)},
+			}, nil
+		},
+	}, nil
+}
+
+func removeRules(r *request) (*form, error) {
+	return &form{
+		Title: "Remove ACLs", Verb: "Remove the ACLs", Danger: true, Crumbs: []anchor{{Label: "ACLs", URL: "acls"}},
+		Change: func() (change, error) {
+			s := selectedRules(r)
+			if len(s.Operations) == 0 && len(s.Topics) > 0 { // the command cannot say this
+				return change{}, badField("operations", "required with topics")
+			}
+			var flags []string
+			if s.Permission != "" {
+				flags = []string{"--permission", s.Permission}
+			}
+			return change{
+				Method: http.MethodDelete, Path: v1("acls"), Body: s, Result: new(changedRules), Details: "acl-changes",
+				Command: ruleCommand("remove", s, flags...), Will: "These ACLs will be removed.", Did: "These ACLs were removed.",
+			}, nil
+		},
+	}, nil
+}
+
+// whyView is the data of the page that explains a decision.
+type whyView struct {
+	Fields   []field
+	Decision *api.DecisionView
+	Err      error
+}
+
+// Rule returns the deciding ACL, if there is one, for the table.
+func (v whyView) Rule() []ruleRow {
+	if v.Decision.Rule == nil {
+		return nil
+	}
+	return []ruleRow{{*v.Decision.Rule}}
+}
+
+func whyPage(r *request) (*page, error) {
+	view := whyView{Fields: []field{
+		{Name: "user", Label: "User", Required: true},
+		{Name: "operation", Label: "Operation", Kind: "select", Options: operationOptions()},
+		{Name: "resource", Label: "Resource", Kind: "select", Options: []option{
+			{"topic", "Topic"}, {"group", "Consumer group"}, {"transactional_id", "Transactional ID"}, {"cluster", "The cluster"}}},
+		{Name: "name", Label: "Name"},
+		{Name: "host", Label: "From the IP address", Placeholder: "any"},
+	}}
+	for i := range view.Fields {
+		view.Fields[i].Value = r.param(view.Fields[i].Name)
+	}
+	p := &page{Title: "ACLs", Subtitle: "Find out whether a user may do something, and which ACL decides.",
+		Tabs: ruleTabs(r), Template: "acl-why", Data: &view}
+	if r.param("user") == "" || r.param("operation") == "" {
+		return p, nil
+	}
+	s := api.RuleSelection{User: r.param("user"), Operations: []string{r.param("operation")}, Host: r.param("host")}
+	resource, name := cmp.Or(r.param("resource"), "topic"), r.param("name")
+	switch resource {
+	case "topic":
+		s.Topics = []string{name}
+	case "group":
+		s.Groups = []string{name}
+	case "transactional_id":
+		s.TransactionalIDs = []string{name}
+	case "cluster":
+		s.Cluster, name = true, "true"
+	default:
+		return nil, badField("resource", "want topic, group, transactional_id or cluster")
+	}
+	answer := load[api.DecisionsView](r, link(v1("acls", "why"), "user", s.User, "operation", s.Operations[0], resource, name, "host", s.Host))
+	if view.Err = answer.Err; view.Err != nil {
+		p.Status = statusOf(view.Err)
+		return p, nil
+	}
+	view.Decision, p.Command = &answer.Value.Decisions[0], ruleCommand("why", s)
+	return p, nil
 }

@@ -2,13 +2,18 @@ package console
 
 import (
 	"cmp"
+	"encoding/json"
 	"fmt"
 	"maps"
 	"math"
+	"net/http"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
+	"unicode"
 
+	"chronik/internal/base/kafka"
 	"chronik/internal/node/http/api"
 )
 
@@ -336,4 +341,147 @@ func transactionsPage(r *request) (*page, error) {
 func transactionBadge(state string) badge {
 	tones := map[string]string{"Ongoing": "info", "PrepareCommit": "warn", "PrepareAbort": "warn", "CompleteCommit": "ok"}
 	return badge{tones[state], state}
+}
+
+func groupCrumbs(name string) []anchor {
+	return []anchor{{Label: "Groups", URL: "groups"}, {Label: name, URL: link("group", "group", name)}}
+}
+
+func resetGroup(r *request) (*form, error) {
+	name := r.param("group")
+	f := &form{
+		Title: "Reset offsets", Verb: "Reset offsets", Danger: true,
+		Intro:  "Choose where the group continues to read. Its consumers must be stopped.",
+		Crumbs: groupCrumbs(name), Back: link("group", "group", name),
+		Fields: []field{
+			{Name: "position", Label: "Continue from", Kind: "select", Value: "start", Options: []option{
+				{"start", "The start: read everything again"}, {"end", "The end: skip everything"}, {"time", "A time"},
+				{"offset", "An offset"}, {"last", "A number of offsets before the end"},
+			}},
+			{Name: "value", Label: "Time, offset or number",
+				Help: "A time is a duration before now (2h, 7d), a time such as 2026-12-24T08:00:00Z, or milliseconds since 1970."},
+			{Name: "topics", Label: "Topics or partitions", Placeholder: "All with committed offsets",
+				Help: "TOPIC or TOPIC/PARTITION, separated by commas."},
+		},
+	}
+	f.Change = func() (change, error) { return resetChange(r, name) }
+	return f, nil
+}
+
+// resetPosition returns the position of the form as `chronik group reset-offsets --to` takes it.
+func resetPosition(r *request) (string, error) {
+	kind, value := r.param("position"), strings.TrimSpace(r.param("value"))
+	switch p, err := api.ParsePosition(value, time.Now()); {
+	case !slices.Contains([]string{"start", "end", "time", "offset", "last"}, kind):
+		return "", badField("position", "choose a position")
+	case (kind == "start" || kind == "end") && value != "":
+		return "", badField("value", "the %s needs no value: remove %s, or choose what it means", kind, value)
+	case kind == "start" || kind == "end":
+		return kind, nil
+	case kind == "time":
+		if _, err := api.ParseTime(value, time.Now()); err != nil {
+			return "", badField("value", "%v", err)
+		}
+		return "@" + commandTime(value), nil
+	case kind == "offset" && (err != nil || p.Kind != api.AtOffset):
+		return "", badField("value", "want an offset")
+	case kind == "offset":
+		return strconv.FormatInt(p.N, 10), nil
+	case err != nil || p.Kind != api.AtOffset || p.N < 1:
+		return "", badField("value", "want a number of at least 1")
+	default:
+		return strconv.FormatInt(-p.N, 10), nil
+	}
+}
+
+// resetDetails is the data of the template "group-reset".
+type resetDetails struct {
+	*api.ResetView
+	Rows      []api.PartitionReset // some of the partitions
+	More      int                  // the number of the other partitions
+	Unchanged int                  // the number of partitions whose offset stays
+}
+
+// resetRowsMax is the number of partitions that a reset shows.
+const resetRowsMax = 200
+
+func resetChange(r *request, group string) (change, error) {
+	to, err := resetPosition(r)
+	body := api.OffsetsChange{To: to}
+	flags := []string{"--to=" + to} // with "=", because -N looks like a flag
+	for topic := range strings.FieldsFuncSeq(r.param("topics"), func(c rune) bool { return c == ',' || unicode.IsSpace(c) }) {
+		body.Topics, flags = append(body.Topics, topic), append(flags, "--topic="+topic)
+	}
+	details, previewed := new(resetDetails), map[string]string{}
+	run := func(dryRun bool) error {
+		path := v1("offsets", group)
+		if dryRun {
+			path = link(path, "dry_run", true)
+		} else {
+			// "The end" and "2h" have moved since the dry run, so the change has its offsets.
+			body = api.OffsetsChange{}
+			if json.Unmarshal([]byte(r.PostForm.Get("previewed")), &body) != nil {
+				return statusError(http.StatusBadRequest, "nothing was changed: preview the change first")
+			}
+		}
+		var result api.ResultView
+		if err := r.send(http.MethodPatch, path, body, &result); err != nil {
+			return err
+		}
+		*details = newResetDetails(result.Reset)
+		exact, err := json.Marshal(exactOffsets(result.Reset))
+		previewed["previewed"] = string(exact)
+		return err
+	}
+	return change{
+		Run: run, Result: details, Previewed: previewed, Details: "group-reset",
+		Command: commandOn("group reset-offsets", group, flags...),
+		Will:    "The group will continue at exactly these offsets.", Did: "The group continues at these offsets.",
+		Next: anchor{Label: "Show the group", URL: link("group", "group", group)},
+	}, err
+}
+
+func newResetDetails(v *api.ResetView) resetDetails {
+	d := resetDetails{ResetView: v}
+	var unchanged []api.PartitionReset
+	for _, p := range v.Partitions {
+		if p.From == p.To && p.ReadAgain == 0 { // a share group may have finished later records
+			unchanged = append(unchanged, p)
+		} else {
+			d.Rows = append(d.Rows, p)
+		}
+	}
+	d.Rows = append(d.Rows, unchanged...)[:min(len(v.Partitions), resetRowsMax)]
+	d.More, d.Unchanged = len(v.Partitions)-len(d.Rows), len(unchanged)
+	return d
+}
+
+// exactOffsets returns the change that does what a dry run has shown.
+func exactOffsets(v *api.ResetView) api.OffsetsChange {
+	exact := api.OffsetsChange{Basis: v.Basis, Offsets: map[string]map[string]kafka.Offset{}}
+	for _, p := range v.Partitions {
+		if exact.Offsets[p.Topic] == nil {
+			exact.Offsets[p.Topic] = map[string]kafka.Offset{}
+		}
+		exact.Offsets[p.Topic][strconv.Itoa(int(p.Partition))] = p.To
+	}
+	return exact
+}
+
+func deleteGroup(r *request) (*form, error) {
+	name := r.param("group")
+	return &form{
+		Title: "Delete the group", Verb: "Delete the group", Danger: true,
+		Crumbs: groupCrumbs(name), Back: link("group", "group", name),
+		Change: func() (change, error) {
+			return change{
+				Method: http.MethodDelete, Path: v1("consumer-groups", name), Details: "group-delete",
+				Command: commandOn("group delete", name), Next: anchor{Label: "Show all groups", URL: "groups"},
+				Will: "The group and its committed offsets will be deleted. " +
+					"Consumers that join it later begin where their auto.offset.reset says, " +
+					"or in a share group its share.auto.offset.reset.",
+				Did: "The group was deleted.",
+			}, nil
+		},
+	}, nil
 }

@@ -5,5 +5,5 @@
 // A handler reads the parameters, checks the client's permissions (access.go), calls the registry
 // and appends the response to a pooled buffer. The package owns no state but counters and slots.
 //
-// Start reading at routes.go, then api.go.
+// Start reading at api.go.
 package schemaapi

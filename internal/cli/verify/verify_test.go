@@ -142,7 +142,7 @@ func TestWriteAndCheck(t *testing.T) {
 			}
 			w, journal := run(t, open, topic)
 			r, err := w.Check(ctx)
-			if err != nil || r.Err() != nil || r.Sent < 100 || r.Acknowledged != r.Sent || r.P99 == 0 || r.Gap.Duration == 0 || w.Shared() != (topic != "") {
+			if err != nil || r.Err() != nil || r.Sent < 100 || r.Acknowledged != r.Sent || r.P99 == 0 || r.Gap.Duration == 0 || w.history.Shared != (topic != "") {
 				t.Errorf("topic %q: %v, %v: %+v", topic, err, r.Err(), r)
 			}
 			h, err := ReadJournal(strings.NewReader(journal.String() + "1 2"))

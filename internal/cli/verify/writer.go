@@ -113,9 +113,6 @@ func Open(ctx context.Context, o Options) (*Writer, error) {
 // Topic returns the name of the topic.
 func (w *Writer) Topic() string { return w.history.Topic }
 
-// Shared reports whether the topic existed before.
-func (w *Writer) Shared() bool { return w.history.Shared }
-
 func (w *Writer) createTopic(ctx context.Context, admin *kadm.Client) error {
 	h := w.history
 	random := h.Topic == ""

@@ -209,7 +209,7 @@ func (c *change) apply() {
 	}
 }
 
-// put sets a group of a principal that is not published yet. g is nil if the group has no ACLs.
+// put stores p's ACLs for one host and resource type; nil for none. No reader may see p yet.
 func (p *principal) put(who subject, g *group) {
 	if who.host == Any {
 		p.any[who.resource] = g

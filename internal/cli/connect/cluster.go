@@ -136,7 +136,7 @@ const httpOff = "none"
 // addressOf reads an address from one broker's configuration. It returns "" if the broker does not
 // respond. local means that the broker runs on this machine.
 func addressOf(ctx context.Context, client *kgo.Client, b kadm.BrokerDetail, key string, local bool) string {
-	// requested alone, this key needs no right
+	// requested alone, this key needs no permission
 	req := admin.ConfigsRequest(kmsg.ConfigResourceTypeBroker, []string{strconv.Itoa(int(b.NodeID))}, key)
 	resp, err := req.RequestWith(ctx, client)
 	if err == nil && len(resp.Resources) == 1 && resp.Resources[0].ErrorCode != 0 && key == schemasKey {

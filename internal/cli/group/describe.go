@@ -93,9 +93,9 @@ func newLag(c *connect.Flags) *cobra.Command {
 		Short: "Show the lag of groups in records and seconds",
 		Long: `Lag shows the number of records after the committed offsets of a group (LAG) and
 the age of the first of them (BEHIND). A partition without a committed offset
-has no lag ("-"). Its member may be anywhere in it, so the lag of the group is
-then a range such as 0..777. Unknown values are shown as "?". By default, all
-groups with offsets or partitions are shown.
+has no lag ("-"). The consumer may have read none or all of that partition, so
+the lag of the group is then a range such as 0..777. Unknown values are shown as
+"?". By default, all groups with offsets or partitions are shown.
 
 Transaction markers and aborted records are not lag. To recognize them, the
 command reads the first unconsumed records, which needs READ permission on the

@@ -229,7 +229,7 @@ func announce(stdout io.Writer, version string, cfg *config.Config, node *broker
 	if url := node.SchemasURL(); url != "" {
 		_, _ = fmt.Fprintf(stdout, "The schema registry is at %s\n", url)
 	}
-	if addr := connect.LocalAddr(addrs); addr != "" && !cfg.Access.Control { // otherwise these commands need rights
+	if addr := connect.LocalAddr(addrs); addr != "" && !cfg.Access.Control { // otherwise these commands need ACLs
 		at := ""
 		if addr != connect.DefaultBootstrap {
 			at = " -b " + addr

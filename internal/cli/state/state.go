@@ -228,7 +228,7 @@ func (r *reader) clusterConfig(v value) map[string]string {
 	})
 }
 
-// config reads a configuration. find returns the keys that check accepts.
+// config reads a map of configuration keys. check refuses a name; find returns its definition.
 func (r *reader) config(v value, find func(string) *config.Key, check func(string) error) map[string]string {
 	values := map[string]string{}
 	for _, e := range r.entries(v) {

@@ -206,7 +206,7 @@ func (l *loop) apply(e *raftpb.Entry) bool {
 	return true
 }
 
-// applyConfChange changes the membership and returns the entry that the change carries.
+// applyConfChange changes Raft's membership, and returns the metadata entry embedded in the change.
 func (l *loop) applyConfChange(e *raftpb.Entry) (*pb.Entry, error) {
 	change, entry, err := decodeConfChange(e)
 	if err != nil {

@@ -20,7 +20,7 @@ type Streams interface {
 	Follow(p *Partition, leader kafka.BrokerID, epoch kafka.LeaderEpoch)
 	// Stop ends following: p leads, has no leader, or was removed.
 	Stop(p *Partition)
-	// Lead reports that p accepts Follow requests in the epoch: parked requests are to be retried.
+	// Lead reports that p now leads in the epoch, so Follow requests that came early are retried.
 	Lead(p *Partition, epoch kafka.LeaderEpoch)
 	// Appended reports that bytes were appended to a led partition with a session. It is called on
 	// the appending goroutine without locks, so it may call this package and send before it

@@ -178,7 +178,7 @@ func (p *pacer) adjust(took float64) {
 	}
 }
 
-// tolerance returns the delay of syncs that halves the pace, in seconds.
+// tolerance returns by how many seconds syncs may be slower than quiet before the pace is halved.
 func tolerance(quiet float64) float64 { return max(quiet/2, delayMin.Seconds()) }
 
 // average is a moving average over a number of readings, in which older readings count less.

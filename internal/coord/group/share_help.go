@@ -129,8 +129,8 @@ func (mb *shareMember) startHelp(tp kafka.TopicPartition, now time.Time) {
 	mb.helps[tp] = now
 }
 
-// resumeHelp restores helps after a replay, from the assigned partitions that are not in the
-// target.
+// resumeHelp finds out, after a replay of the log, in which partitions the member was helping with
+// a backlog: those that it is assigned although they are not in its target.
 func (mb *shareMember) resumeHelp(now time.Time) {
 	for _, t := range mb.assigned {
 		for _, p := range t.Partitions {

@@ -259,7 +259,7 @@ func (s *Service) judgeBackup(ctx context.Context, c *chain, h *history, last *E
 		return nil
 	}
 	if err := s.o.SetDiffered(differs); err != nil { // the next check tries again
-		s.o.Logger.Warn("cannot note on the disk whether the bucket has another history", "error", err)
+		s.o.Logger.Warn("cannot save on the disk whether a copy of this cluster has written to the bucket; retrying", "error", err)
 		return nil
 	}
 	s.differed = differs

@@ -141,8 +141,8 @@ func (r *Publisher) publishCut(ctx context.Context, s *step, a *answer) error {
 	if topic := r.o.Metadata.Image().Topic(kafka.OffsetsTopic); topic != nil {
 		a.Partitions[topic.ID.Hex()] = partitions
 	}
-	// Only the leader knows a topic's effective configuration. A tiered topic that the node's
-	// log.cleanup.policy compacts is in no pack, and must not hold up the others.
+	// Report tiered partitions that are never published as done, so that the round does not wait
+	// for them. Only the leader can tell: the cause may be its own log.cleanup.policy=compact.
 	for p := range r.o.Partitions {
 		if _, _, leads := p.Leader(); leads && p.Config().RemoteStorage && !Publishes(p.Config()) {
 			a.Partitions[p.ID().Topic.Hex()] = append(a.Partitions[p.ID().Topic.Hex()], p.ID().Partition)

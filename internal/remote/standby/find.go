@@ -38,8 +38,8 @@ type listing struct {
 	beyond    []segment              // that end after tier
 	manifests []bucket.Object
 	jumped    bool // the listing has left out objects
-	// open is true right after the listing has skipped ahead. The last range in present then stands
-	// for the skipped objects, and the next object sets its end.
+	// open means that the last range in present has no end yet. The listing has just skipped ahead,
+	// the range covers the skipped objects, and the next listed object will end it.
 	open bool
 
 	name    string // of the topic

@@ -191,7 +191,7 @@ func (r *pass) repair(ctx context.Context, lost *lostManifest) error {
 	return nil
 }
 
-// segment is an object that may belong to the tier.
+// segment is an object found by listing the bucket: part of the tier, or left by a failed upload.
 type segment struct {
 	format.Name
 	key    string

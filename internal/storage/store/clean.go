@@ -446,8 +446,8 @@ func (p *Partition) waitedFor(end kafka.Offset) bool {
 }
 
 // Compacted returns the offset up to which compaction has changed a log, or 0 if the log starts
-// there or later. A copy that ends below it is rewritten: if it were continued, it would not be the
-// state that the log had at its end.
+// there or later. A copy in the bucket that ends below this offset must be written anew: its old
+// records followed by compacted ones are not a state that the log ever had.
 func Compacted(l Reader, logStart kafka.Offset) kafka.Offset {
 	if to := l.CompactedBelow(); to > logStart {
 		return to

@@ -231,8 +231,8 @@ type Options struct {
 	FilesMax int
 	// GroupBytesMax is the size of the pending group at which Submit blocks; default 4 MiB.
 	GroupBytesMax int
-	// ReferenceBytes is a stream's share of a group, in bytes, from which the stream's records are
-	// stored by reference; default 256 KiB, negative for never.
+	// If a stream has at least ReferenceBytes in one group commit, the WAL stores a reference to
+	// the records instead of a copy. Default 256 KiB, negative for never.
 	ReferenceBytes int64
 	// LazyDelay bounds how long a group of only lazy entries waits for other entries; default 50
 	// ms.

@@ -26,8 +26,8 @@ type indexFile struct {
 	older      bool // of an older release, or outdated; see renew.go
 }
 
-// indexSuffix contains index.Rules, so that a release opens only files that were built by its own
-// rules.
+// indexSuffix puts the version of the indexing rules into file names, so that a release ignores
+// indexes that another release built differently.
 var indexSuffix = fmt.Sprintf("-v%d.index", index.Rules)
 
 const olderSuffix = ".index"

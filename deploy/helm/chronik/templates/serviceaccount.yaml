@@ -1,4 +1,4 @@
-# It has no rights in Kubernetes. A cloud can give it a role for the bucket.
+# It has no permissions in Kubernetes. A cloud can give it a role for the bucket.
 apiVersion: v1
 kind: ServiceAccount
 metadata:

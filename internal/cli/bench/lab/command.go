@@ -118,7 +118,7 @@ func newCeilingNodeCommand() *cobra.Command {
 		},
 	}
 	f := cmd.Flags()
-	f.StringVar(&role, "role", "leader", "leader, follower or file")
+	f.StringVar(&role, "role", "leader", "what this node acts as: leader, follower or file")
 	f.StringVar(&path, "path", "", "log file")
 	f.BoolVar(&sync, "sync", false, "fdatasync")
 	f.StringVar(&followers, "followers", "", "addresses of the followers, separated by commas")

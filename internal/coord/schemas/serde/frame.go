@@ -127,7 +127,7 @@ func (f Frame) Check(s schema.Schema) error {
 	return f.CheckWithin(s, &budget)
 }
 
-// bytesPerStep is the number of bytes of Avro or Protobuf that take one step of a budget.
+// bytesPerStep prices a check of Avro or Protobuf: this many bytes cost one step of schema.Budget.
 const bytesPerStep = 4
 
 // CheckWithin is like Check, and takes its steps from a budget.

@@ -35,7 +35,7 @@ type UserChange struct {
 
 // RulesView is a page of the ACLs, sorted by resource.
 type RulesView struct {
-	Enabled bool       `json:"enabled"` // this node has acl=true; otherwise it ignores the rules
+	Enabled bool       `json:"enabled"` // this node has acl=true; otherwise it ignores the ACLs
 	Rules   []RuleView `json:"rules"`
 	Total   int        `json:"total"` // of all pages
 	// SuperUsers may do everything, whatever the ACLs. They are missing unless the client may

@@ -213,7 +213,7 @@ type TableDetail struct {
 	Snapshots        int          `json:"snapshots"`
 	Columns          []ColumnView `json:"columns"`
 	// ColumnsWithheld is why columns is empty for this client: seeing the names of columns requires
-	// the right to read the topic.
+	// the permission to read the topic.
 	ColumnsWithheld string `json:"columns_withheld,omitempty"`
 }
 

@@ -202,7 +202,7 @@ type LinkCheck struct {
 	Rules    int           `json:"rules"`
 	Quotas   int           `json:"quotas"`
 	Subjects int           `json:"subjects"`
-	Users    []string      `json:"users"`    // with a password or rules at the source, and no password here
+	Users    []string      `json:"users"`    // with a password or ACLs at the source, and no password here
 	Findings []LinkFinding `json:"findings"` // the most severe first
 }
 

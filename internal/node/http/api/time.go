@@ -170,7 +170,7 @@ func ParsePosition(text string, now time.Time) (Position, error) {
 
 var grouped = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^[1-9]\d{0,2}(,\d{3})+$`) })
 
-// A position is a slip if it is more than this beyond the logs.
+// A position that is further than this beyond the end of the logs is refused as a typing mistake.
 const (
 	offsetsAheadMax = 1_000_000
 	timeAheadMax    = 24 * time.Hour // the clocks of producers may be ahead

@@ -18,7 +18,7 @@ type TopicView struct {
 	// ForkOf is the name of the topic that this topic was forked from, or that topic's ID if it was
 	// deleted.
 	ForkOf string `json:"fork_of,omitempty"`
-	// ConfigWithheld is why config is empty and fork_of is missing: the client lacks a right.
+	// ConfigWithheld names the missing permission if config and fork_of are left out.
 	ConfigWithheld string `json:"config_withheld,omitempty"`
 	Health
 }

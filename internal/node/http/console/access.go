@@ -319,7 +319,7 @@ func rulesPage(r *request) (*page, error) {
 		if end < view.Total {
 			next = strconv.Itoa(end)
 		}
-		view.Pager = r.pagerAfter(next, counted(view.Total, "rule"))
+		view.Pager = r.pagerAfter(next, counted(view.Total, "ACL"))
 	}
 	p := &page{
 		Title: "ACLs", Subtitle: "A client may do only what an ACL allows. A denial is stronger than any permission.",

@@ -37,7 +37,7 @@ func functions() template.FuncMap {
 		"sentence":  sentence,  // an error or a text, with a period
 		"bar":       newBar,    // bar VALUE TOTAL TONE, for the template "bar"
 		"empty":     newEmpty,  // empty TITLE TEXT [COMMAND], for the template "empty"
-		"refused":   refused,   // whether an error is a lack of rights
+		"refused":   refused,   // whether an error is a lack of permission
 	}
 }
 

@@ -226,7 +226,7 @@ func (c *steps) noteSent(ctx context.Context, topics []target.Topic) error {
 			continue
 		}
 		if c.s.Clock.Now().Sub(t.Since).Abs() < c.s.Poll {
-			return errors.New("the last batch of the return may be under way")
+			return errors.New("the last batch that link back sent may not have reached the source yet")
 		}
 		ends, err := c.source.Offsets(ctx, source.Latest, target.PartitionsOf(t))
 		if err != nil {

@@ -101,8 +101,8 @@ func (w *Writer) Add(partition int32, r *record.Record) error {
 	return nil
 }
 
-// json writes the columns of a JSON object. It returns the bytes that kafka.value has to keep:
-// value, or nil.
+// json writes the columns of a JSON object. It returns nil if the columns hold all of the object,
+// and otherwise value, which the caller then stores whole in the column kafka.value.
 func (w *Writer) json(value, encoded []byte) []byte {
 	v := parseObject(encoded)
 	if v == nil {
@@ -199,7 +199,7 @@ func (w *Writer) Flush() error {
 	return nil
 }
 
-// Misses returns the shape of the values so far that did not fit any column.
+// Misses describes the fields written so far that fit no column, by their names and types.
 func (w *Writer) Misses() *schema.Shape { return &w.misses }
 
 // Rows returns the number of records.

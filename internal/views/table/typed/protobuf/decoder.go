@@ -96,7 +96,7 @@ func Compile(text string, references map[string]string) (*File, error) {
 	for _, f := range compiled.Files() {
 		if f.Package() == "google.protobuf" && !protobuf.IsStandard(f.Path()) {
 			return nil, errors.New("read the Protobuf schema: " +
-				"the package google.protobuf is that of Protobuf's own files: choose another one")
+				"the package google.protobuf is reserved for Protobuf's own files: choose another name")
 		}
 	}
 	return &File{compiled}, nil

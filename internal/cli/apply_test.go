@@ -291,3 +291,16 @@ func TestApplyReadsExportOfForeignSchemas(t *testing.T) {
 		})
 	})
 }
+
+func TestApplyDryRunOfAReader(t *testing.T) {
+	clitest.Bubble(t, func(t testing.TB) {
+		const file = "topics: {orders: {partitions: 2}}"
+		runSteps(t, openNode(t, "--set", "super.users=", "--set", "allow.everyone.if.no.acl.found=true"), []step{
+			{args: "topic create orders -p 1"},
+			{args: "acl allow ANONYMOUS describe,describe-configs orders"},
+			{stdin: file, args: "apply - --dry-run", code: 1, want: "--ignore-permissions prints the difference"},
+			{stdin: file, args: "apply - --dry-run --ignore-permissions", code: 5, want: "partitions: 1 -> 2"},
+			{stdin: file, args: "apply - --ignore-permissions", code: 2, want: "needs --dry-run"},
+		})
+	})
+}

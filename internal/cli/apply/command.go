@@ -105,13 +105,13 @@ With --dry-run, the exit code is 0 if nothing differs, 5 if something does, and
 	}
 	f := &applyFlags{flags: addFlags(cmd)}
 	cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "print the difference and change nothing")
-	cmd.Flags().BoolVar(&f.readOnly, "ignore-rights", false, "with --dry-run: do not fail if the user lacks permission to make the changes")
+	cmd.Flags().BoolVar(&f.readOnly, "ignore-permissions", false, "with --dry-run: do not fail if the user lacks permission to make the changes")
 	cmd.Flags().BoolVar(&f.prune, "prune", false, "delete everything that is missing from the file's sections")
 	cmd.Flags().BoolVar(&f.yes, "yes", false, "do not ask before deleting")
 	f.AddJSON(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if f.readOnly && !f.dryRun {
-			return exit.Usagef("--ignore-rights needs --dry-run")
+			return exit.Usagef("--ignore-permissions needs --dry-run")
 		}
 		want, _, err := readFile(args[0], cmd.InOrStdin())
 		if err != nil {
@@ -156,7 +156,7 @@ func (f *applyFlags) apply(ctx context.Context, cmd *cobra.Command, c *cluster, 
 	refused := slices.DeleteFunc(p.check(ctx), func(err error) bool { return f.readOnly && denied(err) })
 	if err := errors.Join(joinSome(p.unmet), joinSome(refused)); err != nil {
 		if f.dryRun && slices.ContainsFunc(refused, denied) {
-			return printableError{fmt.Errorf("%w\nNothing was changed; --ignore-rights prints the difference all the same", err)}
+			return printableError{fmt.Errorf("%w\nNothing was changed; --ignore-permissions prints the difference all the same", err)}
 		}
 		return printableError{fmt.Errorf("%w\nNothing was changed", err)}
 	}

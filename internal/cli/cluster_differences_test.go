@@ -30,7 +30,7 @@ func TestStatusCheckNamesDifferences(t *testing.T) {
 		earlier, equal, differing := node(404, ""), node(200, ""), node(200, `{"key": "apply.file", "nodes": [[1, 3], [2]]}`)
 		for _, row := range []struct{ flags, want string }{
 			{earlier, ""}, {equal, ""}, {differing + " --ignore-differences", ""},
-			{earlier + "," + differing, "apply.file differs between nodes 1, 3 and node 2"},
+			{earlier + "," + differing, "apply.file differs between nodes 1, 3 and node 2; give all nodes the same values"},
 			{node(503, ""), "cannot compare"},
 		} {
 			code, _, stderr := run(t, strings.Fields("cluster status --check --http "+row.flags)...)

@@ -251,7 +251,7 @@ func (f *certFlags) printNodes(cmd *cobra.Command, dir string) error {
 	}
 	const to = "/etc/chronik/tls"
 	p.Printf("Copy the files in %s to %s on each node, readable by chronik. Configuration of all nodes:\n", dir, to)
-	p.Printf(`"cluster.tls" = "required"          # in a running cluster, see docs/operate/security.md`)
+	p.Printf(`"cluster.tls" = "required"          # in a running cluster, see docs/operate/tls.md`)
 	p.Printf(`"cluster.tls.ca" = "%s/ca.crt"`, to)
 	p.Printf(`"cluster.tls.cert" = "%s/node.crt"`, to)
 	p.Printf(`"cluster.tls.key" = "%s/node.key"`, to)

@@ -259,6 +259,9 @@ func differences(ctx context.Context, found []connect.Node, status *api.ClusterV
 		for _, d := range v.Differences {
 			texts = append(texts, health.DifferenceText(d))
 		}
+		if texts != nil {
+			texts = append(texts, "give all nodes the same values and restart those that change, or add --ignore-differences")
+		}
 		return texts
 	}
 	if failed != nil {

@@ -153,7 +153,7 @@ func Loopback(addr string) bool {
 func (n Node) WarnClusterPort(img *metadata.Image) {
 	restricted := n.restrictsClients() || img.ScramCredentialCount() > 0 || img.ACLs().Len() > 0
 	if restricted && n.Config.OmitsClusterTLS() && !Loopback(n.Config.ClusterAddr()) {
-		n.Logger.Error("the cluster has users or access control, but " + n.openClusterPort() + " (docs/operate/security.md)")
+		n.Logger.Error("the cluster has users or access control, but " + n.openClusterPort() + " (docs/operate/tls.md)")
 	}
 }
 

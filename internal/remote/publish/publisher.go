@@ -331,9 +331,9 @@ func (r *Publisher) note(ctx context.Context, publish bool, err error) {
 		r.log.Debug("cannot delete packs", "error", err)
 	case err != nil:
 		if suppressed, ok := r.quiet.Allow("round", r.now()); ok {
-			r.log.Warn("cannot publish records for a second region; retrying", "error", err, "suppressed", suppressed)
+			r.log.Warn("cannot publish records for the backup or a second region; retrying", "error", err, "suppressed", suppressed)
 		}
 	case before != nil && publish:
-		r.log.Info("publishing records for a second region works again")
+		r.log.Info("publishing records for the backup or a second region works again")
 	}
 }

@@ -279,6 +279,6 @@ func (a *API) explainPublisher(r *web.Request, e *api.Explanation, t *metadata.T
 	if err := a.Publisher.Refusal(); err != nil {
 		e.WaitsFor = append(e.WaitsFor, "clients cannot write: "+r.ShownFailure(err.Error()))
 	} else if err := a.Publisher.Failure(); err != nil {
-		e.Notes = append(e.Notes, "its new records are not published for a second region: "+r.ShownFailure(err.Error()))
+		e.Notes = append(e.Notes, "its new records are not published for the backup or a second region: "+r.ShownFailure(err.Error()))
 	}
 }

@@ -117,6 +117,7 @@ func brokenBucket(damage func(testing.TB, string)) func(testing.TB) (addr, _ str
 var withBrokenBucket = []rehearsal{
 	{args: "topic fork orders debug", refused: "file://"},
 	{args: "topic restore orders --as whole", refused: "file://"},
+	{stdin: "topics: {}", args: "apply - --prune --yes", refused: "file://"},
 }
 
 // readOnlyAfterALoss starts a new cluster that can only read the bucket of a lost one.

@@ -80,8 +80,8 @@ func (a *API) deleteTopic(ctx context.Context, r *web.Request, _ *web.NoBody) (v
 		if topic != nil && (!r.Flags["purge"] || purged == nil || purged.ID == topic.ID) {
 			err = kafkaapi.RefusedDeletion(img, topic.ID)
 		}
-		if err == nil && v.Deleted.KeptUntil != nil && img.Follows() == "" && !topic.Loading() {
-			err = a.Kafka.CheckBucket(ctx) // the topic is saved first
+		if err == nil && !r.Flags["purge"] && kafkaapi.SavedBeforeDeletion(img, topic) {
+			err = a.Kafka.CheckBucket(ctx)
 		}
 		return v, err
 	}

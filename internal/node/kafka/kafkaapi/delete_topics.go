@@ -306,11 +306,22 @@ func checkedDeletions(req *kmsg.DeleteTopicsRequest) (topics []deletion) {
 
 func (h *Handlers) checkDeletions(ctx context.Context, topics []deletion) {
 	h.refreshDeletions(ctx, topics)
+	probe := sync.OnceValue(func() error { return h.CheckBucket(ctx) })
 	for i := range topics {
-		if d := &topics[i]; d.valid {
-			d.err = h.clientError("delete topic "+*d.name, RefusedDeletion(h.Store.Image(), d.id))
+		if d, img := &topics[i], h.Store.Image(); d.valid {
+			err := RefusedDeletion(img, d.id)
+			if err == nil && SavedBeforeDeletion(img, img.TopicByID(d.id)) {
+				err = probe()
+			}
+			d.err = h.clientError("delete topic "+*d.name, err)
 		}
 	}
+}
+
+// SavedBeforeDeletion reports whether a deletion of the topic, unless it is a purge, must first
+// write to the bucket. topic may be nil.
+func SavedBeforeDeletion(img *metadata.Image, topic *metadata.Topic) bool {
+	return topic != nil && img.Keeps(topic) && img.Follows() == "" && !topic.Loading()
 }
 
 // RefusedDeletion returns why the controller would not delete a topic, or nil.

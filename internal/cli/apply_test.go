@@ -304,3 +304,22 @@ func TestApplyDryRunOfAReader(t *testing.T) {
 		})
 	})
 }
+
+// An import also copies rules that this registry would refuse.
+func TestApplyReadsExportOfInvalidRules(t *testing.T) {
+	clitest.Bubble(t, func(t testing.TB) {
+		const rules = `"defaultRuleSet": {"domainRules": [{"name": "r"}]}`
+		source, empty := openNode(t), openNode(t)
+		runSteps(t, source, []step{{args: "schema import -", want: "imported 1 version", stdin: `{"exportFormat": 1,
+			"settings": {"": {"config": {"compatibilityLevel": "FULL", ` + rules + `}}, "a": {"config": {` + rules + `}}},
+			"versions": [{"subject": "a", "version": 1, "id": 1, "schemaType": "AVRO", "schema": "\"int\""}]}`}})
+		file := exportedState(t, source)
+		runSteps(t, source, []step{{stdin: file, args: "apply - --dry-run", want: "=no changes\n"}})
+		runSteps(t, empty, []step{
+			{stdin: file, args: "apply -", want: "defaultRuleSet"},
+			{args: "export", want: "=" + file},
+			{stdin: "schemas: {b: {settings: '{" + rules + "}'}}", args: "apply -", code: 2, want: "rule"},
+			{stdin: `schemas: {b: {mode: SOME, settings: '{"verbatim": true, ` + rules + "}'}}", args: "apply -", code: 2, want: "SOME"},
+		})
+	})
+}

@@ -198,7 +198,8 @@ func (d *Difference) planConfig(scope string) {
 	if len(texts) > 0 {
 		d.checkMode(scope, "a change of its settings", isReadOnly)
 		d.add(scope, Change{Text: strings.Join(texts, ", ")}, func(ctx context.Context, client *serde.Client) error {
-			return subject.Explain(setConfig(ctx, client, scope, nil, want, false))
+			// The rules were checked when the file was read, unless it marks them as verbatim.
+			return subject.Explain(setConfig(ctx, client, scope, nil, want, d.dry != nil))
 		})
 	}
 }

@@ -19,6 +19,11 @@ import (
 // defaultContext is the registry's name for the context whose scope is "".
 const defaultContext = ":.:"
 
+// verbatimSetting marks settings whose rules are not checked. An import copies the invalid rules of
+// another registry, and an export marks them, so that apply reads them back and still refuses a
+// mistake in a rule that a person wrote.
+const verbatimSetting = "verbatim"
+
 // knownTypes are the types that a file may spell in any case. "" stands for Avro.
 var knownTypes = []schema.Type{"", schema.Avro, schema.Protobuf, schema.JSON}
 
@@ -35,7 +40,7 @@ func (r *reader) subjects(v value) map[string]Subject {
 			s.Settings[LevelSetting] = strings.ToUpper(level)
 		}
 		var err error
-		if s.Settings, err = schemas.CheckSettings(scope, s.Settings, s.Mode); err != nil {
+		if s.Settings, err = checkSettings(scope, s.Settings, s.Mode); err != nil {
 			r.fail(e.value, "%v", err)
 		}
 		for _, item := range r.items(f["versions"]) {
@@ -59,6 +64,24 @@ func (r *reader) subjects(v value) map[string]Subject {
 		subjects[scope] = s
 	}
 	return subjects
+}
+
+// checkSettings returns the settings as the registry stores them. It accepts invalid rules if the
+// settings are marked as verbatim.
+func checkSettings(scope string, settings map[string]any, mode schemas.Mode) (map[string]any, error) {
+	verbatim := settings[verbatimSetting] == true
+	if verbatim {
+		delete(settings, verbatimSetting)
+	}
+	stored, err := schemas.CheckSettings(scope, settings, mode)
+	if verbatim && invalidRules(err) {
+		_, err = schemas.CheckSettings(scope, nil, mode) // the first check ended before the mode
+	}
+	return stored, err
+}
+
+func invalidRules(err error) bool {
+	return err != nil && schemas.CodeOf(err) == schemas.InvalidRuleSet
 }
 
 func (r *reader) version(v value, name string) Version {
@@ -157,6 +180,9 @@ func subjectsNode(subjects map[string]Subject) *yaml.Node {
 		}
 		if s.Mode != "" {
 			put(m, "mode", text(string(s.Mode)))
+		}
+		if _, err := schemas.CheckSettings(scope, others, ""); invalidRules(err) {
+			others[verbatimSetting] = true
 		}
 		if len(others) > 0 {
 			encoded, _ := json.Marshal(others) // decoded from JSON

@@ -26,10 +26,12 @@ import (
 type refusing struct {
 	bucket.Bucket
 	part atomic.Value
+	also atomic.Pointer[func(key string) bool] // refuses further objects
 }
 
 func (b *refusing) Create(ctx context.Context, key string, content io.Reader, size int64) error {
-	if part, _ := b.part.Load().(string); part != "" && strings.Contains(key, part) {
+	part, _ := b.part.Load().(string)
+	if also := b.also.Load(); part != "" && strings.Contains(key, part) || also != nil && (*also)(key) {
 		return &bucket.Error{Op: "create", Key: key, Kind: bucket.ErrUnavailable, Err: errors.New("refused by the test")}
 	}
 	return b.Bucket.Create(ctx, key, content, size)
@@ -204,10 +206,16 @@ func TestRewriteAfterInterruptedCompaction(t *testing.T) {
 	nodetest.RunWithBothProducers(t, func(t *testing.T) {
 		c := newCounting(t)
 		c.turn(true)
+		c.alter("state", "segment.bytes", "1048576")
+		c.alter("state", "min.cleanable.dirty.ratio", "0")
 		set := func(times int) {
 			for range times {
 				c.number++
-				c.must(c.client.ProduceSync(c.ctx, &kgo.Record{Topic: "state", Key: []byte("count"), Value: fmt.Append(nil, c.number)}).FirstErr())
+				records := []*kgo.Record{{Topic: "state", Key: []byte("count"), Value: fmt.Append(nil, c.number)}}
+				if c.number%5 == 0 { // keeps compaction from joining all segments
+					records = append(records, &kgo.Record{Topic: "state", Key: fmt.Appendf(nil, "%0600000d", c.number), Value: []byte("0")})
+				}
+				c.must(c.client.ProduceSync(c.ctx, records...).FirstErr())
 				time.Sleep(4 * time.Second)
 			}
 		}
@@ -225,6 +233,9 @@ func TestRewriteAfterInterruptedCompaction(t *testing.T) {
 		c.start(t, c.bucket)
 		generation := c.tier("state").Generation
 		c.refusing.part.Store("/packs/")
+		c.refusing.also.Store(new(func(key string) bool {
+			return strings.HasSuffix(key, ".segment") && c.tier("state").Generation > generation
+		}))
 		c.bucket.SetFaults(buckettest.Faults{})
 		testkit.Eventually(t, "the copy is rewritten", func() bool { return c.tier("state").Generation > generation })
 		c.must(c.Backups.SaveMetadata(c.ctx))

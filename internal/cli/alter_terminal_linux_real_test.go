@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"chronik/internal/testing/clitest"
+	"chronik/internal/testing/clitest/harness"
 	"chronik/internal/testing/testkit"
 )
 
@@ -26,7 +27,7 @@ func runOnTerminal(t *testing.T, args, answer string) (code int, shown string) {
 		text, _ := bufio.NewReader(person).ReadString(end)
 		read <- text
 	}()
-	code = execute(t.Context(), strings.Fields(args), program, program, program)
+	code = harness.Execute(t.Context(), strings.Fields(args), program, program, program)
 	if _, err := program.Write([]byte{end}); err != nil {
 		t.Fatal(err)
 	}
@@ -34,7 +35,7 @@ func runOnTerminal(t *testing.T, args, answer string) (code int, shown string) {
 }
 
 func TestAlterAsksOnATerminal(t *testing.T) {
-	addr, _ := oldAndNew(onRealSockets(t))
+	addr, _ := oldAndNew(harness.OnRealSockets(t))
 	for _, tc := range []struct {
 		args, answer string // no answer for no question
 		code         int
@@ -47,7 +48,7 @@ func TestAlterAsksOnATerminal(t *testing.T) {
 		{"-c retention.ms=7 --yes", "", 0, "7"},
 	} {
 		code, out := runOnTerminal(t, "topic alter t -b "+addr+" "+tc.args, tc.answer)
-		_, described, _ := run(t, "topic", "describe", "t", "-b", addr)
+		_, described, _ := harness.Run(t, "topic", "describe", "t", "-b", addr)
 		if code != tc.code || strings.Contains(out, "Type yes") != (tc.answer != "") ||
 			!strings.Contains(described, "retention.ms="+tc.stored+"\n") {
 			t.Errorf("%s: exit code %d\n%s%s", tc.args, code, out, described)
@@ -56,22 +57,22 @@ func TestAlterAsksOnATerminal(t *testing.T) {
 }
 
 func TestDeletionsAskOnATerminal(t *testing.T) {
-	source, _ := oldAndNew(onRealSockets(t))
-	addr, _ := oldAndNew(onRealSockets(t))
-	runSteps(t, source, []step{{stdin: "a\n", args: "produce linked"}})
-	runSteps(t, addr, []step{
-		{args: "topic create empty purged"},
-		{stdin: "a\n", args: "produce scripted"},
-		{stdin: "a\n", args: "produce captured"},
-		{args: "group reset-offsets jobs --share --topic t --to 2"},
-		{args: "group reset-offsets done --share --topic t --to end"},
-		{args: "link create --topics linked " + source},
+	source, _ := oldAndNew(harness.OnRealSockets(t))
+	addr, _ := oldAndNew(harness.OnRealSockets(t))
+	harness.RunSteps(t, source, []harness.Step{{Stdin: "a\n", Args: "produce linked"}})
+	harness.RunSteps(t, addr, []harness.Step{
+		{Args: "topic create empty purged"},
+		{Stdin: "a\n", Args: "produce scripted"},
+		{Stdin: "a\n", Args: "produce captured"},
+		{Args: "group reset-offsets jobs --share --topic t --to 2"},
+		{Args: "group reset-offsets done --share --topic t --to end"},
+		{Args: "link create --topics linked " + source},
 	})
 	testkit.Eventually(t, "the link has created its topic", func() bool {
-		code, _, _ := run(t, "topic", "describe", "linked")
+		code, _, _ := harness.Run(t, "topic", "describe", "linked")
 		return code == 0
 	})
-	region := clitest.Serve(onRealSockets(t), http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+	region := clitest.Serve(harness.OnRealSockets(t), http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		_, _ = io.WriteString(w, `{"follows": "a", "partitions": [{"topic": "t", "differs": true}]}`)
 	})).Listener.Addr().String()
 	for _, tc := range []struct {
@@ -108,7 +109,7 @@ func TestDeletionsAskOnATerminal(t *testing.T) {
 		t.Fatal(err)
 	}
 	var out strings.Builder
-	if code := execute(t.Context(), []string{"topic", "delete", "captured"}, program, &out, &out); code != 0 {
+	if code := harness.Execute(t.Context(), []string{"topic", "delete", "captured"}, program, &out, &out); code != 0 {
 		t.Errorf("with captured output: exit code %d\n%s", code, &out)
 	}
 }

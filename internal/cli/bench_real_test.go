@@ -12,11 +12,12 @@ import (
 
 	"chronik/internal/cli/bench"
 	"chronik/internal/cli/exit"
+	"chronik/internal/testing/clitest/harness"
 	"chronik/internal/testing/testkit"
 )
 
 func TestBenchConsumesItsRecords(t *testing.T) {
-	fakeCluster(onRealSockets(t))
+	harness.FakeCluster(harness.OnRealSockets(t))
 	cmd, _, err := newRoot().Find([]string{"bench", "consume"})
 	if err != nil {
 		t.Fatal(err)
@@ -40,7 +41,7 @@ func TestBenchConsumesItsRecords(t *testing.T) {
 func TestBenchSchemas(t *testing.T) {
 	t.Setenv("CHRONIK_TEST_MAIN", "1")
 	dir := t.TempDir()
-	code, out, stderr := run(t, "bench", "schemas", "--schemas", "50", "--rounds", "1", "--duration", "20ms", "--dir", dir)
+	code, out, stderr := harness.Run(t, "bench", "schemas", "--schemas", "50", "--rounds", "1", "--duration", "20ms", "--dir", dir)
 	left, err := os.ReadDir(dir)
 	if code != exit.OK || strings.Count(out, "| produce with validation") != 2 || strings.Contains(out, "had errors") ||
 		!strings.Contains(out, "| start with 50 schemas") || len(left) > 0 || err != nil {
@@ -50,25 +51,25 @@ func TestBenchSchemas(t *testing.T) {
 
 func TestInterruptedSuiteRemovesItsData(t *testing.T) {
 	dir := t.TempDir()
-	p := startCommand(t, "bench", "suite", "--dir", dir, "--only", "fdatasync", "--duration", "1h")
+	p := harness.StartCommand(t, "bench", "suite", "--dir", dir, "--only", "fdatasync", "--duration", "1h")
 	testkit.Eventually(t, "the suite writes records", func() bool {
 		found, _ := filepath.Glob(filepath.Join(dir, "chronik-bench-*", "data", "partitions", "*"))
 		return len(found) > 0
 	})
-	if err := p.cmd.Process.Signal(syscall.SIGTERM); err != nil {
+	if err := p.Cmd.Process.Signal(syscall.SIGTERM); err != nil {
 		t.Fatal(err)
 	}
-	code := p.wait(t)
+	code := p.Wait(t)
 	left, err := os.ReadDir(dir)
-	if code != exit.Failure || !strings.Contains(p.stderr.String(), "interrupted") || len(left) > 0 || err != nil {
-		t.Errorf("exit code %d, left %v, %v: %s", code, left, err, &p.stderr)
+	if code != exit.Failure || !strings.Contains(p.Stderr.String(), "interrupted") || len(left) > 0 || err != nil {
+		t.Errorf("exit code %d, left %v, %v: %s", code, left, err, &p.Stderr)
 	}
 }
 
 // TestBenchAuthentication checks that benchmarks use the flags for TLS and authentication, or
 // refuse them.
 func TestBenchAuthentication(t *testing.T) {
-	addr, dir := secured(onRealSockets(t))
+	addr, dir := secured(harness.OnRealSockets(t))
 	secure := []string{"-b", addr, "--tls-ca", filepath.Join(dir, "cert.pem"), "--user", "alice", "--password-file", filepath.Join(dir, "password")}
 	for _, tc := range []struct {
 		args string
@@ -82,7 +83,7 @@ func TestBenchAuthentication(t *testing.T) {
 		{"commit", exit.Invalid},
 		{"members", exit.Invalid},
 	} {
-		if code, _, stderr := run(t, append(append([]string{"bench"}, strings.Fields(tc.args)...), secure...)...); code != tc.code {
+		if code, _, stderr := harness.Run(t, append(append([]string{"bench"}, strings.Fields(tc.args)...), secure...)...); code != tc.code {
 			t.Errorf("bench %s: exit code %d: %s", tc.args, code, stderr)
 		}
 	}
@@ -91,14 +92,14 @@ func TestBenchAuthentication(t *testing.T) {
 // TestBenchFailover interrupts each of three nodes once and loses no record.
 func TestBenchFailover(t *testing.T) {
 	t.Setenv("CHRONIK_TEST_MAIN", "1")
-	code, out, errs := run(t, "bench", "failover", "--count", "3", "--dir", t.TempDir())
+	code, out, errs := harness.Run(t, "bench", "failover", "--count", "3", "--dir", t.TempDir())
 	if code != exit.OK || strings.Count(out, "all replicas in sync") != 3 || !strings.Contains(out, "acknowledged records, each at its offset") {
 		t.Errorf("exit code %d\n%s%s", code, out, errs)
 	}
-	if code, _, errs := run(t, "bench", "failover", "--kill", "true"); code != exit.Failure || !strings.Contains(errs, "--kill and --restart require each other") {
+	if code, _, errs := harness.Run(t, "bench", "failover", "--kill", "true"); code != exit.Failure || !strings.Contains(errs, "--kill and --restart require each other") {
 		t.Errorf("exit code %d, %s", code, errs)
 	}
-	code, out, errs = run(t, "bench", "cold-start", "--count", "1", "--dir", t.TempDir())
+	code, out, errs = harness.Run(t, "bench", "cold-start", "--count", "1", "--dir", t.TempDir())
 	if code != exit.OK || !strings.Contains(out, "1 cold starts of three nodes") {
 		t.Errorf("exit code %d\n%s%s", code, out, errs)
 	}

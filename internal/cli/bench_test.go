@@ -6,6 +6,7 @@ import (
 
 	"chronik/internal/cli/exit"
 	"chronik/internal/testing/clitest"
+	"chronik/internal/testing/clitest/harness"
 )
 
 func TestBenchRefusesFlags(t *testing.T) {
@@ -24,7 +25,7 @@ func TestBenchRefusesFlags(t *testing.T) {
 			"schemas --schemas 0":                    "--schemas 0: want more than 0",
 			"cold-start --count 0":                   "--count 0: want more than 0",
 		} {
-			code, _, stderr := run(t, strings.Fields("bench "+args+" --dir none")...)
+			code, _, stderr := harness.Run(t, strings.Fields("bench "+args+" --dir none")...)
 			if code != exit.Invalid || !strings.Contains(stderr, want) {
 				t.Errorf("%s: exit code %d: %s", args, code, stderr)
 			}

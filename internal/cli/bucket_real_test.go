@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"chronik/internal/testing/clitest/harness"
 	"chronik/internal/testing/testkit"
 )
 
@@ -18,25 +19,25 @@ import (
 func TestBucketCommands(t *testing.T) {
 	const first, second, last = `{"customer":42,"error":"timeout"}`, `{"customer":7,"error":"timeout"}`, `{"customer":42}`
 	bucket := t.TempDir()
-	lost, addr, _ := startServing(t, "--data", t.TempDir(), "--set", "bucket=file://"+bucket, "--set", "backup.interval.ms=1000")
-	runSteps(t, addr, []step{
-		{args: "topic create orders -p 1 -c remote.storage.enable=true -c chronik.search=true -c chronik.table=iceberg -c chronik.table.interval.ms=1000"},
-		{stdin: "4711|" + first + "\n4712|" + second + "\n", args: "produce orders -K |"},
-		{args: "tier flush orders"},
-		{stdin: "4711|" + last + "\n", args: "produce orders -K |"},
-		{args: "topic describe orders", want: "0          0 to 2 "},
-		{args: "topic describe orders", want: "87 B: the active segment is not closed yet"},
-		{args: "search orders customer:42 --since 2h --format value", want: "=" + last + "\n" + first + "\n"},
-		{args: "search orders timeout --until 2h", want: "="},
-		{args: "trace key=4711 --format value", want: "=" + first + "\n" + last + "\n"},
+	lost, addr, _ := harness.StartServing(t, "--data", t.TempDir(), "--set", "bucket=file://"+bucket, "--set", "backup.interval.ms=1000")
+	harness.RunSteps(t, addr, []harness.Step{
+		{Args: "topic create orders -p 1 -c remote.storage.enable=true -c chronik.search=true -c chronik.table=iceberg -c chronik.table.interval.ms=1000"},
+		{Stdin: "4711|" + first + "\n4712|" + second + "\n", Args: "produce orders -K |"},
+		{Args: "tier flush orders"},
+		{Stdin: "4711|" + last + "\n", Args: "produce orders -K |"},
+		{Args: "topic describe orders", Want: "0          0 to 2 "},
+		{Args: "topic describe orders", Want: "87 B: the active segment is not closed yet"},
+		{Args: "search orders customer:42 --since 2h --format value", Want: "=" + last + "\n" + first + "\n"},
+		{Args: "search orders timeout --until 2h", Want: "="},
+		{Args: "trace key=4711 --format value", Want: "=" + first + "\n" + last + "\n"},
 	})
-	awaitOutput(t, "table list", "orders  3 ")
-	runSteps(t, addr, []step{{args: "table describe orders", want: "\ncustomer "}, {args: "topic alter orders -c chronik.table=none"}})
+	harness.AwaitOutput(t, "table list", "orders  3 ")
+	harness.RunSteps(t, addr, []harness.Step{{Args: "table describe orders", Want: "\ncustomer "}, {Args: "topic alter orders -c chronik.table=none"}})
 	written := time.Now()
 	for _, kind := range []string{"backups", "nodes/*"} { // two later ones: the first may have been prepared before
 		seen := map[string]bool{}
 		testkit.Eventually(t, "new "+kind, func() bool {
-			runSteps(t, addr, []step{{args: fmt.Sprint("topic alter orders -c segment.ms=", time.Now().Unix())}})
+			harness.RunSteps(t, addr, []harness.Step{{Args: fmt.Sprint("topic alter orders -c segment.ms=", time.Now().Unix())}})
 			names, _ := filepath.Glob(bucket + "/*/" + kind + "/[0-9]*")
 			for _, name := range names {
 				if info, err := os.Stat(name); err == nil && info.ModTime().After(written) {
@@ -46,13 +47,13 @@ func TestBucketCommands(t *testing.T) {
 			return len(seen) >= 2
 		})
 	}
-	lost.signalUntilEnd(t, syscall.SIGKILL)
+	lost.SignalUntilEnd(t, syscall.SIGKILL)
 
-	_, addr, _ = startServing(t, "--data", t.TempDir(), "--set", "bucket=file://"+bucket)
-	runSteps(t, addr, []step{
-		{args: "restore s3://other", code: 1, want: "start them with --set bucket=s3://other"},
-		{args: "restore file://" + bucket + " --dry-run", want: "1 topic with 2 records"},
-		{args: "restore file://" + bucket, want: "orders  0          1        2 to 2 "},
+	_, addr, _ = harness.StartServing(t, "--data", t.TempDir(), "--set", "bucket=file://"+bucket)
+	harness.RunSteps(t, addr, []harness.Step{
+		{Args: "restore s3://other", Code: 1, Want: "start them with --set bucket=s3://other"},
+		{Args: "restore file://" + bucket + " --dry-run", Want: "1 topic with 2 records"},
+		{Args: "restore file://" + bucket, Want: "orders  0          1        2 to 2 "},
 	})
 	segments, _ := filepath.Glob(bucket + "/*/topics/*/0/*.segment")
 	if len(segments) != 1 {
@@ -65,8 +66,8 @@ func TestBucketCommands(t *testing.T) {
 	}
 	away := filepath.Join(t.TempDir(), "away")
 	move(segments[0], away)
-	awaitOutput(t, "search orders timeout", "not searched: orders/0, offsets 0 to 1")
-	runSteps(t, addr, []step{{args: "search orders timeout", code: 1, want: "not everything could be searched"}})
+	harness.AwaitOutput(t, "search orders timeout", "not searched: orders/0, offsets 0 to 1")
+	harness.RunSteps(t, addr, []harness.Step{{Args: "search orders timeout", Code: 1, Want: "not everything could be searched"}})
 	move(away, segments[0])
-	awaitOutput(t, "search orders timeout --format value", second+"\n"+first+"\n")
+	harness.AwaitOutput(t, "search orders timeout --format value", second+"\n"+first+"\n")
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"chronik/internal/testing/clitest"
+	"chronik/internal/testing/clitest/harness"
 )
 
 func TestUsage(t *testing.T) {
@@ -58,7 +59,7 @@ func TestUsage(t *testing.T) {
 			{[]string{"topic", "list", "-b", ""}, 2, "--bootstrap is empty"},
 			{[]string{"start", "--log-level", "loud"}, 2, "--log-level: log.level: \"loud\" is not one of"},
 		} {
-			code, stdout, stderr := run(t, tc.args...)
+			code, stdout, stderr := harness.Run(t, tc.args...)
 			if code != tc.code || !strings.Contains(stdout+stderr, tc.want) {
 				t.Errorf("chronik %s: exit code %d, want %d with %q:\n%s%s", strings.Join(tc.args, " "), code, tc.code, tc.want, stdout, stderr)
 			}
@@ -69,7 +70,7 @@ func TestUsage(t *testing.T) {
 func TestHelpFitsTheScreen(t *testing.T) {
 	var check func(c *cobra.Command)
 	check = func(c *cobra.Command) {
-		_, out, _ := run(t, append(strings.Fields(c.CommandPath())[1:], "--help")...)
+		_, out, _ := harness.Run(t, append(strings.Fields(c.CommandPath())[1:], "--help")...)
 		if out == "" {
 			t.Errorf("%s has no help", c.CommandPath())
 		}
@@ -86,7 +87,7 @@ func TestHelpFitsTheScreen(t *testing.T) {
 }
 
 func TestHelpGroupsCommandsByTask(t *testing.T) {
-	_, out, _ := run(t, "--help")
+	_, out, _ := harness.Run(t, "--help")
 	if !strings.Contains(out, "\n\nRun nodes:\n  start ") {
 		t.Errorf("the commands are not grouped:\n%s", out)
 	}
@@ -122,14 +123,14 @@ func TestVersionNamesTheCommit(t *testing.T) {
 		{"d7faeae0123456789-dirty", " (d7faeae01234, modified), ", "d7faeae0123456789", true},
 	} {
 		builtFrom = tt.from
-		if _, out, _ := run(t, "version"); !strings.HasPrefix(out, "chronik "+Version+tt.shown) {
+		if _, out, _ := harness.Run(t, "version"); !strings.HasPrefix(out, "chronik "+Version+tt.shown) {
 			t.Errorf("%s: %s", tt.from, out)
 		}
 		var got struct {
 			Version, Revision, Commit string
 			Modified                  bool
 		}
-		_, out, _ := run(t, "version", "--json")
+		_, out, _ := harness.Run(t, "version", "--json")
 		if err := json.Unmarshal([]byte(out), &got); err != nil || got.Version != Version || got.Commit != tt.commit || got.Modified != tt.modified ||
 			!strings.HasPrefix(got.Revision, "d7faeae01234") {
 			t.Errorf("%s: %s, %v", tt.from, out, err)

@@ -9,6 +9,7 @@ import (
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/exit"
 	"chronik/internal/testing/clitest"
+	"chronik/internal/testing/clitest/harness"
 	"chronik/test/cert"
 )
 
@@ -19,12 +20,12 @@ func secured(t testing.TB) (addr, dir string) {
 	dir = t.TempDir()
 	certFile, keyFile, _ := cert.Write(t, dir, "x", 1)
 	t.Setenv("CHRONIK_SASL_JAAS_CONFIG", `org.apache.kafka.common.security.plain.PlainLoginModule required user_alice="the secret";`)
-	p := startNode(t, "--data", filepath.Join(dir, "data"), "--kafka", "sasl+tls://127.0.0.1:0", "--tls-cert", certFile, "--tls-key", keyFile,
+	p := harness.StartNode(t, "--data", filepath.Join(dir, "data"), "--kafka", "sasl+tls://127.0.0.1:0", "--tls-cert", certFile, "--tls-key", keyFile,
 		"--set", "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,SCRAM-SHA-512")
-	line, err := p.stdout.ReadString('\n')
+	line, err := p.Stdout.ReadString('\n')
 	_, addr, found := strings.Cut(line, "sasl+tls://")
 	if err != nil || !found {
-		t.Fatalf("first line %q, %v\n%s", line, err, &p.stderr)
+		t.Fatalf("first line %q, %v\n%s", line, err, &p.Stderr)
 	}
 	addr, _, _ = strings.Cut(addr, " ")
 	if err := os.WriteFile(filepath.Join(dir, "password"), []byte("the secret\r\nignored\n"), 0o600); err != nil {
@@ -49,13 +50,13 @@ func TestClientAuthentication(t *testing.T) {
 			{"--command-config", config},
 			{"--command-config", config, "--sasl-mechanism", "SCRAM-SHA-256"},
 		} {
-			if code, _, stderr := run(t, append([]string{"topic", "list"}, args...)...); code != exit.OK {
+			if code, _, stderr := harness.Run(t, append([]string{"topic", "list"}, args...)...); code != exit.OK {
 				t.Errorf("%q: exit code %d: %s", args, code, stderr)
 			}
 		}
 		t.Setenv(connect.EnvUser, "alice")
 		t.Setenv(connect.EnvPassword, "the secret")
-		if code, _, stderr := run(t, "topic", "list", "-b", addr, "--tls-ca", ca); code != exit.OK {
+		if code, _, stderr := harness.Run(t, "topic", "list", "-b", addr, "--tls-ca", ca); code != exit.OK {
 			t.Errorf("from the environment: exit code %d: %s", code, stderr)
 		}
 		t.Setenv(connect.EnvPassword, "a wrong one")
@@ -69,7 +70,7 @@ func TestClientAuthentication(t *testing.T) {
 			{[]string{"-b", addr, "--tls-ca", ca, "--sasl-mechanism", "GSSAPI"}, exit.Invalid, "want PLAIN, SCRAM-SHA-256"},
 			{[]string{"-b", addr, "--password-file", dir + "/none"}, exit.Invalid, "no such file"},
 		} {
-			code, _, stderr := run(t, append([]string{"topic", "list", "--timeout", "5s"}, tc.args...)...)
+			code, _, stderr := harness.Run(t, append([]string{"topic", "list", "--timeout", "5s"}, tc.args...)...)
 			if code != tc.code || !strings.Contains(stderr, tc.want) || strings.Contains(stderr, "a wrong one") {
 				t.Errorf("%q: exit code %d: %s", tc.args, code, stderr)
 			}
@@ -83,7 +84,7 @@ func TestClientAuthentication(t *testing.T) {
 			{[]string{"--tls-ca", ca}, "--user and --password-file"}, {nil, "--tls"}, {[]string{"--user", "alice"}, "set --password-file or CHRONIK_PASSWORD"},
 			{[]string{"--sasl-mechanism", "PLAIN"}, "needs --user"},
 		} {
-			if code, _, stderr := run(t, append([]string{"topic", "list", "--timeout", "5s", "-b", addr}, tc.args...)...); code == exit.OK || !strings.Contains(stderr, tc.want) {
+			if code, _, stderr := harness.Run(t, append([]string{"topic", "list", "--timeout", "5s", "-b", addr}, tc.args...)...); code == exit.OK || !strings.Contains(stderr, tc.want) {
 				t.Errorf("%q: exit code %d: %s", tc.args, code, stderr)
 			}
 		}

@@ -8,51 +8,52 @@ import (
 	"chronik/internal/cli/input"
 	"chronik/internal/cli/secure"
 	"chronik/internal/testing/clitest"
+	"chronik/internal/testing/clitest/harness"
 )
 
 // Each refusal names its cause: the login, TLS, or the resource and the right.
 func TestRefusalsNameTheirCause(t *testing.T) {
 	clitest.Bubble(t, func(t testing.TB) {
 		dir := filepath.Join(t.TempDir(), "data")
-		_, addr := startSecure(t, dir)
+		_, addr := harness.StartSecure(t, dir)
 		admin := " -b " + addr + " --command-config " + filepath.Join(dir, secure.Dir, "admin.properties")
 		alice := " --user alice --tls-ca " + filepath.Join(dir, secure.Dir, "ca.crt")
 		t.Setenv(input.EnvNewPassword, "first")
 		t.Setenv(connect.EnvPassword, "first")
-		runSteps(t, addr, []step{
-			{args: "acl allow alice describe orders" + admin, want: "note: the cluster has no user alice; `chronik user add alice`"},
-			{args: "user add alice" + admin, want: "=added user alice\n"},
-			{args: "topic create orders hidden" + admin, want: "created orders"},
-			{stdin: "x\n", args: "produce orders" + alice, code: 1, want: "needs the permission WRITE on topic orders\n`chronik acl why alice write orders`"},
-			{args: "consume hidden" + alice, code: 1, want: "needs the permission READ on topic hidden\n"},
-			{args: "consume orders --group billing" + alice, code: 1, want: "READ on group billing\n`chronik acl why alice read --group billing`"},
-			{args: "group delete it's" + alice, code: 1, want: "DELETE on group it's\n`chronik acl why alice delete --group 'it'\\''s'`"},
-			{args: "group describe billing" + alice, code: 1, want: "DESCRIBE on group billing\n"},
-			{args: "group describe billing" + admin, code: 1, want: "unknown group billing"},
-			{args: "cluster status" + alice, code: 1, want: "lacks the permission DESCRIBE on the cluster"}, // also on the node's host
-			{args: "cluster status --check" + admin, want: "1 of 1 brokers live"},
-			{args: "acl super add ghost" + admin, want: "note: the cluster has no user ghost"},
-			{args: "acl super" + alice, code: 1, want: "DESCRIBE_CONFIGS on the cluster"},
-			{args: "quota list" + alice, code: 1, want: "DESCRIBE_CONFIGS on the cluster"},
-			{args: "topic delete orders" + alice, code: 1, want: "lacks the permission DELETE on the topic\n`chronik acl why alice delete orders`"},
+		harness.RunSteps(t, addr, []harness.Step{
+			{Args: "acl allow alice describe orders" + admin, Want: "note: the cluster has no user alice; `chronik user add alice`"},
+			{Args: "user add alice" + admin, Want: "=added user alice\n"},
+			{Args: "topic create orders hidden" + admin, Want: "created orders"},
+			{Stdin: "x\n", Args: "produce orders" + alice, Code: 1, Want: "needs the permission WRITE on topic orders\n`chronik acl why alice write orders`"},
+			{Args: "consume hidden" + alice, Code: 1, Want: "needs the permission READ on topic hidden\n"},
+			{Args: "consume orders --group billing" + alice, Code: 1, Want: "READ on group billing\n`chronik acl why alice read --group billing`"},
+			{Args: "group delete it's" + alice, Code: 1, Want: "DELETE on group it's\n`chronik acl why alice delete --group 'it'\\''s'`"},
+			{Args: "group describe billing" + alice, Code: 1, Want: "DESCRIBE on group billing\n"},
+			{Args: "group describe billing" + admin, Code: 1, Want: "unknown group billing"},
+			{Args: "cluster status" + alice, Code: 1, Want: "lacks the permission DESCRIBE on the cluster"}, // also on the node's host
+			{Args: "cluster status --check" + admin, Want: "1 of 1 brokers live"},
+			{Args: "acl super add ghost" + admin, Want: "note: the cluster has no user ghost"},
+			{Args: "acl super" + alice, Code: 1, Want: "DESCRIBE_CONFIGS on the cluster"},
+			{Args: "quota list" + alice, Code: 1, Want: "DESCRIBE_CONFIGS on the cluster"},
+			{Args: "topic delete orders" + alice, Code: 1, Want: "lacks the permission DELETE on the topic\n`chronik acl why alice delete orders`"},
 		})
-		if _, _, stderr := run(t, "acl", "allow", "alice", "all", "--cluster", "-b", addr, "--command-config", filepath.Join(dir, secure.Dir, "admin.properties")); stderr != "" {
+		if _, _, stderr := harness.Run(t, "acl", "allow", "alice", "all", "--cluster", "-b", addr, "--command-config", filepath.Join(dir, secure.Dir, "admin.properties")); stderr != "" {
 			t.Errorf("a rule for a known user: %s", stderr)
 		}
 		// Users can end their own connections, and remove themselves.
 		t.Setenv(input.EnvNewPassword, "second")
-		runSteps(t, addr+","+deadAddress, []step{
-			{args: "user password alice --end-connections" + alice, want: "=changed the password of user alice and ended its connections\n"},
-			{args: "topic list" + alice, code: 1, want: "Check --user, the password"},
-			{args: "cluster status" + alice, code: 1, want: "Check --user, the password"},
-			{args: "topic list", code: 1, want: "set --tls or --tls-ca"},
-			{args: "topic list --tls", code: 1, want: "Set --tls-ca"},
+		harness.RunSteps(t, addr+","+harness.DeadAddress, []harness.Step{
+			{Args: "user password alice --end-connections" + alice, Want: "=changed the password of user alice and ended its connections\n"},
+			{Args: "topic list" + alice, Code: 1, Want: "Check --user, the password"},
+			{Args: "cluster status" + alice, Code: 1, Want: "Check --user, the password"},
+			{Args: "topic list", Code: 1, Want: "set --tls or --tls-ca"},
+			{Args: "topic list --tls", Code: 1, Want: "Set --tls-ca"},
 		})
 		t.Setenv(connect.EnvPassword, "second")
-		runSteps(t, addr, []step{
-			{args: "topic list --sasl-mechanism SCRAM-SHA-512" + alice, want: "orders"},
-			{args: "user remove alice" + alice, want: "=removed user alice\n"},
-			{args: "user list" + admin, want: "=USER   MECHANISMS\nadmin  SCRAM-SHA-256, SCRAM-SHA-512\n"},
+		harness.RunSteps(t, addr, []harness.Step{
+			{Args: "topic list --sasl-mechanism SCRAM-SHA-512" + alice, Want: "orders"},
+			{Args: "user remove alice" + alice, Want: "=removed user alice\n"},
+			{Args: "user list" + admin, Want: "=USER   MECHANISMS\nadmin  SCRAM-SHA-256, SCRAM-SHA-512\n"},
 		})
 	})
 }

@@ -22,12 +22,13 @@ import (
 	"chronik/internal/cli/exit"
 	"chronik/internal/remote/format"
 	"chronik/internal/testing/clitest"
+	"chronik/internal/testing/clitest/harness"
 	"chronik/internal/testing/testkit"
 )
 
 // rehearsal is a command that runs first with --dry-run, and then without.
 type rehearsal struct {
-	before  []step
+	before  []harness.Step
 	stdin   string
 	args    string // SOURCE stands for the address of the stage's other cluster
 	refused string // part of the error of both runs; "" if both succeed
@@ -46,35 +47,35 @@ var permissive = []string{"--set", "acl=true", "--set", "allow.everyone.if.no.ac
 	"--set", "transaction.state.log.num.partitions=1"}
 
 // only returns the step that leaves the clients of a permissive node some rights on a resource.
-func only(rights, resource string) []step {
-	return []step{{args: "acl allow ANONYMOUS " + rights + " " + resource}}
+func only(rights, resource string) []harness.Step {
+	return []harness.Step{{Args: "acl allow ANONYMOUS " + rights + " " + resource}}
 }
 
 var lookOnly = only("describe,describe-configs", "--cluster")
 
 const lacksAlter, lacksAlterConfigs = "ALTER on the cluster", "ALTER_CONFIGS on the cluster"
 
-func permissiveNode(t testing.TB, bucket string, args ...string) (*running, string) {
-	return startWithBucket(t, bucket, append(args, permissive...)...)
+func permissiveNode(t testing.TB, bucket string, args ...string) (*harness.Node, string) {
+	return harness.StartWithBucket(t, bucket, append(args, permissive...)...)
 }
 
 // savedCluster returns the bucket of a cluster that has stopped after some steps.
-func savedCluster(t testing.TB, last ...step) (bucket string, orders kafka.TopicID) {
+func savedCluster(t testing.TB, last ...harness.Step) (bucket string, orders kafka.TopicID) {
 	bucket = t.TempDir()
 	p, addr := permissiveNode(t, bucket, "--set", "backup.interval.ms=1000")
-	runSteps(t, addr, []step{
-		{args: "topic create orders -p 1 -c remote.storage.enable=true"},
-		{stdin: "a\n", args: "produce orders"},
-		{args: "tier flush orders"},
+	harness.RunSteps(t, addr, []harness.Step{
+		{Args: "topic create orders -p 1 -c remote.storage.enable=true"},
+		{Stdin: "a\n", Args: "produce orders"},
+		{Args: "tier flush orders"},
 	})
-	runSteps(t, addr, last)
-	client := workersClient(t, addr)
+	harness.RunSteps(t, addr, last)
+	client := harness.Connect(t, addr)
 	topics, err := kadm.NewClient(client).ListTopics(t.Context(), "orders")
 	if client.Close(); err != nil {
 		t.Fatal(err)
 	}
 	time.Sleep(3 * time.Second)
-	p.stop(t)
+	p.Stop(t)
 	return bucket, kafka.TopicID(topics["orders"].ID)
 }
 
@@ -103,9 +104,9 @@ func brokenBucket(damage func(testing.TB, string)) func(testing.TB) (addr, _ str
 			t.Fatal(err)
 		}
 		_, addr = permissiveNode(t, bucket)
-		runSteps(t, addr, []step{
-			{args: "topic create orders -p 1 -c remote.storage.enable=true"}, {args: "backup on"},
-			{stdin: "a\n", args: "produce orders"}, {args: "tier flush orders"},
+		harness.RunSteps(t, addr, []harness.Step{
+			{Args: "topic create orders -p 1 -c remote.storage.enable=true"}, {Args: "backup on"},
+			{Stdin: "a\n", Args: "produce orders"}, {Args: "tier flush orders"},
 		})
 		time.Sleep(time.Second)
 		damage(t, bucket)
@@ -139,14 +140,14 @@ func (epoch oneRecord) ReadCopy(dst []byte, from kafka.Offset, _ int, _ kafka.Of
 }
 
 // differingRegion starts a cluster that follows one which has lost the record at orders/0@1.
-func differingRegion(last ...step) func(testing.TB) (addr, _ string) {
+func differingRegion(last ...harness.Step) func(testing.TB) (addr, _ string) {
 	return func(t testing.TB) (addr, _ string) {
 		bucket, orders := savedCluster(t, last...)
 		backups, _ := filepath.Glob(bucket + "/*/backups")
 		cluster, at := filepath.Base(filepath.Dir(backups[0])), kafka.TopicPartition{Topic: orders}
 		_, addr = permissiveNode(t, bucket)
-		runSteps(t, addr, []step{{args: "region follow"}})
-		for i, then := range []step{{args: "topic describe orders", want: " 2\n"}, {args: "region status", want: "discard"}} {
+		harness.RunSteps(t, addr, []harness.Step{{Args: "region follow"}})
+		for i, then := range []harness.Step{{Args: "topic describe orders", Want: " 2\n"}, {Args: "region status", Want: "discard"}} {
 			var w format.PackWriter
 			epoch, now := kafka.LeaderEpoch(5+i), time.Now().UnixMilli()
 			_, added := w.Add(oneRecord(epoch), at, epoch, 1, 2, 1<<20)
@@ -156,7 +157,7 @@ func differingRegion(last ...step) func(testing.TB) (addr, _ string) {
 				t.Fatal(err)
 			}
 			time.Sleep(10 * time.Second)
-			runSteps(t, addr, []step{then})
+			harness.RunSteps(t, addr, []harness.Step{then})
 		}
 		return addr, ""
 	}
@@ -168,18 +169,18 @@ func replacedCluster(t testing.TB) (addr, _ string) {
 	return addr, ""
 }
 
-func replace(t testing.TB, bucket string) (addr string, other *running) {
+func replace(t testing.TB, bucket string) (addr string, other *harness.Node) {
 	quick := []string{"--set", "backup.interval.ms=1000"}
 	own := append([]string{"--data", t.TempDir()}, quick...)
 	p, addr := permissiveNode(t, bucket, own...)
-	runSteps(t, addr, []step{
-		{args: "topic create orders -p 1 -c remote.storage.enable=true"}, {args: "backup on"}, {stdin: "a\n", args: "produce orders"}, {args: "tier flush orders"},
+	harness.RunSteps(t, addr, []harness.Step{
+		{Args: "topic create orders -p 1 -c remote.storage.enable=true"}, {Args: "backup on"}, {Stdin: "a\n", Args: "produce orders"}, {Args: "tier flush orders"},
 	})
 	time.Sleep(3 * time.Second)
-	p.stop(t)
+	p.Stop(t)
 	time.Sleep(3 * time.Second)
 	other, addr = permissiveNode(t, bucket, quick...)
-	runSteps(t, addr, []step{{args: "restore"}})
+	harness.RunSteps(t, addr, []harness.Step{{Args: "restore"}})
 	_, addr = permissiveNode(t, bucket, own...)
 	return addr, other
 }
@@ -188,8 +189,8 @@ func replace(t testing.TB, bucket string) (addr string, other *running) {
 func deadLetter(args ...string) func(testing.TB) (addr, _ string) {
 	return func(t testing.TB) (addr, _ string) {
 		_, addr = permissiveNode(t, t.TempDir(), args...)
-		runSteps(t, addr, []step{{stdin: workersState, args: "apply -"}, {stdin: "a\n", args: "produce jobs"}, {args: "consume jobs --share -g workers -n 1"}})
-		postLetters(t, addr, letterOf("workers", "jobs", 0, strings.Repeat("a", 2000)))
+		harness.RunSteps(t, addr, []harness.Step{{Stdin: harness.WorkersState, Args: "apply -"}, {Stdin: "a\n", Args: "produce jobs"}, {Args: "consume jobs --share -g workers -n 1"}})
+		harness.PostLetters(t, addr, harness.LetterOf("workers", "jobs", 0, strings.Repeat("a", 2000)))
 		return addr, ""
 	}
 }
@@ -205,8 +206,8 @@ var unsupportedRule = strings.Replace(oneImport, `"versions"`,
 var stages = []stage{
 	{"topics and groups", func(t testing.TB) (addr, _ string) {
 		_, addr = permissiveNode(t, t.TempDir())
-		runSteps(t, addr, []step{{args: "topic create orders -p 1 -c remote.storage.enable=true"}, {stdin: "a\n", args: "produce orders"}})
-		workersClient(t, addr, kgo.ConsumerGroup("busy"), kgo.ConsumeTopics("orders")).PollFetches(t.Context())
+		harness.RunSteps(t, addr, []harness.Step{{Args: "topic create orders -p 1 -c remote.storage.enable=true"}, {Stdin: "a\n", Args: "produce orders"}})
+		harness.Connect(t, addr, kgo.ConsumerGroup("busy"), kgo.ConsumeTopics("orders")).PollFetches(t.Context())
 		return addr, ""
 	}, []rehearsal{
 		{args: "group config g -c share.auto.offset.reset=earliest"},
@@ -219,7 +220,7 @@ var stages = []stage{
 		{args: "topic fork orders debug"},
 		{args: "topic fork orders debug", refused: "exists"},
 		{args: "topic restore nothing", refused: "nothing"},
-		{before: []step{{args: "backup on"}, {stdin: "a\n", args: "produce gone"}, {args: "topic delete gone"}},
+		{before: []harness.Step{{Args: "backup on"}, {Stdin: "a\n", Args: "produce gone"}, {Args: "topic delete gone"}},
 			args: "topic restore gone --replicas 3", refused: "INVALID_REPLICATION_FACTOR"},
 		{args: "topic restore gone --as orders", refused: "exists"},
 		{args: "topic restore gone -c retention.ms=1 -c cleanup.policy=none", refused: "cleanup.policy"},
@@ -233,9 +234,9 @@ var stages = []stage{
 		{args: "region discard", refused: "follows no other"},
 	}},
 	{"dead letters", deadLetter(), []rehearsal{
-		{before: []step{{args: "topic alter jobs -c max.message.bytes=70"}}, args: "queue retry workers", refused: "MESSAGE_TOO_LARGE"},
-		{before: []step{{args: "topic alter jobs -c max.message.bytes=100 -c cleanup.policy=compact"}}, args: "queue retry workers", refused: "INVALID_RECORD"},
-		{before: append([]step{{args: "topic alter jobs -c cleanup.policy=delete"}}, only("read,describe-configs", "jobs")...),
+		{before: []harness.Step{{Args: "topic alter jobs -c max.message.bytes=70"}}, args: "queue retry workers", refused: "MESSAGE_TOO_LARGE"},
+		{before: []harness.Step{{Args: "topic alter jobs -c max.message.bytes=100 -c cleanup.policy=compact"}}, args: "queue retry workers", refused: "INVALID_RECORD"},
+		{before: append([]harness.Step{{Args: "topic alter jobs -c cleanup.policy=delete"}}, only("read,describe-configs", "jobs")...),
 			args: "queue retry workers", refused: "WRITE on topic jobs"},
 		{before: append(only("write", "jobs"), only("describe", "--group workers.chronik-retry")...),
 			args: "queue retry workers", refused: "READ on group workers.chronik-retry"},
@@ -249,7 +250,7 @@ var stages = []stage{
 	}},
 	{"schemas", func(t testing.TB) (addr, _ string) {
 		_, addr = permissiveNode(t, t.TempDir(), "--schemas", "127.0.0.1:0", "--set", "delete.topic.enable=false")
-		inSchemaFiles(t)
+		harness.InSchemaFiles(t)
 		return addr, ""
 	}, []rehearsal{
 		{args: "schema register orders-value v1.avsc"},
@@ -257,12 +258,12 @@ var stages = []stage{
 		{args: "schema register pay payment.proto -r money.proto=money"},
 		{args: "schema delete money", refused: "refers to version 1"},
 		{args: "schema delete pay"},
-		{before: []step{{stdin: `{"id":7,"item":"tea"}`, args: "produce orders --schema v1.avsc"}, {args: "schema delete orders-value"}},
+		{before: []harness.Step{{Stdin: `{"id":7,"item":"tea"}`, Args: "produce orders --schema v1.avsc"}, {Args: "schema delete orders-value"}},
 			args: "schema delete orders-value --permanent", refused: "the records of topic orders"},
 		{stdin: "topics: {fresh: {}}", args: "apply - --prune --yes", refused: "delete.topic.enable"},
 		{stdin: "schemas: {money: {mode: READONLY}}", args: "apply -"},
 		{stdin: `syntax = "proto3"; message Money { int64 cents = 1; string more = 9; }`, args: "schema register frozen - --type protobuf"},
-		{before: []step{{stdin: "schemas: {frozen: {mode: READONLY}}", args: "apply -"}},
+		{before: []harness.Step{{Stdin: "schemas: {frozen: {mode: READONLY}}", Args: "apply -"}},
 			stdin: `syntax = "proto3"; message Money { int64 cents = 1; }`, args: "schema register frozen - --type protobuf", refused: "mode READONLY"},
 		{args: "schema delete money", refused: "read-only"},
 		{stdin: "schemas: {new: {versions: [{file: v1.avsc}]}}", args: "apply - --prune --yes", refused: "forbids its deletion"},
@@ -279,35 +280,35 @@ var stages = []stage{
 	}},
 	{"links", func(t testing.TB) (addr, source string) {
 		_, source = permissiveNode(t, t.TempDir())
-		runSteps(t, source, []step{{stdin: "a\n", args: "produce orders"}, {stdin: "a\n", args: "produce taken"}})
-		addr, _, _ = node(t)
-		runSteps(t, addr, []step{{stdin: "b\n", args: "produce taken"}})
+		harness.RunSteps(t, source, []harness.Step{{Stdin: "a\n", Args: "produce orders"}, {Stdin: "a\n", Args: "produce taken"}})
+		addr, _, _ = harness.PlainNode(t)
+		harness.RunSteps(t, addr, []harness.Step{{Stdin: "b\n", Args: "produce taken"}})
 		return addr, source
 	}, []rehearsal{
 		{args: "link create SOURCE", refused: "topic taken"},
 		{args: "link create SOURCE --exclude taken"},
-		{args: "link update --source " + deadAddress, refused: deadAddress},
+		{args: "link update --source " + harness.DeadAddress, refused: harness.DeadAddress},
 		{args: "link update --unexclude taken"},
 		{args: "link cutover --all", refused: "1 failed (taken)"},
 		{args: "link resume orders", refused: "has stopped"},
 		{stdin: "topics: {fresh: {}}", args: "apply - --prune --yes", refused: "follows link kafka"},
 		{args: "link back orders", refused: "no records of its own"},
 		{args: "link cutover orders --fence deny", refused: "would lock all readers out of orders, including this link"},
-		{before: []step{{args: "acl allow ANONYMOUS describe,describe-configs orders -b SOURCE"}}, args: "link cutover orders", refused: "TOPIC_AUTHORIZATION_FAILED"},
-		{before: []step{{args: "acl allow ANONYMOUS all orders -b SOURCE"}}, args: "link cutover orders"},
+		{before: []harness.Step{{Args: "acl allow ANONYMOUS describe,describe-configs orders -b SOURCE"}}, args: "link cutover orders", refused: "TOPIC_AUTHORIZATION_FAILED"},
+		{before: []harness.Step{{Args: "acl allow ANONYMOUS all orders -b SOURCE"}}, args: "link cutover orders"},
 		{args: "link delete kafka", refused: "topics taken"},
-		{before: []step{{args: "acl deny ANONYMOUS write orders -b SOURCE"}}, args: "link back orders", refused: "may not write at the source"},
-		{before: []step{{args: "group reset-offsets mixed --topic orders --to end"}, {args: "group reset-offsets mixed --share --topic taken --to end -b SOURCE"}},
+		{before: []harness.Step{{Args: "acl deny ANONYMOUS write orders -b SOURCE"}}, args: "link back orders", refused: "may not write at the source"},
+		{before: []harness.Step{{Args: "group reset-offsets mixed --topic orders --to end"}, {Args: "group reset-offsets mixed --share --topic taken --to end -b SOURCE"}},
 			args: "link back orders", refused: "groups: 1 failed (mixed)"},
-		{before: []step{{args: "link update --exclude taken"}}, args: "link delete kafka"},
+		{before: []harness.Step{{Args: "link update --exclude taken"}}, args: "link delete kafka"},
 	}},
 	{"nodes", func(t testing.TB) (addr, _ string) {
 		for id := 1; id <= 3; id++ {
-			startNode(t, append([]string{"--data", t.TempDir(), "--kafka", fmt.Sprint("127.0.0.1:", 9100+id), "--set", fmt.Sprint("node.id=", id),
+			harness.StartNode(t, append([]string{"--data", t.TempDir(), "--kafka", fmt.Sprint("127.0.0.1:", 9100+id), "--set", fmt.Sprint("node.id=", id),
 				"--set", "cluster.voters=1@127.0.0.1:7101,2@127.0.0.1:7102,3@127.0.0.1:7103"}, permissive...)...)
 		}
-		awaitOutput(t, "cluster status --check -b 127.0.0.1:9101", "")
-		runSteps(t, "127.0.0.1:9101", []step{{args: "topic create orders -p 1 --replicas 1"}})
+		harness.AwaitOutput(t, "cluster status --check -b 127.0.0.1:9101", "")
+		harness.RunSteps(t, "127.0.0.1:9101", []harness.Step{{Args: "topic create orders -p 1 --replicas 1"}})
 		return "127.0.0.1:9101", ""
 	}, []rehearsal{
 		{args: "cluster upgrade"},
@@ -347,7 +348,7 @@ var stages = []stage{
 	{"a replaced cluster with a read-only bucket", func(t testing.TB) (addr, _ string) {
 		bucket := t.TempDir()
 		addr, other := replace(t, bucket)
-		other.stop(t)
+		other.Stop(t)
 		time.Sleep(time.Minute)
 		refuseWrites(t, bucket)
 		return addr, ""
@@ -410,26 +411,26 @@ func TestDryRunIsTheRealPlan(t *testing.T) {
 func (r rehearsal) run(t testing.TB, addr, source string) {
 	t.Helper()
 	for _, s := range r.before {
-		s.args = strings.ReplaceAll(s.args, "SOURCE", source)
-		runSteps(t, addr, []step{s})
+		s.Args = strings.ReplaceAll(s.Args, "SOURCE", source)
+		harness.RunSteps(t, addr, []harness.Step{s})
 	}
 	state := func() string {
-		_, exported, _ := run(t, "export")
-		_, links, _ := run(t, "link", "list")
+		_, exported, _ := harness.Run(t, "export")
+		_, links, _ := harness.Run(t, "link", "list")
 		return exported + links
 	}
 	time.Sleep(time.Second) // for the effects of the previous row
 	before := state()
-	_, jobs, _ := run(t, "topic", "describe", "jobs") // a retry that fails may leave an aborted transaction
+	_, jobs, _ := harness.Run(t, "topic", "describe", "jobs") // a retry that fails may leave an aborted transaction
 	for _, flag := range []string{" --dry-run", ""} {
 		if flag == "" && r.waits {
 			break
 		}
-		code, out, errs := runWith(t, r.stdin, testkit.Words(strings.ReplaceAll(r.args, "SOURCE", source)+flag)...)
+		code, out, errs := harness.RunWith(t, r.stdin, testkit.Words(strings.ReplaceAll(r.args, "SOURCE", source)+flag)...)
 		if fails := code != exit.OK && code != exit.Differs; fails != (r.refused != "") || !strings.Contains(errs, r.refused) {
 			t.Errorf("chronik %s%s: exit code %d, want the refusal %q:\n%s%s", r.args, flag, code, r.refused, out, errs)
 		}
-		if _, after, _ := run(t, "topic", "describe", "jobs"); flag != "" && after != jobs {
+		if _, after, _ := harness.Run(t, "topic", "describe", "jobs"); flag != "" && after != jobs {
 			t.Errorf("chronik %s%s has changed\n%s\nto\n%s", r.args, flag, jobs, after)
 		}
 		if flag == "" && r.refused == "" {
@@ -443,14 +444,14 @@ func (r rehearsal) run(t testing.TB, addr, source string) {
 
 // A new standby must not claim that the primary does not publish before it has looked.
 func TestPromotionKnowsWhetherThePrimaryPublishes(t *testing.T) {
-	for _, last := range [][]step{nil, {{args: "region publish"}, {stdin: "b\n", args: "produce orders"}}} {
+	for _, last := range [][]harness.Step{nil, {{Args: "region publish"}, {Stdin: "b\n", Args: "produce orders"}}} {
 		clitest.Bubble(t, func(t testing.TB) {
 			bucket, _ := savedCluster(t, last...)
 			_, addr := permissiveNode(t, bucket)
-			runSteps(t, addr, []step{{args: "region follow"}})
+			harness.RunSteps(t, addr, []harness.Step{{Args: "region follow"}})
 			var said []bool
 			for range 50 {
-				_, out, _ := run(t, "region", "promote", "--dry-run", "-b", addr)
+				_, out, _ := harness.Run(t, "region", "promote", "--dry-run", "-b", addr)
 				said = append(said, strings.Contains(out, "does not publish its records"))
 				time.Sleep(100 * time.Millisecond)
 			}

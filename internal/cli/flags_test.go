@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"chronik/internal/testing/clitest"
+	"chronik/internal/testing/clitest/harness"
 )
 
 // eachFlag calls f with each flag of each command, where it is defined.
@@ -63,45 +64,45 @@ func TestNoValueIsReplacedInSilence(t *testing.T) {
 
 func TestFlagsWithoutEffectAreNamed(t *testing.T) {
 	clitest.Bubble(t, func(t testing.TB) {
-		addr, registry := registryNode(t)
-		web := httpClientOf(t, workersClient(t, addr)).Addr
+		addr, registry := harness.RegistryNode(t)
+		web := harness.HTTPClientOf(t, harness.Connect(t, addr)).Addr
 		for _, args := range []string{"cluster status", "group list", "schema list"} {
-			if _, _, notes := run(t, append(strings.Fields(args), "-b", addr)...); notes != "" {
+			if _, _, notes := harness.Run(t, append(strings.Fields(args), "-b", addr)...); notes != "" {
 				t.Errorf("%s needs its broker, but: %s", args, notes)
 			}
 		}
-		runSteps(t, addr, []step{
-			{args: "cluster status -b " + deadAddress + " --http " + web, want: "--bootstrap: no effect on this run"},
-			{args: "schema list -b " + deadAddress + " --registry " + registry, want: "--bootstrap: no effect on this run"},
-			{args: "schema list --user a --registry " + registry, want: "--user: no effect on this run"},
-			{stdin: "k:v\n", args: "produce t -k a -K :", want: "--key replaces the keys"},
-			{stdin: "v", args: "produce t --whole --max-line-bytes 1KiB", want: "--max-line-bytes: no effect with --whole"},
-			{args: "topic create t --if-missing -p 5", want: "--partitions: no effect on t, which exists"},
-			{args: "topic alter t --delete-config retension.ms", code: 2, want: "did you mean retention.ms"},
-			{args: "topic alter t -c preallocate=true", want: "preallocate is stored, but has no effect"},
-			{args: "topic alter t -c segment.ms=1d -c segment.ms=2d", want: "--config segment.ms is given more than once"},
-			{args: "topic alter t -c segment.ms=1d --delete-config segment.ms", code: 2, want: "in both"},
-			{args: "group config g -c share.auto.offset.reset=latest --delete-config share.auto.offset.reset", code: 2, want: "in both"},
-			{args: "topic alter t --replicas 1 --wait --dry-run", code: 1, want: "--wait: no effect with --dry-run"},
-			{args: "topic list --tls-key none", want: "--tls-key: no effect without --tls-cert"},
-			{args: "cluster elect --all --http " + deadAddress, want: "--http: no effect on this run"},
-			{args: "export --only topics --registry http://" + deadAddress, want: "--registry: no effect on this run"},
-			{args: "group reset-offsets g --topic t --to 1", want: "t"},
-			{args: "consume t -g g --from start -n 1", want: "--from: no effect where the group has committed offsets"},
-			{args: "verify --check none --rate 5 --keep", code: 2, want: "--rate, --keep: no effect with --check"},
-			{args: "health " + deadAddress + " --config none", code: 1, want: "--config: no effect with an address"},
-			{args: "start --data a --set data=b --set num.partitions=x", code: 2, want: "--set data: no effect with --data"},
+		harness.RunSteps(t, addr, []harness.Step{
+			{Args: "cluster status -b " + harness.DeadAddress + " --http " + web, Want: "--bootstrap: no effect on this run"},
+			{Args: "schema list -b " + harness.DeadAddress + " --registry " + registry, Want: "--bootstrap: no effect on this run"},
+			{Args: "schema list --user a --registry " + registry, Want: "--user: no effect on this run"},
+			{Stdin: "k:v\n", Args: "produce t -k a -K :", Want: "--key replaces the keys"},
+			{Stdin: "v", Args: "produce t --whole --max-line-bytes 1KiB", Want: "--max-line-bytes: no effect with --whole"},
+			{Args: "topic create t --if-missing -p 5", Want: "--partitions: no effect on t, which exists"},
+			{Args: "topic alter t --delete-config retension.ms", Code: 2, Want: "did you mean retention.ms"},
+			{Args: "topic alter t -c preallocate=true", Want: "preallocate is stored, but has no effect"},
+			{Args: "topic alter t -c segment.ms=1d -c segment.ms=2d", Want: "--config segment.ms is given more than once"},
+			{Args: "topic alter t -c segment.ms=1d --delete-config segment.ms", Code: 2, Want: "in both"},
+			{Args: "group config g -c share.auto.offset.reset=latest --delete-config share.auto.offset.reset", Code: 2, Want: "in both"},
+			{Args: "topic alter t --replicas 1 --wait --dry-run", Code: 1, Want: "--wait: no effect with --dry-run"},
+			{Args: "topic list --tls-key none", Want: "--tls-key: no effect without --tls-cert"},
+			{Args: "cluster elect --all --http " + harness.DeadAddress, Want: "--http: no effect on this run"},
+			{Args: "export --only topics --registry http://" + harness.DeadAddress, Want: "--registry: no effect on this run"},
+			{Args: "group reset-offsets g --topic t --to 1", Want: "t"},
+			{Args: "consume t -g g --from start -n 1", Want: "--from: no effect where the group has committed offsets"},
+			{Args: "verify --check none --rate 5 --keep", Code: 2, Want: "--rate, --keep: no effect with --check"},
+			{Args: "health " + harness.DeadAddress + " --config none", Code: 1, Want: "--config: no effect with an address"},
+			{Args: "start --data a --set data=b --set num.partitions=x", Code: 2, Want: "--set data: no effect with --data"},
 
-			{args: "bench commit --compression lz4 --fetch-bytes 4096", code: 2, want: "--compression, --fetch-bytes: no effect on bench commit"},
-			{args: "bench transactions --groups 2", code: 2, want: "--groups: no effect"},
-			{args: "bench latency --driver raw", code: 2, want: "measures only with --driver=client"},
-			{args: "bench produce --driver raw --linger 1ms", code: 2, want: "--linger: no effect with --driver raw"},
-			{args: "bench produce --acks 0 --verify", code: 2, want: "--verify: no effect with --acks 0"},
-			{args: "bench consume --topic t --record-size 1", code: 2, want: "--record-size: no effect with --topic"},
-			{args: "bench ceiling --sendfile --sync", code: 2, want: "no effect with --sendfile"},
-			{args: "bench failover -b " + deadAddress, code: 2, want: "--bootstrap: no effect without --kill"},
-			{args: "bench scale --only backlog --dirty 5", code: 2, want: "--dirty: no effect with --only backlog"},
-			{args: "bench search --only queries --rounds 2", code: 2, want: "--rounds: no effect with --only queries"},
+			{Args: "bench commit --compression lz4 --fetch-bytes 4096", Code: 2, Want: "--compression, --fetch-bytes: no effect on bench commit"},
+			{Args: "bench transactions --groups 2", Code: 2, Want: "--groups: no effect"},
+			{Args: "bench latency --driver raw", Code: 2, Want: "measures only with --driver=client"},
+			{Args: "bench produce --driver raw --linger 1ms", Code: 2, Want: "--linger: no effect with --driver raw"},
+			{Args: "bench produce --acks 0 --verify", Code: 2, Want: "--verify: no effect with --acks 0"},
+			{Args: "bench consume --topic t --record-size 1", Code: 2, Want: "--record-size: no effect with --topic"},
+			{Args: "bench ceiling --sendfile --sync", Code: 2, Want: "no effect with --sendfile"},
+			{Args: "bench failover -b " + harness.DeadAddress, Code: 2, Want: "--bootstrap: no effect without --kill"},
+			{Args: "bench scale --only backlog --dirty 5", Code: 2, Want: "--dirty: no effect with --only backlog"},
+			{Args: "bench search --only queries --rounds 2", Code: 2, Want: "--rounds: no effect with --only queries"},
 		})
 	})
 }

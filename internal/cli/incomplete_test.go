@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/testing/clitest"
+	"chronik/internal/testing/clitest/harness"
 	"chronik/internal/testing/txntest"
 )
 
@@ -19,32 +20,32 @@ import (
 // exit code is 1.
 func TestIncompleteAnswers(t *testing.T) {
 	clitest.Bubble(t, func(t testing.TB) {
-		c, _ := fakeCluster(t)
+		c, _ := harness.FakeCluster(t)
 		addrs := strings.Join(c.ListenAddrs(), ",")
 		ofPartition1 := func(key kmsg.Key, err *kerr.Error) kfake.Fault {
 			return kfake.Fault{Keys: []kmsg.Key{key}, Topic: "t", Partitions: []int32{1}, Err: err, Count: -1}
 		}
-		runSteps(t, addrs, []step{{args: "group reset-offsets g --topic t --to 4", want: "t      1          -     4\n"}})
+		harness.RunSteps(t, addrs, []harness.Step{{Args: "group reset-offsets g --topic t --to 4", Want: "t      1          -     4\n"}})
 
 		fault := c.Fault(ofPartition1(kmsg.ListOffsets, kerr.LeaderNotAvailable))
-		runSteps(t, addrs, []step{
-			{args: "topic describe t", code: 1, want: "chronik: not all offsets are known: t/1: LEADER_NOT_AVAILABLE"},
-			{args: "topic describe t --json", code: 1, want: `"end_offset": 10`},
-			{args: "topic describe t --json", code: 1, want: `"end_offset": -1`},
-			{args: "group lag g", code: 1, want: "g      Empty  0        2           ?    ?\n"},
-			{args: "group lag g -p", code: 1, want: "g      t      0          4          10   6    "},
-			{args: "group describe g", code: 1, want: "not all offsets are known: t/1"},
-			{args: "group reset-offsets g --to start --timeout 2s", code: 1, want: "offsets of t/1: LEADER_NOT_AVAILABLE"},
-			{args: "consume t --from start --timeout 2s", code: 1, want: "offsets of t/1: LEADER_NOT_AVAILABLE"},
+		harness.RunSteps(t, addrs, []harness.Step{
+			{Args: "topic describe t", Code: 1, Want: "chronik: not all offsets are known: t/1: LEADER_NOT_AVAILABLE"},
+			{Args: "topic describe t --json", Code: 1, Want: `"end_offset": 10`},
+			{Args: "topic describe t --json", Code: 1, Want: `"end_offset": -1`},
+			{Args: "group lag g", Code: 1, Want: "g      Empty  0        2           ?    ?\n"},
+			{Args: "group lag g -p", Code: 1, Want: "g      t      0          4          10   6    "},
+			{Args: "group describe g", Code: 1, Want: "not all offsets are known: t/1"},
+			{Args: "group reset-offsets g --to start --timeout 2s", Code: 1, Want: "offsets of t/1: LEADER_NOT_AVAILABLE"},
+			{Args: "consume t --from start --timeout 2s", Code: 1, Want: "offsets of t/1: LEADER_NOT_AVAILABLE"},
 		})
 		fault.Remove()
 
 		fault = c.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.OffsetFetch}, Group: "g", Err: kerr.UnknownServerError, Count: -1})
-		runSteps(t, addrs, []step{{args: "group describe g", code: 1, want: "offsets of group g: UNKNOWN_SERVER_ERROR"}})
+		harness.RunSteps(t, addrs, []harness.Step{{Args: "group describe g", Code: 1, Want: "offsets of group g: UNKNOWN_SERVER_ERROR"}})
 		fault.Remove()
 
 		fault = c.Fault(ofPartition1(kmsg.DescribeProducers, kerr.UnknownServerError))
-		runSteps(t, addrs, []step{{args: "txn find-hanging", code: 1, want: "not checked: t/1: UNKNOWN_SERVER_ERROR"}})
+		harness.RunSteps(t, addrs, []harness.Step{{Args: "txn find-hanging", Code: 1, Want: "not checked: t/1: UNKNOWN_SERVER_ERROR"}})
 		fault.Remove()
 	})
 }
@@ -53,11 +54,11 @@ func TestIncompleteAnswers(t *testing.T) {
 // without them.
 func TestResetWaitsForLeaders(t *testing.T) {
 	clitest.Bubble(t, func(t testing.TB) {
-		c, _ := fakeCluster(t)
+		c, _ := harness.FakeCluster(t)
 		until := time.Now().Add(20 * time.Second) // a description waits for a third of the default of 30 s
 		c.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.ListOffsets}, Topic: "t", Partitions: []int32{1}, Err: kerr.LeaderNotAvailable, Count: -1,
 			When: func(kmsg.Request) bool { return time.Now().Before(until) }})
-		runSteps(t, strings.Join(c.ListenAddrs(), ","), []step{{args: "group reset-offsets g --topic t --to 4", want: "t      1          -     4\n"}})
+		harness.RunSteps(t, strings.Join(c.ListenAddrs(), ","), []harness.Step{{Args: "group reset-offsets g --topic t --to 4", Want: "t      1          -     4\n"}})
 	})
 }
 
@@ -71,9 +72,9 @@ func TestFindHangingNeedsAllCoordinators(t *testing.T) {
 
 func findHangingNeedsAllCoordinators(t *testing.T, kind txntest.Kind) {
 	clitest.Bubble(t, func(t testing.TB) {
-		c, _ := fakeCluster(t)
+		c, _ := harness.FakeCluster(t)
 		addrs := strings.Join(c.ListenAddrs(), ",")
-		client, err := newClient(t, kind.Producer("x", kgo.SeedBrokers(c.ListenAddrs()...), kgo.DefaultProduceTopic("t"))...)
+		client, err := harness.NewClient(t, kind.Producer("x", kgo.SeedBrokers(c.ListenAddrs()...), kgo.DefaultProduceTopic("t"))...)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -86,12 +87,12 @@ func findHangingNeedsAllCoordinators(t *testing.T, kind txntest.Kind) {
 			t.Fatal(err)
 		}
 		const none = "=PARTITION  START OFFSET  PRODUCER ID  EPOCH  LAST RECORD\n"
-		runSteps(t, addrs, []step{{args: "txn find-hanging --older 0s", want: none}})
+		harness.RunSteps(t, addrs, []harness.Step{{Args: "txn find-hanging --older 0s", Want: none}})
 		c.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.DescribeTransactions}, TxnID: "x", Err: kerr.UnknownServerError, Count: -1})
-		runSteps(t, addrs, []step{
-			{args: "txn find-hanging --older 0s", code: 1, want: "transactional ID x: UNKNOWN_SERVER_ERROR"},
-			{args: "txn find-hanging --older 0s", code: 1, want: "="},
-			{args: "txn describe x --json", code: 1, want: "=[]\n"},
+		harness.RunSteps(t, addrs, []harness.Step{
+			{Args: "txn find-hanging --older 0s", Code: 1, Want: "transactional ID x: UNKNOWN_SERVER_ERROR"},
+			{Args: "txn find-hanging --older 0s", Code: 1, Want: "="},
+			{Args: "txn describe x --json", Code: 1, Want: "=[]\n"},
 		})
 	})
 }
@@ -100,13 +101,13 @@ func findHangingNeedsAllCoordinators(t *testing.T, kind txntest.Kind) {
 // it would start at the end without a commit.
 func TestGroupSkipsNoRecords(t *testing.T) {
 	clitest.Bubble(t, func(t testing.TB) {
-		addr, _, _ := node(t)
-		runSteps(t, addr, []step{
-			{args: "topic create t", want: "created"},
-			{stdin: "0\n1\n2\n3\n4\n5\n", args: "produce t", want: "="},
-			{args: "consume t -g g --from start -n 2", want: "=0\n1\n"},
+		addr, _, _ := harness.PlainNode(t)
+		harness.RunSteps(t, addr, []harness.Step{
+			{Args: "topic create t", Want: "created"},
+			{Stdin: "0\n1\n2\n3\n4\n5\n", Args: "produce t", Want: "="},
+			{Args: "consume t -g g --from start -n 2", Want: "=0\n1\n"},
 		})
-		client, err := newClient(t, kgo.SeedBrokers(addr))
+		client, err := harness.NewClient(t, kgo.SeedBrokers(addr))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -114,13 +115,13 @@ func TestGroupSkipsNoRecords(t *testing.T) {
 		if _, err := kadm.NewClient(client).DeleteRecords(t.Context(), kadm.Offsets{"t": {0: {Topic: "t", At: 4}}}); err != nil {
 			t.Fatal(err)
 		}
-		runSteps(t, addr, []step{
-			{args: "group lag g --json", want: `"lag": 2`}, // what is left, not 4
-			{args: "consume t -g g -n 1", want: "=4\n"},
-			{args: "consume t --from 1 -n 1", want: "4\nchronik: there is no offset 1: t/0 begins at 4\n"},
-			{args: "consume t --from 7", want: "chronik: there is no offset 7: t/0 ends at 6\n"},
-			{args: "consume t --from @1764576000", code: 2, want: "this is in January 1970; for seconds, write 2025-12-01T08:00:00Z"},
-			{args: "consume t --from @1h -n 1", want: "=4\n"},
+		harness.RunSteps(t, addr, []harness.Step{
+			{Args: "group lag g --json", Want: `"lag": 2`}, // what is left, not 4
+			{Args: "consume t -g g -n 1", Want: "=4\n"},
+			{Args: "consume t --from 1 -n 1", Want: "4\nchronik: there is no offset 1: t/0 begins at 4\n"},
+			{Args: "consume t --from 7", Want: "chronik: there is no offset 7: t/0 ends at 6\n"},
+			{Args: "consume t --from @1764576000", Code: 2, Want: "this is in January 1970; for seconds, write 2025-12-01T08:00:00Z"},
+			{Args: "consume t --from @1h -n 1", Want: "=4\n"},
 		})
 	})
 }

@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"chronik/internal/testing/clitest/harness"
 )
 
 func TestManualPages(t *testing.T) {
@@ -34,12 +36,12 @@ func TestManualPages(t *testing.T) {
 
 func TestManOfCommand(t *testing.T) {
 	t.Chdir(t.TempDir())
-	code, _, stderr := run(t, "man", "start")
+	code, _, stderr := harness.Run(t, "man", "start")
 	if code != 2 || !strings.Contains(stderr, "chronik help start") || !absent("start") {
 		t.Errorf("exit code %d: %s", code, stderr)
 	}
 	for _, dir := range []string{"./start", "start", "man"} {
-		if code, _, stderr := run(t, "man", dir); code != 0 || absent(filepath.Join(dir, "chronik.1")) {
+		if code, _, stderr := harness.Run(t, "man", dir); code != 0 || absent(filepath.Join(dir, "chronik.1")) {
 			t.Errorf("%s: exit code %d: %s", dir, code, stderr)
 		}
 	}

@@ -8,6 +8,7 @@ import (
 
 	"chronik/internal/cli/exit"
 	"chronik/internal/testing/clitest"
+	"chronik/internal/testing/clitest/harness"
 )
 
 // Commands with the environment of a node, as under `docker compose exec`, need no address.
@@ -29,20 +30,22 @@ func TestCommandsFindTheirNode(t *testing.T) {
 					t.Setenv(name, value)
 				}
 				ctx, stop := context.WithCancel(t.Context())
-				var log lockedBuffer
+				var log harness.LockedBuffer
 				ended := make(chan int)
-				go func() { ended <- execute(ctx, strings.Fields("start "+row.flags), strings.NewReader(""), &log, &log) }()
+				go func() {
+					ended <- harness.Execute(ctx, strings.Fields("start "+row.flags), strings.NewReader(""), &log, &log)
+				}()
 				defer func() { stop(); <-ended }()
 				for code, tries := exit.Failure, 0; code != exit.OK && tries < 100; tries++ {
 					time.Sleep(100 * time.Millisecond)
-					code, _, _ = run(t, "health", "--ready")
+					code, _, _ = harness.Run(t, "health", "--ready")
 				}
 				for _, command := range []string{"topic create orders", "produce orders", "consume orders --from start --count 1", "cluster status --check"} {
-					if code, _, stderr := runWith(t, "tea\n", strings.Fields(command)...); code != exit.OK {
+					if code, _, stderr := harness.RunWith(t, "tea\n", strings.Fields(command)...); code != exit.OK {
 						t.Fatalf("%s: %s\n%s", command, stderr, &log)
 					}
 				}
-				if code, _, _ := run(t, "topic", "list", "-b", deadAddress); code == exit.OK {
+				if code, _, _ := harness.Run(t, "topic", "list", "-b", harness.DeadAddress); code == exit.OK {
 					t.Error("the node of the environment replaces --bootstrap")
 				}
 			})

@@ -22,65 +22,66 @@ import (
 	"chronik/internal/cli/consume"
 	"chronik/internal/cli/exit"
 	"chronik/internal/cli/produce"
+	"chronik/internal/testing/clitest/harness"
 	"chronik/internal/testing/testkit"
 )
 
 // consume --group commits and leaves the group on the first interrupt.
 func TestFollowEndsOnInterrupt(t *testing.T) {
-	addr, _, _ := node(onRealSockets(t))
-	runSteps(t, addr, []step{{args: "topic create t", want: "created"}, {stdin: "1\n", args: "produce t", want: "="}})
+	addr, _, _ := harness.PlainNode(harness.OnRealSockets(t))
+	harness.RunSteps(t, addr, []harness.Step{{Args: "topic create t", Want: "created"}, {Stdin: "1\n", Args: "produce t", Want: "="}})
 	exe, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, args := range [][]string{{"--group", "g", "--from", "start"}, {"--follow", "--from", "start"}} {
-		p := &process{cmd: exec.Command(exe, append([]string{"consume", "t"}, args...)...)}
-		p.cmd.Env = append(os.Environ(), "CHRONIK_TEST_MAIN=1")
-		p.cmd.Stderr = &p.stderr
-		p.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-		out, err := p.cmd.StdoutPipe()
+		p := &harness.Process{Cmd: exec.Command(exe, append([]string{"consume", "t"}, args...)...)}
+		p.Cmd.Env = append(os.Environ(), "CHRONIK_TEST_MAIN=1")
+		p.Cmd.Stderr = &p.Stderr
+		p.Cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+		out, err := p.Cmd.StdoutPipe()
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := p.cmd.Start(); err != nil {
+		if err := p.Cmd.Start(); err != nil {
 			t.Fatal(err)
 		}
 		one := make([]byte, 2)
 		if _, err := out.Read(one); err != nil || string(one) != "1\n" {
 			t.Fatalf("%q, %v", one, err)
 		}
-		_ = p.cmd.Process.Signal(syscall.SIGINT)
+		_ = p.Cmd.Process.Signal(syscall.SIGINT)
 		done := make(chan struct{})
-		go func() { _ = p.cmd.Wait(); close(done) }()
+		go func() { _ = p.Cmd.Wait(); close(done) }()
 		select {
 		case <-done:
 		case <-testkit.Context(t, time.Minute).Done():
-			_ = p.cmd.Process.Kill()
+			_ = p.Cmd.Process.Kill()
 			t.Fatal("consume has not exited")
 		}
-		if code := p.cmd.ProcessState.ExitCode(); code != exit.OK || p.stderr.Len() > 0 {
-			t.Errorf("%v: exit code %d, %s", args, code, &p.stderr)
+		if code := p.Cmd.ProcessState.ExitCode(); code != exit.OK || p.Stderr.Len() > 0 {
+			t.Errorf("%v: exit code %d, %s", args, code, &p.Stderr)
 		}
 	}
-	runSteps(t, addr, []step{{args: "group describe g", want: "g  Empty, 0 members"}, {args: "group describe g --json", want: `"committed": 1`}})
+	harness.RunSteps(t, addr, []harness.Step{{Args: "group describe g", Want: "g  Empty, 0 members"}, {Args: "group describe g --json", Want: `"committed": 1`}})
 }
 
 func TestRepeatedInterruptsEndABlockedConsume(t *testing.T) {
-	addr, _, _ := node(onRealSockets(t))
-	runSteps(t, addr, []step{{stdin: strings.Repeat("x", 500_000) + "\n", args: "produce t"}}) // more than a pipe holds
-	p := startCommand(t, "consume", "t", "--from", "start", "--follow")
-	if _, err := p.stdout.ReadByte(); err != nil {
+	addr, _, _ := harness.PlainNode(harness.OnRealSockets(t))
+	harness.RunSteps(t, addr, []harness.Step{{Stdin: strings.Repeat("x", 500_000) + "\n", Args: "produce t"}}) // more than a pipe holds
+	p := harness.StartCommand(t, "consume", "t", "--from", "start", "--follow")
+	if _, err := p.Stdout.ReadByte(); err != nil {
 		t.Fatal(err)
 	}
-	p.stdout.Reset(strings.NewReader("")) // nothing more is read
-	if code := p.signalUntilEnd(t, syscall.SIGTERM); code != -1 {
-		t.Errorf("exit code %d, not the signal's: %s", code, &p.stderr)
+	p.Stdout.Reset(strings.NewReader("")) // nothing more is read
+	if code := p.SignalUntilEnd(t, syscall.SIGTERM); code != -1 {
+		t.Errorf("exit code %d, not the signal's: %s", code, &p.Stderr)
 	}
 }
 
 // The examples of produce and consume work as written.
 func TestExamplesOfProduceAndConsume(t *testing.T) {
-	addr, _ := registryNode(onRealSockets(t))
+	addr, _ := harness.RegistryNode(harness.OnRealSockets(t))
 	exe, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
@@ -147,8 +148,8 @@ func TestExamplesOfProduceAndConsume(t *testing.T) {
 // If the reader closes the pipe, as `| head` does, consume exits without an error, and commits only
 // offsets of printed records.
 func TestConsumeIntoClosedPipe(t *testing.T) {
-	addr, _, _ := node(onRealSockets(t))
-	runSteps(t, addr, []step{{args: "topic create t", want: "created"}, {stdin: strings.Repeat(strings.Repeat("x", 1000)+"\n", 2000), args: "produce t", want: "="}})
+	addr, _, _ := harness.PlainNode(harness.OnRealSockets(t))
+	harness.RunSteps(t, addr, []harness.Step{{Args: "topic create t", Want: "created"}, {Stdin: strings.Repeat(strings.Repeat("x", 1000)+"\n", 2000), Args: "produce t", Want: "="}})
 	exe, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
@@ -160,12 +161,12 @@ func TestConsumeIntoClosedPipe(t *testing.T) {
 			t.Errorf("%s: %q, %v", args, out, err)
 		}
 	}
-	runSteps(t, addr, []step{{args: "group list", want: "g      classic  Empty"}, {args: "group lag g", want: "g      Empty  0        0           -    ?"}})
+	harness.RunSteps(t, addr, []harness.Step{{Args: "group list", Want: "g      classic  Empty"}, {Args: "group lag g", Want: "g      Empty  0        0           -    ?"}})
 }
 
 // After an interrupt, produce still sends the lines that it has read.
 func TestProduceIsInterrupted(t *testing.T) {
-	c, _ := fakeCluster(onRealSockets(t))
+	c, _ := harness.FakeCluster(harness.OnRealSockets(t))
 	asked := c.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.Produce}, Err: kerr.NotEnoughReplicas, Count: 3}) // takes a while
 	exe, err := os.Executable()
 	if err != nil {
@@ -193,14 +194,14 @@ func TestProduceIsInterrupted(t *testing.T) {
 	if code := cmd.ProcessState.ExitCode(); code != exit.Failure || !strings.Contains(errs.String(), "interrupted before the end of the input, after 1 record") {
 		t.Errorf("exit code %d, %s", code, &errs)
 	}
-	if _, out, _ := run(t, "consume", "t", "--from", "-1"); !strings.Contains(out, "last\n") {
+	if _, out, _ := harness.Run(t, "consume", "t", "--from", "-1"); !strings.Contains(out, "last\n") {
 		t.Error(out)
 	}
 }
 
 func TestVerifyWithFailingFaults(t *testing.T) {
-	addr, _, _ := node(onRealSockets(t))
-	runSteps(t, addr, []step{
-		{args: "verify --duration 1s --every 300ms --fault false", code: 1, want: "fault commands failed"},
+	addr, _, _ := harness.PlainNode(harness.OnRealSockets(t))
+	harness.RunSteps(t, addr, []harness.Step{
+		{Args: "verify --duration 1s --every 300ms --fault false", Code: 1, Want: "fault commands failed"},
 	})
 }

@@ -45,11 +45,11 @@ import (
 
 // Main runs the command line and returns the exit code.
 func Main(args []string, stdin io.Reader, stdout, stderr io.Writer) int {
-	return execute(context.Background(), args, stdin, stdout, stderr)
+	return Execute(context.Background(), args, stdin, stdout, stderr)
 }
 
-// execute is Main with the context of the command.
-func execute(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
+// Execute is Main with the context of the command.
+func Execute(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 	root := newRoot()
 	root.SetArgs(args)
 	root.SetIn(stdin)

@@ -12,12 +12,13 @@ import (
 
 	"chronik/internal/node/http/api"
 	"chronik/internal/testing/clitest"
+	"chronik/internal/testing/clitest/harness"
 )
 
 // oldAndNew starts a node whose topic t has six records of three days ago, and then two of now.
 func oldAndNew(t testing.TB) (addr string, web api.Client) {
-	addr, _, _ = node(t)
-	client := workersClient(t, addr, kgo.AllowAutoTopicCreation())
+	addr, _, _ = harness.PlainNode(t)
+	client := harness.Connect(t, addr, kgo.AllowAutoTopicCreation())
 	for i := range 8 {
 		r := &kgo.Record{Topic: "t", Key: []byte("k"), Value: []byte("v"), Timestamp: time.Now()}
 		if i < 6 {
@@ -28,28 +29,28 @@ func oldAndNew(t testing.TB) (addr string, web api.Client) {
 		}
 	}
 	time.Sleep(time.Second)
-	return addr, httpClientOf(t, client)
+	return addr, harness.HTTPClientOf(t, client)
 }
 
 func TestChangesSayWhatTheyDelete(t *testing.T) {
 	clitest.Bubble(t, func(t testing.TB) {
 		addr, web := oldAndNew(t)
 		const dry = "topic alter t --dry-run "
-		runSteps(t, addr, []step{
-			{args: dry + "-c retention.ms=7", want: "=retention.ms goes from 604800000 to 7, which deletes older records\n" +
+		harness.RunSteps(t, addr, []harness.Step{
+			{Args: dry + "-c retention.ms=7", Want: "=retention.ms goes from 604800000 to 7, which deletes older records\n" +
 				"this deletes about 8 of 8 records now (560 B)\nt can be altered; nothing was changed\n"},
-			{args: dry + "-c retention.ms=2d", want: "this deletes about 6 of 8 records now (420 B)"},
-			{args: dry + "-c retention.ms=4d", want: "this deletes no records now"},
-			{args: dry + "-c retention.ms=2w", want: "=t can be altered; nothing was changed\n"},
-			{args: dry + "-c retention.bytes=280B", want: "this deletes about 4 of 8 records now (280 B)"},
-			{args: dry + "-c retention.bytes=1GiB", want: "this deletes no records now"},
-			{args: dry + "-c cleanup.policy=compact", want: "this deletes up to 8 of 8 records now"},
-			{args: dry + "-c chronik.backup=false", want: "which deletes the topic's backup"},
-			{args: dry + "-c retention.ms=6M", code: 2, want: "neither a number of milliseconds nor a duration"},
+			{Args: dry + "-c retention.ms=2d", Want: "this deletes about 6 of 8 records now (420 B)"},
+			{Args: dry + "-c retention.ms=4d", Want: "this deletes no records now"},
+			{Args: dry + "-c retention.ms=2w", Want: "=t can be altered; nothing was changed\n"},
+			{Args: dry + "-c retention.bytes=280B", Want: "this deletes about 4 of 8 records now (280 B)"},
+			{Args: dry + "-c retention.bytes=1GiB", Want: "this deletes no records now"},
+			{Args: dry + "-c cleanup.policy=compact", Want: "this deletes up to 8 of 8 records now"},
+			{Args: dry + "-c chronik.backup=false", Want: "which deletes the topic's backup"},
+			{Args: dry + "-c retention.ms=6M", Code: 2, Want: "neither a number of milliseconds nor a duration"},
 
-			{stdin: "cluster: {config: {log.retention.ms: 1d}}", args: "apply - --dry-run", code: 5, want: "! this deletes about 6 of 8 records now (420 B)"},
-			{stdin: "topics: {t: {config: {retention.ms: 2d}}}", args: "apply - --dry-run --json", code: 5, want: `"records": 6`},
-			{stdin: "topics: {}", args: "apply - --dry-run --prune", code: 5, want: "! this deletes about 8 of 8 records now"},
+			{Stdin: "cluster: {config: {log.retention.ms: 1d}}", Args: "apply - --dry-run", Code: 5, Want: "! this deletes about 6 of 8 records now (420 B)"},
+			{Stdin: "topics: {t: {config: {retention.ms: 2d}}}", Args: "apply - --dry-run --json", Code: 5, Want: `"records": 6`},
+			{Stdin: "topics: {}", Args: "apply - --dry-run --prune", Code: 5, Want: "! this deletes about 8 of 8 records now"},
 		})
 		body := json.RawMessage(`{"config": {"retention.ms": "2d"}}`)
 		if result, err := web.Change(t.Context(), http.MethodPatch, "/v1/topics/t?dry_run=true", body); err != nil ||
@@ -60,15 +61,15 @@ func TestChangesSayWhatTheyDelete(t *testing.T) {
 		if _, err := web.Change(t.Context(), http.MethodPatch, "/v1/topics/t", body); api.Status(err) != http.StatusBadRequest {
 			t.Errorf("remove a misspelled key: %v", err)
 		}
-		runSteps(t, addr, []step{
-			{args: "topic alter t -c retention.ms=30d", want: "=altered t\n"},
-			{args: "topic describe t", want: "retention.ms=2592000000\n"},
-			{stdin: "cluster: {config: {log.retention.ms: 1d}}\nquotas: [{user: a, producer_byte_rate: 1MiB}]", args: "apply -", want: "applied"},
-			{args: "quota set consumer_byte_rate=2MB/s --user a"},
-			{args: "export", want: "producer_byte_rate: 1048576"},
-			{args: "export", want: "consumer_byte_rate: 2000000"},
+		harness.RunSteps(t, addr, []harness.Step{
+			{Args: "topic alter t -c retention.ms=30d", Want: "=altered t\n"},
+			{Args: "topic describe t", Want: "retention.ms=2592000000\n"},
+			{Stdin: "cluster: {config: {log.retention.ms: 1d}}\nquotas: [{user: a, producer_byte_rate: 1MiB}]", Args: "apply -", Want: "applied"},
+			{Args: "quota set consumer_byte_rate=2MB/s --user a"},
+			{Args: "export", Want: "producer_byte_rate: 1048576"},
+			{Args: "export", Want: "consumer_byte_rate: 2000000"},
 			// A script is not asked.
-			{args: "topic alter t --delete-config retention.ms", want: "altered t\nretention.ms goes from 2592000000 to 86400000, " +
+			{Args: "topic alter t --delete-config retention.ms", Want: "altered t\nretention.ms goes from 2592000000 to 86400000, " +
 				"which deletes older records\nthis deletes about 6 of 8"},
 		})
 	})
@@ -78,24 +79,24 @@ func TestEstimatesLeaveOutUnfinishedJobs(t *testing.T) {
 	clitest.Bubble(t, func(t testing.TB) {
 		addr, web := oldAndNew(t)
 		const dry = "topic alter t --dry-run "
-		runSteps(t, addr, []step{
-			{args: "group config workers -c share.auto.offset.reset=earliest -c chronik.share.max.records=1"},
-			{args: "consume t --share -g workers -n 2"},
-			{args: dry + "-c retention.ms=2d", want: "about 2 of 8 records now (140 B); up to 4 follow when share groups have finished them"},
-			{args: dry + "-c cleanup.policy=compact", want: "up to 2 of 8 records now (140 B); up to 6 follow"},
-			{args: dry + "-c retention.bytes=280B", want: "about 4 of 8 records now (280 B)\n"},
-			{stdin: "topics: {}", args: "apply - --dry-run --prune", code: 5, want: "about 8 of 8 records now (560 B)\n"},
+		harness.RunSteps(t, addr, []harness.Step{
+			{Args: "group config workers -c share.auto.offset.reset=earliest -c chronik.share.max.records=1"},
+			{Args: "consume t --share -g workers -n 2"},
+			{Args: dry + "-c retention.ms=2d", Want: "about 2 of 8 records now (140 B); up to 4 follow when share groups have finished them"},
+			{Args: dry + "-c cleanup.policy=compact", Want: "up to 2 of 8 records now (140 B); up to 6 follow"},
+			{Args: dry + "-c retention.bytes=280B", Want: "about 4 of 8 records now (280 B)\n"},
+			{Stdin: "topics: {}", Args: "apply - --dry-run --prune", Code: 5, Want: "about 8 of 8 records now (560 B)\n"},
 		})
 		body := json.RawMessage(`{"config": {"retention.ms": "2d"}}`)
 		if result, err := web.Change(t.Context(), http.MethodPatch, "/v1/topics/t?dry_run=true", body); err != nil ||
 			result.Loss == nil || result.Loss.Records != 2 || result.Loss.Held != 4 {
 			t.Errorf("over HTTP: %+v, %v", result.Loss, err)
 		}
-		runSteps(t, addr, []step{
-			{args: "group config workers -c chronik.share.hold.retention=false"},
-			{args: dry + "-c retention.ms=2d", want: "about 6 of 8 records now (420 B)\n"},
-			{args: "topic alter t -c cleanup.policy=compact"},
-			{args: "explain workers", want: "retention or compaction may delete"},
+		harness.RunSteps(t, addr, []harness.Step{
+			{Args: "group config workers -c chronik.share.hold.retention=false"},
+			{Args: dry + "-c retention.ms=2d", Want: "about 6 of 8 records now (420 B)\n"},
+			{Args: "topic alter t -c cleanup.policy=compact"},
+			{Args: "explain workers", Want: "retention or compaction may delete"},
 		})
 	})
 }
@@ -105,16 +106,16 @@ func TestEndOfAHoldCountsUnfinishedJobs(t *testing.T) {
 		addr, web := oldAndNew(t)
 		const hold, six = "group config w -c chronik.share.hold.retention=", "group w has 6 unfinished records in t; after this change, retention"
 		const file = "groups: {w: {config: {chronik.share.hold.retention: false}}}"
-		runSteps(t, addr, []step{
-			{stdin: strings.Replace(file, "w:", "new:", 1), args: "apply -", want: "1 change\napplied"},
-			{args: "group reset-offsets w --share --topic t --to 2"},
-			{args: "group reset-offsets done --share --topic t --to end"},
-			{args: "group reset-offsets plain --topic t --to start"},
-			{args: hold + "false --dry-run", want: six},
-			{stdin: file, args: "apply -", code: 1, want: "! DELETES RECORDS: " + six},
-			{args: hold + "false", want: six}, // a script is not asked
-			{args: hold + "true"},
-			{args: "group config w --delete-config chronik.share.hold.retention", want: six},
+		harness.RunSteps(t, addr, []harness.Step{
+			{Stdin: strings.Replace(file, "w:", "new:", 1), Args: "apply -", Want: "1 change\napplied"},
+			{Args: "group reset-offsets w --share --topic t --to 2"},
+			{Args: "group reset-offsets done --share --topic t --to end"},
+			{Args: "group reset-offsets plain --topic t --to start"},
+			{Args: hold + "false --dry-run", Want: six},
+			{Stdin: file, Args: "apply -", Code: 1, Want: "! DELETES RECORDS: " + six},
+			{Args: hold + "false", Want: six}, // a script is not asked
+			{Args: hold + "true"},
+			{Args: "group config w --delete-config chronik.share.hold.retention", Want: six},
 		})
 		req, _ := http.NewRequestWithContext(t.Context(), http.MethodDelete, web.URL()+"/v1/consumer-groups/w?dry_run=true", nil)
 		resp, err := clitest.Client(t).Do(req)
@@ -126,9 +127,9 @@ func TestEndOfAHoldCountsUnfinishedJobs(t *testing.T) {
 		if err := json.NewDecoder(resp.Body).Decode(&result); err != nil || result.Group == nil || result.Group.Unfinished != 6 {
 			t.Errorf("over HTTP: %s, %+v, %v", resp.Status, result.Group, err)
 		}
-		runSteps(t, addr, []step{{args: "group delete w", want: "deleted w\nchronik: " + six}})
+		harness.RunSteps(t, addr, []harness.Step{{Args: "group delete w", Want: "deleted w\nchronik: " + six}})
 		for _, args := range []string{"group config done -c chronik.share.hold.retention=false", "group delete done plain"} {
-			if code, _, errs := run(t, strings.Fields(args)...); code != 0 || strings.Contains(errs, "unfinished") {
+			if code, _, errs := harness.Run(t, strings.Fields(args)...); code != 0 || strings.Contains(errs, "unfinished") {
 				t.Errorf("%s: exit code %d: %s", args, code, errs)
 			}
 		}
@@ -139,16 +140,16 @@ func TestPositionsFarBeyondTheEndAreRefused(t *testing.T) {
 	clitest.Bubble(t, func(t testing.TB) {
 		addr, web := oldAndNew(t)
 		millis, reset := fmt.Sprint(time.Now().Add(-time.Hour).UnixMilli()), "group reset-offsets g --topic t --to "
-		runSteps(t, addr, []step{
-			{args: reset + "@" + millis, want: "-     6\n"},
-			{args: reset + millis, code: 2, want: "far beyond the end, which is at 8"},
-			{args: reset + millis[:9], code: 2, want: "far beyond the end"},
-			{args: reset + "@2062-01-01", code: 2, want: "is in the future"},
-			{args: reset + "+5", code: 2, want: "want start, end"},
-			{args: "consume t -g new --from " + millis, code: 2, want: "far beyond the end"},
-			{args: reset + "4d --dry-run", want: "6     0\n"},
-			{args: reset + "@3600 --dry-run", want: "a duration needs a unit"},
-			{args: reset + "80 --dry-run", want: "there is no offset 80: t/0 ends at 8"},
+		harness.RunSteps(t, addr, []harness.Step{
+			{Args: reset + "@" + millis, Want: "-     6\n"},
+			{Args: reset + millis, Code: 2, Want: "far beyond the end, which is at 8"},
+			{Args: reset + millis[:9], Code: 2, Want: "far beyond the end"},
+			{Args: reset + "@2062-01-01", Code: 2, Want: "is in the future"},
+			{Args: reset + "+5", Code: 2, Want: "want start, end"},
+			{Args: "consume t -g new --from " + millis, Code: 2, Want: "far beyond the end"},
+			{Args: reset + "4d --dry-run", Want: "6     0\n"},
+			{Args: reset + "@3600 --dry-run", Want: "a duration needs a unit"},
+			{Args: reset + "80 --dry-run", Want: "there is no offset 80: t/0 ends at 8"},
 		})
 		for _, to := range []string{millis, "@2062-01-01"} {
 			_, err := web.Change(t.Context(), http.MethodPatch, "/v1/offsets/g", api.OffsetsChange{To: to})
@@ -161,10 +162,10 @@ func TestPositionsFarBeyondTheEndAreRefused(t *testing.T) {
 			t.Errorf("read from offset %s: %v", millis, err)
 		}
 		// A time can be copied from a result.
-		_, found, _ := run(t, "search", "t", "--limit", "1")
+		_, found, _ := harness.Run(t, "search", "t", "--limit", "1")
 		at, _, _ := strings.Cut(found, "  ")
 		for _, args := range [][]string{{"search", "t", "--since", at}, {"consume", "t", "--from", at}} {
-			if code, out, errs := run(t, args...); code != 0 || !strings.Contains(out, "v\n") || strings.Count(out, "\n") > 2 {
+			if code, out, errs := harness.Run(t, args...); code != 0 || !strings.Contains(out, "v\n") || strings.Count(out, "\n") > 2 {
 				t.Errorf("%q: exit code %d: %s%s", args, code, out, errs)
 			}
 		}
@@ -173,16 +174,16 @@ func TestPositionsFarBeyondTheEndAreRefused(t *testing.T) {
 
 func TestQueueThatHasNotFetchedEverywhere(t *testing.T) {
 	clitest.Bubble(t, func(t testing.TB) {
-		addr, _, _ := node(t)
-		runSteps(t, addr, []step{
-			{args: "topic create jobs -p 2"},
-			{stdin: "a\nb\nc\n", args: "produce jobs -p 0"},
-			{stdin: "a\nb\nc\n", args: "produce jobs -p 1"},
-			{args: "group config w -c share.auto.offset.reset=earliest"},
-			{args: "group reset-offsets w --share --topic jobs/0 --to 1"}, // as after one short fetch
-			{args: "group lag w", want: " 2..5 "},
-			{args: "explain w", want: "lag 2..5"},
-			{args: "group config w -c share.auto.offset.reset=latest", want: "decides where the group starts in jobs/1,"},
+		addr, _, _ := harness.PlainNode(t)
+		harness.RunSteps(t, addr, []harness.Step{
+			{Args: "topic create jobs -p 2"},
+			{Stdin: "a\nb\nc\n", Args: "produce jobs -p 0"},
+			{Stdin: "a\nb\nc\n", Args: "produce jobs -p 1"},
+			{Args: "group config w -c share.auto.offset.reset=earliest"},
+			{Args: "group reset-offsets w --share --topic jobs/0 --to 1"}, // as after one short fetch
+			{Args: "group lag w", Want: " 2..5 "},
+			{Args: "explain w", Want: "lag 2..5"},
+			{Args: "group config w -c share.auto.offset.reset=latest", Want: "decides where the group starts in jobs/1,"},
 		})
 	})
 }
@@ -190,15 +191,15 @@ func TestQueueThatHasNotFetchedEverywhere(t *testing.T) {
 func TestLagBeforeTheFirstCommit(t *testing.T) {
 	clitest.Bubble(t, func(t testing.TB) {
 		addr, web := oldAndNew(t)
-		member := workersClient(t, addr, kgo.ConsumerGroup("g"), kgo.ConsumeTopics("t"), kgo.DisableAutoCommit())
+		member := harness.Connect(t, addr, kgo.ConsumerGroup("g"), kgo.ConsumeTopics("t"), kgo.DisableAutoCommit())
 		if err := member.PollFetches(t.Context()).Err(); err != nil {
 			t.Fatal(err)
 		}
-		runSteps(t, addr, []step{
-			{args: "group lag", want: " 0..8  ?"},
-			{args: "group describe g", want: "lag 0..8\n"},
-			{args: "group describe g --json", want: `"uncommitted_records": 8`},
-			{args: "explain g", want: "lag 0..8"},
+		harness.RunSteps(t, addr, []harness.Step{
+			{Args: "group lag", Want: " 0..8  ?"},
+			{Args: "group describe g", Want: "lag 0..8\n"},
+			{Args: "group describe g --json", Want: `"uncommitted_records": 8`},
+			{Args: "explain g", Want: "lag 0..8"},
 		})
 		var g api.GroupView
 		var page api.GroupPage

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"chronik/internal/testing/clitest"
+	"chronik/internal/testing/clitest/harness"
 	"chronik/internal/testing/testkit"
 	"chronik/internal/testing/txntest"
 )
@@ -29,7 +30,7 @@ func TestCommandsCountRecords(t *testing.T) {
 		})
 		t.Run("chronik, "+string(kind), func(t *testing.T) {
 			clitest.Bubble(t, func(t testing.TB) {
-				addr, _, _ := node(t)
+				addr, _, _ := harness.PlainNode(t)
 				commandsCountRecords(t, kind, addr)
 			})
 		})
@@ -37,7 +38,7 @@ func TestCommandsCountRecords(t *testing.T) {
 }
 
 func commandsCountRecords(t testing.TB, kind txntest.Kind, addr string) {
-	runSteps(t, addr, []step{{args: "topic create t -p 1", want: "created"}})
+	harness.RunSteps(t, addr, []harness.Step{{Args: "topic create t -p 1", Want: "created"}})
 	ctx := testkit.Context(t, time.Minute)
 	must := func(err error) {
 		t.Helper()
@@ -45,7 +46,7 @@ func commandsCountRecords(t testing.TB, kind txntest.Kind, addr string) {
 			t.Fatal(err)
 		}
 	}
-	client, err := newClient(t, kind.Producer("x", kgo.SeedBrokers(addr), kgo.DefaultProduceTopic("t"), kgo.ProducerBatchCompression(kgo.NoCompression()))...)
+	client, err := harness.NewClient(t, kind.Producer("x", kgo.SeedBrokers(addr), kgo.DefaultProduceTopic("t"), kgo.ProducerBatchCompression(kgo.NoCompression()))...)
 	must(err)
 	defer client.Close()
 	begin := func(values string) {
@@ -66,25 +67,25 @@ func commandsCountRecords(t testing.TB, kind txntest.Kind, addr string) {
 		stable, _ := kadm.NewClient(client).ListCommittedOffsets(ctx, "t")
 		return stable["t"][0].Offset == 22
 	})
-	runSteps(t, addr, []step{
-		{args: "group describe done", want: "lag 0\n"},
-		{args: "group lag done late", want: "1           0    0\n"},
-		{args: "group lag done late", want: "1           2    1h0m"},
-		{args: "consume t --from -1", want: "=d\n"},
-		{args: "consume t --from -3", want: "=b\nc\nd\n"},
-		{args: "consume t --from -9", want: "=a\nb\nc\nd\n"},
-		{args: "consume t --from -9223372036854775808", want: "=a\nb\nc\nd\n"},
-		{args: "consume t --from -2 --isolation uncommitted", want: "=d\nx\n"},
-		{args: "consume t --from -2 --follow -n 2", want: "=c\nd\n"},
-		{args: "consume t --from -2 --group new -n 2", want: "=c\nd\n"},
-		{args: "consume t --from -1 --group late -n 1", want: "=c\n"},
+	harness.RunSteps(t, addr, []harness.Step{
+		{Args: "group describe done", Want: "lag 0\n"},
+		{Args: "group lag done late", Want: "1           0    0\n"},
+		{Args: "group lag done late", Want: "1           2    1h0m"},
+		{Args: "consume t --from -1", Want: "=d\n"},
+		{Args: "consume t --from -3", Want: "=b\nc\nd\n"},
+		{Args: "consume t --from -9", Want: "=a\nb\nc\nd\n"},
+		{Args: "consume t --from -9223372036854775808", Want: "=a\nb\nc\nd\n"},
+		{Args: "consume t --from -2 --isolation uncommitted", Want: "=d\nx\n"},
+		{Args: "consume t --from -2 --follow -n 2", Want: "=c\nd\n"},
+		{Args: "consume t --from -2 --group new -n 2", Want: "=c\nd\n"},
+		{Args: "consume t --from -1 --group late -n 1", Want: "=c\n"},
 	})
 	begin("y y")
-	runSteps(t, addr, []step{
-		{args: "group lag done", want: "1           2    1h0m"},
-		{args: "consume t --from -2", want: "=c\nd\n"},
-		{args: "consume t --from -2", want: "an open transaction holds back the records of t/0 from offset 22 on"},
-		{args: "consume t --from start", want: "an open transaction holds back"},
-		{args: "consume t --from -2 --isolation uncommitted", want: "=y\ny\n"},
+	harness.RunSteps(t, addr, []harness.Step{
+		{Args: "group lag done", Want: "1           2    1h0m"},
+		{Args: "consume t --from -2", Want: "=c\nd\n"},
+		{Args: "consume t --from -2", Want: "an open transaction holds back the records of t/0 from offset 22 on"},
+		{Args: "consume t --from start", Want: "an open transaction holds back"},
+		{Args: "consume t --from -2 --isolation uncommitted", Want: "=y\ny\n"},
 	})
 }

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"chronik/internal/base/compat"
+	"chronik/internal/testing/clitest/harness"
 )
 
 // The version does not imply the levels, so the program and the manual must name them.
@@ -16,7 +17,7 @@ func TestReleaseNamesItsLevels(t *testing.T) {
 		Lowest  compat.Level `json:"lowest_level"`
 		Highest compat.Level `json:"highest_level"`
 	}{-1, -1}
-	_, out, _ := run(t, "version", "--json")
+	_, out, _ := harness.Run(t, "version", "--json")
 	if err := json.Unmarshal([]byte(out), &got); err != nil || got.Lowest != compat.Oldest || got.Highest != compat.Newest {
 		t.Errorf("want the levels %d to %d: %s, %v", compat.Oldest, compat.Newest, out, err)
 	}

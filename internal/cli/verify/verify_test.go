@@ -3,7 +3,6 @@ package verify
 import (
 	"bytes"
 	"context"
-	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -16,11 +15,6 @@ import (
 	"chronik/internal/testing/clitest"
 	"chronik/internal/testing/testkit"
 )
-
-func TestMain(m *testing.M) {
-	testkit.ForFakeTime()
-	os.Exit(m.Run())
-}
 
 // stored is a record in a partition.
 type stored struct {

@@ -20,7 +20,7 @@ var (
 	// needsFakeTime matches what such a test uses only in a bubble: waiting, deadlines, and a clock
 	// that starts the timers of the code under test.
 	needsFakeTime = regexp.MustCompile(`^(time\.(Sleep|After|AfterFunc|Tick|NewTimer|NewTicker|Since|Until)|context\.With(Timeout|Deadline)\w*|` +
-		`testkit\.(Eventually|Context|NewLimit)|clock\.System)$`)
+		`testkit\.(Eventually|Context|NewLimit)|harness\.(Eventually|AwaitOutput|AwaitHealth)|clock\.System)$`)
 )
 
 // The result of `make test` does not depend on the machine's load. A test that needs the machine

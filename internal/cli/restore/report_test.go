@@ -1,0 +1,43 @@
+package restore_test
+
+import (
+	"testing"
+
+	"chronik/internal/testing/clitest"
+	"chronik/internal/testing/clitest/harness"
+)
+
+// A restore names the topics and groups that it cannot restore, and returns once the new cluster
+// has saved what was published. So does a promotion.
+func TestRestoreReport(t *testing.T) {
+	clitest.Bubble(t, func(t testing.TB) {
+		bucket := t.TempDir()
+		node, addr := harness.StartWithBucket(t, bucket)
+		harness.RunSteps(t, addr, []harness.Step{
+			{Args: "region publish 10ms", Code: 2, Want: "at least a second"},
+			{Args: "region publish 1s", Want: "every 1s"},
+			{Args: "topic create orders -p 1 -c remote.storage.enable=true"},
+			{Args: "topic create local -p 1"},
+			{Stdin: "a\nb\nc\n", Args: "produce orders"},
+			{Stdin: "a\n", Args: "produce local"},
+			{Args: "group reset-offsets readers --topic local --to start"},
+		})
+		_, next := harness.StartWithBucket(t, bucket)
+		harness.AwaitOutput(t, "restore --dry-run -b "+next, "with 3 records")
+		node.Stop(t)
+		harness.RunSteps(t, next, []harness.Step{
+			{Args: "restore --dry-run --json", Want: `"empty_topics": [` + "\n    \"local\""},
+			{Args: "restore", Want: `group "readers" loses its offsets in topics whose records are lost: local`},
+			{Args: "restore --json", Want: `"saving": false`},
+		})
+
+		_, back := harness.StartWithBucket(t, bucket)
+		harness.RunSteps(t, back, []harness.Step{{Args: "region follow", Want: "with 3 records"}})
+		harness.AwaitOutput(t, "region status", "0 records of 2 partitions")
+		harness.RunSteps(t, back, []harness.Step{
+			{Args: "region promote --dry-run", Want: "2 topics with 3 records and the offsets of 0 groups can be taken over"},
+			{Args: "region promote", Want: "all their records are lost: local\nno record of the other topics is known to be lost"},
+			{Args: "region promote --json", Want: `"saving": false`},
+		})
+	})
+}

@@ -90,9 +90,12 @@ func (c Client) Call(ctx context.Context, node kafka.BrokerID, req kmsg.Request)
 func (c Client) Get(ctx context.Context, node kafka.BrokerID, pathAndQuery string, out any) (err error) {
 	var response []byte
 	body := append(kbin.AppendBool(nil, callerIn(ctx).limited), pathAndQuery...)
-	if node == c.node.NodeID {
+	switch {
+	case node == c.node.NodeID:
 		response, err = c.node.getHere(ctx, c.Client, body)
-	} else {
+	case c.Node == nil: // the route is served before the node is complete
+		return Errorf(http.StatusServiceUnavailable, "%v", c.node.Starting())
+	default:
 		response, err = c.Pass(ctx, node, peer.ClientGet, body)
 	}
 	if err != nil {

@@ -12,6 +12,7 @@ import (
 	"chronik/internal/node/http/api"
 	"chronik/internal/node/inproc"
 	"chronik/internal/node/kafka/kafkaapi"
+	"chronik/internal/testing/webtest"
 )
 
 func clientAt(n *Node, conn *kafkaapi.Conn) Client {
@@ -48,6 +49,19 @@ func TestRightsOfForwardedRequests(t *testing.T) {
 		err := clientAt(c, &kafkaapi.Conn{}).Get(t.Context(), c.NodeID+1, "/v1/cluster", nil)
 		if !errors.Is(err, peer.ErrNotSent) || RefusalOf(err).Status != http.StatusServiceUnavailable {
 			t.Errorf("a node that is not connected: %v", err)
+		}
+	})
+}
+
+// A node that is starting cannot ask the leader yet, and responds with its own explanation.
+func TestExplainAtLeaderWhileStarting(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, s := serve(t, nil)
+		attach(s, &Node{NodeID: 2, Metadata: webtest.Three()})
+		var e api.Explanation
+		status, body := webtest.Get(t, s, "/v1/explain/orders/0?leader=true", &e)
+		if status != http.StatusOK || e.Node != 2 || e.Leader != 1 {
+			t.Errorf("status %d: %s", status, body)
 		}
 	})
 }

@@ -48,7 +48,7 @@ func TestDevEphemeralEnds(t *testing.T) {
 		if err := json.Unmarshal(line, &said); err != nil || said.HTTP == "" || said.Schemas == "" || filepath.Dir(filepath.Dir(said.Nodes[0].Data)) != tmp {
 			t.Fatalf("first line %q: %v", line, err)
 		}
-		harness.RunSteps(t, said.Bootstrap, []harness.Step{{"", "topic create orders", exit.OK, "created"}})
+		harness.RunSteps(t, said.Bootstrap, []harness.Step{{Args: "topic create orders", Code: exit.OK, Want: "created"}})
 	}
 	for i, cmd := range victims {
 		_ = cmd.Process.Kill()

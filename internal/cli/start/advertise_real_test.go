@@ -63,13 +63,13 @@ func TestPublishedPort(t *testing.T) {
 	p, inner := start()
 	outer, connections := publish(t, inner)
 	harness.RunSteps(t, outer, []harness.Step{
-		{"", "cluster advertise 1", exit.Invalid, "either the addresses of the node or --reset"},
-		{"", "cluster advertise 1 localhost", exit.Invalid, "has no port"},
-		{"", "cluster advertise 1 SSL://" + outer, exit.Failure, "it has PLAINTEXT"},
-		{"", "cluster advertise 1 " + outer, exit.OK, "node 1 advertises PLAINTEXT://" + outer},
+		{Args: "cluster advertise 1", Code: exit.Invalid, Want: "either the addresses of the node or --reset"},
+		{Args: "cluster advertise 1 localhost", Code: exit.Invalid, Want: "has no port"},
+		{Args: "cluster advertise 1 SSL://" + outer, Code: exit.Failure, Want: "it has PLAINTEXT"},
+		{Args: "cluster advertise 1 " + outer, Code: exit.OK, Want: "node 1 advertises PLAINTEXT://" + outer},
 	})
 	before := connections.Load()
-	harness.RunSteps(t, inner, []harness.Step{{"hello\n", "produce greetings", exit.OK, ""}, {"", "consume greetings --from start", exit.OK, "hello"}})
+	harness.RunSteps(t, inner, []harness.Step{{Stdin: "hello\n", Args: "produce greetings", Code: exit.OK}, {Args: "consume greetings --from start", Code: exit.OK, Want: "hello"}})
 	if connections.Load() == before {
 		t.Error("no client was sent to the published port")
 	}
@@ -80,10 +80,10 @@ func TestPublishedPort(t *testing.T) {
 	p, inner = start()
 	outer, _ = publish(t, inner)
 	harness.RunSteps(t, outer, []harness.Step{
-		{"", "cluster advertise 1 " + outer, exit.OK, ""},
-		{"", "consume greetings --from start", exit.OK, "hello"},
-		{"", "cluster status", exit.OK, outer},
-		{"", "cluster advertise 1 --reset", exit.OK, "the addresses of its start"},
+		{Args: "cluster advertise 1 " + outer, Code: exit.OK},
+		{Args: "consume greetings --from start", Code: exit.OK, Want: "hello"},
+		{Args: "cluster status", Code: exit.OK, Want: outer},
+		{Args: "cluster advertise 1 --reset", Code: exit.OK, Want: "the addresses of its start"},
 	})
 	_ = p.Cmd.Process.Kill()
 	_ = p.Cmd.Wait()

@@ -198,16 +198,6 @@ func (c *copying) objects(topic string) (keys []string, size int64) {
 	return keys, size
 }
 
-// checkOvertaken checks that compaction is ahead of the copy, except for tombstones.
-func (c *copying) checkOvertaken() {
-	c.t.Helper()
-	l, err := c.Partition(c.t, "state").Log()
-	c.must(err)
-	if end := c.tier("state").End; l.FirstDirty() <= end || l.DeletesRemovedBelow() > end {
-		c.t.Fatalf("the copy ends at %d, compaction at %d, and tombstones are removed below %d", end, l.FirstDirty(), l.DeletesRemovedBelow())
-	}
-}
-
 func (c *copying) deletesBelow() int64 {
 	l, err := c.Partition(c.t, "state").Log()
 	c.must(err)

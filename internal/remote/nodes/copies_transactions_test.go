@@ -37,6 +37,16 @@ func (b *refusing) Create(ctx context.Context, key string, content io.Reader, si
 	return b.Bucket.Create(ctx, key, content, size)
 }
 
+// checkOvertaken checks that compaction is ahead of the copy, except for tombstones.
+func (c *copying) checkOvertaken() {
+	c.t.Helper()
+	l, err := c.Partition(c.t, "state").Log()
+	c.must(err)
+	if end := c.tier("state").End; l.FirstDirty() <= end || l.DeletesRemovedBelow() > end {
+		c.t.Fatalf("the copy ends at %d, compaction at %d, and tombstones are removed below %d", end, l.FirstDirty(), l.DeletesRemovedBelow())
+	}
+}
+
 // counting is a node with a producer that writes each number to the topics "state" and "events" in
 // one transaction.
 type counting struct {

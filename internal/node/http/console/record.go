@@ -19,8 +19,6 @@ const (
 	rowHexBytes = 32
 	pageBytes   = 32 << 10
 	hexBytes    = 4 << 10
-	// indentMax is the deepest JSON that is indented; the size grows with the square of the depth.
-	indentMax = 40
 )
 
 // shown is a key or value as a page shows it.

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/config"
+	"chronik/internal/base/human"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cli/output"
 	"chronik/internal/cli/state"
@@ -56,7 +57,7 @@ func (c *cluster) name(ctx context.Context) (string, error) {
 	for _, b := range resp.Brokers {
 		addrs = append(addrs, net.JoinHostPort(b.Host, fmt.Sprint(b.Port)))
 	}
-	return output.Printable(fmt.Sprintf("cluster %s at %s", *cmp.Or(resp.ClusterID, new("")), output.SomeOf(addrs))), nil
+	return output.Printable(fmt.Sprintf("cluster %s at %s", *cmp.Or(resp.ClusterID, new("")), human.List(addrs, 5))), nil
 }
 
 // topic is a topic of the cluster.

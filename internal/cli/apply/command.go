@@ -16,6 +16,7 @@ import (
 
 	"chronik/internal/base/acl"
 	"chronik/internal/base/config"
+	"chronik/internal/base/human"
 	clustercommand "chronik/internal/cli/cluster"
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/exit"
@@ -181,7 +182,7 @@ func (f *applyFlags) apply(ctx context.Context, cmd *cobra.Command, c *cluster, 
 	case f.dryRun:
 		err = exit.With(exit.Differs, nil)
 	case deletions > 0 && !f.yes && !canAsk:
-		err = fmt.Errorf("%s would delete something in %s; nothing was changed. Confirm with --yes", output.Counted(deletions, "change"), target)
+		err = fmt.Errorf("%s would delete something in %s; nothing was changed. Confirm with --yes", human.Count(deletions, "change"), target)
 	case deletions > 0 && !f.yes:
 		if err = input.Confirm(cmd, "make these changes in "+target); err != nil {
 			break
@@ -215,22 +216,22 @@ func (p *plan) print(w io.Writer) (deletions int, err error) {
 			lines.Printf("    ! DELETES RECORDS: %s", loss)
 		}
 		if c.Amount != nil {
-			lines.Printf("    ! this %s", c.Amount.Amount(output.Size))
+			lines.Printf("    ! this %s", c.Amount.Amount(human.Size))
 		}
 		if c.Deletes {
 			deletions++
 		}
 	}
 	if len(p.kept) > 0 {
-		lines.Printf("not in the file, and kept: %s", output.Printable(output.SomeOf(p.kept)))
+		lines.Printf("not in the file, and kept: %s", output.Printable(human.List(p.kept, 5)))
 	}
 	switch {
 	case len(changes) == 0:
 		lines.Printf("no changes")
 	case deletions > 0:
-		lines.Printf("%s, %d with deletions", output.Counted(len(changes), "change"), deletions)
+		lines.Printf("%s, %d with deletions", human.Count(len(changes), "change"), deletions)
 	default:
-		lines.Printf("%s", output.Counted(len(changes), "change"))
+		lines.Printf("%s", human.Count(len(changes), "change"))
 	}
 	return deletions, lines.Err
 }
@@ -247,7 +248,7 @@ func (p *plan) runAndReport(ctx context.Context, w io.Writer) error {
 			done++
 		}
 	}
-	return printableError{fmt.Errorf("%w\n%d of %s are done; remove the cause, and repeat the command to make the others", err, done, output.Counted(len(changes), "change"))}
+	return printableError{fmt.Errorf("%w\n%d of %s are done; remove the cause, and repeat the command to make the others", err, done, human.Count(len(changes), "change"))}
 }
 
 // sections are the sections of the file, each with the method that reads it from a cluster.

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"chronik/internal/cli/output"
+	"chronik/internal/base/human"
 	"chronik/internal/cli/schema"
 	"chronik/internal/cli/state"
 	"chronik/internal/node/admin"
@@ -226,7 +226,7 @@ func (s step) run(ctx context.Context, check bool) (errs []error) {
 
 func joinSome(errs []error) error {
 	if more := len(errs) - errorsShown; more > 0 {
-		errs = append(errs[:errorsShown:errorsShown], fmt.Errorf("and %s", output.Counted(more, "more error")))
+		errs = append(errs[:errorsShown:errorsShown], fmt.Errorf("and %s", human.Count(more, "more error")))
 	}
 	return errors.Join(errs...)
 }

@@ -15,10 +15,10 @@ import (
 
 	"chronik/internal/base/acl"
 	"chronik/internal/base/config"
+	"chronik/internal/base/human"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/group"
-	"chronik/internal/cli/output"
 	"chronik/internal/cli/state"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/node/admin"
@@ -136,7 +136,7 @@ func (p *plan) planConfigs(ctx context.Context, topics map[string]topic) error {
 	addStep(p, first, admin.Client.AlterConfigs)
 	if ofCluster.change != nil {
 		for _, loss := range slices.Sorted(maps.Keys(losers)) {
-			ofCluster.loses(loss + ", in " + output.SomeOf(losers[loss]))
+			ofCluster.loses(loss + ", in " + human.List(losers[loss], 5))
 		}
 		addStep(p, []item[alteration]{ofCluster}, admin.Client.AlterConfigs)
 	}

@@ -16,6 +16,7 @@ import (
 
 	"chronik/internal/base/clock"
 	"chronik/internal/base/config"
+	"chronik/internal/base/human"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/output"
@@ -155,7 +156,7 @@ func auditProblems(views []*api.AuditView) error {
 	if damaged+different == 0 {
 		return nil
 	}
-	return fmt.Errorf("%s damaged, %s different records", output.Counted(damaged, "replica"), output.Counted(different, "replica")+" with")
+	return fmt.Errorf("%s damaged, %s different records", human.Count(damaged, "replica"), human.Count(different, "replica")+" with")
 }
 
 // auditNow makes all running nodes verify and compare their replicas, and returns once they have
@@ -198,9 +199,9 @@ func awaitAudit(cmd *cobra.Command, c *connect.ClusterFlags, path, request strin
 		if complete == nodes {
 			return nil
 		}
-		text := fmt.Sprintf("%d of %d nodes have verified their replicas; %s of %s read", complete, nodes, output.Size(read), output.Size(bytes))
+		text := fmt.Sprintf("%d of %d nodes have verified their replicas; %s of %s read", complete, nodes, human.Size(read), human.Size(bytes))
 		if err != nil || len(views) < nodes {
-			text = fmt.Sprintf("waiting for %s that did not respond", output.Counted(nodes-len(views), "node"))
+			text = fmt.Sprintf("waiting for %s that did not respond", human.Count(nodes-len(views), "node"))
 		}
 		if text != last {
 			last = text

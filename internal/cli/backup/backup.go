@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"chronik/internal/base/human"
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/output"
 	"chronik/internal/cluster/metadata"
@@ -150,7 +151,7 @@ lag of a topic's backup: all older committed records are in the bucket.`,
 			}
 		}
 		if check && len(exposed) > 0 {
-			return fmt.Errorf("not protected: %s", output.SomeOf(exposed))
+			return fmt.Errorf("not protected: %s", human.List(exposed, 5))
 		}
 		return nil
 	}

@@ -18,6 +18,7 @@ import (
 
 	"chronik/internal/base/compat"
 	"chronik/internal/base/config"
+	"chronik/internal/base/human"
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/exit"
 	"chronik/internal/cli/input"
@@ -340,7 +341,7 @@ returns. The check covers the topics that you may describe.`,
 				}
 				if len(alone) > 0 {
 					return fmt.Errorf("node %d may have the only copy of %s: start the stopped replicas and use 'chronik cluster remove %[1]d --wait', "+
-						"or stop it first and give up these records with --lose-data", id, output.SomeOf(alone))
+						"or stop it first and give up these records with --lose-data", id, human.List(alone, 5))
 				}
 			}
 			if err := unregister(cmd, c, id); err != nil {

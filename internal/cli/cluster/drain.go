@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"chronik/internal/base/human"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/exit"
@@ -50,7 +51,7 @@ If a node that must take replicas is down, these replicas move once it returns.`
 			}
 			said := fmt.Sprintf("node %d is draining", id)
 			if n, nodes := delayed(plan); n > 0 {
-				said += fmt.Sprintf("; it keeps %s until node %s returns", output.Counted(n, "replica"), strings.ReplaceAll(output.IDs(nodes), ",", " or "))
+				said += fmt.Sprintf("; it keeps %s until node %s returns", human.Count(n, "replica"), strings.ReplaceAll(output.IDs(nodes), ",", " or "))
 			}
 			if err := output.Println(cmd, said); err != nil || !wait {
 				return err

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"chronik/internal/base/human"
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/exit"
 	"chronik/internal/cli/input"
@@ -150,7 +151,7 @@ func startMove(cmd *cobra.Command, c *connect.ClusterFlags, topic string, partit
 		case len(to) == 0:
 			said = fmt.Sprintf("%s/%d stays where it was", topic, partition)
 		case before > 0 && len(to) != before:
-			said += fmt.Sprintf("; it gets %s instead of %d", output.Counted(len(to), "replica"), before)
+			said += fmt.Sprintf("; it gets %s instead of %d", human.Count(len(to), "replica"), before)
 		}
 		for _, id := range to {
 			if !slices.Contains(live.NodeIDs(), id) {
@@ -295,7 +296,7 @@ func startPlanned(ctx context.Context, client *kgo.Client, topic string, planned
 		}
 	}
 	if len(changed) > 0 {
-		errs = append(errs, fmt.Errorf("%s %w, and did not move: run the command again", output.SomeOf(changed), errStalePlan))
+		errs = append(errs, fmt.Errorf("%s %w, and did not move: run the command again", human.List(changed, 5), errStalePlan))
 	}
 	return errors.Join(errs...)
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"chronik/internal/base/clock"
+	"chronik/internal/base/human"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/output"
@@ -76,7 +77,7 @@ func mayStart(m api.MoveView) bool { return m.Postponed != api.PostponedDisabled
 func nothingToMove(v *api.BalanceView) (bool, error) {
 	if len(v.Moving) == 0 && len(v.Planned) > 0 && !slices.ContainsFunc(v.Planned, mayStart) {
 		return false, fmt.Errorf("%s planned, but none starts: %s ('chronik cluster rebalance --start' changes that)",
-			output.Counted(len(v.Planned), "move"), api.PostponedDisabled)
+			human.Count(len(v.Planned), "move"), api.PostponedDisabled)
 	}
 	return len(v.Moving)+len(v.Planned) == 0, nil
 }
@@ -133,9 +134,9 @@ func progressText(v *api.BalanceView) string {
 	var out strings.Builder
 	fmt.Fprintf(&out, "%d partitions are moving", len(v.Moving))
 	if len(v.Moving) > 0 {
-		fmt.Fprintf(&out, ": %s of %s copied, %s/s, %s", output.Size(copied), output.Size(moving), output.Size(rate), leftText(secondsLeft(v.Moving)))
+		fmt.Fprintf(&out, ": %s of %s copied, %s/s, %s", human.Size(copied), human.Size(moving), human.Size(rate), leftText(secondsLeft(v.Moving)))
 	}
-	fmt.Fprintf(&out, "; %d are planned (%s)", len(v.Planned), output.Size(planned))
+	fmt.Fprintf(&out, "; %d are planned (%s)", len(v.Planned), human.Size(planned))
 	if slices.ContainsFunc(v.Planned, mayStart) {
 		fmt.Fprintf(&out, "; in all, %s", leftText(secondsInAll(v, rate)))
 	}
@@ -214,18 +215,18 @@ func printPlan(cmd *cobra.Command, c *connect.ClusterFlags, v *api.BalanceView) 
 	p := &output.Lines{W: cmd.OutOrStdout()}
 	var rows [][]string
 	for _, m := range v.Moving {
-		state := fmt.Sprintf("%s copied, %s/s, %s", output.Size(m.Copied), output.Size(m.Rate), leftText(m.Seconds))
+		state := fmt.Sprintf("%s copied, %s/s, %s", human.Size(m.Copied), human.Size(m.Rate), leftText(m.Seconds))
 		if len(m.Reasons) > 0 {
 			state += "; " + strings.Join(m.Reasons, "; ")
 		}
-		rows = append(rows, []string{fmt.Sprintf("%s/%d", m.Topic, m.Partition), output.IDs(m.From), output.IDs(m.To), output.Size(m.Bytes), state})
+		rows = append(rows, []string{fmt.Sprintf("%s/%d", m.Topic, m.Partition), output.IDs(m.From), output.IDs(m.To), human.Size(m.Bytes), state})
 	}
 	for _, m := range v.Planned {
 		state := "planned: " + m.Goal
 		if m.Postponed != "" {
 			state += "; waits: " + m.Postponed
 		}
-		rows = append(rows, []string{fmt.Sprintf("%s/%d", m.Topic, m.Partition), output.IDs(m.From), output.IDs(m.To), output.Size(m.Bytes), state})
+		rows = append(rows, []string{fmt.Sprintf("%s/%d", m.Topic, m.Partition), output.IDs(m.From), output.IDs(m.To), human.Size(m.Bytes), state})
 	}
 	if len(rows) == 0 {
 		p.Printf("%s", noMoves(v.Unmet))
@@ -256,7 +257,7 @@ func noMoves(unmet []api.UnmetView) string {
 		return "nothing to move"
 	}
 	if names := blocked(unmet, func(api.UnmetView) bool { return true }); len(names) > 0 {
-		return fmt.Sprintf("%s should move and cannot: %s", output.Counted(len(names), "partition"), output.SomeOf(names))
+		return fmt.Sprintf("%s should move and cannot: %s", human.Count(len(names), "partition"), human.List(names, 5))
 	}
 	return "a disk is too full, and no replica can move off it"
 }
@@ -287,7 +288,7 @@ func printDrain(cmd *cobra.Command, c *connect.ClusterFlags, v *api.BalanceView,
 	}
 	p := &output.Lines{W: cmd.OutOrStdout()}
 	if names := blocked(v.Unmet, staysOn(id)); len(names) > 0 {
-		p.Printf("node %d would keep %s until other nodes return: %s; nothing was changed", id, output.Counted(len(names), "replica"), output.SomeOf(names))
+		p.Printf("node %d would keep %s until other nodes return: %s; nothing was changed", id, human.Count(len(names), "replica"), human.List(names, 5))
 	}
 	return p.Err
 }

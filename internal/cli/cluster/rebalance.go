@@ -18,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"chronik/internal/base/human"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/exit"
@@ -185,9 +186,9 @@ func stopMoves(cmd *cobra.Command, c *connect.ClusterFlags, dryRun bool) error {
 	if err != nil {
 		return err
 	}
-	said := output.Counted(len(cancelled), "move") + " cancelled; 'chronik cluster rebalance --start' allows moves again"
+	said := human.Count(len(cancelled), "move") + " cancelled; 'chronik cluster rebalance --start' allows moves again"
 	if dryRun {
-		said = strings.Join(append(cancelled, output.Counted(len(cancelled), "move")+" would be cancelled; nothing was changed"), "\n")
+		said = strings.Join(append(cancelled, human.Count(len(cancelled), "move")+" would be cancelled; nothing was changed"), "\n")
 	}
 	if err := output.Println(cmd, said); err != nil {
 		return err
@@ -284,7 +285,7 @@ func release(cmd *cobra.Command, c *connect.ClusterFlags, plan *api.BalanceView,
 			return err
 		}
 	}
-	p.Printf("released %s; %s planned", what, output.Counted(len(plan.Planned), "move"))
+	p.Printf("released %s; %s planned", what, human.Count(len(plan.Planned), "move"))
 	return p.Err
 }
 
@@ -340,7 +341,7 @@ func placedText(v *api.PlacedView) string {
 		names, partitions = append(names, t.Name), partitions+len(t.Partitions)
 	}
 	if partitions > 0 {
-		parts = append(parts, output.Counted(partitions, "partition")+" of "+output.SomeOf(names))
+		parts = append(parts, human.Count(partitions, "partition")+" of "+human.List(names, 5))
 	}
 	if len(v.Emptied) == 1 {
 		parts = append(parts, "the emptied node "+output.IDs(v.Emptied))
@@ -360,7 +361,7 @@ func printPlaced(p *output.Lines, v *api.BalanceView) {
 	}
 	for _, b := range v.Brokers {
 		if b.Vacated > 0 && !b.Leaves && !slices.Contains(v.Placed.Emptied, b.ID) {
-			p.Printf("node %d is not filled up: an operator has moved %s off it", b.ID, output.Counted(b.Vacated, "replica"))
+			p.Printf("node %d is not filled up: an operator has moved %s off it", b.ID, human.Count(b.Vacated, "replica"))
 		}
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"chronik/internal/base/human"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/exit"
@@ -149,7 +150,7 @@ func (r *removal) preview(cmd *cobra.Command, node *api.BrokerView) error {
 			return err
 		}
 		if names := blocked(plan.Unmet, staysOn(r.node)); len(names) > 0 {
-			but = fmt.Sprintf(", but %s would lack a replica until another node can take it: %s", output.Counted(len(names), "partition"), output.SomeOf(names))
+			but = fmt.Sprintf(", but %s would lack a replica until another node can take it: %s", human.Count(len(names), "partition"), human.List(names, 5))
 		}
 	}
 	return output.Printf(cmd, "node %d can be removed%s; nothing was changed\n", r.node, but)
@@ -215,9 +216,9 @@ func (r *removal) refusals(now *observed) (reasons []string) {
 		reasons = append(reasons, "it is running: stop it, or use --wait to move its replicas first")
 	}
 	if alone := max(node.OnlyCopies, len(now.onlyCopy)); alone > 0 && !live {
-		names := output.SomeOf(now.onlyCopy)
+		names := human.List(now.onlyCopy, 5)
 		if len(now.onlyCopy) == 0 {
-			names = output.Counted(alone, "partition")
+			names = human.Count(alone, "partition")
 		}
 		reasons = append(reasons, fmt.Sprintf("it has the only copy of %s: start it, or delete these topics", names))
 	}
@@ -338,9 +339,9 @@ with 1.`,
 				return err
 			}
 			if reasons := mayNotShrink(v, kafka.BrokerID(size)); len(reasons) > 0 {
-				return fmt.Errorf("the cluster must not shrink to %s: %s", output.Counted(int(size), "node"), strings.Join(reasons, "; "))
+				return fmt.Errorf("the cluster must not shrink to %s: %s", human.Count(int(size), "node"), strings.Join(reasons, "; "))
 			}
-			return output.Printf(cmd, "the cluster may shrink to %s\n", output.Counted(int(size), "node"))
+			return output.Printf(cmd, "the cluster may shrink to %s\n", human.Count(int(size), "node"))
 		},
 	}
 	cmd.Flags().UintVar(&from, "from", 0, "the current number of nodes; if it is at most SIZE, succeed without asking the cluster")
@@ -361,7 +362,7 @@ func mayNotShrink(v *api.ClusterView, first kafka.BrokerID) (reasons []string) {
 				votes++
 			}
 		case b.Replicas > 0:
-			reasons = append(reasons, fmt.Sprintf("node %d has %s: %s", b.ID, output.Counted(b.Replicas, "replica"), remove))
+			reasons = append(reasons, fmt.Sprintf("node %d has %s: %s", b.ID, human.Count(b.Replicas, "replica"), remove))
 		case live && !b.Draining:
 			reasons = append(reasons, fmt.Sprintf("node %d can get replicas at any time: %s", b.ID, remove))
 		}

@@ -18,6 +18,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"chronik/internal/base/clock"
+	"chronik/internal/base/human"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/exit"
@@ -152,7 +153,7 @@ func printStatus(cmd *cobra.Command, v *api.ClusterView, errs []error) error {
 		"cluster %s: %d of %d brokers live, %s, voters %s%s, metadata at %d, level %d\n"+
 			"%s, %s: %d under-replicated, %d below min.insync.replicas, %d without a leader\n\n",
 		v.ClusterID, v.Live(), len(v.Brokers), controller, output.IDs(v.Voters), learners, v.Offset, v.Level,
-		output.Counted(v.Topics, "topic"), output.Counted(v.Partitions, "partition"), v.UnderReplicated, v.UnderMinISR, v.Offline); err != nil {
+		human.Count(v.Topics, "topic"), human.Count(v.Partitions, "partition"), v.UnderReplicated, v.UnderMinISR, v.Offline); err != nil {
 		return err
 	}
 	var rows [][]string

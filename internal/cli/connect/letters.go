@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"chronik/internal/base/config"
-	"chronik/internal/cli/output"
+	"chronik/internal/base/human"
 	"chronik/internal/node/admin"
 )
 
@@ -30,7 +30,7 @@ func LetterNotes(ctx context.Context, a admin.Client) map[string]string {
 	}
 	notes := map[string]string{}
 	for topic, all := range groups {
-		notes[topic] = "this is the dead-letter topic of " + output.SomeOf(all) +
+		notes[topic] = "this is the dead-letter topic of " + human.List(all, 5) +
 			"; while it takes no letters, a share group keeps its dead records, and stops once they fill its window"
 	}
 	return notes

@@ -18,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"chronik/internal/base/human"
 	"chronik/internal/base/shell"
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/exit"
@@ -412,7 +413,7 @@ func (r *reading) takeShared(ctx context.Context, fetches kgo.Fetches) (done boo
 	r.client.MarkAcks(kgo.AckRelease)
 	if errors.Is(err, syscall.EPIPE) {
 		r.note("the output was closed after %s, which count as done even if nothing has read them; -n takes a number of records",
-			output.Counted(int(r.printed), "record"))
+			human.Count(r.printed, "record"))
 	}
 	if failed := r.flags.acks.flush(ctx, r.client, r.timeout); failed != nil {
 		if done || ctx.Err() != nil {

@@ -16,11 +16,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"chronik/internal/base/human"
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/exit"
 	"chronik/internal/cli/fetch"
 	"chronik/internal/cli/input"
-	"chronik/internal/cli/output"
 	"chronik/internal/node/admin"
 	"chronik/internal/node/http/api"
 )
@@ -60,7 +60,7 @@ func (p *consumeFlags) unread(ctx context.Context, a admin.Client, parts map[str
 	}
 	if len(held) > 0 {
 		note("an open transaction holds back the records of %s; --isolation uncommitted prints them, "+
-			"`chronik txn list --state ongoing` shows the transaction", output.SomeOf(held))
+			"`chronik txn list --state ongoing` shows the transaction", human.List(held, 5))
 	}
 	return rest, nil
 }

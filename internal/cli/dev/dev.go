@@ -18,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"chronik/internal/base/config"
+	"chronik/internal/base/human"
 	"chronik/internal/base/shell"
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/dev/demo"
@@ -283,7 +284,7 @@ func (d *devFlags) greeting(laid []devcluster.Node) []string {
 			fmt.Sprintf("  kcat -b %s -F %s -L", laid[0].Kafka, shell.Word(d.files.KcatSettings())),
 		}
 	}
-	where := []string{fmt.Sprintf("%s ready. Kafka clients connect to %s", output.Counted(len(laid), "node"), strings.Join(addrs, ","))}
+	where := []string{fmt.Sprintf("%s ready. Kafka clients connect to %s", human.Count(len(laid), "node"), strings.Join(addrs, ","))}
 	where = append(where, "The console is at http://"+laid[0].HTTP+"/console/")
 	if d.files != nil {
 		where[1] += fmt.Sprintf(" (user %s, with the password in %s)", secure.FirstUser, d.files.ClientSettings())

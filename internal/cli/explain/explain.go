@@ -14,6 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"chronik/internal/base/human"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/exit"
@@ -171,10 +172,10 @@ func live(p *output.Lines, e *api.Explanation) {
 	}
 	p.Printf("  log %d to %d, durable up to %d, high watermark %d", l.LogStart, l.LogEnd, l.Durable, l.HighWatermark)
 	if s := l.Storage; s != nil {
-		p.Printf("  in the bucket: offsets %d to %d, %s in %s", s.Start, s.BucketEnd, output.Size(s.BucketBytes), output.Counted(int(s.Objects), "object"))
-		p.Printf("  on this node: offsets %d to %d, %s", s.LocalStart, s.End, output.Size(s.LocalBytes))
+		p.Printf("  in the bucket: offsets %d to %d, %s in %s", s.Start, s.BucketEnd, human.Size(s.BucketBytes), human.Count(s.Objects, "object"))
+		p.Printf("  on this node: offsets %d to %d, %s", s.LocalStart, s.End, human.Size(s.LocalBytes))
 		if s.WaitingBytes > 0 && s.Waits != "" {
-			p.Printf("  not uploaded: %s, because %s", output.Size(s.WaitingBytes), s.Waits)
+			p.Printf("  not uploaded: %s, because %s", human.Size(s.WaitingBytes), s.Waits)
 		}
 	}
 	for _, f := range l.Followers {

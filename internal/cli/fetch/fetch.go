@@ -16,11 +16,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/clock"
+	"chronik/internal/base/human"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/rangeread"
 	"chronik/internal/cli/exit"
 	"chronik/internal/cli/input"
-	"chronik/internal/cli/output"
 	"chronik/internal/node/admin"
 	"chronik/internal/node/http/api"
 )
@@ -57,7 +57,7 @@ func (u *UnknownOffsets) Err() error {
 	slices.Sort(u.partitions)
 	// The reason is not wrapped: --timeout is not the cause.
 	return fmt.Errorf("not all offsets are known: %s: %v\n`chronik explain %s` shows what it waits for",
-		output.SomeOf(slices.Compact(u.partitions)), u.why, u.partitions[0])
+		human.List(slices.Compact(u.partitions), 5), u.why, u.partitions[0])
 }
 
 // PositionError returns an error of [admin.Client.Resolve] as a usage error if the position is to
@@ -86,7 +86,7 @@ func Outside(logs []*admin.Log, position input.Position) string {
 	if lacking == nil {
 		return ""
 	}
-	return fmt.Sprintf("there is no offset %d: %s", position.N, output.SomeOf(lacking))
+	return fmt.Sprintf("there is no offset %d: %s", position.N, human.List(lacking, 5))
 }
 
 // Cursor reads a range of a partition with Fetch requests of its own. Unlike a consumer of kgo, it

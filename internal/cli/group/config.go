@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/config"
+	"chronik/internal/base/human"
 	"chronik/internal/base/shell"
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/exit"
@@ -159,10 +160,10 @@ func ConfigNotes(ctx context.Context, client admin.Client, change admin.ConfigCh
 			topics, rest := startedTopics(ctx, client, group)
 			if topics != nil {
 				note("has no effect where the group has started already: %s. To move it there, stop its members and run "+
-					"`chronik group reset-offsets %s --topic %s --to %s`", output.SomeOf(topics), shell.Word(group), topics[0], resetTarget(now))
+					"`chronik group reset-offsets %s --topic %s --to %s`", human.List(topics, 5), shell.Word(group), topics[0], resetTarget(now))
 			}
 			if rest != nil {
-				note("decides where the group starts in %s, from which no member has fetched yet", output.SomeOf(rest))
+				note("decides where the group starts in %s, from which no member has fetched yet", human.List(rest, 5))
 			}
 		case op.Name == config.DeadLetterCopyKey && now.CopyRecord && now.DeadLetterTopic == "":
 			note("has no effect without %s", config.DeadLetterTopicKey)

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/config"
+	"chronik/internal/base/human"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/exit"
@@ -179,7 +180,7 @@ func askToDelete(cmd *cobra.Command, c *connect.Flags, question input.Question, 
 	if err != nil || queues == nil {
 		return err
 	}
-	return question.Ask("delete " + output.SomeOf(queues))
+	return question.Ask("delete " + human.List(queues, 5))
 }
 
 // HoldLoss returns a sentence about the records that retention may delete once a group's own keys
@@ -212,5 +213,5 @@ func unfinished(ctx context.Context, a admin.Client, g *admin.Progress, err erro
 	case records == 0:
 		return ""
 	}
-	return fmt.Sprintf("group %s has %s in %s; %s", g.Group, output.Counted(int(records), "unfinished record"), output.SomeOf(g.Topics()), effect)
+	return fmt.Sprintf("group %s has %s in %s; %s", g.Group, human.Count(records, "unfinished record"), human.List(g.Topics(), 5), effect)
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"chronik/internal/base/config"
+	"chronik/internal/base/human"
 	"chronik/internal/base/login"
 	"chronik/internal/base/units"
 	"chronik/internal/cli/connect"
@@ -137,7 +138,7 @@ those that it has to leave out.`,
 			noteFindings(cmd, result.Link)
 			verb := map[bool]string{false: "copies", true: "would copy"}[dryRun]
 			if topics := result.Link.Topics; len(topics) > 0 {
-				return output.Printf(cmd, "link %s %s %s: %s\n", body.Name, verb, output.Counted(len(topics), "topic"), output.SomeOf(topics))
+				return output.Printf(cmd, "link %s %s %s: %s\n", body.Name, verb, human.Count(len(topics), "topic"), human.List(topics, 5))
 			}
 			return output.Printf(cmd, "link %s %s no topic yet: the source has none that matches and that the login may describe\n", body.Name, verb)
 		})
@@ -240,7 +241,7 @@ copied, left out or failed. If one has failed, the link is deleted only with
 			if len(plan.Topics) == 0 {
 				return ""
 			}
-			return "delete " + output.SomeOf(plan.Topics) + " in this cluster"
+			return "delete " + human.List(plan.Topics, 5) + " in this cluster"
 		})
 		if err != nil {
 			return err
@@ -381,7 +382,7 @@ error.`,
 
 func printCheck(w io.Writer, r *api.LinkCheck) error {
 	p := &output.Lines{W: w}
-	source := fmt.Sprintf("cluster %s, %s", r.Cluster, output.Counted(r.Brokers, "broker"))
+	source := fmt.Sprintf("cluster %s, %s", r.Cluster, human.Count(r.Brokers, "broker"))
 	if r.Version != "" {
 		source += ", requests of Kafka " + r.Version
 	}
@@ -390,13 +391,13 @@ func printCheck(w io.Writer, r *api.LinkCheck) error {
 	for _, t := range r.Topics {
 		partitions += t.Partitions
 	}
-	p.Printf("topics   %d, with %s and %s", len(r.Topics), output.Counted(partitions, "partition"), output.Size(r.Bytes))
-	disk := fmt.Sprintf("%s for %s", output.Size(r.DiskBytes), output.Counted(r.Replicas, "replica"))
+	p.Printf("topics   %d, with %s and %s", len(r.Topics), human.Count(partitions, "partition"), human.Size(r.Bytes))
+	disk := fmt.Sprintf("%s for %s", human.Size(r.DiskBytes), human.Count(r.Replicas, "replica"))
 	if r.FreeBytes >= 0 {
-		disk += ", of " + output.Size(r.FreeBytes) + " free"
+		disk += ", of " + human.Size(r.FreeBytes) + " free"
 	}
 	if r.BucketBytes > 0 {
-		disk += "; " + output.Size(r.BucketBytes) + " in the bucket"
+		disk += "; " + human.Size(r.BucketBytes) + " in the bucket"
 	}
 	p.Printf("disk     %s", disk)
 	switch {
@@ -404,12 +405,12 @@ func printCheck(w io.Writer, r *api.LinkCheck) error {
 		p.Printf("time     unknown")
 	case r.Bytes > 0:
 		p.Printf("time     about %s at %s/s, while the topics grow by %s/s",
-			output.Duration(time.Duration(min(r.Seconds, 1<<32))*time.Second), output.Size(r.BytesPerSecond), output.Size(r.Growth))
+			output.Duration(time.Duration(min(r.Seconds, 1<<32))*time.Second), human.Size(r.BytesPerSecond), human.Size(r.Growth))
 	}
 	var parts []string
 	for i, n := range []int{r.Groups, r.Rules, r.Quotas, r.Subjects} {
 		if n >= 0 {
-			parts = append(parts, output.Counted(n, []string{"group", "ACL", "quota", "subject"}[i]))
+			parts = append(parts, human.Count(n, []string{"group", "ACL", "quota", "subject"}[i]))
 		}
 	}
 	if parts != nil {
@@ -440,7 +441,7 @@ func printTopics(p *output.Lines, topics []api.CheckedTopic) {
 	var rows [][]string
 	largest := slices.SortedStableFunc(slices.Values(topics), func(a, b api.CheckedTopic) int { return cmp.Compare(b.Bytes, a.Bytes) })
 	for _, t := range largest[:min(topicsShown, len(topics))] {
-		size := output.Size(t.Bytes)
+		size := human.Size(t.Bytes)
 		if t.Estimated {
 			size = "about " + size
 		}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"chronik/internal/base/human"
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/output"
 	"chronik/internal/node/http/api"
@@ -105,7 +106,7 @@ func stillFollowing(cmd *cobra.Command, c *connect.ClusterFlags, link string) er
 		return fmt.Errorf("cannot tell whether the source has new topics: %w", err)
 	}
 	if topics != nil {
-		return fmt.Errorf("these topics are new, and still follow the source; repeat the command: %s", output.SomeOf(topics))
+		return fmt.Errorf("these topics are new, and still follow the source; repeat the command: %s", human.List(topics, 5))
 	}
 	return nil
 }
@@ -219,7 +220,7 @@ only the newer records.`,
 			return cmp.Or(printAccount(w, p.Account), printCompared(w, p.Compared, differ == 0))
 		})
 		if err == nil && differ > 0 {
-			err = fmt.Errorf("found a difference in %d of %s", differ, output.Counted(len(p.Compared), "partition"))
+			err = fmt.Errorf("found a difference in %d of %s", differ, human.Count(len(p.Compared), "partition"))
 		}
 		return errors.Join(err, failed)
 	}
@@ -253,10 +254,10 @@ func printCompared(w io.Writer, all []api.ComparedPartition, equal bool) error {
 		out.Printf("%s", note)
 	}
 	if equal {
-		out.Printf("no difference in %s of %s", output.Counted(records, "record"), output.Counted(len(all), "partition"))
+		out.Printf("no difference in %s of %s", human.Count(records, "record"), human.Count(len(all), "partition"))
 	}
 	if newer > 0 {
-		out.Printf("not compared: %s that the source has beyond these; `chronik link status` says whether they are being copied", output.Counted(newer, "offset"))
+		out.Printf("not compared: %s that the source has beyond these; `chronik link status` says whether they are being copied", human.Count(newer, "offset"))
 	}
 	return out.Err
 }

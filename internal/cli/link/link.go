@@ -13,6 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"chronik/internal/base/human"
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/exit"
 	"chronik/internal/cli/input"
@@ -184,7 +185,7 @@ func (s *stepper) run(cmd *cobra.Command, path string, body func(previous *api.L
 
 func waiting(p *api.LinkProgress) string {
 	if p.Bytes > 0 && (p.Step == "verify" || p.Step == "copy") {
-		return fmt.Sprintf("%s: %s (%s so far)", p.Step, p.Waits, output.Size(p.Bytes))
+		return fmt.Sprintf("%s: %s (%s so far)", p.Step, p.Waits, human.Size(p.Bytes))
 	}
 	return strings.TrimPrefix(p.Step+": "+p.Waits, ": ")
 }
@@ -313,7 +314,7 @@ func lineOf(it api.LinkItem) string {
 	case it.Why == "":
 		line = fmt.Sprintf("%s: %d %s", it.Part, len(it.Names), it.Outcome)
 	default:
-		line = fmt.Sprintf("%s: %d %s (%s)", it.Part, len(it.Names), it.Outcome, output.SomeOf(it.Names))
+		line = fmt.Sprintf("%s: %d %s (%s)", it.Part, len(it.Names), it.Outcome, human.List(it.Names, 5))
 	}
 	return output.Printable(strings.TrimSuffix(line+": "+it.Why, ": "))
 }

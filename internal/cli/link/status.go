@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"chronik/internal/base/human"
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/input"
 	"chronik/internal/cli/output"
@@ -98,7 +99,7 @@ func printStatus(w io.Writer, s *api.LinkStatusView, o statusOptions) error {
 			return cmp.Or(b.lag.Stopped-a.lag.Stopped, b.lag.Waiting-a.lag.Waiting,
 				cmp.Compare(b.lag.Records, a.lag.Records), min(1, b.lag.Partitions)-min(1, a.lag.Partitions))
 		})
-		rows, notes = rows[:rowsMax], []string{"and " + output.Counted(n-rowsMax, "more "+noun) + "; --all lists them"}
+		rows, notes = rows[:rowsMax], []string{"and " + human.Count(n-rowsMax, "more "+noun) + "; --all lists them"}
 	}
 	var cells [][]string
 	for _, row := range rows {
@@ -134,12 +135,12 @@ func statusSummary(s *api.LinkStatusView) []string {
 	lines := []string{fmt.Sprintf("link %s copies cluster %s at %s", s.Link.Name, s.Link.Cluster, strings.Join(s.Link.Source, ","))}
 	add := func(format string, args ...any) { lines = append(lines, fmt.Sprintf(format, args...)) }
 	if s.Lag.Skipped > 0 {
-		add("skipped: %s that the source deleted before they were copied", output.Counted(int(s.Lag.Skipped), "offset"))
+		add("skipped: %s that the source deleted before they were copied", human.Count(s.Lag.Skipped, "offset"))
 	}
 	if s.Idle != "" || s.Lag.Partitions == 0 {
 		return append(lines, cmp.Or(s.Idle, "no topic follows the source"))
 	}
-	known := fmt.Sprintf("%s, %s, %s", output.Counted(int(s.Lag.Records), "record"), output.Size(s.Lag.Bytes), secondsOr(s.Lag.Seconds, "unknown time"))
+	known := fmt.Sprintf("%s, %s, %s", human.Count(s.Lag.Records, "record"), human.Size(s.Lag.Bytes), secondsOr(s.Lag.Seconds, "unknown time"))
 	switch s.Lag.Unknown {
 	case 0:
 		add("lag:     %s", known)
@@ -150,12 +151,12 @@ func statusSummary(s *api.LinkStatusView) []string {
 	}
 	limit, left := "", "unknown"
 	if s.Link.BytesPerSecond > 0 {
-		limit = fmt.Sprintf(" (at most %s/s)", output.Size(s.Link.BytesPerSecond))
+		limit = fmt.Sprintf(" (at most %s/s)", human.Size(s.Link.BytesPerSecond))
 	}
 	if s.CopiedPerSecond > 0 && s.GrowthPerSecond >= s.CopiedPerSecond {
 		left = "the copy does not catch up at this rate"
 	}
-	add("rate:    %s/s%s; the source grows by %s/s", output.Size(s.CopiedPerSecond), limit, output.Size(s.GrowthPerSecond))
+	add("rate:    %s/s%s; the source grows by %s/s", human.Size(s.CopiedPerSecond), limit, human.Size(s.GrowthPerSecond))
 	add("left:    %s", secondsOr(s.SecondsLeft, left))
 	return lines
 }
@@ -201,7 +202,7 @@ func lagCells(lag api.LinkLag) []string {
 	if lag.Unknown > 0 {
 		atLeast = ">="
 	}
-	return output.Row(fmt.Sprint(atLeast, lag.Records), atLeast+output.Size(lag.Bytes), secondsOr(lag.Seconds, "-"))
+	return output.Row(fmt.Sprint(atLeast, lag.Records), atLeast+human.Size(lag.Bytes), secondsOr(lag.Seconds, "-"))
 }
 
 func holdLines(holds []api.LinkHold) (lines []string) {
@@ -280,7 +281,7 @@ Without a flag, the partitions stop again if the cause remains.`,
 		if noteFindings(cmd, result.Link); *actions["recopy"] {
 			return output.Printf(cmd, "%s topic %s, which link %s then copies anew\n", did(*dryRun, "deleted", "delete"), body.Topic, status.Link.Name)
 		}
-		return output.Printf(cmd, "%s %s of topic %s\n", did(*dryRun, "resumed", "resume"), output.Counted(len(result.Link.Resumed), "partition"), body.Topic)
+		return output.Printf(cmd, "%s %s of topic %s\n", did(*dryRun, "resumed", "resume"), human.Count(len(result.Link.Resumed), "partition"), body.Topic)
 	}
 	return cmd
 }

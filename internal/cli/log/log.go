@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"chronik/internal/base/human"
 	"chronik/internal/base/vfs"
 	"chronik/internal/cli/exit"
 	"chronik/internal/cli/output"
@@ -117,7 +118,7 @@ func verdict(problems int) string {
 	if problems == 0 {
 		return "no problem found"
 	}
-	return output.Counted(problems, "problem")
+	return human.Count(problems, "problem")
 }
 
 func newDump() *cobra.Command {

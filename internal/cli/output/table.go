@@ -20,7 +20,6 @@ import (
 	"golang.org/x/sys/unix"
 	"golang.org/x/text/width"
 
-	"chronik/internal/base/human"
 	"chronik/internal/node/http/api"
 )
 
@@ -196,15 +195,6 @@ func Unchecked(w io.Writer) io.Writer {
 	}
 	return w
 }
-
-// Counted returns a number with a noun, such as "2 topics".
-func Counted(n int, thing string) string { return human.Count(n, thing) }
-
-// SomeOf lists at most five names.
-func SomeOf(names []string) string { return human.List(names, 5) }
-
-// Size returns bytes in a unit that people read.
-func Size(bytes int64) string { return human.Size(bytes) }
 
 // Duration formats a duration for a table.
 func Duration(d time.Duration) string {

@@ -15,8 +15,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"chronik/internal/base/clock"
+	"chronik/internal/base/human"
 	"chronik/internal/cli/connect"
-	"chronik/internal/cli/output"
 )
 
 // delivery produces records to one topic in order and counts acknowledgements.
@@ -173,7 +173,7 @@ func (d *delivery) checkPartition(partition int32) error {
 		return nil
 	case d.partitions > 0:
 		return fmt.Errorf("partition %d: topic %s has only %s: add some with `chronik topic alter %s --partitions %d`, or use --partition -1 to select by key",
-			partition, d.topic, output.Counted(d.partitions, "partition"), d.topic, partition+1)
+			partition, d.topic, human.Count(d.partitions, "partition"), d.topic, partition+1)
 	case partition == 0: // the first record creates the topic
 		return nil
 	}

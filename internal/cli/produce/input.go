@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"chronik/internal/base/human"
 	"chronik/internal/base/record/recordjson"
 	"chronik/internal/base/textfile"
 	"chronik/internal/cli/input"
@@ -144,7 +145,7 @@ func (p *produceFlags) readLines(cmd *cobra.Command, text *textfile.Reader, name
 		waiting = waiting[:0]
 	}
 	if len(waiting) > 0 {
-		output.Note(cmd, "%s: skipped %s at the end; use --encoding binary to produce them", name, output.Counted(len(waiting), "blank line"))
+		output.Note(cmd, "%s: skipped %s at the end; use --encoding binary to produce them", name, human.Count(len(waiting), "blank line"))
 	}
 	return nil
 }

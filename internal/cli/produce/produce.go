@@ -20,6 +20,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"chronik/internal/base/clock"
+	"chronik/internal/base/human"
 	"chronik/internal/base/record"
 	"chronik/internal/base/textfile"
 	"chronik/internal/base/units"
@@ -231,12 +232,12 @@ func runProduce(cmd *cobra.Command, c *connect.Flags, p *produceFlags, topic str
 	}
 	unflushed := d.flush()
 	if n := d.acked(); err != nil && unflushed == nil && n > 0 { // the user is about to repeat the command
-		err = fmt.Errorf("%w\nproduced %s before this error", err, output.Counted(int(n), "record"))
+		err = fmt.Errorf("%w\nproduced %s before this error", err, human.Count(n, "record"))
 	}
 	err = errors.Join(err, unflushed)
 	stop()
 	if interrupted {
-		err = errors.Join(fmt.Errorf("interrupted before the end of the input, after %s", output.Counted(int(d.acked()), "record")), err)
+		err = errors.Join(fmt.Errorf("interrupted before the end of the input, after %s", human.Count(int(d.acked()), "record")), err)
 	}
 	if err == nil && output.IsTerminal(cmd.ErrOrStderr()) {
 		_, err = fmt.Fprintf(cmd.ErrOrStderr(), "%d records to %s\n", d.acked(), topic)

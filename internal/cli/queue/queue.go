@@ -18,6 +18,7 @@ import (
 
 	"chronik/internal/base/acl"
 	"chronik/internal/base/config"
+	"chronik/internal/base/human"
 	"chronik/internal/base/record"
 	"chronik/internal/base/shell"
 	"chronik/internal/cli/connect"
@@ -239,10 +240,10 @@ func (q *letters) each(ctx context.Context, from position, visit func(*letter) e
 		return nil
 	})
 	if repeated > 0 {
-		q.note("left out %s with the same record as an earlier one", output.Counted(repeated, "letter"))
+		q.note("left out %s with the same record as an earlier one", human.Count(repeated, "letter"))
 	}
 	if foreign > 0 {
-		q.note("left out %s of %s without the headers of a dead letter", output.Counted(foreign, "record"), q.topic)
+		q.note("left out %s of %s without the headers of a dead letter", human.Count(foreign, "record"), q.topic)
 	}
 	return err
 }

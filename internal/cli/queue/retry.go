@@ -19,6 +19,7 @@ import (
 
 	"chronik/internal/base/acl"
 	"chronik/internal/base/clock"
+	"chronik/internal/base/human"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 	"chronik/internal/base/shell"
@@ -111,9 +112,9 @@ func (r *retry) run(ctx context.Context, q *letters) error {
 	case errors.Is(err, context.Canceled):
 		err = errors.New("interrupted; the next retry sends the rest")
 	}
-	text := fmt.Sprintf("sent %s back, skipped %d", output.Counted(r.sent, "record"), r.skipped)
+	text := fmt.Sprintf("sent %s back, skipped %d", human.Count(r.sent, "record"), r.skipped)
 	if r.dryRun {
-		text = fmt.Sprintf("would send %s back, and skip %d", output.Counted(r.sent, "record"), r.skipped)
+		text = fmt.Sprintf("would send %s back, and skip %d", human.Count(r.sent, "record"), r.skipped)
 	}
 	if r.sent > 0 {
 		text += "; other readers of the topics get such records again, too"

@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"chronik/internal/base/human"
 	"chronik/internal/base/units"
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/exit"
@@ -75,7 +76,7 @@ and accepts no writes until it is promoted. Only its super users
 		}
 		if err := output.Printf(cmd, "cluster %s, saved at %s: %s with %s in the bucket, and the offsets of %s\n",
 			chosen.Cluster, output.Time(plan.Saved),
-			output.Counted(plan.Topics, "topic"), output.Counted(int(plan.Records), "record"), output.Counted(plan.Groups, "group")); err != nil {
+			human.Count(plan.Topics, "topic"), human.Count(plan.Records, "record"), human.Count(plan.Groups, "group")); err != nil {
 			return err
 		}
 		if dryRun {
@@ -125,7 +126,7 @@ func printRegion(w io.Writer, v *api.RegionView) error {
 	}
 	lag := "unknown: the other cluster publishes only closed segments (region.publish.interval.ms; see 'chronik region publish')"
 	if v.LagSeconds != nil {
-		lag = fmt.Sprintf("%.1f s, %s", *v.LagSeconds, output.Size(v.LagBytes))
+		lag = fmt.Sprintf("%.1f s, %s", *v.LagSeconds, human.Size(v.LagBytes))
 	} else if v.Published {
 		lag = "unknown: this cluster has not caught up with all partitions since its nodes started"
 	} else if len(v.Problems) > 0 {
@@ -134,7 +135,7 @@ func printRegion(w io.Writer, v *api.RegionView) error {
 		lag = "unknown: this cluster has not read any published records yet"
 	}
 	lines = append(lines, "lag       "+lag, fmt.Sprintf("missing   %s of %s",
-		output.Counted(int(v.LagRecords), "record"), output.Counted(len(v.Partitions), "partition")))
+		human.Count(v.LagRecords, "record"), human.Count(len(v.Partitions), "partition")))
 	if v.Saved != nil {
 		lines = append(lines, "metadata  saved at "+output.Time(*v.Saved))
 	}

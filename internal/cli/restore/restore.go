@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"chronik/internal/base/human"
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/output"
 	"chronik/internal/cli/process"
@@ -88,7 +89,7 @@ func restore(cmd *cobra.Command, c *connect.ClusterFlags, args []string, dryRun,
 		err = takeover.Report(cmd, c, result, "restored", !noWait && !dryRun)
 	}
 	if err == nil && len(result.Failed) > 0 {
-		err = fmt.Errorf("%s could not be restored", output.Counted(len(result.Failed), "item"))
+		err = fmt.Errorf("%s could not be restored", human.Count(len(result.Failed), "item"))
 	}
 	return err
 }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"chronik/internal/base/human"
 	"chronik/internal/base/textfile"
 	"chronik/internal/cli/exit"
 	"chronik/internal/cli/input"
@@ -143,7 +144,7 @@ func (f *importFlags) copy(cmd *cobra.Command, client *serde.Client, from, to *s
 	switch {
 	case len(p.conflicts) > 0:
 		return cmp.Or(f.report(cmd, p, nil, nil), fmt.Errorf("%s; nothing was imported. "+
-			"Delete the versions here permanently, or import into an empty registry", output.Counted(len(p.conflicts), "conflict")))
+			"Delete the versions here permanently, or import into an empty registry", human.Count(len(p.conflicts), "conflict")))
 	case dry != nil:
 		if err := p.apply(ctx, dry); err != nil {
 			return fmt.Errorf("%w\nNothing was imported", err)
@@ -161,7 +162,7 @@ func (f *importFlags) copy(cmd *cobra.Command, client *serde.Client, from, to *s
 		return err
 	}
 	return fmt.Errorf("%s cannot be copied; their records cannot be decoded here, and new schemas may get their IDs",
-		output.Counted(len(p.tooLarge), "version"))
+		human.Count(len(p.tooLarge), "version"))
 }
 
 // read reads the source. Its errors never quote the argument, which may be a mistyped URL with
@@ -252,8 +253,8 @@ func (f *importFlags) report(cmd *cobra.Command, p *plan, leftOut, invalidRules 
 			verb = "would import"
 		}
 		lines.Printf("%s %s, %s and the settings of %s; %d of the versions were here already", verb,
-			output.Counted(len(p.add), "version"), output.Counted(len(p.hide), "deletion"),
-			output.Counted(len(p.changed), "scope"), p.present)
+			human.Count(len(p.add), "version"), human.Count(len(p.hide), "deletion"),
+			human.Count(len(p.changed), "scope"), p.present)
 		for _, scope := range p.changed {
 			if s := p.settings[scope]; isContext(scope) {
 				lines.Printf("%s: compatibility %v, mode %s", describe(scope),

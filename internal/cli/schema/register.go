@@ -13,6 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"chronik/internal/base/human"
 	"chronik/internal/cli/exit"
 	"chronik/internal/cli/output"
 	"chronik/internal/cli/subject"
@@ -248,7 +249,7 @@ func (f *fileFlags) checkAll(cmd *cobra.Command, c flags, client *serde.Client, 
 		return lines.Err
 	})
 	if n := len(slices.DeleteFunc(verdicts, func(v verdict) bool { return v.Passes })); err == nil && n > 0 {
-		return fmt.Errorf("%d of %s would be refused", n, output.Counted(len(all), "schema"))
+		return fmt.Errorf("%d of %s would be refused", n, human.Count(len(all), "schema"))
 	}
 	return err
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"chronik/internal/base/human"
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/exit"
 	"chronik/internal/cli/input"
@@ -274,8 +275,8 @@ func summarize(cmd *cobra.Command, v *api.SearchView) error {
 	if v.More {
 		more = ", there may be more (--limit)"
 	}
-	output.Note(cmd, "%s%s; searched %s in %v, read %s", output.Counted(len(v.Records), "record"), more, output.Counted(int(all), "offset"),
-		time.Duration(v.Milliseconds*float64(time.Millisecond)).Round(100*time.Microsecond), output.Counted(int(read), "offset"))
+	output.Note(cmd, "%s%s; searched %s in %v, read %s", human.Count(len(v.Records), "record"), more, human.Count(all, "offset"),
+		time.Duration(v.Milliseconds*float64(time.Millisecond)).Round(100*time.Microsecond), human.Count(read, "offset"))
 	if len(v.WithoutIndex) > 0 && time.Duration(v.Milliseconds)*time.Millisecond > time.Second {
 		output.Note(cmd, "without an index: %s; to make searches faster: chronik topic alter %s --config chronik.search=true",
 			strings.Join(v.WithoutIndex, ", "), v.WithoutIndex[0])
@@ -286,7 +287,7 @@ func summarize(cmd *cobra.Command, v *api.SearchView) error {
 		if r.ValueSize > 0 {
 			output.Note(cmd, "the value at %s/%d@%d is cut: 'chronik consume %s --partition %d --from %d -n 1' prints all of its %s",
 				r.Topic, r.Partition, r.Offset, r.Topic, r.Partition, r.Offset,
-				output.Size(int64(r.ValueSize)))
+				human.Size(int64(r.ValueSize)))
 		}
 	}
 	if len(v.Missing) == 0 {

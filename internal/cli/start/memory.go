@@ -13,8 +13,8 @@ import (
 
 	"chronik/internal/base/chans"
 	"chronik/internal/base/config"
+	"chronik/internal/base/human"
 	"chronik/internal/base/memory"
-	"chronik/internal/cli/output"
 )
 
 // fitMemory returns the configuration for the memory limit of the process, and sets the limit of
@@ -53,7 +53,7 @@ func fitMemory(cfg *config.Config, root fs.FS, logger *slog.Logger) *config.Conf
 func announceMemory(stdout io.Writer, cfg *config.Config) {
 	if cfg.Memory.Small() {
 		_, _ = fmt.Fprintf(stdout, "The node fits its budgets to a memory limit of %s, and accepts requests of up to %s.\n",
-			output.Size(int64(cfg.Memory)), output.Size(int64(cfg.RequestMaxBytes)))
+			human.Size(int64(cfg.Memory)), human.Size(int64(cfg.RequestMaxBytes)))
 	}
 }
 

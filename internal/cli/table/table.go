@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"chronik/internal/base/human"
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/output"
 	"chronik/internal/node/http/api"
@@ -45,7 +46,7 @@ func newList(c *connect.ClusterFlags) *cobra.Command {
 			var rows [][]string
 			for i := range v.Tables {
 				t := &v.Tables[i]
-				rows = append(rows, output.Row(t.Topic, t.Records, t.Files, output.Size(t.Bytes), tableLag(t), cmp.Or(t.Error, "-")))
+				rows = append(rows, output.Row(t.Topic, t.Records, t.Files, human.Size(t.Bytes), tableLag(t), cmp.Or(t.Error, "-")))
 			}
 			return c.PrintList(cmd, v.Tables, []string{"TOPIC", "RECORDS", "FILES", "SIZE", "LAG", "PROBLEM"}, rows)
 		},
@@ -80,30 +81,30 @@ func tableLag(t *api.TableView) string {
 	if t.LagSeconds == 0 {
 		return "none"
 	}
-	return fmt.Sprintf("%s, %s", output.Counted(int(t.LagRecords), "record"), output.Duration(time.Duration(t.LagSeconds*float64(time.Second))))
+	return fmt.Sprintf("%s, %s", human.Count(t.LagRecords, "record"), output.Duration(time.Duration(t.LagSeconds*float64(time.Second))))
 }
 
 func printTableDetail(w io.Writer, v *api.TableDetail) error {
 	p := &output.Lines{W: w}
-	p.Printf("%s: %d records in %s, %s", v.Topic, v.Records, output.Counted(int(v.Files), "file"), output.Size(v.Bytes))
+	p.Printf("%s: %d records in %s, %s", v.Topic, v.Records, human.Count(v.Files, "file"), human.Size(v.Bytes))
 	p.Printf("  lag       %s", tableLag(&v.TableView))
 	if v.Error != "" {
 		p.Printf("  problem   %s", v.Error)
 	}
 	if v.Skipped > 0 {
-		p.Printf("  missing   %s, which retention deleted before they were written", output.Counted(int(v.Skipped), "offset"))
+		p.Printf("  missing   %s, which retention deleted before they were written", human.Count(v.Skipped, "offset"))
 	}
 	if v.KeptWhole > 0 {
-		p.Printf("  whole     %s in kafka.value, because some field has no column", output.Counted(int(v.KeptWhole), "value"))
+		p.Printf("  whole     %s in kafka.value, because some field has no column", human.Count(v.KeptWhole, "value"))
 	}
 	if v.Unmatched > 0 {
-		p.Printf("  unmatched %s in kafka.value, because they have no schema or do not match it", output.Counted(int(v.Unmatched), "value"))
+		p.Printf("  unmatched %s in kafka.value, because they have no schema or do not match it", human.Count(v.Unmatched, "value"))
 	}
 	if v.Committed == nil {
 		p.Printf("  no records have been written yet")
 		return p.Err
 	}
-	p.Printf("  committed %s, %s", output.Ago(v.Committed), output.Counted(v.Snapshots, "snapshot"))
+	p.Printf("  committed %s, %s", output.Ago(v.Committed), human.Count(v.Snapshots, "snapshot"))
 	p.Printf("  location  %s", v.Location)
 	p.Printf("  metadata  %s", v.MetadataLocation)
 	p.Printf("")

@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"chronik/internal/base/human"
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/exit"
 	"chronik/internal/cli/output"
@@ -55,7 +56,7 @@ func Choose(all *api.BackupsView, args []string) (*api.BackupView, error) {
 			return b, nil // the restore that this command has begun
 		case b.Directory != all.Directory && (b.Topics > 0 || b.HasObjects):
 			others = append(others, b)
-			names = append(names, fmt.Sprintf("  %s  saved at %s, %s", b.Directory, output.Time(b.Saved), output.Counted(b.Topics, "topic")))
+			names = append(names, fmt.Sprintf("  %s  saved at %s, %s", b.Directory, output.Time(b.Saved), human.Count(b.Topics, "topic")))
 		}
 	}
 	switch {
@@ -155,7 +156,7 @@ func Print(c *connect.ClusterFlags, w io.Writer, r *api.RestoreView, what string
 		return output.JSON(w, r)
 	}
 	lines := []string{fmt.Sprintf("%s with %s and the offsets of %s %s, as saved at %s",
-		output.Counted(r.Topics, "topic"), output.Counted(int(r.Records), "record"), output.Counted(r.Groups, "group"), what,
+		human.Count(r.Topics, "topic"), human.Count(r.Records, "record"), human.Count(r.Groups, "group"), what,
 		output.Time(r.Saved))}
 	for _, f := range r.Failed {
 		lines = append(lines, "failed: "+f)

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"chronik/internal/base/config"
+	"chronik/internal/base/human"
 	"chronik/internal/base/units"
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/exit"
@@ -153,7 +154,7 @@ func printTierVerification(cmd *cobra.Command, v api.TierVerification) error {
 	if v.Objects == 0 && len(v.Findings) == 0 {
 		return output.Println(cmd, "there are no records in the bucket, unless they are so new that only packs have them")
 	}
-	return output.Printf(cmd, "%s with %s of records verified\n", output.Counted(v.Objects, "object"), output.Size(v.Bytes))
+	return output.Printf(cmd, "%s with %s of records verified\n", human.Count(v.Objects, "object"), human.Size(v.Bytes))
 }
 
 func tierProblems(v api.TierVerification) error {
@@ -171,7 +172,7 @@ func tierProblems(v api.TierVerification) error {
 	}
 	return fmt.Errorf("%s missing, %d damaged\nWithout tiered storage, `chronik tier flush TOPIC` uploads missing ones again. "+
 		"Otherwise put them back from a copy of the bucket; if they are lost, delete the records up to "+
-		"their end (DeleteRecords, as with kafka-delete-records.sh)", output.Counted(missing, "object"), damaged)
+		"their end (DeleteRecords, as with kafka-delete-records.sh)", human.Count(missing, "object"), damaged)
 }
 
 func newClaim() *cobra.Command {
@@ -286,13 +287,13 @@ func checkBucket(cmd *cobra.Command, b bucket.Bucket, size int64) error {
 			failed++
 			_, _ = fmt.Fprintf(out, "FAILED  %s: %v\n", s.Name, s.Err)
 		case s.Bytes > 0:
-			_, _ = fmt.Fprintf(out, "ok      %s %s: %s/s\n", s.Name, output.Size(s.Bytes), output.Size(int64(float64(s.Bytes)/s.Took.Seconds())))
+			_, _ = fmt.Fprintf(out, "ok      %s %s: %s/s\n", s.Name, human.Size(s.Bytes), human.Size(int64(float64(s.Bytes)/s.Took.Seconds())))
 		default:
 			_, _ = fmt.Fprintf(out, "ok      %s\n", s.Name)
 		}
 	})
 	if failed > 0 {
-		return fmt.Errorf("%s cannot be used for tiered storage: %s failed", b.Name(), output.Counted(failed, "check"))
+		return fmt.Errorf("%s cannot be used for tiered storage: %s failed", b.Name(), human.Count(failed, "check"))
 	}
 	return nil
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"chronik/internal/base/config"
+	"chronik/internal/base/human"
 	"chronik/internal/base/textfile"
 	"chronik/internal/cli/cluster"
 	"chronik/internal/cli/connect"
@@ -139,7 +140,7 @@ func showLoss(cmd *cobra.Command, c *connect.Flags, topic string, values map[str
 	for _, reason := range loss.Reasons {
 		out.Printf("%s", reason)
 	}
-	out.Printf("this %s", loss.Amount(output.Size))
+	out.Printf("this %s", loss.Amount(human.Size))
 	if dryRun || !loss.Deletes() {
 		return nil
 	}

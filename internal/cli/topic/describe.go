@@ -19,6 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/config"
+	"chronik/internal/base/human"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/fetch"
@@ -284,12 +285,12 @@ func printStorage(p *output.Lines, t topicDescription) {
 		}
 		switch {
 		case d.WaitingBytes > 0:
-			waits = output.Size(d.WaitingBytes) + ": " + d.Waits
+			waits = human.Size(d.WaitingBytes) + ": " + d.Waits
 		case d.Waits != "":
 			waits = d.Waits
 		}
-		rows = append(rows, output.Row(d.Partition, bucket, output.Size(d.BucketBytes), d.Objects,
-			fmt.Sprintf("%d to %d", d.LocalStart, d.End), output.Size(d.LocalBytes), waits))
+		rows = append(rows, output.Row(d.Partition, bucket, human.Size(d.BucketBytes), d.Objects,
+			fmt.Sprintf("%d to %d", d.LocalStart, d.End), human.Size(d.LocalBytes), waits))
 	}
 	p.Printf("")
 	p.Table([]string{"PARTITION", "IN THE BUCKET", "SIZE", "OBJECTS", "ON THE LEADER", "SIZE", "NOT UPLOADED"}, rows)

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/clock"
+	"chronik/internal/base/human"
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/input"
 	"chronik/internal/cli/output"
@@ -176,7 +177,7 @@ func (f *restoreFlags) print(w io.Writer, r *restoreJSON) error {
 		text += " into " + r.Name
 	}
 	if r.Groups > 0 {
-		text += ", with the offsets of " + output.Counted(r.Groups, "group")
+		text += ", with the offsets of " + human.Count(r.Groups, "group")
 	}
 	var rows [][]string
 	for _, p := range r.Partitions {

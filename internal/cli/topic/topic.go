@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"chronik/internal/base/human"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/shell"
 	"chronik/internal/cli/connect"
@@ -74,7 +75,7 @@ func newCreate(c *connect.Flags) *cobra.Command {
 						created = append(created, createdJSON{r.Topic, kadm.TopicID(r.TopicID).String(), r.NumPartitions, r.ReplicationFactor})
 					case errs[i] == nil:
 						err = output.Printf(cmd, "created %s: %s, %s\n", r.Topic,
-							output.Counted(int(r.NumPartitions), "partition"), output.Counted(int(r.ReplicationFactor), "replica"))
+							human.Count(r.NumPartitions, "partition"), human.Count(int(r.ReplicationFactor), "replica"))
 						failed = append(failed, err)
 					case ifMissing && errors.Is(errs[i], kerr.TopicAlreadyExists):
 						input.NoEffect(cmd, "on "+name+", which exists", "partitions", "replicas", "config")
@@ -209,7 +210,7 @@ func askToDelete(cmd *cobra.Command, c *connect.Flags, question input.Question, 
 		for _, name := range slices.Sorted(maps.Keys(losses)) {
 			if loss := losses[name]; loss.Deletes() {
 				deletes = true
-				output.Note(cmd, "%s: this %s", name, loss.Amount(output.Size))
+				output.Note(cmd, "%s: this %s", name, loss.Amount(human.Size))
 			}
 		}
 		return nil
@@ -217,7 +218,7 @@ func askToDelete(cmd *cobra.Command, c *connect.Flags, question input.Question, 
 	if err != nil || !deletes {
 		return err
 	}
-	purpose := "delete " + output.SomeOf(names)
+	purpose := "delete " + human.List(names, 5)
 	if purge {
 		purpose += " for good"
 	}

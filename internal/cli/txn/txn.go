@@ -18,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/clock"
+	"chronik/internal/base/human"
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/exit"
 	"chronik/internal/cli/input"
@@ -288,7 +289,7 @@ func findHanging(ctx context.Context, admin *kadm.Client, topics []string, befor
 		}
 	}
 	if why != nil {
-		missing = errors.Join(missing, fmt.Errorf("not checked: %s: %w", output.SomeOf(unchecked), why))
+		missing = errors.Join(missing, fmt.Errorf("not checked: %s: %w", human.List(unchecked, 5), why))
 	}
 	found := []hangingTxn{}
 	for _, p := range producers.SortedProducers() {

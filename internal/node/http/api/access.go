@@ -5,8 +5,8 @@ import "chronik/internal/base/acl"
 // UsersView is a page of the cluster's users with passwords, sorted by name.
 type UsersView struct {
 	Users []UserView `json:"users"`
-	Total int        `json:"total"`          // of all pages
-	Next  string     `json:"next,omitempty"` // the parameter after of the next page
+	Total int        `json:"total"`          // the number of users on all pages
+	Next  string     `json:"next,omitempty"` // pass as ?after= for the next page
 	// Logins tells whether a listener of this node asks for passwords.
 	Logins bool `json:"logins"`
 }
@@ -37,7 +37,7 @@ type UserChange struct {
 type RulesView struct {
 	Enabled bool       `json:"enabled"` // this node has acl=true; otherwise it ignores the ACLs
 	Rules   []RuleView `json:"rules"`
-	Total   int        `json:"total"` // of all pages
+	Total   int        `json:"total"` // the number of ACLs on all pages
 	// SuperUsers may do everything, whatever the ACLs. They are missing unless the client may
 	// describe the cluster's configuration.
 	SuperUsers []string `json:"super_users,omitempty"`
@@ -75,13 +75,13 @@ type RuleSelection struct {
 	Host             string   `json:"host,omitempty"`    // only clients with this IP address
 }
 
-// DecisionsView has the decision about each operation on each resource of a question.
+// DecisionsView has one decision for each combination of operation and resource in the request.
 type DecisionsView struct {
 	Decisions []DecisionView `json:"decisions"`
 }
 
-// DecisionView tells whether a principal may run an operation, and why. Its permission and pattern
-// are empty.
+// DecisionView tells whether a principal may run an operation, and why. The fields permission and
+// pattern are empty.
 type DecisionView struct {
 	RuleView
 	Allowed bool      `json:"allowed"`
@@ -89,8 +89,8 @@ type DecisionView struct {
 	Rule    *RuleView `json:"rule,omitempty"` // the ACL that decides
 }
 
-// DecisionOf explains the decision about a question, which is an ACL without permission. a is nil
-// without access control.
+// DecisionOf explains why a request is allowed or denied. question describes the request, as an ACL
+// whose permission is not set. a is nil if access control is off.
 func DecisionOf(a *acl.Authorizer, rules *acl.Set, question acl.Rule) DecisionView {
 	d := DecisionView{RuleView: RuleOf(question), Allowed: true, Reason: "access control is off (acl=false)"}
 	d.Permission, d.Pattern = "", ""
@@ -109,7 +109,7 @@ type QuotasView struct {
 }
 
 // QuotaView has the quotas of a user, a client ID, both, or an IP address. The name * stands for
-// each one without a quota of its own.
+// every user, client or address without its own quota.
 type QuotaView struct {
 	User   string             `json:"user,omitempty"`
 	Client string             `json:"client_id,omitempty"`
@@ -118,7 +118,7 @@ type QuotaView struct {
 }
 
 // QuotaChange sets and removes quotas of a user, a client ID, both, or an IP address. The name *
-// stands for each one without a quota of its own.
+// stands for every user, client or address without its own quota.
 type QuotaChange struct {
 	User   string `json:"user,omitempty"`
 	Client string `json:"client_id,omitempty"`

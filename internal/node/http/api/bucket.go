@@ -32,18 +32,19 @@ type BackupView struct {
 type ProtectionView struct {
 	Enabled bool                  `json:"enabled"` // the cluster has backup.enable
 	Topics  []TopicProtectionView `json:"topics"`  // by name, without internal topics
-	// Barred says why this cluster cannot write to the bucket, whatever its keys are.
+	// Barred says why this cluster cannot write to the bucket, even if backups are enabled.
 	Barred string `json:"barred,omitempty"`
 	// KeepSeconds is how long deleted topics and records can be restored.
 	KeepSeconds float64            `json:"keep_seconds"`
-	Deleted     []DeletedTopicView `json:"deleted"` // that can be restored, the latest first
+	Deleted     []DeletedTopicView `json:"deleted"` // deleted topics that can be restored, the latest first
 }
 
 // TopicProtectionView is the state of a topic.
 type TopicProtectionView struct {
 	Topic string `json:"topic"`
 	State string `json:"state"` // protected, behind, unprotected, opted_out, or stuck while it is restored
-	// AgeSeconds is the age from which all committed records are in the bucket; null if unknown.
+	// AgeSeconds means that all committed records older than this are in the bucket; null if
+	// unknown.
 	AgeSeconds *float64 `json:"age_seconds"`
 	Why        string   `json:"why,omitempty"` // why the topic is not protected
 }
@@ -65,7 +66,7 @@ type RestoreView struct {
 	Records   int64      `json:"records"` // number of offsets in the bucket
 	Lost      []LostView `json:"lost"`    // records that the cluster had and the bucket lacks
 	Failed    []string   `json:"failed"`
-	// Reported is the time up to which the list in lost is complete; null if unknown.
+	// Reported is the time up to which the field lost lists all losses; null if unknown.
 	Reported *time.Time `json:"reported"`
 	// AbortedIn are the topics in which the restore aborts committed transactions, because the
 	// transactions were not published completely. Empty in a plan.
@@ -86,7 +87,8 @@ type DroppedOffsetsView struct {
 	Topics []string `json:"topics"`
 }
 
-// SkippedView is a range of records whose objects are not used, and may be deleted.
+// SkippedView is a range of records in the bucket that the restore does not use. Their objects may
+// be deleted.
 type SkippedView struct {
 	Topic     string       `json:"topic"`
 	Partition int32        `json:"partition"`
@@ -145,8 +147,8 @@ type RegionView struct {
 	Published bool `json:"published"`
 	// Unread is true while the nodes have not read the bucket far enough to know Published.
 	Unread bool `json:"unread,omitempty"`
-	// LagSeconds is the age of the newest records that this cluster has completely; null if the
-	// followed cluster does not publish records, or no records are known to be complete.
+	// LagSeconds is the age up to which this cluster has all records of the followed cluster; null
+	// if that cluster does not publish records, or if the age is not known yet.
 	LagSeconds *float64 `json:"lag_seconds"`
 	LagBytes   int64    `json:"lag_bytes"` // published, but not yet in this cluster
 	// LagRecords is the number of offsets that the followed cluster is known to have and this
@@ -161,7 +163,7 @@ type RegionPartitionView struct {
 	Topic     string       `json:"topic"`
 	Partition int32        `json:"partition"`
 	End       kafka.Offset `json:"end_offset"`
-	KnownEnd  kafka.Offset `json:"known_end_offset"` // in the followed cluster, as last reported
+	KnownEnd  kafka.Offset `json:"known_end_offset"` // the end offset in the followed cluster, as last reported
 	Reported  *time.Time   `json:"reported"`
 	Missing   int64        `json:"missing_records"`
 	Waits     string       `json:"waits,omitempty"` // why the partition makes no progress
@@ -178,7 +180,8 @@ type TablesView struct {
 // TableView is the table of a topic with chronik.table=iceberg.
 type TableView struct {
 	Topic string `json:"topic"`
-	// Followed is true in a second region, which does not write the table; error says who does.
+	// Followed is true on a standby cluster, which does not write the table. The field error then
+	// names the writer.
 	Followed bool `json:"followed,omitempty"`
 	// Records, files and bytes of the last commit.
 	Records int64 `json:"records"`

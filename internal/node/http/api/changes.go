@@ -12,10 +12,10 @@ import (
 // ResultView is the response to a successful change.
 type ResultView struct {
 	DryRun bool  `json:"dry_run"`         // nothing was changed
-	Offset int64 `json:"metadata_offset"` // applied by the responding node, after the change
+	Offset int64 `json:"metadata_offset"` // the responding node's metadata offset after the change
 	// Topic is the topic that was created.
 	Topic *CreatedView `json:"topic,omitempty"`
-	// Restored says what a restored topic has.
+	// Restored describes the topic that was restored.
 	Restored *RestoredTopicView `json:"restored,omitempty"`
 	// Deleted says whether the deletion of a topic can be undone.
 	Deleted *TopicDeletionView `json:"deleted,omitempty"`
@@ -31,7 +31,7 @@ type ResultView struct {
 	Cancelled []string `json:"cancelled,omitempty"`
 	// Rules are the ACLs that were added or removed.
 	Rules []RuleView `json:"rules,omitempty"`
-	// Released are the placed partitions and emptied nodes that were released.
+	// Released are the partitions and nodes that the change has returned to automatic balancing.
 	Released *PlacedView `json:"released,omitempty"`
 	// Reset is the change of a group's committed offsets.
 	Reset *ResetView `json:"reset,omitempty"`
@@ -39,9 +39,10 @@ type ResultView struct {
 	Group *DeletedGroup `json:"group,omitempty"`
 	// Link is the effect of a change of a link.
 	Link *LinkResult `json:"link,omitempty"`
-	// Progress is that of a verification, a cutover or a return of linked topics.
+	// Progress is the state of a link's verification or cutover, or of moving topics back to the
+	// source.
 	Progress *LinkProgress `json:"progress,omitempty"`
-	// Check says whether another Kafka cluster can move here.
+	// Check says whether another Kafka cluster can be migrated to this cluster.
 	Check *LinkCheck `json:"check,omitempty"`
 }
 
@@ -92,7 +93,7 @@ type RebalanceChange struct {
 	// Enabled is the new value of rebalance.enable on all nodes. false also cancels the moves in
 	// progress. Drains and removals continue.
 	Enabled *bool `json:"enabled,omitempty"`
-	// Release allows the cluster to move replicas again that operators have placed. A request has
+	// Release returns replicas that operators have placed to automatic balancing. A request has
 	// either this field or enabled.
 	Release *Release `json:"release,omitempty"`
 }
@@ -115,7 +116,7 @@ type MoveTarget struct {
 
 // DrainTarget is the body of PUT /v1/nodes/{node}/drain.
 type DrainTarget struct {
-	// To is the node that takes the replicas and the vote, to replace the draining node; by default
+	// To is the node that replaces the draining node, for its replicas and as a voter; by default
 	// any node.
 	To *kafka.BrokerID `json:"to,omitempty"`
 }
@@ -126,7 +127,8 @@ const (
 	GoalDisks    = "disks"    // a disk is too full
 )
 
-// PostponedDisabled is MoveView.Postponed of a move that starts only once an operator allows it.
+// PostponedDisabled is the value of MoveView.Postponed for a move that waits until an operator
+// enables rebalancing.
 const PostponedDisabled = "rebalance.enable is false"
 
 // BalanceView is the response to GET /v1/rebalance.
@@ -140,8 +142,9 @@ type BalanceView struct {
 	// Disabled is true while rebalance.enable is false, so that only drains and removals move
 	// replicas.
 	Disabled bool `json:"disabled,omitempty"`
-	// Placed lists the placements by operators that the plan leaves alone, and Released the
-	// placements that the request's parameters release. Both are absent in older releases.
+	// Placed lists the partitions and nodes that the plan leaves alone because an operator has
+	// placed or emptied them. Released lists those that the request's parameters return to
+	// automatic balancing. Older releases send neither.
 	Placed   *PlacedView `json:"placed,omitempty"`
 	Released *PlacedView `json:"released,omitempty"`
 }
@@ -187,7 +190,8 @@ type UnmetView struct {
 	WaitsFor []kafka.BrokerID `json:"waits_for"`
 }
 
-// LoadView is a broker's share before and after the planned moves.
+// LoadView is a broker's replicas, preferred leaderships and disk usage before and after the
+// planned moves.
 type LoadView struct {
 	ID              kafka.BrokerID `json:"id"`
 	Leaves          bool           `json:"leaves"` // drained, lost or removed
@@ -211,7 +215,7 @@ type PlacedView struct {
 	Emptied []kafka.BrokerID  `json:"emptied_nodes"`
 }
 
-// PlacedTopicView has the placed partitions of a topic.
+// PlacedTopicView lists the partitions of a topic whose replicas an operator has chosen.
 type PlacedTopicView struct {
 	Name       string  `json:"name"`
 	Partitions []int32 `json:"partitions"`
@@ -267,8 +271,7 @@ func (v *BalanceView) CheckMove() error {
 		name, strings.Join(reasons, "; "))
 }
 
-// ReplicasOn returns the number of replicas that the node has after the planned moves, and while
-// one moves.
+// ReplicasOn returns the number of replicas that the node will have after the planned moves.
 func (v *BalanceView) ReplicasOn(id kafka.BrokerID) int {
 	for _, b := range v.Brokers {
 		if b.ID == id {

@@ -130,9 +130,10 @@ func (c Client) Change(ctx context.Context, method, path string, body any) (resu
 	return result, nil
 }
 
-// Events calls each with the JSON of every [EventView] after the event with the ID after, or of new
-// events if after is empty, until the stream ends or each fails. It returns the ID after which to
-// continue, at any node. The end of a stream is an error only if the node has sent nothing.
+// Events streams events and calls each with the JSON of every [EventView]. It starts behind the
+// event whose ID is after, or with new events if after is empty, and runs until the stream ends or
+// each fails. It returns the last ID, with which the caller can resume at any node. The end of a
+// stream is an error only if the node has sent nothing.
 func (c Client) Events(ctx context.Context, after string, each func(data []byte) error) (last string, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -253,7 +254,7 @@ func (k PageKey) Compare(other PageKey) int {
 	return strings.Compare(k.Name, other.Name)
 }
 
-// String returns the key as the field next of a page.
+// String formats the key for the field "next" of a page.
 func (k PageKey) String() string {
 	return strconv.FormatInt(k.Rank, 10) + "." + base64.RawURLEncoding.EncodeToString([]byte(k.Name))
 }
@@ -269,7 +270,8 @@ func ParsePageKey(text string) (PageKey, error) {
 	return PageKey{rank, string(name)}, nil
 }
 
-// exactName returns the bytes of a name that a body has as text and, unless it is UTF-8, in base64.
+// exactName returns the exact bytes of a name. A name that is not UTF-8 is sent twice, as text and
+// in base64, and only the base64 form is exact.
 func exactName(text, encoded string) string {
 	if name, err := base64.StdEncoding.DecodeString(encoded); err == nil && encoded != "" {
 		return string(name)
@@ -277,8 +279,8 @@ func exactName(text, encoded string) string {
 	return text
 }
 
-// ExactName returns the group's ID, also if it is not UTF-8.
+// ExactName returns the group's ID, even if it is not UTF-8.
 func (r GroupRow) ExactName() string { return exactName(r.Group, r.GroupBase64) }
 
-// ExactName returns the transactional ID, also if it is not UTF-8.
+// ExactName returns the transactional ID, even if it is not UTF-8.
 func (r TransactionRow) ExactName() string { return exactName(r.ID, r.IDBase64) }

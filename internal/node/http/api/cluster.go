@@ -14,7 +14,7 @@ type ClusterView struct {
 	Node       kafka.BrokerID   `json:"node"`       // the node that responded
 	Controller kafka.BrokerID   `json:"controller"` // -1 if unknown
 	Term       uint64           `json:"term"`
-	Offset     int64            `json:"metadata_offset"` // applied by the responding node
+	Offset     int64            `json:"metadata_offset"` // the responding node's metadata offset
 	Level      compat.Level     `json:"level"`           // as defined in package compat
 	Voters     []kafka.BrokerID `json:"voters"`
 	Learners   []kafka.BrokerID `json:"learners"`
@@ -70,7 +70,8 @@ const (
 	StateFenced = "fenced"
 )
 
-// ReleaseView is the release that a broker runs. Releases without levels have no name.
+// ReleaseView is the release that a broker runs. The name is empty for releases that predate
+// cluster levels.
 type ReleaseView struct {
 	Name    string       `json:"name"`
 	Lowest  compat.Level `json:"lowest_level"`
@@ -198,33 +199,34 @@ type EventView struct {
 	ResourceType string `json:"resource_type,omitempty"` // topic, broker, group, client-metrics
 	Resource     string `json:"resource,omitempty"`
 
-	// From is set in SnapshotInstalled: the following events, up to the next event with an SSE id,
-	// are the difference between the metadata at From and at Offset. Changes in between that were
-	// undone are missing.
+	// From is set in SnapshotInstalled, when the node has jumped from metadata offset From to
+	// Offset. The following events, up to the next one with an SSE id, describe the net difference:
+	// changes that were made and undone in between are missing.
 	From *int64 `json:"from,omitempty"`
 }
 
 // TimelineView is the response to GET /v1/timeline.
 type TimelineView struct {
 	Node kafka.BrokerID `json:"node"` // the node that responded
-	// Since is the time from which the node knows the events, except in entries of the kind gap.
+	// Since is the time from which the timeline is complete, except for the periods in entries of
+	// the kind gap.
 	Since time.Time `json:"since"`
 	// Started is when the node started. It knows changes of the controller only from then on.
 	Started time.Time       `json:"started"`
 	Entries []TimelineEntry `json:"entries"`        // newest first
-	Next    string          `json:"next,omitempty"` // the parameter until of the next page
+	Next    string          `json:"next,omitempty"` // pass as ?until= for the next page
 }
 
 // TimelineEntry is an event, or several events of one kind and cause within seconds.
 type TimelineEntry struct {
-	Time     time.Time       `json:"time"`     // of the first event
+	Time     time.Time       `json:"time"`     // the time of the first event
 	Last     time.Time       `json:"last"`     // the time of the last event
 	Category string          `json:"category"` // nodes, partitions, topics, configuration or moves
 	Kind     string          `json:"kind"`     // see docs/reference/http.md
 	Severity string          `json:"severity"` // ok, warning or critical
 	Node     *kafka.BrokerID `json:"node,omitempty"`
 	Summary  string          `json:"summary"`
-	Cause    string          `json:"cause"` // of the first event
+	Cause    string          `json:"cause"` // the cause of the first event
 	Count    int             `json:"count"` // of events
 	// Examples are a few of the topics, or of the partitions as TOPIC/PARTITION.
 	Examples []string `json:"examples,omitempty"`

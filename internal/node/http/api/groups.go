@@ -30,9 +30,10 @@ type GroupRow struct {
 	Epoch       int32  `json:"epoch"` // the generation of a classic group, otherwise the group epoch
 	Members     int    `json:"members"`
 	Lag         int64  `json:"lag"` // in records, summed over the partitions whose end is known
-	// Uncommitted is the number of offsets in the assigned partitions without a committed offset,
-	// or in those that a share group has not fetched from, of the topics in which it has started. A
-	// member may begin anywhere there, so the true lag is between Lag and Lag plus this.
+	// Uncommitted counts the offsets in partitions where the group has no position yet: assigned
+	// partitions without a committed offset or, for a share group, partitions of its topics that it
+	// has never fetched. A member may start anywhere in them, so the true lag is between Lag and
+	// Lag + Uncommitted.
 	Uncommitted int64 `json:"uncommitted_records,omitempty"`
 }
 
@@ -55,7 +56,7 @@ type GroupView struct {
 	Queue   *QueueCounts    `json:"queue,omitempty"` // only of a share group
 }
 
-// LogRange is the offsets of a partition.
+// LogRange is the start and end offset of a partition.
 type LogRange struct {
 	Topic     string       `json:"topic"`
 	Partition int32        `json:"partition"`
@@ -77,7 +78,7 @@ type GroupMember struct {
 	Waits      string             `json:"awaited,omitempty"`
 }
 
-// GroupOffset is one committed offset. That of a share group is its first unfinished offset.
+// GroupOffset is one committed offset. For a share group, it is the first unfinished offset.
 type GroupOffset struct {
 	Topic     string       `json:"topic"`
 	Partition int32        `json:"partition"`
@@ -89,7 +90,8 @@ type GroupOffset struct {
 	// unknown.
 	Lag int64 `json:"lag"`
 	// LagSeconds is the age of the first record left to read, 0 without lag; absent if it is
-	// unknown. Delayed records have no age. GET /v1/groups/GROUP has it only for a share group.
+	// unknown. Delayed records have no age. GET /v1/groups/GROUP returns this field only for a
+	// share group.
 	LagSeconds *float64        `json:"lag_seconds,omitempty"`
 	Queue      *QueuePartition `json:"queue,omitempty"` // only of a share group
 }
@@ -144,14 +146,14 @@ func (g *GroupView) LagPartial() bool {
 type GroupPage struct {
 	Groups []GroupSummary `json:"groups"`
 	Total  int            `json:"total"`          // groups that match the filters, on all pages
-	Next   string         `json:"next,omitempty"` // the parameter after for the next page; absent on the last page
-	// Topics has an entry for each topic of the parameter topic that a matching group reads.
+	Next   string         `json:"next,omitempty"` // pass as ?after= for the next page; absent on the last page
+	// Topics has an entry for each topic that the parameter topic names and a matching group reads.
 	Topics []TopicLag `json:"topics"`
 	// Missing has a sentence for each part of the cluster whose groups are not included.
 	Missing []string `json:"missing"`
 }
 
-// GroupSummary is one group of a GroupPage. With the parameter topic, its lag counts only those
+// GroupSummary is one group of a GroupPage. If the request names topics, the lag covers only these
 // topics.
 type GroupSummary struct {
 	GroupRow
@@ -161,7 +163,7 @@ type GroupSummary struct {
 	LagSeconds *float64 `json:"lag_seconds"`
 	// LagPartial is set if the end of a partition is unknown, so that the lag may be larger.
 	LagPartial bool         `json:"lag_partial,omitempty"`
-	Topics     []string     `json:"topics"`          // with committed offsets, sorted; without any, the lag is unknown
+	Topics     []string     `json:"topics"`          // topics with committed offsets, sorted; if there are none, the lag is unknown
 	Queue      *QueueCounts `json:"queue,omitempty"` // only of a share group
 }
 
@@ -171,7 +173,8 @@ type TopicLag struct {
 	Groups int    `json:"groups"`
 	Lag    int64  `json:"lag"`   // the largest lag of a group in this topic, in records
 	Group  string `json:"group"` // the group with that lag
-	// Uncommitted is by how much the largest lag may exceed Lag; see [GroupRow].
+	// Uncommitted is the most by which the true lag may exceed Lag, because of partitions without a
+	// committed offset; see [GroupRow].
 	Uncommitted int64 `json:"uncommitted_records,omitempty"`
 }
 
@@ -196,8 +199,9 @@ type LagSample struct {
 // offsets.
 type OffsetsChange struct {
 	// To is the new position in each partition: start, end, an offset, -N for the last N offsets,
-	// or @TIME (2h or 7d ago, RFC 3339, or milliseconds since 1970). A position outside of a log
-	// becomes its start or its end, but one far beyond all of them is refused.
+	// or @TIME (2h or 7d ago, RFC 3339, or milliseconds since 1970). A position outside a log is
+	// moved to the log's start or end. A position far beyond the end of all logs is refused as a
+	// mistake.
 	To string `json:"to,omitempty"`
 	// Topics are the partitions that the field to applies to, as TOPIC or TOPIC/PARTITION. By
 	// default, all partitions with a committed offset.
@@ -205,10 +209,11 @@ type OffsetsChange struct {
 	// Offsets are exact offsets, by topic and partition, such as those of a dry run. An offset
 	// outside of its log is refused.
 	Offsets map[string]map[string]kafka.Offset `json:"offsets,omitempty"`
-	// Basis is the field basis of a dry run. The change is refused if the committed offsets of its
-	// partitions have changed since.
+	// Basis is the value that a dry run returned as basis. If it is set, the change is refused if
+	// the committed offsets have changed since that dry run.
 	Basis string `json:"basis,omitempty"`
-	// Share makes a group that does not exist a share group. A group of another type is refused.
+	// Share creates the group as a share group if it does not exist. If it exists with another
+	// type, the change is refused.
 	Share bool `json:"share,omitempty"`
 }
 
@@ -220,14 +225,14 @@ type ResetView struct {
 	Partitions []PartitionReset `json:"partitions"`
 }
 
-// PartitionReset is the change of one committed offset. Markers and aborted records are left out of
-// its counts as they are left out of lag.
+// PartitionReset is the change of one committed offset. Like lag, its counts exclude transaction
+// markers and aborted records.
 type PartitionReset struct {
 	Topic     string       `json:"topic"`
 	Partition int32        `json:"partition"`
 	From      kafka.Offset `json:"from"` // -1 if nothing was committed
 	To        kafka.Offset `json:"to"`
-	Start     kafka.Offset `json:"start"` // of the log
+	Start     kafka.Offset `json:"start"` // the log start offset
 	End       kafka.Offset `json:"end"`
 	// Skipped are the records that the group has not read and will not read. Without a committed
 	// offset, these are all records before the new offset.
@@ -242,15 +247,15 @@ type PartitionReset struct {
 type DeletedGroup struct {
 	Group   string   `json:"group"`
 	Offsets int      `json:"offsets"` // the number of its committed offsets
-	Topics  []string `json:"topics"`  // of these offsets
-	// Unfinished counts the records that a share group has not finished, for which retention then
-	// no longer waits; -1 if unknown.
+	Topics  []string `json:"topics"`  // the topics in which it had committed offsets
+	// Unfinished counts the records that the deleted share group had not finished; -1 if unknown.
+	// Retention no longer keeps them for the group.
 	Unfinished int64 `json:"unfinished,omitempty"`
 }
 
-// QueueCounts are records of a share group by their state. All but the dead ones are lag.
+// QueueCounts counts the records of a share group by state. All states except dead count as lag.
 type QueueCounts struct {
-	Waiting   *int64 `json:"waiting"`   // for a member; null if a leader does not respond
+	Waiting   *int64 `json:"waiting"`   // records that wait for a member; null if a leader does not respond
 	Locked    *int64 `json:"locked"`    // held by members; null if a leader does not respond
 	Delayed   int64  `json:"delayed"`   // until a backoff ends, or until the time in their header
 	Archiving int64  `json:"archiving"` // waiting for their dead letters to be written
@@ -263,16 +268,18 @@ type QueuePartition struct {
 	// Next is the first offset that the leader has not taken from the log for this group.
 	Next       kafka.Offset `json:"next"`
 	Unfinished int64        `json:"unfinished"` // the part of the lag that is before the offset next
-	// BehindKey counts the waiting records that follow an unfinished record with their key.
+	// BehindKey counts the records that wait because an earlier record with the same key is
+	// unfinished.
 	BehindKey int64 `json:"behind_key"`
 	// NextDue is the earliest end of a delay; absent without delayed records.
 	NextDue *time.Time `json:"next_due,omitempty"`
-	// Full is the limit that keeps the leader from taking further records: locks or delayed.
+	// Full names the limit, locks or delayed, that stops the leader from reading more records for
+	// the group.
 	Full string `json:"full,omitempty"`
 	// DeadLettersFail is set while dead letters cannot be written; waits_for has the cause.
 	DeadLettersFail bool `json:"dead_letters_fail,omitempty"`
-	// Oldest is the first unfinished record before the offset next that is not delayed; absent if
-	// there is none, or if the leader does not respond.
+	// Oldest is the oldest record that the leader has read for the group and that is neither
+	// finished nor delayed; absent if there is none, or if the leader does not respond.
 	Oldest *QueueRecord `json:"oldest,omitempty"`
 }
 
@@ -307,7 +314,7 @@ var TransactionStates = []string{"empty", "ongoing", "preparecommit", "prepareab
 type TransactionPage struct {
 	Transactions []TransactionRow `json:"transactions"`
 	Total        int              `json:"total"`          // IDs that match the filters, on all pages
-	Next         string           `json:"next,omitempty"` // the parameter after for the next page; absent on the last page
+	Next         string           `json:"next,omitempty"` // pass as ?after= for the next page; absent on the last page
 	// Missing has a sentence for each part of the cluster whose IDs are not included.
 	Missing []string `json:"missing"`
 }
@@ -327,10 +334,10 @@ type TransactionRow struct {
 }
 
 // TransactionView is the response to GET /v1/transactions/ID: the state of a transactional ID, what
-// its transaction waits for, and where consumers wait for the transaction.
+// its transaction waits for, and the partitions in which it blocks consumers.
 type TransactionView struct {
 	TransactionRow
-	Partitions []TransactionPartition `json:"partitions"` // without a marker yet
+	Partitions []TransactionPartition `json:"partitions"` // the partitions that have no commit or abort marker yet
 	WaitsFor   []string               `json:"waits_for"`  // sentences; empty without an open transaction
 }
 

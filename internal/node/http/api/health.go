@@ -9,7 +9,7 @@ import (
 // The severities of a HealthProblem, and the statuses of a HealthView.
 const (
 	HealthOK       = "ok"
-	HealthWarning  = "warning"  // the cluster serves, but has lost a reserve or could not be checked
+	HealthWarning  = "warning"  // the cluster serves, but has less redundancy or headroom, or could not be checked
 	HealthCritical = "critical" // clients get errors
 )
 
@@ -33,7 +33,7 @@ type HealthProblem struct {
 	Summary  string          `json:"summary"`
 	Since    time.Time       `json:"since"`
 	AtLeast  bool            `json:"at_least"` // the problem may have begun before since
-	Why      string          `json:"why"`      // empty if the client may not know
+	Why      string          `json:"why"`      // the cause; empty if the client lacks the permission to see it
 	Next     string          `json:"next"`     // what to do
 	Command  string          `json:"command,omitempty"`
 	// Partitions is the number of partitions that have the problem, and Examples are a few of them
@@ -47,7 +47,7 @@ type NodeHealth struct {
 	ID          kafka.BrokerID `json:"id"`
 	DiskBytes   int64          `json:"disk_bytes"` // size of the data directory's file system; 0 if unknown
 	FreeBytes   int64          `json:"disk_free_bytes"`
-	Connections int64          `json:"connections"` // of Kafka clients
+	Connections int64          `json:"connections"` // the number of Kafka client connections
 }
 
 // DifferencesView is the response to GET /v1/differences.
@@ -56,10 +56,10 @@ type DifferencesView struct {
 	Missing     []string     `json:"missing"` // why nodes were not compared
 }
 
-// Difference is a key that must be equal on all nodes, and is not.
+// Difference is a setting that must be the same on all nodes, but differs.
 type Difference struct {
 	Key   string             `json:"key"`
-	Nodes [][]kafka.BrokerID `json:"nodes"` // a list for each value
+	Nodes [][]kafka.BrokerID `json:"nodes"` // the nodes, grouped by the value that they have
 }
 
 // Explanation is the response to GET /v1/explain/TOPIC/PARTITION: the state of a partition, its
@@ -69,7 +69,7 @@ type Explanation struct {
 	Topic   string         `json:"topic"`
 	TopicID string         `json:"topic_id"`
 	Node    kafka.BrokerID `json:"node"`            // the node that responded
-	Offset  int64          `json:"metadata_offset"` // applied by the responding node
+	Offset  int64          `json:"metadata_offset"` // the responding node's metadata offset
 	PartitionView
 	MinInsync   int          `json:"min_insync_replicas"`
 	LeaderSince *ChangeView  `json:"leader_since"` // the change that elected the leader in its current epoch
@@ -89,7 +89,7 @@ type ChangeView struct {
 	Leader      kafka.BrokerID    `json:"leader"`
 	LeaderEpoch kafka.LeaderEpoch `json:"leader_epoch"`
 	ISR         []kafka.BrokerID  `json:"isr"`
-	// OrBefore is set if older history was dropped, so that this may not be the first such change.
+	// OrBefore means that the change may have happened earlier: the history before it was dropped.
 	OrBefore bool `json:"or_before,omitempty"`
 }
 
@@ -120,8 +120,8 @@ type LiveView struct {
 // Description says which part of a partition is in the bucket, and which is on the node.
 type Description struct {
 	Partition   int32        `json:"partition"`
-	Start       kafka.Offset `json:"start_offset"`       // of the whole log
-	LocalStart  kafka.Offset `json:"local_start_offset"` // of the node's files
+	Start       kafka.Offset `json:"start_offset"`       // the first offset of the log, including the bucket
+	LocalStart  kafka.Offset `json:"local_start_offset"` // the first offset in the node's files
 	BucketEnd   kafka.Offset `json:"bucket_end_offset"`
 	End         kafka.Offset `json:"end_offset"`
 	LocalBytes  int64        `json:"local_bytes"`

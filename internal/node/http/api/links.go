@@ -14,13 +14,14 @@ type NewLink struct {
 	// whose names do not begin with "_".
 	Topics         []string          `json:"topics,omitempty"`
 	Exclude        []string          `json:"exclude,omitempty"`
-	BytesPerSecond int64             `json:"bytes_per_second,omitempty"` // of all nodes together; by default no limit
-	TopicConfig    map[string]string `json:"topic_config,omitempty"`     // overrides that of the source in new topics
+	BytesPerSecond int64             `json:"bytes_per_second,omitempty"` // the rate limit for all nodes together; by default none
+	TopicConfig    map[string]string `json:"topic_config,omitempty"`     // settings for new topics, which override the source's
 	Login          *LinkLogin        `json:"login,omitempty"`
 	Scope          LinkScope         `json:"scope,omitzero"`
 }
 
-// LinkLogin says how the nodes log in at the source. Without either field, they do not.
+// LinkLogin says how the nodes log in at the source. If neither field is set, they connect without
+// a login.
 type LinkLogin struct {
 	// Properties are those of a Kafka client, with certificates and keys as text. They cannot name
 	// files. No response contains them.
@@ -32,13 +33,13 @@ type LinkLogin struct {
 
 // LinkChange is the body of PATCH /v1/links/{link}. Fields that are left out stay as they are.
 type LinkChange struct {
-	Source         []string   `json:"source,omitempty"` // of the same cluster; needs login if the link has one
-	Topics         []string   `json:"topics,omitempty"` // topics that are linked stay so
+	Source         []string   `json:"source,omitempty"` // new addresses of the same cluster; send login again if the link has one
+	Topics         []string   `json:"topics,omitempty"` // new patterns; topics that are already linked stay linked
 	Exclude        *[]string  `json:"exclude,omitempty"`
 	BytesPerSecond *int64     `json:"bytes_per_second,omitempty"`
 	Paused         *bool      `json:"paused,omitempty"`
 	Login          *LinkLogin `json:"login,omitempty"`
-	Scope          *LinkScope `json:"scope,omitempty"` // replaces all of the scope
+	Scope          *LinkScope `json:"scope,omitempty"` // replaces the whole scope
 }
 
 // LinkDeletion is the body of DELETE /v1/links/{link}.
@@ -57,11 +58,12 @@ type LinkResumption struct {
 
 // LinkResult is the effect of a change of a link.
 type LinkResult struct {
-	// Account has all that the source shows, for a deletion and for LinkAccounting.
+	// Account lists the source's topics, groups and schemas, and whether each was copied. It is set
+	// for a deletion and for LinkAccounting.
 	Account []LinkItem `json:"account,omitempty"`
 
 	Name     string   `json:"name"`
-	Topics   []string `json:"topics,omitempty"`   // that will be created or get partitions, or that are deleted
+	Topics   []string `json:"topics,omitempty"`   // the topics that will be created or get partitions, or that are deleted
 	Resumed  []int32  `json:"resumed,omitempty"`  // partitions
 	Problems []string `json:"problems,omitempty"` // why selected topics cannot be copied
 	Warnings []string `json:"warnings,omitempty"` // what a deletion loses, or leaves at the source
@@ -96,9 +98,9 @@ type LinkStatusView struct {
 	Link LinkView `json:"link"`
 	// Idle says why the link fetches nothing although nothing fails, as while it is paused.
 	Idle string  `json:"idle,omitempty"`
-	Lag  LinkLag `json:"lag"` // of all topics
-	// CopiedPerSecond and GrowthPerSecond are the bytes that the nodes have copied, and that the
-	// source has got, on average in the last minute.
+	Lag  LinkLag `json:"lag"` // the lag of all topics together
+	// CopiedPerSecond and GrowthPerSecond are the rates, in bytes, at which the nodes copied and
+	// the source grew, averaged over the last minute.
 	CopiedPerSecond int64 `json:"copied_bytes_per_second"`
 	GrowthPerSecond int64 `json:"source_bytes_per_second"`
 	// SecondsLeft is the time until the slowest node has caught up; null if that is unknown, or if
@@ -110,12 +112,12 @@ type LinkStatusView struct {
 	Topics      []LinkedTopicView `json:"topics"`
 }
 
-// LinkLag sums up the partitions that are meant to follow the source.
+// LinkLag sums up the lag of the partitions that the link is copying or should be copying.
 type LinkLag struct {
 	Partitions int `json:"partitions"`
-	Stopped    int `json:"stopped"` // until an operator decides
-	Waiting    int `json:"waiting"` // after a failure, and are tried again
-	Unknown    int `json:"unknown"` // whose lag is not in records and bytes
+	Stopped    int `json:"stopped"` // partitions that are stopped until an operator decides
+	Waiting    int `json:"waiting"` // partitions that have failed and will be retried
+	Unknown    int `json:"unknown"` // partitions whose lag is unknown, and missing from the totals
 	// Records counts offsets: markers and records that compaction has removed count, too.
 	Records int64    `json:"records"`
 	Bytes   int64    `json:"bytes"`   // an estimate
@@ -124,10 +126,10 @@ type LinkLag struct {
 	Skipped int64 `json:"skipped_records"`
 }
 
-// LinkHold is a cause for which partitions make no progress.
+// LinkHold is one reason why partitions of a link make no progress.
 type LinkHold struct {
-	Stopped    string   `json:"stopped,omitempty"` // as in a partition; otherwise they wait
-	Why        string   `json:"why"`               // for the first example
+	Stopped    string   `json:"stopped,omitempty"` // as in a partition's field stopped; absent if the partitions only wait
+	Why        string   `json:"why"`               // the reason, as reported for the first example
 	Partitions int      `json:"partitions"`
 	Examples   []string `json:"examples"` // TOPIC/PARTITION
 }
@@ -145,20 +147,21 @@ type LinkedTopicView struct {
 // LinkedPartitionView compares a partition with the same partition of the source.
 type LinkedPartitionView struct {
 	Partition int32        `json:"partition"`
-	End       kafka.Offset `json:"end_offset"`        // of the committed records; -1 if unknown
+	End       kafka.Offset `json:"end_offset"`        // the end of the committed records here; -1 if unknown
 	SourceEnd kafka.Offset `json:"source_end_offset"` // as last fetched; -1 if unknown
 	// LagRecords is null if the source's end is unknown.
 	LagRecords *int64 `json:"lag_records"`
 	LagBytes   int64  `json:"lag_bytes"` // an estimate
-	// LagSeconds is the time since synced. In the first copy, it is the age of the newest record.
+	// LagSeconds is the time since the field synced. During the initial copy, it is the age of the
+	// newest copied record.
 	LagSeconds *float64 `json:"lag_seconds"`
-	// Synced is a time at which the source had no record that the copy lacks, or the start of the
-	// first copy.
+	// Synced is the last known time at which the copy had all records of the source, or else the
+	// start of the initial copy.
 	Synced    *time.Time    `json:"synced"`
 	Waits     string        `json:"waits,omitempty"`   // why the partition makes no progress
 	Stopped   string        `json:"stopped,omitempty"` // lost, truncated, recreated, differs or compacted
 	Skipped   int64         `json:"skipped_records,omitempty"`
-	Converted int64         `json:"converted_records,omitempty"` // from message formats 0 and 1
+	Converted int64         `json:"converted_records,omitempty"` // the number of records converted from message formats 0 and 1
 	Cutover   *kafka.Offset `json:"cutover_offset,omitempty"`
 }
 
@@ -180,29 +183,30 @@ type LinkFinding struct {
 	Text     string `json:"text"`
 }
 
-// LinkCheck says whether a source can move to this cluster. Numbers that are unknown are -1.
+// LinkCheck says whether a source can be migrated to this cluster. Numbers that are unknown are -1.
 type LinkCheck struct {
 	Possible bool           `json:"possible"` // no finding is an error
 	Cluster  string         `json:"cluster"`  // the ID of the source
 	Brokers  int            `json:"brokers"`
-	Version  string         `json:"version"` // of Kafka, guessed from the requests that the source knows
-	Topics   []CheckedTopic `json:"topics"`  // that the link would create
+	Version  string         `json:"version"` // the source's Kafka version, guessed from the requests that it supports
+	Topics   []CheckedTopic `json:"topics"`  // the topics that the link would create
 
-	Bytes       int64 `json:"bytes"` // of one replica of these topics
+	Bytes       int64 `json:"bytes"` // the size of one replica of these topics
 	Replicas    int   `json:"replicas"`
-	DiskBytes   int64 `json:"disk_bytes"`   // of all replicas, without the topics that are tiered here
-	BucketBytes int64 `json:"bucket_bytes"` // of the topics that are tiered here
-	FreeBytes   int64 `json:"free_bytes"`   // on the disks of all nodes
-	// BytesPerSecond is the rate at which one node has read a sample, or the link's limit.
+	DiskBytes   int64 `json:"disk_bytes"`   // the size of all replicas, without the topics that are tiered here
+	BucketBytes int64 `json:"bucket_bytes"` // the size of the topics that are tiered here
+	FreeBytes   int64 `json:"free_bytes"`   // free space on the disks of all nodes
+	// BytesPerSecond is the expected copy rate: the rate at which one node read a sample, or the
+	// link's rate limit.
 	BytesPerSecond int64 `json:"bytes_per_second"`
-	Growth         int64 `json:"growth_bytes_per_second"` // of the topics, in the last hour
-	Seconds        int64 `json:"seconds"`                 // until the copy has caught up
+	Growth         int64 `json:"growth_bytes_per_second"` // how fast the topics grew in the last hour
+	Seconds        int64 `json:"seconds"`                 // the estimated time until the copy has caught up
 
-	Groups   int           `json:"groups"` // with offsets in the topics
+	Groups   int           `json:"groups"` // the number of groups with offsets in the topics
 	Rules    int           `json:"rules"`
 	Quotas   int           `json:"quotas"`
 	Subjects int           `json:"subjects"`
-	Users    []string      `json:"users"`    // with a password or ACLs at the source, and no password here
+	Users    []string      `json:"users"`    // users with a password or ACLs at the source, and no password here
 	Findings []LinkFinding `json:"findings"` // the most severe first
 }
 
@@ -210,8 +214,8 @@ type LinkCheck struct {
 type CheckedTopic struct {
 	Name       string `json:"name"`
 	Partitions int    `json:"partitions"`
-	Offsets    int64  `json:"offsets"`   // from the starts to the ends
-	Bytes      int64  `json:"bytes"`     // of one replica
+	Offsets    int64  `json:"offsets"`   // end offset minus start offset, summed over the partitions
+	Bytes      int64  `json:"bytes"`     // the size of one replica
 	Estimated  bool   `json:"estimated"` // the bytes are computed from a sample
 	Policy     string `json:"cleanup_policy"`
 }
@@ -220,19 +224,19 @@ type CheckedTopic struct {
 // the same node, until the step is done.
 type LinkVerification struct {
 	Topics []string `json:"topics,omitempty"` // by default all
-	Run    string   `json:"run,omitempty"`    // of the previous response
+	Run    string   `json:"run,omitempty"`    // the field run of the previous response
 }
 
 // LinkCutover is the body of POST /v1/links/{link}/cutover. The client repeats the request until
 // the step is done.
 type LinkCutover struct {
-	Topics []string `json:"topics"` // they open together
+	Topics []string `json:"topics"` // the topics to open for writing, all together
 	// Fence is auto (the default), deny, deny-and-allow or none.
 	Fence    string `json:"fence,omitempty"`
 	NoVerify bool   `json:"no_verify,omitempty"`
 	Force    bool   `json:"force,omitempty"`  // do not ask the source, and abort open transactions
 	Cancel   bool   `json:"cancel,omitempty"` // remove the fence, and follow the source again
-	Run      string `json:"run,omitempty"`    // of the previous response, so that a cancellation ends the cutover
+	Run      string `json:"run,omitempty"`    // the field run of the previous response; lets a cancellation end the cutover
 }
 
 // LinkReturn is the body of POST /v1/links/{link}/back. The client repeats the request until the
@@ -240,26 +244,27 @@ type LinkCutover struct {
 type LinkReturn struct {
 	Topics []string `json:"topics"`
 	Cancel bool     `json:"cancel,omitempty"` // open the topics for writing again
-	Force  bool     `json:"force,omitempty"`  // although records may be skipped, repeated or kept
-	Run    string   `json:"run,omitempty"`    // of the previous response, so that a cancellation ends the return
+	Force  bool     `json:"force,omitempty"`  // go on even if records may be skipped, repeated or kept
+	Run    string   `json:"run,omitempty"`    // the field run of the previous response; lets a cancellation end the return
 }
 
-// LinkStepDone is the last step of a verification, a cutover or a return.
+// LinkStepDone is the last step of a verification, a cutover, or a move back to the source.
 const LinkStepDone = "done"
 
-// LinkProgress says how far a verification, a cutover or a return has come.
+// LinkProgress is the state of a verification, a cutover, or a move back to the source.
 type LinkProgress struct {
 	Step  string `json:"step"`            // check, verify, fence, drain, groups, open, copy or done
 	Waits string `json:"waits,omitempty"` // why the step is not complete
-	// Did are the changes of this request; in a dry run, those that would follow.
+	// Did lists the changes that this request made; in a dry run, the changes that it would make.
 	Did      []string `json:"did,omitempty"`
 	Warnings []string `json:"warnings,omitempty"`
-	Bytes    int64    `json:"bytes,omitempty"` // that the step has read so far
-	Run      string   `json:"run,omitempty"`   // for the next request
+	Bytes    int64    `json:"bytes,omitempty"` // bytes that the step has read so far
+	Run      string   `json:"run,omitempty"`   // send this as run in the next request
 
 	Compared []ComparedPartition `json:"compared,omitempty"`
 	Cutovers []CutoverPartition  `json:"cutovers,omitempty"`
-	// Account is only in the output of commands; see LinkAccounting.
+	// Account lists the source's topics, groups and schemas, and whether each was copied. Commands
+	// add it to their output; the route does not. See LinkAccounting.
 	Account []LinkItem `json:"account,omitempty"`
 }
 
@@ -274,9 +279,9 @@ type ComparedPartition struct {
 	// SourceEnd is above to_offset if the source has newer records than were compared.
 	SourceEnd  kafka.Offset `json:"source_end_offset"`
 	Compacted  bool         `json:"compacted"`         // the last value of each key was compared
-	Records    int64        `json:"records"`           // that both clusters have, without markers
+	Records    int64        `json:"records"`           // the number of records that both clusters have, without markers
 	Committed  int64        `json:"committed_records"` // those that a read_committed consumer gets
-	Hash       string       `json:"sha256,omitempty"`  // of those records and the markers
+	Hash       string       `json:"sha256,omitempty"`  // a hash of those records and the markers
 	Difference string       `json:"difference,omitempty"`
 }
 
@@ -289,8 +294,9 @@ type CutoverPartition struct {
 
 // LinkAccounting is the body of POST /v1/links/{link}/account.
 type LinkAccounting struct {
-	Topics []string `json:"topics,omitempty"` // in which the offsets of groups count; by default all
-	// Back asks for the account of a return of these topics, which covers both clusters.
+	Topics []string `json:"topics,omitempty"` // only group offsets in these topics are checked; by default all topics
+	// Back asks for the report for moving these topics back to the source, which covers both
+	// clusters.
 	Back bool `json:"back,omitempty"`
 }
 
@@ -300,7 +306,8 @@ const (
 	LinkFailed  = "failed"
 )
 
-// LinkItem says what has become of topics, groups or schemas of a link's source.
+// LinkItem says whether some topics, groups or schemas of a link's source were copied, and if not,
+// why.
 type LinkItem struct {
 	Part    string   `json:"part"`    // topics, groups or schemas
 	Outcome string   `json:"outcome"` // copied, returned, left out, pending or failed

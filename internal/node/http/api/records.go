@@ -9,9 +9,9 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// Record is a record that was read. Unless it is cut, it can be produced again without loss. Bytes
-// that are not text are in the fields with base64; a key or value is null if neither of its
-// two fields has it.
+// Record is a record that was read. Unless it is truncated (see cut), it can be produced again
+// without loss. Bytes that are not text are in the base64 fields. A key or value is null if neither
+// its text field nor its base64 field is set.
 type Record struct {
 	Topic       string       `json:"topic"`
 	Partition   int32        `json:"partition"`
@@ -50,7 +50,7 @@ type PartInfo struct {
 	// Type is null, empty, text, json (text that is an object or an array), binary, or schema
 	// (decoded with a schema).
 	Type string `json:"type"`
-	Size int    `json:"size"`          // of the whole key or value, in bytes
+	Size int    `json:"size"`          // the size of the whole key or value, in bytes
 	Cut  bool   `json:"cut,omitempty"` // the record has only the first bytes
 	// SchemaID is the number or the GUID of the schema that the key or value names.
 	SchemaID string `json:"schema_id,omitempty"`
@@ -63,11 +63,11 @@ type PartInfo struct {
 // RecordsView is a page of the records of a topic.
 type RecordsView struct {
 	Records []Record `json:"records"`
-	// Next is the parameter cursor of the next page. When the oldest records come first it is
-	// present at the end, too, and then leads to the records that arrive later.
+	// Next is the cursor of the next page. When reading oldest first, the last page has one too,
+	// which leads to the records that arrive later.
 	Next string `json:"next,omitempty"`
-	// Newer is a cursor for the records that arrive after the page, oldest first; also for a
-	// stream. Only the first page of the newest records has it.
+	// Newer is a cursor for the records that arrive after the page, oldest first. It can also start
+	// a stream. Only the first page of the newest records has it.
 	Newer string `json:"newer,omitempty"`
 	// More is true if offsets remain to be read. A page can have fewer records than its limit, or
 	// none, and still have more.
@@ -106,7 +106,7 @@ type RecordsEvent struct {
 	Error   string `json:"error,omitempty"` // why the stream ends
 }
 
-// Empty reports whether the event says nothing.
+// Empty reports whether the event has no content.
 func (e *RecordsEvent) Empty() bool {
 	return len(e.Records) == 0 && len(e.Warnings) == 0 && e.Skipped == 0 && e.Error == ""
 }
@@ -114,33 +114,34 @@ func (e *RecordsEvent) Empty() bool {
 // CopyRequest is the body of POST /v1/topics/{topic}/copy.
 type CopyRequest struct {
 	To        string `json:"to"`        // the topic that gets the copies
-	Partition *int32 `json:"partition"` // of the records to copy
-	Offset    *int64 `json:"offset"`    // of the first record to copy
+	Partition *int32 `json:"partition"` // the partition of the records to copy
+	Offset    *int64 `json:"offset"`    // the offset of the first record to copy
 	// EndOffset is the offset after the last record to copy. By default one record is copied.
 	EndOffset *int64 `json:"end_offset,omitempty"`
 	// ToPartition is the partition that gets the copies. By default their keys decide.
 	ToPartition *int32 `json:"to_partition,omitempty"`
 	// KeepTimestamps gives the copies the timestamps of the originals instead of the current time.
-	// Retention then counts from these.
+	// Retention then counts from the original timestamps.
 	KeepTimestamps bool `json:"keep_timestamps,omitempty"`
 }
 
 // CopyView is the response to POST /v1/topics/{topic}/copy, with any status.
 type CopyView struct {
 	DryRun  bool          `json:"dry_run,omitempty"`
-	Records int           `json:"records,omitempty"` // that were copied, or would be
-	Bytes   int64         `json:"bytes,omitempty"`   // of their keys, values and headers
+	Records int           `json:"records,omitempty"` // the number of records that were copied, or would be in a dry run
+	Bytes   int64         `json:"bytes,omitempty"`   // the size of their keys, values and headers
 	First   *kafka.Offset `json:"first,omitempty"`   // the offset of the first original
 	Last    *kafka.Offset `json:"last,omitempty"`    // the offset of the last original
 	// Copies says where each copy is, in the order of the originals; absent in a dry run.
 	Copies []CopiedRecord `json:"copies,omitempty"`
-	// Error says why some records were not copied. Only those in copies are known to be durable.
+	// Error says why some records were not copied. Only the records listed in the field copies are
+	// known to be durable.
 	Error string `json:"error,omitempty"`
 	Code  string `json:"code,omitempty"`  // the name of Kafka's error code
 	Field string `json:"field,omitempty"` // the field or parameter that was refused
 }
 
-// CopiedRecord is the place of a copy.
+// CopiedRecord says where the copy of one record was written.
 type CopiedRecord struct {
 	Original  kafka.Offset `json:"original"` // the offset of the record that was copied
 	Partition int32        `json:"partition"`
@@ -163,8 +164,8 @@ func TypeOf(data []byte) string {
 	return TypeText
 }
 
-// IsText reports whether bytes are UTF-8 without control characters, except those of logs and
-// terminals: tab, line ends and escape.
+// IsText reports whether data is UTF-8 without control characters. Tab, line ends and escape are
+// allowed, because log lines contain them.
 func IsText(data []byte) bool {
 	for _, c := range data {
 		if c < ' ' && c != '\t' && c != '\n' && c != '\r' && c != 0x1b {
@@ -207,7 +208,7 @@ func Start(data []byte, n int) []byte {
 	return data[:n]
 }
 
-// OrEmpty avoids null in JSON.
+// OrEmpty returns an empty slice for nil, so that JSON has [] instead of null.
 func OrEmpty[T any](s []T) []T {
 	if s == nil {
 		return []T{}
@@ -224,9 +225,9 @@ type NewRecord struct {
 	// Value is a string, null, or any other JSON value, whose text is stored byte for byte.
 	Value       json.RawMessage `json:"value,omitempty"`
 	ValueBase64 string          `json:"value_base64,omitempty"`
-	// KeyJSON is what the parameter key_schema encodes, instead of key.
+	// KeyJSON replaces key: it is encoded with the schema that the parameter key_schema names.
 	KeyJSON json.RawMessage `json:"key_json,omitempty"`
-	// ValueJSON is what the parameter schema encodes, instead of value.
+	// ValueJSON replaces value: it is encoded with the schema that the parameter schema names.
 	ValueJSON json.RawMessage `json:"value_json,omitempty"`
 	// Headers is a list of objects with name or name_base64, and value or value_base64; or an
 	// object of names and values.
@@ -292,8 +293,8 @@ type FoundRecord struct {
 	ValueBase64 string       `json:"value_base64,omitempty"`
 	// KeyDecoded is the key as a JSON text, if it has a schema in the cluster's registry.
 	KeyDecoded string `json:"key_decoded,omitempty"`
-	// ValueDecoded is the value as a JSON text, if it has a schema there and the text has at most 1
-	// MiB.
+	// ValueDecoded is the value as a JSON text, if it has a schema in the cluster's registry and
+	// the text has at most 1 MiB.
 	ValueDecoded string `json:"value_decoded,omitempty"`
 	// ValueSize is the full size in bytes of a value that was truncated because it is larger than 1
 	// MiB.
@@ -351,7 +352,7 @@ type MissingView struct {
 type SubjectPage struct {
 	Subjects []SubjectSummary `json:"subjects"`
 	Total    int              `json:"total"`          // subjects that match the filters, on all pages
-	Next     string           `json:"next,omitempty"` // the parameter after for the next page; absent on the last page
+	Next     string           `json:"next,omitempty"` // pass as ?after= for the next page; absent on the last page
 }
 
 // SubjectSummary is a subject of the schema registry.
@@ -360,8 +361,8 @@ type SubjectSummary struct {
 	// Topic is the topic that the subject is named after; absent if there is no such topic.
 	Topic         string         `json:"topic,omitempty"`
 	Latest        SubjectVersion `json:"latest"`
-	Compatibility string         `json:"compatibility"` // the level that holds, such as BACKWARD
-	Mode          string         `json:"mode"`          // the mode that holds, such as READWRITE
+	Compatibility string         `json:"compatibility"` // the level in effect, such as BACKWARD
+	Mode          string         `json:"mode"`          // the mode in effect, such as READWRITE
 }
 
 // SubjectVersion is a version of a subject.
@@ -369,13 +370,13 @@ type SubjectVersion struct {
 	Version int32  `json:"version"`
 	ID      int32  `json:"id"`
 	Type    string `json:"type"`              // AVRO, PROTOBUF or JSON
-	Deleted bool   `json:"deleted,omitempty"` // softly: the ID still resolves
+	Deleted bool   `json:"deleted,omitempty"` // soft-deleted: the ID still resolves
 }
 
 // SubjectDetail is the response to GET /v1/subjects/SUBJECT.
 type SubjectDetail struct {
 	SubjectSummary
-	Versions   []SubjectVersion   `json:"versions"` // oldest first, with those that are deleted softly
+	Versions   []SubjectVersion   `json:"versions"` // oldest first, including soft-deleted versions
 	Selected   SubjectVersion     `json:"selected"` // the version that the following fields describe
 	Schema     string             `json:"schema"`   // JSON is indented
 	References []SubjectReference `json:"references"`

@@ -39,7 +39,7 @@ func ParseTime(text string, now time.Time) (ms int64, err error) {
 	return 0, errors.New("want a time such as 2026-12-24T08:00:00Z, a duration before now (90s, 2h, 7d), or milliseconds since 1970")
 }
 
-// TimeText returns a time of ParseTime in a form that the nodes of every release read.
+// TimeText formats a result of ParseTime so that nodes of every release can parse it.
 func TimeText(ms int64) string {
 	if checkMillis(ms) != nil {
 		return time.UnixMilli(ms).UTC().Format(time.RFC3339Nano)
@@ -50,7 +50,7 @@ func TimeText(ms int64) string {
 func parseDate(text string) (time.Time, bool) {
 	layouts := []string{time.DateTime, time.DateOnly}
 	for _, clock := range []string{"T15:04:05", "T15:04", " 15:04:05", " 15:04"} {
-		// Of the names of zones, only UTC is unambiguous.
+		// UTC is the only zone name accepted: other names are ambiguous.
 		for _, zone := range []string{"Z07:00", "Z0700", " Z07:00", " Z0700", " UTC"} {
 			layouts = append(layouts, time.DateOnly+clock+zone)
 		}
@@ -65,7 +65,7 @@ func parseDate(text string) (time.Time, bool) {
 
 // checkMillis refuses a number that is more likely in another unit. Seconds since 1970 and dates
 // such as 20261224 would be times before 1973, and microseconds would be after 2286. Small numbers
-// are the timestamps of tests, and the largest one is how programs say "no end".
+// are accepted because tests use them, and the largest int64 because programs use it for "no end".
 func checkMillis(n int64) error {
 	switch {
 	case n >= 1e7 && n < 1e11:

@@ -65,7 +65,7 @@ type BucketView struct {
 type TopicPage struct {
 	Topics []TopicSummary `json:"topics"`
 	Total  int            `json:"total"`          // topics that match the filters, on all pages
-	Next   string         `json:"next,omitempty"` // the parameter after for the next page; absent on the last page
+	Next   string         `json:"next,omitempty"` // pass as ?after= for the next page; absent on the last page
 	// Missing has a sentence for each node whose replicas are not included in the sizes.
 	Missing []string `json:"missing"`
 }
@@ -80,13 +80,14 @@ type TopicSummary struct {
 	// ForkOf is the topic that this topic was forked from, or that topic's ID if it was deleted;
 	// absent if the client may not describe that topic.
 	ForkOf string `json:"fork_of,omitempty"`
-	// Features has compacted, tiered, indexed, table and validated, as far as they apply; empty if
-	// the client may not read the topic's configuration.
+	// Features lists which of compacted, tiered, indexed, table and validated apply to the topic;
+	// empty if the client may not read the topic's configuration.
 	Features    []string `json:"features"`
-	DiskBytes   int64    `json:"disk_bytes"`   // of all replicas on the nodes that responded
-	BucketBytes int64    `json:"bucket_bytes"` // of the record batches in the bucket
-	// Offsets is the sum of the partitions' end offsets minus their start offsets. It exceeds the
-	// number of records by markers and by records that compaction has removed.
+	DiskBytes   int64    `json:"disk_bytes"`   // the size of all replicas on the nodes that responded
+	BucketBytes int64    `json:"bucket_bytes"` // the size of the record batches in the bucket
+	// Offsets is the sum of the partitions' end offsets minus their start offsets. It can exceed
+	// the number of records, because it includes transaction markers and records that compaction
+	// has removed.
 	Offsets int64 `json:"offsets"`
 	// Partial is set if the offsets of some partitions are unknown, and not included.
 	Partial bool `json:"partial,omitempty"`
@@ -107,12 +108,12 @@ type TopicPartitions struct {
 	Topic      TopicSummary     `json:"topic"`
 	MinInsync  int              `json:"min_insync_replicas"`
 	Partitions []SizedPartition `json:"partitions"`
-	Next       string           `json:"next,omitempty"` // the parameter after for the next page; absent on the last page
+	Next       string           `json:"next,omitempty"` // pass as ?after= for the next page; absent on the last page
 	// Missing has a sentence for each node whose replicas are not included in the sizes.
 	Missing []string `json:"missing"`
 }
 
-// SizedPartition is a partition with what its replicas report.
+// SizedPartition is a partition with the sizes and offsets that its replicas report.
 type SizedPartition struct {
 	PartitionView
 	Start kafka.Offset `json:"start_offset"` // -1 if unknown
@@ -132,7 +133,7 @@ type TopicReplicas struct {
 	Topic     string        `json:"topic"`
 	DiskBytes int64         `json:"disk_bytes"`
 	Leads     int           `json:"leads"`   // partitions that the node leads, and whose end it knows
-	Offsets   int64         `json:"offsets"` // in these partitions
+	Offsets   int64         `json:"offsets"` // the number of offsets in these partitions
 	Replicas  []ReplicaSize `json:"replicas"`
 }
 
@@ -169,14 +170,14 @@ const (
 	SourceDefault = "default"
 )
 
-// Loss is what a change of configuration deletes. The numbers are estimates for the present
-// records.
+// Loss estimates how many of the existing records a configuration change deletes.
 type Loss struct {
 	Reasons []string `json:"reasons,omitempty"` // a sentence for each key
 	Records int64    `json:"records"`           // by offsets
 	Of      int64    `json:"of_records"`        // all records of the topics
-	Bytes   int64    `json:"bytes"`             // of one replica; -1 if unknown, as without DESCRIBE on the cluster
-	// Held counts the further records that it deletes once share groups have finished them.
+	Bytes   int64    `json:"bytes"`             // the size per replica; -1 if unknown, as without DESCRIBE on the cluster
+	// Held counts additional records that the change deletes later, once share groups have finished
+	// them.
 	Held int64 `json:"held,omitempty"`
 	// AtMost is set if the numbers are only upper limits, as for compaction.
 	AtMost bool `json:"at_most,omitempty"`
@@ -197,7 +198,7 @@ func (l Loss) Add(more Loss) Loss {
 	}
 }
 
-// Deletes reports whether the change may delete something now. It accepts nil.
+// Deletes reports whether the change may delete something now. l may be nil.
 func (l *Loss) Deletes() bool { return l != nil && (l.Records > 0 || l.Unknown != "" || l.Backup) }
 
 // Amount says how much the change deletes, as in "deletes about 5 of 8 records now (340 B)".
@@ -244,14 +245,14 @@ type TopicDeletionView struct {
 	Notes     []string   `json:"notes,omitempty"` // where records stay after a purge, and which groups lose their dead letters
 }
 
-// RestoredTopicView is what a restore has brought back, or would.
+// RestoredTopicView describes a restored topic or, in a dry run, what a restore would bring back.
 type RestoredTopicView struct {
 	Source     string              `json:"source"`
 	SourceID   string              `json:"source_id"`
 	Deleted    *time.Time          `json:"deleted"` // null if the source exists
 	Partitions []RestoredPartition `json:"partitions"`
-	Groups     int                 `json:"groups"` // that get their offsets
-	Notes      []string            `json:"notes"`  // what differs from what one may expect
+	Groups     int                 `json:"groups"` // the number of groups whose offsets are restored
+	Notes      []string            `json:"notes"`  // caveats about the restored topic
 }
 
 // RestoredPartition has the offsets of a restored partition.

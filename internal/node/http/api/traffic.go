@@ -9,9 +9,9 @@ import (
 // RatesView is the response to GET /v1/rates: the traffic of clients in the last hour.
 type RatesView struct {
 	StepSeconds int         `json:"step_seconds"`
-	Points      []RatePoint `json:"points"` // of the nodes in the field nodes together, oldest first
+	Points      []RatePoint `json:"points"` // the sum over the nodes in the field nodes, oldest first
 	Nodes       []NodeRates `json:"nodes"`
-	// Missing says, for each node whose traffic is not included, why.
+	// Missing names the nodes whose traffic is not included, each with the reason.
 	Missing []string `json:"missing"`
 }
 
@@ -36,15 +36,15 @@ type NodeRates struct {
 // ClientsView is the response to GET /v1/clients: who writes and who reads each topic.
 type ClientsView struct {
 	Topics []TopicClients `json:"topics"`         // with writers or groups, sorted by name
-	Next   string         `json:"next,omitempty"` // the parameter after of the next page
-	// Missing says, for each node whose clients are not all included, why.
+	Next   string         `json:"next,omitempty"` // pass as ?after= for the next page
+	// Missing names the nodes whose clients are not all included, each with the reason.
 	Missing []string `json:"missing"`
 }
 
 // TopicClients are the clients of one topic.
 type TopicClients struct {
 	Topic       string       `json:"topic"`
-	Writers     []WriterView `json:"writers"` // of the last hour, sorted
+	Writers     []WriterView `json:"writers"` // the producers of the last hour, sorted
 	MoreWriters bool         `json:"more_writers"`
 	Groups      []ReaderView `json:"groups"` // with committed offsets, sorted
 	MoreGroups  bool         `json:"more_groups"`
@@ -71,11 +71,12 @@ type ReaderView struct {
 type ClientMetricsView struct {
 	Subscribed bool                 `json:"subscribed"`     // the cluster has a subscription
 	Clients    []ClientInstanceView `json:"clients"`        // sorted by client ID
-	Next       string               `json:"next,omitempty"` // the parameter after of the next page
+	Next       string               `json:"next,omitempty"` // pass as ?after= for the next page
 	Missing    []string             `json:"missing"`        // why clients may be missing
 }
 
-// ClientInstanceView is one run of a client.
+// ClientInstanceView is a client instance that pushes its metrics. A restarted client is a new
+// instance.
 type ClientInstanceView struct {
 	Instance        string             `json:"instance"`
 	Client          string             `json:"client"` // its client.id

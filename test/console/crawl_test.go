@@ -98,12 +98,11 @@ func TestCrawlAsAdminBehindProxy(t *testing.T) {
 	b.crawl(pathOf)
 }
 
-// A user sees their topic and group, and no name of anything else.
+// A user sees their topic and group, no name of anything else, and no link that refuses them.
 func TestCrawlAsUser(t *testing.T) {
 	for name, way := range map[string]func(*cluster) string{"direct": direct, "proxied": proxied} {
 		t.Run(name, func(t *testing.T) {
 			b := newBrowser(t, way)
-			b.allow(http.StatusForbidden)
 			b.logIn(user, userPassword)
 			texts := b.crawl(pathOf)
 			for page, text := range texts {

@@ -121,9 +121,10 @@ func TestTopicsOfUser(t *testing.T) {
 	b.want(userTopic, "1 topic")
 	b.open("topic-groups", "topic", userTopic)
 	b.want(userGroup)
-	b.click("Configuration")
+	b.wantNot("Configuration", "Delete")
+	b.open("topic-config", "topic", userTopic)
 	b.want("DESCRIBE_CONFIGS")
-	b.click("Delete")
+	b.open("topic-delete", "topic", userTopic)
 	b.want("lacks the permission DELETE")
 	b.wantNot("Dry run")
 }

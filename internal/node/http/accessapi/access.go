@@ -29,29 +29,25 @@ type API struct {
 func (a *API) Feature() web.Feature {
 	return web.Feature{Routes: []web.Route{
 		read("GET /v1/users", a.getUsers, acl.Describe),
-		web.Change("POST /v1/users", a.createUser),
-		web.Change("PATCH /v1/users/{user}", a.changeUser),
-		web.Change("DELETE /v1/users/{user}", a.deleteUser),
+		web.Change("POST /v1/users", a.createUser).Needing(web.OnCluster(acl.Alter)),
+		web.Change("PATCH /v1/users/{user}", a.changeUser).Needing(web.OnCluster(acl.Alter)),
+		web.Change("DELETE /v1/users/{user}", a.deleteUser).Needing(web.OnCluster(acl.Alter)),
 		read("GET /v1/acls", a.getRules, acl.Describe),
-		web.Change("POST /v1/acls", a.createRules),
-		web.Change("DELETE /v1/acls", a.deleteRules),
+		web.Change("POST /v1/acls", a.createRules).Needing(web.OnCluster(acl.Alter)),
+		web.Change("DELETE /v1/acls", a.deleteRules).Needing(web.OnCluster(acl.Alter)),
 		read("GET /v1/acls/why", a.getWhy, acl.Describe, acl.DescribeConfigs),
 		read("GET /v1/quotas", a.getQuotas, acl.DescribeConfigs),
-		web.Change("PATCH /v1/quotas", a.changeQuotas),
+		web.Change("PATCH /v1/quotas", a.changeQuotas).Needing(web.OnCluster(acl.AlterConfigs)),
 	}}
 }
 
 // read returns a route that needs a login, and permissions on the cluster.
 func read(pattern string, get web.Handler, permissions ...acl.Operation) web.Route {
-	return web.Route{Pattern: pattern, Access: web.KafkaLogin, Purpose: "reading users, ACLs or quotas", Pool: web.Reads,
-		Handle: func(r *web.Request) (any, error) {
-			for _, o := range permissions {
-				if err := r.Needs(o); err != nil {
-					return nil, err
-				}
-			}
-			return get(r)
-		}}
+	route := web.Route{Pattern: pattern, Access: web.KafkaLogin, Purpose: "reading users, ACLs or quotas", Pool: web.Reads, Handle: get}
+	for _, o := range permissions {
+		route = route.Needing(web.OnCluster(o))
+	}
+	return route
 }
 
 // Users and rules on a page; accessRowsMax also limits the rules and questions of one request.
@@ -146,11 +142,8 @@ func refuseSelection(err error) error {
 	return kafka.ErrInvalidRequest.With("%v", err)
 }
 
-// rules is selection for a client that may change rules.
+// rules is selection for a change, which needs access control.
 func (a *API) rules(r *web.Request, body *api.RuleSelection) (acl.Selection, error) {
-	if err := r.Needs(acl.Alter); err != nil {
-		return acl.Selection{}, err
-	}
 	if a.Kafka.Authorizer == nil {
 		return acl.Selection{}, web.Refuse(http.StatusConflict, kafka.ErrSecurityDisabled.With(
 			"access control is off, and all clients have full access: set acl=true on every node"))
@@ -290,12 +283,9 @@ func (a *API) user(ctx context.Context, r *web.Request) (name string, mechanisms
 	return name, mechanisms, err
 }
 
-// mechanismsOf returns the mechanisms of a user's credentials, provided that the client may change
-// users. Kafka's API also knows a user that another node has just added.
+// mechanismsOf returns the mechanisms of a user's credentials. Kafka's API also knows a user that
+// another node has just added.
 func (a *API) mechanismsOf(ctx context.Context, r *web.Request, name string) (mechanisms []int8, err error) {
-	if err := r.Needs(acl.Alter); err != nil {
-		return nil, err
-	}
 	if level := a.Metadata.Image().Level(); level < decide.AccessLevel {
 		return nil, decide.AccessUnsupported(level)
 	}
@@ -334,9 +324,6 @@ func (a *API) getQuotas(r *web.Request) (any, error) {
 }
 
 func (a *API) changeQuotas(ctx context.Context, r *web.Request, body *api.QuotaChange) (api.ResultView, error) {
-	if err := r.Needs(acl.AlterConfigs); err != nil {
-		return api.ResultView{}, err
-	}
 	change := admin.QuotaChange{Entity: admin.Entity(body.User, body.Client, body.IP)}
 	for _, key := range slices.Sorted(maps.Keys(body.Quotas)) {
 		op := admin.LimitChange{Key: key, Remove: body.Quotas[key] == nil}

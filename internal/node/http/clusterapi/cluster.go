@@ -47,14 +47,14 @@ type API struct {
 func (a *API) Feature() web.Feature {
 	return web.Feature{Metrics: a.collect, Routes: []web.Route{
 		web.Read("GET /v1/cluster", func(*web.Request) (any, error) { return a.View(), nil }).Early(),
-		web.Change("PATCH /v1/cluster", a.changeCluster),
+		web.Change("PATCH /v1/cluster", a.changeCluster).Needing(web.OnCluster(acl.Alter).Later()),
 		web.Read("GET /v1/differences", func(r *web.Request) (any, error) { return a.Differences(r), nil }),
 		web.Read("GET /v1/timeline", a.getTimeline),
 		{Pattern: "GET /v1/events", Stage: web.MetadataOpen, Handle: a.getEvents},
 		web.Read("GET /v1/audit", a.getAudit),
-		web.Change("POST /v1/audit", a.startAudit),
+		web.Change("POST /v1/audit", a.startAudit).Needing(web.OnCluster(acl.AlterConfigs)),
 		web.Read("GET /v1/may-stop/{node}", a.getMayStop).Early(),
-		web.Change("DELETE /v1/nodes/{node}", a.unregister, "lost"),
+		web.Change("DELETE /v1/nodes/{node}", a.unregister, "lost").Needing(web.OnCluster(acl.Alter)),
 	}}
 }
 
@@ -319,9 +319,6 @@ func (a *API) getAudit(r *web.Request) (any, error) {
 
 // startAudit makes all running nodes verify their replicas.
 func (a *API) startAudit(ctx context.Context, r *web.Request, body *api.AuditScope) (v api.ResultView, err error) {
-	if err := r.Needs(acl.AlterConfigs); err != nil {
-		return v, err
-	}
 	img, topic := a.Metadata.Image(), ""
 	if body.Topic != nil {
 		if _, err := web.FindTopic(img, *body.Topic); err != nil {

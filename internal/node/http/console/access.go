@@ -16,17 +16,17 @@ import (
 
 func accessRoutes() []route {
 	return []route{
-		{path: "users", section: "users", page: usersPage},
-		{path: "user-add", section: "users", action: addUser},
-		{path: "user-password", section: "users", action: changePassword},
-		{path: "user-delete", section: "users", action: deleteUser},
-		{path: "acls", section: "acls", page: rulesPage},
-		{path: "acl-why", section: "acls", page: whyPage},
-		{path: "acl-add", section: "acls", action: addRules},
-		{path: "acl-remove", section: "acls", action: removeRules},
-		{path: "quotas", section: "quotas", page: quotasPage},
-		{path: "quota-set", section: "quotas", action: setQuota},
-		{path: "quota-delete", section: "quotas", action: deleteQuota},
+		{path: "users", section: "users", page: usersPage, needs: needs{"GET /v1/users"}},
+		{path: "user-add", section: "users", action: addUser, needs: needs{"POST /v1/users"}},
+		{path: "user-password", section: "users", action: changePassword, needs: needs{"PATCH /v1/users/{user}"}},
+		{path: "user-delete", section: "users", action: deleteUser, needs: needs{"DELETE /v1/users/{user}"}},
+		{path: "acls", section: "acls", page: rulesPage, needs: needs{"GET /v1/acls"}},
+		{path: "acl-why", section: "acls", page: whyPage, needs: needs{"GET /v1/acls/why"}},
+		{path: "acl-add", section: "acls", action: addRules, needs: needs{"POST /v1/acls"}},
+		{path: "acl-remove", section: "acls", action: removeRules, needs: needs{"DELETE /v1/acls"}},
+		{path: "quotas", section: "quotas", page: quotasPage, needs: needs{"GET /v1/quotas"}},
+		{path: "quota-set", section: "quotas", action: setQuota, needs: needs{"PATCH /v1/quotas"}},
+		{path: "quota-delete", section: "quotas", action: deleteQuota, needs: needs{"PATCH /v1/quotas"}},
 	}
 }
 

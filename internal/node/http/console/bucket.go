@@ -9,9 +9,9 @@ import (
 
 func bucketRoutes() []route {
 	return []route{
-		{path: "backups", section: "backups", page: backupsPage},
-		{path: "backup", section: "backups", page: restorePlanPage},
-		{path: "region", section: "region", page: regionPage},
+		{path: "backups", section: "backups", page: backupsPage, needs: needs{"GET /v1/backups"}},
+		{path: "backup", section: "backups", page: restorePlanPage, needs: needs{"GET /v1/backups"}},
+		{path: "region", section: "region", page: regionPage, needs: needs{"GET /v1/region"}},
 	}
 }
 
@@ -91,8 +91,8 @@ func regionPage(r *request) (*page, error) {
 
 func tableRoutes() []route {
 	return []route{
-		{path: "tables", section: "tables", page: tablesPage},
-		{path: "table", section: "topics", page: tablePage},
+		{path: "tables", section: "tables", page: tablesPage, needs: needs{"GET /v1/tables"}},
+		{path: "table", section: "topics", page: tablePage, needs: needs{"GET /v1/tables/{topic}"}},
 	}
 }
 

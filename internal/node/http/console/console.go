@@ -87,7 +87,7 @@ func (c *console) ServeHTTP(w http.ResponseWriter, hr *http.Request) {
 	h.Set("Cache-Control", "no-store")
 
 	path, below := strings.CutPrefix(hr.URL.Path, Path)
-	r := &request{Request: hr, console: c, path: path}
+	r := &request{Request: hr, console: c, path: path, verdicts: new(verdicts)}
 	var err error
 	switch {
 	case !below:
@@ -185,6 +185,11 @@ type route struct {
 	// raw serves a stream, a download or a redirect. An error leads to the error page, so raw
 	// returns none once it has written.
 	raw func(http.ResponseWriter, *request) error
+	// needs hides the links to the route from visitors whom it would refuse; see the package's
+	// comment.
+	needs needs
+	// instead is the route to which those visitors' links lead, if their only parameter is a name.
+	instead string
 }
 
 func allRoutes() []route {

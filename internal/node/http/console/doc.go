@@ -14,7 +14,7 @@
 // An area has one Go file with its routes, and one file in templates. The names of all templates
 // share one namespace. A function loads the data, and a template gets page.Data:
 //
-//	{path: "table", section: "tables", page: tablePage},
+//	{path: "table", section: "tables", page: tablePage, needs: needs{"GET /v1/tables/{topic}"}},
 //
 //	func tablePage(r *request) (*page, error) {
 //		topic := r.param("topic")
@@ -46,7 +46,7 @@
 // A function describes the form and the change. action.go shows the form, then the dry run with the
 // equivalent command, and after a confirmation the result:
 //
-//	{path: "topic-grow", section: "topics", action: growTopic},
+//	{path: "topic-grow", section: "topics", action: growTopic, needs: needs{"PATCH /v1/topics/{topic} partitions"}},
 //
 //	func growTopic(r *request) (*form, error) {
 //		topic := r.param("topic")
@@ -63,6 +63,20 @@
 //			},
 //		}, nil
 //	}
+//
+// # Offering only what works
+//
+// A visitor sees no link to a route that would refuse them. A route names the requests of /v1 that
+// it depends on in its field needs; a page or a template does nothing. After rendering, offers.go
+// asks GET /v1/permissions about the routes of all links. It removes menu entries, tabs, and links
+// with the class "button" or "offer". Other links leave their text, which is usually a name.
+// request.may gives the same answer to code, for a form or a text around a link.
+//
+// /v1 answers from the declaration that also guards the route:
+//
+//	web.Change("DELETE /v1/consumer-groups/{group...}", a.deleteGroup).Needing(web.OnGroup(acl.Delete))
+//
+// TestConsoleOffersNoRefusal in package nodes follows all links as users with few permissions.
 //
 // # Live views
 //

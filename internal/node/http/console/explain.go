@@ -10,9 +10,9 @@ import (
 
 func explainRoutes() []route {
 	return []route{
-		{path: "explain", section: "topics", page: explainPartitionPage},
-		{path: "explain-group", section: "groups", page: explainGroupPage},
-		{path: "transaction", section: "transactions", page: explainTransactionPage},
+		{path: "explain", section: "topics", page: explainPartitionPage, needs: needs{"GET /v1/explain/{topic}/0"}},
+		{path: "explain-group", section: "groups", page: explainGroupPage, needs: needs{"GET /v1/consumer-groups/{group}"}},
+		{path: "transaction", section: "transactions", page: explainTransactionPage, needs: needs{"GET /v1/transactions/{id}"}},
 	}
 }
 

@@ -19,13 +19,13 @@ import (
 
 func groupRoutes() []route {
 	return []route{
-		{path: "groups", section: "groups", page: groupsPage},
-		{path: "topic-groups", section: "topics", page: topicGroupsPage},
-		{path: "group", section: "groups", page: groupPage},
-		{path: "group-members", section: "groups", page: groupMembersPage},
-		{path: "group-reset", section: "groups", action: resetGroup},
-		{path: "group-delete", section: "groups", action: deleteGroup},
-		{path: "transactions", section: "transactions", page: transactionsPage},
+		{path: "groups", section: "groups", page: groupsPage, needs: needs{"GET /v1/consumer-groups"}},
+		{path: "topic-groups", section: "topics", page: topicGroupsPage, needs: needs{"GET /v1/consumer-groups"}},
+		{path: "group", section: "groups", page: groupPage, needs: needs{"GET /v1/consumer-groups/{group}"}},
+		{path: "group-members", section: "groups", page: groupMembersPage, needs: needs{"GET /v1/consumer-groups/{group}"}},
+		{path: "group-reset", section: "groups", action: resetGroup, needs: needs{"PATCH /v1/offsets/{group}"}},
+		{path: "group-delete", section: "groups", action: deleteGroup, needs: needs{"DELETE /v1/consumer-groups/{group}"}},
+		{path: "transactions", section: "transactions", page: transactionsPage, needs: needs{"GET /v1/transactions"}},
 	}
 }
 

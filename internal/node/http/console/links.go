@@ -11,11 +11,11 @@ import (
 
 func linkRoutes() []route {
 	return []route{
-		{path: "links", section: "links", page: linksPage},
-		{path: "link", section: "links", page: linkPage},
-		{path: "link-topic", section: "links", page: linkedTopicPage},
-		{path: "link-pause", section: "links", action: pauseLink},
-		{path: "link-resume", section: "links", action: resumeLinkedTopic},
+		{path: "links", section: "links", page: linksPage, needs: needs{"GET /v1/links"}},
+		{path: "link", section: "links", page: linkPage, needs: needs{"GET /v1/links"}},
+		{path: "link-topic", section: "links", page: linkedTopicPage, needs: needs{"GET /v1/links"}},
+		{path: "link-pause", section: "links", action: pauseLink, needs: needs{"PATCH /v1/links/{link}"}},
+		{path: "link-resume", section: "links", action: resumeLinkedTopic, needs: needs{"POST /v1/links/{link}/resume"}},
 	}
 }
 

@@ -13,17 +13,17 @@ import (
 
 func nodeRoutes() []route {
 	return []route{
-		{path: "nodes", section: "nodes", page: nodesPage},
-		{path: "node", section: "nodes", page: nodePage},
-		{path: "node-drain", section: "nodes", action: drainNode},
-		{path: "node-undrain", section: "nodes", action: undrainNode},
-		{path: "node-remove", section: "nodes", action: removeNode},
-		{path: "moves", section: "moves", page: movesPage},
-		{path: "move-start", section: "moves", action: startMove},
-		{path: "move-cancel", section: "moves", action: cancelMove},
-		{path: "moves-stop", section: "moves", action: stopRebalance},
-		{path: "moves-start", section: "moves", action: startRebalance},
-		{path: "moves-release", section: "moves", action: releasePlaced},
+		{path: "nodes", section: "nodes", page: nodesPage, needs: needs{"GET /v1/cluster"}},
+		{path: "node", section: "nodes", page: nodePage, needs: needs{"GET /v1/cluster"}},
+		{path: "node-drain", section: "nodes", action: drainNode, needs: needs{"PUT /v1/nodes/{node}/drain"}},
+		{path: "node-undrain", section: "nodes", action: undrainNode, needs: needs{"DELETE /v1/nodes/{node}/drain"}},
+		{path: "node-remove", section: "nodes", action: removeNode, needs: needs{"DELETE /v1/nodes/{node}"}},
+		{path: "moves", section: "moves", page: movesPage, needs: needs{"GET /v1/rebalance"}},
+		{path: "move-start", section: "moves", action: startMove, needs: needs{"PUT /v1/moves/any/0"}},
+		{path: "move-cancel", section: "moves", action: cancelMove, needs: needs{"DELETE /v1/moves/{topic}/0"}},
+		{path: "moves-stop", section: "moves", action: stopRebalance, needs: needs{"PATCH /v1/rebalance enabled"}},
+		{path: "moves-start", section: "moves", action: startRebalance, needs: needs{"PATCH /v1/rebalance enabled"}},
+		{path: "moves-release", section: "moves", action: releasePlaced, needs: needs{"PATCH /v1/rebalance release"}},
 	}
 }
 

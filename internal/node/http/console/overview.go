@@ -13,10 +13,10 @@ import (
 func overviewRoutes() []route {
 	return []route{
 		{path: "", section: "", page: overviewPage},
-		{path: "timeline", section: "timeline", page: timelinePage},
-		{path: "clients", section: "clients", page: clientsPage},
-		{path: "client-metrics", section: "client-metrics", page: clientMetricsPage},
-		{path: "client-instance", section: "client-metrics", page: clientInstancePage},
+		{path: "timeline", section: "timeline", page: timelinePage, needs: needs{"GET /v1/timeline"}},
+		{path: "clients", section: "clients", page: clientsPage, needs: needs{"GET /v1/clients"}},
+		{path: "client-metrics", section: "client-metrics", page: clientMetricsPage, needs: needs{"GET /v1/client-metrics"}},
+		{path: "client-instance", section: "client-metrics", page: clientInstancePage, needs: needs{"GET /v1/client-metrics"}},
 	}
 }
 

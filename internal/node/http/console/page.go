@@ -83,7 +83,7 @@ func (r *request) render(w http.ResponseWriter, p *page) {
 	if r.visitor != nil {
 		_, err := r.Cookie(SessionCookie)
 		f.User, f.ReadOnly, f.Session = r.visitor.Name(), r.visitor.ReadOnly(), err == nil
-		f.Sections, f.Login = sections, link("login", "next", r.with())
+		f.Sections, f.Login = r.offerFrame(p), link("login", "next", r.with())
 	}
 	var html bytes.Buffer
 	for _, each := range slices.Concat([]fragment{{"top", f}, {p.Template, p.Data}}, p.more, []fragment{{"bottom", f}}) {
@@ -95,11 +95,15 @@ func (r *request) render(w http.ResponseWriter, p *page) {
 			return
 		}
 	}
+	text := html.Bytes()
+	if r.visitor != nil {
+		text = r.offerLinks(text)
+	}
 	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(sendMax)) // not every writer has deadlines
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
-	w.Header().Set("Content-Length", strconv.Itoa(html.Len()))
+	w.Header().Set("Content-Length", strconv.Itoa(len(text)))
 	w.WriteHeader(cmp.Or(p.Status, http.StatusOK))
-	_, _ = w.Write(html.Bytes()) // an error means that the browser has disconnected
+	_, _ = w.Write(text) // an error means that the browser has disconnected
 }
 
 // fail shows the error page.

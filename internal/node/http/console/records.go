@@ -16,13 +16,13 @@ import (
 
 func recordRoutes() []route {
 	return []route{
-		{path: "records", section: "topics", page: recordsPage},
-		{path: "records-live", section: "topics", raw: liveRecords},
-		{path: "records-export", section: "topics", raw: exportRecords},
-		{path: "records-copy", section: "topics", action: copyRecords},
-		{path: "record", section: "topics", page: recordPage},
-		{path: "record-download", section: "topics", raw: downloadPart},
-		{path: "trace", section: "trace", page: tracePage},
+		{path: "records", section: "topics", page: recordsPage, needs: needs{"GET /v1/topics/{topic}/records"}, instead: "topic"},
+		{path: "records-live", section: "topics", raw: liveRecords, needs: needs{"GET /v1/topics/{topic}/records"}},
+		{path: "records-export", section: "topics", raw: exportRecords, needs: needs{"GET /v1/topics/{topic}/records"}},
+		{path: "records-copy", section: "topics", action: copyRecords, needs: needs{"POST /v1/topics/{topic}/copy"}},
+		{path: "record", section: "topics", page: recordPage, needs: needs{"GET /v1/topics/{topic}/records"}},
+		{path: "record-download", section: "topics", raw: downloadPart, needs: needs{"GET /v1/topics/{topic}/records"}},
+		{path: "trace", section: "trace", page: tracePage, needs: needs{"GET /v1/trace"}},
 	}
 }
 

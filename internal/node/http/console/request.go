@@ -18,10 +18,11 @@ import (
 // request is a browser's request. Its methods may be called concurrently.
 type request struct {
 	*http.Request
-	console *console
-	path    string  // of the route
-	section string  // of the route
-	visitor Visitor // nil until the visitor is known
+	console  *console
+	path     string  // of the route
+	section  string  // of the route
+	visitor  Visitor // nil until the visitor is known
+	verdicts *verdicts
 }
 
 func (r *request) parseForm(w http.ResponseWriter, maxBytes int64) error {
@@ -241,7 +242,7 @@ func (r *request) renderEvent(event []byte, show func(string, []byte) (string, a
 				return nil, err
 			}
 			// A carriage return in a user's text would end the line, too.
-			message.WriteString("data: " + strings.NewReplacer("\n", "\ndata: ", "\r", "&#13;").Replace(html.String()) + "\n")
+			message.WriteString("data: " + strings.NewReplacer("\n", "\ndata: ", "\r", "&#13;").Replace(string(r.offerLinks(html.Bytes()))) + "\n")
 		}
 	}
 	message.WriteByte('\n')

@@ -17,9 +17,9 @@ const (
 
 func schemaRoutes() []route {
 	return []route{
-		{path: "schemas", section: "schemas", page: schemasPage},
-		{path: "schema", section: "schemas", page: schemaPage},
-		{path: "topic-schemas", section: "topics", page: topicSchemasPage},
+		{path: "schemas", section: "schemas", page: schemasPage, needs: needs{"GET /v1/subjects"}},
+		{path: "schema", section: "schemas", page: schemaPage, needs: needs{"GET /v1/subjects/{subject}"}},
+		{path: "topic-schemas", section: "topics", page: topicSchemasPage, needs: needs{"GET /v1/subjects"}},
 	}
 }
 

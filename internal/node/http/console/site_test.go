@@ -71,6 +71,10 @@ func (s *site) Login(_ *http.Request, _, secret string) (string, error) {
 func (s *site) Logout(*http.Request) error { return nil }
 
 func (s *site) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if r.URL.Path == v1("permissions") { // every page asks, so calls does not list it
+		s.v1.ServeHTTP(w, r)
+		return
+	}
 	body, _ := io.ReadAll(r.Body)
 	r.Body = io.NopCloser(strings.NewReader(string(body)))
 	s.mu.Lock()

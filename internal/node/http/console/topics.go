@@ -17,17 +17,17 @@ import (
 
 func topicRoutes() []route {
 	return []route{
-		{path: "topics", section: "topics", page: topicsPage},
-		{path: "topic", section: "topics", page: partitionsPage},
-		{path: "topic-config", section: "topics", page: topicConfigPage},
-		{path: "topic-create", section: "topics", action: createTopic},
-		{path: "topic-fork", section: "topics", action: forkTopic},
-		{path: "topic-restore", section: "topics", action: restoreTopic},
-		{path: "topic-grow", section: "topics", action: growTopic},
-		{path: "topic-replicas", section: "topics", action: resizeTopic},
-		{path: "topic-set", section: "topics", action: setTopicKey},
-		{path: "topic-unset", section: "topics", action: unsetTopicKey},
-		{path: "topic-delete", section: "topics", action: deleteTopic},
+		{path: "topics", section: "topics", page: topicsPage, needs: needs{"GET /v1/topic-summaries"}},
+		{path: "topic", section: "topics", page: partitionsPage, needs: needs{"GET /v1/topics/{topic}"}},
+		{path: "topic-config", section: "topics", page: topicConfigPage, needs: needs{"GET /v1/topics/{topic}/config"}},
+		{path: "topic-create", section: "topics", action: createTopic, needs: needs{"POST /v1/topics"}},
+		{path: "topic-fork", section: "topics", action: forkTopic, needs: needs{"POST /v1/topics", "GET /v1/topics/{topic}/records"}},
+		{path: "topic-restore", section: "topics", action: restoreTopic, needs: needs{"POST /v1/topics"}},
+		{path: "topic-grow", section: "topics", action: growTopic, needs: needs{"PATCH /v1/topics/{topic} partitions"}},
+		{path: "topic-replicas", section: "topics", action: resizeTopic, needs: needs{"PATCH /v1/topics/{topic} replicas"}},
+		{path: "topic-set", section: "topics", action: setTopicKey, needs: needs{"PATCH /v1/topics/{topic} config"}},
+		{path: "topic-unset", section: "topics", action: unsetTopicKey, needs: needs{"PATCH /v1/topics/{topic} config"}},
+		{path: "topic-delete", section: "topics", action: deleteTopic, needs: needs{"DELETE /v1/topics/{topic}"}},
 	}
 }
 

@@ -39,7 +39,7 @@ type API struct {
 func (a *API) Feature() web.Feature {
 	return web.Feature{Routes: []web.Route{
 		web.Filtered("GET /v1/health", a.getHealth),
-		web.Filtered("GET /v1/explain/{topic}/{partition}", a.explainPartition).Early(),
+		web.Filtered("GET /v1/explain/{topic}/{partition}", a.explainPartition).Early().Needing(web.OnTopic(acl.Describe)),
 	}}
 }
 

@@ -44,14 +44,14 @@ func (a *API) Feature() web.Feature {
 	}
 	return web.Feature{Metrics: a.collect, Routes: []web.Route{
 		web.Read("GET /v1/groups", a.getGroups).Early(),
-		web.Read("GET /v1/groups/{group...}", a.getGroup).Early(),
+		web.Read("GET /v1/groups/{group...}", a.getGroup).Early().Needing(web.OnGroup(acl.Describe).Later()),
 		serving("GET /v1/consumer-groups", a.getConsumerGroups),
-		serving("GET /v1/consumer-groups/{group...}", a.getConsumerGroup),
-		web.Change("DELETE /v1/consumer-groups/{group...}", a.deleteGroup),
-		serving("GET /v1/lag/{group...}", a.getLagHistory),
-		web.Change("PATCH /v1/offsets/{group...}", a.resetOffsets),
+		serving("GET /v1/consumer-groups/{group...}", a.getConsumerGroup).Needing(web.OnGroup(acl.Describe).Later()),
+		web.Change("DELETE /v1/consumer-groups/{group...}", a.deleteGroup).Needing(web.OnGroup(acl.Delete)),
+		serving("GET /v1/lag/{group...}", a.getLagHistory).Needing(web.OnGroup(acl.Describe).Later()),
+		web.Change("PATCH /v1/offsets/{group...}", a.resetOffsets).Needing(web.OnGroup(acl.Read), web.OnAny(acl.Read, acl.Topic)),
 		serving("GET /v1/transactions", a.getTransactions),
-		serving("GET /v1/transactions/{id...}", a.getTransaction),
+		serving("GET /v1/transactions/{id...}", a.getTransaction).Needing(web.On(acl.Describe, pathTransaction).Later()),
 	}}
 }
 

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"math"
+	"net/http"
 	"slices"
 	"strings"
 	"sync"
@@ -322,4 +323,9 @@ func transactionWait(
 	age := max(0, now.Sub(time.UnixMilli(n.Started))).Round(time.Second)
 	return fmt.Sprintf("the end of the transaction of %q, open for %v of at most %v: %s; if its producer is gone, `chronik txn abort` with this ID ends it",
 		n.ID, age, time.Duration(n.Timeout)*time.Millisecond, effect)
+}
+
+// pathTransaction returns the transactional ID that a request names.
+func pathTransaction(r *http.Request) (acl.Resource, string) {
+	return acl.TransactionalID, r.PathValue("id")
 }

@@ -30,18 +30,20 @@ type API struct {
 
 // Feature returns the routes and the metrics.
 func (a *API) Feature() web.Feature {
+	// With this permission, a user can give any permission to anybody.
+	alter := web.OnCluster(acl.Alter)
 	return web.Feature{Metrics: a.collect, Routes: []web.Route{
-		web.Change("POST /v1/link-check", a.checkLink),
+		web.Change("POST /v1/link-check", a.checkLink).Needing(alter),
 		web.Read("GET /v1/links", a.getLinks).Early(),
-		web.Change("POST /v1/links", a.createLink),
+		web.Change("POST /v1/links", a.createLink).Needing(alter),
 		web.Read("GET /v1/links/{link}", a.getLink),
-		web.Change("PATCH /v1/links/{link}", a.changeLink),
-		web.Change("DELETE /v1/links/{link}", a.deleteLink),
-		web.Change("POST /v1/links/{link}/resume", a.resumeLink),
-		web.Change("POST /v1/links/{link}/account", a.accountForLink),
-		web.Change("POST /v1/links/{link}/verify", a.verifyLink),
-		web.Change("POST /v1/links/{link}/cutover", a.cutOverLink),
-		web.Change("POST /v1/links/{link}/back", a.returnLink),
+		web.Change("PATCH /v1/links/{link}", a.changeLink).Needing(alter),
+		web.Change("DELETE /v1/links/{link}", a.deleteLink).Needing(alter),
+		web.Change("POST /v1/links/{link}/resume", a.resumeLink).Needing(alter),
+		web.Change("POST /v1/links/{link}/account", a.accountForLink).Needing(alter),
+		web.Change("POST /v1/links/{link}/verify", a.verifyLink).Needing(alter),
+		web.Change("POST /v1/links/{link}/cutover", a.cutOverLink).Needing(alter),
+		web.Change("POST /v1/links/{link}/back", a.returnLink).Needing(alter),
 	}}
 }
 

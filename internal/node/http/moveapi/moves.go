@@ -156,9 +156,6 @@ func (a *API) cancelMove(ctx context.Context, r *web.Request, _ *web.NoBody) (ap
 
 // move starts the move of the partition in the path, or cancels it if to is nil.
 func (a *API) move(ctx context.Context, r *web.Request, to []kafka.BrokerID) (v api.ResultView, err error) {
-	if err := r.Needs(acl.Alter); err != nil {
-		return v, err
-	}
 	topic, err := web.FindTopic(a.Metadata.Image(), r.PathValue("topic"))
 	if err != nil {
 		return v, err

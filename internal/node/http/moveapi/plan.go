@@ -32,12 +32,13 @@ func (a *API) Feature() web.Feature {
 	a.progress.planning = make(chan struct{}, 1)
 	return web.Feature{Routes: []web.Route{
 		web.Read("GET /v1/rebalance", a.getRebalance).Early(),
-		web.Change("PATCH /v1/rebalance", a.changeRebalance),
+		web.Change("PATCH /v1/rebalance", a.changeRebalance).Needing(
+			web.OnCluster(acl.AlterConfigs).For("enabled").Later(), web.OnCluster(acl.Alter).For("release")),
 		{Pattern: "GET /v1/rebalance/progress", Handle: a.getProgress},
-		web.Change("PUT /v1/moves/{topic}/{partition}", a.startMove),
-		web.Change("DELETE /v1/moves/{topic}/{partition}", a.cancelMove),
-		web.Change("PUT /v1/nodes/{node}/drain", a.drain),
-		web.Change("DELETE /v1/nodes/{node}/drain", a.undrain),
+		web.Change("PUT /v1/moves/{topic}/{partition}", a.startMove).Needing(web.OnCluster(acl.Alter)),
+		web.Change("DELETE /v1/moves/{topic}/{partition}", a.cancelMove).Needing(web.OnCluster(acl.Alter)),
+		web.Change("PUT /v1/nodes/{node}/drain", a.drain).Needing(web.OnCluster(acl.AlterConfigs)),
+		web.Change("DELETE /v1/nodes/{node}/drain", a.undrain).Needing(web.OnCluster(acl.AlterConfigs)),
 	}}
 }
 
@@ -331,9 +332,6 @@ func withRelease(c rebalance.Cluster, q url.Values) (rebalance.Cluster, *api.Pla
 }
 
 func (a *API) release(ctx context.Context, r *web.Request, release *api.Release) (v api.ResultView, err error) {
-	if err := r.Needs(acl.Alter); err != nil {
-		return v, err
-	}
 	a.CatchUp(ctx)
 	img := a.Metadata.Image()
 	placed, err := placedIn(img, release)

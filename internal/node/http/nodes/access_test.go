@@ -96,7 +96,7 @@ func TestRoutesForEachCaller(t *testing.T) {
 				if !strings.HasPrefix(name, "page") {
 					c.Rights += " nothing"
 					if authorize == "false" {
-						c.Rights += " describe topic group id keys"
+						c.Rights += " describe topic group id keys known"
 					} else if authorize == "" && c.Local {
 						c.Rights += " metrics"
 					}
@@ -108,7 +108,7 @@ func TestRoutesForEachCaller(t *testing.T) {
 					c.Rights += " view"
 				}
 				if c.User+c.Token != "" && c.Password != "guess" && c.Token != "guess" {
-					c.Rights += " login"
+					c.Rights += " login known"
 				}
 				if strings.Contains(c.Rights, "read") {
 					c.Rights += " subject topic"
@@ -124,12 +124,17 @@ func TestRoutesForEachCaller(t *testing.T) {
 
 func walk(t *testing.T, n *nodetest.Secured, name string, c nodetest.Caller) {
 	t.Helper()
-	has := strings.Fields(c.Rights)
+	has, predicted := strings.Fields(c.Rights), predictedRefusals(t, n, c)
 	for route, needs := range documentedNeeds(t) {
 		method, path, body := requestOf(route)
 		status, text := n.Send(t, c, method, path, body)
 		admitted := !slices.ContainsFunc(needs, func(need string) bool { return !slices.Contains(has, need) })
 		refused := status == http.StatusUnauthorized || status == http.StatusForbidden
+		// Engines send tokens that only the routes of tables check, and only where they need one.
+		tables := strings.Contains(route, "/tables/{")
+		if predicted != nil && predicted[route] != refused && (predicted[route] || !tables) {
+			t.Errorf("%s, %s: status %d, unlike GET /v1/permissions says: declare the route's needs", name, route, status)
+		}
 		switch {
 		case status >= 500:
 			t.Errorf("%s, %s: status %d: %s", name, route, status, text)

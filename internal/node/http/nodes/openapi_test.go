@@ -92,6 +92,8 @@ var operations = map[string]operation{
 		{"transactional_id", "string", "A transactional ID; repeatable."},
 		{"cluster", "boolean", "The cluster."},
 		{"host", "string", "The IP address of the client."}}},
+	"GET /v1/permissions": {summary: "Which requests the client would be refused; none of them runs", response: api.PermissionsView{}, errors: []int{400}, query: []parameter{
+		{"request", "string", "A method, a path, and the fields of the body on which the permission depends, with spaces between them; repeatable, up to 1000 times."}}},
 	"GET /v1/quotas":   {summary: "The quotas of clients", response: api.QuotasView{}, errors: []int{400}},
 	"PATCH /v1/quotas": {summary: "Set and remove quotas of a user, a client ID or an IP address", body: api.QuotaChange{}},
 

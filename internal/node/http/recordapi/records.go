@@ -57,7 +57,8 @@ func (a *API) Feature() web.Feature {
 		searching("GET /v1/search", false),
 		searching("GET /v1/trace", true),
 		a.write("POST /v1/topics/{topic}/records", postRecords),
-		{Pattern: "POST /v1/topics/{topic}/copy", Access: web.Modify, Pool: web.Changes, Handle: a.copyRecords},
+		{Pattern: "POST /v1/topics/{topic}/copy", Access: web.Modify, Pool: web.Changes, Handle: a.copyRecords,
+			Needs: []web.Need{web.OnTopic(acl.Read), web.OnAny(acl.Write, acl.Topic)}},
 
 		a.proxyWrite("POST /topics/{topic}", restproxy.ProduceV2),
 		a.proxyWrite("POST /topics/{topic}/partitions/{partition}", restproxy.ProduceV2),
@@ -87,6 +88,7 @@ type recordsRequest struct {
 // or returns an error before it has written anything.
 func (a *API) read(pattern string, pool web.Pool, parameters string, serve func(*recordsRequest, context.Context) error) web.Route {
 	return web.Route{Pattern: pattern, Access: web.KafkaLogin, Purpose: web.ReadingRecords, Pool: pool,
+		Needs: []web.Need{web.OnTopic(acl.Read)},
 		Handle: func(r *web.Request) (any, error) {
 			r.ClearDeadlines()
 			q, err := a.accept(r, parameters)

@@ -60,10 +60,8 @@ type writeRequest struct {
 // write returns a route that produces records.
 func (a *API) write(pattern string, serve func(*writeRequest) (any, error)) web.Route {
 	pool := web.Pool{Name: "writes", Size: a.Memory.Count(writesMax, 32)}
-	return web.Route{Pattern: pattern, Access: web.Modify, Pool: pool, Handle: func(r *web.Request) (any, error) {
-		if err := r.Client.Require(acl.Write, acl.Topic, r.PathValue("topic")); err != nil {
-			return nil, err
-		}
+	needs := []web.Need{web.OnTopic(acl.Write)}
+	return web.Route{Pattern: pattern, Access: web.Modify, Pool: pool, Needs: needs, Handle: func(r *web.Request) (any, error) {
 		if r.ContentLength > a.writes.bodyMax {
 			return nil, a.writes.errBodyTooLarge()
 		}

@@ -27,7 +27,7 @@ type API struct {
 func (a *API) Feature() web.Feature {
 	return web.Feature{Metrics: a.collect, Routes: []web.Route{
 		read("GET /v1/subjects", a.getSubjects),
-		read("GET /v1/subjects/{subject}", a.getSubject),
+		read("GET /v1/subjects/{subject}", a.getSubject).Needing(web.On(acl.Describe, pathSubject)),
 	}}
 }
 
@@ -123,12 +123,13 @@ func subjectVersion(v schemas.Version) api.SubjectVersion {
 	return api.SubjectVersion{Version: v.Version, ID: v.ID, Type: string(v.Type), Deleted: v.Deleted}
 }
 
+// pathSubject returns the resource whose ACLs apply to the subject that a request names.
+func pathSubject(r *http.Request) (acl.Resource, string) {
+	return schemas.ResourceOf(schemas.Qualify(schemas.DefaultContext, r.PathValue("subject")))
+}
+
 func (a *API) getSubject(ctx context.Context, r *web.Request) (any, error) {
 	subject := schemas.Qualify(schemas.DefaultContext, r.PathValue("subject"))
-	resource, owner := schemas.ResourceOf(subject)
-	if err := r.Client.Require(acl.Describe, resource, owner); err != nil {
-		return nil, err
-	}
 	q := web.Query{Values: r.URL.Query()}
 	number, fromNumber := int32(q.Number("version", 0, 1, math.MaxInt32)), int32(q.Number("from", 0, 1, math.MaxInt32))
 	if q.Err != nil {

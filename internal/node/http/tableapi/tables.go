@@ -30,7 +30,7 @@ func (a *API) Feature() web.Feature {
 	catalog := &web.Dialect{Serves: func(path string) bool { return strings.HasPrefix(path, "/iceberg/") }, Problem: catalogProblem}
 	return web.Feature{Metrics: a.collect, Dialect: catalog, Routes: []web.Route{
 		web.Read("GET /v1/tables", a.getTables).Early(),
-		web.Read("GET /v1/tables/{topic}", a.getTable).Early(),
+		web.Read("GET /v1/tables/{topic}", a.getTable).Early().Needing(web.OnTopic(acl.Describe)),
 		web.Read("GET /iceberg/v1/config", a.getCatalogConfig).Early(),
 		web.Read("GET /iceberg/v1/namespaces", a.getNamespaces).Early(),
 		web.Read("GET /iceberg/v1/namespaces/{namespace}", a.getNamespace).Early(),

@@ -105,17 +105,6 @@ func (a *API) changeTopic(ctx context.Context, r *web.Request, body *api.TopicCh
 		return v, web.Refuse(http.StatusBadRequest,
 			kafka.ErrInvalidRequest.With("want exactly one of partitions, replicas and config: each is a change of its own"))
 	}
-	switch name := r.PathValue("topic"); {
-	case body.Replicas != nil:
-		err = r.Needs(acl.Alter)
-	case body.Config != nil:
-		err = r.Client.Require(acl.AlterConfigs, acl.Topic, name)
-	default:
-		err = r.Client.Require(acl.Alter, acl.Topic, name)
-	}
-	if err != nil {
-		return v, err
-	}
 	topic, err := web.FindTopic(a.Metadata.Image(), r.PathValue("topic"))
 	switch {
 	case err != nil:

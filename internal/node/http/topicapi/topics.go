@@ -38,12 +38,13 @@ type API struct {
 func (a *API) Feature() web.Feature {
 	return web.Feature{Routes: []web.Route{
 		web.Filtered("GET /v1/topics", a.getTopics).Early(),
-		web.Change("POST /v1/topics", a.createTopic),
-		web.Filtered("GET /v1/topics/{topic}", a.getTopic).Early(),
-		web.Change("PATCH /v1/topics/{topic}", a.changeTopic),
-		web.Change("DELETE /v1/topics/{topic}", a.deleteTopic, "purge"),
-		web.Filtered("GET /v1/topics/{topic}/partitions", a.getTopicPartitions),
-		web.Filtered("GET /v1/topics/{topic}/config", a.getTopicConfig),
+		web.Change("POST /v1/topics", a.createTopic).Needing(web.OnAny(acl.Create, acl.Topic)),
+		web.Filtered("GET /v1/topics/{topic}", a.getTopic).Early().Needing(web.OnTopic(acl.Describe)),
+		web.Change("PATCH /v1/topics/{topic}", a.changeTopic).Needing(web.OnTopic(acl.Alter).For("partitions"),
+			web.OnCluster(acl.Alter).For("replicas"), web.OnTopic(acl.AlterConfigs).For("config")),
+		web.Change("DELETE /v1/topics/{topic}", a.deleteTopic, "purge").Needing(web.OnTopic(acl.Delete).Later()),
+		web.Filtered("GET /v1/topics/{topic}/partitions", a.getTopicPartitions).Needing(web.OnTopic(acl.Describe)),
+		web.Filtered("GET /v1/topics/{topic}/config", a.getTopicConfig).Needing(web.OnTopic(acl.DescribeConfigs)),
 		web.Filtered("GET /v1/topic-summaries", a.getTopicSummaries),
 		web.Filtered("GET /v1/replica-sizes", a.getReplicaSizes),
 	}}

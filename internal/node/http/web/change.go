@@ -40,6 +40,9 @@ func Change[Body any](pattern string, run func(context.Context, *Request, *Body)
 		if err := r.Accept(body, flags...); err != nil {
 			return nil, err
 		}
+		if err := r.guardFields(body); err != nil {
+			return nil, err
+		}
 		ctx, cancel := context.WithTimeout(r.Context(), ChangeMax)
 		defer cancel()
 		view, err := run(ctx, r, body)

@@ -8,6 +8,6 @@
 // console (sessions.go) and other nodes (forward.go) call the same routes inside the process.
 // docs/reference/security.md lists what each route reveals.
 //
-// Start reading at routes.go. reads.go decides who may read, allowed.go who may make changes, and
-// request.go what a client sees.
+// Start reading at routes.go. reads.go decides who may read, allowed.go who may make changes,
+// permissions.go which ACLs a route needs, and request.go what a client sees.
 package web

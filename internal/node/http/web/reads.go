@@ -38,14 +38,11 @@ func (n *Node) guarded(mux *http.ServeMux, own map[string]bool) http.Handler {
 		if foreign != nil {
 			identify = s.reader
 		}
-		who, err := identify(r)
-		if err == nil && describes {
-			mayDescribe := func() error {
-				return n.clientOf(r, who.principal).Require(acl.Describe, acl.Cluster, acl.ClusterName)
-			}
-			if err = mayDescribe(); err == nil {
-				callerOf(r).while(func() bool { return mayDescribe() == nil })
-			}
+		var err error
+		if describes {
+			err = n.describer(r, identify)
+		} else {
+			_, err = identify(r)
 		}
 		switch {
 		case err == nil:
@@ -56,6 +53,22 @@ func (n *Node) guarded(mux *http.ServeMux, own map[string]bool) http.Handler {
 			s.refuseClient(w, r, err)
 		}
 	})
+}
+
+// describer returns a refusal unless the client may describe the cluster, and ends a read when the
+// client loses that permission.
+func (n *Node) describer(r *http.Request, identify func(*http.Request) (*login, error)) error {
+	who, err := identify(r)
+	if err != nil {
+		return err
+	}
+	mayDescribe := func() error {
+		return n.clientOf(r, who.principal).Require(acl.Describe, acl.Cluster, acl.ClusterName)
+	}
+	if err = mayDescribe(); err == nil {
+		callerOf(r).while(func() bool { return mayDescribe() == nil })
+	}
+	return err
 }
 
 // identified finds out who the client of a [Filtered] route is, and whether it may describe the
@@ -75,25 +88,31 @@ func (n *Node) identified(next http.HandlerFunc) http.HandlerFunc {
 		if !n.reached(w, Complete) {
 			return
 		}
-		who, err := s.metadataReader(r)
-		switch {
-		case err != nil:
-		case !caller.limited:
-			client := n.clientOf(r, who.principal)
-			err = client.Require(acl.Describe, acl.Cluster, acl.ClusterName)
-			if caller.describes = err == nil; err != nil && n.Kafka.MaySeeAnything(client.Conn) {
-				caller.limited, err = true, nil
-			}
-		case n.Kafka.Authorizer == nil:
-			err = Refuse(http.StatusConflict, kafka.ErrSecurityDisabled.With(
-				"node %d runs without access control, and cannot tell what the client may see", n.NodeID))
-		}
-		if err != nil {
+		if err := n.viewer(r); err != nil {
 			s.refuseRead(w, r, err)
 			return
 		}
 		next(w, r)
 	}
+}
+
+// viewer returns a refusal if the client of a [Filtered] route may see nothing.
+func (n *Node) viewer(r *http.Request) error {
+	caller := callerOf(r)
+	who, err := n.server.metadataReader(r)
+	switch {
+	case err != nil:
+	case !caller.limited:
+		client := n.clientOf(r, who.principal)
+		err = client.Require(acl.Describe, acl.Cluster, acl.ClusterName)
+		if caller.describes = err == nil; err != nil && n.Kafka.MaySeeAnything(client.Conn) {
+			caller.limited, err = true, nil
+		}
+	case n.Kafka.Authorizer == nil:
+		err = Refuse(http.StatusConflict, kafka.ErrSecurityDisabled.With(
+			"node %d runs without access control, and cannot tell what the client may see", n.NodeID))
+	}
+	return err
 }
 
 // refuseRead refuses a read. The client may be a scraper from before the node was secured, so the

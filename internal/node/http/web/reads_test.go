@@ -89,6 +89,9 @@ func TestAuthorizedReads(t *testing.T) {
 				if path == "/v1/subjects" && want == 403 { // a login suffices, and there is no registry
 					want = 404
 				}
+				if path == "/v1/permissions" && want == 403 { // a login suffices
+					want = 200
+				}
 				if got := get(path, other, token); got != want {
 					t.Errorf("%s with the token %q: status %d, want %d", path, token, got, want)
 				}

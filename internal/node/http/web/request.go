@@ -33,7 +33,8 @@ type Request struct {
 	DryRun bool
 	Flags  map[string]bool
 
-	node *Node
+	node  *Node
+	route *Route
 }
 
 // RestartDeadline gives the client the full time to read what is written next.

@@ -49,10 +49,12 @@ type Route struct {
 	// Purpose names the request in the refusal of an anonymous client; only with KafkaLogin.
 	Purpose string
 	Stage   Stage
-	Pool    Pool // zero for a handler that limits its requests itself
+	Pool    Pool   // zero for a handler that limits its requests itself
+	Needs   []Need // see [Route.Needing]
 	Handle  Handler
 
 	logged bool // refusals go to the node's log
+	logsIn bool // the route is Public because its handler checks the login
 }
 
 // Access says who may call a route.
@@ -150,29 +152,38 @@ func (n *Node) handlerOf(route Route) http.HandlerFunc {
 	if route.Pool != (Pool{}) {
 		h = s.limited(route.Pool, h)
 	}
-	switch route.Access {
-	case PerResource:
+	switch {
+	case route.Access == PerResource:
 		h = n.identified(h)
-	case KafkaLogin, Modify:
+	case route.Access == KafkaLogin, route.Access == Modify, route.logsIn:
 		h = s.loginFirst(h)
 	}
 	return s.inTime(h)
 }
 
-// respond identifies the client, runs the route's handler and writes its result.
-func (n *Node) respond(w http.ResponseWriter, r *http.Request, route *Route) {
-	s, who := n.server, cmp.Or(callerOf(r).login, anonymousLogin())
-	var result any
-	var err error
+// admit returns the login of a route's client, or its refusal. The routes for metadata have checked
+// theirs before; see reads.go.
+func (s *Server) admit(r *http.Request, route *Route) (*login, error) {
 	switch route.Access {
 	case KafkaLogin:
-		who, err = s.kafkaLogin(r, route.Purpose)
+		return s.kafkaLogin(r, route.Purpose)
 	case Modify:
-		who, err = s.allowed(r)
+		return s.allowed(r)
 	}
-	q := &Request{Request: r, W: w, Status: http.StatusOK, DescribesCluster: callerOf(r).describes, node: n}
+	return cmp.Or(callerOf(r).login, anonymousLogin()), nil
+}
+
+// respond identifies the client, runs the route's handler and writes its result.
+func (n *Node) respond(w http.ResponseWriter, r *http.Request, route *Route) {
+	s := n.server
+	var result any
+	who, err := s.admit(r, route)
+	q := &Request{Request: r, W: w, Status: http.StatusOK, DescribesCluster: callerOf(r).describes, node: n, route: route}
 	if err == nil {
 		q.Client = n.clientOf(r, who.principal)
+		err = q.guard("")
+	}
+	if err == nil {
 		if result, err = route.Handle(q); result == nil && err == nil {
 			return
 		}

@@ -233,7 +233,8 @@ type Node struct {
 	// Set by Attach:
 	server   *Server
 	features []Feature
-	routes   func() http.Handler // builds the mux at the first request
+	routes   func() http.Handler   // builds the mux at the first request
+	trials   func() *http.ServeMux // the same for GET /v1/permissions
 }
 
 // Metadata is a *[controller.Controller]. Its methods do not block.
@@ -247,6 +248,7 @@ type Metadata interface {
 // Attach replaces the node and the features that the server serves.
 func (s *Server) Attach(n *Node, features ...Feature) {
 	n.server, n.features, n.routes = s, features, sync.OnceValue(n.mux)
+	n.trials = sync.OnceValue(n.trialMux)
 	if before := s.node.Swap(n); before.Metadata == nil && n.Metadata != nil {
 		close(s.attached)
 	}
@@ -295,6 +297,7 @@ func (s *Server) ownRoutes() []Route {
 		return Route{Pattern: pattern, Access: access, Stage: Listening, Handle: Plain(h)}
 	}
 	return []Route{
+		s.permissionsRoute(),
 		route("GET /{$}", Public, s.getIndex),
 		route("GET /healthz", Public, func(w http.ResponseWriter, _ *http.Request) { probe(w, "healthy", s.opts.Healthy) }),
 		route("GET /readyz", Public, s.getReady),

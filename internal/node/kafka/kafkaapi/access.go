@@ -152,6 +152,14 @@ func (h *Handlers) CheckAccess(conn *Conn, o acl.Operation, resource acl.Resourc
 	return may.check(o, resource, name)
 }
 
+// MayAny reports whether the client may run an operation on at least one resource of a type,
+// whether or not it exists.
+func (h *Handlers) MayAny(conn *Conn, o acl.Operation, resource acl.Resource) bool {
+	a := h.access(conn)
+	return a.by == nil || o == acl.Create && a.mayCluster(o) ||
+		a.by.AllowsAny(a.acls, acl.Request{Principal: a.principal, Host: a.host, Operation: o, Resource: resource})
+}
+
 // MaySeeAnything reports whether the client may describe at least one topic, group or
 // transactional ID, or its configuration, whether or not it exists.
 func (h *Handlers) MaySeeAnything(conn *Conn) bool {

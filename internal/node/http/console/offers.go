@@ -1,0 +1,191 @@
+package console
+
+import (
+	"bytes"
+	"html"
+	"net/http"
+	"net/url"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+
+	"chronik/internal/node/http/api"
+)
+
+// needs lists the requests of /v1 without which a route would only refuse its visitor, in the form
+// of GET /v1/permissions: a method, a path, and the fields of the body that decide on the
+// permission. {name} stands for a parameter of the route's URL.
+type needs []string
+
+// verdicts remembers for one request of a browser which requests of /v1 would be refused.
+type verdicts struct {
+	mu struct {
+		sync.Mutex
+		refused map[string]bool
+	}
+}
+
+var placeholder = regexp.MustCompile(`\{\w+\}`)
+
+// needsOf returns the needs of the route of a relative URL, with the URL's parameters.
+func (c *console) needsOf(target string) (requests []string) {
+	target, _, _ = strings.Cut(target, "#")
+	path, rawQuery, _ := strings.Cut(target, "?")
+	query, _ := url.ParseQuery(rawQuery) // encoded by this package
+	for _, need := range c.routes[path].needs {
+		requests = append(requests, placeholder.ReplaceAllStringFunc(need, func(name string) string {
+			return api.PathSegment(query.Get(name[1 : len(name)-1]))
+		}))
+	}
+	return requests
+}
+
+// may reports whether a URL of the console would serve the visitor. Links need no such check; it is
+// for forms, and for texts that make no sense without their link.
+func (r *request) may(target string) bool { return !r.refusedAmong([]string{target})[target] }
+
+// refusedAmong returns the URLs that would refuse the visitor. If /v1 cannot tell, as while the
+// node starts, none counts as refused: each route still checks its requests.
+func (r *request) refusedAmong(targets []string) map[string]bool {
+	needed, all := map[string][]string{}, []string{}
+	for _, target := range targets {
+		if _, seen := needed[target]; !seen {
+			needed[target] = r.console.needsOf(target)
+			all = append(all, needed[target]...)
+		}
+	}
+	slices.Sort(all)
+	for unknown := range slices.Chunk(r.verdicts.unknown(slices.Compact(all)), api.PermissionsMax) {
+		query := url.Values{"request": unknown}
+		r.verdicts.add(load[api.PermissionsView](r, v1("permissions")+"?"+query.Encode()).Value)
+	}
+	refused := map[string]bool{}
+	for target, requests := range needed {
+		refused[target] = slices.ContainsFunc(requests, r.verdicts.refuses)
+	}
+	return refused
+}
+
+// unknown removes the requests that have a verdict from a list.
+func (v *verdicts) unknown(requests []string) []string {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return slices.DeleteFunc(requests, func(request string) bool {
+		_, known := v.mu.refused[request]
+		return known
+	})
+}
+
+func (v *verdicts) add(view api.PermissionsView) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if v.mu.refused == nil || len(v.mu.refused) > 10*api.PermissionsMax { // a stream has no end
+		v.mu.refused = map[string]bool{}
+	}
+	for _, p := range view.Requests {
+		v.mu.refused[p.Request] = p.Status == http.StatusUnauthorized || p.Status == http.StatusForbidden
+	}
+}
+
+func (v *verdicts) refuses(request string) bool {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return v.mu.refused[request]
+}
+
+// offerFrame returns the menu, and removes the buttons, tabs and breadcrumbs of a page, without
+// those that would refuse the visitor.
+func (r *request) offerFrame(p *page) (menu []section) {
+	var targets []string
+	for _, s := range sections {
+		targets = append(targets, s.Path)
+	}
+	for _, a := range slices.Concat(p.Buttons, p.Tabs, p.Crumbs) {
+		targets = append(targets, a.URL)
+	}
+	refused := r.refusedAmong(targets)
+	for _, list := range []*[]anchor{&p.Buttons, &p.Tabs, &p.Crumbs} {
+		*list = slices.DeleteFunc(slices.Clone(*list), func(a anchor) bool { return refused[a.URL] && !a.Current })
+	}
+	heading := ""
+	for _, s := range sections {
+		if s.Heading != "" {
+			heading = s.Heading
+		}
+		if !refused[s.Path] {
+			s.Heading, heading = heading, ""
+			menu = append(menu, s)
+		}
+	}
+	return menu
+}
+
+var (
+	hrefAttribute  = regexp.MustCompile(` href="([^"]*)"`)
+	offerClass     = regexp.MustCompile(` class="(?:[^"]* )?(?:button|offer)[ "]`)
+	linkAttributes = regexp.MustCompile(` (?:href|title|aria-label|tabindex|rel)="[^"]*"`)
+)
+
+// element is an <a> in rendered HTML.
+type element struct {
+	start, content, end int // the offsets of its start tag, of what follows it, and of what follows </a>
+	target              string
+}
+
+// linksIn returns the links in the output of templates. It needs no parser of HTML, because
+// html/template escapes <, > and " in every value, and links do not nest.
+func linksIn(text []byte) (links []element) {
+	for at := 0; ; {
+		start := bytes.Index(text[at:], []byte("<a "))
+		if start < 0 {
+			return links
+		}
+		start += at
+		tag, length := bytes.IndexByte(text[start:], '>'), bytes.Index(text[start:], []byte("</a>"))
+		if length < 0 {
+			return links
+		}
+		at = start + length + len("</a>")
+		if href := hrefAttribute.FindSubmatch(text[start : start+tag]); href != nil {
+			links = append(links, element{start, start + tag + 1, at, html.UnescapeString(string(href[1]))})
+		}
+	}
+}
+
+// offerLinks returns the output of templates without the links that would refuse the visitor. A
+// link with the class button or offer is removed, and another one leaves its text.
+func (r *request) offerLinks(text []byte) []byte {
+	links := linksIn(text)
+	var targets []string
+	for _, l := range links {
+		targets = append(targets, l.target)
+	}
+	refused := r.refusedAmong(targets)
+	out, at := make([]byte, 0, len(text)), 0
+	for _, l := range links {
+		if !refused[l.target] {
+			continue
+		}
+		out = append(out, text[at:l.start]...)
+		tag, other := text[l.start:l.content], r.console.insteadOf(l.target)
+		switch at = l.content; {
+		case offerClass.Match(tag):
+			at = l.end
+		case other != "" && r.may(other):
+			out = append(out, hrefAttribute.ReplaceAllLiteral(tag, []byte(` href="`+html.EscapeString(other)+`"`))...)
+		default:
+			out = append(out, linkAttributes.ReplaceAll(tag, nil)...)
+		}
+	}
+	return append(out, text[at:]...)
+}
+
+// insteadOf returns the URL that replaces a refused one; "" for none. See route.instead.
+func (c *console) insteadOf(target string) string {
+	path, query, _ := strings.Cut(target, "?")
+	if other := c.routes[path].instead; other != "" && !strings.Contains(query, "&") {
+		return other + "?" + query
+	}
+	return ""
+}

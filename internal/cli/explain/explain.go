@@ -27,11 +27,15 @@ import (
 func Command() *cobra.Command {
 	var isGroup, isTransaction bool
 	cmd := &cobra.Command{
-		Use:   "explain TOPIC/PARTITION | GROUP | --transaction ID",
+		Use:   "explain TOPIC/PARTITION[@OFFSET] | GROUP | --transaction ID",
 		Short: "Explain what a partition, group or transaction waits for",
 		Long: `Explain shows a partition's leader and in-sync replicas, when and why they last
 changed, and what the partition waits for. The progress of the followers comes
 from the leader, and is missing if the leader does not respond.
+
+With an offset, it shows who has read that record: which groups have passed it,
+how many records the others have left before it, and the record's state and
+deliveries in each share group.
 
 For a consumer group, it shows the cause and duration of the last rebalances,
 and which members the group waits for. The group's coordinator records
@@ -43,6 +47,7 @@ For a transactional ID, it shows what the open transaction waits for, and where
 read_committed consumers wait for the transaction.`,
 		Example: `  chronik explain orders/0
   chronik explain orders/0 --json
+  chronik explain orders/0@1500
   chronik explain billing
   chronik explain --group a/1
   chronik explain --transaction payments-1`,
@@ -58,6 +63,9 @@ read_committed consumers wait for the transaction.`,
 			return exit.Usagef("--group and --transaction exclude each other")
 		} else if isTransaction {
 			return explainTransaction(cmd, c, args[0])
+		}
+		if path, ok := readersPath(args[0]); ok && !isGroup {
+			return explainRecord(cmd, c, args[0], path)
 		}
 		topic, partition, err := input.ParsePartition(args[0])
 		if err != nil || isGroup {
@@ -251,8 +259,12 @@ func explainGroup(cmd *cobra.Command, c *connect.ClusterFlags, name string) erro
 		if err != nil {
 			return err
 		}
-		return c.Print(cmd, g, func(w io.Writer) error { return printGroupExplanation(w, g, time.Now()) })
+		return printGroup(cmd, c, g)
 	})
+}
+
+func printGroup(cmd *cobra.Command, c *connect.ClusterFlags, g *api.GroupView) error {
+	return c.Print(cmd, g, func(w io.Writer) error { return printGroupExplanation(w, g, time.Now()) })
 }
 
 // askGroup returns the response of the group's coordinator. If there is none, it returns the most

@@ -32,6 +32,8 @@ type Status struct {
 	Locked, Delayed, Archiving, BehindKey int64
 	// Oldest is the first unfinished record that has no delay; nil if State.Runs has none.
 	Oldest *Unfinished
+	// Locks are the first MaxListedLocks ranges of locked records, ascending.
+	Locks []Lock
 	// Blocker is the first delayed record that holds up another with its key; nil if there is none.
 	Blocker *Run
 	// Unfetched means that no member has asked for records for some seconds.
@@ -54,6 +56,15 @@ type Unfinished struct {
 	Member     string // holds the lock; empty without one
 	// Acquired is the time of the delivery, and Deadline the end of the lock.
 	Acquired, Deadline time.Time
+}
+
+// MaxListedLocks limits Status.Locks, which nodes send to each other.
+const MaxListedLocks = 50
+
+// Lock is a range of records that one member got in one delivery. Unfinished is the first of them.
+type Lock struct {
+	Unfinished
+	End kafka.Offset
 }
 
 // Stats are a node's numbers of sessions and of share partitions in use, and its counts of records
@@ -142,15 +153,35 @@ func (w *window) status() Status {
 	}
 	for i := range w.spans {
 		if s := &w.spans[i]; !w.delayed(s) {
-			u := &Unfinished{Offset: s.First, Deliveries: s.Deliveries, Cause: s.Cause}
-			if l := s.lock; l != nil {
-				u.Member, u.Acquired, u.Deadline = l.member.id, l.acquired, l.deadline
-			}
-			status.Oldest = u
+			status.Oldest = new(s.first())
 			break
 		}
 	}
+	status.Locks = w.locks()
 	return status
+}
+
+func (s *span) first() Unfinished {
+	u := Unfinished{Offset: s.First, Deliveries: s.Deliveries, Cause: s.Cause}
+	if l := s.lock; l != nil {
+		u.Member, u.Acquired, u.Deadline = l.member.id, l.acquired, l.deadline
+	}
+	return u
+}
+
+func (w *window) locks() (locks []Lock) {
+	for i := range w.spans {
+		switch s := &w.spans[i]; {
+		case s.lock == nil:
+		case i > 0 && w.spans[i-1].lock == s.lock && w.spans[i-1].End == s.First && w.spans[i-1].Deliveries == s.Deliveries:
+			locks[len(locks)-1].End = s.End
+		case len(locks) == MaxListedLocks:
+			return locks
+		default:
+			locks = append(locks, Lock{s.first(), s.End})
+		}
+	}
+	return locks
 }
 
 // blocker returns Status.Blocker. The caller must have called survey.

@@ -190,9 +190,10 @@ type LagHistory struct {
 
 // LagSample is the lag of a group at one time.
 type LagSample struct {
-	Time    time.Time `json:"time"`
-	Lag     int64     `json:"lag"`         // in records
-	Seconds *float64  `json:"lag_seconds"` // null if unknown
+	Time    time.Time    `json:"time"`
+	Lag     int64        `json:"lag"`             // in records
+	Seconds *float64     `json:"lag_seconds"`     // null if unknown
+	Queue   *QueueCounts `json:"queue,omitempty"` // only of a share group
 }
 
 // OffsetsChange is the body of PATCH /v1/offsets/{group}. It has either the field to or the field
@@ -281,6 +282,14 @@ type QueuePartition struct {
 	// Oldest is the oldest record that the leader has read for the group and that is neither
 	// finished nor delayed; absent if there is none, or if the leader does not respond.
 	Oldest *QueueRecord `json:"oldest,omitempty"`
+	// Held has the first 50 ranges of locked records, ascending.
+	Held []QueueRange `json:"held,omitempty"`
+}
+
+// QueueRange is consecutive records that a member got in one delivery.
+type QueueRange struct {
+	QueueRecord
+	End kafka.Offset `json:"end"` // the offset after the last record
 }
 
 // QueueRecord is an unfinished record of a share group.

@@ -195,7 +195,7 @@ type route struct {
 func allRoutes() []route {
 	return slices.Concat(
 		overviewRoutes(), nodeRoutes(), topicRoutes(), recordRoutes(), produceRoutes(), groupRoutes(),
-		explainRoutes(), schemaRoutes(), tableRoutes(), bucketRoutes(), linkRoutes(), accessRoutes(),
+		explainRoutes(), readerRoutes(), schemaRoutes(), tableRoutes(), bucketRoutes(), linkRoutes(), accessRoutes(),
 	)
 }
 

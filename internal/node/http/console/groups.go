@@ -408,11 +408,19 @@ const resetRowsMax = 200
 func resetChange(r *request, group string) (change, error) {
 	to, err := resetPosition(r)
 	body := api.OffsetsChange{To: to}
-	flags := []string{"--to=" + to} // with "=", because -N looks like a flag
 	for topic := range strings.FieldsFuncSeq(r.param("topics"), func(c rune) bool { return c == ',' || unicode.IsSpace(c) }) {
-		body.Topics, flags = append(body.Topics, topic), append(flags, "--topic="+topic)
+		body.Topics = append(body.Topics, topic)
 	}
-	details, previewed := new(resetDetails), map[string]string{}
+	return resetTo(r, group, body, new(resetDetails)), err
+}
+
+// resetTo returns the change for a body with a position. It fills details.
+func resetTo(r *request, group string, body api.OffsetsChange, details *resetDetails) change {
+	flags := []string{"--to=" + body.To} // with "=", because -N looks like a flag
+	for _, topic := range body.Topics {
+		flags = append(flags, "--topic="+topic)
+	}
+	previewed := map[string]string{}
 	run := func(dryRun bool) error {
 		path := v1("offsets", group)
 		if dryRun {
@@ -438,7 +446,7 @@ func resetChange(r *request, group string) (change, error) {
 		Command: commandOn("group reset-offsets", group, flags...),
 		Will:    "The group will continue at exactly these offsets.", Did: "The group continues at these offsets.",
 		Next: anchor{Label: "Show the group", URL: link("group", "group", group)},
-	}, err
+	}
 }
 
 func newResetDetails(v *api.ResetView) resetDetails {

@@ -100,14 +100,20 @@ func atCoordinator[V any](
 }
 
 // fromCoordinators returns the page of each node that coordinates names of a kind, and sentences
-// about the nodes without a page.
+// about the nodes without a page. there gets the page of another node; if it is nil, the request is
+// forwarded.
 func fromCoordinators[P any](
-	a *API, r *web.Request, k coordinated, here func(context.Context) P,
+	a *API, r *web.Request, k coordinated, here func(context.Context) P, there func(context.Context, kafka.BrokerID, *P) error,
 ) (pages []P, missing []string) {
 	ctx, cancel := context.WithTimeout(r.Context(), listWait)
 	defer cancel()
 	if r.Forwarded() {
 		return []P{here(ctx)}, nil
+	}
+	if there == nil {
+		there = func(ctx context.Context, node kafka.BrokerID, page *P) error {
+			return r.Client.Get(ctx, node, r.URL.RequestURI(), page)
+		}
 	}
 	leaders := map[kafka.BrokerID]bool{}
 	if topic := a.Metadata.Image().Topic(k.topic); topic != nil {
@@ -124,7 +130,7 @@ func fromCoordinators[P any](
 				missing[i] = fmt.Sprintf("some %ss are missing: a partition of %s has no leader", k.noun, k.topic)
 			} else if node == a.NodeID {
 				pages[i] = here(ctx)
-			} else if err := r.Client.Get(ctx, node, r.URL.RequestURI(), &pages[i]); err != nil {
+			} else if err := there(ctx, node, &pages[i]); err != nil {
 				missing[i] = fmt.Sprintf("the %ss of node %d are missing: %v", k.noun, node, err)
 			}
 		})

@@ -50,6 +50,7 @@ func (a *API) Feature() web.Feature {
 		web.Change("DELETE /v1/consumer-groups/{group...}", a.deleteGroup).Needing(web.OnGroup(acl.Delete)),
 		serving("GET /v1/lag/{group...}", a.getLagHistory).Needing(web.OnGroup(acl.Describe).Later()),
 		web.Change("PATCH /v1/offsets/{group...}", a.resetOffsets).Needing(web.OnGroup(acl.Read), web.OnAny(acl.Read, acl.Topic)),
+		serving("GET /v1/readers/{topic}/{partition}/{offset}", a.getReaders).Needing(web.OnTopic(acl.Describe).Later()),
 		serving("GET /v1/transactions", a.getTransactions),
 		serving("GET /v1/transactions/{id...}", a.getTransaction).Needing(web.On(acl.Describe, pathTransaction).Later()),
 	}}
@@ -186,7 +187,7 @@ func (a *API) getConsumerGroups(r *web.Request) (any, error) {
 	}
 	pages, missing := fromCoordinators(a, r, groupNames(), func(ctx context.Context) api.GroupPage {
 		return a.groupsHere(ctx, r, q)
-	})
+	}, nil)
 	all, more := &api.GroupPage{Topics: lag.MergeTopics(pages), Missing: api.OrEmpty(missing)}, false
 	for _, p := range pages {
 		all.Groups, all.Missing = append(all.Groups, p.Groups...), append(all.Missing, p.Missing...)

@@ -34,7 +34,7 @@ func (a *API) getTransactions(r *web.Request) (any, error) {
 	}
 	pages, missing := fromCoordinators(a, r, transactionalIDs(), func(ctx context.Context) api.TransactionPage {
 		return a.transactionsHere(ctx, r, &q)
-	})
+	}, nil)
 	all, more := &api.TransactionPage{Missing: api.OrEmpty(missing)}, false
 	for _, p := range pages {
 		all.Transactions, all.Missing = append(all.Transactions, p.Transactions...), append(all.Missing, p.Missing...)

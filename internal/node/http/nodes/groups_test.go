@@ -307,7 +307,7 @@ func requestGroups(t *testing.T, c *nodetest.Cluster) {
 	}
 	n.Change(t, "PATCH /v1/offsets/readers", `{"to": "start"}`)
 	n.Change(t, "DELETE /v1/consumer-groups/readers?dry_run=true", "")
-	for _, path := range []string{"consumer-groups?topic=orders", "consumer-groups/readers", "lag/readers", "transactions", "transactions/pod"} {
+	for _, path := range []string{"consumer-groups?topic=orders", "consumer-groups/readers", "lag/readers", "readers/orders/3/0", "transactions", "transactions/pod"} {
 		nodetest.AwaitJSON(t, n, "/v1/"+path, func(any) bool { return true })
 	}
 }

@@ -206,6 +206,8 @@ var operations = map[string]operation{
 	"DELETE /v1/consumer-groups/{group}": {summary: "Delete a consumer group without members, and its offsets"},
 	"GET /v1/lag/{group}":                {summary: "The lag of a consumer group in the last hour, from the first request on", response: api.LagHistory{}, errors: []int{404, 504}},
 	"PATCH /v1/offsets/{group}":          {summary: "Change the committed offsets of a consumer group without members", body: api.OffsetsChange{}},
+	"GET /v1/readers/{topic}/{partition}/{offset}": {summary: "The groups of a topic, and whether each has passed a record", response: api.Readers{}, errors: []int{400, 404},
+		query: slices.DeleteFunc(listParameters(""), func(p parameter) bool { return p.name == "state" || p.name == "sort" })},
 	"GET /v1/transactions": {summary: "The transactional IDs of all nodes", response: api.TransactionPage{}, errors: []int{400},
 		query: listParameters("name, or age to get open transactions first, beginning with the oldest.")},
 	"GET /v1/transactions/{id}": {summary: "A transactional ID, and what its transaction waits for", response: api.TransactionView{}, errors: []int{404, 504}},

@@ -132,13 +132,17 @@ func (c *queueCluster) resetQueue(t *testing.T) {
 		}
 	}
 	browser := nodetest.VisitTab(t, c.Nodes[c.leader]).Login("", nodetest.AliceToken)
-	_, page := browser.Request("group-reset?group=q", "position", "start", "step", "preview")
-	var form []string
+	browser.Want("group-reset?group=q", 200, "reads 8 again", confirmation(browser, "group-reset?group=q", "position", "start")...)
+	c.await(t, "[11,0,0,0,0]", "")
+}
+
+// confirmation runs the dry run of an action, and returns the form that confirms it.
+func confirmation(browser nodetest.Tab, action string, fields ...string) (form []string) {
+	_, page := browser.Request(action, append(fields, "step", "preview")...)
 	for _, field := range regexp.MustCompile(`type="hidden" name="([^"]*)" value="(.*?)">`).FindAllStringSubmatch(page, -1) {
 		form = append(form, field[1], field[2])
 	}
-	browser.Want("group-reset?group=q", 200, "reads 8 again", append(form, "step", "apply")...)
-	c.await(t, "[11,0,0,0,0]", "")
+	return append(form, "step", "apply")
 }
 
 func (c *queueCluster) leaderDown(t *testing.T) {

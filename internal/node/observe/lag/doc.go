@@ -9,7 +9,7 @@
 // The lag of a share group has two parts (queues.go): the unfinished records of its window, and the
 // log after the window, which is counted like any lag. A window comes from the partition's leader
 // while it is in use (leaders.go), otherwise from the coordinator. queue_waits.go says what holds
-// such a group up.
+// such a group up, and readers.go where groups are relative to one record.
 //
 // State: [History] has the samples of the groups that clients have asked for.
 package lag

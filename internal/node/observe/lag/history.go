@@ -15,8 +15,8 @@ const (
 	step = 10 * time.Second // between samples
 	// idleMax is how long a group is sampled after the last request for it.
 	idleMax = 2 * time.Hour
-	// groupsMax limits the groups that are sampled, each with up to 9 KB. Beyond it, the least
-	// recently requested group is dropped.
+	// groupsMax limits the groups that are sampled, each with up to 12 KB, or 32 KB for a share
+	// group. Beyond it, the least recently requested group is dropped.
 	groupsMax = 500
 )
 
@@ -48,6 +48,7 @@ type series struct {
 type sample struct {
 	records int64
 	seconds float64 // negative if unknown
+	queue   *api.QueueCounts
 }
 
 // NewHistory returns a History without groups.
@@ -92,7 +93,7 @@ func (s *series) add(now time.Time, g *api.GroupSummary) {
 	if g.LagPartial || len(g.Topics) == 0 {
 		return
 	}
-	one := sample{records: g.Lag, seconds: -1}
+	one := sample{records: g.Lag, seconds: -1, queue: g.Queue}
 	if g.LagSeconds != nil {
 		one.seconds = *g.LagSeconds
 	}
@@ -112,7 +113,7 @@ func (h *History) Of(group string) (v api.LagHistory, ok bool) {
 	s.asked = now
 	v = api.LagHistory{Group: group, Since: s.since, Interval: step.Seconds(), Samples: []api.LagSample{}}
 	for at, one := range s.samples.All(now) {
-		row := api.LagSample{Time: at, Lag: one.records}
+		row := api.LagSample{Time: at, Lag: one.records, Queue: one.queue}
 		if one.seconds >= 0 {
 			row.Seconds = &one.seconds
 		}

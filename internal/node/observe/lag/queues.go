@@ -128,21 +128,29 @@ func (l *Logs) fillQueue(row *api.GroupOffset, v *group.View, o group.OffsetView
 		b.addQueue(q)
 		row.Start, row.End, row.Lag, row.LagSeconds = q.led.Start, q.led.End, l.total(b), l.age(now, b)
 		row.Queue.Oldest = q.oldestRecord(v)
+		for _, l := range q.Locks {
+			row.Queue.Held = append(row.Queue.Held, api.QueueRange{QueueRecord: *l.record(v), End: l.End})
+		}
 	}
 }
 
-// nextDue returns q.NextDue, capped to a year that JSON can represent. A producer can put any time
-// in the header.
-func (q *queue) nextDue() time.Time {
+func (q *queue) nextDue() time.Time { return dueTime(q.NextDue) }
+
+// dueTime caps the end of a delay to a year that JSON can represent. A producer can put any time in
+// the header.
+func dueTime(millis int64) time.Time {
 	last := time.Date(9999, 12, 31, 0, 0, 0, 0, time.UTC)
-	return time.UnixMilli(min(q.NextDue, last.UnixMilli())).UTC()
+	return time.UnixMilli(min(millis, last.UnixMilli())).UTC()
 }
 
 func (q *queue) oldestRecord(v *group.View) *api.QueueRecord {
-	o := q.Oldest
-	if o == nil {
+	if q.Oldest == nil {
 		return nil
 	}
+	return q.Oldest.record(v)
+}
+
+func (o *Oldest) record(v *group.View) *api.QueueRecord {
 	r := &api.QueueRecord{Offset: o.Offset, Deliveries: o.Deliveries}
 	if len(o.Member) == 0 {
 		return r
@@ -234,6 +242,7 @@ type Window struct {
 	NextDue    int64        `json:"next_due,omitempty"`
 	Oldest     *Oldest      `json:"oldest,omitempty"`
 	Blocker    *Blocker     `json:"blocker,omitempty"`
+	Locks      []Lock       `json:"locks,omitempty"` // as in [share.Status]; earlier releases send none
 
 	Full            share.Limit `json:"full,omitempty"`
 	Unreadable      bool        `json:"unreadable,omitempty"`
@@ -251,6 +260,20 @@ type Oldest struct {
 	Member     []byte       `json:"member,omitempty"` // a member's ID need not be UTF-8
 	Acquired   int64        `json:"acquired,omitempty"`
 	Deadline   int64        `json:"deadline,omitempty"`
+}
+
+// Lock is a range of locked records. Oldest is the first of them.
+type Lock struct {
+	Oldest
+	End kafka.Offset `json:"end"`
+}
+
+func oldestOf(u *share.Unfinished) Oldest {
+	o := Oldest{Offset: u.Offset, Deliveries: u.Deliveries}
+	if u.Member != "" {
+		o.Member, o.Acquired, o.Deadline = []byte(u.Member), u.Acquired.UnixMilli(), u.Deadline.UnixMilli()
+	}
+	return o
 }
 
 // Blocker is a delayed record that holds up others with its key.
@@ -292,9 +315,11 @@ func liveWindow(s *share.Status, logStart kafka.Offset, now time.Time) Window {
 		w.Blocker = &Blocker{b.First, b.NotBefore}
 	}
 	if o := s.Oldest; o != nil && o.Offset >= logStart {
-		if w.Oldest = (&Oldest{Offset: o.Offset, Deliveries: o.Deliveries}); o.Member != "" {
-			w.Oldest.Member = []byte(o.Member)
-			w.Oldest.Acquired, w.Oldest.Deadline = o.Acquired.UnixMilli(), o.Deadline.UnixMilli()
+		w.Oldest = new(oldestOf(o))
+	}
+	for _, l := range s.Locks {
+		if l.Offset = max(l.Offset, logStart); l.Offset < l.End {
+			w.Locks = append(w.Locks, Lock{oldestOf(&l.Unfinished), l.End})
 		}
 	}
 	return w

@@ -1,0 +1,119 @@
+package explain
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"chronik/internal/base/human"
+	"chronik/internal/base/shell"
+	"chronik/internal/cli/connect"
+	"chronik/internal/cli/input"
+	"chronik/internal/cli/output"
+	"chronik/internal/node/http/api"
+)
+
+// readersPath returns the path in /v1 for an argument TOPIC/PARTITION@OFFSET.
+func readersPath(arg string) (path string, ok bool) {
+	name, digits, _ := strings.Cut(arg, "@")
+	topic, partition, err := input.ParsePartition(name)
+	offset, offsetErr := strconv.ParseUint(digits, 10, 63)
+	return fmt.Sprintf("/v1/readers/%s/%d/%d", api.PathSegment(topic), partition, offset), err == nil && offsetErr == nil
+}
+
+func explainRecord(cmd *cobra.Command, c *connect.ClusterFlags, arg, path string) error {
+	return c.WithNodes(cmd, func(ctx context.Context, found []connect.Node) error {
+		v, err := askReaders(ctx, found, path)
+		if err != nil {
+			if g, groupErr := askGroup(ctx, found, arg); groupErr == nil { // a group may have such a name
+				return printGroup(cmd, c, g)
+			}
+			return err
+		}
+		return c.Print(cmd, v, func(w io.Writer) error { return printReaders(w, v) })
+	})
+}
+
+// askReaders returns all pages from the first node that has them: every node asks the coordinators.
+func askReaders(ctx context.Context, found []connect.Node, path string) (*api.Readers, error) {
+	var errs []error
+	var earlier error
+	for _, n := range found {
+		all, err := allReaders(ctx, n, path)
+		switch {
+		case err == nil:
+			return all, nil
+		case api.Status(err) == http.StatusNotFound && strings.Contains(err.Error(), "there is no GET "):
+			earlier = fmt.Errorf("node %d runs an earlier release, which cannot explain a record: upgrade one node", n.ID)
+		case api.Status(err) != 0: // more specific than a failed connection; later nodes are newer
+			errs = append([]error{err}, errs...)
+		default:
+			errs = append(errs, err)
+		}
+	}
+	if len(errs) > 0 && api.Status(errs[0]) != 0 {
+		return nil, errs[0]
+	}
+	return nil, errors.Join(append(errs, earlier)...)
+}
+
+func allReaders(ctx context.Context, n connect.Node, path string) (*api.Readers, error) {
+	all := &api.Readers{Groups: []api.Reader{}}
+	for {
+		var page api.Readers
+		if err := n.Get(ctx, path+"?limit=10000&after="+url.QueryEscape(all.Next), &page); err != nil {
+			return nil, err
+		}
+		page.Groups, page.Missing = append(all.Groups, page.Groups...), slices.Compact(append(page.Missing, all.Missing...))
+		if all = &page; all.Next == "" {
+			return all, nil
+		}
+	}
+}
+
+func printReaders(w io.Writer, v *api.Readers) error {
+	p := &output.Lines{W: w}
+	p.Printf("%s/%d@%d: passed by %d of %s", v.Topic, v.Partition, v.Offset, v.Passed, human.Count(v.Total, "group"))
+	if v.End < 0 {
+		p.Printf("  note:    the leader does not respond, so the offset may be outside of the log")
+	} else if v.Offset < v.Start {
+		p.Printf("  note:    the record was deleted; the partition begins at offset %d", v.Start)
+	}
+	for _, sentence := range v.Missing {
+		p.Printf("  note:    %s", sentence)
+	}
+	if len(v.Groups) == 0 {
+		p.Printf("  no group that you may describe reads the topic; consumers without a group leave no trace")
+		return p.Err
+	}
+	var rows [][]string
+	for _, g := range v.Groups {
+		committed := "-"
+		if g.Committed >= 0 {
+			committed = fmt.Sprint(g.Committed)
+		}
+		rows = append(rows, output.Row(output.Printable(g.Group), g.Type, g.Members, committed, g.State, g.Meaning()))
+	}
+	p.Printf("")
+	p.Table([]string{"GROUP", "TYPE", "MEMBERS", "COMMITTED", "STATE", "MEANING"}, rows)
+	if i := slices.IndexFunc(v.Groups, api.Reader.Stands); i >= 0 {
+		g, first := v.Groups[i], ""
+		if g.Members > 0 {
+			first = "stop its members, and then "
+		}
+		p.Printf("\nto make %s skip the record, %srun this, and again without --dry-run:", output.Printable(g.Group), first)
+		p.Printf("  chronik group reset-offsets --dry-run --topic=%s/%d --to=%d -- %s", v.Topic, v.Partition, v.Offset+1, shell.Word(g.ExactName()))
+		if g.Type == "share" {
+			p.Printf("a share group then gets all later records of the partition again, also finished ones")
+		}
+	}
+	return p.Err
+}

@@ -1,0 +1,31 @@
+package explain
+
+import (
+	"strings"
+	"testing"
+
+	"chronik/internal/node/http/api"
+)
+
+func TestReadersPath(t *testing.T) {
+	if path, ok := readersPath("orders/1@20"); !ok || path != "/v1/readers/orders/1/20" {
+		t.Errorf("%s, %v", path, ok)
+	}
+	for _, group := range []string{"orders/1", "alice@example", "a@1", "a/1@", "a/1@-1", "a/1@2@3"} {
+		if _, ok := readersPath(group); ok {
+			t.Errorf("%s is taken for a record", group)
+		}
+	}
+}
+
+func TestReadersSayHowToSkip(t *testing.T) {
+	var out strings.Builder
+	err := printReaders(&out, &api.Readers{LogRange: api.LogRange{Topic: "orders", End: 9}, Offset: 5, Total: 2, Groups: []api.Reader{
+		{Group: "far", State: api.ReaderUnread, Ahead: 3}, {Group: "a b", State: api.ReaderUnread, Committed: 5, Members: 1},
+	}})
+	for _, want := range []string{"passed by 0 of 2 groups", "3 records left", "stop its members", "--topic=orders/0 --to=6 -- 'a b'"} {
+		if err != nil || !strings.Contains(out.String(), want) {
+			t.Errorf("%v; the output lacks %q:\n%s", err, want, &out)
+		}
+	}
+}

@@ -1,0 +1,124 @@
+package api
+
+import (
+	"fmt"
+	"time"
+
+	"chronik/internal/base/human"
+	"chronik/internal/base/kafka"
+)
+
+// Readers is the response to GET /v1/readers/TOPIC/PARTITION/OFFSET: where the groups of a topic
+// are, relative to one offset.
+type Readers struct {
+	LogRange
+	Offset kafka.Offset `json:"offset"`
+	// Groups has the groups that have not passed the offset first, and is then sorted by name.
+	Groups []Reader `json:"groups"`
+	Total  int      `json:"total"`          // groups that match the filter, on all pages
+	Passed int      `json:"passed"`         // of these, the groups in the state passed or finished
+	Next   string   `json:"next,omitempty"` // the parameter after for the next page; absent on the last page
+	// Missing has a sentence for each part of the cluster whose groups are not included.
+	Missing []string `json:"missing"`
+}
+
+// The states of a Reader. Those from ReaderFinished on are only for share groups.
+const (
+	ReaderPassed     = "passed"
+	ReaderUnread     = "unread"
+	ReaderNoPosition = "no_position"
+	ReaderMissed     = "missed"
+	ReaderFinished   = "finished"
+	ReaderWaiting    = "waiting"
+	ReaderLocked     = "locked"
+	ReaderDelayed    = "delayed"
+	ReaderArchiving  = "archiving"
+	ReaderUnfinished = "unfinished"
+	ReaderUnknown    = "unknown"
+)
+
+// Reader is what the cluster knows about one group and one record.
+type Reader struct {
+	Group string `json:"group"`
+	// GroupBase64 is the group ID in base64, for an ID that is not UTF-8.
+	GroupBase64 string `json:"group_base64,omitempty"`
+	Type        string `json:"type"` // classic, consumer, share or streams
+	Members     int    `json:"members"`
+	// State is passed, unread, no_position or missed (deleted before the group passed it). A share
+	// group has finished instead of passed, and instead of unread one of waiting, locked, delayed,
+	// archiving, unfinished (waiting or locked) and unknown.
+	State string `json:"state"`
+	// Committed is the committed offset, or the first unfinished one of a share group; -1 for none.
+	Committed   kafka.Offset `json:"committed"`
+	CommittedAt *time.Time   `json:"committed_at,omitempty"` // absent if unknown
+	// Ahead counts the records before this one that the group has not passed, as lag does.
+	Ahead int64 `json:"ahead"`
+	// Deliveries counts the deliveries of an unfinished record, including one in progress.
+	Deliveries int16      `json:"deliveries,omitempty"`
+	Lock       *QueueLock `json:"lock,omitempty"` // only in the state locked
+	Due        *time.Time `json:"due,omitempty"`  // the earliest end of the delay; only in the state delayed
+	// Dead counts the records of the partition that a share group has given up since its last
+	// reset. A finished record can be one of them.
+	Dead int64 `json:"dead,omitempty"`
+}
+
+// ExactName returns the group's ID, also if it is not UTF-8.
+func (r Reader) ExactName() string { return exactName(r.Group, r.GroupBase64) }
+
+// HasPassed reports whether the group will not get the record, unless it is reset.
+func (r Reader) HasPassed() bool { return r.State == ReaderPassed || r.State == ReaderFinished }
+
+// Stands reports whether the record is the first that the group has not passed.
+func (r Reader) Stands() bool {
+	return !r.HasPassed() && r.Ahead == 0 && r.State != ReaderNoPosition && r.State != ReaderMissed && r.State != ReaderUnknown
+}
+
+// Meaning explains the state. It claims no more than the cluster knows: a group stores a position,
+// not a list of the records that it has processed.
+func (r Reader) Meaning() string {
+	switch r.State {
+	case ReaderPassed:
+		return "read, unless the group began or was reset after it"
+	case ReaderFinished:
+		if r.Dead > 0 {
+			return "accepted or given up, unless the group began or was reset after it"
+		}
+		return "accepted, unless the group began or was reset after it"
+	case ReaderNoPosition:
+		return "the group has no offset in this partition, and its reset policy decides where it begins"
+	case ReaderMissed:
+		return "deleted before the group had passed it"
+	case ReaderUnknown:
+		return "the coordinator runs an earlier release, which reports only the first unfinished offset"
+	case ReaderLocked:
+		return fmt.Sprintf("delivery %d is held by %s until %s", r.Deliveries, r.Lock.Who(), utcText(r.Lock.Until))
+	case ReaderDelayed:
+		return r.delivered() + "; not due before " + utcText(*r.Due)
+	case ReaderArchiving:
+		return r.delivered() + " and given up; its dead letter is not written yet"
+	case ReaderUnfinished:
+		return "not finished; whether a member holds it is unknown"
+	case ReaderWaiting:
+		return r.delivered() + "; " + r.distance()
+	}
+	if r.Members > 0 {
+		return r.distance() + "; a member may have read it without a commit"
+	}
+	return r.distance()
+}
+
+func (r Reader) delivered() string {
+	if r.Deliveries == 0 {
+		return "not delivered yet"
+	}
+	return "delivered " + human.Count(int(r.Deliveries), "time")
+}
+
+func (r Reader) distance() string {
+	if r.Ahead == 0 {
+		return "the group stands at this record"
+	}
+	return "the group has " + human.Count(r.Ahead, "record") + " left before it"
+}
+
+func utcText(t time.Time) string { return t.UTC().Format(time.DateTime) + " UTC" }

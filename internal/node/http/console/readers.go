@@ -1,0 +1,168 @@
+package console
+
+import (
+	"cmp"
+	"fmt"
+	"net/http"
+	"strings"
+
+	"chronik/internal/base/human"
+	"chronik/internal/base/kafka"
+	"chronik/internal/node/http/api"
+)
+
+func readerRoutes() []route {
+	return []route{
+		{path: "readers", section: "topics", page: readersPage, needs: needs{"GET /v1/readers/{topic}/0/0"}},
+		{path: "group-skip", section: "groups", action: skipRecord, needs: needs{"PATCH /v1/offsets/{group}", "GET /v1/topics/{topic}/records"}},
+	}
+}
+
+// recordPlace is the record that a URL names.
+type recordPlace struct {
+	Topic     string
+	Partition int32
+	Offset    kafka.Offset
+	// Record is nil if the offset has no record, or if Err says why it cannot be read.
+	Record *recordRow
+	Err    error
+}
+
+func (p recordPlace) String() string { return fmt.Sprintf("%s/%d@%d", p.Topic, p.Partition, p.Offset) }
+
+// placeOf reads the parameters topic, partition, and either offset or from. from selects the first
+// record at or after an offset, because a committed offset can be that of a marker or of a gap.
+func placeOf(r *request) (p recordPlace, _ error) {
+	name := "offset"
+	if r.param(name) == "" {
+		name = "from"
+	}
+	partition, partitionErr := number[int32](r, "partition")
+	offset, offsetErr := number[kafka.Offset](r, name)
+	if err := cmp.Or(partitionErr, offsetErr); err != nil {
+		return p, err
+	} else if r.param("topic") == "" || partition == nil || offset == nil || *partition < 0 || *offset < 0 {
+		return p, badField("offset", "want a topic, a partition and an offset")
+	}
+	p = recordPlace{Topic: r.param("topic"), Partition: *partition, Offset: *offset}
+	if !r.may(link("records", "topic", p.Topic)) {
+		p.Err = statusError(http.StatusForbidden, "the record itself is shown with the permission READ on the topic")
+		return p, nil
+	}
+	found := load[api.RecordsView](r, link(v1("topics", p.Topic, "records"),
+		"partition", p.Partition, "offset", p.Offset, "order", "oldest", "limit", 1, "cut", 2*rowBytes, "timeout", "1s"))
+	if p.Err = found.Err; len(found.Value.Records) > 0 {
+		if first := &found.Value.Records[0]; name == "from" || first.Offset == p.Offset {
+			p.Offset, p.Record = first.Offset, new(rowOf(first, false))
+		}
+	}
+	return p, nil
+}
+
+// readerList is the data of the template "readers".
+type readerList struct {
+	api.Readers
+	Place  recordPlace
+	Filter filter
+	Rows   []readerRow
+	Pager  pager
+}
+
+type readerRow struct {
+	api.Reader
+	Badge badge
+}
+
+func readersPage(r *request) (*page, error) {
+	place, err := placeOf(r)
+	if err != nil {
+		return nil, err
+	}
+	view := &readerList{Place: place, Filter: r.filter("Name of a group")}
+	path := link(v1("readers", place.Topic, place.Partition, place.Offset), "name", r.param("q"), "after", r.param("after"), "limit", pageRows)
+	if err := r.get(path, &view.Readers); err != nil {
+		return nil, err
+	}
+	tones := map[string]string{
+		api.ReaderPassed: "ok", api.ReaderFinished: "ok", api.ReaderLocked: "info", api.ReaderDelayed: "info",
+		api.ReaderArchiving: "warn", api.ReaderMissed: "bad",
+	}
+	for _, g := range view.Groups {
+		view.Rows = append(view.Rows, readerRow{g, badge{tones[g.State], strings.ReplaceAll(g.State, "_", " ")}})
+	}
+	view.Pager = r.pagerAfter(view.Next, counted(view.Total, "group"))
+	return &page{
+		Title: "Who has read " + place.String(), Crumbs: topicCrumbs(place.Topic),
+		Template: "readers", Data: view, Command: commandOn("explain", place.String()),
+	}, nil
+}
+
+// skipDetails is the data of the template "group-skip".
+type skipDetails struct {
+	resetDetails
+	Place recordPlace
+	Queue bool
+}
+
+// skipRecord is a reset to the offset after one record.
+func skipRecord(r *request) (*form, error) {
+	name := r.param("group")
+	place, err := placeOf(r)
+	if err != nil {
+		return nil, err
+	}
+	var g api.GroupView
+	if err := r.get(v1("consumer-groups", name), &g); err != nil {
+		return nil, err
+	}
+	return &form{
+		Title: "Skip a record", Verb: "Skip the record", Danger: true, Crumbs: groupCrumbs(name), Back: link("group", "group", name),
+		Intro: fmt.Sprintf("The group continues after %v.", place),
+		Change: func() (change, error) {
+			partition, to := fmt.Sprintf("%s/%d", place.Topic, place.Partition), fmt.Sprint(place.Offset+1)
+			details := &skipDetails{Place: place, Queue: g.Queue != nil}
+			c := resetTo(r, name, api.OffsetsChange{To: to, Topics: []string{partition}}, &details.resetDetails)
+			reset := c.Run
+			c.Run = func(dryRun bool) error {
+				if err := checkSkip(&g, place); err != nil {
+					return err
+				}
+				return reset(dryRun)
+			}
+			c.Result, c.Details = details, "group-skip"
+			c.Will, c.Did = "The group will never get this record.", "The group continues after the record. Start its consumers again."
+			return c, nil
+		},
+	}, nil
+}
+
+// checkSkip returns why a group cannot skip a record now, with the next step.
+func checkSkip(g *api.GroupView, place recordPlace) error {
+	for _, o := range g.Offsets {
+		if o.Topic != place.Topic || o.Partition != place.Partition {
+			continue
+		}
+		if o.Offset > place.Offset { // the reset would move the group back
+			return statusError(http.StatusConflict, "the group has passed %v and is at offset %d, so there is nothing to skip", place, o.Offset)
+		} else if o.End >= 0 && place.Offset >= o.End {
+			return statusError(http.StatusConflict, "there is no record %v yet", place)
+		}
+	}
+	if len(g.MemberRows) == 0 {
+		return nil
+	}
+	var names []string
+	for _, m := range g.MemberRows {
+		names = append(names, cmp.Or(m.Instance, m.Client, m.ID)+" on "+strings.TrimPrefix(m.Host, "/"))
+	}
+	why := "a running consumer keeps its own position, and would overwrite the skip"
+	if g.Queue != nil {
+		why = "a queue changes its position only while no member holds records"
+	}
+	text := fmt.Sprintf("%s. Stop the group's %s (%s), and then try again. A member that was killed stays until its session ends",
+		why, counted(len(names), "member"), human.List(names, 5))
+	if g.Queue != nil {
+		text += ". Without a stop, the queue gives the record up when a member rejects it, or after share.delivery.count.limit deliveries"
+	}
+	return statusError(http.StatusConflict, "%s", text)
+}

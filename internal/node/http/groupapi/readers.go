@@ -1,0 +1,217 @@
+package groupapi
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/base/acl"
+	"chronik/internal/base/compat"
+	"chronik/internal/base/kafka"
+	"chronik/internal/coord/group"
+	"chronik/internal/node/admin"
+	"chronik/internal/node/http/api"
+	"chronik/internal/node/http/web"
+	"chronik/internal/node/observe/lag"
+)
+
+// readersLevel is the highest level of the first release with GET /v1/readers.
+const readersLevel compat.Level = 12
+
+// readersQuery is a request for the groups that read the topic of a record.
+type readersQuery struct {
+	listQuery
+	lag.Place
+}
+
+func readerKey(r api.Reader) api.PageKey {
+	if r.HasPassed() {
+		return api.PageKey{Name: r.ExactName()}
+	}
+	return api.PageKey{Rank: 1, Name: r.ExactName()}
+}
+
+func (a *API) getReaders(r *web.Request) (any, error) {
+	all := &api.Readers{}
+	q, err := a.parseReaders(r, all)
+	if err != nil {
+		return nil, err
+	}
+	pages, missing := fromCoordinators(a, r, groupNames(),
+		func(ctx context.Context) api.Readers { return a.readersHere(ctx, r, q) },
+		func(ctx context.Context, node kafka.BrokerID, page *api.Readers) error {
+			if release, known := a.Calls.Releases()[node]; known && release.Highest < readersLevel {
+				return q.askEarlierRelease(ctx, r, node, page)
+			}
+			return r.Client.Get(ctx, node, r.URL.RequestURI(), page)
+		})
+	more := false
+	for _, p := range pages {
+		all.Groups, missing = append(all.Groups, p.Groups...), append(missing, p.Missing...)
+		all.Total, all.Passed, more = all.Total+p.Total, all.Passed+p.Passed, more || p.Next != ""
+	}
+	all.Groups, all.Next = firstRows(all.Groups, more, q.limit, readerKey)
+	all.Missing = api.OrEmpty(missing)
+	return all, nil
+}
+
+// parseReaders also fills in the place of the record in a response.
+func (a *API) parseReaders(r *web.Request, into *api.Readers) (*readersQuery, error) {
+	topic, err := r.Topic(a.Metadata.Image(), acl.Describe)
+	if err != nil {
+		return nil, err
+	}
+	partition, err := strconv.ParseInt(r.PathValue("partition"), 10, 32)
+	if err != nil || partition < 0 {
+		return nil, web.RefuseField("partition", "want a number")
+	}
+	offset, err := strconv.ParseInt(r.PathValue("offset"), 10, 64)
+	if err != nil || offset < 0 {
+		return nil, web.RefuseField("offset", "want a number")
+	}
+	if n := topic.Partitions.Len(); int(partition) >= n {
+		return nil, web.Errorf(http.StatusNotFound, "topic %s has no partition %d, only 0 to %d", topic.Name, partition, n-1)
+	}
+	values, err := r.KnownParameters("name", "after", "limit")
+	if err != nil {
+		return nil, err
+	}
+	q := &readersQuery{Place: lag.Place{Topic: topic.Name, ID: topic.TopicPartition(int32(partition)), Offset: kafka.Offset(offset)}}
+	if q.listQuery, err = parseListQuery(values, "", nil); err != nil {
+		return nil, err
+	}
+	into.LogRange, into.Offset = api.LogRange{Topic: q.Topic, Partition: q.ID.Partition, Start: kafka.NoOffset, End: kafka.NoOffset}, q.Offset
+	ctx, cancel := context.WithTimeout(r.Context(), shardsWait)
+	defer cancel()
+	// Without a leader, the commits are still worth showing.
+	if b, known := a.Bounds.AtLeaders(ctx, []kafka.TopicPartition{q.ID})[q.ID]; known {
+		if into.Start, into.End, q.Start = b.Start, b.End, b.Start; q.Offset >= b.End {
+			return nil, web.Errorf(http.StatusNotFound, "%s/%d has no offset %d yet: its next record gets offset %d", q.Topic, partition, offset, b.End)
+		}
+	}
+	return q, nil
+}
+
+// page returns the rows that the query selects.
+func (q *readersQuery) page(rows []api.Reader) (p api.Readers) {
+	name := strings.ToLower(q.name)
+	for _, row := range rows {
+		if !strings.Contains(strings.ToLower(row.Group), name) {
+			continue
+		}
+		if p.Total++; row.HasPassed() {
+			p.Passed++
+		}
+		if q.after == nil || readerKey(row).Compare(*q.after) > 0 {
+			p.Groups = append(p.Groups, row)
+		}
+	}
+	p.Groups, p.Next = firstRows(p.Groups, false, q.limit, readerKey)
+	return p
+}
+
+// readersHere returns the page of this node's groups.
+func (a *API) readersHere(ctx context.Context, r *web.Request, q *readersQuery) api.Readers {
+	shards, cancel := context.WithTimeout(ctx, shardsWait)
+	defer cancel()
+	views, responded := a.shardViews(shards)
+	var rows []api.Reader
+	visible, queues, now := r.Describable(acl.Group), map[string]*group.View{}, a.Now()
+	for i := range views {
+		if v := &views[i]; lag.Reads(v, q.Topic) && visible(v.Group) {
+			if rows = append(rows, q.Reader(v, now)); v.Type == group.ShareType {
+				queues[v.Group] = v
+			}
+		}
+	}
+	page := q.page(rows)
+	q.Refine(ctx, a.lagFinder(), page.Groups, func(name string) *group.View {
+		// A list has no names of members. If they cannot be found, a lock has only the member's ID.
+		if whole, err := a.ownGroup(ctx, name); err == nil {
+			queues[name].Members = whole.Members
+		}
+		return queues[name]
+	})
+	page.Missing = a.loading(groupNames(), len(responded))
+	return page
+}
+
+// askEarlierRelease gets the page of a coordinator that lacks the route, during an upgrade: the
+// groups from its list, and their offsets over Kafka's API.
+func (q *readersQuery) askEarlierRelease(ctx context.Context, r *web.Request, node kafka.BrokerID, page *api.Readers) error {
+	var rows []api.Reader
+	for after, more := "", true; more; more = after != "" {
+		var list api.GroupPage
+		query := url.Values{"topic": {q.Topic}, "name": {q.name}, "after": {after}, "limit": {strconv.Itoa(rowsMax)}}
+		if err := r.Client.Get(ctx, node, "/v1/consumer-groups?"+query.Encode(), &list); err != nil {
+			return err
+		}
+		offsets, err := q.fetchOffsets(ctx, r.Admin().On(node), list.Groups)
+		if err != nil {
+			return err
+		}
+		for _, g := range list.Groups {
+			offset, ok := offsets[g.ExactName()]
+			if !ok {
+				return fmt.Errorf("it does not report the offset of group %q", web.Clip(g.Group))
+			}
+			rows = append(rows, q.Committed(g.ExactName(), g.Type, g.Members, offset))
+		}
+		after, page.Missing = list.Next, list.Missing
+	}
+	missing := page.Missing
+	*page = q.page(rows)
+	page.Missing = missing
+	return nil
+}
+
+// fetchOffsets returns the offset of each group in the query's partition, or -1.
+func (q *readersQuery) fetchOffsets(ctx context.Context, c admin.Client, groups []api.GroupSummary) (map[string]kafka.Offset, error) {
+	committed, starts, partitions := kmsg.NewPtrOffsetFetchRequest(), kmsg.NewPtrDescribeShareGroupOffsetsRequest(), []int32{q.ID.Partition}
+	committed.Version = 9 // later versions have no topic names
+	for _, g := range groups {
+		if g.Type == group.ShareType {
+			starts.Groups = append(starts.Groups, kmsg.DescribeShareGroupOffsetsRequestGroup{
+				GroupID: g.ExactName(), Topics: []kmsg.DescribeShareGroupOffsetsRequestGroupTopic{{Topic: q.Topic, Partitions: partitions}},
+			})
+			continue
+		}
+		asked := kmsg.NewOffsetFetchRequestGroup()
+		asked.Group, asked.Topics = g.ExactName(), []kmsg.OffsetFetchRequestGroupTopic{{Topic: q.Topic, Partitions: partitions}}
+		committed.Groups = append(committed.Groups, asked)
+	}
+	offsets := map[string]kafka.Offset{}
+	resp, err := committed.RequestWith(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+	for _, g := range resp.Groups {
+		for _, t := range g.Topics {
+			if len(t.Partitions) == 1 && cmp.Or(g.ErrorCode, t.Partitions[0].ErrorCode) == 0 {
+				offsets[g.Group] = kafka.Offset(t.Partitions[0].Offset)
+			}
+		}
+	}
+	for some := range slices.Chunk(starts.Groups, rowsDefault) {
+		starts.Groups = some
+		resp, err := starts.RequestWith(ctx, c)
+		if err != nil {
+			return nil, err
+		}
+		for _, g := range resp.Groups {
+			for _, t := range g.Topics {
+				if len(t.Partitions) == 1 && cmp.Or(g.ErrorCode, t.Partitions[0].ErrorCode) == 0 {
+					offsets[g.GroupID] = kafka.Offset(t.Partitions[0].StartOffset)
+				}
+			}
+		}
+	}
+	return offsets, nil
+}

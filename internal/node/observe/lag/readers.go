@@ -1,0 +1,149 @@
+package lag
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/bounds"
+	"chronik/internal/coord/group"
+	"chronik/internal/coord/share"
+	"chronik/internal/node/http/api"
+)
+
+// Place is the offset of a record, in a log that begins at Start.
+type Place struct {
+	Topic         string
+	ID            kafka.TopicPartition
+	Offset, Start kafka.Offset
+}
+
+// Reads reports whether a group has an offset or an assigned partition in a topic.
+func Reads(v *group.View, topic string) bool {
+	return slices.ContainsFunc(v.Offsets, func(o group.OffsetView) bool { return o.Topic == topic }) ||
+		slices.ContainsFunc(v.Members, func(m group.MemberView) bool { return len(m.Partitions[topic]) > 0 })
+}
+
+// Committed returns the row of a group from its committed offset alone, which is negative if the
+// group has none. Ahead includes markers and aborted records.
+func (p Place) Committed(name, kind string, members int, committed kafka.Offset) api.Reader {
+	r := api.Reader{Group: name, Type: kind, Members: members, State: api.ReaderUnread, Committed: committed}
+	_, r.GroupBase64 = api.Text([]byte(name))
+	switch queue := kind == group.ShareType; {
+	case committed < 0:
+		r.State, r.Committed = api.ReaderNoPosition, kafka.NoOffset
+	case committed > p.Offset && queue:
+		r.State = api.ReaderFinished
+	case committed > p.Offset:
+		r.State = api.ReaderPassed
+	case queue && committed < p.Offset: // members finish records in any order
+		r.State = api.ReaderUnknown
+	case p.Offset < p.Start:
+		r.State = api.ReaderMissed
+	case queue:
+		r.State = api.ReaderUnfinished
+	default:
+		r.Ahead = int64(p.Offset - max(committed, p.Start))
+	}
+	return r
+}
+
+// Reader returns the row of a group as its coordinator knows it. [Place.Refine] completes it.
+func (p Place) Reader(v *group.View, now time.Time) api.Reader {
+	o := group.OffsetView{Offset: kafka.NoOffset}
+	if i := slices.IndexFunc(v.Offsets, func(o group.OffsetView) bool { return o.Topic == p.Topic && o.Partition == p.ID.Partition }); i >= 0 {
+		o = v.Offsets[i]
+	}
+	r := p.Committed(v.Group, v.Type, len(v.Members), o.Offset)
+	r.CommittedAt = api.TimeOrNull(o.Committed)
+	if s := p.stateOf(v); s != nil {
+		p.stored(&r, s, now)
+	}
+	return r
+}
+
+// stateOf returns nil unless v is a share group with a state in the partition.
+func (p Place) stateOf(v *group.View) *share.State {
+	for i := range v.Shares {
+		if s := &v.Shares[i]; s.Topic == p.Topic && s.Partition == p.ID.Partition {
+			return &s.State
+		}
+	}
+	return nil
+}
+
+// stored applies the durable state of a share partition, which has no locks.
+func (p Place) stored(r *api.Reader, s *share.State, now time.Time) {
+	var run share.Run
+	if i := slices.IndexFunc(s.Runs, func(run share.Run) bool { return run.First <= p.Offset && p.Offset < run.End }); i >= 0 {
+		run = s.Runs[i]
+	}
+	r.Dead, r.Deliveries = s.Dead, run.Deliveries
+	switch {
+	case p.Offset < s.End && run.Len() == 0:
+		r.State = api.ReaderFinished
+		return
+	case run.Cause != share.NoCause:
+		r.State = api.ReaderArchiving
+	case p.Offset < p.Start:
+		r.State = api.ReaderMissed
+		return
+	case run.NotBefore > now.UnixMilli():
+		r.State, r.Due = api.ReaderDelayed, new(dueTime(run.NotBefore))
+	default:
+		r.State = api.ReaderUnfinished
+	}
+	r.Ahead = s.Lag(max(p.Start, 0), p.Offset)
+}
+
+// Refine completes the rows of one page with facts that cost a call to the partition's leader: it
+// takes markers and aborted records out of Ahead, and finds the locks. viewOf returns the whole
+// view of a row's group; it is called only for share groups.
+func (p Place) Refine(ctx context.Context, finder Finder, rows []api.Reader, viewOf func(name string) *group.View) {
+	var keys []share.Key
+	spans, views := make([]bounds.Span, len(rows)), make([]*group.View, len(rows))
+	for i, r := range rows {
+		from := r.Committed
+		if r.Type == group.ShareType && (r.Ahead > 0 || r.State == api.ReaderUnfinished) {
+			views[i], from = viewOf(r.ExactName()), p.Offset
+			if s := p.stateOf(views[i]); s != nil { // the runs have no markers
+				from, keys = s.End, append(keys, share.Key{Group: r.ExactName(), Partition: p.ID})
+			}
+		}
+		if from = max(from, p.Start); r.Ahead > 0 && from < p.Offset {
+			spans[i] = bounds.Span{ID: p.ID, From: from, To: p.Offset}
+		}
+	}
+	skipped := finder.Skipped(ctx, slices.DeleteFunc(slices.Clone(spans), func(s bounds.Span) bool { return s.From == s.To }))
+	leaders := finder.Shares(ctx, keys)
+	for i := range rows {
+		r := &rows[i]
+		r.Ahead -= skipped[spans[i]]
+		if led := leaders[share.Key{Group: r.ExactName(), Partition: p.ID}]; led != nil && r.State == api.ReaderUnfinished {
+			p.live(r, led.Window, views[i])
+		}
+	}
+}
+
+// live tells a locked record from a waiting one. The record stays unfinished if the window does not
+// list all of its locks: the list has a limit, and a leader of an earlier release sends none.
+func (p Place) live(r *api.Reader, w *Window, v *group.View) {
+	if w == nil {
+		r.State = api.ReaderWaiting
+		return
+	}
+	if p.Offset < w.Start { // finished, but a new leader would deliver it again until that is stored
+		return
+	}
+	listed := int64(0)
+	for _, l := range w.Locks {
+		if listed += int64(l.End - l.Offset); l.Offset <= p.Offset && p.Offset < l.End {
+			r.State, r.Deliveries, r.Lock = api.ReaderLocked, l.Deliveries, l.record(v).Lock
+			return
+		}
+	}
+	if listed >= w.Locked || p.Offset >= w.End || len(w.Locks) > 0 && p.Offset < w.Locks[len(w.Locks)-1].Offset {
+		r.State = api.ReaderWaiting
+	}
+}

@@ -48,7 +48,7 @@ func Main(args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 	return Execute(context.Background(), args, stdin, stdout, stderr)
 }
 
-// Execute is Main with the context of the command.
+// Execute is like Main, but takes the command's context.
 func Execute(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 	root := newRoot()
 	root.SetArgs(args)

@@ -188,7 +188,8 @@ func (s *Set) covers(q *Request) bool {
 	return g != nil && (g.every.rules > 0 || g.literal[q.Name].rules > 0 || g.longest(q.Name) >= 0)
 }
 
-// allowing has, for each operation, the operations whose ALLOW implies it.
+// allowing maps each operation to the operations that also grant it: for example, ALLOW READ
+// implies DESCRIBE.
 var allowing = func() (by [16]operations) {
 	for o := range by {
 		by[o] = bit(Operation(o)) | bit(All)
@@ -198,8 +199,8 @@ var allowing = func() (by [16]operations) {
 	return by
 }()
 
-// denying returns the operations whose DENY applies to an operation. Unlike ALLOW, DENY implies
-// nothing.
+// denying returns the operations whose DENY blocks an operation. Unlike ALLOW, a DENY does not
+// extend to other operations.
 func denying(o Operation) operations { return bit(o) | bit(All) }
 
 // grants returns the operations that the ACLs matching the name allow and deny.

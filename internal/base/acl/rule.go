@@ -95,7 +95,7 @@ func (r Rule) String() string {
 	return fmt.Sprintf("%s %s %s on %s%s", r.Permission, r.Principal, r.Operation, on, from)
 }
 
-// Check returns an error if the ACL could never match or does not say what it allows or denies.
+// Check returns an error if the ACL could never match, or lacks a definite operation or permission.
 func (r Rule) Check() error {
 	_, _, named := strings.Cut(r.Principal, ":")
 	switch {

@@ -89,7 +89,7 @@ func (s *Set) WithSuperUsers(principals []string) *Set {
 	return next
 }
 
-// SuperUsers returns the principals of WithSuperUsers, sorted.
+// SuperUsers returns the principals that WithSuperUsers has set, sorted.
 func (s *Set) SuperUsers() []string {
 	if s == nil {
 		return nil

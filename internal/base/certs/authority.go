@@ -27,8 +27,8 @@ type Authority struct {
 	key  crypto.Signer
 }
 
-// backdated is how long before its issue a certificate becomes valid, for computers whose clock is
-// slow.
+// backdated is how far in the past a new certificate's validity begins, for computers whose clock
+// is behind.
 const backdated = time.Hour
 
 // NewAuthority creates an authority with a new key. Its name ends with random digits, because some

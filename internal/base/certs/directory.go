@@ -26,7 +26,7 @@ const (
 // client.pem has key and certificate, as Java reads them.
 type Directory string
 
-// The names of the files.
+// The names of the files in a Directory.
 const (
 	authorityFile = "ca"
 	nodeFile      = "node"

@@ -177,7 +177,7 @@ const (
 )
 
 // ExpiresSoon reports whether it is time to replace the certificate. For short-lived certificates,
-// which are renewed automatically, the notice is a quarter of the lifetime.
+// which are renewed automatically, that is when a quarter of the lifetime is left.
 func (l *Loaded) ExpiresSoon(now time.Time) bool {
 	return l.Expires.Sub(now) <= min(expiryNotice, l.Expires.Sub(l.expiring.NotBefore)/4)
 }

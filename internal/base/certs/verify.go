@@ -31,8 +31,8 @@ func (l *Loaded) Verify(chain []*x509.Certificate, usage x509.ExtKeyUsage, at ti
 	return nil
 }
 
-// LastValid returns now, or the end of the certificate's validity if that is earlier. Given this
-// time, Verify ignores the expiry.
+// LastValid returns now, or the end of the certificate's validity if that is earlier. Pass the
+// result to Verify to ignore the certificate's expiry.
 func LastValid(c *x509.Certificate, now time.Time) time.Time {
 	if now.After(c.NotAfter) {
 		return c.NotAfter

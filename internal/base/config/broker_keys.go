@@ -359,8 +359,7 @@ var fittedKeys = []struct {
 	{name: "requests.in.flight.max.bytes"},
 	{name: "requests.decoded.max.bytes"},
 	{name: "responses.in.flight.max.bytes"},
-	// Clients cannot find out this limit, and would retry a refused request forever. So the limit
-	// stays high.
+	// Keep this limit high: clients cannot discover it, and would retry a refused request forever.
 	{name: "socket.request.max.bytes", full: 512 * mib},
 	{name: "fetch.max.bytes"},
 	{name: "fetch.session.partitions.max"},

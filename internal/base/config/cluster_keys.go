@@ -120,7 +120,7 @@ func cordonedDirs(name, doc string) Key {
 	}}
 }
 
-// checkCordonAtStart accepts the empty list, which configurations of Kafka contain.
+// checkCordonAtStart accepts an empty list, because existing Kafka configurations contain one.
 func checkCordonAtStart(s Setting) error {
 	if len(SplitList(s.Value)) == 0 {
 		return nil
@@ -129,8 +129,8 @@ func checkCordonAtStart(s Setting) error {
 		"kafka-configs.sh --entity-type brokers --entity-name NODE --alter --add-config '%[2]s=*'", s.Place, cordonKey)
 }
 
-// rate returns a key in bytes per second, which package rebalance reads from the metadata. A lowest
-// value of -1 excludes 0 to 1023.
+// rate defines a key whose value is in bytes per second. Package rebalance reads it from the
+// metadata. If the lowest value is -1, the values 0 to 1023 are invalid.
 func rate(name string, def, lowest int64, doc string) Key {
 	k := number(name, Long, def, lowest, math.MaxInt64, discard[int64], doc)
 	set := k.set

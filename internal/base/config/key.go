@@ -86,12 +86,12 @@ type integer interface {
 	~int | ~int8 | ~int16 | ~int32 | ~int64
 }
 
-// number returns a key with an integer value.
+// number defines a key with an integer value.
 func number[T integer](name string, t Type, def, lowest, highest int64, field func(*Config) *T, doc string) Key {
 	return scaled(name, t, def, lowest, highest, 1, field, doc)
 }
 
-// scaled is a number whose value is multiplied by unit. A negative value is not multiplied: it
+// scaled is like number, but multiplies the value by unit. A negative value is not multiplied: it
 // means "none".
 func scaled[T integer](name string, t Type, def, lowest, highest, unit int64, field func(*Config) *T, doc string) Key {
 	highest = min(highest, map[Type]int64{Int: math.MaxInt32, Short: math.MaxInt16, Long: math.MaxInt64}[t])
@@ -194,7 +194,7 @@ func oneOf[T any](name string, names []string, values []T, field func(*Config) *
 		}}
 }
 
-// words is a oneOf whose values are the names themselves.
+// words is like oneOf, with the names themselves as the values.
 func words(name string, names []string, field func(*Config) *string, doc string) Key {
 	return oneOf(name, names, names, field, doc)
 }
@@ -259,7 +259,7 @@ func (c *Config) ForLevel(l compat.Level, overrides map[string]string) map[strin
 	return overrides // a key matters: the controller rejects it by name
 }
 
-// userInfo matches the credentials in a URL, also in one that does not parse.
+// userInfo matches the credentials in a URL, even in one that does not parse.
 var userInfo = lazyRegexp(`://[^/?#]*@`)
 
 // WithoutCredentials returns the value of a key for display. If the value is a URL, its user and

@@ -11,8 +11,9 @@ import (
 // Listener is a configured address of the Kafka server.
 type Listener struct {
 	Given string // as configured, including name and scheme
-	// The configured name, such as EXTERNAL, or else the scheme, numbered from the second listener
-	// of a scheme. Brokers of a cluster match their listeners by this name.
+	// Name is the configured name, such as EXTERNAL. Without one it is the scheme, with a number
+	// added from the second listener of that scheme on. Brokers of a cluster match their listeners
+	// by this name.
 	Name string
 	Addr string // host:port to listen on
 	TLS  bool

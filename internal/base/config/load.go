@@ -43,8 +43,8 @@ type Host interface {
 	// Volume returns the data directory in the image: the image's own, one of logDirs, or a
 	// directory that other images use.
 	Volume(own string, logDirs []string) string
-	// PredatesVariables reports whether a release that did not read KAFKA_* variables has created
-	// the data directory.
+	// PredatesVariables reports whether the data directory was created by a release that ignored
+	// KAFKA_* variables.
 	PredatesVariables(dir string) bool
 }
 
@@ -56,10 +56,10 @@ type loading struct {
 	errs     []error
 }
 
-// Load returns the configuration given by the sources. Flags win over Set, Set over CHRONIK_*
-// variables, these over KAFKA_* variables, these over the file, and the file over the defaults of
-// the image. The error lists every unknown key and invalid value with its place and the nearest
-// valid key. Settings without effect are in [Config.Ignored]. Durations and sizes may have units.
+// Load returns the configuration given by the sources. The precedence, strongest first, is: flags,
+// Set, CHRONIK_* variables, KAFKA_* variables, the file, and the defaults of the container image.
+// The error lists every unknown key and invalid value with its place and the nearest valid key.
+// Settings without effect are in [Config.Ignored]. Durations and sizes may have units.
 func Load(src Sources) (*Config, error) {
 	l := collect(src, forImages{})
 	given, unread := selectForImages(src, l)
@@ -235,7 +235,7 @@ func (l *loading) environ(environ []string) {
 	}
 }
 
-// unknownName is the reason why an unknown name has no effect.
+// unknownName is the explanation given for a setting that is ignored because its name is unknown.
 const unknownName = "no such key"
 
 // stray reports whether a variable is probably meant for another program: its name is neither known
@@ -245,8 +245,8 @@ func stray(name string) bool {
 	return !refused && topicIndex[name] == nil && misspelled(name, brokerIndex) == "" && decorated(name) == ""
 }
 
-// decorated returns the one-word key that name extends by a redundant word, such as data for
-// data.dir. It returns "" if there is none.
+// decorated recognizes a one-word key with a redundant word added: for data.dir, it returns data.
+// It returns "" if there is none.
 func decorated(name string) string {
 	key, more, _ := strings.Cut(name, ".")
 	if brokerIndex[key] != nil && slices.Contains([]string{"dir", "directory", "path", "addr", "address", "port", "listen"}, more) {

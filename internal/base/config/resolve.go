@@ -23,7 +23,8 @@ func index(keys []Key) map[string]*Key {
 	return m
 }
 
-// named returns a key of a table that has no index yet. The key must exist.
+// named returns a key from a table by linear search, for use before the index is built. The key
+// must exist.
 func named(keys []Key, name string) Key {
 	return keys[slices.IndexFunc(keys, func(k Key) bool { return k.Name == name })]
 }

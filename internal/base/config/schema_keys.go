@@ -25,7 +25,7 @@ type SchemaRule struct {
 // SchemaCheck says how much of a key or value is checked.
 type SchemaCheck int8
 
-// The checks.
+// The values of SchemaCheck.
 const (
 	CheckNothing SchemaCheck = iota
 	CheckID                  // the schema is a version of the subject

@@ -23,7 +23,8 @@ type ShareGroups struct {
 	Renew             bool
 	ReadCommitted     bool
 
-	// A partition without a state starts at its end, unless one of these is set.
+	// A share group that has no state in a partition starts at the partition's end, unless one of
+	// these fields is set.
 	ResetEarliest   bool
 	ResetByDuration bool
 	ResetDuration   time.Duration
@@ -50,7 +51,7 @@ const (
 	HoldNever
 )
 
-// Keys of a share group that messages name.
+// Keys of a share group that appear in error messages.
 const (
 	HoldKey       = "chronik.share.hold.retention"
 	MaxRecordsKey = "chronik.share.max.records"
@@ -150,7 +151,7 @@ func milliseconds(name string, def, lowest, highest int64, field func(*Config) *
 	return scaled(name, Int, def, lowest, highest, int64(time.Millisecond), field, doc)
 }
 
-// accepting returns k with the range and the field of another key.
+// accepting returns k with the valid range and the target field of another key.
 func (k Key) accepting(other Key) Key { k.Valid, k.set = other.Valid, other.set; return k }
 
 func checkDeadLetterTopic(name string) error {
@@ -194,7 +195,7 @@ type DeadLetters struct {
 	AutoCreate bool
 }
 
-// The keys of dead letters.
+// The configuration keys for dead-letter topics.
 const (
 	DeadLetterTopicKey      = "errors.deadletterqueue.topic.name"         // of a group
 	DeadLetterCopyKey       = "errors.deadletterqueue.copy.record.enable" // of a group

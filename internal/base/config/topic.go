@@ -125,8 +125,9 @@ const (
 	TableRegistry = "registry"
 )
 
-// TopicSet returns one pointer for equal topic configurations: a node has thousands of partitions,
-// and few different configurations. The zero value is empty. It is safe for concurrent use.
+// TopicSet interns topic configurations, so that equal ones share a pointer: a node has thousands
+// of partitions, and few different configurations. The zero value is empty. It is safe for
+// concurrent use.
 type TopicSet struct {
 	mu  sync.Mutex
 	all map[Topic]*Topic
@@ -135,7 +136,7 @@ type TopicSet struct {
 // topicSetMax bounds the configurations that a TopicSet remembers.
 const topicSetMax = 1024
 
-// Of returns a configuration that equals t. It must not be modified.
+// Of returns a shared configuration that equals t. The caller must not modify it.
 func (s *TopicSet) Of(t Topic) *Topic {
 	s.mu.Lock()
 	defer s.mu.Unlock()

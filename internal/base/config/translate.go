@@ -110,7 +110,8 @@ func (t *translator) rename(from, to string) {
 	}
 }
 
-// heartbeat ignores an interval that suits Kafka's session timeout of 9 s but not chronik's lease.
+// heartbeat ignores a configured heartbeat interval that fits Kafka's session timeout of 9 s but is
+// too long for chronik's lease.
 func (t *translator) heartbeat() {
 	const name = "broker.heartbeat.interval.ms"
 	if _, ok := t.own["broker.lease.ms"]; ok {

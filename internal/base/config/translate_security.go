@@ -172,9 +172,9 @@ var (
 		"export the certificates of the authorities with keytool -list -rfc, and set tls.client.ca to the file"}
 )
 
-// stores maps the key and trust stores. As in Kafka, each key of a listener falls back to the key
-// for all listeners. Brokers of Kafka also have a trust store for connections to each other, so a
-// trust store does not matter unless clients need a certificate.
+// stores translates the key and trust stores. As in Kafka, each key of a listener falls back to the
+// key for all listeners. Brokers of Kafka also have a trust store for connections to each other, so
+// a trust store does not matter unless clients need a certificate.
 func (t *translator) stores(list []Listener, prefixes []string) {
 	const clientAuth = "ssl.client.auth"
 	asks := func(auth string) bool { return auth != "" && !strings.EqualFold(strings.TrimSpace(auth), "none") }
@@ -202,8 +202,9 @@ func (t *translator) stores(list []Listener, prefixes []string) {
 	}
 }
 
-// store maps the store that applies under a prefix, unless chronik's own key is given. It reports a
-// store that is not PEM if the setting is not yet in refused.
+// store translates the key store or trust store that applies under a prefix to chronik's keys,
+// unless they are already given. If the store is not PEM, it reports an error, once for each
+// setting; refused has those already reported.
 func (t *translator) store(s pemStore, prefix string, refused map[string]bool) {
 	for _, p := range []string{prefix, ""} {
 		if t.own[p+s.keys[0]].Value != "" {

@@ -178,7 +178,7 @@ func (t *translator) oldAdvertised() {
 	t.derive("advertise", strings.TrimSuffix(bracketed(host)+":"+port, ":"), from)
 }
 
-// unlistened reports advertised addresses that have no listener of the same name as ignored.
+// unlistened warns that advertised addresses are ignored if no listener has the same name.
 func (t *translator) unlistened(advertised []endpoint) {
 	var names []string
 	for _, e := range advertised {

@@ -31,8 +31,8 @@ const variablesHint = "KAFKA_* variables are read like server.properties. Set ch
 // clusterID is the one variable of these images without the prefix.
 const clusterID = "CLUSTER_ID"
 
-// createTopics is a variable of older images. It is not a key, but gets a hint of its own, because
-// users expect the topics to appear.
+// createTopics is a variable of older images. chronik does not support it, and prints a specific
+// hint, because users would expect the topics to be created.
 const (
 	createTopics    = "KAFKA_CREATE_TOPICS"
 	createTopicsWhy = "no topic is created from it; name a file with the topics in CHRONIK_APPLY_FILE"
@@ -160,7 +160,7 @@ func (i *Ignored) Variable() string {
 	return ""
 }
 
-// Variables returns the sorted names of the variables of Kafka's images that have taken effect.
+// Variables returns the sorted names of the KAFKA_* variables that have taken effect.
 func (c *Config) Variables() (names []string) {
 	ignored := c.Ignored()
 	for _, name := range c.variables {
@@ -298,7 +298,7 @@ func (l *loading) mountedProperties(name string, src Sources) {
 // next option.
 var loginOption = lazyRegexp(`(?m)Djava\.security\.auth\.login\.config==?(?:"([^"]*)"|'([^']*)'|(.*?)(?:["']|\s+-|\s+["']|\s*$))`)
 
-// loginFile returns the JAAS file in the options of a JVM, or "". The last option wins.
+// loginFile returns the JAAS file that JVM options name, or "". If several do, the last one wins.
 func loginFile(options string) (name string) {
 	for _, match := range loginOption().FindAllStringSubmatch(options, -1) {
 		name = match[1] + match[2] + match[3]
@@ -424,7 +424,8 @@ func (l *loading) scriptVariables(given forImages, host Host) []variable {
 	if logins.name != "" {
 		lines = append(lines, l.logins(logins, host)...)
 	}
-	// If the user has a variable for the key, it silently replaces the default of the scripts.
+	// If the user has set a variable for the key, that variable silently replaces the scripts'
+	// default.
 	lines = slices.DeleteFunc(lines, func(line variable) bool {
 		return line.key == "sasl.enabled.mechanisms" && slices.ContainsFunc(others, func(v variable) bool { return v.key == line.key })
 	})

@@ -19,7 +19,7 @@ type Levels struct {
 	parts map[string]*part
 }
 
-// part is a component. It follows the root level unless it has a level of its own.
+// part is a component of the node with a log level. It uses the root level unless it has its own.
 type part struct {
 	level slog.LevelVar
 	own   bool

@@ -15,9 +15,10 @@ import (
 type Limit int64
 
 const (
-	// Plenty is the limit from which all budgets have their full size.
+	// Plenty is the memory limit at and above which all budgets have their full size.
 	Plenty Limit = 2 << 30
-	// Least is the limit below which budgets shrink no further. The program itself does not shrink.
+	// Least is the memory limit below which budgets do not shrink further, since the program itself
+	// needs a fixed amount.
 	Least Limit = 128 << 20
 )
 

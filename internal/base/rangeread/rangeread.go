@@ -101,8 +101,8 @@ func (r Request) Send(ctx context.Context, call func(context.Context, kmsg.Reque
 // Aborted is an aborted transaction in a response.
 type Aborted = kmsg.FetchResponseTopicPartitionAbortedTransaction
 
-// Batches walks the batches of a result, including markers and aborted ones. It does not copy them
-// or verify their checksums.
+// Batches iterates over the batches of a result, including markers and aborted ones. It does not
+// copy them or verify their checksums.
 //
 // A broker leaves aborted records in the response, and lists the producer and first offset of each
 // aborted transaction. If producer 7 is listed with offset 100, its transactional batches are
@@ -110,8 +110,8 @@ type Aborted = kmsg.FetchResponseTopicPartitionAbortedTransaction
 type Batches struct {
 	record.Batch      // the current one
 	Aborted      bool // the current batch belongs to an aborted transaction
-	// Err says why the walk has ended early. It is record.ErrPartial if the response ends inside a
-	// batch, which is normal at its size limit.
+	// Err is why the iteration ended early. It is record.ErrPartial if the response ends inside a
+	// batch, which is normal when a response reaches its size limit.
 	Err error
 
 	rest     []byte

@@ -75,8 +75,8 @@ type reader struct {
 	narrow bool // the decoder has less memory than the input asks for
 }
 
-// needsMemory reports whether input that failed to decode may succeed with all the memory that it
-// asks for.
+// needsMemory reports whether input that failed to decode might succeed if the decoder got all the
+// memory that the input asks for.
 func (r reader) needsMemory(err error) bool {
 	return r.narrow || errors.Is(err, zstd.ErrWindowSizeExceeded) // in a later frame
 }

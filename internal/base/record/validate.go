@@ -255,7 +255,7 @@ func LikelyUnit(timestamp, now int64) string {
 	return ""
 }
 
-// Exempt describes records that pass without a call of the [Inspector]. With small records, a call
+// Exempt describes records that the [Inspector] need not be called for. With small records, a call
 // for each would take a fifth of the time of a produce request.
 type Exempt struct{ Key, Value Marks }
 

@@ -273,7 +273,8 @@ func (s *stream) grow() {
 	s.buf = append(make([]byte, 0, size), s.buf...)[:size]
 }
 
-// shrink undoes grow.
+// shrink returns the window to its normal size after a large record, and lets other streams hold
+// large records again.
 func (s *stream) shrink() {
 	if len(s.buf) > gatherShared {
 		s.buf = make([]byte, streamWindow)

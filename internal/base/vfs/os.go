@@ -267,7 +267,7 @@ const (
 	// openPatience bounds how long a call waits while too many files are open.
 	openPatience = 2 * time.Second
 	openRetry    = 20 * time.Millisecond
-	// openWarning is the minimum interval between warnings.
+	// openWarning is the minimum interval between two warnings about too many open files.
 	openWarning = 10 * time.Second
 )
 

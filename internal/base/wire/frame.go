@@ -18,9 +18,9 @@ import (
 // MiB, 260 are common to all frames. When those are used up, small frames have another 30 MiB and
 // medium frames 20 MiB.
 //
-// The remaining 10 MiB are for the beginnings of frames that are still arriving. When a frame
-// outgrows its beginning, it reserves its whole size at once. If it reserved step by step instead,
-// several half-received frames could fill the memory and wait for each other forever.
+// The remaining 10 MiB are for the first bytes of frames that are still arriving. When a frame
+// outgrows that first buffer, it reserves its whole size at once. If it reserved step by step
+// instead, several half-received frames could fill the memory and wait for each other forever.
 type Frames struct {
 	Buffers
 	large     *Budget // for all frames

@@ -32,7 +32,7 @@ type Cost struct {
 // ErrNoSchema is returned for a request that cannot be checked. It must not be decoded.
 var ErrNoSchema = errors.New("no schema for this API key and version")
 
-// Refusal is the error of an invalid request.
+// Refusal is the error for a request that is malformed or would take too much memory to decode.
 type Refusal struct {
 	Key, Version int16
 	Offset       int // bytes into the body
@@ -43,7 +43,7 @@ func (r *Refusal) Error() string {
 	return fmt.Sprintf("invalid request: %s version %d: %s at byte %d of the body", KeyName(r.Key), r.Version, r.Reason, r.Offset)
 }
 
-// Memory that kmsg allocates for unknown tags.
+// The memory, in bytes, that kmsg allocates for unknown tags.
 const (
 	unknownTagBytes = 96  // map entry
 	tagMapBytes     = 512 // map, for the first unknown tag of a structure

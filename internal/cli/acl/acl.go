@@ -405,8 +405,8 @@ configuration.`,
 	return cmd
 }
 
-// printDecisions prints the decision about each question. A question is an ACL without a
-// decision to allow or deny.
+// printDecisions prints whether each request would be allowed. A request (question) is described as
+// an ACL without ALLOW or DENY.
 func printDecisions(cmd *cobra.Command, asJSON bool, questions []acl.Rule, rules *acl.Set, a *acl.Authorizer) error {
 	var rows []api.DecisionView
 	for _, q := range questions {

@@ -47,7 +47,7 @@ func limited(a admin.Client, timeout time.Duration) admin.Client {
 	return a
 }
 
-// name identifies the cluster in a question, in case the user has forgotten --bootstrap.
+// name identifies the cluster in a confirmation prompt, in case the user has forgotten --bootstrap.
 func (c *cluster) name(ctx context.Context) (string, error) {
 	resp, err := c.Cluster(ctx)
 	if err != nil {
@@ -137,7 +137,8 @@ type described struct {
 	synonyms map[string][]config.Synonym // of retention.Keys
 }
 
-// configs returns the configurations of resources. Values from source count as their own.
+// configs returns the configurations of resources. Only values that come from the given source
+// count as set on the resource.
 func (c *cluster) configs(
 	ctx context.Context, kind kmsg.ConfigResourceType, source config.Source, names []string,
 ) (map[string]described, error) {

@@ -381,8 +381,9 @@ func (e *export) readSchemas(ctx context.Context) error {
 
 func noRegistry(err error) bool { return errors.Is(err, connect.ErrNoRegistry) }
 
-// omitBrokenLetters removes a group's dead-letter topic if it takes no letters: a new cluster would
-// refuse the whole file. In doubt, the key stays.
+// omitBrokenLetters leaves a group's dead-letter topic out of the export if that topic does not
+// accept dead letters: a new cluster would refuse the whole file. If that is unknown, the key
+// stays.
 func (e *export) omitBrokenLetters(ctx context.Context, group string, values map[string]string) {
 	name := strings.TrimSpace(values[config.DeadLetterTopicKey])
 	if name == "" {

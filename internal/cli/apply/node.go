@@ -20,7 +20,7 @@ import (
 )
 
 const (
-	// pollInterval is the time between two looks at the file's size and time of change.
+	// pollInterval is the time between two checks of the file's size and modification time.
 	pollInterval = time.Second
 	// wholeWait is how long the first run waits for all brokers to be live, so that each one leads
 	// some of the new partitions.
@@ -43,8 +43,9 @@ type watcher struct {
 	failures int      // in a row
 	since    time.Time
 	logged   string // the last error
-	// open has the fields of the file that the last complete run has left; nil before that run.
-	// Later runs keep to these fields, so as not to undo an operator's changes again and again.
+	// open has the fields of the file that the last complete run could not apply; nil before that
+	// run. Later runs apply only these fields, so that they do not keep undoing an operator's
+	// changes.
 	open map[string]bool
 }
 
@@ -132,23 +133,24 @@ func (w *watcher) apply(ctx context.Context) error {
 	return joinSome(append(p.unmet, err))
 }
 
-// identify publishes a digest that comments, order and the names of files do not change.
+// identify publishes a digest of the file's content. The digest does not depend on comments, order
+// or file names.
 func (w *watcher) identify(want *state.State) error {
 	text, err := want.Encode()
 	w.Identify(fmt.Sprintf("%x", sha256.Sum256(text)))
 	return err
 }
 
-// limitTo takes the changes of other fields of the file out of the run. Changes of what topics keep
-// stay, because they depend on each other.
+// limitTo drops from the run all changes except those of the given fields. Changes of retention are
+// never dropped, because they depend on each other.
 func (p *plan) limitTo(fields map[string]bool) {
 	for _, c := range p.changes() {
 		c.held = !fields[c.place.Field] && !c.affectsRetention
 	}
 }
 
-// holdDeletions takes the changes that delete records out of the run. The changes of the cluster's
-// retention and of the topics' are safe only together.
+// holdDeletions drops from the run the changes that would delete records. It treats the retention
+// changes of the cluster and of the topics as a unit, because they are safe only together.
 func (p *plan) holdDeletions() {
 	together := false
 	for _, c := range p.changes() {
@@ -186,8 +188,9 @@ func (w *watcher) report(err error) {
 	w.Report(w.since, err) // last, because a probe refers to the log
 }
 
-// wait returns when a failed run is to be repeated, or when the files have changed. In both cases
-// they have been the same for pollInterval, or since the last run: an editor may be writing them.
+// wait returns when a failed run is due for a retry, or when the files have changed. Either way, it
+// first waits until the files are unchanged for pollInterval, or since the last run, because an
+// editor may be writing them.
 func (w *watcher) wait(ctx context.Context) {
 	pause, interval := pace.Backoff(firstRetry, retryMax, max(0, w.failures-1)), pollInterval
 	if w.failures > 0 {

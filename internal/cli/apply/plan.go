@@ -91,7 +91,7 @@ type plan struct {
 	unmet []error  // demands of the file that no step can meet
 	// unchecked means that the registry cannot check the changes of schemas.
 	unchecked bool
-	// open has the fields of the file that are unmet or held.
+	// open has the fields of the file that cannot be applied, or whose changes are held back.
 	open map[string]bool
 
 	clusterChange *change // nil if the cluster's configuration stays
@@ -160,7 +160,7 @@ func (p *plan) planSchemas(ctx context.Context) error {
 	return nil
 }
 
-// cannot records a demand of the file that no step can meet.
+// cannot records a requirement in the file that no step can meet.
 func (p *plan) cannot(at state.Place, format string, args ...any) {
 	p.unmet, p.open[at.Field] = append(p.unmet, at.Errorf(format, args...)), true
 }
@@ -244,7 +244,7 @@ func (c *change) loses(losses ...string) {
 	c.Losses, c.Deletes = append(c.Losses, losses...), c.Deletes || len(losses) > 0
 }
 
-// shortens notes a topic that may lose records by the change.
+// shortens records that a change may make a topic lose records.
 func (c *change) shortens(topic string, before, after retention.Keeping) {
 	if c.shortened == nil {
 		c.shortened = map[string]retention.Change{}

@@ -232,8 +232,8 @@ func deleteTopics(a admin.Client, ctx context.Context, parts ...deletedTopic) ([
 
 type alteration = admin.ConfigChange
 
-// compareConfig returns the change of a resource's configuration, whose change is nil if there is
-// no difference, and the values after it.
+// compareConfig returns the change of a resource's configuration, and the values after it. If
+// nothing differs, the result's field change is nil.
 func (p *plan) compareConfig(
 	kind kmsg.ConfigResourceType, name string, find func(string) *config.Key, have map[string]string, want state.Resource,
 ) (it item[alteration], after map[string]string) {
@@ -301,8 +301,8 @@ func (p *plan) planGroups(ctx context.Context) error {
 	return nil
 }
 
-// admitDeadLetterTopic refuses a new dead-letter topic that the plan leaves without its key. The
-// cluster can check only the topic as it is now.
+// admitDeadLetterTopic refuses a new dead-letter topic that will not accept dead letters once the
+// plan is applied. The cluster itself can check only the topic's current state.
 func (p *plan) admitDeadLetterTopic(at state.Place, group alteration) bool {
 	for _, op := range group.Configs {
 		if op.Name == config.DeadLetterTopicKey && op.Value != nil && p.noDeadLetters[*op.Value] {

@@ -264,8 +264,9 @@ type Workload struct {
 	Use, Short, Example string
 	Defaults            Options
 	Run                 func(context.Context, Options) ([]*Report, error)
-	// Lacks are the flags that do not apply, and fixed those that have only one value. Others are
-	// refused: a figure must not look as if it had been measured with them.
+	// Lacks are the flags that do not apply, and fixed those that allow only one value. Using them
+	// otherwise is refused, so that a result never appears to have been measured with a flag that
+	// had no effect.
 	Lacks string
 	Fixed map[string]string
 }
@@ -291,7 +292,7 @@ func Workloads() []Workload {
 	}}
 }
 
-// hide leaves the flags that change nothing out of the help.
+// hide removes the flags that have no effect from the help.
 func (w *Workload) hide(cmd *cobra.Command) {
 	for _, name := range slices.AppendSeq(strings.Fields(w.Lacks), maps.Keys(w.Fixed)) {
 		cmd.Flag(name).Hidden = true

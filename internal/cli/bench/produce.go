@@ -203,7 +203,7 @@ func ProduceRaw(ctx context.Context, o *Options, t *Target) (*Report, []Ack, err
 	return r, acks, err
 }
 
-// OrdersPerConnection is more than a connection sends.
+// OrdersPerConnection is an upper bound on the number of orders that one connection sends.
 const OrdersPerConnection = 1_000_000_000
 
 // MakeBatch returns the batch of a connection.

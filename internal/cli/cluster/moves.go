@@ -251,7 +251,7 @@ func printPlan(cmd *cobra.Command, c *connect.ClusterFlags, v *api.BalanceView) 
 	return p.Err
 }
 
-// noMoves describes a plan without moves.
+// noMoves returns the text to print for a plan that has no moves.
 func noMoves(unmet []api.UnmetView) string {
 	if len(unmet) == 0 {
 		return "nothing to move"

@@ -92,7 +92,7 @@ func getStatus(ctx context.Context, c *connect.ClusterFlags) (*api.ClusterView, 
 // quickStatusMax limits the wait for the cluster's status in commands that can do without it.
 const quickStatusMax = 3 * time.Second
 
-// quickStatus is getStatus within quickStatusMax.
+// quickStatus is like getStatus, with the timeout quickStatusMax.
 func quickStatus(cmd *cobra.Command, c *connect.ClusterFlags) (*api.ClusterView, error) {
 	ctx, cancel := context.WithTimeout(cmd.Context(), min(c.Timeout, quickStatusMax))
 	defer cancel()

@@ -33,7 +33,8 @@ func (c *ClusterFlags) alterAnyNode(cmd *cobra.Command, id int32, values map[str
 	})
 }
 
-// AlterNodeAtBootstrap is AlterNode without a connection to an advertised address.
+// AlterNodeAtBootstrap is like AlterNode, but connects only to the bootstrap addresses, not to
+// advertised ones.
 func (c *ClusterFlags) AlterNodeAtBootstrap(cmd *cobra.Command, id int32, values map[string]string) error {
 	return c.WithClient(cmd, func(ctx context.Context, client *kgo.Client) error {
 		return alterNode(ctx, client.SeedBrokers(), id, values, false)
@@ -78,7 +79,7 @@ func SetDefault(ctx context.Context, a admin.Client, key, value string) error {
 	return nil
 }
 
-// SetBrokers is SetDefault for a command.
+// SetBrokers is like SetDefault, but opens the client from a command's flags.
 func (c *ClusterFlags) SetBrokers(cmd *cobra.Command, key, value string) error {
 	return c.Administer(cmd, func(ctx context.Context, a admin.Client) error { return SetDefault(ctx, a, key, value) })
 }
@@ -130,8 +131,8 @@ func MayWrite(ctx context.Context, cluster kmsg.Requestor, topic string) error {
 	return err
 }
 
-// MayCommit returns an error unless the user may commit offsets of a group in topics. It commits in
-// a partition that no topic has.
+// MayCommit returns an error unless the user may commit offsets of a group in topics. To find out
+// without changing anything, it commits to a partition that does not exist.
 func MayCommit(ctx context.Context, adm *kadm.Client, group string, topics ...string) error {
 	var nowhere kadm.Offsets
 	for _, topic := range topics {

@@ -57,7 +57,7 @@ func (c *Flags) AddHTTP(cmd *cobra.Command) *ClusterFlags {
 
 // Find returns the HTTP addresses given by --http, or those in the brokers' configuration.
 func (c *ClusterFlags) Find(ctx context.Context) ([]Node, error) {
-	// HTTP needs the file's authorities and user, too
+	// HTTP requests also need the CA and the user from the file.
 	if err := c.readCommandConfig(c.flags); err != nil {
 		return nil, exit.Usage(err)
 	}

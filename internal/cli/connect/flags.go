@@ -54,8 +54,8 @@ type Flags struct {
 // DefaultBootstrap is the default Kafka listener of a node.
 const DefaultBootstrap = "127.0.0.1:9092"
 
-// nearBootstrap are the first nodes of `chronik dev`, tried in order if no broker is given: one of
-// them may be down.
+// nearBootstrap are the addresses of the first nodes of `chronik dev`. They are tried in order if
+// no broker is given, since one of them may be down.
 var nearBootstrap = []string{DefaultBootstrap, "127.0.0.1:9093", "127.0.0.1:9094"}
 
 // timeoutMin is the minimum of --timeout.
@@ -80,7 +80,7 @@ func AddFlags(cmd *cobra.Command) *Flags {
 	return c
 }
 
-// watch is [input.Watch] for flags that are needed together.
+// watch is like [input.Watch], for several flags that are needed together.
 func watch(flags *pflag.FlagSet, names ...string) (used func()) {
 	var all []func()
 	for _, name := range names {
@@ -181,8 +181,9 @@ func (c *Flags) ping(ctx context.Context, client *kgo.Client) error {
 	return nil
 }
 
-// whyRefused returns the most specific error after a failed ping, which returns only the last
-// seed's error. A seed that is down must not hide that another seed has refused the password.
+// whyRefused returns the most specific error of all bootstrap brokers after a failed ping, which
+// itself reports only the last broker's error. A broker that is down must not hide that another one
+// has refused the password.
 func whyRefused(ctx context.Context, client *kgo.Client, last error) error {
 	seeds := client.SeedBrokers()
 	if !unreachable(last) || len(seeds) < 2 {

@@ -76,8 +76,8 @@ func (r *RegistryFlags) named() (*serde.Client, error) {
 
 // OtherRegistry returns a client of a registry that need not belong to the cluster, and so does not
 // get the cluster's password. Its credentials are in the URL or in the environment variable env.
-// The client trusts the system's authorities, those of --tls-ca, and those in the file ca. No error
-// has the credentials; what names the URL in errors.
+// The client trusts the system's authorities, those of --tls-ca, and those in the file ca. Errors
+// never contain the credentials. The argument what is the name for the URL in errors.
 func (c *Flags) OtherRegistry(what, address, env, ca string) (*serde.Client, error) {
 	u, err := url.Parse(address)
 	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || u.RawQuery != "" ||

@@ -71,7 +71,8 @@ func (s *security) addFlags(f *pflag.FlagSet) {
 // Options returns the client's options. It reads all files.
 func (c *Flags) Options(flags *pflag.FlagSet) ([]kgo.Opt, error) { return c.options(flags, false) }
 
-// options is Options; withOwn lets the client look for the node of the environment.
+// options implements Options. With withOwn, the client also looks for the node that the environment
+// configures.
 func (c *Flags) options(flags *pflag.FlagSet, withOwn bool) ([]kgo.Opt, error) {
 	if c.dialed != nil {
 		c.dialed()

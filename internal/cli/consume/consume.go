@@ -114,13 +114,13 @@ all formats with --raw.`,
 // that the group assigns.
 func (p *consumeFlags) options(topics []string, parts map[string]map[int32]kgo.Offset) ([]kgo.Opt, error) {
 	from := p.position.Start()
-	// Not ConsumeResetOffset: a group whose committed offsets were deleted would skip the records
-	// that are left.
+	// Do not use ConsumeResetOffset: a group whose committed offsets were deleted would skip the
+	// remaining records.
 	opts := []kgo.Opt{kgo.ConsumeStartOffset(from), kgo.MetadataMaxAge(2 * time.Second)} // finds new partitions soon
 	if p.bounded() {
-		// If records are deleted meanwhile, continue with the first remaining one. The last offset
-		// may be a transaction marker. A short wait, because the client does not fetch other
-		// partitions from a broker while a fetch waits.
+		// If records are deleted meanwhile, continue with the first remaining one. Keep control
+		// records, because the last offset may be a transaction marker. Use a short wait, because
+		// the client does not fetch other partitions from a broker while a fetch waits.
 		opts = []kgo.Opt{kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.KeepControlRecords(), kgo.FetchMaxWait(pollMax)}
 	}
 	switch p.isolation {
@@ -188,7 +188,7 @@ func runConsume(cmd *cobra.Command, c *connect.Flags, p *consumeFlags, topics []
 	ctx, stopSignals := signal.NotifyContext(cmd.Context(), syscall.SIGINT, syscall.SIGTERM)
 	defer stopSignals()
 	defer client.Close()
-	// A later signal ends the process, also while the output blocks. timeout(1) sends two at once.
+	// A later signal ends the process, even while the output blocks. timeout(1) sends two at once.
 	context.AfterFunc(ctx, func() { time.AfterFunc(time.Second, stopSignals) })
 	signal.Ignore(syscall.SIGPIPE)
 	defer signal.Reset(syscall.SIGPIPE)
@@ -321,7 +321,7 @@ func (p *consumeFlags) checkShare(cmd *cobra.Command) error {
 	return nil
 }
 
-// checkGroupType refuses a group of another type, which the client would try to join for ever.
+// checkGroupType refuses a group of another type, which the client would try to join forever.
 func (p *consumeFlags) checkGroupType(ctx context.Context, client *kgo.Client) error {
 	if !p.share {
 		return nil

@@ -16,7 +16,7 @@ import (
 	"chronik/internal/node/http/api"
 )
 
-// last returns N of --from -N, and 0 for other starts.
+// last returns N if the start is --from -N, and 0 otherwise.
 func (p *consumeFlags) last() int64 {
 	if p.position.Kind != api.FromEnd {
 		return 0

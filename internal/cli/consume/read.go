@@ -324,9 +324,9 @@ func (r *reading) ask(ctx context.Context) error {
 	return nil
 }
 
-// look checks with the leaders whether the remaining offsets have records: they may be deleted,
-// compacted, or part of an aborted transaction, and the client does not report its position. It
-// returns whether a partition advanced, and errors by partition.
+// look asks the leaders whether the remaining offsets have records. They may have been deleted,
+// compacted or aborted, and the client does not report its position. It returns whether any
+// partition advanced, and errors by partition.
 func (r *reading) look(ctx context.Context) (moved bool, why map[fetch.TopicPartition]error) {
 	why = map[fetch.TopicPartition]error{}
 	silent := map[int32]error{} // leaders that do not respond

@@ -55,13 +55,13 @@ func (u *UnknownOffsets) Err() error {
 		return nil
 	}
 	slices.Sort(u.partitions)
-	// The reason is not wrapped: --timeout is not the cause.
+	// Do not wrap the reason: the error must not be reported as an expired --timeout.
 	return fmt.Errorf("not all offsets are known: %s: %v\n`chronik explain %s` shows what it waits for",
 		human.List(slices.Compact(u.partitions), 5), u.why, u.partitions[0])
 }
 
-// PositionError returns an error of [admin.Client.Resolve] as a usage error if the position is to
-// blame. A command that only reads may start at a time in the future.
+// PositionError turns an error of [admin.Client.Resolve] into a usage error if the user's position
+// caused it. A command that only reads may start at a time in the future.
 func PositionError(position input.Position, err error) error {
 	if mistake, ok := errors.AsType[*admin.InputError](err); !ok || mistake.Kind != admin.BadPosition {
 		return err

@@ -71,7 +71,7 @@ records the group has not finished, and on a terminal asks first.`,
 func alterConfig(cmd *cobra.Command, c *connect.Flags, group string, values map[string]*string, dryRun bool, question input.Question) error {
 	change, loss := admin.Setting(admin.Group, group, values), ""
 	err := c.Administer(cmd, func(ctx context.Context, a admin.Client) error {
-		// Without the check, a node would set the valid keys.
+		// Check all keys first: a node would set the valid keys even if it refuses others.
 		if err := admin.First(a.Dry(true).AlterConfigs(ctx, change)); err != nil {
 			return err
 		}

@@ -184,8 +184,9 @@ type queueSource struct {
 	flags *connect.ClusterFlags
 }
 
-// add adds the states of the records of share groups. Other brokers have no such API, and nodes
-// serve it only to their own machines by default, so its lack is an error only with --http.
+// add adds the states of the records of share groups. An unreachable HTTP API is an error only with
+// --http: other Kafka brokers do not have it, and by default nodes serve it only to their own
+// machine.
 func (s queueSource) add(ctx context.Context, all []groupDescription) error {
 	wanted := func(g groupDescription) bool { return g.Type == shareType && g.committed() }
 	if !slices.ContainsFunc(all, wanted) {
@@ -320,7 +321,7 @@ func (b *backlog) add(got *kmsg.FetchResponseTopicPartition, passed int64) error
 	return nil
 }
 
-// wholeBatches leaves out a last batch of which a response has only a part.
+// wholeBatches cuts off an incomplete batch at the end of a response.
 func wholeBatches(all []byte) []byte {
 	rest := all
 	for len(rest) >= record.HeaderSize {

@@ -187,11 +187,12 @@ func askToDelete(cmd *cobra.Command, c *connect.Flags, question input.Question, 
 // change from before to after, or "" if there are none.
 func HoldLoss(ctx context.Context, a admin.Client, group string, before, after map[string]string) string {
 	was, now := config.Default().ResolveShareGroup(before).Hold, config.Default().ResolveShareGroup(after).Hold
-	// auto counts as either value, because only the coordinator knows which one it stands for.
+	// Treat auto as either value, because only the coordinator knows which one it stands for.
 	if was == now || was == config.HoldNever || now == config.HoldAlways {
 		return ""
 	}
-	// Without the topic there is no group yet, and the search for a coordinator would create it.
+	// If the offsets topic does not exist, there is no group yet, and looking for a coordinator
+	// would create the topic.
 	if topics, err := a.Topics(ctx, kafka.OffsetsTopic); err == nil && len(topics) == 0 {
 		return ""
 	}

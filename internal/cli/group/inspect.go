@@ -417,8 +417,8 @@ func asCommitted(starts kadm.ShareOffsets) kadm.OffsetResponses {
 	return committed
 }
 
-// takeShareLag replaces the distances from the start with the coordinator's lag, which leaves out
-// finished records.
+// takeShareLag replaces the lag computed from start offsets with the lag that the coordinator
+// reports, which excludes finished records.
 func (g *groupDescription) takeShareLag(starts kadm.ShareOffsets) {
 	g.TotalLag = 0
 	for i := range g.Partitions {

@@ -120,8 +120,8 @@ func ask(ctx context.Context, target string) (string, error) {
 	if err != nil {
 		return "", exit.Usage(err)
 	}
-	// As with the probes of Kubernetes: the certificate is for the node's name, not for loopback.
-	// The transport uses no proxy and follows no redirection.
+	// Skip certificate verification, as Kubernetes probes do: the certificate is for the node's
+	// name, not for loopback. The transport uses no proxy and follows no redirects.
 	sandbox, _ := process.SandboxOf(ctx)
 	transport := &http.Transport{DialContext: sandbox.Dial, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, DisableKeepAlives: true}
 	response, err := transport.RoundTrip(request)

@@ -99,7 +99,8 @@ func (host) PredatesVariables(dir string) bool { return broker.PredatesVariables
 // otherImages are the data directories of Apache's and Confluent's images, and of Bitnami's.
 var otherImages = []string{"/var/lib/kafka/data", "/bitnami/kafka/data", "/tmp/kraft-combined-logs", "/tmp/kafka-logs"}
 
-// earlierDefault is the data directory of earlier images with a command that lacks --data.
+// earlierDefault is the data directory that earlier container images used if the command had no
+// --data.
 const earlierDefault = "/chronik-data"
 
 // Volume prefers a directory that has a node's data, and then a volume that was mounted for Kafka.
@@ -115,8 +116,9 @@ func (host) Volume(own string, logDirs []string) string {
 	return append(mounted, own)[0]
 }
 
-// mountedForKafka returns the directories for Kafka's data that are on volumes. A volume on /tmp
-// counts only for logDirs: containers with a read-only root have one, which ends with their pod.
+// mountedForKafka returns Kafka's usual data directories that are on mounted volumes. A volume on
+// /tmp counts only for directories in logDirs, because containers with a read-only root often have
+// a temporary volume there, which is lost with the pod.
 func mountedForKafka(logDirs []string, volumeOf func(dir string) string) (mounted []string) {
 	for _, dir := range slices.Concat(logDirs, otherImages) {
 		if volume := volumeOf(dir); volume != "" && (volume != "/tmp" || slices.Contains(logDirs, dir)) {

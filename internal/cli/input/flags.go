@@ -93,8 +93,8 @@ func NoEffect(cmd *cobra.Command, when string, names ...string) {
 // unusedKey is the annotation of a flag that the command has not needed yet.
 const unusedKey = "unused"
 
-// Watch is for a flag that only some commands or some runs need, such as --http. The code that
-// needs it calls used; see [NoteUnused].
+// Watch marks a flag that only some commands or runs need, such as --http. Code that uses the flag
+// calls the returned function; [NoteUnused] reports the flag if none did.
 func Watch(f *pflag.Flag) (used func()) {
 	f.Annotations = map[string][]string{unusedKey: nil}
 	return sync.OnceFunc(func() { delete(f.Annotations, unusedKey) })
@@ -139,7 +139,7 @@ func checkArguments(cmd *cobra.Command) {
 			if err = cmp.Or(err, cmd.ValidateRequiredFlags(), cmd.ValidateFlagGroups()); err != nil {
 				return exit.Usagef("%w (see '%s --help')", err, cmd.CommandPath())
 			}
-			// A removal with --wait has another plan than one without.
+			// A removal is planned differently with --wait than without.
 			if dryRun, _ := cmd.Flags().GetBool("dry-run"); dryRun && cmd.Name() != "remove" {
 				NoEffect(cmd, "with --dry-run", "wait", "no-wait")
 			}

@@ -71,8 +71,8 @@ func send(cmd *cobra.Command, c *connect.ClusterFlags, r request) (result api.Re
 	return result, err
 }
 
-// sendAsking is send for a request that may delete records. On a terminal it makes a dry run first,
-// and asks for confirmation if purpose returns a description of the deletion.
+// sendAsking is like send, for a request that may delete records. On a terminal it makes a dry run
+// first, and asks for confirmation if purpose returns a description of the deletion.
 func sendAsking(
 	cmd *cobra.Command, c *connect.ClusterFlags, r request, question input.Question, purpose func(plan *api.LinkResult) string,
 ) (api.ResultView, error) {

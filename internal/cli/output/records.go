@@ -115,7 +115,7 @@ type Record struct {
 	Headers     []api.FoundHeader `json:"headers,omitempty"`
 }
 
-// Decoded is a record with the JSON of the parts that have a schema; nil for other parts.
+// Decoded is a record with its key and value as JSON. Each is nil unless it has a schema.
 type Decoded struct {
 	*kgo.Record
 	KeyJSON, ValueJSON []byte

@@ -9,10 +9,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// ReleaseProgram unmaps the resident pages of the program's code and constants. The initialization
-// of packages and a start touch them all over the file, and Linux maps at least 64 KiB around each
-// touched byte. The pages stay in the page cache, and those in use return at their next access.
-// After a failure the process is only larger.
+// ReleaseProgram unmaps the resident pages of the program's code and constants. Package
+// initialization and startup touch pages all over the file, and Linux maps at least 64 KiB around
+// each touched byte. The pages stay in the page cache, and those in use return at their next
+// access. After a failure the process is only larger.
 func ReleaseProgram() {
 	smaps, _ := os.ReadFile("/proc/self/smaps")
 	for _, m := range unchanged(parseMappings(string(smaps)), reflect.ValueOf(ReleaseProgram).Pointer()) {

@@ -344,8 +344,8 @@ func (j *jsonRecords) peek() (next byte, skipped int64) {
 	return 0, 0
 }
 
-// hintPlainJSON is recordjson.Explain with a hint for input that is probably meant as the value.
-// first is its first character.
+// hintPlainJSON is like recordjson.Explain, but adds a hint for input that is probably meant as the
+// value. first is its first character.
 func hintPlainJSON(err error, first byte) error {
 	var kind *json.UnmarshalTypeError
 	var syntax *json.SyntaxError

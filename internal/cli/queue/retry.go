@@ -275,8 +275,8 @@ func (t *transfer) commit(ctx context.Context) error {
 	return nil
 }
 
-// finish commits, and waits until the position is visible. A commit is answered before its markers
-// are written, and a command that follows at once would list the letters again.
+// finish commits, and waits until the position is visible. A commit is acknowledged before its
+// markers are written, so a command that follows at once would list the letters again.
 func (t *transfer) finish(ctx context.Context) error {
 	if err := t.commit(ctx); err != nil || t.sender == nil {
 		return err
@@ -324,7 +324,7 @@ func (s *sender) commit(ctx context.Context, records []*kgo.Record, at position)
 	if err != nil {
 		return err
 	}
-	// The position comes first, so that a missing permission leaves no aborted records.
+	// Commit the position before producing, so that a missing permission leaves no aborted records.
 	if err = s.addPosition(ctx, id, epoch, at); err == nil {
 		for _, r := range s.producer.ProduceSync(ctx, records...) {
 			err = cmp.Or(err, connect.Needs(r.Err, "write", acl.Topic, r.Record.Topic))

@@ -72,7 +72,7 @@ func findSources(ctx context.Context, q *letters) (*sources, error) {
 	return s, nil
 }
 
-// recordOf returns the record to send for a letter, in memory of its own, and its size.
+// recordOf returns the record to send for a letter, as a copy, and its size.
 func (s *sources) recordOf(ctx context.Context, l *letter) (r *kgo.Record, size int, err error) {
 	from := l.record
 	switch t, ok := s.topics[l.Topic]; {
@@ -152,7 +152,7 @@ func (s *sources) original(ctx context.Context, l *letter) (_ *kgo.Record, err e
 	if r := s.fetched(l); r != nil {
 		return r, nil
 	}
-	// Uncommitted, as the group may have read it.
+	// Read uncommitted records too, because the group may have done so.
 	s.last, err = s.read(ctx, &fetch.Cursor{TopicPartition: fetch.TopicPartition{Topic: l.Topic, Partition: l.Partition},
 		Stretch: fetch.Stretch{Next: l.Offset, End: l.Offset + 1}, Uncommitted: true, Size: 64 << 10})
 	if err != nil && !errors.Is(err, kerr.OffsetOutOfRange) {

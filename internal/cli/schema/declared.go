@@ -161,8 +161,9 @@ func (d *Difference) checkMode(scope, what string, forbids func(schemas.Mode) bo
 	}
 }
 
-// inheritsChange reports whether the default context's settings may be those of allContexts, and
-// change with them. The API does not say whether they are its own.
+// inheritsChange reports whether the default context may be inheriting its settings from
+// allContexts, so that they would change with it. The API does not say whether a context's settings
+// are its own.
 func (d *Difference) inheritsChange(scope string) bool {
 	want, have := d.want[allContexts], d.have.Settings[allContexts]
 	return scope == "" && (want.Mode != "" && want.Mode != have.Mode || len(changedSettings(have.Config, want.Settings)) > 0)

@@ -100,8 +100,9 @@ func withPrevious(ctx context.Context, client *serde.Client, name string) ([]str
 	return nil, fmt.Errorf("%v has no version before it: name two schemas", v)
 }
 
-// against returns what is compared with the other side. A file has the references of the other
-// side, and only two versions are compared in more than their texts.
+// against returns the version to compare with the other side. A file takes the other side's
+// references. References, metadata and rules are compared only if both sides are versions in a
+// registry.
 func (s side) against(other side) diff.Side {
 	d := diff.Side{Name: s.name, Source: s.source}
 	switch {

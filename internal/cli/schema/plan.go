@@ -122,8 +122,8 @@ func (p *plan) conflict(format string, args ...any) {
 	p.conflicts = append(p.conflicts, fmt.Sprintf(format, args...))
 }
 
-// findUnparsed notes the versions that chronik cannot parse. Unless the registry takes such
-// versions, which earlier releases do not, new ones are conflicts.
+// findUnparsed notes the versions that chronik cannot parse. Adding such a version is a conflict if
+// the registry does not accept them, as in earlier releases.
 func (p *plan) findUnparsed(taken bool) {
 	p.unparsed = map[versionKey]error{}
 	byID := map[idKey]error{}
@@ -204,8 +204,8 @@ func (p *plan) planVersion(v subject.Version) {
 	}
 }
 
-// planSettings gives the subjects and contexts of the source their settings there. A subject that
-// an interrupted import has left in the mode IMPORT leaves that mode.
+// planSettings copies the settings of the source's subjects and contexts to the target. A subject
+// that an interrupted import has left in the mode IMPORT is taken out of that mode.
 func (p *plan) planSettings(withSettings bool) {
 	scopes, foreign := map[string]bool{}, map[string]string{}
 	for _, v := range p.from.Versions {
@@ -247,8 +247,8 @@ func (p *plan) planSettings(withSettings bool) {
 			p.settings[scope] = want
 		}
 	}
-	// The API does not say whether the default context inherits its settings, so they become its
-	// own.
+	// The API does not say whether the default context inherits its settings, so set them on it
+	// explicitly.
 	if _, planned := p.settings[""]; !planned && slices.Contains(p.changed, allContexts) {
 		p.settings[""] = p.to.Settings[""]
 	}

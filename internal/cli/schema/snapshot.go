@@ -144,7 +144,7 @@ func settingPath(kind, scope string) string {
 func readSettings(ctx context.Context, client *serde.Client, scope string) (s settings, err error) {
 	get := func(kind string, into any) error {
 		err := client.Do(ctx, http.MethodGet, settingPath(kind, scope), nil, into)
-		// Registries that do not know allContexts take it for an invalid subject.
+		// Registries that do not know allContexts treat it as an invalid subject.
 		invalid := scope == allContexts && subject.Code(err).Status() == http.StatusUnprocessableEntity
 		if subject.NotFound(err) || unsupported(err) || invalid {
 			return nil

@@ -240,7 +240,7 @@ func bytesOf(text *string, encoded string) []byte {
 	return b
 }
 
-// printLine prints a record for people. Characters that control a terminal are escaped.
+// printLine prints a record in human-readable form. Characters that control a terminal are escaped.
 func printLine(w io.Writer, r output.Decoded) error {
 	k, v := r.Readable()
 	key := "-"

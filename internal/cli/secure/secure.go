@@ -48,8 +48,8 @@ type Node struct {
 	Password string // of the first user
 	Changed  bool   // the password has changed since the last start
 	implied  bool   // --secure is implied by the directory, without the flag
-	// before has the names that dir had before this start, and "." if dir existed. It is nil if
-	// they are unknown.
+	// before lists the names in dir before this start, plus "." if dir existed. It is nil if they
+	// are unknown.
 	before map[string]bool
 }
 
@@ -371,7 +371,7 @@ func namesIn(dir string) map[string]bool {
 // Undo removes the files that a refused start has created, because they would make the next start
 // secure. It returns the refusal, with any error of its own. n may be nil.
 func (n *Node) Undo(refusal error) error {
-	// A node that has started meanwhile has found the files, and uses them.
+	// Keep the files if another node has started meanwhile: it uses them.
 	if n == nil || n.before == nil || checkUnused(filepath.Dir(n.dir)) != nil {
 		return refusal
 	}

@@ -57,11 +57,11 @@ func announceMemory(stdout io.Writer, cfg *config.Config) {
 	}
 }
 
-// The garbage collector's default pace: between two collections, the heap grows by spareHeap, but
-// at least by collectMin and at most by collectMax percent of the live heap. A busy node reuses its
-// buffers, and the live heap of an idle node is small, so that memory stays small, too. A node with
-// tens of thousands of partitions has a large live heap that hardly changes, and would otherwise
-// take three times as much memory.
+// These constants set how often the garbage collector runs by default: between two collections, the
+// heap grows by spareHeap, but at least by collectMin and at most by collectMax percent of the live
+// heap. A busy node reuses its buffers, and the live heap of an idle node is small, so that memory
+// stays small, too. A node with tens of thousands of partitions has a large live heap that hardly
+// changes, and would otherwise take three times as much memory.
 const (
 	collectMax = 200
 	collectMin = 50

@@ -57,7 +57,8 @@ func (r *reader) acls(v value) map[acl.Rule]Place {
 	return rules
 }
 
-// matchable refuses names that were meant as patterns or lists: a denial would have no effect.
+// matchable refuses a name that looks like a pattern or a list. It would be taken literally, and a
+// DENY for it would have no effect.
 func (r *reader) matchable(v value, kind acl.Resource, names []string, literal bool) {
 	for _, name := range names {
 		if why := mistaken(kind, strings.TrimSuffix(name, "*")); why != "" && !literal {

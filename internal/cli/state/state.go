@@ -140,7 +140,7 @@ func canonical(k *config.Key, value string) string {
 func Decimal(f float64) string { return strconv.FormatFloat(f, 'f', -1, 64) }
 
 // Read reads and checks a file. name is for errors, and for the paths of schemas, which are
-// relative to its directory. files are those paths, also after an error.
+// relative to its directory. files are those paths, and is returned even with an error.
 func Read(name string, in io.Reader) (s *State, files []string, err error) {
 	text, err := io.ReadAll(io.LimitReader(in, BytesMax+1))
 	if err != nil {

@@ -264,7 +264,7 @@ func (r *reader) text(v value) (_ string, ok bool) {
 	return "", false
 }
 
-// name is text for a value that cannot be empty.
+// name is like text, for a value that cannot be empty.
 func (r *reader) name(v value) string {
 	text, ok := r.text(v)
 	if ok && text == "" {
@@ -358,7 +358,7 @@ func (r *reader) fraction(v value) (_ float64, ok bool) {
 	return f, true
 }
 
-// plain returns the value of a key or a quota with a number in the place of a duration or a size.
+// plain returns the value of a key or quota, with a duration or size converted to a plain number.
 // The value is absent if its unit is wrong.
 func (r *reader) plain(name string, v value) value {
 	if v.Node == nil || v.Kind != yaml.ScalarNode {

@@ -220,7 +220,8 @@ func readText(name string) ([]byte, error) {
 	return content, err
 }
 
-// shortConfig returns the value of a key on one line. Schemas can be long: --json shows all.
+// shortConfig returns the value of a key on one line. Long values such as schemas are shortened;
+// --json shows them in full.
 func shortConfig(value string) string {
 	const max = 200
 	line := strings.Join(strings.Fields(value), " ")

@@ -238,7 +238,7 @@ func (r *Report) Err() error {
 	return errors.Join(errs...)
 }
 
-// WriteText writes the report for people.
+// WriteText writes the report in human-readable form.
 func (r *Report) WriteText(w io.Writer) error {
 	var b strings.Builder
 	fmt.Fprintf(&b, "topic         %s, partitions: %d\n", r.Topic, r.Partitions)

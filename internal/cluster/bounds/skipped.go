@@ -19,9 +19,9 @@ type Span struct {
 	From, To kafka.Offset
 }
 
-// Skipped returns how many offsets of each span are not lag; see Tally. The time spent and the
-// bytes read are limited. The shortest spans are counted first, and the counts of other spans may
-// be too low.
+// Skipped returns how many offsets of each span do not count as lag, such as transaction markers;
+// see Tally. The time spent and the bytes read are limited. The shortest spans are counted first,
+// and the counts of other spans may be too low.
 func (f *Finder) Skipped(ctx context.Context, spans []Span) map[Span]int64 {
 	return f.atReplicas(ctx, spans, f.skippedOn)
 }
@@ -64,8 +64,8 @@ func shortestFirst(spans []Span) []Span {
 	return slices.SortedFunc(maps.Keys(different), func(a, b Span) int { return cmp.Compare(a.To-a.From, b.To-b.From) })
 }
 
-// skippedOn asks a node for the skipped offsets of spans. The result may cover only a prefix of
-// them, and is empty if the node does not respond.
+// skippedOn asks a node how many offsets in each span do not count as lag. The result may cover
+// only the first spans, and is empty if the node does not respond.
 func (f *Finder) skippedOn(ctx context.Context, node kafka.BrokerID, spans []Span) []int64 {
 	if node == f.o.Node {
 		return f.count(ctx, spans)
@@ -118,8 +118,8 @@ func (f *Finder) count(ctx context.Context, spans []Span) []int64 {
 		}
 		local := min(max(s.From, r.LocalStart()), s.To)
 		t := c.tally(ctx, r, Span{s.ID, local, s.To}, false)
-		// If the local files have records in the span, the group lags anyway, and an exact count is
-		// not worth a download.
+		// If the span also has records in the local files, the group has lag anyway, and an exact
+		// count is not worth a download from the bucket.
 		if counts[i] = t.Skipped; s.From < local && t.Done() && !t.Found {
 			inBucket = append(inBucket, func() { counts[i] += c.tally(ctx, r, Span{s.ID, s.From, local}, true).Skipped })
 		}

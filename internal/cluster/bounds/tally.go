@@ -103,7 +103,7 @@ func (t *Tally) Add(batches []byte, aborted []log.AbortedTransaction) {
 	}
 }
 
-// aborts reports whether b begins with a whole marker that aborts a transaction.
+// aborts reports whether b begins with a complete abort marker.
 func aborts(b record.Batch) bool {
 	if b.Size() > len(b) || b.Codec() != record.None {
 		return false

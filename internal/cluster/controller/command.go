@@ -62,7 +62,7 @@ func (c *Controller) do(ctx context.Context, command any, validateOnly bool) err
 	return err
 }
 
-// ask is like run, for a command whose answer is a T.
+// ask is like run, but also returns the command's answer, which has the type T.
 func ask[T any](ctx context.Context, c *Controller, command any, validateOnly bool) (answer T, err error) {
 	value, err := c.run(ctx, command, validateOnly)
 	if err != nil {

@@ -264,7 +264,7 @@ func (c *Controller) Status() Status {
 	return s
 }
 
-// led receives changes of the leader from the loop.
+// led is called by the loop when the leader changes.
 func (c *Controller) led(raftID, term uint64) {
 	if raftID != raft.None || c.leader.Load() != raft.None {
 		c.leaderSince.Store(new(c.o.Clock.Now()))

@@ -50,8 +50,8 @@ func (e *election) isDead(id uint64) bool {
 }
 
 // late reports whether a message comes from a process that has since died. The message must be
-// dropped, or Raft would take its sender for the leader again. After one election timeout its
-// messages count again, in case the process was wrongly taken for dead.
+// dropped, or Raft would treat its sender as the leader again. After one election timeout its
+// messages count again, in case the process was wrongly declared dead.
 func (l *loop) late(from uint64, incarnation [16]byte) bool {
 	d, dead := l.election.dead[from]
 	return dead && d.incarnation == incarnation && l.o.Clock.Now().Sub(d.at) < electionTicks*l.o.tick
@@ -93,7 +93,8 @@ func (l *loop) peerEvent(e peer.Event) {
 	}
 }
 
-// hasten schedules this voter's campaign. The lower its broker ID, the sooner.
+// hasten schedules an early campaign for this voter. The lower its broker ID, the sooner it
+// campaigns.
 func (l *loop) hasten() {
 	rank, _ := l.rank()
 	if rank < 0 || l.known != raft.None {

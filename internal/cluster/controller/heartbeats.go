@@ -174,7 +174,7 @@ func (l *loop) enqueueOwn(commands []any) {
 	l.commands.queue = slices.Concat(first, l.commands.queue)
 }
 
-// ownDone receives the result of a command of Liveness.
+// ownDone receives the result of a command that decide.Liveness has issued.
 func (l *loop) ownDone(command any, r result) {
 	l.liveness.Done(l.o.Clock.Now(), command, r.value, r.offset, r.err)
 	if r.err != nil {

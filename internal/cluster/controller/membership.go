@@ -22,7 +22,7 @@ type voterChanges struct {
 	// proposed is the index of the last change. The next change waits until the last one is
 	// applied.
 	proposed uint64
-	// The last image and membership that needed no change.
+	// The last image and membership that were checked and needed no change.
 	image     *metadata.Image
 	confState *raftpb.ConfState
 	due       bool                // a tick has passed since the last check

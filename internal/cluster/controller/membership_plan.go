@@ -196,7 +196,7 @@ func (p *planner) gone() []metadata.Voter {
 	return slices.DeleteFunc(p.voters(), func(v metadata.Voter) bool { return p.registered[transport.RaftID(v.Directory)] != nil })
 }
 
-// unknown removes a voter that the image does not have.
+// unknown plans to remove a Raft voter that is not in the image.
 func (p *planner) unknown() bool {
 	known := map[uint64]bool{}
 	for _, v := range p.voters() {
@@ -270,7 +270,7 @@ func voterOf(b *metadata.Broker) metadata.Voter {
 	return metadata.Voter{ID: b.ID, Directory: b.Directory, Address: b.ClusterAddress}
 }
 
-// after sets the voters after the change.
+// after sets the plan's list of voters to what it will be after the change.
 func (p *planner) after(in *metadata.Broker, out metadata.Voter, more ...*metadata.Broker) {
 	voters := slices.DeleteFunc(p.voters(), func(v metadata.Voter) bool { return v.Directory == out.Directory })
 	if in != nil {

@@ -16,7 +16,7 @@ import (
 // Suppose that the copy ends at metadata entry 500, and the node had acknowledged 800. It has the
 // same directory ID, so the cluster still counts on it for entries up to 800, and for the records
 // of its in-sync replicas. If it were elected, or helped to elect another node, committed data
-// could be lost. So the node stops as soon as it sees evidence that it once had more.
+// could be lost. So the node stops as soon as it sees evidence that it has lost data.
 var ErrOldCopy = errors.New("the data directory is an old copy")
 
 // restoreAdvice says what to do when metadata are missing.

@@ -206,8 +206,8 @@ func (l *loop) passOn() {
 	l.commands.queue = rest
 }
 
-// showsMembership reports whether a command is one that a removed node needs: a heartbeat, whose
-// answer tells it of the removal, or a registration, which makes it a member again.
+// showsMembership reports whether a removed node needs this command: a heartbeat, whose answer
+// tells it of the removal, or a registration, which makes it a member again.
 func showsMembership(command any) bool {
 	switch command.(type) {
 	case metadata.RegisterBroker, metadata.Heartbeat:

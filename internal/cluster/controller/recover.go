@@ -64,7 +64,7 @@ func (r *recovered) add(at wal.LSN, payload []byte) error {
 		}
 	case kind == payloadSnapshotChunk:
 		index, chunk := in.Uvarint(), in.Rest()
-		// Ignore the rest of a snapshot whose beginning was released.
+		// Ignore the rest of a snapshot whose beginning was in a WAL file that has been deleted.
 		if err = endOfPayload(&in); err == nil && r.begun != nil && index == r.begun.GetIndex() {
 			r.begunSize += int64(len(chunk))
 			err = r.reader.Add(chunk)
@@ -110,8 +110,8 @@ func (r *recovered) append(at wal.LSN, in *cursor.Cursor, size int64) error {
 		r.entries = r.entries[:len(r.entries)-1]
 	}
 	if n := len(r.entries); n > 0 && r.entries[n-1].GetIndex() != first-1 {
-		// The entries in between were released, because a snapshot covers them. If none does, check
-		// reports the gap.
+		// The entries in between were deleted from the WAL, normally because a snapshot covers
+		// them. If none does, check reports the gap.
 		r.entries = nil
 	}
 	r.entries = append(r.entries, entries...)
@@ -192,8 +192,8 @@ func (r *recovered) last() uint64 { return r.meta.GetIndex() + uint64(len(r.entr
 
 // Inspection is the content of the metadata WAL of a stopped node.
 type Inspection struct {
-	// Image is the last snapshot with all later entries, including those that this node did not
-	// know to be committed.
+	// Image is the result of applying all later entries to the last snapshot, even those that this
+	// node did not know to be committed.
 	Image *metadata.Image
 	// Committed is the commit index known to the node; on a single node all entries are committed.
 	Committed      metadata.Offset
@@ -207,7 +207,8 @@ type Inspection struct {
 type InspectedEntry struct {
 	Offset metadata.Offset
 	Term   uint64
-	// Ignored entries were committed in another term than they were decided in.
+	// Ignored marks an entry that has no effect, because it was committed in a different term than
+	// it was decided in.
 	Ignored bool
 	Kind    string   // "records", "leader" for a new leader's empty entry, "membership"
 	Records []string // as JSON

@@ -40,8 +40,8 @@ func (c *Controller) ChangeVoter(ctx context.Context, cmd metadata.ChangeVoter, 
 	return nil
 }
 
-// controllerRuns returns an error with the code of refusal if the controller is another node whose
-// release is known not to support the level.
+// controllerRuns returns an error if the controller is another node whose release is known not to
+// support the level. The error has the code of the argument refusal.
 func (c *Controller) controllerRuns(l compat.Level, refusal *kafka.Error) error {
 	if id := c.Controller(); id != kafka.NoLeader && id != c.o.NodeID && c.o.Peer != nil {
 		if at, ok := c.o.Peer(id); ok && !at.Release.RunsAt(l) {

@@ -86,8 +86,8 @@ func (a *Agent) answered(number uint64, sent time.Time, hb metadata.Heartbeat, a
 			s.over, s.fenced = fatal, true
 			a.leaseEnd.Store(0)
 		case errors.Is(err, kafka.ErrBrokerIDNotRegistered):
-			// During a shutdown there is nothing left to move, and the broker must not register
-			// again.
+			// If the broker is shutting down, it has no leaderships left to hand over, and must not
+			// register again.
 			s.mayShutDown = s.mayShutDown || s.shuttingDown
 			s.unregistered, s.fenced = !s.shuttingDown, true
 			a.leaseEnd.Store(0)

@@ -15,7 +15,7 @@ import (
 // restore or a standby loads a copy onto the disks.
 
 const (
-	// BackupLevel is the lowest cluster level with copies.
+	// BackupLevel is the lowest cluster level at which topics can have backup copies in the bucket.
 	BackupLevel compat.Level = 12
 	// BackupKey is the cluster-wide setting that turns backups on.
 	BackupKey = "backup.enable"
@@ -31,7 +31,7 @@ func (img *Image) BacksUp() bool {
 	return img.level >= BackupLevel && isTrue(img.Config(allBrokers)[BackupKey])
 }
 
-// Copies reports whether the bucket gets a copy of a topic. It accepts a nil topic.
+// Copies reports whether a topic is backed up by a copy in the bucket. The topic may be nil.
 func (img *Image) Copies(t *Topic) bool {
 	if t == nil || t.Internal || !img.BacksUp() || t.Tiered() {
 		return false
@@ -98,7 +98,7 @@ func (img *Image) Keeps(t *Topic) bool {
 // KeptStart returns the first offset that can be read or restored.
 func (t Tier) KeptStart() kafka.Offset { return t.Start - t.Kept }
 
-// Keeps reports whether some of the offsets in [start, end) are deleted and kept.
+// Keeps reports whether some of the offsets in [start, end) are deleted but can still be restored.
 func (t Tier) Keeps(start, end kafka.Offset) bool {
 	return t.Kept > 0 && start < t.Start && end > t.KeptStart()
 }
@@ -116,10 +116,9 @@ func (t *Topic) Loading() bool {
 	return false
 }
 
-// Borrows reports whether the backup copy of a restored partition still consists of its source's
-// objects. The leader soon replaces them with objects of its own. Until then, the records count as
-// not uploaded and are not deleted, because the new copy could not keep records that are gone from
-// the disk.
+// Borrows reports whether a restored partition's backup still consists of the objects of the topic
+// that it was restored from. The leader soon uploads its own objects instead. Until then, the
+// records count as not uploaded and stay on the disk, because the new upload needs them.
 func (img *Image) Borrows(id kafka.TopicPartition) bool {
 	tier := img.TierOf(id)
 	return tier.Copy && tier.Generation == 0 && tier.Start < img.TopicByID(id.Topic).SharedEnd(id.Partition)

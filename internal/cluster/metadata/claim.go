@@ -14,7 +14,8 @@ const ClaimLevel compat.Level = 8
 // claimsMax is the maximum number of claims that an image keeps.
 const claimsMax = 64
 
-// Claim announces a claim object, with which a node takes the cluster's directory in the bucket.
+// Claim is the metadata record that precedes a claim object. By writing that object, a node takes
+// ownership of the cluster's directory in the bucket.
 //
 // Two clusters that were started from copies of the same disks have the same cluster ID, and would
 // overwrite each other's objects. So a claim's random ID is committed to the metadata before its
@@ -46,9 +47,9 @@ func (img *Image) Claim(id [16]byte) (Claim, bool) {
 	return img.claims[i], true
 }
 
-// bucketClaimed adds a claim, and drops an old one if there are more than claimsMax. It prefers to
-// keep the claims with the previous number, however often writing the next object fails, because
-// one of them is the newest claim in the bucket.
+// bucketClaimed adds a claim, and drops an old one if there are more than claimsMax. It avoids
+// dropping the claims with the previous number, even after many failed attempts to write the next
+// one, because one of them is the newest claim in the bucket.
 func (f *fold) bucketClaimed(m *pb.BucketClaim) {
 	next, _ := ClaimOf(m) // DecodeEntry has checked the claim
 	next.Offset = f.img.offset

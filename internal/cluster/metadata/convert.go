@@ -146,7 +146,8 @@ func brokerOf(m *pb.BrokerRegistered, epoch kafka.BrokerEpoch, since time.Time) 
 	return b
 }
 
-// releaseMessage returns nil for the zero value, so that level 0 does not contain the field.
+// releaseMessage returns nil for the zero value, so that records at level 0 do not contain the
+// field.
 func releaseMessage(r compat.Release) *pb.Release {
 	if r == (compat.Release{}) {
 		return nil

@@ -117,7 +117,7 @@ func (ScramCredential) Format(s fmt.State, _ rune) { _, _ = s.Write([]byte(hidde
 // LogValue hides the credential from package slog.
 func (ScramCredential) LogValue() slog.Value { return slog.StringValue(hidden) }
 
-// MarshalText hides the credential from encodings as text and JSON.
+// MarshalText redacts the credential when it is encoded as text or JSON.
 func (ScramCredential) MarshalText() ([]byte, error) { return []byte(hidden), nil }
 
 // ScramCredential returns a user's credential for a mechanism such as ScramSHA256.

@@ -59,7 +59,8 @@ func (l *Link) Claims(id kafka.TopicID) bool {
 	return all != "" && strings.Contains(all, id.String())
 }
 
-// SameSettings reports whether two links differ only in what they have copied.
+// SameSettings reports whether two links are equal apart from their records of what they have
+// copied.
 func (l *Link) SameSettings(other *Link) bool {
 	settings := func(l Link) Link {
 		options := map[string]string{}
@@ -75,8 +76,8 @@ func (l *Link) SameSettings(other *Link) bool {
 }
 
 // Selects reports whether the link copies the source's topic of that name. Patterns have the syntax
-// of path.Match. A name that begins with "_" belongs to the source's own services more often than
-// not, so only a pattern that begins with "_" selects it.
+// of path.Match. A name that begins with "_" usually belongs to the source's internal services, so
+// only a pattern that begins with "_" selects it.
 func (l *Link) Selects(topic string) bool {
 	matches := func(pattern string) bool {
 		ok, _ := path.Match(pattern, topic) // the controller has checked the pattern
@@ -105,7 +106,7 @@ const (
 	LinkReturned  LinkState = "returned"  // likewise; the source has the records
 )
 
-// Fed reports whether all records of the topic come from the source.
+// Fed reports whether the topic gets its records only from the source, and not from clients.
 func (s LinkState) Fed() bool { return s.Fetches() || s == LinkSealed }
 
 // Fetches reports whether the leaders fetch from the source.
@@ -146,7 +147,7 @@ type LinkStop struct {
 // LinkOrder is an operator's decision about a stopped partition.
 type LinkOrder string
 
-// The orders.
+// The values of LinkOrder.
 const (
 	OrderRetry   LinkOrder = "retry"   // compare again; the partition stops if the cause remains
 	OrderSkip    LinkOrder = "skip"    // accept StopLost or StopCompacted
@@ -302,7 +303,8 @@ type ChangeLink struct {
 	Inherit *InheritLink `json:"inherit,omitempty"`
 }
 
-// Repeatable reports whether a second run recognizes the success of the first.
+// Repeatable reports whether the command is safe to run twice, because the second run recognizes
+// that the first has succeeded.
 func (c ChangeLink) Repeatable() bool {
 	return c.Follow != nil || c.Claim != nil || c.Topics != nil || c.Open != nil || c.Reports != nil || c.Inherit != nil
 }
@@ -356,8 +358,9 @@ type ChangeLinkedTopic struct {
 	KeepNotes bool `json:"keep_notes,omitempty"`
 }
 
-// OpenPartition reports the final state of a sealed partition, as its leader has committed it. The
-// leader epoch must be current, otherwise the command fails with INVALID_UPDATE_VERSION.
+// OpenPartition is the final state of a sealed partition at its cutover, as committed by its
+// leader. The leader epoch must be current; otherwise the command fails with
+// INVALID_UPDATE_VERSION.
 type OpenPartition struct {
 	Partition       kafka.TopicPartition `json:"partition"`
 	LeaderEpoch     kafka.LeaderEpoch    `json:"leader_epoch"`

@@ -130,7 +130,8 @@ func (w *chunkWriter) addLinks(img *Image) {
 	}
 }
 
-// linkItem reads an item about a link. The count in the header reveals items that were ignored.
+// linkItem reads an item about a link. If it ignores an item, the item count in the snapshot's
+// header reveals that.
 func (r *SnapshotReader) linkItem(item *pb.SnapshotItem) error {
 	switch k := item.GetItem().(type) {
 	case *pb.SnapshotItem_Link:

@@ -16,7 +16,8 @@ import (
 // and is removed with its topic: an outdated entry costs one needless call, while a missing one
 // would let retention delete unread records.
 
-// QueuesLevel is the lowest cluster level with these lists.
+// QueuesLevel is the lowest cluster level at which the metadata list, for each topic, the
+// coordinator shards whose share groups read it.
 const QueuesLevel compat.Level = 12
 
 // QueuesResource is the resource type that holds a topic's list. The resource's name is the topic's
@@ -26,7 +27,8 @@ const QueuesResource ResourceType = 100
 
 func queuesOf(id kafka.TopicID) Resource { return Resource{Type: QueuesResource, Name: id.Hex()} }
 
-// AddQueueShard returns the command that adds a shard to the list of a topic.
+// AddQueueShard returns the command that records that share groups of a coordinator shard read a
+// topic.
 func AddQueueShard(id kafka.TopicID, shard int32) SetConfig {
 	return SetConfig{
 		Resource: queuesOf(id), Values: map[string]*string{strconv.Itoa(int(shard)): new("")},
@@ -34,7 +36,7 @@ func AddQueueShard(id kafka.TopicID, shard int32) SetConfig {
 	}
 }
 
-// QueueShards returns the list of a topic, sorted.
+// QueueShards returns the coordinator shards whose share groups read a topic, sorted.
 func (img *Image) QueueShards(id kafka.TopicID) (shards []int32) {
 	for key := range img.Config(queuesOf(id)) {
 		if n, err := strconv.ParseInt(key, 10, 32); err == nil {
@@ -45,7 +47,7 @@ func (img *Image) QueueShards(id kafka.TopicID) (shards []int32) {
 	return shards
 }
 
-// QueueTopics yields the topics that have a list, by ID.
+// QueueTopics yields the topics that have a list of such shards, sorted by ID.
 func (img *Image) QueueTopics() iter.Seq[*Topic] {
 	return func(yield func(*Topic) bool) {
 		for r := range img.configs.all() {

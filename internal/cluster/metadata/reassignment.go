@@ -139,7 +139,7 @@ const (
 	// Place is for replicas that an operator has chosen. It has no effect below PlacedLevel.
 	Place
 	// Release moves nothing, and lets the controller move the partition again. Replicas must be
-	// empty and not nil, which older releases refuse.
+	// empty but not nil, so that older releases refuse the request.
 	Release
 )
 

@@ -16,8 +16,9 @@ const (
 	// PromoteKey requests that this cluster replace the followed cluster. The value is the ID of
 	// the cluster that owns the directory.
 	PromoteKey = "region.promote"
-	// RestoresKey is "true" while this cluster is restored from the directory: the cluster keeps
-	// its existing data, and clients wait until the restore ends.
+	// RestoresKey is "true" while this cluster is being restored from the followed directory.
+	// Unlike a standby, the cluster then keeps its existing data. Clients wait until the restore
+	// ends.
 	RestoresKey = "region.restores"
 	// DiscardsKey is "true" while this cluster removes the records that the followed cluster has
 	// lost.

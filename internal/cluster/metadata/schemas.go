@@ -6,7 +6,7 @@ const (
 	// SchemasTopic is the log of a schema registry: of the built-in one, or of another that runs as
 	// a client.
 	SchemasTopic = "_schemas"
-	// SchemasKey is the topic key that gives SchemasTopic to the built-in registry.
+	// SchemasKey is the topic key that assigns SchemasTopic to the built-in registry.
 	SchemasKey = "chronik.schemas"
 	// SchemasLevel is the lowest cluster level with the built-in registry.
 	SchemasLevel compat.Level = 9

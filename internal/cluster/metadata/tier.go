@@ -115,8 +115,8 @@ func (img *Image) Uploads(t *Topic) bool {
 	return t.Tiered() && !isTrue(t.Config["remote.log.copy.disable"]) || img.Copies(t)
 }
 
-// HasTier reports whether a topic is tiered or copied, or a partition has a tier from a time when
-// it was.
+// HasTier reports whether a topic is tiered or backed up, or one of its partitions still has
+// records in the bucket from when it was.
 func (img *Image) HasTier(t *Topic) bool {
 	if t.Tiered() || img.Copies(t) {
 		return true

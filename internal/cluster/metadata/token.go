@@ -72,9 +72,9 @@ const TokensPerChange = 1000
 // CreateToken adds a token.
 type CreateToken struct {
 	Token Token
-	// Salts is the requester's Image.Salts at the time when its login was checked. The command
-	// fails if they have changed since. Otherwise a token created just as the user is removed could
-	// outlive the user.
+	// Salts is the result of Image.Salts for the requester at the time when its login was checked.
+	// The command fails if they have changed since. Otherwise a token created just as the user is
+	// removed could outlive the user.
 	Salts []byte
 }
 

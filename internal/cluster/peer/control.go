@@ -64,7 +64,7 @@ type waiter struct {
 	err      error  // set if the connection ended
 }
 
-// newControl returns a connection that lasts until it is closed, also if ctx ends earlier.
+// newControl returns a connection that lasts until it is closed, even if ctx ends earlier.
 func newControl(ctx context.Context, n *Node, conn net.Conn, dialled bool, peer Identity, sentCluster string) *control {
 	c := &control{dialled: dialled, sentCluster: sentCluster}
 	c.node, c.conn, c.kind = n, conn, Control

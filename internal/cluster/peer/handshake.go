@@ -104,7 +104,7 @@ func sealed(message []byte) []byte {
 
 var errNotPeer = errors.New("the remote side does not speak chronik's node protocol")
 
-// readSealed reads a message written by sealed, and no byte more.
+// readSealed reads a message written by sealed, and nothing beyond it.
 func readSealed(r io.Reader) ([]byte, error) {
 	var head [12]byte
 	if _, err := io.ReadFull(r, head[:4]); err != nil {

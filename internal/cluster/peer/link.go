@@ -149,7 +149,7 @@ func (n *Node) closing() bool {
 	return n.mu.closing
 }
 
-// handshake is a connection that is not a link yet.
+// handshake is a connection whose handshake is still in progress.
 type handshake struct {
 	socket   net.Conn
 	accepted bool

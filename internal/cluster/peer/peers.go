@@ -128,7 +128,7 @@ func (n *Node) Call(ctx context.Context, to kafka.BrokerID, m Method, body []byt
 	return c.call(ctx, m, body)
 }
 
-// CallAddress calls the node at an address over a new connection and returns its identity, also if
+// CallAddress calls the node at an address over a new connection and returns its identity, even if
 // the handler returned an error.
 func (n *Node) CallAddress(ctx context.Context, address string, m Method, body []byte) (Identity, []byte, error) {
 	c, err := n.dialControl(ctx, address, anyBroker)

@@ -88,7 +88,7 @@ func (n *Node) secureDialled(socket net.Conn, expected kafka.BrokerID) (*tls.Con
 	return conn, n.checkDialled(conn, expected)
 }
 
-// noTLS reports whether a handshake failed as with a remote side that does not support TLS.
+// noTLS reports whether a handshake error indicates that the remote side does not speak TLS.
 func noTLS(err error) bool {
 	var record tls.RecordHeaderError
 	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE) ||

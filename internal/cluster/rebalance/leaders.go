@@ -39,8 +39,8 @@ func (p *planner) spreadLeaders() {
 	}
 }
 
-// preferLeast makes each partition's least loaded replica its preferred leader, among the replicas
-// for which better returns true. It reports whether a preferred leader has changed.
+// preferLeast makes the least loaded replica of each partition its preferred leader, considering
+// only replicas for which better returns true. It reports whether any preferred leader has changed.
 func (p *planner) preferLeast(partitions []*partition, better func(part *partition, from, to *broker) bool) (changed bool) {
 	for _, part := range partitions {
 		if part.moving {

@@ -9,7 +9,8 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// planner is a plan in the making: the state that the cluster will have after the moves so far.
+// planner is a plan under construction: the state that the cluster will have after the moves so
+// far.
 type planner struct {
 	img        *metadata.Image
 	brokers    []*broker // sorted by ID
@@ -163,7 +164,7 @@ func (p *planner) replace(part *partition, from, to *broker, goal Goal) {
 	to.peak += part.bytes
 }
 
-// fits reports whether the broker takes another replica of the partition.
+// fits reports whether the broker can take a replica of the partition.
 func (p *planner) fits(part *partition, to *broker) bool { return to.takes && hasRoom(part, to) }
 
 func hasRoom(part *partition, to *broker) bool {
@@ -285,7 +286,7 @@ func (p *planner) evacuate(empties func(*broker) bool) {
 	}
 }
 
-// stay records the unmet goal that a replica cannot be moved off a leaving broker.
+// stay records, as an unmet goal, that a replica cannot be moved off a leaving broker.
 func (p *planner) stay(part *partition, on *broker, waitsFor []kafka.BrokerID, reason string, args ...any) {
 	p.unmet = append(p.unmet, Unmet{
 		Topic: part.topic.Name, Partition: part.index, Goal: Evacuate,

@@ -143,8 +143,8 @@ func (b *Balancer) Progress(c Cluster, topic *metadata.Topic, p *metadata.Partit
 		case r.Rate == 0:
 			r.Reasons = append(r.Reasons, fmt.Sprintf("broker %d has received nothing for %v%s", id, passed.Round(time.Second), limit))
 		case limit.Moves == Automatic && min(limit.Leader, limit.Follower) == Unlimited && (gains[id] > 0 || passed < progressWindow):
-			// Not a stall: the move will get more bandwidth when the broker's other moves end, or
-			// is only behind because all copies have paused.
+			// This is not a stall: the move will get more bandwidth when the broker's other moves
+			// end, or it is behind only because all copies have paused.
 		default:
 			r.Reasons = append(r.Reasons, fmt.Sprintf("producers write as fast as broker %d receives, so the move does not end%s", id, limit))
 		}

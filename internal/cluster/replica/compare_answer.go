@@ -168,8 +168,8 @@ func (m *Manager) serveComparison(_ context.Context, _ peer.Identity, q *compare
 	return own.encode(q.action == askBatches), nil
 }
 
-// auditMax is the time for which a request for an audit is valid. Without a limit, a request that
-// nobody has removed would start an audit after each restart.
+// auditMax is how long a request for an audit stays valid. Without a limit, a request that nobody
+// has removed would start an audit after each restart.
 const auditMax = 24 * time.Hour
 
 // auditNow starts a requested audit, unless it was started before.

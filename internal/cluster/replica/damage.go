@@ -200,7 +200,8 @@ type refill struct {
 	target kafka.Offset
 }
 
-// checkRefillLocked ends a completed refill.
+// checkRefillLocked ends the refill, the last phase of a repair, once the replica has fetched its
+// records again or the leader epoch has changed.
 func (p *Partition) checkRefillLocked() {
 	r := &p.mu.refill
 	if r.active && (r.epoch != p.mu.leaderEpoch || p.mu.progress.endOf(p.node.broker) >= r.target) {
@@ -299,7 +300,8 @@ const (
 	// mendRangesMax is the maximum number of ranges that are mended in one attempt. With more
 	// ranges, a truncation is faster.
 	mendRangesMax = 1024
-	// intactBytes is the number of bytes that a leader verifies for one request.
+	// intactBytes limits how many bytes a leader verifies for one request of a damaged follower;
+	// see answerIntact.
 	intactBytes = 16 << 20
 )
 

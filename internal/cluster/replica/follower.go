@@ -97,7 +97,7 @@ func (p *Partition) AckPosition(epoch kafka.LeaderEpoch) (durable, logStart kafk
 // Commit before it waits for anything else.
 //
 // An error other than NOT_LEADER_OR_FOLLOWER means that the log cannot continue at base, or that
-// the disk failed: follow again later.
+// the disk failed. The caller should send a new Follow later.
 func (p *Partition) AppendFollower(epoch kafka.LeaderEpoch, base kafka.Offset, batches []byte, highWatermark, logStart kafka.Offset, hold bool) error {
 	write := func(kafka.Offset) (store.Result, error) { return p.disk.AppendReplicated(batches, hold) }
 	return p.replicated(p.replicate(epoch, base, batches, false, write), epoch, highWatermark, logStart)
@@ -291,7 +291,7 @@ func (p *Partition) checkTruncation(to kafka.Offset) error {
 // in-sync set: from the eligible replicas, or by an unclean election.
 func electedOutside(m *metadata.Partition, after kafka.LeaderEpoch) bool {
 	for i, c := range m.History {
-		// The in-sync set before the first change is unknown.
+		// The in-sync set before the first change in the history is unknown.
 		if c.LeaderEpoch > after && c.Leader != kafka.NoLeader &&
 			(i == 0 || !slices.Contains(m.History[i-1].ISR, c.Leader)) {
 			return true

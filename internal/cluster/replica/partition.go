@@ -217,8 +217,8 @@ func (p *Partition) snapshot(epoch kafka.LeaderEpoch) (Snapshot, kafka.Offset, e
 	return s, epochStart, nil
 }
 
-// Bounds is Snapshot without the lease check and without LastStable. It is for coordinators, which
-// check the lease themselves when they answer without committing a record.
+// Bounds is like Snapshot, but without the lease check and without LastStable. It is for
+// coordinators, which check the lease themselves when they answer without committing a record.
 func (p *Partition) Bounds(epoch kafka.LeaderEpoch) (Snapshot, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -391,7 +391,8 @@ type AppendRequest struct {
 	Hold *Hold
 	// Inspector, if not nil, can refuse the records of a batch FromClient.
 	Inspector record.Inspector
-	// ValidateOnly returns what would refuse the batches, and appends nothing.
+	// ValidateOnly makes Append a dry run: it returns the error that the batches would get, and
+	// appends nothing.
 	ValidateOnly bool
 }
 

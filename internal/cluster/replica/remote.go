@@ -44,7 +44,7 @@ type Keeper interface {
 	// Holds reports whether followers must keep their local copies of tiered records. It does not
 	// block.
 	Holds() bool
-	// OnRelease sets a function that is called whenever Holds has become false.
+	// OnRelease sets a function that is called whenever the result of Holds changes to false.
 	OnRelease(func())
 	// DeleteBelow commits a new start of l, at most its end. It has no effect, and returns nil, if
 	// l has changed meanwhile.

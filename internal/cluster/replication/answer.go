@@ -45,8 +45,8 @@ func (o *outbound) answer(f *feed) {
 	}
 }
 
-// stream starts to send. Acknowledgements that arrived before there was a session are applied
-// first.
+// stream starts sending records to the follower. It first applies any acknowledgement that arrived
+// before the session existed.
 func (o *outbound) stream(f *feed, d replica.FollowDecision) {
 	o.mu.Lock()
 	f.session = d.Session

@@ -293,7 +293,8 @@ func (in *inbound) writeFollow(c conn, f *following) {
 		in.src.mu.Unlock()
 		return
 	}
-	// The partition follows in another epoch or not at all; that change is or will be reported.
+	// The partition now follows in another epoch, or not at all. Streams is told of that change
+	// separately.
 	if err != nil {
 		in.src.mu.Unlock()
 		in.s.forget(f)

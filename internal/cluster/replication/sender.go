@@ -313,7 +313,7 @@ func (o *outbound) sent(f *feed, bytes int64, logEnd kafka.Offset, first bool) {
 	}
 }
 
-// nothing handles a feed without new records.
+// nothing updates the state of a feed that has no new records to send.
 func (o *outbound) nothing(f *feed, got *replica.FollowerRead, due bool) {
 	if o.kind == peer.CatchUp {
 		o.mu.Lock()

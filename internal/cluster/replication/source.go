@@ -158,7 +158,7 @@ func (src *source) inboundLocked(kind peer.Kind) *inbound {
 	return src.mu.inbounds[1]
 }
 
-// add starts to follow over the hot connection.
+// add starts to replicate a partition over the hot connection, the one for replicas that keep up.
 func (src *source) add(f *following) {
 	src.mu.Lock()
 	defer src.mu.Unlock()

@@ -90,7 +90,7 @@ func (tx *Tx) Within(p kafka.Producer) { tx.out.producer = &p }
 func (tx *Tx) End(p kafka.Producer, m record.EndTransaction) { tx.out.producer, tx.out.marker = &p, &m }
 
 // OnCommit calls f on the shard's goroutine once the operation's records and all records before
-// them are committed, and never if they may be lost. f must not block.
+// them are committed. If they may have been lost, f is never called. f must not block.
 func (tx *Tx) OnCommit(f func()) { tx.committed = append(tx.committed, f) }
 
 // After runs op as an operation of its own once d has passed. It replaces the timer with the same

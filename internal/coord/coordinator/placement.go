@@ -130,7 +130,7 @@ func (p *Placement[M]) create(ctx context.Context) error {
 // have longer strings.
 const NameMax = math.MaxInt16
 
-// DoFor is Do for the partition of a key.
+// DoFor is like Do, on the partition of a key.
 func DoFor[M Machine, R any](p *Placement[M], key string, op func(m M, tx *Tx, p *Promise[R])) *Promise[R] {
 	if len(key) > NameMax {
 		return Failed[R](kafka.ErrInvalidRequest.With("the name has %d bytes, the maximum is %d", len(key), NameMax))
@@ -142,8 +142,9 @@ func DoFor[M Machine, R any](p *Placement[M], key string, op func(m M, tx *Tx, p
 	return Do(p.Runtime, at.Index, op)
 }
 
-// DoLed runs an operation in each partition that this node leads according to the metadata, in that
-// leader epoch or a later one. It returns the results of those that succeed, and the first error.
+// DoLed runs an operation in each partition that this node leads according to the metadata. It
+// returns the results of the successful operations, and the first error. An operation runs in the
+// leader epoch that the metadata show, or a later one.
 func DoLed[M Machine, R any](ctx context.Context, p *Placement[M], op func(m M, tx *Tx, p *Promise[R])) (all []R, failed error) {
 	topic := p.Store.Image().Topic(p.Runtime.opts.Topic)
 	if topic == nil {

@@ -237,7 +237,7 @@ func (p *Promise[R]) Wait(ctx context.Context) (R, error) {
 // Done reports whether the promise has an answer.
 func (p *Promise[R]) Done() bool { return p.settled.Load() }
 
-// Begun reports false once the promise has failed because the operation did not start; see
+// Begun returns false if the promise has failed because the operation never started; see
 // NeverBegun.
 func (p *Promise[R]) Begun() bool {
 	if !p.Done() {
@@ -267,12 +267,12 @@ func (p *Promise[R]) Resolve(value R) {
 // operation read or wrote are committed, and becomes an error if they are not.
 func Answer[R any](tx *Tx, p *Promise[R], value R) { Reply(tx, p, value, nil) }
 
-// Reply is Refuse if err is not nil, and otherwise Answer.
+// Reply calls Refuse if err is not nil, and Answer otherwise.
 func Reply[R any](tx *Tx, p *Promise[R], value R, err error) {
 	tx.answers = append(tx.answers, answer[R]{p, value, err})
 }
 
-// Refuse is Answer with an error.
+// Refuse is like Answer, but the answer is an error.
 func Refuse[R any](tx *Tx, p *Promise[R], err error) {
 	var none R
 	Reply(tx, p, none, err)

@@ -190,9 +190,9 @@ func (s *shard[M]) flush() error {
 	return nil
 }
 
-// refusal describes appends that failed because too few replicas were in sync. As nothing was
-// appended, the state is still that of the log with the open batch. The refusal is zero after a
-// successful append.
+// refusal describes appends that failed because too few replicas were in sync. Nothing was
+// appended, so the machine's state is still valid and the open batch can be retried. The refusal is
+// zero after a successful append.
 type refusal struct {
 	again   time.Time // time of the next attempt
 	retries int       // scheduled so far

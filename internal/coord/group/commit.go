@@ -227,8 +227,8 @@ type NotCopied struct {
 	Ahead []string // a client has committed a higher offset here
 }
 
-// renewals is how often a copy commits an unchanged offset again within offsets.retention.minutes.
-// The group may still run at the source, so the offset must not expire here.
+// renewals is how many times per offsets.retention.minutes a link commits an unchanged offset
+// again. The group may still be active at the source, so the offset must not expire here.
 const renewals = 10
 
 // Copy stores offsets from a link's source. It never lowers an offset that a client has committed

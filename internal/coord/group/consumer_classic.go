@@ -156,7 +156,7 @@ func (g *consumerGroup) find(id string, instance *string) (*consumerMember, erro
 	return mb, nil
 }
 
-// classicIn is find for members of the classic protocol.
+// classicIn is like find, but only for members of the classic protocol.
 func (g *consumerGroup) classicIn(id string, instance *string) (*consumerMember, error) {
 	mb, err := g.find(id, instance)
 	if err == nil && mb.classic == nil {

@@ -219,8 +219,9 @@ func (g *consumerGroup) memberUpdate(r *ConsumerHeartbeatRequest) (j memberUpdat
 	return j, nil
 }
 
-// staticFor returns the member with the group.instance.id of a request to join. The result is in
-// same if the request comes from that member, and in replaced if the sender takes its place.
+// staticFor looks up the member that has the group.instance.id of a join request. It is returned as
+// same if it sent the request itself, and as replaced if the sender is a new process that takes its
+// place.
 func (g *consumerGroup) staticFor(r *ConsumerHeartbeatRequest) (same, replaced *consumerMember, err error) {
 	current := g.members[g.static[*r.InstanceID]]
 	switch {

@@ -32,7 +32,8 @@ type reconciliation struct {
 func (r *reconciliation) step(mb *consumerMember) *consumerMember {
 	switch {
 	case mb.state == memberUnknown:
-		// Another version wrote this state: start again, without any unconfirmed partitions.
+		// This state was written by another release. Start again, without the partitions whose
+		// ownership is unconfirmed.
 		next := *mb
 		next.epoch = r.targetEpoch
 		return r.next(&next)

@@ -115,7 +115,8 @@ func (m *Machine) commitStarts(tx *coordinator.Tx, group, topic string, first in
 	}
 }
 
-// FetchStarts is Fetch for consumers: it first commits the start offsets of new partitions.
+// FetchStarts is like Fetch, but first commits the start offsets of new partitions. It serves
+// consumers.
 func (m *Machine) FetchStarts(tx *coordinator.Tx, group string, topics []FetchTopic) []FetchedTopic {
 	for i := range topics {
 		m.commitStarts(tx, group, topics[i].Name, m.newPartitions.first(m.topics(), topics[i].Name))

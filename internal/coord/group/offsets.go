@@ -169,7 +169,8 @@ func (m *Machine) TopicDeleted(tx *coordinator.Tx, name string, id kafka.TopicID
 
 func (c *committed) isOf(topic kafka.TopicID) bool { return c.topicID.IsZero() || c.topicID == topic }
 
-// DropDeleted is TopicDeleted for the topics that were deleted while the groups had no coordinator.
+// DropDeleted is like TopicDeleted, for all topics that were deleted while the groups had no
+// coordinator.
 func (m *Machine) DropDeleted(tx *coordinator.Tx, exists func(kafka.TopicID) bool) {
 	deleted := func(id kafka.TopicID) bool { return !id.IsZero() && !exists(id) }
 	m.dropTopics(tx, coordinator.TimerKey{Kind: "deleted-topics"},
@@ -209,8 +210,8 @@ func (m *Machine) dropTopics(tx *coordinator.Tx, key coordinator.TimerKey,
 	})
 }
 
-// inSteps visits groups, and then calls done. After stepRecords records, a follow-up operation
-// continues the work.
+// inSteps visits groups, and then calls done. After writing stepRecords records it continues in a
+// new operation, so that other operations can run.
 func inSteps(tx *coordinator.Tx, key coordinator.TimerKey, ids []string, done func(*coordinator.Tx), visit func(*coordinator.Tx, string)) {
 	for i, id := range ids {
 		if tx.Appended() >= stepRecords {
@@ -366,7 +367,7 @@ func (g *classic) expiryBase(c *committed) (since int64, ok bool) {
 	return 0, false
 }
 
-// removable is false while a client that has received a member ID can join with it.
+// removable returns false while a client that was given a member ID may still join.
 func (g *classic) removable() bool { return g.state == Empty && len(g.pendingJoin) == 0 }
 
 // scheduleExpiry schedules the next check for expired offsets.

@@ -273,7 +273,7 @@ func answering[R any](s *Service, group string, op func(m *Machine, tx *coordina
 	})
 }
 
-// named is answering for the requests in which an empty group ID is invalid.
+// named is like answering, but refuses an empty group ID.
 func named[R any](s *Service, group string, op func(m *Machine, tx *coordinator.Tx) (R, error)) *coordinator.Promise[R] {
 	if group == "" {
 		return coordinator.Failed[R](kafka.ErrInvalidGroupID)

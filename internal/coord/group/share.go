@@ -68,8 +68,8 @@ type shareMember struct {
 	previousEpoch int32
 	assigned      assign.Assignment
 	target        assign.Assignment
-	// helps has the partitions that the member gets in addition to its target, each with the last
-	// time that it had a backlog; see share_help.go.
+	// helps has the partitions that the member reads in addition to its target, to help with their
+	// backlog. The value is the last time that the partition had a backlog; see share_help.go.
 	helps map[kafka.TopicPartition]time.Time
 }
 
@@ -97,7 +97,7 @@ func (m *Machine) shareGroup(id string) (*shareGroup, error) {
 	return nil, m.notOfType(id, ShareType)
 }
 
-// ensureShareGroup is shareGroup, but creates the group if the ID is free.
+// ensureShareGroup is like shareGroup, but creates the group if no group has the ID.
 func (m *Machine) ensureShareGroup(tx *coordinator.Tx, id string) (*shareGroup, error) {
 	if m.groupOf(id) == nil {
 		if err := m.checkWithoutOffsets(id); err != nil {
@@ -121,7 +121,7 @@ func (m *Machine) checkWithoutOffsets(id string) error {
 
 func (g *shareGroup) remove(member string) { g.deleteMember(member) }
 
-// removable is false: a share group does not expire, or it would lose its place in its topics.
+// removable returns false: if a share group expired, it would lose its position in its topics.
 func (g *shareGroup) removable() bool { return false }
 
 func (g *shareGroup) subscribesTo(topic string) bool {
@@ -220,7 +220,8 @@ const (
 
 var shareKinds = protocolKinds{shareEpochKind, shareTargetEpochKind, [...]int16{shareAssignmentKind, shareTargetKind, shareMemberKind}, firstShareEpoch}
 
-// tagHolds is an empty tagged field of the epoch's record, far from Kafka's numbers.
+// tagHolds is the number of an empty tagged field in the epoch's record. It is chosen far from
+// Kafka's tag numbers, to avoid collisions.
 const tagHolds = 10_000
 
 func (g *shareGroup) epochRecord() coordinator.Record {

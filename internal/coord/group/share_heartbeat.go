@@ -187,7 +187,7 @@ func (m *Machine) retargetShare(tx *coordinator.Tx, g *shareGroup) {
 	m.history.end(tx, g.id, g.epoch)
 }
 
-// input returns the members with the existing topics that they subscribe to.
+// input returns the assignor's input: the members, each with its subscribed topics that exist.
 func (g *shareGroup) input(topics Topics) (in assign.Input) {
 	names := map[kafka.TopicID]string{}
 	var last []string

@@ -152,8 +152,8 @@ func (mb *shareMember) withHelps(topics Topics) assign.Assignment {
 	return normalized(slices.Concat(mb.target, assign.Of(slices.Collect(maps.Keys(mb.helps)))))
 }
 
-// OnSurvey sets the function that asks the leaders of a share group's partitions. Without one,
-// members do not help each other.
+// OnSurvey sets the function that asks partition leaders for a share group's backlogs. Without it,
+// idle members are not assigned to help with backlogs.
 func (s *Service) OnSurvey(ask func(context.Context, View) Demands) { s.askLeaders.Store(&ask) }
 
 func (s *Service) survey(group string, shares []ShareView) {

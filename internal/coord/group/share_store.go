@@ -60,7 +60,8 @@ func (s *Service) WriteShares(ctx context.Context, group string, writes []shares
 	return answering(s, group, func(m *Machine, tx *coordinator.Tx) ([]int16, error) { return m.writeShares(tx, group, writes) }).Wait(ctx)
 }
 
-// watchLetters sends reminders for a group until none of its states has pending dead letters.
+// watchLetters keeps reminding partition leaders of a group's pending dead letters, until there are
+// none.
 func (m *Machine) watchLetters(tx *coordinator.Tx, group string) {
 	timer := coordinator.TimerKey{Kind: "dead letters", A: group}
 	if m.remind == nil || tx.Scheduled(timer) {
@@ -162,8 +163,8 @@ func (m *Machine) sharedTopics() (ids []kafka.TopicID) {
 	return slices.Compact(ids)
 }
 
-// listing is like answering, for an operation that may make a share group read more topics. It
-// calls sharestore.Store.List before the answer is delivered.
+// listing is like answering, for an operation that may make a share group read more topics. Before
+// the answer is delivered, it calls sharestore.Store.List, so that retention knows about the group.
 func listing[R any](s *Service, group string, op func(*Machine, *coordinator.Tx) (R, error)) *coordinator.Promise[R] {
 	return coordinator.DoFor(s.placement, group, func(m *Machine, tx *coordinator.Tx, p *coordinator.Promise[R]) {
 		result, err := op(m, tx)
@@ -194,11 +195,12 @@ func listing[R any](s *Service, group string, op func(*Machine, *coordinator.Tx)
 	})
 }
 
-// listRetry is the pause after a failure to add a shard to the lists of its topics.
+// listRetry is the pause before listAll tries again.
 const listRetry = time.Second
 
-// listAll adds a shard to the lists of all its topics, in the background. That covers topics from
-// before the cluster's level was raised, and those that an earlier coordinator did not finish.
+// listAll calls sharestore.Store.List, in the background, for all topics that a shard's groups
+// read. That covers topics from before the cluster's level was raised, and calls that an earlier
+// coordinator did not finish.
 func (s *Service) listAll(shard int32) {
 	s.running.Go(func(ctx context.Context) {
 		for s.opts.Store.Image().Level() >= metadata.QueuesLevel && slices.Contains(s.runtime.Led(), shard) {

@@ -55,7 +55,7 @@ func (m *Machine) StreamsDescribe(id string) (StreamsDescription, error) {
 }
 
 // describeTopology returns the topology, with the partition counts of the internal topics if they
-// are decided.
+// are known yet.
 func (g *streamsGroup) describeTopology(topics Topics) *kmsg.StreamsGroupDescribeResponseGroupTopology {
 	internal := func(given []kmsg.TopicInfo) []kmsg.TopicInfo {
 		out := slices.SortedFunc(slices.Values(given), func(a, b kmsg.TopicInfo) int { return cmp.Compare(a.Topic, b.Topic) })
@@ -77,7 +77,7 @@ func (g *streamsGroup) describeTopology(topics Topics) *kmsg.StreamsGroupDescrib
 	return &kmsg.StreamsGroupDescribeResponseGroupTopology{Epoch: g.topology.Epoch, Subtopologies: rows}
 }
 
-// fittingTopics is the text in View.WaitsFor of a streams group in state NotReady.
+// fittingTopics is the text in View.WaitsFor for a streams group that is in state NotReady.
 const fittingTopics = "topics that fit its topology"
 
 func (g *streamsGroup) view(m *Machine, _ time.Time) View {

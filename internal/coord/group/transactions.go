@@ -149,7 +149,7 @@ func (m *Machine) validateTxnCommit(tx *coordinator.Tx, r *Commit) error {
 	return nil
 }
 
-// keepPending keeps an offset until the producer's transaction ends.
+// keepPending holds a transactional offset back until the producer's transaction ends.
 func (m *Machine) keepPending(of kafka.Producer, group, topic string, c committed) {
 	p := m.txns.producer(of.ID)
 	p.epoch = of.Epoch
@@ -311,8 +311,8 @@ type version struct {
 	ended int64 // the time of the marker, in milliseconds
 }
 
-// versionsKept is how long a replaced version is kept. It only has to last from one step of a cut
-// to the next.
+// versionsKept is how long an offset's previous value is kept. It is needed only between two steps
+// of a cut (a consistent point for backups and standbys).
 const versionsKept = 15 * time.Second
 
 // succeed makes c the next version of an offset. have may be nil.

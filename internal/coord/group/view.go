@@ -101,7 +101,7 @@ func (t *transactions) pendingOf(only *string) map[string]map[kafka.ProducerID][
 }
 
 // Views returns the state of all groups, sorted by ID, without History and WaitsFor. Members have
-// only their assignments filled in, and those of share groups not even these.
+// only their assignments filled in; members of share groups have none.
 func (m *Machine) Views() []View {
 	ids, pending := m.groupIDs(), m.txns.pendingOf(nil)
 	all := slices.Grow([]View(nil), len(ids))

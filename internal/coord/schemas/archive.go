@@ -36,7 +36,7 @@ type Archive interface {
 // idRoom is the number of IDs that a cluster skips when it inherits the schemas of another.
 //
 // The last copy in the bucket can be older than the lost cluster's registry. Suppose that the copy
-// ends at ID 500, and the cluster had assigned 501. Clients cache IDs for ever, so if the new
+// ends at ID 500, and the cluster had assigned 501. Clients cache IDs forever, so if the new
 // cluster gave 501 to another schema, they would decode its records with the wrong one. The new
 // cluster therefore begins at 1,000,501. That is enough, because a registry assigns at most
 // idRoom/2 IDs beyond mark.Saved. The other half is for a bucket whose replication lags.

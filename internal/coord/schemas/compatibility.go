@@ -13,8 +13,9 @@ import (
 // reasonsMax is the number of reasons after which a check ends.
 const reasonsMax = 20
 
-// incompatibilities returns why a proposal is not compatible with earlier versions, which are in
-// the order of their numbers. The caller has a slot for parsing.
+// incompatibilities returns the reasons why a proposed schema is incompatible with earlier
+// versions, which are sorted by version number. The caller must hold one of the slots that limit
+// concurrent parsing.
 func (v View) incompatibilities(ctx context.Context, p *proposal, earlier []Version) (reasons []string, err error) {
 	level, group := p.config.Level, p.config.Group
 	if level == "NONE" {
@@ -51,7 +52,8 @@ func (v View) compare(p *proposal, old Version) (reasons []string, err error) {
 	return p.config.Compare(p.parsed, parsed, old.Version)
 }
 
-// Compare returns why next cannot follow old, which has the same type and the given version.
+// Compare returns the reasons why next is incompatible with old, an earlier schema of the same type
+// with the given version number.
 func (c Config) Compare(next, old schema.Schema, version int32) (reasons []string, err error) {
 	for _, d := range []struct {
 		checked        bool

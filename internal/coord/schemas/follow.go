@@ -78,7 +78,7 @@ func (s *Service) follow(ctx context.Context) {
 
 // mayMissTombstones reports whether compaction may have removed tombstones since the last response,
 // or may do so during the next request. The reader must then start again: a node that was cut off
-// for longer than delete.retention.ms would otherwise keep deleted versions for ever.
+// for longer than delete.retention.ms would otherwise keep deleted versions forever.
 func (s *Service) mayMissTombstones(r *reader) bool {
 	silence := s.opts.Clock.Now().Sub(r.heard)
 	return r.From > 0 && silence > 2*pollWait && silence > clock.Millis(s.topicConfig().DeleteRetentionMillis)/2

@@ -24,7 +24,7 @@ func layoutsOf(parsed schema.Schema) *layouts {
 	return &layouts{sum(parsed.Canonical()), sum(id.Plain), sum(id.Normalized), sum(id.Indexes), id.Numbering}
 }
 
-// purpose says what happens if a request is not found.
+// purpose says what the caller will do if the look-up finds nothing.
 type purpose uint8
 
 const (
@@ -35,11 +35,12 @@ const (
 // mayUse reports whether a request may get the ID of a version that differs at most in the indexes
 // of its Protobuf messages.
 //
-// The request's producer will write its own indexes. If the version has other ones, a registration
-// therefore gets a new version. A look-up cannot, so it also accepts a version whose indexes
-// chronik does not trust. Java's deserializer does trust them, so that needs a reason: either the
-// request has normalize, with which Confluent's registry finds it too, or the messages concerned
-// are only parts of others.
+// The client that sent the request will write message indexes in its own numbering. So if the
+// version numbers its messages differently, a registration creates a new version. A look-up cannot
+// create one, so it also accepts a version whose indexes chronik does not trust. Because Java's
+// deserializer does trust them, that is allowed in only two cases: either the request has
+// normalize, with which Confluent's registry finds it too, or the messages concerned are only parts
+// of others.
 func (want *layouts) mayUse(has *layouts, normalize bool, why purpose) bool {
 	switch open := has.Entries == schema.EntriesOpen; {
 	case want.indexes == has.indexes && want.Entries == schema.EntriesOpen:

@@ -22,10 +22,10 @@ type machine struct {
 	archived bool
 }
 
-// errChanged refuses a proposal that was checked against an older state.
+// errChanged refuses a proposal because the state has changed since it was checked.
 var errChanged = errors.New("the subject has changed during the check")
 
-// errUnsaved refuses an ID until the bucket has a newer copy.
+// errUnsaved refuses to assign an ID until a newer copy of the registry is saved in the bucket.
 var errUnsaved = errors.New("the registry gives no more IDs until its schemas are saved in the bucket; " +
 	"see the node's log and `chronik tier check`")
 
@@ -179,8 +179,8 @@ func (m *machine) idFor(p *proposal) (int32, error) {
 type Deletion struct {
 	Version   int32 // may be Latest; 0 for the whole subject
 	Permanent bool  // the versions must be deleted softly before
-	// Verbatim lets the mode Import delete softly although other versions refer to this one. No
-	// order of ordinary deletions could copy a deleted cycle of references.
+	// Verbatim allows, in the mode Import, a soft deletion of a version that others refer to.
+	// Without it, deleted versions that refer to each other could not be copied in any order.
 	Verbatim bool `json:",omitempty"`
 }
 

@@ -79,7 +79,7 @@ func (f *Foreign) Apply(offset kafka.Offset, rec coordinator.Record) {
 type Merger struct {
 	Subjects, Versions int // of the other registry
 	// Conflicts lists the versions that cannot be merged, and Settings the subjects and contexts
-	// whose configuration cannot. The key of both is the reason.
+	// whose configuration cannot be merged. Both maps are keyed by the reason.
 	Conflicts, Settings map[string][]string
 	// Missing are the versions that the merge adds, and Present the rest.
 	Missing, Present []string
@@ -139,8 +139,8 @@ func (v *Version) name() string {
 	return fmt.Sprintf("%s version %d (ID %d)", v.Subject, v.Version, v.ID)
 }
 
-// Unparsed returns the sorted names of the versions in another registry that this one cannot parse,
-// and so can only serve as text. If ctx ends, it returns the names found so far and the error.
+// Unparsed returns the sorted names of another registry's versions that this registry cannot parse.
+// It can serve them only as text. If ctx ends, it returns the names found so far and the error.
 func (s *Service) Unparsed(ctx context.Context, theirs *Foreign) (names []string, err error) {
 	for _, uses := range theirs.state.ids {
 		if ctx.Err() != nil {

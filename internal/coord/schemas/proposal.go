@@ -24,7 +24,8 @@ type Request struct {
 	Normalize  bool        `json:"normalize,omitempty"`
 	// SkipsEntries says that the client counts no entries of Protobuf maps in message indexes.
 	SkipsEntries bool `json:"skipsEntries,omitempty"`
-	// Verbatim makes the mode Import take whatever another registry holds; see unparsed.go.
+	// Verbatim makes the mode Import accept the schema without checks, as another registry stored
+	// it; see unparsed.go.
 	Verbatim bool `json:"verbatim,omitempty"`
 }
 

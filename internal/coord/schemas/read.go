@@ -20,8 +20,8 @@ func (s *Service) ByID(ctx context.Context, id int32, subject string, prefer fun
 	}
 	switch v := s.peek(look); {
 	case !v.suits(prefer), guessed && contexts:
-		// The subject may just have got the ID in another context, and clients would cache the
-		// wrong schema for ever.
+		// The subject may have received this ID in another context a moment ago. Clients would then
+		// cache the wrong schema forever.
 		if err := s.CatchUp(ctx); err != nil {
 			return Version{}, err
 		}
@@ -50,7 +50,7 @@ func (v Version) suits(prefer func(subject string) bool) bool {
 	return v.Schema != nil && (prefer == nil || prefer(v.Subject))
 }
 
-// ByGUID is [Service.ByID] for a GUID, in all contexts.
+// ByGUID is like [Service.ByID], but looks up a GUID, in all contexts.
 func (s *Service) ByGUID(ctx context.Context, guid GUID, prefer func(subject string) bool) (Version, error) {
 	look := func(state *state) *Version { return preferred(state.guids[guid], prefer) }
 	if v := s.peek(look); v.suits(prefer) {
@@ -214,7 +214,8 @@ func (v View) Versions(subject string, deleted bool) ([]Version, error) {
 	return sorted(copies(s.subjects[subject]), deleted), nil
 }
 
-// All is Versions for all subjects with a prefix, which may begin with a context or AllContexts.
+// All is like Versions, for all subjects with a prefix. The prefix may begin with a context or
+// AllContexts.
 func (v View) All(prefix string, deleted bool) []Version {
 	var all []Version
 	for subject, versions := range v.lock().subjects {
@@ -285,7 +286,7 @@ func (v View) Config(scope string, inherited bool) (Config, error) {
 	return own, nil
 }
 
-// Mode is [View.Config] for the mode.
+// Mode is like [View.Config], but returns the mode.
 func (v View) Mode(scope string, inherited bool) (Mode, error) {
 	s := v.lock()
 	defer v.unlock()

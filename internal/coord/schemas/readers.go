@@ -93,13 +93,13 @@ func (s *Service) Belongs(subject string, id int32) bool {
 	return ok
 }
 
-// BelongsGUID is [Service.Belongs] for a GUID.
+// BelongsGUID is like [Service.Belongs], for a GUID.
 func (s *Service) BelongsGUID(subject string, guid GUID) bool {
 	_, ok := s.membersOf(subject).guids[guid]
 	return ok
 }
 
-// Resolve is [View.Resolve] with the properties of [Service.Belongs].
+// Resolve is like [View.Resolve], but does not wait; see [Service.Belongs].
 func (s *Service) Resolve(subject string) string { return cmp.Or(s.membersOf(subject).alias, subject) }
 
 // Peek returns a version of a context that has a GUID or, if the GUID is zero, an ID. It does not

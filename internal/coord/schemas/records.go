@@ -177,7 +177,8 @@ func appendInt(b []byte, before string, n int32) []byte {
 	return strconv.AppendInt(append(b, before...), int64(n), 10)
 }
 
-// AppendJSON appends a value that encoding/json cannot fail on, without escapes for HTML.
+// AppendJSON appends a value as JSON, without escaping HTML. The value must be one that
+// encoding/json can always encode.
 func AppendJSON(b []byte, value any) []byte {
 	buf := bytes.NewBuffer(b)
 	enc := json.NewEncoder(buf)

@@ -39,7 +39,7 @@ type Options struct {
 // Service is the registry on one node. It is idle until its first use, which may be a call of
 // another node: the leader of _schemas need not serve the REST API itself.
 //
-// Errors are an *Error, or the error of the caller's context.
+// The methods return an *Error, or the error of the caller's context.
 type Service struct {
 	Writer
 	opts    Options
@@ -129,7 +129,7 @@ func (s *Service) topicConfig() config.Topic {
 	return c
 }
 
-// place says where the log of the registry is.
+// place identifies the registry's topic and its current leader.
 type place struct {
 	topic  kafka.TopicID // zero if _schemas does not exist
 	owned  bool          // by the built-in registry
@@ -160,8 +160,8 @@ func (s *Service) awaitMove(ctx context.Context, at place) bool {
 	return ctx.Err() == nil
 }
 
-// while returns a context that ends when the topic or its leader changes, so that nobody waits for
-// a silent leader that has been replaced.
+// while returns a context that ends when the topic or its leader changes, so that requests do not
+// keep waiting for an unresponsive leader that has been replaced.
 func (s *Service) while(ctx context.Context, at place, limit time.Duration) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	go func() {

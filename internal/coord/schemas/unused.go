@@ -27,7 +27,8 @@ func (s *Service) CheckUnused(ctx context.Context, subject string, version int32
 	if !s.opts.Config.Load().SchemasSafeDelete {
 		return nil
 	}
-	// A view that lags could miss an alias, and an image that lags a topic.
+	// Catch up first: an outdated view could miss an alias, and outdated metadata could miss a
+	// topic.
 	if err := s.CatchUp(ctx); err != nil {
 		return err
 	}

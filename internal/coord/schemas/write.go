@@ -37,7 +37,8 @@ type modeChange struct {
 	Recursive bool `json:"recursive,omitempty"`
 }
 
-// repeatable reports whether a change that has succeeded gives the same outcome again.
+// repeatable reports whether the change is idempotent: repeating it after a success gives the same
+// outcome.
 func (c *change) repeatable() bool { return c.Delete == nil && !c.DeleteConfig && c.DeleteMode == nil }
 
 // outcome is the leader's response to a change.
@@ -58,8 +59,8 @@ func writeRPC() peer.RPC[*change, *outcome] {
 	return peer.RPC[*change, *outcome]{Method: peer.WriteSchemas, Request: peer.JSON[change](), Response: peer.JSON[outcome]()}
 }
 
-// Writer changes the registry. The one in a Service makes the changes; see [Service.DryRun] for
-// another.
+// Writer changes the registry. The Writer in a Service really applies changes; the one from
+// [Service.DryRun] only checks them.
 type Writer struct {
 	s            *Service
 	dryRun, step bool
@@ -205,7 +206,7 @@ func (s *Service) send(ctx context.Context, c *change) *outcome {
 	return out
 }
 
-// writable returns the place of the registry's own topic, which it creates if necessary.
+// writable returns the registry's topic and its leader, and creates the topic if necessary.
 func (s *Service) writable(ctx context.Context, dryRun bool) (place, error) {
 	if img := s.opts.Store.Image(); !placeOf(img).owned || img.Follows() != "" {
 		if err := s.opts.Store.Barrier(ctx); err != nil {

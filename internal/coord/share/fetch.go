@@ -183,8 +183,8 @@ func (f *fetch) each(visit func(*partition) error) {
 // prepare opens an entry's partition, and reports whether it can deliver.
 //
 // A window learns of a reset, a deletion or a copied state only when a write is refused, and a
-// stray session can keep the outdated window in memory. So a member that is new to a window waits
-// for one write, and an idle window writes every confirmInterval.
+// leftover session can keep the outdated window in memory. So a member that is new to a window
+// waits for one write, and an idle window writes every confirmInterval.
 func (f *fetch) prepare(e *entry) (ready bool, err error) {
 	if err := f.request.Check(e.id); err != nil {
 		if f.refused++; e.partition != nil {

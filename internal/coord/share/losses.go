@@ -46,12 +46,13 @@ func (p *partition) trim() {
 	p.noteLoss(removed, "logStart", bounds.LogStart)
 }
 
-// holds reports whether compaction is known to wait for the group.
+// holds reports whether compaction is known to keep records until the group has finished them.
 func (p *partition) holds(rules *config.ShareGroups) bool {
 	return rules.Hold == config.HoldAlways || rules.Hold == config.HoldIfNew && p.holdsByDefault != nil && *p.holdsByDefault
 }
 
-// askHolds makes the result of holds certain. Only the coordinator knows how old the group is.
+// askHolds asks the coordinator, so that holds has a definite answer. The answer depends on the
+// group's age, which only the coordinator knows.
 func (p *partition) askHolds(ctx context.Context, rules *config.ShareGroups) error {
 	if rules.Hold != config.HoldIfNew || p.holdsByDefault != nil {
 		return nil

@@ -73,7 +73,7 @@ func (p *partition) drop(err error) {
 	p.dropLocked(err)
 }
 
-// dropLocked needs Service.mu, too.
+// dropLocked is like drop. The caller also holds Service.mu.
 func (p *partition) dropLocked(err error) {
 	if p.mu.dropped != nil {
 		return

@@ -262,7 +262,7 @@ func (r *Retention) count(ctx context.Context, img *metadata.Image, l *replica.P
 	return counted, nil
 }
 
-// holds is Options.Holds.
+// holds implements Options.Holds.
 func (r *Retention) holds(ctx context.Context, key Key) (bool, error) {
 	img := r.o.Metadata.Image()
 	shards := img.Topic(kafka.OffsetsTopic)

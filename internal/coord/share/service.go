@@ -164,8 +164,8 @@ var errUnused = kafka.ErrNotLeaderOrFollower.With("the group has no session on t
 func (s *Service) dropIfUnused(p *partition) { s.dropUnused(p, false) }
 
 // dropUnused drops a partition without sessions and without work. A partition that is still loading
-// is dropped only if loader is set: its load in flight could otherwise fence the partition that
-// replaces it.
+// is dropped only by its loader (loader is true). Otherwise the load in flight could fence the
+// partition that replaces it.
 func (s *Service) dropUnused(p *partition, loader bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -218,8 +218,9 @@ func OnNode(o NodeOptions) (*Service, *Retention) {
 	return r.shares, r
 }
 
-// barrier is a barrier that fails during a restore. A restore creates the topics before it copies
-// the groups' states, so a queue that loaded its state then would start over.
+// barrier is a metadata barrier that also fails during a restore. A restore creates the topics
+// before it copies the groups' states, so a queue that loaded its state in between would start
+// over.
 func (o *NodeOptions) barrier(ctx context.Context) error {
 	err := o.Metadata.Barrier(ctx)
 	if err == nil && o.Metadata.Image().Restores() {

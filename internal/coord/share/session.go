@@ -117,7 +117,7 @@ func (s *Service) closeSession(closed *session) {
 		return
 	}
 	s.removeLocked(closed)
-	// The member may have locks in partitions that its session has forgotten.
+	// The member may still hold locks in partitions that it has removed from its session.
 	partitions := slices.Collect(maps.Values(s.mu.queues[closed.group].partitions))
 	s.forgetIfEmptyLocked(closed.group)
 	s.mu.Unlock()

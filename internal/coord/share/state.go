@@ -174,7 +174,8 @@ type Load struct {
 	// Attempt increases with each load in a process, and so within a leader epoch. A delayed load
 	// with a lower Attempt is refused, because it would fence the retry that replaced it.
 	Attempt uint64
-	// Initial is the start of a partition that has no state yet. With NoOffset, none is created.
+	// Initial is the start offset for a partition that has no state yet. If it is NoOffset, no
+	// state is created.
 	Initial kafka.Offset
 }
 

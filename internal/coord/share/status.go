@@ -39,7 +39,7 @@ type Status struct {
 	// Unfetched means that no member has asked for records for some seconds.
 	Unfetched bool
 	Awaited   bool // a fetch waits for records
-	// Overrun is the size of a recent delivery of several records whose lock has expired, or 0.
+	// Overrun is the number of records in a recent multi-record delivery whose lock expired, or 0.
 	Overrun int64
 	Full    Limit // empty unless a limit is reached
 	// Unreadable means that reads have failed, or waited for the bucket, for some seconds.

@@ -183,7 +183,8 @@ func (w *window) retryTime(deliveries int16) int64 {
 	return w.millis + 1 + pace.Backoff(first, max(first, w.rules.BackoffMax), int(deliveries)-1).Milliseconds()
 }
 
-// giveUp archives a span, or makes it wait for its dead letters.
+// giveUp stops delivering a span's records: it marks them as finished, or as waiting for their dead
+// letters to be written.
 func (w *window) giveUp(s *span, cause Cause) {
 	if w.rules.DeadLetterTopic == "" {
 		w.archive(s)

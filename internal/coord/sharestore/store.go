@@ -165,7 +165,7 @@ func (s *Store) startsHere(ctx context.Context, _ peer.Identity, r *startsReques
 	return &all, err
 }
 
-// Unlisted returns the topics for which List has something to do. It changes ids.
+// Unlisted returns the topics that List has not yet recorded for the shard. It modifies ids.
 func (s *Store) Unlisted(shard int32, ids []kafka.TopicID) []kafka.TopicID {
 	img := s.o.Metadata.Image()
 	return slices.DeleteFunc(ids, func(id kafka.TopicID) bool {

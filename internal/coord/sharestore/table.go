@@ -219,10 +219,10 @@ type Copied struct {
 // Copy stores a state from the source of a link, if linked is set, or else from a backup. read says
 // whether a member subscribes to the topic.
 //
-// A copy replaces an earlier copy, or a start offset chosen by a first fetch. It replaces a state
-// that clients have changed here only while no member reads the topic, and only if it is newer
-// (from a backup) or starts at a higher offset (from a link). The results report a state that was
-// kept because members read it, or because it is ahead of the link's.
+// A copy always replaces an earlier copy, or a start offset chosen by a first fetch. If clients
+// have changed the state here, the copy replaces it only while no member reads the topic, and only
+// if the copy is newer (from a backup) or starts at a higher offset (from a link). The results
+// report a state that was kept because members read it, or because it is ahead of the link's.
 func (t Table) Copy(op Op, c Copied, linked, read bool) (inUse, ahead bool) {
 	from := byBackup
 	if linked {

@@ -90,7 +90,7 @@ func (m *Machine) Hold(tx *coordinator.Tx, round string) {
 	}
 }
 
-// holds reports whether markers have to wait, and keeps them if so.
+// holds reports whether the markers must be held back for a cut, and if so stores them.
 func (m *Machine) holds(tx *coordinator.Tx, markers Markers) bool {
 	if m.holding == nil || markers.Decision.IsZero() {
 		return false
@@ -165,7 +165,7 @@ func (s *Service) Hold(ctx context.Context, round string) error {
 	return err
 }
 
-// Decided returns the result of Machine.Decided for the same partitions.
+// Decided calls Machine.Decided for each partition that this node leads, and returns the results.
 func (s *Service) Decided(ctx context.Context, round string) ([]record.Decision, error) {
 	return coordinator.DoLed(ctx, s.placement, func(m *Machine, tx *coordinator.Tx, p *coordinator.Promise[record.Decision]) {
 		m.Decided(tx, round, p)

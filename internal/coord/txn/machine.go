@@ -29,8 +29,8 @@ type Machine struct {
 	logger *slog.Logger
 	byID   map[string]*transaction
 	count  uint64 // counts deferred operations, for the keys of their timers
-	// cluster returns the Cluster field for new decisions. If it is nil or returns 0, markers carry
-	// no decision.
+	// cluster returns the value for the Cluster field of a new decision, the tag by which backups
+	// order committed transactions. If cluster is nil or returns 0, markers are not tagged.
 	cluster func() uint64
 	holding *cut   // nil unless markers are kept back
 	awaited []*cut // calls of Decided that wait for markers

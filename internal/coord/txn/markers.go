@@ -284,8 +284,8 @@ type Writer struct {
 const (
 	// writeWait is the timeout for the commit of a marker.
 	writeWait = 5 * time.Second
-	// shareWait is how long committed markers wait for the other markers of their request. The
-	// sender retries the markers that are still uncommitted then.
+	// shareWait is how long the response waits for the request's other markers once one is
+	// committed. The sender retries those that are still uncommitted then.
 	shareWait = 500 * time.Millisecond
 )
 

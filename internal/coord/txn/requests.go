@@ -16,7 +16,7 @@ type Init struct {
 	deadline time.Time
 }
 
-// named reports whether the client sends its previous producer ID and epoch.
+// named reports whether the request includes the client's previous producer ID and epoch.
 func (r *Init) named() bool { return r.Producer.ID != kafka.NoProducerID }
 
 // Init assigns the next producer epoch to the client, after aborting any open transaction. A client

@@ -113,7 +113,7 @@ func (s *Service) Coordinator(ctx context.Context, id string) (kafka.BrokerID, e
 // NoLeader.
 func (s *Service) LeaderOf(id string) kafka.BrokerID { return s.placement.Leader(id) }
 
-// CheckTimeout returns an error unless transactions may have a timeout.
+// CheckTimeout returns an error if a transaction timeout is not allowed.
 func (s *Service) CheckTimeout(millis int32) error {
 	if longest := s.opts.Config.Load().Transactions.MaxTimeout; millis <= 0 || time.Duration(millis)*time.Millisecond > longest {
 		return kafka.ErrInvalidTransactionTimeout.With("transaction.timeout.ms is %d, must be between 1 and transaction.max.timeout.ms (%d)",
@@ -304,7 +304,7 @@ func (s *Service) topic() metadata.CreateTopic {
 
 // ProducerIDs allocates producer IDs from blocks that are reserved in the metadata.
 type ProducerIDs struct {
-	// Allocate reserves a block.
+	// Allocate reserves a block of producer IDs.
 	Allocate func(context.Context) (first kafka.ProducerID, count int64, err error)
 
 	mu struct {
@@ -325,7 +325,7 @@ func (p *ProducerIDs) Take() (kafka.ProducerID, bool) {
 	return p.mu.next - 1, true
 }
 
-// Next is Take, but waits for a block. If no block can be reserved, Next returns
+// Next is like Take, but waits for a block. If no block can be reserved, Next returns
 // COORDINATOR_LOAD_IN_PROGRESS, on which clients retry.
 func (p *ProducerIDs) Next(ctx context.Context) (kafka.ProducerID, error) {
 	for {
@@ -338,7 +338,7 @@ func (p *ProducerIDs) Next(ctx context.Context) (kafka.ProducerID, error) {
 	}
 }
 
-// Reserve returns once Take has an ID.
+// Reserve waits until Take can return an ID.
 func (p *ProducerIDs) Reserve(ctx context.Context) error {
 	for {
 		p.mu.Lock()

@@ -86,7 +86,7 @@ func newTransaction(id string, producer kafka.ProducerID) *transaction {
 	}
 }
 
-// preparing reports whether the outcome is decided and markers are missing.
+// preparing reports whether the outcome is decided, but not all markers are written yet.
 func (t *transaction) preparing() bool { return t.status == PrepareCommit || t.status == PrepareAbort }
 
 // Topic lists a transaction's partitions in one topic.
@@ -109,7 +109,7 @@ func (t *transaction) has(topic string, partition int32) bool {
 	return ok
 }
 
-// add adds partitions and reports whether any was new.
+// add adds partitions to the transaction, and reports whether any was new.
 func (t *transaction) add(topics []Topic) (added bool) {
 	for _, topic := range topics {
 		i, ok := t.find(topic.Name)

@@ -40,9 +40,9 @@ func (c Client) Mechanisms(ctx context.Context, user string) (mechanisms []int8,
 
 // SetPassword adds a user or changes its password, for all mechanisms.
 //
-// Kafka's request can change a user only once, so each mechanism takes a request. With
-// endConnections, one request has them all, because it may end the caller's own connection. A
-// broker that cannot end connections refuses that request with DUPLICATE_RESOURCE.
+// Kafka allows only one change per user in a request, so each mechanism needs its own request. With
+// endConnections, all go into one request, because that request may end the caller's own
+// connection. A broker that cannot end connections refuses that request with DUPLICATE_RESOURCE.
 func (c Client) SetPassword(ctx context.Context, user, password string, endConnections bool) error {
 	upsertions, err := auth.Upsertions(user, password)
 	if err != nil {
@@ -169,7 +169,8 @@ func (c Client) DeleteACLs(ctx context.Context, filters ...acl.Filter) (deleted 
 	return deleted, errs, nil
 }
 
-// checkACLs returns why the cluster would refuse to create ACLs, or without any, to delete some.
+// checkACLs is a dry run: it returns the error with which the cluster would refuse to create the
+// ACLs. With an empty list, it checks a deletion instead.
 func (c Client) checkACLs(ctx context.Context, added []acl.Rule) error {
 	resp, err := kafkaapi.CheckRules(added).RequestWith(ctx, c)
 	switch {
@@ -239,7 +240,7 @@ func (q Quota) View() api.QuotaView {
 	return api.QuotaView{User: name(q.Entity.User), Client: name(q.Entity.ClientID), IP: name(q.Entity.IP), Quotas: q.Limits}
 }
 
-// partsOf returns the parts of an entity by Kafka's names.
+// partsOf returns the parts of a quota's entity, under Kafka's names for them.
 func partsOf(e *metadata.QuotaEntity) map[string]*metadata.QuotaPart {
 	return map[string]*metadata.QuotaPart{"user": &e.User, "client-id": &e.ClientID, "ip": &e.IP}
 }

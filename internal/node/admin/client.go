@@ -15,7 +15,7 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// Routed is the node of a request that goes where a Kafka client would send it: to the group's
+// Routed is a special node ID. It sends a request where a Kafka client would: to the group's
 // coordinator, to the partitions' leaders, or to any node.
 const Routed kafka.BrokerID = -1
 
@@ -148,5 +148,6 @@ func valueOf(text *string) string {
 	return *text
 }
 
-// errNoDryRun keeps a request that has no dry run from changing something during one.
+// errNoDryRun is returned in a dry run for a request that cannot be dry-run, so that it changes
+// nothing.
 var errNoDryRun = errors.New("the request has no dry run")

@@ -39,7 +39,8 @@ func Setting(kind kmsg.ConfigResourceType, name string, values map[string]*strin
 	return change
 }
 
-// Applied returns a copy of own in which values are set. A nil value removes its key.
+// Applied returns a copy of the configuration own, updated with values. A nil value removes its
+// key.
 func Applied(own map[string]string, values map[string]*string) map[string]string {
 	after := map[string]string{}
 	maps.Copy(after, own)
@@ -149,7 +150,7 @@ func (c Client) Configs(ctx context.Context, kind kmsg.ConfigResourceType, names
 	return c.DescribeConfigs(ctx, ConfigsRequest(kind, names, keys...))
 }
 
-// Config is Configs for one resource.
+// Config is like Configs, for one resource.
 func (c Client) Config(ctx context.Context, kind kmsg.ConfigResourceType, name string, keys ...string) (Config, error) {
 	all, err := c.Configs(ctx, kind, []string{name}, keys...)
 	if err != nil {

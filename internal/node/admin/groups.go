@@ -140,7 +140,8 @@ func (c Client) fetchStarts(ctx context.Context, g *Progress) error {
 }
 
 // Unfinished returns the number of records that a share group has not finished; 0 for other groups.
-// Where the coordinator does not know the number, every offset from the group's start on counts.
+// If the coordinator does not know the number for a partition, all offsets from the group's start
+// offset on are counted.
 func (c Client) Unfinished(ctx context.Context, g *Progress) (records int64, _ error) {
 	var unknown []*Log
 	for p, lag := range g.lags {

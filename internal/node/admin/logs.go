@@ -39,7 +39,7 @@ type Log struct {
 	Err        error // why the offsets are unknown
 }
 
-// Failure returns nil if the offsets are known, and else a *LogError.
+// Failure returns nil if the offsets are known, and otherwise a *LogError.
 func (l *Log) Failure() error {
 	if l.Err == nil {
 		return nil
@@ -57,7 +57,7 @@ func (e *LogError) Error() string { return fmt.Sprintf("offsets of %v: %v", e.Pa
 
 func (e *LogError) Unwrap() error { return e.Err }
 
-// Topics has the logs of topics by name. A topic that does not exist has none.
+// Topics maps topic names to their partitions' logs. A topic that does not exist has no logs.
 type Topics map[string][]*Log
 
 // Log returns the log of a partition. For one that does not exist, its Err says so.
@@ -95,7 +95,7 @@ func (c Client) Topics(ctx context.Context, names ...string) (Topics, error) {
 	}
 }
 
-// Ranges returns the logs of topics with their first offsets and their ends.
+// Ranges returns the partitions of topics with their start and end offsets.
 func (c Client) Ranges(ctx context.Context, names ...string) (Topics, error) {
 	topics, err := c.Topics(ctx, names...)
 	if err == nil {
@@ -104,7 +104,7 @@ func (c Client) Ranges(ctx context.Context, names ...string) (Topics, error) {
 	return topics, err
 }
 
-// The times that stand for the ends of a log.
+// The special timestamps that select the start or the end of a log.
 const (
 	Latest   = -1
 	Earliest = -2
@@ -193,8 +193,9 @@ func byTopic(logs []*Log) (runs [][]*Log) {
 	return runs
 }
 
-// Resolve sets To of each measured log to the offset that a position selects, between Start and
-// End. A position far beyond all logs is probably a mistake; Resolve then returns an *InputError.
+// Resolve sets each log's field To to the offset that a position selects, between Start and End.
+// Call Measure first. A position far beyond all logs is probably a mistake; Resolve then returns an
+// *InputError.
 func (c Client) Resolve(ctx context.Context, logs []*Log, position api.Position, now time.Time) error {
 	if err := First(each(logs, (*Log).Failure), nil); err != nil {
 		return err

@@ -81,7 +81,7 @@ func (c Client) PlanReset(ctx context.Context, g *Progress, r Reset) (*ResetPlan
 	return p, c.Resolve(ctx, p.Logs, r.To, r.Now)
 }
 
-// choose sets Logs and Gone.
+// choose selects the partitions to reset, and stores them in the plan's fields Logs and Gone.
 func (c Client) choose(ctx context.Context, p *ResetPlan, named []Partition) error {
 	wanted := named
 	if len(named) == 0 {

@@ -13,7 +13,7 @@ import (
 type (
 	// NewTopic is a topic to create.
 	NewTopic = kmsg.CreateTopicsRequestTopic
-	// Growth has the new number of a topic's partitions.
+	// Growth is a request to raise the number of a topic's partitions.
 	Growth = kmsg.CreatePartitionsRequestTopic
 )
 
@@ -39,7 +39,7 @@ func (c Client) CreateTopics(ctx context.Context, topics ...NewTopic) ([]kmsg.Cr
 	return results, each(results, func(r result) error { return Err(r.ErrorCode, r.ErrorMessage) }), err
 }
 
-// CreateTopic is CreateTopics for one topic.
+// CreateTopic is like CreateTopics, for one topic.
 func (c Client) CreateTopic(ctx context.Context, topic NewTopic) (*kmsg.CreateTopicsResponseTopic, error) {
 	created, errs, err := c.CreateTopics(ctx, topic)
 	if err := First(errs, err); err != nil {

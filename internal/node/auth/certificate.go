@@ -35,7 +35,8 @@ type attribute struct {
 	Value asn1.RawValue
 }
 
-// attributesSET makes package asn1 parse a set.
+// attributesSET is a set of attributes. Package asn1 parses a type as a SET if its name ends in
+// SET.
 type attributesSET []attribute
 
 // keywords are the attributes that Java writes by name (RFC 2253). Kafka's ACLs contain principals

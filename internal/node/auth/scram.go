@@ -26,7 +26,8 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// usualForm is the form of the credentials that `chronik user add` creates.
+// usualForm is the iteration count and salt length of the credentials that `chronik user add`
+// creates.
 var usualForm = metadata.ScramForm{Iterations: 8192, SaltBytes: 24}
 
 // scramMechanism is SCRAM-SHA-256 or SCRAM-SHA-512.

@@ -46,7 +46,7 @@ func ticketCipher(img *metadata.Image) (cipher.AEAD, error) {
 // ticketHead is the size of the expiry in seconds, i64, and the length of the user, u16.
 const ticketHead = 10
 
-// ticketNonce is the size of the random bytes with which a sealed ticket begins.
+// ticketNonce is the size of the random nonce at the start of a sealed ticket.
 const ticketNonce = 12
 
 // Seal returns the ticket as text that a cookie can hold.

@@ -37,7 +37,7 @@ type Inside struct {
 	b *Broker
 }
 
-// applying is the node's progress with apply.file; see [Inside.Report].
+// applying is the node's progress in applying the file that apply.file names; see [Inside.Report].
 type applying struct {
 	problem atomic.Pointer[health.Finding]
 	digest  atomic.Value // string; see Inside.Identify
@@ -50,7 +50,7 @@ func (a *applying) status() (digest string, problem *health.Finding) {
 	return digest, a.problem.Load()
 }
 
-// errUnformed marks the failures of [Inside.Formed].
+// errUnformed marks the errors of [Inside.Formed].
 var errUnformed = errors.New("the cluster is not complete")
 
 // Applied is like Ready, but also requires that the node has applied all of apply.file once. A
@@ -97,9 +97,9 @@ func (in *Inside) Registry(context.Context) (*serde.Client, error) {
 	}.Client(), nil
 }
 
-// Formed waits for the current metadata. It returns an error while voters of a new cluster have not
-// registered: until then, the default number of replicas is lower than the cluster will have.
-// whole reports whether all brokers are live.
+// Formed waits for the current metadata. It returns an error until all voters of a new cluster have
+// registered, because topics created earlier would get too few replicas by default. whole reports
+// whether all brokers are live.
 func (in *Inside) Formed(ctx context.Context) (whole bool, err error) {
 	if err := in.b.controller.Barrier(ctx); err != nil {
 		return false, fmt.Errorf("%w: no controller responds: %w", errUnformed, err)
@@ -142,8 +142,8 @@ func (in *Inside) Resize(ctx context.Context, name string, replicas int) error {
 	return errors.Join(append(errs, err)...)
 }
 
-// Identify sets the digest of the file's content, by which health checks compare the nodes' files;
-// "" if the file is not valid.
+// Identify records the digest of the file's content, or "" if the file is invalid. Health checks
+// compare the digests to find nodes with different files.
 func (in *Inside) Identify(digest string) { in.b.applying.digest.Store(digest) }
 
 // Report sets the error that health checks show for apply.file; nil means that the file is applied.

@@ -56,15 +56,15 @@ import (
 	"chronik/internal/views/table"
 )
 
-// Deps are the environment of a node.
+// Deps are the node's dependencies on the outside world, which tests and the simulation replace.
 type Deps struct {
 	FS      vfs.FS
 	Clock   clock.Clock
 	Logger  *slog.Logger
 	Version string
 	Release string // the name of this release for other nodes; Version if empty
-	// Highest is the highest level that the node claims to support, so that simulations have older
-	// releases; 0 means compat.Newest.
+	// Highest is the highest cluster level that the node claims to support, so that simulations can
+	// imitate older releases; 0 means compat.Newest.
 	Highest compat.Level
 	// Listen opens listening sockets; nil means net.Listen.
 	Listen func(network, address string) (net.Listener, error)
@@ -90,11 +90,11 @@ type Deps struct {
 	// Unmounted returns the mount point at or above dir that /etc/fstab lists and that has nothing
 	// mounted, or ""; nil disables the check.
 	Unmounted func(dir string) string
-	// Apply keeps the cluster in line with the file of apply.file until its context ends. It runs
-	// only if that key is set.
+	// Apply keeps the cluster in line with the file that apply.file names, until its context ends.
+	// It runs only if that key is set.
 	Apply func(context.Context, *Inside)
-	// Fatal is called once, with the error that prevents the node from making data durable. Nothing
-	// is acknowledged after the call, and the process must exit.
+	// Fatal is called once, with the error after which the node can no longer write durably.
+	// Nothing is acknowledged after the call, and the process must exit.
 	Fatal func(error)
 }
 
@@ -229,7 +229,7 @@ func (b *Broker) fatal(err error) {
 	}
 }
 
-// topicName returns a topic's name for messages of the store, which knows only IDs.
+// topicName returns a topic's name for the store's log messages. The store knows only topic IDs.
 func (b *Broker) topicName(id [16]byte) string {
 	if c := b.controller; c != nil {
 		if topic := c.Image().TopicByID(id); topic != nil {
@@ -269,7 +269,7 @@ func (b *Broker) LeaderEpoch(id kafka.TopicPartition) kafka.LeaderEpoch {
 	return kafka.NoLeaderEpoch
 }
 
-// inUse adds advice to the error of a port in use.
+// inUse adds advice to an "address already in use" error.
 func (b *Broker) inUse(err error, key string) error {
 	if !strings.Contains(err.Error(), "address already in use") {
 		return err

@@ -25,8 +25,7 @@ const (
 	fenceCheckMax = 3 * time.Second
 )
 
-// openBucket opens the bucket, if one is configured, and the reader through which partitions fetch
-// from the bucket.
+// openBucket opens the bucket, if one is configured, and the reader that fetches records from it.
 func (b *Broker) openBucket(ctx context.Context) (err error) {
 	if b.cfg.Bucket == "" {
 		return nil
@@ -55,14 +54,16 @@ func (b *Broker) openBucket(ctx context.Context) (err error) {
 	return nil
 }
 
-// checkBucket logs why the bucket cannot be used, long before the first upload fails.
+// checkBucket tests the bucket and logs any problem, so that operators learn of it long before the
+// first upload fails.
 func (b *Broker) checkBucket(ctx context.Context) {
 	if err := bucket.Verify(ctx, b.bucket); err != nil && ctx.Err() == nil {
 		b.log.Error("the bucket cannot be used; see chronik tier check", "error", err)
 	}
 }
 
-// admitBucket refuses to start a node whose bucket is not the cluster's bucket.
+// admitBucket refuses to start a node that is configured with a different bucket than the cluster
+// uses.
 func (b *Broker) admitBucket(ctx context.Context, keeper *tier.Keeper) error {
 	b.custody = backup.NewCustody(backup.CustodyOptions{
 		SharingOptions: backup.SharingOptions{
@@ -116,7 +117,8 @@ func (b *Broker) startUploads(context.Context) error {
 		Bucket: b.backups.Guarded(), Metadata: b.controller, Broker: b.id, Config: b.live, Peers: b.endpoint(),
 		Partitions: func(yield func(tier.Partition) bool) {
 			for _, p := range b.replicas.Partitions() {
-				// The tier of a mirrored partition belongs to another cluster.
+				// Skip partitions that a standby mirrors: their objects in the bucket belong to the
+				// followed cluster.
 				if p.Source() != standby.Source && !yield(p) {
 					return
 				}
@@ -182,7 +184,8 @@ func (b *Broker) lastCut() time.Time {
 	return time.Time{}
 }
 
-// startStandby follows another cluster if the metadata say so.
+// startStandby starts the service that follows another cluster. It is idle unless the metadata make
+// this cluster a standby.
 func (b *Broker) startStandby(context.Context) error {
 	if b.bucket == nil {
 		return nil
@@ -200,8 +203,8 @@ func (b *Broker) startStandby(context.Context) error {
 // Region returns the status of this cluster as a standby.
 func (b *Broker) Region(ctx context.Context) (*standby.Status, error) { return b.standby.Status(ctx) }
 
-// BucketProblems returns why nodes cannot use the bucket until an operator acts, as far as this
-// node knows. BucketProblems must not be called before Start has returned.
+// BucketProblems returns the problems known to this node that keep nodes from using the bucket and
+// need an operator. It must not be called before Start has returned.
 func (b *Broker) BucketProblems() []string { return b.custody.Problems() }
 
 // bucketAndRegionProblems returns BucketProblems, or else why records are not being published.

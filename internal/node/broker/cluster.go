@@ -147,11 +147,11 @@ func (b *Broker) register(ctx context.Context) error {
 	return nil
 }
 
-// quietWait is how long a start waits for the controller without a warning: longer than an
-// election.
+// quietWait is how long startup waits for the controller before it logs a warning. It is longer
+// than an election.
 const quietWait = 5 * time.Second
 
-// warnWaiting logs the likely causes of a start that still waits for the controller.
+// warnWaiting logs the likely reasons why startup is still waiting for the controller.
 func (b *Broker) warnWaiting() {
 	var voters, connected []kafka.BrokerID
 	for _, v := range b.controller.Image().Voters() {
@@ -211,16 +211,16 @@ const (
 	// silentAfter is the time without a message after which a connected broker counts as failed:
 	// three pings.
 	silentAfter = 750 * time.Millisecond
-	// electionTime is the longest time that the election of a controller takes. After the lease and
-	// an election, the controller has fenced a failed broker.
+	// electionTime is the longest time that the election of a controller takes. A failed broker is
+	// fenced at the latest after its lease plus this time.
 	electionTime = 2 * time.Second
 )
 
 // connectionLost reports whether a broker has recently disconnected or become silent. This node
 // notices that before the controller fences the broker. If the broker is still unfenced after a
-// lease and an election, only this node has lost it, and clients may use it again. That time counts
-// from when this node noticed the loss, not from the last message: this node may itself have been
-// stalled, with an equally old image.
+// lease and an election, only this node's connection is broken, so clients may be sent to the
+// broker again. That time counts from when this node noticed the loss, not from the last message:
+// this node may itself have been stalled, with an equally old image.
 func (b *Broker) connectionLost(id kafka.BrokerID) bool {
 	if b.peers == nil {
 		return false
@@ -273,8 +273,8 @@ func (b *Broker) endpoint() peer.Endpoint {
 	return b.peers
 }
 
-// endpointFrom is like endpoint, but its calls fail below a cluster level. refusal is the format of
-// the error, with the required and the current level.
+// endpointFrom is like endpoint, but its calls fail while the cluster level is below level. refusal
+// is the error's format string; its arguments are the required and the current level.
 func (b *Broker) endpointFrom(level compat.Level, refusal string) peer.Endpoint {
 	if b.peers == nil {
 		return nil
@@ -296,7 +296,7 @@ func (e *leveledEndpoint) Call(ctx context.Context, to kafka.BrokerID, m peer.Me
 	return e.Endpoint.Call(ctx, to, m, body)
 }
 
-// handOverLimit is the time for other nodes to take over leaderships.
+// handOverLimit is how long a stopping node waits for other nodes to take over its leaderships.
 const handOverLimit = 3 * time.Second
 
 // errNoQuorum ends a handover: leaders cannot be elected without a majority of the voters.

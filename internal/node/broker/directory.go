@@ -62,8 +62,9 @@ func PredatesVariables(fsys vfs.FS, dir string) bool {
 	return noMetadata == nil && noMark != nil
 }
 
-// markForVariables marks a directory that has no metadata yet as created by a release that reads
-// KAFKA_* variables. It does so before the metadata are created, in case the first start is killed.
+// markForVariables marks a new data directory as created by a release that reads KAFKA_* variables.
+// The mark is written before the metadata. In the other order, a kill in between would leave a
+// directory that looks like that of an older release.
 func (b *Broker) markForVariables() {
 	if _, err := b.deps.FS.Stat(b.metadataDir()); !errors.Is(err, fs.ErrNotExist) {
 		return
@@ -73,8 +74,9 @@ func (b *Broker) markForVariables() {
 	}
 }
 
-// RecordedProtection reports whether Start has recorded the protections of the configuration in the
-// data directory. Later starts then need them, even if this start has failed.
+// RecordedProtection reports whether Start has recorded in the data directory which security
+// settings are on (see package protection). Later starts must then keep these settings, even if
+// this start failed.
 func (b *Broker) RecordedProtection() bool { return b.recorded }
 
 // writePid writes the process file, for scripts. A failure is only logged, so that a node can start
@@ -103,8 +105,9 @@ func (b *Broker) readPid() string {
 func (b *Broker) removePid() { _ = b.deps.FS.Remove(b.pidFile()) }
 
 // lockedByOther reports whether another process holds the data directory's lock. The process file
-// is no proof, since it survives a crash and is part of a copied directory. The test briefly takes
-// the lock, which could fail a concurrent start, so call it only if that file exists.
+// is no proof, since it survives a crash and is part of a copied directory. This check briefly
+// takes the lock, which could make a concurrent start fail, so call it only if the process file
+// exists.
 func (b *Broker) lockedByOther() bool {
 	lock, err := b.deps.FS.Lock(path.Join(b.cfg.DataDir, lockName))
 	if err == nil {
@@ -151,7 +154,8 @@ func openFilesWanted(c *config.Config) int {
 }
 
 // shareFiles divides a limit of open files. Segments get files.open.max. If that would leave too
-// few for clients, their share shrinks, down to half of what remains after the node's own needs.
+// few for clients, the segments' share shrinks, down to half of what remains after the node's own
+// needs.
 func shareFiles(limit int, c *config.Config) (openFiles, error) {
 	if limit < filesMin {
 		return openFiles{}, fmt.Errorf("the limit of open files is %d, and a node needs at least %d: "+

@@ -67,9 +67,9 @@ func (b *Broker) startTables(ctx context.Context) error {
 // tableSchemas is the cluster's registry, for the tables of a node without schema.registry.url.
 type tableSchemas struct{ b *Broker }
 
-// Schema reports a missing registry as an error, not as a missing schema. Otherwise the table would
-// store values as raw bytes permanently, only because this node lacks the address of an external
-// registry.
+// Schema fails if the cluster has no registry, instead of reporting that the schema does not exist.
+// Otherwise a node that merely lacks the address of an external registry would write the values to
+// the table undecoded, for good.
 func (t tableSchemas) Schema(ctx context.Context, id serde.ID) (*schema.Source, error) {
 	if t.b.cfg.Schemas == "" && !schemas.Exists(t.b.controller.Image()) {
 		return nil, errors.New(table.NeedsRegistry)
@@ -80,7 +80,8 @@ func (t tableSchemas) Schema(ctx context.Context, id serde.ID) (*schema.Source, 
 // linksDir is the directory for the logins of links, below the data directory.
 const linksDir = "links"
 
-// startLinks copies topics from other Kafka clusters if the metadata say so.
+// startLinks starts the service that copies topics from other Kafka clusters. It is idle until a
+// link is created.
 func (b *Broker) startLinks(context.Context) error {
 	b.linked = link.New(link.Options{
 		NodeID: b.id, Store: b.controller, Replicas: b.replicas, CheckTopic: b.handlers.CheckTopicConfig, Peers: b.endpoint(),
@@ -95,8 +96,8 @@ func (b *Broker) startLinks(context.Context) error {
 // Only the HTTP API shows the timeline and the traffic, so a node without an HTTP listener records
 // neither.
 
-// startTimeline runs before the controller, so that the timeline has the records that the
-// controller replays.
+// startTimeline must run before the controller starts, so that the timeline sees the metadata
+// records that the controller replays.
 func (b *Broker) startTimeline(ctx context.Context) {
 	if b.admin != nil {
 		b.timeline = timeline.New(b.controller, b.deps.Clock)

@@ -72,9 +72,9 @@ func (b *Broker) startHTTP(ctx context.Context, listeners []listener.ListenerOpt
 	return nil
 }
 
-// httpChanges returns who may make changes over HTTP. Releases without the key http.changes
-// required a token, and their operators may have opened the port to others. So data directories
-// created by these releases keep that default.
+// httpChanges returns who may make changes over HTTP. Releases that predate the key http.changes
+// always required a token, so their operators may have exposed the port. A data directory created
+// by such a release therefore still requires a token by default.
 func (b *Broker) httpChanges() config.HTTPChanges {
 	exists := func(name string) bool {
 		_, err := b.deps.FS.Stat(path.Join(b.cfg.DataDir, name))
@@ -88,7 +88,8 @@ func (b *Broker) httpChanges() config.HTTPChanges {
 	return config.ChangesTokens
 }
 
-// markNewData records that a release with the key http.changes has created the data directory.
+// markNewData marks the data directory as created by a release that has the key http.changes; see
+// httpChanges.
 func (b *Broker) markNewData() {
 	if !b.newData {
 		return
@@ -152,8 +153,8 @@ func (b *Broker) readsAnonymously(client netip.Addr) bool {
 	return !b.authenticates() && (client.IsLoopback() || len(b.cfg.OpenToNetwork()) > 0)
 }
 
-// admitsAnonymous reports whether a client on this host, or on another one, reaches a Kafka
-// listener that needs no login.
+// admitsAnonymous reports whether a client can reach a Kafka listener that needs no login. local
+// says whether the client is on this host.
 func (b *Broker) admitsAnonymous(local bool) bool {
 	return len(b.cfg.OpenToNetwork()) > 0 || local && b.cfg.AuthenticatingListeners() < len(b.cfg.Kafka)
 }
@@ -243,8 +244,8 @@ func (b *Broker) schemasClientCA() string {
 	return b.cfg.HTTPClientCA
 }
 
-// startSchemas runs the registry on every node, because any node can lead _schemas. Without the key
-// schemas it is idle until another node calls it.
+// startSchemas runs the registry on every node, because any node can lead _schemas. If the key
+// "schemas" is not set, the registry is idle until another node calls it.
 func (b *Broker) startSchemas(ctx context.Context) error {
 	o := schemas.Options{
 		NodeID: b.id, Store: b.controller, Replicas: b.replicas, Peers: b.endpoint(), Parse: serde.Parse,

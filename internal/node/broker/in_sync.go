@@ -44,8 +44,8 @@ func (b *Broker) InSync() error {
 }
 
 // checkConnected returns an error until each live node has connected to this one. Being in sync
-// does not prove that: a follower opens its own connections, while DNS may still give the others
-// its old address. They could then neither elect a controller with this node nor replicate from it.
+// does not prove that, because a follower opens its own connections. If DNS still has this node's
+// old address, the other nodes can neither elect a controller with it nor replicate from it.
 func (b *Broker) checkConnected(img *metadata.Image) error {
 	if b.peers == nil || b.recovery.connected.Load() {
 		return nil

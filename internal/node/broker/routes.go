@@ -29,7 +29,7 @@ func Features(n *web.Node) []web.Feature {
 	return new(Broker).features(&clusterapi.API{Node: n}, nil, nil, nil)
 }
 
-// features is the table of the HTTP port. Each feature gets only the services that it uses.
+// features lists the features of the HTTP API. Each feature gets only the services that it uses.
 func (b *Broker) features(cluster *clusterapi.API, reader *records.Service, rates *traffic.Rates, certificates []*certs.Source) []web.Feature {
 	n := cluster.Node
 	moves := &moveapi.API{Node: n, Balancer: b.balancer}
@@ -68,8 +68,8 @@ func (b *Broker) attachEarly(m web.Metadata) {
 	}
 }
 
-// attachComplete gives the HTTP port all services. Even without that port, the node runs the
-// requests that other nodes forward for their HTTP clients.
+// attachComplete connects the HTTP API to all services. A node without an HTTP listener does this
+// too, because other nodes forward HTTP requests to it.
 func (b *Broker) attachComplete(ctx context.Context) {
 	n := &web.Node{
 		NodeID: b.id, Memory: b.cfg.Memory, Metadata: b.controller, Kafka: b.handlers, Listener: b.server, Calls: b.calls,

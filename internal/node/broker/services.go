@@ -19,7 +19,7 @@ import (
 // abortLimit is the timeout of Close after a failed start.
 const abortLimit = 5 * time.Second
 
-// The states of a node that starts.
+// The states that a node reports during startup.
 const (
 	openingListeners  = "opening listeners"
 	openingStorage    = "opening storage"
@@ -107,17 +107,18 @@ func (b *Broker) abort(ctx context.Context) {
 	}
 }
 
-// run starts a service. Close ends it and waits for it, unless stop has done so.
+// run starts a service in the background. Close stops it and waits for it; the returned function
+// does the same earlier.
 func (b *Broker) run(ctx context.Context, run func(context.Context)) (stop func()) {
 	stop = service.Start(ctx, run)
 	b.onClose(stop)
 	return stop
 }
 
-// onStop adds a step to Close, before all steps that were added earlier.
+// onStop adds a step to Close. Close runs the steps in reverse order.
 func (b *Broker) onStop(stop func(context.Context) error) { b.stops = append(b.stops, stop) }
 
-// onClose is onStop for a step that cannot fail.
+// onClose is like onStop, for a step that cannot fail.
 func (b *Broker) onClose(stop func()) {
 	b.onStop(func(context.Context) error {
 		stop()

@@ -25,7 +25,7 @@ import (
 	"chronik/internal/storage/store"
 )
 
-// The steps of a start. services.go has their order.
+// This file has the steps of startup. services.go lists them in order.
 
 // openListeners is the first step: a port in use is the most likely mistake, and so is reported
 // before any data is touched.
@@ -164,8 +164,8 @@ func (b *Broker) controllerOptions() controller.Options {
 	return o
 }
 
-// voterLost returns how long a voter may be down before another broker replaces it. That is the
-// same time after which its replicas are moved.
+// voterLost returns how long a voter may be down before another broker replaces it. The node's
+// replicas are moved after the same time.
 func (b *Broker) voterLost() time.Duration {
 	c := b.live.Load()
 	if !c.Rebalance {
@@ -210,8 +210,8 @@ func (b *Broker) startReplicas(ctx context.Context) error {
 	return nil
 }
 
-// startBounds lets this node find the bounds of all partitions, and tell other nodes the bounds of
-// its replicas.
+// startBounds starts the service that finds the start and end offsets of any partition, and reports
+// those of this node's replicas to other nodes.
 func (b *Broker) startBounds(ctx context.Context) error {
 	b.bounds = bounds.New(bounds.Options{
 		Node: b.id, Image: b.controller.Image, Clock: b.deps.Clock, Peers: b.endpoint(),
@@ -222,7 +222,8 @@ func (b *Broker) startBounds(ctx context.Context) error {
 		SkippedOnOlder: func(ctx context.Context, leader kafka.BrokerID, spans []bounds.Span) []int64 {
 			return b.search.Skipped(ctx, leader, spans)
 		},
-		// One check of the offsets' retention requests the bounds, and the next check uses them.
+		// Each expiry check of committed offsets uses the bounds that the previous check requested,
+		// so they must stay valid for that long.
 		MaxAge: func() time.Duration { return b.live.Load().OffsetsRetentionCheck + time.Minute },
 	}.OnReplicas(b.replicas))
 	if b.peers != nil {

@@ -29,7 +29,8 @@ type Letter struct {
 // header.
 func (l *Letter) InvalidTime() bool { return l.Cause == causes[share.InvalidTime] }
 
-// Copy says whether a letter has the key, value and headers of its record, or why not.
+// Copy says whether a letter contains the original record's key, value and headers, and if not,
+// why.
 type Copy string
 
 // The values of Copy.
@@ -77,8 +78,8 @@ func (l *Letter) AppendHeaders(headers []record.Header) []record.Header {
 		str(timestampHeader, l.Timestamp))
 }
 
-// Parse returns the letter in a record's headers, and the number of headers before it, which are
-// those of the copied record. ok is false if the record is not a dead letter.
+// Parse extracts the dead-letter headers from a record. copied is the number of headers before
+// them, which belong to the original record. ok is false if the record is not a dead letter.
 func Parse(headers []record.Header) (l Letter, copied int, ok bool) {
 	l.Partition, l.Offset = -1, -1
 	for i, h := range slices.Backward(headers) {

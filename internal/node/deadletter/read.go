@@ -17,15 +17,16 @@ import (
 
 const (
 	readBytes = 64 << 10 // small, because most runs have one record
-	// downloadMax is how long a read waits for the bucket. The download continues after it.
+	// downloadMax is how long a read waits for the bucket. After the timeout, the download
+	// continues in the background.
 	downloadMax = 5 * time.Second
 	// headerBytes is the size of a record.Header in memory, and letterBytes that of a letter
 	// without its group and topic names.
 	headerBytes, letterBytes = 40, 768
 )
 
-// bundle collects the letters that are produced together. It goes through the offsets of its runs
-// in order, and stops when it is full.
+// bundle collects dead letters to produce in one request. It works through its ranges of offsets
+// (runs) in order, until it is full.
 type bundle struct {
 	runs      []share.Run // what it has not passed yet
 	common    Letter
@@ -57,14 +58,16 @@ func (b *bundle) add(r record.Record, c Copy, timestamp string) {
 	b.pass()
 }
 
-// addBelow adds letters without copies for the offsets below end.
+// addBelow adds a letter for each remaining offset below end, without the original record's
+// content. why is the reason.
 func (b *bundle) addBelow(end kafka.Offset, why Copy) {
 	for b.wants(end) {
 		b.add(record.Record{}, why, "")
 	}
 }
 
-// addView adds the letter of the next offset. It keeps nothing of the batch, which may be large.
+// addView adds the letter for the record v. It copies the record's bytes, so that the batch, which
+// may be large, can be freed.
 func (b *bundle) addView(v *record.View) {
 	timestamp := strconv.FormatInt(v.Timestamp, 10)
 	if b.common.Copy != Full {
@@ -87,8 +90,9 @@ func (b *bundle) addView(v *record.View) {
 	b.bytes += size
 }
 
-// fill reads the source until the bundle is full or complete. It reads even if records are not
-// copied, to skip transaction markers and to get the timestamps.
+// fill reads the source partition until the bundle is full or has all its letters. It reads even if
+// letters do not include the records' content, to skip transaction markers and to get the
+// timestamps.
 func (w *Writer) fill(ctx context.Context, source kafka.TopicPartition, b *bundle) error {
 	p, err := w.o.Replicas.Partition(source)
 	if err != nil {

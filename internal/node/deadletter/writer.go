@@ -21,9 +21,10 @@ import (
 )
 
 const (
-	// bundlesMax limits the bundles in a node's memory, and bundleBytes is the size of a full one.
+	// bundlesMax is the most bundles that a node holds in memory. A bundle is full at bundleBytes.
 	bundlesMax, bundleBytes = 16, 1 << 20
-	// copyBytesMax limits a copy. Calls to other nodes share a connection with heartbeats.
+	// copyBytesMax is the size of the largest record that is copied into a letter. Larger ones
+	// would delay the heartbeats that share the connection between nodes.
 	copyBytesMax = 16 << 20
 )
 
@@ -77,7 +78,8 @@ func (w *Writer) Write(ctx context.Context, key share.Key, runs []share.Run) (ka
 	return end, nil
 }
 
-// begin returns an empty bundle for the group's current configuration; nil if it has no topic.
+// begin returns an empty bundle for the group's current configuration; nil if the group has no
+// dead-letter topic.
 func (w *Writer) begin(ctx context.Context, key share.Key, runs []share.Run) (*bundle, error) {
 	img := w.o.Cluster.Image()
 	values := img.Config(metadata.Resource{Type: metadata.GroupResource, Name: key.Group})
@@ -99,8 +101,8 @@ func (w *Writer) begin(ctx context.Context, key share.Key, runs []share.Run) (*b
 		runs: runs, target: target.Name, partition: key.Partition.Partition % int32(target.Partitions.Len()),
 		common: Letter{Topic: source.Name, TopicID: source.ID.String(), Partition: key.Partition.Partition, Group: key.Group, Copy: Full},
 	}
-	// Fail at once. The producer would wait for such a partition, and hold a slot that other groups
-	// need.
+	// Fail at once if the partition cannot take writes. The producer would wait for it, and hold a
+	// slot that other groups need.
 	if p := target.Partitions.At(b.partition); p.Leader == kafka.NoLeader || len(p.ISR) < img.MinInsyncReplicas(target, len(p.Replicas)) {
 		return nil, kafka.ErrNotEnoughReplicas.With("the dead-letter topic lacks a leader or in-sync replicas: see `chronik explain %s/%d`",
 			b.target, b.partition)
@@ -113,7 +115,8 @@ func (w *Writer) begin(ctx context.Context, key share.Key, runs []share.Run) (*b
 	return b, nil
 }
 
-// target returns a topic that takes dead letters. It creates a missing one if that is enabled.
+// target returns the dead-letter topic with that name. It creates a missing topic if automatic
+// creation is enabled.
 func (w *Writer) target(ctx context.Context, name string) (*metadata.Topic, error) {
 	cfg := w.o.Config.Load()
 	if w.o.Cluster.Image().Topic(name) == nil {
@@ -152,8 +155,8 @@ func (w *Writer) create(ctx context.Context, name string) error {
 	return err
 }
 
-// write fills a bundle and produces it. With an error, it returns the source's offset of the first
-// letter that is not committed, or NoOffset.
+// write fills a bundle and produces it. On failure, it returns the source offset of the first
+// record whose letter was not written, or NoOffset.
 func (w *Writer) write(ctx context.Context, source kafka.TopicPartition, b *bundle) (kafka.Offset, error) {
 	if err := w.slots.Acquire(ctx); err != nil {
 		return kafka.NoOffset, err

@@ -32,7 +32,8 @@ const (
 	callMax      = 30 * time.Second // timeout, unless the context has a deadline
 )
 
-// forwardLevel is the highest level of the first release that runs requests for other nodes.
+// forwardLevel is the highest cluster level supported by the first release that could run requests
+// for other nodes.
 const forwardLevel = 9
 
 // Node runs the requests of clients. Its fields must not change once it is in use.

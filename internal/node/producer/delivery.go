@@ -21,14 +21,14 @@ import (
 const (
 	// deliveryMax is the time in which records must be acknowledged; longer than an election.
 	deliveryMax = 20 * time.Second
-	// callBytes is the size at which a Produce request is full. Requests to other nodes share a
-	// connection with heartbeats.
+	// callBytes is the size at which a Produce request is full. Larger requests would delay the
+	// heartbeats that share the connection between nodes.
 	callBytes = 1 << 20
 	// attemptMax is how long a leader waits for its followers before the batch is sent again.
 	attemptMax = 5 * time.Second
 	// attemptGrace is the time for the leader's response after attemptMax.
 	attemptGrace = 3 * time.Second
-	// limitMin is the lowest limit for the records of a batch; see queue.limit.
+	// limitMin is the lowest value of queue.limit.
 	limitMin = 256
 
 	retryFirst, retryLongest = 10 * time.Millisecond, 500 * time.Millisecond
@@ -94,7 +94,7 @@ func (d *delivery) queues() (queues []*queue) {
 	return queues
 }
 
-// target identifies the calls of a round.
+// target is the key by which a round groups batches into requests.
 type target struct {
 	leader    kafka.BrokerID
 	partition int32 // only in a dry run, whose requests have room for one batch
@@ -108,8 +108,9 @@ type call struct {
 	progress   bool
 }
 
-// round sends a request to each leader, and reports whether any record has got its result. The
-// partitions that do not fit are moved to the front, so that a stuck partition blocks no other.
+// round sends a request to each leader, and reports whether any record has got its result.
+// Partitions that did not fit into a request go first in the next round, so that a stuck partition
+// blocks no other.
 func (d *delivery) round(ctx context.Context, queues []*queue) (progress bool) {
 	img, batchBytes := d.cluster.Image(), min(d.cluster.BatchBytes(d.topic), callBytes)
 	calls, skipped := map[target]*call{}, 0
@@ -195,7 +196,7 @@ func (d *delivery) send(ctx context.Context, leader kafka.BrokerID, c *call) {
 	response, err := d.cluster.Call(ctx, leader, req)
 	resp, _ := response.(*kmsg.ProduceResponse)
 	if d.dryRun && resp != nil && len(resp.Topics) == 1 && len(resp.Topics[0].Partitions) == 0 {
-		// A leader of an earlier release cannot check a batch, and so has no objection.
+		// A leader of an earlier release cannot do a dry run. Treat the batch as accepted.
 		resp.Topics[0].Partitions = make([]kmsg.ProduceResponseTopicPartition, 1)
 	}
 	if err == nil && (resp == nil || len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != len(c.queues)) {
@@ -242,8 +243,8 @@ func (d *delivery) settle(q *queue, answer *kmsg.ProduceResponseTopicPartition) 
 	if answer.ErrorMessage != nil {
 		cause = cause.With("%s", *answer.ErrorMessage)
 	}
-	// An answer has an offset if the batch was appended. After a failure of the disk or of the
-	// leader itself, a part of the append may have happened.
+	// An answer has an offset if the batch was appended. After a storage error or an internal
+	// error, the batch may have been partly appended.
 	appended := answer.BaseOffset >= 0 || is(cause, kafka.ErrKafkaStorageError, kafka.ErrUnknownServerError)
 	q.unknown = q.unknown || appended && !d.dryRun
 	q.cause = cause

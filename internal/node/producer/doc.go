@@ -1,4 +1,5 @@
-// Package producer writes the records of HTTP clients, and dead letters, to their leaders.
+// Package producer is the node's internal producer. It writes records from HTTP clients, and dead
+// letters, to the partitions' leaders.
 //
 // A [Producer] is an idempotent Kafka producer inside the node. It sends Produce requests with
 // acks=all in the client's name, so that the leaders apply the client's ACLs and the topic's

@@ -55,8 +55,8 @@ func (e *Encoder) EncodeStandard(r *record.Record, json []byte) error {
 	return serde.EncodeStandard(r, e.ref.Part, serde.ID{Number: uint32(e.ID)}, e.parsed, json, e.ref.Message)
 }
 
-// Keep is like Encode, but reuses the original bytes that were printed with the JSON text; see
-// [serde.Keep].
+// Keep is like Encode for a record that was read and printed earlier. If the original bytes
+// (printed) still match the JSON text, it reuses them and returns true; see [serde.Keep].
 func (e *Encoder) Keep(r *record.Record, json, printed []byte) bool {
 	return serde.Keep(r, e.ref.Part, serde.ID{Number: uint32(e.ID)}, e.parsed, json, e.ref.Message, printed)
 }

@@ -25,8 +25,8 @@ const RecordsMax = 100_000
 // bytesMax limits the records of a request in memory.
 const bytesMax = 64 << 20
 
-// Size is the memory of a request's records. It can be far above the size of the request, because
-// parameters and the defaults of schemas are repeated in each record.
+// Size adds up the memory that a request's records take. That can far exceed the size of the
+// request, because query parameters and schema defaults are repeated in each record.
 type Size struct {
 	Memory memory.Limit // lowers bytesMax
 	bytes  int64
@@ -68,7 +68,8 @@ type Result struct {
 type Request struct {
 	Topic   string
 	Records []Record
-	// Create creates a missing topic, if a Kafka producer with the client's permissions would.
+	// Create asks to create the topic if it is missing, under the same conditions as for a Kafka
+	// producer with the client's permissions.
 	Create bool
 	// DryRun lets the leaders check the records as they would for an append, and writes nothing.
 	DryRun bool
@@ -98,8 +99,8 @@ type Producer struct {
 }
 
 // Produce writes records, and returns a result for each, in their order. With an error, nothing was
-// written. The records of a partition keep their order: after one has failed for another reason
-// than its content, the later ones are not sent.
+// written. The records of a partition keep their order: once a record fails, the later ones are not
+// sent, unless the failure was caused by that record's content.
 func (p *Producer) Produce(ctx context.Context, c Cluster, req Request) ([]Result, error) {
 	if err := c.Require(acl.Write, acl.Topic, req.Topic); err != nil {
 		return nil, err
@@ -216,7 +217,7 @@ func (p *Producer) release(id kafka.Producer) {
 }
 
 // Summary returns an error that describes the failures among results; nil if there are none. Its
-// code is that of the first failure, or of the first one whose outcome is unknown.
+// code comes from the first record whose outcome is unknown, or else from the first failure.
 func Summary(results []Result, dryRun bool) error {
 	first, failed, unknown := -1, 0, 0
 	for i, r := range results {

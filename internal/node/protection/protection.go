@@ -23,8 +23,8 @@ import (
 var ErrUnprotected = errors.New("see docs/operate/security.md")
 
 // filePrefix begins the names of empty files in the data directory, one for each protection that
-// the node last ran with. The metadata could not show this: many unprotected clusters have users
-// too.
+// the node last ran with. The metadata cannot tell whether a protection was on, because unprotected
+// clusters may have users too.
 const filePrefix = "protected."
 
 // Node is the configuration and the data directory of a node.

@@ -21,7 +21,7 @@ const (
 	NoTime int64 = -1
 )
 
-// Range describes the records of a topic that remain to be read. Reading shrinks it.
+// Range is the part of a topic that remains to be read. It shrinks as records are read.
 type Range struct {
 	Newest bool // read backwards
 	All    bool // partitions that are added later belong to the range

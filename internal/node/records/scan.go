@@ -82,7 +82,7 @@ func (s *scanner) forward(ctx context.Context, p *part, visit visitor) error {
 	return nil
 }
 
-// step is forward for one fetch. more is false if visit has ended the scan.
+// step is like forward, but does only one fetch. more is false if visit has ended the scan.
 func (s *scanner) step(ctx context.Context, p *part, size int, visit visitor) (more bool, err error) {
 	if err := ctx.Err(); err != nil {
 		return false, err
@@ -159,8 +159,8 @@ func (s *scanner) backward(ctx context.Context, p *part, visit visitor) error {
 	return nil
 }
 
-// window returns the batches with offsets in [from, p.to), unless they are too large: next is then
-// below p.to.
+// window returns the batches with offsets in [from, p.to). If they are too large, it returns only
+// the first ones, and next is below p.to.
 func (s *scanner) window(ctx context.Context, p *part, from kafka.Offset, size int) (w fetched, err error) {
 	for w.next = from; w.next < p.to && w.bytes < 2*fetchMax; size = min(growth*size, fetchMax) {
 		if err := ctx.Err(); err != nil {

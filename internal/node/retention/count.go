@@ -198,7 +198,7 @@ func (l *leader) list(ctx context.Context, belowHolds bool, at func(Change) int6
 	}
 }
 
-// measure sets the sizes on the disk, if the user may describe the cluster.
+// measure fills in the partitions' sizes on disk, if the user may describe the cluster.
 func (l *leader) measure(ctx context.Context) {
 	req := kmsg.NewPtrDescribeLogDirsRequest()
 	for topic, indexes := range l.indexes {

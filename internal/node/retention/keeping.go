@@ -20,7 +20,7 @@ var Keys = []string{
 	metadata.RemoteStorageKey,
 }
 
-// Keeping has a topic's effective values of Keys.
+// Keeping has a topic's effective values of the retention settings in Keys.
 type Keeping map[string]string
 
 // Of returns the effective values that a topic would have with these topic and cluster settings.
@@ -59,8 +59,8 @@ func (k Keeping) limit(key string) int64 {
 	return math.MaxInt64
 }
 
-// Losses returns a sentence for each way in which the settings after would delete records that k
-// keeps.
+// Losses compares k with the new settings (after), and returns a sentence for each change that
+// would delete records which k keeps.
 func (k Keeping) Losses(after Keeping) (all []string) {
 	switch {
 	case !after.has("delete"):

@@ -25,7 +25,8 @@ const (
 	backupBytesMax = 1 << 30
 )
 
-// Entry describes a backup of the metadata. In its object, a snapshot of the image follows.
+// Entry describes a backup of the metadata. In the backup's object, the Entry is followed by a
+// snapshot of the metadata.
 type Entry struct {
 	Version int    `json:"version"`
 	Number  int64  `json:"number"`
@@ -36,8 +37,8 @@ type Entry struct {
 	Offset     metadata.Offset `json:"offset"`  // of the image
 	Topics     int             `json:"topics"`
 	Partitions int             `json:"partitions"`
-	// Transactions is the ID of the topic with the states of transactions, hexadecimal: packs have
-	// its records, too. Empty if there is none.
+	// Transactions is the topic ID of __transaction_state in hexadecimal, by which its records are
+	// found in packs. It is empty if that topic does not exist.
 	Transactions string `json:"transactions,omitempty"`
 	// Retention is the default for topics that do not configure retention; nil if it is unknown.
 	Retention *Retention `json:"retention,omitempty"`
@@ -195,7 +196,7 @@ func (c *chain) add(ctx context.Context, e Entry, img *metadata.Image) (*Entry, 
 	return &e, nil
 }
 
-// pruneEvery is the number of backups after which old ones are looked for.
+// pruneEvery is the number of backups between two searches for old backups to delete.
 const pruneEvery = 10
 
 // prune deletes old backups, but none with a number of keep or higher.

@@ -26,8 +26,8 @@ import (
 //
 // For example, the disks are snapshotted at claim 7, and the cluster goes on to write claim 8.
 // Nodes started from the snapshot do not find the ID of claim 8 in their metadata, and are fenced.
-// Without claims they would take the original's newer objects for leftovers and delete them. Since
-// the ID is committed first, a crash or a lost response cannot make a cluster fence itself.
+// Without claims they would mistake the original's newer objects for leftovers and delete them.
+// Since the ID is committed first, a crash or a lost response cannot make a cluster fence itself.
 
 const (
 	claimBytesMax = 4 << 10
@@ -138,8 +138,8 @@ func claimID(text string) (id [16]byte, ok bool) {
 	return id, err == nil && len(b) == len(id)
 }
 
-// recordOf returns a claim's metadata record; false if img lacks it, so that the claim is from
-// another history.
+// recordOf returns a claim's metadata record. The result is false if img has no such record, which
+// means that another history of the cluster wrote the claim.
 func recordOf(img *metadata.Image, id string) (metadata.Claim, bool) {
 	if id, ok := claimID(id); ok {
 		return img.Claim(id)
@@ -206,7 +206,8 @@ func (s *Service) claim(ctx context.Context, c *chain, settled, forced bool) err
 	if err := bucket.Ensure(ctx, c.bucket, all.key(next.Number), content); err != nil {
 		return err
 	}
-	// Success alone is no proof: the number may have been written and pruned during a long pause.
+	// A successful write proves nothing by itself: during a long pause, another writer may have
+	// used this number and pruned it again.
 	if _, err := s.check(ctx, c, 0); err != nil {
 		return err
 	}
@@ -324,7 +325,7 @@ func (s *Service) contest(ctx context.Context, c *chain) error {
 	return err
 }
 
-// settles reports whether this node's next claim is final.
+// settles reports whether this node's next claim is final, that is, no longer on probation.
 //
 // A snapshot of a running node looks like the disk of a crashed node. So after an unclean start,
 // claims stay on probation for one and a half backup intervals plus a margin. If the original

@@ -81,8 +81,8 @@ func (s *Service) Claim(ctx context.Context, validateOnly bool) error {
 // checkWritesMax limits CheckWrites, because requests to a bucket that is unreachable are repeated.
 const checkWritesMax = 10 * time.Second
 
-// CheckWrites writes and deletes a test object outside the cluster's directory. A dry run calls it
-// where the real run would write to the bucket.
+// CheckWrites checks that this node can write to the bucket, by writing and deleting a test object
+// outside the cluster's directory. Dry runs call it in place of their real writes.
 func (s *Service) CheckWrites(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, checkWritesMax)
 	defer cancel()
@@ -125,7 +125,8 @@ func (s *Service) takeBack(ctx context.Context, c *chain, last *Entry) (*Entry, 
 }
 
 // abandoned returns an error if the directory's owner seems to be running: it has written a backup
-// or a report recently. Once their restore has ended, its nodes write a report in each interval.
+// or a report recently. A running cluster's nodes write a report in each interval, once any restore
+// has ended.
 func (s *Service) abandoned(ctx context.Context, c *chain, last *Entry) error {
 	all, err := reports(ctx, c.bucket, c.directory)
 	if err != nil {
@@ -145,8 +146,9 @@ func (s *Service) abandoned(ctx context.Context, c *chain, last *Entry) error {
 	return nil
 }
 
-// overtake raises this cluster's leader epochs until one more raise puts them well above those in
-// last. last is a backup of another history, whose epochs may have been raised too; it may be nil.
+// overtake raises this cluster's leader epochs until they are one raise short of being well above
+// those in last. last is a backup from another history, whose epochs may have been raised too; it
+// may be nil.
 func (s *Service) overtake(ctx context.Context, c *chain, last *Entry) error {
 	if last == nil {
 		return nil
@@ -172,10 +174,10 @@ func (s *Service) overtake(ctx context.Context, c *chain, last *Entry) error {
 }
 
 // outrun marks this history as the newer one below metadata.ClaimLevel, where there are no claims.
-// It skips far more producer IDs than the history that wrote last will ever allocate, so that
-// history recognizes all later backups as foreign. No other evidence lasts: after a rollback the
-// abandoned history has the higher offsets and epochs, and its next start replaces its
-// registrations. last may be nil.
+// It skips far more producer IDs than the other history, which wrote the backup last, will ever
+// allocate. The other history then recognizes all later backups as foreign. No other evidence
+// lasts: after a rollback the abandoned history has the higher offsets and epochs, and its next
+// start replaces its registrations. last may be nil.
 func (s *Service) outrun(ctx context.Context, c *chain, last *Entry) error {
 	if last == nil || s.o.Store.Image().Level() < metadata.RegionLevel {
 		return nil

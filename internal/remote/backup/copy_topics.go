@@ -17,7 +17,7 @@ func (c *copier) deleteTopics(ctx context.Context) error {
 			continue
 		}
 		there := c.from.img.Topic(topic.Name)
-		// _schemas becomes internal at a takeover; the registry then needs a topic of its own.
+		// A takeover makes _schemas an internal topic, so the registry then needs its own topic.
 		if there != nil && !there.Internal && (there.ID == topic.ID || !c.from.img.HasTier(there) && !c.store.Image().HasTier(topic)) {
 			continue
 		}
@@ -115,7 +115,8 @@ func (c *copier) droppedTiers(ctx context.Context) error {
 	}
 	for d := range c.from.img.DroppedTiers() {
 		missing := func(fork *metadata.Topic) bool { return c.store.Image().TopicOrKept(fork.ID) == nil }
-		// Skip a topic with a fork that is missing here: nothing would protect the fork's objects.
+		// Skip a topic if one of its forks is missing here: the removal could delete objects that
+		// the fork still uses.
 		if d.Kept != nil || c.store.Image().HasDroppedTier(d.Topic) || slices.ContainsFunc(c.from.img.ForksOf(d.Topic), missing) {
 			continue
 		}

@@ -105,8 +105,8 @@ func (c *Cut) limit(all []*Report) []*Report {
 	return limited
 }
 
-// abandoned reports whether the cluster has stopped writing cuts after c, which may be nil. The
-// reports are in the order of their times.
+// abandoned reports whether the cluster stopped writing cuts after the cut c, which may be nil.
+// reports must be sorted by time.
 func (c *Cut) abandoned(all []*Report) bool {
 	if len(all) == 0 {
 		return c == nil

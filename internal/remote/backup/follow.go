@@ -219,13 +219,13 @@ func (f *Follower) Groups(end func(kafka.TopicPartition) (kafka.Offset, bool)) [
 // reports are unknown.
 func (f *Follower) Damaged() []string { return f.damaged }
 
-// SharesLeft says why this cluster does not get the backup's share groups; nil if it does.
+// SharesLeft returns why the backup's share groups are not copied to this cluster; nil if they are.
 func (f *Follower) SharesLeft() []string { return f.from.sharesLeft(f.store.Image()) }
 
-// Repeat makes Groups return all groups again.
+// Repeat makes the next call of Groups return all groups, not only the changed ones.
 func (f *Follower) Repeat() { clear(f.committed) }
 
-// Forget makes Groups return a group again.
+// Forget makes the next call of Groups return this group, even if it has not changed.
 func (f *Follower) Forget(group Text) { delete(f.committed, group) }
 
 // TakeOver makes this cluster the owner of the directory. It fails if the followed cluster has
@@ -317,7 +317,7 @@ func ReadOwnership(ctx context.Context, b bucket.Bucket, directory string) (o Ow
 
 const (
 	// arrivalMax is the time after which an object counts as lost, so that it does not hold up
-	// later ones for ever.
+	// later ones forever.
 	arrivalMax = time.Hour
 	// arrivalUsual is the time for which a missing object is not reported as a problem.
 	arrivalUsual = time.Minute

@@ -99,10 +99,11 @@ func FinalPacksKey(directory, cluster string) string {
 	return directory + "/restores/" + cluster + ".packs.json"
 }
 
-// find sets f.found to the objects newer than the backup that a promotion adopts. The choice is
-// made once and stored in the bucket, after the takeover and before open transactions are ended. It
-// must not change later: the other cluster may upload more until it notices the takeover, and a
-// tier must not grow over the offsets of the markers that this cluster appends.
+// find chooses which of the objects that are newer than the backup a promotion adopts, and stores
+// them in f.found. The choice is made once and stored in the bucket, after the takeover and before
+// open transactions are ended. It must not change later: the other cluster may upload more until it
+// notices the takeover, and a tier must not grow over the offsets of the markers that this cluster
+// appends.
 func (f *Follower) find(ctx context.Context, from *source) error {
 	img, b := f.store.Image(), f.chain.bucket
 	if f.found != nil || img.Promotes() == "" {
@@ -185,7 +186,8 @@ func (s *source) extend(found *Found) {
 	}
 }
 
-// continued returns the partitions with found objects, if no earlier object is missing.
+// continued returns the partitions for which newer objects were found, unless an earlier object is
+// missing.
 func (s *source) continued() map[kafka.TopicPartition]bool {
 	all := map[kafka.TopicPartition]bool{}
 	if s.found == nil {
@@ -245,7 +247,7 @@ func (s *source) enableTier(topic *metadata.Topic) {
 		"it is restored without limits of retention; check its configuration", topic.Name))
 }
 
-// addPartitions lets a topic have at least count partitions.
+// addPartitions raises a topic's number of partitions to count, if it has fewer.
 func (s *source) addPartitions(topic *metadata.Topic, count int32) {
 	have := int32(topic.Partitions.Len())
 	for index := have; index < count; index++ {

@@ -202,8 +202,8 @@ func (s *Service) backupOnly() bool {
 // newest returns the last backup in the directory. owned is an error if another cluster owns the
 // directory. If Confirm has just read the bucket, newest reuses its result.
 func (s *Service) newest(ctx context.Context, c *chain) (last *Entry, owned, err error) {
-	// A copy's probation assumes that the original checks the bucket every one and a half
-	// intervals; see settles.
+	// The probation of a copied cluster assumes that the original checks the bucket at least every
+	// 1.5 intervals; see settles.
 	every := s.o.Config.Load().BackupInterval
 	limit := min(s.interval(), every/4)
 	if s.backupOnly() {

@@ -148,7 +148,8 @@ func needsOperator(err error) bool {
 	return errors.Is(err, ErrSuperseded) || errors.Is(err, ErrIncomplete) || errors.Is(err, errClaimDamaged)
 }
 
-// judge brings h up to date. last is the newest backup, which has the ID of this cluster, or nil.
+// judge updates h from the bucket's newest claim and backup. last is the newest backup, which must
+// have this cluster's ID, or nil.
 func (s *Service) judge(ctx context.Context, c *chain, h *history, last *Entry) error {
 	newest, err := c.claims(s.o.Store.Image().ClusterID()).newest(ctx, h.claim)
 	if err != nil {
@@ -247,8 +248,8 @@ func (s *Service) judgeBackup(ctx context.Context, c *chain, h *history, last *E
 	if why == "" && s.differed && !h.certain {
 		why = "it differed at an earlier start"
 	}
-	// A foreign backup is harmless if this history's newest claim is later than it, or than the
-	// claim that it was written under.
+	// A backup from another history is harmless if our newest claim is newer than that backup, or
+	// newer than the claim under which it was written.
 	replaced := h.claim != nil && (last.Number <= h.claim.Backup || last.Claim != "")
 	differs := why != "" && !replaced
 	if differs {
@@ -339,8 +340,8 @@ func divergence(e *Entry, saved, img *metadata.Image) string {
 	return ""
 }
 
-// changedOtherwise reports whether p and was disagree on the partition's last change up to the
-// metadata offset at. Each restart of the partition's leader is such a change.
+// changedOtherwise reports whether two states of a partition, p and was, disagree about its last
+// change up to the metadata offset at. Every restart of the partition's leader counts as a change.
 func changedOtherwise(was, p *metadata.Partition, at metadata.Offset) bool {
 	for _, change := range slices.Backward(p.History) {
 		if change.Offset <= at && len(was.History) > 0 {

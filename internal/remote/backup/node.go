@@ -313,7 +313,7 @@ func (g *Group) splitShares() {
 	}
 }
 
-// sharesLeft says why a cluster does not get the source's share groups; nil if it does.
+// sharesLeft returns why the source's share groups are not copied to a cluster; nil if they are.
 func (s *source) sharesLeft(img *metadata.Image) []string {
 	if err := group.CheckShares(img); err != nil && s.known.shares {
 		return []string{fmt.Sprintf("states of share groups: %v", err)}
@@ -336,7 +336,8 @@ func (n *Node) makeRoom(ctx context.Context, g Group) (bool, error) {
 	return err == nil, err
 }
 
-// followShares stores the states of a share group that this node coordinates.
+// followShares stores a share group's states from the followed cluster. This node must be the
+// group's coordinator.
 func (n *Node) followShares(ctx context.Context, g Group) error {
 	c := &group.ShareCopy{Group: string(g.ID), Current: func(kafka.TopicID) bool { return n.Store.Image().Follows() != "" }}
 	for _, o := range g.Shares {

@@ -104,8 +104,9 @@ func nodePrefix(directory string, node kafka.BrokerID) string {
 	return fmt.Sprintf("%s%s%010d/", directory, reportsElement, node)
 }
 
-// writeReport writes a report, deletes the node's earlier reports, and returns the new key. last is
-// the key of the node's only earlier report, which saves a listing; empty if it is unknown.
+// writeReport writes a report, deletes the node's earlier reports, and returns the new key. If the
+// node is known to have exactly one earlier report, last is its key, which saves listing the
+// bucket; otherwise last is empty.
 func writeReport(ctx context.Context, b bucket.Bucket, directory string, r *Report, last string) (key string, err error) {
 	r.Version = version
 	content, err := compress(r)
@@ -344,7 +345,8 @@ func (s *Service) report(ctx context.Context, directory string) error {
 	return nil
 }
 
-// withoutDecisions returns groups whose offsets do not depend on a cut.
+// withoutDecisions returns the groups with their offsets' transaction decisions removed, so that
+// the offsets do not depend on a cut.
 func withoutDecisions(groups []Group) []Group {
 	for i := range groups {
 		offsets := slices.Clone(groups[i].Offsets)

@@ -65,8 +65,8 @@ func (s *Service) SaveReport(ctx context.Context) error {
 	})
 }
 
-// atOnce calls write between two steps of Run, if this cluster may write to its directory. It
-// retries while write returns the error again.
+// atOnce calls write now, between two steps of Run, if this cluster may write to its directory. It
+// retries as long as write returns the error that the argument again names.
 func (s *Service) atOnce(ctx context.Context, again error, write func(*chain) error) (err error) {
 	img := s.o.Store.Image()
 	switch {
@@ -149,8 +149,8 @@ func (s *Service) answerSaveReport(ctx context.Context, _ peer.Identity, _ peer.
 	return peer.None{}, s.SaveReport(ctx)
 }
 
-// SaveFlushed follows a flush. It saves the metadata, which refer to the new objects, and the
-// nodes' reports, which a restore also needs.
+// SaveFlushed is called after a flush. It saves the metadata, which refer to the new objects, and
+// the nodes' reports, which a restore also needs.
 func (s *Service) SaveFlushed(ctx context.Context) error {
 	if err := s.saveCommitted(ctx); err != nil {
 		return kafka.ErrKafkaStorageError.With("the records are uploaded, but the backup that names them is not: %v", err)
@@ -206,7 +206,8 @@ func Takeover(ctx context.Context, b bucket.Bucket, directory, cluster string) (
 	return r, false, err
 }
 
-// MarkSaved says that the tiers and the backups of a cluster have all records that it took over.
+// MarkSaved records in the bucket that all records which a cluster took over are now in its own
+// tiers and backups.
 func MarkSaved(ctx context.Context, b bucket.Bucket, directory, cluster string, now int64) error {
 	content := fmt.Appendf(nil, `{"version":%d,"saved":%d}`, version, now)
 	return bucket.Ensure(ctx, b, savedKey(directory, cluster), content)

@@ -21,8 +21,8 @@ import (
 const (
 	schemasElement = "/schemas/"
 	schemasMagic   = "chronik schemas 1\n"
-	// schemaCopiesKept is the number of copies of one topic that stay. A reader may have listed an
-	// earlier one.
+	// schemaCopiesKept is how many copies of one topic's schemas are kept. More than one is needed,
+	// because a reader may have listed an older copy and not read it yet.
 	schemaCopiesKept = 3
 	schemaRecordMax  = 1 << 30 // bytes of a key or a value
 )

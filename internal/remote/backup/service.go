@@ -110,8 +110,8 @@ const (
 	// If a backup takes longer than slowBackup, backups are spaced out to take at most a tenth of
 	// the time.
 	slowBackup = 100 * time.Millisecond
-	// takeOverPause is the time after which a cluster whose restore has not finished may lose the
-	// directory to another cluster.
+	// takeOverPause is how long an unfinished restore protects the directory. After that, another
+	// cluster may take it over.
 	takeOverPause = 5 * time.Minute
 )
 

@@ -28,7 +28,7 @@ type SharingOptions struct {
 	Bucket bucket.Bucket // nil if the node has none
 	// Peers is nil on a node without a cluster listener.
 	Peers peer.Endpoint
-	// Uses reports whether this node has proof that its bucket is the cluster's.
+	// Uses reports whether this node has proof that its bucket is the one that the cluster uses.
 	Uses func() bool
 	// Changed is called when the result of Majority or Unanimous may have changed.
 	Changed func()
@@ -136,7 +136,8 @@ func (s *Sharing) Admit(ctx context.Context) error {
 	}
 	for b := range img.Brokers() {
 		if b.ID != s.o.NodeID && s.o.Peers != nil {
-			// The call only makes the refusal appear in their status, so errors do not matter.
+			// The call only lets the other nodes show the refusal in their status, so errors do not
+			// matter.
 			_, _ = probeRPC.Call(ctx, s.o.Peers, b.ID, &probeRequest{Refused: refusal})
 		}
 	}

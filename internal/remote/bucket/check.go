@@ -248,7 +248,7 @@ func randomBlock() []byte {
 	return block
 }
 
-// repeated reads the same block for ever.
+// repeated reads the same block forever.
 type repeated struct {
 	block []byte
 	at    int

@@ -369,7 +369,8 @@ func (s *s3Bucket) renew(e *Error) bool {
 	case "AuthorizationHeaderMalformed", "InvalidRegion", "PermanentRedirect":
 		return s.region == "" && r.Region != "" // the library has taken the region from the response
 	}
-	// The response to HEAD has no body, so the library takes the status for its code.
+	// A response to HEAD has no body with an error code, so the library uses the HTTP status as the
+	// code.
 	bodiless := r.StatusCode == http.StatusBadRequest && strings.HasPrefix(r.Code, "400")
 	if e.Kind != ErrNotPermitted && !bodiless {
 		return false

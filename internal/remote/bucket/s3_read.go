@@ -64,8 +64,7 @@ func (s *s3Bucket) List(ctx context.Context, prefix, after string) iter.Seq2[Obj
 	}
 }
 
-// follows reports whether a key is after another one in the order of S3 or in the order of
-// SeaweedFS.
+// follows reports whether a key sorts after another, in either S3's order or SeaweedFS's.
 func follows(key, after string) bool {
 	return key > after || slices.Compare(strings.Split(key, "/"), strings.Split(after, "/")) > 0
 }

@@ -173,8 +173,9 @@ type part struct {
 const (
 	// smallMax is the size up to which an object does not wait for the memory of large parts.
 	smallMax = 256 << 10
-	// onceMax is the size up to which an object is created with one request. It has room for the
-	// sections that follow the batches of a segment that has the size of a part.
+	// onceMax is the size up to which an object is created with a single request. It is a little
+	// more than a part, so that a segment of that size still fits together with its index and
+	// footer.
 	onceMax = PartSize + 256<<10
 	// readStep is how much is read at a time. It is hashed while it is in the processor's caches,
 	// and a request that needs the processor waits for one step at most.

@@ -188,7 +188,7 @@ var withoutDeleteMany = []int{http.StatusBadRequest, http.StatusMethodNotAllowed
 // stores do.
 func absent(err error) bool { return minio.ToErrorResponse(err).Code == minio.NoSuchKey }
 
-// deleteEach is deleteMany with a request for each object.
+// deleteEach is like deleteMany, but sends one request per object.
 func (s *s3Bucket) deleteEach(ctx context.Context, batch []minio.ObjectInfo) (left []minio.ObjectInfo, failed error) {
 	for i, o := range batch {
 		if err := s.client.RemoveObject(ctx, s.name, o.Key, minio.RemoveObjectOptions{}); err != nil && !absent(err) {

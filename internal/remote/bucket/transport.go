@@ -31,8 +31,8 @@ const (
 	// stallMax is how long a request may take without sending or receiving a byte. A whole transfer
 	// has no limit.
 	stallMax = 30 * time.Second
-	// stallOfCompleteMax is stallMax for the end of a large upload, when a store may copy all parts
-	// before it responds.
+	// stallOfCompleteMax replaces stallMax for the request that completes a large upload, because a
+	// store may copy all parts before it responds.
 	stallOfCompleteMax = 10 * time.Minute
 )
 
@@ -66,7 +66,8 @@ func (t *transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	// The body for a GET without a query is an object, which may look like an error.
+	// The response to a GET without a query is an object's content, which may happen to look like
+	// an error.
 	if response.StatusCode == http.StatusOK && (r.Method == http.MethodPost || r.URL.RawQuery != "") {
 		revealError(response)
 	}
@@ -301,7 +302,8 @@ func (w *write) stream(ctx context.Context, content io.Reader, size int64) error
 	if e.Kind != ErrUnavailable && status(err) != http.StatusPreconditionFailed && !w.s.renew(e) {
 		return e
 	}
-	// An early refusal can look like a lost connection, and a lost response like a failure.
+	// The outcome is uncertain: an early refusal can look like a lost connection, and a lost
+	// response like a failure.
 	if done, err := w.done(ctx); done || err != nil {
 		return err
 	}

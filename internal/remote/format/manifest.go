@@ -31,9 +31,11 @@ type Manifest struct {
 	Partition   int32             `json:"partition"`
 	LeaderEpoch kafka.LeaderEpoch `json:"leaderEpoch"`
 	Written     int64             `json:"written"` // milliseconds since 1970
-	// Deletes is the offset below which the objects of a copy may lack tombstones and markers.
+	// Deletes is the offset below which compaction may have removed tombstones and markers from the
+	// objects of a copy.
 	Deletes kafka.Offset `json:"deletes,omitempty"`
-	// Compacted is the offset below which the objects of a copy may lack overwritten values.
+	// Compacted is the offset below which compaction may have removed overwritten values from the
+	// objects of a copy.
 	Compacted kafka.Offset `json:"compacted,omitempty"`
 	Older     []Older      `json:"older,omitempty"` // ascending, below Objects
 	Objects   []Object     `json:"-"`               // ascending; encoded one on each line
@@ -126,8 +128,8 @@ func (m *Manifest) End() kafka.Offset {
 	return 0
 }
 
-// Totals returns the number of objects and the bytes of their record batches, also of older
-// manifests.
+// Totals returns the number of objects and the bytes of their record batches, including those in
+// older manifests.
 func (m *Manifest) Totals() (objects int, bytes int64) {
 	for _, o := range m.Older {
 		objects += o.Objects
@@ -191,7 +193,7 @@ func (m *Manifest) Encode() ([]byte, ID) {
 	return b, contentID(b)
 }
 
-// must returns the encoding of a value that has only fields that can be encoded.
+// must returns the JSON of a value that can always be encoded.
 func must(b []byte, err error) []byte {
 	if err != nil {
 		panic(fmt.Sprintf("encode a manifest: %v", err))

@@ -129,7 +129,7 @@ type PackEnd struct {
 	HighWatermark kafka.Offset
 }
 
-// OpenPack reads the end of a pack of size bytes.
+// OpenPack reads the index at the end of a pack. size is the pack's size in bytes.
 func OpenPack(r io.ReaderAt, size int64) (*Pack, error) {
 	if size < packFooterSize {
 		return nil, fmt.Errorf("an object of %d bytes is not a pack", size)
@@ -251,7 +251,7 @@ func (d *packDecoder) number(limit uint64) uint64 {
 
 func (d *packDecoder) offset() kafka.Offset { return kafka.Offset(d.number(math.MaxInt64)) }
 
-// after reads the distance of an offset from another one.
+// after reads an offset that is stored as its distance from another offset.
 func (d *packDecoder) after(o kafka.Offset) kafka.Offset {
 	return o + kafka.Offset(d.number(uint64(math.MaxInt64-o)))
 }

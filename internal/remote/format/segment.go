@@ -127,7 +127,8 @@ type Segment struct {
 	Epochs  Epochs
 }
 
-// Open reads the end of a segment object of size bytes.
+// Open reads the footer and index at the end of a segment object. size is the object's size in
+// bytes.
 func Open(r io.ReaderAt, size int64) (*Segment, error) {
 	if size < footerSize {
 		return nil, fmt.Errorf("an object of %d bytes is not a segment object", size)
@@ -260,7 +261,7 @@ func (s *Segment) Check(i int, b []byte) error { return s.CheckSummed(i, b, Sum(
 // reading b: it is much faster while b is in the processor's caches.
 func Sum(sum uint32, b []byte) uint32 { return crc32c.Update(sum, b) }
 
-// CheckSummed is Check for b with a known checksum.
+// CheckSummed is like Check, for a caller that has already computed the checksum of b.
 func (s *Segment) CheckSummed(i int, b []byte, sum uint32) error {
 	at := s.Intervals[i]
 	if int64(len(b)) != at.Length || sum != at.CRC {

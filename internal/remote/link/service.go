@@ -70,7 +70,8 @@ func (feeder) Feeds(img *metadata.Image, topic *metadata.Topic) bool {
 	return t != nil && t.State.Fed()
 }
 
-// Refusal is retriable between the cutover and the partition's next leader epoch.
+// Refusal returns the error for writes to a linked partition. It is retriable between the cutover
+// and the partition's next leader epoch.
 func (feeder) Refusal(img *metadata.Image, name string) error {
 	if topic := img.Topic(name); topic != nil {
 		if err := img.LinkRefusal(topic); err != nil {

@@ -90,12 +90,13 @@ const placeStep = 16 << 10
 const (
 	// cacheLeast is the default of Options.CacheMinBytes.
 	cacheLeast = 64 << 20
-	// The cache leaves freeShare times disk.free.min.bytes of the disk free. With less, the store
-	// would shorten local retention.
+	// The cache leaves freeShare times disk.free.min.bytes of the disk free. With less free space,
+	// the store would start to shorten local retention.
 	freeShare = 5
 	// memoryBytes limits the size of the parts in memory.
 	memoryBytes = 64 << 20
-	// sentMax is the number of files in responses beyond which records are copied.
+	// sentMax limits the cache files that responses hold open. Beyond it, records are copied into
+	// the response.
 	sentMax = 64
 	// heldMax limits the responses that are sent from memory. Beyond it, parts move to files,
 	// because a response pins its whole part until the client has read it.
@@ -270,7 +271,7 @@ func (c *cache) miss(p *cachedPart) {
 	}
 }
 
-// use marks a part as used, and reports whether it is the first use.
+// use marks a cached part as used, and reports whether this is its first use.
 func (c *cache) use(p *cachedPart) bool {
 	first := p.used.CompareAndSwap(false, true)
 	c.miss(p)
@@ -378,7 +379,7 @@ type block struct {
 	refs    atomic.Int32
 }
 
-// hold returns false if the block is no longer in use.
+// hold takes a reference to the block. It returns false if the block has already been released.
 func (b *block) hold() bool {
 	for n := b.refs.Load(); n > 0; n = b.refs.Load() {
 		if b.refs.CompareAndSwap(n, n+1) {

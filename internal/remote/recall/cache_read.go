@@ -96,7 +96,7 @@ func (c *cache) readFile(name string, p *cachedPart, q cut) (replica.Records, fo
 	return replica.FileRecords(f, at.start, at.end-at.start, &sent{f, &c.sent}), at, nil
 }
 
-// intactFor is how long the file of a part is read without comparing it with its checksum again.
+// intactFor is how long a cached part's file is trusted after its checksum was verified.
 const intactFor = time.Minute
 
 // verify compares the file of a part with its checksum, unless it did so lately, and the file has

@@ -172,7 +172,8 @@ func (r *Reader) readAhead(q *replica.RemoteRead, p part, reached *cachedPart) {
 	}
 }
 
-// abortedIn is abortedBetween for an object. Its undecided transactions count as aborted.
+// abortedIn is like abortedBetween, for one object. The object's undecided transactions count as
+// aborted.
 func abortedIn(o *format.Object, s *format.Segment, from, to kafka.Offset) []log.AbortedTransaction {
 	all := s.Aborted
 	for _, t := range o.Undecided {
@@ -201,7 +202,7 @@ func (r *Reader) await(ctx context.Context, try func(wake chan<- struct{}) error
 		if !errors.Is(err, errPending) {
 			return err
 		}
-		// Nothing signals that a failed download can be repeated.
+		// Poll too, because nothing signals when a failed download may be retried.
 		if !pace.SleepOrWake(ctx, r.o.Clock, downloadRetryMin, wake) {
 			return r.timeout()
 		}

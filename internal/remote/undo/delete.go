@@ -48,8 +48,8 @@ func New(o Options) *Service {
 	return s
 }
 
-// reopenMax limits how long a failed deletion waits for the leaders to accept records again. They
-// do so anyway once the deletion's timeout has passed.
+// reopenMax limits how long a failed deletion waits for the leaders to accept records again. Even
+// without this, they resume once the deletion's timeout has passed.
 const reopenMax = time.Second
 
 // Save uploads everything that a restore of a topic needs. The caller must delete the topic before

@@ -16,7 +16,7 @@ import (
 	"chronik/internal/storage/log"
 )
 
-// Latest is the time of a restore that asks for no particular one.
+// Latest is the value of the restore time that means "the newest state".
 const Latest = math.MaxInt64
 
 // Origin is a topic that records are restored from.
@@ -33,7 +33,8 @@ type Origin struct {
 // Several topics may have had the name. If a time is given, Find picks the topic that existed then.
 // Otherwise it picks the newest one that has lost records. Suppose that "orders" is deleted by
 // mistake, and a producer auto-creates it a second later. The new topic has lost nothing, so the
-// restore finds the deleted one. A restored topic does hide those that it was restored from.
+// restore finds the deleted one. However, Find prefers a restored topic to the topics that it was
+// restored from.
 func Find(img *metadata.Image, name string, at int64) (o Origin, ok bool) {
 	all := Named(img, name)
 	if len(all) == 0 {

@@ -40,8 +40,8 @@ func (l *Log) Damaged() []Damage {
 	return all
 }
 
-// addDamage adds a range and reports whether it is new. It ignores the range if the log was
-// truncated since generation, or the segment has left the log.
+// addDamage adds a damaged range and reports whether it is new. It ignores the range if the log was
+// truncated since the given generation, or the segment has left the log.
 func (l *Log) addDamage(s *segment, generation uint64, d Damage) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -66,7 +66,8 @@ func (l *Log) addDamage(s *segment, generation uint64, d Damage) bool {
 	return true
 }
 
-// closeDamaged ends the open interval if it is damaged, so that later appends can be verified.
+// closeDamaged ends the current index interval if it is damaged. Later appends then go into a new
+// interval, whose checksum can be verified.
 func (l *Log) closeDamaged(s *segment, generation uint64, d Damage) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -141,7 +142,7 @@ func (l *Log) readError(err error) error {
 	return err
 }
 
-// cutDamageLocked drops the damage after a truncation to a position.
+// cutDamageLocked forgets the damaged ranges that a truncation to this position has removed.
 func (s *segment) cutDamageLocked(position int64, end kafka.Offset) {
 	var kept []Damage
 	for _, d := range s.damaged {

@@ -137,7 +137,7 @@ func (h *handle) create(keep bool) (vfs.File, error) {
 		}
 		file, err := h.files.fs.OpenReadWrite(h.path)
 		if err != nil {
-			// Return the error of creating the file.
+			// Repeat the call, so that the caller gets the error of creating the file.
 			return h.files.fs.Create(h.path)
 		}
 		if keep {

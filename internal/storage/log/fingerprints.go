@@ -44,7 +44,7 @@ type fingerprints struct {
 	done   bool
 }
 
-// segment continues in the segment that has the next offset.
+// segment collects fingerprints from the segment that has the next offset.
 func (f *fingerprints) segment() error {
 	l := f.l
 	if err := l.refuse(f.expect); err != nil {

@@ -69,8 +69,9 @@ func (l *Log) ReplayCompacted(s *CompactedRange, base kafka.Offset, position int
 	return l.skip(s.Next)
 }
 
-// wasReplaced reports whether replay may ignore that the segment at base is missing. A truncation
-// had left that segment empty, and the next roll replaced it before anything was written to it.
+// wasReplaced reports whether replay may ignore that the segment at base is missing. That is so if
+// a truncation had left that segment empty, and the next roll replaced it before anything was
+// written to it.
 func (l *Log) wasReplaced(base kafka.Offset, position int64) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -86,7 +86,7 @@ func checkIndexHeader(b []byte, base kafka.Offset) error {
 	return nil
 }
 
-// interval is the part at the end of a segment that has no entry yet.
+// interval describes the bytes at the end of a segment that have no index entry yet.
 type interval struct {
 	start  int64 // byte position
 	length int64

@@ -145,7 +145,7 @@ func (s *producers) enter(epoch kafka.LeaderEpoch) {
 	}
 }
 
-// begin adds an open transaction.
+// begin records that a transaction has begun.
 func (s *producers) begin(id kafka.ProducerID, first kafka.Offset) {
 	s.ongoing = insertTransaction(s.ongoing, transaction{id: id, first: first, last: kafka.NoOffset})
 }

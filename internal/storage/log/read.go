@@ -93,9 +93,8 @@ func (l *Log) addHint(s *Slice, generation uint64) {
 	}
 }
 
-// read is Read without the verification of the batches. If once is set, the search for the end of
-// the slice bypasses the page cache, which its read-ahead would otherwise fill with most of the
-// log.
+// read is like Read, but does not verify the batches. If once is set, the search for the end of the
+// slice bypasses the page cache, which its read-ahead would otherwise fill with most of the log.
 func (l *Log) read(from kafka.Offset, maxBytes int, limit kafka.Offset, atLeastOne, once bool) (Slice, error) {
 	for {
 		swaps := l.Swaps()
@@ -286,7 +285,7 @@ func (l *Log) ReadLarge(from kafka.Offset, maxBytes int, limit kafka.Offset) (Su
 	return Summed{s, run.crc}, nil
 }
 
-// largeRun returns the batches for ReadLarge as if they were one.
+// largeRun returns the consecutive batches that ReadLarge sends, described as a single batch.
 func (l *Log) largeRun(from kafka.Offset, maxBytes int, limit kafka.Offset) (run batchPlace, generation uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -34,14 +34,15 @@ func (l *Log) replay(batches []byte, s *CompactedRange, base kafka.Offset, posit
 	return l.write(batches, mode)
 }
 
-// ReplayReference accepts bytes in the segment that the WAL identifies by position and checksum. It
-// returns ErrNotAtEnd like Replay, and a *Corruption if the bytes do not match.
+// ReplayReference replays an append that the WAL stores by reference: the bytes are already in the
+// segment, and the WAL has only their position and checksum. It returns ErrNotAtEnd like Replay,
+// and a *Corruption if the bytes do not match.
 func (l *Log) ReplayReference(base kafka.Offset, position, length int64, crc uint32) (Placement, error) {
 	return l.ReplayCompactedReference(nil, base, position, length, crc)
 }
 
-// ReplayCompactedReference is like ReplayReference, for a compacted range; s is nil for other
-// batches.
+// ReplayCompactedReference is like ReplayReference, for an append of the compacted range s. With a
+// nil s, it is the same as ReplayReference.
 func (l *Log) ReplayCompactedReference(s *CompactedRange, base kafka.Offset, position, length int64, crc uint32) (Placement, error) {
 	if length <= 0 || length > maxReference {
 		return Placement{}, fmt.Errorf("reference to %d bytes in %s: %w", length, l.o.Name, kafka.ErrCorruptMessage)
@@ -70,7 +71,7 @@ func (l *Log) ReplayCompactedReference(s *CompactedRange, base kafka.Offset, pos
 	return l.replay(buf, s, base, position, bytesAreThere)
 }
 
-// maxReference bounds the bytes of one reference.
+// maxReference is the largest size of an append that the WAL stores by reference, in bytes.
 const maxReference = 1 << 30
 
 // reaches returns ErrNotAtEnd unless a logged append continues the log exactly at its end. first is

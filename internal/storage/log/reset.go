@@ -56,8 +56,8 @@ func (l *Log) stateAtLocked(offset kafka.Offset, aborted []AbortedTransaction) R
 	return b
 }
 
-// producersBeforeLocked is producers.before, and also restores the epoch range that was current at
-// the offset.
+// producersBeforeLocked is like producers.before, but also restores the epoch range that was
+// current at the offset.
 func (l *Log) producersBeforeLocked(offset kafka.Offset, aborted []AbortedTransaction) producers {
 	state := l.mu.producers.before(offset, aborted)
 	for _, e := range l.mu.epochs {

@@ -177,7 +177,7 @@ func (r *batchReader) nextWhole() (record.Batch, int64, error) {
 	return r.whole, p, nil
 }
 
-// nextVerified is nextWhole, and checks the CRC.
+// nextVerified is like nextWhole, but also checks the CRC.
 func (r *batchReader) nextVerified() (record.Batch, int64, error) {
 	b, at, err := r.nextWhole()
 	if b != nil && !b.VerifyCRC() {

@@ -37,8 +37,8 @@ func (p *Partition) Append(batches []byte, epoch kafka.LeaderEpoch, origin recor
 	return p.appendLed(batches, epoch, origin, byLeader)
 }
 
-// AppendHeld is Append without requesting a sync, so that several appends can share one. The caller
-// must call RequestCommit after the last.
+// AppendHeld is like Append, but requests no sync, so that several appends can share one. The
+// caller must call RequestCommit after the last append.
 func (p *Partition) AppendHeld(batches []byte, epoch kafka.LeaderEpoch, origin record.Origin) (Result, error) {
 	return p.appendLed(batches, epoch, origin, byHeldLeader)
 }
@@ -120,7 +120,7 @@ func (p *Partition) AppendCompacted(s *log.CompactedRange) (Result, error) {
 // goroutine; see wal.Commit.
 func (p *Partition) Commit() { p.s.wal.Commit() }
 
-// RequestCommit is Commit without waiting; see wal.Request.
+// RequestCommit is like Commit, but does not wait; see wal.Request.
 func (p *Partition) RequestCommit() { p.s.wal.Request() }
 
 // appender is the role of the caller of an append.

@@ -106,8 +106,9 @@ func (p *Partition) Truncate(ctx context.Context, to kafka.Offset) error {
 	})
 }
 
-// Reset removes all records and continues, empty, with the state of another replica. It returns
-// once the reset is durable. An invalid state fails with CORRUPT_MESSAGE and changes nothing.
+// Reset removes all records, and restarts the log, empty, at the offset and with the epochs and
+// producers of another replica. It returns once the reset is durable. An invalid state fails with
+// CORRUPT_MESSAGE and changes nothing.
 func (p *Partition) Reset(ctx context.Context, b log.ResetState) error {
 	if err := b.Check(); err != nil {
 		return kafka.ErrCorruptMessage.With("cannot reset partition %s to offset %d: %v", p.name(), b.Offset, err)
@@ -232,8 +233,8 @@ func (p *Partition) logged(ctx context.Context, op *operation, apply func() erro
 		p.s.fail(fmt.Errorf("apply logged %s of partition %s: %w", opNames[op.kind], p.name(), err))
 		return storageError(err)
 	}
-	// Skipped after an error, so that no checkpoint can start after a change that only recovery can
-	// apply.
+	// This step is skipped after an error, so that no checkpoint can start after a change that only
+	// recovery can apply.
 	p.endChange()
 	return nil
 }

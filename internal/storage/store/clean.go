@@ -180,7 +180,7 @@ func isDue(c *log.Cleanable, leastRatio float64) bool {
 	return c.DirtyBytes > 0 && (c.Overdue > 0 || c.Ratio() > leastRatio)
 }
 
-// beforeHold returns the part of a planned compaction that Options.Held permits.
+// beforeHold limits a planned compaction to the records that Options.Held does not keep.
 func (p *Partition) beforeHold(all log.Cleanable) log.Cleanable {
 	if p.s.o.Held == nil {
 		return all
@@ -418,9 +418,9 @@ func HasMarkers(l Reader) bool {
 	return slices.ContainsFunc(l.ProducerStates(), func(p log.ProducerState) bool { return p.CoordinatorEpoch >= 0 })
 }
 
-// withinBucket limits a new log start to the end of the copy in the bucket, so that deleted records
-// can be restored (config.Topic.Undoable). The limit is dropped if the copy has stopped growing, or
-// the disk is nearly full.
+// withinBucket keeps retention from raising the log start beyond the end of the backup in the
+// bucket, so that deleted records can be restored (config.Topic.Undoable). It stops doing so if the
+// backup has stopped growing, or the disk is nearly full.
 func (p *Partition) withinBucket(start kafka.Offset) kafka.Offset {
 	end := kafka.Offset(p.copyEnd.Load())
 	switch {

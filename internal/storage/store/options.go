@@ -35,8 +35,8 @@ type Options struct {
 	// end. It returns the offset from which they must stay, or end. It may block briefly, and may
 	// be nil.
 	Held func(id kafka.TopicPartition, end kafka.Offset) kafka.Offset
-	// LastCut returns the time before which all transactions are whole in the bucket, or need not
-	// be. It may be nil.
+	// LastCut returns the time before which all transactions are complete in the bucket, or are not
+	// required to be. It may be nil.
 	LastCut func() time.Time
 	// OpenFiles is the maximum number of open segments and indexes; 0: files.open.max.
 	OpenFiles int

@@ -295,8 +295,8 @@ func (p *Partition) use(l *log.Log) {
 	l.OnHighWatermark(kafka.Offset(p.highWatermark.Load()))
 	p.log.Store(l)
 	p.late = nil
-	// Repeat the updates: until the log was stored above, other goroutines could neither update it
-	// nor see its damage.
+	// Apply the updates again: before the log was stored above, other goroutines could neither
+	// update it nor see its damage.
 	l.OnHighWatermark(kafka.Offset(p.highWatermark.Load()))
 	l.Reconfigure(p.s.logConfig(p.topic()))
 	if f := p.onDamaged.Load(); f != nil && len(l.Damaged()) > 0 {

@@ -173,9 +173,9 @@ func (p *Partition) EndTransactionCheck(c *log.TransactionCheck, agreed bool) {
 
 // The page cache of a node is for the partitions that it leads. A follower's log is written once
 // and read only after its leader has failed, so its pages are dropped from the cache, except for
-// the end, which consumers read after a failover. This concerns most of what a replicated node
-// writes, and recently used memory is also the cheapest to write to
-// (docs/internals/decisions/followers-and-the-page-cache.md).
+// the end, which consumers read after a failover. Followers' logs are most of what a replicated
+// node writes. Dropping their pages also lets new writes reuse recently used memory, which is the
+// cheapest to write to (docs/internals/decisions/followers-and-the-page-cache.md).
 
 // cacheQueue is the number of partitions that can wait for dropCache. A partition that does not fit
 // is queued again by a later append.

@@ -317,7 +317,8 @@ func (sv *survey) add(rec wal.Record) error {
 	sv.records++
 	pl := sv.plans[op.id]
 	if pl == nil {
-		// Without a creation, the partition was deleted before the checkpoint.
+		// If the WAL has no record of the partition's creation, the partition was deleted before
+		// the checkpoint.
 		pl = &plan{deleted: true}
 		sv.plans[op.id] = pl
 	}

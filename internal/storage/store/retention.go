@@ -91,8 +91,8 @@ func (p *Partition) expireProducers() int {
 		return 0
 	}
 	now := p.s.o.Clock.Now()
-	// Only the producers' states tell uploads that they must wait for a cut (see HasMarkers). So
-	// they do not age while there are no cuts, as in an outage of the bucket.
+	// Uploads learn from the producers' states that they must wait for a cut (see HasMarkers). So
+	// do not expire producers while no cuts are written, as in an outage of the bucket.
 	if c := p.topic(); p.s.o.LastCut != nil && (c.Copied || c.RemoteStorage) && HasMarkers(l) {
 		now = p.s.o.LastCut()
 	}
@@ -144,8 +144,8 @@ func (p *Partition) applyRetention() error {
 	return p.SetLogStart(context.Background(), start)
 }
 
-// withinHold returns how far retention may raise the log start towards start. Only the limit of the
-// size overrides Options.Held.
+// withinHold returns how far retention may raise the log start towards start. Options.Held keeps
+// records from retention by time, but not from retention by size.
 func (p *Partition) withinHold(l *log.Log, start kafka.Offset, millis, bytes int64) (kafka.Offset, error) {
 	if p.s.o.Held == nil || millis < 0 {
 		return start, nil

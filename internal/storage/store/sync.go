@@ -363,7 +363,7 @@ func (p *Partition) checkpointInto(c *checkpoint, start wal.LSN) {
 const (
 	// writeBackUnit is the default of Options.WriteBackBytes.
 	writeBackUnit = 64 << 10
-	// writeBackMost caps the units that one write is charged against writeBack.due.
+	// writeBackMost is the largest number of units that one write subtracts from writeBack.due.
 	writeBackMost = 4
 	// writeBackQueue is the number of partitions that can wait. A partition that does not fit is
 	// queued again by a later append.

@@ -29,8 +29,8 @@ const (
 	unloggedEntrySize = 16 + 4 + 8 + 4
 )
 
-// unloggedEntry says that the batches of a leader epoch in one generation of a log belong to the
-// log, whether or not the WAL has them.
+// unloggedEntry names a leader epoch and a generation of a log. Recovery keeps the segment's
+// batches of that epoch and generation even if the WAL does not have them.
 type unloggedEntry struct {
 	id         kafka.TopicPartition
 	generation uint64
@@ -57,7 +57,7 @@ func decodeUnlogged(b []byte, boot string) (entries []unloggedEntry) {
 	return entries
 }
 
-// unloggedSlot is the place of a partition's entry in the file.
+// unloggedSlot is the position of a partition's unloggedEntry in the file.
 type unloggedSlot struct {
 	index   int
 	written unloggedEntry

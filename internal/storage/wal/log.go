@@ -211,8 +211,8 @@ func (l *Log) Durable() LSN {
 	return l.mu.durable
 }
 
-// Waits returns ErrWaits with the cause while the log cannot write. Check it before assigning an
-// offset.
+// Waits returns ErrWaits, with the cause, while the log is temporarily unable to write. Call it
+// before assigning an offset to a record.
 func (l *Log) Waits() error {
 	if why := l.waits.Load(); why != nil {
 		return fmt.Errorf("%w: %w", ErrWaits, *why)

@@ -198,7 +198,7 @@ func (s *scan) readFile(f *scannedFile, from LSN, fn func(Record) error, last bo
 // complete group with record 46 follows, they had been synced, and ending the log at 40 would
 // silently lose them.
 //
-// Likewise, a file with a damaged header is corrupt if it has a group that continues the log.
+// Likewise, a damaged header is corruption if its file has a group that continues the log.
 func (s *scan) checkTail(r groupReader, f *scannedFile) error {
 	at, g, err := r.find(f.end, func(g groupHead) bool { return g.salt == f.salt && g.first >= s.end })
 	if err != nil {
@@ -288,9 +288,9 @@ func (r *groupReader) group(at int64) (g groupHead, records []byte, next int64, 
 	return g, b[groupHeader:], at + align(groupHeader+int64(g.length)), nil
 }
 
-// find returns the position of the first complete group from a position on that want accepts; 0 if
-// there is none. It reads each byte once, because a reused file may have a hundred thousand old
-// groups.
+// find returns the position of the first complete group that want accepts, searching from a given
+// position; 0 if there is none. It reads each byte only once, because a reused file may have a
+// hundred thousand old groups.
 func (r *groupReader) find(at int64, want func(groupHead) bool) (int64, groupHead, error) {
 	for at = align(at); at+groupHeader <= r.size; {
 		if _, err := r.bytes(at, groupHeader); err != nil {

@@ -38,7 +38,7 @@ type memObject struct {
 
 var _ bucket.Bucket = (*Mem)(nil)
 
-// Faults says how a Mem fails. The numbers from 0 to 1 are shares of calls.
+// Faults says how a Mem fails. The values between 0 and 1 are probabilities per call.
 type Faults struct {
 	Away     bool    // every call fails, as if the store could not be reached
 	SlowDown float64 // the store refuses the call and asks to wait for a second
@@ -92,14 +92,14 @@ func (m *Mem) Name() string { return "memory:test" }
 
 func (m *Mem) Close() error { return nil }
 
-// fate is the fault of one call.
+// fate is the set of faults chosen for one call.
 type fate struct {
 	Faults
 	slowDown, timeout, lost, half bool
 	delay                         time.Duration
 }
 
-// begin starts a call: it waits and returns the error of a call that has no effect.
+// begin applies a call's delay, and returns an error if the call is to fail before it takes effect.
 func (m *Mem) begin(ctx context.Context, op, key string) (fate, error) {
 	m.mu.Lock()
 	m.mu.calls[op]++
@@ -140,7 +140,7 @@ func (m *Mem) transfer(ctx context.Context, f fate, n int) error {
 	return m.wait(ctx, pace.Rate{PerSecond: float64(f.BytesPerSecond)}.Time(float64(n)))
 }
 
-// end returns the error of a call that has had its effect.
+// end returns an error if the call is to fail although it has taken effect.
 func (m *Mem) end(f fate, op, key string) error {
 	if f.lost {
 		return m.error(op, key, bucket.ErrUnavailable, errors.New("the connection was closed before the response"))

@@ -168,7 +168,8 @@ func (f file) WriteAt(b []byte, offset int64) (int, error) {
 	return n, f.touch(err)
 }
 
-// touch sets the time of a modification, unless that has failed.
+// touch sets the file's modification time to the fake time. If failed is not nil, it only returns
+// that error.
 func (f file) touch(failed error) error {
 	if failed != nil {
 		return failed

@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Terminal returns a terminal for a program, and the end at which a person sits.
+// Terminal opens a pseudo-terminal, and returns the end for the program and the end for the user.
 func Terminal(t *testing.T) (program, person *os.File) {
 	t.Helper()
 	person, err := os.OpenFile("/dev/ptmx", os.O_RDWR|syscall.O_NOCTTY, 0)

@@ -16,7 +16,7 @@ import (
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
 
-// Metadata is a metadata log that commits at once.
+// Metadata is a fake metadata log that commits every entry immediately.
 type Metadata struct {
 	metadata.Store // nil: a test adds the commands that it needs, by calling Execute
 
@@ -34,7 +34,7 @@ func (m *Metadata) Subscribe(name string, after metadata.Offset) *metadata.Curso
 	return m.bus.Subscribe(name, after)
 }
 
-// Apply commits records as one entry, without a decision.
+// Apply commits records as one entry, bypassing the controller's checks.
 func (m *Metadata) Apply(records ...*pb.Record) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -59,13 +59,14 @@ func (m *Metadata) Decide(cmd any) (decide.Decision, error) {
 	return d, err
 }
 
-// Execute is Decide for commands without an answer.
+// Execute is like Decide, for commands without an answer.
 func (m *Metadata) Execute(cmd any) error {
 	_, err := m.Decide(cmd)
 	return err
 }
 
-// Node is a broker's view of the metadata, which lags until Learn. Broker 0 is the controller.
+// Node is a broker's view of the metadata, which is updated only by Learn. Broker 0 is the
+// controller.
 type Node struct {
 	Broker   kafka.BrokerID
 	metadata *Metadata
@@ -131,7 +132,8 @@ func Configured(topic string, set map[string]string, removed ...string) *pb.Reco
 	return &pb.Record{Kind: &pb.Record_ConfigChanged{ConfigChanged: changed}}
 }
 
-// Elected begins a leader epoch, also if the broker leads already, as after its restart.
+// Elected returns the record that begins a new leader epoch, even if the broker already leads, as
+// after its restart.
 func Elected(id kafka.TopicPartition, leader kafka.BrokerID) *pb.Record {
 	return &pb.Record{Kind: &pb.Record_PartitionChanged{PartitionChanged: &pb.PartitionChanged{
 		TopicId: id.Topic[:], Index: id.Partition, LeaderPlusOne: new(int32(leader) + 1), NextLeaderEpoch: true}}}

@@ -89,8 +89,8 @@ func (d *decompressor) Decompress(src []byte, codec kgo.CompressionCodecType) ([
 	return d.usual.Decompress(src, codec)
 }
 
-// AddOffsets does what a producer does before TxnOffsetCommit: one that keeps its epoch adds the
-// group to its transaction.
+// AddOffsets sends AddOffsetsToTxn if the test's kind of producer needs that before
+// TxnOffsetCommit, which is the kind that keeps its epoch.
 func AddOffsets(t *testing.T, client *kgo.Client, commit *kmsg.TxnOffsetCommitRequest) {
 	t.Helper()
 	if Producers(t) == txntest.NewEpochs {
@@ -231,7 +231,7 @@ func Consume(t *testing.T, n *Node, count int, opts ...kgo.Opt) {
 	}
 }
 
-// ProduceAll writes the numbers from one up to another, each in a batch of its own.
+// ProduceAll writes a range of numbers, each in its own batch.
 func ProduceAll(t *testing.T, client *kgo.Client, topic string, from, to int) {
 	t.Helper()
 	for i := from; i < to; i++ {

@@ -30,8 +30,8 @@ func Main(m *testing.M) {
 	goleak.VerifyTestMain(finalizing{m})
 }
 
-// finalizing collects garbage after the tests, so that a finalizer that uses a channel of a bubble
-// fails each run, and not some.
+// finalizing runs the garbage collector after the tests. A finalizer that uses a channel of a
+// synctest bubble then fails every run, instead of only some.
 type finalizing struct{ *testing.M }
 
 func (m finalizing) Run() int {
@@ -76,8 +76,8 @@ func Run(t *testing.T, test func(*testing.T)) {
 	RunAlone(t, test)
 }
 
-// RunWithBothProducers is Run for a test with transactions. It runs the test once for each kind of
-// producer, and all clients of that run are of the kind.
+// RunWithBothProducers is like Run, for a test with transactions. It runs the test once for each
+// kind of producer, and all clients of that run are of the kind.
 func RunWithBothProducers(t *testing.T, test func(*testing.T)) {
 	t.Parallel()
 	for _, kind := range txntest.Kinds {
@@ -91,7 +91,7 @@ func RunWithBothProducers(t *testing.T, test func(*testing.T)) {
 // Producers returns the kind of the test's producers.
 func Producers(t *testing.T) txntest.Kind { return cmp.Or(machineOf(t).producers, txntest.NewEpochs) }
 
-// RunAlone is Run for a test that cannot be parallel, because it changes the environment.
+// RunAlone is like Run, for a test that cannot be parallel, because it changes the environment.
 func RunAlone(t *testing.T, test func(*testing.T)) {
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(time.Until(epoch))
@@ -103,7 +103,7 @@ func RunAlone(t *testing.T, test func(*testing.T)) {
 	})
 }
 
-// Sub is Run for a subtest. A test that has called Run cannot have subtests; see [Step].
+// Sub is like Run, for a subtest. A test that has called Run cannot have subtests; see [Step].
 func Sub(t *testing.T, name string, test func(*testing.T)) {
 	t.Run(name, func(t *testing.T) { Run(t, test) })
 }

@@ -83,7 +83,7 @@ func Load(t *testing.T, dir string, set ...string) *config.Config {
 	return cfg
 }
 
-// brisk replaces intervals that tests would only wait for.
+// brisk is a short interval that replaces defaults which would only slow tests down.
 const brisk = 100 * time.Millisecond
 
 // NewNode returns a node that is not started.
@@ -154,7 +154,7 @@ func (n *Node) Partition(t *testing.T, topic string) *replica.Partition {
 	return p
 }
 
-// Texts that only some clients may see, or none.
+// Marker texts, which tests search for in responses to detect leaks.
 const (
 	RecordField      = "field-of-a-record"
 	RecordValue      = "value-of-a-record"
@@ -170,7 +170,7 @@ type Secured struct {
 	elsewhere atomic.Bool // new connections seem to come from another host
 }
 
-// NobodyToken is the token of a user without rights.
+// NobodyToken is the token of a user without permissions.
 const NobodyToken = "a-token-of-32-characters-for-nobody"
 
 // StartSecured starts a node with further settings.
@@ -198,7 +198,7 @@ func StartSecured(t *testing.T, set ...string) *Secured {
 	return n
 }
 
-// Serve starts the node with listeners that can disguise their clients.
+// Serve starts the node with listeners that can fake their clients' addresses.
 func (n *Secured) Serve(t *testing.T) {
 	t.Helper()
 	n.Deps.Listen = func(network, address string) (net.Listener, error) {
@@ -232,7 +232,8 @@ func (n *Secured) fill(t *testing.T) {
 	}
 }
 
-// disguising changes the address of its clients while elsewhere is set.
+// disguising is a listener that makes its clients appear to come from another host while elsewhere
+// is set.
 type disguising struct {
 	net.Listener
 	elsewhere *atomic.Bool

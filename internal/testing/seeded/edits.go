@@ -1,7 +1,7 @@
 package seeded
 
-// release is the Go whose sources of chance the edits cover. Another one may have the same lines
-// and new sources.
+// release is the Go release whose sources of randomness the edits cover. In another release the
+// edits may still apply, but miss new sources.
 const release = "go1.26"
 
 // An edit replaces a text that occurs once in a file below GOROOT/src. It adds no line, so that

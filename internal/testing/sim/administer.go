@@ -176,7 +176,7 @@ func (w *workload) moveReplicas(_ int, rng *rand.Rand) {
 	}
 }
 
-// calmWithin waits for the end of the faults, for up to d.
+// calmWithin waits up to d for fault injection to end.
 func (w *workload) calmWithin(d time.Duration) bool {
 	select {
 	case <-w.calm:

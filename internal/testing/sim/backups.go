@@ -22,7 +22,8 @@ const (
 	eventsTopic = "events" // has neither tiered storage nor compaction
 	stateTopic  = "state"  // is compacted
 	stateKeys   = 12
-	// outageBeyondCompaction covers the waits of compaction for a checkpoint and for the backup.
+	// outageBeyondCompaction is an outage long enough for compaction to stop waiting for a
+	// checkpoint and for the backup.
 	outageBeyondCompaction = 130 * time.Second
 )
 
@@ -43,9 +44,9 @@ type backups struct {
 	number     int       // of the last update
 }
 
-// RunBackups runs a seed in which a cluster without tiered topics is lost and replaced, twice. The
-// compacted topic of the next cluster must equal the sum of its events, and these must be the first
-// of the committed ones. It must be called in a bubble of testing/synctest.
+// RunBackups runs a seed in which a cluster without tiered topics is lost and replaced, twice. In
+// the new cluster, the compacted topic must equal the result of replaying the events, and the
+// events must be a prefix of the committed ones. It must be called in a bubble of testing/synctest.
 func RunBackups(seed uint64) Report {
 	b := &backups{succession: succession{rng: rand.New(rand.NewPCG(seed, 0x626163))}}
 	first := b.begin(b.plan(seed))
@@ -190,8 +191,9 @@ func (b *backups) awaitProtected() bool {
 	return true
 }
 
-// write runs one update after another, with two transactional IDs in turn. Each waits until the one
-// before it can be read, and so depends on it.
+// write runs updates sequentially, alternating between two transactional IDs. Each update starts
+// only once the previous one is readable, so a restore must never keep an update without its
+// predecessors.
 func (b *backups) write(w *workload, id int, rng *rand.Rand) {
 	process, name := w.clientMachine()
 	kind := w.draw(id, newEpochs, oneEpoch)
@@ -252,7 +254,8 @@ func (b *backups) commit(ctx context.Context, client *kgo.Client, u *update, abo
 	return nil
 }
 
-// check compares the new cluster with the updates, and keeps those that have survived.
+// check compares the new cluster's records with the list of updates, and removes the lost updates
+// from the list.
 func (b *backups) check(result *backup.Result) bool {
 	events, states := b.now.readRecords(eventsTopic, 1, kgo.ReadCommitted()), b.now.readRecords(stateTopic, 1, kgo.ReadCommitted())
 	if events == nil || states == nil {

@@ -15,9 +15,9 @@ import (
 	"chronik/internal/testing/txntest"
 )
 
-// behaviour is one of the ways in which real clients differ. A scenario that knows only one of them
-// proves nothing about the others. So clients draw theirs by the seed, and note it once it has had
-// an effect; see Unseen.
+// behaviour is one of the ways in which real clients differ. A scenario that tests only one proves
+// nothing about the others. So each simulated client picks its behaviour from the seed, and records
+// it once a request with it has succeeded; see Unseen.
 type behaviour string
 
 const (
@@ -38,7 +38,7 @@ const (
 	startInBatch behaviour = "a new replica of a log whose start is within a batch"
 )
 
-// expected are the behaviours that many seeds of a scenario must show, by its test.
+// expected lists, for each scenario's test, the behaviours that must occur in a run of many seeds.
 var expected = map[string][]behaviour{
 	"TestSimulation": {newEpochs, oneEpoch, newProducer, oldProducer, newConsumer, oldConsumer, acksAll, acksOne, classicCommit, consumerCommit, startInBatch},
 	"TestRegion":     {newEpochs, oneEpoch},
@@ -49,17 +49,17 @@ var expected = map[string][]behaviour{
 	"TestQueues":     {newEpochs, oneEpoch},
 }
 
-// ManySeeds is the number of seeds from which a scenario must show all its behaviours. Chance alone
-// then hides one in less than one run of 10,000.
+// ManySeeds is the number of seeds from which a test demands that all expected behaviours occur.
+// The chance of missing one by bad luck is then below 1 in 10,000.
 const ManySeeds = 16
 
-// Unseen follows which behaviours the seeds of a scenario have not shown yet.
+// Unseen tracks the behaviours that have not yet occurred in any seed of a scenario.
 type Unseen []behaviour
 
 // Expected returns the behaviours of a scenario.
 func Expected(test string) Unseen { return slices.Clone(expected[test]) }
 
-// After returns the behaviours that one more run has not shown either.
+// After returns the behaviours that are still unseen after one more run.
 func (u Unseen) After(r Report) Unseen {
 	return slices.DeleteFunc(u, func(b behaviour) bool { return bytes.Contains(r.Trace, []byte(b.line()+"\n")) })
 }
@@ -133,8 +133,8 @@ func (w *workload) produceLoosely(_ int, rng *rand.Rand) {
 	}
 }
 
-// checkLoose allows for what such a producer risks: repeated records, and with acks=1 the loss of
-// those that only a leader had.
+// checkLoose checks the records of the producer without idempotence. It tolerates duplicates and,
+// with acks=1, the loss of records that only the leader had.
 func (w *workload) checkLoose() {
 	logs := w.readRecords(looseTopic, 1, kgo.ReadUncommitted())
 	if logs == nil {

@@ -31,8 +31,8 @@ type cluster struct {
 	nodes  []*node
 	trace  *trace
 	bucket *buckettest.Mem // nil if the plan needs none
-	// compacted are the compacted partitions. Replicas compact independently, so only their folded
-	// contents are equal.
+	// compacted are the compacted partitions. Replicas compact independently, so only the last
+	// record of each key must be equal.
 	compacted map[string]bool
 	tiered    map[string]bool             // partitions whose old segments may exist only in the bucket
 	trimmedID string                      // the partition of trimmedTopic
@@ -64,8 +64,8 @@ func newCluster(p *plan) *cluster {
 	return c
 }
 
-// another returns a further cluster with the same network and bucket. The numbers of its client
-// machines begin after clients.
+// another returns one more cluster on the same network and bucket. clients is the number of client
+// machines already in use.
 func (c *cluster) another(p *plan, site, clients int) *cluster {
 	other := &cluster{plan: p, site: site, net: c.net, trace: c.trace, bucket: c.bucket}
 	other.clients.Store(int32(clients))

@@ -150,7 +150,7 @@ func (l *coordinatorLog) commit(s *loggedPartition, h *groupHistory, c *grouplog
 	l.committer(c.State, a, c.At)
 }
 
-// committer checks that the committer was a member at that time.
+// committer checks that the client was a member of the group when it committed.
 func (l *coordinatorLog) committer(g *grouplog.Group, a *attempt, at int64) {
 	if !g.Classic {
 		owned, known := g.Owned[a.member]

@@ -144,8 +144,8 @@ func (m *migration) linked() *metadata.LinkedTopic {
 	return nil
 }
 
-// change sends a request of the operator. All are valid, so that a refusal is a violation unless it
-// is allowed. After any other failure the operator turns to the next node.
+// change sends a request of the operator. The requests are all valid, so a refusal that the caller
+// has not allowed fails the run. After any other error, the next request goes to another node.
 func (m *migration) change(path string, body any, mayRefuse bool) (result api.ResultView, refused bool) {
 	text, _ := json.Marshal(body) // of plain structures
 	n := m.target.nodes[m.serving()-1]
@@ -326,7 +326,7 @@ func (m *migration) repeat(w *workload) {
 	w.spawn(r.id, r.run)
 }
 
-// register returns a producer with an ID of each node.
+// register returns one producer per node, each with a producer ID from that node.
 func (m *migration) register(w *workload) (all []*repeater) {
 	process, name := w.clientMachine()
 	c := newCaller(w.cluster, process, name)
@@ -394,7 +394,8 @@ func (m *migration) purge(_ int, rng *rand.Rand) {
 	}
 }
 
-// writePurged writes the first own record of the topic whose copy has skipped offsets.
+// writePurged writes to the purged topic in the target cluster, and checks that the record gets the
+// cutover offset although the copy skipped offsets.
 func (m *migration) writePurged(ends map[partition]int64) {
 	client, p := m.target.producerClient(), partition{purgedTopic, 0}
 	defer client.Close()

@@ -13,7 +13,8 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// cutovers returns the offsets at which the target says that its own records begin.
+// cutovers returns, for each partition, the first offset that was written in the target and not
+// copied, as the target reports it.
 func (m *migration) cutovers() map[partition]int64 {
 	image, ends := m.target.newest(), map[partition]int64{}
 	for _, name := range linkedTopics {
@@ -146,7 +147,8 @@ func (m *migration) check(ends map[partition]int64) {
 	}
 }
 
-// withoutAborts returns the ends before the markers that a forced cutover has appended.
+// withoutAborts returns ends, lowered to exclude the abort markers that a forced cutover has
+// appended.
 func withoutAborts(target logs, ends map[partition]int64) map[partition]int64 {
 	copied := maps.Clone(ends)
 	for p, log := range target {
@@ -175,7 +177,8 @@ func dropUndecided(source logs, ends map[partition]int64) {
 	}
 }
 
-// checkTier requires that uploads pass the cutover, also after skipped offsets.
+// checkTier checks that uploads to the bucket reach the cutover offset, even if the copy skipped
+// offsets.
 func (m *migration) checkTier(ends map[partition]int64) {
 	for p, end := range ends {
 		if !within(time.Minute, 200*time.Millisecond, func() bool {
@@ -227,8 +230,8 @@ func (m *migration) checkEpochs(target logs, ends map[partition]int64) {
 	}
 }
 
-// checkProducers requires each acknowledged record once, at its offset, and on its side of the
-// cutover.
+// checkProducers checks that each acknowledged record is in the target exactly once and at its
+// acknowledged offset: before the cutover if it was written to the source, and after it otherwise.
 func (m *migration) checkProducers(target logs, ends map[partition]int64) {
 	for number := range int32(m.source.plan.partitions) {
 		p, at := partition{topic, number}, map[string]int64{}

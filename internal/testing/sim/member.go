@@ -157,7 +157,7 @@ func (m *member) live() {
 	}
 }
 
-// end ends a process in a random way.
+// end ends the member's process in a randomly chosen way.
 func (m *member) end(p *membership) {
 	switch {
 	case m.ctx.Err() != nil || p.fenced:

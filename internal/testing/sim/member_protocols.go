@@ -204,8 +204,8 @@ func (m *consumerMember) settled() bool {
 	return slices.Equal(m.owned, m.target) && slices.Equal(m.others, m.wanted)
 }
 
-// refusesStale implements protocol. Earlier epochs are valid for partitions that the member has
-// owned since (KIP-1251).
+// refusesStale implements protocol. A commit with an earlier epoch is valid for a partition that
+// the member has owned ever since that epoch (KIP-1251).
 func (m *consumerMember) refusesStale(partition int32) bool {
 	return !m.pending() && !slices.Contains(m.owned, partition)
 }

@@ -262,10 +262,11 @@ func (s *site) wantRecords() {
 	}
 }
 
-// superseded is a part of the problem that the older history reports.
+// superseded is part of the error that a cluster started from an outdated copy reports.
 const superseded = "the bucket has a newer history"
 
-// olderCopy returns a copy of the running or stopped original, which has continued since.
+// olderCopy returns an outdated copy of the original cluster: the original has written more since
+// the copy was taken.
 func (m *mistakes) olderCopy() *site {
 	if !m.begin() {
 		return nil
@@ -281,7 +282,7 @@ func (m *mistakes) olderCopy() *site {
 	return older
 }
 
-// startFenced starts a cluster, and checks that it knows of the newer history.
+// startFenced starts a cluster, and checks that it reports that the bucket has a newer history.
 func (m *mistakes) startFenced(s *site) bool {
 	if !s.start() {
 		return false
@@ -350,8 +351,9 @@ func (m *mistakes) deleteManifest(s *site) {
 // rareBackups is the interval of backups in freshSnapshot.
 const rareBackups = 20 * time.Second
 
-// freshSnapshot starts a copy that the bucket cannot tell from the original after a kill. The
-// original is idle; it last checked the bucket for a flush, soon after a regular check.
+// freshSnapshot starts a copy so recent that, judged by the bucket, it could be the original
+// restarting after a kill. The original is idle, and last listed the bucket during a flush, soon
+// after a regular check.
 func (m *mistakes) freshSnapshot() {
 	if !m.begin() {
 		return

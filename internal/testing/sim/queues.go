@@ -26,8 +26,8 @@ const (
 	notBeforeHeader  = "not-before"
 	lockDuration     = time.Second
 	backoffMax       = 700 * time.Millisecond
-	// drainLimit bounds the time to finish all records. A node whose clock has jumped leaves delays
-	// that are longer by the jump.
+	// drainLimit bounds the time to finish all records. A jump of a node's clock lengthens its
+	// records' delays by the size of the jump.
 	drainLimit = 3 * time.Minute
 )
 
@@ -189,7 +189,7 @@ func (q *queues) awaitScrub() bool {
 
 // strike injects the faults that every run needs.
 func (q *queues) strike(m *nemesis, rng *rand.Rand) bool {
-	// A leader that has lost the other nodes still hears its members.
+	// Isolate a leader from the other nodes, but not from the group's members.
 	if !q.awaitProgress() {
 		return false
 	}
@@ -197,7 +197,7 @@ func (q *queues) strike(m *nemesis, rng *rand.Rand) bool {
 	q.trace.note("the leader n%d is isolated", leader)
 	m.inject(fault{kind: faultIsolate, node: leader, lasts: 4 * time.Second}, rng)
 
-	// Records wait for their dead letters when the power fails.
+	// Cut the power while records are waiting for their dead letters.
 	letters := func(on bool) bool {
 		return q.configure(kmsg.ConfigResourceTypeTopic, letterTopic, map[string]any{"errors.deadletterqueue.group.enable": on})
 	}
@@ -427,7 +427,8 @@ func (g *queue) handOver(rng *rand.Rand) {
 	}
 }
 
-// bystander returns a node that neither the controller nor the group's coordinator waits for, or 0.
+// bystander returns a node that is neither the controller nor a replica of the group's coordinator
+// partition; 0 if there is none.
 func (g *queue) bystander() int32 {
 	req := kmsg.NewPtrDescribeQuorumRequest()
 	req.Topics = []kmsg.DescribeQuorumRequestTopic{{Topic: "__cluster_metadata", Partitions: make([]kmsg.DescribeQuorumRequestTopicPartition, 1)}}

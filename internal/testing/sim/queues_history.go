@@ -81,7 +81,7 @@ func (q *queues) moment(n *node) moment {
 	return m
 }
 
-// leaderEpoch returns the epoch in which the node takes itself for the leader, or -1. Successful
+// leaderEpoch returns the epoch in which the node believes that it is the leader, or -1. Successful
 // responses do not name it.
 func (n *node) leaderEpoch(id kafka.TopicPartition) kafka.LeaderEpoch {
 	if inc := n.running(); inc != nil && n.image() != nil && n.running() == inc {
@@ -141,7 +141,8 @@ func (g *queue) describe(d *delivery) string {
 	return text
 }
 
-// queueEvent is something that every run must contain, so that the checks have a subject.
+// queueEvent is a kind of event that must occur in every run. Otherwise the checks would pass
+// without testing anything.
 type queueEvent string
 
 const (
@@ -172,7 +173,7 @@ func (g *queue) count(e queueEvent) int {
 	return g.events[e]
 }
 
-// exercised names an event that a group has not had yet.
+// exercised returns an error that names a queueEvent which has not occurred in some group.
 func (q *queues) exercised() error {
 	for _, g := range q.groups {
 		for _, e := range []queueEvent{
@@ -207,19 +208,19 @@ func (g *queue) lostFetch(partitions ...int32) {
 	}
 }
 
-// follows reports whether the node that made the delivery had to know of all that was durable when
-// a node answered r.
+// follows reports whether delivery d certainly happened after the request r was answered, so that
+// its leader must have known all state that was durable by then.
 func (d *delivery) follows(r *roundTrip) bool {
 	other := r.epoch(d.partition)
 	return other >= 0 && d.epoch() > other || !d.fetch.sent.Before(r.got.Time)
 }
 
-// holds reports whether the member of d had its lock when the same leader's delivery e arrived.
+// holds reports whether d's member still held its lock when the same leader made the delivery e.
 func (d *delivery) holds(e *delivery) bool {
 	if d.epoch() != e.epoch() || !e.fetch.got.Before(d.heldUntil) {
 		return false
 	}
-	// Otherwise e may be older than d, with a late response.
+	// Rule out that e happened before d, and only its response was late.
 	return e.fetch.sent.After(d.fetch.got.Time) || e.heldUntil.After(d.fetch.got.Time)
 }
 
@@ -373,7 +374,8 @@ func (g *queue) checkContents(records map[position]*kgo.Record) {
 	}
 }
 
-// checkLetter checks that a dead letter has a reason.
+// checkLetter checks that a dead letter is justified: its record was rejected or reached the
+// delivery limit, and was never accepted.
 func (g *queue) checkLetter(p position, letter, record *kgo.Record) {
 	switch count := headerOf(letter, letterHeader+"delivery.count"); {
 	case record == nil || !g.letters:
@@ -412,8 +414,8 @@ func (q *queues) resetIdle(to kadm.ListedOffsets) bool {
 	})
 }
 
-// checkRetention checks that no record was deleted, and that records are deleted once all groups
-// have finished them.
+// checkRetention checks that retention deleted no record early, and that records are deleted once
+// all groups have finished them.
 func (q *queues) checkRetention(ends kadm.ListedOffsets) {
 	starts := func(want func(start, end int64) bool) error {
 		listed, err := kadm.NewClient(q.admin).ListStartOffsets(context.Background(), topic)

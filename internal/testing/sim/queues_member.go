@@ -167,8 +167,8 @@ func (s *shareSession) run() {
 	}
 }
 
-// work takes time for the records: now and then more than their locks last, with or without
-// renewals.
+// work simulates processing the records. Now and then it takes longer than their locks last, with
+// or without renewing them.
 func (s *shareSession) work() {
 	switch pick := s.rng.IntN(40); {
 	case len(s.held) == 0 || s.draining.Load():
@@ -354,7 +354,8 @@ func (s *shareSession) fetch(wanted []int32, verdicts []verdict) {
 	}
 }
 
-// survivable are the errors of a partition in ShareFetch at which Java's consumer does not throw.
+// survivable are the partition errors of ShareFetch that Java's consumer handles without an
+// exception.
 var survivable = []int16{0, -1, 3, 6, 9, 56, 74, 75, 78, 100, 103}
 
 // take records the deliveries of a partition, and returns their number.

@@ -75,10 +75,12 @@ func RunRegion(seed uint64) Report {
 	return Report{Acked: int(r.acked.Load()), Kills: r.kills}.of(c, r.second)
 }
 
-// exact reports whether the first cluster writes cuts.
+// exact reports whether the first cluster writes cuts, the consistent points to which a standby can
+// be promoted.
 func (r *regions) exact() bool { return r.plan.publishes && r.plan.highest == 0 }
 
-// vary adds the faults that only a cluster with cuts tolerates.
+// vary adds clock skew, and a node that loses access to the bucket. Only a cluster that writes cuts
+// tolerates these faults.
 func (r *regions) vary() {
 	if !r.exact() {
 		return
@@ -215,7 +217,7 @@ func (r *regions) endure(first, second *nemesis) (shown time.Time) {
 	return r.shown(shown)
 }
 
-// shown returns the time up to which the second cluster has everything, as an operator sees it.
+// shown returns the time up to which the second cluster has all records, according to its status.
 func (r *regions) shown(before time.Time) time.Time {
 	for _, n := range r.second.nodes {
 		inc := n.running()
@@ -345,7 +347,8 @@ func (r *regions) reported() time.Time {
 	return time.UnixMilli(result.Reported).Add(-r.skew)
 }
 
-// checkOffsets requires that each writer has the offset of its last transaction that exists.
+// checkOffsets checks that each writer's committed offset belongs to its last transaction that
+// survived.
 func (r *regions) checkOffsets(last map[int]int) {
 	client := r.second.client()
 	defer client.Close()
@@ -361,7 +364,7 @@ func (r *regions) checkOffsets(last map[int]int) {
 	}
 }
 
-// severable is one node's way to the bucket.
+// severable is one node's connection to the bucket, which a test can cut.
 type severable struct {
 	bucket.Bucket
 	severed atomic.Bool

@@ -30,7 +30,8 @@ type Report struct {
 	Trace    []byte        // ends with a digest of all bytes on the network
 }
 
-// of adds to r what all scenarios report. The clusters of a run share the first one's trace.
+// of fills in the fields of r that all scenarios share. If a run has several clusters, they use the
+// first one's trace.
 func (r Report) of(clusters ...*cluster) Report {
 	first := clusters[0]
 	r.Seed, r.Took, r.Trace = first.plan.seed, time.Since(first.trace.began), first.trace.bytes()

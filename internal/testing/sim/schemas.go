@@ -163,8 +163,9 @@ func (c *schemaClient) outliveTombstone() error {
 	return c.compareViews()
 }
 
-// awaitCompaction waits, and writes records without IDs: the end of a log is not compacted. It
-// waits longer if a clock has jumped, because that node's records are too young for the others.
+// awaitCompaction waits for compaction of _schemas. Meanwhile it writes records that use no schema
+// ID, because the end of a log is never compacted. It waits longer if a node's clock has jumped
+// ahead, since that node's records look newer to the others.
 func (c *schemaClient) awaitCompaction(n *node, wait time.Duration) {
 	for _, other := range c.nodes {
 		wait += time.Duration(other.clock.ahead.Load())
@@ -206,8 +207,8 @@ func (c *schemaClient) leaveStaleReplica() error {
 	return c.electUnclean(stale, newest)
 }
 
-// electUnclean gives up a subject, and skips its ID as the manual says. The nodes that have read
-// the subject must forget it.
+// electUnclean runs an unclean election that loses a subject, and then skips the lost ID as the
+// manual advises. Nodes that have read the subject must forget it.
 func (c *schemaClient) electUnclean(stale *node, lost *subject) error {
 	time.Sleep(20 * time.Second) // until the nodes have given up all registrations
 	client := c.client()
@@ -232,7 +233,8 @@ func (c *schemaClient) electUnclean(stale *node, lost *subject) error {
 			return err
 		}
 	}
-	// After such a leap, the registry gives no ID until a bucket that may be failing has a copy.
+	// After such a jump in IDs, the registry assigns none until it has saved a copy in the bucket,
+	// which may be failing.
 	within(convergeLimit, time.Second, func() bool {
 		_, err = c.register(c.anyNode(), "")
 		return err == nil
@@ -271,7 +273,7 @@ const (
 	otherContext = ":.other:"
 )
 
-// registry is the history of the schema registry.
+// registry records what clients have done to, and read from, the schema registry during a run.
 type registry struct {
 	*nemesis
 	history  sync.Mutex
@@ -304,7 +306,7 @@ type subject struct {
 
 func (s *subject) text() string { return fmt.Sprintf(`{"type":"fixed","name":%q,"size":1}`, s.name) }
 
-// see notes that a response has a text with an ID.
+// see records that a response returned this schema text for this ID.
 func (r *registry) see(id schemaID, text string) {
 	r.history.Lock()
 	defer r.history.Unlock()
@@ -383,7 +385,7 @@ func (c *schemaClient) change(s *subject, next stage, request func() error) erro
 	return nil
 }
 
-// lookUp reads an ID as a deserializer does that does not know the context.
+// lookUp fetches a schema by ID without naming its context, like a deserializer.
 func (c *schemaClient) lookUp(n *node, s *subject) error {
 	var got struct{ Schema string }
 	err := c.call(n, "GET", fmt.Sprintf("/schemas/ids/%d?subject=%s", s.id, s.name), "", &got)
@@ -402,7 +404,8 @@ func (c *schemaClient) compareViews() error {
 	}
 	var first []version
 	for _, n := range c.nodes {
-		// A node that is not yet connected to the leader again may return what it has.
+		// Wait until the node is in sync: before it reconnects to the leader, it may return
+		// outdated schemas.
 		within(convergeLimit, 100*time.Millisecond, func() bool { return n.image() != nil && n.running().broker.InSync() == nil })
 		var got []version
 		var err error

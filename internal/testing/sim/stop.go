@@ -110,7 +110,8 @@ func RunRolling(seed uint64) Report {
 		delayMin: 50 * time.Microsecond, delayMax: 200 * time.Microsecond, set: []string{"shutdown.max.ms=60000"}}
 	c := newCluster(p)
 	r := &roller{workload: newWorkload(c), rng: rand.New(rand.NewPCG(seed, 37))}
-	// The records of a restart and of the next stop's wait, 40 s, must pass the throttle in 30 s.
+	// Limit the rate, so that the records of 40 s (a restart plus the next stop's wait) can be
+	// copied through the throttle in 30 s.
 	r.producerRate = pace.Rate{PerSecond: 180_000, Credit: 5 * time.Second}
 	c.startNodes()
 	if c.converge("at the start") && r.createThrottled() {
@@ -143,9 +144,10 @@ func (r *roller) createThrottled() bool {
 	return ok && r.converge("with its topic")
 }
 
-// roll restarts each node twice. The first round goes on as soon as a node serves, so that the next
-// stop has to wait, also through a pause of that node. The second one waits for InSync, while
-// another node cannot resolve the name of the restarted one for some time.
+// roll restarts each node twice. In the first round, the next node is stopped as soon as the
+// previous one serves, so the stop has to wait for replicas, even while the restarted node is
+// paused. The second round waits for InSync, while another node temporarily cannot resolve the
+// restarted node's name.
 func (r *roller) roll() {
 	var longest time.Duration
 	order := r.rng.Perm(len(r.nodes))
@@ -189,7 +191,7 @@ func (r *roller) restart(n *node, ready func(*broker.Broker) error) time.Duratio
 	return took
 }
 
-// failDuringStop takes the power from one of the other nodes, or both, while a stop waits for
+// failDuringStop cuts the power of one of the other nodes, or both, while a stop waits for
 // replicas. They cannot catch up any more, so the stop must go on.
 func (r *roller) failDuringStop() {
 	r.converge("after the rolling restarts")

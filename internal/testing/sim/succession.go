@@ -27,7 +27,7 @@ const (
 	generations = 4
 	// localTopic has no remote storage.
 	localTopic = "local"
-	// packsSwept is a time after which a cluster would have deleted packs that it does not need.
+	// packsSwept is long enough for a cluster to delete the packs that it no longer needs.
 	packsSwept = 25 * time.Minute
 )
 

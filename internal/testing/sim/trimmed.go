@@ -15,8 +15,8 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// trimmedTopic has a start that is always within a batch, and replicas that come and go. So each
-// new replica, and each one with a new disk, gets a first batch that begins before its log.
+// trimmedTopic is a topic whose log start is always inside a batch, and whose replicas keep moving.
+// So every new or wiped replica receives a first batch that begins before the log start.
 const trimmedTopic = "trimmed"
 
 // trimmed is the history of that topic.

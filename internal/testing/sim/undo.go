@@ -36,8 +36,8 @@ const undoGroup = "readers"
 
 // RunUndo runs a seed in which a topic, or all of its records, are deleted under load and faults,
 // and restored, three times. Each restored topic must have all acknowledged records at their
-// offsets, also after the loss of the cluster. At the end, the bucket must lose what is not kept
-// any more, and nothing else. It must be called in a bubble of testing/synctest.
+// offsets, even after the loss of the cluster. At the end, the objects that are no longer kept must
+// be deleted from the bucket, and no others. It must be called in a bubble of testing/synctest.
 func RunUndo(seed uint64) Report {
 	u := &undoing{topic: "orders-0", present: map[int64]string{}, forbidden: map[string]bool{}}
 	u.rng = rand.New(rand.NewPCG(seed, 0x756e64))
@@ -146,7 +146,8 @@ func (u *undoing) round(next string) bool {
 	})
 }
 
-// err makes a mistake. The numbers above 1 delete the topic.
+// err simulates an operator's mistake: 0 deletes all records, 1 sets a retention of 1 ms, and
+// higher numbers delete the topic.
 func (u *undoing) err(mistake int) bool {
 	switch mistake {
 	case 0:
@@ -173,7 +174,7 @@ func (u *undoing) err(mistake int) bool {
 	})
 }
 
-// loseCluster replaces the cluster once its backup has the mistake.
+// loseCluster destroys and restores the cluster, once its backup includes the mistake.
 func (u *undoing) loseCluster() bool {
 	old := u.now
 	if time.Sleep(30 * time.Second); !u.awaitProtected() {
@@ -270,8 +271,9 @@ func (u *undoing) verify() bool {
 	return true
 }
 
-// expire deletes the other topics and ends the keeping. The last topic must stay whole, and when it
-// is gone too, so must be all objects.
+// expire deletes all topics but the last, and shortens the time for which deleted data is kept. The
+// last topic must stay complete. Once it is deleted too, the bucket must have no objects of the
+// topics.
 func (u *undoing) expire() {
 	last := u.topic
 	u.ids = append(u.ids, u.now.nodes[0].image().Topic(last).ID)
@@ -291,7 +293,8 @@ func (u *undoing) expire() {
 	if !within(3*time.Minute, 5*time.Second, func() bool {
 		left = nil
 		for o, err := range u.now.bucket.List(context.Background(), directory+"/", "") {
-			// A node that is killed before it creates a fork leaves a manifest, and the groups.
+			// Ignore the manifest and the groups of a fork that was never created, because its node
+			// was killed.
 			created := slices.ContainsFunc(u.ids, func(id kafka.TopicID) bool { return strings.Contains(o.Key, id.Hex()) })
 			if err != nil || created || strings.HasSuffix(o.Key, ".segment") {
 				left = append(left, o.Key)

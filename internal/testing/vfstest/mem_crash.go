@@ -56,7 +56,7 @@ func (m *Mem) PowerLoss(rng *rand.Rand) *Mem {
 	return d.newProcess()
 }
 
-// Boot changes with each power loss.
+// Boot returns an ID of the current boot, which changes with each power loss.
 func (m *Mem) Boot() string {
 	m.disk.mu.Lock()
 	defer m.disk.mu.Unlock()

@@ -129,7 +129,8 @@ func (f *memFile) mutate(op string, do func(share float64) error) error {
 	})
 }
 
-// failSync changes the page cache as a failed sync does. The injected error counts as the report.
+// failSync changes the page cache as a failed sync does. The injected error counts as reporting the
+// failure, so the next sync does not report it again.
 func (f *memFile) failSync() {
 	if f.enter("fsync") == nil {
 		f.n.failWriteback()

@@ -182,7 +182,7 @@ func (o *outages) judge(scans []scan, began, now time.Time) {
 		a := o.byID[id]
 		a.waited += min(now.Sub(began), now.Sub(a.last)) // searches may wait at the same time
 		o.byID[id] = outage{a.waited, now}
-		// The download may just be slow. Give it up only if it blocks the search of local records.
+		// The download may just be slow. Abandon it only if it blocks the search of local records.
 		if a.waited >= bucketPatience && (c.wide || c.ask.Oldest && c.part.To > c.local) {
 			c.skipBucket(fmt.Sprintf("the bucket has not answered for %v", bucketPatience))
 		}

@@ -105,7 +105,7 @@ func (f *folder) files() ([]indexFile, error) {
 	return f.mu.files, nil
 }
 
-// older returns the files of an older release.
+// older returns the index files that an older release has written.
 func (f *folder) older() []indexFile {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -314,7 +314,7 @@ func epochAt(ctx context.Context, l Log, leader kafka.LeaderEpoch, end kafka.Off
 	ctx, cancel := context.WithTimeout(ctx, bucketPatience) // the record has left the disk
 	defer cancel()
 	for epoch := leader; ; {
-		// The largest epoch below this epoch ends where the next epoch begins.
+		// Ask for the end of the previous epoch, which is where this epoch begins.
 		before, err := l.EndOffsetForEpoch(ctx, epoch-1, leader)
 		if err != nil {
 			return kafka.NoLeaderEpoch, err

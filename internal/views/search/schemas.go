@@ -22,11 +22,11 @@ import (
 // Keys and values that name a schema are compared and indexed as JSON, so their words depend on the
 // registry.
 //
-// Say records with schema ID 7 are indexed before that schema is imported. The file then has only
-// the words of their raw bytes, and a later search for a decoded field would skip all its blocks.
-// So an index file lists each schema ID in its records with the schema that the ID had then, or
-// none. Once one of them differs, the file is outdated: searches do not use it, and the indexer
-// replaces it like a file of an older release.
+// Suppose that records with schema ID 7 are indexed before that schema is imported. The file then
+// has only the words of their raw bytes, and a later search for a decoded field would skip all its
+// blocks. So an index file lists each schema ID in its records with the schema that the ID had
+// then, or none. Once one of them differs, the file is outdated: searches do not use it, and the
+// indexer replaces it like a file of an older release.
 
 // Registry is the cluster's schema registry. *[schemas.Service] implements it and documents the
 // methods.
@@ -289,7 +289,8 @@ type registryMark struct {
 	position kafka.Offset
 }
 
-// review retires the files that a change of the registry has outdated, before a search needs them.
+// review marks the index files that a change of the schema registry has made outdated, so that they
+// are rebuilt before a search needs them.
 func (x *indexer) review(ctx context.Context) {
 	o := &x.s.o
 	if o.Registry == nil {

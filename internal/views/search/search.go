@@ -218,7 +218,8 @@ func (r *running) ask(ctx context.Context, leader kafka.BrokerID, parts []*parti
 		}
 		stalled = stalled && !p.done && p.left == q.Parts[i]
 	}
-	// the first partition may wait for an object in the bucket that the others do not need
+	// Count the stall only for the first partition: it may be waiting for an object in the bucket
+	// that the others do not need.
 	if stalled {
 		parts[0].stalls++
 	}

@@ -27,10 +27,10 @@ import (
 const (
 	// stateMax is the age at which the table is loaded again before a commit.
 	//
-	// A commit succeeds if the next version does not exist, but old versions are deleted. Say a
-	// node is suspended at version 10 while others commit up to 5,000. Once version 11 has been
-	// swept, the node could create it again and believe that it had committed. So a coordinator
-	// does not rely on a version that it has known for longer than this.
+	// A commit succeeds if the next version does not exist, but old versions are deleted. Suppose
+	// that a node is suspended at version 10 while others commit up to 5,000. Once version 11 has
+	// been swept, the node could create it again and believe that it had committed. So a
+	// coordinator does not rely on a version that it has known for longer than this.
 	stateMax = time.Hour
 	// cycleMax bounds one commit, and collectMax the wait for its files. If a leader needs longer,
 	// its partitions wait for the next commit.
@@ -57,9 +57,9 @@ const (
 //
 // Each record must enter the table exactly once, although coordinators crash and two may run at the
 // same time. So the offsets are stored in the table's own metadata, and one object commits both
-// files and offsets. Say version 7 ends at offset 1200, and two coordinators each get a file for
-// 1200 to 1500. Only one of them can create version 8. The other loads it and continues at 1500;
-// its file is never referenced, and is swept later.
+// files and offsets. Suppose that version 7 ends at offset 1200, and two coordinators each get a
+// file for 1200 to 1500. Only one of them can create version 8. The other loads it and continues at
+// 1500; its file is never referenced, and is swept later.
 type coordinator struct {
 	s     *Service
 	topic kafka.TopicID
@@ -118,7 +118,8 @@ func newCoordinator(ctx context.Context, s *Service, t *metadata.Topic, dir stri
 	c := &coordinator{s: s, topic: t.ID, name: t.Name, dir: dir, log: s.o.Logger.With("topic", t.Name)}
 	c.ctx, c.stop = context.WithCancel(ctx)
 	c.mu.status = Status{Topic: t.Name, LagRecords: -1, Complete: s.o.Clock.Now()}
-	// The first sweep is in an hour, so that not every change of the leader causes one.
+	// Schedule the first sweep an hour from now, so that a change of the leader does not cause one
+	// each time.
 	c.swept = c.mu.status.Complete.Add(time.Hour - sweepInterval)
 	return c
 }

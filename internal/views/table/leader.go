@@ -275,7 +275,7 @@ const (
 	// readMax is the time after which a file is closed although it is not full: records may
 	// compress well, or come slowly from the bucket.
 	readMax = 30 * time.Second
-	// readMin is the smallest share of readMax that a file gets.
+	// readMin is the least time that a file gets when several files share readMax.
 	readMin = time.Second
 	// firstReadsMax is extra time that all partitions share for their first reads. The sum with
 	// readMax is small enough for schemaRounds files to fit into collectMax.

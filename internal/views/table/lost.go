@@ -27,11 +27,11 @@ const lostLevel = 5
 // epochs are the partitions' leader epochs at the time when their records were read; nil if
 // unknown.
 //
-// They reveal lost records. Say the table ends at offset 1200 in epoch 7, and an unclean election
-// or a restore cuts the log to 1100. New records soon fill 1100 to 1300. By offsets alone, the
-// table would keep 100 records that the topic has lost, and miss 100 new ones. But epoch 7 now ends
-// at 1100, below the table's offset, so the coordinator removes the rows from 1100 on and continues
-// there.
+// They reveal lost records. Suppose that the table ends at offset 1200 in epoch 7, and an unclean
+// election or a restore cuts the log to 1100. New records soon fill 1100 to 1300. By offsets alone,
+// the table would keep 100 records that the topic has lost, and miss 100 new ones. But epoch 7 now
+// ends at 1100, below the table's offset, so the coordinator removes the rows from 1100 on and
+// continues there.
 type epochs map[int32]*kafka.LeaderEpoch
 
 func (e epochs) encode(next map[int32]kafka.Offset) string {

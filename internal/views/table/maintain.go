@@ -75,8 +75,8 @@ func (c *coordinator) merge(ctx context.Context) error {
 	return c.use(ctx, t)
 }
 
-// combine writes the rows of files into larger files, except the rows that drop chooses. A nil drop
-// keeps all rows.
+// combine writes the rows of files into larger files, except those for which drop returns true. A
+// nil drop keeps all rows.
 func (c *coordinator) combine(ctx context.Context, small []iceberg.DataFile, drop func(partition int32, offset int64) bool) ([]iceberg.DataFile, error) {
 	job := c.s.o.CPU.Begin(cpuShare)
 	defer job.End()
@@ -116,7 +116,7 @@ type lostFile struct{ error }
 
 func (e *lostFile) Unwrap() error { return e.error }
 
-// copyFile adds the rows of a data file to w, except for the rows that drop chooses.
+// copyFile adds the rows of a data file to w, except those for which drop returns true.
 func (c *coordinator) copyFile(ctx context.Context, w *datafile.Writer, path string, drop func(partition int32, offset int64) bool) error {
 	key := c.table.Key(path)
 	if key == "" {

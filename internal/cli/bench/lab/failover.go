@@ -115,7 +115,7 @@ func Failover(ctx context.Context, o FailoverOptions) (r *FailoverReport, err er
 	return f.r, f.verify(ctx)
 }
 
-// failover is a run.
+// failover is the state of one run of Failover.
 type failover struct {
 	o       *FailoverOptions
 	cluster failoverCluster

@@ -151,8 +151,8 @@ func (t *trio) close() {
 	}
 }
 
-// preferLeaders elects the preferred leaders. It ignores errors: other leaders are interrupted
-// then.
+// preferLeaders elects the preferred leaders. It ignores errors: the run then simply interrupts
+// whichever nodes lead.
 func preferLeaders(ctx context.Context, addrs []string, topic string) {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
@@ -169,7 +169,7 @@ func preferLeaders(ctx context.Context, addrs []string, topic string) {
 	_ = bench.Sleep(ctx, 100*time.Millisecond)
 }
 
-// commanded is a cluster that shell commands interrupt.
+// commanded is an external cluster whose nodes are interrupted by the user's shell commands.
 type commanded struct{ o *FailoverOptions }
 
 func (c *commanded) bootstrap() []string { return c.o.Bootstrap }

@@ -352,8 +352,8 @@ func (w *leaderWatch) learn(addr string, s *clusterState) {
 		if i >= len(w.mu.best) {
 			w.mu.best = append(w.mu.best, p)
 		}
-		// A node without an address for the leader lags, or the leader is fenced. Another node may
-		// have the address.
+		// If a node has no address for the leader, either the node lags or the leader is fenced.
+		// Another node may have the address.
 		if p.epoch > w.mu.best[i].epoch || p.epoch == w.mu.best[i].epoch && p.addr != "" {
 			w.mu.best[i] = p
 		}

@@ -101,7 +101,7 @@ func saveProfile(ctx context.Context, url, name string) error {
 	return errors.Join(err, f.Close())
 }
 
-// idle is what a node uses while nothing happens.
+// idle is the memory and CPU that an idle node uses.
 type idle struct {
 	mb      float64 // resident set
 	cores   float64

@@ -78,7 +78,7 @@ func (s *subject) indexCost(ctx context.Context, o *SearchOptions, bulk bench.Op
 	return table.runRows(ctx, rows)
 }
 
-// question is a kind of search. Each time it is asked, it has other words.
+// question is a kind of search. Each repetition uses different words.
 type question struct {
 	name  string
 	times int

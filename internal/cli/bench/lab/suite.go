@@ -50,10 +50,11 @@ type SuiteOptions struct {
 // OnlyAbsolutes selects the measurements without a reference.
 const OnlyAbsolutes = "absolutes"
 
-// boundPrefix begins the names of rows in which a reference takes the place of chronik.
+// boundPrefix begins the names of the rows that measure a reference implementation instead of
+// chronik.
 const boundPrefix = "bound: "
 
-// The rows that only a single node has, and only a cluster.
+// The rows that exist only for a single node, and those that exist only for a cluster.
 const (
 	perSyncName = "records per fdatasync, 128 connections"
 	commitsName = "offset commits, 128 connections and groups"
@@ -62,8 +63,8 @@ const (
 // measures reports whether a row is part of the run.
 func (o *SuiteOptions) measures(r row) bool { return o.selects(r.name) && (r.main || !o.Brief) }
 
-// selects reports whether Only admits a row. The bounds repeat the names of other rows, so only a
-// text that names them selects them.
+// selects reports whether the option Only includes a row. The names of bound rows contain the names
+// of other rows, so they are included only if Only names them explicitly.
 func (o *SuiteOptions) selects(name string) bool {
 	bound := strings.HasPrefix(name, boundPrefix)
 	if len(o.Only) == 0 {

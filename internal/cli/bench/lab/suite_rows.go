@@ -14,15 +14,15 @@ import (
 // workload is a load of the suite.
 type workload struct {
 	name string
-	// kind names the code that the requests run in a broker. The first row of a kind warms the peer
-	// most, so the workload with the most requests per second comes first.
+	// kind names the broker code that the requests exercise. The first row of a kind does most to
+	// warm up the other product, so the workload with the most requests per second comes first.
 	kind    string
 	against references
 	shape
 	variant
 }
 
-// variant is what sets a workload apart from producing to one partition.
+// variant says how a workload differs from producing to one partition.
 type variant struct {
 	partitions int32
 	codec      record.Codec
@@ -261,7 +261,7 @@ func (s *suite) chronikRows() []row {
 	)
 }
 
-// unity is the second workload of a row that compares with a fixed target.
+// unity is a dummy second workload, for a row that is compared with a fixed target.
 func unity(context.Context) (*bench.Report, error) { return &bench.Report{RecordsPerSecond: 1}, nil }
 
 func produceRow(o bench.Options) trial {

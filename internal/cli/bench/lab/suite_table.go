@@ -23,7 +23,7 @@ type row struct {
 	also   []second
 	main   bool // whether a brief run has the row
 
-	// Only in comparisons with another product:
+	// The following are set only in comparisons with another product.
 	kind    string // of requests; see workload
 	discard trial  // a's workload on a broker that discards; nil unless the client may be the limit
 	typical bool   // whether the row counts for the median of all rows
@@ -52,8 +52,8 @@ func (l limit) String() string {
 	return ""
 }
 
-// met reports whether v reaches the target. The ratio to a workload that completed nothing reaches
-// none.
+// met reports whether v reaches the target. A ratio to a workload that completed nothing never
+// does.
 func (l limit) met(v float64) bool {
 	return l == limit{} || v > 0 && !math.IsInf(v, 0) && v >= l.least && (l.most == 0 || v <= l.most)
 }

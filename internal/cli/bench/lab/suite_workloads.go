@@ -27,7 +27,7 @@ import (
 	"chronik/internal/cli/devcluster"
 )
 
-// The log of produceRetained. Both products have segments of an eighth of it.
+// The size of the log in produceRetained. Both products use segments of an eighth of that size.
 const retentionBytes = 512 << 20
 
 var retention = map[string]string{
@@ -320,7 +320,8 @@ func (s *suite) endRow(ctx context.Context) error {
 	return errors.Join(s.deleteTopics(ctx, &s.chronik), s.deleteTopics(ctx, &s.peer))
 }
 
-// deleteBacklogOfPeer leaves the peer, which outlives the suite, without a topic of the suite.
+// deleteBacklogOfPeer deletes the suite's topic from the other product, which keeps running after
+// the suite.
 func (s *suite) deleteBacklogOfPeer(ctx context.Context) error {
 	if s.peer.backlog == nil {
 		return nil

@@ -140,7 +140,7 @@ func (s *Shop) encode(r *kgo.Record) error {
 	return err
 }
 
-// The second version of paymentSchema has the field paymentMethod.
+// The second version of paymentSchema adds the field paymentMethod.
 const (
 	paymentSchema = `{"type": "record", "name": "Payment", "namespace": "shop", "fields": [
 		{"name": "order", "type": "string"},
@@ -224,7 +224,7 @@ func headerOf(r *kgo.Record, name string) string {
 }
 
 // produce writes records, and waits until they are acknowledged or ctx ends. ProduceSync could wait
-// for ever: a client whose context has ended keeps its buffered records until it is closed.
+// forever: a client whose context has ended keeps its buffered records until it is closed.
 func produce(ctx context.Context, client *kgo.Client, records []*kgo.Record) error {
 	var first kgo.FirstErrPromise
 	for _, r := range records {
@@ -236,7 +236,8 @@ func produce(ctx context.Context, client *kgo.Client, records []*kgo.Record) err
 	return first.Err()
 }
 
-// storefront writes orders and clicks. The orders are numbered by those that the topic has had.
+// storefront writes orders and clicks. Order numbers continue after the orders already written to
+// the topic.
 func (s *Shop) storefront(ctx context.Context, opts []kgo.Opt) error {
 	client, err := kgo.NewClient(opts...)
 	if err != nil {

@@ -185,8 +185,8 @@ func (s State) find(tp kafka.TopicPartition) (*metadata.Topic, *metadata.Partiti
 	return topic, p, nil
 }
 
-// reasonOr returns a command's reason as valid UTF-8, which protobuf requires, or the fallback if
-// it has none.
+// reasonOr returns a command's reason, or fallback if the reason is empty. The result is valid
+// UTF-8, which protobuf requires.
 func reasonOr(reason, fallback string) string {
 	if reason == "" {
 		return fallback

@@ -64,7 +64,7 @@ func (c *partitionChange) elect(s State) {
 	c.next.Leader = c.fittest(s, eligible)
 	if c.next.Leader != kafka.NoLeader {
 		c.next.ISR = []kafka.BrokerID{c.next.Leader}
-		// The reassignment's target may be just this replica. Complete it now, because no later
+		// Electing this replica may complete the reassignment. Complete it now, because no later
 		// change of the in-sync set would.
 		c.completeReassignment()
 	}

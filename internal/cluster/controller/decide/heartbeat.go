@@ -44,8 +44,8 @@ func (v *Liveness) Heartbeat(now time.Time, img *metadata.Image, hb metadata.Hea
 	return []any{c}, nil
 }
 
-// strain returns why the heartbeat's sender should not lead, a slow or nearly full disk; "" if its
-// disk is fine.
+// strain returns why the sender of a heartbeat should not lead partitions: its disk is slow or
+// nearly full. It returns "" if the disk is fine.
 func strain(hb *metadata.Heartbeat) string {
 	switch {
 	case hb.SyncAge > slowSync:

@@ -171,8 +171,8 @@ func (c *linkChange) open(partitions []metadata.OpenPartition) error {
 			return kafka.ErrInvalidUpdateVersion.With("topic %s has %d partitions, not %d", topic.Name, topic.Partitions.Len(), n)
 		}
 	}
-	// Do not skip past an ID so high that few would be left. The new range of epochs is protection
-	// enough.
+	// If the source's highest ID is so high that few IDs would be left, do not skip past it. The
+	// new range of epochs is enough protection.
 	if highest >= 0 && highest < math.MaxInt64/2 {
 		c.skipProducerIDs(highest + metadata.LinkProducerIDs)
 	}

@@ -77,8 +77,8 @@ type process struct {
 	liveSince time.Time // without a fence
 	pending   int       // commands under way
 	fencing   bool      // one of these commands fences the broker
-	// relieved is the offset at which a broker that is shutting down had handed over all
-	// leaderships that it could; 0 if it has not asked to shut down.
+	// relieved is the metadata offset at which a broker that is shutting down finished handing over
+	// its leaderships, as far as possible; 0 if it has not asked to shut down.
 	relieved metadata.Offset
 }
 
@@ -220,7 +220,7 @@ func (v *Liveness) ProcessDied(now time.Time, img *metadata.Image, id kafka.Brok
 	return v.fence(nil, img, b, v.proofs[id].reason(b))
 }
 
-// reason returns the reason for the fence.
+// reason returns the text that explains why the broker is fenced.
 func (p proof) reason(b *metadata.Broker) string {
 	if b.InControlledShutdown {
 		return fmt.Sprintf("broker %d has stopped: %s", b.ID, p.cause)

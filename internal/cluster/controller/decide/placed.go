@@ -142,8 +142,8 @@ func brokerConfigChanged(id kafka.BrokerID, m *pb.ConfigChanged, reason string) 
 	return &pb.Record{Reason: reason, Kind: &pb.Record_ConfigChanged{ConfigChanged: m}}
 }
 
-// spared reports whether a broker is the last choice for new partitions, because an operator has
-// moved all its replicas away. That holds only if another broker could lead the partitions.
+// spared reports whether a broker should be the last choice for new partitions, because an operator
+// has moved all its replicas away. That holds only if another broker could lead the partitions.
 func (s State) spared(id kafka.BrokerID) bool {
 	if !s.Image.Emptied(id) {
 		return false

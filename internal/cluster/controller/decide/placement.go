@@ -97,7 +97,7 @@ func (s State) replicasOf(ring []*metadata.Broker, live, start, partition, repli
 	leader := (start + partition) % live
 	replicas := []kafka.BrokerID{ring[leader].ID}
 	used := map[string]int{ring[leader].Rack: 1}
-	// The other brokers in this partition's order of preference.
+	// List the other brokers in this partition's order of preference.
 	others := len(ring) - 1
 	round := (start + partition) / live
 	candidates := make([]*metadata.Broker, 0, others)

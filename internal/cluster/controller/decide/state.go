@@ -33,7 +33,7 @@ const AnyEpoch kafka.BrokerEpoch = -1
 // Flag changes a boolean, or keeps it.
 type Flag int8
 
-// The changes of a Flag.
+// The values of a Flag.
 const (
 	Keep Flag = iota
 	Set

@@ -53,8 +53,8 @@ func (s State) createTopics(c CreateTopics) Decision {
 	return d
 }
 
-// partitionsAsked returns the number of partitions that the topic asks for; invalid numbers are
-// refused later.
+// partitionsAsked returns the number of partitions that the topic asks for; the caller validates
+// the number later.
 func (s State) partitionsAsked(t metadata.CreateTopic) int {
 	switch {
 	case t.Assignment != nil:

@@ -39,21 +39,24 @@ func (u *FirstUser) addTo(formation *pb.ClusterFormed) error {
 	return nil
 }
 
-// in reports whether a formation has the user.
+// in reports whether the record that formed the cluster includes this user. It returns true for a
+// nil user.
 func (u *FirstUser) in(formation *pb.ClusterFormed) bool {
 	return u == nil || formation.GetSuperUsers() == "User:"+u.Name
 }
 
-// formedWith reports whether a node is a voter of the formation, with the same data directory.
+// formedWith reports whether a node, with its current data directory, is one of the voters that
+// formed the cluster.
 func formedWith(formation *pb.ClusterFormed, node peer.Identity) bool {
 	return slices.ContainsFunc(formation.GetVoters(), func(v *pb.Voter) bool {
 		return v.GetId() == int32(node.Broker) && bytes.Equal(v.GetDirectory(), node.Directory[:])
 	})
 }
 
-// firstUsers adds the first users to a formation that is sent to one of its voters. It needs the
-// first image, because the users may have changed since. With a later image it returns true, and
-// the voter must join like any other node.
+// firstUsers adds the cluster's first users to a formation record that is sent to one of the
+// founding voters. That needs the cluster's first image, because the users may have changed since.
+// If the image is a later one, firstUsers returns true, and the voter must join like any other
+// node.
 func firstUsers(img *metadata.Image, formation *pb.ClusterFormed) (missing bool) {
 	if !img.FormedWithUsers() {
 		return false

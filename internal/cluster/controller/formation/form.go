@@ -120,8 +120,8 @@ func (b *bootstrap) welcome(ctx context.Context, from peer.Identity, m *pb.Hello
 		case m.GetVoters() != b.list:
 			answer.Reason = fmt.Sprintf("its cluster.voters is %q", b.list)
 		case from.Directory != b.lowestAt:
-			// A wiped node and its replacement may both claim the lowest ID: the configured address
-			// decides.
+			// A wiped node and its replacement may both claim the lowest ID. Accept only the one at
+			// the configured address.
 			answer.Reason = "it has not reached this node at its configured address yet"
 			known = false
 		default:

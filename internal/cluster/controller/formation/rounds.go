@@ -220,7 +220,8 @@ func (b *bootstrap) arm(ctx context.Context, wait time.Duration) {
 	b.timer = b.o.Clock.AfterFunc(wait, func() { b.inbox.Post(func() { b.ask(ctx) }) })
 }
 
-// NewDiskAdvice ends the warnings about a broker that returns with another data directory.
+// NewDiskAdvice is appended to the warnings about a broker that returns with another data
+// directory.
 const NewDiskAdvice = "If its disk is only not mounted, stop the node, mount the disk and start it again"
 
 // found handles the answer of a member: this node becomes a voter if the cluster was formed with
@@ -278,7 +279,7 @@ func (b *bootstrap) write(formation *pb.ClusterFormed) {
 	b.result = &Start{}
 }
 
-// belong stores the cluster ID durably and passes it to the peers.
+// belong stores the cluster ID durably, and announces it to the peers.
 func (b *bootstrap) belong(clusterID string) error {
 	if b.o.SetClusterID != nil {
 		if err := b.o.SetClusterID(clusterID); err != nil {

@@ -42,7 +42,8 @@ type decoder struct{ err error }
 
 func (d *decoder) fail(err error) { d.err = cmp.Or(d.err, err) }
 
-// checked returns what one of package metadata's checking converters makes of a message.
+// checked converts a message with one of the validating converters of package metadata, and records
+// the error.
 func checked[M, T any](d *decoder, convert func(M) (T, error), m M) T {
 	v, err := convert(m)
 	d.fail(err)

@@ -204,7 +204,8 @@ func (t *Transport) brokerOfLocked(raftID uint64) (kafka.BrokerID, bool) {
 	return kafka.NoLeader, false
 }
 
-// members returns the known brokers in ascending order, and the number of earlier calls.
+// members returns the known brokers in ascending order, and how often it was called before, so that
+// callers can rotate through them.
 func (t *Transport) members() ([]kafka.BrokerID, int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

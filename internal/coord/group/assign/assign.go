@@ -139,7 +139,7 @@ func newProblem(in Input) *problem {
 	return p
 }
 
-// subscriptions sets topics and subscribed.
+// subscriptions indexes the members' subscriptions: it fills in the fields topics and subscribed.
 func (p *problem) subscriptions() {
 	index := slices.Repeat([]int32{none}, len(p.in.Topics)) // in p.topics; none without subscribers
 	p.subscribed = make([][]int32, len(p.in.Members))
@@ -186,7 +186,7 @@ func same(a, b []kafka.TopicID) bool {
 	return len(a) == len(b) && (len(a) == 0 || &a[0] == &b[0] || slices.Equal(a, b))
 }
 
-// current sets the owners from the current target assignment.
+// current initializes the partitions' owners from the current target assignment.
 func (p *problem) current() {
 	p.owner = slices.Repeat([]int32{none}, p.partitions)
 	for m := range p.in.Members {

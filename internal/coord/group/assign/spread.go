@@ -66,7 +66,7 @@ func (s *spread) take(partition int) {
 	s.rack[partition] = none
 }
 
-// reserve assigns a larger share to the rack.
+// reserve lets one more member of the rack take a partition above the minimum share.
 func (s *spread) reserve(rack int32) {
 	s.reserved[rack]++
 	s.left--

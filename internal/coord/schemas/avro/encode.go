@@ -85,7 +85,7 @@ func ambiguous(format string, args ...any) *valueError {
 }
 
 // mismatch is the error for a value that is not of a type. Unions drop most such errors, so the
-// text is made late.
+// text is built only when needed.
 type mismatch struct {
 	node  *node
 	value *value
@@ -134,8 +134,8 @@ func (e *encoder) scalar(dst []byte, n *node, v *value) ([]byte, *valueError) {
 	return out, nil
 }
 
-// whole returns the integer that a number such as 7.0 is, which data frames and spreadsheets write;
-// otherwise the number itself. Java also takes an exponent.
+// whole converts a number such as 7.0, as data frames and spreadsheets write it, to the integer 7.
+// Other numbers are returned unchanged. Java also accepts an exponent.
 func (e *encoder) whole(number string) string {
 	if whole, fraction, _ := strings.Cut(number, "."); strings.Trim(fraction, "0") == "" {
 		number = whole
@@ -148,8 +148,9 @@ func (e *encoder) whole(number string) string {
 	return number
 }
 
-// doubts reports whether a string is valid in both JSON forms of a decimal. This package writes
-// digits, and Avro writes a character for each byte: "09" is 9.00 or, as 0x3039, 123.45.
+// doubts reports whether a string is ambiguous, because it is valid in both JSON forms of a
+// decimal. This package writes digits, and Avro writes a character for each byte: "09" is 9.00 or,
+// as 0x3039, 123.45.
 func (e *encoder) doubts(n *node, text string) bool {
 	_, isNumber := n.logical.parseDecimal(text, n.size)
 	b, isBytes := new(logical).parseBytes(&value{Kind: jsontree.String, Text: text}, 0)
@@ -169,7 +170,7 @@ func resembles(n *node, v *value) bool {
 		v.Kind == jsontree.Number && (n.kind == kindFloat || n.kind == kindDouble)
 }
 
-// exact reports whether an encoded scalar is decoded to the value that it was made from.
+// exact reports whether an encoded scalar decodes to the original value, without rounding.
 func exact(n *node, v *value, encoded []byte) bool {
 	if n.kind == kindString || n.kind == kindNull || v.Kind == jsontree.Object {
 		return true

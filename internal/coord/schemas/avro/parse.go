@@ -74,7 +74,7 @@ type field struct {
 	usable  bool   // the default is a value of the type
 }
 
-// typeName returns the name of a named type, and the kind of another.
+// typeName returns the name of a named type, or else the type's kind.
 func (n *node) typeName() string { return cmp.Or(n.name, n.kind.String()) }
 
 func splitName(full string) (namespace, name string) {

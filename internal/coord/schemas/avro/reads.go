@@ -49,7 +49,7 @@ func (c *comparison) report(rule, detail, fix string) {
 	}
 }
 
-// versions returns the reader's and the writer's type as the earlier and the proposed one.
+// versions reorders the reader's and the writer's type into the earlier and the proposed version.
 func (c *comparison) versions(r, w *node) (earlier, proposed *node) {
 	if c.forward {
 		return r, w
@@ -57,7 +57,7 @@ func (c *comparison) versions(r, w *node) (earlier, proposed *node) {
 	return w, r
 }
 
-// consequence says whom a change breaks.
+// consequence describes which clients a change breaks.
 func (c *comparison) consequence() string {
 	if c.forward {
 		return "consumers with the earlier schema cannot read new records"

@@ -52,7 +52,8 @@ func (e *encoder) union(dst []byte, n *node, v *value, depth int) ([]byte, *valu
 	return append(dst, both[len(out):]...), nil
 }
 
-// final reports whether there is an error that no other branch of a union may hide.
+// final reports whether an error has occurred that must be returned even if another branch of the
+// union fits.
 func (e *valueError) final() bool {
 	return e != nil && (errors.Is(e.err, schema.ErrLimit) || errors.Is(e.err, schema.ErrAmbiguous))
 }

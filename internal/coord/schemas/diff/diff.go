@@ -48,7 +48,7 @@ func (s Side) lines() []string {
 	return difflib.SplitLines(strings.TrimSuffix(text, "\n"))
 }
 
-// LaidOut returns a schema's text in lines: registries store JSON as one.
+// LaidOut formats a schema's text on several lines. Registries store JSON schemas on one line.
 func LaidOut(text string) string {
 	var indented bytes.Buffer
 	if json.Indent(&indented, []byte(text), "", "  ") == nil {

@@ -30,8 +30,9 @@ type node struct {
 	minContains, maxContains int
 	containsEvaluates        bool // from 2020-12 on
 
-	// all holds allOf, the targets of references, and one node each for anyOf and oneOf. Only those
-	// nodes have branches, and they have nothing else.
+	// all holds the schemas that must all match: those of allOf, the targets of references, and one
+	// extra node each for anyOf and oneOf. Only these extra nodes have branches, and they have no
+	// other keywords.
 	all                        []*node
 	branches                   []*node
 	exactlyOne                 bool

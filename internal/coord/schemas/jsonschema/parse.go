@@ -170,7 +170,8 @@ func idOf(object map[string]any, draft int) string {
 	return id
 }
 
-// read returns the node of a value. Its errors and its references wait for link.
+// read returns the node of a value. Its errors are reported, and its references resolved, later by
+// link.
 func (p *parser) read(v any, r *resource, at *place) *node {
 	p.spend(4)
 	n := &node{}
@@ -190,7 +191,8 @@ func (p *parser) read(v any, r *resource, at *place) *node {
 	}
 	p.nodes[key], p.pending[n], d.object = n, d, object
 	id, anchor, _ := strings.Cut(idOf(object, r.draft), "#")
-	// Until 2019, a $ref hides the $id beside it, unless a bundler has put a whole document here.
+	// In drafts before 2019, an $id next to a $ref is ignored. The exception is a whole document
+	// that a bundler has embedded here.
 	hidden := r.draft < 2019 && object["$ref"] != nil && object["definitions"] == nil
 	if id != "" && at.parent != nil && !hidden {
 		r = p.resource(v, r.base, r.draft)

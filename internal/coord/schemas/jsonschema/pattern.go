@@ -117,7 +117,7 @@ func (p *pattern) matches(s string, b *budget) bool {
 		return p.linear.MatchString(s)
 	}
 	b.spend(1)
-	// The match is charged with CPU time, so that a busy machine refuses no record that an idle one
+	// Charge the match by CPU time, so that a busy machine refuses no record that an idle one
 	// accepts. The library's only error is its timeout, which also counts waits for the processor.
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()

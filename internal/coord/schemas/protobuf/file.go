@@ -35,13 +35,14 @@ type File struct {
 	layouts func() map[protoreflect.FullName]*layout
 }
 
-// pin ends a stored text whose numbering of nested messages is known to be that of its producers:
-// the registry has written the text for one serializer, and gives its ID to none that counts
-// otherwise. Versions from earlier releases and other registries can have records of both
-// numberings. It is a comment so that it travels with the text, and other parsers ignore it.
+// pin is appended to a stored text whose nested messages are known to be numbered as its producers
+// number them: the registry has written the text for one serializer, and never gives its ID to a
+// serializer that numbers them differently. Versions from earlier releases and other registries can
+// have records of both numberings. It is a comment so that it travels with the text, and other
+// parsers ignore it.
 const pin = "// Records number the nested messages as they are declared here.\n"
 
-// mainFile is the name of a source that has none. No import can mean it.
+// mainFile is the file name given to a source that has no name. No import can refer to it.
 const mainFile = "//schema.proto"
 
 // Compile reads a stored schema: the source of a .proto file, or a FileDescriptorSet or

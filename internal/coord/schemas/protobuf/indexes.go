@@ -54,8 +54,8 @@ func (f *File) appendIndexes(dst []byte, message protoreflect.MessageDescriptor)
 	return dst, nil
 }
 
-// disagreement is the error for indexes that name two messages. To declare the map last does not
-// always help: Go's serializer registers a text that has it first.
+// disagreement is the error for indexes that name two messages. Declaring the map last does not
+// always help, because Go's serializer moves it to the front in the text that it registers.
 func disagreement(a, b protoreflect.MessageDescriptor) error {
 	return fmt.Errorf("%w: the record could be read as a %s or a %s, because serializers disagree about the indexes "+
 		"of messages beside a map; in the next version, declare them at the top level of the file",
@@ -99,7 +99,7 @@ func decodeIndexes(dst []int, encoded []byte) ([]int, error) {
 	return dst, nil
 }
 
-// Of returns the message that a record is. If its indexes can name several, the payload must fit
+// Of returns the message type of a record. If its indexes can name several, the payload must fit
 // exactly one of them; otherwise the error wraps schema.ErrAmbiguous.
 func (f *File) Of(encoded, message []byte) (protoreflect.MessageDescriptor, error) {
 	indexes, err := decodeIndexes(make([]int, 0, 8), encoded)
@@ -216,7 +216,8 @@ func (f *File) candidates(
 	return dst
 }
 
-// at returns the message that Go's deserializer finds with the indexes, or nil.
+// at returns the message type that Confluent's Go deserializer would pick for these message
+// indexes, or nil.
 func (f *File) at(indexes []int) (m protoreflect.MessageDescriptor) {
 	in := f.top().Messages()
 	for _, index := range indexes {

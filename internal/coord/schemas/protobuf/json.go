@@ -109,8 +109,8 @@ func (f *File) twins() map[protoreflect.FullName]bool {
 	return twins
 }
 
-// typed returns the message that a JSON text is, and the text without the member that names it.
-// name is the message that the caller expects, or empty.
+// typed returns the message type of a JSON text, and the text without its member "@type". name is
+// the message that the caller expects, or empty.
 func (s *Schema) typed(text []byte, name string) (protoreflect.MessageDescriptor, []byte, error) {
 	m, err := s.file.Message(name)
 	if err != nil || !isOrdinary(m) || !bytes.Contains(text, []byte(typeKey)) {

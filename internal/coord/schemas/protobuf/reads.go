@@ -101,7 +101,7 @@ func (c *comparison) report(rule string, path protoreflect.FullName, change, fix
 	}
 }
 
-// alone reports something that only one side has.
+// alone reports a declaration that only one of the two schemas has.
 func (c *comparison) alone(rule string, path protoreflect.FullName, what string, inReader bool, keep, remove string) {
 	if inReader == c.forward {
 		c.report(rule, path, what+" was removed", keep)
@@ -179,7 +179,8 @@ func (c *comparison) requiredField(rule string, f protoreflect.FieldDescriptor, 
 	c.alone(rule, f.FullName(), "the required "+describe(f), inReader, "keep the "+describe(f), "make the field optional")
 }
 
-// members reports the members of a writer's oneof that the reader lacks. A oneof may go as a whole.
+// members reports the members of a writer's oneof that the reader lacks. Removing a whole oneof is
+// allowed.
 func (c *comparison) members(w protoreflect.OneofDescriptor, readers fieldsByNumber, nameStays bool) {
 	all := slices.Collect(each(w.Fields()))
 	missing := slices.DeleteFunc(slices.Clone(all), func(f protoreflect.FieldDescriptor) bool {

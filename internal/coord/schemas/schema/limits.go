@@ -127,8 +127,8 @@ func (f *flattener) visit(s *Source) (height int, err error) {
 	return height, nil
 }
 
-// Budget is the number of steps left for checking several payloads. A step is about the work for
-// one byte of JSON. A check that exceeds the budget fails, and leaves it negative.
+// Budget is the work, in steps, that is left for checking several payloads. A step is about the
+// work for one byte of JSON. A check that exceeds the budget fails, and leaves it negative.
 type Budget int64
 
 // Unlimited is a budget that leaves only the limits of each payload.

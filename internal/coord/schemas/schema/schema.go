@@ -90,7 +90,7 @@ type Numbering struct {
 // index could then name several messages.
 type Entries uint8
 
-// The effects of entries.
+// The values of Entries.
 const (
 	EntriesHarmless Entries = iota // no index can name several messages
 	EntriesCounted                 // the schema declares the entries, so they count

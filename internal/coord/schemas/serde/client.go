@@ -169,8 +169,8 @@ func (c *Client) fill(ctx context.Context, s *schema.Source, path string, seen m
 	return nil
 }
 
-// get returns a schema. Only a registry's own error codes say that a schema does not exist: a wrong
-// address also gets the status 404.
+// get returns a schema. It reports a schema as missing only on the registry's own error codes,
+// because a wrong address also gets the status 404.
 func (c *Client) get(ctx context.Context, path string) (*answer, error) {
 	a := new(answer)
 	err := c.Do(ctx, http.MethodGet, path, nil, a)

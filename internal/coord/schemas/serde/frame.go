@@ -95,8 +95,8 @@ func Unframe(r *record.Record, p Part) (Frame, bool) {
 	return UnframeBytes(*data, nil)
 }
 
-// UnframeBytes is [Unframe] for a key or value and its last schema header, which is nil if there is
-// none.
+// UnframeBytes is like [Unframe], for a key or value and its last schema header, which is nil if
+// there is none.
 func UnframeBytes(data, header []byte) (f Frame, ok bool) {
 	numbered := func(b []byte) bool { return len(b) >= prefixBytes && b[0] == magicNumber }
 	f = Frame{Data: data, inHeader: header != nil}
@@ -145,7 +145,8 @@ func (f Frame) CheckWithin(s schema.Schema, budget *schema.Budget) error {
 }
 
 // AppendNames appends the name of the frame's record, whose schema is s. The indexes of a Protobuf
-// message can have several meanings; see [protobuf.Schema.AppendNames], also for fitting.
+// message can have several meanings; see [protobuf.Schema.AppendNames], which also explains the
+// argument fitting.
 func (f Frame) AppendNames(dst []string, s schema.Schema, fitting bool) ([]string, error) {
 	if p, ok := s.(*protobuf.Schema); ok {
 		indexes, message := f.Message()
@@ -178,7 +179,7 @@ func (f Frame) AppendFields(dst []byte, s schema.Schema) ([]byte, error) {
 	return s.AppendJSON(dst, f.Data)
 }
 
-// UnframeView is [Unframe] for a record in a batch.
+// UnframeView is like [Unframe], for a record in a batch.
 func UnframeView(v *record.View, p Part) (Frame, bool) {
 	var header []byte
 	for name, value := range v.Headers() {

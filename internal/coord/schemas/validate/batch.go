@@ -59,7 +59,8 @@ const (
 	// well.
 	batchSteps   = 16 << 20
 	stepsPerByte = 32
-	// RequestSteps is the work after which the other batches of a request must be sent again.
+	// RequestSteps limits the validation work for one request. Beyond it, the client must send the
+	// remaining batches again.
 	RequestSteps = 32 << 20
 )
 

@@ -50,13 +50,15 @@ func read(pattern string, get web.Handler, permissions ...acl.Operation) web.Rou
 	return route
 }
 
-// Users and rules on a page; accessRowsMax also limits the rules and questions of one request.
+// The number of users or ACLs on a page. accessRowsMax also limits the ACLs that one request may
+// change or check.
 const (
 	accessRows    = 1000
 	accessRowsMax = 10_000
 )
 
-// superUsers returns those of the cluster and of this node; none if the client may not see them.
+// superUsers returns the super users of the cluster and of this node; none if the client may not
+// see them.
 func (a *API) superUsers(client web.Client) []string {
 	if a.Kafka.Authorizer == nil || !client.May(acl.DescribeConfigs, acl.Cluster, acl.ClusterName) {
 		return nil
@@ -116,7 +118,7 @@ func (a *API) getWhy(r *web.Request) (any, error) {
 	return v, nil
 }
 
-// selection checks a request's selection of rules.
+// selection checks a request's selection of ACLs.
 func selection(body *api.RuleSelection) (s acl.Selection, err error) {
 	permission, known := acl.ParsePermission(body.Permission)
 	s = acl.Selection{User: body.User, Permission: permission, Operations: body.Operations, Topics: body.Topics, Groups: body.Groups,
@@ -142,7 +144,7 @@ func refuseSelection(err error) error {
 	return kafka.ErrInvalidRequest.With("%v", err)
 }
 
-// rules is selection for a change, which needs access control.
+// rules is like selection, for a change. It fails if access control is off.
 func (a *API) rules(r *web.Request, body *api.RuleSelection) (acl.Selection, error) {
 	if a.Kafka.Authorizer == nil {
 		return acl.Selection{}, web.Refuse(http.StatusConflict, kafka.ErrSecurityDisabled.With(
@@ -264,7 +266,7 @@ func (a *API) deleteUser(ctx context.Context, r *web.Request, _ *web.NoBody) (ap
 	if err != nil {
 		return api.ResultView{}, err
 	}
-	// The controller would refuse only the last credential.
+	// Check this first. The controller would refuse only the deletion of the last credential.
 	if slices.Contains(a.Metadata.Image().ACLs().SuperUsers(), auth.Principal(name)) {
 		return api.ResultView{}, web.Refuse(http.StatusConflict, kafka.ErrPolicyViolation.With(
 			"user %s is a super user: remove it with `chronik acl super remove` first", name))
@@ -283,8 +285,8 @@ func (a *API) user(ctx context.Context, r *web.Request) (name string, mechanisms
 	return name, mechanisms, err
 }
 
-// mechanismsOf returns the mechanisms of a user's credentials. Kafka's API also knows a user that
-// another node has just added.
+// mechanismsOf returns the mechanisms of a user's credentials. It asks Kafka's API, which also
+// finds a user that another node has just added.
 func (a *API) mechanismsOf(ctx context.Context, r *web.Request, name string) (mechanisms []int8, err error) {
 	if level := a.Metadata.Image().Level(); level < decide.AccessLevel {
 		return nil, decide.AccessUnsupported(level)

@@ -46,7 +46,7 @@ func (a *API) Feature() web.Feature {
 	}}
 }
 
-// verifyPart is the time after which a part of a verification ends.
+// verifyPart is how long one request verifies. The client continues with further requests.
 const verifyPart = 3 * time.Second
 
 var errNoBucket = web.Errorf(http.StatusNotFound, "this node has no bucket: set its key bucket")
@@ -116,7 +116,7 @@ func (a *API) getBackups(r *web.Request) (any, error) {
 	return v, nil
 }
 
-// getProtection says how far each topic is in the bucket.
+// getProtection reports, for each topic, how much of it is backed up in the bucket.
 func (a *API) getProtection(r *web.Request) (any, error) {
 	if a.Publisher == nil {
 		return nil, errNoBucket
@@ -209,7 +209,7 @@ func (a *API) CheckHealth(_ *web.Request, b *health.Builder) {
 	if a.Tier != nil {
 		for _, p := range a.Replicas.Partitions() {
 			if s, ok := a.Tier.Status(p.ID()); ok && s.Err != nil {
-				// AtLeast, because another leader may have failed before.
+				// Set AtLeast, because the failures may have begun under an earlier leader.
 				b.Add(health.Finding{Kind: &health.Uploads, Topic: p.Topic(), Partition: p.ID().Partition, Since: s.Since, AtLeast: true, Why: s.Err.Error()})
 			}
 		}
@@ -233,8 +233,8 @@ func (a *API) CheckHealth(_ *web.Request, b *health.Builder) {
 	}
 }
 
-// Explain adds the state of a partition in the bucket, and which service of the bucket it waits
-// for.
+// Explain adds to a partition's explanation its state in the bucket, and whether it waits for
+// uploads, the standby or the publisher.
 func (a *API) Explain(r *web.Request, e *api.Explanation, img *metadata.Image, t *metadata.Topic, p *metadata.Partition) {
 	id := t.TopicPartition(p.Index)
 	if img.Mirrors(t) && a.Standby != nil {

@@ -176,8 +176,8 @@ func instanceKey(v api.ClientInstanceView) string {
 	return v.Client + "\x00" + v.Instance + v.Principal
 }
 
-// firstInstances returns the first n instances in order. Of a client that has changed its node, the
-// latest report counts.
+// firstInstances returns the first n instances in order. If a client has reported to several nodes,
+// its latest report is used.
 func firstInstances(all []api.ClientInstanceView, n int) []api.ClientInstanceView {
 	latest := map[string]*api.ClientInstanceView{}
 	for i, v := range all {

@@ -18,14 +18,15 @@ import (
 	"chronik/internal/node/observe/health"
 )
 
-// SettingsPath is where nodes ask each other for [API.Settings]. It is no route: the
-// digests never reach a client, and the answer does not depend on the keys for access control that
-// it compares. Earlier releases respond with 404.
+// SettingsPath is where nodes ask each other for [API.Settings]. It is not a public route. So the
+// digests never reach a client, and the answer does not depend on the access control settings that
+// are being compared. Earlier releases respond with 404.
 const SettingsPath = "/node/settings"
 
-// sharedPrefixes begin the keys that must be equal. Each node applies its own value, so a
-// difference would make a client's permissions, limits or data depend on the node that serves it.
-// Keys that only tune a node, and the defaults that are stored in a new topic, may differ.
+// sharedPrefixes are the prefixes of the keys that must be equal on all nodes. Each node applies
+// its own value, so a difference would make a client's permissions, limits or data depend on the
+// node that serves it. Keys that only tune a node, and the defaults that are stored in a new topic,
+// may differ.
 var sharedPrefixes = []string{
 	"delegation.token.", "ssl.principal.mapping.rules",
 	"auto.create.topics.enable", "delete.topic.enable", "schemas.safe.delete", "bucket.conditional.writes",
@@ -48,7 +49,8 @@ func (a *API) Settings() health.Settings {
 	if digest, _ := a.ApplyFile(); digest != "" || a.Kafka.Static.ApplyFile == "" {
 		values[health.ApplyFileKey] = digest // of the content; the path may differ
 	}
-	// Each node deletes records by its own defaults, each of which several keys can set.
+	// Compare the effective retention defaults: each node deletes records by its own, and several
+	// keys can set each one.
 	kept := a.Kafka.Config.Load().Topic
 	values["log.retention.ms"], values["log.retention.bytes"] = fmt.Sprint(kept.RetentionMillis), fmt.Sprint(max(kept.RetentionBytes, -1))
 	values["log.cleanup.policy"] = fmt.Sprint(kept.CleanupPolicy.Delete, kept.CleanupPolicy.Compact)
@@ -93,7 +95,7 @@ func addLogins(values health.Settings, cfg *config.Config) {
 	}
 	add("ssl.client.auth", tls, func(s config.Security) any { return s.TLSClientAuth })
 	add("sasl.enabled.mechanisms", sasl, func(s config.Security) any { return setOf(s.Mechanisms) })
-	// Passwords hide themselves when they are printed.
+	// Passwords are redacted when they are formatted, so they need special handling.
 	add("sasl.jaas.config", sasl, func(s config.Security) any { return fmt.Sprintf("%q", map[string]string(s.Users)) })
 	add("connections.max.reauth.ms", sasl, func(s config.Security) any { return max(s.SessionMax, 0) })
 	add("sasl.oauthbearer.expected.issuer", sasl, func(s config.Security) any { return s.OAuth.Issuer })
@@ -107,7 +109,8 @@ func addLogins(values health.Settings, cfg *config.Config) {
 		return s.OAuth.KeysURL
 	})
 	if cfg.HTTP != "" {
-		// Without the key, reads follow the Kafka port, which differs from both true and false.
+		// If the key is not set, HTTP reads need the same login as the Kafka port. That is a third
+		// value, different from true and false.
 		values[config.AuthorizeReadsKey] = canonical(config.Boolean, cfg.Given()[config.AuthorizeReadsKey].Value)
 		values[config.ChangesKey] = fmt.Sprint(cfg.HTTPChanges)
 	}

@@ -83,7 +83,7 @@ func (a *API) replica(tp kafka.TopicPartition) (s *replica.Status, transaction s
 	return &status, p.OpenTransaction()
 }
 
-// explainContinuation adds why a replica does not yet continue at the end of the bucket's records.
+// explainContinuation adds why a replica cannot yet append after the last record in the bucket.
 func explainContinuation(r *web.Request, e *api.Explanation, local *replica.Status) {
 	if local == nil || local.Continues == "" {
 		return

@@ -27,8 +27,8 @@ type API struct {
 	Certificates []*certs.Source     // all certificates that the node uses
 
 	Checks []Check
-	// ClusterProblems returns the problems that every node could find. Only the node that has
-	// received the request calls it.
+	// ClusterProblems returns the problems that concern the whole cluster. Every node would find
+	// the same ones, so only the node that received the request calls it.
 	ClusterProblems func(*web.Request) []api.HealthProblem
 	Explainers      []Explainer
 
@@ -43,7 +43,7 @@ func (a *API) Feature() web.Feature {
 	}}
 }
 
-// Check adds the problems of a feature that only this node knows.
+// Check adds a feature's problems that only this node can detect.
 type Check func(*web.Request, *health.Builder)
 
 // Explainer adds to the explanation of a partition. It is also called while the node starts.
@@ -52,7 +52,8 @@ type Explainer func(*web.Request, *api.Explanation, *metadata.Image, *metadata.T
 const (
 	// A disk is low below 1/diskLowShare of free space.
 	diskLowShare = 20
-	// syncSlow is the duration of a sync at which the controller takes a node's partitions away.
+	// syncSlow is how long a sync may take before the controller moves leaderships away from the
+	// node.
 	syncSlow = 2 * time.Second
 	// transactionStuck is the age at which an open transaction is a problem.
 	transactionStuck = 5 * time.Minute

@@ -86,7 +86,7 @@ type idleGroup struct {
 	queue map[admin.Partition]*api.QueuePartition
 }
 
-// idleGroup returns a group, which need not exist. It refuses one with members.
+// idleGroup returns a group, which need not exist. It returns an error if the group has members.
 func (a *API) idleGroup(ctx context.Context, r *web.Request, name string) (g idleGroup, err error) {
 	if a.Metadata.Image().Topic(kafka.OffsetsTopic) == nil {
 		return idleGroup{Progress: &admin.Progress{Group: name}}, nil
@@ -112,7 +112,8 @@ func (a *API) idleGroup(ctx context.Context, r *web.Request, name string) (g idl
 	return g, err
 }
 
-// groupError returns the refusal for the error code of a coordinator. Other errors stay.
+// groupError returns the refusal for the error code of a coordinator. Other errors are returned
+// unchanged.
 func groupError(name string, err error) error {
 	refused, ok := errors.AsType[*admin.Error](err)
 	if !ok {
@@ -133,8 +134,8 @@ func lostCoordinator(err error) bool {
 	return errors.Is(err, kerr.NotCoordinator) || errors.Is(err, kerr.CoordinatorNotAvailable)
 }
 
-// changeError is groupError for a request that changes a group. A coordinator that loses its role
-// does not know whether the change is committed.
+// changeError is like groupError, for a request that changes a group. A coordinator that loses its
+// role does not know whether the change is committed.
 func changeError(name string, err error) error {
 	if lostCoordinator(err) {
 		return kafka.ErrRequestTimedOut.With("the coordinator of group %s has not confirmed the change, which may still succeed", name)
@@ -179,7 +180,8 @@ func (a *API) resetOffsets(ctx context.Context, r *web.Request, body *api.Offset
 	return api.ResultView{Reset: view}, err
 }
 
-// loadWait is how long a reset waits for a coordinator. The first group of a cluster always has to.
+// loadWait is how long a reset waits for a coordinator. A reset of the cluster's first group always
+// waits, because the offsets topic is only then created.
 const loadWait = 5 * time.Second
 
 // commitWhenLoaded commits the new offsets, and tries again while the group has no coordinator.
@@ -253,7 +255,7 @@ func (a *API) planReset(ctx context.Context, r *web.Request, group string, body 
 		return nil, resetError(err)
 	}
 	for _, l := range plan.Logs {
-		// From outside of the log, consumers would continue wherever auto.offset.reset says.
+		// With an offset outside the log, consumers would continue wherever auto.offset.reset says.
 		if to, ok := offsets[l.Partition]; ok && (to < l.Start || to > l.End) {
 			return nil, web.Refuse(http.StatusConflict, kafka.ErrOffsetOutOfRange.With(
 				"offset %d is outside of %v, which now has the offsets %d to %d: repeat the dry run", to, l.Partition, l.Start, l.End))

@@ -28,14 +28,15 @@ const (
 	rowsMax     = 10_000
 )
 
-// coordinated describes groups or transactional IDs: names whose state only their coordinator has.
+// coordinated describes a kind of name whose state only its coordinator has: group IDs or
+// transactional IDs.
 //
 // The coordinator of a name is the leader of one partition of an internal topic. A client may ask
 // any node, which forwards a request for one name (atCoordinator), or asks all coordinators for a
 // page and merges them (fromCoordinators). Each coordinator returns its first rows after the same
 // key, so the first rows of the merged pages are those of the whole list. A list must be useful
 // during a failure: if node 3 is down, the response has the groups of nodes 1 and 2, and a sentence
-// in its field missing. Without that sentence, a script would take the groups of node 3 for
+// in its field missing. Without that sentence, a script would assume that the groups of node 3 were
 // deleted.
 type coordinated struct {
 	noun     string
@@ -74,8 +75,8 @@ func (a *API) coordinatorOf(k coordinated, name string) (kafka.BrokerID, error) 
 	return leader, nil
 }
 
-// atCoordinator returns the result of here on the node that coordinates a name, if the client may
-// describe the name.
+// atCoordinator runs the function here on the node that coordinates a name, and returns its result.
+// The client must be allowed to describe the name.
 func atCoordinator[V any](
 	a *API, r *web.Request, k coordinated, name string, here func(context.Context) (V, error),
 ) (v V, err error) {
@@ -139,8 +140,8 @@ func fromCoordinators[P any](
 	return pages, slices.DeleteFunc(missing, func(s string) bool { return s == "" })
 }
 
-// loading returns a sentence if this node leads more partitions of the internal topic than have
-// responded. The others are still loading their state.
+// loading returns a warning if some of the coordinator partitions that this node leads have not
+// responded, because they are still loading their state.
 func (a *API) loading(k coordinated, responded int) []string {
 	if topic := a.Metadata.Image().Topic(k.topic); topic != nil {
 		for i := range int32(topic.Partitions.Len()) {
@@ -189,7 +190,7 @@ func parseListQuery(values url.Values, rank string, states []string) (q listQuer
 	return q, nil
 }
 
-// firstRows returns the first rows of a list, and the field next of their page. more says whether
+// firstRows returns the first rows of a list, and the cursor of the next page. more says whether
 // the list has rows beyond the given ones.
 func firstRows[R any](rows []R, more bool, limit int, key func(R) api.PageKey) (page []R, next string) {
 	slices.SortFunc(rows, func(a, b R) int { return key(a).Compare(key(b)) })

@@ -71,8 +71,9 @@ func (a *API) Views(ctx context.Context) []group.View {
 	return views
 }
 
-// shardViews is Views, and also returns the partitions of the offsets topic that have responded. In
-// all views, the first unfinished offsets of a share group count as committed offsets.
+// shardViews is like Views, and also returns the partitions of the offsets topic that have
+// responded. In all views, the first unfinished offsets of a share group count as committed
+// offsets.
 func (a *API) shardViews(ctx context.Context) (views []group.View, responded map[int32]bool) {
 	views, responded = a.Groups.ShardViews(ctx)
 	for i := range views {
@@ -163,16 +164,16 @@ func (a *API) groupView(ctx context.Context, r *web.Request, v *group.View, time
 	return g
 }
 
-// logsOf finds the bounds of the partitions that the groups read, and counts the records of their
-// lags.
+// logsOf fetches the start and end offsets of the partitions that the groups read, and counts each
+// group's lag in records.
 func (a *API) logsOf(ctx context.Context, views ...group.View) *lag.Logs {
 	logs := lag.Find(ctx, a.Metadata.Image(), a.lagFinder(), time.Now(), views...)
 	logs.Count(ctx, views...)
 	return logs
 }
 
-// watchedLags is the number of groups with the largest lags whose history a coordinator begins to
-// record when they are listed. Somebody is likely to open them next.
+// watchedLags is how many groups, those with the largest lag, get their lag history recorded as
+// soon as someone lists the groups. The user is likely to open these next.
 const watchedLags = 10
 
 func (a *API) getConsumerGroups(r *web.Request) (any, error) {

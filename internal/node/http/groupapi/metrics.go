@@ -106,8 +106,8 @@ func (a *API) transactionSamples(ctx context.Context, out metrics.Samples) {
 		"Age of the oldest incomplete transaction coordinated by this node; 0 without one.", float64(oldest)/1000)
 }
 
-// queueWeight is what a share partition counts against lagSeriesMax: it has four times the series
-// of a committed offset.
+// queueWeight is how many times a share partition counts against lagSeriesMax: it has four times as
+// many series as a committed offset.
 const queueWeight = 4
 
 func queueSamples(out metrics.Samples, name string, o *api.GroupOffset) {

@@ -102,7 +102,8 @@ func (a *API) checkDeadLetterTopic(name string) error {
 // brokenGroupsMax limits the groups that DeadLetterProblems names.
 const brokenGroupsMax = 5
 
-// DeadLetterProblems reports broken dead-letter topics before a letter fails.
+// DeadLetterProblems reports dead-letter topics that are missing or unusable, even before a write
+// to them has failed.
 func (a *API) DeadLetterProblems(r *web.Request) []api.HealthProblem {
 	var causes []string
 	for group, topic := range kafkaapi.DeadLetterTopics(a.Metadata.Image()) {

@@ -107,7 +107,7 @@ func (a *API) changeLink(ctx context.Context, r *web.Request, body *api.LinkChan
 			return v, err
 		}
 	}
-	// A link can be paused or slowed while its source does not respond.
+	// It must be possible to pause or slow a link while its source does not respond.
 	return a.putLink(ctx, r, l, body.Login, body.Source != nil || body.Login != nil || body.Topics != nil)
 }
 
@@ -216,7 +216,8 @@ func linkFindings(found []finding.Finding) []api.LinkFinding {
 	return all
 }
 
-// accountForLink changes nothing, like checkLink.
+// accountForLink reports which topics, groups and schemas a link has copied. Like checkLink, it
+// changes nothing.
 func (a *API) accountForLink(ctx context.Context, r *web.Request, body *api.LinkAccounting) (v api.ResultView, err error) {
 	r.DryRun = true
 	l, err := a.link(ctx, r)
@@ -273,8 +274,8 @@ func (a *API) returnLink(ctx context.Context, r *web.Request, body *api.LinkRetu
 	return a.advanceLink(ctx, r, cutover.Request{Topics: body.Topics, Cancel: body.Cancel, Force: body.Force, Run: body.Run}, a.Links.Back)
 }
 
-// advanceLink runs the next steps of a verification, a cutover or a return. They read this
-// cluster's records with the client's permissions.
+// advanceLink runs the next steps of a verification, a cutover or a move back to the source. They
+// read this cluster's records with the client's permissions.
 func (a *API) advanceLink(
 	ctx context.Context, r *web.Request, step cutover.Request, advance func(context.Context, cutover.Request) (*cutover.Progress, error),
 ) (v api.ResultView, err error) {

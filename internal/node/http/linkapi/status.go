@@ -181,7 +181,7 @@ func (w linkWatch) partition(topic *metadata.Topic, index int32, status target.P
 		p.Waits, p.waiting, p.LagRecords, p.LagBytes = status.Waits, status.Waits != "", new(status.Lag()), status.LagBytes
 	}
 	if since := status.Synced; p.follows && since > 0 {
-		// Before the first copy is complete, synced is only its start.
+		// During the initial copy, synced is only the time at which that copy began.
 		if since <= t.Created.UnixMilli() && status.Lag() > 0 && status.LastTimestamp > 0 {
 			since = min(since, status.LastTimestamp)
 		}
@@ -313,7 +313,7 @@ func (a *API) CheckHealth(r *web.Request, b *health.Builder) {
 	}
 }
 
-// Explain adds why clients cannot write a linked topic, and how the partition follows.
+// Explain adds why clients cannot write a linked topic, and how far the partition has been copied.
 func (a *API) Explain(r *web.Request, e *api.Explanation, img *metadata.Image, topic *metadata.Topic, m *metadata.Partition) {
 	t := img.LinkedTopic(topic.ID)
 	if t == nil || a.Links == nil {

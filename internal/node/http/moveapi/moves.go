@@ -221,8 +221,8 @@ func (a *API) reassign(ctx context.Context, r *web.Request, img *metadata.Image,
 	return resultOf(img, moves, errs)
 }
 
-// resultOf returns the cancelled moves, and the first error with the number of changes that were
-// made nevertheless: each partition succeeds or fails independently.
+// resultOf returns the cancelled moves and the first error. Each partition succeeds or fails
+// independently, so the error says how many changes were made anyway.
 func resultOf(img *metadata.Image, moves []metadata.Reassign, errs []error) (cancelled []string, err error) {
 	made, refused := 0, (*web.Refusal)(nil)
 	for i, m := range moves {
@@ -348,7 +348,7 @@ func (a *API) getProgress(r *web.Request) (any, error) {
 	return nil, r.Stream(func(ctx context.Context, out *web.EventWriter) { a.followMoves(ctx, node, out) })
 }
 
-// leaves reports whether all replicas are to leave the node.
+// leaves reports whether the node is to give up all its replicas.
 func leaves(img *metadata.Image, node kafka.BrokerID) bool {
 	return img.Broker(node) == nil || img.Draining(node)
 }

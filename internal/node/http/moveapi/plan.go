@@ -236,8 +236,8 @@ func releaseOf(img *metadata.Image, q url.Values) (*api.Release, error) {
 	return r, nil
 }
 
-// placedIn returns the placed partitions and emptied nodes among the partitions and nodes that the
-// release names.
+// placedIn returns those of a release's partitions and nodes that an operator has placed or
+// emptied.
 func placedIn(img *metadata.Image, r *api.Release) (api.PlacedView, error) {
 	v := api.PlacedView{Topics: []api.PlacedTopicView{}, Emptied: []kafka.BrokerID{}}
 	named, err := namedIn(img, r)

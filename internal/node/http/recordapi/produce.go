@@ -78,8 +78,8 @@ func postRecords(q *writeRequest) (any, error) {
 	return view, nil
 }
 
-// producedView returns the response to a request whose records were sent. Only the statuses 422 and
-// 504 say that records may have been written although the request has failed.
+// producedView returns the response to a request whose records were sent. Among the error statuses,
+// only 422 and 504 mean that some records may have been written.
 func producedView(results []producer.Result, dryRun bool) (status int, view api.ProducedView) {
 	view.Records = make([]api.ProducedRecord, len(results))
 	for i, r := range results {

@@ -306,7 +306,8 @@ func (q *recordsRequest) replyBytes(contentType string, body []byte) {
 	_, _ = q.W.Write(body) // an error means that the client has disconnected
 }
 
-// begin sets the headers of a response with records, which no browser may take for a page.
+// begin sets the headers of a response with records, so that no browser renders their content as a
+// web page.
 func (q *recordsRequest) begin(contentType string) {
 	q.RestartDeadline()
 	if contentType != "" {

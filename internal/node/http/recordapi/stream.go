@@ -108,7 +108,8 @@ func appendEvent(dst []byte, e *api.RecordsEvent, cursor string) []byte {
 	return append(b.Bytes(), '\n')
 }
 
-// appendLines appends a line for each record and one for the rest of an event, or an empty line.
+// appendLines appends an event as JSON Lines: one line for each record, and one for the event's
+// other fields. An empty event gives an empty line.
 func appendLines(dst []byte, e *api.RecordsEvent) []byte {
 	b := bytes.NewBuffer(dst)
 	for i := range e.Records {
@@ -129,7 +130,8 @@ func mustEncode(b *bytes.Buffer, v any) {
 }
 
 // export sends a range as a file. A failure after the first bytes is written as the last line, and
-// breaks the connection, so that neither a program nor a person takes the file for complete.
+// breaks the connection, so that neither a program nor a person mistakes the file for a complete
+// one.
 func (q *recordsRequest) export(ctx context.Context) error {
 	format := cmp.Or(q.format, "jsonl")
 	if err := wantOneOf(format, "jsonl", "csv"); err != nil {

@@ -105,8 +105,8 @@ func (q *writeRequest) Closing() <-chan struct{}      { return q.Node.Closing().
 func (q *writeRequest) Recheck() error                { return q.r.Recheck() }
 func (q *writeRequest) Refused(err error) (int, bool) { return q.r.Refused(err) }
 
-// countedBody applies the limits of bytes to a body while it is read, so that a slow client holds
-// only what it has sent.
+// countedBody charges a request's body to the memory limits while it is read, so that a slow client
+// holds only as much as it has sent.
 type countedBody struct {
 	in   io.Reader
 	all  *writes
@@ -274,7 +274,7 @@ func (a *API) readCopies(
 	return req, originals, err
 }
 
-// copyOf returns a record in memory of its own, and the size of its key, value and headers.
+// copyOf returns a deep copy of a record, and the size of its key, value and headers.
 func copyOf(v *record.View) (r producer.Record, size int64) {
 	r.Partition, r.Timestamp = producer.AnyPartition, v.Timestamp
 	r.Key, r.Value, size = bytes.Clone(v.Key), bytes.Clone(v.Value), int64(len(v.Key)+len(v.Value))

@@ -23,7 +23,7 @@ import (
 type Client interface {
 	ClusterID() string
 	Body() Body
-	// Size returns an empty size with the node's limit.
+	// Size returns a new counter of the records' memory, with the node's limit.
 	Size() producer.Size
 	Produce(producer.Request) ([]producer.Result, error)
 	Encoder(producer.SchemaRef) (*producer.Encoder, error)
@@ -66,7 +66,8 @@ func checkQuery(r *http.Request) error {
 	return nil
 }
 
-// readBody decodes a whole body with a list of records. Errors of its content get the code invalid.
+// readBody decodes a whole body with a list of records. The argument invalid is the error code for
+// malformed content.
 func readBody(c Client, into any, invalid code) error {
 	text, err := io.ReadAll(c.Body())
 	if err != nil {

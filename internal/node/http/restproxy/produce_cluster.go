@@ -46,7 +46,7 @@ func errNoCluster(id string) *Error {
 	return notFound.with("there is no such cluster; the ID of this one is %s", id)
 }
 
-// checkV3 checks all of a request but its body.
+// checkV3 checks everything in a request except its body.
 func checkV3(r *http.Request, c Client) error {
 	if r.PathValue("cluster") != c.ClusterID() {
 		return errNoCluster(c.ClusterID())

@@ -165,7 +165,8 @@ func (s *stream) read(ctx context.Context) {
 	}
 }
 
-// withoutMark skips a byte-order mark. body must repeat its errors.
+// withoutMark skips a byte-order mark. After an error, body must return the same error on every
+// further Read.
 func withoutMark(body io.Reader) io.Reader {
 	in := bufio.NewReader(body)
 	if first, _, err := in.ReadRune(); err == nil && first != '\ufeff' {

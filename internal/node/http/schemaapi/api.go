@@ -41,7 +41,7 @@ const (
 	bulkyWait = 5 * time.Second
 	// unsentMax limits the bytes of all responses above smallBody that clients have yet to read.
 	unsentMax = 256 << 20
-	// requestMax is the time after which the work for a request ends.
+	// requestMax is the timeout of a request.
 	requestMax = 25 * time.Second
 )
 
@@ -196,9 +196,8 @@ type route struct {
 	handle func(*call) error
 }
 
-// A route below one of these path segments validates its change without making it. They are not
-// query parameters, because an earlier release or another registry would ignore those and make the
-// change.
+// These path prefixes make a request a dry run. They are not query parameters, because an earlier
+// release or another registry would ignore those and make the change.
 const (
 	dryRun     = "dry-run"
 	dryRunStep = "dry-run-step" // see schemas.Service.DryRun

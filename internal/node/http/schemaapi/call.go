@@ -102,7 +102,8 @@ func paged[T any](c *call, list []T) []T {
 // decode reads the body. It ignores unknown fields, which newer clients send.
 func (c *call) decode(into any) error {
 	tooLarge := func() error {
-		// A client that is still writing would get a reset instead of the error.
+		// Read the rest of the body: a client that is still sending would otherwise get a
+		// connection reset instead of the error.
 		_, _ = io.CopyN(io.Discard, c.r.Body, 16*bodyMax)
 		return schemas.TooLarge.With("The request has more than %d bytes; split the schema into several, with references.", bodyMax)
 	}
@@ -138,7 +139,7 @@ func (c *call) modern() bool {
 	return len(values) > 0 && strings.EqualFold(values[0], "true")
 }
 
-// fromJava reports whether the client may be Confluent's for Java, which fails on unknown fields
+// fromJava reports whether the client may be Confluent's Java client, which fails on unknown fields
 // before version 6.2. Others, such as franz-go, expect the GUID of a version without asking for it.
 func (c *call) fromJava() bool { return strings.HasPrefix(c.r.UserAgent(), "Java/") }
 

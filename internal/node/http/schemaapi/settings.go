@@ -14,8 +14,8 @@ import (
 // This file has the routes of configurations, modes and contexts, and those that describe the
 // server.
 
-// readSetting calls f with the subject or context in the path. All clients may read the settings of
-// contexts, because they apply to the clients' own subjects.
+// readSetting calls f with the subject or context that the path names. Any client may read a
+// context's settings, because they also govern the subjects that the client can read.
 func (c *call) readSetting(f func(v schemas.View, scope string, inherited bool) error) error {
 	scope := c.scope()
 	if _, name := schemas.Split(scope); name != "" {

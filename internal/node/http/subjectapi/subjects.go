@@ -31,8 +31,8 @@ func (a *API) Feature() web.Feature {
 	}}
 }
 
-// read returns a route that reads the registry. As at the registry's port, clients log in as they
-// do for records, and DESCRIBE on the cluster shows them nothing.
+// read returns a route that reads the registry. As on the registry's own port, clients need the
+// same login as for reading records. DESCRIBE on the cluster is not enough to see a subject.
 func read(pattern string, get func(context.Context, *web.Request) (any, error)) web.Route {
 	return web.Route{Pattern: pattern, Access: web.KafkaLogin, Purpose: "reading schemas", Pool: web.Reads,
 		Handle: func(r *web.Request) (any, error) {
@@ -173,8 +173,8 @@ func (a *API) getSubject(ctx context.Context, r *web.Request) (any, error) {
 	return view, nil
 }
 
-// lastBefore returns the highest version below a number. A version that is deleted softly counts
-// only if all of them are. The result is zero if there is no such version.
+// lastBefore returns the highest version below a number, or zero if there is none. It returns a
+// soft-deleted version only if all lower versions are soft-deleted.
 func lastBefore(all []schemas.Version, number int64) (last schemas.Version) {
 	for _, v := range all {
 		if int64(v.Version) < number && (!v.Deleted || last.Schema == nil || last.Deleted) {

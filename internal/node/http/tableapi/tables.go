@@ -147,7 +147,7 @@ func (a *API) collect(out metrics.Samples) {
 	}
 }
 
-// CheckHealth adds the tables that this node cannot continue.
+// CheckHealth adds the tables that this node fails to write.
 func (a *API) CheckHealth(_ *web.Request, b *health.Builder) {
 	if a.Tables == nil {
 		return

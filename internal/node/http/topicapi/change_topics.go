@@ -116,7 +116,8 @@ func (a *API) changeTopic(ctx context.Context, r *web.Request, body *api.TopicCh
 			return v, web.RefuseField("config", "want at least one key")
 		}
 		for key, value := range body.Config {
-			// Kafka's API removes any name without an error. A newer release may have set the key.
+			// Kafka's API would remove a misspelled key without an error, so refuse unknown keys
+			// here. A key that is set is accepted anyway: a newer release may have set it.
 			if _, set := topic.Config[key]; value == nil && !set && config.CheckTopicKey(key) != nil {
 				return v, web.RefuseField("config", "%v", config.CheckTopicKey(key))
 			}

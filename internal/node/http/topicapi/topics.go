@@ -215,7 +215,8 @@ func (a *API) getTopicConfig(r *web.Request) (any, error) {
 	return view, nil
 }
 
-// sizesMax is how long a silent node delays a response with sizes, until the node is fenced.
+// sizesMax is how long a response with sizes waits for an unresponsive node. Fenced nodes are not
+// asked.
 const sizesMax = 2 * time.Second
 
 func (a *API) getTopicPartitions(r *web.Request) (any, error) {
@@ -264,8 +265,8 @@ func (a *API) getReplicaSizes(r *web.Request) (any, error) {
 	return a.replicaSizes(topics, after, limit), nil
 }
 
-// replicaSizes sums up this node's replicas, and lists those of the partitions after+1 to
-// after+limit.
+// replicaSizes returns the total size of this node's replicas, and the individual sizes of one page
+// of partitions: after+1 to after+limit.
 func (a *API) replicaSizes(topics []*metadata.Topic, after, limit int) api.ReplicaSizes {
 	view := api.ReplicaSizes{Node: a.NodeID, Topics: []api.TopicReplicas{}}
 	for _, t := range topics {
@@ -300,7 +301,7 @@ type gatheredSizes struct {
 	missing []string
 }
 
-// gatherSizes is replicaSizes on all nodes that have replicas of the topics.
+// gatherSizes calls replicaSizes on all nodes that have replicas of the topics.
 func (a *API) gatherSizes(r *web.Request, img *metadata.Image, topics []*metadata.Topic, after, limit int) gatheredSizes {
 	found := gatheredSizes{topics: map[string]map[kafka.BrokerID]api.TopicReplicas{}, missing: []string{}}
 	query := url.Values{"after": {strconv.Itoa(after)}, "limit": {strconv.Itoa(limit)}}

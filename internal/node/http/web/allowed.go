@@ -18,8 +18,8 @@ const turnOnChanges = "to allow the changes that clients may make over Kafka, se
 // allowed returns the login of a request that changes the cluster or produces, or a refusal. It is
 // the one check for all such routes and for the console; the ACLs of the principal apply after it.
 //
-// A browser must not be able to change the cluster for another site. It sends passwords and client
-// certificates by itself; the check of the origin refuses such requests.
+// Prevent cross-site request forgery. Browsers send passwords and client certificates
+// automatically, so the origin must be checked.
 func (s *Server) allowed(r *http.Request) (*login, error) {
 	if s.opts.Changes == config.ChangesOff {
 		return nil, forbid("this node is read-only over HTTP (%s=off)", config.ChangesKey)
@@ -89,8 +89,8 @@ func proxied(r *http.Request) bool {
 			return true
 		}
 	}
-	// By default, nginx adds no header and replaces Host, but it passes on the address of the
-	// browser's page, and uses HTTP/1.0.
+	// Detect nginx with its defaults: it adds no header and replaces Host, but it passes on the
+	// address of the browser's page, and uses HTTP/1.0.
 	hosts := []string{HostName(r.Host)}
 	if origin := r.Header.Get("Origin"); origin != "" {
 		u, err := url.Parse(origin)
@@ -122,8 +122,8 @@ func askForLogin(r *http.Request, format string, args ...any) *Refusal {
 	return Refuse(http.StatusUnauthorized, kafka.ErrSASLAuthenticationFailed.With(format, args...))
 }
 
-// foreignSite returns a refusal if a listener on loopback has a request that a web page may have
-// sent. The browser runs on the node's machine, so the address does not protect against the page.
+// foreignSite refuses a request to a loopback listener if another web site may have caused it. The
+// browser runs on the node's machine, so listening on loopback does not keep that site out.
 func (s *Server) foreignSite(r *http.Request) error {
 	if !s.loopback {
 		return nil

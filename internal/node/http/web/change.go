@@ -89,8 +89,8 @@ func (r *Request) CallHere(ctx context.Context, req kmsg.Request) kmsg.Response 
 	return resp
 }
 
-// Needs returns a refusal if the client lacks a permission on the cluster. A change calls Needs
-// before any step whose error would reveal something about the cluster.
+// Needs returns a refusal if the client lacks a permission on the cluster. A handler must call it
+// before any step whose error could reveal something about the cluster.
 func (r *Request) Needs(o acl.Operation) error {
 	return r.Client.Require(o, acl.Cluster, acl.ClusterName)
 }
@@ -225,8 +225,8 @@ func decodeObject(text json.RawMessage, path string, into reflect.Value) (field 
 	return "", nil
 }
 
-// decodeNamed is decodeValue for a member of an object. A duration or a size, as its name says, may
-// be a string with a unit.
+// decodeNamed is like decodeValue, for a member of an object. If the member's name shows that it is
+// a duration or a size, its value may be a string with a unit.
 func decodeNamed(name string, text json.RawMessage, path string, into reflect.Value) (field string, err error) {
 	var given string
 	if json.Unmarshal(text, &given) != nil {

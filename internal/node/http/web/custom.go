@@ -20,9 +20,9 @@ import (
 type CustomAPI struct {
 	Listener string // the name in logs and metrics
 	API      string // the name in the audit log
-	// Serve responds to a request of a client that has logged in, or need not.
+	// Serve responds to a request whose client has logged in, or needs no login.
 	Serve func(http.ResponseWriter, *http.Request, CustomClient)
-	// Refuse responds to other requests.
+	// Refuse responds to a request that the server does not pass to Serve.
 	Refuse func(w http.ResponseWriter, status int, message string)
 }
 
@@ -83,7 +83,7 @@ func (s *Server) identify(r *http.Request) (string, error) {
 	if err := s.foreignOrigin(r); err != nil {
 		return "", err
 	}
-	// Clients that come from another registry keep sending its password.
+	// Clients that were moved from another registry may still send that registry's password.
 	checked := s.opts.Tokens != "" && bearer(r) != "" || hasCertificate(r)
 	if !checked && s.opts.ReadsAnonymously(remote(r)) {
 		return auth.Anonymous, s.foreignSite(r)
@@ -100,7 +100,7 @@ func (s *Server) identify(r *http.Request) (string, error) {
 	return who.principal, nil
 }
 
-// CustomClient is who has sent a request to a CustomAPI. It is valid during the request.
+// CustomClient is the sender of a request to a CustomAPI. It is valid during the request.
 type CustomClient struct {
 	s         *Server
 	r         *http.Request

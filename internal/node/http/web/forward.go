@@ -84,9 +84,9 @@ func (c Client) Call(ctx context.Context, node kafka.BrokerID, req kmsg.Request)
 }
 
 // Get sends a GET of /v1 to this or another node, and decodes the response into out. That node
-// treats the client as if it had logged in there. If ACLs limit what the request of ctx may see,
-// they limit the response, too, even if that node would not check reads. A response other than 200
-// is returned as a refusal with the same status; other errors are as for Call.
+// treats the client as if it had logged in there. If ACLs restrict the request that ctx belongs to,
+// they also restrict this response, even if the other node does not check reads. A response other
+// than 200 is returned as a refusal with the same status; other errors are as for Call.
 func (c Client) Get(ctx context.Context, node kafka.BrokerID, pathAndQuery string, out any) (err error) {
 	var response []byte
 	body := append(kbin.AppendBool(nil, callerIn(ctx).limited), pathAndQuery...)
@@ -150,7 +150,8 @@ func (n *Node) getHere(ctx context.Context, client inproc.Client, request []byte
 	return append(kbin.AppendInt16(nil, int16(cmp.Or(w.status, http.StatusOK))), w.body.Bytes()...), nil
 }
 
-// refusalOfCall gives an [inproc.Error] its status. It returns other errors as they are.
+// refusalOfCall converts an [inproc.Error] to a refusal with an HTTP status. It returns other
+// errors as they are.
 func refusalOfCall(err error) error {
 	failed, ok := errors.AsType[*inproc.Error](err)
 	if !ok {

@@ -62,8 +62,9 @@ func (s *Server) slotsOf(p Pool) chan struct{} {
 	return slots.(chan struct{})
 }
 
-// limited refuses requests while all slots are taken. The console and other nodes make several
-// requests for one of their clients, so they have their own slots for reads, and wait for a slot.
+// limited refuses requests while all slots are taken. Reads by the console and by other nodes have
+// separate slots, and wait for one instead of being refused, because one user request can cause
+// several of them.
 func (s *Server) limited(p Pool, h http.HandlerFunc) http.HandlerFunc {
 	pools := [vias]Pool{p, p, p}
 	if p == Reads {
@@ -198,15 +199,17 @@ func (o *EventWriter) Flush() error {
 }
 
 // Each address has a budget of failed logins, which refills within failureWindow. Once it is spent,
-// the server checks no credentials from there: if right ones passed, guessing could go on.
+// the server checks no credentials from that address: if correct ones were still accepted, an
+// attacker could keep guessing.
 //
 // Many clients may share an address, as behind a proxy. A user or a token that has logged in from
-// the address therefore gets a budget of its own. While somebody guesses the password of admin,
-// Prometheus keeps logging in.
+// the address therefore gets a budget of its own. For example, Prometheus can still log in while
+// somebody at the same address guesses the password of admin.
 const (
 	failureWindow = time.Minute
 	budgetsMax    = 1 << 14
-	// checksMax limits the concurrent checks of a budget, which may all turn out to be failures.
+	// checksMax limits the concurrent logins that share a budget, because they may all turn out to
+	// be failures.
 	checksMax = 4
 )
 
@@ -258,8 +261,8 @@ func (s *Server) limitLogin(r *http.Request, attempt failedLogin, claim string, 
 	return who, err
 }
 
-// networkOf returns the addresses that count as one. A host can choose among those of an IPv6
-// network.
+// networkOf returns the network that counts as one address for the budget. An IPv6 host can choose
+// any address of its network.
 func networkOf(addr netip.Addr) netip.Prefix {
 	network, _ := addr.WithZone("").Prefix(min(addr.BitLen(), 64)) // the length is valid
 	return network

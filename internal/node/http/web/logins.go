@@ -184,7 +184,7 @@ func (s *Server) checkPassword(r *http.Request, user, password string) (*login, 
 	})
 }
 
-// proveOnce is provePassword, and remembers a right password until the metadata change.
+// proveOnce is like provePassword, but caches a correct password until the metadata change.
 func (s *Server) proveOnce(ctx context.Context, user, password string) *login {
 	at, hash := s.opened().Kafka.Store.Image().Offset(), sha256.Sum256([]byte(password))
 	who := s.verified.find(at, user, hash)
@@ -217,8 +217,8 @@ func (s *Server) provePassword(ctx context.Context, user, password string) *logi
 	return accepted.Load()
 }
 
-// verifiedPasswords are the passwords that were right at one offset of the metadata. Clients send
-// theirs with each request, and a check takes milliseconds by design.
+// verifiedPasswords caches the passwords that were correct at one metadata offset. Clients send
+// their password with each request, and a check takes milliseconds by design.
 type verifiedPasswords struct {
 	mu struct {
 		sync.RWMutex
@@ -259,7 +259,8 @@ func (s *Server) hasAdministrators() bool { return s.opts.Tokens != "" || s.opts
 
 func hasCertificate(r *http.Request) bool { return r.TLS != nil && len(r.TLS.VerifiedChains) > 0 }
 
-// administrator returns the login of a client certificate or of a token of http.admin.tokens.
+// administrator authenticates a request by its client certificate, or by a token from the file
+// http.admin.tokens.
 func (s *Server) administrator(r *http.Request) (*login, error) {
 	if !s.hasAdministrators() {
 		return nil, forbid("the node accepts neither tokens nor client certificates: " +

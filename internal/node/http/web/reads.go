@@ -14,7 +14,8 @@ import (
 )
 
 // guarded applies the checks that all routes share: it refuses requests from other sites, and reads
-// of clients without DESCRIBE on the cluster. The patterns in own have another kind of [Access].
+// of clients without DESCRIBE on the cluster. The routes whose patterns are in own are exempt from
+// the second check: they have another kind of [Access].
 func (n *Node) guarded(mux *http.ServeMux, own map[string]bool) http.Handler {
 	s := n.server
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -115,8 +116,8 @@ func (n *Node) viewer(r *http.Request) error {
 	return err
 }
 
-// refuseRead refuses a read. The client may be a scraper from before the node was secured, so the
-// response and the log say what it needs now.
+// refuseRead refuses a read. The client may be a metrics scraper that was set up before the node
+// was secured, so the response and the log say what it needs now.
 func (s *Server) refuseRead(w http.ResponseWriter, r *http.Request, err error) {
 	if callerOf(r).via == viaListener && RefusalOf(err).retryAfter == 0 {
 		s.warnScraper.Do(func() {
@@ -129,7 +130,7 @@ func (s *Server) refuseRead(w http.ResponseWriter, r *http.Request, err error) {
 	s.refuseClient(w, r, err)
 }
 
-// readsNeed is the advice of refuseRead.
+// readsNeed is the advice that refuseRead adds to its response.
 const readsNeed = "; to read over HTTP, clients need a user with the permission DESCRIBE on the cluster, or " + config.AuthorizeReadsKey + "=false on this node"
 
 func isRead(r *http.Request) bool { return r.Method == http.MethodGet || r.Method == http.MethodHead }
@@ -167,8 +168,8 @@ func (s *Server) needsDescribe(r *http.Request, pattern string) bool {
 	return s.checksReads(r)
 }
 
-// metadataReader is [Server.reader], but a client that Kafka admits without a login is anonymous
-// unless it has a valid one. Some query engines always send a token.
+// metadataReader is like [Server.reader], but ignores invalid credentials if the client could use
+// Kafka without a login. Some query engines always send a token.
 func (s *Server) metadataReader(r *http.Request) (*login, error) {
 	if s.checksScraper(r) || s.opts.KafkaAdmits == nil || !s.opts.KafkaAdmits(s.isLocal(r)) {
 		return s.reader(r)
@@ -233,7 +234,7 @@ func (s *Server) isOAuth(token string) bool {
 	return len(s.opts.Issuers) > 0 && strings.Count(token, ".") == 2 && !s.inTokenFile(token)
 }
 
-// hasCredentials reports whether a request claims an identity, rightly or not.
+// hasCredentials reports whether a request has credentials, valid or not.
 func hasCredentials(r *http.Request) bool {
 	return callerOf(r).login != nil || strings.TrimSpace(r.Header.Get("Authorization")) != "" || hasCertificate(r)
 }
@@ -253,7 +254,8 @@ func (s *Server) admitsAnonymous(r *http.Request) bool {
 // ReadingRecords is the [Route.Purpose] of requests for records.
 const ReadingRecords = "reading records, or the names of their fields,"
 
-// kafkaLogin returns the login of a request that needs one wherever Kafka's clients do.
+// kafkaLogin authenticates a request. It requires a login only if a Kafka client at the same
+// address would need one.
 func (s *Server) kafkaLogin(r *http.Request, purpose string) (*login, error) {
 	cause := ""
 	switch {
@@ -294,7 +296,7 @@ func (r *Request) MayReadRecords(topic string) error {
 	return n.clientOf(r.Request, who.principal).Require(acl.Read, acl.Topic, topic)
 }
 
-// via is the way by which a request has reached the routes.
+// via says how a request has reached the routes.
 type via int
 
 const (
@@ -304,7 +306,7 @@ const (
 	vias
 )
 
-// consoleListener is the listener of clients that are visitors of the console.
+// consoleListener is the listener name reported for clients that use the console.
 const consoleListener = "console"
 
 // caller has the origin and the login of one request. It travels in the request's

@@ -121,7 +121,7 @@ func (s *Server) refuseClient(w http.ResponseWriter, r *http.Request, err error)
 	reply(w, refused.Status, refused.Problem)
 }
 
-// noteRefusal is refuseClient without the response's status and body.
+// noteRefusal records a refusal like refuseClient, but writes no response.
 func (s *Server) noteRefusal(w http.ResponseWriter, r *http.Request, err error) *Refusal {
 	refused := RefusalOf(err)
 	switch refused.Status {

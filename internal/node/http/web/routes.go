@@ -13,7 +13,7 @@ import (
 	"chronik/internal/node/observe/metrics"
 )
 
-// Feature is the part of the HTTP API that one package brings. All fields are optional.
+// Feature is the part of the HTTP API that one package provides. All fields are optional.
 type Feature struct {
 	Routes  []Route
 	Metrics metrics.Collector // called only while the node serves
@@ -63,11 +63,11 @@ type Access int
 const (
 	// DescribeCluster needs the permission DESCRIBE on the cluster, on nodes that check reads.
 	DescribeCluster Access = iota
-	// PerResource admits a client with any permission. The handler must show only what
+	// PerResource admits a client that has at least one permission. The handler must show only what
 	// [Request.MayRead] allows.
 	PerResource
-	// KafkaLogin needs a login wherever Kafka's clients need one, whatever http.reads.authorize is.
-	// The handler checks the permissions of [Request.Client].
+	// KafkaLogin requires a login if a Kafka client would need one, regardless of
+	// http.reads.authorize. The handler checks the permissions of [Request.Client].
 	KafkaLogin
 	// Modify admits the clients that http.changes allows. The handler checks the permissions of
 	// [Request.Client].
@@ -76,7 +76,8 @@ const (
 	Public
 )
 
-// Stage is how far the node's start must have come for a route. Earlier requests get status 503.
+// Stage is how far startup must have progressed before a route works. Earlier requests get status
+// 503.
 type Stage int
 
 const (

@@ -93,9 +93,10 @@ type Options struct {
 	VerifyClient func(chain []*x509.Certificate) error
 	// Ready returns why the node does not serve Kafka clients; nil while it does.
 	Ready func() error
-	// InSync is Ready that also waits for the node's replicas to catch up after its start.
+	// InSync is like Ready, but also requires that the node's replicas have caught up since its
+	// start.
 	InSync func() error
-	// Applied is Ready that also waits until the node has applied apply.file.
+	// Applied is like Ready, but also requires that the node has applied apply.file.
 	Applied func() error
 	// Healthy returns the error that stops the node; nil if there is none.
 	Healthy func() error
@@ -222,7 +223,7 @@ type Node struct {
 	Memory   memory.Limit // lowers the limits of records in progress
 	Metadata Metadata     // nil until the metadata are open
 
-	// The following are nil until the node is complete.
+	// The following are nil until the node has started all its services.
 	Kafka    *kafkaapi.Handlers
 	Listener *listener.Server
 	Calls    *inproc.Node
@@ -348,7 +349,8 @@ func (s *Server) getIndex(w http.ResponseWriter, r *http.Request) {
 		s.opts.Version)
 }
 
-// getReady refuses other values: a misspelled one would let a rolling restart go on too early.
+// getReady refuses unknown parameter values: a misspelled one would let a rolling restart go on too
+// early.
 func (s *Server) getReady(w http.ResponseWriter, r *http.Request) {
 	checks := []func() error{s.opts.Ready}
 	for _, also := range []struct {
@@ -367,7 +369,8 @@ func (s *Server) getReady(w http.ResponseWriter, r *http.Request) {
 	probe(w, "ready", checks...)
 }
 
-// probe responds with the first error of the checks, which may be nil, or else with fine.
+// probe runs the checks and responds with the first error, or with the text fine if all pass. Nil
+// checks are skipped.
 func probe(w http.ResponseWriter, fine string, checks ...func() error) {
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	for _, check := range checks {

@@ -75,7 +75,8 @@ func (n visitors) Visitor(r *http.Request) (console.Visitor, error) {
 			}
 		}
 		if hasCredentials(r) {
-			// Credentials that fail may be meant for a proxy, and must not hide the login page.
+			// Ignore invalid credentials. They may be meant for a proxy, and must not keep the user
+			// from the login page.
 			if v.login, _ = n.authenticate(r); v.login != nil {
 				return v, nil
 			}
@@ -153,7 +154,8 @@ func (n visitors) resume(r *http.Request, session string) *login {
 	return who
 }
 
-// loginOf returns the login that a ticket's evidence proves now, or nil.
+// loginOf checks a ticket's password proof or token against the current credentials, and returns
+// the login, or nil.
 func (n visitors) loginOf(r *http.Request, t auth.Ticket) *login {
 	if t.User != "" {
 		valid := func() bool {
@@ -227,8 +229,8 @@ const (
 )
 
 // logouts lists the sessions of one principal that have ended early. It maps the ID of each ticket
-// to its expiry in seconds, after which the entry is removed. The metadata have the lists, because
-// deleting the cookie in the browser would leave its copies valid.
+// to its expiry in seconds, after which the entry is removed. The lists are stored in the metadata,
+// because deleting the cookie in the browser would leave its copies valid.
 //
 // Any user can add entries by logging in and out, so a list has at most logoutsMax of them. Simply
 // dropping the oldest entry would revive its session. Instead, the next one gets the prefix
@@ -250,8 +252,9 @@ func (l logouts) end(t auth.Ticket) bool {
 	return false
 }
 
-// changes returns the entries to set, and as nil those to remove, for the logout of a ticket. No
-// entry is removed while it matters, so the changes of concurrent logouts can be applied together.
+// changes returns the changes to the list that log a ticket out; a nil value removes an entry. An
+// entry is removed only once it has expired or another entry covers it, so concurrent logouts do
+// not conflict.
 func (l logouts) changes(t auth.Ticket, now time.Time) map[string]*string {
 	values := map[string]*string{t.ID: new(strconv.FormatInt(t.Expires.Unix(), 10))}
 	ids := slices.SortedFunc(maps.Keys(l), func(a, b string) int { return cmp.Or(cmp.Compare(l.expiry(a), l.expiry(b)), cmp.Compare(a, b)) })

@@ -38,7 +38,7 @@ func NewAuthorizer(c config.Access) *acl.Authorizer {
 	return a
 }
 
-// access returns what the client may do from now on. access must run on the read side.
+// access returns a snapshot of the client's permissions. It must run on the connection's read side.
 func (h *Handlers) access(c *Conn) access {
 	if h.Authorizer == nil || c != nil && c.Own {
 		return access{}
@@ -79,7 +79,7 @@ func (a *access) may(o acl.Operation, resource acl.Resource, name string) bool {
 	return false
 }
 
-// mayCluster is may for the cluster.
+// mayCluster is like may, for the cluster.
 func (a *access) mayCluster(o acl.Operation) bool { return a.may(o, acl.Cluster, acl.ClusterName) }
 
 // check returns an error if the client may not run the operation on a resource. The result does not
@@ -91,8 +91,8 @@ func (a *access) check(o acl.Operation, resource acl.Resource, name string) erro
 	return a.refusal(o, resource, name)
 }
 
-// checkByID is check for a topic that the client named by its ID. The error does not contain the
-// name.
+// checkByID is like check, for a topic that the client named by its ID. The error does not contain
+// the name.
 func (a *access) checkByID(o acl.Operation, name string) error {
 	if a.may(o, acl.Topic, name) {
 		return nil
@@ -100,7 +100,7 @@ func (a *access) checkByID(o acl.Operation, name string) error {
 	return kafka.ErrTopicAuthorizationFailed.With("%s lacks the permission %s on the topic", a.principal, o)
 }
 
-// checkCluster is check for the cluster.
+// checkCluster is like check, for the cluster.
 func (a *access) checkCluster(o acl.Operation) error { return a.check(o, acl.Cluster, acl.ClusterName) }
 
 func (a *access) refusal(o acl.Operation, resource acl.Resource, name string) error {

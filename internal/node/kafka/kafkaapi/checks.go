@@ -14,9 +14,9 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// This file has the dry runs of requests that have none in Kafka. Like CheckDeletions, each has the
-// change in the field checkTag and not where the request would have it, so an earlier release
-// changes nothing.
+// This file has the dry runs of requests for which Kafka defines none. As in CheckDeletions, the
+// change is sent in the tagged field checkTag instead of the usual fields. An earlier release
+// ignores the tag, and so changes nothing.
 
 // tagged returns the content of a tagged field.
 func tagged(tags *kmsg.Tags, tag uint32) (content []byte, ok bool) {
@@ -28,8 +28,8 @@ func tagged(tags *kmsg.Tags, tag uint32) (content []byte, ok bool) {
 	return content, ok
 }
 
-// CheckAppend returns a request for the leader of a partition. The response has what a producer
-// would get for the batch; that of an earlier release has no partition.
+// CheckAppend returns a dry-run Produce request, for the leader of a partition. The response is
+// what a producer would get for the batch. An earlier release responds without partitions.
 func CheckAppend(topic string, id kafka.TopicID, partition int32, batch []byte) *kmsg.ProduceRequest {
 	req := kmsg.NewPtrProduceRequest()
 	req.Acks, req.Topics = -1, []kmsg.ProduceRequestTopic{{Topic: topic, TopicID: id}}
@@ -37,8 +37,8 @@ func CheckAppend(topic string, id kafka.TopicID, partition int32, batch []byte) 
 	return req
 }
 
-// takeCheck moves the batch of CheckAppend to its place, from where it takes the path of all
-// batches up to the log.
+// takeCheck moves the batch of a CheckAppend request from the tagged field to the usual field, so
+// that it passes the same checks as any other batch.
 func (p *produce) takeCheck() {
 	content, _ := tagged(&p.req.UnknownTags, checkTag)
 	if p.checks = len(content) >= 4 && len(p.req.Topics) == 1; p.checks {
@@ -46,8 +46,8 @@ func (p *produce) takeCheck() {
 	}
 }
 
-// CheckTransactionalID returns a request for any node, which fences no producer. See
-// RefusedTransactionalID for the response.
+// CheckTransactionalID returns a dry-run request that checks a transactional ID without fencing its
+// producer. Any node can answer it; see RefusedTransactionalID.
 func CheckTransactionalID(id string, timeout time.Duration) *kmsg.InitProducerIDRequest {
 	req := kmsg.NewPtrInitProducerIDRequest()
 	req.TransactionalID, req.TransactionTimeoutMillis = &id, 0 // which an earlier release refuses last
@@ -55,7 +55,8 @@ func CheckTransactionalID(id string, timeout time.Duration) *kmsg.InitProducerID
 	return req
 }
 
-// RefusedTransactionalID returns the error code that a producer would get.
+// RefusedTransactionalID returns the error code that a producer would get, from the response to
+// CheckTransactionalID.
 func RefusedTransactionalID(resp *kmsg.InitProducerIDResponse) int16 {
 	if _, checked := tagged(&resp.UnknownTags, checkTag); !checked && resp.ErrorCode == kafka.ErrInvalidTransactionTimeout.Code {
 		return 0
@@ -71,9 +72,9 @@ func checkedTimeout(req *kmsg.InitProducerIDRequest) (millis int32, ok bool) {
 	return 0, false
 }
 
-// CheckRules returns a request whose one result is the outcome that creating the ACLs would have.
-// Without ACLs, that is also the result of a deletion. The response of an earlier release has no
-// result.
+// CheckRules returns a dry-run request for creating ACLs, which has one result for all of them.
+// With no ACLs, the result also says whether a deletion would be allowed. An earlier release
+// responds without a result.
 func CheckRules(added []acl.Rule) *kmsg.CreateACLsRequest {
 	req := kmsg.NewPtrCreateACLsRequest()
 	req.UnknownTags.Set(checkTag, jsonOf(added))
@@ -95,8 +96,7 @@ func (h *Handlers) checkNewACLs(ctx context.Context, content []byte) error {
 	return h.clientError("change access control", err)
 }
 
-// CheckCredentials returns a request whose results are those that req would have. The response of
-// an earlier release has no result.
+// CheckCredentials returns a dry run of req. An earlier release responds without results.
 func CheckCredentials(req *kmsg.AlterUserSCRAMCredentialsRequest) *kmsg.AlterUserSCRAMCredentialsRequest {
 	check := kmsg.NewPtrAlterUserSCRAMCredentialsRequest()
 	check.UnknownTags.Set(checkTag, req.AppendTo(nil))
@@ -105,8 +105,8 @@ func CheckCredentials(req *kmsg.AlterUserSCRAMCredentialsRequest) *kmsg.AlterUse
 
 // checkCredentials is the dry run of Store.ChangeScramCredentials.
 func (h *Handlers) checkCredentials(ctx context.Context, cmd metadata.ChangeScramCredentials) ([]error, error) {
-	// Invalid credentials of the same users pass the same guards and reach the controller, which
-	// refuses each of them.
+	// Send the change with deliberately invalid credentials. It then passes the same checks as the
+	// real change, and the controller refuses it at the end.
 	var probe metadata.ChangeScramCredentials
 	for _, c := range cmd.Changes {
 		probe.Changes = append(probe.Changes, metadata.ScramChange{User: c.User, Credential: metadata.ScramCredential{Iterations: -1}})

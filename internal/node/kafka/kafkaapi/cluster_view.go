@@ -103,8 +103,8 @@ func brokerIDs(ids []kafka.BrokerID) []int32 {
 	return metadata.BrokerNumbers(ids)
 }
 
-// brokersOf is the inverse of brokerIDs. The result is never nil, which commands take for "not
-// given".
+// brokersOf is the inverse of brokerIDs. The result is never nil, because nil means "not given" in
+// the controller's commands.
 func brokersOf(numbers []int32) []kafka.BrokerID {
 	return append([]kafka.BrokerID{}, metadata.BrokerIDs(numbers)...)
 }

@@ -313,8 +313,9 @@ func (c *configChange) checkResource() error {
 	return unknownResource(c.key.kind)
 }
 
-// ofMember reports whether the change concerns only the membership of a registered broker. Any
-// broker accepts such a change, because the named broker may be down.
+// ofMember reports whether the change concerns only a registered broker's membership in the
+// cluster, such as its drain. Any broker accepts such a change, because the named broker may be
+// down.
 func (c *configChange) ofMember() bool {
 	id, err := strconv.ParseInt(c.key.name, 10, 32)
 	others := func(o configOperation) bool { k := config.BrokerKey(o.name); return k == nil || !k.Member }

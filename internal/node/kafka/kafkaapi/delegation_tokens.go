@@ -117,7 +117,7 @@ func (h *Handlers) expireDelegationToken(ctx context.Context, r *Request,
 	resp.ExpiryTimestamp, resp.ErrorCode = expiry, h.tokenCode(r, err)
 }
 
-// expiryChange is Renew or Expire of an Issuer.
+// expiryChange is the type of the methods Issuer.Renew and Issuer.Expire.
 type expiryChange func(delegation.Issuer, context.Context, *metadata.Token, string, int64) (int64, error)
 
 func (h *Handlers) changeExpiry(ctx context.Context, r *Request, mac []byte, periodMillis int64, change expiryChange) (int64, error) {

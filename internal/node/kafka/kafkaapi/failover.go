@@ -109,7 +109,7 @@ func ledBy(topic *metadata.Topic, brokers map[kafka.BrokerID]bool) bool {
 	return false
 }
 
-// anyLedBy is ledBy for the named topics, or for all.
+// anyLedBy is like ledBy, for the named topics or for all topics.
 func anyLedBy(img *metadata.Image, all bool, names []string, brokers map[kafka.BrokerID]bool) bool {
 	if all {
 		for topic := range img.Topics() {

@@ -24,8 +24,8 @@ const (
 	backlogMin = 64 << 20
 	// backlogRate is the shared rate for each processor, in bytes per second.
 	backlogRate = 50e6
-	// backlogReadShare is the share of the time that the reads may take. It lowers the rate if the
-	// disk is slow.
+	// backlogReadShare is the fraction of time that backlog reads may take. It lowers the rate if
+	// the disk is slow.
 	backlogReadShare = 0.25
 	// drainFactor is the number of bytes that each consumer may read for each byte that is written
 	// to the node's logs. It takes precedence, so that every backlog ends.
@@ -43,7 +43,7 @@ const (
 	writingStale  = 2 * time.Second
 )
 
-// backlogs paces the fetches of backlogs on a node.
+// backlogs limits the rate at which a node serves consumers that are far behind.
 type backlogs struct {
 	limiter pace.Limiter // in seconds
 	delayed atomic.Int64 // sum of the delays, in nanoseconds

@@ -122,7 +122,8 @@ type sessionLimits struct {
 	partitions int // of all sessions
 }
 
-// drop closes a session of the principal. A full fetch closes the session that it names.
+// drop closes a session if it belongs to the principal. It is called for a full fetch, which closes
+// the session that it names.
 func (c *fetchSessions) drop(id int32, principal string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -134,8 +134,9 @@ const forkAttempts = 5
 // has written.
 const unforkMax = time.Second
 
-// createForks creates the plain topics together, and the forks one after another. forks has one
-// element for each command, nil for a plain topic.
+// createForks creates the topics of a request that includes forks: ordinary topics together, and
+// forks one after another. forks[i] describes the fork of command i, and is nil for an ordinary
+// topic.
 func (h *Handlers) createForks(ctx context.Context, commands []metadata.CreateTopic, forks []*fork, validateOnly bool) []metadata.CreateTopicResult {
 	results := make([]metadata.CreateTopicResult, len(commands))
 	var plain []metadata.CreateTopic

@@ -68,7 +68,7 @@ type Handlers struct {
 	ClaimBucket func(ctx context.Context, validateOnly bool) error
 	// ProbeBucket is backup.Service.CheckWrites; nil without a bucket.
 	ProbeBucket func(context.Context) error
-	// Retention knows what share groups keep; nil if they keep nothing.
+	// Retention tells which records are kept for share groups; nil if none are.
 	Retention *share.Retention
 	// Validator checks the records of topics with schema validation.
 	Validator *validate.Validator

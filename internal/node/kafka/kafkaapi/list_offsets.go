@@ -51,18 +51,19 @@ func (h *Handlers) listOffsets(ctx context.Context, r *Request, req *kmsg.ListOf
 	l.together(ctx, searches, l.searchMillis())
 }
 
-// heldTag is chronik's own field of a ListOffsets request, without content.
+// heldTag is the number of chronik's own empty tagged field in ListOffsets; see BelowHolds.
 const heldTag = 10_000
 
-// BelowHolds makes a request return no offsets above the first record that retention by time and
-// compaction keep for a share group. An earlier release keeps none, and ignores it.
+// BelowHolds caps the offsets that a ListOffsets request returns at the first record that is kept
+// for a share group in spite of retention or compaction. An earlier release keeps no such records,
+// and ignores the cap.
 func BelowHolds(req *kmsg.ListOffsetsRequest) { req.UnknownTags.Set(heldTag, nil) }
 
 // startsMillis limits the time for all special offsets of a request. The offsets are known at once,
 // but their leader epochs may be in the bucket; after the limit, the epochs are omitted.
 const startsMillis = 3000
 
-// searchMillis returns the time for all searches by time.
+// searchMillis returns the timeout for all of a request's searches by timestamp.
 func (l *listOffsets) searchMillis() int32 {
 	timeout := int32(min(l.h.Config.Load().RemoteListOffsetsTimeout.Milliseconds(), math.MaxInt32))
 	if l.req.Version >= 10 && l.req.TimeoutMillis > 0 {

@@ -230,7 +230,7 @@ func (h *Handlers) metadataTopics(ctx context.Context, r *Request, req *kmsg.Met
 			return found
 		}
 	}
-	// Perhaps created through another node.
+	// The topic may have been created through another node.
 	staleErr := h.barrier(ctx)
 	found = find()
 	found.staleErr = staleErr

@@ -146,8 +146,8 @@ func (f *groupFetch) start(h *Handlers, named mentions) {
 	})
 }
 
-// sentMetadata is like mentions, for offsets with metadata. Without a limit, every 4 bytes of a
-// request could add 4 KiB to the response.
+// sentMetadata limits how often a request can get the same offset's metadata; compare mentions.
+// Without a limit, every 4 bytes of a request could add 4 KiB to the response.
 type sentMetadata map[groupPartition]int
 
 type groupPartition struct {

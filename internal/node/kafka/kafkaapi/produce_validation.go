@@ -68,7 +68,7 @@ func (p *produce) appendUnsure(ctx context.Context) {
 				partition.NoteRefused(in.Records) // the producer's next batch may have known schemas
 			}
 			p.h.Validator.ReportUnavailable(topic.Name, unavailable)
-			// The one error on which all clients retry.
+			// This is the only error on which all clients retry.
 			err = kafka.ErrNotEnoughReplicas.With("cannot look up the schema of a record: %v", unavailable)
 		}
 		if err != nil {

@@ -59,7 +59,7 @@ func ResultOf[T v1.RestoredTopicView | v1.TopicDeletionView](tags *kmsg.Tags) (v
 	return view
 }
 
-// restoreOf is forkOf for a restore.
+// restoreOf is like forkOf, for a request that restores a topic.
 func (h *Handlers) restoreOf(img *metadata.Image, r *Request, t *kmsg.CreateTopicsRequestTopic, given map[string]*string) (*fork, error) {
 	if given[RestoreOfKey] == nil || given[ForkOfKey] != nil || given[ForkAtKey] != nil {
 		return nil, kafka.ErrInvalidConfig.With("topic %s: a restore needs %s, and takes no keys of forks", t.Topic, RestoreOfKey)

@@ -79,7 +79,7 @@ func (s *Server) responsesOver() bool {
 }
 
 // responseGrows reports whether an API's response may be large, because its size depends on the
-// cluster or the request. For Fetch, whose records are not copied, it goes by the connection's
+// cluster or the request. For Fetch, whose records are not copied, it judges by the connection's
 // previous response.
 func (c *connection) responseGrows(key int16) bool {
 	switch kmsg.Key(key) {

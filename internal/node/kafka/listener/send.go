@@ -15,7 +15,8 @@ import (
 const (
 	writeBytes = 256 << 10 // per system call, so that the sweeper sees the progress of slow clients
 	copyBytes  = 256 << 10 // buffer for file sections on TLS connections
-	// copyBytesLean replaces copyBytes while memory for responses is short: two TLS records.
+	// copyBytesLean replaces copyBytes while memory for responses is short. It is the size of two
+	// TLS records.
 	copyBytesLean = 32 << 10
 	sendfileBytes = 4 << 20 // per system call
 )

@@ -93,8 +93,8 @@ func (c *connection) limitFetch(it *inflight) func(maxBytes int) int {
 	}
 }
 
-// strictMutations are the first versions in which clients understand THROTTLING_QUOTA_EXCEEDED
-// (KIP-599), by API key.
+// strictMutations maps each API key to the first version in which clients understand
+// THROTTLING_QUOTA_EXCEEDED (KIP-599).
 var strictMutations = map[int16]int16{19: 6, 20: 5, 37: 3} // CreateTopics, DeleteTopics, CreatePartitions
 
 // limitMutations returns the function that charges the client for created and deleted partitions.
@@ -292,7 +292,7 @@ type timedSocket struct {
 	waited atomic.Int64 // nanoseconds
 }
 
-// promptWrite is the longest time of a write that does not wait.
+// promptWrite is the threshold above which a write counts as having waited for the client.
 const promptWrite = time.Millisecond
 
 func (s *timedSocket) Write(b []byte) (int, error) {

@@ -152,7 +152,7 @@ func (t *Tracker) pause(l *limit, amount float64, now time.Time) time.Duration {
 	return l.over(t.add(l, amount, now))
 }
 
-// over returns how long a level takes to fall to the burst allowance.
+// over returns the time until a usage level has fallen to the allowed burst.
 func (l *limit) over(level float64) time.Duration {
 	return time.Duration(min(max(level/l.rate-burst.Seconds(), 0), pauseMax.Seconds()) * float64(time.Second))
 }

@@ -31,7 +31,8 @@ type Facts struct {
 	Visible func(topic string) bool
 }
 
-// checkPause is the longest pause between two checks across which a problem counts as the same.
+// checkPause is the longest gap between two checks for which a problem seen by both counts as one
+// continuous problem.
 const checkPause = 30 * time.Second
 
 // Checker remembers when it first saw each problem, for problems whose start is not recorded
@@ -92,7 +93,7 @@ func (f *Facts) explain(fault Fault) []api.HealthProblem {
 	case kindPartitions:
 		problems := partitionProblems(f.Image, f.Visible)
 		for i := range problems {
-			// Without a controller, the leaders' leases end.
+			// Without a controller, leaders cannot renew their leases.
 			if p := &problems[i]; p.Kind == underReplicated.name && f.Cluster.Controller >= 0 {
 				p.Next = "Clients can read and write. " + p.Next
 			}
@@ -117,7 +118,8 @@ func (f *Facts) explain(fault Fault) []api.HealthProblem {
 			return nil
 		}
 		p.Node, p.Summary, p.Why = &fault.node, fmt.Sprintf("Node %d is down", b.ID), b.Reason
-		// A registration may have replaced the time at which the broker was fenced.
+		// If the broker has registered again since it was fenced, Since is the time of the
+		// registration, and the outage may be older.
 		if p.Since, p.AtLeast = b.Since, int64(b.StateOffset) == int64(b.Epoch); p.AtLeast {
 			p.Summary = fmt.Sprintf("Node %d does not serve yet", b.ID)
 		}

@@ -46,7 +46,8 @@ func partitionProblems(img *metadata.Image, visible func(topic string) bool) []a
 				return c.Leader != kafka.NoLeader && len(c.ISR) < least && lacks(c, missing)
 			})
 			f.AtLeast = before == nil || len(before.ISR) < least
-			// min.insync.replicas may have been lower then.
+			// If the configuration has changed since, the start is unknown: min.insync.replicas may
+			// have been lower then.
 			if first != nil && first.Offset < max(t.ConfigOffset, img.ConfigChangedAt(metadata.Resource{Type: metadata.BrokerResource})) {
 				f.Why, first = first.Reason, nil
 			}

@@ -11,7 +11,7 @@ import (
 	"chronik/internal/node/http/api"
 )
 
-// Report has the problems that a node has found on itself. Nodes send it to each other as JSON.
+// Report has the problems that a node has detected in itself. Nodes send it to each other as JSON.
 type Report struct {
 	api.NodeHealth
 	OwnTopics      bool                `json:"own_topics"` // as in api.HealthView

@@ -77,8 +77,9 @@ func withoutCommit(img *metadata.Image, v *group.View) iter.Seq2[string, kafka.T
 	}
 }
 
-// reading yields the assigned partitions of a group. A queue has all partitions of the topics in
-// which it has started, also without members; it gets a start in each only with the first fetch.
+// reading yields the partitions that a group reads: its assigned partitions or, for a share group,
+// all partitions of the topics that it has begun to read, even without members. A share group gets
+// a start offset in a partition only at its first fetch.
 func reading(img *metadata.Image, v *group.View) iter.Seq2[string, int32] {
 	assigned := func(yield func(string, int32) bool) {
 		for i := range v.Members {
@@ -175,10 +176,11 @@ func (l *Logs) spansOf(views []group.View) (spans []bounds.Span) {
 	return spans
 }
 
-// Count takes markers and aborted records out of the lag of groups.
+// Count refines the groups' lag by subtracting transaction markers and aborted records.
 func (l *Logs) Count(ctx context.Context, views ...group.View) { l.count(ctx, l.spansOf(views)) }
 
-// count counts the spans that are not counted yet, and reports whether there were any.
+// count finds the offsets that are not lag, such as markers, in the spans that it has not examined
+// yet. It reports whether there were such spans.
 func (l *Logs) count(ctx context.Context, spans []bounds.Span) bool {
 	var fresh []bounds.Span
 	for _, s := range spans {

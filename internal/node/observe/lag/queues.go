@@ -74,7 +74,8 @@ func (l *Logs) queueOf(v *group.View, o *group.OffsetView) *queue {
 	return l.queues[queueName{v.Group, o.Topic, o.Partition}]
 }
 
-// untouched returns the span after the window. The leader must have responded.
+// untouched returns the offsets that the leader has not read for the group yet. The leader must
+// have responded.
 func (q *queue) untouched() bounds.Span {
 	return bounds.Span{ID: q.id, From: min(max(q.End, q.led.Start), q.led.End), To: q.led.End}
 }
@@ -167,7 +168,7 @@ func (o *Oldest) record(v *group.View) *api.QueueRecord {
 }
 
 // FailingDeadLetters returns the number of a share group's partitions whose dead letters cannot be
-// written. known is false if there are none among the leaders that respond, but some do not.
+// written. known is false if the count is 0 but some leaders have not responded.
 func (l *Logs) FailingDeadLetters(v *group.View) (n int64, known bool) {
 	known = true
 	for i := range v.Offsets {

@@ -82,8 +82,8 @@ func (r *Receiver) Reports() (all []Report) {
 	return all
 }
 
-// instanceLocked finds or adds an instance. It returns nil if the terms ask for nothing, or if
-// there is no room.
+// instanceLocked finds or adds an instance. It returns nil if no subscription asks for the
+// instance's metrics, or if there is no room.
 func (r *Receiver) instanceLocked(c Client, t Terms, now time.Time) *instance {
 	r.sweepLocked(now)
 	key := instanceKey{c.Principal, t.Instance}

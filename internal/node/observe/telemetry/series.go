@@ -105,7 +105,8 @@ func labelName(attribute string) string {
 	return name
 }
 
-// seriesName ends in _total exactly for counters, so two clients cannot give a name two types.
+// seriesName returns a name that ends in _total if and only if the metric is a counter, so that two
+// clients cannot give one name two types.
 func seriesName(metric string, counter bool) string {
 	name := namePrefix + identifier(strings.TrimPrefix(metric, "org.apache.kafka."))
 	switch total := strings.HasSuffix(name, "_total"); {

@@ -66,8 +66,8 @@ var (
 func (t *Timeline) applyLocked(batch metadata.Batch) {
 	before := t.image
 	t.image = batch.Image
-	// The controller records the effects of a node's state before the state; readers want the cause
-	// first.
+	// The controller writes the effects of a node's change before the change itself. Reorder them,
+	// so that readers see the cause first.
 	var links []string
 	for _, e := range batch.Events {
 		t.clusterEventLocked(before, e)

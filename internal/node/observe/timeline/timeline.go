@@ -29,7 +29,7 @@ const (
 	foldSpan  = time.Minute
 
 	// controllerCheck is how often the controller's status is polled while no metadata arrive.
-	// Without a controller, none would.
+	// Without a controller no metadata arrive, so only polling shows its loss.
 	controllerCheck = 15 * time.Second
 )
 

@@ -22,7 +22,7 @@ import (
 // Outcome says whether a topic, group or schema of the source was copied.
 type Outcome string
 
-// The outcomes, in the order in which an account lists them.
+// The outcomes, in the order in which [Checker.Account] lists them.
 const (
 	Copied   Outcome = "copied"
 	Returned Outcome = "returned" // only in the account of a return
@@ -31,7 +31,8 @@ const (
 	Failed   Outcome = "failed"   // also items that the source hides, unless they are left out
 )
 
-// Item is a line of an account. If it has no names, it applies to its whole part.
+// Item is one line of the report that Account returns. An Item without names applies to all topics,
+// all groups or all schemas.
 type Item struct {
 	Part    string
 	Outcome Outcome
@@ -86,7 +87,7 @@ func (s *Checker) Visit(ctx context.Context, link string) (status *target.Status
 	return status, src, catalog, err
 }
 
-// AccountOf is Account with the results of Visit.
+// AccountOf is like Account, but uses the results of an earlier Visit.
 func (s *Checker) AccountOf(ctx context.Context, status *target.Status, src *source.Client, catalog *source.Catalog, topics []string) []Item {
 	a := &accountant{settings.NewCopier(s.Cluster, status.Link, src), status, map[[3]string][]string{}, status.Link.Paused}
 	a.forTopics(ctx, catalog)
@@ -204,8 +205,9 @@ func (a *accountant) forGroups(ctx context.Context, topics []string) {
 	}
 }
 
-// forHiddenGroups accounts for the groups that the source may have besides those that it shows.
-// Only the operator can say which are needed. Once no topic is fed, the source may drop them.
+// forHiddenGroups adds an item for the groups that the source may be hiding from the link's login.
+// Only the operator can tell whether they are needed. Once the link copies no topic any more, the
+// source may drop them.
 func (a *accountant) forHiddenGroups(scope source.Scope, shown []string, fed bool) {
 	const hides = "the source shows only those on which the login has DESCRIBE"
 	if len(scope.Groups) == 0 {
@@ -287,8 +289,8 @@ const (
 	notReturned = "not returned yet"
 )
 
-// ReturnAccount is like Account for a return of the given topics, or of all that were cut over. It
-// lists each topic, group and schema of both clusters.
+// ReturnAccount is like Account, for moving topics back to the source: the given ones, or all that
+// were cut over. It lists each topic, group and schema of both clusters.
 func (s *Checker) ReturnAccount(ctx context.Context, link string, topics []string) ([]Item, error) {
 	ctx, cancel := context.WithTimeout(ctx, target.InspectMax)
 	defer cancel()
@@ -304,7 +306,8 @@ func (s *Checker) ReturnAccount(ctx context.Context, link string, topics []strin
 	return a.items(), nil
 }
 
-// forReturnedTopics returns the sorted topics of the return that are complete, and the others.
+// forReturnedTopics splits the topics into those that have been moved back completely and the
+// others, both sorted.
 func (a *accountant) forReturnedTopics(catalog *source.Catalog, named []string) (returned, pending []string) {
 	img := a.status.Image
 	for topic := range img.Topics() {

@@ -342,8 +342,8 @@ var comparedKeys = []string{
 // checkBrokers compares the features and the settings of the two clusters.
 func (c *inspection) checkBrokers(ctx context.Context) (found finding.List) {
 	if v, err := c.Source.Versions(ctx); err == nil {
-		// For other products than Kafka, the guess is the newest release whose requests are all
-		// supported.
+		// For products other than Kafka, guess the newest Kafka release whose requests the source
+		// all supports.
 		if guess := v.VersionGuess(); strings.HasPrefix(guess, "v") || strings.HasPrefix(guess, "at least") {
 			c.Version = guess
 		}

@@ -119,7 +119,7 @@ func (c *inspection) checkSizes(ctx context.Context) (found finding.List) {
 	return append(found, c.checkDisks(nodes.Disks, largest)...)
 }
 
-// scale returns n*a/b without an overflow, and 0 if b is.
+// scale returns n*a/b without an overflow, or 0 if b is 0.
 func scale(n, a, b int64) int64 {
 	if b == 0 {
 		return 0

@@ -62,7 +62,8 @@ type difference struct {
 
 func (d *difference) Error() string { return fmt.Sprintf("offset %d: %s", d.at, d.how) }
 
-// Partition completes r. The records below known were found equal before.
+// Partition compares a partition in both clusters, and stores the result in r. The records below
+// the offset known were found equal earlier.
 func Partition(ctx context.Context, here, there *Side, r *Result, known kafka.Offset, again Depth) (err error) {
 	whole := *r
 	if again != Everything {
@@ -72,8 +73,9 @@ func Partition(ctx context.Context, here, there *Side, r *Result, known kafka.Of
 		whole = *r
 	}
 	if r.Compacted {
-		// If the states were equal before and the new records are equal, the states still are. But
-		// a gap on both sides may hide a tombstone for a value that only one side still has.
+		// If the keys' last values were equal before and the new records are equal, the last values
+		// are still equal. But a gap on both sides may hide a tombstone for a value that only one
+		// side still has.
 		if r.From > whole.From {
 			if c := newComparison(here, there, r); c.run(ctx) == nil && r.Records+c.markers == int64(r.To-r.From) {
 				return nil
@@ -208,10 +210,10 @@ const (
 // lastValues compares a compacted partition in both clusters by the last value of each key.
 //
 // Each cluster compacts on its own, so equal topics can have different records. If key k was
-// written at offsets 5 and 9, one side may have both records and the other only 9; that is no
-// difference. But if 9 is a tombstone that only the source ever had, and it has since removed both,
-// k has a value only here, and that is one. If the keys do not fit in memory, half of them are left
-// for another pass.
+// written at offsets 5 and 9, one side may have both records and the other only 9; that does not
+// count as a difference. But if 9 is a tombstone that only the source ever had, and it has since
+// removed both, k has a value only here, and that does count. If the keys do not fit in memory,
+// half of them are left for another pass.
 type lastValues struct {
 	seed    maphash.Seed
 	keysMax int
@@ -223,7 +225,8 @@ type lastValues struct {
 // keyShare selects the keys whose hashes end in certain bits.
 type keyShare struct{ mask, bits uint64 }
 
-// keyState is the offset of a key's last record on any side, shifted left by 3, with flags.
+// keyState packs the offset of a key's last record in either cluster, shifted left by 3, with three
+// flags.
 type keyState int64
 
 const (

@@ -253,7 +253,8 @@ func (c *Cursor) fetch(ctx context.Context) error {
 		if answer.Throttled {
 			return fmt.Errorf("a quota holds back the records from offset %d on", at)
 		}
-		// A slow disk or tier also leaves a response empty, so one such response proves no gap.
+		// One empty response does not prove a gap in the offsets: a slow disk or bucket also causes
+		// one.
 		if empty++; c.Compacted && answer.End > at && empty > 3 {
 			c.next = answer.End
 			return nil

@@ -18,9 +18,9 @@ import (
 	"chronik/internal/remote/link/target"
 )
 
-// Keys in the notes of a topic.
+// Keys of the notes that a link stores with a topic.
 const (
-	// returnNote holds a returning as JSON. It never changes once written.
+	// returnNote holds the type returning as JSON. It never changes once written.
 	returnNote = "return"
 	// sentNote holds the ends of the source's partitions after the last returned record. It is
 	// absent while the return runs.
@@ -29,9 +29,9 @@ const (
 	liftedNote = "lifted"
 )
 
-// returning is the state that lets an interrupted return continue without duplicates. All attempts
-// use the same producer, so the source drops a batch that arrives twice, and that producer's
-// records after Ends show how far earlier attempts got.
+// returning is the state that lets an interrupted move back to the source (a return) continue
+// without duplicates. All attempts use the same producer, so the source drops a batch that arrives
+// twice. That producer's records after Ends show how far earlier attempts got.
 type returning struct {
 	Producer kafka.Producer `json:"producer"`
 	Ends     []kafka.Offset `json:"ends"` // of the source's partitions before the first record
@@ -128,7 +128,8 @@ func (c *steps) send(ctx context.Context, status *target.Status, catalog *source
 	return c.move(ctx, topics, metadata.LinkReturned, nil)
 }
 
-// quiet returns an error while the topics' records or group offsets can still change here.
+// quiet returns nil once the topics' records and group offsets can no longer change in this
+// cluster, and an error before.
 func (c *steps) quiet(ctx context.Context, status *target.Status, topics []target.Topic) error {
 	for _, n := range target.PartitionsOf(topics...) {
 		if p, ok := status.Partitions[n]; !ok || p.LastStable < p.End {
@@ -145,8 +146,8 @@ func (c *steps) quiet(ctx context.Context, status *target.Status, topics []targe
 	return err
 }
 
-// cleaned describes where compaction has removed tombstones that a return would have to send; "" if
-// nowhere.
+// cleaned names the partitions in which compaction has removed tombstones that must be sent back to
+// the source; "" if there are none.
 func (c *steps) cleaned(ctx context.Context, topics []target.Topic) (string, error) {
 	nodes, err := c.s.Survey(ctx, target.SurveyRequest{Topics: target.NamesOf(topics)})
 	if err != nil || nodes.Cleaned == nil {
@@ -288,7 +289,7 @@ func (c *steps) lift(ctx context.Context, topics []target.Topic) error {
 	return c.unfence(ctx, topics)
 }
 
-// noteReturn returns errAgain if it has added notes.
+// noteReturn stores the notes of a return with the topics. It returns errAgain if it has added any.
 func (c *steps) noteReturn(ctx context.Context, topics []target.Topic) error {
 	topics = slices.DeleteFunc(slices.Clone(topics), func(t target.Topic) bool { return t.Notes[returnNote] != "" })
 	if len(topics) == 0 {

@@ -207,7 +207,7 @@ func (c *cutover) open(ctx context.Context, status *target.Status, topics []targ
 	if err := behind(status, topics, ends); err != nil {
 		return err
 	}
-	// A forced cutover seals without a fence.
+	// A forced cutover seals the topics without fencing the source.
 	if plan, err := c.planFence(ctx, topics); err != nil {
 		return err
 	} else if slices.ContainsFunc(topics, func(t target.Topic) bool { return plan[t.Name] != "" && t.Notes[FenceNote] == "" }) {
@@ -344,7 +344,7 @@ func (c *cutover) rehearse(ctx context.Context, status *target.Status, topics []
 	return c.foresee(ctx, status, topics, ends)
 }
 
-// foresee is the part of rehearse that reads no records.
+// foresee runs the checks of rehearse that read no records.
 func (c *cutover) foresee(ctx context.Context, status *target.Status, topics []target.Topic, ends map[source.Name]kafka.Offset) error {
 	if err := c.fence(ctx, topics); err != nil {
 		return err

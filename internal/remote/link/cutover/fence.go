@@ -85,8 +85,8 @@ func (c *steps) planFence(ctx context.Context, topics []target.Topic) (plan map[
 	return plan, nil
 }
 
-// fenceOfBare returns the fence for topics without ACLs. It does not guess: the wrong fence would
-// lock readers out, or let everyone read.
+// fenceOfBare chooses the kind of fence for topics that have no ACLs at the source. It does not
+// guess: the wrong kind would lock readers out, or let everyone read.
 //
 // The link reads these topics although no ACL allows it. So either the source lets everyone use
 // such topics, or the link's login needs no ACLs. In the first case a DENY alone also locks out the

@@ -76,7 +76,7 @@ const (
 	StepDone   Step = "done"
 )
 
-// Progress is the result of one call. Its texts are for people.
+// Progress is the result of one call. Its texts are meant for display.
 type Progress struct {
 	Step     Step
 	Waits    string   // why the step is not complete
@@ -155,8 +155,8 @@ func (c *steps) leftBehind() (said string) {
 }
 
 // uncancelled returns an error if the command was cancelled since its first call; the repeated
-// calls would otherwise start it again. waiting are the topics in the command's starting state. Run
-// identifies them as the first call saw them.
+// calls would otherwise start it again. waiting are the topics in the command's starting state. The
+// request's field Run identifies their state at the first call.
 func (c *steps) uncancelled(waiting []target.Topic) error {
 	fields := make([]string, 0, 2*len(waiting))
 	for _, t := range waiting {

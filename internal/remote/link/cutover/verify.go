@@ -23,7 +23,7 @@ import (
 // partitionsAtOnce is the number of partitions that a job reads at a time.
 const partitionsAtOnce = 4
 
-// verifiedNote is the key of the note that holds a topic's verified, as JSON.
+// verifiedNote is the key of the topic's note that holds the type verified as JSON.
 const verifiedNote = "verified"
 
 // verified records how far a topic was found equal to its source, so that a cutover reads only the
@@ -178,7 +178,8 @@ func (c *steps) ranges(ctx context.Context, status *target.Status, catalog *sour
 	return all, nil
 }
 
-// noteVerified saves the results of fed topics. before is the image at the start of the job.
+// noteVerified saves the results for the topics that the link still copies. before is the image at
+// the start of the job.
 func (c *steps) noteVerified(ctx context.Context, before *metadata.Image, topics []target.Topic, all []compare.Result) error {
 	var changes []metadata.ChangeLinkedTopic
 	for _, t := range topics {

@@ -107,8 +107,8 @@ func (p *partition) syncedLocked() time.Time {
 	return p.synced
 }
 
-// purgedSuffixes end the names of the topics whose records Kafka Streams deletes as soon as it has
-// processed them.
+// purgedSuffixes are the name suffixes of topics whose records Kafka Streams deletes as soon as it
+// has processed them.
 var purgedSuffixes = []string{"-repartition", "-subscription-registration-topic", "-subscription-response-topic"}
 
 func stopReport(cause metadata.StopCause, from, to kafka.Offset, format string, args ...any) *metadata.LinkReport {
@@ -199,9 +199,10 @@ func (p *partition) openTransactions() ([]log.ProducerState, error) {
 	return slices.DeleteFunc(producers, func(s log.ProducerState) bool { return s.TransactionStart == kafka.NoOffset }), err
 }
 
-// advise completes the report of a StopCompacted. An operator must not accept that stop while a
-// transaction is open: if the source has removed its ABORT marker, the producer's next COMMIT would
-// commit the aborted records here. An empty range tells the controller so.
+// advise completes the report for a partition that stops with StopCompacted. An operator must not
+// resume such a partition while a transaction is open: if the source has removed its ABORT marker,
+// the producer's next COMMIT would commit the aborted records here. An empty range tells the
+// controller so.
 func (p *partition) advise(stop metadata.LinkStop) *metadata.LinkStop {
 	if stop.Cause != metadata.StopCompacted {
 		return &stop

@@ -24,8 +24,9 @@ import (
 const (
 	// fetchWait is how long the source holds a fetch without records. New partitions wait for it.
 	fetchWait = 500 * time.Millisecond
-	// The size of a fetch response is linkBytes divided by the link's sessions on this node, within
-	// the next two bounds. A session holds at most three responses.
+	// The size of a fetch response is linkBytes divided by the number of the link's sessions on
+	// this node, but stays between the following two constants. A session holds at most three
+	// responses.
 	linkBytes     = 32 << 20
 	fetchBytesMin = 64 << 10
 	fetchBytesMax = 8 << 20
@@ -269,7 +270,7 @@ func (s *session) receive(resp *kmsg.FetchResponse, began time.Time) (pieces []p
 		if a.topic == "" {
 			a.topic = s.names[a.id]
 		}
-		// A partition that was added during the request is not known yet.
+		// Ignore a partition that joined the session while the request was in flight.
 		if t := s.known[source.Name{Topic: a.topic, Index: a.Partition}]; t != nil {
 			if r, ok := s.receiveLocked(t, a, began); ok {
 				pieces = append(pieces, piece{t, r})
@@ -457,8 +458,8 @@ func (t *fetchState) compare(b record.Batch) string {
 // The copy would keep the key forever; a removed marker would likewise leave a transaction open.
 // Anything written after synced stays for delete.retention.ms, so a shorter lag is safe.
 //
-// With this rule the log has the tombstones of all its records, so its replicas need no
-// log.CompactedRange.Deletes.
+// Thanks to this check, the log has every tombstone that applies to its records, so its replicas
+// need no log.CompactedRange.Deletes.
 func (t *fetchState) checkPause(now time.Time) *metadata.LinkReport {
 	c, behind := t.Config(), now.Sub(t.synced)
 	if !c.CleanupPolicy.Compact || behind.Milliseconds() <= c.DeleteRetentionMillis || t.end < t.state.AcceptedTo ||

@@ -190,7 +190,8 @@ func (p *ACLPlan) ofFence(r acl.Rule, there map[acl.Rule]bool) bool {
 	}
 	denial := r
 	denial.Operation, denial.Permission = acl.Write, acl.Deny
-	// Without the fence's DENY, which is not copied, these would let everyone write.
+	// An ALLOW that lets everyone write counts as part of the fence: without the fence's DENY,
+	// which is not copied, it would open the topics.
 	opens := r.Permission == acl.Allow && (r.Operation == acl.All || r.Operation == acl.Write)
 	if !source.ForEveryone(r) || !there[denial] || isWide(r) && r != denial && !opens {
 		return false

@@ -31,7 +31,8 @@ var keptKeys = []string{
 const (
 	beforeKey = "message.timestamp.before.max.ms"
 	afterKey  = "message.timestamp.after.max.ms"
-	// differenceKey covers both of these before Kafka 3.6, and is their default until Kafka 4.
+	// differenceKey replaces both of these keys before Kafka 3.6, and provides their default until
+	// Kafka 4.
 	differenceKey = "message.timestamp.difference.max.ms"
 	// configNote holds the configuration that the link last applied to a topic, as JSON.
 	configNote = "config"

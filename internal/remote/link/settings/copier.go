@@ -97,7 +97,8 @@ func (c *Copier) CopySettings(ctx context.Context) (problems []string) {
 //
 // Suppose that this cluster already has a topic "payments", and the source has an ACL that lets
 // User:reports read all topics. Copied as it is, that ACL would open "payments" to that user. So an
-// ACL that covers own topics or groups is narrowed to the linked ones, or left out and reported.
+// ACL that also covers this cluster's own topics or groups is narrowed to the linked ones, or left
+// out and reported.
 type Ownership struct {
 	Image  *metadata.Image
 	link   *metadata.Link // as in img, if it exists
@@ -109,8 +110,8 @@ type Ownership struct {
 	moved bool
 }
 
-// Names are sorted lists of topics or groups. A topic counts as own after its cutover, and so does
-// a group that reads an own topic.
+// Names are sorted lists of topics or groups. After its cutover, a topic counts as this cluster's
+// own, and so does a group that reads such a topic.
 type Names struct{ Linked, own []string }
 
 // NewOwnership returns the ownership for a link, as if the link also fed the planned topics.

@@ -31,8 +31,8 @@ func TopicsLeft(img *metadata.Image, l *metadata.Link, catalog *source.Catalog) 
 	return found
 }
 
-// WhyLeftOut returns why a link skips a topic of the source; "" if it does not. usual is true if
-// clients cannot miss the topic, as with internal topics.
+// WhyLeftOut returns why a link skips a topic of the source; "" if it does not. usual is true if no
+// client needs the topic, as with internal topics.
 func WhyLeftOut(img *metadata.Image, l *metadata.Link, scope source.Scope, t *source.Topic) (rule string, usual bool) {
 	switch other, patterns := target.LinkOf(img, t.Name), (&metadata.Link{Topics: l.Topics}); {
 	case t.Internal, kafka.IsInternalTopic(t.Name):

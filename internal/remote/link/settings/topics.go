@@ -159,7 +159,7 @@ func lacks(img *metadata.Image, l *metadata.Link, here *metadata.Topic, there *s
 	return len(there.Partitions) > 0, ""
 }
 
-// PlanReadable is Plan without the topics that the login cannot read.
+// PlanReadable is like Plan, but leaves out the topics that the login cannot read.
 func (c *Copier) PlanReadable(ctx context.Context, catalog *source.Catalog) (*Plan, error) {
 	plan, err := c.Plan(ctx, catalog)
 	if err != nil {
@@ -257,8 +257,8 @@ func (c *Copier) inTheWay(ctx context.Context, img *metadata.Image, catalog *sou
 	return all
 }
 
-// claim runs steps 1 and 2 for the topics that the plan replaces, and removes from the plan those
-// not proven to be empty. The next plan reports them.
+// claim runs steps 1 and 2, as listed above, for the topics that the plan replaces, and removes
+// from the plan those not proven to be empty. The next plan reports them.
 func (c *Copier) claim(ctx context.Context, plan *Plan) error {
 	var ids []kafka.TopicID
 	for _, f := range plan.Follow {

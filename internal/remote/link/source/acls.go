@@ -147,8 +147,9 @@ func (s *Client) Permissions(ctx context.Context, topics []string) (map[string]P
 	return may, nil
 }
 
-// NeedsNoACLs reports whether the login is known to get its permissions elsewhere, as a super user
-// does. The evidence is a topic with ACLs, on which the login has a permission that none grants.
+// NeedsNoACLs reports whether the link's login is known to have permissions without ACLs, as a
+// super user does. That is proven if the login has a permission on a topic that has ACLs, none of
+// which grants it.
 func (s *Client) NeedsNoACLs(ctx context.Context, rules []acl.Rule) (bool, error) {
 	if s.logsInWithIAM() {
 		return true, nil
@@ -176,8 +177,8 @@ func grants(rules []acl.Rule, topic, principal string, o acl.Operation) bool {
 }
 
 // ACLsBarWrites reports whether the ACLs would keep a login from writing a topic, even without the
-// fence. That is certain only if they are also what lets it read, because a source can have roles
-// too. An empty principal matches any.
+// fence. The answer is certain only if the login's read access also comes from ACLs, because a
+// source can grant access through roles too. An empty principal matches any.
 func ACLsBarWrites(rules []acl.Rule, topic, principal string) bool {
 	for _, r := range rules {
 		own := (r.Principal == acl.AnyPrincipal || r.Principal == principal) && r.Host == acl.Any

@@ -188,7 +188,8 @@ func (s *Client) Offsets(ctx context.Context, position int64, partitions []Name)
 	return s.offsetsAs(ctx, asConsumer, position, partitions)
 }
 
-// Replica IDs in ListOffsets. A debugging tool gets the log's end instead of the high watermark.
+// Replica IDs in ListOffsets. With the ID of a debugging tool, the broker returns the log end
+// instead of the high watermark.
 const asConsumer, asDebugger int32 = -1, -2
 
 // Settled returns an error if a source leader has records beyond ends, the high watermarks. A slow

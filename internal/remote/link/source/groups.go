@@ -17,7 +17,7 @@ import (
 	"chronik/internal/coord/group"
 )
 
-// groupsPerRequest keeps the source's coordinators responsive.
+// groupsPerRequest limits the size of requests, to keep the source's coordinators responsive.
 const groupsPerRequest = 200
 
 // Group is a group of the source.
@@ -31,7 +31,7 @@ type Group struct {
 	Err       error
 }
 
-// Offset is a committed offset, also between nodes.
+// Offset is a committed offset. Nodes also send it to each other.
 type Offset struct {
 	Topic    string       `json:"topic"`
 	Index    int32        `json:"index"`

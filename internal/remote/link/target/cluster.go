@@ -273,7 +273,7 @@ func Replaced(img *metadata.Image, id kafka.TopicPartition) bool {
 	return cause == metadata.StopRecreated || cause == metadata.StopDiffers || cause == metadata.StopTruncated
 }
 
-// Absent says why the source does not have the topic that was copied, or returns "".
+// Absent returns why the source no longer has the topic that was copied; "" if it still does.
 func Absent(t Topic, there *source.Topic) (string, error) {
 	switch {
 	case there == nil || errors.Is(there.Err, kerr.UnknownTopicOrPartition):

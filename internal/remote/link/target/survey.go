@@ -22,7 +22,7 @@ import (
 	"chronik/internal/remote/link/source"
 )
 
-// Survey is state that the metadata lack, collected from the nodes.
+// Survey is state that is not in the metadata, collected from all nodes.
 type Survey struct {
 	Disks []Disk `json:"disks"`
 	// OmitACL lists the nodes whose configuration lacks the key acl. They would refuse to start
@@ -30,7 +30,7 @@ type Survey struct {
 	OmitACL []kafka.BrokerID `json:"omit_acl"`
 	// Groups has the topics in which each group has offsets.
 	Groups map[string][]string `json:"groups"`
-	// Shares are those of the groups that are share groups.
+	// Shares lists which of the groups are share groups.
 	Shares []string `json:"shares,omitempty"`
 	// Shards are the partitions of __consumer_offsets whose groups are included.
 	Shards []int32 `json:"shards,omitempty"`
@@ -43,9 +43,9 @@ type Survey struct {
 	Cleaned []string `json:"cleaned,omitempty"`
 	// Copied is like Own for the offsets that a link has copied, and no client has committed since.
 	Copied []OwnOffsets `json:"copied,omitempty"`
-	// Ends has the partitions of the request's Ends whose leaders have responded.
+	// Ends has the log ends of the requested partitions whose leaders have responded.
 	Ends []LogEnd `json:"ends,omitempty"`
-	// Unfit is the error of a probe.
+	// Unfit is why a node could not fetch from the source, if the request asked for a probe.
 	Unfit string `json:"unfit,omitempty"`
 }
 

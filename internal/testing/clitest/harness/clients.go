@@ -63,8 +63,8 @@ func AwaitHealth(t testing.TB, web, part string, has bool) {
 	})
 }
 
-// ProxyOf returns the URL of a proxy of a registry, which responds with the status that refuse
-// returns, unless that is 0.
+// ProxyOf starts a proxy in front of a registry and returns its URL. If refuse returns a status
+// other than 0 for a request, the proxy responds with that status instead.
 func ProxyOf(t testing.TB, registry string, refuse func(*http.Request) int) string {
 	to, _ := url.Parse(registry)
 	proxy := &httputil.ReverseProxy{Transport: clitest.Client(t).Transport, Rewrite: func(r *httputil.ProxyRequest) {

@@ -122,7 +122,8 @@ groups:
   workers: {config: {errors.deadletterqueue.topic.name: dlq.jobs, share.auto.offset.reset: earliest}}
 `
 
-// LetterOf returns a dead letter, which has no copy if value is empty.
+// LetterOf returns a dead letter. With an empty value, the letter does not include the original
+// record.
 func LetterOf(group, topic string, offset int64, value string) *kgo.Record {
 	l := deadletter.Letter{Group: group, Topic: topic, Offset: offset}
 	if value != "" {

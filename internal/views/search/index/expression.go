@@ -39,8 +39,8 @@ const (
 	or
 	not
 	some // nothing is known about blocks that have only matching records
-	// Conditions on a field. If a block lists all texts of the field, the Test is run on each of
-	// them. The kinds differ in how they treat other blocks.
+	// The kinds of conditions on a field. If a block lists all texts of the field, the Test is run
+	// on each of them. The kinds differ in how they treat other blocks.
 	fieldWords
 	fieldExists
 	fieldBlank

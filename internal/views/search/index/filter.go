@@ -19,7 +19,7 @@ const (
 	pairsMax = filterFull / 4
 )
 
-// Term is a word, prefix or field in a filter: the bits that are set if the block has it.
+// Term is the set of bits that a word, prefix or field sets in a block's Bloom filter.
 type Term [4]uint16
 
 // wordTerm returns the term of the hash of a word, of a word in a field, or of a pair of words.

@@ -26,7 +26,8 @@ const (
 	magic       = "chronSRX"
 	version     = 1
 	headSize    = 80
-	// listVersion is that of files with a list of schemas, whose head ends with the list's size.
+	// listVersion is the format version of files that have a list of schemas. Their head ends with
+	// the list's size.
 	listVersion = 2
 	schemasMax  = 4 << 20
 	blockSize   = 28
@@ -396,7 +397,8 @@ func (r *Range) visit(column int, visit func(block int, content []byte)) error {
 	return nil
 }
 
-// appendValues appends the values of blocks that begin at position n of the builder.
+// appendValues copies the field values of a file's blocks to the builder, in which the first of
+// these blocks has position n.
 func (b *Builder) appendValues(r *Range, n int) error {
 	if err := r.openColumns(); err != nil {
 		return err

@@ -49,7 +49,7 @@ type field struct {
 	before     span   // of the previous block
 }
 
-// span is from the smallest to the largest number.
+// span is the range from the smallest to the largest number.
 type span struct{ low, high text.Number }
 
 // add adds a record.

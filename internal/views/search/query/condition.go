@@ -188,8 +188,7 @@ func (p *phrase) expression(int32) index.Expression {
 	return index.Some(index.And(all...)) // some records with these words: they have to be consecutive
 }
 
-// alone turns a condition into a test for the index, which runs it on a record with only that
-// field.
+// alone turns a condition into a test for the index.
 func alone(c condition) index.Test {
 	return func(one *text.Splitter) bool { return c.matches(one, 0) }
 }
@@ -247,7 +246,7 @@ func (e *equal) needles() []clause {
 	return e.words.needles()
 }
 
-// exists matches records that have a field.
+// exists is the condition that a record has a certain field.
 type exists text.FieldName
 
 func (e exists) matches(s *text.Splitter, _ int32) bool {

@@ -75,7 +75,8 @@ func (d *document) value(name FieldName) (entered bool) {
 			d.scalar(name, start, end, decoded)
 		}
 	case c == '{' || c == '[':
-		// other containers have the name of their array or part
+		// Other containers take the name of the enclosing array, or of the record's key, value or
+		// header.
 		if d.depth > 0 && !d.s.open[d.depth-1].array {
 			d.s.Containers = append(d.s.Containers, name)
 		}

@@ -150,7 +150,8 @@ func (f FieldName) Of(name []byte) FieldName {
 	return FieldName(mix(uint64(f), nameHash(name)) | 1<<63)
 }
 
-// rootOf returns the parent name for the fields of a JSON document in this part of a record.
+// rootOf returns the name that serves as parent of the top-level fields, for a JSON document in a
+// record's key, value or header.
 func rootOf(part FieldName) FieldName {
 	if part == Value {
 		return 0

@@ -151,7 +151,8 @@ func (l *layout) column(f *schema.Field, parent *column, path []string) *column 
 	return c
 }
 
-// miss returns the node of top that collects the values that did not fit below this column.
+// miss returns the shape, within top, that collects the values below this column that fit no
+// column.
 func (c *column) miss(top *schema.Shape) *schema.Shape {
 	switch {
 	case c == nil:

@@ -413,8 +413,8 @@ func (w *Writer) keepNanos(c *column, nanos int64) bool {
 		if beside.Kind != schema.Long {
 			continue
 		}
-		// That column has been written already: it belongs to a JSON field that happens to have
-		// this name.
+		// That column was already written: it belongs to a JSON field that happens to have this
+		// name.
 		if beside.ID < c.ID {
 			return false
 		}

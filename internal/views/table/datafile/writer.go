@@ -137,7 +137,8 @@ func (w *Writer) filled(columns []*column) bool {
 	return false
 }
 
-// own writes the column kafka, with the record's partition, offset, timestamp, key and headers.
+// own writes the column named kafka, which has the record's partition, offset, timestamp, key and
+// headers.
 func (w *Writer) own(partition int32, r *record.Record, value []byte) {
 	id := w.layout.byID
 	w.leaf(id[schema.PartitionID], parquet.Int32Value(partition), 0, 0)
@@ -208,7 +209,7 @@ func (w *Writer) Rows() int64 { return w.rows }
 // Size returns about how many bytes of memory the file takes.
 func (w *Writer) Size() int { return w.out.Len() + w.group }
 
-// File is a complete file.
+// File is a finished Parquet file.
 type File struct {
 	Content []byte
 	Rows    int64

@@ -32,13 +32,14 @@ type Metadata struct {
 	MetadataLog        []MetadataLogged  `json:"metadata-log"`
 }
 
-// PartitionSpec is always the spec without fields.
+// PartitionSpec is Iceberg's partition spec. It is always empty, because tables are not
+// partitioned.
 type PartitionSpec struct {
 	SpecID int        `json:"spec-id"`
 	Fields []struct{} `json:"fields"`
 }
 
-// SortOrder is always the order without fields.
+// SortOrder is Iceberg's sort order. It is always empty, because tables are not sorted.
 type SortOrder struct {
 	OrderID int        `json:"order-id"`
 	Fields  []struct{} `json:"fields"`

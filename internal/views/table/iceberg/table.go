@@ -355,7 +355,7 @@ func (t *Table) create(ctx context.Context, key string, content []byte) (bool, e
 	if err == nil {
 		return true, nil
 	}
-	// The object may exist although its creation failed: only its content says who created it.
+	// The object may exist although the request failed. Only its content shows who created it.
 	there, readErr := bucket.ReadAll(ctx, t.bucket, key, metadataMaxBytes)
 	switch {
 	case readErr == nil:

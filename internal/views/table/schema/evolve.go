@@ -311,8 +311,8 @@ func (e *evolution) create(prefix, name string, stated *Field) *Field {
 // Type is the type of a JSON value.
 type Type int
 
-// The types. A wide integer fits a long, but a double does not hold it exactly. A number that fits
-// neither counts as text.
+// The types. A wide integer is one that fits a long, but that a double cannot hold exactly. A
+// number that fits neither counts as text.
 const (
 	ObjectType Type = iota
 	ArrayType

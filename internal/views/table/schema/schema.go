@@ -13,7 +13,7 @@ import (
 // Kind is the type of a column, with Iceberg's name.
 type Kind string
 
-// The kinds.
+// The values of Kind.
 const (
 	Boolean        Kind = "boolean"
 	Int            Kind = "int"

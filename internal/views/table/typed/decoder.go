@@ -31,7 +31,7 @@ type Source interface {
 // ErrNoSchema is returned for a value that names no schema, or one that does not exist.
 var ErrNoSchema = errors.New("the value has no schema")
 
-// One is the source of a topic whose values all have the same schema.
+// One is a Source for a topic whose values all have the same schema.
 type One struct{ Decoder }
 
 // Find implements Source.

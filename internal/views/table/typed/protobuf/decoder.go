@@ -102,11 +102,11 @@ func Compile(text string, references map[string]string) (*File, error) {
 	return &File{compiled}, nil
 }
 
-// Decoder returns the decoder of a message with that name, which may lack the package. An empty
-// name stands for the first message.
+// Decoder returns the decoder for the Protobuf message with that name. The package may be omitted
+// from the name, and an empty name selects the first message.
 func (f *File) Decoder(name string) (*Decoder, error) { return decoderOf(f.compiled.Message(name)) }
 
-// Message is [protobuf.File.Of].
+// Message returns the message type of a record; see [protobuf.File.Of].
 func (f *File) Message(indexes, message []byte) (protoreflect.MessageDescriptor, error) {
 	return f.compiled.Of(indexes, message)
 }

@@ -351,8 +351,8 @@ var accessKeys = []Key{
 		return nil
 	}},
 	{Name: "super.users", Type: String, Valid: "User:NAME;...", Dynamic: true, Level: 5,
-		Doc: "The principals that may do everything, separated by semicolons. Those in the configuration of a node are " +
-			"added to those that the cluster has (chronik acl super), and are the way back if none of them can log in.",
+		Doc: "The principals that may do everything, separated by semicolons. A node's own list adds to the " +
+			"cluster's list (chronik acl super). Use it to regain access if none of the cluster's super users can log in.",
 		set: func(c *Config, value string) error {
 			c.Access.SuperUsers = nil
 			for user := range strings.SplitSeq(value, ";") {

@@ -43,7 +43,8 @@ func OnGroup(o acl.Operation) Need {
 }
 
 // OnAny is a permission on a resource that the path does not name. The handler must check it.
-// GET /v1/permissions reports a refusal if the client has the permission on no resource of the type.
+// GET /v1/permissions reports a refusal if the client has the permission on no resource of the
+// type.
 func OnAny(o acl.Operation, resource acl.Resource) Need {
 	return Need{operation: o, anyOf: resource, later: true}
 }

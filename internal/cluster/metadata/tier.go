@@ -32,6 +32,28 @@ type Tier struct {
 	// Loading is true in a restored topic until its replicas have loaded the records that they need
 	// from the bucket.
 	Loading bool
+	Pin     Pin
+}
+
+// Pin is an earlier state of a tier, which a restore or a second region takes instead of the
+// current one. It is set while the newer objects may have transactions that are in no cut (see
+// pin.go in package tier). Packs have the records of those objects.
+type Pin struct {
+	Set      bool
+	End      kafka.Offset
+	Manifest [16]byte
+	Objects  int32
+	Bytes    int64
+}
+
+// PublishedTier is like TierOf, but returns the tier that a restore or a second region takes.
+func (img *Image) PublishedTier(tp kafka.TopicPartition) Tier {
+	t := img.TierOf(tp)
+	if t.Pin.Set && img.Uploads(img.TopicByID(tp.Topic)) { // otherwise the packs are not kept
+		t.End, t.Manifest, t.Objects, t.Bytes = max(t.Pin.End, t.Start), t.Pin.Manifest, t.Pin.Objects, t.Pin.Bytes
+	}
+	t.Pin = Pin{}
+	return t
 }
 
 // String describes the tier for messages.
@@ -92,13 +114,15 @@ type DroppedTier struct {
 // an empty tier with another manifest. The manifest may stay the same if only Start changes, or the
 // tier becomes empty without ending earlier. A backup copy with the next Generation is exempt from
 // the rules for Start and End: it replaces the old copy as a whole. Otherwise the controller sets
-// Generation. It always sets LeaderEpoch and Kept.
+// Generation. It always sets LeaderEpoch, Kept and Pin.
 type ChangeTier struct {
 	Partition   kafka.TopicPartition
 	LeaderEpoch kafka.LeaderEpoch
 	Base        [16]byte
 	Tier        Tier
 	Release     kafka.Offset // deleted records below this offset are not kept any more
+	Pin         bool         // pins the tier as it is before the change, unless it has a pin
+	Unpin       bool
 	Reason      string
 }
 

@@ -41,6 +41,9 @@ func TierMessage(t *Tier) *pb.Tier {
 	if t.Manifest != [16]byte{} {
 		m.Manifest = slices.Clone(t.Manifest[:])
 	}
+	if p := t.Pin; p.Set {
+		m.Pin = TierMessage(&Tier{End: p.End, Manifest: p.Manifest, Objects: p.Objects, Bytes: p.Bytes})
+	}
 	return m
 }
 
@@ -60,6 +63,10 @@ func tierOf(m *pb.Tier) *Tier {
 		LeaderEpoch: kafka.LeaderEpoch(m.GetLeaderEpoch()), Generation: m.GetGeneration(), Copy: m.GetCopy(),
 		Kept: kafka.Offset(m.GetKept()), Loading: m.GetLoading()}
 	copy(t.Manifest[:], m.GetManifest())
+	if p := m.GetPin(); p != nil {
+		t.Pin = Pin{Set: true, End: kafka.Offset(p.GetEnd()), Objects: p.GetObjects(), Bytes: p.GetBytes()}
+		copy(t.Pin.Manifest[:], p.GetManifest())
+	}
 	return t
 }
 
@@ -71,6 +78,10 @@ func checkTier(m *pb.Tier) error {
 		return fmt.Errorf("a tier cannot contain offsets %d to %d", m.GetStart(), m.GetEnd())
 	case m.GetKept() < 0 || m.GetKept() > m.GetStart():
 		return fmt.Errorf("a tier cannot keep %d offsets before %d", m.GetKept(), m.GetStart())
+	case m.GetPin().GetEnd() > m.GetEnd():
+		return fmt.Errorf("a tier that ends at offset %d cannot be pinned at %d", m.GetEnd(), m.GetPin().GetEnd())
+	case m.GetPin() != nil:
+		return checkTier(m.GetPin())
 	}
 	return nil
 }

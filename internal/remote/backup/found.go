@@ -57,6 +57,8 @@ type Search struct {
 	Directory string
 	Image     *metadata.Image // of the backup
 	Saved     int64           // when the backup was written, in milliseconds since 1970
+	// Pinned are the partitions whose newer objects must not be used; see metadata.Pin.
+	Pinned map[kafka.TopicPartition]bool
 	// Write makes the search store the manifests of the tiers that it finds. Otherwise it is a dry
 	// run.
 	Write bool
@@ -71,7 +73,7 @@ func (s *source) search(ctx context.Context, find Finder, directory string, take
 	if find == nil {
 		return &Found{Version: version}, nil
 	}
-	found, err := find(ctx, Search{Directory: directory, Image: s.img, Saved: s.saved.Written, Write: take && write})
+	found, err := find(ctx, Search{Directory: directory, Image: s.img, Saved: s.saved.Written, Pinned: s.pinned, Write: take && write})
 	if err != nil {
 		return nil, fmt.Errorf("look for uploads after backup %d: %w", s.saved.Number, err)
 	}
@@ -149,6 +151,20 @@ func (f *Follower) decide(ctx context.Context, from *source, key string) ([]byte
 		return nil, err
 	}
 	return content, bucket.Write(ctx, b, key, content)
+}
+
+// rewindToPins replaces the pinned tiers in the image by their earlier states.
+func (s *source) rewindToPins() {
+	s.pinned = map[kafka.TopicPartition]bool{}
+	for topic := range s.img.Topics() {
+		for p := range topic.Partitions.All() {
+			if id := topic.TopicPartition(p.Index); tierOf(p).Pin.Set {
+				s.pinned[id] = true
+				tier := metadata.TierMessage(new(s.img.PublishedTier(id)))
+				s.apply(&pb.Record{Kind: &pb.Record_TierChanged{TierChanged: &pb.TierChanged{TopicId: topic.ID[:], Index: p.Index, Tier: tier}}})
+			}
+		}
+	}
 }
 
 // extend adds the found objects to the image, as if the backup had been written later.

@@ -30,6 +30,7 @@ type source struct {
 	times     map[place]int64                   // of the reports of logs
 	reporters map[kafka.BrokerID]int64          // the times of the reports of the cluster's nodes
 	packs     map[kafka.TopicPartition][]Packed // nil if they are not used
+	pinned    map[kafka.TopicPartition]bool     // img has these tiers as of their metadata.Pin
 	found     *Found                            // the objects that img was extended by; nil until then
 	notes     []string                          // about found
 	limited   bool                              // cut decides which offsets count
@@ -77,6 +78,7 @@ func (c *chain) backup(ctx context.Context, number int64) (*source, error) {
 		return nil, err
 	}
 	s := &source{entry: entry, saved: entry, img: img, retention: entry.Retention}
+	s.rewindToPins()
 	if len(entry.Owners) == 1 {
 		return s, nil
 	}

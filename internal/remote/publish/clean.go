@@ -126,7 +126,7 @@ func (r *Publisher) settled(g *group) bool {
 // covered reports whether nobody needs packs for the records of a partition below end: the tier has
 // them, or will never get them.
 func covered(img *metadata.Image, id kafka.TopicPartition, end kafka.Offset) bool {
-	return !uploads(img, id) || img.TierOf(id).End >= end
+	return !uploads(img, id) || img.PublishedTier(id).End >= end
 }
 
 // upload closes the segments that have the records of an old group, in the partitions that this
@@ -198,6 +198,9 @@ func (r *Publisher) parseKey(key string) (format.PackObject, bool) {
 type sighting struct {
 	at       time.Time
 	metadata metadata.Offset
+	// off are the pack's partitions that were not uploaded then. If their uploads resume, the pack
+	// is needed again, even if no sweep sees that.
+	off []kafka.TopicPartition
 }
 
 // sweep deletes the packs of nodes that no longer publish, once the tier has their records. It also
@@ -221,6 +224,7 @@ func (r *Publisher) sweep(ctx context.Context) error {
 		return unsaved, err
 	})
 	for prefix, p := range newest {
+		var off []kafka.TopicPartition
 		if p.Cluster != r.place.cluster {
 			if unsaved, err := needed(); err != nil {
 				return err
@@ -235,13 +239,14 @@ func (r *Publisher) sweep(ctx context.Context) error {
 			if err != nil {
 				return err
 			}
-			if pack != nil && slices.ContainsFunc(pack.Ends, func(e format.PackEnd) bool { return !covered(img, e.Partition, e.End) }) {
+			var unneeded bool
+			if off, unneeded = coveredEnds(img, pack); !unneeded {
 				continue
 			}
 		}
 		first, before := r.found[p.Key]
-		if !before {
-			first = sighting{now, img.Offset()}
+		if !before || !slices.Equal(off, first.off) {
+			first = sighting{now, img.Offset(), off}
 		}
 		found[p.Key] = first
 		if now.Sub(first.at) >= settledMin && r.o.Backups.Deletable() >= first.metadata {
@@ -252,4 +257,21 @@ func (r *Publisher) sweep(ctx context.Context) error {
 	}
 	r.found = found
 	return nil
+}
+
+// coveredEnds reports whether all partitions of a pack are covered, and returns those that are not
+// uploaded. A damaged pack is nil.
+func coveredEnds(img *metadata.Image, pack *format.Pack) (off []kafka.TopicPartition, all bool) {
+	if pack == nil {
+		return nil, true
+	}
+	for _, e := range pack.Ends {
+		if !covered(img, e.Partition, e.End) {
+			return nil, false
+		}
+		if !uploads(img, e.Partition) {
+			off = append(off, e.Partition)
+		}
+	}
+	return off, true
 }

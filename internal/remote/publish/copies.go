@@ -57,8 +57,8 @@ func awaits(l store.Reader, logStart, from kafka.Offset, begins bool) awaited {
 	return awaitsNothing
 }
 
-// tellCopies calls Options.Published.
-func (r *Publisher) tellCopies() {
+// tellUploads calls Options.Published.
+func (r *Publisher) tellUploads() {
 	if r.o.Published == nil {
 		return
 	}
@@ -66,7 +66,7 @@ func (r *Publisher) tellCopies() {
 	r.mu.Lock()
 	for id, x := range r.mu.partitions {
 		switch {
-		case x.p == nil || !x.copied:
+		case x.p == nil:
 		case x.known:
 			ends[id] = x.end
 		case x.awaits == awaitsCopy:
@@ -86,7 +86,7 @@ func (r *Publisher) forgetCopies(img *metadata.Image) {
 	r.mu.Lock()
 	maps.DeleteFunc(r.mu.partitions, func(id kafka.TopicPartition, x *progress) bool { return x.copied || !publishes(img, id) })
 	r.mu.Unlock()
-	r.tellCopies()
+	r.tellUploads()
 }
 
 // copiedLog is the log of a copied partition, as packs read it.

@@ -186,3 +186,54 @@ func TestPacksAfterBackupWasOff(t *testing.T) {
 		}
 	})
 }
+
+// A node continues the packs of an earlier leader, and is then down while the backup is off and
+// those packs are deleted. When it is back, it writes a pack before the next leader does.
+func TestNodeDownWhileBackupWasOff(t *testing.T) {
+	inBackup(t, func(t *testing.T, w *world) {
+		w.elect(0, w.nodes[1])
+		w.replicate(0, 5)
+		w.produce(0, 5, 0)
+		w.pass(time.Minute)
+		w.nodes[1].stop()
+		w.turn(false)
+		if w.pass(3 * settledMin); w.packed() != 5 {
+			t.Fatalf("%d records are in packs, want those of the node that is down", w.packed())
+		}
+		w.turn(true)
+		w.logs[0].Elect(w.nodes[2].Broker)
+		w.logs[1].Elect(w.nodes[1].Broker)
+		w.nodes[1].Learn()
+		w.nodes[1].start()
+		time.Sleep(10 * time.Second)
+		w.refresh()
+		w.replicate(0, 10)
+		if w.pass(time.Minute); w.packed() != 10 {
+			t.Errorf("%d records are published", w.packed())
+		}
+	})
+}
+
+// A sweep finds the packs of a lost node unneeded while the backup is off, and the next one because
+// of the new copy. They stay until a backup of the metadata has that copy.
+func TestSweepAfterBackupWasOff(t *testing.T) {
+	inBackup(t, func(t *testing.T, w *world) {
+		w.elect(0, w.nodes[1])
+		w.replicate(0, 5)
+		w.produce(0, 5, 0)
+		w.pass(time.Minute)
+		w.nodes[1].stop()
+		w.turn(false)
+		w.pass(uploadAge + sweepInterval/2)
+		before := w.packed()
+		w.turn(true)
+		w.setTier(0, 0, 10)
+		w.refresh()
+		if time.Sleep(3 * sweepInterval); before != 5 || w.packed() != 5 {
+			t.Errorf("%d of %d records are in packs before the copy is in a backup", w.packed(), before)
+		}
+		if w.pass(3 * sweepInterval); w.packed() != 0 {
+			t.Errorf("%d records stay in packs", w.packed())
+		}
+	})
+}

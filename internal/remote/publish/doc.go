@@ -17,7 +17,7 @@
 //   - Packs lack no tombstone and no marker. If compaction has overtaken the packs, they continue
 //     at the end of the rewritten copy, unless the log has transactions (copies.go).
 //   - A cut is written only when the bucket has everything of its transactions, and the tiers get
-//     only transactions that are in a cut.
+//     only transactions that are in a cut, or are pinned until the next cut (metadata.Pin).
 //
 // One goroutine writes and deletes packs, another one writes the cuts, and [Publisher.Status] may
 // be called by others. Start reading at publisher.go, then resolve.go, write.go, clean.go and

@@ -99,7 +99,7 @@ func (r *Publisher) follow(img *metadata.Image, now time.Time) {
 			r.mu.partitions[id] = x
 		}
 		x.decides, x.copied = decides(p.Topic()), p.Config().Copied
-		tier := img.TierOf(id)
+		tier := img.PublishedTier(id)
 		// Progress stays valid in the next epoch of the same leader. It is lost if the tier has
 		// shrunk: the tier was deleted then, and the packs' records with it.
 		if x.p == nil || epoch != x.epoch && epoch != x.epoch+1 || tier.End < x.tier.End {
@@ -122,7 +122,7 @@ func (r *Publisher) follow(img *metadata.Image, now time.Time) {
 		} else if x.p != nil {
 			x.p, x.ended = nil, now
 		}
-		r.setTier(x, img, img.TierOf(id))
+		r.setTier(x, img, img.PublishedTier(id))
 		if !x.known || !publishes(img, id) || covered(img, id, x.end) && now.Sub(x.ended) > staleMax {
 			delete(r.mu.partitions, id)
 		}

@@ -98,6 +98,7 @@ type Publisher struct {
 	// Used only by the goroutine of Run.
 	place     place            // that the following fields belong to
 	last      int64            // time of this node's newest pack; 0 if there is none
+	current   time.Time        // when this node last knew that no packs were deleted because the backup was off
 	empty     bool             // the newest pack has no records, and can be deleted once a newer pack says as much
 	ends      []format.PackEnd // of the newest pack, by partition
 	over      []string         // keys of packs without records that newer packs replace
@@ -213,10 +214,13 @@ func (r *Publisher) round(ctx context.Context, publish bool) error {
 	if publish {
 		began := r.now()
 		r.follow(img, began)
+		if err := r.recheckFormer(ctx, img); err != nil {
+			return fmt.Errorf("check the packs of partitions that this node has led: %w", err)
+		}
 		if err := r.resolve(ctx, img); err != nil {
 			return fmt.Errorf("find where to continue: %w", err)
 		}
-		r.tellCopies()
+		r.tellUploads()
 		complete := true
 		if !r.idle() {
 			var err error
@@ -246,7 +250,7 @@ func (r *Publisher) publishAll(ctx context.Context, img *metadata.Image, began t
 		return false, fmt.Errorf("confirm that this cluster owns its directory: %w", err)
 	}
 	r.deleteOver(ctx)
-	r.tellCopies()
+	r.tellUploads()
 	if complete {
 		r.unchanged = unchanged + 1
 	}

@@ -64,7 +64,7 @@ func (r *Publisher) begin(ctx context.Context, at place) error {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.over = nil
+	r.over, r.current = nil, time.UnixMilli(last)
 	r.place, r.last, r.empty, r.ends, r.groups, r.mu.partitions = at, last, empty, ends, groups, partitions
 	return nil
 }
@@ -125,10 +125,7 @@ func (r *Publisher) resolve(ctx context.Context, img *metadata.Image) error {
 
 // readEnds returns the published ranges of partitions, according to each node's newest pack.
 func (r *Publisher) readEnds(ctx context.Context, of []*progress) (map[kafka.TopicPartition][]format.PackEnd, error) {
-	wanted := make(map[kafka.TopicPartition]*progress, len(of))
-	for _, x := range of {
-		wanted[x.id] = x
-	}
+	wanted := byPartition(of)
 	for attempt := 0; ; attempt++ {
 		published, err := r.tryEnds(ctx, wanted)
 		if !errors.Is(err, bucket.ErrNotFound) || attempt == 3 { // a node deletes packs without records when it has written the next one
@@ -155,8 +152,7 @@ func (r *Publisher) tryEnds(ctx context.Context, wanted map[kafka.TopicPartition
 		if pack == nil {
 			continue
 		}
-		// If the backup was off for a while, some of the packs before this one may be deleted.
-		old := r.now().Sub(time.UnixMilli(pack.Written)).Abs() > settledMin/2
+		old := r.outdated(time.UnixMilli(pack.Written))
 		for _, e := range pack.Ends {
 			switch x := wanted[e.Partition]; {
 			case x == nil:
@@ -168,6 +164,55 @@ func (r *Publisher) tryEnds(ctx context.Context, wanted map[kafka.TopicPartition
 		}
 	}
 	return published, r.readRanges(ctx, packs, doubted, published)
+}
+
+// outdated reports whether what was known about packs at a time must be checked. If the backup was
+// off for a while since then, some of them are deleted.
+func (r *Publisher) outdated(t time.Time) bool { return r.now().Sub(t).Abs() > settledMin/2 }
+
+// recheckFormer shortens the ranges of the copied partitions that this node has led to what packs
+// really have, if the node was away for a while. The next pack repeats these ranges, and a new
+// leader trusts a recent pack.
+func (r *Publisher) recheckFormer(ctx context.Context, img *metadata.Image) error {
+	var former []*progress
+	if r.outdated(r.current) {
+		r.mu.Lock()
+		former = r.sortedLocked(func(x *progress) bool { return x.stated.End > max(x.tier.End, x.logStart) && (x.p == nil || !x.known) })
+		r.mu.Unlock()
+		former = slices.DeleteFunc(former, func(x *progress) bool { return !img.Copies(img.TopicByID(x.id.Topic)) })
+	}
+	ranges := map[kafka.TopicPartition][]format.PackEnd{}
+	if len(former) > 0 {
+		packs, err := format.ListPacks(ctx, r.o.Bucket, r.place.directory, r.place.cluster)
+		if err == nil {
+			err = r.readRanges(ctx, packs, byPartition(former), ranges)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, x := range former {
+		start := x.stated.End
+		slices.SortFunc(ranges[x.id], func(a, b format.PackEnd) int { return cmp.Compare(b.End, a.End) })
+		for _, e := range ranges[x.id] {
+			if e.End >= start {
+				start = min(start, e.Start)
+			}
+		}
+		x.start, x.stated.Start = max(x.start, start), max(x.stated.Start, start)
+	}
+	r.current = r.now()
+	return nil
+}
+
+func byPartition(list []*progress) map[kafka.TopicPartition]*progress {
+	all := make(map[kafka.TopicPartition]*progress, len(list))
+	for _, x := range list {
+		all[x.id] = x
+	}
+	return all
 }
 
 // opensAtOnce is the number of indexes of packs that are read at a time.

@@ -215,7 +215,9 @@ const (
 // was committed. The exception is an object from an earlier leader epoch than the backup's: it was
 // never committed, and may come from a cluster that was replaced.
 func (l *listing) continueTier(ctx context.Context, b bucket.Bucket, q backup.Search) error {
-	if l.tier.Copy || q.Image.Copies(l.topic) { // its objects may be from a rewrite; the packs have their records
+	// The objects may be from a rewrite, or have transactions that are in no cut. The packs have
+	// their records.
+	if l.tier.Copy || q.Image.Copies(l.topic) || q.Pinned[l.id] {
 		return nil
 	}
 	later, err := l.laterManifests(ctx, b, q.Directory)

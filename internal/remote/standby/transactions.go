@@ -174,8 +174,8 @@ func (r *reader) abortedTopics() []string {
 // A promotion aborts the transactions that the followed cluster did not publish completely. But the
 // commit marker of such a transaction may already be in a tier, which cannot be changed. The
 // transaction then stays committed in all partitions that have its marker, and the result lists
-// their topics. With cuts, this happens only if publishing was turned off, if a disk was full, or
-// in the first copy of a topic, which is uploaded before any cut has the topic.
+// their topics. With cuts, this happens only if publishing was turned off, or in the first copy of
+// a topic, which is uploaded before any cut has the topic.
 
 // noteLoaded records that a commit marker was loaded from a copy.
 func (d *decisions) noteLoaded(topic string, name record.Decision) {

@@ -228,6 +228,7 @@ func (r *pass) sweep(ctx context.Context) error {
 	}
 	s := sweeper{r: r, tier: tier, manifest: m, shares: img.SharesOf(r.id), abandoned: r.m.now().Add(-abandonedAge)}
 	s.used = map[string]bool{format.ManifestKey(img.BucketDirectory(), r.id, tier.Manifest): true}
+	s.used[format.ManifestKey(img.BucketDirectory(), r.id, tier.Pin.Manifest)] = true
 	for _, o := range m.Older {
 		s.used[o.Key] = true
 	}

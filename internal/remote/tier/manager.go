@@ -84,7 +84,7 @@ type ManagerOptions struct {
 	// backups.
 	Saved func() metadata.Offset
 	// Save returns once a backup includes the metadata up to an offset. It is called only for
-	// copies.
+	// copies and pins.
 	Save func(context.Context, metadata.Offset) error
 	// Flushed saves a backup after FlushTopic.
 	Flushed func(context.Context) error
@@ -192,6 +192,7 @@ type progress struct {
 	inCut, nextCut kafka.Offset
 	awaitedCut     int64
 	awaitedSince   time.Time
+	pinning        pinning
 
 	kind    [2]bool  // RemoteStorage and Copied, as of the last pass
 	checked bool     // the copy was compared with the log and the bucket since the last listing

@@ -64,7 +64,7 @@ func (r *pass) run(ctx context.Context, t *task, end kafka.Offset) (more bool, e
 	m := r.m
 	var failed error
 	if now := m.now(); !now.Before(t.checkAt) {
-		if failed = errors.Join(r.expire(ctx), r.keep(ctx), r.sealIdle()); failed == nil {
+		if failed = errors.Join(r.expire(ctx), r.keep(ctx), r.unpin(ctx), r.sealIdle()); failed == nil {
 			t.checkAt = now.Add(m.o.Config.Load().RemoteTaskInterval)
 		}
 	}
@@ -192,10 +192,6 @@ const (
 	// disks fill meanwhile.
 	unpublishedMax = 10 * time.Minute
 
-	// A cut is overdue after three publish intervals plus overdueCut, which is longer than a
-	// failover.
-	overdueCut = 20 * time.Second
-
 	notPublishing = -1
 )
 
@@ -216,13 +212,25 @@ func (m *Manager) BeginCut() (written func()) {
 	return func() { m.cutWritten.Store(number) }
 }
 
-// Published tells the Manager where the packs of each copied partition end. NoOffset means that the
-// packs and the cuts wait for the partition's first copy, which must not wait for them in return.
+// Published tells the Manager where the packs of each partition end. NoOffset means that the packs
+// and the cuts wait for the partition's first copy, which must not wait for them in return.
 func (m *Manager) Published(ends map[kafka.TopicPartition]kafka.Offset) { m.published.Store(&ends) }
 
+// packed returns the partition's end from the last call of Published; 0 if there is none.
+func (r *pass) packed() kafka.Offset {
+	if ends := r.m.published.Load(); ends != nil {
+		return (*ends)[r.id]
+	}
+	return 0
+}
+
+// interval returns the time between two packs; 0 if this node does not publish.
+func (r *pass) interval() time.Duration {
+	return r.m.o.Metadata.Image().PublishInterval(r.m.o.Config.Load().RegionPublishInterval)
+}
+
 // awaitsCut reports whether the records below end may belong to a transaction that is in no cut
-// yet. end is at most the last stable offset. Only a full disk ends the wait (see starves), because
-// an upload cannot be undone.
+// yet. end is at most the last stable offset.
 func (r *pass) awaitsCut(end kafka.Offset) bool {
 	if r.awaitedCut != 0 && r.m.cutWritten.Load() >= r.awaitedCut {
 		r.inCut, r.awaitedCut = r.nextCut, 0
@@ -233,19 +241,6 @@ func (r *pass) awaitsCut(end kafka.Offset) bool {
 	return end > r.inCut
 }
 
-// starves reports whether to stop waiting for a cut, although a restore may then split a
-// transaction. A cut needs writes of markers and coordinator records, which a full disk refuses
-// until uploads have freed space. After an outage of the bucket, uploads and cuts would otherwise
-// wait for each other forever.
-func (r *pass) starves(every time.Duration) bool {
-	if r.m.o.DiskFull == nil || !r.m.o.DiskFull() || r.since(r.awaitedSince) < 3*every+overdueCut {
-		return false
-	}
-	r.m.log.Warn("the disk is full, so a segment no longer waits until its transactions are published; a restore before the next cut may split them",
-		"topic", r.p.Topic(), "partition", r.id.Partition)
-	return true
-}
-
 // ahead reports whether a closed segment must wait, because it may have the commit marker of a
 // transaction that other nodes have not published yet.
 //
@@ -253,21 +248,17 @@ func (r *pass) starves(every time.Duration) bool {
 // and the cluster is lost before B's leader publishes. A standby cannot change uploaded objects, so
 // it would see the transaction committed in A and missing in B.
 func (r *pass) ahead(s log.Sealed) bool {
-	every := r.m.o.Metadata.Image().PublishInterval(r.m.o.Config.Load().RegionPublishInterval)
+	every := r.interval()
 	if every == 0 {
 		return false
 	}
 	if r.copies { // compaction stays below the end of the copy, and must stay below that of the packs
-		var end kafka.Offset
-		if ends := r.m.published.Load(); ends != nil {
-			end = (*ends)[r.id]
-		}
-		if end == kafka.NoOffset || end < s.End && !r.p.Closed() { // a deletion does not wait for packs
+		if end := r.packed(); end == kafka.NoOffset || end < s.End && !r.p.Closed() { // a deletion does not wait for packs
 			return end != kafka.NoOffset
 		}
 	}
 	if r.m.o.Metadata.Image().Cuts(every) {
-		return r.awaitsCut(s.End) && store.HasMarkers(r.log) && (r.copies || !r.starves(every)) // uploading a copy frees no disk space
+		return r.awaitsCut(s.End) && store.HasMarkers(r.log)
 	}
 	age := r.since(r.log.LastWritten(s.Segment))
 	// After an outage of the bucket or the cluster, the other nodes need time to catch up too.

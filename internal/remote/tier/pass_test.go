@@ -9,6 +9,7 @@ import (
 	"chronik/internal/base/record"
 	"chronik/internal/cluster/metadata"
 	pb "chronik/internal/cluster/metadata/metadatapb"
+	"chronik/internal/remote/format"
 	"chronik/internal/testing/clustertest"
 )
 
@@ -121,22 +122,52 @@ func (w *world) expectCuts() {
 	w.leader().Learn()
 }
 
-// Without space there is no cut, and without uploads no space.
+// Without space there is no cut, and without uploads no space. So the segments are uploaded, but
+// the published tier and its manifest stay as they were until a cut, also under the next leader.
 func TestFullDiskEndsTheWaitForCut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, 1)
 		defer w.close()
+		seal := func() {
+			w.transact()
+			if _, err := w.leader().Seal(); err != nil {
+				t.Fatal(err)
+			}
+		}
+		seal()
+		time.Sleep(time.Minute)
+		before := w.tier()
 		w.expectCuts()
 		w.full.Store(true)
-		w.transact()
-		if _, err := w.leader().Seal(); err != nil {
-			t.Fatal(err)
+		seal()
+		if time.Sleep(time.Minute); w.tier() != before {
+			t.Fatal("the segment has not waited for the packs")
 		}
-		if time.Sleep(overdueCut); w.tier().End != 0 {
+		w.leader().manager.BeginCut()()
+		time.Sleep(time.Minute)
+		before = w.tier()
+		seal()
+		w.leader().manager.Published(map[kafka.TopicPartition]kafka.Offset{w.id: w.CommittedEnd()})
+		if time.Sleep(overdueCut); w.tier() != before {
 			t.Error("the segment has not waited for a cut that is due")
 		}
 		if time.Sleep(time.Minute); w.tier().End != w.CommittedEnd() {
 			t.Errorf("the tier ends at offset %d of %d", w.tier().End, w.CommittedEnd())
+		}
+		pinned := func() bool {
+			_, err := w.bucket.Stat(t.Context(), format.ManifestKey(w.controller.Image().BucketDirectory(), w.id, before.Manifest))
+			return err == nil
+		}
+		for range 2 {
+			if time.Sleep(3 * abandonedAge); w.controller.Image().PublishedTier(w.id) != before || !pinned() {
+				t.Fatalf("the published tier is %v, want %v; its manifest exists: %v", w.controller.Image().PublishedTier(w.id), before, pinned())
+			}
+			w.leader().restart()
+		}
+		time.Sleep(time.Minute)
+		w.leader().manager.BeginCut()()
+		if time.Sleep(time.Hour); w.tier().Pin.Set || pinned() {
+			t.Errorf("after a cut, the pin is %+v; its manifest exists: %v", w.tier().Pin, pinned())
 		}
 	})
 }

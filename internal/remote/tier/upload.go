@@ -20,6 +20,7 @@ import (
 type written struct {
 	format.Object
 	began time.Time // of the upload
+	pins  bool      // the object may have transactions that are in no cut
 }
 
 // superseded is an object that the current metadata no longer refer to, and that awaits deletion.
@@ -58,12 +59,19 @@ func (r *pass) upload(ctx context.Context) (more, waits bool, err error) {
 		s, ok, err := r.next()
 		ready := err == nil && ok && s.End <= r.stable
 		ahead := ready && r.ahead(s)
-		if r.reportUncut(ahead); !ready || ahead {
+		pins := ahead && r.starves(s)
+		if r.reportUncut(ahead && !pins); !ready || ahead && !pins {
 			return false, ok, err
+		}
+		if pins {
+			if err := r.pin(ctx); err != nil {
+				return false, false, err
+			}
 		}
 		if r.written, err = r.write(ctx, s); err != nil {
 			return false, false, err
 		}
+		r.written.pins = pins
 	}
 	more, err = r.commit(ctx)
 	return more, !more, err
@@ -152,7 +160,7 @@ func (r *pass) write(ctx context.Context, s log.Sealed) (*written, error) {
 		}
 		return nil, err
 	}
-	return &written{w.Object(key), began}, nil
+	return &written{Object: w.Object(key), began: began}, nil
 }
 
 // commit adds the written object to the partition's manifest and commits the manifest. done is
@@ -179,7 +187,7 @@ func (r *pass) commit(ctx context.Context) (done bool, err error) {
 		if err != nil {
 			return false, err // the object stays for the next pass
 		}
-		err = r.change(ctx, metadata.ChangeTier{Base: tier.Manifest, Tier: next, Reason: "uploaded a segment"})
+		err = r.change(ctx, metadata.ChangeTier{Base: tier.Manifest, Tier: next, Pin: o.pins, Reason: "uploaded a segment"})
 		switch {
 		case err == nil:
 			r.written = nil
@@ -234,9 +242,9 @@ func (r *pass) removeBelow(start kafka.Offset, old *format.Manifest) {
 	}
 }
 
-// retire schedules the deletion of a tier's manifest that was replaced.
+// retire schedules the deletion of a tier's manifest that was replaced, unless it is pinned.
 func (r *pass) retire(old metadata.Tier) {
-	if old.Manifest == [16]byte{} {
+	if old.Manifest == [16]byte{} || old.Manifest == r.tier().Pin.Manifest {
 		return
 	}
 	key := format.ManifestKey(r.directory(), r.id, old.Manifest)

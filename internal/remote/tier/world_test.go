@@ -184,7 +184,8 @@ type testNode struct {
 
 func (n *testNode) start() {
 	n.manager = NewManager(ManagerOptions{Bucket: n.w.bucket, Metadata: n, Broker: n.Broker, Config: n.w.live, Clock: n.clock, Saved: n.w.saved, Fenced: n.w.fenced,
-		Written: n.w.written, DiskFull: n.w.full.Load, Logger: slog.New(slog.NewTextHandler(io.Discard, nil)), Partitions: func(yield func(Partition) bool) { yield(n) }})
+		Written: n.w.written, DiskFull: n.w.full.Load, Save: func(context.Context, metadata.Offset) error { return nil },
+		Logger: slog.New(slog.NewTextHandler(io.Discard, nil)), Partitions: func(yield func(Partition) bool) { yield(n) }})
 	n.stop = testkit.Run(n.w.t, n.manager.Run)
 }
 

@@ -34,6 +34,7 @@ func (s State) changeTier(c metadata.ChangeTier) (Decision, error) {
 		tier.Generation = old.Generation
 	}
 	tier.Kept, tier.Loading = s.kept(old, tier.Start, c.Release), tier.Loading && old.Loading
+	tier.Pin = pinAfter(old, c)
 	if err := s.checkCopy(tier); err != nil {
 		return Decision{}, err
 	}
@@ -76,10 +77,22 @@ func (s State) changeTier(c metadata.ChangeTier) (Decision, error) {
 	return Decision{Records: records}, nil
 }
 
-// checkCopy rejects a backup copy below the cluster level for backups. A node of an older release
-// would mistake the copy for a tier that clients read.
+// pinAfter returns the pin of the tier old after a change. A pin ends if its objects are replaced
+// or deleted as a whole.
+func pinAfter(old metadata.Tier, c metadata.ChangeTier) metadata.Pin {
+	switch {
+	case c.Unpin, c.Tier.Copy, c.Tier.End < old.End:
+		return metadata.Pin{}
+	case c.Pin && !old.Pin.Set:
+		return metadata.Pin{Set: true, End: old.End, Manifest: old.Manifest, Objects: old.Objects, Bytes: old.Bytes}
+	}
+	return old.Pin
+}
+
+// checkCopy rejects a backup copy or a pin below the cluster level for backups. A node of an older
+// release would mistake the copy for a tier that clients read.
 func (s State) checkCopy(t metadata.Tier) error {
-	if at := s.Image.Level(); (t.Copy || t.Loading) && at < metadata.BackupLevel {
+	if at := s.Image.Level(); (t.Copy || t.Loading || t.Pin.Set) && at < metadata.BackupLevel {
 		return kafka.ErrUnsupportedVersion.With("backups of topics without tiered storage exist from cluster level %d on, and the cluster is at "+
 			"level %d; run `chronik cluster upgrade` once all nodes run this release", metadata.BackupLevel, at)
 	}
@@ -136,7 +149,7 @@ func (s State) startWithTiers(t metadata.CreateTopic, record *pb.TopicCreated) e
 	}
 	ends := make([]kafka.Offset, len(t.Tiers))
 	for i, tier := range t.Tiers {
-		if !validTier(tier) {
+		if tier.Pin = (metadata.Pin{}); !validTier(tier) {
 			return kafka.ErrInvalidRequest.With("topic %q, partition %d: a tier cannot have %s", t.Name, i, tier)
 		}
 		if err := s.checkCopy(tier); err != nil {

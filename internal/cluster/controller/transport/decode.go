@@ -142,7 +142,7 @@ func (d *decoder) featureCommand(c *pb.Command) any {
 		m := k.ChangeTier
 		return metadata.ChangeTier{Partition: d.partition(m), LeaderEpoch: kafka.LeaderEpoch(m.GetLeaderEpoch()),
 			Base: d.id("ID of the base manifest", m.GetBase()), Tier: d.tier(m.GetTier()),
-			Release: kafka.Offset(m.GetRelease()), Reason: m.GetReason()}
+			Release: kafka.Offset(m.GetRelease()), Pin: m.GetPin(), Unpin: m.GetUnpin(), Reason: m.GetReason()}
 	case *pb.Command_ClaimBucket:
 		return metadata.ClaimBucket{Claim: checked(d, metadata.ClaimOf, k.ClaimBucket.GetClaim()), Forced: k.ClaimBucket.GetForced()}
 	case *pb.Command_ForgetTier:

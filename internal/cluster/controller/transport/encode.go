@@ -88,7 +88,7 @@ func encodeCommand(c Command) ([]byte, error) {
 
 func changeTierMessage(k metadata.ChangeTier) *pb.ChangeTier {
 	return &pb.ChangeTier{TopicId: k.Partition.Topic[:], Index: k.Partition.Partition, LeaderEpoch: int32(k.LeaderEpoch),
-		Base: k.Base[:], Tier: metadata.TierMessage(&k.Tier), Release: int64(k.Release), Reason: utf8Text(k.Reason)}
+		Base: k.Base[:], Tier: metadata.TierMessage(&k.Tier), Release: int64(k.Release), Pin: k.Pin, Unpin: k.Unpin, Reason: utf8Text(k.Reason)}
 }
 
 func aclsMessage(k metadata.ChangeACLs) *pb.ChangeAcls {

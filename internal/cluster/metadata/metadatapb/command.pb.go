@@ -2006,6 +2006,8 @@ type ChangeTier struct {
 	Tier          *Tier                  `protobuf:"bytes,5,opt,name=tier,proto3" json:"tier,omitempty"`
 	Reason        string                 `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`
 	Release       int64                  `protobuf:"varint,7,opt,name=release,proto3" json:"release,omitempty"` // from level 12 on
+	Pin           bool                   `protobuf:"varint,8,opt,name=pin,proto3" json:"pin,omitempty"`         // from level 12 on
+	Unpin         bool                   `protobuf:"varint,9,opt,name=unpin,proto3" json:"unpin,omitempty"`     // from level 12 on
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2087,6 +2089,20 @@ func (x *ChangeTier) GetRelease() int64 {
 		return x.Release
 	}
 	return 0
+}
+
+func (x *ChangeTier) GetPin() bool {
+	if x != nil {
+		return x.Pin
+	}
+	return false
+}
+
+func (x *ChangeTier) GetUnpin() bool {
+	if x != nil {
+		return x.Unpin
+	}
+	return false
 }
 
 type KeepTopic struct {
@@ -3484,7 +3500,7 @@ const file_internal_cluster_metadata_metadatapb_command_proto_rawDesc = "" +
 	"\x06reason\x18\x06 \x01(\tR\x06reason\x1a6\n" +
 	"\x06Member\x12\x16\n" +
 	"\x06broker\x18\x01 \x01(\x05R\x06broker\x12\x14\n" +
-	"\x05epoch\x18\x02 \x01(\x03R\x05epoch\"\xd5\x01\n" +
+	"\x05epoch\x18\x02 \x01(\x03R\x05epoch\"\xfd\x01\n" +
 	"\n" +
 	"ChangeTier\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\fR\atopicId\x12\x14\n" +
@@ -3493,7 +3509,9 @@ const file_internal_cluster_metadata_metadatapb_command_proto_rawDesc = "" +
 	"\x04base\x18\x04 \x01(\fR\x04base\x12-\n" +
 	"\x04tier\x18\x05 \x01(\v2\x19.chronik.metadata.v1.TierR\x04tier\x12\x16\n" +
 	"\x06reason\x18\x06 \x01(\tR\x06reason\x12\x18\n" +
-	"\arelease\x18\a \x01(\x03R\arelease\"\x94\x01\n" +
+	"\arelease\x18\a \x01(\x03R\arelease\x12\x10\n" +
+	"\x03pin\x18\b \x01(\bR\x03pin\x12\x14\n" +
+	"\x05unpin\x18\t \x01(\bR\x05unpin\"\x94\x01\n" +
 	"\tKeepTopic\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\fR\atopicId\x12\x18\n" +
 	"\arelease\x18\x02 \x01(\bR\arelease\x12:\n" +

@@ -1079,6 +1079,7 @@ type Tier struct {
 	Copy          bool                   `protobuf:"varint,8,opt,name=copy,proto3" json:"copy,omitempty"`        // from level 12 on: a backup of a log that stays whole on the disks
 	Kept          int64                  `protobuf:"varint,9,opt,name=kept,proto3" json:"kept,omitempty"`        // from level 12 on: the number of deleted offsets before start whose objects stay
 	Loading       bool                   `protobuf:"varint,10,opt,name=loading,proto3" json:"loading,omitempty"` // from level 12 on: the partition of a restored topic is not ready yet
+	Pin           *Tier                  `protobuf:"bytes,11,opt,name=pin,proto3" json:"pin,omitempty"`          // from level 12 on: end, manifest, objects and bytes of the tier that a restore takes instead
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1181,6 +1182,13 @@ func (x *Tier) GetLoading() bool {
 		return x.Loading
 	}
 	return false
+}
+
+func (x *Tier) GetPin() *Tier {
+	if x != nil {
+		return x.Pin
+	}
+	return nil
 }
 
 // TierChanged replaces the tier of a partition. It changes neither the partition epoch nor the history.
@@ -4374,7 +4382,7 @@ const file_internal_cluster_metadata_metadatapb_metadata_proto_rawDesc = "" +
 	"\x06shares\x18\a \x03(\v2\x1a.chronik.metadata.v1.ShareR\x06shares\"6\n" +
 	"\x05Share\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\fR\atopicId\x12\x12\n" +
-	"\x04ends\x18\x02 \x03(\x03R\x04ends\"\xff\x01\n" +
+	"\x04ends\x18\x02 \x03(\x03R\x04ends\"\xac\x02\n" +
 	"\x04Tier\x12\x14\n" +
 	"\x05start\x18\x01 \x01(\x03R\x05start\x12\x10\n" +
 	"\x03end\x18\x02 \x01(\x03R\x03end\x12\x1a\n" +
@@ -4388,7 +4396,8 @@ const file_internal_cluster_metadata_metadatapb_metadata_proto_rawDesc = "" +
 	"\x04copy\x18\b \x01(\bR\x04copy\x12\x12\n" +
 	"\x04kept\x18\t \x01(\x03R\x04kept\x12\x18\n" +
 	"\aloading\x18\n" +
-	" \x01(\bR\aloading\"m\n" +
+	" \x01(\bR\aloading\x12+\n" +
+	"\x03pin\x18\v \x01(\v2\x19.chronik.metadata.v1.TierR\x03pin\"m\n" +
 	"\vTierChanged\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\fR\atopicId\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x05R\x05index\x12-\n" +
@@ -4755,55 +4764,56 @@ var file_internal_cluster_metadata_metadatapb_metadata_proto_depIdxs = []int32{
 	22, // 32: chronik.metadata.v1.TopicCreated.config:type_name -> chronik.metadata.v1.ConfigEntry
 	15, // 33: chronik.metadata.v1.TopicCreated.partitions:type_name -> chronik.metadata.v1.Partition
 	9,  // 34: chronik.metadata.v1.TopicCreated.shares:type_name -> chronik.metadata.v1.Share
-	10, // 35: chronik.metadata.v1.TierChanged.tier:type_name -> chronik.metadata.v1.Tier
-	44, // 36: chronik.metadata.v1.DroppedTier.kept:type_name -> chronik.metadata.v1.SnapshotTopic
-	15, // 37: chronik.metadata.v1.DroppedTier.partitions:type_name -> chronik.metadata.v1.Partition
-	17, // 38: chronik.metadata.v1.Partition.history:type_name -> chronik.metadata.v1.Change
-	16, // 39: chronik.metadata.v1.Partition.reassignment:type_name -> chronik.metadata.v1.Reassignment
-	10, // 40: chronik.metadata.v1.Partition.tier:type_name -> chronik.metadata.v1.Tier
-	15, // 41: chronik.metadata.v1.PartitionChanged.whole:type_name -> chronik.metadata.v1.Partition
-	21, // 42: chronik.metadata.v1.PartitionChanged.replicas:type_name -> chronik.metadata.v1.BrokerList
-	21, // 43: chronik.metadata.v1.PartitionChanged.isr:type_name -> chronik.metadata.v1.BrokerList
-	21, // 44: chronik.metadata.v1.PartitionChanged.elr:type_name -> chronik.metadata.v1.BrokerList
-	16, // 45: chronik.metadata.v1.PartitionChanged.reassignment:type_name -> chronik.metadata.v1.Reassignment
-	21, // 46: chronik.metadata.v1.PartitionChanged.placed_from:type_name -> chronik.metadata.v1.BrokerList
-	22, // 47: chronik.metadata.v1.ConfigChanged.set:type_name -> chronik.metadata.v1.ConfigEntry
-	25, // 48: chronik.metadata.v1.BrokerRegistered.endpoints:type_name -> chronik.metadata.v1.Endpoint
-	5,  // 49: chronik.metadata.v1.BrokerRegistered.release:type_name -> chronik.metadata.v1.Release
-	29, // 50: chronik.metadata.v1.AclsChanged.removed:type_name -> chronik.metadata.v1.AclRule
-	29, // 51: chronik.metadata.v1.AclsChanged.added:type_name -> chronik.metadata.v1.AclRule
-	31, // 52: chronik.metadata.v1.ScramCredentialChanged.credential:type_name -> chronik.metadata.v1.ScramCredential
-	33, // 53: chronik.metadata.v1.QuotaChanged.entity:type_name -> chronik.metadata.v1.QuotaEntity
-	34, // 54: chronik.metadata.v1.QuotaChanged.set:type_name -> chronik.metadata.v1.QuotaValue
-	22, // 55: chronik.metadata.v1.Link.topic_config:type_name -> chronik.metadata.v1.ConfigEntry
-	22, // 56: chronik.metadata.v1.Link.options:type_name -> chronik.metadata.v1.ConfigEntry
-	22, // 57: chronik.metadata.v1.LinkedTopic.notes:type_name -> chronik.metadata.v1.ConfigEntry
-	6,  // 58: chronik.metadata.v1.SnapshotHeader.voters:type_name -> chronik.metadata.v1.Voter
-	6,  // 59: chronik.metadata.v1.SnapshotHeader.formation:type_name -> chronik.metadata.v1.Voter
-	13, // 60: chronik.metadata.v1.SnapshotHeader.claims:type_name -> chronik.metadata.v1.BucketClaim
-	22, // 61: chronik.metadata.v1.SnapshotTopic.config:type_name -> chronik.metadata.v1.ConfigEntry
-	9,  // 62: chronik.metadata.v1.SnapshotTopic.shares:type_name -> chronik.metadata.v1.Share
-	24, // 63: chronik.metadata.v1.SnapshotBroker.registration:type_name -> chronik.metadata.v1.BrokerRegistered
-	22, // 64: chronik.metadata.v1.SnapshotConfig.config:type_name -> chronik.metadata.v1.ConfigEntry
-	43, // 65: chronik.metadata.v1.SnapshotItem.header:type_name -> chronik.metadata.v1.SnapshotHeader
-	45, // 66: chronik.metadata.v1.SnapshotItem.broker:type_name -> chronik.metadata.v1.SnapshotBroker
-	46, // 67: chronik.metadata.v1.SnapshotItem.config:type_name -> chronik.metadata.v1.SnapshotConfig
-	44, // 68: chronik.metadata.v1.SnapshotItem.topic:type_name -> chronik.metadata.v1.SnapshotTopic
-	15, // 69: chronik.metadata.v1.SnapshotItem.partition:type_name -> chronik.metadata.v1.Partition
-	29, // 70: chronik.metadata.v1.SnapshotItem.acl:type_name -> chronik.metadata.v1.AclRule
-	31, // 71: chronik.metadata.v1.SnapshotItem.scram_credential:type_name -> chronik.metadata.v1.ScramCredential
-	35, // 72: chronik.metadata.v1.SnapshotItem.quota:type_name -> chronik.metadata.v1.QuotaChanged
-	14, // 73: chronik.metadata.v1.SnapshotItem.dropped_tier:type_name -> chronik.metadata.v1.DroppedTier
-	37, // 74: chronik.metadata.v1.SnapshotItem.link:type_name -> chronik.metadata.v1.Link
-	39, // 75: chronik.metadata.v1.SnapshotItem.linked_topic:type_name -> chronik.metadata.v1.LinkedTopic
-	40, // 76: chronik.metadata.v1.SnapshotItem.linked_partition:type_name -> chronik.metadata.v1.LinkedPartition
-	41, // 77: chronik.metadata.v1.SnapshotItem.token:type_name -> chronik.metadata.v1.Token
-	47, // 78: chronik.metadata.v1.SnapshotChunk.items:type_name -> chronik.metadata.v1.SnapshotItem
-	79, // [79:79] is the sub-list for method output_type
-	79, // [79:79] is the sub-list for method input_type
-	79, // [79:79] is the sub-list for extension type_name
-	79, // [79:79] is the sub-list for extension extendee
-	0,  // [0:79] is the sub-list for field type_name
+	10, // 35: chronik.metadata.v1.Tier.pin:type_name -> chronik.metadata.v1.Tier
+	10, // 36: chronik.metadata.v1.TierChanged.tier:type_name -> chronik.metadata.v1.Tier
+	44, // 37: chronik.metadata.v1.DroppedTier.kept:type_name -> chronik.metadata.v1.SnapshotTopic
+	15, // 38: chronik.metadata.v1.DroppedTier.partitions:type_name -> chronik.metadata.v1.Partition
+	17, // 39: chronik.metadata.v1.Partition.history:type_name -> chronik.metadata.v1.Change
+	16, // 40: chronik.metadata.v1.Partition.reassignment:type_name -> chronik.metadata.v1.Reassignment
+	10, // 41: chronik.metadata.v1.Partition.tier:type_name -> chronik.metadata.v1.Tier
+	15, // 42: chronik.metadata.v1.PartitionChanged.whole:type_name -> chronik.metadata.v1.Partition
+	21, // 43: chronik.metadata.v1.PartitionChanged.replicas:type_name -> chronik.metadata.v1.BrokerList
+	21, // 44: chronik.metadata.v1.PartitionChanged.isr:type_name -> chronik.metadata.v1.BrokerList
+	21, // 45: chronik.metadata.v1.PartitionChanged.elr:type_name -> chronik.metadata.v1.BrokerList
+	16, // 46: chronik.metadata.v1.PartitionChanged.reassignment:type_name -> chronik.metadata.v1.Reassignment
+	21, // 47: chronik.metadata.v1.PartitionChanged.placed_from:type_name -> chronik.metadata.v1.BrokerList
+	22, // 48: chronik.metadata.v1.ConfigChanged.set:type_name -> chronik.metadata.v1.ConfigEntry
+	25, // 49: chronik.metadata.v1.BrokerRegistered.endpoints:type_name -> chronik.metadata.v1.Endpoint
+	5,  // 50: chronik.metadata.v1.BrokerRegistered.release:type_name -> chronik.metadata.v1.Release
+	29, // 51: chronik.metadata.v1.AclsChanged.removed:type_name -> chronik.metadata.v1.AclRule
+	29, // 52: chronik.metadata.v1.AclsChanged.added:type_name -> chronik.metadata.v1.AclRule
+	31, // 53: chronik.metadata.v1.ScramCredentialChanged.credential:type_name -> chronik.metadata.v1.ScramCredential
+	33, // 54: chronik.metadata.v1.QuotaChanged.entity:type_name -> chronik.metadata.v1.QuotaEntity
+	34, // 55: chronik.metadata.v1.QuotaChanged.set:type_name -> chronik.metadata.v1.QuotaValue
+	22, // 56: chronik.metadata.v1.Link.topic_config:type_name -> chronik.metadata.v1.ConfigEntry
+	22, // 57: chronik.metadata.v1.Link.options:type_name -> chronik.metadata.v1.ConfigEntry
+	22, // 58: chronik.metadata.v1.LinkedTopic.notes:type_name -> chronik.metadata.v1.ConfigEntry
+	6,  // 59: chronik.metadata.v1.SnapshotHeader.voters:type_name -> chronik.metadata.v1.Voter
+	6,  // 60: chronik.metadata.v1.SnapshotHeader.formation:type_name -> chronik.metadata.v1.Voter
+	13, // 61: chronik.metadata.v1.SnapshotHeader.claims:type_name -> chronik.metadata.v1.BucketClaim
+	22, // 62: chronik.metadata.v1.SnapshotTopic.config:type_name -> chronik.metadata.v1.ConfigEntry
+	9,  // 63: chronik.metadata.v1.SnapshotTopic.shares:type_name -> chronik.metadata.v1.Share
+	24, // 64: chronik.metadata.v1.SnapshotBroker.registration:type_name -> chronik.metadata.v1.BrokerRegistered
+	22, // 65: chronik.metadata.v1.SnapshotConfig.config:type_name -> chronik.metadata.v1.ConfigEntry
+	43, // 66: chronik.metadata.v1.SnapshotItem.header:type_name -> chronik.metadata.v1.SnapshotHeader
+	45, // 67: chronik.metadata.v1.SnapshotItem.broker:type_name -> chronik.metadata.v1.SnapshotBroker
+	46, // 68: chronik.metadata.v1.SnapshotItem.config:type_name -> chronik.metadata.v1.SnapshotConfig
+	44, // 69: chronik.metadata.v1.SnapshotItem.topic:type_name -> chronik.metadata.v1.SnapshotTopic
+	15, // 70: chronik.metadata.v1.SnapshotItem.partition:type_name -> chronik.metadata.v1.Partition
+	29, // 71: chronik.metadata.v1.SnapshotItem.acl:type_name -> chronik.metadata.v1.AclRule
+	31, // 72: chronik.metadata.v1.SnapshotItem.scram_credential:type_name -> chronik.metadata.v1.ScramCredential
+	35, // 73: chronik.metadata.v1.SnapshotItem.quota:type_name -> chronik.metadata.v1.QuotaChanged
+	14, // 74: chronik.metadata.v1.SnapshotItem.dropped_tier:type_name -> chronik.metadata.v1.DroppedTier
+	37, // 75: chronik.metadata.v1.SnapshotItem.link:type_name -> chronik.metadata.v1.Link
+	39, // 76: chronik.metadata.v1.SnapshotItem.linked_topic:type_name -> chronik.metadata.v1.LinkedTopic
+	40, // 77: chronik.metadata.v1.SnapshotItem.linked_partition:type_name -> chronik.metadata.v1.LinkedPartition
+	41, // 78: chronik.metadata.v1.SnapshotItem.token:type_name -> chronik.metadata.v1.Token
+	47, // 79: chronik.metadata.v1.SnapshotChunk.items:type_name -> chronik.metadata.v1.SnapshotItem
+	80, // [80:80] is the sub-list for method output_type
+	80, // [80:80] is the sub-list for method input_type
+	80, // [80:80] is the sub-list for extension type_name
+	80, // [80:80] is the sub-list for extension extendee
+	0,  // [0:80] is the sub-list for field type_name
 }
 
 func init() { file_internal_cluster_metadata_metadatapb_metadata_proto_init() }

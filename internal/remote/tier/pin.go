@@ -1,0 +1,78 @@
+package tier
+
+import (
+	"context"
+	"time"
+
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/storage/log"
+)
+
+// A segment with transactions waits for a cut (see ahead). On a full disk it could wait forever: a
+// cut needs writes of markers, and the disk refuses them until uploads have freed space.
+//
+// So a leader with a full disk uploads the segment, but first pins the tier (metadata.Pin). Suppose
+// that the tier ends at offset 100, and the segment from 100 to 200 has the commit marker of a
+// transaction that is in no cut. This cluster's clients then read up to 200 from the bucket. But a
+// restore takes the tier only up to 100, and the rest from packs, where it can replace the marker
+// by one that aborts. The packs and the pinned manifest stay until the next cut has ended the pin.
+
+// A cut is overdue after three publish intervals plus overdueCut, which is longer than a failover.
+const overdueCut = 20 * time.Second
+
+// pinning is what a leader knows about the pin of a tier.
+type pinning struct {
+	saved bool  // a backup of the metadata has the pin
+	until int64 // the number of the cut that ends the pin (see BeginCut); 0 if it is not chosen yet
+}
+
+// starves reports whether a segment that waits for a cut is to be uploaded behind a pin. Uploading
+// a copy would free no disk space.
+func (r *pass) starves(s log.Sealed) bool {
+	every := r.interval()
+	return !r.copies && r.m.o.DiskFull != nil && r.m.o.DiskFull() && r.m.o.Metadata.Image().Cuts(every) &&
+		r.since(r.awaitedSince) >= 3*every+overdueCut && r.packed() >= s.End
+}
+
+// pin returns once the newest backup of the metadata has a pin of the tier. Only then may the
+// object be written, because a restore also takes the objects that are newer than its backup.
+func (r *pass) pin(ctx context.Context) error {
+	r.pinning.until = r.m.cutBegun.Load() + 1
+	if tier := r.tier(); !tier.Pin.Set {
+		r.pinning.saved = false
+		err := r.change(ctx, metadata.ChangeTier{Base: tier.Manifest, Tier: tier, Pin: true, Reason: "the disk is full, and segments wait for a cut"})
+		if err != nil {
+			return err
+		}
+		if !r.tier().Pin.Set { // change takes a refusal for success if the offsets are as requested
+			return errRefused
+		}
+	}
+	if r.pinning.saved {
+		return nil
+	}
+	err := r.m.o.Save(ctx, r.m.o.Metadata.Image().Offset())
+	r.pinning.saved = err == nil
+	return err
+}
+
+// unpin ends the tier's pin once a cut has all transactions of the uploaded objects, or no cut is
+// to come.
+func (r *pass) unpin(ctx context.Context) error {
+	tier := r.tier()
+	if !tier.Pin.Set {
+		return nil
+	}
+	if r.pinning.until == 0 { // an earlier leader has set the pin
+		r.pinning.until = r.m.cutBegun.Load() + 1
+	}
+	if r.uploads() && r.m.o.Metadata.Image().Cuts(r.interval()) && r.m.cutWritten.Load() < r.pinning.until {
+		return nil
+	}
+	r.pinning.saved = false
+	err := r.change(ctx, metadata.ChangeTier{Base: tier.Manifest, Tier: tier, Unpin: true, Reason: "the uploaded transactions are published"})
+	if err == nil && tier.Pin.Manifest != tier.Manifest {
+		r.retire(metadata.Tier{Manifest: tier.Pin.Manifest})
+	}
+	return err
+}

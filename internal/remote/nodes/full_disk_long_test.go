@@ -43,7 +43,7 @@ func TestTransactionsOfFullDisk(t *testing.T) {
 	t.Parallel()
 	for name, wait := range map[string]time.Duration{
 		"the backup is older than the uploads": 0,
-		"packs are due for deletion":           40 * time.Minute,
+		"the backup has the uploads":           3 * time.Minute,
 	} {
 		t.Run(name, func(t *testing.T) {
 			nodetest.RunWithBothProducers(t, func(t *testing.T) {

@@ -237,3 +237,18 @@ func TestSweepAfterBackupWasOff(t *testing.T) {
 		}
 	})
 }
+
+// A restore takes the records after a pin from packs, although the tier has them.
+func TestPacksAfterPin(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		w.produce(0, 5, 0)
+		w.pass(time.Minute)
+		for _, pin := range []*pb.Tier{{End: 2}, nil} {
+			w.meta.Apply(&pb.Record{Kind: &pb.Record_TierChanged{TierChanged: &pb.TierChanged{TopicId: topicID[:], Tier: &pb.Tier{End: 5, Pin: pin}}}})
+			w.pass(settledMin)
+			if w.pass(2 * settledMin); (w.packed() == 5) != (pin != nil) {
+				t.Errorf("with the pin %v, %d records are in packs", pin, w.packed())
+			}
+		}
+	})
+}

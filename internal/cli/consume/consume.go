@@ -41,6 +41,7 @@ type consumeFlags struct {
 	format    string
 	isolation string
 	raw       bool
+	decoders  output.Decoders
 	registry  *connect.RegistryFlags
 }
 
@@ -81,7 +82,9 @@ and the escapes \n and \t.
 Keys and values with a schema in the cluster's registry, or in that of
 --registry, are printed as JSON by the formats value and key-value; json adds
 the fields key_json and value_json. %k and %s always print the bytes, and so do
-all formats with --raw.`,
+all formats with --raw.
+
+` + output.DecodersHelp,
 		Example: `  chronik consume greetings --from start
   chronik consume orders --from -10    # the last ten records of each partition
   chronik consume orders --from @2026-11-22T08:00:00Z    # records since a time
@@ -107,6 +110,7 @@ all formats with --raw.`,
 	f.StringVar(&p.format, "format", "value", "output format: value, key-value, json or a pattern")
 	f.StringVar(&p.isolation, "isolation", "committed", "committed, or uncommitted to include records of open and aborted transactions")
 	f.BoolVar(&p.raw, "raw", false, "print the bytes of keys and values that have a schema, not JSON")
+	p.decoders.Add(cmd)
 	return cmd
 }
 
@@ -153,6 +157,9 @@ func (p *consumeFlags) bounded() bool {
 func runConsume(cmd *cobra.Command, c *connect.Flags, p *consumeFlags, topics []string) error {
 	print, err := output.RecordPrinter(p.format)
 	if err != nil {
+		return err
+	}
+	if print, err = p.decoders.Before(cmd, p.raw, print); err != nil {
 		return err
 	}
 	if p.position, err = input.ParsePosition(cmd, "--from", p.from); err != nil {

@@ -68,7 +68,9 @@ func (p *consumeFlags) checkRegistry() error {
 func newDecoder(p *consumeFlags, note func(string, ...any)) *decoder {
 	d := &decoder{flags: p.registry, note: note, noted: map[string]bool{}}
 	if !p.raw {
-		d.wanted[serde.Key], d.wanted[serde.Value] = output.Decodes(p.format)
+		printsKeys, printsValues := output.Decodes(p.format)
+		keys, values := p.decoders.UseSchemas()
+		d.wanted[serde.Key], d.wanted[serde.Value] = printsKeys && keys, printsValues && values
 	}
 	return d
 }

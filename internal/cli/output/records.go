@@ -119,15 +119,23 @@ type Record struct {
 type Decoded struct {
 	*kgo.Record
 	KeyJSON, ValueJSON []byte
+
+	keyText, valueText []byte // set by [Decoders]; they have no quotes, unlike the JSON
 }
 
-// Readable returns the key and the value, as JSON if they have a schema.
+// Readable returns the key and the value, as JSON if they have a schema, or as a decoder reads them.
 func (d Decoded) Readable() (key, value []byte) {
 	if key, value = d.Key, d.Value; d.KeyJSON != nil {
 		key = d.KeyJSON
 	}
 	if d.ValueJSON != nil {
 		value = d.ValueJSON
+	}
+	if d.keyText != nil {
+		key = d.keyText
+	}
+	if d.valueText != nil {
+		value = d.valueText
 	}
 	return key, value
 }

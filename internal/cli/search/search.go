@@ -33,6 +33,7 @@ type searchFlags struct {
 	limit        int
 	format       string
 	oldest, raw  bool
+	decoders     output.Decoders
 }
 
 const queryHelp = `
@@ -129,6 +130,7 @@ func (s *searchFlags) add(cmd *cobra.Command, limit int) {
 	f.IntVarP(&s.limit, "limit", "n", limit, "the maximum number of records, up to 10000")
 	f.StringVar(&s.format, "format", "line", "line, or a format of consume: value, key-value, json or a pattern")
 	f.BoolVar(&s.raw, "raw", false, "print the bytes of keys and values that have a schema, not JSON")
+	s.decoders.Add(cmd)
 }
 
 // run sends the search to the nodes, one after another until one responds, and prints the result.
@@ -143,6 +145,10 @@ func (s *searchFlags) run(cmd *cobra.Command, path string, query url.Values) err
 		if print, err = output.RecordPrinter(s.format); err != nil {
 			return err
 		}
+	}
+	print, err := s.decoders.Before(cmd, s.raw, print)
+	if err != nil {
+		return err
 	}
 	for name, value := range map[string]string{"since": s.since, "until": s.until} {
 		if value == "" {

@@ -1,0 +1,85 @@
+package output
+
+import (
+	"cmp"
+	"io"
+
+	"github.com/spf13/cobra"
+
+	"chronik/internal/base/record/decoder"
+	"chronik/internal/cli/exit"
+	"chronik/internal/node/http/api"
+)
+
+// DecodersHelp explains the flags of [Decoders].
+const DecodersHelp = `--key-decoder and --value-decoder print keys and values in another way, in the
+places where JSON of a schema would be: text (the bytes), hex, uuid (16 bytes),
+or the big-endian numbers int16, int32, int64, uint32, uint64, float32 and
+float64. auto guesses, as the console does, for what has no schema and is not
+text.`
+
+// Decoders are the flags --key-decoder and --value-decoder.
+type Decoders struct {
+	key, value partDecoder
+}
+
+type partDecoder struct {
+	part, name string
+	text, json []byte // of the latest record
+	noted      bool
+}
+
+// Add adds the flags to a command.
+func (d *Decoders) Add(cmd *cobra.Command) {
+	d.key.part, d.value.part = "key", "value"
+	for _, p := range []*partDecoder{&d.key, &d.value} {
+		cmd.Flags().StringVar(&p.name, p.part+"-decoder", string(decoder.Registry),
+			"how to print "+p.part+"s: registry, auto, text, hex, uuid, or a number such as int64")
+	}
+}
+
+// UseSchemas reports whether keys, and values, need the JSON of their schemas.
+func (d *Decoders) UseSchemas() (keys, values bool) {
+	return decoder.Name(d.key.name).UsesSchemas(), decoder.Name(d.value.name).UsesSchemas()
+}
+
+// Before checks the flags, and wraps a function that prints records so that it uses the decoders.
+// raw is the flag --raw.
+func (d *Decoders) Before(cmd *cobra.Command, raw bool, print func(io.Writer, Decoded) error) (func(io.Writer, Decoded) error, error) {
+	for _, p := range []*partDecoder{&d.key, &d.value} {
+		if name, err := decoder.Parse(p.name); err != nil {
+			return nil, exit.Usagef("--%s-decoder %q: %v", p.part, p.name, err)
+		} else if raw && name != decoder.Registry {
+			return nil, exit.Usagef("--raw and --%s-decoder exclude each other", p.part)
+		}
+	}
+	return func(w io.Writer, r Decoded) error {
+		r.keyText, r.KeyJSON = d.key.decode(cmd, r, r.Key, r.KeyJSON)
+		r.valueText, r.ValueJSON = d.value.decode(cmd, r, r.Value, r.ValueJSON)
+		return print(w, r)
+	}, nil
+}
+
+// decode returns the text and the JSON of a key or value, which are valid until the next call. nil
+// stands for the bytes as they are. ofSchema is the JSON from the registry, if any.
+func (p *partDecoder) decode(cmd *cobra.Command, r Decoded, data, ofSchema []byte) (text, json []byte) {
+	name := decoder.Name(p.name)
+	switch {
+	case name == decoder.Registry, name == decoder.Auto && (ofSchema != nil || api.IsText(data)):
+		return nil, ofSchema
+	case name == decoder.Text, len(data) == 0:
+		return nil, nil
+	case name == decoder.Auto:
+		name = cmp.Or(decoder.Guess(data), decoder.Hex)
+	}
+	if err := name.Check(len(data)); err != nil {
+		if !p.noted {
+			p.noted = true
+			Note(cmd, "the %s at %s/%d@%d is printed as bytes, like others of the wrong size: %v", p.part, r.Topic, r.Partition, r.Offset, err)
+		}
+		return nil, nil
+	}
+	p.text = name.Append(p.text[:0], data)
+	p.json = name.AppendJSON(p.json[:0], p.text)
+	return p.text, p.json
+}

@@ -108,6 +108,12 @@ func (t *tab) evaluate(script string, result any) error {
 
 func (t *tab) keys(keys string) error { return t.do(chromedp.KeyEvent(keys)) }
 
+// setZone sets the time zone of the tab.
+func (t *tab) setZone(name string) error {
+	_, err := chromedp.Call(t.ctx, emulation.SetTimezoneOverride, emulation.SetTimezoneOverrideParams{TimezoneID: name})
+	return err
+}
+
 // screenshot returns a PNG of the page, in a window that is as high as the page, within limits.
 func (t *tab) screenshot(width int64, theme string) ([]byte, error) {
 	_, err := chromedp.Call(t.ctx, emulation.SetEmulatedMedia, emulation.SetEmulatedMediaParams{

@@ -6,10 +6,12 @@ import (
 	"encoding/base64"
 	"encoding/hex"
 	"encoding/json"
+	"fmt"
 	"net/http"
 	"strings"
 	"unicode/utf8"
 
+	"chronik/internal/base/record/decoder"
 	"chronik/internal/base/shell"
 	"chronik/internal/node/http/api"
 )
@@ -20,12 +22,6 @@ func produceRoutes() []route {
 
 func produceRecord(r *request) (*form, error) {
 	topic := r.param("topic")
-	formats := func(text string) []option {
-		return []option{
-			{"text", text}, {"schema", "JSON, encoded with a schema"}, {"hex", "Bytes in hexadecimal"},
-			{"base64", "Bytes in base64"},
-		}
-	}
 	// A topic with a subject expects encoded records. Without a registry, there is no such hint.
 	usual := map[string]string{}
 	for _, s := range load[api.SubjectPage](r, link(v1("subjects"), "topic", topic)).Value.Subjects {
@@ -34,23 +30,39 @@ func produceRecord(r *request) (*form, error) {
 	return &form{
 		Title: "Produce a record", Verb: "Produce", Direct: true,
 		Back: link("records", "topic", topic), Crumbs: topicCrumbs(topic),
-		Fields: []field{
-			{Name: "key", Label: "Key", Help: "Leave it empty for a null key."},
-			{Name: "key_format", Label: "The key is", Kind: "select", Value: usual["key"], Options: formats("Text")},
-			{Name: "value", Label: "Value", Kind: "textarea", Placeholder: `{"id": 4711}`},
-			{
-				Name: "value_format", Label: "The value is", Kind: "select", Value: usual["value"],
-				Options: append(formats("Text or JSON, as it is"), option{"null", "Null, which deletes the key in a compacted topic"}),
-			},
-			{
-				Name: "schema", Label: "Schema of the value", Placeholder: topic + "-value",
-				Help: "Only for a value that is encoded: SUBJECT, SUBJECT@VERSION or an ID. A key uses " + topic + "-key.",
-			},
-			{Name: "headers", Label: "Headers", Kind: "textarea", Placeholder: "name=value", Help: "One on each line."},
-			{Name: "partition", Label: "Partition", Kind: "number", Help: "Leave it empty to let the key decide."},
-		},
+		Fields: produceFields(topic, usual),
 		Change: func() (change, error) { return planProduce(r, topic) },
 	}, nil
+}
+
+// produceFields returns the fields that planProduce reads. usual has the initial formats of "key"
+// and "value".
+func produceFields(topic string, usual map[string]string) []field {
+	formats := func(text string) []option {
+		options := []option{
+			{"text", text}, {"schema", "JSON, encoded with a schema"}, {"hex", "Bytes in hexadecimal"},
+			{"base64", "Bytes in base64"},
+		}
+		for _, name := range decoder.Fixed {
+			options = append(options, option{string(name), fmt.Sprintf("%s, in %d bytes", name, name.Size())})
+		}
+		return options
+	}
+	return []field{
+		{Name: "key", Label: "Key", Help: "Leave it empty for a null key."},
+		{Name: "key_format", Label: "The key is", Kind: "select", Value: usual["key"], Options: formats("Text")},
+		{Name: "value", Label: "Value", Kind: "textarea", Placeholder: `{"id": 4711}`},
+		{
+			Name: "value_format", Label: "The value is", Kind: "select", Value: usual["value"],
+			Options: append(formats("Text or JSON, as it is"), option{"null", "Null, which deletes the key in a compacted topic"}),
+		},
+		{
+			Name: "schema", Label: "Schema of the value", Placeholder: topic + "-value",
+			Help: "Only for a value that is encoded: SUBJECT, SUBJECT@VERSION or an ID. A key uses " + topic + "-key.",
+		},
+		{Name: "headers", Label: "Headers", Kind: "textarea", Placeholder: "name=value", Help: `One on each line. For bytes or null: {"name": "a", "value_base64": "AP8="}.`},
+		{Name: "partition", Label: "Partition", Kind: "number", Help: "Leave it empty to let the key decide."},
+	}
 }
 
 // produced is the data of the template "produce-details".
@@ -63,12 +75,13 @@ func planProduce(r *request, topic string) (c change, err error) {
 	var body api.NewRecord
 	path, flags := v1("topics", topic, "records"), []string{"--format", "json"}
 	schema := strings.TrimSpace(r.param("schema"))
-	if r.param("key") != "" {
+	if r.param("key") != "" || r.param("key_format") == api.TypeEmpty {
 		if body.Key, body.KeyBase64, err = formPart(r, "key"); err != nil {
 			return c, err
 		}
 		if r.param("key_format") == "schema" {
-			path, flags = link(path, "key_schema", topic+"-key"), append(flags, "--key-schema", topic+"-key")
+			name := cmp.Or(r.param("key_schema"), topic+"-key")
+			path, flags = link(path, "key_schema", name), append(flags, "--key-schema", name)
 		}
 	}
 	if body.Value, body.ValueBase64, err = formPart(r, "value"); err != nil {
@@ -104,7 +117,7 @@ func formPart(r *request, name string) (text json.RawMessage, encoded string, er
 	digits := strings.Join(strings.Fields(given), "")
 	var data []byte
 	switch format := r.param(name + "_format"); format {
-	case "", "text", "schema":
+	case "", "text", "schema", api.TypeEmpty:
 		if data = []byte(given); utf8.Valid(data) {
 			return plainJSON(given), "", nil
 		}
@@ -122,7 +135,12 @@ func formPart(r *request, name string) (text json.RawMessage, encoded string, er
 			return nil, "", badField(name, "%v", err)
 		}
 	default:
-		return nil, "", badField(name+"_format", "%q is not a format", format)
+		if decoder.Name(format).Size() == 0 {
+			return nil, "", badField(name+"_format", "%q is not a format", format)
+		}
+		if data, err = decoder.Name(format).Encode(strings.TrimSpace(given)); err != nil {
+			return nil, "", badField(name, "%v", err)
+		}
 	}
 	if len(data) == 0 {
 		return plainJSON(""), "", nil
@@ -130,11 +148,16 @@ func formPart(r *request, name string) (text json.RawMessage, encoded string, er
 	return nil, base64.StdEncoding.EncodeToString(data), nil
 }
 
-// formHeaders returns lines of the form NAME=VALUE as a list, in which names can repeat.
+// formHeaders returns lines of the form NAME=VALUE as a list, in which names can repeat. A line can
+// also be a header as /v1 has it, which can be binary or null.
 func formHeaders(text string) (json.RawMessage, error) {
-	var headers []api.FoundHeader
+	var headers []any
 	for line := range strings.Lines(text) {
 		if line = strings.TrimRight(line, "\r\n"); strings.TrimSpace(line) == "" {
+			continue
+		}
+		if strings.HasPrefix(line, `{"name`) && json.Valid([]byte(line)) {
+			headers = append(headers, json.RawMessage(line))
 			continue
 		}
 		name, value, ok := strings.Cut(line, "=")

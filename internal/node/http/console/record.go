@@ -1,76 +1,26 @@
 package console
 
 import (
-	"bytes"
 	"cmp"
-	"encoding/hex"
-	"encoding/json"
 	"fmt"
 	"net/http"
+	"net/url"
+	"strings"
 	"time"
 
 	"chronik/internal/base/kafka"
 	"chronik/internal/node/http/api"
 )
 
-// How much of a key or value is shown, in bytes. A browser takes seconds to lay out a large text.
+// The bytes of a page that the texts of records may take, after escaping. With the markup, a page
+// stays below 200 KB whatever the records hold.
 const (
-	rowBytes    = 200
-	rowHexBytes = 32
-	pageBytes   = 32 << 10
-	hexBytes    = 4 << 10
+	rowRoom      = 1300    // a row of 50
+	traceRowRoom = 400     // a row of 100
+	inListRoom   = 40_000  // an opened record beside those rows
+	inTraceRoom  = 15_000  // the same in a trace
+	aloneRoom    = 150_000 // an opened record without them
 )
-
-// shown is a key or value as a page shows it.
-type shown struct {
-	api.PartInfo
-	Text     string
-	Partial  bool   // Text is only the start
-	Download string // the URL of the bytes
-}
-
-// Label names the type for people; "" for text.
-func (s shown) Label() string {
-	return map[string]string{api.TypeBinary: "binary", api.TypeJSON: "JSON", api.TypeSchema: "decoded"}[s.Type]
-}
-
-// brief returns one line of a key or value. decoded is its JSON, if it has a schema.
-func brief(info api.PartInfo, data, decoded []byte) shown {
-	s := shown{PartInfo: info, Partial: info.Cut}
-	switch info.Type {
-	case api.TypeBinary:
-		s.Text, s.Partial = fmt.Sprintf("% x", data[:min(len(data), rowHexBytes)]), info.Size > rowHexBytes
-		return s
-	case api.TypeSchema:
-		if data, s.Partial = decoded, info.JSONStart != ""; s.Partial {
-			data = []byte(info.JSONStart)
-		}
-	}
-	s.Text, s.Partial = string(api.Start(data, rowBytes)), s.Partial || len(data) > rowBytes
-	return s
-}
-
-// full returns a key or value for the page of its record. JSON is indented as text: parsing it
-// would round large numbers and reorder fields.
-func full(info api.PartInfo, data, decoded []byte) shown {
-	s := shown{PartInfo: info, Partial: info.Cut}
-	switch info.Type {
-	case api.TypeBinary:
-		s.Text, s.Partial = hex.Dump(data[:min(len(data), hexBytes)]), info.Size > hexBytes
-		return s
-	case api.TypeSchema:
-		if data, s.Partial = decoded, info.JSONStart != ""; s.Partial {
-			data = []byte(info.JSONStart)
-		}
-	}
-	var indented bytes.Buffer
-	if info.Type != api.TypeText && api.Nesting(data) <= indentMax && json.Indent(&indented, data, "", "  ") == nil &&
-		indented.Len() <= 2*pageBytes {
-		data = indented.Bytes()
-	}
-	s.Text = string(data)
-	return s
-}
 
 // recordRow is a record in a list.
 type recordRow struct {
@@ -81,7 +31,8 @@ type recordRow struct {
 	Timestamp  int64
 	URL        string
 	Key, Value shown
-	Headers    bool
+	Cells      []cell
+	Opened     *openRecord // below the row
 }
 
 // Time has milliseconds, which tell records apart.
@@ -92,6 +43,17 @@ func (r recordRow) Time() string {
 	return time.UnixMilli(r.Timestamp).UTC().Format("2006-01-02 15:04:05.000")
 }
 
+// TopicStart returns as much of the topic as a cell can show.
+func (r recordRow) TopicStart() string { return abridged(r.Topic, 60) }
+
+// Place names the record within its list; see parsePlace.
+func (r recordRow) Place() string {
+	if r.ShowTopic {
+		return fmt.Sprintf("%s/%d@%d", r.Topic, r.Partition, r.Offset)
+	}
+	return fmt.Sprintf("%d@%d", r.Partition, r.Offset)
+}
+
 func recordURL(topic string, partition int32, offset kafka.Offset, uncommitted bool) string {
 	url := link("record", "topic", topic, "partition", partition, "offset", offset)
 	if uncommitted {
@@ -100,87 +62,220 @@ func recordURL(topic string, partition int32, offset kafka.Offset, uncommitted b
 	return url
 }
 
-func rowOf(r *api.Record, uncommitted bool) recordRow { return rowWith(r, uncommitted, brief) }
+// rowOf returns the row of a record in the default look.
+func rowOf(r *api.Record, uncommitted bool) recordRow { return look{}.row(r, uncommitted, rowRoom) }
 
-func rowWith(r *api.Record, uncommitted bool, show func(api.PartInfo, []byte, []byte) shown) recordRow {
-	return recordRow{
+// row returns the row of a record, whose texts take at most room bytes of the page.
+func (l look) row(r *api.Record, uncommitted bool, room int) recordRow {
+	key, value := partsOf(r, l)
+	row := recordRow{
 		Topic: r.Topic, Partition: r.Partition, Offset: r.Offset, Timestamp: r.Timestamp,
-		URL: recordURL(r.Topic, r.Partition, r.Offset, uncommitted), Headers: len(r.Headers) > 0 || r.HeadersCut,
-		Key:   show(*r.KeyInfo, bytesOf(r.Key, r.KeyBase64), r.KeyJSON),
-		Value: show(*r.ValueInfo, bytesOf(r.Value, r.ValueBase64), r.ValueJSON),
+		URL: look{Key: l.Key, Value: l.Value}.on(recordURL(r.Topic, r.Partition, r.Offset, uncommitted)),
+		Key: key.brief(room / 5), Value: value.brief(room * 4 / 5), Cells: l.cells(r, room*2/5),
 	}
+	if row.Cells != nil {
+		row.Value = value.brief(room * 2 / 5)
+	}
+	return row
 }
 
-// recordPath returns the path in /v1 of the record that a request names, or of a part of it.
-func recordPath(r *request, part ...any) string {
-	path := v1(append([]any{"topics", r.param("topic"), "records", r.param("partition"), r.param("offset")}, part...)...)
+// place is the partition and the offset of a record as a visitor has given them; /v1 checks them.
+type place struct{ topic, partition, offset string }
+
+// parsePlace parses TOPIC/PARTITION@OFFSET, or PARTITION@OFFSET of the request's topic.
+func parsePlace(r *request, param string) (place, error) {
+	p, text := place{topic: r.param("topic")}, r.param(param)
+	if topic, rest, ok := strings.Cut(text, "/"); ok {
+		p.topic, text = topic, rest
+	}
+	if p.partition, p.offset, _ = strings.Cut(text, "@"); p.partition == "" || p.offset == "" {
+		return p, badField(param, "want PARTITION@OFFSET")
+	}
+	return p, nil
+}
+
+func givenPlace(r *request) place {
+	return place{r.param("topic"), r.param("partition"), r.param("offset")}
+}
+
+// path returns the path in /v1 of a record, or of a part of it.
+func (p place) path(r *request, part ...any) string {
+	path := v1(append([]any{"topics", p.topic, "records", p.partition, p.offset}, part...)...)
 	if filterOf(r).Uncommitted {
 		return link(path, "isolation", "read_uncommitted")
 	}
 	return path
 }
 
-type shownHeader struct{ Name, Value shown }
-
-func recordPage(r *request) (*page, error) {
-	var got api.Record
-	if err := r.get(link(recordPath(r), "cut", pageBytes), &got); err != nil {
-		return nil, err
-	}
-	f := filterOf(r)
-	view := struct {
-		Row        recordRow
-		Headers    []shownHeader
-		HeadersCut bool
-		Pager      pager
-	}{Row: rowWith(&got, f.Uncommitted, full), HeadersCut: got.HeadersCut}
-	download := link("record-download?" + r.URL.Query().Encode())
-	view.Row.Key.Download, view.Row.Value.Download = link(download, "part", "key"), link(download, "part", "value")
-	for _, h := range got.Headers {
-		view.Headers = append(view.Headers,
-			shownHeader{headerPart(bytesOf(h.Name, h.NameBase64)), headerPart(bytesOf(h.Value, h.ValueBase64))})
-	}
-	view.Pager.Previous = neighbor(r, recordFilter{Before: fmt.Sprint(got.Offset)})
-	view.Pager.Next = neighbor(r, recordFilter{From: fmt.Sprint(got.Offset + 1)})
-	p := &page{
-		Title: fmt.Sprintf("Record %d of partition %d", got.Offset, got.Partition), Crumbs: topicCrumbs(f.Topic),
-		Template: "record", Data: view,
-	}
-	if got.Timestamp >= 0 {
-		p.Subtitle = view.Row.Time() + " UTC, " + ago(got.Timestamp)
-	}
-	f.From = fmt.Sprint(got.Offset)
-	if key := view.Row.Key; !got.KeyInfo.Cut && (key.Type == api.TypeText || key.Type == api.TypeJSON) && key.Size <= 1024 {
-		p.Buttons = append(p.Buttons, anchor{Label: "Trace the key", URL: link("trace", "key", *got.Key)})
-	}
-	p.Buttons = append(p.Buttons,
-		anchor{Label: "List from here", URL: link("records", "topic", f.Topic, "partition", got.Partition, "from", f.From,
-			"uncommitted", r.param("uncommitted"))},
-		anchor{Label: "Copy to a topic", URL: link("records-copy", "topic", f.Topic, "partition", got.Partition, "offset", f.From)})
-	p.Command = f.command("--count", "1")
-	return p, nil
+// openRecord is the data of the template "record-open": all of a record, with its buttons.
+type openRecord struct {
+	Err        error // instead of the rest
+	Row        recordRow
+	Parts      [2]openPart
+	Headers    []openHeader
+	HeadersCut bool
+	Links      []anchor
+	List       url.Values // the list that the buttons of fields refine
+	OwnPage    bool
+	Pager      pager
 }
 
-func headerPart(data []byte) shown {
-	s := shown{PartInfo: api.PartInfo{Type: api.TypeOf(data), Size: len(data)}, Text: string(data)}
-	if s.Type == api.TypeBinary {
-		s.Text = fmt.Sprintf("% x", data)
+type openHeader struct {
+	Name, Value shown
+	Buttons     jsonLine
+}
+
+// loadRecord returns a record whose texts take at most room bytes of the page. list is the URL of
+// the list from which it was opened.
+func loadRecord(r *request, at place, list string, room int) *openRecord {
+	var got api.Record
+	if err := r.get(link(at.path(r), "cut", pageBytes), &got); err != nil {
+		return &openRecord{Err: err}
 	}
-	return s
+	l, _ := lookOf(r) // the page reports the error
+	o := &openRecord{Row: l.row(&got, filterOf(r).Uncommitted, rowRoom), List: paramsOf(l.on(list))}
+	key, value := partsOf(&got, l)
+	here := link("", "topic", got.Topic, "partition", got.Partition, "uncommitted", r.param("uncommitted"))
+	for i, part := range []string{"key", "value"} {
+		p := []shown{key, value}[i].open(part, room*[]int{15, 65}[i]/100)
+		p.Download = link("record-download"+here, "offset", at.offset, "part", part)
+		p.Schema = schemaOf(r, got.Topic+"-"+part, p.SchemaID)
+		o.Parts[i] = p
+	}
+	o.addHeaders(&got, room/5)
+
+	o.Links = []anchor{
+		{Label: "Produce again", URL: l.on(link("record-again"+here, "partition", "", "at", o.Row.Place()))},
+		{Label: "Who has read it", URL: link("readers"+here, "uncommitted", "", "offset", got.Offset)},
+	}
+	if text := got.Key; text != nil && *text != "" && !got.KeyInfo.Cut && got.KeyInfo.Size <= 1024 {
+		o.Links = append(o.Links, anchor{Label: "Trace the key", URL: link("trace", "key", *text)})
+	}
+	o.Links = append(o.Links,
+		anchor{Label: "List from here", URL: l.on(link("records"+here, "from", got.Offset))},
+		anchor{Label: "Copy to a topic", URL: link("records-copy"+here, "uncommitted", "", "offset", got.Offset)},
+		anchor{Label: "Export", URL: link("records-export"+here, "from", got.Offset, "before", got.Offset+1)})
+	return o
+}
+
+// addHeaders adds the headers of a record as far as they fit into room bytes of the page.
+func (o *openRecord) addHeaders(r *api.Record, room int) {
+	const headerMarkup = 170 + 2*buttonMarkup
+	o.HeadersCut = r.HeadersCut
+	for i, each := range r.Headers {
+		name, value := headerOf(each)
+		h := openHeader{Name: name.brief(rowBytes), Value: value.line(hexBytes, room/2)}
+		if column := "header." + name.Text; name.Type == api.TypeText && api.IsText(name.data) && isColumn(column) {
+			h.Buttons.Column = column
+			whole := !r.HeadersCut || i < len(r.Headers)-1
+			if whole && isPlain(column) && value.Type != api.TypeBinary && value.Type != api.TypeNull {
+				h.Buttons.Filter = equalQuery(column, value.Text)
+			}
+		}
+		room -= headerMarkup + escapedSize(h.Name.Text+h.Value.Text) + 2*escapedSize(h.Buttons.Filter+h.Buttons.Column)
+		if o.HeadersCut = o.HeadersCut || room < 0 || h.Value.Partial; room < 0 {
+			return
+		}
+		o.Headers = append(o.Headers, h)
+	}
+}
+
+// schemaOf names the schema with an ID, with a link if it is a version of the usual subject.
+func schemaOf(r *request, subject, id string) anchor {
+	if id == "" {
+		return anchor{}
+	}
+	for _, v := range load[api.SubjectDetail](r, v1("subjects", subject)).Value.Versions {
+		if fmt.Sprint(v.ID) == id {
+			return anchor{
+				Label: fmt.Sprintf("%s schema %s: %s, version %d", v.Type, id, subject, v.Version),
+				URL:   link("schema", "subject", subject, "version", v.Version),
+			}
+		}
+	}
+	return anchor{Label: "schema " + id}
+}
+
+func recordPage(r *request) (*page, error) {
+	f := filterOf(r)
+	l, err := lookOf(r)
+	if err != nil {
+		return nil, err
+	}
+	o := loadRecord(r, givenPlace(r), link("records", "topic", f.Topic), aloneRoom)
+	if o.Err != nil {
+		return nil, o.Err
+	}
+	o.OwnPage = true
+	o.Pager.Previous = neighbor(r, l, recordFilter{Before: fmt.Sprint(o.Row.Offset)})
+	o.Pager.Next = neighbor(r, l, recordFilter{From: fmt.Sprint(o.Row.Offset + 1)})
+	f.From = fmt.Sprint(o.Row.Offset)
+	view := struct {
+		*openRecord
+		Decoders []field
+		Keep     url.Values
+	}{o, l.Fields()[1:], paramsOf(r.with("key_decoder", "", "value_decoder", ""))}
+	return &page{
+		Title: fmt.Sprintf("Record %d of partition %d", o.Row.Offset, o.Row.Partition), Crumbs: topicCrumbs(f.Topic),
+		Template: "record", Data: view, Buttons: o.Links, Command: f.command(append(l.flags(o.Row), "--count", "1")...),
+	}, nil
+}
+
+// openInList returns the record that the parameter "open" of a list names.
+func openInList(r *request, room int) *openRecord {
+	at, err := parsePlace(r, "open")
+	if err != nil {
+		return &openRecord{Err: err}
+	}
+	list := link("records", "topic", at.topic)
+	if f := filterOf(r); f.Topic != "" { // not a trace
+		list = link(list, "q", f.Query, "partition", f.Partition, "from", f.From, "before", f.Before,
+			"uncommitted", r.param("uncommitted"), "live", r.param("live"), "cursor", r.param("cursor"))
+	}
+	return loadRecord(r, at, list, room)
+}
+
+// openedRowPage has only the opened row of a list. static/records.js puts it into the list.
+func openedRowPage(r *request) (*page, error) {
+	return &page{Title: "Record", Template: "record-alone", Data: openInList(r, aloneRoom)}, nil
+}
+
+// refineList leads from a button of a field to the list with that condition, or with that column.
+func refineList(w http.ResponseWriter, r *request) error {
+	f, columns := filterOf(r), strings.Trim(r.param("columns")+","+r.param("add"), ",")
+	list := link("records?"+r.URL.Query().Encode(), "and", "", "add", "", "columns", columns)
+	if condition := r.param("and"); condition != "" {
+		if strings.Contains(f.Query, "OR") { // AND binds more strongly
+			f.Query = "(" + f.Query + ")"
+		}
+		if f.Query != "" {
+			condition = f.Query + " AND " + condition
+		}
+		// A search has neither offsets nor uncommitted records, and is not live.
+		list = link(list, "q", condition, "cursor", "", "uncommitted", "", "live", "")
+		if isOffset(f.From) && f.From != "0" {
+			list = link(list, "from", "")
+		}
+		if isOffset(f.Before) {
+			list = link(list, "before", "")
+		}
+	}
+	redirect(w, list)
+	return nil
 }
 
 // neighbor returns the URL of the first record of a range in the request's partition; "" if there
 // is none. The next offset may be a gap or a marker.
-func neighbor(r *request, bounds recordFilter) string {
+func neighbor(r *request, l look, bounds recordFilter) string {
 	f := filterOf(r)
 	f.From, f.Before = bounds.From, bounds.Before
 	got := load[api.RecordsView](r, link(f.path("records"), "limit", 1, "cut", 1, "timeout", "1s"))
 	if got.Err != nil || len(got.Value.Records) == 0 {
 		return ""
 	}
-	return recordURL(f.Topic, got.Value.Records[0].Partition, got.Value.Records[0].Offset, f.Uncommitted)
+	return l.on(recordURL(f.Topic, got.Value.Records[0].Partition, got.Value.Records[0].Offset, f.Uncommitted))
 }
 
 func downloadPart(w http.ResponseWriter, r *request) error {
-	return r.pass(w, recordPath(r, cmp.Or(r.param("part"), "value")))
+	return r.pass(w, givenPlace(r).path(r, cmp.Or(r.param("part"), "value")))
 }

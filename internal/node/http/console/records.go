@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"net/url"
 	"slices"
 	"strings"
 	"time"
@@ -23,6 +24,12 @@ func recordRoutes() []route {
 		{path: "record", section: "topics", page: recordPage, needs: needs{"GET /v1/topics/{topic}/records"}},
 		{path: "record-download", section: "topics", raw: downloadPart, needs: needs{"GET /v1/topics/{topic}/records"}},
 		{path: "trace", section: "trace", page: tracePage, needs: needs{"GET /v1/trace"}},
+		{path: "record-row", section: "topics", page: openedRowPage, needs: needs{"GET /v1/topics/{topic}/records"}},
+		{path: "records-refine", section: "topics", raw: refineList, needs: needs{"GET /v1/topics/{topic}/records"}},
+		{
+			path: "record-again", section: "topics", action: produceAgain,
+			needs: needs{"GET /v1/topics/{topic}/records", "POST /v1/topics/{topic}/records"},
+		},
 	}
 }
 
@@ -123,13 +130,46 @@ type recordList struct {
 	Unlisted  int // partitions that Covered leaves out
 	Empty     empty
 	Pager     pager
+
+	Look    look
+	Columns []anchor    // with the URLs that remove them
+	Keep    url.Values  // the parameters of the page, without its look
+	Opened  *openRecord // if its row has left the page
+}
+
+// newRecordList returns an empty list with the look of a request.
+func newRecordList(r *request) *recordList {
+	look, err := lookOf(r)
+	plain := r.with("key_decoder", "", "value_decoder", "", "columns", "", "add", "", "open", "")
+	l := &recordList{Look: look, Keep: paramsOf(plain)}
+	if err != nil {
+		l.note("%v", err)
+	}
+	for i, name := range look.Columns {
+		others := look
+		others.Columns = slices.Delete(slices.Clone(look.Columns), i, i+1)
+		l.Columns = append(l.Columns, anchor{Label: name, URL: others.on(plain)})
+	}
+	return l
+}
+
+// open opens the row that the request names, if any. Only a browser without scripts asks for that.
+func (l *recordList) open(r *request, room int) {
+	if r.param("open") == "" || l.Err != nil {
+		return
+	}
+	l.Opened = openInList(r, room)
+	if i := slices.IndexFunc(l.Rows, func(row recordRow) bool { return row.Place() == r.param("open") }); i >= 0 {
+		l.Rows[i].Opened, l.Opened = l.Opened, nil
+	}
 }
 
 func recordsPage(r *request) (*page, error) {
 	f := filterOf(r)
-	view := &recordList{Filter: f}
+	view := newRecordList(r)
+	view.Filter = f
 	p := topicFrame(r, f.Topic, "records", view)
-	start := link("records", "topic", f.Topic, "partition", f.Partition, "uncommitted", r.param("uncommitted"))
+	start := view.Look.on(link("records", "topic", f.Topic, "partition", f.Partition, "uncommitted", r.param("uncommitted")))
 	view.Modes = []anchor{
 		{Label: "Newest", URL: link(start, "q", f.Query), Current: f.From == "" && !f.Live},
 		{Label: "Oldest", URL: link(start, "q", f.Query, "from", 0), Current: f.From != "" && !f.Live},
@@ -141,8 +181,10 @@ func recordsPage(r *request) (*page, error) {
 	case f.Query != "":
 		p.Command, view.Err = view.search(r)
 	default:
-		p.Command, view.Err = f.command(), view.read(r)
+		view.Err = view.read(r)
+		p.Command = f.command(view.Look.flags(view.Rows...)...)
 	}
+	view.open(r, inListRoom)
 	// A mistake in the toolbar, such as a partition that does not exist, must leave the toolbar.
 	if api.Status(view.Err) == http.StatusNotFound && f.Partition == "" {
 		return nil, view.Err
@@ -160,24 +202,24 @@ func recordsPage(r *request) (*page, error) {
 func (l *recordList) read(r *request) error {
 	f, cursor := l.Filter, r.param("cursor")
 	var got api.RecordsView
-	if err := r.get(link(f.path("records"), "cursor", cursor, "limit", pageRows, "cut", rowBytes), &got); err != nil {
+	if err := r.get(link(f.path("records"), "cursor", cursor, "limit", pageRows, "cut", l.Look.cut()), &got); err != nil {
 		return err
 	}
 	for i := range got.Records {
-		l.Rows = append(l.Rows, rowOf(&got.Records[i], f.Uncommitted))
+		l.Rows = append(l.Rows, l.Look.row(&got.Records[i], f.Uncommitted, rowRoom))
 	}
 	l.describe(&got, cursor != "")
 	if f.Live {
-		l.Stream = link("records-live", "topic", f.Topic, "uncommitted", r.param("uncommitted"), "cursor", got.Newer)
+		l.Stream = l.Look.on(link("records-live", "topic", f.Topic, "uncommitted", r.param("uncommitted"), "cursor", got.Newer))
 		l.Covered = nil
 		return nil
 	}
 	l.Pager.Summary = counted(len(l.Rows), "record")
 	if cursor != "" {
-		l.Pager.First = r.with("cursor", "")
+		l.Pager.First = r.with("cursor", "", "open", "")
 	}
 	if got.More {
-		l.Pager.Next = r.with("cursor", got.Next)
+		l.Pager.Next = r.with("cursor", got.Next, "open", "")
 	}
 	l.Exports = exportsOf(r)
 	l.Copy = link("records-copy", "topic", f.Topic)
@@ -244,7 +286,11 @@ type liveRows struct {
 
 func liveRecords(w http.ResponseWriter, r *request) error {
 	f := filterOf(r)
-	path := link(f.path("stream"), "cursor", r.param("cursor"), "rate", liveRate, "cut", rowBytes)
+	look, err := lookOf(r)
+	if err != nil {
+		return err
+	}
+	path := link(f.path("stream"), "cursor", r.param("cursor"), "rate", liveRate, "cut", look.cut())
 	return r.relay(w, path, func(_ string, data []byte) (string, any) {
 		var e api.RecordsEvent
 		if err := json.Unmarshal(data, &e); err != nil {
@@ -255,7 +301,7 @@ func liveRecords(w http.ResponseWriter, r *request) error {
 			view.Notices = append(view.Notices, "The live list has ended: "+e.Error)
 		}
 		for i := len(e.Records) - 1; i >= 0; i-- {
-			view.Rows = append(view.Rows, rowOf(&e.Records[i], f.Uncommitted))
+			view.Rows = append(view.Rows, look.row(&e.Records[i], f.Uncommitted, rowRoom))
 		}
 		// An event lists its records partition by partition.
 		slices.SortStableFunc(view.Rows, func(a, b recordRow) int { return cmp.Compare(b.Timestamp, a.Timestamp) })

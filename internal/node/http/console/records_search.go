@@ -21,7 +21,7 @@ import (
 const searchPagesMax = 20
 
 // search fills the list with the records that match the filter's query, and returns the command.
-func (l *recordList) search(r *request) (command string, err error) {
+func (l *recordList) search(r *request) (string, error) {
 	f := l.Filter
 	// A search has no cursor, so a page repeats the search and leaves out the pages before it.
 	number, _ := strconv.Atoi(r.param("page")) // anything else is the first page
@@ -30,18 +30,19 @@ func (l *recordList) search(r *request) (command string, err error) {
 	if err != nil {
 		return "", err
 	}
-	if err := l.find(r, path, r.with("page", number+1)); err != nil {
+	if err := l.find(r, path, r.with("page", number+1, "open", "")); err != nil {
 		return "", err
 	}
 	if l.Rows = l.Rows[min((number-1)*pageRows, len(l.Rows)):]; number > 1 {
-		l.Pager.First, l.Pager.Previous = r.with("page", ""), r.with("page", number-1)
+		l.Pager.First, l.Pager.Previous = r.with("page", "", "open", ""), r.with("page", number-1, "open", "")
 	}
 	l.Exports = exportsOf(r)
-	return command, nil
+	return command(l.Look.flags(l.Rows...)), nil
 }
 
-// search returns the path of /v1 and the command that find the filter's first records.
-func (f recordFilter) search(limit int) (path, command string, err error) {
+// search returns the path of /v1 and the command that find the filter's first records. The command
+// takes more flags.
+func (f recordFilter) search(limit int) (path string, command func([]string) string, err error) {
 	since, order, flags := f.From, "newest", []string{"--limit", fmt.Sprint(limit)}
 	if f.From != "" {
 		order, flags = "oldest", append(flags, "--oldest")
@@ -51,23 +52,25 @@ func (f recordFilter) search(limit int) (path, command string, err error) {
 	}
 	switch {
 	case isOffset(since) || isOffset(f.Before):
-		return "", "", statusError(http.StatusBadRequest, "a search takes times, not offsets: 2h, 2026-12-24T08:00Z, or @ with milliseconds since 1970")
+		return "", nil, statusError(http.StatusBadRequest, "a search takes times, not offsets: 2h, 2026-12-24T08:00Z, or @ with milliseconds since 1970")
 	case f.Uncommitted:
-		return "", "", statusError(http.StatusBadRequest, "a search finds only committed records")
+		return "", nil, statusError(http.StatusBadRequest, "a search finds only committed records")
 	}
 	query := f.Query
 	if f.Partition != "" {
 		var each []string
 		for p := range strings.SplitSeq(f.Partition, ",") {
 			if p = strings.TrimSpace(p); !isOffset(p) {
-				return "", "", badField("partition", "%q is not a partition number", p)
+				return "", nil, badField("partition", "%q is not a partition number", p)
 			}
 			each = append(each, "partition:"+p)
 		}
 		query = "(" + query + ") AND (" + strings.Join(each, " OR ") + ")"
 	}
 	path = link(v1("search"), "topic", f.Topic, "query", query, "since", since, "until", f.Before, "order", order, "limit", limit)
-	return path, searchCommand("search", append(flags, timeFlags(since, f.Before)...), f.Topic, query), nil
+	return path, func(more []string) string {
+		return searchCommand("search", slices.Concat(flags, timeFlags(since, f.Before), more), f.Topic, query)
+	}, nil
 }
 
 func timeFlags(since, until string) (flags []string) {
@@ -98,7 +101,7 @@ func (l *recordList) find(r *request, path, next string) error {
 		return err
 	}
 	for i := range got.Records {
-		l.Rows = append(l.Rows, foundRow(&got.Records[i], l.ShowTopic))
+		l.Rows = append(l.Rows, l.foundRow(&got.Records[i]))
 	}
 	for _, m := range got.Missing {
 		l.note("A part of partition %d of %s was not searched: %s", m.Partition, m.Topic, m.Reason)
@@ -125,20 +128,14 @@ func (l *recordList) find(r *request, path, next string) error {
 	return nil
 }
 
-func foundRow(f *api.FoundRecord, showTopic bool) recordRow {
-	part := func(text *string, encoded, decoded string, size int) shown {
-		data := bytesOf(text, encoded)
-		info := api.PartInfo{Type: api.TypeOf(data), Size: max(size, len(data)), Cut: size > len(data)}
-		if decoded != "" {
-			info.Type = api.TypeSchema
-		}
-		return brief(info, data, []byte(decoded))
+func (l *recordList) foundRow(f *api.FoundRecord) recordRow {
+	room := rowRoom
+	if l.ShowTopic {
+		room = traceRowRoom - len(f.Topic)/2 // the row names its topic, too
 	}
-	return recordRow{
-		Topic: f.Topic, ShowTopic: showTopic, Partition: f.Partition, Offset: f.Offset, Timestamp: f.Timestamp,
-		URL: recordURL(f.Topic, f.Partition, f.Offset, false), Headers: len(f.Headers) > 0,
-		Key: part(f.Key, f.KeyBase64, f.KeyDecoded, 0), Value: part(f.Value, f.ValueBase64, f.ValueDecoded, f.ValueSize),
-	}
+	row := l.Look.row(recordOf(f), false, room)
+	row.ShowTopic = l.ShowTopic
+	return row
 }
 
 // bytesOf is the inverse of api.Text.
@@ -162,16 +159,17 @@ func tracePage(r *request) (*page, error) {
 		Key, Query, Since, Until string
 		Asked                    bool
 	}{
-		recordList: &recordList{ShowTopic: true}, Key: r.param("key"), Query: strings.TrimSpace(r.param("q")),
+		recordList: newRecordList(r), Key: r.param("key"), Query: strings.TrimSpace(r.param("q")),
 		Since: strings.TrimSpace(r.param("since")), Until: strings.TrimSpace(r.param("until")),
 	}
+	view.ShowTopic = true
 	p := &page{
 		Title: "Trace", Template: "trace", Data: &view,
 		Subtitle: "Follow a key through all topics that you may read, the oldest record first.",
 	}
 	query := view.Query
 	if view.Key != "" {
-		query = `key="` + strings.NewReplacer(`\`, `\\`, `"`, `\"`).Replace(view.Key) + `"`
+		query = "key=" + quoteQuery(view.Key)
 		if view.Query != "" {
 			query += " AND (" + view.Query + ")"
 		}
@@ -181,10 +179,10 @@ func tracePage(r *request) (*page, error) {
 	}
 	path := link(v1("trace"), "query", query, "since", view.Since, "until", view.Until, "limit", traceRows)
 	view.Err = view.find(r, path, "")
-	if view.Err != nil {
+	if view.open(r, inTraceRoom); view.Err != nil {
 		p.Status = statusOf(view.Err)
 	} else {
-		p.Command = searchCommand("trace", timeFlags(view.Since, view.Until), query)
+		p.Command = searchCommand("trace", append(timeFlags(view.Since, view.Until), view.Look.flags(view.Rows...)...), query)
 	}
 	return p, nil
 }
@@ -267,18 +265,21 @@ func writeTable(file *bytes.Buffer, found []api.FoundRecord, problem string) err
 }
 
 func recordOf(f *api.FoundRecord) *api.Record {
-	part := func(text *string, encoded, decoded string) (json.RawMessage, *api.PartInfo) {
-		if decoded != "" {
-			return json.RawMessage(decoded), &api.PartInfo{Type: api.TypeSchema}
+	part := func(text *string, encoded, decoded string, size int) (json.RawMessage, *api.PartInfo) {
+		data := bytesOf(text, encoded)
+		info := &api.PartInfo{Type: api.TypeOf(data), Size: max(size, len(data)), Cut: size > len(data)}
+		if decoded == "" {
+			return nil, info
 		}
-		return nil, &api.PartInfo{Type: api.TypeOf(bytesOf(text, encoded))}
+		info.Type = api.TypeSchema
+		return json.RawMessage(decoded), info
 	}
 	r := &api.Record{
 		Topic: f.Topic, Partition: f.Partition, Offset: f.Offset, Timestamp: f.Timestamp, Headers: f.Headers,
 		Key: f.Key, KeyBase64: f.KeyBase64, Value: f.Value, ValueBase64: f.ValueBase64, Cut: f.ValueSize > 0,
 	}
-	r.KeyJSON, r.KeyInfo = part(f.Key, f.KeyBase64, f.KeyDecoded)
-	r.ValueJSON, r.ValueInfo = part(f.Value, f.ValueBase64, f.ValueDecoded)
+	r.KeyJSON, r.KeyInfo = part(f.Key, f.KeyBase64, f.KeyDecoded, 0)
+	r.ValueJSON, r.ValueInfo = part(f.Value, f.ValueBase64, f.ValueDecoded, f.ValueSize)
 	return r
 }
 

@@ -25,12 +25,13 @@ func recordWith(value []byte, cut int) api.Record {
 }
 
 func TestRecordPage(t *testing.T) {
+	const indented = "{\n  \"z\": 73314510714175488,\n  \"a\": 1.10\n}"
 	deep := strings.Repeat("[", 9000) + strings.Repeat("]", 9000)
 	for name, tc := range map[string]struct {
 		value []byte
 		want  []string
 	}{
-		"large number": {[]byte(`{"z":73314510714175488,"a":1.10}`), []string{"{\n  \"z\": 73314510714175488,\n  \"a\": 1.10\n}", "9007199254740993"}},
+		"large number": {[]byte(`{"z":73314510714175488,"a":1.10}`), []string{">73314510714175488<", "9007199254740993"}},
 		"markup":       {[]byte("<order>" + markup), []string{"<order>" + markup, "<bdi>twice</bdi></code></dt><dd><span class=\"badge\">null", "00 01"}},
 		"null":         {nil, []string{"Value</h2>\n  <div class=\"row\"><span class=\"badge\">null"}},
 		"empty":        {[]byte{}, []string{">empty<"}},
@@ -42,6 +43,8 @@ func TestRecordPage(t *testing.T) {
 			s := newSite(t, map[string]any{"GET /v1/topics/orders/records/0/1": recordWith(tc.value, pageBytes)})
 			if page := s.get("record?topic=orders&partition=0&offset=1").want(200, tc.want...); page.Body.Len() > 100<<10 {
 				t.Errorf("%d bytes", page.Body.Len())
+			} else if text := textOf(page.Body.String()); name == "large number" && !strings.Contains(text, indented) {
+				t.Errorf("the JSON is not indented:\n%s", text)
 			}
 		})
 	}

@@ -118,7 +118,7 @@ func TestConsoleOffersNoRefusal(t *testing.T) {
 			{"tuner", []string{`"operations": ["describe", "alter-configs"], "topics": ["own"]`,
 				`"operations": ["describe"], "groups": ["*"]`}, "topic-config topic-set group"},
 			{"owner", []string{`"operations": ["all"], "topics": ["own*"], "groups": ["own*"]`},
-				"topic-create topic-fork topic-grow topic-delete records-copy group-reset group-delete schema"},
+				"topic-create topic-fork topic-grow topic-delete records-copy record-again group-reset group-delete schema"},
 			{"operator", []string{`"operations": ["alter"], "cluster": true`}, "user-add acl-add"},
 		},
 		"off": {{"admin", nil, "records topic-config nodes quotas"}},

@@ -1,0 +1,179 @@
+package console
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/base64"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+
+	"chronik/internal/node/http/api"
+)
+
+// A record is produced again through the form of produce.go, filled with the original. A form
+// cannot carry every byte: browsers change line ends, and JSON that is encoded again may give other
+// bytes. So the original is read again when the form is sent, and each key or value whose fields
+// are as they were filled in is taken from there.
+
+// editRoom is the bytes of the page that the key, the value or the headers may take in the form.
+const editRoom = 48 << 10
+
+// asOriginal is the format of a key or value that is too large to edit.
+const asOriginal = "original"
+
+func produceAgain(r *request) (*form, error) {
+	at, err := parsePlace(r, "at")
+	if err != nil {
+		return nil, err
+	}
+	l, err := lookOf(r)
+	if err != nil {
+		return nil, err
+	}
+	var original api.Record
+	if err := r.get(link(at.path(r), "cut", pageBytes), &original); err != nil {
+		return nil, err
+	}
+	filled := againValues(&original, l)
+	f := &form{
+		Title: "Produce again", Verb: "Produce", Direct: true, Crumbs: topicCrumbs(at.topic),
+		Back:   l.on(recordURL(at.topic, original.Partition, original.Offset, filterOf(r).Uncommitted)),
+		Fields: []field{{Name: "to", Label: "Topic", Value: at.topic, Required: true}},
+		Intro: fmt.Sprintf("A new record like the one at offset %d of partition %d. What you leave unchanged keeps its bytes.",
+			original.Offset, original.Partition),
+		Change: func() (change, error) { return planAgain(r, at, filled) },
+	}
+	for _, each := range produceFields(at.topic, nil) {
+		each.Value = filled[each.Name]
+		switch _, editable := filled[each.Name]; {
+		case each.Name == "key" && strings.ContainsAny(each.Value, "\r\n"):
+			each.Kind = "textarea"
+		case each.Name == "partition":
+			each.Help = "Leave it empty for that of the original. With another key or topic, the key then decides."
+		case each.Name == "schema":
+			each.Help = "Only for a value that is encoded: SUBJECT, SUBJECT@VERSION or an ID."
+		case each.Name == "headers" && !editable:
+			each.Help = "Those of the original are too large to edit, and are kept. These are added, one on each line."
+		case each.Value == api.TypeEmpty && each.Kind == "select":
+			each.Options = append(each.Options, option{api.TypeEmpty, "Text, also if it is empty"})
+		case each.Value == asOriginal && each.Kind == "select":
+			each.Options = slices.Concat([]option{{asOriginal, "That of the original, which is too large to edit"}}, each.Options)
+		}
+		f.Fields = append(f.Fields, each)
+	}
+	return f, nil
+}
+
+// againValues returns the values of the form's fields for a record. "headers" is absent if they are
+// too large to edit.
+func againValues(r *api.Record, l look) map[string]string {
+	key, value := partsOf(r, l)
+	values := map[string]string{}
+	values["key"], values["key_format"] = key.editable()
+	values["value"], values["value_format"] = value.editable()
+	// As a text without characters, a key is null and a value is empty.
+	if key.Type == api.TypeEmpty {
+		values["key_format"] = api.TypeEmpty
+	}
+	if value.Type == api.TypeNull {
+		values["value_format"] = api.TypeNull
+	}
+	if values["value_format"] == "schema" && isOffset(value.SchemaID) { // not a GUID
+		values["schema"] = value.SchemaID
+	}
+	if lines := headerLines(r.Headers); !r.HeadersCut && escapedSize(lines) <= editRoom {
+		values["headers"] = lines
+	}
+	return values
+}
+
+// editable returns the text and the format of a key or value in the form.
+func (s shown) editable() (text, format string) {
+	switch text, format = s.Text, "text"; {
+	case s.Partial:
+		return "", asOriginal
+	case s.Decoder != "":
+		format = string(s.Decoder)
+	case s.Type == api.TypeSchema:
+		format = "schema"
+		var indented bytes.Buffer
+		if api.Nesting([]byte(text)) <= indentMax && json.Indent(&indented, []byte(text), "", "  ") == nil && indented.Len() <= editRoom/2 {
+			text = indented.String()
+		}
+	case s.isDump(), !api.IsText(s.data):
+		text, format = fmt.Sprintf("% x", s.data), "hex"
+	default:
+		text = string(s.data)
+	}
+	if escapedSize(text) > editRoom {
+		return "", asOriginal
+	}
+	return text, format
+}
+
+// headerLines is the inverse of formHeaders.
+func headerLines(headers []api.FoundHeader) string {
+	var lines strings.Builder
+	for _, h := range headers {
+		name, value := string(bytesOf(h.Name, h.NameBase64)), bytesOf(h.Value, h.ValueBase64)
+		line := name + "=" + string(value)
+		if name == "" || value == nil || strings.ContainsAny(name, "={") || strings.ContainsAny(line, "\r\n") || !api.IsText([]byte(line)) {
+			line = string(plainJSON(h))
+		}
+		lines.WriteString(line + "\n")
+	}
+	return lines.String()
+}
+
+// withLF returns a text with the line ends that remain of it after a form has been sent.
+func withLF(text string) string { return strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(text) }
+
+// planAgain plans the form with the original's bytes in place of the fields that still have the
+// values in filled.
+func planAgain(r *request, at place, filled map[string]string) (change, error) {
+	var original api.Record
+	if err := r.get(at.path(r), &original); err != nil {
+		return change{}, err
+	}
+	sent := *r
+	sent.Request = r.Clone(r.Context())
+	values := sent.Form
+	unchanged := func(names ...string) bool {
+		return !slices.ContainsFunc(names, func(name string) bool { return withLF(r.param(name)) != withLF(filled[name]) })
+	}
+	keep := func(part string, data []byte) {
+		text, format := string(data), "text"
+		if len(data) == 0 {
+			format = api.TypeOf(data)
+		} else if !api.IsText(data) || bytes.ContainsRune(data, '\r') {
+			text, format = base64.StdEncoding.EncodeToString(data), "base64"
+		}
+		values[part], values[part+"_format"] = []string{text}, []string{format}
+	}
+	to := strings.TrimSpace(r.param("to"))
+	if unchanged("key", "key_format") {
+		keep("key", bytesOf(original.Key, original.KeyBase64))
+		if to == at.topic {
+			values.Set("partition", cmp.Or(strings.TrimSpace(r.param("partition")), fmt.Sprint(original.Partition)))
+		}
+	} else if id := original.KeyInfo.SchemaID; isOffset(id) {
+		values.Set("key_schema", id)
+	}
+	if unchanged("value", "value_format", "schema") {
+		keep("value", bytesOf(original.Value, original.ValueBase64))
+		values.Del("schema")
+	} else if r.param("value_format") != "schema" && unchanged("schema") {
+		values.Del("schema")
+	}
+	if _, editable := filled["headers"]; !editable {
+		values.Set("headers", headerLines(original.Headers)+r.param("headers"))
+	}
+	for _, part := range []string{"key", "value"} {
+		if values.Get(part+"_format") == asOriginal {
+			return change{}, badField(part, "empty the field to keep the original, or choose another format")
+		}
+	}
+	return planProduce(&sent, to)
+}

@@ -1,0 +1,220 @@
+package console
+
+import (
+	"cmp"
+	"net/url"
+	"slices"
+	"strings"
+	"unicode"
+
+	"chronik/internal/base/record/decoder"
+	"chronik/internal/node/http/api"
+)
+
+// Limits of the columns that a visitor adds.
+const columnsMax, columnNameMax = 8, 100
+
+// look is how a visitor wants records to be shown. It is kept in the URL.
+type look struct {
+	Key, Value decoder.Name // "" guesses
+	Columns    []string     // named as in queries: customer.id, key.id, header.trace-id
+}
+
+// lookOf returns the look of a request. With an error, it has the parts that are valid.
+func lookOf(r *request) (l look, err error) {
+	choose := func(param string) decoder.Name {
+		name, wrong := decoder.Parse(cmp.Or(r.param(param), string(decoder.Auto)))
+		if wrong != nil {
+			err = badField(param, "%v", wrong)
+		}
+		if name == decoder.Auto {
+			return ""
+		}
+		return name
+	}
+	l.Key, l.Value = choose("key_decoder"), choose("value_decoder")
+	for name := range strings.SplitSeq(r.param("columns")+","+r.param("add"), ",") {
+		switch name = strings.TrimSpace(name); {
+		case name == "" || slices.Contains(l.Columns, name):
+		case len(l.Columns) == columnsMax:
+			err = badField("Columns", "a list can have %d; %.40q is left out", columnsMax, name)
+		case !isColumn(name):
+			err = badField("Columns", "%.40q is too long or has control characters", name)
+		default:
+			l.Columns = append(l.Columns, name)
+		}
+	}
+	return l, err
+}
+
+// isColumn reports whether a name can be in the parameter "columns".
+func isColumn(name string) bool {
+	return len(name) <= columnNameMax && name == strings.TrimSpace(name) &&
+		!strings.Contains(name, ",") && !strings.ContainsFunc(name, unicode.IsControl)
+}
+
+// ColumnList returns the parameter "columns".
+func (l look) ColumnList() string { return strings.Join(l.Columns, ",") }
+
+// Params returns the parameters of a look.
+func (l look) Params() url.Values { return paramsOf(l.on("")) }
+
+// on adds a look to a URL.
+func (l look) on(page string) string {
+	return link(page, "key_decoder", l.Key, "value_decoder", l.Value, "columns", l.ColumnList())
+}
+
+// paramsOf returns the parameters of a URL from link, for the template "hidden-fields".
+func paramsOf(page string) url.Values {
+	_, query, _ := strings.Cut(page, "?")
+	params, _ := url.ParseQuery(query) // encoded by this package
+	return params
+}
+
+// Fields returns the inputs that change a look.
+func (l look) Fields() []field {
+	options := []option{{"", "guess"}}
+	for _, name := range decoder.All[1:] {
+		options = append(options, option{Value: string(name)})
+	}
+	return []field{
+		{Name: "columns", Label: "Columns", Value: strings.Join(l.Columns, ", "), Placeholder: "customer.id, key.region, header.trace-id"},
+		{Name: "key_decoder", Label: "Keys as", Kind: "select", Value: string(l.Key), Options: options},
+		{Name: "value_decoder", Label: "Values as", Kind: "select", Value: string(l.Value), Options: options},
+	}
+}
+
+// cut returns the bytes of each record that a list needs.
+func (l look) cut() int {
+	if len(l.Columns) > 0 {
+		return pageBytes
+	}
+	return rowBytes
+}
+
+// flags returns the flags with which a command prints keys and values as some rows show them.
+func (l look) flags(rows ...recordRow) (flags []string) {
+	for _, row := range rows {
+		if row.Key.Guessed {
+			l.Key = decoder.Auto
+		}
+		if row.Value.Guessed {
+			l.Value = decoder.Auto
+		}
+	}
+	if l.Key != "" {
+		flags = append(flags, "--key-decoder", string(l.Key))
+	}
+	if l.Value != "" {
+		flags = append(flags, "--value-decoder", string(l.Value))
+	}
+	return flags
+}
+
+// cell is a field or a header in a column. Text is empty if the record lacks it.
+type cell struct {
+	Text    string
+	Partial bool // Text is cut, or the part of the record that was not read may have more
+}
+
+// cells returns the columns of a record, which together take at most room bytes of the page.
+func (l look) cells(r *api.Record, room int) []cell {
+	if len(l.Columns) == 0 {
+		return nil
+	}
+	found := make([]fieldValues, len(l.Columns))
+	var ofKey, ofValue []*fieldValues
+	for i, column := range l.Columns {
+		f := &found[i]
+		switch part, name, _ := strings.Cut(column, "."); {
+		case name != "" && strings.EqualFold(part, "header"):
+			f.texts, f.partial = headerTexts(r, name), r.HeadersCut
+		case name != "" && strings.EqualFold(part, "key"):
+			f.name, ofKey = name, append(ofKey, f)
+		case name != "" && strings.EqualFold(part, "value"):
+			f.name, ofValue = name, append(ofValue, f)
+		default:
+			f.name, ofValue = column, append(ofValue, f)
+		}
+	}
+	key, value := partsOf(r, look{})
+	key.findFields(ofKey)
+	value.findFields(ofValue)
+	cells := make([]cell, len(found))
+	for i, f := range found {
+		text, cut := fit(strings.Join(f.texts, ", "), room/len(cells))
+		cells[i] = cell{text, cut || f.partial}
+	}
+	return cells
+}
+
+func headerTexts(r *api.Record, wanted string) (texts []string) {
+	for _, h := range r.Headers {
+		if name, value := headerOf(h); name.Text == wanted {
+			texts = append(texts, cmp.Or(value.brief(rowBytes+1).Text, value.Type))
+		}
+	}
+	return texts
+}
+
+// fieldValues collects the values of a field, which has several within arrays.
+type fieldValues struct {
+	name    string
+	texts   []string
+	partial bool // the JSON is cut, and its rest may have more
+	within  int  // 1 + the depth of the object or array that is being read as a value; 0 for none
+}
+
+// findFields reads the JSON of a key or value once for some fields.
+func (s shown) findFields(fields []*fieldValues) {
+	if !s.isJSON() {
+		return
+	}
+	text, arrays := s.Text[:min(len(s.Text), pageBytes)], 0 // a search returns more
+	for l := range jsonLines(text) {
+		if l.Opens && l.Text == "[" {
+			arrays++
+		} else if l.Closes && l.Text == "]" {
+			arrays--
+		}
+		// Outside of arrays, the first value completes a field.
+		if fields = slices.DeleteFunc(fields, func(f *fieldValues) bool { return f.take(&l) && arrays == 0 }); len(fields) == 0 {
+			return
+		}
+	}
+	for _, f := range fields {
+		f.partial = s.Partial || len(text) < len(s.Text)
+	}
+}
+
+// take reports whether a line has ended a value of the field.
+func (f *fieldValues) take(l *jsonLine) bool {
+	switch {
+	case f.within == l.Depth+1:
+		f.texts, f.within = append(f.texts, l.whole), 0
+	case f.within > 0 || l.Name == "" || !spells(l.path, f.name):
+		return false
+	case l.Opens:
+		f.within = l.Depth + 1
+		return false
+	default:
+		f.texts = append(f.texts, cmp.Or(strings.ToValidUTF8(unquoteJSON(l.Text), ""), `""`))
+	}
+	return !l.Cut
+}
+
+// spells reports whether the names of a path, joined with dots, are a text.
+func spells(path []string, text string) bool {
+	for i, name := range path {
+		var ok bool
+		if i > 0 {
+			if text, ok = strings.CutPrefix(text, "."); !ok {
+				return false
+			}
+		}
+		if text, ok = strings.CutPrefix(text, name); !ok {
+			return false
+		}
+	}
+	return text == ""
+}

@@ -2,6 +2,7 @@ package certs
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"crypto/tls"
 	"crypto/x509"
@@ -63,12 +64,8 @@ type Source struct {
 
 // Open loads the files. The caller calls [Source.Refresh] regularly.
 func Open(o Options) (*Source, error) {
-	if o.Clock == nil {
-		o.Clock = clock.System{}
-	}
-	if o.Logger == nil {
-		o.Logger = slog.New(slog.DiscardHandler)
-	}
+	o.Clock = cmp.Or[clock.Clock](o.Clock, clock.System{})
+	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	s := &Source{opts: o}
 	loaded, digest, err := s.load()
 	if err != nil {

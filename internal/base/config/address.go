@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"chronik/internal/base/lists"
 )
 
 func notEmpty(value string) error {
@@ -212,10 +214,7 @@ func CheckAdvertised(value string, listeners []string) error {
 	if err != nil {
 		return err
 	}
-	var names []string
-	for _, name := range listeners {
-		names = append(names, KafkaListener(name))
-	}
+	names := lists.Map(listeners, KafkaListener)
 	for i, e := range all {
 		host, port, _ := SplitHostPort(e.addr) // checked by splitEndpoints
 		switch {

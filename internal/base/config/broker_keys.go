@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"slices"
@@ -389,9 +390,7 @@ func (c *Config) fitMemory() {
 		k := brokerIndex[f.name]
 		usual, _ := strconv.ParseInt(k.Default, 10, 64) // a test checks the table
 		full := f.full
-		if full == 0 {
-			full = usual
-		}
+		full = cmp.Or(full, usual)
 		c.fitted[f.name] = strconv.FormatInt(min(max(c.Memory.Scale(full), f.least), usual), 10)
 		if _, given := c.set[f.name]; !given {
 			_ = k.set(c, c.fitted[f.name])

@@ -83,10 +83,8 @@ func parseListeners(value string) ([]Listener, error) {
 		if err != nil {
 			return nil, err
 		}
-		for _, other := range list {
-			if other.Addr == l.Addr && !strings.HasSuffix(l.Addr, ":0") {
-				return nil, fmt.Errorf("%q is listed twice", l.Addr)
-			}
+		if slices.ContainsFunc(list, func(other Listener) bool { return other.Addr == l.Addr && !strings.HasSuffix(l.Addr, ":0") }) {
+			return nil, fmt.Errorf("%q is listed twice", l.Addr)
 		}
 		if count[l.Name]++; count[l.Name] > 1 {
 			if listenerName().MatchString(l.Name) {

@@ -307,10 +307,8 @@ func (t *translator) checkAmongNodes() {
 		return
 	}
 	for _, from := range []string{"inter.broker.listener.name", "controller.listener.names"} {
-		for _, name := range SplitList(strings.ToUpper(t.value(from))) {
-			if asks(from, t.protocols[name]) {
-				return
-			}
+		if slices.ContainsFunc(SplitList(strings.ToUpper(t.value(from))), func(name string) bool { return asks(from, t.protocols[name]) }) {
+			return
 		}
 	}
 }

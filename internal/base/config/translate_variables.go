@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"chronik/internal/base/lists"
 )
 
 // The start scripts and default files of Kafka's images add settings that the variables leave out.
@@ -23,10 +25,7 @@ func (t *translator) imply(name, value, from string) {
 func (t *translator) impliedListeners() {
 	const from = "advertised.listeners"
 	advertised, _ := splitEndpoints(t.value(from)) // errors are reported by the check of the key
-	var all []string
-	for _, e := range advertised {
-		all = append(all, e.name+"://0.0.0.0"+e.addr[strings.LastIndexByte(e.addr, ':'):])
-	}
+	all := lists.Map(advertised, func(e endpoint) string { return e.name + "://0.0.0.0" + e.addr[strings.LastIndexByte(e.addr, ':'):] })
 	// Bitnami's image listens on the default port, whichever port is advertised.
 	byDefault := strings.HasPrefix(t.place(from), bitnamiPrefix) && len(all) == 1 && advertised[0].name == "PLAINTEXT" &&
 		!strings.Contains(strings.ToUpper(t.value("listener.security.protocol.map")), "PLAINTEXT:S")

@@ -56,9 +56,7 @@ func (r *Reader) detect() error {
 	}
 	head, _ = r.in.Peek(min(r.in.Buffered(), sample))
 	name, mark := marked(head)
-	if name == "" {
-		name = r.encoding
-	}
+	name = cmp.Or(name, r.encoding)
 	if guess := unmarked(head); guess != "" && name == "" {
 		return &UnmarkedError{guess}
 	} else if name == Text {

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"chronik/internal/base/clock"
+	"chronik/internal/base/lists"
 )
 
 // ErrLocked is returned by Lock if another process, or another caller in this one, has the lock.
@@ -71,11 +72,7 @@ func (OS) ReadDir(name string) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	names := make([]string, len(entries))
-	for i, e := range entries {
-		names[i] = e.Name()
-	}
-	return names, nil
+	return lists.Map(entries, os.DirEntry.Name), nil
 }
 
 func (OS) Stat(name string) (Info, error) {

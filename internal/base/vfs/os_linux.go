@@ -3,6 +3,7 @@ package vfs
 import (
 	"errors"
 	"os"
+	"slices"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
@@ -129,10 +130,8 @@ func resident(fd int, first, pages int64) bool {
 		if errno != 0 {
 			return false
 		}
-		for _, state := range states[:n] {
-			if state&1 == 0 {
-				return false
-			}
+		if slices.ContainsFunc(states[:n], func(state byte) bool { return state&1 == 0 }) {
+			return false
 		}
 	}
 	return true

@@ -16,6 +16,7 @@ import (
 
 	"chronik/internal/base/acl"
 	"chronik/internal/base/config"
+	"chronik/internal/base/lists"
 	"chronik/internal/base/shell"
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/exit"
@@ -266,10 +267,7 @@ names more.`,
 				if err != nil {
 					return err
 				}
-				var table [][]string
-				for _, u := range all {
-					table = append(table, []string{u.Principal, u.From})
-				}
+				table := lists.Map(all, func(u superUser) []string { return []string{u.Principal, u.From} })
 				return c.PrintList(cmd, all, []string{"PRINCIPAL", "FROM"}, table)
 			})
 		},
@@ -408,10 +406,7 @@ configuration.`,
 // printDecisions prints whether each request would be allowed. A request (question) is described as
 // an ACL without ALLOW or DENY.
 func printDecisions(cmd *cobra.Command, asJSON bool, questions []acl.Rule, rules *acl.Set, a *acl.Authorizer) error {
-	var rows []api.DecisionView
-	for _, q := range questions {
-		rows = append(rows, api.DecisionOf(a, rules, q))
-	}
+	rows := lists.Map(questions, func(q acl.Rule) api.DecisionView { return api.DecisionOf(a, rules, q) })
 	if asJSON {
 		return output.JSON(cmd.OutOrStdout(), rows)
 	}

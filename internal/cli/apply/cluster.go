@@ -17,6 +17,7 @@ import (
 	"chronik/internal/base/config"
 	"chronik/internal/base/human"
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/cli/output"
 	"chronik/internal/cli/state"
 	"chronik/internal/cluster/metadata"
@@ -53,10 +54,7 @@ func (c *cluster) name(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	var addrs []string
-	for _, b := range resp.Brokers {
-		addrs = append(addrs, net.JoinHostPort(b.Host, fmt.Sprint(b.Port)))
-	}
+	addrs := lists.Map(resp.Brokers, func(b kmsg.MetadataResponseBroker) string { return net.JoinHostPort(b.Host, fmt.Sprint(b.Port)) })
 	return output.Printable(fmt.Sprintf("cluster %s at %s", *cmp.Or(resp.ClusterID, new("")), human.List(addrs, 5))), nil
 }
 
@@ -208,5 +206,5 @@ func (c *cluster) quotas(ctx context.Context) (map[metadata.QuotaEntity]state.Qu
 
 // keys returns the keys of all maps, sorted.
 func keys[A, B any](a map[string]A, b map[string]B) []string {
-	return slices.Compact(slices.Sorted(slices.Values(slices.AppendSeq(slices.Collect(maps.Keys(a)), maps.Keys(b)))))
+	return lists.Set(slices.Collect(maps.Keys(a)), slices.Collect(maps.Keys(b)))
 }

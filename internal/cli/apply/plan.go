@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"chronik/internal/base/human"
+	"chronik/internal/base/lists"
 	"chronik/internal/cli/schema"
 	"chronik/internal/cli/state"
 	"chronik/internal/node/admin"
@@ -68,15 +69,10 @@ type item[T any] struct {
 // addStep adds a step that passes the parts of its items to send, such as a method of the client.
 func addStep[T any](p *plan, items []item[T], send func(admin.Client, context.Context, ...T) ([]error, error)) {
 	s := step{send: func(ctx context.Context, at []int, check bool) ([]error, error) {
-		var parts []T
-		for _, i := range at {
-			parts = append(parts, items[i].part)
-		}
+		parts := lists.Map(at, func(i int) T { return items[i].part })
 		return send(p.Dry(check), ctx, parts...)
 	}}
-	for _, it := range items {
-		s.changes = append(s.changes, it.change)
-	}
+	s.changes = lists.Map(items, func(it item[T]) *change { return it.change })
 	p.steps = append(p.steps, s)
 }
 

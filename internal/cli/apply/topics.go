@@ -17,6 +17,7 @@ import (
 	"chronik/internal/base/config"
 	"chronik/internal/base/human"
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/group"
 	"chronik/internal/cli/state"
@@ -129,7 +130,7 @@ func (p *plan) planConfigs(ctx context.Context, topics map[string]topic) error {
 			it.loses(losses...)
 			last = append(last, it)
 		default:
-			it.loses(slices.Compact(slices.Sorted(slices.Values(append(losses, early...))))...)
+			it.loses(lists.Set(append(losses, early...))...)
 			first = append(first, it)
 		}
 	}

@@ -18,6 +18,7 @@ import (
 	"chronik/internal/base/config"
 	"chronik/internal/base/human"
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/output"
 	"chronik/internal/node/http/api"
@@ -102,10 +103,7 @@ func printAudit(w io.Writer, views []*api.AuditView) error {
 }
 
 func damageOf(r *api.ReplicaView) string {
-	var all []string
-	for _, d := range r.Damaged {
-		all = append(all, fmt.Sprintf("%d-%d", d.First, d.End-1))
-	}
+	all := lists.Map(r.Damaged, func(d api.DamageView) string { return fmt.Sprintf("%d-%d", d.First, d.End-1) })
 	if r.Repairing && r.Alone {
 		all = append(all, "no other replica can repair it")
 	} else if r.Repairing {

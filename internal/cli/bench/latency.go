@@ -18,7 +18,7 @@ import (
 // o.Rate records per second (default 100). It checks that each record arrives exactly once.
 func Latency(ctx context.Context, o Options) (*Report, error) {
 	o.Driver = DriverClient
-	SetDefault(&o.Rate, 100)
+	o.Rate = cmp.Or(o.Rate, 100)
 	o.RecordBytes = max(cmp.Or(o.RecordBytes, DefaultRecordBytes), 16)
 	return OnTopic(ctx, &o, latencyOf)
 }

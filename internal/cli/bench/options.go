@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"cmp"
 	"crypto/tls"
 	"encoding/binary"
 	"fmt"
@@ -71,15 +72,15 @@ func (o *Options) Check() error {
 	if len(o.Bootstrap) == 0 {
 		o.Bootstrap = []string{"127.0.0.1:9092"}
 	}
-	SetDefault(&o.Partitions, 1)
-	SetDefault(&o.Replicas, -1)
-	SetDefault(&o.RecordBytes, DefaultRecordBytes)
-	SetDefault(&o.BatchSize, 1)
-	SetDefault(&o.Connections, 1)
-	SetDefault(&o.InFlight, 1)
-	SetDefault(&o.FetchBytes, 1<<20)
-	SetDefault(&o.Duration, 5*time.Second)
-	SetDefault(&o.Driver, DriverClient)
+	o.Partitions = cmp.Or(o.Partitions, 1)
+	o.Replicas = cmp.Or(o.Replicas, -1)
+	o.RecordBytes = cmp.Or(o.RecordBytes, DefaultRecordBytes)
+	o.BatchSize = cmp.Or(o.BatchSize, 1)
+	o.Connections = cmp.Or(o.Connections, 1)
+	o.InFlight = cmp.Or(o.InFlight, 1)
+	o.FetchBytes = cmp.Or(o.FetchBytes, 1<<20)
+	o.Duration = cmp.Or(o.Duration, 5*time.Second)
+	o.Driver = cmp.Or(o.Driver, DriverClient)
 	switch {
 	case o.Driver != DriverClient && o.Driver != DriverRaw:
 		return fmt.Errorf("driver %q: want client or raw", o.Driver)
@@ -100,13 +101,6 @@ func (o *Options) addSchemaID(value []byte) {
 	if o.SchemaID != 0 {
 		value[0] = 0
 		binary.BigEndian.PutUint32(value[1:], o.SchemaID)
-	}
-}
-
-func SetDefault[T comparable](v *T, def T) {
-	var zero T
-	if *v == zero {
-		*v = def
 	}
 }
 

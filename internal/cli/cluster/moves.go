@@ -17,6 +17,7 @@ import (
 	"chronik/internal/base/clock"
 	"chronik/internal/base/human"
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/output"
 	"chronik/internal/coord/coordinator"
@@ -103,8 +104,7 @@ func tellBalance(w io.Writer, v *api.BalanceView) error {
 	if len(nodes) == 0 {
 		return p.Err
 	}
-	slices.Sort(nodes)
-	return fmt.Errorf("replicas remain on nodes that are lost, removed or draining: %s", output.IDs(slices.Compact(nodes)))
+	return fmt.Errorf("replicas remain on nodes that are lost, removed or draining: %s", output.IDs(lists.Set(nodes)))
 }
 
 // progressText describes the moves in progress, and why some stand still.
@@ -141,8 +141,7 @@ func progressText(v *api.BalanceView) string {
 		fmt.Fprintf(&out, "; in all, %s", leftText(secondsInAll(v, rate)))
 	}
 	out.WriteString("\n")
-	slices.Sort(reasons)
-	for i, reason := range slices.Compact(reasons) {
+	for i, reason := range lists.Set(reasons) {
 		if i == 5 {
 			fmt.Fprintln(&out, "  …")
 			break

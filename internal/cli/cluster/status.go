@@ -20,6 +20,7 @@ import (
 	"chronik/internal/base/clock"
 	"chronik/internal/base/human"
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/exit"
 	"chronik/internal/cli/output"
@@ -115,7 +116,7 @@ func clusterStatus(ctx context.Context, found []connect.Node) (*api.ClusterView,
 		}
 		own[v.Node] = v
 		best.Level = max(best.Level, v.Level)
-		best.BucketProblems = mergeProblems(best.BucketProblems, v.BucketProblems)
+		best.BucketProblems = lists.Set(best.BucketProblems, v.BucketProblems)
 		for _, b := range v.Brokers { // nodes of older releases report none
 			if b.Release != nil {
 				releases[b.ID] = b.Release
@@ -132,11 +133,6 @@ func clusterStatus(ctx context.Context, found []connect.Node) (*api.ClusterView,
 		}
 	}
 	return best, slices.DeleteFunc(errs, func(err error) bool { return err == nil })
-}
-
-// mergeProblems returns the problems of two nodes, each once.
-func mergeProblems(a, b []string) []string {
-	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(a, b))))
 }
 
 func printStatus(cmd *cobra.Command, v *api.ClusterView, errs []error) error {

@@ -9,6 +9,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
+
+	"chronik/internal/base/lists"
 )
 
 // completionPatience is the time limit for completions.
@@ -25,12 +27,7 @@ func (c *Flags) completeFrom(list func(context.Context, *kadm.Client) []string) 
 			return nil, cobra.ShellCompDirectiveNoFileComp
 		}
 		defer client.Close()
-		var found []string
-		for _, name := range list(ctx, kadm.NewClient(client)) {
-			if strings.HasPrefix(name, begun) {
-				found = append(found, name)
-			}
-		}
+		found := lists.Filter(list(ctx, kadm.NewClient(client)), func(name string) bool { return strings.HasPrefix(name, begun) })
 		return found, cobra.ShellCompDirectiveNoFileComp
 	}
 }

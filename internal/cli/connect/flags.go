@@ -24,6 +24,7 @@ import (
 
 	"chronik/internal/base/acl"
 	"chronik/internal/base/config"
+	"chronik/internal/base/lists"
 	"chronik/internal/cli/exit"
 	"chronik/internal/cli/input"
 	"chronik/internal/cli/output"
@@ -117,12 +118,7 @@ func (c *Flags) seeds() []string {
 	if c.own != nil || c.named() {
 		return c.Bootstrap
 	}
-	var live []string
-	for _, addr := range nearBootstrap {
-		if c.accepts(addr) {
-			live = append(live, addr)
-		}
-	}
+	live := lists.Filter(nearBootstrap, c.accepts)
 	if live == nil {
 		return c.Bootstrap
 	}

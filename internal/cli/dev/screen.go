@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/devcluster"
 	"chronik/internal/cli/output"
@@ -242,10 +243,7 @@ func controllerOf(v *api.ClusterView) string {
 
 // panelLocked returns the lines of the status panel.
 func (s *devScreen) panelLocked() []string {
-	var views []*api.ClusterView
-	for _, n := range s.laid {
-		views = append(views, s.mu.views[n.ID])
-	}
+	views := lists.Map(s.laid, func(n devcluster.Node) *api.ClusterView { return s.mu.views[n.ID] })
 	cluster := api.Newest(views)
 	head := "chronik: waiting for the first node"
 	if cluster != nil {

@@ -18,6 +18,7 @@ import (
 
 	"chronik/internal/base/clock"
 	"chronik/internal/base/config"
+	"chronik/internal/base/lists"
 	"chronik/internal/base/pace"
 )
 
@@ -74,11 +75,7 @@ type Status struct {
 func (s *Supervisor) Status() []Status {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	var all []Status
-	for _, n := range s.Nodes {
-		all = append(all, s.mu.status[n.ID])
-	}
-	return all
+	return lists.Map(s.Nodes, func(n Node) Status { return s.mu.status[n.ID] })
 }
 
 func (s *Supervisor) set(st Status) {

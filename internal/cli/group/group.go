@@ -17,6 +17,7 @@ import (
 	"chronik/internal/base/config"
 	"chronik/internal/base/human"
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/exit"
 	"chronik/internal/cli/fetch"
@@ -67,10 +68,7 @@ func newList(c *connect.Flags) *cobra.Command {
 				if len(rows) == 0 && err != nil {
 					return err
 				}
-				var table [][]string
-				for _, g := range rows {
-					table = append(table, output.Row(g.Group, g.Type, g.State, g.ProtocolType, g.Coordinator))
-				}
+				table := lists.Map(rows, func(g groupRow) []string { return output.Row(g.Group, g.Type, g.State, g.ProtocolType, g.Coordinator) })
 				return errors.Join(c.PrintList(cmd, rows, []string{"GROUP", "TYPE", "STATE", "PROTOCOL", "COORDINATOR"}, table), err)
 			})
 		},

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/cli/fetch"
 	"chronik/internal/cli/output"
 	"chronik/internal/node/admin"
@@ -306,7 +307,7 @@ func describeStreams(
 		return fmt.Errorf("topics of streams groups: %w", err)
 	}
 	var failed []error
-	for _, name := range slices.Compact(slices.Sorted(slices.Values(names))) {
+	for _, name := range lists.Set(names) {
 		req, coordinator := kmsg.NewPtrStreamsGroupDescribeRequest(), listed[name].Coordinator
 		req.Groups = []string{name}
 		resp, err := req.RequestWith(ctx, client.Broker(int(coordinator)))

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"chronik/internal/base/lists"
 	"chronik/internal/base/shell"
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/exit"
@@ -84,10 +85,7 @@ func resetOffsets(ctx context.Context, client *kgo.Client, group string, reset a
 		return nil, err
 	}
 	if dryRun {
-		var topics []string
-		for _, l := range plan.Logs {
-			topics = append(topics, l.Topic)
-		}
+		topics := lists.Map(plan.Logs, func(l *admin.Log) string { return l.Topic })
 		return plan, connect.MayCommit(ctx, kadm.NewClient(client), group, slices.Compact(topics)...)
 	}
 	_, err = a.Commit(ctx, plan)
@@ -129,10 +127,7 @@ func printReset(cmd *cobra.Command, plan *admin.ResetPlan, position input.Positi
 	if outside := fetch.Outside(plan.Logs, position); outside != "" {
 		output.Note(cmd, "%s", outside)
 	}
-	var rows [][]string
-	for _, l := range plan.Logs {
-		rows = append(rows, output.Row(l.Topic, l.Index, output.Offset(plan.From(l)), l.To))
-	}
+	rows := lists.Map(plan.Logs, func(l *admin.Log) []string { return output.Row(l.Topic, l.Index, output.Offset(plan.From(l)), l.To) })
 	if err := output.Table(cmd.OutOrStdout(), []string{"TOPIC", "PARTITION", "FROM", "TO"}, rows); err != nil || !dryRun {
 		return err
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"chronik/internal/base/lists"
 	"chronik/internal/base/units"
 	"chronik/internal/cli/exit"
 	"chronik/internal/cli/output"
@@ -183,10 +184,7 @@ func commandsLike(cmd *cobra.Command, name string) string {
 				similar = append(similar, sub.Name())
 			}
 		}
-		var all []string
-		for _, found := range similar {
-			all = append(all, fmt.Sprintf("'%s %s'", parent.CommandPath(), found))
-		}
+		all := lists.Map(similar, func(found string) string { return fmt.Sprintf("'%s %s'", parent.CommandPath(), found) })
 		if len(all) > 0 {
 			return strings.Join(all, " or ")
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"chronik/internal/base/human"
+	"chronik/internal/base/lists"
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/output"
 	"chronik/internal/node/http/api"
@@ -85,10 +86,7 @@ func (s *stepper) cutOver(cmd *cobra.Command, link string, named []string, body 
 	}
 	return cmp.Or(s.c.Print(cmd, p, func(w io.Writer) error {
 		out := output.Lines{W: w, Err: printAccount(w, p.Account)}
-		var rows [][]string
-		for _, at := range p.Cutovers {
-			rows = append(rows, output.Row(at.Topic, at.Partition, at.Offset))
-		}
+		rows := lists.Map(p.Cutovers, func(at api.CutoverPartition) []string { return output.Row(at.Topic, at.Partition, at.Offset) })
 		if rows != nil {
 			out.Table([]string{"TOPIC", "PARTITION", "CUTOVER"}, rows)
 			out.Printf("the topics are open for writing; start their clients with the address of this cluster")

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"chronik/internal/base/human"
+	"chronik/internal/base/lists"
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/input"
 	"chronik/internal/cli/output"
@@ -101,10 +102,7 @@ func printStatus(w io.Writer, s *api.LinkStatusView, o statusOptions) error {
 		})
 		rows, notes = rows[:rowsMax], []string{"and " + human.Count(n-rowsMax, "more "+noun) + "; --all lists them"}
 	}
-	var cells [][]string
-	for _, row := range rows {
-		cells = append(cells, append(row.cells, lagCells(row.lag)...))
-	}
+	cells := lists.Map(rows, func(row statusRow) []string { return append(row.cells, lagCells(row.lag)...) })
 	if err := printLines(w, append(statusSummary(s), "")); err != nil {
 		return err
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"chronik/internal/base/lists"
 	"chronik/internal/cli/exit"
 	"chronik/internal/node/http/api"
 )
@@ -145,8 +146,6 @@ func RecordOf(r *kgo.Record) Record {
 	j := Record{Topic: r.Topic, Partition: r.Partition, Offset: r.Offset, Timestamp: r.Timestamp.UnixMilli()}
 	j.Key, j.KeyBase64 = api.Text(r.Key)
 	j.Value, j.ValueBase64 = api.Text(r.Value)
-	for _, h := range r.Headers {
-		j.Headers = append(j.Headers, api.HeaderOf([]byte(h.Key), h.Value))
-	}
+	j.Headers = lists.Map(r.Headers, func(h kgo.RecordHeader) api.FoundHeader { return api.HeaderOf([]byte(h.Key), h.Value) })
 	return j
 }

@@ -20,6 +20,7 @@ import (
 	"golang.org/x/sys/unix"
 	"golang.org/x/text/width"
 
+	"chronik/internal/base/lists"
 	"chronik/internal/node/http/api"
 )
 
@@ -68,11 +69,7 @@ func Table(w io.Writer, header []string, rows [][]string) error {
 
 // Row returns the cells of a table's row, in their default formats.
 func Row(cells ...any) []string {
-	row := make([]string, len(cells))
-	for i, cell := range cells {
-		row[i] = fmt.Sprint(cell)
-	}
-	return row
+	return lists.Map(cells, func(cell any) string { return fmt.Sprint(cell) })
 }
 
 var oneLine = strings.NewReplacer("\n", " ", "\t", " ")
@@ -231,11 +228,7 @@ func Offset(offset int64) string {
 
 // IDs lists nodes or partitions, such as "1,2,3".
 func IDs[ID ~int32](list []ID) string {
-	s := make([]string, len(list))
-	for i, id := range list {
-		s[i] = strconv.Itoa(int(id))
-	}
-	return strings.Join(s, ",")
+	return strings.Join(lists.Map(list, func(id ID) string { return strconv.Itoa(int(id)) }), ",")
 }
 
 // Age formats an age, such as 0, 0.3s, 42s or 17m30s.

@@ -21,6 +21,7 @@ import (
 
 	"chronik/internal/base/clock"
 	"chronik/internal/base/human"
+	"chronik/internal/base/lists"
 	"chronik/internal/base/record"
 	"chronik/internal/base/textfile"
 	"chronik/internal/base/units"
@@ -367,9 +368,7 @@ func (p *produceFlags) encode(r *kgo.Record, from place) (skip bool, err error) 
 		return true, nil
 	}
 	encoded := record.Record{Key: r.Key, Value: r.Value}
-	for _, h := range r.Headers {
-		encoded.Headers = append(encoded.Headers, record.Header(h))
-	}
+	encoded.Headers = lists.Map(r.Headers, func(h kgo.RecordHeader) record.Header { return record.Header(h) })
 	if key.schema != nil && r.Key != nil && !p.keep(&encoded, serde.Key, r.Key) {
 		err = key.encode(&encoded, serde.Key, r.Key)
 		// Keys are usually written without quotes.

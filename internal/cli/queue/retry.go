@@ -21,6 +21,7 @@ import (
 	"chronik/internal/base/clock"
 	"chronik/internal/base/human"
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/base/record"
 	"chronik/internal/base/shell"
 	"chronik/internal/cli/connect"
@@ -432,10 +433,7 @@ func (t *transfer) checkPosition(ctx context.Context) error {
 // tries again with zstd if the record is too large.
 func (s *sources) checkRecord(ctx context.Context, r *kgo.Record) error {
 	b := record.NewBuilder()
-	var headers []record.Header
-	for _, h := range r.Headers {
-		headers = append(headers, record.Header{Key: h.Key, Value: h.Value})
-	}
+	headers := lists.Map(r.Headers, func(h kgo.RecordHeader) record.Header { return record.Header{Key: h.Key, Value: h.Value} })
 	b.Add(time.Now().UnixMilli(), r.Key, r.Value, headers...)
 	err := s.checkBatch(ctx, r, b.Build())
 	if errors.Is(err, kerr.MessageTooLarge) || errors.Is(err, kerr.RecordListTooLarge) {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"chronik/internal/base/lists"
 	"chronik/internal/base/units"
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/exit"
@@ -101,10 +102,7 @@ func newDelete(c *connect.Flags) *cobra.Command {
 		Example: `  chronik quota delete producer_byte_rate --user alice`,
 		Args:    cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			var ops []admin.LimitChange
-			for _, key := range args {
-				ops = append(ops, admin.LimitChange{Key: key, Remove: true})
-			}
+			ops := lists.Map(args, func(key string) admin.LimitChange { return admin.LimitChange{Key: key, Remove: true} })
 			return e.change(cmd, c, ops)
 		},
 	}

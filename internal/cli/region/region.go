@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"chronik/internal/base/human"
+	"chronik/internal/base/lists"
 	"chronik/internal/base/units"
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/exit"
@@ -442,9 +443,6 @@ func differing(cmd *cobra.Command, c *connect.ClusterFlags) ([]api.RegionPartiti
 }
 
 func printDiffering(w io.Writer, differ []api.RegionPartitionView) error {
-	var rows [][]string
-	for _, p := range differ {
-		rows = append(rows, output.Row(p.Topic, p.Partition, p.End, p.Waits))
-	}
+	rows := lists.Map(differ, func(p api.RegionPartitionView) []string { return output.Row(p.Topic, p.Partition, p.End, p.Waits) })
 	return output.Table(w, []string{"TOPIC", "PARTITION", "END", "DIFFERENCE"}, rows)
 }

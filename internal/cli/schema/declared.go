@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 
+	"chronik/internal/base/lists"
 	"chronik/internal/cli/state"
 	"chronik/internal/cli/subject"
 	"chronik/internal/coord/schemas"
@@ -423,7 +424,7 @@ func (d *Difference) planDeletions(prune bool) {
 			d.Kept = append(d.Kept, "schema "+name)
 			return
 		}
-		for _, other := range slices.Compact(slices.Sorted(slices.Values(referrers[name]))) {
+		for _, other := range lists.Set(referrers[name]) {
 			if s, wanted := d.want[other]; wanted {
 				d.errs = append(d.errs, s.Errorf("refers to %s, which --prune would delete; add that subject to the file", name))
 			}

@@ -17,6 +17,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"chronik/internal/base/human"
+	"chronik/internal/base/lists"
 	"chronik/internal/base/textfile"
 	"chronik/internal/cli/exit"
 	"chronik/internal/cli/input"
@@ -112,8 +113,7 @@ func (f *importFlags) run(cmd *cobra.Command, source string) error {
 		for _, v := range from.Versions {
 			scopes = append(scopes, v.Subject)
 		}
-		slices.Sort(scopes)
-		unlisted := slices.DeleteFunc(slices.Compact(scopes), func(scope string) bool {
+		unlisted := slices.DeleteFunc(lists.Set(scopes), func(scope string) bool {
 			_, read := to.Settings[scope]
 			return read
 		})

@@ -1,6 +1,7 @@
 package schema
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -81,9 +82,7 @@ func (f *fileFlags) refer(ctx context.Context, client *serde.Client, all []propo
 		for _, r := range f.references {
 			name, target, _ := strings.Cut(r, "=")
 			to, version := subject.Split(target)
-			if version == "" {
-				version = subject.Latest
-			}
+			version = cmp.Or(version, subject.Latest)
 			v, err := subject.Get(ctx, client, schemas.Qualify(in, to)+"@"+version)
 			if err != nil {
 				return fmt.Errorf("--reference %s: %w", r, subject.Explain(err))

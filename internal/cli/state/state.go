@@ -19,6 +19,7 @@ import (
 	"chronik/internal/base/acl"
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/cli/subject"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/coord/schemas"
@@ -350,8 +351,6 @@ func text(s string) *yaml.Node {
 
 func texts(all ...string) *yaml.Node {
 	list := &yaml.Node{Kind: yaml.SequenceNode, Style: yaml.FlowStyle}
-	for _, s := range all {
-		list.Content = append(list.Content, text(s))
-	}
+	list.Content = lists.Map(all, text)
 	return list
 }

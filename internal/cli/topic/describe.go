@@ -21,6 +21,7 @@ import (
 	"chronik/internal/base/config"
 	"chronik/internal/base/human"
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/fetch"
 	"chronik/internal/cli/output"
@@ -201,10 +202,7 @@ func printTopic(cmd *cobra.Command, t topicDescription) error {
 // addPlaced marks the partitions that an operator has placed. Other brokers do not know the key,
 // and the description already has the error of a topic whose configuration may not be read.
 func addPlaced(ctx context.Context, a admin.Client, topics []topicDescription) error {
-	var names []string
-	for _, t := range topics {
-		names = append(names, t.Name)
-	}
+	names := lists.Map(topics, func(t topicDescription) string { return t.Name })
 	configs, err := a.Configs(ctx, admin.Topic, names, kafkaapi.PlacedKey)
 	if err != nil {
 		return fmt.Errorf("ask for the placed partitions: %w", err)

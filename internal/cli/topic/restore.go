@@ -16,6 +16,7 @@ import (
 
 	"chronik/internal/base/clock"
 	"chronik/internal/base/human"
+	"chronik/internal/base/lists"
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/input"
 	"chronik/internal/cli/output"
@@ -179,10 +180,7 @@ func (f *restoreFlags) print(w io.Writer, r *restoreJSON) error {
 	if r.Groups > 0 {
 		text += ", with the offsets of " + human.Count(r.Groups, "group")
 	}
-	var rows [][]string
-	for _, p := range r.Partitions {
-		rows = append(rows, output.Row(p.Partition, p.Start, p.End))
-	}
+	rows := lists.Map(r.Partitions, func(p api.RestoredPartition) []string { return output.Row(p.Partition, p.Start, p.End) })
 	_, err := fmt.Fprintln(w, text)
 	err = cmp.Or(err, output.Table(w, []string{"PARTITION", "START", "END"}, rows))
 	for _, note := range r.Notes {
@@ -307,9 +305,6 @@ func (f *forkFlags) print(cmd *cobra.Command, r *forkJSON) error {
 	if _, err := fmt.Fprintf(w, "%s %s with the records of %s%s\n", done, r.Name, r.ForkOf, until); err != nil {
 		return err
 	}
-	var rows [][]string
-	for _, p := range r.Partitions {
-		rows = append(rows, output.Row(p.Partition, p.Start, p.End, p.End-p.Start))
-	}
+	rows := lists.Map(r.Partitions, func(p forkedJSON) []string { return output.Row(p.Partition, p.Start, p.End, p.End-p.Start) })
 	return output.Table(w, []string{"PARTITION", "START", "END", "RECORDS"}, rows)
 }

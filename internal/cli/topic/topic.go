@@ -16,6 +16,7 @@ import (
 
 	"chronik/internal/base/human"
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/base/shell"
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/input"
@@ -58,10 +59,7 @@ func newCreate(c *connect.Flags) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			var topics []admin.NewTopic
-			for _, name := range names {
-				topics = append(topics, admin.TopicWith(name, partitions, replicas, values))
-			}
+			topics := lists.Map(names, func(name string) admin.NewTopic { return admin.TopicWith(name, partitions, replicas, values) })
 			return c.Administer(cmd, func(ctx context.Context, a admin.Client) error {
 				results, errs, err := a.CreateTopics(ctx, topics...)
 				if err != nil {
@@ -136,10 +134,7 @@ func newList(c *connect.Flags) *cobra.Command {
 				for _, t := range details.Sorted() {
 					rows = append(rows, topicRow{t.Topic, kafkaID(t.ID), len(t.Partitions), len(t.Partitions[0].Replicas), t.IsInternal})
 				}
-				var table [][]string
-				for _, r := range rows {
-					table = append(table, output.Row(r.Name, r.Partitions, r.Replicas))
-				}
+				table := lists.Map(rows, func(r topicRow) []string { return output.Row(r.Name, r.Partitions, r.Replicas) })
 				return c.PrintList(cmd, rows, []string{"TOPIC", "PARTITIONS", "REPLICAS"}, table)
 			})
 		},

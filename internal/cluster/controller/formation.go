@@ -8,6 +8,7 @@ import (
 
 	raftpb "go.etcd.io/raft/v3/raftpb"
 
+	"chronik/internal/base/lists"
 	"chronik/internal/cluster/controller/formation"
 	"chronik/internal/cluster/controller/transport"
 	"chronik/internal/cluster/metadata"
@@ -33,9 +34,7 @@ func firstState(formed *pb.ClusterFormed) *recovered {
 		Kind:   &pb.Record_ClusterFormed{ClusterFormed: formed},
 	}}})
 	confState := &raftpb.ConfState{}
-	for _, v := range img.Formation() {
-		confState.Voters = append(confState.Voters, transport.RaftID(v.Directory))
-	}
+	confState.Voters = lists.Map(img.Formation(), func(v metadata.Voter) uint64 { return transport.RaftID(v.Directory) })
 	slices.Sort(confState.Voters)
 	index, term := uint64(1), uint64(1)
 	return &recovered{

@@ -12,6 +12,7 @@ import (
 	"go.etcd.io/raft/v3"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/cluster/controller/decide"
 	"chronik/internal/cluster/controller/transport"
 	"chronik/internal/cluster/metadata"
@@ -308,10 +309,7 @@ func (l *loop) leadershipChanged(previous uint64) {
 // requeueUnconfirmed puts commands with unconfirmed answers back into the queue, because they have
 // had no effect and the next leader can decide them. Commands of Liveness are dropped.
 func (l *loop) requeueUnconfirmed() {
-	var queue []*call
-	for _, w := range l.confirm.answers {
-		queue = append(queue, w.call)
-	}
+	queue := lists.Map(l.confirm.answers, func(w *waitingAnswer) *call { return w.call })
 	l.confirm.answers = nil
 	for _, c := range l.commands.queue {
 		if c.notify == nil {

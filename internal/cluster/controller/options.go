@@ -84,12 +84,8 @@ func (o *Options) setDefaults() {
 	o.tick = cmp.Or(o.tick, tickInterval)
 	o.WALFileBytes = cmp.Or(o.WALFileBytes, walFileSize)
 	o.Release = cmp.Or(o.Release, compat.This(""))
-	if o.Clock == nil {
-		o.Clock = clock.System{}
-	}
-	if o.Logger == nil {
-		o.Logger = slog.New(slog.DiscardHandler)
-	}
+	o.Clock = cmp.Or[clock.Clock](o.Clock, clock.System{})
+	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	if o.Fatal == nil {
 		o.Fatal = func(error) {}
 	}

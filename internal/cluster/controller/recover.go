@@ -7,6 +7,7 @@ import (
 	raftpb "go.etcd.io/raft/v3/raftpb"
 
 	"chronik/internal/base/cursor"
+	"chronik/internal/base/lists"
 	"chronik/internal/base/vfs"
 	"chronik/internal/cluster/metadata"
 	pb "chronik/internal/cluster/metadata/metadatapb"
@@ -258,9 +259,7 @@ func (in *Inspection) add(e *raftpb.Entry) error {
 	if err != nil {
 		return fmt.Errorf("entry %d: %w", out.Offset, err)
 	}
-	for _, r := range entry.GetRecords() {
-		out.Records = append(out.Records, metadata.RecordText(r))
-	}
+	out.Records = lists.Map(entry.GetRecords(), metadata.RecordText)
 	if out.Ignored {
 		entry = nil
 	}

@@ -13,6 +13,7 @@ import (
 	"chronik/internal/base/clock"
 	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/cluster/controller/decide"
 	"chronik/internal/cluster/controller/transport"
 	"chronik/internal/cluster/metadata"
@@ -112,10 +113,9 @@ func voteRecord(c metadata.ChangeVoter) *pb.Record {
 }
 
 func votersText(voters []metadata.Voter) string {
-	var list []string
-	for _, v := range voters {
-		list = append(list, fmt.Sprintf("%d with directory %s", v.ID, kafka.TopicID(v.Directory)))
-	}
+	list := lists.Map(voters, func(v metadata.Voter) string {
+		return fmt.Sprintf("%d with directory %s", v.ID, kafka.TopicID(v.Directory))
+	})
 	return strings.Join(list, ", ")
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
 
@@ -24,24 +25,12 @@ func BrokerNumbers(ids []kafka.BrokerID) []int32 { return converted[int32](ids) 
 
 // converted returns the integers as another type of the same size; nil if there are none.
 func converted[To, From ~int32 | ~int64](from []From) []To {
-	return ConvertAll(from, func(n From) To { return To(n) })
-}
-
-// ConvertAll converts each element of a list; nil if there are none.
-func ConvertAll[From, To any](from []From, convert func(From) To) []To {
-	if len(from) == 0 {
-		return nil
-	}
-	to := make([]To, len(from))
-	for i := range from {
-		to[i] = convert(from[i])
-	}
-	return to
+	return lists.Map(from, func(n From) To { return To(n) })
 }
 
 // ConfigEntries returns a configuration sorted by key.
 func ConfigEntries(config map[string]string) []*pb.ConfigEntry {
-	return ConvertAll(slices.Sorted(maps.Keys(config)), func(key string) *pb.ConfigEntry {
+	return lists.Map(slices.Sorted(maps.Keys(config)), func(key string) *pb.ConfigEntry {
 		return &pb.ConfigEntry{Key: key, Value: config[key]}
 	})
 }
@@ -161,14 +150,14 @@ func releaseOf(m *pb.Release) compat.Release {
 
 // BrokerReleases converts releases for LevelRaised, sorted by broker ID.
 func BrokerReleases(releases map[kafka.BrokerID]compat.Release) []*pb.BrokerRelease {
-	return ConvertAll(slices.Sorted(maps.Keys(releases)), func(id kafka.BrokerID) *pb.BrokerRelease {
+	return lists.Map(slices.Sorted(maps.Keys(releases)), func(id kafka.BrokerID) *pb.BrokerRelease {
 		return &pb.BrokerRelease{Id: int32(id), Release: releaseMessage(releases[id])}
 	})
 }
 
 // VoterMessages converts voters.
 func VoterMessages(voters []Voter) []*pb.Voter {
-	return ConvertAll(voters, func(v Voter) *pb.Voter {
+	return lists.Map(voters, func(v Voter) *pb.Voter {
 		return &pb.Voter{Id: int32(v.ID), Directory: slices.Clone(v.Directory[:]), ClusterAddress: v.Address}
 	})
 }
@@ -183,14 +172,14 @@ func VotersOf(messages []*pb.Voter) ([]Voter, error) {
 }
 
 func votersOf(messages []*pb.Voter) []Voter {
-	return ConvertAll(messages, func(m *pb.Voter) Voter {
+	return lists.Map(messages, func(m *pb.Voter) Voter {
 		return Voter{ID: kafka.BrokerID(m.GetId()), Directory: [16]byte(m.GetDirectory()), Address: m.GetClusterAddress()}
 	})
 }
 
 // TopicMessages returns a topic in its snapshot form.
 func TopicMessages(topic *Topic) (*pb.SnapshotTopic, []*pb.Partition) {
-	return topicMessage(topic), ConvertAll(slices.Collect(topic.Partitions.All()), withHistory)
+	return topicMessage(topic), lists.Map(slices.Collect(topic.Partitions.All()), withHistory)
 }
 
 func topicMessage(topic *Topic) *pb.SnapshotTopic {

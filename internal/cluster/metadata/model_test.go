@@ -11,6 +11,7 @@ import (
 
 	"chronik/internal/base/acl"
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
 
@@ -281,7 +282,7 @@ func dumpImage(img *Image) string {
 		}
 	}
 	for r := range img.ACLs().Rules() {
-		lines = append(lines, ConvertAll([]acl.Rule{r}, ACLMessage)[0].String()+" rule")
+		lines = append(lines, lists.Map([]acl.Rule{r}, ACLMessage)[0].String()+" rule")
 	}
 	for u, c := range img.ScramCredentials() {
 		lines = append(lines, fmt.Sprint("credential ", u.Name, ScramNumber(u.Mechanism), " ", c.Salt, c.StoredKey, c.ServerKey, c.Iterations))

@@ -5,6 +5,7 @@ import (
 
 	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
 
@@ -24,7 +25,7 @@ func (r *Reassignment) Adding() []kafka.BrokerID {
 	if r == nil {
 		return nil
 	}
-	return without(r.Target, r.Original)
+	return lists.Without(r.Target, r.Original)
 }
 
 // Removing returns the replicas that leave once the reassignment is complete, in order of
@@ -33,7 +34,7 @@ func (r *Reassignment) Removing() []kafka.BrokerID {
 	if r == nil {
 		return nil
 	}
-	return without(r.Original, r.Target)
+	return lists.Without(r.Original, r.Target)
 }
 
 // Awaited returns the replicas that must be in sync before the reassignment is complete: those that
@@ -53,17 +54,6 @@ func (r *Reassignment) Equal(other *Reassignment) bool {
 	return slices.Equal(r.Original, other.Original) && slices.Equal(r.Target, other.Target) && slices.Equal(r.PlacedFrom, other.PlacedFrom)
 }
 
-// without returns the brokers of a that are not in b.
-func without(a, b []kafka.BrokerID) []kafka.BrokerID {
-	var rest []kafka.BrokerID
-	for _, id := range a {
-		if !slices.Contains(b, id) {
-			rest = append(rest, id)
-		}
-	}
-	return rest
-}
-
 // Settled filters a list of brokers, such as Replicas or ISR, by removing those that a reassignment
 // is adding. Only settled replicas count for min.insync.replicas. Otherwise a topic with one
 // replica would refuse acks=all while it moves, and a new replica could hide the failure of an old
@@ -72,7 +62,7 @@ func (p *Partition) Settled(ids []kafka.BrokerID) []kafka.BrokerID {
 	if p.Reassignment == nil {
 		return ids
 	}
-	return without(ids, p.Reassignment.Adding())
+	return lists.Without(ids, p.Reassignment.Adding())
 }
 
 // ReplicationFactor returns the number of replicas that the partition has when its reassignment is
@@ -107,7 +97,7 @@ func (img *Image) Needs(topic *Topic, p *Partition, id kafka.BrokerID) bool {
 		return false
 	}
 	after := *p
-	after.ISR = without(p.ISR, []kafka.BrokerID{id})
+	after.ISR = lists.Without(p.ISR, []kafka.BrokerID{id})
 	return len(after.ISR) == 0 || img.UnderMinInsync(topic, &after)
 }
 
@@ -128,7 +118,7 @@ func (p *Partition) Target() []kafka.BrokerID {
 }
 
 // Vacated returns the brokers from which an operator has moved the partition away.
-func (p *Partition) Vacated() []kafka.BrokerID { return without(p.PlacedFrom, p.Target()) }
+func (p *Partition) Vacated() []kafka.BrokerID { return lists.Without(p.PlacedFrom, p.Target()) }
 
 // Placement says what a [Reassign] means for [Partition.Placed].
 type Placement int8

@@ -9,6 +9,7 @@ import (
 
 	"chronik/internal/base/compat"
 	"chronik/internal/base/crc32c"
+	"chronik/internal/base/lists"
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
 
@@ -119,7 +120,7 @@ func (w *chunkWriter) addImage(img *Image) {
 		Tokens:           int64(img.tokens.byID.len()),
 	}
 	header.Voters, header.Formation = VoterMessages(img.voters), VoterMessages(img.formation)
-	header.Claims = ConvertAll(img.claims, ClaimMessage)
+	header.Claims = lists.Map(img.claims, ClaimMessage)
 	for _, id := range img.deleted {
 		header.DeletedTopics = append(header.DeletedTopics, id[:])
 	}

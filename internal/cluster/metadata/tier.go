@@ -287,10 +287,7 @@ const BucketDirectoryKey = "bucket.directory"
 // change while there are tiers.
 func (img *Image) BucketDirectory() string {
 	config := img.Config(allBrokers)
-	if dir := cmp.Or(config[FollowsKey], config[BucketDirectoryKey]); dir != "" {
-		return dir
-	}
-	return img.clusterID
+	return cmp.Or(config[FollowsKey], config[BucketDirectoryKey], img.clusterID)
 }
 
 // Tiers reports whether a topic has records in the bucket or may write them.

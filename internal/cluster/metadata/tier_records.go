@@ -6,6 +6,7 @@ import (
 
 	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
 
@@ -97,7 +98,7 @@ func checkTiers(partitions []*pb.Partition) error {
 
 // ShareMessages converts the shares of a fork.
 func ShareMessages(shares []Share) []*pb.Share {
-	return ConvertAll(shares, func(s Share) *pb.Share {
+	return lists.Map(shares, func(s Share) *pb.Share {
 		return &pb.Share{TopicId: slices.Clone(s.Topic[:]), Ends: converted[int64](s.Ends)}
 	})
 }
@@ -111,7 +112,7 @@ func SharesFrom(messages []*pb.Share) ([]Share, error) {
 }
 
 func sharesOf(messages []*pb.Share) []Share {
-	return ConvertAll(messages, func(m *pb.Share) Share {
+	return lists.Map(messages, func(m *pb.Share) Share {
 		return Share{Topic: kafka.TopicID(m.GetTopicId()), Ends: converted[kafka.Offset](m.GetEnds())}
 	})
 }

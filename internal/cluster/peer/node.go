@@ -81,12 +81,8 @@ type Node struct {
 // New returns a node that neither dials nor accepts before [Node.Run].
 func New(opts Options) (*Node, error) {
 	opts.Limits = opts.Limits.withDefaults(opts.Memory)
-	if opts.Clock == nil {
-		opts.Clock = clock.System{}
-	}
-	if opts.Logger == nil {
-		opts.Logger = slog.New(slog.DiscardHandler)
-	}
+	opts.Clock = cmp.Or[clock.Clock](opts.Clock, clock.System{})
+	opts.Logger = cmp.Or(opts.Logger, slog.New(slog.DiscardHandler))
 	if opts.Dial == nil {
 		opts.Dial = new(net.Dialer).DialContext
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/cluster/metadata"
 )
 
@@ -417,13 +418,7 @@ func (p *planner) relieveDisks() {
 
 // on returns the partitions that have a replica on the broker and can be moved.
 func on(partitions []*partition, b *broker) []*partition {
-	var on []*partition
-	for _, part := range partitions {
-		if !part.moving && slices.Contains(part.to, b.id) {
-			on = append(on, part)
-		}
-	}
-	return on
+	return lists.Filter(partitions, func(part *partition) bool { return !part.moving && slices.Contains(part.to, b.id) })
 }
 
 // plan returns the finished plan.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/storage/log"
 	"chronik/internal/storage/store"
 )
@@ -89,10 +90,7 @@ func (p *Partition) compare(ctx context.Context, pace func(bytes int64) error) {
 	a := p.audited()
 	a.Lock()
 	defer a.Unlock()
-	a.compared = a.compared[:0:0]
-	for _, id := range slices.Sorted(maps.Keys(c.results)) {
-		a.compared = append(a.compared, *c.results[id])
-	}
+	a.compared = lists.Map(slices.Sorted(maps.Keys(c.results)), func(id kafka.BrokerID) Comparison { return *c.results[id] })
 }
 
 // stop ends the comparison with all replicas.
@@ -269,11 +267,8 @@ func (c *comparison) settle(own rangeCopy, differ []rangeCopy) error {
 	return nil
 }
 
-func brokersOf(copies []rangeCopy) (ids []kafka.BrokerID) {
-	for _, c := range copies {
-		ids = append(ids, c.broker)
-	}
-	return ids
+func brokersOf(copies []rangeCopy) []kafka.BrokerID {
+	return lists.Map(copies, func(c rangeCopy) kafka.BrokerID { return c.broker })
 }
 
 // rangeCopy describes one replica's copy of a range of offsets.

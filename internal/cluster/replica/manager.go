@@ -14,6 +14,7 @@ import (
 	"chronik/internal/base/clock"
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/base/record"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/cluster/peer"
@@ -109,9 +110,7 @@ func NewManager(o Options) *Manager { return newManager(o, onStore{o.Store}) }
 
 func newManager(o Options, s storage) *Manager {
 	o.Concurrency = cmp.Or(o.Concurrency, 256)
-	if o.Codecs == nil {
-		o.Codecs = new(record.Codecs)
-	}
+	o.Codecs = cmp.Or(o.Codecs, new(record.Codecs))
 	if o.LagMax <= 0 {
 		o.LagMax = defaultLagMax
 	}
@@ -426,11 +425,7 @@ func (o onStore) remove(ctx context.Context, id kafka.TopicPartition) error {
 }
 
 func (o onStore) partitions() []kafka.TopicPartition {
-	var ids []kafka.TopicPartition
-	for _, p := range o.s.Partitions() {
-		ids = append(ids, p.ID())
-	}
-	return ids
+	return lists.Map(o.s.Partitions(), (*store.Partition).ID)
 }
 
 // diskError maps an epoch that the store rejected as old to NOT_LEADER_OR_FOLLOWER, because another

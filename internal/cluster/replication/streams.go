@@ -436,12 +436,8 @@ type Limits struct {
 }
 
 func (o *Options) setDefaults() {
-	if o.Clock == nil {
-		o.Clock = clock.System{}
-	}
-	if o.Logger == nil {
-		o.Logger = slog.New(slog.DiscardHandler)
-	}
+	o.Clock = cmp.Or[clock.Clock](o.Clock, clock.System{})
+	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	if o.BrokerEpoch == nil {
 		o.BrokerEpoch = func() kafka.BrokerEpoch { return 0 }
 	}

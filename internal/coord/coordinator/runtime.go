@@ -12,6 +12,7 @@ import (
 	"chronik/internal/base/chans"
 	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/base/service"
 )
 
@@ -178,11 +179,8 @@ func Read[M Machine, R any](r *Runtime[M], partition int32, read func(m M) R) *P
 }
 
 // DoAll calls Read for each partition that this node leads.
-func DoAll[M Machine, R any](r *Runtime[M], read func(m M) R) (all []*Promise[R]) {
-	for _, partition := range r.Led() {
-		all = append(all, Read(r, partition, read))
-	}
-	return all
+func DoAll[M Machine, R any](r *Runtime[M], read func(m M) R) []*Promise[R] {
+	return lists.Map(r.Led(), func(partition int32) *Promise[R] { return Read(r, partition, read) })
 }
 
 // Notify queues an operation that informs the machine of a change elsewhere on the node. The

@@ -2,6 +2,7 @@ package group
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -148,9 +149,7 @@ func (g *classic) add(mb *member) {
 	if len(g.members) == 0 {
 		g.protocolType = mb.protocolType
 	}
-	if g.leader == "" {
-		g.leader = mb.id
-	}
+	g.leader = cmp.Or(g.leader, mb.id)
 	g.members = append(g.members, mb)
 	g.byID[mb.id] = mb
 	g.countProtocols(mb, 1)

@@ -1,7 +1,6 @@
 package group
 
 import (
-	"cmp"
 	"maps"
 	"slices"
 
@@ -268,11 +267,4 @@ func (g *consumerGroup) internTopics(topics []string) []string {
 		}
 	}
 	return topics
-}
-
-// sortedSet returns a sorted copy without duplicates.
-func sortedSet[S cmp.Ordered](in []S) []S {
-	out := slices.Clone(in)
-	slices.Sort(out)
-	return slices.Compact(out)
 }

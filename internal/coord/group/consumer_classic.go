@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/coord/coordinator"
 	"chronik/internal/coord/group/assign"
 )
@@ -113,7 +114,7 @@ func (m *Machine) classicUpdate(g *consumerGroup, r *JoinRequest, id string, unk
 	if t := r.rebalanceTimeout(); t != -1 {
 		next.rebalanceTimeout = t
 	}
-	next.topics, next.regex = g.internTopics(sortedSet(sub.Topics)), ""
+	next.topics, next.regex = g.internTopics(lists.Set(sub.Topics)), ""
 	next.clientID, next.clientHost = r.ClientID, r.ClientHost
 	next.classic = &classicMember{sessionTimeout: r.SessionTimeoutMillis, protocols: r.protocols}
 	j.next = &next

@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/coord/coordinator"
 	"chronik/internal/coord/group/assign"
 	"chronik/internal/coord/group/regex"
@@ -209,7 +210,7 @@ func (g *consumerGroup) memberUpdate(r *ConsumerHeartbeatRequest) (j memberUpdat
 		next.rebalanceTimeout = r.RebalanceTimeoutMillis
 	}
 	if r.SubscribedTopicNames != nil {
-		next.topics = g.internTopics(sortedSet(r.SubscribedTopicNames))
+		next.topics = g.internTopics(lists.Set(r.SubscribedTopicNames))
 	}
 	if r.SubscribedTopicRegex != nil {
 		next.regex = *r.SubscribedTopicRegex

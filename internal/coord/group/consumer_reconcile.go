@@ -51,10 +51,8 @@ func (r *reconciliation) has(a epochAssignment) bool {
 		return true
 	}
 	for i := range r.owned {
-		for _, p := range r.owned[i].Partitions {
-			if a.has(r.owned[i].Topic, p) {
-				return true
-			}
+		if slices.ContainsFunc(r.owned[i].Partitions, func(p int32) bool { return a.has(r.owned[i].Topic, p) }) {
+			return true
 		}
 	}
 	return false

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kbin"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/coord/coordinator"
 	"chronik/internal/coord/group/assign"
 )
@@ -189,7 +190,7 @@ func (g *consumerGroup) replay(key recordKey, f *fields) {
 	case memberKind:
 		mb := g.replayed(key.name)
 		mb.instance, mb.rack, mb.clientID, mb.clientHost = f.CompactNullableString(), f.CompactNullableString(), f.CompactString(), f.CompactString()
-		mb.topics, mb.regex = g.internTopics(sortedSet(f.strings())), orEmpty(f.CompactNullableString())
+		mb.topics, mb.regex = g.internTopics(lists.Set(f.strings())), orEmpty(f.CompactNullableString())
 		mb.rebalanceTimeout, mb.assignor, mb.classic = f.Int32(), f.CompactNullableString(), nil
 		if f.end(mb.readClassic) {
 			g.put(mb)
@@ -208,7 +209,7 @@ func (g *consumerGroup) replay(key recordKey, f *fields) {
 			g.put(mb)
 		}
 	case regexKind:
-		if r := (resolvedRegex{topics: sortedSet(f.strings()), version: f.Int64(), time: f.Int64()}); f.end(nil) {
+		if r := (resolvedRegex{topics: lists.Set(f.strings()), version: f.Int64(), time: f.Int64()}); f.end(nil) {
 			g.regexes[key.name] = r
 		}
 	default: // partitionMetadataKind: the topics are resolved again

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/coord/coordinator"
 	"chronik/internal/coord/group/assign"
 )
@@ -336,7 +337,7 @@ func (g *consumerGroup) usedRegexes() (patterns []string) {
 			patterns = append(patterns, mb.regex)
 		}
 	}
-	return sortedSet(patterns)
+	return lists.Set(patterns)
 }
 
 func (g *consumerGroup) dropUnusedRegexes(tx *coordinator.Tx) {

@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/coord/group/assign"
 )
 
@@ -117,7 +118,7 @@ func (m *Machine) describeAsClassic(row *kmsg.DescribeGroupsResponseGroup, g *co
 		r := kmsg.NewDescribeGroupsResponseGroupMember()
 		r.MemberID, r.InstanceID, r.ClientID, r.ClientHost = mb.id, mb.instance, mb.clientID, mb.clientHost
 		sub := kmsg.NewConsumerMemberMetadata()
-		sub.Topics = sortedSet(slices.Concat(mb.topics, g.regexes[mb.regex].topics))
+		sub.Topics = lists.Set(mb.topics, g.regexes[mb.regex].topics)
 		r.ProtocolMetadata = sub.AppendTo(nil)
 		r.MemberAssignment = m.classicAssignment(mb.assigned.union(mb.pending).partitions(), nil)
 		row.Members = append(row.Members, r)

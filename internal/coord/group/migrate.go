@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/coord/coordinator"
 	"chronik/internal/coord/group/assign"
 )
@@ -96,7 +97,7 @@ func (m *Machine) upgradedMember(g *consumerGroup, old *classic, mb *member) (ne
 	}
 	return &consumerMember{
 		id: mb.id, instance: mb.instance, rack: sub.Rack, clientID: mb.clientID, clientHost: mb.clientHost,
-		topics: g.internTopics(sortedSet(sub.Topics)), rebalanceTimeout: mb.rebalanceTimeout,
+		topics: g.internTopics(lists.Set(sub.Topics)), rebalanceTimeout: mb.rebalanceTimeout,
 		classic: &classicMember{sessionTimeout: mb.sessionTimeout, protocols: mb.protocols},
 		epoch:   old.generation, previousEpoch: old.generation, assigned: assignedIn(old.generation, normalized(assigned)),
 	}, ""

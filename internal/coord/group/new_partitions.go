@@ -1,6 +1,7 @@
 package group
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"time"
@@ -287,9 +288,7 @@ func (m *Machine) rejoinLater(tx *coordinator.Tx, g *classic, after time.Duratio
 			g.grown = nil
 			return
 		}
-		if reader != "" {
-			g.leader = reader
-		}
+		g.leader = cmp.Or(reader, g.leader)
 		if tries > 1 {
 			m.rejoinLater(tx, g, 4*after, tries-1)
 		}

@@ -8,6 +8,7 @@ import (
 	"unique"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/coord/coordinator"
 )
 
@@ -198,7 +199,7 @@ func (m *Machine) dropTopics(tx *coordinator.Tx, key coordinator.TimerKey,
 			ids = append(ids, id)
 		}
 	}
-	inSteps(tx, key, sortedSet(ids), func(*coordinator.Tx) {}, func(tx *coordinator.Tx, id string) {
+	inSteps(tx, key, lists.Set(ids), func(*coordinator.Tx) {}, func(tx *coordinator.Tx, id string) {
 		m.deleteOffsets(tx, id, drop)
 		if g, ok := m.groups[id].(*shareGroup); ok {
 			for _, topic := range g.states.Topics() {

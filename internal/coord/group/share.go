@@ -10,6 +10,7 @@ import (
 
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/coord/coordinator"
 	"chronik/internal/coord/group/assign"
@@ -268,7 +269,7 @@ func (g *shareGroup) replay(key recordKey, f *fields) {
 		g.epoch, g.hash, g.holdsByDefault = f.Int32(), f.Int64(), false
 	case shareMemberKind:
 		mb.id, mb.rack, mb.clientID, mb.clientHost = key.name, f.CompactNullableString(), f.CompactString(), f.CompactString()
-		mb.topics = sortedSet(f.strings())
+		mb.topics = lists.Set(f.strings())
 	case shareTargetKind:
 		mb.target = f.assignment()
 	case shareAssignmentKind:

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/coord/coordinator"
 	"chronik/internal/coord/group/assign"
 )
@@ -112,7 +113,7 @@ func (m *Machine) updateShareMember(tx *coordinator.Tx, g *shareGroup, mb *share
 	next := *mb
 	next.rack, next.clientID, next.clientHost = cmp.Or(r.RackID, mb.rack), r.ClientID, r.ClientHost
 	if r.SubscribedTopicNames != nil {
-		next.topics = sortedSet(r.SubscribedTopicNames)
+		next.topics = lists.Set(r.SubscribedTopicNames)
 	}
 	resubscribed := !slices.Equal(mb.topics, next.topics)
 	if !resubscribed && orEmpty(mb.rack) == orEmpty(next.rack) && mb.clientID == next.clientID && mb.clientHost == next.clientHost {

@@ -11,6 +11,7 @@ import (
 	"chronik/internal/base/clock"
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/coord/coordinator"
 	"chronik/internal/coord/group/assign"
@@ -274,7 +275,7 @@ func (m *Machine) DeleteShareOffsets(tx *coordinator.Tx, group string, names []s
 	if err := g.checkEmpty(); err != nil {
 		return nil, err
 	}
-	for _, name := range sortedSet(names) {
+	for _, name := range lists.Set(names) {
 		row := DeletedShareTopic{Topic: name}
 		if id, _ := m.topics().ID(name); g.states.Reads(id) {
 			row.TopicID = id

@@ -11,6 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"chronik/internal/base/lists"
 	"chronik/internal/coord/coordinator"
 	"chronik/internal/coord/group/streams"
 )
@@ -70,7 +71,7 @@ func (g *streamsGroup) describeTopology(topics Topics) *kmsg.StreamsGroupDescrib
 	for i := range rows {
 		s := &g.topology.Subtopologies[i]
 		rows[i] = kmsg.StreamsGroupDescribeResponseGroupTopologySubtopology{
-			SubtopologyID: s.SubtopologyID, SourceTopics: sortedSet(s.SourceTopics), RepartitionSinkTopics: sortedSet(s.RepartitionSinkTopics),
+			SubtopologyID: s.SubtopologyID, SourceTopics: lists.Set(s.SourceTopics), RepartitionSinkTopics: lists.Set(s.RepartitionSinkTopics),
 			StateChangelogTopics: internal(s.StateChangelogTopics), RepartitionSourceTopics: internal(s.RepartitionSourceTopics),
 		}
 	}

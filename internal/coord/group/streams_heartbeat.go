@@ -10,6 +10,7 @@ import (
 
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/coord/coordinator"
 	"chronik/internal/coord/group/streams"
 )
@@ -194,10 +195,9 @@ func (g *streamsGroup) assign(tx *coordinator.Tx) {
 		return
 	}
 	ids := g.order
-	members := make([]streams.Member, len(ids))
-	for i, id := range ids {
-		members[i] = streams.Member{Process: g.members[id].Process, Previous: g.targets[id]}
-	}
+	members := lists.Map(ids, func(id string) streams.Member {
+		return streams.Member{Process: g.members[id].Process, Previous: g.targets[id]}
+	})
 	for i, target := range streams.Assign(g.topology, g.layout, members, g.standbys) {
 		if id := ids[i]; !target.Same(g.targets[id]) {
 			g.targets[id] = target

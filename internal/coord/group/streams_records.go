@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kbin"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"chronik/internal/base/lists"
 	"chronik/internal/coord/coordinator"
 	"chronik/internal/coord/group/streams"
 )
@@ -100,10 +101,7 @@ func appendTasks(v []byte, tasks streams.Tasks, withEpochs bool) []byte {
 				v = noTags(v)
 				continue
 			}
-			epochs := make([]int32, len(row.Partitions))
-			for i, p := range row.Partitions {
-				epochs[i] = tasks[streams.Task{Subtopology: row.SubtopologyID, Partition: p}]
-			}
+			epochs := lists.Map(row.Partitions, func(p int32) int32 { return tasks[streams.Task{Subtopology: row.SubtopologyID, Partition: p}] })
 			v = tag(kbin.AppendUvarint(v, 1), tagEpochs, appendInts(nil, epochs))
 		}
 	}
@@ -217,7 +215,7 @@ func (g *streamsGroup) replayTombstone(key recordKey) {
 func (g *streamsGroup) loaded(m *Machine, tx *coordinator.Tx) bool {
 	exists := g.topology != nil && g.epoch > streamsFirstEpoch
 	session := m.limits().Streams(g.id).SessionTimeout
-	for _, id := range sortedSet(slices.AppendSeq(slices.AppendSeq(slices.Clone(g.order), maps.Keys(g.targets)), maps.Keys(g.progress))) {
+	for _, id := range lists.Set(slices.AppendSeq(slices.AppendSeq(slices.Clone(g.order), maps.Keys(g.targets)), maps.Keys(g.progress))) {
 		if !exists || g.members[id] == nil {
 			g.memberTombstones(tx, id)
 			g.remove(id)

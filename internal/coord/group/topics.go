@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/coord/coordinator"
 )
@@ -56,8 +57,7 @@ func (t imageTopics) racks(topic *metadata.Topic) [][]string {
 				racks = append(racks, b.Rack)
 			}
 		}
-		slices.Sort(racks)
-		all = append(all, slices.Compact(racks))
+		all = append(all, lists.Set(racks))
 	}
 	return all
 }

@@ -12,6 +12,7 @@ import (
 
 	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/coord/coordinator"
 )
@@ -180,10 +181,7 @@ func (k *keeper) save(ctx context.Context) error {
 	entries, highest, m := s.entries(), s.highestID(), s.mark
 	entries = append(entries, markEntry(mark{Highest: maps.Clone(s.highest), Floor: m.Floor}))
 	View{k.Service}.unlock()
-	records := make([]coordinator.Record, len(entries))
-	for i, e := range entries {
-		records[i] = e.record()
-	}
+	records := lists.Map(entries, entry.record)
 	slices.SortFunc(records, func(a, b coordinator.Record) int { return bytes.Compare(a.Key, b.Key) })
 	if err := k.opts.Archive.Save(ctx, k.at.topic, k.at.epoch, end, records); err != nil {
 		return err

@@ -5,6 +5,8 @@ import (
 	"maps"
 	"reflect"
 	"slices"
+
+	"chronik/internal/base/lists"
 )
 
 // This file has the metadata and the rules of data contracts. The registry stores, inherits and
@@ -50,9 +52,9 @@ func (m *Metadata) merge(over *Metadata) *Metadata {
 		return nil
 	}
 	m, over = cmp.Or(m, &Metadata{}), cmp.Or(over, &Metadata{})
-	merged := &Metadata{union(m.Tags, over.Tags), union(m.Properties, over.Properties), set(m.Sensitive, over.Sensitive)}
+	merged := &Metadata{union(m.Tags, over.Tags), union(m.Properties, over.Properties), lists.Set(m.Sensitive, over.Sensitive)}
 	for path, tags := range merged.Tags {
-		merged.Tags[path] = append([]string{}, set(tags)...)
+		merged.Tags[path] = append([]string{}, lists.Set(tags)...)
 	}
 	return merged
 }
@@ -102,7 +104,7 @@ func mergeRules(rules, over []Rule) (merged []Rule) {
 	kept := slices.DeleteFunc(slices.Clone(rules), func(r Rule) bool { return replaced[r.Name] })
 	for _, r := range append(kept, over...) {
 		r.Kind, r.Mode = cmp.Or(r.Kind, "TRANSFORM"), cmp.Or(r.Mode, "WRITEREAD")
-		r.Tags, r.Params = set(r.Tags), union(r.Params, nil)
+		r.Tags, r.Params = lists.Set(r.Tags), union(r.Params, nil)
 		merged = append(merged, r)
 	}
 	return merged
@@ -187,11 +189,6 @@ func union[V any](base, over map[string]V) map[string]V {
 	maps.Copy(all, base)
 	maps.Copy(all, over)
 	return all
-}
-
-// set returns the sorted, distinct elements; nil if there are none.
-func set(lists ...[]string) []string {
-	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(lists...))))
 }
 
 // HasType reports whether a rule has the type, such as CEL. The set may be nil.

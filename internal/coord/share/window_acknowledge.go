@@ -4,6 +4,7 @@ import (
 	"iter"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/base/pace"
 )
 
@@ -201,13 +202,8 @@ func (w *window) archive(s *span) {
 }
 
 // archiving returns the runs that wait for dead letters.
-func (w *window) archiving() (runs []Run) {
-	for _, r := range w.state().Runs {
-		if r.Cause != NoCause {
-			runs = append(runs, r)
-		}
-	}
-	return runs
+func (w *window) archiving() []Run {
+	return lists.Filter(w.state().Runs, func(r Run) bool { return r.Cause != NoCause })
 }
 
 // lettersWritten archives the offsets below end of runs that archiving has returned.

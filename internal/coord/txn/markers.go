@@ -12,6 +12,7 @@ import (
 
 	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/base/pace"
 	"chronik/internal/base/record"
 	"chronik/internal/base/service"
@@ -224,9 +225,7 @@ func (s *sender) serve(ctx context.Context, to kafka.BrokerID, at *destination) 
 func (s *sender) deliver(ctx context.Context, to kafka.BrokerID, batch []*delivery) {
 	req := kmsg.NewPtrWriteTxnMarkersRequest()
 	req.Version = markersVersion
-	for _, d := range batch {
-		req.Markers = append(req.Markers, d.message())
-	}
+	req.Markers = lists.Map(batch, (*delivery).message)
 	ctx, cancel := context.WithCancel(ctx)
 	timer := s.clock.AfterFunc(writeTimeout, cancel)
 	resp, err := s.write(ctx, to, req)

@@ -14,6 +14,7 @@ import (
 	"chronik/internal/base/compat"
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/base/service"
 	"chronik/internal/cluster/bounds"
 	"chronik/internal/cluster/metadata"
@@ -254,9 +255,9 @@ func (r *Add) message() *kmsg.AddPartitionsToTxnRequest {
 func AddOf(t *kmsg.AddPartitionsToTxnRequestTransaction) *Add {
 	r := &Add{ID: t.TransactionalID,
 		Producer: kafka.Producer{ID: kafka.ProducerID(t.ProducerID), Epoch: kafka.ProducerEpoch(t.ProducerEpoch)}, VerifyOnly: t.VerifyOnly, Version: V2}
-	for _, topic := range t.Topics {
-		r.Topics = append(r.Topics, Topic{topic.Topic, topic.Partitions})
-	}
+	r.Topics = lists.Map(t.Topics, func(topic kmsg.AddPartitionsToTxnRequestTransactionTopic) Topic {
+		return Topic{topic.Topic, topic.Partitions}
+	})
 	return r
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"chronik/internal/base/acl"
 	"chronik/internal/base/config"
+	"chronik/internal/base/lists"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/node/auth"
 	"chronik/internal/node/http/api"
@@ -84,7 +85,7 @@ func (c Client) alterCredentials(ctx context.Context, req *kmsg.AlterUserSCRAMCr
 	if err != nil {
 		return err
 	}
-	return First(each(resp.Results, func(r kmsg.AlterUserSCRAMCredentialsResponseResult) error {
+	return First(lists.Map(resp.Results, func(r kmsg.AlterUserSCRAMCredentialsResponseResult) error {
 		return Err(r.ErrorCode, r.ErrorMessage)
 	}), nil)
 }
@@ -141,7 +142,7 @@ func (c Client) CreateACLs(ctx context.Context, added ...acl.Rule) ([]error, err
 		return make([]error, len(added)), c.checkACLs(ctx, added)
 	}
 	req := kmsg.NewPtrCreateACLsRequest()
-	req.Creations = each(added, acl.Rule.Creation)
+	req.Creations = lists.Map(added, acl.Rule.Creation)
 	resp, err := req.RequestWith(ctx, c)
 	if err != nil {
 		return nil, err
@@ -149,7 +150,7 @@ func (c Client) CreateACLs(ctx context.Context, added ...acl.Rule) ([]error, err
 	if len(resp.Results) != len(added) {
 		return nil, fmt.Errorf("the response has %d results for %d ACLs", len(resp.Results), len(added))
 	}
-	return each(resp.Results, func(r kmsg.CreateACLsResponseResult) error { return Err(r.ErrorCode, r.ErrorMessage) }), nil
+	return lists.Map(resp.Results, func(r kmsg.CreateACLsResponseResult) error { return Err(r.ErrorCode, r.ErrorMessage) }), nil
 }
 
 // DeleteACLs deletes the ACLs that match any filter, and returns them. A dry run returns none.
@@ -158,13 +159,13 @@ func (c Client) DeleteACLs(ctx context.Context, filters ...acl.Filter) (deleted 
 		return nil, make([]error, len(filters)), c.checkACLs(ctx, nil)
 	}
 	req := kmsg.NewPtrDeleteACLsRequest()
-	req.Filters = each(filters, acl.Filter.Deletion)
+	req.Filters = lists.Map(filters, acl.Filter.Deletion)
 	resp, err := req.RequestWith(ctx, c)
 	if err != nil {
 		return nil, nil, err
 	}
 	for _, r := range resp.Results {
-		deleted, errs = append(deleted, each(r.MatchingACLs, acl.Deleted)...), append(errs, Err(r.ErrorCode, r.ErrorMessage))
+		deleted, errs = append(deleted, lists.Map(r.MatchingACLs, acl.Deleted)...), append(errs, Err(r.ErrorCode, r.ErrorMessage))
 	}
 	return deleted, errs, nil
 }
@@ -251,7 +252,7 @@ func (c Client) Quotas(ctx context.Context) ([]Quota, error) {
 	if err != nil {
 		return nil, err
 	}
-	return each(resp.Entries, func(entry kmsg.DescribeClientQuotasResponseEntry) Quota {
+	return lists.Map(resp.Entries, func(entry kmsg.DescribeClientQuotasResponseEntry) Quota {
 		q := Quota{Limits: map[string]float64{}}
 		for _, part := range entry.Entity {
 			if to := partsOf(&q.Entity)[part.Type]; to != nil {
@@ -284,5 +285,5 @@ func (c Client) AlterQuotas(ctx context.Context, changes ...QuotaChange) ([]erro
 	if err != nil {
 		return nil, err
 	}
-	return each(resp.Entries, func(e kmsg.AlterClientQuotasResponseEntry) error { return Err(e.ErrorCode, e.ErrorMessage) }), nil
+	return lists.Map(resp.Entries, func(e kmsg.AlterClientQuotasResponseEntry) error { return Err(e.ErrorCode, e.ErrorMessage) }), nil
 }

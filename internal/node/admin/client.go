@@ -133,14 +133,6 @@ func inOrder[P, R any](parts []P, results []R, ofPart func(P) string, ofResult f
 	return ordered, nil
 }
 
-func each[T, U any](all []T, convert func(T) U) []U {
-	converted := make([]U, len(all))
-	for i, x := range all {
-		converted[i] = convert(x)
-	}
-	return converted
-}
-
 func valueOf(text *string) string {
 	if text == nil {
 		return ""

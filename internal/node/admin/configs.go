@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/config"
+	"chronik/internal/base/lists"
 )
 
 // The kinds of resources that have a configuration. The name of a Broker is its ID, or "" for the
@@ -63,7 +64,7 @@ func (c Client) AlterConfigs(ctx context.Context, changes ...ConfigChange) ([]er
 	}
 	results, err := inOrder(changes, resp.Resources,
 		func(c ConfigChange) string { return c.ResourceName }, func(r result) string { return r.ResourceName })
-	return each(results, func(r result) error { return Err(r.ErrorCode, r.ErrorMessage) }), err
+	return lists.Map(results, func(r result) error { return Err(r.ErrorCode, r.ErrorMessage) }), err
 }
 
 // SetConfig sets keys of a resource; a nil value removes its key. It checks several keys before it
@@ -138,7 +139,7 @@ func (c Client) DescribeConfigs(ctx context.Context, req *kmsg.DescribeConfigsRe
 	if err != nil {
 		return nil, err
 	}
-	all := each(resp.Resources, func(r kmsg.DescribeConfigsResponseResource) Config {
+	all := lists.Map(resp.Resources, func(r kmsg.DescribeConfigsResponseResource) Config {
 		return Config{r.ResourceName, r.Configs, Err(r.ErrorCode, r.ErrorMessage)}
 	})
 	return inOrder(req.Resources, all,
@@ -167,7 +168,7 @@ func (c Client) Configured(ctx context.Context, kind kmsg.ConfigResourceType) ([
 	if err != nil {
 		return nil, err
 	}
-	names := each(resp.ConfigResources, func(r kmsg.ListConfigResourcesResponseConfigResource) string { return r.Name })
+	names := lists.Map(resp.ConfigResources, func(r kmsg.ListConfigResourcesResponseConfigResource) string { return r.Name })
 	slices.Sort(names)
 	return names, Err(resp.ErrorCode, nil)
 }
@@ -178,7 +179,7 @@ func (c Client) NodeConfigs(ctx context.Context, n int) ([]Config, error) {
 	if err != nil {
 		return nil, err
 	}
-	ids := each(cluster.Brokers, func(b kmsg.MetadataResponseBroker) string { return fmt.Sprint(b.NodeID) })
+	ids := lists.Map(cluster.Brokers, func(b kmsg.MetadataResponseBroker) string { return fmt.Sprint(b.NodeID) })
 	all, err := c.Configs(ctx, Broker, ids[:min(n, len(ids))])
-	return all, First(each(all, func(c Config) error { return c.Err }), err)
+	return all, First(lists.Map(all, func(c Config) error { return c.Err }), err)
 }

@@ -13,6 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
+	"chronik/internal/node/http/api"
 )
 
 // Progress is a group with its committed offsets.
@@ -33,9 +35,9 @@ func (g *Progress) Partitions() []Partition {
 	return slices.SortedFunc(maps.Keys(g.Offsets), Partition.Compare)
 }
 
-// Topics returns the topics of Offsets, sorted.
+// Topics returns the topics of Offsets, sorted. The result is not nil.
 func (g *Progress) Topics() []string {
-	return slices.Compact(each(g.Partitions(), func(p Partition) string { return p.Topic }))
+	return api.OrEmpty(slices.Compact(lists.Map(g.Partitions(), func(p Partition) string { return p.Topic })))
 }
 
 // Progress describes a group, which need not exist. The result is not nil even with an error.

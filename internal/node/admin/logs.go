@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/node/http/api"
 )
 
@@ -71,8 +72,8 @@ func (t Topics) Log(topic string, index int32) *Log {
 // Topics returns the logs of topics, without their offsets.
 func (c Client) Topics(ctx context.Context, names ...string) (Topics, error) {
 	req := kmsg.NewPtrMetadataRequest()
-	req.Topics = each(slices.Compact(slices.Sorted(slices.Values(names))),
-		func(name string) kmsg.MetadataRequestTopic { return kmsg.MetadataRequestTopic{Topic: &name} })
+	req.Topics = api.OrEmpty(lists.Map(lists.Set(names), // nil would ask for all topics
+		func(name string) kmsg.MetadataRequestTopic { return kmsg.MetadataRequestTopic{Topic: &name} }))
 	for {
 		resp, err := req.RequestWith(ctx, c)
 		if err != nil {
@@ -174,7 +175,7 @@ func (c Client) listOnce(ctx context.Context, logs []*Log, millis int64, committ
 			}
 		}
 	}
-	return each(logs, func(l *Log) Listed {
+	return lists.Map(logs, func(l *Log) Listed {
 		if listed, ok := found[l.Partition]; ok {
 			return listed
 		}
@@ -197,7 +198,7 @@ func byTopic(logs []*Log) (runs [][]*Log) {
 // Call Measure first. A position far beyond all logs is probably a mistake; Resolve then returns an
 // *InputError.
 func (c Client) Resolve(ctx context.Context, logs []*Log, position api.Position, now time.Time) error {
-	if err := First(each(logs, (*Log).Failure), nil); err != nil {
+	if err := First(lists.Map(logs, (*Log).Failure), nil); err != nil {
 		return err
 	}
 	atTime := slices.Repeat([]Listed{{Offset: -1}}, len(logs))

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"chronik/internal/base/lists"
 	"chronik/internal/node/http/api"
 )
 
@@ -87,7 +88,7 @@ func (c Client) choose(ctx context.Context, p *ResetPlan, named []Partition) err
 	if len(named) == 0 {
 		wanted = p.Partitions()
 	}
-	topics, err := c.Topics(ctx, each(wanted, func(p Partition) string { return p.Topic })...)
+	topics, err := c.Topics(ctx, lists.Map(wanted, func(p Partition) string { return p.Topic })...)
 	if err != nil {
 		return err
 	}

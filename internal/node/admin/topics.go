@@ -7,6 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"chronik/internal/base/lists"
 	"chronik/internal/node/kafka/kafkaapi"
 )
 
@@ -36,7 +37,7 @@ func (c Client) CreateTopics(ctx context.Context, topics ...NewTopic) ([]kmsg.Cr
 		return nil, nil, err
 	}
 	results, err := inOrder(topics, resp.Topics, func(t NewTopic) string { return t.Topic }, func(r result) string { return r.Topic })
-	return results, each(results, func(r result) error { return Err(r.ErrorCode, r.ErrorMessage) }), err
+	return results, lists.Map(results, func(r result) error { return Err(r.ErrorCode, r.ErrorMessage) }), err
 }
 
 // CreateTopic is like CreateTopics, for one topic.
@@ -58,7 +59,7 @@ func (c Client) AddPartitions(ctx context.Context, topics ...Growth) ([]error, e
 		return nil, err
 	}
 	results, err := inOrder(topics, resp.Topics, func(t Growth) string { return t.Topic }, func(r result) string { return r.Topic })
-	return each(results, func(r result) error { return Err(r.ErrorCode, r.ErrorMessage) }), err
+	return lists.Map(results, func(r result) error { return Err(r.ErrorCode, r.ErrorMessage) }), err
 }
 
 // DeleteTopics deletes topics, and with purge erases them from the bucket too. Each result has a
@@ -69,7 +70,7 @@ func (c Client) DeleteTopics(ctx context.Context, purge bool, names ...string) (
 	}
 	req := kmsg.NewPtrDeleteTopicsRequest()
 	req.TopicNames, req.TimeoutMillis = names, c.timeoutMillis()
-	req.Topics = each(names, func(name string) kmsg.DeleteTopicsRequestTopic { return kmsg.DeleteTopicsRequestTopic{Topic: &name} })
+	req.Topics = lists.Map(names, func(name string) kmsg.DeleteTopicsRequestTopic { return kmsg.DeleteTopicsRequestTopic{Topic: &name} })
 	if purge {
 		kafkaapi.SetPurge(req)
 	}

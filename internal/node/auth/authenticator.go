@@ -1,6 +1,7 @@
 package auth
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -60,9 +61,7 @@ func New(o Options) *Authenticator {
 	if o.Fetch == nil {
 		o.Fetch = issuerKeys(o.Security.OAuth).fetch
 	}
-	if o.Logger == nil {
-		o.Logger = slog.New(slog.DiscardHandler)
-	}
+	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	a := &Authenticator{opts: o, hashing: make(chans.Semaphore, max(1, runtime.GOMAXPROCS(0)/2)), scram: map[string]*scramMechanism{}}
 	for _, m := range []*scramMechanism{newScram256(a), newScram512(a)} {
 		a.scram[m.name] = m

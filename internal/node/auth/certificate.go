@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"chronik/internal/base/config"
+	"chronik/internal/base/lists"
 )
 
 // FromCertificate returns the principal of a client with a verified certificate. As in Kafka, all
@@ -55,16 +56,13 @@ func distinguishedName(subject []byte) (string, error) {
 	slices.Reverse(sequence)
 	var names []string
 	for _, set := range sequence {
-		var parts []string
-		for _, a := range set {
-			parts = append(parts, a.format())
-		}
+		parts := lists.Map(set, attribute.format)
 		names = append(names, strings.Join(parts, "+"))
 	}
 	return strings.Join(names, ","), nil
 }
 
-func (a *attribute) format() string {
+func (a attribute) format() string {
 	name, known := keywords[a.Type.String()]
 	if !known {
 		return a.Type.String() + "=#" + hex.EncodeToString(a.Value.FullBytes)

@@ -14,6 +14,7 @@ import (
 	"chronik/internal/base/acl"
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/cluster/metadata"
 )
 
@@ -158,7 +159,7 @@ func (c *copier) users(ctx context.Context) error {
 // superUsers adds the other cluster's super users to those of this one.
 func (c *copier) superUsers(ctx context.Context) error {
 	have := c.store.Image().ACLs().SuperUsers()
-	all := slices.Compact(slices.Sorted(slices.Values(slices.Concat(have, c.from.img.ACLs().SuperUsers()))))
+	all := lists.Set(have, c.from.img.ACLs().SuperUsers())
 	if c.follows || len(all) == len(have) {
 		return nil
 	}

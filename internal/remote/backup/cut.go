@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/base/record"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/remote/bucket"
@@ -123,7 +124,7 @@ func (s *source) accountTransactions(r *Result, done Outcome) {
 	if done.Decided != nil {
 		r.Reported = min(r.Reported, *done.Decided)
 	}
-	if topics := slices.Compact(slices.Sorted(slices.Values(done.Partial))); len(topics) > 0 {
+	if topics := lists.Set(done.Partial); len(topics) > 0 {
 		note("transactions %s, because the bucket has their commit, and not all of their records; check these topics and those written with them: %s",
 			partly, strings.Join(topics, ", "))
 	}

@@ -15,6 +15,7 @@ import (
 	"chronik/internal/base/clock"
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/remote/bucket"
 )
@@ -266,7 +267,7 @@ func (f *Follower) Finish(ctx context.Context, done Outcome) error {
 		return err
 	}
 	r.Failed, r.Finished = slices.Concat(r.Failed, done.Failed, f.damaged), done.Finished
-	r.Aborted = slices.Compact(slices.Sorted(slices.Values(done.Aborted)))
+	r.Aborted = lists.Set(done.Aborted)
 	from.accountTransactions(r, done)
 	if err := writeResult(ctx, f.chain, f.store.Image().ClusterID(), r); err != nil {
 		return err

@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/coord/coordinator"
 	"chronik/internal/remote/bucket"
@@ -135,10 +136,7 @@ func (s *Schemas) Save(ctx context.Context, topic kafka.TopicID, epoch kafka.Lea
 		return err
 	}
 	copies = slices.DeleteFunc(copies, func(c schemaCopy) bool { return c.topic != next.topic || c == next })
-	var old []string
-	for _, c := range copies[:max(0, len(copies)+1-schemaCopiesKept)] {
-		old = append(old, prefix+c.String())
-	}
+	old := lists.Map(copies[:max(0, len(copies)+1-schemaCopiesKept)], func(c schemaCopy) string { return prefix + c.String() })
 	return s.bucket.Delete(ctx, old...)
 }
 

@@ -2,6 +2,7 @@ package bucket
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -261,12 +262,8 @@ func ConfigFrom(c *config.Config) Config {
 // Open opens a bucket. It sends no request, so it succeeds while the store is not available, or a
 // directory not mounted.
 func Open(c Config) (Bucket, error) {
-	if c.FS == nil {
-		c.FS = vfs.OS{}
-	}
-	if c.Clock == nil {
-		c.Clock = clock.System{}
-	}
+	c.FS = cmp.Or[vfs.FS](c.FS, vfs.OS{})
+	c.Clock = cmp.Or[clock.Clock](c.Clock, clock.System{})
 	name, location, err := config.ParseBucket(c.URL)
 	switch {
 	case err != nil:

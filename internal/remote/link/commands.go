@@ -9,6 +9,7 @@ import (
 
 	"chronik/internal/base/acl"
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/base/login"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/remote/link/check"
@@ -66,10 +67,7 @@ func (s *Service) Recopy(ctx context.Context, link, name string, validateOnly bo
 		warnings = append(warnings, fmt.Sprintf("cannot tell which groups lose offsets that they have committed here: %v", err))
 	} else {
 		for _, g := range nodes.Own {
-			var offsets []string
-			for _, o := range g.Offsets {
-				offsets = append(offsets, fmt.Sprintf("%s/%d at %d", o.Topic, o.Index, o.Offset))
-			}
+			offsets := lists.Map(g.Offsets, func(o source.Offset) string { return fmt.Sprintf("%s/%d at %d", o.Topic, o.Index, o.Offset) })
 			warnings = append(warnings, fmt.Sprintf("group %q loses the offsets that it has committed here: %s; "+
 				"stop its consumers, and set the offsets in the new copy with `chronik group reset-offsets`", g.ID, strings.Join(offsets, ", ")))
 		}

@@ -15,6 +15,7 @@ import (
 	"chronik/internal/base/clock"
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/base/pace"
 	"chronik/internal/base/record"
 	"chronik/internal/base/vfs"
@@ -184,12 +185,7 @@ func abortedIn(o *format.Object, s *format.Segment, from, to kafka.Offset) []log
 
 // abortedBetween returns the aborted transactions with records in [from, to), by first offset.
 func abortedBetween(all []log.AbortedTransaction, from, to kafka.Offset) []log.AbortedTransaction {
-	var found []log.AbortedTransaction
-	for _, a := range all {
-		if a.FirstOffset < to && a.LastOffset >= from {
-			found = append(found, a)
-		}
-	}
+	found := lists.Filter(all, func(a log.AbortedTransaction) bool { return a.FirstOffset < to && a.LastOffset >= from })
 	slices.SortFunc(found, func(a, b log.AbortedTransaction) int { return cmp.Compare(a.FirstOffset, b.FirstOffset) })
 	return found
 }

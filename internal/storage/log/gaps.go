@@ -6,6 +6,7 @@ import (
 	"sort"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 )
 
 // Compaction leaves gaps in the offsets: between batches, before a segment's first batch, and after
@@ -233,13 +234,7 @@ func (l *Log) rollAt(offset kafka.Offset) error {
 func (l *Log) EpochsIn(from, to kafka.Offset) []kafka.EpochOffset {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	var found []kafka.EpochOffset
-	for _, e := range l.mu.epochs {
-		if e.Offset >= from && e.Offset < to {
-			found = append(found, e)
-		}
-	}
-	return found
+	return lists.Filter(l.mu.epochs, func(e kafka.EpochOffset) bool { return e.Offset >= from && e.Offset < to })
 }
 
 // Swaps returns a counter that increases whenever segments leave the log: replaced by compacted

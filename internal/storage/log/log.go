@@ -1,6 +1,7 @@
 package log
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -91,12 +92,8 @@ func (o Options) withDefaults() Options {
 	if o.Name == "" {
 		o.Name = o.Partition.String()
 	}
-	if o.Clock == nil {
-		o.Clock = clock.System{}
-	}
-	if o.Logger == nil {
-		o.Logger = slog.New(slog.DiscardHandler)
-	}
+	o.Clock = cmp.Or[clock.Clock](o.Clock, clock.System{})
+	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	if o.Found == nil {
 		o.Found = func(Damage) {}
 	}
@@ -130,9 +127,7 @@ func newLog(o Options) *Log {
 	if l.files == nil {
 		l.files, l.ownsFiles = NewFiles(o.FS, 64, nil), true
 	}
-	if l.codecs == nil {
-		l.codecs = new(record.Codecs)
-	}
+	l.codecs = cmp.Or(l.codecs, new(record.Codecs))
 	l.mu.config = o.Config
 	return l
 }

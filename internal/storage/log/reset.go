@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 )
 
 // ResetState is the initial state of an empty log that continues another replica's log.
@@ -44,11 +45,7 @@ func (l *Log) Rewound(base kafka.Offset) ResetState {
 
 func (l *Log) stateAtLocked(offset kafka.Offset, aborted []AbortedTransaction) ResetState {
 	b := ResetState{Offset: offset}
-	for _, e := range l.mu.epochs {
-		if e.Offset <= offset {
-			b.Epochs = append(b.Epochs, e)
-		}
-	}
+	b.Epochs = lists.Filter(l.mu.epochs, func(e kafka.EpochOffset) bool { return e.Offset <= offset })
 	state := l.producersBeforeLocked(offset, aborted)
 	if len(state.byID) > 0 {
 		b.Producers = state.encode(offset, l.mu.generation)

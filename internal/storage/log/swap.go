@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/base/vfs"
 )
 
@@ -182,9 +183,7 @@ func (l *Log) swap(out *segment, inputs []*segment, generation uint64, data, ind
 	l.maintenance <- struct{}{}
 	defer func() { <-l.maintenance }()
 	p := swapPlan{base: out.base, end: out.end, size: out.size, generation: generation, aborted: len(out.aborted) > 0}
-	for _, s := range inputs[1:] {
-		p.others = append(p.others, s.base)
-	}
+	p.others = lists.Map(inputs[1:], func(s *segment) kafka.Offset { return s.base })
 	l.mu.Lock()
 	at, err := l.replaceableLocked(inputs, generation)
 	l.mu.Unlock()

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 )
 
 // StartEpoch records that a leader epoch begins at offset, which must be the log's end. It is
@@ -199,11 +200,7 @@ func (l *Log) indexBelow(at place) (*segment, error) {
 	l.mu.Lock()
 	cut := &segment{base: s.base, size: e.end(), end: s.base + kafka.Offset(e.base), maxTimestamp: -1, maxOffset: s.base,
 		rollTimestamp: s.rollTimestamp, rollKnown: s.rollKnown, index: indexState{written: s.index.written, open: interval{start: e.end()}}}
-	for _, t := range s.index.tail {
-		if t.end() <= e.end() {
-			cut.index.tail = append(cut.index.tail, t)
-		}
-	}
+	cut.index.tail = lists.Filter(s.index.tail, func(t entry) bool { return t.end() <= e.end() })
 	l.mu.Unlock()
 	if e.length > 0 {
 		cut.maxTimestamp, cut.maxOffset = e.maxTimestamp, s.base+kafka.Offset(e.maxOffset)

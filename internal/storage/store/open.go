@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io/fs"
 	"path"
+	"slices"
 	"syscall"
 
 	"chronik/internal/base/kafka"
@@ -429,10 +430,8 @@ func (s *Store) checkWAL() error {
 	if err != nil {
 		return err
 	}
-	for _, f := range in.Files {
-		if f.Number > 0 || f.Damaged {
-			return nil
-		}
+	if slices.ContainsFunc(in.Files, func(f wal.FileInfo) bool { return f.Number > 0 || f.Damaged }) {
+		return nil
 	}
 	found, err := anyOf(s.o.FS, s.o.Dir, partitionsDir)
 	if err != nil || found == "" {

@@ -125,15 +125,9 @@ func (o *Options) setDefaults() {
 	o.ReplayBytes = cmp.Or(o.ReplayBytes, o.Config.Memory.Scale(replayBytes))
 	o.WriteBackBytes = cmp.Or(o.WriteBackBytes, writeBackUnit)
 	o.TailAfter = cmp.Or(o.TailAfter, tailAfter)
-	if o.Clock == nil {
-		o.Clock = clock.System{}
-	}
-	if o.Logger == nil {
-		o.Logger = slog.New(slog.DiscardHandler)
-	}
-	if o.Codecs == nil {
-		o.Codecs = &record.Codecs{}
-	}
+	o.Clock = cmp.Or[clock.Clock](o.Clock, clock.System{})
+	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
+	o.Codecs = cmp.Or(o.Codecs, &record.Codecs{})
 	if o.Fatal == nil {
 		o.Fatal = func(error) {}
 	}

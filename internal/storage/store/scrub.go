@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 	"sync/atomic"
@@ -190,10 +191,7 @@ func (s *Store) scrubPass(request *scrubRequest) (all bool) {
 func (s *Store) scrubRate(request *scrubRequest, bytes int64) int64 {
 	cfg := s.o.Config
 	if request != nil {
-		if cfg.ScrubBytesPerSecond == 0 {
-			return scrubNowRate
-		}
-		return cfg.ScrubBytesPerSecond
+		return cmp.Or(cfg.ScrubBytesPerSecond, scrubNowRate)
 	}
 	spread := int64(float64(bytes) / max(cfg.ScrubInterval.Seconds(), 1e-3))
 	return max(min(max(spread, scrubRateMin), cfg.ScrubBytesPerSecond), 1)

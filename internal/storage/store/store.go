@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"path"
 	"slices"
 	"sync"
@@ -132,10 +133,7 @@ func (s *Store) Partition(id kafka.TopicPartition) *Partition {
 func (s *Store) Partitions() []*Partition {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	list := make([]*Partition, 0, len(s.mu.partitions))
-	for _, p := range s.mu.partitions {
-		list = append(list, p)
-	}
+	list := slices.AppendSeq(make([]*Partition, 0, len(s.mu.partitions)), maps.Values(s.mu.partitions))
 	slices.SortFunc(list, func(a, b *Partition) int { return a.id.Compare(b.id) })
 	return list
 }

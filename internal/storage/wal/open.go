@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync"
 	"time"
 
@@ -165,10 +166,8 @@ func (l *Log) openClean(s *scan) (bool, error) {
 	if l.o.Clean == 0 {
 		return false, nil
 	}
-	for _, f := range s.run {
-		if f.first >= l.o.Clean {
-			return false, nil
-		}
+	if slices.ContainsFunc(s.run, func(f scannedFile) bool { return f.first >= l.o.Clean }) {
+		return false, nil
 	}
 	s.end = l.o.Clean
 	if err := s.checkDamagedHeaders(); err != nil {
@@ -211,9 +210,7 @@ func (l *Log) settle(name string) error {
 // Replay calls fn for the records from LSN from on, in order, as Open found them. It may be called
 // repeatedly. It returns the first error of fn.
 func (l *Log) Replay(from LSN, fn func(Record) error) error {
-	if from < l.o.From {
-		from = l.o.From
-	}
+	from = max(from, l.o.From)
 	s := scan{fs: l.o.FS, dir: l.o.Dir, run: append([]scannedFile(nil), l.files.scanned...), again: true}
 	return s.read(from, fn)
 }
@@ -285,12 +282,8 @@ func (o *Options) setDefaults() {
 	if o.Remove == nil {
 		o.Remove = o.FS.Remove
 	}
-	if o.Clock == nil {
-		o.Clock = clock.System{}
-	}
-	if o.Logger == nil {
-		o.Logger = slog.New(slog.DiscardHandler)
-	}
+	o.Clock = cmp.Or[clock.Clock](o.Clock, clock.System{})
+	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	if o.Fatal == nil {
 		o.Fatal = func(error) {}
 	}

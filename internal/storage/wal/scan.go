@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"chronik/internal/base/lists"
 	"chronik/internal/base/vfs"
 )
 
@@ -63,11 +64,7 @@ func scanHeaders(fsys vfs.FS, dir string) (*scan, error) {
 		}
 		s.all = append(s.all, f)
 	}
-	for _, f := range s.all {
-		if f.state == headerValid {
-			s.run = append(s.run, f)
-		}
-	}
+	s.run = lists.Filter(s.all, func(f scannedFile) bool { return f.state == headerValid })
 	slices.SortFunc(s.run, func(a, b scannedFile) int {
 		if a.number < b.number {
 			return -1

@@ -2,7 +2,6 @@ package clustertest
 
 import (
 	"context"
-	"maps"
 	"math"
 	"slices"
 	"sync"
@@ -113,7 +112,7 @@ func Registered(b metadata.Broker) *pb.Record {
 
 // Created creates a topic.
 func Created(name string, id kafka.TopicID, config map[string]string, partitions ...*pb.Partition) *pb.Record {
-	created := &pb.TopicCreated{Name: name, Id: id[:], Config: entries(config), Partitions: partitions}
+	created := &pb.TopicCreated{Name: name, Id: id[:], Config: metadata.ConfigEntries(config), Partitions: partitions}
 	return &pb.Record{Kind: &pb.Record_TopicCreated{TopicCreated: created}}
 }
 
@@ -128,7 +127,7 @@ func Configured(topic string, set map[string]string, removed ...string) *pb.Reco
 	if topic == "" {
 		kind = metadata.BrokerResource
 	}
-	changed := &pb.ConfigChanged{ResourceType: int32(kind), ResourceName: topic, Set: entries(set), Removed: removed}
+	changed := &pb.ConfigChanged{ResourceType: int32(kind), ResourceName: topic, Set: metadata.ConfigEntries(set), Removed: removed}
 	return &pb.Record{Kind: &pb.Record_ConfigChanged{ConfigChanged: changed}}
 }
 
@@ -137,11 +136,4 @@ func Configured(topic string, set map[string]string, removed ...string) *pb.Reco
 func Elected(id kafka.TopicPartition, leader kafka.BrokerID) *pb.Record {
 	return &pb.Record{Kind: &pb.Record_PartitionChanged{PartitionChanged: &pb.PartitionChanged{
 		TopicId: id.Topic[:], Index: id.Partition, LeaderPlusOne: new(int32(leader) + 1), NextLeaderEpoch: true}}}
-}
-
-func entries(config map[string]string) (all []*pb.ConfigEntry) {
-	for _, key := range slices.Sorted(maps.Keys(config)) {
-		all = append(all, &pb.ConfigEntry{Key: key, Value: config[key]})
-	}
-	return all
 }

@@ -2,8 +2,11 @@ package coordtest
 
 import (
 	"context"
+	"maps"
+	"slices"
 	"sync"
 
+	"chronik/internal/base/chans"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 	"chronik/internal/coord/coordinator"
@@ -33,11 +36,7 @@ func (l *Logs) Open(_ context.Context, id kafka.TopicPartition, epoch kafka.Lead
 func (l *Logs) All() []*Log {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	var all []*Log
-	for _, one := range l.byID {
-		all = append(all, one)
-	}
-	return all
+	return slices.Collect(maps.Values(l.byID))
 }
 
 // Log is the log of one partition in memory. By default appended batches are committed immediately.
@@ -93,10 +92,7 @@ func (l *Log) change(f func(s *state)) {
 		l.mu.highWatermark = l.mu.end
 	}
 	for w := range l.mu.watchers {
-		select {
-		case w <- struct{}{}:
-		default:
-		}
+		chans.Signal(w)
 	}
 }
 

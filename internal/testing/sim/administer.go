@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"chronik/internal/base/lists"
 	"chronik/internal/cluster/metadata"
 )
 
@@ -202,11 +203,7 @@ func (w *workload) anyPartition(rng *rand.Rand) (string, int32) {
 
 // anyBrokers returns two or more brokers: with a single replica, a lost disk would lose records.
 func (w *workload) anyBrokers(rng *rand.Rand) []int32 {
-	var ids []int32
-	for _, i := range rng.Perm(w.plan.nodes)[:2+rng.IntN(min(w.plan.nodes, 4)-1)] {
-		ids = append(ids, int32(i+1))
-	}
-	return ids
+	return lists.Map(rng.Perm(w.plan.nodes)[:2+rng.IntN(min(w.plan.nodes, 4)-1)], func(i int) int32 { return int32(i + 1) })
 }
 
 // drain drains broker id to broker to, or to any broker if to is 0 or id. A negative to ends the

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/storage/store"
 )
@@ -359,10 +360,7 @@ func firstDifference(a, b string) string {
 // readAll returns the values that consumers get, by partition.
 func (c *cluster) readAll(topic string, partitions int, isolation kgo.IsolationLevel) (logs [][]string) {
 	for _, records := range c.readRecords(topic, partitions, isolation) {
-		var values []string
-		for _, record := range records {
-			values = append(values, string(record.Value))
-		}
+		values := lists.Map(records, func(record *kgo.Record) string { return string(record.Value) })
 		logs = append(logs, values)
 	}
 	return logs

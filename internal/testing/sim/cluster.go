@@ -17,6 +17,7 @@ import (
 	"chronik/internal/base/clock"
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/testing/buckettest"
 	"chronik/internal/testing/sim/simnet"
@@ -216,10 +217,7 @@ func (c *cluster) client(opts ...kgo.Opt) *kgo.Client {
 
 // clientOn creates a Kafka client in a process.
 func (c *cluster) clientOn(process *simnet.Process, name string, opts ...kgo.Opt) *kgo.Client {
-	var seeds []string
-	for _, n := range c.nodes {
-		seeds = append(seeds, fmt.Sprintf("%s:%d", n.ip, kafkaPort))
-	}
+	seeds := lists.Map(c.nodes, func(n *node) string { return fmt.Sprintf("%s:%d", n.ip, kafkaPort) })
 	client, err := kgo.NewClient(append([]kgo.Opt{
 		kgo.SeedBrokers(seeds...), kgo.ClientID(name),
 		dialer(process, time.Second),

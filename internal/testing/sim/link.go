@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"chronik/internal/base/clock"
+	"chronik/internal/base/lists"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/node/http/api"
 	"chronik/internal/testing/buckettest"
@@ -174,9 +175,7 @@ func (m *migration) serving() int {
 
 func (m *migration) create() bool {
 	body := api.NewLink{Name: "old"}
-	for _, n := range m.source.nodes {
-		body.Source = append(body.Source, fmt.Sprintf("%s:%d", n.ip, kafkaPort))
-	}
+	body.Source = lists.Map(m.source.nodes, func(n *node) string { return fmt.Sprintf("%s:%d", n.ip, kafkaPort) })
 	if m.target.plan.tiered {
 		body.TopicConfig = map[string]string{"remote.storage.enable": "true", "local.retention.ms": "2000", "segment.ms": "1000"}
 	}

@@ -12,6 +12,7 @@ import (
 
 	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/testing/sim/simnet"
 )
 
@@ -303,7 +304,7 @@ func (p *membership) releaseOthers(gone []place) {
 	for _, o := range gone {
 		p.group.released(p, o)
 	}
-	p.others = without(p.others, gone)
+	p.others = lists.Without(p.others, gone)
 }
 
 // expelled handles the loss of the membership.

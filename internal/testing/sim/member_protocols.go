@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"chronik/internal/base/lists"
 	"chronik/internal/testing/sim/grouplog"
 )
 
@@ -316,28 +317,23 @@ func (m *consumerMember) take() {
 // renounce drops received partitions that the member does not own yet. Once the member has reported
 // its owned partitions, it must not take others because of an old response.
 func (m *consumerMember) renounce() {
-	for _, q := range without(m.target, m.owned) {
+	for _, q := range lists.Without(m.target, m.owned) {
 		m.group.released(m.membership, place{m.topicID, q})
 	}
-	for _, o := range without(m.wanted, m.others) {
+	for _, o := range lists.Without(m.wanted, m.others) {
 		m.group.released(m.membership, o)
 	}
-}
-
-// without returns the elements of all that are not in some.
-func without[T comparable](all, some []T) []T {
-	return slices.DeleteFunc(slices.Clone(all), func(v T) bool { return slices.Contains(some, v) })
 }
 
 // reconcile commits and releases partitions that are no longer assigned. It takes new partitions
 // once their committed offsets are known.
 func (m *consumerMember) reconcile() {
-	lost, gained := without(m.owned, m.target), without(m.target, m.owned)
-	lostOthers := without(m.others, m.wanted)
+	lost, gained := lists.Without(m.owned, m.target), lists.Without(m.target, m.owned)
+	lostOthers := lists.Without(m.others, m.wanted)
 	if len(lost) > 0 || len(lostOthers) > 0 {
 		m.releaseOthers(lostOthers)
 		m.commit()
-		m.own(without(m.owned, lost), nil)
+		m.own(lists.Without(m.owned, lost), nil)
 		m.release(lost)
 		m.reported = false
 		return // new partitions are taken after the next heartbeat

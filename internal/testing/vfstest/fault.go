@@ -1,6 +1,7 @@
 package vfstest
 
 import (
+	"cmp"
 	"errors"
 	"io"
 	"io/fs"
@@ -86,9 +87,7 @@ func NewFault(under vfs.FS, c clock.Clock) *Fault { return &Fault{under: under, 
 
 // Add appends a rule; remove removes it.
 func (f *Fault) Add(r Rule) (remove func()) {
-	if r.Op == 0 {
-		r.Op = OpAny
-	}
+	r.Op = cmp.Or(r.Op, OpAny)
 	armed := &armedRule{Rule: r}
 	f.mu.Lock()
 	defer f.mu.Unlock()

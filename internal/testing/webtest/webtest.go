@@ -12,6 +12,7 @@ import (
 
 	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/cluster/controller"
 	"chronik/internal/cluster/metadata"
 	pb "chronik/internal/cluster/metadata/metadatapb"
@@ -56,9 +57,7 @@ func Registered(id int32) *pb.Record {
 // Voters returns the record that sets the voters.
 func Voters(ids ...int32) *pb.Record {
 	v := &pb.VotersChanged{}
-	for _, id := range ids {
-		v.Voters = append(v.Voters, &pb.Voter{Id: id, Directory: make([]byte, 16)})
-	}
+	v.Voters = lists.Map(ids, func(id int32) *pb.Voter { return &pb.Voter{Id: id, Directory: make([]byte, 16)} })
 	return &pb.Record{Kind: &pb.Record_VotersChanged{VotersChanged: v}}
 }
 

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/base/vfs"
 	"chronik/internal/views/search/index"
 )
@@ -142,19 +143,15 @@ func (f *folder) retire(file indexFile) error {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.mu.files, f.mu.older = without(f.mu.files, []indexFile{file}), append(without(f.mu.older, []indexFile{old}), old)
+	f.mu.files, f.mu.older = lists.Without(f.mu.files, []indexFile{file}), append(lists.Without(f.mu.older, []indexFile{old}), old)
 	slices.SortFunc(f.mu.older, func(a, b indexFile) int { return cmp.Compare(a.start, b.start) })
 	return nil
-}
-
-func without(files, removed []indexFile) []indexFile {
-	return slices.DeleteFunc(slices.Clone(files), func(file indexFile) bool { return slices.Contains(removed, file) })
 }
 
 // remove deletes files of the index.
 func (f *folder) remove(files ...indexFile) error {
 	f.mu.Lock()
-	f.mu.files, f.mu.older = without(f.mu.files, files), without(f.mu.older, files)
+	f.mu.files, f.mu.older = lists.Without(f.mu.files, files), lists.Without(f.mu.older, files)
 	f.mu.Unlock()
 	var errs []error
 	for _, file := range files {

@@ -11,6 +11,7 @@ import (
 
 	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/cluster/bounds"
 	"chronik/internal/cluster/peer"
 	"chronik/internal/views/search/query"
@@ -193,9 +194,7 @@ func (r *running) ask(ctx context.Context, leader kafka.BrokerID, parts []*parti
 		Bytes: r.s.callBytes, Millis: int(r.s.callTime.Milliseconds()),
 	}
 	slices.SortStableFunc(parts, func(a, b *partition) int { return cmp.Compare(a.stalls, b.stalls) })
-	for _, p := range parts {
-		q.Parts = append(q.Parts, p.left)
-	}
+	q.Parts = lists.Map(parts, func(p *partition) Part { return p.left })
 	answer, err := r.s.call(ctx, leader, q)
 	now := r.s.o.Clock.Now()
 	if err == nil && len(answer.Parts) != len(parts) {

@@ -16,6 +16,7 @@ import (
 	"chronik/internal/base/clock"
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/base/pace"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/cluster/peer"
@@ -463,11 +464,7 @@ func (c *coordinator) update(lag int64, began time.Time, complete bool) {
 }
 
 func encodeOffsets(next map[int32]kafka.Offset) string {
-	var all []string
-	for _, p := range slices.Sorted(maps.Keys(next)) {
-		all = append(all, fmt.Sprintf("%d:%d", p, next[p]))
-	}
-	return strings.Join(all, ",")
+	return strings.Join(lists.Map(slices.Sorted(maps.Keys(next)), func(p int32) string { return fmt.Sprintf("%d:%d", p, next[p]) }), ",")
 }
 
 func decodeOffsets(text string) (map[int32]kafka.Offset, error) {

@@ -2,6 +2,7 @@ package lab
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"encoding/binary"
 	"fmt"
@@ -19,6 +20,7 @@ import (
 
 	"chronik/internal/base/chans"
 	"chronik/internal/base/crc32c"
+	"chronik/internal/base/lists"
 	"chronik/internal/cli/bench"
 )
 
@@ -46,12 +48,12 @@ func ceilingArgs(role, path string, sync bool, followers []string) []string {
 // Ceiling measures the limits of the machine: it sends payloads to a minimal replicated log, or
 // reads from a minimal file server.
 func Ceiling(ctx context.Context, o CeilingOptions) (*bench.Report, error) {
-	bench.SetDefault(&o.Replicas, 1)
-	bench.SetDefault(&o.Connections, 1)
-	bench.SetDefault(&o.InFlight, 1)
-	bench.SetDefault(&o.Bytes, 1024)
-	bench.SetDefault(&o.Duration, 3*time.Second)
-	bench.SetDefault(&o.Dir, os.TempDir())
+	o.Replicas = cmp.Or(o.Replicas, 1)
+	o.Connections = cmp.Or(o.Connections, 1)
+	o.InFlight = cmp.Or(o.InFlight, 1)
+	o.Bytes = cmp.Or(o.Bytes, 1024)
+	o.Duration = cmp.Or(o.Duration, 3*time.Second)
+	o.Dir = cmp.Or(o.Dir, os.TempDir())
 	dir, err := os.MkdirTemp(o.Dir, "chronik-ceiling-")
 	if err != nil {
 		return nil, fmt.Errorf("bench ceiling: %w", err)
@@ -91,9 +93,7 @@ func Ceiling(ctx context.Context, o CeilingOptions) (*bench.Report, error) {
 
 func ceilingLoad(ctx context.Context, o *CeilingOptions, leader string, nodes []*child) (*bench.Report, error) {
 	load := bench.Options{Connections: o.Connections, RecordBytes: o.Bytes, BatchSize: 1, Acks: -1, Warmup: o.Warmup, Duration: o.Duration, Progress: o.Progress}
-	for _, n := range nodes {
-		load.PIDs = append(load.PIDs, n.pid())
-	}
+	load.PIDs = lists.Map(nodes, (*child).pid)
 	name := fmt.Sprintf("ceiling-%d", o.Replicas)
 	if o.Sendfile {
 		name = "ceiling-sendfile"

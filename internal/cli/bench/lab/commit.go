@@ -2,6 +2,7 @@ package lab
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"encoding/binary"
 	"fmt"
@@ -31,7 +32,7 @@ func Commit(ctx context.Context, o bench.Options) (*bench.Report, error) {
 }
 
 func commitTo(ctx context.Context, o *bench.Options, t *bench.Target) (*bench.Report, error) {
-	bench.SetDefault(&o.Groups, o.Connections)
+	o.Groups = cmp.Or(o.Groups, o.Connections)
 	o.Driver, o.RecordBytes = bench.DriverRaw, 0
 	groups := make([]string, o.Groups)
 	for i := range groups {

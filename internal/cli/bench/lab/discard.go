@@ -2,6 +2,7 @@ package lab
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -35,7 +36,7 @@ func (d *Discard) Listen(addr string) (net.Addr, error) {
 	}
 	bound := l.Addr().(*net.TCPAddr)
 	d.listener, d.host, d.port = l, bound.IP.String(), int32(bound.Port)
-	bench.SetDefault(&d.Partitions, 1)
+	d.Partitions = cmp.Or(d.Partitions, 1)
 	return l.Addr(), nil
 }
 

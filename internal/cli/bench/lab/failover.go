@@ -14,6 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"chronik/internal/base/lists"
 	"chronik/internal/cli/bench"
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/exit"
@@ -81,12 +82,10 @@ type FailoverReport struct {
 // in the slowest partition. At the end, Failover returns an error if an acknowledged record is not
 // at its offset.
 func Failover(ctx context.Context, o FailoverOptions) (r *FailoverReport, err error) {
-	bench.SetDefault(&o.Count, 30)
-	bench.SetDefault(&o.Settle, 300*time.Millisecond)
-	bench.SetDefault(&o.Driver, bench.DriverRaw)
-	if o.Out == nil {
-		o.Out = io.Discard
-	}
+	o.Count = cmp.Or(o.Count, 30)
+	o.Settle = cmp.Or(o.Settle, 300*time.Millisecond)
+	o.Driver = cmp.Or(o.Driver, bench.DriverRaw)
+	o.Out = cmp.Or(o.Out, io.Discard)
 	cluster, err := openFailover(ctx, &o)
 	if err != nil {
 		return nil, err
@@ -189,10 +188,7 @@ func (f *failover) interrupt(ctx context.Context, target string) error {
 
 func (r *FailoverReport) add(i Interruption) {
 	r.Interruptions = append(r.Interruptions, i)
-	var all []time.Duration
-	for _, i := range r.Interruptions {
-		all = append(all, i.Outage)
-	}
+	all := lists.Map(r.Interruptions, func(i Interruption) time.Duration { return i.Outage })
 	r.Median, r.Worst = median(all), slices.Max(all)
 	r.ByTarget[i.Target] = max(r.ByTarget[i.Target], i.Outage)
 }
@@ -251,10 +247,7 @@ func (f *failover) whole(ctx context.Context) error {
 
 // WriteTable prints the report as text.
 func (r *FailoverReport) WriteTable(w io.Writer) error {
-	var targets []string
-	for _, t := range slices.Sorted(maps.Keys(r.ByTarget)) {
-		targets = append(targets, fmt.Sprintf("%s %s", t, bench.Short(r.ByTarget[t])))
-	}
+	targets := lists.Map(slices.Sorted(maps.Keys(r.ByTarget)), func(t string) string { return fmt.Sprintf("%s %s", t, bench.Short(r.ByTarget[t])) })
 	_, err := fmt.Fprintf(w, "%d interruptions (%s, driver %s), %s: median %s, worst %s\nworst by target: %s\nverified: %s\n",
 		len(r.Interruptions), r.Kind, r.Driver, r.What, bench.Short(r.Median), bench.Short(r.Worst), strings.Join(targets, ", "), r.Verified)
 	return err

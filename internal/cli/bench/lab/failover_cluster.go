@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"chronik/internal/base/lists"
 	"chronik/internal/base/record"
 	"chronik/internal/cli/bench"
 	"chronik/internal/cli/connect"
@@ -104,11 +105,7 @@ func (t *trio) start(i int) error {
 }
 
 func (t *trio) bootstrap() []string {
-	var addrs []string
-	for _, n := range t.laid {
-		addrs = append(addrs, n.Kafka)
-	}
-	return addrs
+	return lists.Map(t.laid, func(n devcluster.Node) string { return n.Kafka })
 }
 
 func (t *trio) interrupt(_ context.Context, node int32, kind string) error {

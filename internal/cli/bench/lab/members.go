@@ -2,6 +2,7 @@ package lab
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -40,10 +41,10 @@ type MembersReport struct {
 // Members joins many members to one classic group at once, then another one, which then leaves. It
 // measures how long each step takes until all members have distinct assignments in one generation.
 func Members(ctx context.Context, o MembersOptions) (*MembersReport, error) {
-	bench.SetDefault(&o.Members, 1000)
-	bench.SetDefault(&o.Heartbeat, 3*time.Second)
-	bench.SetDefault(&o.Session, 45*time.Second)
-	bench.SetDefault(&o.Patience, time.Minute)
+	o.Members = cmp.Or(o.Members, 1000)
+	o.Heartbeat = cmp.Or(o.Heartbeat, 3*time.Second)
+	o.Session = cmp.Or(o.Session, 45*time.Second)
+	o.Patience = cmp.Or(o.Patience, time.Minute)
 	return bench.OnTopic(ctx, &bench.Options{Bootstrap: o.Bootstrap}, func(ctx context.Context, _ *bench.Options, t *bench.Target) (*MembersReport, error) {
 		return fillGroup(ctx, &o, t)
 	})

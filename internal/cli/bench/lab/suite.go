@@ -78,8 +78,8 @@ func (o *SuiteOptions) selects(name string) bool {
 // Suite measures the rows of benchmarks.md and prints each as a row of a Markdown table. The two
 // workloads of a row alternate, so that both run under the same conditions.
 func Suite(ctx context.Context, o SuiteOptions) error {
-	bench.SetDefault(&o.Rounds, 5)
-	bench.SetDefault(&o.Duration, 3*time.Second)
+	o.Rounds = cmp.Or(o.Rounds, 5)
+	o.Duration = cmp.Or(o.Duration, 3*time.Second)
 	s, err := newSuite(&o)
 	if err != nil {
 		return fmt.Errorf("bench suite: %w", err)

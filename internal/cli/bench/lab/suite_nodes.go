@@ -18,6 +18,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"chronik/internal/base/lists"
 	"chronik/internal/cli/bench"
 	"chronik/internal/cli/devcluster"
 )
@@ -132,11 +133,7 @@ func (s *suite) runCluster(ctx context.Context) error {
 // memory returns the resident set of each node after two seconds without load.
 func (t *trio) memory(ctx context.Context) []float64 {
 	_ = bench.Sleep(ctx, 2*time.Second) // the next step checks ctx
-	var mb []float64
-	for _, p := range t.running {
-		mb = append(mb, bench.ResidentMB(p.Pid()))
-	}
-	return mb
+	return lists.Map(t.running, func(p *devcluster.Process) float64 { return bench.ResidentMB(p.Pid()) })
 }
 
 // absolutes measures memory, topic creation, groups, starts and failover, which have no reference.

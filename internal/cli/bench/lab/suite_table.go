@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"chronik/internal/base/lists"
 	"chronik/internal/cli/bench"
 )
 
@@ -136,11 +137,7 @@ func (r *row) line(as, bs, discarded []*bench.Report, remarks ...string) string 
 }
 
 func figures(of func(*bench.Report) float64, reports []*bench.Report) []float64 {
-	var all []float64
-	for _, r := range reports {
-		all = append(all, of(r))
-	}
-	return all
+	return lists.Map(reports, of)
 }
 
 // ratios returns the ratio of a figure in each round.

@@ -18,7 +18,7 @@ import (
 // read_committed consumer verifies the records.
 func Transactions(ctx context.Context, o bench.Options) (*bench.Report, error) {
 	o.Driver = bench.DriverClient
-	bench.SetDefault(&o.BatchSize, 100)
+	o.BatchSize = cmp.Or(o.BatchSize, 100)
 	if o.Acks != -1 {
 		return nil, fmt.Errorf("acks %d: transactions need acks=all", o.Acks)
 	}

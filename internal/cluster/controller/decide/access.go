@@ -10,6 +10,7 @@ import (
 	"chronik/internal/base/acl"
 	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/cluster/metadata"
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
@@ -72,7 +73,7 @@ func (s State) changeACLs(c metadata.ChangeACLs) (Decision, error) {
 	return Decision{Records: []*pb.Record{{
 		Reason: reasonOr(c.Reason, "access control changed"),
 		Kind: &pb.Record_AclsChanged{AclsChanged: &pb.AclsChanged{
-			Removed: metadata.ConvertAll(removed, metadata.ACLMessage), Added: metadata.ConvertAll(added, metadata.ACLMessage)}},
+			Removed: lists.Map(removed, metadata.ACLMessage), Added: lists.Map(added, metadata.ACLMessage)}},
 	}}}, nil
 }
 

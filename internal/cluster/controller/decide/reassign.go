@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/cluster/metadata"
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
@@ -127,11 +128,5 @@ func (c *partitionChange) completeReassignment() {
 
 // intersection returns the brokers of a that are in b, in the order of a.
 func intersection(a, b []kafka.BrokerID) []kafka.BrokerID {
-	var both []kafka.BrokerID
-	for _, id := range a {
-		if slices.Contains(b, id) {
-			both = append(both, id)
-		}
-	}
-	return both
+	return lists.Filter(a, func(id kafka.BrokerID) bool { return slices.Contains(b, id) })
 }

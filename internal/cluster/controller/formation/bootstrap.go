@@ -11,6 +11,7 @@ import (
 
 	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/cluster/controller/inbox"
 	"chronik/internal/cluster/controller/transport"
 	"chronik/internal/cluster/metadata"
@@ -76,12 +77,8 @@ type Start struct {
 // third node is down: the two empty nodes would form a second cluster, without the data.
 // docs/internals/decisions/forming-a-cluster.md explains why one list never leads to two clusters.
 func Bootstrap(ctx context.Context, o Options) (Start, error) {
-	if o.Clock == nil {
-		o.Clock = clock.System{}
-	}
-	if o.Logger == nil {
-		o.Logger = slog.New(slog.DiscardHandler)
-	}
+	o.Clock = cmp.Or[clock.Clock](o.Clock, clock.System{})
+	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	o.Voters = slices.SortedFunc(slices.Values(o.Voters), func(a, b VoterAddress) int { return cmp.Compare(a.ID, b.ID) })
 	b := newBootstrap(o)
 	addresses := map[kafka.BrokerID]string{}
@@ -127,11 +124,7 @@ func (t target) String() string {
 
 // voterList returns the list in the form in which nodes compare it.
 func voterList(voters []VoterAddress) string {
-	var list []string
-	for _, v := range voters {
-		list = append(list, fmt.Sprintf("%d@%s", v.ID, v.Address))
-	}
-	return strings.Join(list, ",")
+	return strings.Join(lists.Map(voters, func(v VoterAddress) string { return fmt.Sprintf("%d@%s", v.ID, v.Address) }), ",")
 }
 
 func newBootstrap(o Options) *bootstrap {

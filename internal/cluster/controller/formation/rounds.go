@@ -184,9 +184,7 @@ func (b *bootstrap) conclude(ctx context.Context) {
 				member.GetClusterId(), s.answer.GetClusterId())
 			return
 		}
-		if member == nil {
-			member = s.answer
-		}
+		member = cmp.Or(member, s.answer)
 	}
 	switch {
 	case member != nil:

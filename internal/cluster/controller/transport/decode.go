@@ -13,6 +13,7 @@ import (
 
 	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/cluster/controller/decide"
 	"chronik/internal/cluster/metadata"
 	pb "chronik/internal/cluster/metadata/metadatapb"
@@ -80,7 +81,7 @@ func (d *decoder) tier(m *pb.Tier) metadata.Tier {
 func (d *decoder) command(c *pb.Command) any {
 	switch k := c.GetKind().(type) {
 	case *pb.Command_CreateTopics:
-		return decide.CreateTopics{Topics: metadata.ConvertAll(k.CreateTopics.GetTopics(), d.newTopic)}
+		return decide.CreateTopics{Topics: lists.Map(k.CreateTopics.GetTopics(), d.newTopic)}
 	case *pb.Command_DeleteTopic:
 		return decide.DeleteTopic{ID: d.topicID(k.DeleteTopic.GetId()), Reason: k.DeleteTopic.GetReason()}
 	case *pb.Command_CreatePartitions:
@@ -100,7 +101,7 @@ func (d *decoder) command(c *pb.Command) any {
 		return decide.UnregisterBroker{ID: kafka.BrokerID(k.UnregisterBroker.GetId())}
 	case *pb.Command_ReassignPartitions:
 		m := k.ReassignPartitions
-		return metadata.ReassignPartitions{Partitions: metadata.ConvertAll(m.GetPartitions(), d.reassign),
+		return metadata.ReassignPartitions{Partitions: lists.Map(m.GetPartitions(), d.reassign),
 			KeepReplicationFactor: m.GetKeepReplicationFactor(), Reason: m.GetReason()}
 	case *pb.Command_SetPartitionLeader:
 		m := k.SetPartitionLeader
@@ -131,11 +132,11 @@ func (d *decoder) featureCommand(c *pb.Command) any {
 			Add: checked(d, metadata.ACLsOf, m.GetAdded()), Reason: m.GetReason()}
 	case *pb.Command_ChangeScramCredentials:
 		m := k.ChangeScramCredentials
-		return metadata.ChangeScramCredentials{Changes: metadata.ConvertAll(m.GetCredentials(), scramChangeOf),
+		return metadata.ChangeScramCredentials{Changes: lists.Map(m.GetCredentials(), scramChangeOf),
 			EndConnections: m.GetEndConnections(), Reason: m.GetReason()}
 	case *pb.Command_ChangeQuotas:
 		m := k.ChangeQuotas
-		return metadata.ChangeQuotas{Changes: metadata.ConvertAll(m.GetQuotas(), quotaChangeOf), Reason: m.GetReason()}
+		return metadata.ChangeQuotas{Changes: lists.Map(m.GetQuotas(), quotaChangeOf), Reason: m.GetReason()}
 	case *pb.Command_ChangeTokens:
 		return checked(d, commandOfJSON[metadata.ChangeTokens], k.ChangeTokens)
 	case *pb.Command_ChangeTier:
@@ -157,7 +158,7 @@ func (d *decoder) featureCommand(c *pb.Command) any {
 	case *pb.Command_MirrorPartitions:
 		m := k.MirrorPartitions
 		return metadata.MirrorPartitions{Topic: d.topicID(m.GetTopicId()),
-			Partitions: metadata.ConvertAll(m.GetPartitions(), d.mirrorPartition), Reason: m.GetReason()}
+			Partitions: lists.Map(m.GetPartitions(), d.mirrorPartition), Reason: m.GetReason()}
 	case *pb.Command_Promote:
 		return decide.Promote{Directory: k.Promote.GetDirectory()}
 	case *pb.Command_ChangeLink:
@@ -174,7 +175,7 @@ func (d *decoder) newTopic(m *pb.CreateTopics_Topic) metadata.CreateTopic {
 	t := metadata.CreateTopic{
 		Name: m.GetName(), ID: d.topicID(m.GetId()), Partitions: m.GetPartitions(), ReplicationFactor: int16(m.GetReplicationFactor()),
 		Assignment: assignmentOf(m.GetAssignment(), m.GetAssigned()), Config: metadata.ConfigOf(m.GetConfig()), Internal: m.GetInternal(),
-		Tiers: metadata.ConvertAll(m.GetTiers(), d.tier), Shares: checked(d, metadata.SharesFrom, m.GetShares()), Reason: m.GetReason(),
+		Tiers: lists.Map(m.GetTiers(), d.tier), Shares: checked(d, metadata.SharesFrom, m.GetShares()), Reason: m.GetReason(),
 	}
 	if len(m.GetForkOf()) > 0 {
 		t.ForkOf = d.topicID(m.GetForkOf())
@@ -243,9 +244,7 @@ func (d *decoder) heartbeat(m *pb.Heartbeat) metadata.Heartbeat {
 	h := metadata.Heartbeat{Broker: kafka.BrokerID(m.GetBroker()), Epoch: kafka.BrokerEpoch(m.GetEpoch()),
 		Incarnation: d.id("incarnation of a broker", m.GetIncarnation()), Applied: metadata.Offset(m.GetApplied()), Ready: m.GetReady(),
 		ShuttingDown: m.GetShuttingDown(), SyncAge: time.Duration(m.GetSyncAgeNs()), DiskFull: m.GetDiskFull()}
-	for _, p := range m.GetDamaged() {
-		h.Damaged = append(h.Damaged, d.partition(p))
-	}
+	h.Damaged = lists.Map(m.GetDamaged(), func(p *pb.TopicPartition) kafka.TopicPartition { return d.partition(p) })
 	return h
 }
 

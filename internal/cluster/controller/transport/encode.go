@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/cluster/controller/decide"
 	"chronik/internal/cluster/metadata"
 	pb "chronik/internal/cluster/metadata/metadatapb"
@@ -22,12 +23,12 @@ func encodeCommand(c Command) ([]byte, error) {
 	var err error
 	switch k := c.Command.(type) {
 	case decide.CreateTopics:
-		m.Kind = &pb.Command_CreateTopics{CreateTopics: &pb.CreateTopics{Topics: metadata.ConvertAll(k.Topics, newTopicMessage)}}
+		m.Kind = &pb.Command_CreateTopics{CreateTopics: &pb.CreateTopics{Topics: lists.Map(k.Topics, newTopicMessage)}}
 	case decide.DeleteTopic:
 		m.Kind = &pb.Command_DeleteTopic{DeleteTopic: &pb.DeleteTopic{Id: k.ID[:], Reason: utf8Text(k.Reason)}}
 	case metadata.CreatePartitions:
 		m.Kind = &pb.Command_CreatePartitions{CreatePartitions: &pb.CreatePartitions{Topic: k.Topic, Count: k.Count,
-			Assignment: metadata.ConvertAll(k.Assignment, brokerList), Assigned: k.Assignment != nil, Reason: utf8Text(k.Reason)}}
+			Assignment: lists.Map(k.Assignment, brokerList), Assigned: k.Assignment != nil, Reason: utf8Text(k.Reason)}}
 	case metadata.SetConfig:
 		m.Kind = &pb.Command_SetConfig{SetConfig: setConfigMessage(k)}
 	case decide.AllocateProducerIDs:
@@ -92,8 +93,8 @@ func changeTierMessage(k metadata.ChangeTier) *pb.ChangeTier {
 }
 
 func aclsMessage(k metadata.ChangeACLs) *pb.ChangeAcls {
-	return &pb.ChangeAcls{Removed: metadata.ConvertAll(k.Remove, metadata.ACLMessage),
-		Added: metadata.ConvertAll(k.Add, metadata.ACLMessage), Reason: utf8Text(k.Reason)}
+	return &pb.ChangeAcls{Removed: lists.Map(k.Remove, metadata.ACLMessage),
+		Added: lists.Map(k.Add, metadata.ACLMessage), Reason: utf8Text(k.Reason)}
 }
 
 func keepTopicMessage(k metadata.KeepTopic) *pb.KeepTopic {
@@ -106,9 +107,7 @@ func keepTopicMessage(k metadata.KeepTopic) *pb.KeepTopic {
 
 func quotasMessage(k metadata.ChangeQuotas) *pb.ChangeQuotas {
 	change := &pb.ChangeQuotas{Reason: utf8Text(k.Reason)}
-	for _, c := range k.Changes {
-		change.Quotas = append(change.Quotas, metadata.QuotaMessage(c.Entity, c.Values))
-	}
+	change.Quotas = lists.Map(k.Changes, func(c metadata.QuotaChange) *pb.QuotaChanged { return metadata.QuotaMessage(c.Entity, c.Values) })
 	return change
 }
 
@@ -137,7 +136,7 @@ func utf8Text(text string) string { return strings.ToValidUTF8(text, "?") }
 func newTopicMessage(t metadata.CreateTopic) *pb.CreateTopics_Topic {
 	m := &pb.CreateTopics_Topic{
 		Name: t.Name, Id: t.ID[:], Partitions: t.Partitions, ReplicationFactor: int32(t.ReplicationFactor),
-		Assignment: metadata.ConvertAll(t.Assignment, brokerList), Assigned: t.Assignment != nil,
+		Assignment: lists.Map(t.Assignment, brokerList), Assigned: t.Assignment != nil,
 		Config: metadata.ConfigEntries(t.Config), Internal: t.Internal, Shares: metadata.ShareMessages(t.Shares), Reason: utf8Text(t.Reason),
 	}
 	for i := range t.Tiers {

@@ -10,6 +10,7 @@ import (
 
 	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/cluster/metadata"
 	pb "chronik/internal/cluster/metadata/metadatapb"
 	"chronik/internal/cluster/peer"
@@ -185,7 +186,7 @@ func decodeAnswer(data []byte) (Answer, error) {
 	var d decoder
 	switch v := m.GetValue().(type) {
 	case *pb.Answer_CreateTopics:
-		a.Value = metadata.ConvertAll(v.CreateTopics.GetTopics(), d.createdTopic)
+		a.Value = lists.Map(v.CreateTopics.GetTopics(), d.createdTopic)
 	case *pb.Answer_ProducerId:
 		a.Value = kafka.ProducerID(v.ProducerId)
 	case *pb.Answer_BrokerEpoch:
@@ -196,15 +197,12 @@ func decodeAnswer(data []byte) (Answer, error) {
 		a.Value = metadata.HeartbeatAnswer{Fenced: v.Heartbeat.GetFenced(), MayShutDown: v.Heartbeat.GetMayShutDown(), Term: v.Heartbeat.GetTerm(),
 			Lease: time.Duration(v.Heartbeat.GetLeaseNs()), Offset: metadata.Offset(v.Heartbeat.GetOffset())}
 	case *pb.Answer_Errors:
-		errs := make([]error, len(v.Errors.GetResults()))
-		for i, r := range v.Errors.GetResults() {
-			errs[i] = errorOf(r.GetErrorCode(), r.GetErrorText())
-		}
+		errs := lists.Map(v.Errors.GetResults(), func(r *pb.ErrorsAnswer_Result) error { return errorOf(r.GetErrorCode(), r.GetErrorText()) })
 		a.Value = errs
 	case *pb.Answer_DescribeQuorum:
 		q := v.DescribeQuorum
 		a.Value = metadata.Quorum{Leader: kafka.BrokerID(q.GetLeader()), Term: q.GetTerm(), Committed: metadata.Offset(q.GetCommitted()),
-			Members: metadata.ConvertAll(q.GetMembers(), d.quorumMember)}
+			Members: lists.Map(q.GetMembers(), d.quorumMember)}
 	case *pb.Answer_Level:
 		a.Value = compat.Level(v.Level)
 	}

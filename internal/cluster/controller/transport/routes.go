@@ -128,7 +128,7 @@ func (t *Transport) route(members map[kafka.BrokerID]string, broker map[uint64]k
 	for _, id := range remove {
 		t.o.Peers.RemovePeer(id)
 	}
-	for _, id := range sortedKeys(set) {
+	for _, id := range slices.Sorted(maps.Keys(set)) {
 		t.o.Peers.SetPeer(id, set[id])
 	}
 }
@@ -211,10 +211,8 @@ func (t *Transport) members() ([]kafka.BrokerID, int) {
 	defer t.mu.Unlock()
 	n := t.mu.routes.forwarded
 	t.mu.routes.forwarded = n%(1<<30) + 1
-	return sortedKeys(t.mu.routes.member), n
+	return slices.Sorted(maps.Keys(t.mu.routes.member)), n
 }
-
-func sortedKeys[V any](m map[kafka.BrokerID]V) []kafka.BrokerID { return slices.Sorted(maps.Keys(m)) }
 
 const (
 	seekInterval = 2 * time.Second // between two contacts to the address in cluster.join

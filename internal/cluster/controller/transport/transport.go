@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"sync"
@@ -95,12 +96,8 @@ type Transport struct {
 
 // New returns a Transport and registers its handlers. Call it before the peer node starts.
 func New(o Options) *Transport {
-	if o.Clock == nil {
-		o.Clock = clock.System{}
-	}
-	if o.Logger == nil {
-		o.Logger = slog.New(slog.DiscardHandler)
-	}
+	o.Clock = cmp.Or[clock.Clock](o.Clock, clock.System{})
+	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	t := &Transport{o: o, self: o.Peers.Self()}
 	t.mu.receiving = map[kafka.BrokerID]*parts{}
 	t.mu.sending = map[kafka.BrokerID]bool{}

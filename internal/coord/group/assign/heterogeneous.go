@@ -34,10 +34,7 @@ func newHeterogeneous(p *problem) *heterogeneous {
 	h.at = [2][]int32{make([]int32, len(h.size)), make([]int32, len(h.size))}
 	slices.SortStableFunc(h.order, func(a, b int) int {
 		x, y := &p.topics[a], &p.topics[b] // x.Partitions/x.subscribers descending, without division
-		if c := cmp.Compare(y.Partitions*len(x.subscribers), x.Partitions*len(y.subscribers)); c != 0 {
-			return c
-		}
-		return cmp.Compare(len(x.subscribers), len(y.subscribers))
+		return cmp.Or(cmp.Compare(y.Partitions*len(x.subscribers), x.Partitions*len(y.subscribers)), cmp.Compare(len(x.subscribers), len(y.subscribers)))
 	})
 	return h
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 )
 
 // PatternMax is the maximum size of a pattern in bytes, because the size of the compiled expression
@@ -81,12 +82,7 @@ func (c *Cache) Resolve(pattern string, names Names) []string {
 	if r.compiled == nil || r.offset == names.Offset() && r.offset >= 0 {
 		return r.topics
 	}
-	var topics []string
-	for _, name := range names.Names() {
-		if r.matches(name) {
-			topics = append(topics, name)
-		}
-	}
+	topics := lists.Filter(names.Names(), r.matches)
 	if !slices.Equal(topics, r.topics) {
 		r.topics = topics
 	}

@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/base/lists"
 )
 
 // Status tells members why the group does not run normally.
@@ -42,7 +44,7 @@ func (t *Topology) Layout(partitions func(topic string) int32) *Layout {
 		sources = append(sources, t.Subtopologies[i].SourceTopics...)
 	}
 	if absent := slices.DeleteFunc(sources, func(name string) bool { return partitions(name) > 0 }); len(absent) > 0 {
-		return &Layout{Problem: Statusf(MissingSourceTopics, "Source topics %s are missing.", Summary(sortedSet(absent)))}
+		return &Layout{Problem: Statusf(MissingSourceTopics, "Source topics %s are missing.", Summary(lists.Set(absent)))}
 	}
 	counts, tasks := t.inputCounts(partitions), map[string]int32{}
 	var missing []kmsg.TopicInfo
@@ -134,10 +136,7 @@ func copartition(s *Subtopology, g CopartitionGroup, counts map[string]int32, pa
 		n = counts[fixed[0]]
 	}
 	if slices.ContainsFunc(fixed, func(name string) bool { return counts[name] != n }) {
-		var rows []string
-		for _, name := range sortedSet(fixed) {
-			rows = append(rows, fmt.Sprintf("%s=%d", name, counts[name]))
-		}
+		rows := lists.Map(lists.Set(fixed), func(name string) string { return fmt.Sprintf("%s=%d", name, counts[name]) })
 		// Java clients refuse strings of 32 KiB.
 		return Statusf(IncorrectlyPartitionedTopics, "Following topics do not have the same number of partitions: [{%.8000s}]", strings.Join(rows, ", "))
 	}

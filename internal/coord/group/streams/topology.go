@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 )
 
 // The limits of a topology bound the work of [Topology.Layout].
@@ -51,7 +52,7 @@ func NewTopology(epoch int32, subtopologies []Subtopology) (*Topology, error) {
 		return nil, invalid("The topology has %d subtopologies and %d topics, the maximum is %d and %d: split the application.",
 			len(subtopologies), len(t.topics), SubtopologiesMax, TopicsMax)
 	}
-	t.topics = sortedSet(t.topics)
+	t.topics = lists.Set(t.topics)
 	for _, name := range t.topics {
 		if kafka.IsInternalTopic(name) {
 			return nil, invalid("Use of Kafka internal topics %s in a Kafka Streams topology is prohibited.", name)
@@ -77,7 +78,7 @@ func NewTopology(epoch int32, subtopologies []Subtopology) (*Topology, error) {
 
 // add validates and indexes a subtopology.
 func (t *Topology) add(s *Subtopology) error {
-	id, inputs := s.SubtopologyID, sortedSet(inputsOf(s))
+	id, inputs := s.SubtopologyID, lists.Set(inputsOf(s))
 	switch {
 	case len(s.SourceTopicRegex) > 0:
 		return kafka.ErrInvalidRequest.With("Regular expressions for source topics are not supported: use group.protocol=classic.")
@@ -157,8 +158,6 @@ func inputsOf(s *Subtopology) []string {
 
 // compareIDs orders subtopologies as Kafka Streams numbers them: 9 before 10.
 func compareIDs(a, b string) int { return cmp.Or(cmp.Compare(len(a), len(b)), strings.Compare(a, b)) }
-
-func sortedSet(names []string) []string { return slices.Compact(slices.Sorted(slices.Values(names))) }
 
 func invalid(format string, args ...any) error {
 	return kafka.ErrStreamsInvalidTopology.With(format, args...)

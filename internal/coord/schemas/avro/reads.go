@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/avro"
 
+	"chronik/internal/base/lists"
 	"chronik/internal/coord/schemas/schema"
 )
 
@@ -288,10 +289,7 @@ func suggestDefault(n *node) string {
 func (n *node) String() string {
 	switch {
 	case n.kind == kindUnion:
-		var names []string
-		for _, b := range n.branches[:min(len(n.branches), 10)] {
-			names = append(names, b.String())
-		}
+		names := lists.Map(n.branches[:min(len(n.branches), 10)], (*node).String)
 		if len(names) < len(n.branches) {
 			names = append(names, "...")
 		}

@@ -3,6 +3,8 @@ package jsonschema
 import (
 	"encoding/binary"
 	"slices"
+
+	"chronik/internal/base/lists"
 )
 
 // conjunction stands for the values that all its parts accept, each part by its own keywords. The
@@ -56,10 +58,7 @@ func (c *comparison) only(w *conjunction, t types) *conjunction {
 
 // each returns the conjunction of one schema from each part of w.
 func (c *comparison) each(w *conjunction, pick func(*node) *node) *conjunction {
-	var nodes []*node
-	for _, n := range w.parts {
-		nodes = append(nodes, pick(n))
-	}
+	nodes := lists.Map(w.parts, pick)
 	return c.and(nil, nodes...)
 }
 

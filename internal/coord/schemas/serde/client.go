@@ -20,6 +20,7 @@ import (
 	"chronik/internal/base/certs"
 	"chronik/internal/base/clock"
 	"chronik/internal/base/config"
+	"chronik/internal/base/lists"
 	"chronik/internal/base/pace"
 	"chronik/internal/coord/schemas/schema"
 )
@@ -105,10 +106,7 @@ func (c *Client) For(subject string) *Client { return &Client{c.o, c.http, subje
 // Below returns a client whose paths begin with a prefix.
 func (c *Client) Below(prefix string) *Client {
 	below := *c
-	below.o.URLs = nil
-	for _, address := range c.o.URLs {
-		below.o.URLs = append(below.o.URLs, address+prefix)
-	}
+	below.o.URLs = lists.Map(c.o.URLs, func(address string) string { return address + prefix })
 	return &below
 }
 

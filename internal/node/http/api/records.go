@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/base64"
 	"encoding/json"
+	"slices"
 	"unicode/utf8"
 
 	"chronik/internal/base/kafka"
@@ -167,10 +168,8 @@ func TypeOf(data []byte) string {
 // IsText reports whether data is UTF-8 without control characters. Tab, line ends and escape are
 // allowed, because log lines contain them.
 func IsText(data []byte) bool {
-	for _, c := range data {
-		if c < ' ' && c != '\t' && c != '\n' && c != '\r' && c != 0x1b {
-			return false
-		}
+	if slices.ContainsFunc(data, func(c byte) bool { return c < ' ' && c != '\t' && c != '\n' && c != '\r' && c != 0x1b }) {
+		return false
 	}
 	return utf8.Valid(data)
 }

@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"chronik/internal/base/config"
+	"chronik/internal/base/lists"
 	"chronik/internal/node/auth"
 	"chronik/internal/node/http/api"
 	"chronik/internal/node/http/web"
@@ -87,10 +88,7 @@ func addLogins(values health.Settings, cfg *config.Config) {
 		if listeners == nil {
 			listeners = []config.Security{cfg.Security}
 		}
-		var all []string
-		for _, s := range listeners {
-			all = append(all, fmt.Sprintf("%#v", value(s)))
-		}
+		all := lists.Map(listeners, func(s config.Security) string { return fmt.Sprintf("%#v", value(s)) })
 		values[key] = setOf(all)
 	}
 	add("ssl.client.auth", tls, func(s config.Security) any { return s.TLSClientAuth })
@@ -118,7 +116,7 @@ func addLogins(values health.Settings, cfg *config.Config) {
 
 // setOf returns the same text for all lists with the same elements.
 func setOf(list []string) string {
-	return fmt.Sprintf("%q", slices.Compact(slices.Sorted(slices.Values(list))))
+	return fmt.Sprintf("%q", lists.Set(list))
 }
 
 // canonical returns one spelling for all values of a type that mean the same.
@@ -127,7 +125,7 @@ func canonical(t config.Type, value string) string {
 	case config.Boolean:
 		return strings.ToLower(value)
 	case config.List:
-		return strings.Join(slices.Compact(slices.Sorted(slices.Values(config.SplitList(strings.ToLower(value))))), ",")
+		return strings.Join(lists.Set(config.SplitList(strings.ToLower(value))), ",")
 	case config.Short, config.Int, config.Long:
 		if n, err := strconv.ParseInt(value, 10, 64); err == nil {
 			return strconv.FormatInt(n, 10)

@@ -12,6 +12,7 @@ import (
 	"chronik/internal/base/acl"
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/cluster/replica"
 	"chronik/internal/node/http/api"
@@ -321,10 +322,7 @@ func leaderWaits(s *replica.Status) []string {
 
 // brokers formats IDs: "1, 2 and 3".
 func brokers(ids []kafka.BrokerID) string {
-	s := make([]string, len(ids))
-	for i, id := range ids {
-		s[i] = fmt.Sprint(id)
-	}
+	s := lists.Map(ids, func(id kafka.BrokerID) string { return fmt.Sprint(id) })
 	if len(s) > 1 {
 		return strings.Join(s[:len(s)-1], ", ") + " and " + s[len(s)-1]
 	}

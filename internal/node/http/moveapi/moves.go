@@ -16,6 +16,7 @@ import (
 	"chronik/internal/base/acl"
 	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/cluster/controller/decide"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/cluster/rebalance"
@@ -191,11 +192,7 @@ func (a *API) planMove(ctx context.Context, move metadata.Reassign) ([]api.MoveV
 	if err := view.CheckMove(); err != nil {
 		return nil, web.Refuse(http.StatusConflict, kafka.ErrInvalidReplicaAssignment.With("%v", err))
 	}
-	var moves []api.MoveView
-	for _, m := range plan.Moves {
-		moves = append(moves, moveView(cluster.Image, m, ""))
-	}
-	return moves, nil
+	return lists.Map(plan.Moves, func(m rebalance.Move) api.MoveView { return moveView(cluster.Image, m, "") }), nil
 }
 
 // reassign starts moves; a move without replicas cancels the move in progress. It returns the

@@ -18,6 +18,7 @@ import (
 	"chronik/internal/base/acl"
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/cluster/replica"
 	"chronik/internal/node/http/api"
@@ -257,7 +258,7 @@ func (a *API) getReplicaSizes(r *web.Request) (any, error) {
 	}
 	img, may := a.Metadata.Image(), r.Permissions(acl.Topic)
 	var topics []*metadata.Topic
-	for _, name := range slices.Compact(slices.Sorted(slices.Values(q.Values["topic"]))) {
+	for _, name := range lists.Set(q.Values["topic"]) {
 		if t := img.Topic(name); t != nil && may(acl.Describe, name) {
 			topics = append(topics, t)
 		}

@@ -1,6 +1,8 @@
 package kafkaapi
 
 import (
+	"cmp"
+
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/acl"
@@ -47,9 +49,7 @@ func (h *Handlers) access(c *Conn) access {
 	if c == nil {
 		return a
 	}
-	if c.Principal != "" {
-		a.principal = c.Principal
-	}
+	a.principal = cmp.Or(c.Principal, a.principal)
 	if c.host == "" && c.Remote.IsValid() {
 		c.host = acl.HostOf(c.Remote)
 	}

@@ -13,6 +13,7 @@ import (
 	"chronik/internal/base/acl"
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/base/loglevel"
 	"chronik/internal/cluster/metadata"
 )
@@ -158,10 +159,7 @@ func checkAdvertised(img *metadata.Image, broker, value string) error {
 	if name := metadata.BrokerConfig(b.ID).Name; name != broker { // as 01, whose value no node would read
 		return fmt.Errorf("name the broker %s, not %s", name, broker)
 	}
-	var listeners []string
-	for _, e := range b.Endpoints {
-		listeners = append(listeners, e.Listener)
-	}
+	listeners := lists.Map(b.Endpoints, func(e metadata.Endpoint) string { return e.Listener })
 	return config.CheckAdvertised(value, listeners)
 }
 

@@ -1,6 +1,7 @@
 package kafkaapi
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -45,9 +46,7 @@ func (h *Handlers) audited(ctx context.Context, k *Key, r *Request) Reply {
 		}
 		event := auditlog.Event{Kind: auditlog.Change, API: k.Name(), ClientID: strings.Clone(r.ClientID), Principal: "User:ANONYMOUS", Changes: changes}
 		if r.Conn != nil {
-			if r.Conn.Principal != "" {
-				event.Principal = r.Conn.Principal
-			}
+			event.Principal = cmp.Or(r.Conn.Principal, event.Principal)
 			if r.Conn.Remote.IsValid() {
 				event.Remote = acl.HostOf(r.Conn.Remote)
 			}

@@ -14,6 +14,7 @@ import (
 	"chronik/internal/base/compat"
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/coord/schemas"
 	"chronik/internal/node/observe/telemetry"
@@ -149,10 +150,7 @@ func (c *configChange) changes(key string) bool {
 
 // refusal returns an error that names the refused keys and says what happened to the other keys.
 func (c *configChange) refusal(others string) error {
-	texts := make([]string, len(c.refused))
-	for i, r := range c.refused {
-		texts[i] = r.err.Msg
-	}
+	texts := lists.Map(c.refused, func(r refusal) string { return r.err.Msg })
 	text := strings.Join(texts, "; ")
 	if len(c.operations) > len(c.refused) && !(c.validateOnly && others != "nothing was changed") {
 		text += "; " + others

@@ -13,6 +13,7 @@ import (
 	"chronik/internal/base/acl"
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/cluster/metadata"
 )
 
@@ -203,10 +204,7 @@ func withClusterDefault(img *metadata.Image, e config.Entry) config.Entry {
 func (h *Handlers) effective(e config.Entry) config.Entry {
 	switch {
 	case e.Key.Name == metadata.SuperUsersKey:
-		var all []string
-		for _, s := range e.Synonyms {
-			all = append(all, s.Value)
-		}
+		all := lists.Map(e.Synonyms, func(s config.Synonym) string { return s.Value })
 		e.Value = strings.Join(acl.Principals(strings.Join(all, ";")), ";")
 	case e.Key.Name == "http" && h.HTTPPort != 0:
 		if addr, ok := strings.CutSuffix(e.Value, ":0"); ok {
@@ -270,10 +268,7 @@ func configEntry(resource kmsg.ConfigResourceType, e config.Entry, req *kmsg.Des
 func (h *Handlers) addressConfigs(img *metadata.Image, conn *Conn) []config.Entry {
 	values := map[string]string{"broker.id": strconv.Itoa(int(h.NodeID)), "log.dirs": h.dataDir(), "process.roles": "broker,controller",
 		"broker.rack": h.Static.Rack}
-	var voters []string
-	for _, v := range h.Static.ClusterVoters {
-		voters = append(voters, fmt.Sprintf("%d@%s", v.ID, v.Addr))
-	}
+	voters := lists.Map(h.Static.ClusterVoters, func(v config.Voter) string { return fmt.Sprintf("%d@%s", v.ID, v.Addr) })
 	values["controller.quorum.voters"] = strings.Join(voters, ",")
 	var listeners, advertised []string
 	for i := range h.Static.Kafka {
@@ -323,7 +318,7 @@ func (h *Handlers) listConfigResources(_ context.Context, r *Request, req *kmsg.
 		}
 	}
 	img := h.Store.Image()
-	for _, t := range slices.Compact(slices.Sorted(slices.Values(types))) {
+	for _, t := range lists.Set(types) {
 		for _, name := range configResources(img, kmsg.ConfigResourceType(t)) {
 			row := kmsg.NewListConfigResourcesResponseConfigResource()
 			row.Name, row.Type = name, t

@@ -1,6 +1,7 @@
 package listener
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -176,9 +177,7 @@ func (c *connection) handshake() bool {
 		return false
 	}
 	state := t.ConnectionState()
-	if state.ServerName != "" {
-		c.api.Local.Host = state.ServerName
-	}
+	c.api.Local.Host = cmp.Or(state.ServerName, c.api.Local.Host)
 	if len(state.PeerCertificates) > 0 {
 		c.certificate.Store(&clientCertificate{state.PeerCertificates, files})
 	}

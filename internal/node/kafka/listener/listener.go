@@ -10,6 +10,7 @@ import (
 
 	"chronik/internal/base/certs"
 	"chronik/internal/base/clock"
+	"chronik/internal/base/lists"
 )
 
 // listener is one configured address.
@@ -68,11 +69,7 @@ func (s *Server) tlsFiles(o TLSOptions) (*tlsFiles, error) {
 
 // Certificates returns the certificates of the TLS listeners.
 func (s *Server) Certificates() []*certs.Source {
-	var list []*certs.Source
-	for _, f := range s.tls {
-		list = append(list, f.source)
-	}
-	return list
+	return lists.Map(s.tls, func(f *tlsFiles) *certs.Source { return f.source })
 }
 
 // accept accepts connections until the listener is closed.

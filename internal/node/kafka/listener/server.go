@@ -1,6 +1,7 @@
 package listener
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,6 +15,7 @@ import (
 
 	"chronik/internal/base/clock"
 	"chronik/internal/base/config"
+	"chronik/internal/base/lists"
 	"chronik/internal/base/wire"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/node/auth"
@@ -55,9 +57,7 @@ type Server struct {
 // New opens the listening sockets, so that a port in use is reported here. Connections are accepted
 // by Run.
 func New(opts Options) (*Server, error) {
-	if opts.Limits.WriteStall == 0 {
-		opts.Limits.WriteStall = opts.Limits.Idle
-	}
+	opts.Limits.WriteStall = cmp.Or(opts.Limits.WriteStall, opts.Limits.Idle)
 	if err := checkSchemas(opts.Handlers); err != nil {
 		return nil, err
 	}
@@ -104,11 +104,7 @@ func checkSchemas(h Handlers) error {
 
 // Addrs returns the addresses that the listeners are bound to, in the order of Options.Listeners.
 func (s *Server) Addrs() []net.Addr {
-	addrs := make([]net.Addr, len(s.listeners))
-	for i, l := range s.listeners {
-		addrs[i] = l.Addr()
-	}
-	return addrs
+	return lists.Map(s.listeners, (*listener).Addr)
 }
 
 // Run accepts and serves connections until ctx ends, and then closes them at once. Call Shutdown

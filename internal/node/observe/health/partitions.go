@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/node/http/api"
 )
@@ -85,9 +86,5 @@ func streak(p *metadata.Partition, holds func(*metadata.Change) bool) (first, be
 func earlier(a, b time.Time) bool { return !a.IsZero() && (b.IsZero() || a.Before(b)) }
 
 func list(ids []kafka.BrokerID) string {
-	var names []string
-	for _, id := range ids {
-		names = append(names, strconv.Itoa(int(id)))
-	}
-	return strings.Join(names, ", ")
+	return strings.Join(lists.Map(ids, func(id kafka.BrokerID) string { return strconv.Itoa(int(id)) }), ", ")
 }

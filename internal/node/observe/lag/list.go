@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"chronik/internal/base/lists"
 	"chronik/internal/cluster/bounds"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/coord/group"
@@ -86,10 +87,7 @@ func List(
 		}
 	}
 	from, to := l.settle(ctx)
-	var shown []group.View
-	for _, e := range l.entries[from:to] {
-		shown = append(shown, *e.view)
-	}
+	shown := lists.Map(l.entries[from:to], func(e entry) group.View { return *e.view })
 	ctx, cancel := context.WithTimeout(ctx, stepTime)
 	defer cancel()
 	l.Time(ctx, shown...)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/dlclark/regexp2"
 
+	"chronik/internal/base/config"
 	"chronik/internal/base/crc32c"
 	"chronik/internal/cluster/metadata"
 )
@@ -80,7 +81,7 @@ func compile(configs Configs, logger *slog.Logger) *subscriptions {
 }
 
 func parseSubscription(values map[string]string) (s subscription, err error) {
-	s = subscription{prefixes: elements(values["metrics"]), interval: intervalMax, match: map[string]func(string) bool{}}
+	s = subscription{prefixes: config.SplitList(values["metrics"]), interval: intervalMax, match: map[string]func(string) bool{}}
 	if text, set := values["interval.ms"]; set {
 		millis, err := strconv.Atoi(strings.TrimSpace(text))
 		if err != nil {
@@ -88,7 +89,7 @@ func parseSubscription(values map[string]string) (s subscription, err error) {
 		}
 		s.interval = time.Duration(millis) * time.Millisecond
 	}
-	for _, selector := range elements(values["match"]) {
+	for _, selector := range config.SplitList(values["match"]) {
 		property, pattern, _ := strings.Cut(strings.TrimRight(selector, "="), "=") // Kafka ignores a trailing =
 		if s.match[strings.TrimSpace(property)], err = matcher(strings.TrimSpace(pattern)); err != nil {
 			return s, fmt.Errorf("match: %w", err)
@@ -101,15 +102,6 @@ func parseSubscription(values map[string]string) (s subscription, err error) {
 func Check(values map[string]string) error {
 	_, err := parseSubscription(values)
 	return err
-}
-
-func elements(list string) (all []string) {
-	for e := range strings.SplitSeq(list, ",") {
-		if e = strings.TrimSpace(e); e != "" {
-			all = append(all, e)
-		}
-	}
-	return all
 }
 
 // matcher returns a function that matches a whole value. Kafka's patterns are Java's, which may

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/node/http/api"
 )
@@ -122,10 +123,7 @@ func (t *Timeline) clusterEventLocked(before *metadata.Image, of metadata.Event)
 	case metadata.BrokerRemoved:
 		e.kind, e.node = &nodeRemoved, of.ID
 	case metadata.VotersChanged:
-		var ids []string
-		for _, v := range of.Voters {
-			ids = append(ids, strconv.Itoa(int(v.ID)))
-		}
+		ids := lists.Map(of.Voters, func(v metadata.Voter) string { return strconv.Itoa(int(v.ID)) })
 		e.kind, e.detail = &votersChanged, strings.Join(ids, ", ")
 	case metadata.LevelRaised:
 		e.kind, e.detail = &levelRaised, strconv.Itoa(int(of.Level))

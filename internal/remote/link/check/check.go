@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kversion"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/base/login"
 	"chronik/internal/cluster/controller/decide"
 	"chronik/internal/cluster/metadata"
@@ -260,7 +261,7 @@ func (c *inspection) checkUsers(ctx context.Context, img *metadata.Image, princi
 	if others != nil {
 		found.Add(finding.Warning, "users", "these users have ACLs, and need a password, a certificate or a token that this cluster accepts: %s", finding.SomeOf(others))
 	}
-	c.Users = slices.Compact(slices.Sorted(slices.Values(append(passwords, others...))))
+	c.Users = lists.Set(append(passwords, others...))
 	return found
 }
 

@@ -1,6 +1,7 @@
 package compare
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -73,9 +74,7 @@ func There(s *target.Cluster, src *source.Client, catalog *source.Catalog) *Side
 		mu.Lock()
 		defer mu.Unlock()
 		t := newer[n.Topic]
-		if t == nil {
-			t = first
-		}
+		t = cmp.Or(t, first)
 		switch {
 		case t.Err != nil:
 			return kafka.NoLeader, first.ID, t.Err

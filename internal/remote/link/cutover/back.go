@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/remote/link/finding"
 	"chronik/internal/remote/link/source"
@@ -241,11 +242,8 @@ func (c *steps) noteSent(ctx context.Context, topics []target.Topic) error {
 	return nil
 }
 
-func endsOf(t target.Topic, ends map[source.Name]kafka.Offset) (all []kafka.Offset) {
-	for _, n := range target.PartitionsOf(t) {
-		all = append(all, ends[n])
-	}
-	return all
+func endsOf(t target.Topic, ends map[source.Name]kafka.Offset) []kafka.Offset {
+	return lists.Map(target.PartitionsOf(t), func(n source.Name) kafka.Offset { return ends[n] })
 }
 
 func noteOfEnds(t target.Topic, ends map[source.Name]kafka.Offset) string {

@@ -15,6 +15,7 @@ import (
 
 	"chronik/internal/base/acl"
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/remote/link/finding"
 	"chronik/internal/remote/link/source"
@@ -83,8 +84,7 @@ func (c *steps) checkGroupsThere(ctx context.Context, topics []target.Topic) (st
 			ids = append(ids, o.group)
 		}
 	}
-	slices.Sort(ids)
-	ids = slices.Compact(ids)
+	ids = lists.Set(ids)
 	if denied, err := c.source.DeniedGroups(ctx, ids); err != nil {
 		return "", err
 	} else if denied != nil {
@@ -230,10 +230,7 @@ func (c *steps) addDropped(ctx context.Context, all map[source.Name][]*groupOffs
 	copies = slices.DeleteFunc(copies, func(g target.OwnOffsets) bool {
 		return scope.Skips(source.PartGroups) || !scope.SelectsGroup(string(g.ID))
 	})
-	there := make([]*source.Group, len(copies))
-	for i, g := range copies {
-		there[i] = source.NewGroup(string(g.ID), g.Share)
-	}
+	there := lists.Map(copies, func(g target.OwnOffsets) *source.Group { return source.NewGroup(string(g.ID), g.Share) })
 	c.source.ReadOffsets(ctx, there, topics, false)
 	for i, g := range there {
 		switch {

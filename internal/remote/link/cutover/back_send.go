@@ -17,6 +17,7 @@ import (
 
 	"chronik/internal/base/human"
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/base/rangeread"
 	"chronik/internal/base/record"
 	"chronik/internal/cluster/metadata"
@@ -95,10 +96,9 @@ func (c *steps) sendAll(ctx context.Context, j *job, status *target.Status, cata
 	if err := c.commitThere(ctx, target.NamesOf(topics), offsets); err != nil {
 		return err
 	}
-	var changes []metadata.ChangeLinkedTopic
-	for _, t := range topics {
-		changes = append(changes, target.Noting(t, sentNote, noteOfEnds(t, ends)))
-	}
+	changes := lists.Map(topics, func(t target.Topic) metadata.ChangeLinkedTopic {
+		return target.Noting(t, sentNote, noteOfEnds(t, ends))
+	})
 	return c.s.ChangeTopics(ctx, c.Link, changes)
 }
 
@@ -204,10 +204,7 @@ func (d *sender) run(ctx context.Context) error {
 	if d.own.From > from {
 		d.warn("retention has deleted records between offsets %d and %d before their return", from, d.own.From)
 	}
-	var ranges []string
-	for _, r := range d.foreign {
-		ranges = append(ranges, fmt.Sprintf("%d to %d", r[0], r[1]-1))
-	}
+	ranges := lists.Map(d.foreign, func(r [2]kafka.Offset) string { return fmt.Sprintf("%d to %d", r[0], r[1]-1) })
 	if ranges != nil {
 		d.warn("other producers have written offsets %s at the source; groups whose returned offsets are higher skip them", strings.Join(ranges, ", "))
 	}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"chronik/internal/base/clock"
+	"chronik/internal/base/lists"
 	"chronik/internal/base/service"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/remote/link/compare"
@@ -106,7 +107,7 @@ var errAgain = errors.New("the state of the topics has changed")
 func (s *Runner) advance(ctx context.Context, r Request, next func(*steps, context.Context) error) (_ *Progress, err error) {
 	ctx, cancel := context.WithTimeout(ctx, callMax)
 	defer cancel()
-	r.Topics = slices.Compact(slices.Sorted(slices.Values(r.Topics)))
+	r.Topics = lists.Set(r.Topics)
 	c := &steps{s: s, Request: r, Progress: Progress{Step: StepCheck}}
 	if c.link, err = s.Find(ctx, r.Link); err != nil {
 		return &c.Progress, err

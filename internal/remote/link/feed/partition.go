@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/base/record"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/cluster/replica"
@@ -229,12 +230,8 @@ func (c *candidate) open() bool { return c.err == nil && c.report == nil }
 
 // prepare compares partitions with the source, and gives those that can continue to sessions.
 func (f *Fetcher) prepare(ctx context.Context, src *source.Client, due []*partition) error {
-	var topics []string
-	for _, p := range due {
-		topics = append(topics, p.name.Topic)
-	}
-	slices.Sort(topics)
-	catalog, err := src.Catalog(ctx, slices.Compact(topics))
+	topics := lists.Map(due, func(p *partition) string { return p.name.Topic })
+	catalog, err := src.Catalog(ctx, lists.Set(topics))
 	all := make([]*candidate, len(due))
 	for i, p := range due {
 		all[i] = &candidate{fetchState: &fetchState{partition: p, end: p.LogEnd(), lastEpoch: p.LastEpoch()}, err: err}

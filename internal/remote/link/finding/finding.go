@@ -11,6 +11,7 @@ import (
 
 	"chronik/internal/base/human"
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 )
 
 // Severity says how much a finding matters.
@@ -57,7 +58,7 @@ func (f *List) AddAll(s Severity, about, format string, t Tally) {
 }
 
 // SomeOf lists the first names in sorted order, each once.
-func SomeOf(names []string) string { return Some(slices.Compact(slices.Sorted(slices.Values(names)))) }
+func SomeOf(names []string) string { return Some(lists.Set(names)) }
 
 // Some joins the first few names for a message.
 func Some(names []string) string { return human.List(names, 10) }

@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kversion"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/base/login"
 	"chronik/internal/cluster/metadata"
 )
@@ -130,9 +131,7 @@ func (s *Client) Catalog(ctx context.Context, topics []string) (*Catalog, error)
 	if len(resp.Brokers) > 0 {
 		c.FirstBroker = resp.Brokers[0].NodeID
 	}
-	for _, b := range resp.Brokers {
-		c.Addresses = append(c.Addresses, net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port))))
-	}
+	c.Addresses = lists.Map(resp.Brokers, func(b kmsg.MetadataResponseBroker) string { return net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port))) })
 	if resp.ClusterID != nil {
 		c.ClusterID = *resp.ClusterID
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/base/rangeread"
 	"chronik/internal/base/record"
 	"chronik/internal/cluster/metadata"
@@ -55,10 +56,7 @@ func (c *Catalog) ByLeader(from []Position) map[kafka.BrokerID][]Position {
 // Unreadable returns the topics on which the login lacks READ. Only a fetch can tell, because
 // permissions may also come from roles and policies.
 func (s *Client) Unreadable(ctx context.Context, catalog *Catalog, topics []metadata.FollowTopic) (denied []string) {
-	var from []Position
-	for _, f := range topics {
-		from = append(from, Position{Name{f.Name, 0}, f.Starts[0]})
-	}
+	from := lists.Map(topics, func(f metadata.FollowTopic) Position { return Position{Name{f.Name, 0}, f.Starts[0]} })
 	byLeader := catalog.ByLeader(from)
 	for _, leader := range slices.Sorted(maps.Keys(byLeader)) {
 		parts, _ := s.FetchOnce(ctx, leader, byLeader[leader], 1) // other errors pass, and the status shows those that last

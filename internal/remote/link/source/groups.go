@@ -13,6 +13,7 @@ import (
 
 	"chronik/internal/base/acl"
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/base/rangeread"
 	"chronik/internal/coord/group"
 )
@@ -220,11 +221,8 @@ func (g *Group) OffsetIn(topic string, index int32) (kafka.Offset, bool) {
 func (g *Group) IsShare() bool { return g.Kind == group.ShareType }
 
 // IDsOf returns the IDs of groups.
-func IDsOf(groups []*Group) (ids []string) {
-	for _, g := range groups {
-		ids = append(ids, g.ID)
-	}
-	return ids
+func IDsOf(groups []*Group) []string {
+	return lists.Map(groups, func(g *Group) string { return g.ID })
 }
 
 // HidesGroups reports whether the login lacks DESCRIBE on the cluster, without which the list of

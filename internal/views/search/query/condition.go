@@ -9,6 +9,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"chronik/internal/base/lists"
 	"chronik/internal/views/search/index"
 	"chronik/internal/views/search/text"
 )
@@ -82,11 +83,8 @@ func onlyFields(all []condition) bool {
 	return !slices.ContainsFunc(all, func(c condition) bool { return !c.fieldsOnly() })
 }
 
-func expressions(all []condition, partition int32) (e []index.Expression) {
-	for _, c := range all {
-		e = append(e, c.expression(partition))
-	}
-	return e
+func expressions(all []condition, partition int32) []index.Expression {
+	return lists.Map(all, func(c condition) index.Expression { return c.expression(partition) })
 }
 
 func (n not) matches(s *text.Splitter, partition int32) bool {
@@ -130,9 +128,7 @@ type phrase struct {
 
 func newPhrase(field text.FieldName, words []string, prefix bool) *phrase {
 	p := &phrase{field: field, words: words, prefix: prefix}
-	for _, w := range words {
-		p.hashes = append(p.hashes, text.Hash(w))
-	}
+	p.hashes = lists.Map(words, text.Hash)
 	return p
 }
 

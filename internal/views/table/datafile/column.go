@@ -12,6 +12,7 @@ import (
 	"github.com/parquet-go/parquet-go"
 	"github.com/parquet-go/parquet-go/format"
 
+	"chronik/internal/base/lists"
 	"chronik/internal/views/table/schema"
 	"chronik/internal/views/table/typed"
 )
@@ -50,9 +51,7 @@ func newLayout(s *schema.Schema) *layout {
 	}
 	l := &layout{parquet: parquet.NewSchema("table", group), byID: map[int]*column{}, fields: map[string][]*column{}}
 	l.byLeaf = make([]*column, len(l.parquet.Columns()))
-	for _, f := range s.Fields {
-		l.top = append(l.top, l.column(f, nil, nil))
-	}
+	l.top = lists.Map(s.Fields, func(f *schema.Field) *column { return l.column(f, nil, nil) })
 	for _, c := range l.top[1:] {
 		l.fields[c.Source] = append(l.fields[c.Source], c)
 	}

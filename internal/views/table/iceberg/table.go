@@ -14,6 +14,7 @@ import (
 	"strings"
 	"time"
 
+	"chronik/internal/base/lists"
 	"chronik/internal/remote/bucket"
 	"chronik/internal/views/table/schema"
 )
@@ -244,10 +245,7 @@ func (t *Table) Append(ctx context.Context, files []DataFile, c Change) (*Table,
 	if err != nil {
 		return nil, err
 	}
-	entries := make([]entry, len(files))
-	for i, f := range files {
-		entries[i] = entry{Status: added, File: f}
-	}
+	entries := lists.Map(files, func(f DataFile) entry { return entry{Status: added, File: f} })
 	return t.commit(ctx, "append", entries, list, c)
 }
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"chronik/internal/base/clock"
+	"chronik/internal/base/lists"
 	"chronik/internal/base/record"
 	"chronik/internal/coord/schemas/schema"
 	"chronik/internal/coord/schemas/serde"
@@ -120,10 +121,7 @@ func compile(s *Schema) (l *loaded, err error) {
 	l = &loaded{}
 	switch s.Type {
 	case schema.Avro:
-		var texts []string
-		for _, r := range references {
-			texts = append(texts, r.Source.Text)
-		}
+		texts := lists.Map(references, func(r schema.Reference) string { return r.Source.Text })
 		var d *avro.Decoder
 		if d, err = avro.New(s.Text, texts...); err == nil {
 			l.avro = d.Raw()

@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"strings"
 	"unicode"
+
+	"chronik/internal/base/lists"
 )
 
 // Kind is the type of a column, with Iceberg's name.
@@ -129,10 +131,7 @@ func (f *Field) TypeName() string {
 	case Map:
 		return "map<" + f.Fields[0].TypeName() + ", " + f.Fields[1].TypeName() + ">"
 	case Struct:
-		parts := make([]string, len(f.Fields))
-		for i, c := range f.Fields {
-			parts[i] = c.Name + ": " + c.TypeName()
-		}
+		parts := lists.Map(f.Fields, func(c *Field) string { return c.Name + ": " + c.TypeName() })
 		return "struct<" + strings.Join(parts, ", ") + ">"
 	}
 	return string(f.Kind)

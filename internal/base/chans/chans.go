@@ -11,6 +11,16 @@ func Signal(c chan<- struct{}) {
 	}
 }
 
+// Closed reports without blocking whether c is closed. Nothing must be sent on c.
+func Closed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
+}
+
 // A Semaphore limits concurrent work to n slots. Create one with make(Semaphore, n). Its length is
 // the number of slots in use.
 type Semaphore chan struct{}
@@ -24,6 +34,9 @@ func (s Semaphore) Acquire(ctx context.Context) error {
 		return ctx.Err()
 	}
 }
+
+// Take waits for a slot, however long that takes.
+func (s Semaphore) Take() { s <- struct{}{} }
 
 // TryAcquire takes a slot if one is free, and reports whether it did.
 func (s Semaphore) TryAcquire() bool {

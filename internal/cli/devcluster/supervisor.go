@@ -16,6 +16,7 @@ import (
 	"syscall"
 	"time"
 
+	"chronik/internal/base/chans"
 	"chronik/internal/base/clock"
 	"chronik/internal/base/config"
 	"chronik/internal/base/lists"
@@ -151,7 +152,7 @@ func (s *Supervisor) keep(run context.Context, kill <-chan struct{}, n Node) err
 			s.set(st)
 			return ErrAllDown
 		}
-		if closed(p.Serves()) {
+		if chans.Closed(p.Serves()) {
 			failures = 0
 		}
 		st.State, st.After = Restarting, pace.Backoff(restartMin, restartMax, failures)
@@ -308,7 +309,7 @@ func (p *Process) Ended() <-chan struct{} { return p.ended }
 
 // ExitCode returns the exit code; -1 if the process was killed or is running.
 func (p *Process) ExitCode() int {
-	if !closed(p.ended) {
+	if !chans.Closed(p.ended) {
 		return -1
 	}
 	return p.cmd.ProcessState.ExitCode()
@@ -317,7 +318,7 @@ func (p *Process) ExitCode() int {
 // Outcome describes how the process ended. After a failure, it contains the last line of standard
 // error.
 func (p *Process) Outcome() string {
-	if !closed(p.ended) {
+	if !chans.Closed(p.ended) {
 		return "running"
 	}
 	how := p.cmd.ProcessState.String()
@@ -327,15 +328,6 @@ func (p *Process) Outcome() string {
 	return how
 }
 
-func closed(c <-chan struct{}) bool {
-	select {
-	case <-c:
-		return true
-	default:
-		return false
-	}
-}
-
 // AwaitServing returns once the node serves clients. It returns an error if the process ends
 // before, or after the limit.
 func (p *Process) AwaitServing(limit time.Duration) error {
@@ -343,7 +335,7 @@ func (p *Process) AwaitServing(limit time.Duration) error {
 	case <-p.serves:
 		return nil
 	case <-p.ended:
-		if closed(p.serves) {
+		if chans.Closed(p.serves) {
 			return nil
 		}
 		return fmt.Errorf("node %d ended during its start: %s", p.Node.ID, p.Outcome())
@@ -361,7 +353,7 @@ func (p *Process) lastLine() string {
 
 // Signal sends a signal. It does nothing if the process has ended.
 func (p *Process) Signal(s syscall.Signal) {
-	if !closed(p.ended) {
+	if !chans.Closed(p.ended) {
 		_ = p.cmd.Process.Signal(s) // an error means that the process has just ended
 	}
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"chronik/internal/base/clock"
 	"chronik/internal/base/human"
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/exit"
@@ -271,10 +272,8 @@ func (s *stepper) account(cmd *cobra.Command, link string, topics []string, pati
 			noted = time.Now()
 			output.Note(cmd, "%s", waiting[0])
 		}
-		select {
-		case <-cmd.Context().Done():
+		if !clock.Sleep(cmd.Context(), clock.System{}, time.Second) {
 			return nil, cmd.Context().Err()
-		case <-time.After(time.Second):
 		}
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"chronik/internal/base/chans"
 	"chronik/internal/base/clock"
 	"chronik/internal/base/human"
 	"chronik/internal/cli/connect"
@@ -102,10 +103,8 @@ func (d *delivery) watch() {
 
 // send produces a record. It returns errStopped if the delivery has failed.
 func (d *delivery) send(r *kgo.Record, from place) error {
-	select {
-	case <-d.broken:
+	if chans.Closed(d.broken) {
 		return errStopped
-	default:
 	}
 	if int(r.Partition) >= d.partitions && r.Partition >= 0 {
 		if err := d.checkPartition(r.Partition); err != nil {

@@ -209,7 +209,7 @@ const pausedMax = 32
 func (s *Service) giveWay(ctx context.Context) error {
 	if s.paused.Add(1) <= pausedMax {
 		s.parsing.Release()
-		s.parsing <- struct{}{}
+		s.parsing.Take()
 	}
 	s.paused.Add(-1)
 	return ctx.Err()

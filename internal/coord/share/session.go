@@ -6,6 +6,7 @@ import (
 	"math"
 	"slices"
 
+	"chronik/internal/base/chans"
 	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
 )
@@ -43,14 +44,7 @@ type entry struct {
 	reported bool
 }
 
-func (s *session) hasEnded() bool {
-	select {
-	case <-s.ended:
-		return true
-	default:
-		return false
-	}
-}
+func (s *session) hasEnded() bool { return chans.Closed(s.ended) }
 
 // enter returns a request's session with its partitions, and advances the session's epoch.
 func (s *Service) enter(r *Request, maxSessions int) (*session, []*entry, error) {

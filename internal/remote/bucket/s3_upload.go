@@ -14,6 +14,7 @@ import (
 
 	"github.com/minio/minio-go/v7"
 
+	"chronik/internal/base/chans"
 	"chronik/internal/base/clock"
 )
 
@@ -82,9 +83,9 @@ func (w *write) sendParts(ctx context.Context, id string, content io.Reader, siz
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	var sending sync.WaitGroup
-	inFlight := make(chan struct{}, partsInFlight)
+	inFlight := make(chans.Semaphore, partsInFlight)
 	for i := range parts {
-		inFlight <- struct{}{}
+		inFlight.Take()
 		at := int64(i) * PartSize
 		p, err := w.s.readPart(ctx, content, min(PartSize, size-at), i == len(parts)-1)
 		if err != nil {
@@ -92,7 +93,7 @@ func (w *write) sendParts(ctx context.Context, id string, content io.Reader, siz
 			break
 		}
 		sending.Go(func() {
-			defer func() { p.release(); <-inFlight }()
+			defer func() { p.release(); inFlight.Release() }()
 			etag, err := w.sendPart(ctx, id, i+1, p)
 			if err != nil {
 				cancel(err)

@@ -55,10 +55,8 @@ func (p *Partition) retainSoon() {
 
 func (s *Store) retainDue() {
 	for _, p := range s.Partitions() {
-		select {
-		case <-s.stop:
+		if s.stopping() {
 			return
-		default:
 		}
 		if p.retentionDue.Swap(false) {
 			p.retain()
@@ -72,10 +70,8 @@ func (s *Store) retainDue() {
 // leader's. It also removes producers that have been silent for producer.id.expiration.ms.
 func (s *Store) ApplyRetention() {
 	for _, p := range s.Partitions() {
-		select {
-		case <-s.stop:
+		if s.stopping() {
 			return
-		default:
 		}
 		p.expireProducers()
 		p.retain()

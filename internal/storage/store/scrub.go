@@ -132,14 +132,7 @@ func (s *Store) ScrubState() ScrubState {
 	return now
 }
 
-func (s *Store) stopping() bool {
-	select {
-	case <-s.stop:
-		return true
-	default:
-		return false
-	}
-}
+func (s *Store) stopping() bool { return chans.Closed(s.stop) }
 
 // scrubPass reads all partitions once, or those of a request. It reports whether all partitions
 // were read.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"chronik/internal/base/chans"
 	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/lists"
@@ -186,14 +187,7 @@ func (m *member) instanceID() *string {
 	return &m.instance
 }
 
-func (m *member) isCalm() bool {
-	select {
-	case <-m.calm:
-		return true
-	default:
-		return false
-	}
-}
+func (m *member) isCalm() bool { return chans.Closed(m.calm) }
 
 func (m *member) sleep(d time.Duration) { clock.Sleep(m.ctx, clock.System{}, d) }
 

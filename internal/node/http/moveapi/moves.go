@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/acl"
+	"chronik/internal/base/chans"
 	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/lists"
@@ -290,7 +291,7 @@ const (
 
 // progress is the last computed plan, which all streams share.
 type progress struct {
-	planning chan struct{} // has an element while a stream computes a plan
+	planning chans.Semaphore // held while a stream computes a plan
 	at       time.Time
 	cluster  rebalance.Cluster
 	view     api.BalanceView
@@ -300,12 +301,10 @@ type progress struct {
 // after the offset from.
 func (a *API) balance(ctx context.Context, from metadata.Offset) (rebalance.Cluster, api.BalanceView, error) {
 	p := &a.progress
-	select {
-	case p.planning <- struct{}{}:
-		defer func() { <-p.planning }()
-	case <-ctx.Done():
-		return rebalance.Cluster{}, api.BalanceView{}, ctx.Err()
+	if err := p.planning.Acquire(ctx); err != nil {
+		return rebalance.Cluster{}, api.BalanceView{}, err
 	}
+	defer p.planning.Release()
 	if time.Since(p.at) < progressInterval/2 && p.view.Offset >= int64(from) {
 		return p.cluster, p.view, nil
 	}

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"chronik/internal/base/acl"
+	"chronik/internal/base/chans"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/controller/decide"
 	"chronik/internal/cluster/metadata"
@@ -29,7 +30,7 @@ type API struct {
 
 // Feature returns the routes.
 func (a *API) Feature() web.Feature {
-	a.progress.planning = make(chan struct{}, 1)
+	a.progress.planning = make(chans.Semaphore, 1)
 	return web.Feature{Routes: []web.Route{
 		web.Read("GET /v1/rebalance", a.getRebalance).Early(),
 		web.Change("PATCH /v1/rebalance", a.changeRebalance).Needing(

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"chronik/internal/base/chans"
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 )
@@ -56,10 +57,10 @@ var (
 	Changes = Pool{"changes", 4}
 )
 
-// slotsOf returns a channel that has one element for each request in progress.
-func (s *Server) slotsOf(p Pool) chan struct{} {
-	slots, _ := s.pools.LoadOrStore(p, make(chan struct{}, p.Size))
-	return slots.(chan struct{})
+// slotsOf returns the semaphore of a pool. Each request in progress holds a slot.
+func (s *Server) slotsOf(p Pool) chans.Semaphore {
+	slots, _ := s.pools.LoadOrStore(p, make(chans.Semaphore, p.Size))
+	return slots.(chans.Semaphore)
 }
 
 // limited refuses requests while all slots are taken. Reads by the console and by other nodes have
@@ -73,38 +74,27 @@ func (s *Server) limited(p Pool, h http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		via := callerOf(r).via
 		slots := s.slotsOf(pools[via])
-		if !takeSlot(r.Context(), slots, via != viaListener) {
+		if !slots.TryAcquire() && (via == viaListener || !awaitSlot(r.Context(), slots)) {
 			w.Header().Set("Retry-After", "1")
 			fail(w, http.StatusServiceUnavailable, "too many requests in progress (the limit is %d)", cap(slots))
 			return
 		}
-		defer func() { <-slots }()
+		defer slots.Release()
 		h(w, r)
 	}
 }
 
-func takeSlot(ctx context.Context, slots chan struct{}, wait bool) bool {
-	select {
-	case slots <- struct{}{}:
-		return true
-	default:
-		if !wait {
-			return false
-		}
-	}
-	select {
-	case slots <- struct{}{}:
-		return true
-	case <-ctx.Done():
-	case <-time.After(slotWait):
-	}
-	return false
+// awaitSlot waits at most slotWait for a slot, and reports whether it has taken one.
+func awaitSlot(ctx context.Context, slots chans.Semaphore) bool {
+	ctx, cancel := context.WithTimeout(ctx, slotWait)
+	defer cancel()
+	return slots.Acquire(ctx) == nil
 }
 
 // boundedListener closes new connections while all slots are taken.
 type boundedListener struct {
 	net.Listener
-	slots chan struct{}
+	slots chans.Semaphore
 }
 
 func (l *boundedListener) Accept() (net.Conn, error) {
@@ -113,12 +103,10 @@ func (l *boundedListener) Accept() (net.Conn, error) {
 		if err != nil {
 			return nil, err
 		}
-		select {
-		case l.slots <- struct{}{}:
+		if l.slots.TryAcquire() {
 			return &boundedConn{Conn: conn, listener: l}, nil
-		default:
-			_ = conn.Close()
 		}
+		_ = conn.Close()
 	}
 }
 
@@ -130,7 +118,7 @@ type boundedConn struct {
 }
 
 func (c *boundedConn) Close() error {
-	c.once.Do(func() { <-c.listener.slots })
+	c.once.Do(c.listener.slots.Release)
 	return c.Conn.Close()
 }
 
@@ -226,8 +214,8 @@ type budgetKey struct {
 }
 
 type budget struct {
-	checks chan struct{} // one for each check in progress
-	whole  time.Time     // when the failures so far no longer count; guarded by loginLimit.mu
+	checks chans.Semaphore // a slot for each check in progress
+	whole  time.Time       // when the failures so far no longer count; guarded by loginLimit.mu
 }
 
 // limitLogin runs check unless the client has failed too often. claim is the user or the token.
@@ -238,12 +226,10 @@ func (s *Server) limitLogin(r *http.Request, attempt failedLogin, claim string, 
 	l, cost := &s.loginLimit, failureWindow/time.Duration(s.opts.LoginFailures)
 	key := budgetKey{networkOf(attempt.remote), sha256.Sum256(append([]byte{byte(attempt.by)}, claim...))}
 	b := l.budgetOf(key)
-	select {
-	case b.checks <- struct{}{}:
-		defer func() { <-b.checks }()
-	case <-r.Context().Done():
-		return nil, r.Context().Err()
+	if err := b.checks.Acquire(r.Context()); err != nil {
+		return nil, err
 	}
+	defer b.checks.Release()
 	if wait := l.spend(b, 0) + cost - failureWindow; wait > 0 {
 		wait = (wait + time.Second - 1).Truncate(time.Second)
 		s.loginFailed(attempt, "too many failed logins ("+config.LoginFailuresKey+")")
@@ -304,7 +290,7 @@ func (l *loginLimit) addLocked(key budgetKey) *budget {
 	if len(l.mu.budgets) == budgetsMax {
 		l.forgetLocked()
 	}
-	b := &budget{checks: make(chan struct{}, checksMax)}
+	b := &budget{checks: make(chans.Semaphore, checksMax)}
 	l.mu.budgets[key] = b
 	return b
 }

@@ -25,6 +25,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"chronik/internal/base/chans"
 	"chronik/internal/base/compat"
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
@@ -145,7 +146,7 @@ func New(opts Options) (*Server, error) {
 		return nil, fmt.Errorf("listen for %s on %s: %w", opts.Custom.api(), opts.Addr, err)
 	}
 	opts.Connections = cmp.Or(opts.Connections, connectionsMax)
-	l = &boundedListener{Listener: l, slots: make(chan struct{}, opts.Connections)}
+	l = &boundedListener{Listener: l, slots: make(chans.Semaphore, opts.Connections)}
 	s := &Server{
 		opts: opts, listener: l, origins: http.NewCrossOriginProtection(), answerMax: answerMax,
 		attached: make(chan struct{}),
@@ -396,12 +397,12 @@ func (s *Server) profile(h http.HandlerFunc) http.HandlerFunc {
 			}
 		}
 		slots := s.slotsOf(Pool{"profiles", profilesMax})
-		if !takeSlot(r.Context(), slots, false) {
+		if !slots.TryAcquire() {
 			w.Header().Set("Retry-After", "1")
 			http.Error(w, fmt.Sprintf("too many profiles in progress (the limit is %d)", profilesMax), http.StatusServiceUnavailable)
 			return
 		}
-		defer func() { <-slots }()
+		defer slots.Release()
 		control := http.NewResponseController(w)
 		_ = control.SetReadDeadline(time.Time{}) // a read deadline would end the request
 		_ = control.SetWriteDeadline(time.Now().Add(profileMax*time.Second + profileGrace))

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"chronik/internal/base/chans"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/cluster/replica"
@@ -197,12 +198,12 @@ const changesAtOnce = 64
 // concurrently calls change for 0 to n-1 and waits for all.
 func concurrently(n int, change func(i int)) {
 	var changes sync.WaitGroup
-	slots := make(chan struct{}, changesAtOnce)
+	slots := make(chans.Semaphore, changesAtOnce)
 	for i := range n {
-		slots <- struct{}{}
+		slots.Take()
 		changes.Go(func() {
 			change(i)
-			<-slots
+			slots.Release()
 		})
 	}
 	changes.Wait()

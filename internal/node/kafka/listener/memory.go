@@ -45,15 +45,13 @@ const encodersMax = 4
 func (c *connection) encodeSlot(it *inflight) (done func()) {
 	for {
 		c.awaitResponses(it)
-		select {
-		case c.server.encoding <- struct{}{}:
-		case <-c.ctx.Done():
+		if c.server.encoding.Acquire(c.ctx) != nil {
 			return func() {}
 		}
 		if !c.server.responsesOver() || c.ctx.Err() != nil {
-			return func() { <-c.server.encoding }
+			return c.server.encoding.Release
 		}
-		<-c.server.encoding
+		c.server.encoding.Release()
 	}
 }
 

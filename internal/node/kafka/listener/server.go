@@ -13,6 +13,7 @@ import (
 	"sync"
 	"time"
 
+	"chronik/internal/base/chans"
 	"chronik/internal/base/clock"
 	"chronik/internal/base/config"
 	"chronik/internal/base/lists"
@@ -35,8 +36,8 @@ type Server struct {
 	frames     *wire.Frames
 	decoded    decodedMemory
 	responses  *wire.Budget
-	encoding   chan struct{} // slots for encoding responses that may be large
-	produces   sync.Pool     // *inflight
+	encoding   chans.Semaphore // slots for encoding responses that may be large
+	produces   sync.Pool       // *inflight
 	responders responders
 	counters   counters
 	quotas     *quota.Tracker
@@ -66,7 +67,7 @@ func New(opts Options) (*Server, error) {
 		frames:    wire.NewFrames(opts.Limits.RequestsInFlightBytes),
 		decoded:   newDecodedMemory(opts.Limits.DecodedInFlightBytes),
 		responses: wire.NewBudget(opts.Limits.ResponsesInFlightBytes),
-		encoding:  make(chan struct{}, encodersMax),
+		encoding:  make(chans.Semaphore, encodersMax),
 		guard:     wire.DefaultGuardLimits(),
 		quotas:    quota.New(),
 		draining:  make(chan struct{}),

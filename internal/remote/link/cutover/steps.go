@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"chronik/internal/base/chans"
 	"chronik/internal/base/clock"
 	"chronik/internal/base/lists"
 	"chronik/internal/base/service"
@@ -333,9 +334,7 @@ func (c *steps) await(key string, work func(ctx context.Context, own *steps, j *
 	}
 	j.asked.Store(true)
 	c.Bytes = j.bytes.Load()
-	select {
-	case <-j.done:
-	default:
+	if !chans.Closed(j.done) {
 		return errRuns
 	}
 	delete(all.byKey, key)

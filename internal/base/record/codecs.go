@@ -171,9 +171,8 @@ func (c *Codecs) decompress(dst []byte, codec Codec, src []byte, limit int64, wi
 
 // decodeError converts a decoder's error to one with a Kafka error code.
 func decodeError(codec Codec, err error, limit int64) error {
-	var known *kafka.Error
 	switch {
-	case errors.As(err, &known):
+	case errors.As(err, new(*kafka.Error)):
 		return err
 	case errors.Is(err, errTooMuchOutput):
 		return kafka.ErrMessageTooLarge.With("%s-compressed records exceed %d bytes when decompressed", codec, limit)

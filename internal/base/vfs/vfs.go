@@ -154,11 +154,10 @@ func Temporary(err error) bool {
 // file nor call.
 func IsSync(err error) bool {
 	var named *fs.PathError
-	var link *os.LinkError
 	switch {
 	case errors.As(err, &named):
 		return strings.Contains(named.Op, "sync")
-	case errors.As(err, &link):
+	case errors.As(err, new(*os.LinkError)):
 		return false
 	}
 	return true

@@ -275,11 +275,10 @@ func (r *reading) addPartitions() {
 // failure returns the first error from which the client does not recover.
 func (r *reading) failure(fetches kgo.Fetches) error {
 	for _, e := range fetches.Errors() {
-		var session *kgo.ErrGroupSession
 		var refused *kerr.Error
 		switch {
 		case errors.Is(e.Err, context.DeadlineExceeded):
-		case errors.As(e.Err, &session) && (!errors.As(e.Err, &refused) || refused.Retriable ||
+		case errors.As(e.Err, new(*kgo.ErrGroupSession)) && (!errors.As(e.Err, &refused) || refused.Retriable ||
 			errors.Is(refused, kerr.UnknownMemberID) || errors.Is(refused, kerr.IllegalGeneration)):
 			r.wait(e.Err) // the client joins again
 		case errors.Is(e.Err, kerr.InconsistentGroupProtocol) && !r.flags.share:

@@ -347,9 +347,7 @@ func (j *jsonRecords) peek() (next byte, skipped int64) {
 // hintPlainJSON is like recordjson.Explain, but adds a hint for input that is probably meant as the
 // value. first is its first character.
 func hintPlainJSON(err error, first byte) error {
-	var kind *json.UnmarshalTypeError
-	var syntax *json.SyntaxError
-	if errors.As(err, &kind) && kind.Field == "" || errors.As(err, &syntax) && first != '{' && first != 0 || recordjson.IsUnknownField(err) {
+	if kind, ok := errors.AsType[*json.UnmarshalTypeError](err); ok && kind.Field == "" || errors.As(err, new(*json.SyntaxError)) && first != '{' && first != 0 || recordjson.IsUnknownField(err) {
 		return fmt.Errorf("%w\n%s", recordjson.Explain(err), plainJSONHint)
 	}
 	return recordjson.Explain(err)

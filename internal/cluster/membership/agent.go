@@ -269,6 +269,5 @@ func (a *Agent) Register(ctx context.Context) error {
 
 // temporary reports whether an error is temporary, so that a retry may succeed.
 func temporary(err error) bool {
-	var e *kafka.Error
-	return !errors.As(err, &e) || errors.Is(err, kafka.ErrNotController) || errors.Is(err, kafka.ErrRequestTimedOut)
+	return !errors.As(err, new(*kafka.Error)) || errors.Is(err, kafka.ErrNotController) || errors.Is(err, kafka.ErrRequestTimedOut)
 }

@@ -220,9 +220,7 @@ func (o *outgoing) failed(err error) {
 		o.mu.refused = true
 	}
 	// Log one line for each outage, and one for each refusal with a reason.
-	var byName *RefusedError
-	var untrusted *UntrustedError
-	explained := errors.As(err, &byName) || errors.As(err, &untrusted)
+	explained := errors.As(err, new(*RefusedError)) || errors.As(err, new(*UntrustedError))
 	news := !o.mu.logged || explained && o.mu.err.Error() != err.Error()
 	o.mu.logged = true
 	o.mu.err = err

@@ -77,8 +77,7 @@ func (n *Node) secureDialled(socket net.Conn, expected kafka.BrokerID) (*tls.Con
 	conn := tls.Client(socket, config)
 	if err := conn.Handshake(); err != nil {
 		if noTLS(err) {
-			var op *net.OpError
-			if errors.As(err, &op) {
+			if op, ok := errors.AsType[*net.OpError](err); ok {
 				err = op.Err // without the local port, so that repeated log lines are equal
 			}
 			return nil, fmt.Errorf("%w: %w", errNoTLS, err)
@@ -90,9 +89,8 @@ func (n *Node) secureDialled(socket net.Conn, expected kafka.BrokerID) (*tls.Con
 
 // noTLS reports whether a handshake error indicates that the remote side does not speak TLS.
 func noTLS(err error) bool {
-	var record tls.RecordHeaderError
 	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE) ||
-		errors.As(err, &record)
+		errors.As(err, new(tls.RecordHeaderError))
 }
 
 func (n *Node) checkDialled(conn *tls.Conn, id kafka.BrokerID) error {

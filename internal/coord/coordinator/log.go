@@ -68,8 +68,7 @@ func notBegun(format string, args ...any) error {
 
 // NeverBegun reports whether err means that the operation did not start.
 func NeverBegun(err error) bool {
-	var e notBegunError
-	return errors.As(err, &e)
+	return errors.As(err, new(notBegunError))
 }
 
 // ResponseError maps an error of the coordinator's log to the error for its clients: clients expect

@@ -266,12 +266,10 @@ func (d *dir) error(op, key string, err error) error {
 		return nil
 	}
 	e := &Error{Op: op, Bucket: d.Name(), Key: key, Kind: ErrUnavailable, Err: err}
-	var bad *keyError
-	var content *contentError
 	switch {
-	case errors.As(err, &bad):
+	case errors.As(err, new(*keyError)):
 		e.Kind = ErrMisconfigured
-	case errors.As(err, &content):
+	case errors.As(err, new(*contentError)):
 		e.Kind = ErrContent
 	case errors.Is(err, ErrNoDirectory):
 		e.Advice = "create it, or mount its file system"

@@ -277,11 +277,10 @@ func (s *s3Bucket) error(ctx context.Context, op, key string, err error) *Error 
 		return known
 	}
 	e := &Error{Op: op, Bucket: s.Name(), Key: key, Kind: ErrUnavailable, Err: err}
-	var content *contentError
 	var response minio.ErrorResponse
 	var request *url.Error
 	switch {
-	case errors.As(err, &content):
+	case errors.As(err, new(*contentError)):
 		e.Kind = ErrContent
 	case ctx.Err() != nil:
 		e.Err = ctx.Err()
@@ -302,10 +301,7 @@ func (s *s3Bucket) error(ctx context.Context, op, key string, err error) *Error 
 }
 
 func untrusted(err error) bool {
-	var certificate *tls.CertificateVerificationError
-	var authority x509.UnknownAuthorityError
-	var header tls.RecordHeaderError
-	return errors.As(err, &certificate) || errors.As(err, &authority) || errors.As(err, &header)
+	return errors.As(err, new(*tls.CertificateVerificationError)) || errors.As(err, new(x509.UnknownAuthorityError)) || errors.As(err, new(tls.RecordHeaderError))
 }
 
 // credentialCodes are the errors for credentials that the store does not know, or not any more.

@@ -208,8 +208,7 @@ func (s *s3Bucket) deleteMany(ctx context.Context, batch []minio.ObjectInfo) (le
 		if r.Err == nil || absent(r.Err) && r.ObjectName != "" {
 			continue
 		}
-		var one minio.ErrorResponse
-		if errors.As(r.Err, &one) && one.StatusCode == 0 { // an error of a single object
+		if one, ok := errors.AsType[minio.ErrorResponse](r.Err); ok && one.StatusCode == 0 { // an error of a single object
 			one.StatusCode = http.StatusServiceUnavailable
 			if one.Code == "AccessDenied" {
 				one.StatusCode = http.StatusForbidden

@@ -245,8 +245,7 @@ func signal(wake []chan<- struct{}) {
 
 func (d *downloads) warn(j *job, err error) {
 	var kind error // nil for errors that are not the bucket's
-	var e *bucket.Error
-	if errors.As(err, &e) {
+	if e, ok := errors.AsType[*bucket.Error](err); ok {
 		kind = e.Kind
 	}
 	if suppressed, ok := d.warned.Allow(kind, d.o.Clock.Now()); ok {
@@ -257,8 +256,7 @@ func (d *downloads) warn(j *job, err error) {
 // clientError returns the error for clients after a job has failed. While the bucket is
 // unavailable, they keep waiting instead. Consumers retry after KAFKA_STORAGE_ERROR.
 func (d *downloads) clientError(j *job) error {
-	var damaged *damagedError
-	isDamaged := errors.As(j.err, &damaged)
+	isDamaged := errors.As(j.err, new(*damagedError))
 	switch {
 	case j.failures < reportedFailures || errors.Is(j.err, bucket.ErrUnavailable) || isDamaged && j.failures < d.patience:
 		return errPending

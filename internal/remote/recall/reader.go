@@ -244,8 +244,7 @@ func (e *damagedError) Unwrap() error { return e.err }
 // lost reports whether an error means that the bucket does not have an object, or has it with other
 // content.
 func lost(err error) bool {
-	var e *damagedError
-	return errors.As(err, &e) || errors.Is(err, bucket.ErrNotFound)
+	return errors.As(err, new(*damagedError)) || errors.Is(err, bucket.ErrNotFound)
 }
 
 // producersLostAfter is how long a log waits for producer state that is missing from the bucket

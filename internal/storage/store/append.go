@@ -192,9 +192,8 @@ func (p *Partition) append(op operation, batches []byte, by appender, write func
 
 // appendError maps an error of the log or the file system.
 func (p *Partition) appendError(err error) error {
-	var protocol *kafka.Error
 	switch {
-	case errors.As(err, &protocol), errors.Is(err, log.ErrNotAtEnd):
+	case errors.As(err, new(*kafka.Error)), errors.Is(err, log.ErrNotAtEnd):
 		return err
 	case vfs.NoSpace(err):
 		return fmt.Errorf("%w (%w)", kafka.ErrKafkaStorageError.With("no space left for partition %s: free space in %s", p.name(), p.s.o.Dir), ErrAppendFailed)
@@ -210,8 +209,7 @@ func (p *Partition) appendError(err error) error {
 
 // storageError maps an error without a protocol code to KAFKA_STORAGE_ERROR.
 func storageError(err error) error {
-	var protocol *kafka.Error
-	if errors.As(err, &protocol) {
+	if errors.As(err, new(*kafka.Error)) {
 		return err
 	}
 	return fmt.Errorf("%w", kafka.ErrKafkaStorageError.With("%v", err))

@@ -368,8 +368,7 @@ func (p *Partition) openFiles(st *partitionState, rewrites bool) (*log.Log, erro
 	if vfs.Unreadable(err) { // a single error proves no damage
 		l, err = log.Open(o)
 	}
-	var broken *log.Corruption
-	if !errors.As(err, &broken) && !vfs.Unreadable(err) || p.deleting.Load() {
+	if !errors.As(err, new(*log.Corruption)) && !vfs.Unreadable(err) || p.deleting.Load() {
 		return l, err
 	}
 	if aside := p.setAside(err); aside != nil {

@@ -213,8 +213,7 @@ func (p *Partition) scrub() {
 	}
 	l, err := p.opened()
 	if err != nil {
-		var broken *log.Corruption
-		if errors.As(err, &broken) && !p.deleting.Load() {
+		if broken, ok := errors.AsType[*log.Corruption](err); ok && !p.deleting.Load() {
 			p.damaged(log.Damage{File: broken.File, Position: broken.Position, First: broken.Offset, End: kafka.NoOffset, Reason: broken.Reason})
 		}
 		return

@@ -96,8 +96,7 @@ func (s *Store) retrySync() {
 
 // failIfSync handles errors of calls that also sync: a failed sync is always fatal.
 func (s *Store) failIfSync(err error) {
-	var named *fs.PathError
-	if errors.As(err, &named) && vfs.IsSync(err) && !vfs.TooManyOpen(err) {
+	if errors.As(err, new(*fs.PathError)) && vfs.IsSync(err) && !vfs.TooManyOpen(err) {
 		s.fail(err)
 	}
 }

@@ -92,8 +92,7 @@ func inspect(fsys vfs.FS, dir string, report func(Problem)) (in *inspection, err
 	}
 	c, err := readCheckpoint(fsys, dir)
 	if err != nil {
-		var named *fs.PathError
-		if errors.As(err, &named) && !errors.Is(err, fs.ErrNotExist) {
+		if errors.As(err, new(*fs.PathError)) && !errors.Is(err, fs.ErrNotExist) {
 			return nil, err
 		}
 		report(Problem{path.Join(dir, checkpointName), 0, err.Error()})
@@ -139,8 +138,7 @@ func (in *inspection) wal(name string, from wal.LSN, fn func(wal.Record) error) 
 		return fn(rec)
 	})
 	in.walFiles[name] = len(found.Files)
-	var damage *wal.CorruptionError
-	if errors.As(err, &damage) {
+	if damage, ok := errors.AsType[*wal.CorruptionError](err); ok {
 		in.report(Problem{damage.File, damage.Offset, damage.Detail})
 		return nil
 	}
@@ -185,8 +183,7 @@ func (in *inspection) partitions(visit func(*plan, *log.Log) error) error {
 		l, err := log.Open(log.Options{
 			FS: in.fs, Dir: path.Join(in.dir, partitionsDir, pl.id.String()), Partition: pl.id, Files: in.files, Checkpoint: &pl.synced, ReadOnly: true,
 		})
-		var damage *log.Corruption
-		if errors.As(err, &damage) {
+		if damage, ok := errors.AsType[*log.Corruption](err); ok {
 			in.report(Problem{damage.File, damage.Position, damage.Reason})
 			continue
 		}

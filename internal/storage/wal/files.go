@@ -330,11 +330,10 @@ func (l *Log) makeSpares() {
 			fs.mu.retryAt = now.Add(spareRetry)
 		}
 		fs.mu.Unlock()
-		var sync syncError
 		switch {
 		// A failed sync is fatal here, too. The kernel reports the error only once, so the log's
 		// next sync of the directory would seem to succeed.
-		case errors.As(err, &sync) && !vfs.TooManyOpen(err):
+		case errors.As(err, new(syncError)) && !vfs.TooManyOpen(err):
 			l.fail(err)
 		case err != nil:
 			l.o.Logger.Warn("cannot preallocate a write-ahead log file; the current one grows", "error", err)

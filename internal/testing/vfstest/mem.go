@@ -98,8 +98,7 @@ func (m *Mem) mutate(op, name string, do func(share float64) error) error {
 	if err == nil {
 		return nil
 	}
-	var named *fs.PathError
-	if errors.As(err, &named) {
+	if errors.As(err, new(*fs.PathError)) {
 		return err
 	}
 	return &fs.PathError{Op: op, Path: name, Err: err}
@@ -189,8 +188,7 @@ func (m *Mem) RenameNew(oldName, newName string) error {
 
 func (m *Mem) rename(oldName, newName string, replace bool) error {
 	err := m.mutate("rename", oldName, whole(func() error { return m.disk.rename(oldName, newName, replace) }))
-	var named *fs.PathError
-	if errors.As(err, &named) {
+	if named, ok := errors.AsType[*fs.PathError](err); ok {
 		return &os.LinkError{Op: "rename", Old: oldName, New: newName, Err: named.Err}
 	}
 	return err

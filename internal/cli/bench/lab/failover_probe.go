@@ -190,8 +190,7 @@ func (p *probe) attempt(ctx context.Context, frame []byte) (int64, error) {
 	for {
 		select {
 		case a := <-answer:
-			var refused *kerr.Error
-			if a.err != nil && !errors.As(a.err, &refused) {
+			if a.err != nil && !errors.As(a.err, new(*kerr.Error)) {
 				p.drop()
 			}
 			return a.offset, a.err

@@ -162,11 +162,10 @@ func (h *Handlers) within(ctx context.Context, millis int32) (context.Context, c
 
 // clientError maps the error of a metadata change to the client's error.
 func (h *Handlers) clientError(what string, err error) error {
-	var known *kafka.Error
 	switch {
 	case errors.Is(err, kafka.ErrNotController): // the client need not find another node: every node accepts these requests
 		return kafka.ErrRequestTimedOut.With("%s: no controller reached in time: %v", what, err)
-	case err == nil, errors.As(err, &known):
+	case err == nil, errors.As(err, new(*kafka.Error)):
 		return err
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
 		return kafka.ErrRequestTimedOut.With("%s: timed out, may still succeed", what)

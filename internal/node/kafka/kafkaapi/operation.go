@@ -11,11 +11,10 @@ import (
 // groupError returns the code for a coordinator's error and logs unexpected errors. If the wait was
 // cancelled, the client must find the coordinator again.
 func (h *Handlers) groupError(what, group string, err error) int16 {
-	var known *kafka.Error
 	switch {
 	case errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
 		return kafka.ErrNotCoordinator.Code
-	case err != nil && !errors.As(err, &known):
+	case err != nil && !errors.As(err, new(*kafka.Error)):
 		h.Logger.Error("group request failed", "request", what, "group", group, "error", err)
 	}
 	return kafka.CodeOf(err)

@@ -279,8 +279,7 @@ func (p *produce) refused(partition *replica.Partition, in *kmsg.ProduceRequestT
 	default: // a producer compares the log start offset with its acknowledged offsets
 		answer.LogStartOffset = int64(partition.LogStart())
 	}
-	var invalid *record.ValidationError
-	if errors.As(err, &invalid) {
+	if invalid, ok := errors.AsType[*record.ValidationError](err); ok {
 		for _, e := range invalid.Records {
 			r := kmsg.NewProduceResponseTopicPartitionErrorRecord()
 			r.RelativeOffset, r.ErrorMessage = e.Index, &e.Message

@@ -121,16 +121,14 @@ func (c *connection) endIfRevoked() {
 }
 
 func codeOf(err error) int16 {
-	var f *auth.Failure
-	if errors.As(err, &f) {
+	if errors.As(err, new(*auth.Failure)) {
 		return kafka.ErrSASLAuthenticationFailed.Code
 	}
 	return kafka.CodeOf(err)
 }
 
 func messageOf(err error) *string {
-	var f *auth.Failure
-	if errors.As(err, &f) {
+	if f, ok := errors.AsType[*auth.Failure](err); ok {
 		return &f.Answer
 	}
 	return kafka.Message(err)

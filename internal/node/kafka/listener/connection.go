@@ -170,8 +170,7 @@ func (c *connection) handshake() bool {
 		} else {
 			c.logRefusal(nil, "connection closed: TLS handshake failed", err)
 		}
-		var unverified *tls.CertificateVerificationError
-		if errors.As(err, &unverified) {
+		if unverified, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
 			c.auditCertificate(unverified.UnverifiedCertificates, err)
 		}
 		return false

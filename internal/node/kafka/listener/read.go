@@ -233,11 +233,10 @@ func (c *connection) intern(id []byte) string {
 
 // readEnded handles an error of reader.Next.
 func (c *connection) readEnded(err error) {
-	var size *wire.FrameSizeError
 	switch {
 	case c.draining.Load():
 		return // queued requests still get their responses
-	case errors.As(err, &size):
+	case errors.As(err, new(*wire.FrameSizeError)):
 		c.refuse(err)
 		return
 	case errors.Is(err, io.EOF), errors.Is(err, net.ErrClosed), errors.Is(err, wire.ErrCanceled), c.broken.Load():

@@ -66,8 +66,7 @@ func (p *Process) Wait(t *testing.T) int {
 	go func() { done <- p.Cmd.Wait() }()
 	select {
 	case err := <-done:
-		var exit *exec.ExitError
-		if err != nil && !errors.As(err, &exit) {
+		if err != nil && !errors.As(err, new(*exec.ExitError)) {
 			t.Fatal(err)
 		}
 		return p.Cmd.ProcessState.ExitCode()

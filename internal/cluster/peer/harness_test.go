@@ -138,3 +138,9 @@ func connect(t testing.TB, a, b *Node) {
 }
 
 func toID(n int) kafka.BrokerID { return kafka.BrokerID(n) }
+
+func (n *Node) peerCount() int {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return len(n.mu.peers)
+}

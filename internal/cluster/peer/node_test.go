@@ -62,7 +62,7 @@ func TestRestartAndDeath(t *testing.T) {
 		}
 		a.RemovePeer(2)
 		e.await(t, "down", func(e Event) bool { return e.Kind == Down && !e.Proof() })
-		if _, ok := a.Status(2); ok || len(a.Peers()) != 0 {
+		if _, ok := a.Status(2); ok || a.peerCount() != 0 {
 			t.Error("removed peer still listed")
 		}
 		_ = again.stop()

@@ -4,9 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"net"
-	"slices"
 	"time"
 
 	"chronik/internal/base/kafka"
@@ -55,13 +53,6 @@ func (o *outgoing) stop() {
 	}
 }
 
-// Peers returns the brokers set by SetPeer, in ascending order.
-func (n *Node) Peers() []kafka.BrokerID {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return slices.Sorted(maps.Keys(n.mu.peers))
-}
-
 func (n *Node) peer(id kafka.BrokerID) *outgoing {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -74,7 +65,7 @@ func (n *Node) Status(id kafka.BrokerID) (Status, bool) {
 	if o == nil {
 		return Status{}, false
 	}
-	s := Status{Address: o.address, LastHeard: n.LastHeard(id)}
+	s := Status{LastHeard: n.LastHeard(id)}
 	o.mu.Lock()
 	s.Connected, s.Identity, s.Refused, s.Err = o.mu.control != nil, o.mu.identity, o.mu.refused, o.mu.err
 	s.Ended = o.mu.ended
@@ -217,7 +208,6 @@ func (e Event) Proof() bool { return e.Kind == Down && (e.Refused || e.Replaced 
 
 // Status is the state of a peer.
 type Status struct {
-	Address   string
 	Connected bool
 	// Identity is the connected process, or the last one; its Incarnation is zero if there was
 	// none.

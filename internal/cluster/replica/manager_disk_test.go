@@ -33,7 +33,7 @@ func (d *testDisk) Append(b []byte, epoch kafka.LeaderEpoch, _ Origin) (store.Re
 	}
 	base := d.end
 	d.end += kafka.Offset(record.Batch(b).Count())
-	return store.Result{BaseOffset: base, LastOffset: d.end - 1, LogAppendTime: -1, LogStart: d.start}, nil
+	return store.Result{BaseOffset: base, LastOffset: d.end - 1, LogAppendTime: -1}, nil
 }
 
 func (d *testDisk) StartEpoch(ctx context.Context, epoch kafka.LeaderEpoch) error {

@@ -80,7 +80,7 @@ func (d *memDisk) Append(b []byte, epoch kafka.LeaderEpoch, _ Origin) (store.Res
 	batch.SetLeaderEpoch(epoch)
 	d.assignLocked(epoch, base)
 	d.batches = append(d.batches, batch)
-	return store.Result{BaseOffset: base, LastOffset: base, LogAppendTime: -1, LogStart: d.start}, nil
+	return store.Result{BaseOffset: base, LastOffset: base, LogAppendTime: -1}, nil
 }
 
 func (d *memDisk) AppendHeld(b []byte, epoch kafka.LeaderEpoch, origin Origin) (store.Result, error) {

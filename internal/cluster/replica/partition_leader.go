@@ -224,7 +224,6 @@ func (p *Partition) reconfigure(c config.Topic) {
 // proposals can succeed, and either one raises the epoch.
 type proposal struct {
 	command metadata.UpdateISR
-	since   time.Time
 	running bool      // an attempt is in progress
 	unknown bool      // the result of an attempt is unknown: only the image can show it
 	retry   time.Time // time of the next attempt
@@ -307,7 +306,7 @@ func (p *Partition) reviewLocked() {
 	if isr == nil || !slices.Contains(isr, p.node.broker) {
 		return
 	}
-	pr := &proposal{since: now, command: metadata.UpdateISR{
+	pr := &proposal{command: metadata.UpdateISR{
 		Partition: p.id, LeaderEpoch: p.mu.leaderEpoch, Base: p.mu.epoch, ISR: p.membersLocked(isr), Reason: reason,
 	}}
 	p.mu.proposal, p.mu.progress.proposed = pr, isr

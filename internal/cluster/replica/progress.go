@@ -46,7 +46,6 @@ type replicaEnd struct {
 
 	streamed bool      // the replica follows in this epoch
 	since    time.Time // when streamed last changed
-	caughtUp time.Time // when the replica last had all records, as of the last checkLag
 }
 
 // assign sets the replicas and the committed in-sync set, and removes replicas that are no longer
@@ -199,27 +198,14 @@ func (p *progress) begin(now time.Time, end kafka.Offset) {
 	p.marks = append(p.marks[:0], endMark{now, end})
 	for i := range p.ends {
 		r := &p.ends[i]
-		r.streamed, r.since, r.caughtUp, r.known = false, now, time.Time{}, kafka.NoOffset
+		r.streamed, r.since, r.known = false, now, kafka.NoOffset
 	}
 }
 
-// checkLag records the current log end, updates when each replica was last caught up, and drops
-// marks that are no longer needed.
+// checkLag records the current log end, and drops marks that are no longer needed.
 func (p *progress) checkLag(now time.Time, end kafka.Offset) {
 	if n := len(p.marks); n == 0 || p.marks[n-1].end != end {
 		p.marks = append(p.marks, endMark{now, end})
-	}
-	for i := range p.ends {
-		r := &p.ends[i]
-		if r.end >= end {
-			r.caughtUp = now
-			continue
-		}
-		for _, m := range p.marks {
-			if r.end >= m.end && m.at.After(r.caughtUp) {
-				r.caughtUp = m.at
-			}
-		}
 	}
 	if i := p.markBefore(now); i > 0 {
 		p.marks = slices.Delete(p.marks, 0, i)

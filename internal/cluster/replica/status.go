@@ -20,7 +20,6 @@ type Status struct {
 	Leader        kafka.BrokerID
 	LeaderEpoch   kafka.LeaderEpoch
 	LogStart      kafka.Offset // see Partition.LogStart
-	LocalStart    kafka.Offset // see Partition.LocalStart
 	LogEnd        kafka.Offset
 	Durable       kafka.Offset // on this node's disk
 	HighWatermark kafka.Offset
@@ -47,10 +46,8 @@ type Status struct {
 // ProposalStatus is a change of the in-sync set on which the controller has not decided, as far as
 // this node knows.
 type ProposalStatus struct {
-	ISR     []kafka.BrokerID
-	Reason  string
-	Since   time.Time
-	Unknown bool // a response is missing: the members count until the metadata show the result
+	ISR    []kafka.BrokerID
+	Reason string
 }
 
 // FollowerStatus is a leader's view of another replica.
@@ -60,10 +57,6 @@ type FollowerStatus struct {
 	Connected bool         // the replica follows in the leader's epoch
 	Since     time.Time    // when Connected last changed
 	Durable   kafka.Offset // acknowledged in this epoch; NoOffset if nothing was
-	LogStart  kafka.Offset // of its files; NoOffset if unknown
-	// CaughtUp is the last time at which the follower had all of the leader's records, accurate to
-	// a tenth of LagMax; zero if never.
-	CaughtUp time.Time
 	// Lagging explains why the follower cannot be in the in-sync set; "" if it can.
 	Lagging string
 }
@@ -81,7 +74,7 @@ func (p *Partition) Status() Status {
 	o, pr := p.offsetsLocked(), &p.mu.progress
 	s := Status{
 		Leads: p.mu.leader, Follows: p.mu.follower, Leader: p.mu.leaderID, LeaderEpoch: o.LeaderEpoch,
-		LogStart: o.LogStart, LocalStart: o.LocalStart, LogEnd: o.LogEnd, Durable: p.disk.DurableEnd(), HighWatermark: o.HighWatermark,
+		LogStart: o.LogStart, LogEnd: o.LogEnd, Durable: p.disk.DurableEnd(), HighWatermark: o.HighWatermark,
 		LeaseValid: valid, Damaged: damaged, KeepsAll: p.Config().KeepsAll, Expired: expired,
 	}
 	if e := p.mu.tierEnd; e != nil {
@@ -97,22 +90,14 @@ func (p *Partition) Status() Status {
 	}
 	s.ISR = append(s.ISR, pr.committed...)
 	if p.mu.proposal != nil {
-		s.Proposal = &ProposalStatus{ISR: append([]kafka.BrokerID(nil), pr.proposed...), Reason: p.mu.proposal.command.Reason,
-			Since: p.mu.proposal.since, Unknown: p.mu.proposal.unknown}
+		s.Proposal = &ProposalStatus{ISR: append([]kafka.BrokerID(nil), pr.proposed...), Reason: p.mu.proposal.command.Reason}
 	}
 	for _, e := range pr.ends {
 		if e.broker == p.node.broker {
 			continue
 		}
-		if e.end >= o.LogEnd { // checkLag skips idle partitions
-			e.caughtUp = now
-		}
-		f := FollowerStatus{Broker: e.broker, InSync: pr.inISR(e.broker), Connected: e.streamed, Since: e.since, Durable: e.end,
-			LogStart: kafka.NoOffset, CaughtUp: e.caughtUp, Lagging: pr.lagging(e.broker, now)}
-		if session := p.sessionLocked(e.broker); session != nil {
-			f.LogStart = session.logStart
-		}
-		s.Followers = append(s.Followers, f)
+		s.Followers = append(s.Followers, FollowerStatus{Broker: e.broker, InSync: pr.inISR(e.broker), Connected: e.streamed, Since: e.since, Durable: e.end,
+			Lagging: pr.lagging(e.broker, now)})
 	}
 	s.Waiting = pr.waiting(o.LogEnd)
 	return s

@@ -304,7 +304,6 @@ func (in *inbound) writeFollow(c conn, f *following) {
 	f.session = id
 	in.sessions[id] = f
 	in.src.mu.Unlock()
-	in.s.stats.follows.Add(1)
 	c.EndFrame(follow{
 		session: id, id: f.id, leaderEpoch: f.epoch, logEnd: at.LogEnd, lastEpoch: at.LastEpoch, brokerEpoch: in.s.o.BrokerEpoch(),
 	}.appendTo(c.BeginFrame(frameFollow)))

@@ -161,7 +161,6 @@ func (o *outbound) follows(body []byte) error {
 		return err
 	}
 	f := &feed{o: o, request: m, highWatermark: kafka.NoOffset, logStart: kafka.NoOffset, limitsAt: -1}
-	o.s.stats.follows.Add(1)
 	o.mu.Lock()
 	if o.mu.closed {
 		o.mu.Unlock()

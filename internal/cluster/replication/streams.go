@@ -297,7 +297,7 @@ type counters struct {
 	framesReceived, bytesReceived atomic.Int64
 	compactedReceived             atomic.Int64
 	acksSent, acksReceived        atomic.Int64
-	follows, parked, refusals     atomic.Int64
+	parked, refusals              atomic.Int64
 	truncates, resets, moves      atomic.Int64
 	connects, retries             atomic.Int64
 }
@@ -317,7 +317,7 @@ type Stats struct {
 	CompactedReceived       int64 // received frames with compacted ranges
 	AckFramesSent           int64
 	AckFramesReceived       int64
-	Follows, Parked         int64
+	Parked                  int64
 	Refusals                int64
 	Truncates, Resets       int64
 	Moves                   int64 // to the other connection, as a leader
@@ -331,7 +331,7 @@ func (s *Streams) Stats() Stats {
 		FramesSent: c.framesSent.Load(), BytesSent: c.bytesSent.Load(), Writes: c.writes.Load(), LimitedBytes: c.limitedBytes.Load(),
 		FramesReceived: c.framesReceived.Load(), BytesReceived: c.bytesReceived.Load(), CompactedReceived: c.compactedReceived.Load(),
 		AckFramesSent: c.acksSent.Load(), AckFramesReceived: c.acksReceived.Load(),
-		Follows: c.follows.Load(), Parked: c.parked.Load(), Refusals: c.refusals.Load(),
+		Parked: c.parked.Load(), Refusals: c.refusals.Load(),
 		Truncates: c.truncates.Load(), Resets: c.resets.Load(), Moves: c.moves.Load(),
 		Connects: c.connects.Load(), FollowRetries: c.retries.Load(),
 		LaggingPace: s.lagging.pace(), AddedPace: s.added.pace(),

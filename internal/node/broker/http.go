@@ -283,6 +283,3 @@ func (b *Broker) SchemasURL() string {
 	}
 	return "http://" + b.schemaServer.Addr().String()
 }
-
-// Schemas returns the node's registry. It must not be called before Start has returned.
-func (b *Broker) Schemas() *schemas.Service { return b.schemas }

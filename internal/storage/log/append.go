@@ -59,7 +59,7 @@ func (l *Log) Append(batches []byte, epoch kafka.LeaderEpoch, origin record.Orig
 	}
 	if duplicate != nil {
 		return Placement{Duplicate: true, BaseOffset: duplicate.firstOffset(), EndOffset: duplicate.lastOffset + 1,
-			MaxTimestamp: duplicate.timestamp, LogAppendTime: duplicate.timestamp}, nil
+			LogAppendTime: duplicate.timestamp}, nil
 	}
 	for _, b := range l.w.batches {
 		l.w.crcs = append(l.w.crcs, crcOfBatch(b))
@@ -139,7 +139,7 @@ func (l *Log) write(buf []byte, mode writeMode) (Placement, error) {
 	s := l.activeLocked()
 	at, c := s.size, l.mu.config
 	p := Placement{Segment: &s.data, Base: s.base, Position: at, Length: size, Generation: l.mu.generation, Rolled: rolled,
-		BaseOffset: first, EndOffset: last.NextOffset(), MaxTimestamp: largest, LogAppendTime: record.NoTimestamp}
+		BaseOffset: first, EndOffset: last.NextOffset(), LogAppendTime: record.NoTimestamp}
 	l.mu.Unlock()
 	for i, b := range l.w.batches {
 		if i == 0 {

@@ -242,8 +242,8 @@ func TestMissingFiles(t *testing.T) {
 		if got := l.Epochs(); len(got) != len(epochs) || got[len(got)-1] != epochs[len(epochs)-1] {
 			t.Errorf("without %s: epochs %v, want %v", suffix, got, epochs)
 		}
-		if l.Producers() != 1 {
-			t.Errorf("without %s: %d producers", suffix, l.Producers())
+		if l.producerCount() != 1 {
+			t.Errorf("without %s: %d producers", suffix, l.producerCount())
 		}
 		if _, _, err := l.OffsetForTimestamp(300, l.LogEnd()); err != nil {
 			t.Error(err)

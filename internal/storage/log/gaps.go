@@ -184,7 +184,7 @@ func (l *Log) skip(next kafka.Offset) (Placement, error) {
 	defer l.mu.Unlock()
 	s = l.activeLocked()
 	p := Placement{Segment: &s.data, Base: s.base, Position: s.size, Generation: l.mu.generation, Rolled: rolled,
-		BaseOffset: l.mu.end, EndOffset: next, MaxTimestamp: -1, LogAppendTime: -1}
+		BaseOffset: l.mu.end, EndOffset: next, LogAppendTime: -1}
 	l.skipLocked(next)
 	return p, nil
 }

@@ -214,13 +214,6 @@ func (l *Log) ExpireProducers(now time.Time, expiry time.Duration) int {
 	return l.mu.producers.expire(now.UnixMilli(), expiry.Milliseconds())
 }
 
-// Producers returns the number of producer IDs with state.
-func (l *Log) Producers() int {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return len(l.mu.producers.byID)
-}
-
 // OnHighWatermark updates the high watermark: transactions that ended below it do not limit the
 // last stable offset.
 func (l *Log) OnHighWatermark(hw kafka.Offset) {
@@ -408,7 +401,6 @@ type Placement struct {
 
 	BaseOffset    kafka.Offset
 	EndOffset     kafka.Offset // exclusive
-	MaxTimestamp  int64        // milliseconds
 	LogAppendTime int64        // milliseconds, if the topic uses append time; else -1
 	// Duplicate means that nothing was written, because an idempotent producer repeated one of its
 	// last five batches. Offsets and LogAppendTime are those of the original batch.

@@ -154,8 +154,8 @@ func TestExpiry(t *testing.T) {
 	if n := l.ExpireProducers(now.Add(59*time.Minute), time.Hour); n != 0 {
 		t.Errorf("%d expired early", n)
 	}
-	if n := l.ExpireProducers(now.Add(61*time.Minute), time.Hour); n != 2 || l.Producers() != 1 { // one has an open transaction
-		t.Errorf("%d expired, %d left", n, l.Producers())
+	if n := l.ExpireProducers(now.Add(61*time.Minute), time.Hour); n != 2 || l.producerCount() != 1 { // one has an open transaction
+		t.Errorf("%d expired, %d left", n, l.producerCount())
 	}
 	if _, err := produce(l, 0, 0, 77, false); err != nil {
 		t.Error(err)
@@ -199,4 +199,11 @@ func TestSnapshotsKept(t *testing.T) {
 	if p, err := produce(l, 1, 0, 1, false); err != nil || p.Duplicate {
 		t.Error(p, err)
 	}
+}
+
+// producerCount returns the number of producers that the log remembers.
+func (l *Log) producerCount() int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return len(l.mu.producers.byID)
 }

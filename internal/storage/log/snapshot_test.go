@@ -193,7 +193,7 @@ func TestSnapshotsBeforeReset(t *testing.T) {
 	}
 	o.FS, o.Checkpoint, o.Unclean = fs, &c, true
 	l = openFresh(t, o)
-	if n := l.Producers(); n > 0 {
+	if n := l.producerCount(); n > 0 {
 		t.Errorf("%d producers from before a reset", n)
 	}
 }

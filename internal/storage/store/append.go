@@ -21,8 +21,7 @@ type Result struct {
 	BaseOffset    kafka.Offset
 	LastOffset    kafka.Offset // inclusive
 	LogAppendTime int64        // milliseconds since 1970; -1 unless the topic uses LogAppendTime
-	LogStart      kafka.Offset
-	Duplicate     bool // an idempotent producer repeated a batch: the offsets are those of the original
+	Duplicate     bool         // an idempotent producer repeated a batch: the offsets are those of the original
 }
 
 // EndOffset returns the offset after the last record.
@@ -156,7 +155,7 @@ func (p *Partition) append(op operation, batches []byte, by appender, write func
 		}
 		return Result{}, err
 	}
-	r := Result{BaseOffset: at.BaseOffset, LastOffset: at.EndOffset - 1, LogAppendTime: at.LogAppendTime, LogStart: p.LogStart(), Duplicate: at.Duplicate}
+	r := Result{BaseOffset: at.BaseOffset, LastOffset: at.EndOffset - 1, LogAppendTime: at.LogAppendTime, Duplicate: at.Duplicate}
 	if at.Duplicate {
 		return r, nil
 	}

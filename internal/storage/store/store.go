@@ -218,7 +218,6 @@ type Stats struct {
 	Scrubbed        int64 // bytes read by the scrub
 	ScrubPasses     int64 // completed
 	Damaged         int64 // damaged ranges found
-	Failed          bool
 	Cleaner         CleanerStats
 }
 
@@ -257,7 +256,7 @@ func (s *Store) Stats() Stats {
 	return Stats{
 		WAL: s.wal.Stats(), Partitions: n, Dirty: int(s.dirtyCount.Load()), Checkpoints: s.checkpoints.Load(),
 		SinceCheckpoint: s.sinceCheckpoint.Load(), SpaceRefusals: s.space.refused.Load(), DiskFull: s.DiskFull(), Shortened: s.pressure.freed.Load(),
-		Scrubbed: s.scrub.bytes.Load(), ScrubPasses: s.scrub.passes.Load(), Damaged: s.scrub.damage.Load(), Failed: s.fatal.Load() != nil,
+		Scrubbed: s.scrub.bytes.Load(), ScrubPasses: s.scrub.passes.Load(), Damaged: s.scrub.damage.Load(),
 		Cleaner: s.clean.stats(),
 	}
 }

@@ -242,7 +242,6 @@ type Stats struct {
 	SyncSeconds    float64
 	SyncHistogram  [HistogramBuckets]int64
 	SyncRunning    time.Duration // duration of the running sync; 0 if there is none
-	WaitsForSpace  bool
 }
 
 type counters struct {
@@ -282,7 +281,6 @@ func (l *Log) Stats() Stats {
 	s := Stats{
 		Groups: c.groups.Load(), Records: c.records.Load(), Bytes: c.bytes.Load(), ReferenceSyncs: c.referenceSyncs.Load(),
 		FullWaits: c.fullWaits.Load(), Files: c.files.Load(), SyncSeconds: time.Duration(c.syncNanos.Load()).Seconds(),
-		WaitsForSpace: l.waits.Load() != nil,
 	}
 	for i := range s.SyncHistogram {
 		s.SyncHistogram[i] = c.histogram[i].Load()

@@ -3,6 +3,7 @@
 package serde
 
 import (
+	"context"
 	"errors"
 	"testing"
 
@@ -33,7 +34,11 @@ func TestCodec(t *testing.T) {
 			return tc.source, nil
 		}), clock.System{}, 0)
 		ctx, r, header := t.Context(), new(record.Record), ""
-		if err := c.Encode(ctx, r, tc.part, tc.id, []byte(tc.json), "B"); err != nil {
+		s, err := c.Get(ctx, tc.id)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := Encode(r, tc.part, tc.id, s, []byte(tc.json), "B"); err != nil {
 			t.Fatal(err)
 		}
 		for _, h := range r.Headers {
@@ -42,18 +47,32 @@ func TestCodec(t *testing.T) {
 		if data := string(r.Key) + string(r.Value); data != tc.data || header != tc.header {
 			t.Errorf("%s became %q with the header %q", tc.json, data, header)
 		}
-		if got, err := c.AppendJSON(ctx, nil, r, tc.part); string(got) != tc.json {
+		f, s, err := find(ctx, c, r, tc.part)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got, err := f.AppendJSON(nil, s); string(got) != tc.json {
 			t.Errorf("%s became %s: %v", tc.json, got, err)
 		}
-		if _, err := c.AppendJSON(ctx, nil, r, Key-tc.part); !errors.Is(err, ErrNoID) {
+		if _, _, err := find(ctx, c, r, Key-tc.part); !errors.Is(err, ErrNoID) {
 			t.Errorf("the other part: %v", err)
 		}
 		if n := testing.AllocsPerRun(20, func() {
-			if f, s, err := c.Find(ctx, r, tc.part); err != nil || f.Check(s) != nil {
+			if f, s, err := find(ctx, c, r, tc.part); err != nil || f.Check(s) != nil {
 				t.Errorf("%s is refused", tc.json)
 			}
 		}); n > 0 {
 			t.Errorf("%s: finding and checking allocate %v times", tc.json, n)
 		}
 	}
+}
+
+// find returns the frame of a key or value, and its schema.
+func find(ctx context.Context, c *Codec, r *record.Record, p Part) (Frame, schema.Schema, error) {
+	f, ok := Unframe(r, p)
+	if !ok {
+		return f, nil, ErrNoID
+	}
+	s, err := c.Get(ctx, f.ID)
+	return f, s, err
 }

@@ -116,7 +116,7 @@ func (a *API) explain(img *metadata.Image, t *metadata.Topic, p *metadata.Partit
 	x := explainer{img: img, p: p, minInsync: e.MinInsync}
 	if local != nil {
 		e.Live = liveView(local)
-		e.Notes = append(e.Notes, notes(a.NodeID, img, t, local, transaction)...)
+		e.Notes = append(e.Notes, notes(a.NodeID, t, local, transaction)...)
 		if local.Leads {
 			x.leader = local
 		}
@@ -154,7 +154,7 @@ func (a *API) explain(img *metadata.Image, t *metadata.Topic, p *metadata.Partit
 }
 
 // notes returns sentences about conditions that are unusual for a replica but do not block it.
-func notes(node kafka.BrokerID, img *metadata.Image, t *metadata.Topic, local *replica.Status, transaction string) []string {
+func notes(node kafka.BrokerID, t *metadata.Topic, local *replica.Status, transaction string) []string {
 	var all []string
 	if local.KeepsAll {
 		unknown := "the brokers' dynamic configuration"

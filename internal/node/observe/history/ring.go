@@ -72,12 +72,3 @@ func (r *Ring[T]) All(now time.Time) iter.Seq2[time.Time, T] {
 		}
 	}
 }
-
-// Last returns the newest sample, whatever its age; ok is false if the ring is empty.
-func (r *Ring[T]) Last() (at time.Time, value T, ok bool) {
-	if len(r.samples) == 0 {
-		return at, value, false
-	}
-	s := r.at(len(r.samples) - 1)
-	return time.UnixMilli(s.millis), s.value, true
-}

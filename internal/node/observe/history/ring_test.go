@@ -39,9 +39,6 @@ func TestRing(t *testing.T) {
 			if !slices.Equal(got, c.want) {
 				t.Errorf("samples %v, want %v", got, c.want)
 			}
-			if _, last, ok := r.Last(); ok != (c.want != nil) || ok && last != c.want[len(c.want)-1] {
-				t.Errorf("last sample %d, %v", last, ok)
-			}
 		})
 	}
 }

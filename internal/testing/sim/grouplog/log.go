@@ -35,7 +35,6 @@ func New(judge func(group string) bool, fail func(format string, args ...any)) *
 type Group struct {
 	Sure       bool // false if records of the group may be missing because of compaction
 	Classic    bool
-	Migrations int                            // number of migrations with members
 	Generation int32                          // or group epoch
 	Members    map[string]*Member             // classic: of this generation, by ID
 	Owned      map[string]*Assignment         // KIP-848: by member ID
@@ -208,9 +207,6 @@ func (l *Log) generation(at int64, key, value []byte) {
 	if v.Generation < g.Generation {
 		l.fail("invariant 16: generation of group %s decreases from %d to %d at offset %d of the coordinator's log", k.Group, g.Generation, v.Generation, at)
 	}
-	if len(g.Owned) > 0 {
-		g.Migrations++
-	}
 	g.Sure, g.Classic, g.Generation = true, true, v.Generation
 	clear(g.Members)
 	owners := map[int32]string{}
@@ -257,9 +253,6 @@ func (l *Log) grant(at int64, group string, g *Group, what grant, owner string) 
 // leaveClassic handles the tombstone of a classic group, which becomes a consumer group. An empty
 // group starts again at generation 0.
 func (l *Log) leaveClassic(g *Group, id string) {
-	if g.Classic && len(g.Members) > 0 {
-		g.Migrations++
-	}
 	if len(g.Owned) == 0 {
 		if g.Sure && len(g.Members) > 0 {
 			l.fail("invariant 15: group %s: members %v are missing", id, slices.Sorted(maps.Keys(g.Members)))

@@ -19,7 +19,6 @@ import (
 )
 
 const (
-	schemasMax  = serde.CacheSchemasMax
 	negativeFor = 5 * time.Minute // until a schema that does not exist is looked up again
 	messagesMax = 1000            // of a schema
 )

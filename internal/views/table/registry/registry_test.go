@@ -192,7 +192,7 @@ func TestUnavailable(t *testing.T) {
 func TestCache(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		responses := map[string]string{}
-		for i := range schemasMax + 11 {
+		for i := range serde.CacheSchemasMax + 11 {
 			responses[fmt.Sprint("/schemas/ids/", i)] = `{"schema": "\"int\""}`
 		}
 		client, err := serde.NewClient(newMachine(t).serve(t, responses))
@@ -200,7 +200,7 @@ func TestCache(t *testing.T) {
 			t.Fatal(err)
 		}
 		d := NewDecoders(client, clock.System{}, slog.New(slog.DiscardHandler))
-		for i := range uint32(schemasMax + 10) {
+		for i := range uint32(serde.CacheSchemasMax + 10) {
 			if err := d.Load(t.Context(), ID{Number: i + 1}); err != nil {
 				t.Fatal(err)
 			}
@@ -208,8 +208,8 @@ func TestCache(t *testing.T) {
 				t.Fatalf("the schema in use was dropped after %d others: %v", i, err)
 			}
 		}
-		if n := d.cache.Len(); n != schemasMax {
-			t.Errorf("%d schemas in memory, limit %d", n, schemasMax)
+		if n := d.cache.Len(); n != serde.CacheSchemasMax {
+			t.Errorf("%d schemas in memory, limit %d", n, serde.CacheSchemasMax)
 		}
 	})
 }

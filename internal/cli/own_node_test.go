@@ -9,6 +9,7 @@ import (
 	"chronik/internal/cli/exit"
 	"chronik/internal/testing/clitest"
 	"chronik/internal/testing/clitest/harness"
+	"chronik/internal/testing/testkit"
 )
 
 // Commands with the environment of a node, as under `docker compose exec`, need no address.
@@ -30,7 +31,7 @@ func TestCommandsFindTheirNode(t *testing.T) {
 					t.Setenv(name, value)
 				}
 				ctx, stop := context.WithCancel(t.Context())
-				var log harness.LockedBuffer
+				var log testkit.Buffer
 				ended := make(chan int)
 				go func() {
 					ended <- harness.Execute(ctx, strings.Fields("start "+row.flags), strings.NewReader(""), &log, &log)

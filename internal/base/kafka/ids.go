@@ -120,3 +120,11 @@ const EpochRangeSize = 1 << 24
 
 // Range returns the number of the range that the leader epoch is in; see [EpochRangeSize].
 func (e LeaderEpoch) Range() uint8 { return uint8(max(e, 0) / EpochRangeSize) }
+
+// OrEmpty returns a nullable string of the protocol, with "" for null.
+func OrEmpty(s *string) string {
+	if s == nil {
+		return ""
+	}
+	return *s
+}

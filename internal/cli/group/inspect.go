@@ -147,10 +147,7 @@ func describeClassic(ctx context.Context, adm *kadm.Client, names []string, all 
 		d := groupDescription{Group: g.Group, Type: "classic", State: g.State, Protocol: g.Protocol, Coordinator: g.Coordinator.NodeID, Members: []memberRow{}}
 		assigned := partitionOwners{}
 		for _, m := range g.Members {
-			row := memberRow{ID: m.MemberID, Client: m.ClientID, Host: m.ClientHost}
-			if m.InstanceID != nil {
-				row.Instance = *m.InstanceID
-			}
+			row := memberRow{ID: m.MemberID, Instance: kafka.OrEmpty(m.InstanceID), Client: m.ClientID, Host: m.ClientHost}
 			if a, ok := m.Assigned.AsConsumer(); ok {
 				for _, t := range a.Topics {
 					row.Partitions += len(t.Partitions)
@@ -179,10 +176,7 @@ func describeModern(ctx context.Context, adm *kadm.Client, names []string, all *
 			Epoch: &g.Epoch, Coordinator: g.Coordinator.NodeID, Members: []memberRow{}}
 		assigned := partitionOwners{}
 		for _, m := range g.Members {
-			row := memberRow{ID: m.MemberID, Client: m.ClientID, Host: m.ClientHost, Epoch: &m.MemberEpoch}
-			if m.InstanceID != nil {
-				row.Instance = *m.InstanceID
-			}
+			row := memberRow{ID: m.MemberID, Instance: kafka.OrEmpty(m.InstanceID), Client: m.ClientID, Host: m.ClientHost, Epoch: &m.MemberEpoch}
 			for topic, partitions := range m.Assignment {
 				row.Partitions += len(partitions)
 				assigned.add(topic, slices.Collect(maps.Keys(partitions)), m.MemberID)
@@ -343,10 +337,7 @@ func streamsGroup(g *kmsg.StreamsGroupDescribeResponseGroup, topics kadm.TopicDe
 		}
 	}
 	for _, m := range g.Members {
-		row := memberRow{ID: m.MemberID, Client: m.ClientID, Host: m.ClientHost, Epoch: &m.MemberEpoch}
-		if m.InstanceID != nil {
-			row.Instance = *m.InstanceID
-		}
+		row := memberRow{ID: m.MemberID, Instance: kafka.OrEmpty(m.InstanceID), Client: m.ClientID, Host: m.ClientHost, Epoch: &m.MemberEpoch}
 		for _, tasks := range m.Assignment.ActiveTasks {
 			for _, topic := range inputs[tasks.SubtopologyID] {
 				// Merged topics may differ in their numbers of partitions.

@@ -99,7 +99,7 @@ func (m *Machine) storeAs(tx *coordinator.Tx, r *Commit, keep func(topic string,
 			if r.Version < 6 {
 				c.leaderEpoch = kafka.NoLeaderEpoch
 			}
-			c.metadata = orEmpty(p.Metadata)
+			c.metadata = kafka.OrEmpty(p.Metadata)
 			rec := offsetRecord(r.Group, t.Name, &c)
 			switch {
 			case javaLen(c.metadata) > limits.OffsetMetadataMax:
@@ -251,7 +251,7 @@ func (m *Machine) Copy(tx *coordinator.Tx, r *Copy) (left NotCopied, err error) 
 				return false
 			case old.linked:
 				fresh := retention < 0 || tx.Millis()-old.commitTime < retention.Milliseconds()/renewals
-				return fresh && old.offset == kafka.Offset(p.Offset) && old.metadata == orEmpty(p.Metadata)
+				return fresh && old.offset == kafka.Offset(p.Offset) && old.metadata == kafka.OrEmpty(p.Metadata)
 			default:
 				ahead = ahead || old.offset > kafka.Offset(p.Offset)
 				return old.offset >= kafka.Offset(p.Offset)

@@ -100,7 +100,7 @@ func (g *consumerGroup) supportsClassic(r *JoinRequest) bool {
 
 // classicUpdate returns the change that a JoinGroup asks for, without applying the change.
 func (m *Machine) classicUpdate(g *consumerGroup, r *JoinRequest, id string, unknown bool, sub kmsg.ConsumerMemberMetadata) (memberUpdate, error) {
-	j := memberUpdate{old: g.members[id], known: true, owned: m.ownedBy(sub), reason: orEmpty(r.Reason)}
+	j := memberUpdate{old: g.members[id], known: true, owned: m.ownedBy(sub), reason: kafka.OrEmpty(r.Reason)}
 	if r.InstanceID != nil && !unknown {
 		if _, err := g.find(id, r.InstanceID); err != nil {
 			return memberUpdate{}, err

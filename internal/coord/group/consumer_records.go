@@ -190,7 +190,7 @@ func (g *consumerGroup) replay(key recordKey, f *fields) {
 	case memberKind:
 		mb := g.replayed(key.name)
 		mb.instance, mb.rack, mb.clientID, mb.clientHost = f.CompactNullableString(), f.CompactNullableString(), f.CompactString(), f.CompactString()
-		mb.topics, mb.regex = g.internTopics(lists.Set(f.strings())), orEmpty(f.CompactNullableString())
+		mb.topics, mb.regex = g.internTopics(lists.Set(f.strings())), kafka.OrEmpty(f.CompactNullableString())
 		mb.rebalanceTimeout, mb.assignor, mb.classic = f.Int32(), f.CompactNullableString(), nil
 		if f.end(mb.readClassic) {
 			g.put(mb)

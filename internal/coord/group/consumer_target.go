@@ -124,14 +124,6 @@ func (mb *consumerMember) sameMetadata(o *consumerMember) bool {
 
 func sameString(a, b *string) bool { return a == b || a != nil && b != nil && *a == *b }
 
-// orEmpty returns a nullable string; "" for null.
-func orEmpty(s *string) string {
-	if s == nil {
-		return ""
-	}
-	return *s
-}
-
 func (g *consumerGroup) startEpoch(m *Machine, tx *coordinator.Tx, why Rebalance) {
 	if g.stale {
 		m.resolveAll(tx, g)
@@ -204,7 +196,7 @@ func (m *Machine) assignInput(g *consumerGroup) assign.Input {
 	for _, id := range g.order {
 		mb := g.members[id]
 		row := assign.Member{ID: id, Instance: mb.instance, Topics: s.of(mb), Target: g.targets[id]}
-		row.Rack = orEmpty(mb.rack)
+		row.Rack = kafka.OrEmpty(mb.rack)
 		in.Members = append(in.Members, row)
 	}
 	for _, id := range slices.SortedFunc(maps.Keys(s.seen), assign.Compare) {

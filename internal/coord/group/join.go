@@ -38,7 +38,7 @@ const protocolsMax = 4
 // storable reports whether a group with this member can be stored, whichever protocol is chosen.
 func (r *JoinRequest) storable(recordMax int) bool {
 	const suffix = 64 // a member ID is the instance ID or the client ID with a random suffix
-	longest := max(len(r.ProtocolType), len(orEmpty(r.InstanceID))+suffix, len(r.ClientID)+suffix)
+	longest := max(len(r.ProtocolType), len(kafka.OrEmpty(r.InstanceID))+suffix, len(r.ClientID)+suffix)
 	return r.bytes() <= protocolsMax*recordMax && longest <= coordinator.NameMax &&
 		!slices.ContainsFunc(r.protocols, func(p protocol) bool { return len(p.metadata) > recordMax || len(p.name) > coordinator.NameMax })
 }
@@ -230,12 +230,12 @@ func (m *Machine) addMember(tx *coordinator.Tx, g *classic, r *JoinRequest, id s
 	// Without heartbeats the coordinator cannot detect a closed connection. Clients that retry
 	// during a long rebalance leave unused members, which this timeout removes.
 	m.session(tx, g, id, newMemberJoinTimeout)
-	m.rebalanceOrComplete(tx, g, mb.causes("member joined", orEmpty(r.Reason)))
+	m.rebalanceOrComplete(tx, g, mb.causes("member joined", kafka.OrEmpty(r.Reason)))
 }
 
 func (m *Machine) updateMember(tx *coordinator.Tx, g *classic, r *JoinRequest, mb *member, p *JoinPromise, why string) {
 	m.setMember(tx, g, r, mb, p)
-	m.rebalanceOrComplete(tx, g, mb.causes(why, orEmpty(r.Reason)))
+	m.rebalanceOrComplete(tx, g, mb.causes(why, kafka.OrEmpty(r.Reason)))
 }
 
 // setMember updates a member from its request and keeps the promise.
@@ -278,12 +278,12 @@ func (m *Machine) replaceStatic(tx *coordinator.Tx, g *classic, r *JoinRequest, 
 	switch g.state {
 	case Stable:
 		if g.protocol == nil || g.selectProtocol() != *g.protocol {
-			m.rebalanceOrComplete(tx, g, mb.causes("static member was replaced, which changes the protocol", orEmpty(r.Reason)))
+			m.rebalanceOrComplete(tx, g, mb.causes("static member was replaced, which changes the protocol", kafka.OrEmpty(r.Reason)))
 			return
 		}
 		rec := groupRecord(g)
 		if rec.Size() > m.limits().RecordMaxBytes {
-			m.rebalanceOrComplete(tx, g, mb.causes("static member was replaced, which makes the group too large to store", orEmpty(r.Reason)))
+			m.rebalanceOrComplete(tx, g, mb.causes("static member was replaced, which makes the group too large to store", kafka.OrEmpty(r.Reason)))
 			return
 		}
 		tx.Append(rec)
@@ -299,7 +299,7 @@ func (m *Machine) replaceStatic(tx *coordinator.Tx, g *classic, r *JoinRequest, 
 		m.answerJoin(tx, g, mb, resp)
 	case CompletingRebalance:
 		// The leader may have computed the assignment for the old member ID.
-		m.prepareRebalance(tx, g, mb.causes("static member was replaced", orEmpty(r.Reason)))
+		m.prepareRebalance(tx, g, mb.causes("static member was replaced", kafka.OrEmpty(r.Reason)))
 	default:
 		m.completeIfJoined(tx, g)
 	}

@@ -114,7 +114,7 @@ func (m *Machine) leave(tx *coordinator.Tx, g *classic, r *kmsg.LeaveGroupReques
 			return err
 		}
 	}
-	reason := orEmpty(r.Reason)
+	reason := kafka.OrEmpty(r.Reason)
 	m.debug(g, "member left", "member", id, "reason", reason)
 	if mb := g.byID[id]; mb != nil {
 		what := "member left"

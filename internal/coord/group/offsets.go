@@ -325,9 +325,9 @@ func (m *Machine) ValidateFetch(group string, memberID *string, memberEpoch int3
 	}
 	switch g := m.groups[group].(type) {
 	case *streamsGroup:
-		return g.checkEpoch(orEmpty(memberID), memberEpoch)
+		return g.checkEpoch(kafka.OrEmpty(memberID), memberEpoch)
 	case *consumerGroup:
-		if mb := g.members[orEmpty(memberID)]; mb == nil {
+		if mb := g.members[kafka.OrEmpty(memberID)]; mb == nil {
 			return kafka.ErrUnknownMemberID.With("unknown member of group %s", group)
 		} else if memberEpoch != mb.epoch {
 			return mb.staleEpoch(memberEpoch)

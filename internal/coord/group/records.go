@@ -180,8 +180,8 @@ func (m *Machine) replayGroup(rec coordinator.Replayed) error {
 	}
 	g := newClassic(key.Group, v.CurrentStateTimestamp)
 	g.protocolType, g.protocol, g.generation = v.ProtocolType, v.Protocol, v.Generation
-	g.leader = orEmpty(v.Leader)
-	name := orEmpty(v.Protocol)
+	g.leader = kafka.OrEmpty(v.Leader)
+	name := kafka.OrEmpty(v.Protocol)
 	for i := range v.Members {
 		row := &v.Members[i]
 		if g.byID[row.MemberID] != nil { // a duplicate is invalid; the first member counts
@@ -233,22 +233,6 @@ func tag(b []byte, number uint32, content []byte) []byte {
 	b = kbin.AppendUvarint(b, number)
 	b = kbin.AppendUvarint(b, uint32(len(content)))
 	return append(b, content...)
-}
-
-func appendStrings(b []byte, list []string) []byte {
-	b = kbin.AppendCompactArrayLen(b, len(list))
-	for _, s := range list {
-		b = kbin.AppendCompactString(b, s)
-	}
-	return b
-}
-
-func appendInts(b []byte, list []int32) []byte {
-	b = kbin.AppendCompactArrayLen(b, len(list))
-	for _, i := range list {
-		b = kbin.AppendInt32(b, i)
-	}
-	return b
 }
 
 // fields reads a key or a value of a heartbeatGroup's record. It keeps the first error.
@@ -321,3 +305,18 @@ func (f *fields) ints() (out []int32) {
 	f.items(func() { out = append(out, f.Int32()) })
 	return out
 }
+
+// appendArray appends a compact array.
+func appendArray[T any](b []byte, list []T, appendItem func([]byte, T) []byte) []byte {
+	b = kbin.AppendCompactArrayLen(b, len(list))
+	for _, item := range list {
+		b = appendItem(b, item)
+	}
+	return b
+}
+
+func appendStrings(b []byte, list []string) []byte {
+	return appendArray(b, list, kbin.AppendCompactString)
+}
+
+func appendInts(b []byte, list []int32) []byte { return appendArray(b, list, kbin.AppendInt32) }

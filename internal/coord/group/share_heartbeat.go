@@ -116,7 +116,7 @@ func (m *Machine) updateShareMember(tx *coordinator.Tx, g *shareGroup, mb *share
 		next.topics = lists.Set(r.SubscribedTopicNames)
 	}
 	resubscribed := !slices.Equal(mb.topics, next.topics)
-	if !resubscribed && orEmpty(mb.rack) == orEmpty(next.rack) && mb.clientID == next.clientID && mb.clientHost == next.clientHost {
+	if !resubscribed && kafka.OrEmpty(mb.rack) == kafka.OrEmpty(next.rack) && mb.clientID == next.clientID && mb.clientHost == next.clientHost {
 		return nil
 	}
 	rec := g.memberRecord(&next)

@@ -139,17 +139,9 @@ func appendSubtopologies(v []byte, all []streams.Subtopology) []byte {
 		v = appendInternalTopics(v, s.RepartitionSourceTopics)
 		v = kbin.AppendCompactArrayLen(v, len(s.CopartitionGroups))
 		for _, g := range s.CopartitionGroups {
-			v = noTags(appendIndexes(appendIndexes(appendIndexes(v, g.SourceTopics), g.SourceTopicRegex), g.RepartitionSourceTopics))
+			v = noTags(appendIndexes(appendArray(appendIndexes(v, g.SourceTopics), g.SourceTopicRegex, kbin.AppendInt16), g.RepartitionSourceTopics))
 		}
 		v = noTags(v)
-	}
-	return v
-}
-
-func appendIndexes(v []byte, indexes []int16) []byte {
-	v = kbin.AppendCompactArrayLen(v, len(indexes))
-	for _, i := range indexes {
-		v = kbin.AppendInt16(v, i)
 	}
 	return v
 }

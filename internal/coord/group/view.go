@@ -110,7 +110,7 @@ func (m *Machine) Views() []View {
 		v := View{Group: id, Type: s.groupType, State: s.state, Pending: pending[id]}
 		switch g := m.groupOf(id).(type) {
 		case *classic:
-			v.Epoch, v.Protocol, v.Members = g.generation, orEmpty(g.protocol), make([]MemberView, s.members)
+			v.Epoch, v.Protocol, v.Members = g.generation, kafka.OrEmpty(g.protocol), make([]MemberView, s.members)
 			for i, mb := range g.members {
 				v.Members[i].Partitions = assignedPartitions(mb.assignment)
 			}
@@ -134,13 +134,13 @@ func (m *Machine) viewOffsets(v *View) {
 }
 
 func (g *classic) view(_ *Machine, now time.Time) View {
-	v := View{Group: g.id, Type: classicType, State: g.state.String(), Epoch: g.generation, Protocol: orEmpty(g.protocol)}
+	v := View{Group: g.id, Type: classicType, State: g.state.String(), Epoch: g.generation, Protocol: kafka.OrEmpty(g.protocol)}
 	if g.stateSince > 0 {
 		v.StateSince = time.UnixMilli(g.stateSince)
 	}
 	var absent, unsynced []string
 	for _, mb := range g.members {
-		row := MemberView{ID: mb.id, Instance: orEmpty(mb.instance), Client: mb.clientID, Host: mb.clientHost,
+		row := MemberView{ID: mb.id, Instance: kafka.OrEmpty(mb.instance), Client: mb.clientID, Host: mb.clientHost,
 			Epoch: g.generation}
 		row.assign(assignedPartitions(mb.assignment))
 		_, pending := g.pendingSync[mb.id]
@@ -253,7 +253,7 @@ func (g *consumerGroup) view(m *Machine, _ time.Time) View {
 	v := View{Group: g.id, Type: consumerType, State: g.state(), Epoch: g.epoch, Protocol: m.assignorOf(g)}
 	for _, id := range g.order {
 		mb := g.members[id]
-		row := MemberView{ID: id, Instance: orEmpty(mb.instance), Client: mb.clientID, Host: mb.clientHost,
+		row := MemberView{ID: id, Instance: kafka.OrEmpty(mb.instance), Client: mb.clientID, Host: mb.clientHost,
 			Epoch: mb.epoch}
 		partitions := map[string][]int32{}
 		for i := range mb.assigned {

@@ -12,6 +12,7 @@ import (
 
 	"chronik/internal/base/acl"
 	"chronik/internal/base/config"
+	"chronik/internal/base/kafka"
 	"chronik/internal/base/lists"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/node/auth"
@@ -256,7 +257,7 @@ func (c Client) Quotas(ctx context.Context) ([]Quota, error) {
 		q := Quota{Limits: map[string]float64{}}
 		for _, part := range entry.Entity {
 			if to := partsOf(&q.Entity)[part.Type]; to != nil {
-				*to = metadata.QuotaPart{Name: valueOf(part.Name), Default: part.Name == nil}
+				*to = metadata.QuotaPart{Name: kafka.OrEmpty(part.Name), Default: part.Name == nil}
 			}
 		}
 		for _, v := range entry.Values {

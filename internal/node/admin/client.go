@@ -101,7 +101,7 @@ func Err(code int16, message *string) error {
 	if code == 0 {
 		return nil
 	}
-	return &Error{code, valueOf(message)}
+	return &Error{code, kafka.OrEmpty(message)}
 }
 
 func (e *Error) Error() string {
@@ -131,13 +131,6 @@ func inOrder[P, R any](parts []P, results []R, ofPart func(P) string, ofResult f
 		}
 	}
 	return ordered, nil
-}
-
-func valueOf(text *string) string {
-	if text == nil {
-		return ""
-	}
-	return *text
 }
 
 // errNoDryRun is returned in a dry run for a request that cannot be dry-run, so that it changes

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/config"
+	"chronik/internal/base/kafka"
 	"chronik/internal/base/lists"
 )
 
@@ -90,7 +91,7 @@ type Config struct {
 func (c Config) Value(key string) string {
 	for _, k := range c.Keys {
 		if k.Name == key {
-			return valueOf(k.Value)
+			return kafka.OrEmpty(k.Value)
 		}
 	}
 	return ""
@@ -101,7 +102,7 @@ func (c Config) From(source config.Source) map[string]string {
 	values := map[string]string{}
 	for _, k := range c.Keys {
 		if config.Source(k.Source) == source {
-			values[k.Name] = valueOf(k.Value)
+			values[k.Name] = kafka.OrEmpty(k.Value)
 		}
 	}
 	return values

@@ -81,7 +81,7 @@ func (c Client) Topics(ctx context.Context, names ...string) (Topics, error) {
 		}
 		topics := Topics{}
 		for _, t := range resp.Topics {
-			name := valueOf(t.Topic)
+			name := kafka.OrEmpty(t.Topic)
 			if t.ErrorCode != 0 && t.ErrorCode != kerr.UnknownTopicOrPartition.Code {
 				err = fmt.Errorf("topic %s: %w", name, Err(t.ErrorCode, nil))
 			}

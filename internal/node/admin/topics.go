@@ -7,6 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"chronik/internal/base/kafka"
 	"chronik/internal/base/lists"
 	"chronik/internal/node/kafka/kafkaapi"
 )
@@ -79,7 +80,7 @@ func (c Client) DeleteTopics(ctx context.Context, purge bool, names ...string) (
 		return nil, err
 	}
 	for i, t := range resp.Topics {
-		resp.Topics[i].Topic = new(valueOf(t.Topic))
+		resp.Topics[i].Topic = new(kafka.OrEmpty(t.Topic))
 	}
 	return resp.Topics, nil
 }

@@ -12,6 +12,7 @@ import (
 
 	"chronik/internal/base/record"
 	"chronik/internal/coord/schemas"
+	"chronik/internal/coord/schemas/jsontree"
 	"chronik/internal/coord/schemas/serde"
 	"chronik/internal/node/http/api"
 )
@@ -151,7 +152,7 @@ func (r *Reader) decode(ctx context.Context, v *record.View, p serde.Part) (id s
 		return id, nil, err
 	case len(text) > jsonMax:
 		return id, nil, fmt.Errorf("the JSON has more than %d MiB", jsonMax>>20)
-	case api.Nesting(text) > nestingMax || !json.Valid(text):
+	case jsontree.Nesting(text) > nestingMax || !json.Valid(text):
 		return id, nil, errors.New("the JSON is nested too deeply")
 	}
 	return id, text, nil

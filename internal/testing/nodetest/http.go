@@ -41,11 +41,7 @@ func (n *Node) Get(t *testing.T, path string) (code int, body string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer func() { _ = resp.Body.Close() }()
-	text, err := io.ReadAll(resp.Body)
-	if err != nil {
-		t.Fatal(err)
-	}
+	text := bodyOf(t, resp)
 	return resp.StatusCode, string(text)
 }
 
@@ -72,11 +68,7 @@ func (n *Node) Request(t *testing.T, request, body string, headers ...string) (s
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer func() { _ = resp.Body.Close() }()
-	b, err := io.ReadAll(resp.Body)
-	if err != nil {
-		t.Fatal(err)
-	}
+	b := bodyOf(t, resp)
 	if n.Check != nil {
 		n.Check(t, req, body, resp, b)
 	}
@@ -268,11 +260,7 @@ func (b Tab) Request(page string, form ...string) (*http.Response, string) {
 	if err != nil {
 		b.t.Fatal(err)
 	}
-	defer func() { _ = resp.Body.Close() }()
-	text, err := io.ReadAll(resp.Body)
-	if err != nil {
-		b.t.Fatal(err)
-	}
+	text := bodyOf(b.t, resp)
 	return resp, html.UnescapeString(string(text))
 }
 
@@ -388,4 +376,15 @@ func (r Registry) Purge(subject string) {
 	r.T.Helper()
 	r.Want("DELETE", "/subjects/"+subject, "", "[")
 	r.Want("DELETE", "/subjects/"+subject+"?permanent=true", "", "[")
+}
+
+// bodyOf reads and closes the body of a response.
+func bodyOf(t testing.TB, resp *http.Response) []byte {
+	t.Helper()
+	defer func() { _ = resp.Body.Close() }()
+	body, err := io.ReadAll(resp.Body)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return body
 }

@@ -2,17 +2,14 @@ package nodetest
 
 import (
 	"bufio"
-	"bytes"
 	"context"
 	"fmt"
-	"io"
 	"log/slog"
 	"net"
 	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -31,26 +28,6 @@ import (
 	"chronik/internal/testing/vfstest"
 )
 
-// Lines collects log lines.
-type Lines struct {
-	mu  sync.Mutex
-	buf bytes.Buffer
-}
-
-// Write adds lines.
-func (l *Lines) Write(b []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.buf.Write(b)
-}
-
-// String returns all lines so far.
-func (l *Lines) String() string {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.buf.String()
-}
-
 // Node is a node in this process.
 type Node struct {
 	*broker.Broker // nil until the start
@@ -59,7 +36,7 @@ type Node struct {
 	ID     kafka.BrokerID
 	Config *config.Config
 	Deps   broker.Deps // may be changed before the start
-	Log    *Lines
+	Log    *testkit.Buffer
 	Fatal  chan error // gets the argument of Deps.Fatal
 	// Check sees each exchange of [Node.Request] unless it is nil.
 	Check func(t *testing.T, req *http.Request, body string, resp *http.Response, answer []byte)
@@ -88,7 +65,7 @@ const brisk = 100 * time.Millisecond
 
 // NewNode returns a node that is not started.
 func NewNode(t *testing.T, cfg *config.Config, fs vfs.FS) *Node {
-	n := &Node{ID: kafka.BrokerID(cfg.NodeID), Config: cfg, Log: &Lines{}, Fatal: make(chan error, 1), t: t}
+	n := &Node{ID: kafka.BrokerID(cfg.NodeID), Config: cfg, Log: &testkit.Buffer{}, Fatal: make(chan error, 1), t: t}
 	n.Deps = broker.Deps{
 		FS: fs, Clock: clock.System{}, Listen: Listen(t), Dial: Dial(t), Logger: slog.New(slog.NewTextHandler(n.Log, nil)),
 		Version: "test", MirrorPoll: brisk, Fatal: func(err error) { n.Fatal <- err },
@@ -296,11 +273,7 @@ func (n *Secured) Send(t *testing.T, c Caller, method, path, body string) (int, 
 		}
 		return resp.StatusCode, ""
 	}
-	text, err := io.ReadAll(resp.Body)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return resp.StatusCode, string(text)
+	return resp.StatusCode, string(bodyOf(t, resp))
 }
 
 // WantShown sends "METHOD PATH [BODY]". The response must have one text, and lack another.

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/base/kafka"
 )
 
 // commit commits the current positions.
@@ -141,10 +143,7 @@ func (p *membership) positions(partitions []int32) (map[int32]int64, int16) {
 				p.checkCoordinator(row.ErrorCode)
 				return nil, row.ErrorCode
 			}
-			metadata := ""
-			if row.Metadata != nil {
-				metadata = *row.Metadata
-			}
+			metadata := kafka.OrEmpty(row.Metadata)
 			p.group.fetched(p.String(), row.Partition, row.Offset, metadata, began)
 			at[row.Partition] = max(row.Offset, 0)
 		}

@@ -280,10 +280,7 @@ func CheckQuota(c metadata.QuotaChange) error {
 // one can log in (SuperUserRemains).
 func (s State) checkSuperUsers(c metadata.SetConfig, before string) error {
 	value, named := c.Values[metadata.SuperUsersKey]
-	after := ""
-	if value != nil {
-		after = *value
-	}
+	after := kafka.OrEmpty(value)
 	if !named && !c.Replace || after == before {
 		return nil
 	}

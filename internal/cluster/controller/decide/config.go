@@ -138,10 +138,7 @@ func (s State) checkResource(r metadata.Resource) error {
 // directory.
 func (s State) checkDirectory(c metadata.SetConfig, before string) error {
 	value, named := c.Values[metadata.BucketDirectoryKey]
-	after := ""
-	if value != nil {
-		after = *value
-	}
+	after := kafka.OrEmpty(value)
 	if !named && !c.Replace || after == before || !s.Image.Tiers() {
 		return nil
 	}

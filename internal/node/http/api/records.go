@@ -174,26 +174,6 @@ func IsText(data []byte) bool {
 	return utf8.Valid(data)
 }
 
-// Nesting returns the depth of a JSON text.
-func Nesting(text []byte) (deepest int) {
-	depth, quoted := 0, false
-	for i := 0; i < len(text); i++ {
-		switch c := text[i]; {
-		case c == '\\':
-			i++
-		case c == '"':
-			quoted = !quoted
-		case quoted:
-		case c == '[' || c == '{':
-			depth++
-			deepest = max(deepest, depth)
-		case c == ']' || c == '}':
-			depth--
-		}
-	}
-	return deepest
-}
-
 // Start returns at most n bytes, and does not split a character.
 func Start(data []byte, n int) []byte {
 	if len(data) <= n {

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"chronik/internal/coord/schemas/jsontree"
 	"chronik/internal/node/http/api"
 )
 
@@ -99,7 +100,7 @@ func (s shown) editable() (text, format string) {
 	case s.Type == api.TypeSchema:
 		format = "schema"
 		var indented bytes.Buffer
-		if api.Nesting([]byte(text)) <= indentMax && json.Indent(&indented, []byte(text), "", "  ") == nil && indented.Len() <= editRoom/2 {
+		if jsontree.Nesting([]byte(text)) <= indentMax && json.Indent(&indented, []byte(text), "", "  ") == nil && indented.Len() <= editRoom/2 {
 			text = indented.String()
 		}
 	case s.isDump(), !api.IsText(s.data):

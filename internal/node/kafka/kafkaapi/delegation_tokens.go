@@ -64,8 +64,8 @@ func (h *Handlers) createDelegationToken(ctx context.Context, r *Request,
 	user, err := tokenUser(r)
 	resp.TokenRequesterPrincipalType, resp.TokenRequesterPrincipalName = userType, user
 	resp.PrincipalType, resp.PrincipalName = userType, user
-	if name := textOr(req.OwnerPrincipalName, ""); name != "" {
-		resp.PrincipalType, resp.PrincipalName = textOr(req.OwnerPrincipalType, ""), name
+	if name := kafka.OrEmpty(req.OwnerPrincipalName); name != "" {
+		resp.PrincipalType, resp.PrincipalName = kafka.OrEmpty(req.OwnerPrincipalType), name
 	}
 	owner := resp.PrincipalType + ":" + resp.PrincipalName
 	r.changed = fmt.Sprintf("delegation token of %.1100s", owner)

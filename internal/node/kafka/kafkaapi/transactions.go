@@ -27,7 +27,7 @@ func (h *Handlers) initProducerID(ctx context.Context, r *Request, req *kmsg.Ini
 	}
 	p, err := h.newProducer(ctx, &r.access, req)
 	if err != nil {
-		resp.ErrorCode = h.transactionError("InitProducerId", textOr(req.TransactionalID, ""), r.Version, 4, err)
+		resp.ErrorCode = h.transactionError("InitProducerId", kafka.OrEmpty(req.TransactionalID), r.Version, 4, err)
 	} else {
 		resp.ProducerID, resp.ProducerEpoch = int64(p.ID), int16(p.Epoch)
 	}

@@ -132,9 +132,7 @@ func (s *Client) Catalog(ctx context.Context, topics []string) (*Catalog, error)
 		c.FirstBroker = resp.Brokers[0].NodeID
 	}
 	c.Addresses = lists.Map(resp.Brokers, func(b kmsg.MetadataResponseBroker) string { return net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port))) })
-	if resp.ClusterID != nil {
-		c.ClusterID = *resp.ClusterID
-	}
+	c.ClusterID = kafka.OrEmpty(resp.ClusterID)
 	if s.Link.ClusterID != "" && c.ClusterID != s.Link.ClusterID {
 		return nil, fmt.Errorf("cluster %q responds at %s, but link %s copies cluster %s; correct the address with `chronik link update`",
 			c.ClusterID, strings.Join(s.Link.Bootstrap, ","), s.Link.Name, s.Link.ClusterID)

@@ -8,17 +8,17 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
-	"sync"
 	"testing"
 
 	"chronik/internal/cli/exit"
 	"chronik/internal/testing/clitest"
+	"chronik/internal/testing/testkit"
 )
 
 // Node is `chronik start` in the test's sandbox.
 type Node struct {
 	Stdout    *bufio.Reader
-	Stderr    LockedBuffer
+	Stderr    testkit.Buffer
 	Interrupt func() // acts as SIGTERM
 	ended     chan struct{}
 	code      int
@@ -138,22 +138,4 @@ func (p *pipe) Read(b []byte) (int, error) {
 	n := copy(b, p.rest)
 	p.rest = p.rest[n:]
 	return n, nil
-}
-
-// LockedBuffer is a buffer for concurrent use.
-type LockedBuffer struct {
-	mu   sync.Mutex
-	text strings.Builder
-}
-
-func (b *LockedBuffer) Write(text []byte) (int, error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.text.Write(text)
-}
-
-func (b *LockedBuffer) String() string {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.text.String()
 }

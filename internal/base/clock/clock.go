@@ -75,6 +75,12 @@ func AddMillis(a, b int64) int64 {
 	return a + b
 }
 
+// Pause is [Sleep] on the system's clock. It returns the error of ctx.
+func Pause(ctx context.Context, d time.Duration) error {
+	Sleep(ctx, System{}, d)
+	return ctx.Err()
+}
+
 // Sleep waits for d on the clock, or until ctx ends. It reports whether ctx has not ended.
 func Sleep(ctx context.Context, c Clock, d time.Duration) bool {
 	if d > 0 {

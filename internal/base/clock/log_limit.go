@@ -2,6 +2,7 @@ package clock
 
 import (
 	"cmp"
+	"maps"
 	"sync"
 	"time"
 )
@@ -57,11 +58,7 @@ func (l *LogLimit[K]) addLocked(key K, now time.Time) *quiet {
 	most := cmp.Or(l.Keys, maxLogKeys)
 	if len(l.keys) >= most && now.Sub(l.swept) >= sweepPause {
 		l.swept = now
-		for k, q := range l.keys {
-			if !now.Before(q.until) {
-				delete(l.keys, k)
-			}
-		}
+		maps.DeleteFunc(l.keys, func(_ K, q *quiet) bool { return !now.Before(q.until) })
 	}
 	if len(l.keys) >= most {
 		var others K

@@ -54,12 +54,7 @@ func writeBack(f *os.File, offset, length int64) error {
 // dirty: the call is not available, as in some sandboxes, or the kernel has no memory for the
 // requests. The next sync writes the pages.
 func keepsPages(err error) bool {
-	for _, harmless := range []error{unix.ENOSYS, unix.EINVAL, unix.ESPIPE, unix.EPERM, unix.ENOTSUP, unix.ENOMEM, unix.EAGAIN} {
-		if errors.Is(err, harmless) {
-			return true
-		}
-	}
-	return false
+	return IsAny(err, unix.ENOSYS, unix.EINVAL, unix.ESPIPE, unix.EPERM, unix.ENOTSUP, unix.ENOMEM, unix.EAGAIN)
 }
 
 func dropCache(f *os.File, offset, length int64) error {
@@ -127,10 +122,7 @@ func resident(fd int, first, pages int64) bool {
 		n := min(pages-done, int64(len(states)))
 		_, _, errno := unix.Syscall(unix.SYS_MINCORE, uintptr(mapped)+uintptr(done*osPageSize),
 			uintptr(n*osPageSize), uintptr(unsafe.Pointer(&states[0])))
-		if errno != 0 {
-			return false
-		}
-		if slices.ContainsFunc(states[:n], func(state byte) bool { return state&1 == 0 }) {
+		if errno != 0 || slices.ContainsFunc(states[:n], func(state byte) bool { return state&1 == 0 }) {
 			return false
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -126,12 +127,7 @@ func TooManyOpen(err error) bool {
 // device cannot read the data, the file system has found damage, or a file is in the place of a
 // directory or the reverse.
 func Unreadable(err error) bool {
-	for _, damage := range []error{syscall.EIO, syscall.EBADMSG, errFileSystemCorrupt, syscall.ENOTDIR, syscall.EISDIR} {
-		if errors.Is(err, damage) {
-			return !IsSync(err)
-		}
-	}
-	return false
+	return IsAny(err, syscall.EIO, syscall.EBADMSG, errFileSystemCorrupt, syscall.ENOTDIR, syscall.EISDIR) && !IsSync(err)
 }
 
 // Temporary reports whether the same call may succeed later without loss: there was no space, or
@@ -270,4 +266,9 @@ func (f *Format) Open(file []byte) (cursor.Cursor, error) {
 		return cursor.BigEndian(fields), nil
 	}
 	return cursor.LittleEndian(fields), nil
+}
+
+// IsAny reports whether err matches one of the targets.
+func IsAny(err error, targets ...error) bool {
+	return slices.ContainsFunc(targets, func(target error) bool { return errors.Is(err, target) })
 }

@@ -14,7 +14,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"chronik/internal/base/clock"
 	"chronik/internal/base/histogram"
 )
 
@@ -186,11 +185,6 @@ func Note(w io.Writer, format string, args ...any) {
 	if w != nil {
 		_, _ = fmt.Fprintf(w, "\r\x1b[K"+format, args...)
 	}
-}
-
-func Sleep(ctx context.Context, d time.Duration) error {
-	clock.Sleep(ctx, clock.System{}, d)
-	return ctx.Err()
 }
 
 // CPUOf returns the CPU time of processes, and the part of it that the JIT compilers of Java

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"chronik/internal/base/clock"
 	"chronik/internal/base/record"
 	"chronik/internal/cli/connect"
 )
@@ -128,7 +129,7 @@ func (t *Target) Locate(ctx context.Context) error {
 		if try == 200 {
 			return fmt.Errorf("bench: topic %s has partitions without a leader", t.Name)
 		}
-		if err := Sleep(ctx, 50*time.Millisecond); err != nil {
+		if err := clock.Pause(ctx, 50*time.Millisecond); err != nil {
 			return err
 		}
 	}
@@ -160,7 +161,7 @@ func (t *Target) leadersOf(meta kadm.Metadata) bool {
 // watermark yet.
 func (t *Target) Ends(ctx context.Context) (ends []int64, err error) {
 	for range 200 {
-		if ends, err = t.offsets(ctx, "end", t.Admin.ListEndOffsets); !kerr.IsRetriable(err) || Sleep(ctx, 50*time.Millisecond) != nil {
+		if ends, err = t.offsets(ctx, "end", t.Admin.ListEndOffsets); !kerr.IsRetriable(err) || clock.Pause(ctx, 50*time.Millisecond) != nil {
 			return ends, err
 		}
 	}

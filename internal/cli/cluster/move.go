@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"chronik/internal/base/clock"
 	"chronik/internal/base/human"
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/exit"
@@ -90,7 +91,7 @@ func moved(cmd *cobra.Command, c *connect.ClusterFlags, topic, name string, want
 				return output.Printf(cmd, "the replicas of %s have moved\n", name)
 			}
 			differs = fmt.Errorf("the move of %s/%d was cancelled or changed: its replicas are %v", topic, all[i].Partition, all[i].Replicas)
-			if pause(ctx, 200*time.Millisecond) != nil {
+			if clock.Pause(ctx, 200*time.Millisecond) != nil {
 				return differs
 			}
 		}

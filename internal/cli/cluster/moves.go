@@ -42,7 +42,7 @@ func watchMoves(cmd *cobra.Command, c *connect.ClusterFlags, done func(*api.Bala
 				return err
 			}
 		}
-		if err := pause(cmd.Context(), 2*time.Second); err != nil {
+		if err := clock.Pause(cmd.Context(), 2*time.Second); err != nil {
 			return err
 		}
 	}
@@ -59,15 +59,10 @@ func patiently(cmd *cobra.Command, c *connect.ClusterFlags, f func() error) erro
 		if !said {
 			output.Note(cmd, "%s; trying again", strings.SplitN(err.Error(), "\n", 2)[0])
 		}
-		if err := pause(cmd.Context(), time.Second); err != nil {
+		if err := clock.Pause(cmd.Context(), time.Second); err != nil {
 			return err
 		}
 	}
-}
-
-func pause(ctx context.Context, d time.Duration) error {
-	clock.Sleep(ctx, clock.System{}, d)
-	return ctx.Err()
 }
 
 // mayStart reports whether a planned move starts without an operator.

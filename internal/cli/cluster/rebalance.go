@@ -18,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"chronik/internal/base/clock"
 	"chronik/internal/base/human"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cli/connect"
@@ -141,7 +142,7 @@ func getPlan(ctx context.Context, c *connect.ClusterFlags, query string) (*api.B
 		if api.Status(err) != http.StatusServiceUnavailable || time.Since(began) > unavailableMax {
 			return &v, err
 		}
-		if err := pause(ctx, unavailableMax/10); err != nil {
+		if err := clock.Pause(ctx, unavailableMax/10); err != nil {
 			return nil, err
 		}
 	}

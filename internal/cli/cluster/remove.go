@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"chronik/internal/base/clock"
 	"chronik/internal/base/human"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cli/connect"
@@ -306,7 +307,7 @@ func (r *removal) stopped(cmd *cobra.Command) error {
 				return err
 			}
 		}
-		if err := pause(cmd.Context(), time.Second); err != nil {
+		if err := clock.Pause(cmd.Context(), time.Second); err != nil {
 			return err
 		}
 	}

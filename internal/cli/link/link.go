@@ -272,8 +272,8 @@ func (s *stepper) account(cmd *cobra.Command, link string, topics []string, pati
 			noted = time.Now()
 			output.Note(cmd, "%s", waiting[0])
 		}
-		if !clock.Sleep(cmd.Context(), clock.System{}, time.Second) {
-			return nil, cmd.Context().Err()
+		if err := clock.Pause(cmd.Context(), time.Second); err != nil {
+			return nil, err
 		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"chronik/internal/base/lists"
 	"chronik/internal/cli/subject"
 	"chronik/internal/coord/schemas"
 	"chronik/internal/coord/schemas/schema"
@@ -190,9 +191,7 @@ func subjectsNode(subjects map[string]Subject) *yaml.Node {
 		}
 		if len(s.Versions) > 0 {
 			list := put(m, "versions", &yaml.Node{Kind: yaml.SequenceNode})
-			for _, v := range s.Versions {
-				list.Content = append(list.Content, versionNode(v.Version))
-			}
+			list.Content = lists.Map(s.Versions, func(v Version) *yaml.Node { return versionNode(v.Version) })
 		}
 	}
 	return all

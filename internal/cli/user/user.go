@@ -15,6 +15,7 @@ import (
 
 	"chronik/internal/base/acl"
 	"chronik/internal/base/config"
+	"chronik/internal/base/lists"
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/exit"
 	"chronik/internal/cli/input"
@@ -171,9 +172,7 @@ func newList(c *connect.Flags) *cobra.Command {
 				var table [][]string
 				for _, u := range described.Sorted() {
 					row := userRow{Name: u.User}
-					for _, info := range u.CredInfos {
-						row.Mechanisms = append(row.Mechanisms, info.Mechanism.String())
-					}
+					row.Mechanisms = lists.Map(u.CredInfos, func(info kadm.CredInfo) string { return info.Mechanism.String() })
 					rows, table = append(rows, row), append(table, []string{u.User, strings.Join(row.Mechanisms, ", ")})
 				}
 				return c.PrintList(cmd, rows, []string{"USER", "MECHANISMS"}, table)

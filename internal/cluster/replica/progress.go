@@ -239,10 +239,8 @@ func (p *progress) markBefore(now time.Time) int {
 
 // streams records that a session of a replica started or ended.
 func (p *progress) streams(b kafka.BrokerID, streamed bool, now time.Time) {
-	if r := p.replica(b); r != nil {
-		if r.streamed != streamed {
-			r.streamed, r.since = streamed, now
-		}
+	if r := p.replica(b); r != nil && r.streamed != streamed {
+		r.streamed, r.since = streamed, now
 	}
 }
 

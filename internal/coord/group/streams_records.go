@@ -139,7 +139,10 @@ func appendSubtopologies(v []byte, all []streams.Subtopology) []byte {
 		v = appendInternalTopics(v, s.RepartitionSourceTopics)
 		v = kbin.AppendCompactArrayLen(v, len(s.CopartitionGroups))
 		for _, g := range s.CopartitionGroups {
-			v = noTags(appendIndexes(appendArray(appendIndexes(v, g.SourceTopics), g.SourceTopicRegex, kbin.AppendInt16), g.RepartitionSourceTopics))
+			for _, indexes := range [][]int16{g.SourceTopics, g.SourceTopicRegex, g.RepartitionSourceTopics} {
+				v = appendArray(v, indexes, kbin.AppendInt16)
+			}
+			v = noTags(v)
 		}
 		v = noTags(v)
 	}

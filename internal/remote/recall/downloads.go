@@ -3,6 +3,7 @@ package recall
 import (
 	"context"
 	"errors"
+	"maps"
 	"math"
 	"slices"
 	"sync"
@@ -128,11 +129,7 @@ func (d *downloads) roomLocked() bool {
 		return true
 	}
 	now := d.o.Clock.Now()
-	for key, j := range d.mu.jobs {
-		if j.state == jobFailed && !now.Before(j.retry) {
-			delete(d.mu.jobs, key)
-		}
-	}
+	maps.DeleteFunc(d.mu.jobs, func(_ string, j *job) bool { return j.state == jobFailed && !now.Before(j.retry) })
 	return len(d.mu.jobs) < jobsMax
 }
 

@@ -142,12 +142,7 @@ func makeDirs(fsys vfs.FS, dir string) error {
 // sync: the directory is unreadable, or its file system is read-only or has no fsync, like squashfs
 // and autofs. Such a directory cannot have unwritten entries.
 func unsyncable(err error) bool {
-	for _, known := range []error{fs.ErrPermission, syscall.EINVAL, syscall.EROFS, syscall.ENOTSUP, syscall.ENOSYS} {
-		if errors.Is(err, known) {
-			return true
-		}
-	}
-	return false
+	return vfs.IsAny(err, fs.ErrPermission, syscall.EINVAL, syscall.EROFS, syscall.ENOTSUP, syscall.ENOSYS)
 }
 
 func (s *Store) openWAL(c *checkpoint) (*wal.Log, error) {

@@ -163,10 +163,7 @@ func (l *Log) adopt(s *scan) {
 // openClean opens the log without reading records, if the owner has recorded a clean shutdown at
 // Options.Clean. It returns false if the owner has not, or if something was written since.
 func (l *Log) openClean(s *scan) (bool, error) {
-	if l.o.Clean == 0 {
-		return false, nil
-	}
-	if slices.ContainsFunc(s.run, func(f scannedFile) bool { return f.first >= l.o.Clean }) {
+	if l.o.Clean == 0 || slices.ContainsFunc(s.run, func(f scannedFile) bool { return f.first >= l.o.Clean }) {
 		return false, nil
 	}
 	s.end = l.o.Clean

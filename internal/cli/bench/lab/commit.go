@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"chronik/internal/base/clock"
 	"chronik/internal/cli/bench"
 )
 
@@ -95,7 +96,7 @@ func coordinatorsOf(ctx context.Context, admin *kadm.Client, groups []string) (m
 		if last == nil && len(addrs) == len(groups) {
 			return addrs, nil
 		}
-		if err := bench.Sleep(ctx, 50*time.Millisecond); err != nil {
+		if err := clock.Pause(ctx, 50*time.Millisecond); err != nil {
 			return nil, err
 		}
 	}

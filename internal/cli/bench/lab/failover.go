@@ -14,6 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"chronik/internal/base/clock"
 	"chronik/internal/base/lists"
 	"chronik/internal/cli/bench"
 	"chronik/internal/cli/connect"
@@ -148,7 +149,7 @@ func (f *failover) interrupt(ctx context.Context, target string) error {
 	if err := f.whole(ctx); err != nil {
 		return err
 	}
-	if err := bench.Sleep(ctx, f.o.Settle); err != nil {
+	if err := clock.Pause(ctx, f.o.Settle); err != nil {
 		return err
 	}
 	state := f.watch.now()
@@ -163,7 +164,7 @@ func (f *failover) interrupt(ctx context.Context, target string) error {
 	outage, details, err := f.outage(ctx, began)
 	i := Interruption{Target: target, Node: node, Was: was, Outage: outage, Details: details}
 	if err == nil && f.o.Pause > 0 {
-		err = bench.Sleep(ctx, f.o.Pause-time.Since(began))
+		err = clock.Pause(ctx, f.o.Pause-time.Since(began))
 	}
 	if err := errors.Join(err, f.cluster.restore(ctx, node)); err != nil {
 		return fmt.Errorf("node %d (%s): %w", node, was, err)
@@ -209,7 +210,7 @@ func (f *failover) outage(ctx context.Context, began time.Time) (worst time.Dura
 			if time.Now().After(end) {
 				return 0, "", fmt.Errorf("%s/%d: %s not restored within %v; last error: %s", f.topic, p.partition, f.r.What, failoverPatience, p.lastError())
 			}
-			if err := bench.Sleep(ctx, time.Millisecond); err != nil {
+			if err := clock.Pause(ctx, time.Millisecond); err != nil {
 				return 0, "", err
 			}
 		}
@@ -239,7 +240,7 @@ func (f *failover) whole(ctx context.Context) error {
 		if time.Since(began) > failoverPatience {
 			return fmt.Errorf("the cluster has not recovered after %v: %s", failoverPatience, lacks)
 		}
-		if err := bench.Sleep(ctx, 5*time.Millisecond); err != nil {
+		if err := clock.Pause(ctx, 5*time.Millisecond); err != nil {
 			return err
 		}
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"chronik/internal/base/clock"
 	"chronik/internal/base/lists"
 	"chronik/internal/base/record"
 	"chronik/internal/cli/bench"
@@ -163,7 +164,7 @@ func preferLeaders(ctx context.Context, addrs []string, topic string) {
 		set.Add(topic, p)
 	}
 	_, _ = kadm.NewClient(client).ElectLeaders(ctx, kadm.ElectPreferredReplica, set)
-	_ = bench.Sleep(ctx, 100*time.Millisecond)
+	_ = clock.Pause(ctx, 100*time.Millisecond)
 }
 
 // commanded is an external cluster whose nodes are interrupted by the user's shell commands.

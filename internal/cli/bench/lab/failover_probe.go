@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"chronik/internal/base/clock"
 	"chronik/internal/base/record"
 	"chronik/internal/cli/bench"
 )
@@ -60,7 +61,7 @@ func (p *probe) run(ctx context.Context) {
 		offset, err := p.produce(ctx, number)
 		if err != nil {
 			p.note(err)
-			_ = bench.Sleep(ctx, 10*time.Millisecond) // the loop checks ctx
+			_ = clock.Pause(ctx, 10*time.Millisecond) // the loop checks ctx
 			continue
 		}
 		p.mu.Lock()
@@ -141,7 +142,7 @@ func (p *probe) insist(ctx context.Context, frame []byte) (int64, error) {
 			return offset, err
 		}
 		p.note(err)
-		if err := bench.Sleep(ctx, 2*time.Millisecond); err != nil {
+		if err := clock.Pause(ctx, 2*time.Millisecond); err != nil {
 			return 0, err
 		}
 	}
@@ -299,7 +300,7 @@ func (w *leaderWatch) follow(ctx context.Context, addr string) {
 				w.learn(addr, state)
 			}
 		}
-		_ = bench.Sleep(ctx, watchEvery) // the loop checks ctx
+		_ = clock.Pause(ctx, watchEvery) // the loop checks ctx
 	}
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"chronik/internal/base/clock"
 	"chronik/internal/base/histogram"
 	"chronik/internal/cli/bench"
 	"chronik/internal/cli/connect"
@@ -222,7 +223,7 @@ func (a *asker) sees(ctx context.Context, name string, partitions int) (time.Tim
 				return time.Now(), nil
 			}
 		}
-		if err := bench.Sleep(ctx, 200*time.Microsecond); err != nil {
+		if err := clock.Pause(ctx, 200*time.Microsecond); err != nil {
 			return time.Time{}, fmt.Errorf("bench: a broker does not know topic %s after %v: %w", name, seenMax, err)
 		}
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"chronik/internal/base/clock"
 	"chronik/internal/cli/bench"
 )
 
@@ -112,7 +113,7 @@ type idle struct {
 // idle waits and then measures all nodes.
 func (t *trio) idle(ctx context.Context, settle time.Duration) ([]idle, error) {
 	const window = 10 * time.Second
-	if err := bench.Sleep(ctx, settle); err != nil {
+	if err := clock.Pause(ctx, settle); err != nil {
 		return nil, err
 	}
 	before := make([]time.Duration, len(t.running))
@@ -120,7 +121,7 @@ func (t *trio) idle(ctx context.Context, settle time.Duration) ([]idle, error) {
 		before[i] = bench.ProcessCPU(p.Pid())
 	}
 	began := time.Now()
-	if err := bench.Sleep(ctx, window); err != nil {
+	if err := clock.Pause(ctx, window); err != nil {
 		return nil, err
 	}
 	found := make([]idle, len(t.running))
@@ -320,7 +321,7 @@ func (o *ScaleOptions) await(ctx context.Context, client *kgo.Client, inSync int
 			}
 		}
 		bench.Note(o.Progress, "%d partitions are not ready", missing)
-		if err := bench.Sleep(ctx, 100*time.Millisecond); err != nil {
+		if err := clock.Pause(ctx, 100*time.Millisecond); err != nil {
 			return 0, fmt.Errorf("%d partitions are not ready: %w", missing, err)
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"chronik/internal/base/clock"
 	"chronik/internal/base/histogram"
 	"chronik/internal/base/record"
 	"chronik/internal/cli/bench"
@@ -233,7 +234,7 @@ func fanOut(ctx context.Context, o *bench.Options, t *bench.Target, consumers in
 		})
 	}
 	err = sendAll(ctx, o, t, start, sent)
-	_ = bench.Sleep(ctx, time.Second)
+	_ = clock.Pause(ctx, time.Second)
 	cancel()
 	all.Wait()
 	var h histogram.Histogram
@@ -281,7 +282,7 @@ func sendAll(ctx context.Context, o *bench.Options, t *bench.Target, start int64
 	go func() { answered <- checkOffsets(r, t, start, count) }()
 	next := time.Now()
 	for n := range count {
-		if err := bench.Sleep(ctx, time.Until(next)); err != nil {
+		if err := clock.Pause(ctx, time.Until(next)); err != nil {
 			return err
 		}
 		next = next.Add(time.Second / time.Duration(o.Rate))

@@ -10,6 +10,7 @@ import (
 	"net/url"
 	"time"
 
+	"chronik/internal/base/clock"
 	"chronik/internal/cli/bench"
 	"chronik/internal/node/http/api"
 )
@@ -162,7 +163,7 @@ func (s *subject) awaitIndex(ctx context.Context, o *SearchOptions, produced int
 			return fmt.Errorf("after 10 minutes, the index has %.0f of %d records", indexed, produced)
 		}
 		bench.Note(o.Progress, "%.0f of %d records indexed", indexed, produced)
-		if err := bench.Sleep(ctx, 500*time.Millisecond); err != nil {
+		if err := clock.Pause(ctx, 500*time.Millisecond); err != nil {
 			return err
 		}
 	}

@@ -18,6 +18,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"chronik/internal/base/clock"
 	"chronik/internal/base/lists"
 	"chronik/internal/cli/bench"
 	"chronik/internal/cli/devcluster"
@@ -103,7 +104,7 @@ func (s *subject) coldStart(ctx context.Context, data string) (ms, mb float64, e
 	if err != nil {
 		return 0, 0, fmt.Errorf("bench: %w", err)
 	}
-	_ = bench.Sleep(ctx, 2*time.Second) // the next step checks ctx
+	_ = clock.Pause(ctx, 2*time.Second) // the next step checks ctx
 	return ms, bench.ResidentMB(node.pid()), nil
 }
 
@@ -132,7 +133,7 @@ func (s *suite) runCluster(ctx context.Context) error {
 
 // memory returns the resident set of each node after two seconds without load.
 func (t *trio) memory(ctx context.Context) []float64 {
-	_ = bench.Sleep(ctx, 2*time.Second) // the next step checks ctx
+	_ = clock.Pause(ctx, 2*time.Second) // the next step checks ctx
 	return lists.Map(t.running, func(p *devcluster.Process) float64 { return bench.ResidentMB(p.Pid()) })
 }
 

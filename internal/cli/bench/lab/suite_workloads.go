@@ -22,6 +22,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"chronik/internal/base/clock"
 	"chronik/internal/base/vfs"
 	"chronik/internal/cli/bench"
 	"chronik/internal/cli/devcluster"
@@ -51,7 +52,7 @@ func produceRetained(ctx context.Context, o *bench.Options, t *bench.Target) (*b
 		if starts[0] > 0 {
 			break
 		}
-		if time.Since(began) > patience || bench.Sleep(ctx, 100*time.Millisecond) != nil {
+		if time.Since(began) > patience || clock.Pause(ctx, 100*time.Millisecond) != nil {
 			return nil, errors.New("bench: retention deletes nothing; lower log.retention.check.interval.ms")
 		}
 	}
@@ -116,7 +117,7 @@ func produceToGroup(ctx context.Context, o *bench.Options, t *bench.Target) (*be
 		if g := groups[group]; g.State == "Stable" && len(g.Members) == groupMembers {
 			break
 		}
-		if time.Since(began) > patience || bench.Sleep(ctx, 100*time.Millisecond) != nil {
+		if time.Since(began) > patience || clock.Pause(ctx, 100*time.Millisecond) != nil {
 			return nil, errors.Join(fmt.Errorf("bench: group %s does not become stable", group), err)
 		}
 	}
@@ -304,7 +305,7 @@ func (s *suite) settle(ctx context.Context) error {
 			break
 		}
 		freeBefore, cpuBefore = free, total-compilers
-		if err := bench.Sleep(ctx, settleStep); err != nil {
+		if err := clock.Pause(ctx, settleStep); err != nil {
 			return err
 		}
 	}

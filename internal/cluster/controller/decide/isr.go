@@ -59,7 +59,7 @@ func (s State) updateISR(c metadata.UpdateISR) (Decision, error) {
 		}
 	}
 	ch := change(topic, p, reasonOr(c.Reason, "in-sync set changed by the leader"))
-	ch.next.ISR = sorted(isr)
+	ch.next.ISR = slices.Sorted(slices.Values(isr))
 	s.relieveSlow(ch)
 	if ch.completeReassignment(); !slices.Contains(ch.next.ISR, ch.next.Leader) {
 		ch.elect(s)

@@ -94,7 +94,7 @@ func (c *partitionChange) eligible(img *metadata.Image) []kafka.BrokerID {
 			elr = append(elr, id)
 		}
 	}
-	return sorted(elr)
+	return slices.Sorted(slices.Values(elr))
 }
 
 // leave removes a broker from the ISR, except the last member.
@@ -128,12 +128,4 @@ func checkBase(topic *metadata.Topic, p *metadata.Partition, base kafka.Partitio
 
 func without(ids []kafka.BrokerID, id kafka.BrokerID) []kafka.BrokerID {
 	return slices.DeleteFunc(slices.Clone(ids), func(other kafka.BrokerID) bool { return other == id })
-}
-
-// sorted returns a sorted copy, nil if ids is empty.
-func sorted(ids []kafka.BrokerID) []kafka.BrokerID {
-	if len(ids) == 0 {
-		return nil
-	}
-	return slices.Sorted(slices.Values(ids))
 }

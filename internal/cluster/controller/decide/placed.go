@@ -127,7 +127,7 @@ func (s State) emptiedBy(accepted []metadata.Reassign, records []*pb.Record) []*
 // endEmptied returns the records that remove the emptied mark from the listed brokers, which get a
 // replica.
 func (s State) endEmptied(lists ...[]kafka.BrokerID) (records []*pb.Record) {
-	for _, id := range slices.Compact(sorted(slices.Concat(lists...))) {
+	for _, id := range slices.Compact(slices.Sorted(slices.Values(slices.Concat(lists...)))) {
 		if s.Image.Emptied(id) {
 			m := &pb.ConfigChanged{Removed: []string{metadata.EmptiedKey}}
 			records = append(records, brokerConfigChanged(id, m, fmt.Sprintf("broker %d gets a replica", id)))

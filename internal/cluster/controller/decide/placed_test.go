@@ -229,7 +229,7 @@ func TestInternalTopicsKeepWhatIsPlaced(t *testing.T) {
 	w.createTopic(metadata.CreateTopic{Name: kafka.TransactionStateTopic, Partitions: 1, ReplicationFactor: 1, Internal: true})
 	w.do(AddReplicas{Settled: []kafka.BrokerID{1, 2, 3, 4}, Max: 10})
 	for name, want := range map[string][]kafka.BrokerID{kafka.OffsetsTopic: {1}, kafka.TransactionStateTopic: {1, 2, 3}} {
-		if got := sorted(w.s.Image.Topic(name).Partitions.At(0).Target()); !slices.Equal(got, want) {
+		if got := slices.Sorted(slices.Values(w.s.Image.Topic(name).Partitions.At(0).Target())); !slices.Equal(got, want) {
 			t.Errorf("%s gets the replicas %v, want %v", name, got, want)
 		}
 	}

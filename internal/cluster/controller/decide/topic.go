@@ -308,6 +308,6 @@ func (s State) newPartition(replicas []kafka.BrokerID, placed bool) *pb.Partitio
 			p.ISR = append(p.ISR, id)
 		}
 	}
-	p.ISR = sorted(p.ISR)
+	p.ISR = slices.Sorted(slices.Values(p.ISR))
 	return metadata.PartitionMessage(p)
 }

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"encoding/binary"
 	"encoding/json"
-	"errors"
 	"slices"
 	"time"
 
@@ -14,9 +13,6 @@ import (
 	"chronik/internal/coord/schemas/protobuf"
 	"chronik/internal/coord/schemas/schema"
 )
-
-// ErrNoID is returned for a key or value that names no schema.
-var ErrNoID = errors.New("no schema ID in the first bytes or in a header")
 
 // Codec holds the parsed schemas of a registry. It is safe for concurrent use.
 type Codec struct{ *Cache[schema.Schema] }

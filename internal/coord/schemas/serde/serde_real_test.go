@@ -3,8 +3,6 @@
 package serde
 
 import (
-	"context"
-	"errors"
 	"testing"
 
 	"chronik/internal/base/clock"
@@ -47,32 +45,23 @@ func TestCodec(t *testing.T) {
 		if data := string(r.Key) + string(r.Value); data != tc.data || header != tc.header {
 			t.Errorf("%s became %q with the header %q", tc.json, data, header)
 		}
-		f, s, err := find(ctx, c, r, tc.part)
-		if err != nil {
-			t.Fatal(err)
+		f, ok := Unframe(r, tc.part)
+		if !ok || f.ID != tc.id {
+			t.Fatalf("%s has the frame %v, %v", tc.json, f, ok)
 		}
 		if got, err := f.AppendJSON(nil, s); string(got) != tc.json {
 			t.Errorf("%s became %s: %v", tc.json, got, err)
 		}
-		if _, _, err := find(ctx, c, r, Key-tc.part); !errors.Is(err, ErrNoID) {
-			t.Errorf("the other part: %v", err)
+		if other, ok := Unframe(r, Key-tc.part); ok {
+			t.Errorf("the other part has the frame %v", other)
 		}
 		if n := testing.AllocsPerRun(20, func() {
-			if f, s, err := find(ctx, c, r, tc.part); err != nil || f.Check(s) != nil {
+			f, ok := Unframe(r, tc.part)
+			if s, err := c.Get(ctx, f.ID); !ok || err != nil || f.Check(s) != nil {
 				t.Errorf("%s is refused", tc.json)
 			}
 		}); n > 0 {
 			t.Errorf("%s: finding and checking allocate %v times", tc.json, n)
 		}
 	}
-}
-
-// find returns the frame of a key or value, and its schema.
-func find(ctx context.Context, c *Codec, r *record.Record, p Part) (Frame, schema.Schema, error) {
-	f, ok := Unframe(r, p)
-	if !ok {
-		return f, nil, ErrNoID
-	}
-	s, err := c.Get(ctx, f.ID)
-	return f, s, err
 }

@@ -13,6 +13,7 @@ import (
 
 	"chronik/internal/base/acl"
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/node/http/api"
 	"chronik/internal/node/observe/auditlog"
@@ -212,9 +213,7 @@ func (n *Node) explainTimeout(err error, dryRun bool) error {
 // Quorum returns the brokers that commit the metadata, and the brokers that only receive the
 // metadata, both sorted.
 func Quorum(img *metadata.Image, self kafka.BrokerID) (voters, learners []kafka.BrokerID) {
-	for _, v := range img.Voters() {
-		voters = append(voters, v.ID)
-	}
+	voters = lists.Map(img.Voters(), func(v metadata.Voter) kafka.BrokerID { return v.ID })
 	if len(voters) == 0 { // a single node records no voters
 		voters = []kafka.BrokerID{self}
 	}

@@ -9,6 +9,7 @@ import (
 
 	"chronik/internal/base/acl"
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/coord/coordinator"
 	"chronik/internal/coord/group"
@@ -51,9 +52,7 @@ func (h *Handlers) offsetFetch(_ context.Context, r *Request) Reply {
 			}
 		}
 		resp, sent := kmsg.NewPtrOffsetFetchResponse(), sentMetadata{}
-		for _, f := range fetches {
-			resp.Groups = append(resp.Groups, f.response(ctx, h, sent))
-		}
+		resp.Groups = lists.Map(fetches, func(f *groupFetch) kmsg.OffsetFetchResponseGroup { return f.response(ctx, h, sent) })
 		if req.Version < 8 {
 			return Response{Message: singleResponse(resp)}
 		}

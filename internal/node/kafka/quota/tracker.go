@@ -1,6 +1,7 @@
 package quota
 
 import (
+	"maps"
 	"net/netip"
 	"sync"
 	"sync/atomic"
@@ -187,11 +188,7 @@ func (t *Tracker) usage(of identity, now time.Time) *usage {
 		return u
 	}
 	if len(t.mu.usages) >= t.mu.limit { // clients choose their IDs, so the map could grow without bound
-		for other, u := range t.mu.usages {
-			if u.remove(now) {
-				delete(t.mu.usages, other)
-			}
-		}
+		maps.DeleteFunc(t.mu.usages, func(_ identity, u *usage) bool { return u.remove(now) })
 		t.mu.limit = max(usagesMin, 2*len(t.mu.usages))
 	}
 	u := &usage{}

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/remote/link/compare"
 	"chronik/internal/remote/link/finding"
@@ -188,9 +189,7 @@ func (c *steps) noteVerified(ctx context.Context, before *metadata.Image, topics
 		var note []byte
 		if !slices.ContainsFunc(own, func(r compare.Result) bool { return r.Difference != "" }) {
 			v := verified{Stopped: lastStop(before, t)}
-			for _, r := range own {
-				v.To = append(v.To, r.To)
-			}
+			v.To = lists.Map(own, func(r compare.Result) kafka.Offset { return r.To })
 			note, _ = json.Marshal(v) // cannot fail: only numbers and a valid time
 		}
 		if t.LinkedTopic = c.s.Store.Image().LinkedTopic(t.TopicID()); t.LinkedTopic != nil && t.State.Fed() {

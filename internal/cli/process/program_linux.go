@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"chronik/internal/base/lists"
 )
 
 // ReleaseProgram unmaps the resident pages of the program's code and constants. Package
@@ -57,17 +59,14 @@ func parseMappings(smaps string) (all []mapping) {
 // modified pages. A read-only mapping has pages of its own if a loader has relocated it or a
 // debugger has set a breakpoint. QEMU's emulation reports 0 for all counts of a file's pages, so a
 // mapping without resident pages is left alone.
-func unchanged(all []mapping, address uintptr) (found []mapping) {
+func unchanged(all []mapping, address uintptr) []mapping {
 	var program string
 	for _, m := range all {
 		if m.start <= address && address < m.end {
 			program = m.file
 		}
 	}
-	for _, m := range all {
-		if m.file != "" && m.file == program && !m.writable && m.resident && m.unwritten == 2 {
-			found = append(found, m)
-		}
-	}
-	return found
+	return lists.Filter(all, func(m mapping) bool {
+		return m.file != "" && m.file == program && !m.writable && m.resident && m.unwritten == 2
+	})
 }

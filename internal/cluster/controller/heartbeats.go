@@ -311,12 +311,7 @@ func (l *loop) leadershipChanged(previous uint64) {
 func (l *loop) requeueUnconfirmed() {
 	queue := lists.Map(l.confirm.answers, func(w *waitingAnswer) *call { return w.call })
 	l.confirm.answers = nil
-	for _, c := range l.commands.queue {
-		if c.notify == nil {
-			queue = append(queue, c)
-		}
-	}
-	l.commands.queue = queue
+	l.commands.queue = append(queue, lists.Filter(l.commands.queue, func(c *call) bool { return c.notify == nil })...)
 }
 
 // checkBrokers runs with each tick, and lets decide.Liveness check the brokers. late is how long

@@ -7,6 +7,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"chronik/internal/base/lists"
 )
 
 // link is the common part of all connections: the socket, and the state by which Node.sweep detects
@@ -118,11 +120,7 @@ func (n *Node) forget(l *link) {
 
 // oldestFirst returns the connections of Node.mu.links or Node.mu.controls.
 func oldestFirst[T any](bySeq map[uint64]T) []T {
-	all := make([]T, 0, len(bySeq))
-	for _, seq := range slices.Sorted(maps.Keys(bySeq)) {
-		all = append(all, bySeq[seq])
-	}
-	return all
+	return lists.Map(slices.Sorted(maps.Keys(bySeq)), func(seq uint64) T { return bySeq[seq] })
 }
 
 // recordLeaving records that a peer's process announced its shutdown, so that its disconnect is not

@@ -4,6 +4,7 @@ import (
 	"cmp"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 )
 
 // spreadLeaders evens out the preferred leaders by reordering replicas: first within each topic,
@@ -64,12 +65,7 @@ func (p *planner) preferLeast(partitions []*partition, better func(part *partiti
 
 // prefer makes a replica of the partition its preferred leader.
 func (p *planner) prefer(part *partition, to *broker) {
-	next := []kafka.BrokerID{to.id}
-	for _, id := range part.to {
-		if id != to.id {
-			next = append(next, id)
-		}
-	}
+	next := append([]kafka.BrokerID{to.id}, lists.Without(part.to, []kafka.BrokerID{to.id})...)
 	from := p.byID[part.to[0]]
 	part.to, part.goal = next, cmp.Or(part.goal, LeaderSpread)
 	from.preferred--

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/cluster/metadata"
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
@@ -104,12 +105,9 @@ func (s State) addReplicasTo(topic *metadata.Topic, p *metadata.Partition, settl
 	case s.Image.MovesStopped():
 		return nil
 	}
-	var kept []kafka.BrokerID
-	for _, id := range p.Replicas {
-		if s.Image.Broker(id) != nil || slices.Contains(p.ISR, id) || slices.Contains(p.ELR, id) {
-			kept = append(kept, id)
-		}
-	}
+	kept := lists.Filter(p.Replicas, func(id kafka.BrokerID) bool {
+		return s.Image.Broker(id) != nil || slices.Contains(p.ISR, id) || slices.Contains(p.ELR, id)
+	})
 	want := s.replicationFactorOf(topic.Name)
 	if len(kept) >= want || len(settled) < 2 {
 		return nil

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/cluster/metadata"
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
@@ -126,8 +127,8 @@ func (s State) emptiedBy(accepted []metadata.Reassign, records []*pb.Record) []*
 
 // endEmptied returns the records that remove the emptied mark from the listed brokers, which get a
 // replica.
-func (s State) endEmptied(lists ...[]kafka.BrokerID) (records []*pb.Record) {
-	for _, id := range slices.Compact(slices.Sorted(slices.Values(slices.Concat(lists...)))) {
+func (s State) endEmptied(replicas ...[]kafka.BrokerID) (records []*pb.Record) {
+	for _, id := range lists.Set(replicas...) {
 		if s.Image.Emptied(id) {
 			m := &pb.ConfigChanged{Removed: []string{metadata.EmptiedKey}}
 			records = append(records, brokerConfigChanged(id, m, fmt.Sprintf("broker %d gets a replica", id)))

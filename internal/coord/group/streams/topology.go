@@ -145,11 +145,7 @@ func (t *Topology) Partitions(tasks Tasks, role Role, partitions func(topic stri
 
 // Names returns the names of internal topics.
 func Names(topics []kmsg.TopicInfo) []string {
-	names := make([]string, len(topics))
-	for i := range topics {
-		names[i] = topics[i].Topic
-	}
-	return names
+	return lists.Map(topics, func(t kmsg.TopicInfo) string { return t.Topic })
 }
 
 func inputsOf(s *Subtopology) []string {

@@ -2,7 +2,10 @@ package jsonschema
 
 import (
 	"encoding/json"
+	"slices"
 	"strings"
+
+	"chronik/internal/base/lists"
 )
 
 // node is a schema in a form that is the same for all drafts. A nil node accepts every value.
@@ -57,12 +60,7 @@ type patternProperty struct {
 
 // inPlace returns the schemas that apply to the same value as n.
 func (n *node) inPlace() []*node {
-	list := append(append([]*node(nil), n.all...), n.branches...)
-	for _, m := range []*node{n.not, n.when, n.then, n.otherwise} {
-		if m != nil {
-			list = append(list, m)
-		}
-	}
+	list := slices.Concat(n.all, n.branches, lists.Filter([]*node{n.not, n.when, n.then, n.otherwise}, func(m *node) bool { return m != nil }))
 	for _, name := range sortedKeys(n.dependentSchemas) {
 		list = append(list, n.dependentSchemas[name])
 	}

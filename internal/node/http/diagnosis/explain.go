@@ -166,12 +166,7 @@ func notes(node kafka.BrokerID, t *metadata.Topic, local *replica.Status, transa
 				"install the release of the other nodes, or remove the unknown keys",
 				node, unknown))
 	}
-	for _, note := range []string{local.Expired.String(), transaction} {
-		if note != "" {
-			all = append(all, note)
-		}
-	}
-	return all
+	return append(all, lists.Without([]string{local.Expired.String(), transaction}, []string{""})...)
 }
 
 // since returns the change that began the current state: the first of the trailing changes for

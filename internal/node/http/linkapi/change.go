@@ -9,6 +9,7 @@ import (
 
 	"chronik/internal/base/acl"
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/node/http/api"
 	"chronik/internal/node/http/web"
@@ -209,11 +210,9 @@ func (a *API) checkLink(ctx context.Context, r *web.Request, body *api.NewLink) 
 }
 
 func linkFindings(found []finding.Finding) []api.LinkFinding {
-	all := []api.LinkFinding{}
-	for _, f := range found {
-		all = append(all, api.LinkFinding{Severity: string(f.Severity), About: f.About, Text: f.Text})
-	}
-	return all
+	return api.OrEmpty(lists.Map(found, func(f finding.Finding) api.LinkFinding {
+		return api.LinkFinding{Severity: string(f.Severity), About: f.About, Text: f.Text}
+	}))
 }
 
 // accountForLink reports which topics, groups and schemas a link has copied. Like checkLink, it

@@ -195,9 +195,5 @@ func MergeTopics(pages []api.GroupPage) []api.TopicLag {
 			byName[t.Topic] = t
 		}
 	}
-	all := []api.TopicLag{}
-	for _, name := range slices.Sorted(maps.Keys(byName)) {
-		all = append(all, byName[name])
-	}
-	return all
+	return api.OrEmpty(lists.Map(slices.Sorted(maps.Keys(byName)), func(name string) api.TopicLag { return byName[name] }))
 }

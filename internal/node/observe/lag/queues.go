@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/cluster/bounds"
 	"chronik/internal/coord/group"
 	"chronik/internal/coord/share"
@@ -183,7 +184,7 @@ func (l *Logs) FailingDeadLetters(v *group.View) (n int64, known bool) {
 // Endangered returns the topics in which retention may delete a share group's unfinished records:
 // retention does not wait for the group, and a record has waited, or is delayed, for half of the
 // retention time.
-func Endangered(v *group.View, offsets []api.GroupOffset, now time.Time, retention func(topic string) time.Duration) (topics []string) {
+func Endangered(v *group.View, offsets []api.GroupOffset, now time.Time, retention func(topic string) time.Duration) []string {
 	longest := map[string]time.Duration{}
 	for _, s := range v.Shares {
 		if !s.Holds {
@@ -198,12 +199,9 @@ func Endangered(v *group.View, offsets []api.GroupOffset, now time.Time, retenti
 			longest[o.Topic] = max(wait, time.Duration(*o.LagSeconds*float64(time.Second)))
 		}
 	}
-	for _, topic := range slices.Sorted(maps.Keys(longest)) {
-		if longest[topic] > retention(topic)/2 {
-			topics = append(topics, topic)
-		}
-	}
-	return topics
+	return lists.Filter(slices.Sorted(maps.Keys(longest)), func(topic string) bool {
+		return longest[topic] > retention(topic)/2
+	})
 }
 
 // Demands returns, for each partition of a share group, the records that additional members could

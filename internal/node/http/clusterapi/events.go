@@ -166,9 +166,22 @@ func (a *API) getTimeline(r *web.Request) (any, error) {
 	if q.Limit = given.Number("limit", web.PageDefault, 1, web.PageMax); given.Err != nil {
 		return nil, given.Err
 	}
-	may := r.Permissions(acl.Topic)
-	q.HidesConfig = func(topic string) bool { return !may(acl.DescribeConfigs, topic) }
+	q.HidesConfig = hiddenConfigs(r)
 	v := a.Timeline.View(q)
 	v.Node = a.NodeID
 	return v, nil
+}
+
+// hiddenConfigs returns a function that reports whether DescribeConfigs would refuse the client.
+func hiddenConfigs(r *web.Request) func(metadata.Resource) bool {
+	onTopic, onGroup, onCluster := r.Permissions(acl.Topic), r.Permissions(acl.Group), r.Permissions(acl.Cluster)
+	return func(of metadata.Resource) bool {
+		switch of.Type {
+		case metadata.TopicResource:
+			return !onTopic(acl.DescribeConfigs, of.Name)
+		case metadata.GroupResource:
+			return !onGroup(acl.DescribeConfigs, of.Name)
+		}
+		return !onCluster(acl.DescribeConfigs, acl.ClusterName)
+	}
 }

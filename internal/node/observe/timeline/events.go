@@ -2,7 +2,6 @@ package timeline
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
 	"slices"
 	"strconv"
@@ -53,7 +52,7 @@ var (
 	partitionsAdded = kind{"partitions_added", topics, ok, "Partition", "{What} added"}
 
 	topicConfigured = kind{"topic_configured", configuration, ok, "Topic", "Configuration of {what} changed: {detail}"}
-	configured      = kind{"configured", configuration, ok, "", "Configuration of {detail}"}
+	configured      = kind{"configured", configuration, ok, "", "Configuration of {owner} changed: {detail}"}
 	levelRaised     = kind{"level", configuration, ok, "", "The cluster's level is now {detail}"}
 
 	drainStarted  = kind{"drain", moves, ok, "", "Node {node} began to drain"}
@@ -177,25 +176,31 @@ func (e *event) configChanged(before, after *metadata.Image, r metadata.Resource
 	if len(changes) == 0 {
 		return
 	}
-	e.kind, e.detail = &configured, strings.Join(changes, ", ")
-	owner := "all nodes"
+	e.kind, e.resource, e.detail = &configured, r, strings.Join(changes, ", ")
 	switch id, err := strconv.ParseInt(r.Name, 10, 32); {
 	case r.Type == metadata.TopicResource:
 		e.kind, e.subject = &topicConfigured, r.Name
-		return
-	case r.Type == metadata.GroupResource:
-		owner = "group " + r.Name
-	case r.Type == metadata.ClientMetricsResource:
-		owner = "client metrics " + r.Name
-	case err == nil:
-		e.node, owner = kafka.BrokerID(id), "node "+r.Name
+	case r.Type == metadata.BrokerResource && err == nil:
+		e.node = kafka.BrokerID(id)
 		if drains := after.Draining(e.node); drains && !before.Draining(e.node) {
 			e.kind = &drainStarted
 		} else if !drains && before.Draining(e.node) && after.Broker(e.node) != nil {
 			e.kind = &drainEnded
 		}
 	}
-	e.detail = fmt.Sprintf("%s changed: %s", owner, e.detail)
+}
+
+// ownerOf names a resource that is not a topic.
+func ownerOf(r metadata.Resource) string {
+	switch {
+	case r.Type == metadata.GroupResource:
+		return "group " + r.Name
+	case r.Type == metadata.ClientMetricsResource:
+		return "client metrics " + r.Name
+	case r.Name == "":
+		return "all nodes"
+	}
+	return "node " + r.Name
 }
 
 // partitionEvents reports how a partition has changed; old is nil for an added partition. Replicas

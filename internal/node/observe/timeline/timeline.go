@@ -22,6 +22,10 @@ const (
 	examplesMax = 5
 	textMax     = 300 // bytes of a cause or a change of configuration, which clients can choose
 
+	// configuredMax limits the topics in one entry about configuration. Such an entry keeps all
+	// their names, because a reader needs a permission on each.
+	configuredMax = 1000
+
 	// An event is folded into one of the last foldDepth entries of its kind, if it comes within
 	// foldPause of that entry's last event and within foldSpan of its first.
 	foldDepth = 32
@@ -64,6 +68,8 @@ type event struct {
 	detail  string         // completes the kind's sentence
 	cause   string
 	subject string // a topic or a partition; empty for events that do not fold
+
+	resource metadata.Resource // whose configuration has changed
 }
 
 // entry is an event, together with the similar events that were folded into it.
@@ -71,7 +77,7 @@ type entry struct {
 	event
 	last     time.Time
 	count    int
-	examples []string
+	examples []string // the first subjects; all of them for topicConfigured
 }
 
 // New subscribes to the metadata. Call it before the metadata are replayed, to have the events from
@@ -132,7 +138,7 @@ func (t *Timeline) addLocked(e event) {
 	e.cause, e.detail = clip(e.cause), clip(e.detail)
 	if into := t.similarLocked(&e); into != nil {
 		into.last, into.count = e.time, into.count+1
-		if len(into.examples) < examplesMax {
+		if len(into.examples) < examplesMax || e.kind == &topicConfigured {
 			into.examples = append(into.examples, e.subject)
 		}
 		return
@@ -172,6 +178,9 @@ func (t *Timeline) similarLocked(e *event) *entry {
 		if e.time.Sub(have.last).Abs() > foldPause || e.time.Sub(have.time) > foldSpan || slices.Contains(have.examples, e.subject) {
 			return nil
 		}
+		if len(have.examples) == configuredMax {
+			return nil
+		}
 		return have
 	}
 	return nil
@@ -205,8 +214,8 @@ type Query struct {
 	Node     kafka.BrokerID // kafka.NoLeader for all
 	Until    int64          // only entries that began before, in milliseconds since 1970
 	Limit    int            // exceeded by entries of the same millisecond, which share a page
-	// HidesConfig reports whether to leave out the keys and values of a topic; nil hides none.
-	HidesConfig func(topic string) bool
+	// HidesConfig reports whether to leave out a resource's keys and values; nil hides none.
+	HidesConfig func(metadata.Resource) bool
 }
 
 // View returns entries, the newest first.
@@ -227,12 +236,24 @@ func (t *Timeline) View(q Query) api.TimelineView {
 			break
 		}
 		shown := *e
-		if e.kind == &topicConfigured && q.HidesConfig != nil && slices.ContainsFunc(e.examples, q.HidesConfig) {
-			shown.detail = "seeing the values needs the permission DESCRIBE_CONFIGS"
+		if q.HidesConfig != nil {
+			shown.hideConfig(q.HidesConfig)
 		}
 		v.Entries = append(v.Entries, shown.view())
 	}
 	return v
+}
+
+// hideConfig removes the keys and values from an entry if hides reports any of its resources.
+func (e *entry) hideConfig(hides func(metadata.Resource) bool) {
+	const hidden = "seeing the keys needs the permission DESCRIBE_CONFIGS"
+	hidesTopic := func(name string) bool { return hides(metadata.Resource{Type: metadata.TopicResource, Name: name}) }
+	switch {
+	case e.kind == &topicConfigured && slices.ContainsFunc(e.examples, hidesTopic):
+		e.detail = hidden
+	case e.kind == &configured && hides(e.resource):
+		e.detail = hidden
+	}
 }
 
 func (e *entry) view() api.TimelineEntry {
@@ -240,11 +261,11 @@ func (e *entry) view() api.TimelineEntry {
 	if e.count > 1 {
 		what = fmt.Sprintf("%d %ss", e.count, strings.ToLower(e.kind.noun))
 	}
-	summary := strings.NewReplacer("{node}", strconv.Itoa(int(e.node)), "{detail}", e.detail,
+	summary := strings.NewReplacer("{node}", strconv.Itoa(int(e.node)), "{detail}", e.detail, "{owner}", clip(ownerOf(e.resource)),
 		"{What}", what, "{what}", strings.ToLower(what[:1])+what[1:]).Replace(e.kind.sentence)
 	v := api.TimelineEntry{
 		Time: e.time.UTC(), Last: e.last.UTC(), Category: e.kind.category, Kind: e.kind.name, Severity: e.kind.severity,
-		Summary: summary, Cause: e.cause, Count: e.count, Examples: slices.Clone(e.examples),
+		Summary: summary, Cause: e.cause, Count: e.count, Examples: slices.Clone(e.examples[:min(len(e.examples), examplesMax)]),
 	}
 	if e.node != kafka.NoLeader {
 		v.Node = new(e.node)

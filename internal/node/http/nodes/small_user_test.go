@@ -95,6 +95,15 @@ func TestSmallUserOverHTTP(t *testing.T) {
 			n.WantShown(t, reader, "GET /v1/consumer-groups/g", 200, "member joined", "secret")
 		})
 
+		nodetest.Step(t, "an unknown route", func(t *testing.T) {
+			for _, path := range []string{"/v1/topic", "/v1/topics/payroll/nothing", "/v3/nothing", "/iceberg/v1/nothing", "/v2/topics"} {
+				n.WantShown(t, reader, "GET "+path, 404, "", "DESCRIBE")
+				n.WantShown(t, nodetest.Caller{}, "GET "+path, 401, "", "")
+			}
+			n.WantShown(t, reader, "GET /v1/offsets/g", 405, "PATCH", "DESCRIBE")
+			n.WantShown(t, reader, "GET /v1/timeline", 403, "DESCRIBE", "")
+		})
+
 		nodetest.Step(t, "the permission to the configuration alone", func(t *testing.T) {
 			n.WantShown(t, admin, `POST /v1/acls {"user": "nobody", "operations": ["describe-configs"], "topics": ["payroll"]}`, 201, "", "")
 			n.WantShown(t, nodetest.User("nobody", ""), "GET /v1/topics/payroll/config", 200, "iceberg", "")

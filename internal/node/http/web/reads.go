@@ -40,7 +40,7 @@ func (n *Node) guarded(mux *http.ServeMux, own map[string]bool) http.Handler {
 			identify = s.reader
 		}
 		var err error
-		if describes {
+		if describes && !isFallback(pattern) { // no permission would make the path exist
 			err = n.describer(r, identify)
 		} else {
 			_, err = identify(r)
@@ -132,6 +132,9 @@ func (s *Server) refuseRead(w http.ResponseWriter, r *http.Request, err error) {
 
 // readsNeed is the advice that refuseRead adds to its response.
 const readsNeed = "; to read over HTTP, clients need a user with the permission DESCRIBE on the cluster, or " + config.AuthorizeReadsKey + "=false on this node"
+
+// isFallback reports whether a pattern has no method, and so only reports unknown paths.
+func isFallback(pattern string) bool { return !strings.Contains(pattern, " ") }
 
 func isRead(r *http.Request) bool { return r.Method == http.MethodGet || r.Method == http.MethodHead }
 

@@ -86,7 +86,7 @@ func TestAuthorizedReads(t *testing.T) {
 		}
 		for _, path := range paths {
 			for token, want := range map[string]int{"": 401, "token-of-nobody-20-bytes": 401, "token-of-eve-20-bytes": 403} {
-				if path == "/v1/subjects" && want == 403 { // a login suffices, and there is no registry
+				if (path == "/v1/subjects" || path == "/v1/nothing") && want == 403 { // a login suffices; there is no registry
 					want = 404
 				}
 				if path == "/v1/permissions" && want == 403 { // a login suffices

@@ -104,7 +104,7 @@ func (r Route) Early() Route {
 // such as "GET /v1/topics/{topic}".
 func Patterns(features []Feature) (all []string) {
 	for _, r := range new(Server).routes(features) {
-		if !strings.HasPrefix(r.Pattern, "/") {
+		if !isFallback(r.Pattern) {
 			all = append(all, strings.NewReplacer("{$}", "", "...}", "}").Replace(r.Pattern))
 		}
 	}

@@ -183,6 +183,30 @@ func TestSchemaImportOfCyclesAndRules(t *testing.T) {
 	})
 }
 
+// Records that use one version of a cycle need all of them.
+func TestSchemaDeleteOfACycle(t *testing.T) {
+	clitest.Bubble(t, func(t testing.TB) {
+		addr, _ := harness.RegistryNode(t)
+		file := schemaExport("", firstVersion("a", 1, `{"$ref":"t-value"}`, "", "t-value"), firstVersion("t-value", 2, `{"$ref":"a"}`, "", "a"))
+		harness.RunSteps(t, addr, []harness.Step{
+			{Stdin: file, Args: "schema import -", Want: "imported 2 versions"},
+			{Stdin: "x\n", Args: "produce t"},
+			{Args: "schema delete a"},
+			{Args: "schema delete a --permanent --force", Code: 1, Want: "the ID 2 refers"},
+			{Args: "schema delete t-value"},
+			{Args: "schema delete a --permanent", Code: 1, Want: "the records of topic t"},
+			{Args: "topic delete t"},
+			{Args: "schema delete a --permanent --dry-run", Want: "would delete"},
+			{Args: "schema delete a --permanent"},
+			{Args: "schema delete t-value --permanent"},
+			{Args: "schema get 1", Code: 1}, {Args: "schema get 2", Code: 1},
+			{Stdin: file, Args: "schema import -", Want: "imported 2 versions"},
+			{Stdin: "schemas: {}", Args: "apply - --prune --yes"},
+			{Args: "schema list", Want: "=SUBJECT  VERSION  ID  TYPE\n"},
+		})
+	})
+}
+
 func TestSchemaImportOfLargeSchemas(t *testing.T) {
 	clitest.Bubble(t, func(t testing.TB) {
 		addr, _ := harness.RegistryNode(t)

@@ -179,33 +179,73 @@ func (m *machine) idFor(p *proposal) (int32, error) {
 type Deletion struct {
 	Version   int32 // may be Latest; 0 for the whole subject
 	Permanent bool  // the versions must be deleted softly before
-	// Verbatim allows, in the mode Import, a soft deletion of a version that others refer to.
-	// Without it, deleted versions that refer to each other could not be copied in any order.
+	// Verbatim allows, in the mode Import, a soft deletion of a version that others refer to. The
+	// registry that is being copied may have such versions.
 	Verbatim bool `json:",omitempty"`
 }
 
-// doomed returns the versions that a deletion removes, or an error if it is not allowed.
-func (s *state) doomed(subject string, d Deletion) ([]*Version, error) {
+// doomed returns the versions that a deletion removes, or an error if it is not allowed. broken are
+// the versions that stay although they refer to those; see [state.checkReferrers].
+func (s *state) doomed(subject string, d Deletion) (versions, broken []*Version, err error) {
 	all := s.subjects[subject]
 	if len(all) == 0 {
-		return nil, subjectNotFound(subject)
+		return nil, nil, subjectNotFound(subject)
 	}
-	versions, err := pick(subject, all, d)
-	if err != nil {
-		return nil, err
+	if versions, err = pick(subject, all, d); err != nil {
+		return nil, nil, err
 	}
 	if d.Verbatim && !d.Permanent && s.mode(subject) == Import {
-		return versions, nil
+		return versions, nil, nil
+	}
+	if broken, err = s.checkReferrers(versions, d); err != nil {
+		return nil, nil, err
+	}
+	return versions, broken, s.checkWritable(subject)
+}
+
+// checkReferrers returns an error if another version has to be deleted before the given ones.
+//
+// An import can store a cycle of references, in which no version could be the first. A cycle
+// therefore counts as one schema: any of its versions can be deleted if nothing outside refers to
+// the cycle, and permanently once all of them are deleted softly. If a and b refer to each other,
+// and c refers to b, then c must go first. After that a can go, and b is returned as broken.
+func (s *state) checkReferrers(versions []*Version, d Deletion) (broken []*Version, _ error) {
+	seen := map[*Version]bool{}
+	for _, v := range versions {
+		seen[v] = true
 	}
 	for _, v := range versions {
-		for _, by := range s.referrers[v.key()] {
-			if (d.Permanent || !by.Deleted) && (d.Version != 0 || by.Subject != subject) {
-				return nil, Referenced.With("The schema with the ID %d refers to version %d of subject '%s'; "+
-					"delete the versions with that ID first.", by.ID, v.Version, subject)
+		var needed map[*Version]bool
+		for queue := []*Version{v}; len(queue) > 0; queue = queue[1:] {
+			for _, by := range s.referrers[queue[0].key()] {
+				if seen[by] || by.Deleted && !d.Permanent {
+					continue
+				}
+				if needed == nil {
+					needed = s.neededBy(v)
+				}
+				if !needed[by] || d.Permanent && !by.Deleted {
+					return nil, Referenced.With("The schema with the ID %d refers to version %d of subject '%s'; "+
+						"delete the versions with that ID first.", by.ID, queue[0].Version, queue[0].Subject)
+				}
+				seen[by], queue, broken = true, append(queue, by), append(broken, by)
 			}
 		}
 	}
-	return versions, s.checkWritable(subject)
+	return broken, nil
+}
+
+// neededBy returns the versions that v refers to, directly or through others.
+func (s *state) neededBy(v *Version) map[*Version]bool {
+	needed := map[*Version]bool{}
+	for queue := []*Version{v}; len(queue) > 0; queue = queue[1:] {
+		for _, r := range queue[0].References {
+			if target := s.version(r.target(queue[0].Subject)); target != nil && !needed[target] {
+				needed[target], queue = true, append(queue, target)
+			}
+		}
+	}
+	return needed
 }
 
 func pick(subject string, all []*Version, d Deletion) ([]*Version, error) {
@@ -240,7 +280,7 @@ func pick(subject string, all []*Version, d Deletion) ([]*Version, error) {
 
 // delete returns the numbers of the versions that it has deleted.
 func (m *machine) delete(tx *coordinator.Tx, subject string, d Deletion) (numbers []int32, err error) {
-	versions, err := m.doomed(subject, d)
+	versions, _, err := m.doomed(subject, d)
 	if err != nil {
 		return nil, err
 	}

@@ -57,6 +57,47 @@ func TestVerbatimDeletionIsSoftAndNeedsTheModeImport(t *testing.T) {
 	}
 }
 
+// The cycle is a, b, c. It refers to base, and user refers to it.
+func TestDeletionOfACycle(t *testing.T) {
+	r := newRig(t)
+	for i, names := range [][]string{{"base"}, {"a", "b", "base"}, {"b", "c"}, {"c", "a"}, {"user", "b"}, {"self", "self"}} {
+		asked := Request{Type: schema.JSON, Text: `{"title":"` + names[0] + `"}`, ID: new(int32(i + 1)), Verbatim: true}
+		for _, name := range names[1:] {
+			asked.References = append(asked.References, Reference{name, name, 1})
+		}
+		r.must(r.setMode(names[0], Import))
+		r.register(names[0], asked)
+		r.must(r.setMode(names[0], ReadWrite))
+	}
+	const soft, permanent = false, true
+	for i, step := range []struct {
+		subject   string
+		version   int32
+		permanent bool
+		blocker   string // the ID in the refusal
+	}{
+		{"self", 1, soft, ""}, {"self", 1, permanent, ""},
+		{"a", 0, soft, "5"}, {"b", 1, soft, "5"}, {"c", 0, soft, "5"}, {"base", 0, soft, "2"},
+		{"user", 0, soft, ""}, {"a", 0, soft, ""},
+		{"a", 0, permanent, "4"}, // c is not deleted
+		{"c", 1, soft, ""}, {"b", 0, soft, ""}, {"base", 0, soft, ""},
+		{"a", 0, permanent, "5"}, {"user", 0, permanent, ""}, {"base", 0, permanent, "2"},
+		{"a", 1, permanent, ""},
+		{"c", 0, permanent, "3"}, // the rest is no cycle
+		{"b", 0, permanent, ""}, {"c", 0, permanent, ""}, {"base", 0, permanent, ""},
+	} {
+		r = newRig(t, r.Log...) // a restart
+		err := r.delete(step.subject, step.version, step.permanent)
+		if step.blocker == "" && err != nil ||
+			step.blocker != "" && (CodeOf(err) != Referenced || !strings.Contains(err.Error(), "the ID "+step.blocker+" refers")) {
+			t.Fatalf("step %d, %+v: %v", i, step, err)
+		}
+	}
+	if m := replayed(t, r.Log); len(m.subjects)+len(m.referrers) > 0 {
+		t.Errorf("left are the subjects %v and the references %v", m.subjects, m.referrers)
+	}
+}
+
 func TestImportKeepsWhatCannotBeParsed(t *testing.T) {
 	const proto3 = "syntax = \"proto3\";\n"
 	for _, tc := range []struct {

@@ -61,16 +61,21 @@ func (s *Service) CheckUnused(ctx context.Context, subject string, version int32
 		"their schema. The soft deletion hides the schema and keeps them readable. %s", subject, which, howToForce)
 }
 
-// usedAs returns the versions that a permanent deletion removes, and the names without contexts
-// under which clients reach their subject.
+// usedAs returns the versions that a permanent deletion removes or breaks, and the names without
+// contexts under which clients reach their subjects.
 func (v View) usedAs(subject string, version int32) (doomed []Version, names []string, err error) {
 	s := v.lock()
 	defer v.unlock()
-	versions, err := s.doomed(subject, Deletion{Version: version, Permanent: true})
-	_, name := Split(subject)
-	names = []string{name}
+	versions, broken, err := s.doomed(subject, Deletion{Version: version, Permanent: true})
+	versions = append(versions, broken...)
+	subjects := map[string]bool{}
+	for _, version := range versions {
+		if _, name := Split(version.Subject); !subjects[version.Subject] {
+			subjects[version.Subject], names = true, append(names, name)
+		}
+	}
 	for scope, c := range s.configs {
-		if _, name := Split(scope); c.Alias != "" && Qualify(contextOf(scope), c.Alias) == subject {
+		if _, name := Split(scope); c.Alias != "" && subjects[Qualify(contextOf(scope), c.Alias)] {
 			names = append(names, name)
 		}
 	}

@@ -127,7 +127,10 @@ func TestEndOfAHoldCountsUnfinishedJobs(t *testing.T) {
 		if err := json.NewDecoder(resp.Body).Decode(&result); err != nil || result.Group == nil || result.Group.Unfinished != 6 {
 			t.Errorf("over HTTP: %s, %+v, %v", resp.Status, result.Group, err)
 		}
-		harness.RunSteps(t, addr, []harness.Step{{Args: "group delete w", Want: "deleted w\nchronik: " + six}})
+		harness.RunSteps(t, addr, []harness.Step{
+			{Args: "group delete w --dry-run", Want: "would delete w\nchronik: " + six},
+			{Args: "group delete w", Want: "deleted w\nchronik: " + six},
+		})
 		for _, args := range []string{"group config done -c chronik.share.hold.retention=false", "group delete done plain"} {
 			if code, _, errs := harness.Run(t, strings.Fields(args)...); code != 0 || strings.Contains(errs, "unfinished") {
 				t.Errorf("%s: exit code %d: %s", args, code, errs)

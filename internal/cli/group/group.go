@@ -121,6 +121,7 @@ func listGroups(ctx context.Context, client *kgo.Client, states, types []string)
 
 func newDelete(c *connect.Flags) *cobra.Command {
 	var question input.Question
+	var dryRun bool
 	cmd := &cobra.Command{
 		Use:   "delete GROUP...",
 		Short: "Delete empty groups, with their committed offsets",
@@ -128,11 +129,20 @@ func newDelete(c *connect.Flags) *cobra.Command {
 
 Retention no longer waits for the records that a deleted share group has not
 finished. The command says how many there are, and on a terminal asks first.`,
-		Example: "  chronik group delete billing",
+		Example: "  chronik group delete billing --dry-run\n  chronik group delete billing",
 		Args:    cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, groups []string) error {
-			if err := askToDelete(cmd, c, question, groups); err != nil {
+			queues, err := noteUnfinished(cmd, c, groups)
+			switch {
+			case err != nil:
 				return err
+			case dryRun:
+				input.NoEffect(cmd, "with --dry-run", "yes")
+				return checkDeletions(cmd, c, groups)
+			case queues != nil:
+				if err := question.Ask("delete " + human.List(queues, 5)); err != nil {
+					return err
+				}
 			}
 			return c.WithAdmin(cmd, func(ctx context.Context, adm *kadm.Client) error {
 				deleted, err := adm.DeleteGroups(ctx, groups...)
@@ -153,14 +163,29 @@ finished. The command says how many there are, and on a terminal asks first.`,
 		},
 	}
 	question = input.AddQuestion(cmd)
+	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "check the deletions without making them")
 	return cmd
 }
 
-// askToDelete prints the unfinished records of the share groups among groups, and asks if there are
-// any.
-func askToDelete(cmd *cobra.Command, c *connect.Flags, question input.Question, groups []string) error {
-	var queues []string
-	err := c.Administer(cmd, func(ctx context.Context, a admin.Client) error {
+// checkDeletions is the dry run of `group delete`.
+func checkDeletions(cmd *cobra.Command, c *connect.Flags, groups []string) error {
+	return c.Administer(cmd, func(ctx context.Context, a admin.Client) error {
+		var failed []error
+		for _, name := range groups {
+			if err := a.CheckGroupDeletion(ctx, name); err != nil {
+				failed = append(failed, fmt.Errorf("delete group %s: %w", name, withMembers(name, err)))
+				continue
+			}
+			failed = append(failed, output.Printf(cmd, "would delete %s\n", name))
+		}
+		return errors.Join(failed...)
+	})
+}
+
+// noteUnfinished prints the unfinished records of the share groups among groups, and returns the
+// groups that may have any.
+func noteUnfinished(cmd *cobra.Command, c *connect.Flags, groups []string) (queues []string, err error) {
+	err = c.Administer(cmd, func(ctx context.Context, a admin.Client) error {
 		ctx, cancel := fetch.WithPatience(ctx)
 		defer cancel()
 		for _, name := range groups {
@@ -175,10 +200,7 @@ func askToDelete(cmd *cobra.Command, c *connect.Flags, question input.Question, 
 		}
 		return nil
 	})
-	if err != nil || queues == nil {
-		return err
-	}
-	return question.Ask("delete " + human.List(queues, 5))
+	return queues, err
 }
 
 // HoldLoss returns a sentence about the records that retention may delete once a group's own keys

@@ -69,6 +69,7 @@ func TestShareGroupCommands(t *testing.T) {
 		awaitWords(t, "group lag q --http "+refusing.Listener.Addr().String(), 1, `q Stable 1 1 2 \S+s \? \? \? \? \? `)
 		harness.RunSteps(t, addr, []harness.Step{
 			{Args: "group reset-offsets q --to end", Code: 1, Want: "must have no members"},
+			{Args: "group delete q --dry-run", Code: 1, Want: "NON_EMPTY_GROUP"},
 			{Args: "group delete q", Code: 1, Want: "NON_EMPTY_GROUP"},
 			{Args: "group delete q", Code: 1, Want: "`chronik group describe q` lists them"},
 		})
@@ -124,6 +125,6 @@ func TestStreamsGroupCommands(t *testing.T) {
 		if v, err := web.Change(ctx, "PATCH", "/v1/offsets/app", api.OffsetsChange{To: "end"}); err != nil || v.Reset.Skipped != 2 {
 			t.Errorf("reset over HTTP: %+v, %v", v.Reset, err)
 		}
-		harness.RunSteps(t, addr, []harness.Step{{Args: "group delete app", Want: "=deleted app\n"}})
+		harness.RunSteps(t, addr, []harness.Step{{Args: "group delete app --dry-run", Want: "=would delete app\n"}, {Args: "group delete app", Want: "=deleted app\n"}})
 	})
 }

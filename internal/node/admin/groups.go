@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"chronik/internal/base/acl"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/lists"
 	"chronik/internal/node/http/api"
@@ -78,18 +79,11 @@ func (c Client) describeGroup(ctx context.Context, g *Progress) error {
 // ListedGroup returns a group's entry in the list of its coordinator, or nil if there is none. If
 // types are given, the list has only groups of these types.
 func (c Client) ListedGroup(ctx context.Context, group string, types ...string) (*kmsg.ListGroupsResponseGroup, error) {
-	found, err := (&kmsg.FindCoordinatorRequest{CoordinatorKeys: []string{group}}).RequestWith(ctx, c)
+	coordinator, err := c.coordinatorOf(ctx, group)
 	if err != nil {
 		return nil, err
 	}
-	if len(found.Coordinators) != 1 {
-		return nil, errors.New("the response has no coordinator")
-	}
-	coordinator := found.Coordinators[0]
-	if err := Err(coordinator.ErrorCode, coordinator.ErrorMessage); err != nil {
-		return nil, err
-	}
-	list, err := (&kmsg.ListGroupsRequest{TypesFilter: types}).RequestWith(ctx, c.On(kafka.BrokerID(coordinator.NodeID)))
+	list, err := (&kmsg.ListGroupsRequest{TypesFilter: types}).RequestWith(ctx, c.On(coordinator))
 	if err != nil {
 		return nil, err
 	}
@@ -99,6 +93,18 @@ func (c Client) ListedGroup(ctx context.Context, group string, types ...string) 
 		}
 	}
 	return nil, Err(list.ErrorCode, nil)
+}
+
+func (c Client) coordinatorOf(ctx context.Context, group string) (kafka.BrokerID, error) {
+	found, err := (&kmsg.FindCoordinatorRequest{CoordinatorKeys: []string{group}}).RequestWith(ctx, c)
+	if err != nil {
+		return 0, err
+	}
+	if len(found.Coordinators) != 1 {
+		return 0, errors.New("the response has no coordinator")
+	}
+	coordinator := found.Coordinators[0]
+	return kafka.BrokerID(coordinator.NodeID), Err(coordinator.ErrorCode, coordinator.ErrorMessage)
 }
 
 func (c Client) fetchOffsets(ctx context.Context, g *Progress) error {
@@ -177,6 +183,53 @@ func (c Client) DeleteGroup(ctx context.Context, group string) error {
 		return fmt.Errorf("the response has %d groups", len(resp.Groups))
 	}
 	return Err(resp.Groups[0].ErrorCode, nil)
+}
+
+// CheckGroupDeletion returns the error that DeleteGroup would return, and changes nothing. It needs
+// a Client of [Over]; a node can check the permission itself.
+func (c Client) CheckGroupDeletion(ctx context.Context, group string) error {
+	err := c.mayDeleteGroup(ctx, group)
+	for c.again(ctx, err) {
+		err = c.mayDeleteGroup(ctx, group)
+	}
+	if err != nil {
+		return err
+	}
+	g := &Progress{Group: group}
+	switch err := c.describeGroup(ctx, g); {
+	case err != nil:
+		return err
+	case !g.Exists:
+		return kerr.GroupIDNotFound
+	case g.Busy:
+		return kerr.NonEmptyGroup
+	}
+	return nil
+}
+
+// describeAnyGroup is DescribeGroups up to version 5, whose response has the user's permissions on
+// a group of any type, even a missing one. Later versions have them only for classic groups.
+type describeAnyGroup struct{ *kmsg.DescribeGroupsRequest }
+
+func (describeAnyGroup) MaxVersion() int16 { return 5 }
+
+func (c Client) mayDeleteGroup(ctx context.Context, group string) error {
+	coordinator, err := c.coordinatorOf(ctx, group)
+	if err != nil {
+		return err
+	}
+	resp, err := c.Send(ctx, coordinator, describeAnyGroup{&kmsg.DescribeGroupsRequest{Groups: []string{group}, IncludeAuthorizedOperations: true}})
+	if err != nil {
+		return err
+	}
+	switch groups := resp.(*kmsg.DescribeGroupsResponse).Groups; {
+	case len(groups) != 1:
+		return fmt.Errorf("the response has %d groups", len(groups))
+	case groups[0].ErrorCode == 0 && groups[0].AuthorizedOperations&(1<<acl.Delete) == 0:
+		return kerr.GroupAuthorizationFailed
+	default:
+		return Err(groups[0].ErrorCode, nil)
+	}
 }
 
 // HasMembers reports whether a change was refused because the group has members.

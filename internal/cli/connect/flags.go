@@ -202,7 +202,10 @@ func unreachable(err error) bool {
 }
 
 // Explain adds the next step to errors that users can resolve.
-func (c *Flags) Explain(err error) error {
+func (c *Flags) Explain(err error) error { return c.ExplainIn("TOPIC/PARTITION", err) }
+
+// ExplainIn is like Explain, for an error of a known partition, such as "orders/0".
+func (c *Flags) ExplainIn(partition string, err error) error {
 	var op *net.OpError
 	var closed *kgo.ErrFirstReadEOF
 	switch {
@@ -229,11 +232,12 @@ func (c *Flags) Explain(err error) error {
 	case errors.As(err, new(x509.UnknownAuthorityError)):
 		return fmt.Errorf("%w\nSet --tls-ca to the file with the authority of the broker's certificate", err)
 	case errors.Is(err, kerr.LeaderNotAvailable):
-		return fmt.Errorf("%w\n`chronik explain TOPIC/PARTITION` shows what a partition waits for", err)
+		return fmt.Errorf("%w\n`chronik explain %s` shows what a partition waits for", err, partition)
 	case errors.Is(err, kerr.UnknownTopicOrPartition):
 		return fmt.Errorf("%w\n`chronik topic list` shows all topics", err)
 	case errors.Is(err, kerr.PolicyViolation) && strings.Contains(err.Error(), kerr.PolicyViolation.Description): // franz-go drops the broker's message
-		return fmt.Errorf("%w\n`chronik explain TOPIC/PARTITION` says why; if another cluster has to take the records, see `chronik link status` or `chronik region status`", err)
+		return fmt.Errorf("%w\n`chronik explain %s` says why; if another cluster has to take the records, "+
+			"see `chronik link status` or `chronik region status`", err, partition)
 	}
 	return err
 }

@@ -86,6 +86,9 @@ func openDelivery(cmd *cobra.Command, c *connect.Flags, p *produceFlags, topic s
 	return d, nil
 }
 
+// errSilent is the cause with which watch cancels the delivery.
+var errSilent = errors.New("no record acknowledged")
+
 // watch cancels the delivery if no record is acknowledged within --timeout. The client's own
 // timeout starts at the records' timestamps, which may be old, and would fail records that are
 // queued on a slow connection.
@@ -95,8 +98,7 @@ func (d *delivery) watch() {
 		silent := d.mu.sent > d.mu.acked+d.mu.failed && time.Since(d.mu.since) > d.flags.Timeout
 		d.mu.Unlock()
 		if silent {
-			d.stop(fmt.Errorf("no record acknowledged within --timeout %v: "+
-				"`chronik explain %s/0` shows what a partition waits for", d.flags.Timeout, d.topic))
+			d.stop(errSilent)
 		}
 	}
 }
@@ -125,7 +127,7 @@ func (d *delivery) send(r *kgo.Record, from place) error {
 	}
 	d.mu.sent++
 	d.mu.Unlock()
-	client.Produce(d.ctx, r, func(_ *kgo.Record, err error) { d.done(from, err) })
+	client.Produce(d.ctx, r, func(r *kgo.Record, err error) { d.done(from, r.Partition, err) })
 	if client == d.large {
 		return client.Flush(d.cmd.Context()) // keeps the order with later records
 	}
@@ -183,7 +185,7 @@ func (d *delivery) checkPartition(partition int32) error {
 // breakOff stops sending.
 func (d *delivery) breakOff() { d.once.Do(func() { close(d.broken) }) }
 
-func (d *delivery) done(from place, err error) {
+func (d *delivery) done(from place, partition int32, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if err == nil {
@@ -192,7 +194,7 @@ func (d *delivery) done(from place, err error) {
 		return
 	}
 	if d.mu.failed++; d.mu.first == nil {
-		d.mu.first = fmt.Errorf("%v: %w", from, d.explain(err))
+		d.mu.first = fmt.Errorf("%v: %w", from, d.explain(partition, err))
 	}
 	if !ofRecord(err) {
 		d.breakOff()
@@ -205,9 +207,13 @@ func ofRecord(err error) bool {
 		errors.Is(err, kerr.InvalidRecord) || errors.Is(err, kerr.InvalidTimestamp)
 }
 
-func (d *delivery) explain(err error) error {
-	if silent := context.Cause(d.ctx); silent != nil {
-		return silent
+// explain adds the next step to the error of a record. index is -1 if it has no partition yet.
+func (d *delivery) explain(index int32, err error) error {
+	partition := fmt.Sprintf("%s/%d", d.topic, max(index, 0))
+	if cause := context.Cause(d.ctx); errors.Is(cause, errSilent) {
+		return fmt.Errorf("%w within --timeout %v: `chronik explain %s` shows what a partition waits for", cause, d.flags.Timeout, partition)
+	} else if cause != nil {
+		return cause
 	}
 	if errors.Is(err, kerr.MessageTooLarge) {
 		return fmt.Errorf("%w\nTo raise the limit, run `chronik topic alter %s --config max.message.bytes=BYTES`", err, d.topic)
@@ -221,7 +227,7 @@ func (d *delivery) explain(err error) error {
 	if errors.Is(err, kerr.UnknownTopicOrPartition) {
 		return fmt.Errorf("%w\nTo create the topic, run `chronik topic create %s`", err, d.topic)
 	}
-	return d.flags.Explain(err)
+	return d.flags.ExplainIn(partition, err)
 }
 
 func (d *delivery) explainInvalid(err error) error {

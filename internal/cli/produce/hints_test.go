@@ -3,6 +3,10 @@ package produce_test
 import (
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kfake"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"chronik/internal/testing/clitest"
 	"chronik/internal/testing/clitest/harness"
 )
@@ -19,6 +23,26 @@ func TestHintsForPlainInput(t *testing.T) {
 			{Args: produce, Stdin: "hello", Code: 1, Want: hint},
 			{Args: produce, Stdin: `{"value":"a"} {"id":2}`, Code: 1, Want: "produced 1 record before this error"},
 			{Args: "search j a OR b", Code: 2, Want: "put the query in single quotes"},
+		})
+	})
+}
+
+func TestHintsNameThePartition(t *testing.T) {
+	clitest.Bubble(t, func(t testing.TB) {
+		source, _, _ := harness.PlainNode(t)
+		addr, _, _ := harness.PlainNode(t)
+		harness.RunSteps(t, source, []harness.Step{{Args: "topic create orders -p 3"}})
+		harness.RunSteps(t, addr, []harness.Step{{Args: "link create " + source}})
+		harness.Eventually(t, "orders", "topic", "list", "-b", addr)
+		harness.RunSteps(t, addr, []harness.Step{
+			{Stdin: "a\n", Args: "produce orders --partition 2", Code: 1, Want: "`chronik explain orders/2` says why"},
+			{Stdin: `{"key":"a","value":"a"}`, Args: "produce orders --format json", Code: 1, Want: "`chronik explain orders/1` says why"},
+		})
+
+		c, _ := harness.FakeCluster(t)
+		c.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.Produce}, Err: kerr.NotLeaderForPartition, Count: -1})
+		harness.RunSteps(t, c.ListenAddrs()[0], []harness.Step{
+			{Stdin: "a\n", Args: "produce t --partition 1 --timeout 1s", Code: 1, Want: "`chronik explain t/1` shows"},
 		})
 	})
 }

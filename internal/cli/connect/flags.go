@@ -24,7 +24,6 @@ import (
 
 	"chronik/internal/base/acl"
 	"chronik/internal/base/config"
-	"chronik/internal/base/lists"
 	"chronik/internal/cli/exit"
 	"chronik/internal/cli/input"
 	"chronik/internal/cli/output"
@@ -72,7 +71,7 @@ func AddFlags(cmd *cobra.Command) *Flags {
 	f := cmd.PersistentFlags()
 	c.flags = f
 	f.StringSliceVarP(&c.Bootstrap, "bootstrap", "b", strings.Split(bootstrap, ","),
-		"connect to these brokers first, `HOST:PORT,...` (environment: "+EnvBootstrap+"); by default, also try ports 9093 and 9094")
+		"connect to these brokers first, `HOST:PORT,...` (environment: "+EnvBootstrap+"); by default, the first open port of 9092 to 9094")
 	c.addFlags(f)
 	// With --http or --registry, a command may need no broker, and no login either.
 	c.dialed = watch(f, "bootstrap", "tls")
@@ -112,17 +111,17 @@ func (c *Flags) PrintList(cmd *cobra.Command, list any, header []string, rows []
 	return c.Print(cmd, list, func(w io.Writer) error { return output.Table(w, header, rows) })
 }
 
-// seeds returns the brokers to connect to first. If none was given, it returns the nodes of
-// `chronik dev` that accept connections: some requests of the client fail at a seed that is down.
+// seeds returns the brokers to connect to first. If none was given, it returns only the first of
+// nearBootstrap that accepts connections. A client sends requests to all its seeds in turn, and a
+// later port may belong to something else: Kafka's controller usually listens on 9093.
 func (c *Flags) seeds() []string {
 	if c.own != nil || c.named() {
 		return c.Bootstrap
 	}
-	live := lists.Filter(nearBootstrap, c.accepts)
-	if live == nil {
-		return c.Bootstrap
+	if i := slices.IndexFunc(nearBootstrap, c.accepts); i >= 0 {
+		return []string{nearBootstrap[i]}
 	}
-	return live
+	return c.Bootstrap
 }
 
 // Open returns a client that retries for up to --timeout.

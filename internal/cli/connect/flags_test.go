@@ -14,6 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kfake"
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/testing/clitest"
@@ -139,4 +140,43 @@ func TestSeeds(t *testing.T) {
 			t.Errorf("asks %v", got)
 		}
 	})
+}
+
+// Like Kafka's controller, the listener after the first open port responds to no client.
+func TestSeedsLeaveLaterPortsAlone(t *testing.T) {
+	for _, port := range []int{9092, 9093} {
+		clitest.Bubble(t, func(t testing.TB) {
+			t.Setenv(EnvBootstrap, "")
+			broker, err := kfake.NewCluster(kfake.ListenFn(clitest.Sandbox(t).Listen), kfake.Ports(port))
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer broker.Close()
+			controller, err := clitest.Sandbox(t).Listen("tcp", fmt.Sprint("127.0.0.1:", port+1))
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer func() { _ = controller.Close() }()
+			go func() {
+				for conn, err := controller.Accept(); err == nil; conn, err = controller.Accept() {
+					t.Errorf("with a broker at port %d, the command connects to the next port", port)
+					_ = conn.Close()
+				}
+			}()
+			cmd := &cobra.Command{Use: "x"}
+			c := AddFlags(cmd)
+			cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+				return c.WithClient(cmd, func(ctx context.Context, client *kgo.Client) (err error) {
+					for i := 0; i < 10 && err == nil; i++ {
+						_, err = client.Request(ctx, kmsg.NewPtrMetadataRequest())
+					}
+					return err
+				})
+			}
+			cmd.SetArgs([]string{})
+			if err := cmd.ExecuteContext(t.Context()); err != nil {
+				t.Errorf("with a broker at port %d: %v", port, err)
+			}
+		})
+	}
 }

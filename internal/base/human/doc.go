@@ -1,2 +1,3 @@
-// Package human formats counts, lists and sizes for messages. Package units parses such values.
+// Package human formats counts, lists, sizes and durations for messages and pages. Package units
+// parses such values.
 package human

@@ -6,7 +6,6 @@ import (
 	"math"
 	"net/http"
 	"reflect"
-	"strconv"
 	"strings"
 	"time"
 	"unicode"
@@ -70,38 +69,21 @@ func compact(v any) string {
 	if !ok {
 		return unknown
 	}
-	if math.Abs(n) < 1 {
-		return strconv.FormatFloat(math.Round(n*1000)/1000, 'f', -1, 64)
-	}
-	return scaled(n, 1000, "", "k", "M", "G", "T")
-}
-
-func scaled(n, step float64, units ...string) string {
-	for math.Round(math.Abs(n)) >= step && len(units) > 1 {
-		n, units = n/step, units[1:]
-	}
-	if math.Abs(n) >= 100 {
-		return fmt.Sprintf("%.0f%s", n, units[0])
-	}
-	return strings.TrimSuffix(fmt.Sprintf("%.1f", n), ".0") + units[0]
+	return human.Rounded(n)
 }
 
 // count shows an integer exactly, and rounds other numbers.
 func count(v any) string {
 	f, ok := numeric(v)
-	if !ok {
+	switch n := reflect.Indirect(reflect.ValueOf(v)); {
+	case !ok || math.IsInf(f, 0):
 		return unknown
+	case n.CanInt():
+		return human.Number(n.Int())
+	case n.CanUint():
+		return human.Number(n.Uint())
 	}
-	digits := strconv.FormatFloat(f, 'f', 0, 64)
-	if n := reflect.Indirect(reflect.ValueOf(v)); n.CanInt() {
-		digits = strconv.FormatInt(n.Int(), 10)
-	} else if n.CanUint() {
-		digits = strconv.FormatUint(n.Uint(), 10)
-	}
-	for i := len(digits) - 3; i > 0 && digits[i-1] != '-'; i -= 3 {
-		digits = digits[:i] + "," + digits[i:]
-	}
-	return digits
+	return human.Number(int64(math.Round(f)))
 }
 
 // lag shows the records that a group may have left to read; see api.GroupRow.
@@ -113,10 +95,8 @@ func lag(committed, uncommitted int64) string {
 }
 
 func counted(n any, thing string) string {
-	if text := count(n); text != "1" {
-		return text + " " + thing + "s"
-	}
-	return "1 " + thing
+	f, _ := numeric(n) // an unknown number takes the plural
+	return count(n) + " " + human.Plural(int64(math.Round(f)), thing)
 }
 
 func duration(d time.Duration) string { return seconds(d.Seconds()) }
@@ -129,33 +109,12 @@ func millis(v any) string {
 	return seconds(n / 1000)
 }
 
-// seconds shows the two largest units of a duration.
 func seconds(v any) string {
 	s, ok := numeric(v)
-	switch {
-	case !ok || s < 0 || math.IsInf(s, 0):
+	if !ok || s < 0 || math.IsInf(s, 0) {
 		return unknown
-	case s > 0 && s < 0.9995:
-		return scaled(s*1000, 1000, " ms")
-	case s < 10:
-		return scaled(s, 1000, " s")
 	}
-	two := func(n, step int64, large, small string) string {
-		if n%step == 0 || n/step >= 10 {
-			return count(n/step) + " " + large
-		}
-		return fmt.Sprintf("%d %s %d %s", n/step, large, n%step, small)
-	}
-	switch n := int64(s); {
-	case n < 60:
-		return fmt.Sprintf("%d s", n)
-	case n < 3600:
-		return two(n, 60, "min", "s")
-	case n < 86400:
-		return two(n/60, 60, "h", "min")
-	default:
-		return two(n/3600, 24, "d", "h")
-	}
+	return human.Seconds(s)
 }
 
 // instant returns the value of a time.Time, a *time.Time or milliseconds since 1970, and false for

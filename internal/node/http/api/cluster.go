@@ -20,6 +20,10 @@ type ClusterView struct {
 	Learners   []kafka.BrokerID `json:"learners"`
 	Brokers    []BrokerView     `json:"brokers"`
 	Topics     int              `json:"topics"`
+	// InternalTopics and InternalPartitions are the parts of topics and partitions that the cluster
+	// keeps for itself, and that lists leave out by default; absent if 0.
+	InternalTopics     int `json:"internal_topics,omitempty"`
+	InternalPartitions int `json:"internal_partitions,omitempty"`
 	// BucketProblems says why nodes cannot use the bucket until an operator acts, as far as the
 	// responding node knows.
 	BucketProblems []string `json:"bucket_problems,omitempty"`

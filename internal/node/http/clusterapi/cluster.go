@@ -67,6 +67,11 @@ func (a *API) View() api.ClusterView {
 		ClusterID: img.ClusterID(), Node: a.NodeID, Controller: status.Leader, Term: status.Term, Offset: int64(img.Offset()), Level: img.Level(),
 		Voters: voters, Learners: api.OrEmpty(learners), Brokers: []api.BrokerView{}, Topics: img.TopicCount(), Health: health,
 	}
+	for t := range img.Topics() {
+		if t.Internal {
+			v.InternalTopics, v.InternalPartitions = v.InternalTopics+1, v.InternalPartitions+t.Partitions.Len()
+		}
+	}
 	if a.BucketProblems != nil {
 		v.BucketProblems = a.BucketProblems()
 	}

@@ -60,6 +60,15 @@ func overviewPage(r *request) (*page, error) {
 	return p, nil
 }
 
+// UserTopics and UserPartitions leave out the internal topics, as the list of topics does.
+func (v *overviewView) UserTopics() int {
+	return v.Cluster.Value.Topics - v.Cluster.Value.InternalTopics
+}
+
+func (v *overviewView) UserPartitions() int {
+	return v.Cluster.Value.Partitions - v.Cluster.Value.InternalPartitions
+}
+
 // verdict is the answer to "is all well?".
 type verdict struct {
 	Tone, Title, Text string

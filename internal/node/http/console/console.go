@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"errors"
 	"net/http"
 	"net/url"
@@ -20,6 +21,27 @@ const SessionCookie = "chronik-session"
 // ErrLoginNeeded leads a visitor to the login page.
 var ErrLoginNeeded = errors.New("log in to use the console")
 
+// Ending is why a session has ended without a logout. As an error, it leads to the login page.
+type Ending string
+
+// The endings are a fixed set because they travel in the URL of the login page.
+const (
+	SessionExpired Ending = "expired"
+	UserGone       Ending = "user"
+	TokenGone      Ending = "token"
+)
+
+var endings = map[Ending]string{
+	SessionExpired: "your session has expired",
+	UserGone:       "your session has ended, because your user was removed or its password was changed",
+	TokenGone:      "your session has ended, because your token has expired or was removed",
+}
+
+func (e Ending) Error() string { return endings[e] }
+
+// Is makes an ending an [ErrLoginNeeded].
+func (e Ending) Is(target error) bool { return target == ErrLoginNeeded }
+
 // Node identifies visitors. An error of a method is shown to the visitor, with the status of
 // an [api.StatusError] if it is one.
 type Node interface {
@@ -36,6 +58,8 @@ type Node interface {
 type Visitor interface {
 	// Name is empty for an anonymous visitor.
 	Name() string
+	// Ended returns why an anonymous visitor has lost their session; "" if they have not.
+	Ended() Ending
 	// ReadOnly returns why the visitor can change nothing here; "" if the ACLs decide.
 	ReadOnly() string
 	// Handler runs a request to /v1 as the visitor, inside the process. The request has the
@@ -117,7 +141,8 @@ func (c *console) serve(w http.ResponseWriter, r *request) error {
 	}
 	visitor, err := c.node.Visitor(r.Request)
 	if errors.Is(err, ErrLoginNeeded) {
-		login := link("login", "next", r.with())
+		ended, _ := errors.AsType[Ending](err)
+		login := link("login", "next", r.with(), "ended", string(ended))
 		if r.Method == http.MethodPost {
 			login = link(login, "unsent", true)
 		}
@@ -248,8 +273,12 @@ func (c *console) login(w http.ResponseWriter, r *request) error {
 	p := &page{Title: "Log in", Template: "login", Data: &view}
 	switch r.Method {
 	case http.MethodGet, http.MethodHead:
+		why := endings[Ending(r.param("ended"))]
 		if r.param("unsent") != "" {
-			view.Err = errors.New("your session has ended, so nothing was changed: log in, and send the form again")
+			why = cmp.Or(why, "your session has ended") + ", so nothing was changed: log in, and send the form again"
+		}
+		if why != "" {
+			view.Err = errors.New(why)
 		}
 	case http.MethodPost:
 		session, err := c.node.Login(r.Request, view.User, r.PostForm.Get("secret"))

@@ -74,6 +74,7 @@ type frame struct {
 	Section  string
 	User     string
 	ReadOnly string
+	Ended    string // why the visitor has become anonymous
 	Session  bool   // the visitor can log out
 	Login    string // the URL of the login page
 }
@@ -83,6 +84,7 @@ func (r *request) render(w http.ResponseWriter, p *page) {
 	if r.visitor != nil {
 		_, err := r.Cookie(SessionCookie)
 		f.User, f.ReadOnly, f.Session = r.visitor.Name(), r.visitor.ReadOnly(), err == nil
+		f.Ended = endings[r.visitor.Ended()]
 		f.Sections, f.Login = r.offerFrame(p), link("login", "next", r.with())
 	}
 	var html bytes.Buffer

@@ -52,6 +52,7 @@ func newSite(t *testing.T, responses map[string]any, more ...route) *site {
 }
 
 func (s *site) Name() string     { return "alice" }
+func (s *site) Ended() Ending    { return "" }
 func (s *site) ReadOnly() string { return s.readOnly }
 
 func (s *site) Visitor(r *http.Request) (Visitor, error) {

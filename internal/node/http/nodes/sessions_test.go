@@ -94,6 +94,8 @@ func TestUsersOverHTTP(t *testing.T) {
 			admin.Want("user-delete?user=bob", 200, "was deleted", "step", "apply")
 			admin.Want("user-add", 200, "was added", "step", "apply", "name", "bob", "password", "of bob 2", "again", "of bob 2")
 			session.WantLoggedOut()
+			session.Want("topics", http.StatusSeeOther, "login?ended=user")
+			guest.Want("login?ended=user", 200, "your user was removed")
 
 			foreign := admin
 			foreign.Header = http.Header{"Origin": {"https://page.example"}}
@@ -102,6 +104,7 @@ func TestUsersOverHTTP(t *testing.T) {
 				t.Fatal(err)
 			}
 			admin.WantLoggedOut()
+			admin.Want("topics", http.StatusSeeOther, "login?ended=token")
 
 			c.Nodes[0].Handlers.Audit.Close()
 			audit, err := os.ReadFile(filepath.Join(audits, "1"))

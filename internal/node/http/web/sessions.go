@@ -70,7 +70,8 @@ func (n visitors) Visitor(r *http.Request) (console.Visitor, error) {
 			return nil, &api.StatusError{Status: http.StatusServiceUnavailable, Text: ErrStarting.Error()}
 		}
 		for _, cookie := range cookies {
-			if v.login = n.resume(r, cookie.Value); v.login != nil {
+			who, ended := n.resume(r, cookie.Value)
+			if v.login, v.ended = who, cmp.Or(ended, v.ended); who != nil {
 				return v, nil
 			}
 		}
@@ -82,12 +83,16 @@ func (n visitors) Visitor(r *http.Request) (console.Visitor, error) {
 			}
 		}
 	}
+	loginNeeded := console.ErrLoginNeeded
+	if v.ended != "" {
+		loginNeeded = v.ended
+	}
 	if !n.admitsAnonymous(r) && (len(n.opts.Passwords) > 0 || n.opts.AuthorizeReads || n.opts.KafkaAdmits != nil && n.hasLogins() && !n.opts.KafkaAdmits(false)) {
-		return nil, console.ErrLoginNeeded
+		return nil, loginNeeded
 	}
 	if err := n.foreignHost(r); err != nil {
 		if n.hasLogins() {
-			return nil, console.ErrLoginNeeded
+			return nil, loginNeeded
 		}
 		return nil, n.turnAway(r, err)
 	}
@@ -138,20 +143,28 @@ func (n visitors) Login(r *http.Request, user, secret string) (string, error) {
 	return session, err
 }
 
-// resume returns the login of a session; nil if the session or its credential has ended.
-func (n visitors) resume(r *http.Request, session string) *login {
+// resume returns the login of a session, or why it has ended. It returns neither after a logout,
+// and for the cookie of another cluster.
+func (n visitors) resume(r *http.Request, session string) (*login, console.Ending) {
 	ticket, ok := auth.OpenTicket(n.opened().Metadata.Image(), session)
 	current := func() bool { return time.Now().Before(ticket.Expires) }
-	if !ok || !current() {
-		return nil
+	if !ok {
+		return nil, ""
+	} else if !current() {
+		return nil, console.SessionExpired
 	}
 	who := n.loginOf(r, ticket)
-	if who == nil || n.loggedOut(who.principal, ticket) {
-		return nil
+	switch {
+	case who == nil && ticket.User != "":
+		return nil, console.UserGone
+	case who == nil:
+		return nil, console.TokenGone
+	case n.loggedOut(who.principal, ticket):
+		return nil, ""
 	}
 	exists := who.valid
 	who.valid = func() bool { return current() && exists() && !n.loggedOut(who.principal, ticket) }
-	return who
+	return who, ""
 }
 
 // loginOf checks a ticket's password proof or token against the current credentials, and returns
@@ -183,6 +196,14 @@ type visitor struct {
 	visitors
 	browser *http.Request
 	login   *login // nil for an anonymous visitor
+	ended   console.Ending
+}
+
+func (v *visitor) Ended() console.Ending {
+	if v.login != nil {
+		return ""
+	}
+	return v.ended
 }
 
 func (v *visitor) Name() string {

@@ -47,9 +47,21 @@ async function copy(button) {
   setTimeout(() => (button.textContent = "Copy"), 1500);
 }
 
-/** @param {boolean} stale */
-function showStale(stale) {
-  document.getElementById("stale")?.toggleAttribute("hidden", !stale);
+/** @param {string} why the page is out of date; "" if it is not */
+function showStale(why) {
+  const notice = document.getElementById("stale");
+  if (!notice) return;
+  const text = why && `${why} This page shows the last known state.`;
+  if (notice.textContent !== text) notice.textContent = text; // a screen reader repeats each change
+  notice.hidden = !why;
+}
+
+/** Lets the keyboard reach the boxes that scroll, and no others. */
+function reachScrollers() {
+  for (const box of all("main :is(.table, pre, .code)")) {
+    if (box.scrollWidth > box.clientWidth || box.scrollHeight > box.clientHeight) box.tabIndex = 0;
+    else box.removeAttribute("tabindex");
+  }
 }
 
 /**
@@ -65,17 +77,32 @@ function inUse(element) {
 /** @type {Promise<Document | undefined> | undefined} Elements that refresh together share a request. */
 let reloading;
 
+const noResponse = "The node does not respond.";
+
+/**
+ * Returns the page as it is now. If there is none, it says why, or shows the page that does.
+ * @returns {Promise<Document | undefined>}
+ */
 async function reload() {
   try {
     const response = await fetch(location.href, { signal: AbortSignal.timeout(30_000) });
-    if (response.redirected) location.reload(); // the session has ended
-    if (!response.ok) return undefined;
-    return new DOMParser().parseFromString(await response.text(), "text/html");
+    const page = new DOMParser().parseFromString(await response.text(), "text/html");
+    const reason = page.querySelector("#main [role=alert]")?.textContent; // a proxy's error has none
+    const other = response.ok && page.querySelector(".who")?.textContent !== document.querySelector(".who")?.textContent;
+    if (response.redirected || other || (reason && [403, 404].includes(response.status))) {
+      location.reload(); // the session or a permission has ended, or the page's subject is gone
+    } else if (response.ok) {
+      showStale("");
+      return page;
+    } else {
+      showStale(reason ?? noResponse);
+    }
   } catch {
-    return undefined;
+    showStale(noResponse);
   } finally {
     reloading = undefined;
   }
+  return undefined;
 }
 
 /**
@@ -85,18 +112,21 @@ async function reload() {
  * @returns {() => void} stops it
  */
 function refresh(element) {
+  let shown = element.cloneNode(true); // as the server has sent it
   const timer = setInterval(async () => {
     if (document.hidden || inUse(element)) return;
     const page = await (reloading ??= reload());
-    showStale(!page);
     const fresh = page?.getElementById(element.id);
+    if (page && !fresh) location.reload(); // another kind of page, as after the loss of a permission
     if (!fresh || inUse(element)) return;
     if (!fresh.dataset.refresh) clearInterval(timer);
-    if (fresh.isEqualNode(element)) return;
+    if (fresh.isEqualNode(shown)) return;
+    shown = fresh;
     const scrolled = Array.from(element.querySelectorAll(".table"), (table) => table.scrollLeft);
     element.className = fresh.className;
     element.replaceChildren(...fresh.cloneNode(true).childNodes);
     element.querySelectorAll(".table").forEach((table, i) => (table.scrollLeft = scrolled[i] ?? 0));
+    reachScrollers();
   }, 1000 * Number(element.dataset.refresh));
   return () => clearInterval(timer);
 }
@@ -110,8 +140,12 @@ function stream(element) {
   const url = new URL(element.dataset.stream ?? "", location.href);
   if (element.dataset.lastEvent) url.searchParams.set("last_event_id", element.dataset.lastEvent);
   const source = new EventSource(url);
-  source.onopen = () => showStale(false);
-  source.onerror = () => showStale(true);
+  source.onopen = () => showStale("");
+  source.onerror = async () => {
+    // The event has no cause. The page has one, if the node responds.
+    const page = await (reloading ??= reload());
+    if (page && source.readyState === EventSource.CLOSED) showStale("The live view has ended; reload to continue.");
+  };
   source.onmessage = (event) => {
     // Only a template element may contain any other, such as a row without its table.
     const parsed = new DOMParser().parseFromString(`<template>${event.data}</template>`, "text/html");
@@ -208,3 +242,6 @@ document.addEventListener("keydown", shortcut);
 document.addEventListener("click", click);
 document.addEventListener("submit", submit);
 document.addEventListener("DOMContentLoaded", () => all("[data-refresh], [data-stream]").forEach(start));
+document.addEventListener("DOMContentLoaded", reachScrollers);
+document.addEventListener("toggle", reachScrollers, true);
+addEventListener("resize", reachScrollers);

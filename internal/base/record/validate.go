@@ -261,7 +261,7 @@ type Exempt struct{ Key, Value Marks }
 
 // Marks describe which keys, or which values, are exempt. Null is always exempt.
 type Marks struct {
-	Any bool // all match
+	Any bool // every key, or every value, is exempt
 	// Header is the name of a header. If a record has headers of that name, it matches if all of
 	// them have one of Values. Otherwise it matches if its key or value begins with one of
 	// Prefixes.

@@ -211,7 +211,7 @@ func deleteTopics(a admin.Client, ctx context.Context, parts ...deletedTopic) ([
 	for i, t := range parts {
 		req.Topics, ids = append(req.Topics, kmsg.DeleteTopicsRequestTopic{TopicID: t.id}), append(ids, t.id)
 		if !a.DryRun {
-			errs[i] = errors.New("the response has no result for it")
+			errs[i] = errors.New("the broker's response has no result for this topic")
 		} else if t.permitted&(1<<acl.Delete) == 0 { // an earlier release has no check, and returns no results
 			errs[i] = admin.Err(kerr.TopicAuthorizationFailed.Code, new("the user lacks the permission DELETE on topic "+t.name))
 		}

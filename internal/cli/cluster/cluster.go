@@ -56,13 +56,13 @@ func newAdvertise(c *connect.ClusterFlags) *cobra.Command {
 		Use:   "advertise NODE [[LISTENER://]HOST:PORT...]",
 		Short: "Change the address that clients get for a running node",
 		Long: `Advertise sets the address at which clients reach a node, for example after a
-container's port was published under a random number. LISTENER is the name in
-the node's key kafka, or else its protocol: PLAINTEXT (the default), SSL,
-SASL_PLAINTEXT or SASL_SSL. Other listeners keep the address with which the node
-was started.
+container's port was published under a random number. LISTENER is a listener's
+name, as given in the node's --kafka. A listener without a name is identified by
+its protocol: PLAINTEXT (the default), SSL, SASL_PLAINTEXT or SASL_SSL. Other
+listeners keep the address with which the node was started.
 
-The cluster stores the addresses as the node's key advertised.listeners. They
-override --advertise, also after a restart, until --reset.
+The cluster stores the addresses in the node's setting advertised.listeners.
+They override --advertise, also after a restart, until --reset.
 
 The command connects only to the bootstrap address, so it also works while the
 advertised addresses are unreachable.`,

@@ -96,7 +96,7 @@ immediately.`,
 	f.BoolVar(&d.noRestart, "no-restart", false, "do not restart nodes that exit")
 	f.IntVar(&d.plan.KafkaPort, "kafka-port", 9092, "Kafka port of node 1; other nodes use the next ports; 0 selects free ports")
 	f.IntVar(&d.plan.ClusterPort, "cluster-port", 9291, "cluster port of node 1; other nodes use the next ports")
-	f.IntVar(&d.plan.HTTPPort, "http-port", 6092, "HTTP port of node 1, likewise")
+	f.IntVar(&d.plan.HTTPPort, "http-port", 6092, "HTTP port of node 1; other nodes use the next ports")
 	f.IntVar(&d.schemas, "schemas-port", 0, "schema registry port of node 1; other nodes use the next ports (default 8081 for node 1 if it is free, else free ports)")
 	cmd.MarkFlagsMutuallyExclusive("data", "ephemeral")
 	return cmd

@@ -32,8 +32,8 @@ func newConfig(c *connect.Flags) *cobra.Command {
 		Long: `Config shows the keys of a group with their values, or changes them. The group
 need not exist yet. If a key is refused, nothing is changed.
 
-If retention will no longer wait for a share group, the command says how many
-records the group has not finished, and on a terminal asks first.`,
+A change can let retention delete records that a share group has not finished.
+The command then prints their number, and on a terminal asks for confirmation.`,
 		Example: `  chronik group config workers
   chronik group config workers -c share.auto.offset.reset=earliest \
     -c chronik.share.backoff.ms=1000

@@ -75,8 +75,8 @@ certificate.`,
 		},
 	}
 	cmd.Flags().BoolVar(&ready, "ready", false, "require that the node serves Kafka clients")
-	cmd.Flags().BoolVar(&inSync, "in-sync", false, "require also that its replicas have caught up since its start")
-	cmd.Flags().BoolVar(&applied, "applied", false, "require also that it has applied apply.file since its start")
+	cmd.Flags().BoolVar(&inSync, "in-sync", false, "like --ready, and the node's replicas must have caught up since it started")
+	cmd.Flags().BoolVar(&applied, "applied", false, "like --ready, and the node must have applied apply.file since it started")
 	cmd.Flags().DurationVar(&timeout, "timeout", 4*time.Second, "time limit for the answer")
 	cmd.Flags().String("config", "", "read the address from configuration `FILE` (environment: "+config.EnvConfig+")")
 	return cmd

@@ -50,9 +50,9 @@ type quotaEntity struct{ user, client, ip string }
 
 func (e *quotaEntity) add(cmd *cobra.Command) {
 	cmd.Flags().SortFlags = false
-	cmd.Flags().StringVar(&e.user, "user", "", "limit this `USER`; * for each user without an own quota")
-	cmd.Flags().StringVar(&e.client, "client", "", "limit this client `ID`; * for each ID without an own quota")
-	cmd.Flags().StringVar(&e.ip, "ip", "", "limit this IP `ADDRESS`; * for each without an own quota")
+	cmd.Flags().StringVar(&e.user, "user", "", "limit this `USER`; * for each user without its own quota")
+	cmd.Flags().StringVar(&e.client, "client", "", "limit this client `ID`; * for each ID without its own quota")
+	cmd.Flags().StringVar(&e.ip, "ip", "", "limit this IP `ADDRESS`; * for each address without its own quota")
 }
 
 // change sends changes of one entity's quotas.

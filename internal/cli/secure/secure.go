@@ -63,8 +63,8 @@ func StartConfig(cmd *cobra.Command) (*config.Config, *Node, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	// The data directory is part of the configuration, which may need the certificate from that
-	// directory.
+	// Load a draft first, to find the data directory. The certificate may be in that directory, so
+	// placeholders stand in for its paths.
 	src.Base = map[string]string{"tls.cert": "unknown", "tls.key": "unknown"}
 	draft, err := config.Load(src)
 	if err != nil {

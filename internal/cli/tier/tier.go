@@ -187,8 +187,8 @@ copy of the bucket.
 
 A cluster is fenced from the bucket if it runs on a copy or an old snapshot of
 its data and the bucket has a newer history, if the bucket lacks its objects, or
-if another cluster was restored from it or promoted. A restored or promoted
-cluster must have been stopped for twice backup.interval.ms.
+if another cluster was restored from the bucket or promoted. In the last case,
+stop the other cluster and wait twice backup.interval.ms before you claim.
 
 You need permission to change the cluster's configuration.`,
 		Example: `  chronik tier claim --dry-run

@@ -73,8 +73,8 @@ func (p *Partition) Source() Source {
 	return p.mu.source
 }
 
-// A Feed changes the log of a fed partition during one leader epoch. Afterwards its methods return
-// NOT_LEADER_OR_FOLLOWER.
+// A Feed lets a Source write another cluster's records to a partition's log. It is valid for one
+// leader epoch; after that epoch, its methods return NOT_LEADER_OR_FOLLOWER.
 type Feed struct {
 	p     *Partition
 	epoch kafka.LeaderEpoch

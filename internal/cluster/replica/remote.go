@@ -188,7 +188,7 @@ type tierEnd struct {
 
 // errReadingProducers means that a partition waits for the Remote. readProducers applies the
 // metadata again.
-var errReadingProducers = errors.New("reading the state of the producers at the end of the tier")
+var errReadingProducers = errors.New("the producer state at the end of the tier is still being read")
 
 // continueTier resets the log to the end of the tier if the log ends before that offset. That is
 // the case for a forked or restored topic, whose older records are only in the tier, and for a log

@@ -324,7 +324,7 @@ func (g *classic) joiningTopics() []string {
 	return slices.Sorted(maps.Keys(topics))
 }
 
-// subscribesTo reports whether members may use the topic's offsets.
+// subscribesTo reports whether a member subscribes to the topic, or might do so.
 func (g *classic) subscribesTo(topic string) bool {
 	if g.subscribed == nil {
 		return g.isConsumer()

@@ -361,7 +361,7 @@ func (m *Machine) resolve(tx *coordinator.Tx, g *consumerGroup, pattern string) 
 	return true
 }
 
-// matching returns the topics that match a regular expression and that the group may read.
+// matching returns the topics that match a regular expression and that the group may describe.
 func (m *Machine) matching(g *consumerGroup, pattern string) []string {
 	topics := m.patterns.Resolve(pattern, m.topics())
 	if g.permissions.MayDescribe == nil {

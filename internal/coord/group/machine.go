@@ -167,7 +167,7 @@ type anyGroup interface {
 	// expiryBase returns the time at which a committed offset became unused, in milliseconds; false
 	// if the offset cannot expire now.
 	expiryBase(c *committed) (since int64, ok bool)
-	// subscribesTo reports whether members may use the topic's offsets.
+	// subscribesTo reports whether a member subscribes to the topic, or might do so.
 	subscribesTo(topic string) bool
 	// removable reports whether the group can be removed once it has no offsets.
 	removable() bool

@@ -164,8 +164,9 @@ func (m *Machine) sharedTopics() (ids []kafka.TopicID) {
 	return slices.Compact(ids)
 }
 
-// listing is like answering, for an operation that may make a share group read more topics. Before
-// the answer is delivered, it calls sharestore.Store.List, so that retention knows about the group.
+// listing queues an operation that may add topics to a share group. It registers the new topics
+// with sharestore.Store.List before the client gets the result, so that retention knows about the
+// group.
 func listing[R any](s *Service, group string, op func(*Machine, *coordinator.Tx) (R, error)) *coordinator.Promise[R] {
 	return coordinator.DoFor(s.placement, group, func(m *Machine, tx *coordinator.Tx, p *coordinator.Promise[R]) {
 		result, err := op(m, tx)

@@ -71,7 +71,8 @@ func (p *partition) noteLoss(removed int64, where string, offset kafka.Offset) {
 	}
 }
 
-// countAhead reports the unfinished offsets below end that compaction has removed from a log.
+// countAhead counts the unfinished offsets below end that compaction has removed from a log, and
+// adds them to the share partition's Loss before any member reaches them.
 func (s *Service) countAhead(ctx context.Context, key Key, l Log, state State, end kafka.Offset) error {
 	scanner, e := scanner{codecs: s.opts.Codecs, findRemoved: true}, new(excerpt)
 	var removed int64
@@ -123,7 +124,8 @@ func (s *Service) forgetLossesLocked(now time.Time) {
 	maps.DeleteFunc(s.mu.losses, func(_ Key, l Loss) bool { return now.Sub(l.Last) >= LossesKept })
 }
 
-// Losses returns the recent losses on this node, sorted.
+// Losses returns this node's share partitions whose unfinished records were deleted within the last
+// LossesKept, sorted by partition and group.
 func (s *Service) Losses() []Loss {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -154,7 +154,7 @@ func (v *tokenVerifier) verify(ctx context.Context, token string) (*identity, er
 // signer returns the issuer's key that has signed a token.
 func (v *tokenVerifier) signer(ctx context.Context, token *jwt.JSONWebToken) (*signingKey, error) {
 	if len(token.Headers) != 1 {
-		return nil, errors.New("the token does not have one signature")
+		return nil, errors.New("the token must have exactly one signature")
 	}
 	header := &token.Headers[0]
 	// The first update may have begun before the issuer published the key.

@@ -19,7 +19,7 @@ import (
 // [Service.CheckWrites] if that change would be a write.
 func (s *Service) Claim(ctx context.Context, validateOnly bool) error {
 	if err := s.writing.TakeOrEnd(ctx); err != nil {
-		return fmt.Errorf("wait for the bucket: %w", err)
+		return fmt.Errorf("an earlier operation on the bucket is still in progress: %w", err)
 	}
 	defer s.writing.Free()
 	img := s.o.Store.Image()

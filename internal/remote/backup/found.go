@@ -59,8 +59,8 @@ type Search struct {
 	Saved     int64           // when the backup was written, in milliseconds since 1970
 	// Pinned are the partitions whose newer objects must not be used; see metadata.Pin.
 	Pinned map[kafka.TopicPartition]bool
-	// Write makes the search store the manifests of the tiers that it finds. Otherwise it is a dry
-	// run.
+	// If Write is set, a manifest is stored for each tier that is found. Otherwise the search is a
+	// dry run.
 	Write bool
 }
 

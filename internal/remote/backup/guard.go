@@ -225,7 +225,8 @@ func (s *Service) newest(ctx context.Context, c *chain) (last *Entry, owned, err
 	return last, s.ownedLocked(), nil
 }
 
-// admitMax limits how long a start waits for the other nodes to look for this node's probe.
+// admitMax limits how long a starting node waits for the other nodes to confirm that they use the
+// same bucket.
 const admitMax = 3 * time.Second
 
 // CustodyOptions configure a Custody.

@@ -76,7 +76,7 @@ func (s *Service) atOnce(ctx context.Context, again error, write func(*chain) er
 		return errRestoring
 	}
 	if err := s.writing.TakeOrEnd(ctx); err != nil {
-		return fmt.Errorf("wait for the bucket: %w", err)
+		return fmt.Errorf("an earlier operation on the bucket is still in progress: %w", err)
 	}
 	defer s.writing.Free()
 	c := &chain{s.o.Bucket, img.BucketDirectory()}

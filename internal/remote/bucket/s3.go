@@ -52,8 +52,8 @@ type s3Bucket struct {
 	region       string // as configured
 	overwriting  bool   // the store does not support conditional writes
 
-	retryFor   time.Duration   // retryLong
-	retryPause time.Duration   // retryFirst
+	retryFor   time.Duration   // how long an operation is retried without progress
+	retryPause time.Duration   // the pause after the first try
 	page       int             // objects that one request lists; 0 for the maximum
 	memory     chans.Semaphore // a token for each part in memory
 	parts      sync.Pool       // *[]byte of onceMax

@@ -69,7 +69,7 @@ type cachedPart struct {
 	intact atomic.Int64 // when the file was last compared with sum, in nanoseconds since 1970
 	end    kafka.Offset // where the next part begins
 	places []place
-	ahead  int       // see Reader.readAhead
+	ahead  int       // how many spans to download ahead when a consumer reaches this part
 	since  time.Time // when the part was downloaded
 	used   atomic.Bool
 	missed atomic.Bool // the part no longer counts in cache.unread

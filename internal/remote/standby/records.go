@@ -392,7 +392,7 @@ func (r *reader) restart(ctx context.Context, img *metadata.Image, all map[kafka
 	now := r.s.o.Clock.Now()
 	for id, p := range all {
 		if !p.behind() {
-			p.found = false // the found records have been appended
+			p.found = false // the log has caught up with the records that were found in packs
 		}
 		p.ahead = img.TierOf(id).End > p.LogEnd() && r.usable(p)
 		if p.ahead && img.TierOf(id).Copy { // see load.go

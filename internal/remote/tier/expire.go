@@ -259,7 +259,7 @@ func (r *pass) sweep(ctx context.Context) error {
 func (r *pass) announce(key string) {
 	name, _ := format.ParseKey(key)
 	if !name.Manifest && name.End > r.tier().Start && name.Epoch+metadata.PromotedEpochs/2 < r.epoch {
-		r.m.log.Warn("deleting an object of a replaced cluster that this one does not use", "topic", r.p.Topic(), "partition", r.id.Partition, "object", key)
+		r.m.log.Warn("deleting an unused object that was uploaded by the cluster that this cluster replaced", "topic", r.p.Topic(), "partition", r.id.Partition, "object", key)
 	}
 }
 

@@ -336,8 +336,9 @@ func (p *forkedPartition) undecided(ctx context.Context, end kafka.Offset) ([]fo
 	c := p.m.o.Config.Load()
 	longest := (c.Transactions.MaxTimeout + transactionMargin).Milliseconds()
 	topic, _ := c.ResolveTopic(p.f.Source.Config) // has defaults for unknown keys
-	// No open transaction began before from. The margin is wide because the record at end may have
-	// a timestamp in the future, or its upload may have waited for a transaction.
+	// from is the earliest time at which a transaction that is open at offset end can have begun.
+	// The margin is wide because the record at that offset may have a timestamp in the future, or
+	// its upload may have waited for a transaction.
 	from := max(min(p.f.Before, p.m.now().UnixMilli())-2*longest, 0) - topic.TimestampAfterMaxMillis
 	open, endedLater := map[kafka.ProducerID]kafka.Offset{}, map[kafka.ProducerID]int64{}
 	for _, o := range slices.Backward(objects) {

@@ -316,7 +316,7 @@ func (l *Log) roll() error {
 	sealed := old != nil && l.sealedLocked(old)
 	if old != nil && old.base == end {
 		l.mu.Unlock()
-		return nil // empty
+		return nil // the active segment is empty
 	}
 	empty := old != nil && old.size == 0 && len(old.damaged) == 0
 	if old != nil {

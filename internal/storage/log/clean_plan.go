@@ -196,7 +196,7 @@ func decodeCleaner(b []byte) (s cleanerState, generation uint64, err error) {
 	c.Skip(6)
 	generation, s.firstDirty, s.deletesBelow = c.Uint64(), c.Offset(), c.Offset()
 	if c.Done() != nil || s.firstDirty < 0 || s.deletesBelow < 0 {
-		return cleanerState{}, 0, fmt.Errorf("invalid fields or file size of %d bytes", len(b))
+		return cleanerState{}, 0, fmt.Errorf("the file (%d bytes) has an invalid field or the wrong size", len(b))
 	}
 	return s, generation, nil
 }

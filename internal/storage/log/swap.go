@@ -65,7 +65,7 @@ func decodeSwap(b []byte) (p swapPlan, err error) {
 	flags, n := c.Uint16(), c.Uint32()
 	p = swapPlan{base: c.Offset(), end: c.Offset(), size: c.Int64(), generation: c.Uint64(), aborted: flags&1 != 0}
 	if int64(c.Len()) != 8*int64(n) || p.base < 0 || p.end <= p.base || p.size <= 0 {
-		return p, errors.New("invalid fields or file size")
+		return p, errors.New("the file has an invalid field or the wrong size")
 	}
 	last := p.base
 	for range n {

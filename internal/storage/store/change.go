@@ -285,7 +285,7 @@ const (
 	opAppend          opKind = 1 // batches, in the record or by reference
 	opTruncate        opKind = 2 // truncate to offset, in a new generation; base is the synced state up to offset
 	opEpoch           opKind = 3
-	opLogStart        opKind = 4 // base is the synced state with the new log start
+	opLogStart        opKind = 4 // advance the log start; operation.base has the new start
 	opReset           opKind = 5 // continue empty at offset, in a new generation
 	opCreate          opKind = 6
 	opDelete          opKind = 7

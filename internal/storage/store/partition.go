@@ -381,7 +381,7 @@ func (p *Partition) removeFiles() error {
 	p.opening.Take() // the log may be about to be opened
 	l := p.log.Load()
 	p.opening.Free()
-	aside := p.DropAside() // the files that were set aside may be unreadable
+	aside := p.DropAside() // delete the files in damaged/ too; continue if that fails
 	if l != nil {
 		return errors.Join(aside, l.Delete())
 	}

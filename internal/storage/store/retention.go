@@ -215,7 +215,7 @@ func (p *Partition) mayExpire(c *config.Topic) bool {
 	p.opening.Take()
 	defer p.opening.Free()
 	if p.log.Load() != nil || p.late != nil {
-		return p.late == nil // a postponed log waits for the next checkpoint
+		return p.late == nil // if WAL replay was postponed, retention waits for the next checkpoint
 	}
 	p.mu.Lock()
 	synced := p.mu.state.synced

@@ -230,7 +230,7 @@ func (s *Service) call(ctx context.Context, to kafka.BrokerID, q *Request) (*Ans
 		return s.answer(ctx, q)
 	}
 	if s.o.Peers == nil {
-		return nil, errors.New("this node has no connection to it")
+		return nil, errors.New("this node has no connection to the partition's leader")
 	}
 	ctx, cancel := context.WithTimeout(ctx, s.callTime+patience)
 	defer cancel()

@@ -5,8 +5,8 @@ import "slices"
 // racks has the racks of members and partitions as indexes. Racks without members are ignored.
 type racks struct {
 	n           int       // number of racks; the last one is for members without a rack
-	ofMember    []int32   // by member
-	ofPartition [][]int32 // by partition; nil if no partition can be local
+	ofMember    []int32   // the rack of each member
+	ofPartition [][]int32 // the racks of each partition; nil if no partition can be local
 }
 
 func newRacks(p *problem) racks {

@@ -61,7 +61,7 @@ func staticFirst(a, b *Member) int {
 // the same subscribers.
 func (p *problem) together() [][]int {
 	var sets [][]int
-	byCount := map[int][]int{} // partitions -> indexes of sets; looked up only
+	byCount := map[int][]int{} // indexes into sets, by partition count; never iterated
 next:
 	for t := range p.topics {
 		n := p.topics[t].Partitions

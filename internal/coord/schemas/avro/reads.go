@@ -98,9 +98,9 @@ func (c *comparison) compare(r, w *node) {
 	}
 }
 
-// misreads reports whether a reader gives another meaning to a value that it can read. Readers
-// apply their own logical type, so that a time in milliseconds becomes one in microseconds. A type
-// may gain or lose its logical type, but a decimal is never text.
+// misreads reports whether reader r would decode a value of writer w but misinterpret it. A reader
+// applies its own logical type, so it may take a time in milliseconds for one in microseconds.
+// Adding or removing a logical type is harmless, except for a change between decimal and string.
 func misreads(r, w *node) bool {
 	a, b := r.meaning(), w.meaning()
 	if a != "" && b != "" {

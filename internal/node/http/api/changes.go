@@ -103,8 +103,8 @@ type RebalanceChange struct {
 type Release struct {
 	// Partitions are TOPIC for all partitions of a topic, or TOPIC/PARTITION.
 	Partitions []string `json:"partitions,omitempty"`
-	// Nodes get their share of the replicas again. The partitions that were moved off these nodes
-	// are released, too.
+	// Nodes are nodes that an operator has emptied. Automatic balancing may use them again, and may
+	// also move the partitions that the operator moved off them.
 	Nodes []kafka.BrokerID `json:"nodes,omitempty"`
 	All   bool             `json:"all,omitempty"`
 }

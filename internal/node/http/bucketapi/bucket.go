@@ -178,7 +178,8 @@ func (a *API) getRegion(r *web.Request) (any, error) {
 		if err := a.Backups.Fenced(); err != nil {
 			v.Fenced = err.Error()
 		}
-		if a.Publisher != nil && a.Publisher.Refusal() != nil { // the refusal also tells the operator what to do
+		// Prefer the publisher's error, which also tells the operator what to do.
+		if a.Publisher != nil && a.Publisher.Refusal() != nil {
 			v.Fenced = a.Publisher.Refusal().Error()
 		}
 		if a.Publisher != nil && a.Publisher.Problem() != "" {

@@ -141,7 +141,8 @@ func (a *API) checkReach(ctx context.Context, t *metadata.Topic, offset kafka.Of
 	for _, b := range found {
 		end = max(end, b.End)
 	}
-	if position.CheckReach(end, false, a.Now()) != nil { // whose advice is for a position
+	// Replace the error of CheckReach: it suggests a syntax that this parameter does not accept.
+	if position.CheckReach(end, false, a.Now()) != nil {
 		return fmt.Errorf("the offset is far beyond the end, which is at %d; for a time, use since", end)
 	}
 	return nil

@@ -293,7 +293,8 @@ func CheckDeletions(ids []kafka.TopicID) *kmsg.DeleteTopicsRequest {
 	return req
 }
 
-// checkedDeletions returns the topics of CheckDeletions; nil for another request.
+// checkedDeletions returns the topics in a dry-run request that CheckDeletions has built; nil for
+// an ordinary DeleteTopics request.
 func checkedDeletions(req *kmsg.DeleteTopicsRequest) (topics []deletion) {
 	value, _ := tagged(&req.UnknownTags, checkTag)
 	for id := range slices.Chunk(value, len(kafka.TopicID{})) {

@@ -47,14 +47,14 @@ const (
 // there, or it would skip a record.
 type sender struct {
 	own      compare.Cursor
-	sent     compare.Cursor // reads the records that the source has received since the return began
+	sent     compare.Cursor // reads the records written to the source since the move back began
 	topic    kafka.TopicID
 	producer kafka.Producer
 	limit    int          // of a batch, in bytes
 	end      kafka.Offset // at the source, after the last record that was placed
 	seen     kafka.Offset // at the source, after the last record of any producer that is known
 	sequence int32
-	holes    bool           // the source has removed records since the return began
+	holes    bool           // the source has deleted records that an earlier attempt may have sent
 	groups   []*groupOffset // ascending; those that are not translated yet
 
 	records  int64

@@ -257,8 +257,9 @@ func (c *Copier) inTheWay(ctx context.Context, img *metadata.Image, catalog *sou
 	return all
 }
 
-// claim runs steps 1 and 2, as listed above, for the topics that the plan replaces, and removes
-// from the plan those not proven to be empty. The next plan reports them.
+// claim bars clients from the local topics that the plan replaces, and asks their leaders whether
+// they are empty. It removes from the plan those not proven to be empty; the next plan reports
+// them.
 func (c *Copier) claim(ctx context.Context, plan *Plan) error {
 	var ids []kafka.TopicID
 	for _, f := range plan.Follow {

@@ -31,7 +31,7 @@ type column struct {
 	typed *typed.Value    // like value, for a value with a schema
 	plan  *plan           // how typed is written
 
-	nanos      int64 // of the time in an earlier column of the object that is being written
+	nanos      int64 // the next value, if this column holds the nanoseconds of a time column
 	lacksNanos bool  // a column for the nanoseconds of this time was requested
 }
 

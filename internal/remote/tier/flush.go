@@ -119,6 +119,9 @@ func (m *Manager) FlushTopic(ctx context.Context, topic *metadata.Topic) error {
 	if err := eachLeader(topic, func(id kafka.TopicPartition) error { return m.FlushPartition(ctx, id) }); err != nil {
 		return err
 	}
+	if err := m.awaitUnpinned(ctx, topic); err != nil {
+		return err
+	}
 	return m.o.Flushed(ctx)
 }
 

@@ -64,10 +64,11 @@ func (r *pass) run(ctx context.Context, t *task, end kafka.Offset) (more bool, e
 	m := r.m
 	var failed error
 	if now := m.now(); !now.Before(t.checkAt) {
-		if failed = errors.Join(r.expire(ctx), r.keep(ctx), r.unpin(ctx), r.sealIdle()); failed == nil {
+		if failed = errors.Join(r.expire(ctx), r.keep(ctx), r.sealIdle()); failed == nil {
 			t.checkAt = now.Add(m.o.Config.Load().RemoteTaskInterval)
 		}
 	}
+	failed = errors.Join(failed, r.unpin(ctx))
 	waits := false
 	more, waits, err = r.upload(ctx)
 	dropped := r.dropRetired(ctx)
@@ -75,7 +76,7 @@ func (r *pass) run(ctx context.Context, t *task, end kafka.Offset) (more bool, e
 		return more, err
 	}
 	t.idleEnd = kafka.NoOffset
-	if !more && !waits {
+	if !more && !waits && !r.tier().Pin.Set {
 		t.idleEnd = end
 	}
 	if dropped != nil {

@@ -2,8 +2,11 @@ package tier
 
 import (
 	"context"
+	"slices"
 	"time"
 
+	"chronik/internal/base/clock"
+	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/storage/log"
 )
@@ -11,11 +14,11 @@ import (
 // A segment with transactions waits for a cut (see ahead). On a full disk it could wait forever: a
 // cut needs writes of markers, and the disk refuses them until uploads have freed space.
 //
-// So a leader with a full disk uploads the segment, but first pins the tier (metadata.Pin). Suppose
-// that the tier ends at offset 100, and the segment from 100 to 200 has the commit marker of a
-// transaction that is in no cut. This cluster's clients then read up to 200 from the bucket. But a
-// restore takes the tier only up to 100, and the rest from packs, where it can replace the marker
-// by one that aborts. The packs and the pinned manifest stay until the next cut has ended the pin.
+// So the leader then uploads the segment, but first pins the tier (metadata.Pin). Suppose that the
+// tier ends at offset 100, and the segment from 100 to 200 has the commit marker of a transaction
+// that is in no cut. This cluster's clients then read up to 200 from the bucket. But a restore
+// takes the tier only up to 100, and the rest from packs, where it can replace the marker by one
+// that aborts. The packs and the pinned manifest stay until the next cut has ended the pin.
 
 // A cut is overdue after three publish intervals plus overdueCut, which is longer than a failover.
 const overdueCut = 20 * time.Second
@@ -30,8 +33,19 @@ type pinning struct {
 // a copy would free no disk space.
 func (r *pass) starves(s log.Sealed) bool {
 	every := r.interval()
-	return !r.copies && r.m.o.DiskFull != nil && r.m.o.DiskFull() && r.m.o.Metadata.Image().Cuts(every) &&
-		r.since(r.awaitedSince) >= 3*every+overdueCut && r.packed() >= s.End
+	return !r.copies && r.m.o.Metadata.Image().Cuts(every) && r.since(r.awaitedSince) >= 3*every+overdueCut && r.packed() >= s.End && r.needsSpace()
+}
+
+// needsSpace reports whether the disk of a replica may be full. The followers count, because a node
+// with a full disk gives up its leaderships, while markers may still wait for it. The metadata do
+// not tell a full disk from a slow one, but a needless pin does no harm.
+func (r *pass) needsSpace() bool {
+	img := r.m.o.Metadata.Image()
+	p := img.Partition(r.id)
+	return r.m.o.DiskFull != nil && r.m.o.DiskFull() || p != nil && slices.ContainsFunc(p.Replicas, func(id kafka.BrokerID) bool {
+		b := img.Broker(id)
+		return b != nil && b.Slow
+	})
 }
 
 // pin returns once the newest backup of the metadata has a pin of the tier. Only then may the
@@ -40,7 +54,7 @@ func (r *pass) pin(ctx context.Context) error {
 	r.pinning.until = r.m.cutBegun.Load() + 1
 	if tier := r.tier(); !tier.Pin.Set {
 		r.pinning.saved = false
-		err := r.change(ctx, metadata.ChangeTier{Base: tier.Manifest, Tier: tier, Pin: true, Reason: "the disk is full, and segments wait for a cut"})
+		err := r.change(ctx, metadata.ChangeTier{Base: tier.Manifest, Tier: tier, Pin: true, Reason: "a disk is full, and segments wait for a cut"})
 		if err != nil {
 			return err
 		}
@@ -57,7 +71,8 @@ func (r *pass) pin(ctx context.Context) error {
 }
 
 // unpin ends the tier's pin once a cut has all transactions of the uploaded objects, or no cut is
-// to come.
+// to come. It saves a backup, because a restore ignores new objects while its backup has the pin,
+// and without publishing their records are in no pack.
 func (r *pass) unpin(ctx context.Context) error {
 	tier := r.tier()
 	if !tier.Pin.Set {
@@ -71,8 +86,28 @@ func (r *pass) unpin(ctx context.Context) error {
 	}
 	r.pinning.saved = false
 	err := r.change(ctx, metadata.ChangeTier{Base: tier.Manifest, Tier: tier, Unpin: true, Reason: "the uploaded transactions are published"})
-	if err == nil && tier.Pin.Manifest != tier.Manifest {
+	if err != nil {
+		return err
+	}
+	if tier.Pin.Manifest != tier.Manifest {
 		r.retire(metadata.Tier{Manifest: tier.Pin.Manifest})
 	}
-	return err
+	return r.m.o.Save(ctx, r.m.o.Metadata.Image().Offset())
+}
+
+// awaitUnpinned returns once the pins of a topic have ended. Until then, a restore may abort
+// transactions that are uploaded.
+func (m *Manager) awaitUnpinned(ctx context.Context, topic *metadata.Topic) error {
+	if err := m.o.Metadata.Barrier(ctx); err != nil { // other nodes set the pins
+		return err
+	}
+	for p := range topic.Partitions.All() {
+		for m.o.Metadata.Image().TierOf(topic.TopicPartition(p.Index)).Pin.Set {
+			if !clock.Sleep(ctx, m.o.Clock, flushPoll) {
+				return kafka.ErrRequestTimedOut.With("%s-%d is uploaded, but not all nodes have published its transactions; see `chronik region status`",
+					topic.Name, p.Index)
+			}
+		}
+	}
+	return nil
 }

@@ -85,6 +85,14 @@ func (w *world) saved() metadata.Offset {
 	return math.MaxInt64
 }
 
+// save writes a backup, unless the current metadata always count as saved.
+func (w *world) save(context.Context, metadata.Offset) error {
+	if w.backup.Load() != nil {
+		w.backup.Store(w.controller.Image())
+	}
+	return nil
+}
+
 func (w *world) written() int64 {
 	return int64(time.Since(w.began).Seconds() * float64(w.traffic.Load()))
 }
@@ -184,7 +192,7 @@ type testNode struct {
 
 func (n *testNode) start() {
 	n.manager = NewManager(ManagerOptions{Bucket: n.w.bucket, Metadata: n, Broker: n.Broker, Config: n.w.live, Clock: n.clock, Saved: n.w.saved, Fenced: n.w.fenced,
-		Written: n.w.written, DiskFull: n.w.full.Load, Save: func(context.Context, metadata.Offset) error { return nil },
+		Written: n.w.written, DiskFull: n.w.full.Load, Save: n.w.save, Flushed: func(ctx context.Context) error { return n.w.save(ctx, 0) },
 		Logger: slog.New(slog.NewTextHandler(io.Discard, nil)), Partitions: func(yield func(Partition) bool) { yield(n) }})
 	n.stop = testkit.Run(n.w.t, n.manager.Run)
 }

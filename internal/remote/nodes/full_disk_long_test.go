@@ -9,8 +9,10 @@ import (
 	"time"
 
 	"chronik/internal/cluster/metadata"
+	"chronik/internal/testing/buckettest"
 	"chronik/internal/testing/nodetest"
 	"chronik/internal/testing/testkit"
+	"chronik/internal/testing/vfstest"
 )
 
 // newStarving returns a node whose disk is full while it can write no cuts. Transactions 1 to 5 are
@@ -100,6 +102,65 @@ func TestFollowerOfFullDisk(t *testing.T) {
 		time.Sleep(30 * time.Second)
 		if got, want := b.committed("events"), c.committed("events"); !maps.Equal(got, want) {
 			t.Errorf("after the cut, the second region has the events %v, want %v", got, want)
+		}
+	})
+}
+
+// The log start has passed the pin, so a restore begins with an empty tier. It commits what follows
+// only after a cut, and so does a restore of that restore.
+func TestDeletionPassesPin(t *testing.T) {
+	t.Parallel()
+	for name, want := range map[string]int{"no cut": 0, "cut": 15} {
+		t.Run(name, func(t *testing.T) {
+			nodetest.RunWithBothProducers(t, func(t *testing.T) {
+				c := newStarving(t)
+				c.deleteBefore("events", int64(c.tier("events").Pin.End)+5) // between a record and its marker
+				c.must(c.Backups.SaveMetadata(c.ctx))
+				if want > 0 {
+					c.disk.SetCapacity(0)
+					c.refusing.also.Store(new(func(key string) bool { return strings.Contains(key, "/backups/") && !c.tier("events").Pin.Set }))
+					c.refusing.part.Store("")
+					time.Sleep(30 * time.Second)
+				}
+				start, end := c.tier("events").Start, c.Partition(t, "events").LogEnd()
+				for next, i := c.copying, 0; i < 2; i++ {
+					next = next.replace()
+					events, p := next.committed("events"), next.Partition(t, "events")
+					if p.LogStart() != start || p.LogEnd() != end || events["aborted"] > 0 || events["15"] != want/15 || want == 0 && len(events) > 0 {
+						t.Errorf("restore %d has the offsets %d to %d of %d to %d, with the events %v", i, p.LogStart(), p.LogEnd(), start, end, events)
+					}
+				}
+			})
+		})
+	}
+}
+
+// The records after a pin did not fit on the disk of the lost node. If they do not fit on the new
+// one either, the restore waits for space instead of giving them up.
+func TestRestoreOntoFullDisk(t *testing.T) {
+	nodetest.RunWithBothProducers(t, func(t *testing.T) {
+		c := newStarving(t)
+		_, err := c.adm.DeleteTopic(c.ctx, "state") // loading its copy would wait in any case
+		c.must(err)
+		c.must(c.Backups.SaveMetadata(c.ctx))
+		end := c.Partition(t, "events").LogEnd()
+		c.bucket.SetFaults(buckettest.Faults{Away: true})
+		c.Stop(t)
+		c.bucket.SetFaults(buckettest.Faults{})
+		disk := vfstest.NewMem(0)
+		n := nodetest.NewNode(t, nodetest.Load(t, "/data", copyingKeys...), disk)
+		n.Deps.Bucket, n.Deps.MirrorPoll = c.bucket, time.Second
+		next := copyingOn(t, c.bucket, n)
+		disk.SetCapacity(disk.Used() + n.Config.FreeSpaceReserveBytes/2)
+		c.must(alterCluster(c.ctx, next.adm, metadata.BucketDirectoryKey, c.Image().BucketDirectory()))
+		time.Sleep(3 * time.Minute)
+		if got := next.Partition(t, "events").LogEnd(); got == end || !n.Image().Restores() {
+			t.Fatalf("on the full disk, the log ends at offset %d of %d; the restore waits: %v", got, end, n.Image().Restores())
+		}
+		disk.SetCapacity(0)
+		testkit.Eventually(t, "the restore", func() bool { return n.Image().Follows() == "" })
+		if got, events := next.Partition(t, "events").LogEnd(), next.committed("events"); got != end || len(events) != 5 {
+			t.Errorf("the log ends at offset %d of %d, with the events %v", got, end, events)
 		}
 	})
 }

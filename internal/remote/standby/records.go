@@ -369,6 +369,9 @@ func (r *reader) failed(p *led, err error) {
 		r.broken[p.ID()] = &brokenLog{p.epoch, err}
 		r.s.o.Logger.Error("a partition cannot follow the other cluster", "topic", p.Topic(), "partition", p.ID().Partition, "error", err)
 	}
+	if errors.Is(err, kafka.ErrKafkaStorageError) { // the records are not missing, so a promotion must not give them up
+		delete(r.late, p.ID())
+	}
 	p.waits = err.Error()
 }
 

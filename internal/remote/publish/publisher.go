@@ -98,7 +98,7 @@ type Publisher struct {
 	// Used only by the goroutine of Run.
 	place     place            // that the following fields belong to
 	last      int64            // time of this node's newest pack; 0 if there is none
-	current   time.Time        // when this node last knew that no packs were deleted because the backup was off
+	current   time.Time        // when this node last knew that no packs were deleted because uploads were off
 	empty     bool             // the newest pack has no records, and can be deleted once a newer pack says as much
 	ends      []format.PackEnd // of the newest pack, by partition
 	over      []string         // keys of packs without records that newer packs replace

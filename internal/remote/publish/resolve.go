@@ -156,7 +156,7 @@ func (r *Publisher) tryEnds(ctx context.Context, wanted map[kafka.TopicPartition
 		for _, e := range pack.Ends {
 			switch x := wanted[e.Partition]; {
 			case x == nil:
-			case !old || !x.copied:
+			case !old || x.decides || !x.copied && e.End <= x.tier.End:
 				published[x.id] = append(published[x.id], e)
 			case e.End > max(x.tier.End, x.logStart):
 				doubted[x.id] = x
@@ -166,20 +166,20 @@ func (r *Publisher) tryEnds(ctx context.Context, wanted map[kafka.TopicPartition
 	return published, r.readRanges(ctx, packs, doubted, published)
 }
 
-// outdated reports whether what was known about packs at a time must be checked. If the backup was
-// off for a while since then, some of them are deleted.
+// outdated reports whether what was known about packs at a time must be checked. If the backup or
+// the uploads were off for a while since then, some of them are deleted.
 func (r *Publisher) outdated(t time.Time) bool { return r.now().Sub(t).Abs() > settledMin/2 }
 
-// recheckFormer shortens the ranges of the copied partitions that this node has led to what packs
-// really have, if the node was away for a while. The next pack repeats these ranges, and a new
-// leader trusts a recent pack.
+// recheckFormer shortens the ranges of the partitions that this node has led to what packs really
+// have, if the node was away for a while. The next pack repeats these ranges, and a new leader
+// trusts a recent pack.
 func (r *Publisher) recheckFormer(ctx context.Context, img *metadata.Image) error {
 	var former []*progress
 	if r.outdated(r.current) {
 		r.mu.Lock()
 		former = r.sortedLocked(func(x *progress) bool { return x.stated.End > max(x.tier.End, x.logStart) && (x.p == nil || !x.known) })
 		r.mu.Unlock()
-		former = slices.DeleteFunc(former, func(x *progress) bool { return !img.Copies(img.TopicByID(x.id.Topic)) })
+		former = slices.DeleteFunc(former, func(x *progress) bool { return !uploads(img, x.id) })
 	}
 	ranges := map[kafka.TopicPartition][]format.PackEnd{}
 	if len(former) > 0 {
@@ -219,7 +219,7 @@ func byPartition(list []*progress) map[kafka.TopicPartition]*progress {
 const opensAtOnce = 16
 
 // readRanges adds the ranges that the packs really have to published. It reads from the newest pack
-// back, until the range of each wanted partition reaches its copy.
+// back, until the range of each wanted partition reaches its tier.
 //
 // Publishing these records again would not do: a restore ignores an earlier leader's records from
 // where a later leader begins, and so would lack records of the last cut until they are published.
@@ -258,7 +258,7 @@ func addRanges(pack *format.Pack, wanted map[kafka.TopicPartition]*progress, pub
 		if x == nil {
 			continue
 		}
-		if e.Start <= max(x.tier.End, x.logStart) { // the earlier records are in the copy, or deleted
+		if e.Start <= max(x.tier.End, x.logStart) { // the earlier records are in the tier, or deleted
 			e.Start = min(e.Start, x.tier.End)
 			delete(wanted, x.id)
 		}

@@ -61,6 +61,8 @@ func (r *pass) pin(ctx context.Context) error {
 		if !r.tier().Pin.Set { // change takes a refusal for success if the offsets are as requested
 			return errRefused
 		}
+		r.m.log.Warn("a disk is full or slow, so segments are uploaded before their transactions are published; a restore takes their records from packs",
+			"topic", r.p.Topic(), "partition", r.id.Partition, "from", int64(tier.End))
 	}
 	if r.pinning.saved {
 		return nil

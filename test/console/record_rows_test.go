@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"chronik/internal/cli/dev/demo"
 )
 
 // openRow opens the first row of a list with a click, and waits for its record.
@@ -76,5 +78,26 @@ func TestTimesOfRecords(t *testing.T) {
 	b.submit("Show")
 	if got := b.text(".records tbody"); strings.Contains(got, "early") || !strings.Contains(got, "15:30:00.000 +05:30 0 1 null late") {
 		t.Errorf("from 14:00 on: %s", got)
+	}
+}
+
+func TestRowWithSchema(t *testing.T) {
+	b := asAdmin(t)
+	b.site.v1(t, "POST /v1/topics", `{"name": "repaid", "partitions": 1}`)
+	t.Cleanup(func() { b.site.v1(t, "DELETE /v1/topics/repaid", "") })
+	b.open("records", "topic", demo.Payments)
+	b.openRow()
+	b.click(`css:.json .by[name=and]`)
+	b.openRow()
+	b.want(demo.Payments + "-value, version")
+	original := b.text(".json")
+	b.click("Produce again")
+	b.fill("to", "repaid")
+	b.eval(nil, `document.querySelector("[name=value]").value += " "`) // so that it is encoded again
+	b.submit("Produce")
+	b.want("--schema")
+	b.click("offset")
+	if got := b.text(".json"); got != original {
+		t.Errorf("%s has become %s", original, got)
 	}
 }

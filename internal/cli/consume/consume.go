@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os/signal"
 	"strings"
 	"sync"
@@ -154,12 +155,18 @@ func (p *consumeFlags) bounded() bool {
 	return !p.follow && p.group == "" && p.position.Position != api.Position{}
 }
 
-func runConsume(cmd *cobra.Command, c *connect.Flags, p *consumeFlags, topics []string) error {
+// printer returns the function that prints a record, with the format and the decoders of the flags.
+func (p *consumeFlags) printer(cmd *cobra.Command) (func(io.Writer, output.Decoded) error, error) {
 	print, err := output.RecordPrinter(p.format)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	if print, err = p.decoders.Before(cmd, p.raw, print); err != nil {
+	return p.decoders.Before(cmd, p.raw, print)
+}
+
+func runConsume(cmd *cobra.Command, c *connect.Flags, p *consumeFlags, topics []string) error {
+	print, err := p.printer(cmd)
+	if err != nil {
 		return err
 	}
 	if p.position, err = input.ParsePosition(cmd, "--from", p.from); err != nil {

@@ -124,7 +124,8 @@ type Decoded struct {
 	keyText, valueText []byte // set by [Decoders]; they have no quotes, unlike the JSON
 }
 
-// Readable returns the key and the value, as JSON if they have a schema, or as a decoder reads them.
+// Readable returns the key and the value, as JSON if they have a schema, or as a decoder reads
+// them.
 func (d Decoded) Readable() (key, value []byte) {
 	if key, value = d.Key, d.Value; d.KeyJSON != nil {
 		key = d.KeyJSON

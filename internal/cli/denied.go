@@ -12,7 +12,7 @@ import (
 
 	"chronik/internal/base/acl"
 	"chronik/internal/base/shell"
-	"chronik/internal/cli/connect"
+	"chronik/internal/node/admin"
 )
 
 // needs lists the permissions that a command needs on each type of resource, spelled as for
@@ -103,8 +103,8 @@ func explainDenial(cmd *cobra.Command, err error) error {
 	}
 	permissions = cmp.Or(permissions, "describe")
 	names := n.names(cmd, resource, noun)
-	if step := new(connect.NeedError); errors.As(err, &step) && step.Resource == resource {
-		permissions, names = step.Right, []string{step.Name}
+	if step := new(admin.NeedError); errors.As(err, &step) && step.Resource == resource {
+		permissions, names = step.Permission, []string{step.Name}
 	}
 	said := lackedPermission.FindStringSubmatch(err.Error())
 	if said != nil {

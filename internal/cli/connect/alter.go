@@ -13,7 +13,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"chronik/internal/base/acl"
 	"chronik/internal/base/kafka"
 	"chronik/internal/node/admin"
 )
@@ -118,33 +117,4 @@ func (c *ClusterFlags) CheckNode(cmd *cobra.Command, id int32, values map[string
 // CheckAlter returns an error unless the user has ALTER on the cluster.
 func (c *ClusterFlags) CheckAlter(cmd *cobra.Command) error {
 	return c.Administer(cmd, func(ctx context.Context, a admin.Client) error { return a.MayAlter(ctx) })
-}
-
-// MayWrite returns an error unless the user has WRITE on a topic.
-func MayWrite(ctx context.Context, cluster kmsg.Requestor, topic string) error {
-	req := kmsg.NewPtrMetadataRequest()
-	req.Topics, req.AllowAutoTopicCreation, req.IncludeTopicAuthorizedOperations = []kmsg.MetadataRequestTopic{{Topic: &topic}}, false, true
-	resp, err := req.RequestWith(ctx, cluster)
-	if err == nil && (len(resp.Topics) != 1 || resp.Topics[0].AuthorizedOperations&(1<<acl.Write) == 0) {
-		err = Needs(kerr.TopicAuthorizationFailed, "write", acl.Topic, topic)
-	}
-	return err
-}
-
-// MayCommit returns an error unless the user may commit offsets of a group in topics. To find out
-// without changing anything, it commits to a partition that does not exist.
-func MayCommit(ctx context.Context, adm *kadm.Client, group string, topics ...string) error {
-	var nowhere kadm.Offsets
-	for _, topic := range topics {
-		nowhere.AddOffset(topic, -1, 0, -1)
-	}
-	results, err := adm.CommitOffsets(ctx, group, nowhere)
-	for _, r := range results.Sorted() {
-		if errors.Is(r.Err, kerr.GroupAuthorizationFailed) {
-			err = cmp.Or(err, Needs(r.Err, "read", acl.Group, group))
-		} else if errors.Is(r.Err, kerr.TopicAuthorizationFailed) {
-			err = cmp.Or(err, Needs(r.Err, "read", acl.Topic, r.Topic))
-		}
-	}
-	return err
 }

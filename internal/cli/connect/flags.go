@@ -22,7 +22,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"chronik/internal/base/acl"
 	"chronik/internal/base/config"
 	"chronik/internal/cli/exit"
 	"chronik/internal/cli/input"
@@ -369,23 +368,4 @@ func RefusedBy(code int16, text *string) error {
 		return err
 	}
 	return refusalError{err, *text}
-}
-
-// NeedError is an authorization error, with the permission that the failed step needs.
-type NeedError struct {
-	error
-	Right    string // as `chronik acl` takes it
-	Resource acl.Resource
-	Name     string
-}
-
-func (e *NeedError) Unwrap() error { return e.error }
-
-// Needs attaches the missing permission to err if it is an authorization error. It is for commands
-// that need different permissions on resources of one type. It returns nil for nil.
-func Needs(err error, right string, resource acl.Resource, name string) error {
-	if err == nil {
-		return nil
-	}
-	return &NeedError{err, right, resource, name}
 }

@@ -29,6 +29,7 @@ func TestDevDemo(t *testing.T) {
 				t.Errorf("run %d: want %s once in the trace:\n%s", run, once, trace)
 			}
 		}
+		harness.Eventually(t, "rejected by a member", "queue", "dead", demo.Mailer)
 		// The directory may have the user's own groups and transactions.
 		for _, list := range []string{"group", "txn"} {
 			_, rows, _ := strings.Cut(harness.Eventually(t, "shop.", list, "list"), "\n")

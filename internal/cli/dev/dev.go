@@ -61,19 +61,10 @@ restarted. To run a single node yourself:
   chronik start --config DIR/node-1/node.toml
 
 With --demo, the services of a small shop write and read a few records per
-second: topics shop.* with JSON, Avro and Protobuf, transactions, and a group
-that lags. Its groups and its transactional ID begin with shop., too; it uses
-nothing else. A later run with the same DIR continues where the last one has
-stopped.
-
-With --ephemeral, the cluster is a fixture for tests. It takes free ports if a
-default port is in use, or with --kafka-port 0. Once it is ready, and has
-applied apply.file if that key is set, it prints its addresses as one line of
-JSON; all other output goes to standard error. It ends with its parent process,
-and leaves no data.
-
-Ctrl-C or SIGTERM stops all nodes cleanly; a second signal stops them
-immediately.`,
+second: topics shop.* with JSON, Avro and Protobuf, transactions, a group that
+lags, and a queue with delays and dead letters in dlq.shop.emails. Its groups
+and its transactional ID begin with shop., too; it uses nothing else. A later
+run with the same DIR continues where the last one has stopped.`,
 		Example: `  chronik dev
   chronik dev --nodes 5 --data /tmp/five --set num.partitions=6
   chronik dev --demo

@@ -4,11 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
@@ -85,8 +83,7 @@ func resetOffsets(ctx context.Context, client *kgo.Client, group string, reset a
 		return nil, err
 	}
 	if dryRun {
-		topics := lists.Map(plan.Logs, func(l *admin.Log) string { return l.Topic })
-		return plan, connect.MayCommit(ctx, kadm.NewClient(client), group, slices.Compact(topics)...)
+		return plan, a.MayCommit(ctx, group, plan.Logs)
 	}
 	_, err = a.Commit(ctx, plan)
 	return plan, err

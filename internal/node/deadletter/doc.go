@@ -7,4 +7,5 @@
 // twice. A record that cannot be copied still gets a letter, which says why.
 //
 // Start reading at writer.go. letter.go has the headers, and read.go the reading of the source.
+// Package retry lists letters and sends their records back.
 package deadletter

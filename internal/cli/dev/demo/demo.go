@@ -30,6 +30,7 @@ const (
 	Shipments = "shop.shipments"
 	Stock     = "shop.stock"
 	Clicks    = "shop.clicks"
+	Emails    = "shop.emails"
 )
 
 // FirstOrder is the key of the first order.
@@ -61,7 +62,7 @@ func (s *Shop) Run(ctx context.Context) {
 	var running sync.WaitGroup
 	for name, service := range map[string]func(context.Context, []kgo.Opt) error{
 		"storefront": s.storefront, "payment-service": s.bill, "warehouse-north": s.ship, "warehouse-south": s.ship,
-		"click-analytics": s.analyze,
+		"click-analytics": s.analyze, "mailer": s.mail,
 	} {
 		running.Go(func() { s.keep(ctx, name, service) })
 	}
@@ -101,6 +102,7 @@ func (s *Shop) setUp(ctx context.Context, opts []kgo.Opt) error {
 	}{
 		{Orders, 6, traced}, {Payments, 3, traced}, {Shipments, 3, traced},
 		{Stock, 1, map[string]*string{"cleanup.policy": new("compact"), "segment.ms": new("600000")}},
+		{Emails, 2, map[string]*string{"retention.ms": new(day), "segment.ms": new(hour)}},
 		{Clicks, 3, map[string]*string{"retention.ms": new(day), "segment.ms": new(hour)}},
 	} {
 		_, err := kadm.NewClient(client).CreateTopic(ctx, t.partitions, -1, t.config, t.name)
@@ -236,8 +238,8 @@ func produce(ctx context.Context, client *kgo.Client, records []*kgo.Record) err
 	return first.Err()
 }
 
-// storefront writes orders and clicks. Order numbers continue after the orders already written to
-// the topic.
+// storefront writes orders, clicks and emails. Order numbers continue after the orders already
+// written to the topic.
 func (s *Shop) storefront(ctx context.Context, opts []kgo.Opt) error {
 	client, err := kgo.NewClient(opts...)
 	if err != nil {
@@ -270,7 +272,7 @@ func (s *Shop) storefront(ctx context.Context, opts []kgo.Opt) error {
 	}
 }
 
-// visit returns the clicks that lead to an order, and the order.
+// visit returns the clicks that lead to an order, the order, and its emails.
 func visit(o order, at time.Time) (records []*kgo.Record) {
 	for range rand.IntN(2*clicksPerOrder + 1) {
 		records = append(records, newRecord(Clicks, o.Customer, fields{
@@ -279,6 +281,7 @@ func visit(o order, at time.Time) (records []*kgo.Record) {
 		}))
 	}
 	records = append(records, newRecord(Orders, o.Order, o, header("channel", oneOf("web", "app"))))
+	records = append(records, emails(o, at)...)
 	for _, r := range records {
 		r.Timestamp = at
 	}

@@ -35,6 +35,8 @@ type ResultView struct {
 	Released *PlacedView `json:"released,omitempty"`
 	// Reset is the change of a group's committed offsets.
 	Reset *ResetView `json:"reset,omitempty"`
+	// Retry is the retry of a share group's dead letters.
+	Retry *RetryView `json:"retry,omitempty"`
 	// Group is the consumer group that was deleted.
 	Group *DeletedGroup `json:"group,omitempty"`
 	// Link is the effect of a change of a link.

@@ -3,8 +3,11 @@ package console
 import (
 	"fmt"
 	"math"
+	"slices"
 	"strings"
 	"time"
+
+	"chronik/internal/node/http/api"
 )
 
 // series is one line of a chart. Its values are evenly spaced in time; NaN is a gap.
@@ -118,4 +121,47 @@ func newBar(value, total any, tone string) bar {
 		share = min(max(v/t, 0.01), 1)
 	}
 	return bar{Percent: fmt.Sprintf("%.0f%%", 100*share), Tone: tone}
+}
+
+// lagCharts returns the charts of a group's history. They span less than an hour while the history
+// is short.
+func lagCharts(h *api.LagHistory, now time.Time) []chart {
+	span := time.Hour
+	for _, shorter := range []time.Duration{30 * time.Minute, 10 * time.Minute, 2 * time.Minute} {
+		if now.Sub(h.Since) < shorter {
+			span = shorter
+		}
+	}
+	step := max(time.Duration(h.Interval*float64(time.Second)), time.Second)
+	last := int(span / step)
+	line := func(name string, value func(api.LagSample) any) series {
+		values := slices.Repeat([]float64{math.NaN()}, last+1)
+		for _, s := range h.Samples {
+			i := min(last, last-int(now.Truncate(step).Sub(s.Time.Truncate(step))/step)) // the coordinator's clock may be ahead
+			if v, known := numeric(value(s)); known && i >= 0 {
+				values[i] = v
+			}
+		}
+		return series{name, values}
+	}
+	age := lineChart("Age of the oldest unread record", span, seconds, line("", func(s api.LagSample) any { return s.Seconds }))
+	if n := len(h.Samples); n == 0 || h.Samples[n-1].Queue == nil {
+		return []chart{lineChart("Lag in records", span, compact, line("", func(s api.LagSample) any { return s.Lag })), age}
+	}
+	state := func(name string, count func(*api.QueueCounts) any) series {
+		return line(name, func(s api.LagSample) any {
+			if s.Queue == nil { // a group of another type had the name before
+				return nil
+			}
+			return count(s.Queue)
+		})
+	}
+	return []chart{
+		lineChart("Records by state", span, compact,
+			state("Waiting", func(c *api.QueueCounts) any { return c.Waiting }),
+			state("Locked", func(c *api.QueueCounts) any { return c.Locked }),
+			state("Delayed", func(c *api.QueueCounts) any { return c.Delayed })),
+		lineChart("Dead records since the last reset", span, compact, state("", func(c *api.QueueCounts) any { return c.Dead })),
+		age,
+	}
 }

@@ -220,7 +220,7 @@ type route struct {
 func allRoutes() []route {
 	return slices.Concat(
 		overviewRoutes(), nodeRoutes(), topicRoutes(), recordRoutes(), produceRoutes(), groupRoutes(),
-		explainRoutes(), readerRoutes(), schemaRoutes(), tableRoutes(), bucketRoutes(), linkRoutes(), accessRoutes(),
+		explainRoutes(), readerRoutes(), queueRoutes(), schemaRoutes(), tableRoutes(), bucketRoutes(), linkRoutes(), accessRoutes(),
 	)
 }
 

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
-	"math"
 	"net/http"
 	"slices"
 	"strconv"
@@ -127,14 +126,18 @@ func groupFrame(r *request, template string) (*page, *api.GroupView, error) {
 	tab := func(label, path string) anchor {
 		return anchor{Label: label, URL: link(path, "group", name), Current: r.path == path}
 	}
-	return &page{
+	p := &page{
 		Title: cmp.Or(g.Group, `""`), Template: template, Crumbs: []anchor{{Label: "Groups", URL: "groups"}},
 		Tabs: []anchor{tab("Lag", "group"), tab("Members", "group-members"), tab("Explain", "explain-group")},
 		Buttons: []anchor{
 			{Label: "Reset offsets", URL: link("group-reset", "group", name)},
 			{Label: "Delete", URL: link("group-delete", "group", name), Tone: "danger"},
 		},
-	}, g, nil
+	}
+	if g.Queue != nil {
+		p.Tabs = slices.Insert(p.Tabs, 2, tab("Dead letters", "dead-letters"))
+	}
+	return p, g, nil
 }
 
 // groupDetail is the data of the tabs of a group.
@@ -216,33 +219,6 @@ func partitionsOfGroup(g *api.GroupView) []groupPartition {
 	})
 }
 
-// lagCharts returns the charts of a history. They span less than an hour while the history is
-// short.
-func lagCharts(h *api.LagHistory, now time.Time) []chart {
-	span := time.Hour
-	for _, shorter := range []time.Duration{30 * time.Minute, 10 * time.Minute, 2 * time.Minute} {
-		if now.Sub(h.Since) < shorter {
-			span = shorter
-		}
-	}
-	step := max(time.Duration(h.Interval*float64(time.Second)), time.Second)
-	last := int(span / step)
-	records, ages := slices.Repeat([]float64{math.NaN()}, last+1), slices.Repeat([]float64{math.NaN()}, last+1)
-	for _, s := range h.Samples {
-		i := min(last, last-int(now.Truncate(step).Sub(s.Time.Truncate(step))/step)) // the coordinator's clock may be ahead
-		if i < 0 {
-			continue
-		}
-		if records[i] = float64(s.Lag); s.Seconds != nil {
-			ages[i] = *s.Seconds
-		}
-	}
-	return []chart{
-		lineChart("Lag in records", span, compact, series{Values: records}),
-		lineChart("Age of the oldest unread record", span, seconds, series{Values: ages}),
-	}
-}
-
 // memberAssignment is a member with some of its topics.
 type memberAssignment struct {
 	api.GroupMember
@@ -251,6 +227,11 @@ type memberAssignment struct {
 	Count       int   // of partitions
 	Lag         int64 // in its partitions
 	Uncommitted int64 // see api.GroupRow
+
+	// Only in a queue:
+	Holds    int64 // locked records
+	Held     []heldRange
+	MoreHeld int
 }
 
 type topicRanges struct{ Topic, Ranges string }
@@ -275,6 +256,7 @@ func groupMembersPage(r *request) (*page, error) {
 	for _, m := range members {
 		row := memberAssignment{GroupMember: m, Lag: lags[m.ID], MoreTopics: max(0, len(m.Partitions)-memberTopicsMax)}
 		row.Uncommitted = uncommitted[m.ID]
+		row.addHeld(g)
 		for i, topic := range slices.Sorted(maps.Keys(m.Partitions)) {
 			if row.Count += len(m.Partitions[topic]); i < memberTopicsMax {
 				row.Topics = append(row.Topics, topicRanges{topic, partitionRanges(m.Partitions[topic])})

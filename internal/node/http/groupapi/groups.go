@@ -42,7 +42,7 @@ func (a *API) Feature() web.Feature {
 			return get(r)
 		}).Early()
 	}
-	return web.Feature{Metrics: a.collect, Routes: []web.Route{
+	return web.Feature{Metrics: a.collect, Routes: append(a.deadLetterRoutes(),
 		web.Read("GET /v1/groups", a.getGroups).Early(),
 		web.Read("GET /v1/groups/{group...}", a.getGroup).Early().Needing(web.OnGroup(acl.Describe).Later()),
 		serving("GET /v1/consumer-groups", a.getConsumerGroups),
@@ -53,7 +53,7 @@ func (a *API) Feature() web.Feature {
 		serving("GET /v1/readers/{topic}/{partition}/{offset}", a.getReaders).Needing(web.OnTopic(acl.Describe).Later()),
 		serving("GET /v1/transactions", a.getTransactions),
 		serving("GET /v1/transactions/{id...}", a.getTransaction).Needing(web.On(acl.Describe, pathTransaction).Later()),
-	}}
+	)}
 }
 
 // Groups is a *[group.Service].

@@ -71,7 +71,7 @@ func requestOf(route string) (method, path, body string) {
 // with the table in docs/reference/security.md.
 func TestRoutesForEachCaller(t *testing.T) {
 	t.Parallel()
-	const all = "describe access configs read group id keys"
+	const all = "letters describe access configs read group id keys"
 	callers := map[string]nodetest.Caller{
 		"anonymous": {}, "anonymous on this host": {Local: true}, "wrong password": {User: "admin", Password: "guess"}, "wrong token": {Token: "guess"},
 		"user without permissions": nodetest.User("nobody", ""), "token without permissions": {Token: nodetest.NobodyToken},

@@ -152,6 +152,7 @@ func TestHTTPDocument(t *testing.T) {
 			n.Request(t, "GET /v1/explain/orders/0", "")
 		}
 		requestGroups(t, c)
+		requestDeadLetters(t, n)
 		n.Change(t, "PUT /v1/nodes/3/drain", "")
 		if types, data := doc.events(t, n, "/v1/rebalance/progress?node=3", "Progress", "done"); data["replicas"] != 0.0 {
 			t.Errorf("events %v, the last with %v", types, data)

@@ -208,6 +208,11 @@ var operations = map[string]operation{
 	"PATCH /v1/offsets/{group}":          {summary: "Change the committed offsets of a consumer group without members", body: api.OffsetsChange{}},
 	"GET /v1/readers/{topic}/{partition}/{offset}": {summary: "The groups of a topic, and whether each has passed a record", response: api.Readers{}, errors: []int{400, 404},
 		query: slices.DeleteFunc(listParameters(""), func(p parameter) bool { return p.name == "state" || p.name == "sort" })},
+	"GET /v1/dead-letters/{group}": {summary: "The pending dead letters of a share group", response: api.DeadLetters{}, errors: []int{400, 404}, query: []parameter{
+		{"all", "boolean", "Include the letters that a retry has sent or skipped."},
+		{"after", "string", "Continue here: the field next of the previous page."},
+		{"limit", "integer", "The maximum number of letters, 1 to 1000; 100 by default."}}},
+	"PATCH /v1/dead-letters/{group}": {summary: "Send the records of dead letters back to their partitions, or skip letters", body: api.LetterSelection{}},
 	"GET /v1/transactions": {summary: "The transactional IDs of all nodes", response: api.TransactionPage{}, errors: []int{400},
 		query: listParameters("name, or age to get open transactions first, beginning with the oldest.")},
 	"GET /v1/transactions/{id}": {summary: "A transactional ID, and what its transaction waits for", response: api.TransactionView{}, errors: []int{404, 504}},

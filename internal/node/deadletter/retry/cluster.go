@@ -1,0 +1,161 @@
+package retry
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/base/acl"
+	"chronik/internal/base/clock"
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/rangeread"
+	"chronik/internal/node/admin"
+)
+
+// cluster sends requests, and repeats them during elections. It is safe for concurrent use.
+type cluster struct {
+	admin.Client
+	timeout time.Duration // of one step, with its repetitions
+	leaders sync.Map      // admin.Partition to kafka.BrokerID
+}
+
+// passing marks an error that may end by itself although it has no retriable code.
+type passing struct{ error }
+
+func (p passing) Unwrap() error { return p.error }
+
+func newCluster(c admin.Client, timeout time.Duration) *cluster {
+	send := c.Send
+	c.Waits, c.Send = true, func(ctx context.Context, node kafka.BrokerID, req kmsg.Request) (kmsg.Response, error) {
+		resp, err := send(ctx, node, req)
+		if _, coded := errors.AsType[*kerr.Error](err); err != nil && !coded { // the node has not responded
+			err = passing{err}
+		}
+		return resp, err
+	}
+	return &cluster{Client: c, timeout: timeout}
+}
+
+// repeat calls try until it succeeds or fails with a permanent error, for at most the timeout.
+func (c *cluster) repeat(ctx context.Context, try func(context.Context) error) error {
+	step, cancel := context.WithTimeout(ctx, c.timeout)
+	defer cancel()
+	for {
+		err := try(step)
+		if !kerr.IsRetriable(err) && !errors.Is(err, kerr.ConcurrentTransactions) && !errors.As(err, new(passing)) {
+			return err
+		}
+		if !clock.Sleep(step, clock.System{}, 20*time.Millisecond) {
+			return cmp.Or(ctx.Err(), err)
+		}
+	}
+}
+
+// atLeader is repeat for a request to the leader of a partition.
+func (c *cluster) atLeader(ctx context.Context, p admin.Partition, try func(context.Context, admin.Client) error) error {
+	return c.repeat(ctx, func(ctx context.Context) error {
+		leader, err := c.leaderOf(ctx, p)
+		if err == nil {
+			err = try(ctx, c.On(leader))
+		}
+		if err != nil {
+			c.leaders.Delete(p)
+		}
+		return err
+	})
+}
+
+func (c *cluster) leaderOf(ctx context.Context, p admin.Partition) (kafka.BrokerID, error) {
+	if leader, ok := c.leaders.Load(p); ok {
+		return leader.(kafka.BrokerID), nil
+	}
+	t, err := c.describe(ctx, p.Topic)
+	for _, one := range t.Partitions {
+		if one.Partition == p.Index && one.Leader >= 0 {
+			c.leaders.Store(p, kafka.BrokerID(one.Leader))
+			return kafka.BrokerID(one.Leader), nil
+		}
+	}
+	return kafka.NoLeader, fmt.Errorf("%v: %w", p, cmp.Or(err, admin.Err(kerr.LeaderNotAvailable.Code, nil)))
+}
+
+func (c *cluster) describe(ctx context.Context, topic string) (t kmsg.MetadataResponseTopic, _ error) {
+	req := kmsg.NewPtrMetadataRequest()
+	req.Topics, req.IncludeTopicAuthorizedOperations = []kmsg.MetadataRequestTopic{{Topic: &topic}}, true
+	resp, err := req.RequestWith(ctx, c)
+	if err != nil {
+		return t, err
+	} else if len(resp.Topics) != 1 {
+		return t, fmt.Errorf("the response has %d topics", len(resp.Topics))
+	}
+	return resp.Topics[0], admin.Err(resp.Topics[0].ErrorCode, nil)
+}
+
+// earliestLocal is the time that stands for the first offset on the leader's disk.
+const earliestLocal = -4
+
+// read returns the records of one fetch, and the offset after those that it has passed, which is
+// above from.
+func (c *cluster) read(ctx context.Context, l *admin.Log, from int64, size int32, uncommitted bool) (records []*kgo.Record, next int64, _ error) {
+	at := rangeread.Position{Topic: l.Topic, ID: l.ID.Topic, Partition: l.Index, Offset: kafka.Offset(from), MaxBytes: size}
+	opts := kgo.ProcessFetchPartitionOpts{Offset: from, IsolationLevel: kgo.ReadCommitted(), Topic: l.Topic, Partition: l.Index}
+	if uncommitted {
+		opts.IsolationLevel = kgo.ReadUncommitted()
+	}
+	err := c.atLeader(ctx, l.Partition, func(ctx context.Context, leader admin.Client) error {
+		results, err := rangeread.Request{From: []rangeread.Position{at}, Uncommitted: uncommitted, MaxBytes: size}.Send(ctx, leader.Request)
+		if err != nil {
+			return err
+		}
+		got := &results[0]
+		if err := cmp.Or(admin.Err(got.ErrorCode, nil), got.Err); err != nil {
+			return err
+		}
+		found, passed := kgo.ProcessFetchPartition(opts, &got.FetchResponseTopicPartition, kgo.DefaultDecompressor(), nil)
+		if records, next = found.Records, passed; found.Err != nil || next > from {
+			return found.Err
+		}
+		if got.Throttled || len(got.RecordBatches) > 0 || int64(got.End) <= from {
+			return passing{errors.New("no record in time; an open transaction or a quota may hold it back")}
+		}
+		// The response is empty if compaction has left nothing up to the end, but also while the
+		// leader waits for the bucket. Brokers without remote storage may not know the request.
+		if local := leader.List(ctx, []*admin.Log{l}, earliestLocal, false)[0]; local.Err == nil && from < local.Offset {
+			return passing{errors.New("the records are in remote storage, which has not returned them yet")}
+		} else if kerr.IsRetriable(local.Err) || errors.As(local.Err, new(passing)) {
+			return local.Err
+		}
+		next = int64(got.End)
+		return nil
+	})
+	if err != nil {
+		return nil, from, fmt.Errorf("read %v@%d: %w", l.Partition, from, admin.Needs(err, "read", acl.Topic, l.Topic))
+	}
+	return records, next, nil
+}
+
+// groupKey returns a key of a group's configuration.
+func (c *cluster) groupKey(ctx context.Context, group, key string) (value string, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, c.timeout)
+	defer cancel()
+	keys, err := c.Config(ctx, admin.Group, group)
+	if err != nil {
+		return "", fmt.Errorf("configuration of group %s: %w", group, err)
+	}
+	return strings.TrimSpace(keys.Value(key)), nil
+}
+
+// partitionsOf returns the partitions of topics, without their offsets.
+func (c *cluster) partitionsOf(ctx context.Context, topics ...string) (admin.Topics, error) {
+	ctx, cancel := context.WithTimeout(ctx, c.timeout)
+	defer cancel()
+	return c.Topics(ctx, topics...)
+}

@@ -1,0 +1,274 @@
+package retry
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"chronik/internal/base/record"
+)
+
+// A transaction is committed when it reaches either limit.
+const transactionRecords, transactionBytes = 1000, 8 << 20
+
+// Selection says which pending letters a retry sends.
+type Selection struct {
+	// Only, unless it is empty, leaves all other letters pending.
+	Only []Place
+	// Skip passes over these letters for good, and SkipMissing over all with [ErrMissing].
+	Skip        []Place
+	SkipMissing bool
+	// DryRun asks the leaders whether they would accept the records, and sends nothing. It calls
+	// Would for each record.
+	DryRun bool
+	Would  func(*Letter) error
+}
+
+// Result counts the letters of committed transactions, or those that a dry run has checked.
+type Result struct{ Sent, Skipped int }
+
+// The reasons of a LetterError.
+var (
+	// ErrMissing marks a letter whose record or topic is known to be gone.
+	ErrMissing = errors.New("cannot be sent")
+	// ErrUnread marks a letter for a topic that the group does not read now, but may read later.
+	ErrUnread = errors.New("is held back")
+	// ErrRefused marks a letter whose record the topic does not accept.
+	ErrRefused = errors.New("the topic refuses")
+	// ErrNotPending marks a letter of a Selection that does not exist, or was sent or skipped.
+	ErrNotPending = errors.New("matches no pending dead letter; nothing was sent")
+)
+
+// LetterError names the letter at which a retry has stopped. The caller adds the next step, in the
+// terms of its flags or fields.
+type LetterError struct {
+	Place Place
+	error
+}
+
+func (e *LetterError) Unwrap() error { return e.error }
+
+// run is one call of Retry.
+type run struct {
+	Selection
+	Result
+	*sources
+	codecs record.Codecs
+	// singly gives each record its own transaction, after a topic has refused a batch.
+	singly bool
+}
+
+// Retry appends the records of pending letters to the partitions that they came from. Each is
+// committed once, even if retries are repeated, are killed, or run at the same time. The result is
+// valid also with an error.
+func (q *Letters) Retry(ctx context.Context, s Selection) (_ Result, err error) {
+	r := &run{Selection: s}
+	if err := q.checkPending(ctx, slices.Concat(s.Skip, s.Only)); err != nil {
+		return r.Result, err
+	}
+	if r.sources, err = findSources(ctx, q); err != nil {
+		return r.Result, err
+	}
+	if err = r.attempt(ctx); refused(err) && !s.DryRun {
+		r.singly = true
+		err = r.attempt(ctx)
+	}
+	if errors.Is(err, kerr.ProducerFenced) || errors.Is(err, kerr.InvalidProducerEpoch) {
+		err = fmt.Errorf("another retry of the group has taken over, or the transaction has timed out: %w", err)
+	}
+	return r.Result, err
+}
+
+var errFound = errors.New("all letters are found")
+
+// checkPending refuses a place that matches no pending letter, unless no letter is pending. After
+// such a typo, the retry would send the letter that the user wanted to skip.
+func (q *Letters) checkPending(ctx context.Context, unmatched []Place) error {
+	if len(unmatched) == 0 {
+		return nil
+	}
+	from, err := q.committed(ctx, false)
+	waiting := false
+	for p := 0; p < len(from) && err == nil; p++ {
+		_, err = q.scan(ctx, q.logs[p], from[p].next, q.logs[p].End, func(l *Letter) error {
+			if from[p].has(l.Record.Offset) {
+				return nil
+			}
+			if unmatched, waiting = slices.DeleteFunc(unmatched, func(at Place) bool { return at == l.Place() }), true; len(unmatched) == 0 {
+				return errFound
+			}
+			return nil
+		})
+	}
+	if errors.Is(err, errFound) {
+		return nil
+	} else if err == nil && waiting {
+		return &LetterError{unmatched[0], fmt.Errorf("%v %w", unmatched[0], ErrNotPending)}
+	}
+	return err
+}
+
+// refused reports whether an error is about the content of a batch.
+func refused(err error) bool {
+	return errors.Is(err, kerr.MessageTooLarge) || errors.Is(err, kerr.RecordListTooLarge) || errors.Is(err, kerr.InvalidRecord)
+}
+
+// attempt sends the letters from the committed position on.
+func (r *run) attempt(ctx context.Context) error {
+	t := &transfer{run: r, sender: &sender{run: r}, changed: map[int32]*mark{}, left: map[int32]bool{}}
+	begin := t.sender.fence
+	if r.DryRun {
+		begin = t.sender.checkID
+	}
+	if err := begin(ctx); err != nil {
+		return err
+	}
+	from, err := r.position(ctx, !r.DryRun)
+	if err != nil {
+		return err
+	}
+	for _, m := range from {
+		t.at = append(t.at, mark{m.next, slices.Clone(m.done)})
+	}
+	err = r.each(ctx, from, func(l *Letter) error { return t.add(ctx, l) })
+	if errors.Is(err, ErrMissing) || errors.Is(err, ErrUnread) {
+		return errors.Join(t.finish(ctx), err)
+	} else if err != nil {
+		return err
+	}
+	for _, l := range r.logs {
+		if m := &t.at[l.Index]; m.next < l.End && !t.left[l.Index] {
+			m.advance(l.End)
+			t.changed[l.Index] = m
+		}
+	}
+	return t.finish(ctx)
+}
+
+// transfer collects the records and the position of an attempt's next transaction.
+type transfer struct {
+	*run
+	sender *sender
+
+	at      position
+	changed map[int32]*mark // the marks of at that are not committed
+	left    map[int32]bool  // the partitions in which a letter stays pending
+
+	records         []outgoing
+	bytes, omitted  int
+	positionChecked bool // by a dry run
+}
+
+func (t *transfer) add(ctx context.Context, l *Letter) error {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	name := fmt.Sprintf("letter %v of %s", l.Place(), l.Source())
+	if slices.Contains(t.Skip, l.Place()) {
+		t.omit(l, name)
+		return nil
+	} else if len(t.Only) > 0 && !slices.Contains(t.Only, l.Place()) {
+		t.left[l.Record.Partition] = true
+		return nil
+	}
+	out, size, err := t.recordOf(ctx, l)
+	switch {
+	case errors.Is(err, ErrMissing) && t.SkipMissing:
+		t.omit(l, fmt.Sprintf("%s, which %v", name, err))
+		return nil
+	case errors.Is(err, ErrMissing), errors.Is(err, ErrUnread):
+		return &LetterError{l.Place(), fmt.Errorf("%s %w", name, err)}
+	case err != nil:
+		return fmt.Errorf("%s: %w", name, err)
+	case t.DryRun:
+		return t.check(ctx, l, name, out)
+	}
+	t.pass(l)
+	t.records, t.bytes = append(t.records, out), t.bytes+size
+	if !t.singly && len(t.records) < transactionRecords && t.bytes < transactionBytes {
+		return nil
+	}
+	if err = t.commit(ctx); t.singly && refused(err) {
+		return refusalOf(l, name, err)
+	}
+	return err
+}
+
+// check is the dry run of one record.
+func (t *transfer) check(ctx context.Context, l *Letter, name string, out outgoing) error {
+	if err := t.checkPosition(ctx); err != nil {
+		return err
+	}
+	if err := t.sender.checkRecord(ctx, out); refused(err) {
+		return refusalOf(l, name, err)
+	} else if err != nil {
+		return fmt.Errorf("%s: %w", name, err)
+	}
+	t.pass(l)
+	t.Sent++
+	return t.Would(l)
+}
+
+func refusalOf(l *Letter, name string, err error) error {
+	return &LetterError{l.Place(), fmt.Errorf("%w %s: %w", ErrRefused, name, err)}
+}
+
+// pass moves the position over a letter.
+func (t *transfer) pass(l *Letter) {
+	p := l.Record.Partition
+	if t.changed[p] = &t.at[p]; t.left[p] {
+		t.at[p].add(l.Record.Offset)
+	} else {
+		t.at[p].advance(l.Record.Offset + 1)
+	}
+}
+
+func (t *transfer) omit(l *Letter, text string) {
+	t.note("skipping %s", text)
+	t.pass(l)
+	t.omitted++
+}
+
+// ErrScattered says that the position has no room for further letters after a pending one.
+var ErrScattered = errors.New("too many letters were sent or skipped after one that is still pending: retry or skip the oldest letters first")
+
+func (t *transfer) commit(ctx context.Context) (err error) {
+	for _, m := range t.changed {
+		if len(m.metadata()) > metadataMax {
+			return ErrScattered
+		}
+	}
+	if len(t.changed) > 0 && t.DryRun {
+		err = t.checkPosition(ctx)
+	} else if len(t.changed) > 0 {
+		err = t.sender.commit(ctx, t.records, t.changed)
+	}
+	if err != nil {
+		return err
+	}
+	t.Sent, t.Skipped = t.Sent+len(t.records), t.Skipped+t.omitted
+	t.changed, t.records, t.bytes, t.omitted = map[int32]*mark{}, nil, 0, 0
+	return nil
+}
+
+// finish commits, and waits until the position is visible. A commit is acknowledged before its
+// markers are written, so a command that follows at once would list the letters again.
+func (t *transfer) finish(ctx context.Context) error {
+	if err := t.commit(ctx); err != nil || t.DryRun {
+		return err
+	}
+	_, _ = t.committed(ctx, true) // the commit holds even if the wait fails
+	return nil
+}
+
+// checkPosition returns the error that a commit of the position would get. Later calls do nothing.
+func (t *transfer) checkPosition(ctx context.Context) error {
+	if t.positionChecked {
+		return nil
+	}
+	t.positionChecked = true
+	return t.repeat(ctx, func(ctx context.Context) error { return t.MayCommit(ctx, ID(t.Group), t.logs) })
+}

@@ -1,0 +1,52 @@
+package api
+
+import (
+	"time"
+
+	"chronik/internal/base/kafka"
+)
+
+// DeadLetters is the response to GET /v1/dead-letters/GROUP.
+type DeadLetters struct {
+	Topic   string       `json:"topic"`          // the group's dead-letter topic; empty if it has none
+	Letters []DeadLetter `json:"letters"`        // by partition and offset
+	Total   int          `json:"total"`          // letters on all pages
+	Next    string       `json:"next,omitempty"` // the parameter after for the next page; absent on the last page
+	Notes   []string     `json:"notes"`          // sentences about letters that are left out
+}
+
+// DeadLetter says that a share group has given up a record, and why.
+type DeadLetter struct {
+	Letter     string       `json:"letter"` // PARTITION@OFFSET in the dead-letter topic
+	Time       time.Time    `json:"time"`   // when the letter was written
+	Topic      string       `json:"topic"`  // of the dead record, like partition and offset
+	Partition  int32        `json:"partition"`
+	Offset     kafka.Offset `json:"offset"`
+	Deliveries int16        `json:"deliveries"`
+	Cause      string       `json:"cause"`
+	// Copy is full if the letter has the record's key, value and headers. Any other value says why
+	// it has not.
+	Copy string `json:"copy"`
+	// Record is the letter as a record of the dead-letter topic, without headers, and with only the
+	// first 200 bytes of its key and value.
+	Record Record `json:"record"`
+}
+
+// LetterSelection is the body of PATCH /v1/dead-letters/{group}. By default, all pending letters
+// are sent back. Letters are named as PARTITION@OFFSET.
+type LetterSelection struct {
+	Only []string `json:"only,omitempty"` // leave all other letters pending
+	Skip []string `json:"skip,omitempty"` // pass over these letters for good, without sending them
+	// SkipMissing passes over all letters whose record or topic no longer exists.
+	SkipMissing bool `json:"skip_missing,omitempty"`
+	// Ends is the field ends of a dry run. It leaves the letters pending that have arrived since.
+	Ends []int64 `json:"ends,omitempty"`
+}
+
+// RetryView is what a retry of dead letters does.
+type RetryView struct {
+	Sent    int      `json:"sent"`    // records that are appended to their partitions again
+	Skipped int      `json:"skipped"` // letters that are passed over for good
+	Ends    []int64  `json:"ends"`    // of the partitions of the dead-letter topic
+	Notes   []string `json:"notes"`   // the first 20 sentences about letters that are skipped or left out
+}

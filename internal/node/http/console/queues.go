@@ -1,0 +1,130 @@
+package console
+
+import (
+	"encoding/json"
+	"net/http"
+	"strings"
+
+	"chronik/internal/base/config"
+	"chronik/internal/node/http/api"
+)
+
+func queueRoutes() []route {
+	return []route{
+		{path: "dead-letters", section: "groups", page: deadLettersPage,
+			needs: needs{"GET /v1/consumer-groups/{group}", "GET /v1/dead-letters/{group}"}},
+		{path: "dead-retry", section: "groups", action: retryLetters, needs: needs{"PATCH /v1/dead-letters/{group}"}},
+	}
+}
+
+// heldRange is records of a queue that a member holds.
+type heldRange struct {
+	api.QueueRange
+	Topic     string
+	Partition int32
+}
+
+// Last returns the offset of the range's last record.
+func (h heldRange) Last() int64 { return int64(h.End) - 1 }
+
+// heldMax is the number of ranges that a member's row names.
+const heldMax = 3
+
+// addHeld gives a row the ranges that its member holds.
+func (m *memberAssignment) addHeld(g *api.GroupView) {
+	for _, o := range g.Offsets {
+		for i := 0; o.Queue != nil && i < len(o.Queue.Held); i++ {
+			if held := o.Queue.Held[i]; held.Lock.Member == m.ID {
+				if m.Holds += int64(held.End - held.Offset); len(m.Held) < heldMax {
+					m.Held = append(m.Held, heldRange{held, o.Topic, o.Partition})
+				} else {
+					m.MoreHeld++
+				}
+			}
+		}
+	}
+}
+
+// letterList is the data of the template "dead-letters".
+type letterList struct {
+	api.DeadLetters
+	Group    string
+	Dead     int64
+	All      bool   // includes the letters that were sent or skipped
+	MayRetry bool   // the rows can be selected
+	SetUp    string // the command that sets a dead-letter topic
+	Rows     []letterRow
+	Pager    pager
+}
+
+type letterRow struct {
+	api.DeadLetter
+	Copied recordRow
+}
+
+func deadLettersPage(r *request) (*page, error) {
+	p, g, err := groupFrame(r, "dead-letters")
+	if err != nil {
+		return nil, err
+	} else if g.Queue == nil {
+		return nil, statusError(http.StatusNotFound, "only a share group has dead letters, and this is a %s group", g.Type)
+	}
+	name := g.ExactName()
+	view := &letterList{Group: name, Dead: g.Queue.Dead, All: r.param("all") == "true"}
+	path := link(v1("dead-letters", name), "all", view.All, "after", r.param("after"), "limit", pageRows)
+	if err := r.get(path, &view.DeadLetters); err != nil {
+		return nil, err
+	}
+	for _, l := range view.Letters {
+		view.Rows = append(view.Rows, letterRow{l, rowOf(&l.Record, false)})
+	}
+	view.MayRetry = !view.All && r.may(link("dead-retry", "group", name))
+	view.SetUp = commandOn("group config", name, "-c", config.DeadLetterTopicKey+"=TOPIC")
+	view.Pager = r.pagerAfter(view.Next, counted(view.Total, "letter"))
+	if p.Data, p.Command = view, commandOn("queue dead", name); view.All {
+		p.Command = commandOn("queue dead", name, "--all")
+	}
+	return p, nil
+}
+
+// retryLetters takes the parameter do: "all", or "retry" or "skip" with the parameters letter.
+func retryLetters(r *request) (*form, error) {
+	name, do, chosen := r.param("group"), r.param("do"), r.URL.Query()["letter"]
+	if do != "all" && (len(chosen) == 0 || do != "retry" && do != "skip") {
+		return nil, statusError(http.StatusBadRequest, "no letter is selected: go back, and select some")
+	}
+	f := &form{
+		Title: "Retry dead letters", Verb: "Send the records again",
+		Crumbs: groupCrumbs(name), Back: link("dead-letters", "group", name),
+	}
+	c := change{
+		Will: "The records will be appended to their partitions again. Every reader of the topics gets them, not only this group.",
+		Did:  "The records are in their partitions again.", Next: anchor{Label: "Show the dead letters", URL: f.Back},
+	}
+	var body api.LetterSelection
+	var flags []string
+	if do != "all" {
+		body.Only, flags = chosen, []string{"--only=" + strings.Join(chosen, ",")}
+	}
+	if do == "skip" {
+		body.Skip, flags = chosen, append(flags, "--skip="+strings.Join(chosen, ","))
+		f.Title, f.Verb, f.Danger = "Skip dead letters", "Skip the letters", true
+		c.Will, c.Did = "No retry will ever send these letters. They stay in the dead-letter topic.", "The letters were skipped."
+	}
+	result := new(api.ResultView)
+	c.Command, c.Result, c.Details, c.Previewed = commandOn("queue retry", name, flags...), result, "dead-retry", map[string]string{}
+	c.Run = func(dryRun bool) error {
+		// Letters that have arrived since the dry run stay pending.
+		if !dryRun && (json.Unmarshal([]byte(r.PostForm.Get("ends")), &body.Ends) != nil || body.Ends == nil) {
+			return statusError(http.StatusBadRequest, "nothing was changed: preview the change first")
+		}
+		if err := r.send(http.MethodPatch, link(v1("dead-letters", name), "dry_run", dryRun), body, result); err != nil {
+			return err
+		}
+		ends, err := json.Marshal(result.Retry.Ends)
+		c.Previewed["ends"] = string(ends)
+		return err
+	}
+	f.Change = func() (change, error) { return c, nil }
+	return f, nil
+}

@@ -1,0 +1,215 @@
+package groupapi
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/base/acl"
+	"chronik/internal/base/human"
+	"chronik/internal/base/kafka"
+	"chronik/internal/node/admin"
+	"chronik/internal/node/auth"
+	"chronik/internal/node/deadletter/retry"
+	"chronik/internal/node/http/api"
+	"chronik/internal/node/http/web"
+)
+
+const (
+	// letterStep is the timeout of one step, and lettersWait that of a whole request. A transaction
+	// that has begun gets one more step, which still ends within web.ChangeMax.
+	letterStep, lettersWait = 5 * time.Second, web.ChangeMax - 6*time.Second
+
+	letterBytes = 200 // of a key or value in a list
+	notesMax    = 20
+)
+
+func (a *API) deadLetterRoutes() []web.Route {
+	position := func(resource acl.Resource) func(*http.Request) (acl.Resource, string) {
+		return func(r *http.Request) (acl.Resource, string) { return resource, retry.ID(r.PathValue("group")) }
+	}
+	// The name of the topic is a key of the group, so the permission for those comes first.
+	listing := []web.Need{
+		web.OnGroup(acl.DescribeConfigs), web.On(acl.Describe, position(acl.Group)),
+		web.On(acl.Read, func(r *http.Request) (acl.Resource, string) {
+			return acl.Topic, a.keysOf(r.PathValue("group")).DeadLetterTopic
+		}).Later(),
+	}
+	list := web.Route{
+		Pattern: "GET /v1/dead-letters/{group...}", Access: web.KafkaLogin, Purpose: web.ReadingRecords, Pool: web.Reads, Handle: a.getDeadLetters,
+	}
+	return []web.Route{
+		list.Needing(listing...),
+		web.Change("PATCH /v1/dead-letters/{group...}", a.retryLetters).Needing(listing...).Needing(
+			web.OnGroup(acl.Describe), web.On(acl.Read, position(acl.Group)), web.On(acl.Write, position(acl.TransactionalID)),
+			web.OnAny(acl.Write, acl.Topic)),
+	}
+}
+
+// openLetters returns the letters of the group in a request's path, and collects remarks in notes.
+func (a *API) openLetters(ctx context.Context, r *web.Request, notes *[]string) (*retry.Letters, error) {
+	name := r.PathValue("group")
+	c := r.Admin()
+	here, ofGroup, ofPosition := c.Send, a.adminOf(r, name).Send, a.adminOf(r, retry.ID(name)).Send
+	c.Send = func(ctx context.Context, node kafka.BrokerID, req kmsg.Request) (_ kmsg.Response, err error) {
+		if node != admin.Routed {
+			return here(ctx, node, req)
+		}
+		switch req.(type) {
+		case *kmsg.InitProducerIDRequest, *kmsg.AddOffsetsToTxnRequest, *kmsg.EndTxnRequest:
+			if node, err = a.Transactions.Coordinator(ctx, retry.ID(name)); err != nil {
+				return nil, err
+			}
+		case *kmsg.OffsetFetchRequest, *kmsg.OffsetCommitRequest, *kmsg.TxnOffsetCommitRequest:
+			return ofPosition(ctx, node, req)
+		case *kmsg.DescribeShareGroupOffsetsRequest, *kmsg.ListOffsetsRequest:
+			return ofGroup(ctx, node, req)
+		}
+		return here(ctx, node, req)
+	}
+	q, err := retry.Open(ctx, retry.Options{Client: c, Group: name, Timeout: letterStep, Note: func(format string, args ...any) {
+		if len(*notes) < notesMax {
+			*notes = append(*notes, fmt.Sprintf(format, args...))
+		}
+	}})
+	if err != nil {
+		return nil, err
+	}
+	if a.Metadata.Image().Topic(kafka.OffsetsTopic) == nil { // the position would wait for a coordinator
+		return nil, groupNames().notFound(name)
+	}
+	return q, r.Client.Require(acl.Read, acl.Topic, q.Topic)
+}
+
+func (a *API) getDeadLetters(r *web.Request) (any, error) {
+	values, err := r.KnownParameters("all", "after", "limit")
+	if err != nil {
+		return nil, err
+	}
+	query, after := web.Query{Values: values}, retry.Place{Partition: -1}
+	all, limit := query.Flag("all", false), query.Number("limit", web.PageDefault, 1, web.PageMax)
+	if query.Err != nil {
+		return nil, query.Err
+	}
+	if values.Get("after") != "" {
+		places, err := retry.ParsePlaces(values["after"])
+		if err != nil {
+			return nil, web.RefuseField("after", "%v", err)
+		}
+		after = places[0]
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), lettersWait)
+	defer cancel()
+	v := &api.DeadLetters{Letters: []api.DeadLetter{}, Notes: []string{}}
+	q, err := a.openLetters(ctx, r, &v.Notes)
+	if errors.Is(err, retry.ErrNoTopic) {
+		return v, nil
+	} else if err != nil {
+		return nil, letterRefusal(err, "")
+	}
+	v.Topic = q.Topic
+	err = q.Each(ctx, all, func(l *retry.Letter) error {
+		v.Total++
+		switch at := l.Place(); {
+		case cmp.Or(cmp.Compare(at.Partition, after.Partition), cmp.Compare(at.Offset, after.Offset)) <= 0:
+		case len(v.Letters) < limit:
+			v.Letters = append(v.Letters, letterView(l))
+		default:
+			v.Next = v.Letters[limit-1].Letter
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, letterRefusal(err, "")
+	}
+	return v, nil
+}
+
+// letterView shortens all texts, because whoever may write to the dead-letter topic can forge them.
+func letterView(l *retry.Letter) api.DeadLetter {
+	millis := l.Record.Timestamp.UnixMilli()
+	r := api.Record{Topic: l.Record.Topic, Partition: l.Record.Partition, Offset: kafka.Offset(l.Record.Offset), Timestamp: millis}
+	part := func(data []byte) (text *string, encoded string, info *api.PartInfo) {
+		text, encoded = api.Text(api.Start(data, letterBytes))
+		return text, encoded, &api.PartInfo{Type: api.TypeOf(data), Size: len(data), Cut: len(data) > letterBytes}
+	}
+	r.Key, r.KeyBase64, r.KeyInfo = part(l.Record.Key)
+	r.Value, r.ValueBase64, r.ValueInfo = part(l.Record.Value)
+	r.Cut, r.HeadersCut = true, true
+	short := func(text string) string { return string(api.Start([]byte(text), 256)) }
+	return api.DeadLetter{
+		Letter: l.Place().String(), Time: l.Record.Timestamp.UTC(), Topic: short(l.Topic), Partition: l.Partition,
+		Offset: kafka.Offset(l.Offset), Deliveries: l.Deliveries, Cause: short(l.Cause), Copy: short(string(l.Copy)), Record: r,
+	}
+}
+
+func (a *API) retryLetters(ctx context.Context, r *web.Request, body *api.LetterSelection) (_ api.ResultView, err error) {
+	s := retry.Selection{SkipMissing: body.SkipMissing, DryRun: r.DryRun, Would: func(*retry.Letter) error { return nil }}
+	if s.Only, err = retry.ParsePlaces(body.Only); err != nil {
+		return api.ResultView{}, web.RefuseField("only", "%v", err)
+	} else if body.Only != nil && s.Only == nil { // a script whose list came out empty must not send everything
+		return api.ResultView{}, web.RefuseField("only", "want at least one letter; leave the field out for all")
+	}
+	if s.Skip, err = retry.ParsePlaces(body.Skip); err != nil {
+		return api.ResultView{}, web.RefuseField("skip", "%v", err)
+	}
+	if r.Client.Principal == auth.Anonymous { // a retry reads records
+		if err := r.CheckKafkaLogin(web.ReadingRecords); err != nil {
+			return api.ResultView{}, err
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, lettersWait)
+	defer cancel()
+	v := &api.RetryView{Notes: []string{}}
+	q, err := a.openLetters(ctx, r, &v.Notes)
+	if err != nil {
+		return api.ResultView{}, letterRefusal(err, "")
+	}
+	if body.Ends != nil {
+		q.Limit(body.Ends)
+	}
+	done, err := q.Retry(ctx, s)
+	v.Sent, v.Skipped, v.Ends = done.Sent, done.Skipped, q.Ends()
+	before := ""
+	if !r.DryRun && done != (retry.Result{}) {
+		before = fmt.Sprintf("; before that, it has sent %s back and skipped %d", human.Count(done.Sent, "record"), done.Skipped)
+	}
+	if err != nil {
+		err = letterRefusal(err, before)
+	}
+	if !r.DryRun {
+		r.Client.Audit(fmt.Sprintf("retry %d and skip %d dead letters of group %s", done.Sent, done.Skipped, web.Clip(q.Group)), err)
+	}
+	return api.ResultView{Retry: v}, err
+}
+
+// letterRefusal returns the response to an error of package retry. progress is added to its text.
+func letterRefusal(err error, progress string) error {
+	refused := *web.RefusalOf(err)
+	text := err.Error()
+	_, stopped := errors.AsType[*retry.LetterError](err)
+	switch need, _ := errors.AsType[*admin.NeedError](err); {
+	case refused.Status == http.StatusForbidden && need != nil:
+		text += fmt.Sprintf("; it needs the permission %s on %s", need.Permission, web.Clip(need.Name))
+	case stopped && !errors.Is(err, retry.ErrNotPending):
+		refused.Status, text = http.StatusConflict, text+"; skip this letter, or retry only others"
+	case stopped, errors.Is(err, retry.ErrNoTopic), errors.Is(err, retry.ErrScattered),
+		errors.Is(err, kerr.ProducerFenced), errors.Is(err, kerr.InvalidProducerEpoch):
+		refused.Status = http.StatusConflict
+	case errors.Is(err, context.DeadlineExceeded):
+		refused.Status, refused.Problem.Code = http.StatusServiceUnavailable, ""
+		text = "the request has run out of time; repeat it, or use `chronik queue`, which has no time limit"
+	case kerr.IsRetriable(err) && refused.Status == http.StatusBadRequest:
+		refused.Status = http.StatusServiceUnavailable
+	}
+	if refused.Problem.Error = text + progress; refused.Status == http.StatusConflict && refused.Problem.Code == kafka.ErrUnknownServerError.Name {
+		refused.Problem.Code = kafka.ErrInvalidRequest.Name
+	}
+	return &refused
+}

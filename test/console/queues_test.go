@@ -1,0 +1,46 @@
+package console
+
+import (
+	"strings"
+	"testing"
+
+	"chronik/internal/cli/dev/demo"
+)
+
+func TestSkipTheRecordOfAStuckGroup(t *testing.T) {
+	const topic, group = "to-skip", "stuck " + markup
+	b := asAdmin(t)
+	b.site.v1(t, "POST /v1/topics", `{"name": "to-skip", "partitions": 1}`)
+	b.site.v1(t, "POST /v1/topics/to-skip/records", `{"value": "good"}{"value": "poison"}`+strings.Repeat(`{"value": "later"}`, 3))
+	b.site.commit(t, "quick", topic, 5)
+	b.site.commit(t, group, topic, 1)
+	b.open("group", "group", group)
+	b.reloadUntil("to-skip/0 1 5 4")
+	b.click("css:a[href^='readers?']")
+	b.want("poison", "Passed by 1 of 2 groups", group, "The group stands at this record", "chronik explain to-skip/0@1")
+	b.click("Skip it")
+	b.want("Dry run", "poison", "skips 1")
+	b.submit("Skip the record")
+	b.click("Show the group")
+	b.reloadUntil("to-skip/0 2 5 3")
+}
+
+func TestRetryADeadLetterOfTheDemo(t *testing.T) {
+	b := asAdmin(t)
+	b.open("groups")
+	b.reloadUntil(demo.Mailer)
+	b.open("dead-letters", "group", demo.Mailer)
+	b.reloadUntil("rejected by a member")
+	b.click("Lag")
+	b.want("Records by state", "Delayed")
+	b.click("css:dd a[href^='dead-letters?']")
+	b.fill("letter", "true")
+	b.submit("Retry selected")
+	b.want("Dry run", "chronik queue retry shop.mailer --only=0@0")
+	b.submit("Send the records again")
+	b.want("Done.")
+	b.click("Show the dead letters")
+	if text := b.text("main"); strings.Contains(text, " 0@0") {
+		t.Errorf("the letter is still pending:\n%s", text)
+	}
+}

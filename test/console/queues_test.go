@@ -17,7 +17,7 @@ func TestSkipTheRecordOfAStuckGroup(t *testing.T) {
 	b.open("group", "group", group)
 	b.reloadUntil("to-skip/0 1 5 4")
 	b.click("css:a[href^='readers?']")
-	b.want("poison", "Passed by 1 of 2 groups", group, "The group stands at this record", "chronik explain to-skip/0@1")
+	b.want("poison", "Passed by 1 of 2 groups", group, "the group stands at this record", "chronik explain to-skip/0@1")
 	b.click("Skip it")
 	b.want("Dry run", "poison", "skips 1")
 	b.submit("Skip the record")

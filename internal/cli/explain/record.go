@@ -66,7 +66,7 @@ func askReaders(ctx context.Context, found []connect.Node, path string) (*api.Re
 }
 
 func allReaders(ctx context.Context, n connect.Node, path string) (*api.Readers, error) {
-	all := &api.Readers{Groups: []api.Reader{}}
+	all := &api.Readers{Groups: []api.RecordReader{}}
 	for {
 		var page api.Readers
 		if err := n.Get(ctx, path+"?limit=10000&after="+url.QueryEscape(all.Next), &page); err != nil {
@@ -104,7 +104,7 @@ func printReaders(w io.Writer, v *api.Readers) error {
 	}
 	p.Printf("")
 	p.Table([]string{"GROUP", "TYPE", "MEMBERS", "COMMITTED", "STATE", "MEANING"}, rows)
-	if i := slices.IndexFunc(v.Groups, api.Reader.Stands); i >= 0 {
+	if i := slices.IndexFunc(v.Groups, api.RecordReader.Stands); i >= 0 {
 		g, first := v.Groups[i], ""
 		if g.Members > 0 {
 			first = "stop its members, and then "

@@ -14,15 +14,15 @@ type Readers struct {
 	LogRange
 	Offset kafka.Offset `json:"offset"`
 	// Groups has the groups that have not passed the offset first, and is then sorted by name.
-	Groups []Reader `json:"groups"`
-	Total  int      `json:"total"`          // groups that match the filter, on all pages
-	Passed int      `json:"passed"`         // of these, the groups in the state passed or finished
-	Next   string   `json:"next,omitempty"` // the parameter after for the next page; absent on the last page
+	Groups []RecordReader `json:"groups"`
+	Total  int            `json:"total"`          // groups that match the filter, on all pages
+	Passed int            `json:"passed"`         // of these, the groups in the state passed or finished
+	Next   string         `json:"next,omitempty"` // the parameter after for the next page; absent on the last page
 	// Missing has a sentence for each part of the cluster whose groups are not included.
 	Missing []string `json:"missing"`
 }
 
-// The states of a Reader. Those from ReaderFinished on are only for share groups.
+// The states of a RecordReader. Those from ReaderFinished on are only for share groups.
 const (
 	ReaderPassed     = "passed"
 	ReaderUnread     = "unread"
@@ -37,8 +37,8 @@ const (
 	ReaderUnknown    = "unknown"
 )
 
-// Reader is what the cluster knows about one group and one record.
-type Reader struct {
+// RecordReader is what the cluster knows about one group and one record.
+type RecordReader struct {
 	Group string `json:"group"`
 	// GroupBase64 is the group ID in base64, for an ID that is not UTF-8.
 	GroupBase64 string `json:"group_base64,omitempty"`
@@ -63,19 +63,19 @@ type Reader struct {
 }
 
 // ExactName returns the group's ID, also if it is not UTF-8.
-func (r Reader) ExactName() string { return exactName(r.Group, r.GroupBase64) }
+func (r RecordReader) ExactName() string { return exactName(r.Group, r.GroupBase64) }
 
 // HasPassed reports whether the group will not get the record, unless it is reset.
-func (r Reader) HasPassed() bool { return r.State == ReaderPassed || r.State == ReaderFinished }
+func (r RecordReader) HasPassed() bool { return r.State == ReaderPassed || r.State == ReaderFinished }
 
 // Stands reports whether the record is the first that the group has not passed.
-func (r Reader) Stands() bool {
+func (r RecordReader) Stands() bool {
 	return !r.HasPassed() && r.Ahead == 0 && r.State != ReaderNoPosition && r.State != ReaderMissed && r.State != ReaderUnknown
 }
 
 // Meaning explains the state. It claims no more than the cluster knows: a group stores a position,
 // not a list of the records that it has processed.
-func (r Reader) Meaning() string {
+func (r RecordReader) Meaning() string {
 	switch r.State {
 	case ReaderPassed:
 		return "read, unless the group began or was reset after it"
@@ -107,14 +107,14 @@ func (r Reader) Meaning() string {
 	return r.distance()
 }
 
-func (r Reader) delivered() string {
+func (r RecordReader) delivered() string {
 	if r.Deliveries == 0 {
 		return "not delivered yet"
 	}
 	return "delivered " + human.Count(int(r.Deliveries), "time")
 }
 
-func (r Reader) distance() string {
+func (r RecordReader) distance() string {
 	if r.Ahead == 0 {
 		return "the group stands at this record"
 	}

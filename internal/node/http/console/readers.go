@@ -69,7 +69,7 @@ type readerList struct {
 }
 
 type readerRow struct {
-	api.Reader
+	api.RecordReader
 	Badge badge
 }
 

@@ -13,7 +13,7 @@ func TestReadersPage(t *testing.T) {
 		"GET /v1/topics/orders/records": &api.StatusError{Status: http.StatusForbidden, Text: "you may not read it"},
 		"GET /v1/readers/orders/0/9007199254740993": api.Readers{
 			LogRange: api.LogRange{Topic: "orders"}, Offset: 9007199254740993, Total: 4, Passed: 1, Missing: []string{"node 3 is missing"},
-			Groups: []api.Reader{
+			Groups: []api.RecordReader{
 				{Group: markup, State: api.ReaderUnread},
 				{Group: "far", State: api.ReaderUnread, Ahead: 12, Members: 1},
 				{Group: "q", Type: "share", State: api.ReaderLocked, Ahead: 1, Deliveries: 2, Lock: &api.QueueLock{Member: markup, Until: time.Now()}},
@@ -23,7 +23,7 @@ func TestReadersPage(t *testing.T) {
 	})
 	s.get("readers?topic=orders&partition=0&from=9007199254740993").want(200, "You may not read it", "Node 3 is missing", "1 of 4 groups",
 		link("group-skip", "group", markup, "topic", "orders", "partition", 0, "offset", 9007199254740993),
-		"12 records left before it; a member may have read it", "Delivery 2 is held by", "unless the group began or was reset",
+		"12 records left before it; a member may have read it", "delivery 2 is held by", "unless the group began or was reset",
 	).lacks("group-skip?group=far", "group-skip?group=q", "group-skip?group=done")
 	s.get("readers?topic=orders&partition=0").want(400)
 	s.get("readers?topic=orders&partition=0&offset=-1").want(400)

@@ -31,7 +31,7 @@ type readersQuery struct {
 	lag.Place
 }
 
-func readerKey(r api.Reader) api.PageKey {
+func readerKey(r api.RecordReader) api.PageKey {
 	if r.HasPassed() {
 		return api.PageKey{Name: r.ExactName()}
 	}
@@ -100,7 +100,7 @@ func (a *API) parseReaders(r *web.Request, into *api.Readers) (*readersQuery, er
 }
 
 // page returns the rows that the query selects.
-func (q *readersQuery) page(rows []api.Reader) (p api.Readers) {
+func (q *readersQuery) page(rows []api.RecordReader) (p api.Readers) {
 	name := strings.ToLower(q.name)
 	for _, row := range rows {
 		if !strings.Contains(strings.ToLower(row.Group), name) {
@@ -122,7 +122,7 @@ func (a *API) readersHere(ctx context.Context, r *web.Request, q *readersQuery) 
 	shards, cancel := context.WithTimeout(ctx, shardsWait)
 	defer cancel()
 	views, responded := a.shardViews(shards)
-	var rows []api.Reader
+	var rows []api.RecordReader
 	visible, queues, now := r.Describable(acl.Group), map[string]*group.View{}, a.Now()
 	for i := range views {
 		if v := &views[i]; lag.Reads(v, q.Topic) && visible(v.Group) {
@@ -146,7 +146,7 @@ func (a *API) readersHere(ctx context.Context, r *web.Request, q *readersQuery) 
 // askEarlierRelease gets the page of a coordinator that lacks the route, during an upgrade: the
 // groups from its list, and their offsets over Kafka's API.
 func (q *readersQuery) askEarlierRelease(ctx context.Context, r *web.Request, node kafka.BrokerID, page *api.Readers) error {
-	var rows []api.Reader
+	var rows []api.RecordReader
 	for after, more := "", true; more; more = after != "" {
 		var list api.GroupPage
 		query := url.Values{"topic": {q.Topic}, "name": {q.name}, "after": {after}, "limit": {strconv.Itoa(rowsMax)}}

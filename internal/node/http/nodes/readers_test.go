@@ -12,6 +12,7 @@ import (
 	"chronik/internal/node/http/api"
 	"chronik/internal/testing/nodetest"
 	"chronik/internal/testing/testkit"
+	"chronik/internal/testing/txntest"
 )
 
 // readersCluster has the topic jobs, whose partition 0 has records at the offsets 0 to 4 and 6 to
@@ -44,7 +45,7 @@ func TestReadersOfARecord(t *testing.T) {
 		c.ChangeEverywhere(t, "POST /v1/topics", `{"name": "other"}`)
 		c.AwaitFullISR("jobs")
 		c.adm = kadm.NewClient(c.Client())
-		producer := c.Client(kgo.TransactionalID("t"), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+		producer := c.Client(txntest.NewEpochs.Producer("t", kgo.RecordPartitioner(kgo.ManualPartitioner()))...)
 		for _, first := range []int{0, 6} {
 			if err := producer.BeginTransaction(); err != nil {
 				t.Fatal(err)

@@ -27,8 +27,8 @@ func Reads(v *group.View, topic string) bool {
 
 // Committed returns the row of a group from its committed offset alone, which is negative if the
 // group has none. Ahead includes markers and aborted records.
-func (p Place) Committed(name, kind string, members int, committed kafka.Offset) api.Reader {
-	r := api.Reader{Group: name, Type: kind, Members: members, State: api.ReaderUnread, Committed: committed}
+func (p Place) Committed(name, kind string, members int, committed kafka.Offset) api.RecordReader {
+	r := api.RecordReader{Group: name, Type: kind, Members: members, State: api.ReaderUnread, Committed: committed}
 	_, r.GroupBase64 = api.Text([]byte(name))
 	switch queue := kind == group.ShareType; {
 	case committed < 0:
@@ -50,7 +50,7 @@ func (p Place) Committed(name, kind string, members int, committed kafka.Offset)
 }
 
 // Reader returns the row of a group as its coordinator knows it. [Place.Refine] completes it.
-func (p Place) Reader(v *group.View, now time.Time) api.Reader {
+func (p Place) Reader(v *group.View, now time.Time) api.RecordReader {
 	o := group.OffsetView{Offset: kafka.NoOffset}
 	if i := slices.IndexFunc(v.Offsets, func(o group.OffsetView) bool { return o.Topic == p.Topic && o.Partition == p.ID.Partition }); i >= 0 {
 		o = v.Offsets[i]
@@ -74,7 +74,7 @@ func (p Place) stateOf(v *group.View) *share.State {
 }
 
 // stored applies the durable state of a share partition, which has no locks.
-func (p Place) stored(r *api.Reader, s *share.State, now time.Time) {
+func (p Place) stored(r *api.RecordReader, s *share.State, now time.Time) {
 	var run share.Run
 	if i := slices.IndexFunc(s.Runs, func(run share.Run) bool { return run.First <= p.Offset && p.Offset < run.End }); i >= 0 {
 		run = s.Runs[i]
@@ -100,7 +100,7 @@ func (p Place) stored(r *api.Reader, s *share.State, now time.Time) {
 // Refine completes the rows of one page with facts that cost a call to the partition's leader: it
 // takes markers and aborted records out of Ahead, and finds the locks. viewOf returns the whole
 // view of a row's group; it is called only for share groups.
-func (p Place) Refine(ctx context.Context, finder Finder, rows []api.Reader, viewOf func(name string) *group.View) {
+func (p Place) Refine(ctx context.Context, finder Finder, rows []api.RecordReader, viewOf func(name string) *group.View) {
 	var keys []share.Key
 	spans, views := make([]bounds.Span, len(rows)), make([]*group.View, len(rows))
 	for i, r := range rows {
@@ -128,7 +128,7 @@ func (p Place) Refine(ctx context.Context, finder Finder, rows []api.Reader, vie
 
 // live tells a locked record from a waiting one. The record stays unfinished if the window does not
 // list all of its locks: the list has a limit, and a leader of an earlier release sends none.
-func (p Place) live(r *api.Reader, w *Window, v *group.View) {
+func (p Place) live(r *api.RecordReader, w *Window, v *group.View) {
 	if w == nil {
 		r.State = api.ReaderWaiting
 		return

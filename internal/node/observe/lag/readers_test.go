@@ -24,7 +24,7 @@ func TestLocksThatAreNotListed(t *testing.T) {
 		"after the window":   {Window{End: 50, Locked: 9}, 50, api.ReaderWaiting},
 		"not stored yet":     {Window{Start: 10, End: 50}, 9, api.ReaderUnfinished},
 	} {
-		r := api.Reader{State: api.ReaderUnfinished}
+		r := api.RecordReader{State: api.ReaderUnfinished}
 		if (Place{Offset: c.offset}).live(&r, &c.window, &group.View{}); r.State != c.want {
 			t.Errorf("%s: %s, want %s", name, r.State, c.want)
 		}

@@ -7,6 +7,7 @@ import (
 	"html"
 	"io"
 	"net/http"
+	"os"
 	"regexp"
 	"slices"
 	"strings"
@@ -30,11 +31,12 @@ const (
 	largeTopic               = "large"
 
 	targetTime  = 300 * time.Millisecond
-	targetBytes = 300_000
+	targetBytes = 200_000
 )
 
-// TestScale prints the time and the weight of each page of a large cluster. Only the weight can
-// fail the test, because the time depends on the machine.
+// TestScale prints the times and the weight of each page of a large cluster. Only the weight can
+// fail the test, because the times depend on the machine. The CPU time is that of all three nodes,
+// with their background work.
 func TestScale(t *testing.T) {
 	if !*scale {
 		t.Skip("a measurement; run make soak SUITE=pages")
@@ -50,11 +52,12 @@ func TestScale(t *testing.T) {
 	c.awaitHealthy(t)
 
 	assets := 0
-	for _, name := range []string{"console.css", "console.js", "logo.svg"} {
-		_, body, _ := c.page(t, "static/"+name)
+	_, frame, _ := c.page(t, "")
+	for _, name := range slices.Compact(slices.Sorted(slices.Values(regexp.MustCompile(`static/[\w.-]+`).FindAllString(frame, -1)))) {
+		_, body, _ := c.page(t, name)
 		assets += len(body)
 	}
-	fmt.Printf("weights include %d KB of style sheet, script and logo\n%-70s %8s %8s %8s\n", assets/1000, "page", "first", "median", "weight")
+	fmt.Printf("weights include %d KB of style sheets, scripts and logo\n%-70s %8s %8s %8s %8s\n", assets/1000, "page", "first", "median", "CPU", "weight")
 	link, seen := regexp.MustCompile(`<a [^>]*href="([^"#]*)`), map[string]bool{}
 	for queue := append([]string{""}, scalePages...); len(queue) > 0; queue = queue[1:] {
 		page := strings.TrimPrefix(queue[0], "./")
@@ -70,17 +73,19 @@ func TestScale(t *testing.T) {
 		if !strings.HasPrefix(body, "<!doctype") {
 			continue
 		}
-		var times []time.Duration
+		var times, costs []time.Duration
 		for range 3 {
+			before := c.cpuTime(t)
 			_, _, took := c.page(t, page)
-			times = append(times, took)
+			times, costs = append(times, took), append(costs, c.cpuTime(t)-before)
 		}
 		slices.Sort(times)
 		miss := ""
-		if max(first, times[1]) > targetTime {
+		if max(first, times[1], slices.Min(costs)) > targetTime {
 			miss = " too slow"
 		}
-		fmt.Printf("%-70.70s %5d ms %5d ms %5d KB%s\n", "/"+page, first.Milliseconds(), times[1].Milliseconds(), (len(body)+assets)/1000, miss)
+		fmt.Printf("%-70.70s %5d ms %5d ms %5d ms %5d KB%s\n", "/"+page, first.Milliseconds(), times[1].Milliseconds(),
+			slices.Min(costs).Milliseconds(), (len(body)+assets)/1000, miss)
 		refused := status == http.StatusConflict // a dry run that the state of the cluster refuses
 		if status != http.StatusOK && !refused || len(body)+assets > targetBytes {
 			t.Errorf("%s: status %d, %d bytes", page, status, len(body)+assets)
@@ -89,6 +94,21 @@ func TestScale(t *testing.T) {
 			queue = append(queue, html.UnescapeString(match[1]))
 		}
 	}
+}
+
+// cpuTime returns the CPU time that the nodes have used, in Linux's steps of 10 ms.
+func (c *cluster) cpuTime(t *testing.T) (sum time.Duration) {
+	t.Helper()
+	for _, p := range c.processes {
+		stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", p.Pid()))
+		check(t, err)
+		_, afterName, _ := strings.Cut(string(stat), ") ")
+		var user, system time.Duration
+		_, err = fmt.Sscan(strings.Join(strings.Fields(afterName)[11:13], " "), &user, &system)
+		check(t, err)
+		sum += (user + system) * 10 * time.Millisecond
+	}
+	return sum
 }
 
 // scalePages are those that no link leads to.

@@ -191,39 +191,40 @@ func TestPacksAfterBackupWasOff(t *testing.T) {
 // are off and those packs are deleted. When it is back, it writes a pack before the next leader
 // does.
 func TestNodeDownWhileBackupWasOff(t *testing.T) {
-	test := func(t *testing.T, w *world, turn func(on bool)) {
-		w.elect(0, w.nodes[1])
-		w.replicate(0, 5)
-		w.produce(0, 5, 0)
-		w.pass(time.Minute)
-		w.nodes[1].stop()
-		turn(false)
-		if w.pass(3 * settledMin); w.packed() != 5 {
-			t.Fatalf("%d records are in packs, want those of the node that is down", w.packed())
-		}
-		turn(true)
-		w.logs[0].Elect(w.nodes[2].Broker)
-		w.logs[1].Elect(w.nodes[1].Broker)
-		w.nodes[1].Learn()
-		w.nodes[1].start()
-		time.Sleep(10 * time.Second)
-		w.refresh()
-		w.replicate(0, 10)
-		if w.pass(time.Minute); w.packed() != 10 {
-			t.Errorf("%d records are published", w.packed())
-		}
-	}
-	inBackup(t, func(t *testing.T, w *world) { test(t, w, w.turn) })
+	inBackup(t, func(t *testing.T, w *world) { downWhileOff(t, w, w.turn) })
 	inWorld(t, func(t *testing.T, w *world) {
 		w.produce(0, 5, 0)
 		w.pass(time.Minute)
-		test(t, w, func(on bool) {
+		downWhileOff(t, w, func(on bool) {
 			c := *w.topic.Load()
 			c.RemoteCopyDisabled = !on
 			w.topic.Store(&c)
 			w.meta.Apply(clustertest.Configured("orders", map[string]string{"remote.log.copy.disable": strconv.FormatBool(!on)}))
 		})
 	})
+}
+
+func downWhileOff(t *testing.T, w *world, turn func(on bool)) {
+	w.elect(0, w.nodes[1])
+	w.replicate(0, 5)
+	w.produce(0, 5, 0)
+	w.pass(time.Minute)
+	w.nodes[1].stop()
+	turn(false)
+	if w.pass(3 * settledMin); w.packed() != 5 {
+		t.Fatalf("%d records are in packs, want those of the node that is down", w.packed())
+	}
+	turn(true)
+	w.logs[0].Elect(w.nodes[2].Broker)
+	w.logs[1].Elect(w.nodes[1].Broker)
+	w.nodes[1].Learn()
+	w.nodes[1].start()
+	time.Sleep(10 * time.Second)
+	w.refresh()
+	w.replicate(0, 10)
+	if w.pass(time.Minute); w.packed() != 10 {
+		t.Errorf("%d records are published", w.packed())
+	}
 }
 
 // A sweep finds the packs of a lost node unneeded while the backup is off, and the next one because

@@ -28,6 +28,8 @@ type browser struct {
 	status int    // of the current page
 	tab    *tab
 
+	audits bool // runs axe-core on each page
+
 	mu struct {
 		sync.Mutex
 		allowed  []int // statuses that are no errors
@@ -172,6 +174,9 @@ func (b *browser) loaded() {
 	}
 	b.checkCommands(page.URL, page.Commands)
 	b.report()
+	if b.audits {
+		b.checkAccessibility(page.URL)
+	}
 	b.screenshot(page.URL)
 }
 
@@ -322,12 +327,12 @@ func (b *browser) screenshot(address string) {
 	for _, view := range []struct {
 		name, theme string
 		width       int64
-	}{{"dark", "dark", wide}, {"narrow", "light", 420}, {"light", "light", wide}} {
+	}{{"dark", "dark", wide}, {"narrow", "light", narrow}, {"light", "light", wide}} {
 		picture, err := b.tab.screenshot(view.width, view.theme)
 		check(b.t, err)
 		check(b.t, os.WriteFile(filepath.Join(*screenshots, fmt.Sprintf("%.150s.%s.png", name, view.name)), picture, 0o644))
 	}
 }
 
-// wide is the usual width of the window, in pixels.
-const wide = 1280
+// The usual width of the window and that of a phone, in pixels.
+const wide, narrow = 1280, 390

@@ -114,6 +114,14 @@ func (t *tab) setZone(name string) error {
 	return err
 }
 
+func (t *tab) resize(width int64) error { return t.do(chromedp.EmulateViewport(width, 800)) }
+
+// forbidScripts keeps the scripts of further pages from running; evaluate still works.
+func (t *tab) forbidScripts() error {
+	_, err := chromedp.Call(t.ctx, emulation.SetScriptExecutionDisabled, emulation.SetScriptExecutionDisabledParams{Value: true})
+	return err
+}
+
 // screenshot returns a PNG of the page, in a window that is as high as the page, within limits.
 func (t *tab) screenshot(width int64, theme string) ([]byte, error) {
 	_, err := chromedp.Call(t.ctx, emulation.SetEmulatedMedia, emulation.SetEmulatedMediaParams{

@@ -70,7 +70,9 @@ func (b *browser) crawl(kindOf func(page string) string) map[string]string {
 }
 
 func TestCrawlAsAdmin(t *testing.T) {
-	texts := asAdmin(t).crawl(shapeOf)
+	b := asAdmin(t)
+	b.audits = true
+	texts := b.crawl(shapeOf)
 	// A name that is escaped twice, or cut at one of its characters, is not shown exactly.
 	shown := map[string]bool{}
 	for page, text := range texts {

@@ -14,7 +14,8 @@
 //	}
 //
 // A test fails on any error in the browser's log, on a request that leaves the console's URL, on
-// markup that has become an element, and on a command that the program does not accept.
+// markup that has become an element, and on a command that the program does not accept. The crawl
+// also fails on a page that violates a rule of axe-core, or that is wider than a phone.
 // browser_test.go has the helpers, and cluster_test.go the cluster with its data. The flag
 // -screenshots DIR saves each page in both themes and in a narrow window.
 package console

@@ -23,10 +23,11 @@ type Side struct {
 
 // Unified returns the differences in the unified format; "" if only the layout differs.
 func Unified(from, to Side) string {
-	text, _ := difflib.GetUnifiedDiffString(difflib.UnifiedDiff{ // writes to a buffer, which cannot fail
-		FromFile: from.Name, A: from.lines(), ToFile: to.Name, B: to.lines(), Context: 3,
-	})
-	return text
+	text := hunks(compare(from.lines(), to.lines()))
+	if text == "" {
+		return ""
+	}
+	return "--- " + from.Name + "\n+++ " + to.Name + "\n" + text
 }
 
 // lines returns the schema in a canonical layout, if it can be parsed.

@@ -61,6 +61,9 @@ type Schema interface {
 	// AppendPayload is the inverse of AppendJSON. message names a Protobuf message; if it is empty,
 	// the JSON may name one, or else the first one is used.
 	AppendPayload(dst, json []byte, message string) ([]byte, error)
+	// Example returns a value as one line of JSON that AppendPayload accepts. It shows optional
+	// fields, too, as far as recursion and size allow.
+	Example() ([]byte, error)
 }
 
 // Identity has texts that are equal for all spellings of a schema that Confluent's registry treats

@@ -19,7 +19,6 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/lists"
 	"chronik/internal/cli/connect"
-	"chronik/internal/cli/group"
 	"chronik/internal/cli/state"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/node/admin"
@@ -291,8 +290,8 @@ func (p *plan) planGroups(ctx context.Context) error {
 	for _, name := range keys(have, p.want.Groups) {
 		it, after := p.compareConfig(admin.Group, name, config.GroupKey, have[name].own, p.want.Groups[name])
 		if it.change != nil && p.admitDeadLetterTopic(p.want.Groups[name].Place, it.part) {
-			it.Details = append(it.Details, group.ConfigNotes(ctx, p.Client, it.part, have[name].own, after)...)
-			if loss := group.HoldLoss(ctx, p.Client, name, have[name].own, after); loss != "" {
+			it.Details = append(it.Details, p.Client.GroupConfigNotes(ctx, it.part, have[name].own, after)...)
+			if loss := p.Client.HoldLoss(ctx, name, have[name].own, after); loss != "" {
 				it.loses(loss)
 			}
 			items = append(items, it)

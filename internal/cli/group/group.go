@@ -14,9 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"chronik/internal/base/config"
 	"chronik/internal/base/human"
-	"chronik/internal/base/kafka"
 	"chronik/internal/base/lists"
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/exit"
@@ -193,7 +191,7 @@ func noteUnfinished(cmd *cobra.Command, c *connect.Flags, groups []string) (queu
 			if g.Busy || admin.Denied(err) { // the deletion will be refused
 				continue
 			}
-			if loss := unfinished(ctx, a, g, err); loss != "" {
+			if loss := a.UnfinishedNote(ctx, g, err); loss != "" {
 				output.Note(cmd, "%s", loss)
 				queues = append(queues, name)
 			}
@@ -201,38 +199,4 @@ func noteUnfinished(cmd *cobra.Command, c *connect.Flags, groups []string) (queu
 		return nil
 	})
 	return queues, err
-}
-
-// HoldLoss returns a sentence about the records that retention may delete once a group's own keys
-// change from before to after, or "" if there are none.
-func HoldLoss(ctx context.Context, a admin.Client, group string, before, after map[string]string) string {
-	was, now := config.Default().ResolveShareGroup(before).Hold, config.Default().ResolveShareGroup(after).Hold
-	// Treat auto as either value, because only the coordinator knows which one it stands for.
-	if was == now || was == config.HoldNever || now == config.HoldAlways {
-		return ""
-	}
-	// If the offsets topic does not exist, there is no group yet, and looking for a coordinator
-	// would create the topic.
-	if topics, err := a.Topics(ctx, kafka.OffsetsTopic); err == nil && len(topics) == 0 {
-		return ""
-	}
-	g, err := a.Progress(ctx, group)
-	return unfinished(ctx, a, g, err)
-}
-
-// unfinished returns a sentence about the unfinished records of a share group, or "" if it is known
-// to have none. err is the error of reading g.
-func unfinished(ctx context.Context, a admin.Client, g *admin.Progress, err error) string {
-	var records int64
-	if err == nil {
-		records, err = a.Unfinished(ctx, g)
-	}
-	const effect = "after this change, retention and compaction may delete them"
-	switch {
-	case err != nil:
-		return fmt.Sprintf("cannot count the unfinished records of group %s (%v); %s", g.Group, err, effect)
-	case records == 0:
-		return ""
-	}
-	return fmt.Sprintf("group %s has %s in %s; %s", g.Group, human.Count(records, "unfinished record"), human.List(g.Topics(), 5), effect)
 }

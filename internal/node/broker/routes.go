@@ -33,7 +33,7 @@ func Features(n *web.Node) []web.Feature {
 func (b *Broker) features(cluster *clusterapi.API, reader *records.Service, rates *traffic.Rates, certificates []*certs.Source) []web.Feature {
 	n := cluster.Node
 	moves := &moveapi.API{Node: n, Balancer: b.balancer}
-	topics := &topicapi.API{Node: n, Replicas: b.replicas, Resize: moves.Resize}
+	topics := &topicapi.API{Node: n, Replicas: b.replicas, Rates: rates, Resize: moves.Resize}
 	access := &accessapi.API{Node: n}
 	groups := &groupapi.API{
 		Node: n, Groups: b.groups, Transactions: b.txns, Bounds: b.bounds, ShareLeaders: b.shareLeaders, Retention: b.retention.Load(),

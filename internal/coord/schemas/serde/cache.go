@@ -199,6 +199,17 @@ func Parse(source *schema.Source) (s schema.Schema, err error) {
 	return s, err
 }
 
+// Example returns a value, as JSON, of a schema that a registry has stored.
+func Example(source *schema.Source) ([]byte, error) {
+	stored := *source
+	stored.Stored = true
+	s, err := Parse(&stored)
+	if err != nil {
+		return nil, err
+	}
+	return s.Example()
+}
+
 func parse(source *schema.Source) (schema.Schema, error) {
 	switch source.Type {
 	case schema.Avro, "":

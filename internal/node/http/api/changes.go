@@ -19,9 +19,13 @@ type ResultView struct {
 	Restored *RestoredTopicView `json:"restored,omitempty"`
 	// Deleted says whether the deletion of a topic can be undone.
 	Deleted *TopicDeletionView `json:"deleted,omitempty"`
-	// Loss is what a change of a topic's configuration deletes; absent if the topic keeps as much
-	// as before.
+	// Loss estimates the records that emptying a topic or a change of keys deletes; absent if the
+	// topics keep as much as before.
 	Loss *Loss `json:"loss,omitempty"`
+	// Notes has warnings about a change of a group's keys.
+	Notes []string `json:"notes,omitempty"`
+	// Registered is the version of a schema that was registered.
+	Registered *RegisteredView `json:"registered,omitempty"`
 	// Audit identifies the started audit. The audit is complete on a node once completed_request in
 	// GET /v1/audit has this value.
 	Audit string `json:"audit,omitempty"`

@@ -61,7 +61,7 @@ type BucketView struct {
 	Bytes   int64        `json:"bytes"` // size of the record batches
 }
 
-// TopicPage is the response to GET /v1/topic-summaries: topics sorted by name.
+// TopicPage is the response to GET /v1/topic-summaries.
 type TopicPage struct {
 	Topics []TopicSummary `json:"topics"`
 	Total  int            `json:"total"`          // topics that match the filters, on all pages
@@ -91,6 +91,8 @@ type TopicSummary struct {
 	Offsets int64 `json:"offsets"`
 	// Partial is set if the offsets of some partitions are unknown, and not included.
 	Partial bool `json:"partial,omitempty"`
+	// Traffic is the sum of the nodes that responded; absent without traffic.
+	Traffic TopicTraffic `json:"traffic,omitzero"`
 }
 
 // The features of a TopicSummary.
@@ -135,6 +137,7 @@ type TopicReplicas struct {
 	Leads     int           `json:"leads"`   // partitions that the node leads, and whose end it knows
 	Offsets   int64         `json:"offsets"` // the number of offsets in these partitions
 	Replicas  []ReplicaSize `json:"replicas"`
+	Traffic   TopicTraffic  `json:"traffic,omitzero"` // of this node's clients; absent without traffic
 }
 
 // ReplicaSize is one replica.

@@ -102,3 +102,17 @@ type ClientMetricView struct {
 	Counter bool              `json:"counter"` // false for a gauge
 	Value   float64           `json:"value"`
 }
+
+// TopicTraffic is the average traffic of a topic's clients in the last minute. Bytes are those of
+// record batches, as compressed.
+type TopicTraffic struct {
+	BytesIn    float64 `json:"bytes_in_per_second"`
+	BytesOut   float64 `json:"bytes_out_per_second"`
+	RecordsIn  float64 `json:"records_in_per_second"`
+	RecordsOut float64 `json:"records_out_per_second"` // offsets, including gaps and transaction markers
+}
+
+// Add returns the sum of two rates.
+func (t TopicTraffic) Add(u TopicTraffic) TopicTraffic {
+	return TopicTraffic{t.BytesIn + u.BytesIn, t.BytesOut + u.BytesOut, t.RecordsIn + u.RecordsIn, t.RecordsOut + u.RecordsOut}
+}

@@ -45,7 +45,7 @@ type API struct {
 
 // Feature returns the routes and the metrics.
 func (a *API) Feature() web.Feature {
-	return web.Feature{Metrics: a.collect, Routes: []web.Route{
+	return web.Feature{Metrics: a.collect, Routes: append([]web.Route{
 		web.Read("GET /v1/cluster", func(*web.Request) (any, error) { return a.View(), nil }).Early(),
 		web.Change("PATCH /v1/cluster", a.changeCluster).Needing(web.OnCluster(acl.Alter).Later()),
 		web.Read("GET /v1/differences", func(r *web.Request) (any, error) { return a.Differences(r), nil }),
@@ -55,7 +55,7 @@ func (a *API) Feature() web.Feature {
 		web.Change("POST /v1/audit", a.startAudit).Needing(web.OnCluster(acl.AlterConfigs)),
 		web.Read("GET /v1/may-stop/{node}", a.getMayStop).Early(),
 		web.Change("DELETE /v1/nodes/{node}", a.unregister, "lost").Needing(web.OnCluster(acl.Alter)),
-	}}
+	}, a.configRoutes()...)}
 }
 
 // View returns the state of the cluster as this node knows it.

@@ -128,7 +128,7 @@ func groupFrame(r *request, template string) (*page, *api.GroupView, error) {
 	}
 	p := &page{
 		Title: cmp.Or(g.Group, `""`), Template: template, Crumbs: []anchor{{Label: "Groups", URL: "groups"}},
-		Tabs: []anchor{tab("Lag", "group"), tab("Members", "group-members"), tab("Explain", "explain-group")},
+		Tabs: []anchor{tab("Lag", "group"), tab("Members", "group-members"), tab("Explain", "explain-group"), tab("Configuration", "group-config")},
 		Buttons: []anchor{
 			{Label: "Reset offsets", URL: link("group-reset", "group", name)},
 			{Label: "Delete", URL: link("group-delete", "group", name), Tone: "danger"},

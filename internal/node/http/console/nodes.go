@@ -154,6 +154,7 @@ func nodePage(r *request) (*page, error) {
 	view.Events = timelineRows(events.Value.Entries)
 	view.Errs = slices.DeleteFunc([]error{h.Err, rates.Err, events.Err}, func(err error) bool { return err == nil })
 	p := &page{Title: "Node " + name, Crumbs: []anchor{{Label: "Nodes", URL: "nodes"}}, Template: "node", Data: &view}
+	p.Tabs = nodeTabs(r, name)
 	if len(cluster.Brokers) > 1 {
 		drain := anchor{Label: "Drain", URL: link("node-drain", "node", id)}
 		if view.Draining {

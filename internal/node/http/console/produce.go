@@ -17,7 +17,7 @@ import (
 )
 
 func produceRoutes() []route {
-	return []route{{path: "produce", section: "topics", action: produceRecord, needs: needs{"POST /v1/topics/{topic}/records"}}}
+	return []route{{path: "produce", section: "topics", action: withExamples(produceRecord), needs: needs{"POST /v1/topics/{topic}/records"}}}
 }
 
 func produceRecord(r *request) (*form, error) {

@@ -9,17 +9,14 @@ import (
 	"chronik/internal/node/http/api"
 )
 
-// Limits that keep the page of a large schema light.
-const (
-	schemaShownBytes = 48 << 10
-	diffShownLines   = 1000
-)
-
 func schemaRoutes() []route {
 	return []route{
 		{path: "schemas", section: "schemas", page: schemasPage, needs: needs{"GET /v1/subjects"}},
 		{path: "schema", section: "schemas", page: schemaPage, needs: needs{"GET /v1/subjects/{subject}"}},
 		{path: "topic-schemas", section: "topics", page: topicSchemasPage, needs: needs{"GET /v1/subjects"}},
+		{path: "schema-create", section: "schemas", action: createSchema, needs: needs{"POST /v1/subjects"}},
+		{path: "schema-edit", section: "schemas", action: editSchema, needs: needs{"POST /v1/subjects/{subject}/versions"}},
+		{path: "schema-level", section: "schemas", action: changeLevel, needs: needs{"PATCH /v1/subjects/{subject}"}},
 	}
 }
 
@@ -48,6 +45,7 @@ func schemasPage(r *request) (*page, error) {
 	p := &page{Title: "Schemas", Template: "schemas", Data: list}
 	if !list.Off {
 		p.Command = command("schema", "list")
+		p.Buttons = []anchor{{Label: "Register a schema", URL: "schema-create", Tone: "primary"}}
 	}
 	return p, err
 }
@@ -64,13 +62,11 @@ func topicSchemasPage(r *request) (*page, error) {
 	return topicFrame(r, topic, "subjects", list), nil
 }
 
-type diffLine struct{ Class, Text string }
-
 type schemaView struct {
 	api.SubjectDetail
-	Text  string
+	Text  []piece
 	Cut   bool // Text or Lines are incomplete
-	Lines []diffLine
+	Lines []piece
 	Rows  []api.SubjectVersion // the newest first
 	Pager pager
 }
@@ -84,17 +80,9 @@ func schemaPage(r *request) (*page, error) {
 	if err := r.get(link(v1("subjects", subject), "version", r.param("version"), "from", r.param("from")), &view.SubjectDetail); err != nil {
 		return nil, err
 	}
-	view.Text = abridged(view.Schema, schemaShownBytes)
-	for i, line := range slices.Collect(strings.Lines(abridged(view.Diff, schemaShownBytes))) {
-		if i == diffShownLines {
-			view.Cut = true
-			break
-		}
-		if i >= 2 { // after the names of the two sides
-			view.Lines = append(view.Lines, diffLine{map[byte]string{'+': "added", '-': "removed", '@': "muted"}[line[0]], line})
-		}
-	}
-	view.Cut = view.Cut || max(len(view.Schema), len(view.Diff)) > schemaShownBytes
+	view.Text = colored(view.Selected.Type, abridged(view.Schema, schemaShownBytes))
+	view.Lines, view.Cut = diffLines(view.Diff)
+	view.Cut = view.Cut || len(view.Schema) > schemaShownBytes
 	slices.Reverse(view.Versions)
 	view.Rows, view.Pager = paginate(r, view.Versions)
 	p := &page{
@@ -105,11 +93,19 @@ func schemaPage(r *request) (*page, error) {
 	if view.Mode != "READWRITE" {
 		p.Badges = append(p.Badges, badge{"warn", view.Mode})
 	}
+	if view.Mode == "READWRITE" && len(view.Schema) <= schemaShownBytes {
+		edit := link("schema-edit", "subject", view.Subject, "version", view.Selected.Version)
+		p.Buttons = []anchor{{Label: "Edit", URL: edit, Tone: "primary"}}
+	}
 	if view.Topic != "" {
-		p.Buttons = []anchor{{Label: "Open the topic", URL: link("records", "topic", view.Topic)}}
+		p.Buttons = append(p.Buttons, anchor{Label: "Produce an example", URL: link("produce", "topic", view.Topic)},
+			anchor{Label: "Open the topic", URL: link("records", "topic", view.Topic)})
 	}
 	return p, nil
 }
+
+// Rule returns what the subject's level requires of a new version.
+func (v schemaView) Rule() string { return levelRule(v.Compatibility) }
 
 // Named returns the name of a version on the command line.
 func (v schemaView) Named(version int32) string { return fmt.Sprint(v.Subject, "@", version) }

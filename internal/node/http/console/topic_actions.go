@@ -195,12 +195,23 @@ func resizeTopic(r *request) (*form, error) {
 	}, nil
 }
 
-// topicLoss describes the data that is lost if a topic is deleted.
+// topicLoss describes the data that is lost if a topic is deleted or emptied.
 type topicLoss struct {
 	Topic  part[api.TopicPartitions]
 	Groups part[api.GroupPage]
 	DryRun bool
 	Result api.ResultView
+}
+
+// delete sends the deletion of a path of /v1. After a dry run, it loads the sizes and the readers.
+func (loss *topicLoss) delete(r *request, path string, dryRun bool) error {
+	if err := r.send(http.MethodDelete, link(path, "dry_run", dryRun), nil, &loss.Result); err != nil || !dryRun {
+		return err
+	}
+	loss.DryRun = true
+	loss.Topic.Value, loss.Topic.Err = loadTopic(r)
+	loss.Groups = load[api.GroupPage](r, link(v1("consumer-groups"), "topic", r.param("topic"), "limit", 10))
+	return nil
 }
 
 func deleteTopic(r *request) (*form, error) {
@@ -214,15 +225,7 @@ func deleteTopic(r *request) (*form, error) {
 		Crumbs: topicCrumbs(topic), Back: link("topic", "topic", topic),
 		Change: func() (change, error) {
 			return change{
-				Run: func(dryRun bool) error {
-					if err := r.send(http.MethodDelete, link(v1("topics", topic), "dry_run", dryRun), nil, &loss.Result); err != nil || !dryRun {
-						return err
-					}
-					loss.DryRun = true
-					loss.Topic.Value, loss.Topic.Err = loadTopic(r)
-					loss.Groups = load[api.GroupPage](r, link(v1("consumer-groups"), "topic", topic, "limit", 10))
-					return nil
-				},
+				Run:    func(dryRun bool) error { return loss.delete(r, v1("topics", topic), dryRun) },
 				Result: loss, Details: "topic-loss", Command: commandOn("topic delete", topic),
 				Will: "The topic and all its records will be deleted.",
 				Did:  "The topic " + topic + " was deleted.", Next: anchor{Label: "Go to the topics", URL: "topics"},

@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"net/url"
@@ -28,6 +29,12 @@ func topicRoutes() []route {
 		{path: "topic-set", section: "topics", action: setTopicKey, needs: needs{"PATCH /v1/topics/{topic} config"}},
 		{path: "topic-unset", section: "topics", action: unsetTopicKey, needs: needs{"PATCH /v1/topics/{topic} config"}},
 		{path: "topic-delete", section: "topics", action: deleteTopic, needs: needs{"DELETE /v1/topics/{topic}"}},
+		{path: "topic-empty", section: "topics", action: emptyTopic, needs: needs{"DELETE /v1/topics/{topic}/records"}},
+		{
+			path: "topic-retention", section: "topics", action: changeRetention,
+			needs: needs{"GET /v1/topics/{topic}/config", "PATCH /v1/topics/{topic} config"},
+		},
+		{path: "topics-deleted", section: "topics", page: deletedTopicsPage, needs: needs{"GET /v1/backups/topics"}},
 	}
 }
 
@@ -56,7 +63,7 @@ func topicsPage(r *request) (*page, error) {
 	show := r.param("show")
 	var list api.TopicPage
 	err := r.get(link(v1("topic-summaries"), "contains", r.param("q"), "after", r.param("after"), "limit", pageRows,
-		"internal", show != "", "problems", show == "problems"), &list)
+		"internal", show != "", "problems", show == "problems", "sort", r.param("sort"), "reverse", r.param("reverse")), &list)
 	if err != nil {
 		return nil, err
 	}
@@ -70,7 +77,9 @@ func topicsPage(r *request) (*page, error) {
 		Show     string
 		Pager    pager
 		Narrowed bool
+		Sorting  sorting
 	}{
+		Sorting: sorting{r}, Bucket: r.param("sort") == "bucket",
 		Missing: list.Missing, Filter: r.filter("Filter by name"), Show: show, Narrowed: r.param("q")+r.param("after") != "",
 		Pager: r.pagerAfter(list.Next, counted(list.Total, "topic")),
 	}
@@ -91,12 +100,9 @@ func topicsPage(r *request) (*page, error) {
 		view.Bucket = view.Bucket || t.BucketBytes > 0
 	}
 	view.Missing = append(view.Missing, groups.Missing...)
-	tab := func(label, value string) anchor {
-		return anchor{Label: label, URL: r.with("show", value, "after", ""), Current: show == value}
-	}
 	p := &page{
 		Title: "Topics", Template: "topics", Data: view, Command: command("topic", "list"),
-		Tabs:    []anchor{tab("All", ""), tab("With problems", "problems"), tab("With internal topics", "internal")},
+		Tabs:    topicTabs(r),
 		Buttons: []anchor{{Label: "Create topic", URL: "topic-create", Tone: "primary"}},
 	}
 	if show != "" {
@@ -125,6 +131,7 @@ func topicFrame(r *request, topic, template string, data any) *page {
 			{Label: "Produce", URL: link("produce", "topic", topic), Tone: "primary"},
 			{Label: "Fork", URL: link("topic-fork", "topic", topic)},
 			{Label: "Restore", URL: link("topic-restore", "topic", topic)},
+			{Label: "Empty", URL: link("topic-empty", "topic", topic), Tone: "danger"},
 			{Label: "Delete", URL: link("topic-delete", "topic", topic), Tone: "danger"},
 		},
 	}
@@ -142,6 +149,9 @@ func topicFrame(r *request, topic, template string, data any) *page {
 	}
 	for _, feature := range features {
 		p.Badges = append(p.Badges, badge{Text: feature})
+	}
+	if slices.Contains(features, api.FeatureCompacted) { // usually without deletion
+		p.Buttons = slices.DeleteFunc(p.Buttons, func(a anchor) bool { return a.Label == "Empty" })
 	}
 	if slices.Contains(features, api.FeatureLinked) { // records come from the link's source
 		p.Buttons = []anchor{{Label: "Links", URL: "links"}}
@@ -279,11 +289,11 @@ func topicConfigPage(r *request) (*page, error) {
 		return nil, config.Err
 	}
 	view := struct {
-		Topic          string
-		Err            error
-		Own, Inherited []keyRow
-		Filter         filter
-	}{Topic: topic, Err: config.Err, Filter: r.filter("Filter by key")}
+		Topic, Retention string
+		Err              error
+		Own, Inherited   []keyRow
+		Filter           filter
+	}{Topic: topic, Retention: retentionOf(config.Value), Err: config.Err, Filter: r.filter("Filter by key")}
 	for _, key := range config.Value.Keys {
 		switch {
 		case !strings.Contains(key.Name, strings.ToLower(r.param("q"))):
@@ -342,10 +352,7 @@ func keyChange(topic string, key api.TopicKey, value *string) change {
 		}
 		return abridged(value, 80)
 	}
-	to, flags := key.Inherited, []string{"--delete-config", key.Name}
-	if value != nil {
-		to, flags = *value, []string{"--config", key.Name + "=" + *value}
-	}
+	to, flags := *cmp.Or(value, &key.Inherited), keyFlags(key.Name, value)
 	return change{
 		Result: new(plannedKey), Details: "topic-key-loss",
 		Method: http.MethodPatch, Path: v1("topics", topic), Body: api.TopicChange{Config: map[string]*string{key.Name: value}},
@@ -355,30 +362,49 @@ func keyChange(topic string, key api.TopicKey, value *string) change {
 	}
 }
 
+// keyFlags returns the flags that set a key to value; nil removes the key.
+func keyFlags(key string, value *string) []string {
+	if value == nil {
+		return []string{"--delete-config", key}
+	}
+	return []string{"--config", key + "=" + *value}
+}
+
+// valueField returns the input for the value of a key.
+func valueField(key, current, valid string) field {
+	value := field{Name: "value", Label: "Value", Value: current}
+	if valid != "" {
+		value.Help = "Valid: " + valid + "."
+	}
+	if u, ok := units.Of(key); ok && u == units.Milliseconds {
+		value.Help += " Milliseconds, or a duration such as 7d."
+	} else if ok {
+		value.Help += " Bytes, or a size such as 1GiB."
+	}
+	if strings.HasSuffix(key, ".schema") {
+		value.Kind = "textarea"
+	}
+	return value
+}
+
+// valueOf returns the content of a valueField without its unit.
+func valueOf(r *request, key string) (string, error) {
+	value, err := units.Plain(key, strings.ReplaceAll(r.param("value"), "\r\n", "\n"))
+	if err != nil {
+		return "", badField("value", "%v", err)
+	}
+	return value, nil
+}
+
 func setTopicKey(r *request) (*form, error) {
 	topic, key, f, err := keyForm(r, "Change")
 	if err != nil {
 		return nil, err
 	}
-	value := field{Name: "value", Label: "Value", Value: key.Value}
-	if key.Valid != "" {
-		value.Help = "Valid: " + key.Valid + "."
-	}
-	if u, ok := units.Of(key.Name); ok && u == units.Milliseconds {
-		value.Help += " Milliseconds, or a duration such as 7d."
-	} else if ok {
-		value.Help += " Bytes, or a size such as 1GiB."
-	}
-	if strings.HasSuffix(key.Name, ".schema") {
-		value.Kind = "textarea"
-	}
-	f.Fields = []field{value}
+	f.Fields = []field{valueField(key.Name, key.Value, key.Valid)}
 	f.Change = func() (change, error) {
-		value, err := units.Plain(key.Name, strings.ReplaceAll(r.param("value"), "\r\n", "\n"))
-		if err != nil {
-			return change{}, badField("value", "%v", err)
-		}
-		return keyChange(topic, key, &value), nil
+		value, err := valueOf(r, key.Name)
+		return keyChange(topic, key, &value), err
 	}
 	return f, nil
 }

@@ -42,7 +42,7 @@ func (a *API) Feature() web.Feature {
 			return get(r)
 		}).Early()
 	}
-	return web.Feature{Metrics: a.collect, Routes: append(a.deadLetterRoutes(),
+	return web.Feature{Metrics: a.collect, Routes: append(append(a.deadLetterRoutes(), a.configRoutes()...),
 		web.Read("GET /v1/groups", a.getGroups).Early(),
 		web.Read("GET /v1/groups/{group...}", a.getGroup).Early().Needing(web.OnGroup(acl.Describe).Later()),
 		serving("GET /v1/consumer-groups", a.getConsumerGroups),
@@ -182,8 +182,13 @@ func (a *API) getConsumerGroups(r *web.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	flags := web.Query{Values: values}
+	allTopics := flags.Flag("all_topics", false)
+	if flags.Err != nil {
+		return nil, flags.Err
+	}
 	q := &lag.Query{
-		Name: given.name, States: given.states, Topics: values["topic"],
+		Name: given.name, States: given.states, Topics: values["topic"], AllTopics: allTopics,
 		ByLag: given.ranked, After: given.after, Limit: given.limit,
 	}
 	pages, missing := fromCoordinators(a, r, groupNames(), func(ctx context.Context) api.GroupPage {

@@ -62,6 +62,7 @@ func requestOf(route string) (method, path, body string) {
 	}[path]
 	return method, path, map[string]string{
 		"POST /v1/topics": `{"name": "new"}`, "PATCH /v1/topics/{topic}": `{"partitions": 2}`, "PUT /v1/moves/{topic}/{partition}": `{"to": [1]}`,
+		"POST /v1/subjects":            `{"subject": "new", "schema": "\"int\""}`,
 		"POST /v1/topics/{topic}/copy": `{"partition": 0, "offset": 0, "to": "payroll"}`,
 		"PATCH /v1/rebalance":          `{"enabled": false}`, "PATCH /v1/cluster": `{"level": 1}`, "POST /v1/audit": "{}",
 	}[route]
@@ -71,7 +72,7 @@ func requestOf(route string) (method, path, body string) {
 // with the table in docs/reference/security.md.
 func TestRoutesForEachCaller(t *testing.T) {
 	t.Parallel()
-	const all = "letters describe access configs read group id keys"
+	const all = "letters describe access configs group-keys read group id keys"
 	callers := map[string]nodetest.Caller{
 		"anonymous": {}, "anonymous on this host": {Local: true}, "wrong password": {User: "admin", Password: "guess"}, "wrong token": {Token: "guess"},
 		"user without permissions": nodetest.User("nobody", ""), "token without permissions": {Token: nodetest.NobodyToken},

@@ -187,6 +187,7 @@ func TestHTTPDocument(t *testing.T) {
 			}
 		}
 		requestTopicsAndSubjects(t, doc)
+		requestSettings(t, doc)
 		requestTables(t, doc)
 		requestAccess(t, doc)
 		requestLinks(t, doc)

@@ -61,7 +61,7 @@ func previewOf(text string) (form []string) {
 	if !strings.Contains(text, `name="step" value="preview"`) && !strings.Contains(text, `type="password"`) {
 		return nil
 	}
-	guesses := map[string]string{"name": "own-new", "to": "own", "topic": "own", "user": "bob", "partitions": "7", "partition": "0"}
+	guesses := map[string]string{"name": "own-new", "to": "own", "topic": "own", "user": "bob", "partitions": "7", "partition": "0", "subject": "own-value"}
 	for _, m := range formField.FindAllStringSubmatch(text, -1) {
 		value := m[3]
 		if given := fieldValue.FindStringSubmatch(m[2]); given != nil && !strings.Contains(m[2], "checkbox") {
@@ -118,7 +118,8 @@ func TestConsoleOffersNoRefusal(t *testing.T) {
 			{"tuner", []string{`"operations": ["describe", "alter-configs"], "topics": ["own"]`,
 				`"operations": ["describe"], "groups": ["*"]`}, "topic-config topic-set group"},
 			{"owner", []string{`"operations": ["all"], "topics": ["own*"], "groups": ["own*"]`},
-				"topic-create topic-fork topic-grow topic-delete records-copy record-again group-reset group-delete schema"},
+				"topic-create topic-fork topic-grow topic-delete records-copy record-again group-reset group-delete schema " +
+					"schema-create schema-edit schema-level topic-empty topic-retention group-config group-set"},
 			{"operator", []string{`"operations": ["alter"], "cluster": true`}, "user-add acl-add"},
 		},
 		"off": {{"admin", nil, "records topic-config nodes quotas"}},

@@ -109,7 +109,9 @@ var operations = map[string]operation{
 		{"internal", "boolean", "Include internal topics."},
 		{"problems", "boolean", "Only topics with partitions that are offline or lack in-sync replicas."},
 		{"sizes", "boolean", "With false, no other node is asked, and disk_bytes and offsets are 0."},
-		{"after", "string", "Only topics after this name: the field next of the previous page."},
+		{"sort", "string", "name, or to get the largest first: partitions, replicas, state, offsets, disk, bucket, in, out, groups or lag."},
+		{"reverse", "boolean", "Reverse the order."},
+		{"after", "string", "Continue here: the field next of the previous page."},
 		{"limit", "integer", "The maximum number of topics, 1 to 1000; 100 by default."}}},
 	"GET /v1/topics/{topic}/partitions": {summary: "The partitions of a topic, with their offsets and the sizes of their replicas", response: api.TopicPartitions{}, errors: []int{400, 404}, query: []parameter{
 		{"after", "integer", "Only partitions after this one: the field next of the previous page."},
@@ -117,6 +119,7 @@ var operations = map[string]operation{
 	"GET /v1/topics/{topic}/config": {summary: "All keys of a topic, with their values and defaults", response: api.TopicConfig{}, errors: []int{404}},
 	"GET /v1/replica-sizes": {summary: "The sizes and offsets of this node's replicas", response: api.ReplicaSizes{}, errors: []int{400}, query: []parameter{
 		{"topic", "string", "A topic; repeatable. Topics that do not exist, or that the client may not describe, are left out."},
+		{"all", "boolean", "All topics."},
 		{"after", "integer", "List only partitions after this one."},
 		{"limit", "integer", "List the replicas among this many partitions of each topic, 1 to 1000; by default none."}}},
 	"GET /v1/subjects": {summary: "The subjects of the schema registry that the client may read", response: api.SubjectPage{}, errors: []int{400, 404}, query: []parameter{
@@ -201,6 +204,7 @@ var operations = map[string]operation{
 		query: []parameter{{"node", "integer", "Report until this node, which drains, is empty."}, lastEventID}},
 	"GET /v1/consumer-groups": {summary: "The consumer groups of all nodes, with their lag", response: api.GroupPage{}, errors: []int{400},
 		query: append(listParameters("name, or lag to get the largest lags first."),
+			parameter{"all_topics", "boolean", "Fill the field topics for all topics."},
 			parameter{"topic", "string", "Only groups with committed offsets of this topic, and only their lag in it; repeatable."})},
 	"GET /v1/consumer-groups/{group}":    {summary: "A consumer group: members, offsets, lag, rebalances, and what it waits for", response: api.GroupView{}, errors: []int{404, 504}},
 	"DELETE /v1/consumer-groups/{group}": {summary: "Delete a consumer group without members, and its offsets"},
@@ -268,6 +272,7 @@ var changeErrors = []int{400, 401, 403, 404, 409, 413, 415, 429, 500, 504}
 // TestOpenAPI compares openapi.json with the routes and the Go types of requests and responses.
 func TestOpenAPI(t *testing.T) {
 	maps.Copy(operations, recordOperations())
+	maps.Copy(operations, settingOperations())
 	documented := slices.Collect(maps.Keys(operations))
 	for _, name := range allRoutes() {
 		if !strings.Contains(name, "/v1/") {

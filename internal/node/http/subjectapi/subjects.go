@@ -12,6 +12,7 @@ import (
 	"chronik/internal/base/acl"
 	"chronik/internal/coord/schemas"
 	"chronik/internal/coord/schemas/diff"
+	"chronik/internal/coord/schemas/serde"
 	"chronik/internal/node/http/api"
 	"chronik/internal/node/http/web"
 	"chronik/internal/node/observe/metrics"
@@ -28,6 +29,10 @@ func (a *API) Feature() web.Feature {
 	return web.Feature{Metrics: a.collect, Routes: []web.Route{
 		read("GET /v1/subjects", a.getSubjects),
 		read("GET /v1/subjects/{subject}", a.getSubject).Needing(web.On(acl.Describe, pathSubject)),
+		read("GET /v1/subjects/{subject}/example", a.getExample).Needing(web.On(acl.Describe, pathSubject)),
+		web.Change("POST /v1/subjects", a.register).Needing(web.OnAny(acl.Write, acl.Topic)),
+		web.Change("POST /v1/subjects/{subject}/versions", a.register).Needing(web.On(acl.Write, pathSubject)),
+		web.Change("PATCH /v1/subjects/{subject}", a.changeSubject).Needing(web.On(acl.AlterConfigs, pathSubject)),
 	}}
 }
 
@@ -60,9 +65,8 @@ func Sees(client web.Client) func(subject string) bool {
 const (
 	// subjectsMax is how long a request waits for the registry's leader.
 	subjectsMax = 5 * time.Second
-	// diffBytesMax limits the schemas that a node compares: the time grows with the square of their
-	// lines.
-	diffBytesMax = 128 << 10
+	// diffBytesMax limits the memory for a comparison. Only deep nesting makes a text that long.
+	diffBytesMax = 8 << 20
 )
 
 var errNoRegistry = errors.New("this cluster has no schema registry; set the broker key schemas")
@@ -125,11 +129,11 @@ func subjectVersion(v schemas.Version) api.SubjectVersion {
 
 // pathSubject returns the resource whose ACLs apply to the subject that a request names.
 func pathSubject(r *http.Request) (acl.Resource, string) {
-	return schemas.ResourceOf(schemas.Qualify(schemas.DefaultContext, r.PathValue("subject")))
+	return schemas.ResourceOf(subjectOf(r))
 }
 
 func (a *API) getSubject(ctx context.Context, r *web.Request) (any, error) {
-	subject := schemas.Qualify(schemas.DefaultContext, r.PathValue("subject"))
+	subject := subjectOf(r.Request)
 	q := web.Query{Values: r.URL.Query()}
 	number, fromNumber := int32(q.Number("version", 0, 1, math.MaxInt32)), int32(q.Number("from", 0, 1, math.MaxInt32))
 	if q.Err != nil {
@@ -173,6 +177,36 @@ func (a *API) getSubject(ctx context.Context, r *web.Request) (any, error) {
 	return view, nil
 }
 
+// subjectOf returns the subject in a request's path.
+func subjectOf(r *http.Request) string {
+	return schemas.Qualify(schemas.DefaultContext, r.PathValue("subject"))
+}
+
+func (a *API) getExample(ctx context.Context, r *web.Request) (any, error) {
+	q := web.Query{Values: r.URL.Query()}
+	number := int32(q.Number("version", schemas.Latest, 1, math.MaxInt32))
+	if q.Err != nil {
+		return nil, q.Err
+	}
+	var version schemas.Version
+	err := a.readRegistry(ctx, func(v schemas.View) (err error) {
+		version, err = v.Version(subjectOf(r.Request), number, number != schemas.Latest)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	var example []byte
+	source, err := a.Schemas.Source(version)
+	if err == nil {
+		example, err = serde.Example(source)
+	}
+	if err != nil {
+		return nil, web.Errorf(http.StatusConflict, "%v", err)
+	}
+	return api.ExampleView{Version: version.Version, Example: string(example)}, nil
+}
+
 // lastBefore returns the highest version below a number, or zero if there is none. It returns a
 // soft-deleted version only if all lower versions are soft-deleted.
 func lastBefore(all []schemas.Version, number int64) (last schemas.Version) {
@@ -187,8 +221,8 @@ func lastBefore(all []schemas.Version, number int64) (last schemas.Version) {
 func (a *API) compareVersions(from, to schemas.Version) (string, error) {
 	var sides [2]diff.Side
 	for i, v := range []schemas.Version{from, to} {
-		if len(v.Text) > diffBytesMax {
-			return "", fmt.Errorf("version %d has more than %d KiB; compare it with `chronik schema diff`", v.Version, diffBytesMax>>10)
+		if len(diff.LaidOut(v.Text)) > diffBytesMax {
+			return "", fmt.Errorf("version %d has more than %d MiB when it is indented; compare it with `chronik schema diff`", v.Version, diffBytesMax>>20)
 		}
 		source, err := a.Schemas.Source(v)
 		if err != nil {

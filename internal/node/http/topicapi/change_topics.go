@@ -112,18 +112,24 @@ func (a *API) changeTopic(ctx context.Context, r *web.Request, body *api.TopicCh
 	case body.Replicas != nil:
 		return a.Resize(ctx, r, topic, int(*body.Replicas))
 	case body.Config != nil:
-		if len(body.Config) == 0 {
-			return v, web.RefuseField("config", "want at least one key")
-		}
-		for key, value := range body.Config {
-			// Kafka's API would remove a misspelled key without an error, so refuse unknown keys
-			// here. A key that is set is accepted anyway: a newer release may have set it.
-			if _, set := topic.Config[key]; value == nil && !set && config.CheckTopicKey(key) != nil {
-				return v, web.RefuseField("config", "%v", config.CheckTopicKey(key))
-			}
+		if err := web.CheckKeys(body.Config, topic.Config, config.CheckTopicKey); err != nil {
+			return v, err
 		}
 		v.Loss = retention.Preview(ctx, r.Admin(), topic.Name, body.Config, a.Now())
 		return v, r.Admin().SetConfig(ctx, admin.Topic, topic.Name, body.Config)
 	}
 	return v, admin.First(r.Admin().AddPartitions(ctx, admin.Growth{Topic: topic.Name, Count: *body.Partitions}))
+}
+
+func (a *API) emptyTopic(ctx context.Context, r *web.Request, _ *web.NoBody) (v api.ResultView, err error) {
+	img := a.Metadata.Image()
+	topic, err := web.FindTopic(img, r.PathValue("topic"))
+	if err == nil {
+		err = img.LinkRefusal(topic)
+	}
+	if err != nil {
+		return v, err
+	}
+	v.Loss = retention.PreviewEmptying(ctx, r.Admin(), topic.Name, a.Now())
+	return v, r.Admin().EmptyTopic(ctx, topic.Name)
 }

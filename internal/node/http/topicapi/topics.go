@@ -25,12 +25,14 @@ import (
 	"chronik/internal/node/http/clusterapi"
 	"chronik/internal/node/http/web"
 	"chronik/internal/node/kafka/kafkaapi"
+	"chronik/internal/node/observe/traffic"
 )
 
 // API serves the routes.
 type API struct {
 	*web.Node
 	Replicas *replica.Manager
+	Rates    *traffic.Rates
 	// Resize starts the moves that give a topic another replication factor.
 	Resize func(ctx context.Context, r *web.Request, topic *metadata.Topic, replicas int) (api.ResultView, error)
 }
@@ -46,6 +48,7 @@ func (a *API) Feature() web.Feature {
 		web.Change("DELETE /v1/topics/{topic}", a.deleteTopic, "purge").Needing(web.OnTopic(acl.Delete).Later()),
 		web.Filtered("GET /v1/topics/{topic}/partitions", a.getTopicPartitions).Needing(web.OnTopic(acl.Describe)),
 		web.Filtered("GET /v1/topics/{topic}/config", a.getTopicConfig).Needing(web.OnTopic(acl.DescribeConfigs)),
+		web.Change("DELETE /v1/topics/{topic}/records", a.emptyTopic).Needing(web.OnTopic(acl.Delete)),
 		web.Filtered("GET /v1/topic-summaries", a.getTopicSummaries),
 		web.Filtered("GET /v1/replica-sizes", a.getReplicaSizes),
 	}}
@@ -134,42 +137,57 @@ func (a *API) getTopicSummaries(r *web.Request) (any, error) {
 	q := web.Query{Values: r.URL.Query()}
 	limit, sizes := q.Number("limit", web.PageDefault, 1, web.PageMax), q.Flag("sizes", true)
 	internal, problems := q.Flag("internal", false), q.Flag("problems", false)
+	order := parseOrder(&q)
 	if q.Err != nil {
 		return nil, q.Err
 	}
 	img, may := a.Metadata.Image(), r.Permissions(acl.Topic)
-	only, contains, after := q.Get("topic"), strings.ToLower(q.Get("contains")), q.Get("after")
-	topics, next, total := pageOfTopics(img, after, limit, func(t *metadata.Topic) bool {
-		return (only == "" || t.Name == only) && (internal || !t.Internal) && strings.Contains(strings.ToLower(t.Name), contains) &&
-			(!problems || hasProblems(topicView(img, t).Health)) && may(acl.Describe, t.Name)
-	})
-	page := api.TopicPage{Topics: []api.TopicSummary{}, Missing: []string{}, Next: next, Total: total}
-	for _, t := range topics {
-		page.Topics = append(page.Topics, a.topicSummary(img, t, may))
-	}
-	if sizes {
-		found := a.gatherSizes(r, img, topics, -1, 0)
-		for i := range page.Topics {
-			found.addTo(&page.Topics[i])
+	only, contains := q.Get("topic"), strings.ToLower(q.Get("contains"))
+	var matching, topics []*metadata.Topic
+	for t := range img.Topics() {
+		if (only == "" || t.Name == only) && (internal || !t.Internal) && strings.Contains(strings.ToLower(t.Name), contains) &&
+			(!problems || hasProblems(topicView(img, t).Health)) && may(acl.Describe, t.Name) {
+			matching = append(matching, t)
 		}
-		page.Missing = found.missing
+	}
+	all := a.rank(r, img, matching, order.by)
+	keys, next := order.page(all.keys, limit)
+	page := api.TopicPage{Topics: []api.TopicSummary{}, Missing: api.OrEmpty(all.missing), Next: next, Total: len(matching)}
+	for _, key := range keys {
+		t := img.Topic(key.Name)
+		topics, page.Topics = append(topics, t), append(page.Topics, a.topicSummary(img, t, may))
+	}
+	if all.sizes == nil && sizes {
+		all.sizes = new(a.gatherSizes(r, img, topics, -1, 0))
+	}
+	if all.sizes != nil {
+		for i := range page.Topics {
+			all.sizes.addTo(&page.Topics[i])
+		}
+		page.Missing = append(page.Missing, all.sizes.missing...)
 	}
 	return page, nil
 }
 
 func hasProblems(h api.Health) bool { return h.Offline+h.UnderMinISR+h.UnderReplicated > 0 }
 
-// topicSummary returns the state of a topic in the metadata, without sizes.
-func (a *API) topicSummary(img *metadata.Image, t *metadata.Topic, may func(acl.Operation, string) bool) api.TopicSummary {
+// metadataSummary returns the figures of a topic that the metadata has.
+func metadataSummary(img *metadata.Image, t *metadata.Topic) api.TopicSummary {
 	v := topicView(img, t)
 	s := api.TopicSummary{Name: v.Name, ID: v.ID, Internal: v.Internal, Replicas: v.Replicas, Health: v.Health, Features: []string{}}
-	if source := kafkaapi.ForkSource(img, t); source != "" && may(acl.Describe, source) {
-		s.ForkOf = source
-	}
 	for p := range t.Partitions.All() {
 		if p.Tier != nil {
 			s.BucketBytes += p.Tier.Bytes
 		}
+	}
+	return s
+}
+
+// topicSummary returns the state of a topic in the metadata, without sizes.
+func (a *API) topicSummary(img *metadata.Image, t *metadata.Topic, may func(acl.Operation, string) bool) api.TopicSummary {
+	s := metadataSummary(img, t)
+	if source := kafkaapi.ForkSource(img, t); source != "" && may(acl.Describe, source) {
+		s.ForkOf = source
 	}
 	if !may(acl.DescribeConfigs, t.Name) {
 		return s
@@ -250,6 +268,7 @@ func (a *API) getTopicPartitions(r *web.Request) (any, error) {
 func (a *API) getReplicaSizes(r *web.Request) (any, error) {
 	q := web.Query{Values: r.URL.Query()}
 	after, limit := q.Number("after", -1, -1, math.MaxInt32), q.Number("limit", 0, 0, web.PageMax)
+	all := q.Flag("all", false)
 	if len(q.Values["topic"]) > web.PageMax {
 		q.Err = web.RefuseField("topic", "want at most %d topics", web.PageMax)
 	}
@@ -258,7 +277,13 @@ func (a *API) getReplicaSizes(r *web.Request) (any, error) {
 	}
 	img, may := a.Metadata.Image(), r.Permissions(acl.Topic)
 	var topics []*metadata.Topic
-	for _, name := range lists.Set(q.Values["topic"]) {
+	names := q.Values["topic"]
+	if all {
+		for t := range img.Topics() {
+			names = append(names, t.Name)
+		}
+	}
+	for _, name := range lists.Set(names) {
 		if t := img.Topic(name); t != nil && may(acl.Describe, name) {
 			topics = append(topics, t)
 		}
@@ -270,8 +295,9 @@ func (a *API) getReplicaSizes(r *web.Request) (any, error) {
 // of partitions: after+1 to after+limit.
 func (a *API) replicaSizes(topics []*metadata.Topic, after, limit int) api.ReplicaSizes {
 	view := api.ReplicaSizes{Node: a.NodeID, Topics: []api.TopicReplicas{}}
+	rates := a.Rates.Topics()
 	for _, t := range topics {
-		sum := api.TopicReplicas{Topic: t.Name, Replicas: []api.ReplicaSize{}}
+		sum := api.TopicReplicas{Topic: t.Name, Traffic: rates[t.ID], Replicas: []api.ReplicaSize{}}
 		for p := range t.Partitions.All() {
 			if !slices.Contains(p.Replicas, a.NodeID) {
 				continue
@@ -316,6 +342,10 @@ func (a *API) gatherSizes(r *web.Request, img *metadata.Image, topics []*metadat
 			}
 		}
 	}
+	if len(topics) > web.PageMax {
+		query.Del("topic")
+		query.Set("all", "true")
+	}
 	ctx, cancel := context.WithTimeout(r.Context(), sizesMax)
 	defer cancel()
 	nodes := slices.Sorted(maps.Keys(holders))
@@ -333,6 +363,9 @@ func (a *API) gatherSizes(r *web.Request, img *metadata.Image, topics []*metadat
 	}
 	asking.Wait()
 	for i, id := range nodes {
+		if errs[i] == nil && query.Has("all") && len(responses[i].Topics) == 0 {
+			errs[i] = errors.New("its release cannot report all topics at once")
+		}
 		if errs[i] != nil {
 			found.missing = append(found.missing, fmt.Sprintf("sizes and offsets do not include node %d: %v", id, errs[i]))
 		}
@@ -350,6 +383,7 @@ func (g gatheredSizes) addTo(s *api.TopicSummary) {
 	for _, t := range g.topics[s.Name] {
 		s.DiskBytes += t.DiskBytes
 		s.Offsets += t.Offsets
+		s.Traffic = s.Traffic.Add(t.Traffic)
 		leads += t.Leads
 	}
 	s.Partial = leads < s.Partitions

@@ -115,6 +115,21 @@ func (r *Request) Admin() admin.Client {
 	return admin.Client{Send: send, DryRun: r.DryRun, Timeout: ChangeMax}
 }
 
+// CheckKeys refuses a change of configuration that is empty, or that removes a key which check
+// refuses: Kafka's API removes any name without an error. own has the keys that are set, which
+// include those of a newer release.
+func CheckKeys(values map[string]*string, own map[string]string, check func(key string) error) error {
+	if len(values) == 0 {
+		return RefuseField("config", "want at least one key")
+	}
+	for key, value := range values {
+		if _, set := own[key]; value == nil && !set && check(key) != nil {
+			return RefuseField("config", "%v", check(key))
+		}
+	}
+	return nil
+}
+
 // bodyMax is the maximum size of a request's body.
 const bodyMax = 64 << 10
 
@@ -127,7 +142,7 @@ const offsetsBodyMax = 4 << 20
 func decodeBody(w http.ResponseWriter, r *http.Request, into any) error {
 	limit := int64(bodyMax)
 	switch into.(type) {
-	case *api.OffsetsChange, *api.NewLink, *api.LinkChange: // a login may have a bundle of authorities
+	case *api.OffsetsChange, *api.NewLink, *api.LinkChange, *api.NewSchema: // a login may have a bundle of authorities
 		limit = offsetsBodyMax
 	}
 	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, limit))
@@ -263,6 +278,9 @@ func kindOf(t reflect.Type) string {
 	case reflect.Slice:
 		if t.Elem().Kind() == reflect.String {
 			return "a list of strings"
+		}
+		if t.Elem().Kind() == reflect.Struct {
+			return "a list of objects"
 		}
 		return "a list of numbers"
 	}

@@ -297,13 +297,11 @@ func (f *fetch) encode(code int16, sessionID int32) Response {
 	if code != 0 {
 		entries = nil
 	}
-	var records, bytes int64
 	for i := range entries {
 		if e := &entries[i]; e.size > 0 {
-			records, bytes = records+int64(e.next-e.from), bytes+int64(e.size)
+			f.h.Traffic.Read(e.partition.ID().Topic, int64(e.next-e.from), int64(e.size))
 		}
 	}
-	f.h.Traffic.Read(records, bytes)
 	p, err := (&fetchResponse{version: f.req.version, code: code, sessionID: sessionID, entries: entries, nodes: f.nodes}).encode(&f.h.fetchEntries)
 	if err != nil {
 		f.h.Logger.Error("closing connection: cannot read records for a fetch", "error", err)

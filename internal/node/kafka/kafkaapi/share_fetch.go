@@ -270,6 +270,6 @@ func (h *Handlers) encodeAcquired(w *payloadWriter, p *share.PartitionResponse) 
 		w.noTags(true)
 		count += int64(a.Last-a.First) + 1
 	}
-	h.Traffic.Read(count, int64(size))
+	h.Traffic.Read(p.ID.Topic, count, int64(size))
 	return nil
 }

@@ -20,12 +20,13 @@ const stepTime = 80 * time.Millisecond
 
 // Query selects a page of groups.
 type Query struct {
-	Name   string   // a part of the name, in any case
-	States []string // in lower case; none for all
-	Topics []string // only groups with offsets of these topics, and only their lag in them; none for all
-	ByLag  bool     // the largest lag first; otherwise by name
-	After  *api.PageKey
-	Limit  int
+	Name      string   // a part of the name, in any case
+	States    []string // in lower case; none for all
+	Topics    []string // only groups with offsets of these topics, and only their lag in them; none for all
+	AllTopics bool     // the page has the lags of all topics, although Topics is empty
+	ByLag     bool     // the largest lag first; otherwise by name
+	After     *api.PageKey
+	Limit     int
 }
 
 // Key returns the place of a group in the list.
@@ -82,7 +83,7 @@ func List(
 	for i := range views {
 		v := &views[i]
 		l.entries = append(l.entries, entry{view: v, backlog: l.backlogOf(v, v.Offsets)})
-		if len(q.Topics) > 0 {
+		if len(q.Topics) > 0 || q.AllTopics {
 			l.addToTopics(v)
 		}
 	}

@@ -31,6 +31,8 @@ const (
 type Meter struct {
 	bytesIn, recordsIn, bytesOut, recordsOut atomic.Int64
 
+	step atomic.Pointer[topicStep] // replaced by each sample of a Rates
+
 	seed    maphash.Seed
 	writers atomic.Pointer[writerTable] // nil before the first write
 	lost    atomic.Int64                // Unix time of the last write of a writer that the table lacks
@@ -58,10 +60,15 @@ type writerEntry struct {
 func NewMeter() *Meter { return &Meter{seed: maphash.MakeSeed()} }
 
 // Read counts records that were sent to a client.
-func (m *Meter) Read(records, bytes int64) {
-	if m != nil && bytes > 0 {
-		m.recordsOut.Add(records)
-		m.bytesOut.Add(bytes)
+func (m *Meter) Read(topic kafka.TopicID, records, bytes int64) {
+	if m == nil || bytes <= 0 {
+		return
+	}
+	m.recordsOut.Add(records)
+	m.bytesOut.Add(bytes)
+	if c := m.countsOf(topic); c != nil {
+		c.recordsOut.Add(records)
+		c.bytesOut.Add(bytes)
 	}
 }
 
@@ -72,6 +79,10 @@ func (m *Meter) Wrote(w Writer, records, bytes int64, now time.Time) {
 	}
 	m.recordsIn.Add(records)
 	m.bytesIn.Add(bytes)
+	if c := m.countsOf(w.Topic); c != nil {
+		c.recordsIn.Add(records)
+		c.bytesIn.Add(bytes)
+	}
 	if m.writers.Load() == nil {
 		m.writers.CompareAndSwap(nil, new(writerTable))
 	}

@@ -30,6 +30,7 @@ type Rates struct {
 	mu      struct {
 		sync.Mutex
 		samples *history.Ring[totals]
+		steps   []*topicStep // the oldest first; elements are never overwritten
 	}
 }
 
@@ -68,6 +69,9 @@ func (r *Rates) sample() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.mu.samples.Add(now, t)
+	step := &topicStep{began: now}
+	r.mu.steps = append(r.mu.steps[max(0, len(r.mu.steps)+1-topicSteps):], step)
+	r.meter.step.Store(step)
 }
 
 // Interval is the traffic of one node in one step. Nodes send it to each other as JSON.

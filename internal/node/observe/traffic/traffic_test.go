@@ -55,7 +55,7 @@ func TestRates(t *testing.T) {
 		time.Sleep(time.Second / 2)
 		for range 2 * 3600 {
 			m.Wrote(Writer{}, 2, 100, time.Now())
-			m.Read(4, 200)
+			m.Read(kafka.TopicID{}, 4, 200)
 			time.Sleep(time.Second)
 		}
 		own := r.Intervals()

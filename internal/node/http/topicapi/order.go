@@ -1,0 +1,145 @@
+package topicapi
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"strings"
+
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/node/http/api"
+	"chronik/internal/node/http/web"
+	"chronik/internal/node/observe/lag"
+)
+
+// figures has what an order may depend on. Only the part that the order reads is filled in.
+type figures struct {
+	api.TopicSummary
+	lag api.TopicLag
+}
+
+// The places that a figure comes from.
+const (
+	fromMetadata = iota
+	fromReplicas
+	fromGroups
+)
+
+// orders has the values of the parameter sort, besides name.
+var orders = map[string]struct {
+	source int
+	rank   func(*figures) int64
+}{
+	"partitions": {fromMetadata, func(f *figures) int64 { return int64(f.Partitions) }},
+	"replicas":   {fromMetadata, func(f *figures) int64 { return int64(f.Replicas) }},
+	"bucket":     {fromMetadata, func(f *figures) int64 { return f.BucketBytes }},
+	"state": {fromMetadata, func(f *figures) int64 {
+		return int64(f.Offline)<<40 + int64(f.UnderMinISR)<<20 + int64(f.UnderReplicated)
+	}},
+	"offsets": {fromReplicas, func(f *figures) int64 { return f.Offsets }},
+	"disk":    {fromReplicas, func(f *figures) int64 { return f.DiskBytes }},
+	"in":      {fromReplicas, func(f *figures) int64 { return int64(f.Traffic.BytesIn * 1000) }},
+	"out":     {fromReplicas, func(f *figures) int64 { return int64(f.Traffic.BytesOut * 1000) }},
+	"groups":  {fromGroups, func(f *figures) int64 { return int64(f.lag.Groups) }},
+	"lag":     {fromGroups, func(f *figures) int64 { return f.lag.Lag + f.lag.Uncommitted }},
+}
+
+// topicOrder is the order of a list, and the place at which a page begins.
+type topicOrder struct {
+	by      string
+	reverse bool
+	after   *api.PageKey
+}
+
+func parseOrder(q *web.Query) topicOrder {
+	o := topicOrder{by: q.Get("sort"), reverse: q.Flag("reverse", false)}
+	_, ranked := orders[o.by]
+	if !ranked && o.by != "" && o.by != "name" {
+		q.Err = web.RefuseField("sort", "want name, %s", strings.Join(slices.Sorted(maps.Keys(orders)), ", "))
+	}
+	if after := q.Get("after"); after != "" && !ranked {
+		o.after = &api.PageKey{Name: after}
+	} else if after != "" {
+		key, err := api.ParsePageKey(after)
+		if o.after = &key; err != nil {
+			q.Err = web.RefuseField("after", "%v", err)
+		}
+	}
+	return o
+}
+
+func (o topicOrder) compare(a, b api.PageKey) int {
+	if o.reverse {
+		return b.Compare(a)
+	}
+	return a.Compare(b)
+}
+
+// page returns the first topics after o.after, and the parameter after of the next page.
+func (o topicOrder) page(keys []api.PageKey, limit int) (page []api.PageKey, next string) {
+	// Most figures grow together, so the last topic's present figure marks the place better than
+	// the one that it had on the previous page.
+	if i := slices.IndexFunc(keys, func(k api.PageKey) bool { return o.after != nil && k.Name == o.after.Name }); i >= 0 {
+		o.after = new(keys[i])
+	}
+	keys = slices.DeleteFunc(keys, func(k api.PageKey) bool { return o.after != nil && o.compare(k, *o.after) <= 0 })
+	slices.SortFunc(keys, o.compare)
+	if len(keys) <= limit {
+		return keys, ""
+	}
+	if _, ranked := orders[o.by]; ranked {
+		return keys[:limit], keys[limit-1].String()
+	}
+	return keys[:limit], keys[limit-1].Name
+}
+
+// ranked has the places of topics in an order.
+type ranked struct {
+	keys    []api.PageKey
+	sizes   *gatheredSizes // if the order needed them; the page then shows the same numbers
+	missing []string
+}
+
+func (a *API) rank(r *web.Request, img *metadata.Image, topics []*metadata.Topic, by string) (result ranked) {
+	order, byFigure := orders[by]
+	lags := map[string]api.TopicLag{}
+	switch order.source {
+	case fromReplicas:
+		result.sizes = new(a.gatherSizes(r, img, topics, -1, 0))
+	case fromGroups:
+		var all []api.TopicLag
+		all, result.missing = a.topicLags(r)
+		for _, l := range all {
+			lags[l.Topic] = l
+		}
+	}
+	for _, t := range topics {
+		key := api.PageKey{Name: t.Name}
+		if byFigure {
+			f := figures{metadataSummary(img, t), lags[t.Name]}
+			if result.sizes != nil {
+				result.sizes.addTo(&f.TopicSummary)
+			}
+			key.Rank = order.rank(&f)
+		}
+		result.keys = append(result.keys, key)
+	}
+	return result
+}
+
+// topicLags asks each node for the lags of the groups that it coordinates.
+func (a *API) topicLags(r *web.Request) (lags []api.TopicLag, missing []string) {
+	const path = "/v1/consumer-groups?limit=1&all_topics=true"
+	var failed error
+	pages, silent := web.AskLive(r, path, func(ctx context.Context) (page api.GroupPage) {
+		failed = r.Client.Get(ctx, a.NodeID, path, &page)
+		return page
+	})
+	if failed != nil {
+		silent[a.NodeID] = failed
+	}
+	for _, text := range web.MissingNodes(silent) {
+		missing = append(missing, "the order may be wrong: "+text)
+	}
+	return lag.MergeTopics(slices.Collect(maps.Values(pages))), missing
+}

@@ -45,7 +45,8 @@ brokers for the HTTP addresses, unless --http gives them.`,
 	}
 	c := connect.AddClusterFlags(cmd)
 	cmd.AddCommand(newStatus(c), newWatch(c), newElect(c), newUpgrade(c), newUnregister(c), newDrain(c), newUndrain(c),
-		newRebalance(c), newMove(c), newRelease(c), newMayStop(c), newMayShrink(c), newRemove(c), newReplace(c), newAdvertise(c))
+		newRebalance(c), newMove(c), newRelease(c), newMayStop(c), newMayShrink(c), newRemove(c), newReplace(c), newAdvertise(c),
+		newConfig(c))
 	connect.CompleteArguments(cmd, c.CompletePartitions(), "elect")
 	return cmd
 }

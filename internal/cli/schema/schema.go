@@ -35,7 +35,7 @@ an ID. The values of a topic usually have the subject TOPIC-value.`,
 	}
 	c := flags{connect.AddFlags(cmd).AddRegistryFlag(cmd)}
 	cmd.AddCommand(newList(c), newGet(c), newRegister(c), newCheck(c), newDiff(c),
-		newDelete(c), newImport(c), newExport(c))
+		newLevel(c), newExample(c), newDelete(c), newImport(c), newExport(c))
 	return cmd
 }
 

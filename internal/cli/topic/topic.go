@@ -37,8 +37,8 @@ func Command() *cobra.Command {
   chronik topic alter orders --config retention.ms=86400000`,
 	}
 	c := connect.AddFlags(cmd)
-	cmd.AddCommand(newCreate(c), newList(c), newDescribe(c), newAlter(c), newDelete(c), newFork(c), newRestore(c))
-	connect.CompleteArguments(cmd, c.CompleteTopics(), "describe", "alter", "delete", "fork", "restore")
+	cmd.AddCommand(newCreate(c), newList(c), newDescribe(c), newAlter(c), newEmpty(c), newDelete(c), newFork(c), newRestore(c))
+	connect.CompleteArguments(cmd, c.CompleteTopics(), "describe", "alter", "empty", "delete", "fork", "restore")
 	return cmd
 }
 

@@ -1,0 +1,130 @@
+package cluster
+
+import (
+	"context"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"chronik/internal/base/human"
+	"chronik/internal/base/kafka"
+	"chronik/internal/cli/connect"
+	"chronik/internal/cli/exit"
+	"chronik/internal/cli/input"
+	"chronik/internal/cli/output"
+	"chronik/internal/node/admin"
+	"chronik/internal/node/http/api"
+	"chronik/internal/node/retention"
+)
+
+func newConfig(c *connect.ClusterFlags) *cobra.Command {
+	var set, unset []string
+	var dryRun bool
+	cmd := &cobra.Command{
+		Use:   "config [NODE]",
+		Short: "Show or change the configuration of running nodes",
+		Long: `Config shows the keys of a node, or changes them. Without NODE, it shows or
+changes the keys that are set for all nodes. The cluster stores a change, which
+then overrides the node's file and flags, also after a restart.
+
+If topics will keep less, the command says how many records that deletes, and on
+a terminal asks first.`,
+		Example: `  chronik cluster config 1
+  chronik cluster config --config log.retention.ms=30d --dry-run
+  chronik cluster config 1 --delete-config log.retention.ms`,
+		Args: cobra.MaximumNArgs(1),
+	}
+	c.AddJSON(cmd)
+	question := input.AddQuestion(cmd)
+	f := cmd.Flags()
+	f.StringArrayVarP(&set, "config", "c", nil, "set `KEY=VALUE`; repeatable")
+	f.StringArrayVar(&unset, "delete-config", nil, "undo the setting of `KEY`; repeatable")
+	f.BoolVar(&dryRun, "dry-run", false, "check the change, and change nothing")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		node := admin.Routed
+		if len(args) > 0 {
+			id, err := nodeID(args[0])
+			if node = kafka.BrokerID(id); err != nil {
+				return exit.Usage(err)
+			}
+		}
+		values, err := input.KeyValues(cmd, "config", set)
+		if err == nil {
+			err = input.Removals(values, unset, admin.CheckNodeKey)
+		}
+		switch {
+		case err != nil:
+			return err
+		case dryRun && len(values) == 0:
+			return exit.Usagef("--dry-run needs --config or --delete-config")
+		case c.JSON && len(values) > 0:
+			return exit.Usagef("--json is only for showing the configuration")
+		case len(values) == 0:
+			return showConfig(cmd, c, node)
+		}
+		return alterConfig(cmd, c, node, values, dryRun, question)
+	}
+	return cmd
+}
+
+func showConfig(cmd *cobra.Command, c *connect.ClusterFlags, node kafka.BrokerID) error {
+	return c.Administer(cmd, func(ctx context.Context, a admin.Client) error {
+		client, name := a.Node(node)
+		view, err := client.Keys(ctx, admin.Broker, name)
+		if err != nil {
+			return err
+		}
+		var rows [][]string
+		for _, k := range view.Keys {
+			changes := "at run time"
+			if k.ReadOnly {
+				changes = "at the start"
+			}
+			if k.Secret && k.Value == "" {
+				k.Value = "(hidden)"
+			}
+			rows = append(rows, output.Row(k.Name, k.Source, changes, output.Printable(k.Value)))
+		}
+		return c.PrintList(cmd, view.Keys, []string{"KEY", "SOURCE", "CHANGES", "VALUE"}, rows)
+	})
+}
+
+func alterConfig(
+	cmd *cobra.Command, c *connect.ClusterFlags, node kafka.BrokerID, values map[string]*string, dryRun bool, question input.Question,
+) error {
+	var loss *api.Loss
+	nodes := "all nodes"
+	err := c.Administer(cmd, func(ctx context.Context, a admin.Client) error {
+		client, name := a.Dry(true).Node(node)
+		if name != "" {
+			nodes = "node " + name
+		}
+		if err := client.SetConfig(ctx, admin.Broker, name, values); err != nil {
+			return err
+		}
+		if loss = retention.PreviewDefaults(ctx, a, node, values, time.Now()); loss != nil {
+			for _, reason := range loss.Reasons {
+				output.Note(cmd, "%s", reason)
+			}
+			output.Note(cmd, "this %s", loss.Amount(human.Size[int64]))
+		}
+		return nil
+	})
+	switch {
+	case err != nil:
+		return err
+	case dryRun:
+		return output.Printf(cmd, "%s can be altered; nothing was changed\n", nodes)
+	case loss.Deletes():
+		if err := question.Ask("alter " + nodes); err != nil {
+			return err
+		}
+	}
+	return c.Administer(cmd, func(ctx context.Context, a admin.Client) error { // with a new --timeout, after the answer
+		client, name := a.Node(node)
+		if err := client.SetConfig(ctx, admin.Broker, name, values); err != nil {
+			return err
+		}
+		return output.Printf(cmd, "altered %s\n", nodes)
+	})
+}

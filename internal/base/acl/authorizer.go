@@ -11,7 +11,8 @@ type Authorizer struct {
 	AllowUncovered bool
 }
 
-// Allows reports whether the request is allowed.
+// Allows reports whether the request is allowed by the ACLs in s, or by the node's settings for
+// super users and uncovered resources.
 func (a *Authorizer) Allows(s *Set, q Request) bool {
 	if s.superUser(q.Principal) || a.SuperUsers[q.Principal] {
 		return true
@@ -25,13 +26,13 @@ func (a *Authorizer) Allows(s *Set, q Request) bool {
 // AllowsAny reports whether the principal may run the operation on at least one resource of the
 // type, whether or not it exists (KIP-679). The name in the request is ignored.
 func (a *Authorizer) AllowsAny(s *Set, q Request) bool {
-	q.Name = "hardcode" // as in Kafka, for super users and uncovered resources
+	q.Name = "hardcode" // Kafka's placeholder name, which lets super users and uncovered resources pass
 	if a.Allows(s, q) {
 		return true
 	}
 	groups := s.matching(&q)
 	every := false
-	by := denying(q.Operation) // an operation that implies this one does not count
+	by := denying(q.Operation) // the operations whose DENY blocks this one; implied operations do not count
 	for i, g := range groups {
 		if g == nil {
 			groups[i] = &group{}
@@ -92,7 +93,7 @@ var supported = [8][]Operation{
 
 // Request asks whether a principal may run an operation on a resource.
 type Request struct {
-	Principal string // "User:alice"
+	Principal string // such as "User:alice"
 	Host      string // the client's address, as HostOf returns it
 	Operation Operation
 	Resource  Resource
@@ -156,8 +157,8 @@ func (s *Set) matching(q *Request) (all [4]*group) {
 	return all
 }
 
-// decide returns the result and the index of the group that decides. It does not distinguish
-// Uncovered from Unmatched.
+// decide returns the result, and the index of the ACL group that determined it. It does not
+// distinguish Uncovered from Unmatched.
 func decide(q *Request, groups *[4]*group) (_ Result, by int) {
 	by = -1
 	denies, allows := denying(q.Operation), allowing[q.Operation&15]
@@ -216,8 +217,8 @@ func (g *group) grants(name string) (allow, deny operations) {
 	return allow, deny
 }
 
-// deciding fills in r from the group's ACL that matches the request and has r's permission. It
-// prefers the ACL with the longest name, and the request's own operation to an operation that
+// deciding completes r with the ACL of this group that matches the request and has r's permission.
+// It prefers the ACL with the longest name, and the request's own operation to an operation that
 // implies it.
 func (g *group) deciding(r Rule, q Request) Rule {
 	by := denying(q.Operation)

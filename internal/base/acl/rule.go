@@ -49,13 +49,13 @@ const (
 	CreateTokens    = kmsg.ACLOperationCreateTokens
 	DescribeTokens  = kmsg.ACLOperationDescribeTokens
 
-	// TwoPhaseCommit exists from Apache Kafka 4.1 on, for transactional IDs (KIP-939). Filters may
-	// name it, but ACLs may not, because no request needs it.
+	// TwoPhaseCommit is an operation on transactional IDs since Apache Kafka 4.1 (KIP-939). Filters
+	// may name it, but ACLs may not, because no request to chronik needs it.
 	TwoPhaseCommit Operation = 15
 )
 
 const (
-	// Any matches every host and, as a literal, every resource name.
+	// Any is the wildcard. It matches every host and, in a literal ACL, every resource name.
 	Any = "*"
 	// AnyPrincipal matches every principal.
 	AnyPrincipal = "User:*"
@@ -70,7 +70,7 @@ const (
 type Rule struct {
 	Resource   Resource
 	Pattern    Pattern // Literal or Prefixed
-	Name       string  // of the resource, or its prefix; a literal Any is every name
+	Name       string  // the resource's name or prefix; a literal Any matches every name
 	Principal  string  // "Type:name", or AnyPrincipal
 	Host       string  // an IP address, or Any
 	Operation  Operation
@@ -95,7 +95,8 @@ func (r Rule) String() string {
 	return fmt.Sprintf("%s %s %s on %s%s", r.Permission, r.Principal, r.Operation, on, from)
 }
 
-// Check returns an error if the ACL could never match, or lacks a definite operation or permission.
+// Check returns an error if the ACL could never match, or if its operation or permission is unknown
+// or a wildcard.
 func (r Rule) Check() error {
 	_, _, named := strings.Cut(r.Principal, ":")
 	switch {
@@ -131,7 +132,8 @@ func isAddress(host string) bool {
 	return err == nil
 }
 
-// canonicalHost returns one spelling for all spellings of an address, and any other text unchanged.
+// canonicalHost returns an IP address in its canonical spelling. It returns any other text
+// unchanged.
 func canonicalHost(host string) string {
 	if addr, err := netip.ParseAddr(host); err == nil {
 		return HostOf(addr)
@@ -169,8 +171,10 @@ func Compare(a, b Rule) int {
 
 // Filter selects ACLs. A nil string, or the value Any of an enumeration, matches everything.
 type Filter struct {
-	Resource   Resource
-	Pattern    Pattern // kmsg.ACLResourcePatternTypeMatch selects all ACLs that apply to the resource of that name
+	Resource Resource
+	// The pattern kmsg.ACLResourcePatternTypeMatch selects all ACLs that apply to the named
+	// resource.
+	Pattern    Pattern
 	Name       *string
 	Principal  *string
 	Host       *string
@@ -212,7 +216,8 @@ func (f Filter) matchesName(r Rule) bool {
 	return r.Name == Any
 }
 
-// Principal returns the principal of a user. Other names are given in full, such as User:CN=alice.
+// Principal returns the principal of a user. A name that is already a principal, such as
+// User:CN=alice, is returned unchanged.
 func Principal(user string) string {
 	if strings.HasPrefix(user, "User:") {
 		return user
@@ -220,7 +225,7 @@ func Principal(user string) string {
 	return "User:" + user
 }
 
-// Word returns a value of an enumeration as people write it, such as describe-configs.
+// Word returns the command-line spelling of an enumeration's value, such as describe-configs.
 func Word(value fmt.Stringer) string {
 	return strings.ToLower(strings.ReplaceAll(value.String(), "_", "-"))
 }
@@ -232,7 +237,7 @@ type Selection struct {
 	Operations []string
 	// A * at the end of a name matches all names that begin with the rest, unless Literal is set.
 	Topics, Groups, TransactionalIDs []string
-	Tokens, TokenOwners              []string // IDs of delegation tokens, and users
+	Tokens, TokenOwners              []string // IDs of delegation tokens; names of users who own tokens
 	Cluster                          bool
 	Literal                          bool
 	Host                             string // "" if it was not given
@@ -244,7 +249,7 @@ func ParsePermission(word string) (_ Permission, ok bool) {
 	return p, ok
 }
 
-// ErrNoResource is the error of a Selection that needs a resource.
+// ErrNoResource is returned if a Selection names no resource although one is required.
 var ErrNoResource = errors.New("no resource given")
 
 // Rules returns an ACL for each operation on each resource.
@@ -327,7 +332,7 @@ func (f Filter) Deletion() kmsg.DeleteACLsRequestFilter {
 		Principal: f.Principal, Host: f.Host, Operation: f.Operation, PermissionType: f.Permission}
 }
 
-// Deleted returns an ACL of a DeleteAcls response.
+// Deleted converts a matching ACL from a DeleteAcls response.
 func Deleted(m kmsg.DeleteACLsResponseResultMatchingACL) Rule {
 	return Rule{Resource: m.ResourceType, Pattern: m.ResourcePatternType, Name: m.ResourceName,
 		Principal: m.Principal, Host: m.Host, Operation: m.Operation, Permission: m.PermissionType}

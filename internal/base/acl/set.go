@@ -13,19 +13,19 @@ import (
 type Set struct {
 	count      int
 	principals map[string]*principal
-	everyone   *principal // AnyPrincipal; nil if it has no ACLs
+	everyone   *principal // the ACLs of AnyPrincipal; nil if it has none
 	// covered counts the ACLs of all principals, so that Decide can tell whether any of them covers
 	// a resource.
 	covered groups
 
-	superUsers map[string]bool // never changed
+	superUsers map[string]bool // never modified, so copies of the Set share it
 }
 
-// principal has the ACLs of one principal. It never changes once its Set is published, like the
-// groups.
+// principal has the ACLs of one principal. It and its groups never change once their Set is
+// published.
 type principal struct {
-	any   groups             // for all hosts
-	hosts map[string]*groups // for single hosts
+	any   groups             // the ACLs that apply to all hosts
+	hosts map[string]*groups // the ACLs that apply to a single host, by host
 }
 
 // groups has a group for each type of resource; nil for a type without ACLs.
@@ -34,7 +34,7 @@ type groups [8]*group
 // group holds ACLs by the name of their resource. It never changes once its Set is published.
 type group struct {
 	literal  map[string]grant
-	every    grant // of the literal Any, which is also in literal
+	every    grant // the grant for the name Any ("*"); also stored in the map literal
 	prefixes []prefix
 	any      grant // the union of the grants of all names
 }
@@ -60,8 +60,8 @@ func bit(o Operation) operations { return 1 << o }
 type prefix struct {
 	name   string
 	own    grant
-	all    grant // own, plus the grants of all shorter prefixes that name begins with
-	parent int32 // index of the longest such prefix, -1 if there is none
+	all    grant // the union of own and the grants of all shorter prefixes of name
+	parent int32 // index of the longest shorter prefix of name; -1 if there is none
 }
 
 // Len returns the number of ACLs.
@@ -99,14 +99,14 @@ func (s *Set) SuperUsers() []string {
 
 func (s *Set) superUser(principal string) bool { return s != nil && s.superUsers[principal] }
 
-// pattern is a name with the way in which it matches.
+// pattern is a resource name with its pattern type, literal or prefixed.
 type pattern struct {
 	prefixed bool
 	name     string
 }
 
-// subject is the key of a group. A subject without principal and host stands for a group in
-// Set.covered.
+// subject is the key of a group: its resource type, principal and host. The groups in Set.covered
+// have a subject without principal and host.
 type subject struct {
 	resource        Resource
 	principal, host string
@@ -138,7 +138,7 @@ func (s *Set) With(added, removed []Rule) *Set {
 	return next
 }
 
-// change collects the grants that differ from those in next.
+// change collects the grants that a call of With modifies, until apply puts them into the Set next.
 type change struct {
 	next    *Set
 	changed map[subject]map[pattern]grant
@@ -182,8 +182,8 @@ func (c *change) put(who subject, name pattern, g grant) {
 	c.changed[who][name] = g
 }
 
-// apply puts the changed groups into next, whose map of principals is new. It copies each changed
-// principal once.
+// apply puts the changed groups into the new Set, which already has its own map of principals. It
+// copies each changed principal once.
 func (c *change) apply() {
 	copied := map[string]*principal{}
 	for who, grants := range c.changed {
@@ -209,7 +209,8 @@ func (c *change) apply() {
 	}
 }
 
-// put stores p's ACLs for one host and resource type; nil for none. No reader may see p yet.
+// put stores g as p's ACLs for one host and resource type; a nil g removes them. p must not be
+// published yet.
 func (p *principal) put(who subject, g *group) {
 	if who.host == Any {
 		p.any[who.resource] = g
@@ -247,7 +248,7 @@ func (s *Set) group(who subject) *group {
 	return p.hosts[who.host][who.resource]
 }
 
-// own returns the grant of exactly that pattern. g may be nil.
+// own returns the operations that the ACLs with exactly this pattern allow and deny. g may be nil.
 func (g *group) own(name pattern) grant {
 	if g == nil {
 		return grant{}
@@ -291,7 +292,7 @@ func (g *group) with(grants map[pattern]grant) *group {
 		return nil
 	}
 	next.any = grant{}
-	for _, own := range next.literal { // in any order
+	for _, own := range next.literal { // the order of iteration does not matter
 		next.any.allow |= own.allow
 		next.any.deny |= own.deny
 	}

@@ -70,7 +70,7 @@ type Request struct {
 	CommonName string
 	Hosts      []string // subject alternative names: DNS names, IP addresses and URIs
 	Usages     []x509.ExtKeyUsage
-	Lifetime   time.Duration // shortened to that of the authority
+	Lifetime   time.Duration // capped so that the certificate does not outlive the authority
 }
 
 // Issue returns a certificate with a new ECDSA key on P-256.

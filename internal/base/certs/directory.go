@@ -206,7 +206,7 @@ func writePair(dir, base string, pair Pair, replace bool) error {
 
 // write replaces a file completely or not at all.
 func write(name string, content []byte, mode fs.FileMode) error {
-	f, err := os.CreateTemp(filepath.Dir(name), filepath.Base(name)+".*.new") // with mode 0600
+	f, err := os.CreateTemp(filepath.Dir(name), filepath.Base(name)+".*.new") // creates the file with mode 0600
 	if err != nil {
 		return err
 	}

@@ -24,17 +24,17 @@ import (
 // Files are PEM files.
 type Files struct {
 	Cert string // the certificate, then intermediate certificates
-	Key  string // its private key
+	Key  string // the certificate's private key
 	CA   string // authorities whose certificates are accepted from the remote side; may be empty
 }
 
 // Loaded is the content of Files. It does not change.
 type Loaded struct {
-	Certificate tls.Certificate // Leaf is set
-	Authorities *x509.CertPool  // nil without Files.CA
+	Certificate tls.Certificate // its field Leaf is always set
+	Authorities *x509.CertPool  // nil if Files.CA is empty
 	Expires     time.Time       // when the certificate, or an authority above it, expires
 
-	chain    []*x509.Certificate // of Certificate
+	chain    []*x509.Certificate // the parsed chain of Certificate
 	expiring *x509.Certificate   // the certificate that expires at Expires
 }
 
@@ -56,7 +56,7 @@ type Source struct {
 	mu struct {
 		sync.Mutex
 		used    [sha256.Size]byte // digest of the files in current
-		invalid [sha256.Size]byte // digest of changed files that could not be used
+		invalid [sha256.Size]byte // digest of the changed files that last failed to load
 		checks  int               // refreshes since the files became invalid
 		warned  time.Time         // when the expiry was logged last
 	}
@@ -169,8 +169,8 @@ func (s *Source) parse(cert, key, ca []byte) (*Loaded, error) {
 }
 
 const (
-	expiryNotice = 30 * 24 * time.Hour // before the certificate expires
-	expiryRepeat = 24 * time.Hour      // between two log lines
+	expiryNotice = 30 * 24 * time.Hour // how long before the certificate expires the warnings begin
+	expiryRepeat = 24 * time.Hour      // time between two warnings
 )
 
 // ExpiresSoon reports whether it is time to replace the certificate. For short-lived certificates,
@@ -228,7 +228,7 @@ func FirstToExpire(c *x509.Certificate, issuers []*x509.Certificate) *x509.Certi
 	if bytes.Equal(c.RawIssuer, c.RawSubject) && c.CheckSignatureFrom(c) == nil {
 		return c
 	}
-	var signers, others []*x509.Certificate // no chain has a certificate twice
+	var signers, others []*x509.Certificate // the recursion gets only others, so that no chain repeats a certificate
 	for _, issuer := range issuers {
 		if bytes.Equal(issuer.RawSubject, c.RawIssuer) && c.CheckSignatureFrom(issuer) == nil {
 			signers = append(signers, issuer)

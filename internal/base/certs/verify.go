@@ -31,8 +31,8 @@ func (l *Loaded) Verify(chain []*x509.Certificate, usage x509.ExtKeyUsage, at ti
 	return nil
 }
 
-// LastValid returns now, or the end of the certificate's validity if that is earlier. Pass the
-// result to Verify to ignore the certificate's expiry.
+// LastValid returns now, or the certificate's expiry time if that is earlier. Pass the result to
+// Verify to ignore the certificate's expiry.
 func LastValid(c *x509.Certificate, now time.Time) time.Time {
 	if now.After(c.NotAfter) {
 		return c.NotAfter
@@ -67,8 +67,8 @@ func Names(c *x509.Certificate) []string {
 	return names
 }
 
-// NodeName is the name of each node of a cluster in its certificate: a DNS name or a URI, with {id}
-// for the node's ID. It differs between clusters that trust the same authority.
+// NodeName is the pattern of the name that each node has in its certificate: a DNS name or a URI,
+// with {id} for the node's ID. Clusters that trust the same authority must use different patterns.
 type NodeName string
 
 // DefaultNodeName is the name unless another one is configured.
@@ -132,15 +132,17 @@ func (n NodeName) Named(c *x509.Certificate, id int32) error {
 	return fmt.Errorf("%s does not have the name of node %d, %s", Describe(c), id, n.Of(id))
 }
 
-// CheckNode returns a check for [Options] of the certificate that a node presents to the other
-// nodes. The certificate must name the node, and nodes with the same authorities must accept it
-// from a server and from a client.
+// CheckNode returns a function for Options.Check that validates the certificate which a node
+// presents to other nodes. The certificate must name the node, and must be valid under the node's
+// own authorities for both servers and clients.
 func (n NodeName) CheckNode(id int32) func(*Loaded, time.Time) error {
 	return func(l *Loaded, now time.Time) error {
 		if l.Authorities == nil {
 			return errors.New("no authorities for the certificates of other nodes")
 		}
-		now = LastValid(l.chain[0], now) // an expired certificate is reported separately, and must not prevent the use of new authorities
+		// Ignore the expiry here: it is reported separately, and must not prevent the use of new
+		// authorities.
+		now = LastValid(l.chain[0], now)
 		for _, usage := range []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth} {
 			if err := l.Verify(l.chain, usage, now); err != nil {
 				return fmt.Errorf("other nodes would refuse this node's certificate: %w; it must be valid for servers and clients, and "+

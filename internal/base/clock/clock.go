@@ -49,10 +49,10 @@ type ticker struct{ *time.Ticker }
 
 func (t ticker) C() <-chan time.Time { return t.Ticker.C }
 
-// The configuration and the protocol have times and durations in milliseconds, and the largest
-// number often means "forever". So this arithmetic saturates.
+// The configuration and the protocol give times and durations in milliseconds, and often use the
+// largest number for "forever". So the following functions saturate instead of overflowing.
 
-// Millis converts milliseconds to a duration.
+// Millis converts milliseconds to a duration, clamped to the range of a duration.
 func Millis(n int64) time.Duration {
 	const most = math.MaxInt64 / int64(time.Millisecond)
 	switch {
@@ -64,7 +64,7 @@ func Millis(n int64) time.Duration {
 	return time.Duration(n) * time.Millisecond
 }
 
-// AddMillis returns a + b.
+// AddMillis returns a + b, clamped to the range of an int64.
 func AddMillis(a, b int64) int64 {
 	switch {
 	case b > 0 && a > math.MaxInt64-b:
@@ -81,7 +81,7 @@ func Pause(ctx context.Context, d time.Duration) error {
 	return ctx.Err()
 }
 
-// Sleep waits for d on the clock, or until ctx ends. It reports whether ctx has not ended.
+// Sleep waits for d on the clock, or until ctx ends. It returns false if ctx has ended.
 func Sleep(ctx context.Context, c Clock, d time.Duration) bool {
 	if d > 0 {
 		t := c.NewTimer(d)

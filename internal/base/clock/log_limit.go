@@ -12,13 +12,13 @@ const (
 	LogPause = time.Minute
 	// maxLogKeys bounds the keys that a LogLimit tracks unless its Keys field is set.
 	maxLogKeys = 100
-	// sweepPause is the time between two searches for outdated keys, each of which visits all keys.
+	// sweepPause is the time between two scans of all keys for outdated ones.
 	sweepPause = time.Second
 )
 
 // LogLimit prevents repeated messages from filling a log: it allows one message per key and
-// [LogPause]. The zero value is ready to use. The zero value of K stands for the keys beyond the
-// limit.
+// [LogPause]. The zero value is ready to use. Keys beyond the limit are counted under the zero
+// value of K.
 type LogLimit[K comparable] struct {
 	// Keys is the number of keys to track; 0 means 100. All further keys share one entry.
 	Keys int

@@ -10,7 +10,7 @@ import (
 // Slot does not. A node has several Slots for each partition, so a free Slot takes only 24 bytes.
 // The zero value is free. Waiters get the slot in order of arrival.
 type Slot struct {
-	mu    sync.Mutex // held only for assignments
+	mu    sync.Mutex // held only while fields change, never during a wait
 	taken bool
 	queue *waiter
 }

@@ -16,7 +16,7 @@ const (
 // Release is a release of chronik with the levels that it supports. The zero value is a release
 // from before levels, which supports only level 0.
 type Release struct {
-	Name            string // as `chronik version` prints it
+	Name            string // the version, as `chronik version` prints it
 	Lowest, Highest Level
 }
 

@@ -19,7 +19,7 @@ func notEmpty(value string) error {
 }
 
 // SplitHostPort splits host:port. The host may be empty, a name, an IPv4 address or an IPv6 address
-// in brackets. It replaces the function of package net, which this layer must not import.
+// in brackets. It stands in for net.SplitHostPort, because this package must not import net.
 func SplitHostPort(addr string) (host string, port int32, err error) {
 	i := strings.LastIndexByte(addr, ':')
 	if i < 0 {
@@ -49,7 +49,7 @@ func hostPortOrNone(value string) error {
 	return err
 }
 
-// httpAddress returns the key with the address of the HTTP server.
+// httpAddress defines the configuration key for the address of the HTTP server.
 func httpAddress(name, def, doc string) Key {
 	return Key{Name: name, Type: String, Default: def, Doc: doc, Valid: "[https://]host:port or none", set: func(c *Config, value string) error {
 		addr, tls := strings.CutPrefix(value, "https://")
@@ -66,14 +66,14 @@ func httpAddress(name, def, doc string) Key {
 // SchemasPort is the usual port of a schema registry.
 const SchemasPort = 8081
 
-// schemasAddress returns the key with the address of the schema registry.
+// schemasAddress defines the configuration key for the address of the schema registry.
 func schemasAddress(name, doc string) Key {
 	set := func(c *Config, value string) error {
 		switch strings.ToLower(value) {
 		case "none", "false", "":
 			c.Schemas, c.SchemasTLS = "", false
 			return nil
-		case "on", "off", "yes", "no": // would be looked up as hosts
+		case "on", "off", "yes", "no": // these words would otherwise be looked up as host names
 			return fmt.Errorf("%q: want true, none, or an address such as 127.0.0.1:%d", value, SchemasPort)
 		case "true":
 			value = "127.0.0.1"
@@ -94,7 +94,7 @@ func schemasAddress(name, doc string) Key {
 	return Key{Name: name, Type: String, Default: "none", Doc: doc, Valid: "[https://]host[:port], true or none", set: set}
 }
 
-// connectionsPerIP returns a key whose value lists limits of single IP addresses.
+// connectionsPerIP defines a key whose value lists connection limits for single IP addresses.
 func connectionsPerIP(name, doc string) Key {
 	return Key{Name: name, Type: String, Doc: doc, Valid: "IP:number, ...", set: func(c *Config, value string) error {
 		c.ConnectionsPerIP = map[netip.Addr]int{}
@@ -135,13 +135,13 @@ func advertise(name, doc string) Key {
 // idMark matches {id} and {id+N}.
 var idMark = lazyRegexp(`\{id(\+\d{1,9})?\}`)
 
-// withID returns an address with the node's ID in place of {id}, and the sum in place of {id+N}.
+// withID replaces {id} in an address by the node's ID, and {id+N} by the ID plus N.
 func withID(addr string, id int32) string {
 	if !strings.Contains(addr, "{") {
 		return addr
 	}
 	return idMark().ReplaceAllStringFunc(addr, func(mark string) string {
-		n, _ := strconv.ParseInt(mark[len("{id"):len(mark)-1], 10, 64) // 0 without a number
+		n, _ := strconv.ParseInt(mark[len("{id"):len(mark)-1], 10, 64) // n is 0 for a plain {id}
 		return strconv.FormatInt(int64(id)+n, 10)
 	})
 }
@@ -192,9 +192,9 @@ func (c *Config) Advertised(i int) (host string, port int32) {
 	return host, port
 }
 
-// listenerName returns the host of listener i if it is a name, as Apache Kafka does: the name stays
-// valid when its address changes. localhost is left out: its address does not change, and some
-// clients do not try all addresses that it resolves to.
+// listenerName returns the host of listener i if that is a DNS name. As in Apache Kafka, the name
+// is advertised, because it stays valid when its IP address changes. The exception is localhost:
+// its address does not change, and some clients do not try all addresses that it resolves to.
 func (c *Config) listenerName(i int) string {
 	host, _, err := SplitHostPort(c.Kafka[i].Addr)
 	if _, notIP := netip.ParseAddr(host); err != nil || notIP == nil || host == "localhost" {
@@ -203,12 +203,12 @@ func (c *Config) listenerName(i int) string {
 	return host
 }
 
-// AdvertisedKey is Kafka's key for the addresses of a broker. At run time it replaces the addresses
-// that the broker has registered, for the listeners that it names.
+// AdvertisedKey is Kafka's key for the addresses of a broker. If it is set at run time, it
+// overrides the registered address of each listener that it names.
 const AdvertisedKey = "advertised.listeners"
 
-// CheckAdvertised returns an error unless a value of AdvertisedKey gives usable addresses to
-// listeners of a broker. listeners has their names, as in [Listener].
+// CheckAdvertised returns an error unless value, a value of AdvertisedKey, gives usable addresses
+// for a broker's listeners. listeners holds the names of those listeners, as in [Listener].
 func CheckAdvertised(value string, listeners []string) error {
 	all, err := splitEndpoints(value)
 	if err != nil {

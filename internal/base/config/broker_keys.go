@@ -15,12 +15,12 @@ import (
 const ShutdownLimitKey = "shutdown.max.ms"
 
 const (
-	hour   = 3600 * 1000 // milliseconds
+	hour   = 3600 * 1000 // in milliseconds
 	minute = 60 * 1000
 )
 
-// brokerKeys are all broker keys, in the order in which values are applied: of two keys for one
-// field, the stronger key comes later.
+// brokerKeys are all broker keys, in the order in which their values are applied. If two keys set
+// the same field, the one with higher precedence comes later.
 var brokerKeys = slices.Concat(nodeKeys, securityKeys, accessKeys, tokenKeys, clusterKeys, rebalanceKeys, topicDefaultKeys,
 	serverKeys, consumerGroupKeys, transactionKeys, storageKeys, cleanerKeys, tierKeys, bucketKeys, backupKeys,
 	shareKeys, streamsKeys, searchKeys, registryKeys, kafkaKeys, withoutEffect)
@@ -344,15 +344,16 @@ func fraction(name string, def, lowest, highest float64, field func(*Config) *fl
 	}}
 }
 
-// MemoryLimitKey replaces the limit of the cgroup.
+// MemoryLimitKey is the key that sets the node's memory limit, overriding that of its cgroup.
 const MemoryLimitKey = "memory.limit.bytes"
 
 var memoryKey = number(MemoryLimitKey, Long, none, -1, math.MaxInt64, func(c *Config) *memory.Limit { return &c.Memory },
 	"The memory that the node may use together with its page cache, in bytes; by default the limit of its cgroup, and -1 for no limit. "+
 		"Below 2 GiB, the defaults of the keys that limit memory are lower in proportion.").own()
 
-// fittedKeys are the keys whose defaults follow a small memory limit. Their defaults are scaled
-// from full, or from the key's own default if full is 0, and stay between least and that default.
+// fittedKeys are the keys whose defaults shrink under a small memory limit. The value that is
+// scaled down is full, or the key's usual default if full is 0. The result stays between least and
+// the usual default.
 var fittedKeys = []struct {
 	name        string
 	full, least int64
@@ -370,7 +371,8 @@ var fittedKeys = []struct {
 	{name: "remote.log.reader.threads", least: 4},
 }
 
-// WithMemoryLimit returns c for a node with that limit. Keys that were given keep their values.
+// WithMemoryLimit returns a copy of c with defaults that fit a memory limit. Keys that were set
+// explicitly keep their values.
 func (c *Config) WithMemoryLimit(limit memory.Limit) *Config {
 	with := *c
 	if _, given := c.set[MemoryLimitKey]; !given {
@@ -388,7 +390,7 @@ func (c *Config) fitMemory() {
 	c.fitted = map[string]string{}
 	for _, f := range fittedKeys {
 		k := brokerIndex[f.name]
-		usual, _ := strconv.ParseInt(k.Default, 10, 64) // a test checks the table
+		usual, _ := strconv.ParseInt(k.Default, 10, 64) // a test checks that these defaults are numbers
 		full := f.full
 		full = cmp.Or(full, usual)
 		c.fitted[f.name] = strconv.FormatInt(min(max(c.Memory.Scale(full), f.least), usual), 10)
@@ -406,8 +408,8 @@ func (c *Config) defaultOf(name string) string {
 	return brokerIndex[name].Default
 }
 
-// AdmitsOversize reports whether a request may exceed requests.in.flight.max.bytes, which the
-// memory limit has lowered. Such a request is the only large one in progress.
+// AdmitsOversize reports whether a single request may exceed requests.in.flight.max.bytes, because
+// the memory limit has lowered that key's default. No other large request runs at the same time.
 func (c *Config) AdmitsOversize() bool {
 	_, given := c.set["requests.in.flight.max.bytes"]
 	return c.Memory.Small() && !given

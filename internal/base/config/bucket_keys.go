@@ -12,16 +12,16 @@ import (
 
 // Store configures the connection to an object store.
 type Store struct {
-	Endpoint string // of an S3-compatible store: http:// or https://; "" for AWS
-	Region   string // "" if the store is asked for it
+	Endpoint string // http:// or https:// URL of an S3-compatible store; "" for AWS
+	Region   string // "" to ask the store for its region
 	// Instance takes the credentials from the metadata service of the machine or container.
 	Instance bool
-	CA       string // a PEM file
+	CA       string // PEM file with the authorities that the store's certificate must come from
 	// Conditional is false if the store cannot refuse to overwrite an object.
 	Conditional bool
 }
 
-// bucketKeys configure the access to the store of the key bucket.
+// bucketKeys configure access to the object store that the setting "bucket" names.
 var bucketKeys = []Key{
 	text("bucket.endpoint", "", func(c *Config) *string { return &c.Store.Endpoint }, checkEndpoint,
 		"The address of an S3-compatible store that is not AWS. The bucket's name is then part of the path, "+
@@ -41,7 +41,8 @@ var bucketKeys = []Key{
 
 var bucketName = lazyRegexp(`^[A-Za-z0-9][A-Za-z0-9._-]{1,61}[A-Za-z0-9]$`)
 
-// bucketPrefixMaxBytes leaves room for chronik's keys: S3 allows 1,024 bytes with the prefix.
+// bucketPrefixMaxBytes limits the prefix in a bucket's URL. S3 allows 1,024 bytes for the prefix
+// and chronik's object name together.
 const bucketPrefixMaxBytes = 120
 
 // ParseBucket splits the URL of a bucket. For s3://NAME/PREFIX it returns the name and the prefix,
@@ -60,7 +61,7 @@ func ParseBucket(value string) (name, location string, err error) {
 	name, prefix, _ := strings.Cut(rest, "/")
 	prefix = strings.Trim(prefix, "/")
 	switch {
-	case strings.Contains(name, "@"): // the value is not printed: it has a secret
+	case strings.Contains(name, "@"): // do not print the value: it contains a secret
 		return "", "", errors.New("s3://NAME/PREFIX has no credentials: see bucket.credentials")
 	case !bucketName().MatchString(name):
 		return "", "", fmt.Errorf("%q is not the name of a bucket: want s3://NAME/PREFIX", name)
@@ -101,14 +102,14 @@ func (c *Config) checkStore() error {
 
 // Tiering configures how this node moves sealed segments to the bucket and reads them there.
 type Tiering struct {
-	Bucket        string // URL; empty for none
-	Store         Store  // of the bucket
+	Bucket        string // the bucket's URL; empty for none
+	Store         Store  // the connection to the bucket's object store
 	RemoteStorage bool   // topics can have remote.storage.enable
 
 	RemoteCopyBytesPerSecond  int64
 	RemoteFetchBytesPerSecond int64
-	RemoteCopiers             int // uploads at the same time
-	RemoteReaders             int // downloads at the same time
+	RemoteCopiers             int // maximum number of concurrent uploads
+	RemoteReaders             int // maximum number of concurrent downloads
 	RemoteFetchMaxWait        time.Duration
 	RemoteListOffsetsTimeout  time.Duration
 	RemoteTaskInterval        time.Duration
@@ -172,8 +173,8 @@ func (t *Topic) LocalRetention() (millis, bytes int64) {
 	return localLimit(t.LocalRetentionMillis, t.RetentionMillis), localLimit(t.LocalRetentionBytes, t.RetentionBytes)
 }
 
-// asTotal is the value of local.retention.ms and local.retention.bytes that stands for retention.ms
-// and retention.bytes.
+// asTotal is the special value of local.retention.ms and local.retention.bytes that means "the same
+// as retention.ms or retention.bytes".
 const asTotal = -2
 
 func localLimit(local, total int64) int64 {
@@ -213,8 +214,8 @@ func (t *Topic) checkTiered() error {
 	return t.checkLocalRetention()
 }
 
-// CheckTopicHere returns an error if this node cannot provide what the value of a topic key
-// requests, although the value is valid.
+// CheckTopicHere returns an error if a topic key has a valid value that asks for a feature which
+// this node is not configured to provide.
 func (c *Config) CheckTopicHere(name, value string) error {
 	if name == TableKey && strings.TrimSpace(value) == TableIceberg {
 		switch {

@@ -12,7 +12,7 @@ import (
 
 // clientMetricsKeys configure a subscription to the metrics of clients (KIP-714), sorted by name.
 var clientMetricsKeys = []Key{
-	number("interval.ms", Int, 300_000, math.MinInt32, math.MaxInt32, discard[int64], // see CheckMetricsInterval
+	number("interval.ms", Int, 300_000, math.MinInt32, math.MaxInt32, discard[int64], // CheckMetricsInterval checks the range
 		"How often clients send their metrics, in milliseconds."),
 	listOf("match", checkSelector, "The clients that are asked, as NAME=PATTERN. The last pattern of each NAME must match; without any, all clients do."),
 	listOf("metrics", nil, "The prefixes of the names of the metrics that clients send; * for all."),
@@ -39,7 +39,7 @@ func CheckMetricsInterval(values map[string]string) error {
 	return nil
 }
 
-// listOf is a list without empty elements. check may be nil.
+// listOf defines a key whose value is a list without empty elements. check may be nil.
 func listOf(name string, check func(string) error, doc string) Key {
 	return Key{Name: name, Doc: doc, Type: List, set: func(_ *Config, value string) error {
 		if strings.TrimSpace(value) == "" {

@@ -109,8 +109,8 @@ var rebalanceKeys = []Key{
 
 const cordonKey = "cordoned.log.dirs"
 
-// cordonedDirs is a list of data directories, which the controller reads from the metadata. Package
-// kafkaapi compares them with the broker's.
+// cordonedDirs defines a key whose value lists data directories. The controller reads it from the
+// metadata, and package kafkaapi checks the paths against the broker's own directory.
 func cordonedDirs(name, doc string) Key {
 	return Key{Name: name, Type: List, Doc: doc, Valid: "* or the data directory", set: func(_ *Config, value string) error {
 		if dirs := SplitList(value); len(dirs) > 1 && slices.Contains(dirs, "*") {
@@ -155,7 +155,7 @@ const (
 type ClusterTLS struct {
 	Mode          string // TLSOff, TLSPrefer or TLSRequired
 	CA, Cert, Key string // PEM files
-	Name          string // of each node, with {id}
+	Name          string // the name in each node's certificate, with {id} for the node's ID
 }
 
 // Voter is one of the nodes that form a cluster.
@@ -238,7 +238,8 @@ func (c *Config) ClusterAddr() string {
 	return ""
 }
 
-// OmitsClusterTLS reports whether the node has a cluster port, and no setting for its protection.
+// OmitsClusterTLS reports whether the node has a cluster port, but no setting says whether that
+// port uses TLS.
 func (c *Config) OmitsClusterTLS() bool {
 	_, given := c.set["cluster.tls"]
 	return !given && c.ClusterTLS.Mode == TLSOff && c.ClusterAddr() != ""
@@ -267,8 +268,8 @@ func (c *Config) ownVoter() string {
 	return ""
 }
 
-// joinsThroughVoters reports whether this node, which is not in cluster.voters, joins the cluster
-// that those voters have formed.
+// joinsThroughVoters reports whether this node, which is not listed in cluster.voters, uses the
+// listed voters to join their cluster.
 //
 // The node must have a cluster address of its own; without one, a mistyped node.id is more likely.
 // There must also be several voters: a single voter does not know of the nodes that have joined it,

@@ -17,27 +17,27 @@ import (
 type Config struct {
 	// The node.
 	DataDir       string
-	Kafka         []Listener // the addresses that Kafka clients connect to
+	Kafka         []Listener // the listeners that Kafka clients connect to
 	HTTP          string     // host:port of metrics, health and profiles; empty for none
 	HTTPS         bool       // HTTP uses TLS with TLSCert and TLSKey
 	HTTPTokens    string     // file with tokens that allow changes
-	HTTPClientCA  string     // PEM file; its client certificates allow changes
+	HTTPClientCA  string     // PEM file of authorities; clients with their certificates may make changes
 	HTTPChanges   HTTPChanges
-	HTTPPublicURL string // of a proxy; empty for none
-	// HTTPAuthorizeReads means that clients on other hosts need permission to read metrics. It
-	// follows Access.Control unless AuthorizeReadsKey is given; if the key is given, the
-	// requirement holds for all clients.
+	HTTPPublicURL string // URL of a proxy in front of the HTTP listener; empty for none
+	// HTTPAuthorizeReads means that clients on other hosts need permission to read metrics. By
+	// default it equals Access.Control. If AuthorizeReadsKey is set explicitly, the requirement
+	// also applies to local clients.
 	HTTPAuthorizeReads bool
-	HTTPLoginFailures  int      // of one address in a minute; 0 for no limit
+	HTTPLoginFailures  int      // failed logins allowed per address and minute; 0 for no limit
 	Advertise          []string // host[:port] for clients, one per listener or one for all; empty for the address that they connected to
 	NodeID             int32
 	Rack               string
 	ShutdownLimit      time.Duration
-	Memory             memory.Limit // see WithMemoryLimit
+	Memory             memory.Limit // the node's memory limit; see WithMemoryLimit
 
 	Tiering
 
-	Security // of all listeners; see SecurityOf
+	Security // the defaults for all listeners; see SecurityOf
 	Access   Access
 
 	Delegation Delegation
@@ -46,7 +46,7 @@ type Config struct {
 	ClusterListen          string // host:port for other nodes; see ClusterAddr
 	ClusterAdvertise       string // host[:port] for other nodes; see ClusterAdvertised
 	ClusterVoters          []Voter
-	ClusterJoin            string // host:port of any member
+	ClusterJoin            string // host:port of any node of the cluster to join
 	ClusterTLS             ClusterTLS
 	BrokerLease            time.Duration
 	HeartbeatInterval      time.Duration
@@ -73,10 +73,10 @@ type Config struct {
 	// RegionPublishInterval is the time between two uploads of recent records (packs) for a standby
 	// in another region; 0 for none.
 	RegionPublishInterval time.Duration
-	BucketDirectory       string // see metadata.Image.BucketDirectory
-	RegionFollows         string // see metadata.Image.Follows
+	BucketDirectory       string // the cluster's directory in the bucket; see metadata.Image.BucketDirectory
+	RegionFollows         string // the bucket directory that a standby follows; see metadata.Image.Follows
 
-	ApplyFile string // the cluster's state, as for `chronik apply`; empty for none
+	ApplyFile string // file with the desired state, as for `chronik apply`; empty for none
 
 	Registry   Registry
 	Schemas    string // host:port of this node's schema registry; empty for none
@@ -84,45 +84,45 @@ type Config struct {
 
 	SchemasSafeDelete bool // a permanent deletion needs force while records may use the schema
 
-	SearchIndexPercent int // of the processors, for building search indexes
+	SearchIndexPercent int // percentage of the processors that may build search indexes
 
 	// Logging.
 	LogLevel  string // debug, info, warn, error
 	LogFormat string // text, json
 
 	// Topics.
-	Topic                         Topic // defaults of topics
+	Topic                         Topic // the default configuration of topics
 	NumPartitions                 int32
-	DefaultReplicationFactor      int16 // -1: by the number of registered brokers (three or more: 3)
+	DefaultReplicationFactor      int16 // -1 chooses by the number of registered brokers: 3 with three or more
 	AutoCreateTopics              bool
 	DeleteTopics                  bool
 	RetentionCheckInterval        time.Duration
 	ProducerIDExpiration          time.Duration
-	MaxPartitionsPerDescription   int32 // DescribeTopicPartitions (KIP-966)
-	PartitionsMax                 int32 // of the whole node; a topic that would exceed it is rejected
-	OffsetsTopicPartitions        int32 // -1: by the number of nodes
+	MaxPartitionsPerDescription   int32 // limit of one DescribeTopicPartitions response (KIP-966)
+	PartitionsMax                 int32 // limit on the node's partitions; a topic that would exceed it is rejected
+	OffsetsTopicPartitions        int32 // -1 chooses by the number of nodes
 	OffsetsTopicReplicationFactor int16
 	OffsetsTopicSegmentBytes      int32
 	Transactions                  Transactions
 
 	// Connections and requests.
-	ConnectionRateMax         int // per second
+	ConnectionRateMax         int // new connections per second
 	MaxConnections            int
 	MaxConnectionsPerIP       int
-	ConnectionsPerIP          map[netip.Addr]int // of single addresses; overrides MaxConnectionsPerIP
+	ConnectionsPerIP          map[netip.Addr]int // connection limits of single addresses; they override MaxConnectionsPerIP
 	ConnectionIdleMax         time.Duration
-	HandshakeMax              time.Duration // TLS handshake and first request
+	HandshakeMax              time.Duration // time limit for the TLS handshake and the first request
 	RequestMaxBytes           int32
-	TelemetryMaxBytes         int32         // one push of a client's metrics
-	UnauthenticatedMaxBytes   int32         // a request before authentication
-	RequestsInFlightMaxBytes  int64         // of all connections
-	DecodedInFlightMaxBytes   int64         // allocated by decoding those requests
-	ResponsesInFlightMaxBytes int64         // copied responses, beyond a small buffer per connection
+	TelemetryMaxBytes         int32         // size limit of one push of a client's metrics
+	UnauthenticatedMaxBytes   int32         // size limit of a request before authentication
+	RequestsInFlightMaxBytes  int64         // memory for the requests of all connections together
+	DecodedInFlightMaxBytes   int64         // memory for decoding the requests in flight
+	ResponsesInFlightMaxBytes int64         // memory for copied responses, beyond a small buffer per connection
 	WriteStallMax             time.Duration // limit for a client that does not read its response
-	RepliesQueuedMax          int           // per connection
-	FetchMaxBytes             int32         // of one Fetch response
+	RepliesQueuedMax          int           // responses that may be queued on one connection
+	FetchMaxBytes             int32         // size limit of one Fetch response
 	FetchSessionsMax          int
-	FetchSessionPartitionsMax int // of all sessions
+	FetchSessionPartitionsMax int // partitions in all fetch sessions together
 	FetchMaxWait              time.Duration
 	FetchBacklogDelayMax      time.Duration
 
@@ -142,35 +142,35 @@ type Config struct {
 	StreamsGroups             StreamsGroups
 
 	// Storage.
-	SyncInterval time.Duration // of topics with SyncInterval
-	WALFileBytes int64         // of each file
-	WALMaxBytes  int64         // of all files; a full WAL makes producers wait
+	SyncInterval time.Duration // time between syncs of topics with sync=interval
+	WALFileBytes int64         // size of each WAL file
+	WALMaxBytes  int64         // size limit of all WAL files together; a full WAL makes producers wait
 	// If a partition has at least this many bytes in a group commit, the WAL stores a reference to
 	// them instead of a copy; see wal.Reference.
 	WALReferenceMinBytes    int64
 	MetadataWALFileBytes    int64
-	CheckpointBytes         int64         // logged between two checkpoints, including bulk data
+	CheckpointBytes         int64         // bytes written between two checkpoints, including bulk data
 	SegmentSyncRateBytes    int64         // background segment sync, bytes per second; 0 for no limit
-	FollowerCacheBytes      int64         // at the end of a follower's log, kept in the page cache; negative for no limit
-	ScrubInterval           time.Duration // of a full pass over the segments
-	ScrubBytesPerSecond     int64         // 0 for no scrub
+	FollowerCacheBytes      int64         // how much of a follower's log end stays in the page cache; negative for no limit
+	ScrubInterval           time.Duration // time for one full pass over all segments
+	ScrubBytesPerSecond     int64         // 0 disables the scrub
 	OpenFilesMax            int
-	DiskFullRetentionMillis int64 // retention time on a nearly full disk; -1 for the topic's
-	FreeSpaceReserveBytes   int64 // kept free on the data directory's file system; other appends fail
+	DiskFullRetentionMillis int64 // retention time on a nearly full disk; -1 keeps the topic's retention
+	FreeSpaceReserveBytes   int64 // disk space that appends must leave free in the data directory
 
 	// Log compaction.
 	CleanerEnabled        bool
 	CleanerThreads        int
 	CleanerDedupeBytes    int64   // memory for keys, all threads together
-	CleanerIOBytes        int     // of buffers, all threads together
-	CleanerLoadFactor     float64 // of the memory for keys
-	CleanerBytesPerSecond float64 // read and written, all threads together
+	CleanerIOBytes        int     // memory for I/O buffers, all threads together
+	CleanerLoadFactor     float64 // how full the memory for keys may get, as a fraction
+	CleanerBytesPerSecond float64 // limit on reads plus writes, all threads together
 	CleanerBackoff        time.Duration
 
 	set        map[string]Setting            // settings given at start, by key
 	ofListener map[string]map[string]Setting // settings of single listeners, by listener (in lower case) and key
 	fitted     map[string]string             // defaults that the memory limit has changed, by key
-	ignored    []Ignored                     // other settings given at start, without effect
+	ignored    []Ignored                     // settings given at start that have no effect
 	variables  []string                      // the names of the KAFKA_* variables that were read
 }
 
@@ -187,7 +187,7 @@ type Live struct {
 
 	mu struct {
 		sync.Mutex
-		at int64 // the metadata offset for which now was computed
+		at int64 // the metadata offset that the current configuration was computed for
 	}
 }
 
@@ -216,7 +216,7 @@ func (l *Live) Advance(at int64, c *Config) {
 // Source is the origin of a value, with the numbers of Kafka's DescribeConfigs.
 type Source int8
 
-// The sources, strongest first.
+// The sources, highest precedence first.
 const (
 	FromTopic      Source = 1 // set on the topic
 	FromBroker     Source = 2 // set by a client on this broker
@@ -235,8 +235,8 @@ type Layers struct {
 	ThisBroker map[string]string // set by clients on this broker
 }
 
-// Entry is a key's value with its source. Synonyms has all values for the same setting, strongest
-// first.
+// Entry is a key's value with its source. Synonyms lists the values from all sources, highest
+// precedence first.
 type Entry struct {
 	Key      *Key
 	Value    string
@@ -256,7 +256,7 @@ type Synonym struct {
 func (l *Layers) Broker(k *Key) Entry {
 	synonyms := l.find(append(k.Before[:len(k.Before):len(k.Before)], k.Name))
 	for len(synonyms) > 0 && synonyms[0].Name != k.Name {
-		synonyms = synonyms[1:] // reported by the entry of the stronger key
+		synonyms = synonyms[1:] // the entry of the stronger key reports that value
 	}
 	e := Entry{Key: k, Source: FromDefault, Synonyms: synonyms, Set: k.Type == List}
 	if len(synonyms) > 0 {
@@ -332,7 +332,7 @@ func ClientMetrics(k *Key, values map[string]string) Entry {
 	return e
 }
 
-// defaultsOf returns the broker keys that set the default of a topic key, strongest first.
+// defaultsOf returns the broker keys that set the default of a topic key, highest precedence first.
 func defaultsOf(topicKey string) []string {
 	var names []string
 	for i := range brokerKeys {
@@ -343,7 +343,7 @@ func defaultsOf(topicKey string) []string {
 	return names
 }
 
-// find returns the values of the names in all layers, strongest first.
+// find returns the values that the named keys have in all layers, highest precedence first.
 func (l *Layers) find(names []string) []Synonym {
 	var found []Synonym
 	for _, layer := range []struct {
@@ -374,8 +374,8 @@ func inTopicUnit(s Synonym) string {
 	return strconv.FormatInt(n*unit, 10)
 }
 
-// Reported returns the entries of the keys that report the node's state. values has the state by
-// key.
+// Reported returns the entries of the keys that show the node's state instead of a setting; see
+// Key.Reported. values holds that state, by key.
 func Reported(values map[string]string) []Entry {
 	var entries []Entry
 	for i := range brokerKeys {

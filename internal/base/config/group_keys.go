@@ -18,7 +18,7 @@ type ConsumerGroups struct {
 	HeartbeatInterval    time.Duration
 	MinHeartbeatInterval time.Duration
 	MaxHeartbeatInterval time.Duration
-	MaxSize              int      // members of one group
+	MaxSize              int      // maximum number of members in a group
 	Assignors            []string // the first is the default
 	MigrationPolicy      string   // bidirectional, upgrade, downgrade or disabled
 }
@@ -66,7 +66,7 @@ func protocols(name, doc string) Key {
 				switch e {
 				case ClassicProtocol, ConsumerProtocol, StreamsProtocol:
 					list = append(list, e)
-				case "share": // without effect in Kafka too
+				case "share": // accepted but ignored, as in Kafka
 				default:
 					return fmt.Errorf("%q is not one of %s, %s, share, streams", e, ClassicProtocol, ConsumerProtocol)
 				}
@@ -157,7 +157,8 @@ func CheckGroupKey(name string) error {
 }
 
 // CheckGroup returns an error if a key or value of a group's configuration is invalid, or a value
-// is outside the broker's limits. Values that the group had before do not prevent a change.
+// is outside the broker's limits. A value that the group already had is accepted even if it is
+// outside the limits now.
 func (c *Config) CheckGroup(before, values map[string]string) error {
 	for _, name := range slices.Sorted(maps.Keys(values)) {
 		if old, ok := before[name]; ok && old == values[name] {
@@ -233,8 +234,8 @@ func (g *ConsumerGroups) check(session, heartbeat string) error {
 type StreamsGroups struct {
 	SessionTimeout        time.Duration
 	HeartbeatInterval     time.Duration
-	MaxSize               int // members of one group
-	StandbyReplicas       int // of each task with state
+	MaxSize               int // maximum number of members in a group
+	StandbyReplicas       int // standby replicas of each stateful task
 	InitialRebalanceDelay time.Duration
 }
 
@@ -312,7 +313,8 @@ func (c *Config) withinLimits(k *Key, value string) (string, error) {
 	return value, nil
 }
 
-// numberAtStart returns the value of a broker key, if there is such a key.
+// numberAtStart returns the number that a broker key had when the node started; false if there is
+// no such key.
 func (c *Config) numberAtStart(name string) (int, bool) {
 	k := brokerIndex[name]
 	if k == nil {

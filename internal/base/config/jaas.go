@@ -19,8 +19,8 @@ func jaas(name, doc string) Key {
 	}}
 }
 
-// parseJAAS returns the passwords of the options user_NAME; username and password are for
-// connections between brokers.
+// parseJAAS returns the users' passwords from the options user_NAME. It ignores the options
+// username and password, which Kafka uses between brokers.
 func parseJAAS(value string) (Passwords, error) {
 	if value == "" {
 		return nil, nil
@@ -58,10 +58,10 @@ func JAASOptions(value string) (Passwords, error) {
 	for rest := words[2 : len(words)-1]; len(rest) > 0; {
 		w := rest[0]
 		rest = rest[1:]
-		if w.equals < 0 && !w.end && len(rest) > 0 && rest[0].equals == 0 { // NAME = VALUE
+		if w.equals < 0 && !w.end && len(rest) > 0 && rest[0].equals == 0 { // spaces on both sides of the equals sign: NAME = VALUE
 			w, rest = w.with(rest[0]), rest[1:]
 		}
-		if w.equals > 0 && w.open && len(rest) > 0 && rest[0].equals < 0 && !rest[0].end { // NAME= VALUE
+		if w.equals > 0 && w.open && len(rest) > 0 && rest[0].equals < 0 && !rest[0].end { // a space after the equals sign: NAME= VALUE
 			w, rest = w.with(rest[0]), rest[1:]
 		}
 		if w.equals < 0 {
@@ -76,11 +76,11 @@ func JAASOptions(value string) (Passwords, error) {
 type jaasWord struct {
 	text   string
 	equals int  // index of the first equals sign outside quotes, -1 if there is none
-	open   bool // the text ends with this sign, and a value may follow after spaces
-	end    bool // a semicolon
+	open   bool // the text ends with the equals sign, so the value may be in the next word
+	end    bool // the word is a semicolon, which ends the module
 }
 
-// with returns both words as if there were no space between them.
+// with joins two words as if there were no space between them.
 func (w jaasWord) with(next jaasWord) jaasWord {
 	if w.equals < 0 {
 		w.equals = len(w.text) + next.equals
@@ -109,7 +109,7 @@ func jaasWords(value string) ([]jaasWord, error) {
 			escaped, n := unescape(runes[i+1:])
 			text.WriteRune(escaped)
 			i += n
-		case quote != 0 && r == quote: // the end of a word: after a line that continues, no space may follow
+		case quote != 0 && r == quote: // a closing quote ends the word; a continued line may have no space after it
 			quote = 0
 			end()
 		case quote != 0:

@@ -2,7 +2,7 @@ package config
 
 import (
 	"crypto/tls"
-	_ "embed" // the list
+	_ "embed" // for the list of keys without effect
 	"errors"
 	"fmt"
 	"math"
@@ -57,7 +57,7 @@ func (k Key) doc(doc string) Key { k.Doc = doc; return k }
 
 func reported(k Key) Key { k.Reported = true; return k }
 
-// only returns a key of an unsupported feature of Kafka: it accepts no value.
+// only returns a key for an unsupported feature of Kafka. The key rejects every value.
 func only(name string, t Type, why string) Key {
 	k := Key{Name: name, Type: t, Valid: "no value", Doc: fmt.Sprintf("Only its default: %s.", why)}
 	k.set = func(_ *Config, value string) error {

@@ -36,7 +36,7 @@ var typeNames = map[Type]string{Boolean: "boolean", String: "string", Int: "int"
 
 func (t Type) String() string { return typeNames[t] }
 
-// Key is one row of a table.
+// Key describes one configuration key: its name, type, default and checks.
 type Key struct {
 	Name    string
 	Type    Type
@@ -44,7 +44,7 @@ type Key struct {
 	Valid   string // accepted values beyond the type, as text for people
 	Doc     string
 	Dynamic bool     // clients can change it at run time
-	Own     bool     // not a key of Kafka
+	Own     bool     // chronik's own key, which Kafka does not have
 	Flag    string   // the flag of `chronik start` that sets it
 	Topic   string   // on a broker key: the topic key whose default it is
 	Before  []string // on a broker key: keys that override this one, strongest first (log.retention.ms before .hours)
@@ -60,7 +60,7 @@ type Key struct {
 	// Reported keys report the node's state, not the value that was set: see [Reported].
 	Reported bool
 	// Level is the cluster level from which clients can set the key: below that level, the cluster
-	// may have nodes that do not know the key. Known lists the values that such nodes accept from
+	// may have nodes that do not know the key. Known lists the values that may be set earlier, from
 	// level KnownFrom on.
 	Level     compat.Level
 	Known     []string
@@ -104,7 +104,7 @@ func scaled[T integer](name string, t Type, def, lowest, highest, unit int64, fi
 		if err != nil {
 			return fmt.Errorf("%q is not a number of type %s", value, t)
 		}
-		if n > highest { // which may be the limit of the type
+		if n > highest { // name both bounds: highest may be the limit of the type, which numberRange omits
 			return fmt.Errorf("%d is out of range, want %d to %d", n, lowest, highest)
 		} else if n < lowest {
 			return fmt.Errorf("%d is out of range, want %s", n, numberRange(lowest, highest, t))
@@ -154,7 +154,8 @@ func boolean(name string, def bool, field func(*Config) *bool, doc string) Key {
 	}}
 }
 
-// never returns a boolean key of Kafka that enables an unsupported feature: only false is valid.
+// never defines a boolean key of Kafka that would enable an unsupported feature. Only false is
+// valid.
 func never(name, doc, why string) Key {
 	return Key{Name: name, Type: Boolean, Default: "false", Valid: "false", Doc: doc, set: func(_ *Config, value string) error {
 		switch strings.ToLower(value) {
@@ -256,7 +257,7 @@ func (c *Config) ForLevel(l compat.Level, overrides map[string]string) map[strin
 			return kept
 		}
 	}
-	return overrides // a key matters: the controller rejects it by name
+	return overrides // a key that the level lacks has an effect; the controller will reject it
 }
 
 // userInfo matches the credentials in a URL, even in one that does not parse.
@@ -295,8 +296,9 @@ func (c *Config) SecretArguments() []string {
 	return names
 }
 
-// unknown returns the error for a name that is not a key: unsupported, a key of the other table, or
-// unknown, with the nearest keys.
+// unknown returns the error for a name that is not a key. The error says whether the name is
+// unsupported, is a key of another kind (topic or broker), or is unknown; in the last case it
+// suggests similar keys.
 func unknown(kind, name string, known map[string]*Key, refused map[string]string, other map[string]*Key) error {
 	if why, ok := refusedBecause(name, refused); ok {
 		return fmt.Errorf("%s %s is not supported: %s", kind, name, why)
@@ -376,7 +378,7 @@ func slip(given, key []string) (distance int, ok bool) {
 	return distance, true
 }
 
-// slips returns how many letters of a word may be wrong.
+// slips returns how many typos are tolerated in a word of this length.
 func slips(length int) int {
 	switch {
 	case length <= 2:
@@ -387,8 +389,8 @@ func slips(length int) int {
 	return 2
 }
 
-// incomplete returns up to three keys that contain all words of the name and have the fewest other
-// words.
+// incomplete suggests up to three keys that contain all words of name, preferring those with the
+// fewest other words.
 func incomplete(name string, known map[string]*Key) string {
 	var found []string
 	fewest := 1 << 30

@@ -32,8 +32,8 @@ func (l *Listener) Scheme() string {
 
 // scheme is the protocol of a listener.
 type scheme struct {
-	name      string // in the key kafka
-	kafka     string // in the key listeners
+	name      string // the protocol's name in chronik's setting "kafka"
+	kafka     string // the protocol's name in Kafka's setting "listeners"
 	tls, sasl bool
 }
 
@@ -138,10 +138,10 @@ func (c *Config) AuthenticatingListeners() (n int) {
 	return n
 }
 
-// OpenByOmission returns the listeners that lack authentication although no setting says so:
-// listeners without a protocol, and listeners with TLS but without ssl.client.auth.
+// OpenByOmission returns the listeners that are unauthenticated only by default, not by an explicit
+// setting: listeners without a protocol, and listeners with TLS but without ssl.client.auth.
 func (c *Config) OpenByOmission() []string {
-	_, named := c.set["listeners"] // Kafka's key, which names the protocols
+	_, named := c.set["listeners"] // Kafka's setting "listeners" states each listener's protocol
 	named = named && strings.HasSuffix(c.set["kafka"].Place, "(listeners)")
 	var open []string
 	for i, l := range c.Kafka {
@@ -174,10 +174,10 @@ type HTTPChanges int
 
 // The values of [ChangesKey].
 const (
-	ChangesAuto   HTTPChanges = iota // users on encrypted or local connections; without security, local clients
-	ChangesOn                        // all who may make the change over Kafka
-	ChangesTokens                    // only owners of tokens and client certificates
-	ChangesOff                       // nobody
+	ChangesAuto   HTTPChanges = iota // users on encrypted or local connections; on a node without security, local clients
+	ChangesOn                        // everyone who may make the same change over Kafka's protocol
+	ChangesTokens                    // only clients with a token or a client certificate
+	ChangesOff                       // nobody may make changes over HTTP
 )
 
 // LoginFailuresKey is the key that limits failed logins.

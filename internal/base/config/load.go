@@ -31,7 +31,7 @@ type Sources struct {
 	FileName string            // for messages; the extension .properties selects Kafka's format
 	File     []byte            // TOML, or Kafka's server.properties
 	Base     map[string]string // values by key that all other sources override, from --secure
-	Host     Host              // without it, KAFKA_* variables are not read
+	Host     Host              // if nil, KAFKA_* variables are not read
 }
 
 // Host gives [Load] access to the machine or container.
@@ -40,8 +40,8 @@ type Host interface {
 	Name() string
 	// ReadFile returns a text file that a variable names, or that Kafka's images look for.
 	ReadFile(name string) ([]byte, error)
-	// Volume returns the data directory in the image: the image's own, one of logDirs, or a
-	// directory that other images use.
+	// Volume chooses the data directory in a container: own (the default of chronik's image), one
+	// of logDirs, or a directory that other Kafka images use.
 	Volume(own string, logDirs []string) string
 	// PredatesVariables reports whether the data directory was created by a release that ignored
 	// KAFKA_* variables.
@@ -111,8 +111,8 @@ func (l *loading) config(host Host) (*Config, error) {
 	return c, nil
 }
 
-// collect reads all sources, the weakest first. given has the variables and files that are meant
-// for Kafka's images.
+// collect reads all sources, lowest precedence first. given holds the variables and files that are
+// meant for Kafka's container images.
 func collect(src Sources, given forImages) *loading {
 	l := &loading{settings: map[string]Setting{}, image: imageDefaults(src.Environ)}
 	if given.properties != "" {
@@ -179,7 +179,7 @@ func (l *loading) arguments(src Sources) {
 	for _, s := range src.Set {
 		name, value, ok := strings.Cut(s, "=")
 		if !ok {
-			key, _, _ := strings.Cut(strings.Replace(s, ":", " ", 1), " ") // the rest may be a password
+			key, _, _ := strings.Cut(strings.Replace(s, ":", " ", 1), " ") // keep only the first word: the rest may be a password
 			l.errs = append(l.errs, fmt.Errorf("--set %s: want KEY=VALUE", key))
 			continue
 		}
@@ -199,8 +199,8 @@ func (l *loading) arguments(src Sources) {
 	}
 }
 
-// hasUsers reports whether the value of a key, which may belong to a single listener, has passwords
-// that take effect.
+// hasUsers reports whether a key's value holds users' passwords that take effect. The key may be
+// that of a single listener.
 func hasUsers(name string) bool {
 	return strings.HasSuffix(name, "sasl.jaas.config")
 }
@@ -238,8 +238,8 @@ func (l *loading) environ(environ []string) {
 // unknownName is the explanation given for a setting that is ignored because its name is unknown.
 const unknownName = "no such key"
 
-// stray reports whether a variable is probably meant for another program: its name is neither known
-// from Kafka nor a misspelled key.
+// stray reports whether an environment variable is probably meant for another program: its name is
+// neither a Kafka key nor a misspelling of a key.
 func stray(name string) bool {
 	_, refused := refusedBecause(name, refusedBrokerKeys)
 	return !refused && topicIndex[name] == nil && misspelled(name, brokerIndex) == "" && decorated(name) == ""
@@ -265,8 +265,8 @@ func isServiceLink(variable, value string) bool {
 		strings.HasSuffix(variable, "_SERVICE_PORT") || strings.Contains(value, "://"))
 }
 
-// notAKey reports whether a variable with the prefix belongs to client commands, Kubernetes, the
-// image or chronik's tests.
+// notAKey reports whether an environment variable sets no key although it has the prefix of keys,
+// because it belongs to client commands, Kubernetes, the image or chronik's tests.
 func notAKey(variable, value string) bool {
 	name := strings.TrimPrefix(variable, EnvPrefix)
 	switch name {
@@ -286,7 +286,7 @@ func (l *loading) toml(fileName string, file []byte) error {
 	}
 	lines := tomlLines(file)
 	eachKey("", table, func(name string, value any) {
-		at := append(lines[name], 0, 0) // 0 is unknown
+		at := append(lines[name], 0, 0) // pad with zeros, which stand for an unknown line
 		if _, ok := l.settings[name]; ok {
 			l.errs = append(l.errs, fmt.Errorf("%s: %s is already set on line %d", placeOf(fileName, at[1]), name, at[0]))
 			return
@@ -386,7 +386,8 @@ func tomlError(fileName string, file []byte, err error) error {
 	return fmt.Errorf("%s:%d:%d: %s%s", fileName, row, column, at.Error(), hint)
 }
 
-// keyConflict describes an error about two keys. The decoder names only one of them.
+// keyConflict describes an error about two conflicting TOML keys. The decoder's own error names
+// only one of them.
 func keyConflict(fileName string, lines map[string][]int, err error) error {
 	for _, name := range slices.Sorted(maps.Keys(lines)) {
 		at := lines[name]
@@ -403,7 +404,8 @@ func keyConflict(fileName string, lines map[string][]int, err error) error {
 	return fmt.Errorf("%s: %w", fileName, err)
 }
 
-// kafkaFile matches a line of Kafka's server.properties: in TOML the value would be in quotes.
+// kafkaFile matches a line that is typical of Kafka's server.properties and invalid in TOML, where
+// the value would need quotes.
 var kafkaFile = lazyRegexp(`(?m)^\s*(process\.roles|broker\.id|node\.id|listeners|log\.dirs|zookeeper\.connect)\s*[=:]\s*[^\s"'\[0-9]`)
 
 func isProperties(name string, file []byte) bool {
@@ -419,7 +421,9 @@ func ParseProperties(file []byte) (*properties.Properties, error) {
 		encoding = properties.ISO_8859_1
 	}
 	loader := properties.Loader{Encoding: encoding, DisableExpansion: true}
-	return loader.LoadBytes(bytes.ReplaceAll(file, []byte("\r\n"), []byte("\n"))) // the library does not continue a line that ends with \ and CR LF
+	// Convert the line ends first: the library does not continue a line that ends with a backslash
+	// and CR LF.
+	return loader.LoadBytes(bytes.ReplaceAll(file, []byte("\r\n"), []byte("\n")))
 }
 
 // uncleanElection is the topic key for elections that lose records, and the broker key for its
@@ -446,7 +450,7 @@ func (l *loading) property(name, value, place string) {
 	trimmed := strings.TrimSpace(value)
 	quoted := len(trimmed) > 1 && strings.ContainsRune(`"'`, rune(trimmed[0])) && trimmed[0] == trimmed[len(trimmed)-1]
 	unknown := brokerIndex[name] == nil && !strings.HasPrefix(name, listenerPrefix) && !(isOldAddress(name) && isVariable(place))
-	if quoted && !(unknown && isVariable(place)) { // a list in a compose file keeps the quotes
+	if quoted && !(unknown && isVariable(place)) { // an environment list in a compose file leaves the quotes in the value
 		l.errs = append(l.errs, fmt.Errorf("%s: %s: remove the quotes: they are part of the value", place, name))
 		return
 	}
@@ -465,7 +469,9 @@ func (l *loading) property(name, value, place string) {
 			return
 		}
 	}
-	if name == uncleanElection && strings.EqualFold(strings.TrimSpace(value), "true") { // the default of old releases and of managed clusters
+	// Old Kafka releases and managed clusters default to true, so the value may have been copied
+	// from one of them.
+	if name == uncleanElection && strings.EqualFold(strings.TrimSpace(value), "true") {
 		l.ignored = append(l.ignored, Ignored{Name: name, Place: place, Why: "such an election must be requested: chronik cluster elect --unclean"})
 		return
 	}

@@ -93,7 +93,7 @@ func New(settings map[string]Setting) (*Config, error) {
 	var errs []error
 	for _, name := range slices.Sorted(maps.Keys(settings)) {
 		if strings.HasPrefix(name, listenerPrefix) {
-			continue // see setListeners
+			continue // setListeners applies the settings of single listeners
 		}
 		c.set[name] = settings[name]
 		if err := CheckBroker(name, settings[name].Value); err != nil {
@@ -281,9 +281,9 @@ func (c *Config) ResolveTopic(overrides map[string]string) (Topic, error) {
 	return c.flushed(scratch.Topic), errors.Join(errs...)
 }
 
-// flushed replaces SyncInterval by SyncCommit if flush.messages is set, or if flush.ms is below
-// log.sync.interval.ms. Users set these keys of Kafka to limit the loss in a crash, and
-// SyncInterval would exceed that limit.
+// flushed changes a topic's sync mode from SyncInterval to SyncCommit if flush.messages is set, or
+// if flush.ms is below log.sync.interval.ms. Users set these keys of Kafka to limit the loss in a
+// crash, and SyncInterval would exceed that limit.
 func (c *Config) flushed(t Topic) Topic {
 	if t.Sync == SyncInterval && (t.FlushMessages < math.MaxInt64 || t.FlushMillis < c.SyncInterval.Milliseconds()) {
 		t.Sync = SyncCommit

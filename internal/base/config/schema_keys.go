@@ -10,7 +10,7 @@ import (
 // Validation says how the leaders of a topic check its records against the schema registry.
 type Validation struct {
 	Key, Value SchemaRule
-	Context    string // of the subjects, such as ".staging"; empty for the default context
+	Context    string // the schema context of the subjects, such as ".staging"; empty for the default
 }
 
 // On reports whether keys or values are checked.
@@ -28,8 +28,8 @@ type SchemaCheck int8
 // The values of SchemaCheck.
 const (
 	CheckNothing SchemaCheck = iota
-	CheckID                  // the schema is a version of the subject
-	CheckPayload             // and the payload decodes with that schema
+	CheckID                  // the record's schema ID must be a version of the subject
+	CheckPayload             // like CheckID, and the payload must decode with that schema
 )
 
 // SubjectStrategy says how a subject is named.
@@ -37,19 +37,19 @@ type SubjectStrategy int8
 
 // The strategies of Confluent's serializers.
 const (
-	TopicName       SubjectStrategy = iota // orders-key, orders-value
-	RecordName                             // shop.Order
-	TopicRecordName                        // orders-shop.Order
+	TopicName       SubjectStrategy = iota // subjects such as orders-key and orders-value
+	RecordName                             // subjects such as shop.Order
+	TopicRecordName                        // subjects such as orders-shop.Order
 )
 
-// The keys have Confluent's names, which Redpanda accepts too. They are hidden so that they do not
-// lengthen the description of every topic.
+// The validation keys have Confluent's names, which Redpanda accepts too. They are hidden so that
+// they do not lengthen the description of every topic.
 
 func schemaCheck(name string, field func(*Config) *SchemaCheck, doc string) Key {
 	checks := []SchemaCheck{CheckNothing, CheckID, CheckPayload}
 	k := oneOf(name, []string{"false", "true", "payload"}, checks, field, doc)
 	set := k.set
-	k.set = func(c *Config, value string) error { return set(c, strings.ToLower(value)) } // as for a boolean
+	k.set = func(c *Config, value string) error { return set(c, strings.ToLower(value)) } // ignore case, as for a boolean
 	return k.own().hidden().level(9)
 }
 
@@ -92,7 +92,7 @@ func EnablesValidation(name, value string) bool {
 type Registry struct {
 	URLs []string // without a trailing slash; if one URL fails, the next is tried
 	User string   // user:password, or empty
-	CA   string   // a PEM file
+	CA   string   // PEM file with the authorities that the registry's certificate must come from
 }
 
 // registryKeys configure the schema registry, with the names that Confluent's clients use.
@@ -106,7 +106,7 @@ var registryKeys = []Key{
 				if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || u.RawQuery != "" || u.Fragment != "" {
 					return errors.New("want https://host or http://host:port")
 				}
-				if u.User != nil { // the value is not printed: it has a secret
+				if u.User != nil { // do not print the value: it contains a secret
 					return errors.New("the address has credentials: set schema.registry.basic.auth.user.info")
 				}
 				c.Registry.URLs = append(c.Registry.URLs, strings.TrimRight(address, "/"))

@@ -17,17 +17,17 @@ import (
 
 // Security configures how the clients of a listener connect and authenticate.
 type Security struct {
-	TLSCert        string // PEM file
-	TLSKey         string // PEM file
-	TLSMin, TLSMax uint16 // versions of TLS, as in crypto/tls
+	TLSCert        string // PEM file with the listener's certificate
+	TLSKey         string // PEM file with the certificate's private key
+	TLSMin, TLSMax uint16 // lowest and highest TLS version, as in crypto/tls
 	TLSClientCA    string // PEM file with the authorities that sign client certificates
 	TLSClientAuth  ClientAuth
-	PrincipalRules PrincipalRules // names of clients with a certificate
+	PrincipalRules PrincipalRules // derive a client's principal from its certificate
 
-	Mechanisms   []string // of SASL
+	Mechanisms   []string // the enabled SASL mechanisms
 	Users        Passwords
-	SessionMax   time.Duration // until a client has to authenticate again; 0 or less for no limit
-	FailureDelay time.Duration // before the response to a failed authentication
+	SessionMax   time.Duration // time until a client must authenticate again; 0 or less for no limit
+	FailureDelay time.Duration // delay of the response to a failed authentication
 	OAuth        OAuth
 }
 
@@ -41,13 +41,13 @@ func (p Passwords) GoString() string { return p.String() }
 
 // OAuth configures the verification of tokens.
 type OAuth struct {
-	KeysURL      string   // of the issuer's keys
-	CA           string   // PEM file with the authorities of KeysURL; empty for those of the system
-	Issuer       string   // AnyValue accepts all
+	KeysURL      string   // where to fetch the issuer's public keys (JWKS)
+	CA           string   // PEM file with the authorities for KeysURL; empty to use the system's
+	Issuer       string   // the issuer that a token must name; AnyValue accepts all
 	Audience     []string // a token must have one of these; AnyValue accepts all
 	SubjectClaim string
-	Skew         time.Duration // accepted difference of the clocks
-	Refresh      time.Duration // of the keys
+	Skew         time.Duration // tolerated difference between the issuer's clock and this node's
+	Refresh      time.Duration // time between two fetches of the issuer's keys
 }
 
 // FileOfURL returns the path in file:PATH, file://PATH or file://localhost/PATH.
@@ -93,7 +93,8 @@ const gssapi = "GSSAPI"
 
 var mechanisms = []string{Plain, ScramSHA256, ScramSHA512, OAuthBearer}
 
-// IssuerCAKey names the authorities of the server that has the keys of tokens.
+// IssuerCAKey is the key for the certificate authorities of the server that publishes the token
+// issuer's keys.
 const IssuerCAKey = "sasl.oauthbearer.jwks.endpoint.ca"
 
 // securityKeys can be set for all listeners, and for a single listener as listener.name.NAME.KEY.
@@ -256,8 +257,8 @@ func keysAddress(value string) error {
 	return fmt.Errorf("%q is not an https:// address or a file:/PATH", value)
 }
 
-// pluginOf returns a key of Kafka for a plug-in class, of which only one class has an equivalent
-// here.
+// pluginOf defines a Kafka key that names a plug-in class. It accepts only the class for which
+// chronik has a built-in equivalent.
 func pluginOf(name, class string) Key {
 	return Key{Name: name, Type: Class, Doc: "Only " + class + ", which OAUTHBEARER always uses: there are no plug-ins.",
 		Valid: class, set: func(_ *Config, value string) error {
@@ -270,10 +271,10 @@ func pluginOf(name, class string) Key {
 
 // Delegation configures delegation tokens (KIP-48).
 type Delegation struct {
-	Secret        Secret        // empty if there are no tokens
-	MaxLifetime   time.Duration // from the creation
-	RenewPeriod   time.Duration // from the creation or a renewal
-	SweepInterval time.Duration // between removals of expired tokens
+	Secret        Secret        // empty if delegation tokens are disabled
+	MaxLifetime   time.Duration // longest lifetime of a token, counted from its creation
+	RenewPeriod   time.Duration // how long a token is valid after its creation or a renewal
+	SweepInterval time.Duration // time between two removals of expired tokens
 }
 
 // Secret is text that is not printed.
@@ -308,9 +309,9 @@ type Access struct {
 	Control        bool     // whether ACLs are enforced
 	SuperUsers     []string // principals that may do everything
 	AllowUncovered bool     // everyone may use resources that no ACL covers
-	AuditLog       string   // file; empty for none
+	AuditLog       string   // path of the audit log; empty for none
 	FirstUser      string   // a super user that a new cluster is formed with; empty for none
-	FirstPassword  string   // the file with that user's password; empty for other sources
+	FirstPassword  string   // file with FirstUser's password; empty if the password comes from elsewhere
 }
 
 // OmitsACL reports whether access control is off because no setting mentions it.
@@ -323,7 +324,7 @@ func userName(name string) error {
 	if strings.ContainsFunc(name, unicode.IsControl) || !utf8.ValidString(name) || len(name) > 1024 || strings.HasPrefix(name, "User:") {
 		return fmt.Errorf("%.100q is not a user name: want up to 1024 bytes, without the prefix User", name)
 	}
-	if name == "*" || strings.Contains(name, ";") { // the list of super users could not name it
+	if name == "*" || strings.Contains(name, ";") { // super.users cannot express such a name
 		return fmt.Errorf("%.100q cannot be a super user: want a name without semicolons, and not *", name)
 	}
 	return nil
@@ -388,7 +389,7 @@ var accessKeys = []Key{
 type PrincipalRules []principalRule
 
 type principalRule struct {
-	pattern     *regexp.Regexp // of the whole name; nil for DEFAULT
+	pattern     *regexp.Regexp // must match the whole distinguished name; nil for the rule DEFAULT
 	replacement string         // a template of regexp.Expand
 	change      func(string) string
 }

@@ -15,11 +15,11 @@ import (
 type ShareGroups struct {
 	SessionTimeout    time.Duration
 	HeartbeatInterval time.Duration
-	MaxSize           int // members of one group
-	MaxSessions       int // of all groups on one node
+	MaxSize           int // maximum number of members in a group
+	MaxSessions       int // maximum number of share sessions on one node, over all groups
 	LockDuration      time.Duration
 	DeliveryLimit     int
-	MaxLocks          int // per partition
+	MaxLocks          int // maximum number of record locks per partition
 	Renew             bool
 	ReadCommitted     bool
 
@@ -32,12 +32,12 @@ type ShareGroups struct {
 	DeadLetterTopic string // empty for none
 	CopyRecord      bool
 
-	Backoff         time.Duration // before the first redelivery; 0 for none
-	BackoffMax      time.Duration // at least Backoff
-	NotBeforeHeader string        // empty for none
+	Backoff         time.Duration // delay before the first redelivery; 0 for none
+	BackoffMax      time.Duration // longest delay before a redelivery; at least Backoff
+	NotBeforeHeader string        // the header with a record's earliest delivery time; empty for none
 	OrderByKey      bool
 
-	MaxRecords int // of one delivery; 0 for no limit
+	MaxRecords int // maximum number of records in one delivery; 0 for no limit
 	Hold       Hold
 }
 
@@ -46,7 +46,7 @@ type Hold int8
 
 // The values of HoldKey.
 const (
-	HoldIfNew Hold = iota // if the group was created at a level that has the key
+	HoldIfNew Hold = iota // wait only if the group was created at a cluster level that has HoldKey
 	HoldAlways
 	HoldNever
 )
@@ -92,8 +92,8 @@ var shareKeys = []Key{
 
 const defaultBackoffMax = 15 * time.Minute
 
-// shareGroupKeys are the keys of a single share group. Three have wider ranges than their broker
-// keys, as in Kafka.
+// shareGroupKeys are the keys of a single share group. As in Kafka, three of them accept a wider
+// range than the broker keys that set their defaults.
 var shareGroupKeys = []Key{
 	forGroup(shareKeys, "share.heartbeat.interval.ms"),
 	forGroup(shareKeys, "share.session.timeout.ms"),
@@ -191,28 +191,28 @@ func setReset(c *Config, value string) error {
 
 // DeadLetters is the cluster's configuration of dead-letter topics (KIP-1191).
 type DeadLetters struct {
-	Prefix     string // of their names
+	Prefix     string // the prefix that names of dead-letter topics must have
 	AutoCreate bool
 }
 
 // The configuration keys for dead-letter topics.
 const (
-	DeadLetterTopicKey      = "errors.deadletterqueue.topic.name"         // of a group
-	DeadLetterCopyKey       = "errors.deadletterqueue.copy.record.enable" // of a group
-	DeadLetterEnableKey     = "errors.deadletterqueue.group.enable"       // of a topic
+	DeadLetterTopicKey      = "errors.deadletterqueue.topic.name"         // a group key
+	DeadLetterCopyKey       = "errors.deadletterqueue.copy.record.enable" // a group key
+	DeadLetterEnableKey     = "errors.deadletterqueue.group.enable"       // a topic key
 	DeadLetterPrefixKey     = "errors.deadletterqueue.topic.name.prefix"
 	DeadLetterAutoCreateKey = "errors.deadletterqueue.auto.create.topics.enable"
 )
 
-// CheckDeadLetterTopic returns an error unless a topic can take dead letters or may be created for
-// them. overrides are those of a topic that exists.
+// CheckDeadLetterTopic returns an error unless the named topic accepts dead letters, or may be
+// created for them. If the topic exists, overrides is its configuration.
 func (c *Config) CheckDeadLetterTopic(name string, exists bool, overrides map[string]string) error {
-	t, _ := c.ResolveTopic(overrides) // has defaults for unknown keys
+	t, _ := c.ResolveTopic(overrides) // despite an error, t is usable: unknown keys are skipped
 	switch {
 	case !strings.HasPrefix(name, c.DeadLetters.Prefix):
 		return fmt.Errorf("the name of the dead-letter topic %s must start with %q: choose another name, or change %s",
 			name, c.DeadLetters.Prefix, DeadLetterPrefixKey)
-	case !exists && c.DeadLetters.AutoCreate && !strings.HasPrefix(name, "_"): // such as _schemas
+	case !exists && c.DeadLetters.AutoCreate && !strings.HasPrefix(name, "_"): // never create reserved names such as _schemas
 		return nil
 	case !exists:
 		return fmt.Errorf("the dead-letter topic %s does not exist: run `chronik topic create %[1]s --config %s=true`", name, DeadLetterEnableKey)

@@ -14,7 +14,7 @@ type Topic struct {
 	RetentionBytes           int64 // per partition; -1 for no limit
 	SegmentBytes             int32
 	SegmentMillis            int64
-	MaxMessageBytes          int32 // of a stored batch, including its 12 bytes of offset and length
+	MaxMessageBytes          int32 // size limit of a stored batch, including its 12 bytes of offset and length
 	CompressionType          CompressionType
 	CompressionLevels        CompressionLevels
 	TimestampType            TimestampType
@@ -24,14 +24,14 @@ type Topic struct {
 	DeleteRetentionMillis    int64   // how long a compacted log keeps tombstones and markers that are no longer needed
 	MinCompactionLagMillis   int64   // a record stays uncompacted at least this long
 	MaxCompactionLagMillis   int64   // a record stays uncompacted at most this long
-	MinCleanableDirtyRatio   float64 // of a compacted log's bytes
-	MinInsyncReplicas        int32   // limited by the replication factor, see package replica
+	MinCleanableDirtyRatio   float64 // the fraction of a log's bytes that must be uncompacted before it is cleaned
+	MinInsyncReplicas        int32   // capped at the replication factor; see package replica
 	RemoteStorage            bool    // sealed segments go to the bucket
 	RemoteCopyDisabled       bool    // nothing more is uploaded; records in the bucket stay readable
-	RemoteDeleteOnDisable    bool    // records in the bucket are deleted when RemoteStorage ends
+	RemoteDeleteOnDisable    bool    // turning RemoteStorage off deletes the records in the bucket
 	Copied                   bool    // the bucket gets a copy of the log; see metadata.Image.Copies
 	Undoable                 bool    // records go to the bucket before they are deleted; see metadata.KeepKey
-	LocalRetentionMillis     int64   // see LocalRetention
+	LocalRetentionMillis     int64   // retention on the nodes' disks of uploaded records; see LocalRetention
 	LocalRetentionBytes      int64
 	Sync                     SyncMode
 	Search                   bool // the topic has a search index
@@ -40,9 +40,9 @@ type Topic struct {
 	FlushMillis              int64 // maximum time that records stay unsynced; see ResolveTopic
 
 	Table               bool  // the records are also written as a table
-	TableIntervalMillis int64 // between two commits of the table
+	TableIntervalMillis int64 // time between two commits of the table
 	TableValue          string
-	TableSchema         string // of the values; see the keys
+	TableSchema         string // the schema of the record values (chronik.table.schema)
 	TableMessage        string
 
 	Validation  Validation
@@ -143,17 +143,17 @@ func (s *TopicSet) Of(t Topic) *Topic {
 	if known := s.all[t]; known != nil {
 		return known
 	}
-	if s.all == nil || len(s.all) >= topicSetMax { // configurations in use remain valid
+	if s.all == nil || len(s.all) >= topicSetMax { // start afresh; pointers that were handed out stay valid
 		s.all = map[Topic]*Topic{}
 	}
-	c := new(Topic) // not t, which would be allocated for each call
+	c := new(Topic) // returning &t would allocate t on every call
 	*c = t
 	s.all[t] = c
 	return c
 }
 
 const (
-	week = 7 * 24 * 3600 * 1000 // milliseconds
+	week = 7 * 24 * 3600 * 1000 // in milliseconds
 	mib  = 1 << 20
 )
 

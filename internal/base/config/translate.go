@@ -29,7 +29,7 @@ type translator struct {
 	ignored []Ignored
 	errs    []error
 
-	protocols map[string]string // by listener name
+	protocols map[string]string // security protocols, by listener name
 	clients   []endpoint        // the listeners for clients
 	others    *endpoint         // the listener for other nodes
 }
@@ -68,7 +68,8 @@ const zookeeper = "zookeeper.connect"
 
 func (t *translator) value(name string) string { return strings.TrimSpace(t.given[name].Value) }
 
-// derive sets one of chronik's keys from one of Kafka's, unless it is set.
+// derive sets chronik's key name to a value that follows from Kafka's key from, unless name is
+// already set.
 func (t *translator) derive(name, value, from string) {
 	switch s, ok := t.own[name]; {
 	case value == "":
@@ -86,7 +87,7 @@ func (t *translator) overridden(from, by string) {
 	}
 }
 
-// note reports a setting as ignored, but keeps it.
+// note reports a setting as ignored, but does not remove it from the configuration.
 func (t *translator) note(name, why string) {
 	t.ignored = append(t.ignored, Ignored{Name: name, Place: t.place(name), Why: why})
 }
@@ -110,8 +111,8 @@ func (t *translator) rename(from, to string) {
 	}
 }
 
-// heartbeat ignores a configured heartbeat interval that fits Kafka's session timeout of 9 s but is
-// too long for chronik's lease.
+// heartbeat ignores a configured heartbeat interval that is too long for chronik's broker lease,
+// although it would suit Kafka's session timeout of 9 s.
 func (t *translator) heartbeat() {
 	const name = "broker.heartbeat.interval.ms"
 	if _, ok := t.own["broker.lease.ms"]; ok {
@@ -157,13 +158,13 @@ func (t *translator) listeners() {
 		t.protocols[strings.TrimSpace(name)] = strings.TrimSpace(protocol)
 	}
 	all, err := splitEndpoints(t.value("listeners"))
-	if err != nil { // reported by the check of the key
+	if err != nil { // the key's own check reports the error
 		return
 	}
 	if len(all) == 0 && (t.value("process.roles") != "" || t.value("broker.id") != "" || t.value(zookeeper) != "") {
 		t.derive("kafka", ":9092", "process.roles") // Kafka's default
 	}
-	_, replaced := t.given["kafka"] // if so, only the names of the file's listeners matter
+	_, replaced := t.given["kafka"] // if "kafka" is given, only the names of Kafka's listeners matter
 	if replaced {
 		t.overridden("listeners", "kafka")
 	}
@@ -192,15 +193,15 @@ func (t *translator) listeners() {
 	t.derive("kafka", strings.Join(addrs, ","), "listeners")
 }
 
-// advertised sorts the advertised addresses by listener.
+// advertised assigns Kafka's advertised addresses to the listeners.
 func (t *translator) advertised() {
 	const from = "advertised.listeners"
 	all, err := splitEndpoints(t.value(from))
 	if err != nil || len(all) == 0 || len(t.errs) > 0 {
 		return
 	}
-	if len(t.clients) == 0 { // kafka or its default applies
-		if all[0].addr != ":9092" || !t.given[from].ofVariable() { // Bitnami's way to say nothing
+	if len(t.clients) == 0 { // the setting "kafka", or its default, defines the listeners
+		if all[0].addr != ":9092" || !t.given[from].ofVariable() { // in Bitnami's image, a bare :9092 means no advertised address
 			t.derive("advertise", all[0].addr, from)
 		}
 		return
@@ -232,8 +233,8 @@ func (t *translator) advertised() {
 
 const quorumVoters = "controller.quorum.voters"
 
-// cluster derives the nodes of the cluster. Kafka's controllers are chronik's voters, and their
-// listener is the one for other nodes.
+// cluster derives chronik's cluster settings from Kafka's. Kafka's controllers become chronik's
+// voters, and the controller listener becomes the port for other nodes.
 func (t *translator) cluster() {
 	for _, own := range []string{"cluster.voters", "cluster.join", "cluster.listen"} {
 		if _, ok := t.given[own]; ok {
@@ -254,7 +255,7 @@ func (t *translator) cluster() {
 		}
 	case len(SplitList(t.value(servers))) == 1 && t.soleBroker(servers) && strings.Contains(t.value("process.roles"), "controller"):
 		t.ignore(servers, "the node runs alone; for a cluster, set cluster.voters")
-	case t.value(servers) == "" && t.soleBroker(zookeeper): // reported when it was read
+	case t.value(servers) == "" && t.soleBroker(zookeeper): // the ZooKeeper setting was already reported as ignored
 	case t.value(servers) != "" && !t.alone(SplitList(t.value(servers))):
 		t.fail(servers, "it lacks the nodes' IDs: set cluster.voters=ID@host:port,… to all nodes that form the "+
 			"cluster, the same on each, or cluster.join=host:port to join an existing cluster")
@@ -274,7 +275,7 @@ func (t *translator) alone(addrs []string) bool {
 		}
 	}
 	for _, addr := range addrs {
-		addr, _, _ = strings.Cut(addr, "/") // ZooKeeper's paths
+		addr, _, _ = strings.Cut(addr, "/") // drop ZooKeeper's chroot path
 		if host, _, err := SplitHostPort(addr); err != nil || !slices.Contains(own, host) {
 			return false
 		}

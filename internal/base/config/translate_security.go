@@ -25,7 +25,7 @@ func isOfListener(name string) bool {
 // Kafka's keys for certificates.
 func (t *translator) security() {
 	list, err := parseListeners(cmp.Or(t.own["kafka"].Value, brokerIndex["kafka"].Default))
-	if err != nil { // reported by the check of the key
+	if err != nil { // the key's own check reports the error
 		list = nil
 	}
 	prefixes := []string{""}
@@ -47,9 +47,9 @@ func (t *translator) security() {
 	t.stores(list, prefixes[1:])
 }
 
-// issuerAuthorities maps the trust store in the options of an OAUTHBEARER login module, with which
-// Kafka verifies the server that has the issuer's keys. It reports whether the module has a trust
-// store.
+// issuerAuthorities translates the trust store named in an OAUTHBEARER login module. Kafka uses
+// that store to verify the server that publishes the issuer's keys. The result reports whether the
+// module names a trust store.
 func (t *translator) issuerAuthorities(prefix, from string, module Setting) bool {
 	options, err := JAASOptions(module.Value)
 	file := options["ssl.truststore.location"]
@@ -136,8 +136,8 @@ func listenerOf(name string, prefixes []string) int {
 }
 
 // unused drops the ssl.* settings if no listener uses TLS, and the sasl.* settings if none uses
-// SASL. If Kafka's key listeners is not given, it drops nothing, and only reports such settings
-// that come from variables.
+// SASL. If Kafka's setting "listeners" is absent, it drops nothing; it then only reports the unused
+// settings that come from environment variables.
 func (t *translator) unused(list []Listener) {
 	encrypts := slices.ContainsFunc(list, func(l Listener) bool { return l.TLS })
 	authenticates := slices.ContainsFunc(list, func(l Listener) bool { return l.SASL })
@@ -160,9 +160,9 @@ func (t *translator) unused(list []Listener) {
 // pemStore describes a key store or trust store of Kafka, and names the keys of chronik that are
 // set to its file.
 type pemStore struct {
-	name    string // without .location and .type
+	name    string // the key prefix of the store, without .location or .type
 	keys    []string
-	convert string // how to get a PEM file
+	convert string // advice on how to convert the store to a PEM file
 }
 
 var (
@@ -193,7 +193,8 @@ func (t *translator) stores(list []Listener, prefixes []string) {
 		}
 	}
 	if slices.ContainsFunc(list, func(l Listener) bool { return l.TLS }) {
-		// Any store that a listener cannot use has been reported above. Do not report the others.
+		// Any store that a listener cannot use has been reported above. Do not report stores that
+		// no listener uses.
 		refused[keyStore.name+".location"], refused[trustStore.name+".location"] = true, true
 	}
 	t.store(keyStore, "", refused)

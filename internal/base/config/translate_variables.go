@@ -10,8 +10,9 @@ import (
 	"chronik/internal/base/lists"
 )
 
-// The start scripts and default files of Kafka's images add settings that the variables leave out.
-// The methods of this file do the same, but only for settings that come from variables.
+// Kafka's container images add settings of their own, through start scripts and default files. The
+// methods in this file add the same settings, but only to a configuration that comes from KAFKA_*
+// variables.
 
 // imply sets the key name to value, if name is not given and the key from was set by a variable.
 func (t *translator) imply(name, value, from string) {
@@ -20,11 +21,11 @@ func (t *translator) imply(name, value, from string) {
 	}
 }
 
-// impliedListeners listens on the advertised ports if no listeners are given. It treats a listener
-// named CONTROLLER as the controller listener.
+// impliedListeners derives the listeners from the advertised ports if no listeners are given. It
+// treats a listener named CONTROLLER as the controller listener.
 func (t *translator) impliedListeners() {
 	const from = "advertised.listeners"
-	advertised, _ := splitEndpoints(t.value(from)) // errors are reported by the check of the key
+	advertised, _ := splitEndpoints(t.value(from)) // the key's own check reports errors
 	all := lists.Map(advertised, func(e endpoint) string { return e.name + "://0.0.0.0" + e.addr[strings.LastIndexByte(e.addr, ':'):] })
 	// Bitnami's image listens on the default port, whichever port is advertised.
 	byDefault := strings.HasPrefix(t.place(from), bitnamiPrefix) && len(all) == 1 && advertised[0].name == "PLAINTEXT" &&
@@ -47,9 +48,9 @@ func (t *translator) impliedClientAuth() {
 	}
 }
 
-// withHosts fills in the hosts that Kafka would replace by the machine's name. It returns nil if no
-// endpoint has a host and each has its listener's port: clients then get the address that they
-// dialled.
+// withHosts fills in empty hosts, which Kafka would replace by the machine's name. It returns nil
+// if no endpoint has a host and each uses its listener's port: clients then get the address that
+// they dialled.
 func (t *translator) withHosts(endpoints []endpoint) []endpoint {
 	same := 0
 	for i, e := range endpoints {
@@ -78,7 +79,7 @@ func (t *translator) nodeID() string {
 	return cmp.Or(strings.TrimSpace(t.own["node.id"].Value), brokerIndex["node.id"].Default)
 }
 
-// ownVoter returns the node's address among Kafka's voters, or "".
+// ownVoter returns this node's address in Kafka's list of voters, or "".
 func (t *translator) ownVoter() string {
 	for _, voter := range SplitList(t.value(quorumVoters)) {
 		if addr, ok := strings.CutPrefix(voter, t.nodeID()+"@"); ok {
@@ -95,14 +96,15 @@ func (t *translator) protectedSoleVoter() bool {
 		return false
 	}
 	protected := func(protocol string) bool { return protocol != "" && !strings.EqualFold(protocol, "PLAINTEXT") }
-	listeners, _ := parseListeners(t.own["kafka"].Value) // errors are reported by the check of the key
+	listeners, _ := parseListeners(t.own["kafka"].Value) // the key's own check reports errors
 	return slices.ContainsFunc(listeners, func(l Listener) bool { return l.TLS || l.SASL }) ||
 		t.others != nil && protected(t.protocols[t.others.name]) || protected(t.value("security.inter.broker.protocol")) ||
 		t.value("authorizer.class.name") != "" || strings.EqualFold(t.value("acl"), "true")
 }
 
-// soleBroker reports whether the key from, which names a ZooKeeper or a controller, was set by a
-// variable, and nothing hints at a second broker: the node ID and all replica counts are at most 1.
+// soleBroker reports whether the node seems to be the only broker. The key from, which names a
+// ZooKeeper or a controller, must have been set by a variable, and the node ID and all replica
+// counts must be at most 1.
 func (t *translator) soleBroker(from string) bool {
 	aboveOne := func(value string) bool { n, _ := strconv.Atoi(value); return n > 1 }
 	for name := range t.given {
@@ -114,7 +116,8 @@ func (t *translator) soleBroker(from string) bool {
 	return t.given[from].ofVariable() && !aboveOne(t.nodeID())
 }
 
-// Kafka's keys for addresses before version 3. Only variables set them.
+// The keys that Kafka used for addresses before version 3. Only environment variables can set them
+// here.
 const (
 	oldHost           = "host.name"
 	oldPort           = "port"
@@ -126,8 +129,8 @@ func isOldAddress(name string) bool {
 	return name == oldHost || name == oldPort || name == oldAdvertisedHost || name == oldAdvertisedPort
 }
 
-// oldAddress returns the address in two old keys. from is the first of the two keys that is given;
-// "" if neither is, or if one of the stronger keys is.
+// oldAddress returns the address that a pair of legacy keys gives. from is the first of the two
+// keys that is set. It is "" if neither is set, or if one of the keys in stronger overrides them.
 func (t *translator) oldAddress(hostKey, portKey string, stronger ...string) (host, port, from string) {
 	by := slices.IndexFunc(stronger, func(key string) bool { return t.value(key) != "" })
 	for _, key := range []string{hostKey, portKey} {
@@ -148,15 +151,16 @@ func bracketed(host string) string {
 	return host
 }
 
-// oldListener listens on host.name and port.
+// oldListener derives the listener from the legacy keys host.name and port.
 func (t *translator) oldListener() {
 	if host, port, from := t.oldAddress(oldHost, oldPort, "kafka", "advertised.listeners", "listeners"); from != "" {
-		delete(t.own, "kafka") // Kafka's default
+		delete(t.own, "kafka") // drop the listener that was derived as Kafka's default
 		t.derive("kafka", bracketed(host)+":"+cmp.Or(port, "9092"), from)
 	}
 }
 
-// oldAdvertised advertises advertised.host.name and advertised.port for all listeners.
+// oldAdvertised derives the advertised address of all listeners from the legacy keys
+// advertised.host.name and advertised.port.
 func (t *translator) oldAdvertised() {
 	host, port, from := t.oldAddress(oldAdvertisedHost, oldAdvertisedPort, "advertise", "advertised.listeners")
 	if from == "" {
@@ -177,7 +181,7 @@ func (t *translator) oldAdvertised() {
 	t.derive("advertise", strings.TrimSuffix(bracketed(host)+":"+port, ":"), from)
 }
 
-// unlistened warns that advertised addresses are ignored if no listener has the same name.
+// unlistened warns about advertised addresses that are ignored because no listener has their name.
 func (t *translator) unlistened(advertised []endpoint) {
 	var names []string
 	for _, e := range advertised {

@@ -28,7 +28,7 @@ const (
 const variablesHint = "KAFKA_* variables are read like server.properties. Set chronik's own keys as CHRONIK_*, such as CHRONIK_CLUSTER_TLS " +
 	"for cluster.tls; CHRONIK_KAFKA_VARIABLES=off ignores all KAFKA_* variables"
 
-// clusterID is the one variable of these images without the prefix.
+// clusterID is the only variable of Kafka's images that lacks the prefix KAFKA_.
 const clusterID = "CLUSTER_ID"
 
 // createTopics is a variable of older images. chronik does not support it, and prints a specific
@@ -41,7 +41,7 @@ const (
 // variable is an environment variable for one of Kafka's images.
 type variable struct {
 	name, value string
-	key         string // the name as a key, which may not exist
+	key         string // the variable's name in the spelling of a key; there may be no such key
 }
 
 // keySpelling turns a variable's name into a key. Bitnami's image has no escape for a hyphen; it
@@ -106,7 +106,8 @@ type forImages struct {
 func (f forImages) empty() bool { return len(f.variables) == 0 && f.properties+f.logins == "" }
 
 // selectForImages decides whether to read the variables and mounted files that are meant for
-// Kafka's images. It returns them either for reading or as ignored. l has the other sources.
+// Kafka's images. If so, it returns them as the first result; otherwise as ignored settings. l
+// holds the other sources.
 func selectForImages(src Sources, l *loading) (forImages, []Ignored) {
 	mode := cmp.Or(strings.TrimSpace(l.settings[VariablesKey].Value), variablesAuto)
 	if src.Host == nil || mode == variablesOff {
@@ -176,7 +177,7 @@ func (c *Config) Variables() (names []string) {
 func (l *loading) variables(given forImages, host Host) {
 	for _, v := range l.scriptVariables(given, host) {
 		switch k, earlier := brokerIndex[v.key], l.settings[v.key]; {
-		case k != nil && k.Own: // KAFKA_LOG_LEVEL or KAFKA_DATA mean something else
+		case k != nil && k.Own: // variables such as KAFKA_LOG_LEVEL or KAFKA_DATA do not mean chronik's own keys
 			l.ignore(v, "not a key of Kafka; chronik's key is "+EnvPrefix+strings.ToUpper(strings.ReplaceAll(v.key, ".", "_")))
 			continue
 		case commandOutput().MatchString(v.value) && (k != nil && k.NoEffect == "" || isOldAddress(v.key)):
@@ -189,7 +190,8 @@ func (l *loading) variables(given forImages, host Host) {
 	}
 }
 
-// commandOutput matches the place for the output of one of commandVariables.
+// commandOutput matches the placeholder in a value that stands for the output of one of
+// commandVariables.
 var commandOutput = lazyRegexp(`_\{(HOSTNAME|PORT)_COMMAND\}`)
 
 func (l *loading) ignore(v variable, why string) {
@@ -199,8 +201,8 @@ func (l *loading) ignore(v variable, why string) {
 // propertyEscape matches an escape sequence of a properties file, or a line that continues.
 var propertyEscape = lazyRegexp(`(?s)\\(u[0-9a-fA-F]{4}|\r?\n[ \t]*|.)`)
 
-// unescaped returns the value that Kafka reads: its images copy a variable to a properties file
-// unchanged.
+// unescaped resolves the escape sequences in a variable's value. Kafka does so too, because its
+// images copy the value into a properties file unchanged.
 func unescaped(value string) string {
 	return propertyEscape().ReplaceAllStringFunc(value, func(escape string) string {
 		c := escape[1]
@@ -208,7 +210,7 @@ func unescaped(value string) string {
 		case c == '\r' || c == '\n':
 			return ""
 		case c == 'u' && len(escape) > 2:
-			code, _ := strconv.ParseUint(escape[2:], 16, 16) // matched
+			code, _ := strconv.ParseUint(escape[2:], 16, 16) // cannot fail: propertyEscape matched four hex digits
 			return string(rune(code))
 		case i >= 0:
 			return "\t\n\r\f"[i : i+1]
@@ -309,7 +311,7 @@ func loginFile(options string) (name string) {
 	return name
 }
 
-// logins returns the lines of server.properties for the JAAS file that is the value of v.
+// logins converts the JAAS file that v names to the equivalent lines of server.properties.
 func (l *loading) logins(v variable, host Host) []variable {
 	text, err := host.ReadFile(v.value)
 	if err != nil {
@@ -396,7 +398,7 @@ func (l *loading) scriptVariables(given forImages, host Host) []variable {
 			line(listenerPrefix+strings.ToLower(listener[1])+".ssl.client.auth", v.value)
 		case v.name == initialControllers:
 			line(quorumVoters, directoryID().ReplaceAllString(v.value, "$1"))
-		case v.key == quorumVoters && voterWithoutHost().MatchString(v.value): // Kafka then connects to itself
+		case v.key == quorumVoters && voterWithoutHost().MatchString(v.value): // without a host, Kafka connects to the local machine
 			line(quorumVoters, voterWithoutHost().ReplaceAllString(v.value, "$1@localhost:$2"))
 		case v.name == clientUsersName:
 			var module string
@@ -435,7 +437,7 @@ func (l *loading) scriptVariables(given forImages, host Host) []variable {
 var (
 	clientAuthVariable = lazyRegexp(`^KAFKA_TLS_(.+)_CLIENT_AUTH$`)
 	voterWithoutHost   = lazyRegexp(`^(\d+)@(?:0\.0\.0\.0)?:(\d+)$`)
-	directoryID        = lazyRegexp(`(:\d+):[\w-]+`) // the end of ID@host:port:DIRECTORY
+	directoryID        = lazyRegexp(`(:\d+):[\w-]+`) // matches the port and directory ID in ID@host:port:DIRECTORY
 )
 
 const (

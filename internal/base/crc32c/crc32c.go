@@ -11,7 +11,7 @@ var table = crc32.MakeTable(crc32.Castagnoli)
 // Sum returns the checksum of b.
 func Sum(b []byte) uint32 { return crc32.Checksum(b, table) }
 
-// Update returns the checksum of the bytes that have the checksum sum, followed by b.
+// Update extends the checksum sum with the bytes b.
 func Update(sum uint32, b []byte) uint32 { return crc32.Update(sum, table, b) }
 
 // New returns a hash that computes the checksum of a stream.

@@ -85,7 +85,7 @@ func List(names []string, limit int) string {
 // Size returns a number of bytes with a binary unit, such as "1.5 MiB".
 func Size[N ~int | ~int64 | ~float64](bytes N) string {
 	n, units := float64(bytes), []string{"B", "KiB", "MiB", "GiB", "TiB", "PiB"}
-	for n >= 1023.95 && len(units) > 1 { // would be printed as 1024.0
+	for n >= 1023.95 && len(units) > 1 { // larger values would be printed as 1024.0 or more
 		n, units = n/1024, units[1:]
 	}
 	return strings.TrimSuffix(fmt.Sprintf("%.1f", n), ".0") + " " + units[0]

@@ -92,8 +92,9 @@ func (tp TopicPartition) Compare(other TopicPartition) int {
 	return cmp.Or(bytes.Compare(tp.Topic[:], other.Topic[:]), cmp.Compare(tp.Partition, other.Partition))
 }
 
-// EpochOffset is a leader epoch with an offset: its start in an epoch history, its end in an answer
-// to OffsetForLeaderEpoch. If there is none, the fields are NoLeaderEpoch and NoOffset.
+// EpochOffset is a leader epoch with an offset. In an epoch history the offset is the epoch's
+// start; in an answer to OffsetForLeaderEpoch it is the epoch's end. If there is no such epoch, the
+// fields are NoLeaderEpoch and NoOffset.
 type EpochOffset struct {
 	Epoch  LeaderEpoch
 	Offset Offset

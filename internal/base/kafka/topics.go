@@ -5,7 +5,9 @@ const (
 	OffsetsTopic          = "__consumer_offsets"
 	TransactionStateTopic = "__transaction_state"
 	ShareGroupStateTopic  = "__share_group_state"
-	ClusterMetadataTopic  = "__cluster_metadata" // Kafka's name for the metadata log. There is no such topic here, and none can be created.
+	// ClusterMetadataTopic is Kafka's name for the metadata log. chronik has no such topic, and
+	// none can be created.
+	ClusterMetadataTopic = "__cluster_metadata"
 )
 
 // topicNameMax is the longest topic name, in bytes.

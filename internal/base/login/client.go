@@ -25,7 +25,8 @@ import (
 	"chronik/internal/base/config"
 )
 
-// NewTLS returns the TLS configuration of a client, without certificates.
+// NewTLS returns the TLS configuration of a client, without certificates. With anyName, the
+// broker's host name is not verified.
 func NewTLS(anyName bool) *tls.Config {
 	conf := &tls.Config{MinVersion: tls.VersionTLS12}
 	if anyName { // check the broker's certificate, but not its name
@@ -72,7 +73,8 @@ type Machine struct {
 	Tokens *Tokens
 }
 
-// NeedsMachine names the credentials that must come from a [Machine]; "" if there are none.
+// NeedsMachine returns a description of the credentials that must come from a [Machine]; "" if none
+// are needed.
 func (s *Settings) NeedsMachine() string {
 	switch {
 	case s.CAFile != "" || s.CertFile != "" || s.TokenFile != "":
@@ -121,7 +123,8 @@ func (s *Settings) SASL(m Machine) (sasl.Mechanism, error) {
 	return mechanism, nil
 }
 
-// WithPassword returns a mechanism for passwords, by default SCRAM-SHA-256; nil for another name.
+// WithPassword returns the named SASL mechanism for a user and password, by default SCRAM-SHA-256.
+// It returns nil if the mechanism does not use passwords or is unknown.
 func WithPassword(mechanism, user, password string, delegated bool) sasl.Mechanism {
 	switch strings.ToUpper(mechanism) {
 	case config.Plain:
@@ -179,7 +182,7 @@ type Tokens struct {
 	Clock clock.Clock
 
 	mu   sync.Mutex
-	kept map[[sha256.Size]byte]keptToken // by all fields of the Issuer
+	kept map[[sha256.Size]byte]keptToken // keyed by a hash of all fields of the Issuer
 }
 
 type keptToken struct {

@@ -28,22 +28,23 @@ const MSKIAM = "AWS_MSK_IAM"
 type Settings struct {
 	TLS              bool
 	AnyName          bool   // accept any broker name in the certificate
-	CAFile, CertFile string // PEM files
-	CA, Cert, Key    string // PEM texts
+	CAFile, CertFile string // paths of PEM files
+	CA, Cert, Key    string // PEM content, given inline
 
 	WithSASL       bool // security.protocol asks for a login
 	Mechanism      string
 	User, Password string
-	Delegated      bool // they are the ID and the HMAC of a delegation token
+	Delegated      bool // the user and password are the ID and HMAC of a delegation token
 	TokenFile      string
-	Issuer         *Issuer // nil without one
-	// Extensions go with a token (KIP-342). Confluent Cloud finds the cluster and the pool by them.
+	Issuer         *Issuer // where to get OAUTHBEARER tokens; nil if none is configured
+	// Extensions are sent along with an OAUTHBEARER token (KIP-342). Confluent Cloud uses them to
+	// select the cluster and identity pool.
 	Extensions map[string]string
 	AWS        AWSKeys
 	// AWSRole asks for the keys of the machine's role (the option awsInstanceRole=true).
 	AWSRole bool
 
-	Ignored []string // names that have no effect
+	Ignored []string // names of properties that have no effect
 }
 
 // AWSKeys are the credentials for MSKIAM.
@@ -57,7 +58,7 @@ func Read(text []byte) (Properties, error) {
 	}
 	parsed, err := config.ParseProperties(text)
 	if err != nil {
-		return nil, errors.New("invalid properties file") // the error may quote a password
+		return nil, errors.New("invalid properties file") // hide the parser's error, which may quote a password
 	}
 	p := Properties{}
 	for name, value := range parsed.Map() {
@@ -115,7 +116,7 @@ func Parse(p Properties) (*Settings, error) {
 		case "ssl.key.password":
 			return nil, errors.New("ssl.key.password: encrypted private keys are not supported; decrypt the key with: openssl pkey")
 		case BootstrapKey, ProtocolKey, "sasl.oauthbearer.token.endpoint.url", "sasl.oauthbearer.scope",
-			oauthCredentials + "client.id", oauthCredentials + "client.secret": // read elsewhere
+			oauthCredentials + "client.id", oauthCredentials + "client.secret": // these are read elsewhere, so do not report them as ignored
 		default:
 			s.ignore(name, value)
 		}
@@ -144,7 +145,8 @@ func (s *Settings) ignore(name, value string) {
 	}
 }
 
-// oauthCredentials begins the settings that replace options of the login module since Kafka 4.1.
+// oauthCredentials is the prefix of the settings that, since Kafka 4.1, replace options of the
+// login module.
 const oauthCredentials = "sasl.oauthbearer.client.credentials."
 
 // parseModule reads the credentials from a login module.
@@ -157,7 +159,7 @@ func (s *Settings) parseModule(value string, p Properties) error {
 	s.Delegated = strings.EqualFold(options["tokenauth"], "true")
 	s.AWS = AWSKeys{options["awsAccessKeyId"], options["awsSecretAccessKey"], options["awsSessionToken"]}
 	s.AWSRole = options["awsInstanceRole"] == "true"
-	for _, name := range []string{"awsRoleArn", "awsProfileName"} { // the login would be another identity's
+	for _, name := range []string{"awsRoleArn", "awsProfileName"} { // ignoring these options would log in as another identity
 		if options[name] != "" {
 			return fmt.Errorf("%s is not supported: give the keys with awsAccessKeyId and awsSecretAccessKey, or set awsInstanceRole=true", name)
 		}

@@ -32,7 +32,7 @@ func Inline(p Properties, readFile func(name string) ([]byte, error)) (Propertie
 		{"ssl.keystore.", "ssl.keystore.certificate.chain", openKeystore},
 	} {
 		file, password := p[f.prefix+"location"], p[f.prefix+"password"]
-		for _, name := range []string{"location", "password", "type"} { // the content says the type
+		for _, name := range []string{"location", "password", "type"} { // the type is detected from the file's content
 			delete(p, f.prefix+name)
 		}
 		if file == "" || !p.usesTLS() {
@@ -45,7 +45,7 @@ func Inline(p Properties, readFile func(name string) ([]byte, error)) (Propertie
 		text, err := textfile.Decode(data)
 		if err != nil || !bytes.Contains(text, []byte("-----BEGIN")) {
 			if text, err = f.open(data, password, cmp.Or(p["ssl.key.password"], password)); err != nil {
-				if strings.Contains(err.Error(), "asn1: ") { // the rest is a dump of the parser's state
+				if strings.Contains(err.Error(), "asn1: ") { // the rest of the message is a dump of the parser's state
 					err = errors.New("the file has another format, or is damaged")
 				}
 				return nil, fmt.Errorf("%slocation: cannot read %s as PEM, JKS or PKCS #12 with %spassword: %w", f.prefix, file, f.prefix, err)
@@ -115,7 +115,7 @@ func openKeystore(data []byte, password, keyPassword string) (text []byte, err e
 		}
 		chain = append([]*x509.Certificate{own}, chain...)
 		if at := slices.IndexFunc(chain, func(c *x509.Certificate) bool { return certifies(c, key) }); at > 0 {
-			chain = slices.Concat(chain[at:], chain[:at]) // Java writes them in the order of its entries
+			chain = slices.Concat(chain[at:], chain[:at]) // put the key's own certificate first; Java may store it later
 		}
 		for _, c := range chain {
 			text = appendPEM(text, "CERTIFICATE", c.Raw)

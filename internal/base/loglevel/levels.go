@@ -9,7 +9,8 @@ import (
 	"sync"
 )
 
-// Root is the name of the level of all components that have no level of their own.
+// Root is the name of the default level, which applies to every component without a level of its
+// own.
 const Root = "root"
 
 // Levels are the log levels of a node.
@@ -32,7 +33,7 @@ func New(root slog.Level) *Levels {
 	return l
 }
 
-// Of returns the levels of a logger with a handler of this package, or nil.
+// Of returns the Levels behind a logger; nil if its handler does not come from this package.
 func Of(logger *slog.Logger) *Levels {
 	if h, ok := logger.Handler().(handler); ok {
 		return h.levels
@@ -40,7 +41,7 @@ func Of(logger *slog.Logger) *Levels {
 	return nil
 }
 
-// All returns the levels by name, with Root.
+// All returns the level of each component by name, including Root.
 func (l *Levels) All() map[string]slog.Level {
 	l.mu.Lock()
 	defer l.mu.Unlock()

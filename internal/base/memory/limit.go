@@ -25,8 +25,8 @@ const (
 // Small reports whether budgets are below their full size.
 func (l Limit) Small() bool { return 0 < l && l < Plenty }
 
-// Scale returns the part of a budget that fits the limit: an eighth with 256 MiB, all of it from
-// Plenty on. full must be below 2^40.
+// Scale shrinks a budget of full bytes in proportion to the memory limit: to an eighth at 256 MiB,
+// and not at all from Plenty on. full must be below 2^40.
 func (l Limit) Scale(full int64) int64 {
 	if !l.Small() {
 		return full
@@ -38,8 +38,8 @@ func (l Limit) Scale(full int64) int64 {
 // least.
 func (l Limit) Count(full, least int) int { return max(least, int(l.Scale(int64(full)))) }
 
-// Runtime returns the soft limit for Go's runtime. Two fifths are left to the page cache, the
-// buffers of sockets and the program's code.
+// Runtime returns the soft memory limit for Go's runtime, three fifths of l. The rest is left for
+// the page cache, socket buffers and the program's code.
 func (l Limit) Runtime() int64 { return int64(l) / 5 * 3 }
 
 // unlimited is the threshold from which a value means no limit. cgroup version 1 shows a larger
@@ -83,7 +83,7 @@ func readOptional(root fs.FS, name string) (string, error) {
 // readLimit returns 0 for no limit.
 func readLimit(root fs.FS, name string) (Limit, error) {
 	text, err := readOptional(root, name)
-	if path.Base(name) == "memory.stat" { // includes the cgroups that a container does not see
+	if path.Base(name) == "memory.stat" { // memory.stat also covers parent cgroups that a container cannot see
 		_, text, _ = strings.Cut(text, "hierarchical_memory_limit ")
 		text, _, _ = strings.Cut(text, "\n")
 	}
@@ -126,7 +126,7 @@ func unescape(s string) string {
 // directories returns the directories of a cgroup and of those above it, given
 // /proc/self/mountinfo. A container's mount may show only a part of the hierarchy.
 func directories(mounts, group string, v1 bool) (dirs []string) {
-	if !path.IsAbs(group) || path.Clean(group) != group { // outside of the cgroup namespace
+	if !path.IsAbs(group) || path.Clean(group) != group { // the cgroup is outside this process's cgroup namespace
 		return nil
 	}
 	for line := range strings.Lines(mounts) {

@@ -62,13 +62,13 @@ func (j *Job) SetShare(share float64) {
 }
 
 // Pause sleeps after a step of work, in proportion to the step's duration. That is wall time, so
-// jobs give way even more on a busy machine. Pause reports whether ctx has not ended.
+// jobs give way even more on a busy machine. Pause returns false if ctx has ended.
 func (j *Job) Pause(ctx context.Context, worked time.Duration) bool {
 	busy := min(1, j.granted()*float64(runtime.GOMAXPROCS(0)))
 	return clock.Sleep(ctx, j.cpu.clock, time.Duration(float64(worked)*(1/busy-1)))
 }
 
-// granted returns the share of all processors that the job gets beside the other jobs.
+// granted returns the share of all processors that the job gets, given the other running jobs.
 func (j *Job) granted() float64 {
 	j.cpu.mu.Lock()
 	defer j.cpu.mu.Unlock()

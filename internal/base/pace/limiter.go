@@ -36,7 +36,7 @@ func (r Rate) Time(n float64) time.Duration {
 // Limiter is safe for concurrent use.
 type Limiter struct {
 	mu   sync.Mutex
-	debt float64   // negative for a credit
+	debt float64   // units not yet paid off; negative for a credit
 	paid time.Time // the time up to which the debt is paid off
 }
 
@@ -54,7 +54,7 @@ func (l *Limiter) Delay(now time.Time, r Rate) time.Duration { return r.Time(l.R
 func (l *Limiter) Reserve(now time.Time, r Rate, n float64) (debt float64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if now.After(l.paid) { // goroutines may arrive in another order than they read the clock
+	if now.After(l.paid) { // a caller may arrive with an older time than the previous caller
 		l.debt -= r.PerSecond * now.Sub(l.paid).Seconds()
 		l.paid = now
 	}
@@ -72,7 +72,7 @@ func (l *Limiter) Spend(n float64) {
 	l.debt += n
 }
 
-// Forgive cancels the debt above n units.
+// Forgive reduces the debt to at most n units.
 func (l *Limiter) Forgive(n float64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

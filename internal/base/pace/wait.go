@@ -17,7 +17,7 @@ func Backoff(first, longest time.Duration, n int) time.Duration {
 }
 
 // SleepOrWake is like [clock.Sleep], but also ends when it receives from wake, which may be nil. It
-// reports whether ctx has not ended.
+// returns false if ctx has ended.
 func SleepOrWake(ctx context.Context, c clock.Clock, d time.Duration, wake <-chan struct{}) bool {
 	t := c.NewTimer(d)
 	defer t.Stop()

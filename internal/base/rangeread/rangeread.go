@@ -32,21 +32,22 @@ type Request struct {
 	From        []Position // each partition at most once
 	Uncommitted bool
 	MaxBytes    int32
-	Wait        time.Duration // for the first byte
+	Wait        time.Duration // how long the leader may wait for the first byte
 }
 
 // Result is the response for one position.
 type Result struct {
 	kmsg.FetchResponseTopicPartition
 	Err       error        // a *kerr.Error or ErrNoAnswer
-	End       kafka.Offset // of the records that the isolation level shows
-	Throttled bool         // a quota may have kept batches out
+	End       kafka.Offset // the end of the records that are visible at the isolation level
+	Throttled bool         // a quota may have withheld batches
 }
 
-// ByName is a Fetch request in a version that has the names of topics, which all brokers support.
+// ByName wraps a Fetch request so that it is sent in a version that identifies topics by name,
+// which all brokers support.
 type ByName struct{ *kmsg.FetchRequest }
 
-// MaxVersion is the last version without topic IDs.
+// MaxVersion returns the last version of Fetch without topic IDs.
 func (ByName) MaxVersion() int16 { return 12 }
 
 // Send runs the request with call, and returns a result for each position, in their order.
@@ -108,7 +109,7 @@ type Aborted = kmsg.FetchResponseTopicPartitionAbortedTransaction
 // aborted transaction. If producer 7 is listed with offset 100, its transactional batches are
 // aborted from offset 100 up to its next marker; those after the marker are a new transaction.
 type Batches struct {
-	record.Batch      // the current one
+	record.Batch      // the current batch
 	Aborted      bool // the current batch belongs to an aborted transaction
 	// Err is why the iteration ended early. It is record.ErrPartial if the response ends inside a
 	// batch, which is normal when a response reaches its size limit.
@@ -119,7 +120,7 @@ type Batches struct {
 	aborting map[kafka.ProducerID]bool
 }
 
-// Batches returns a walk that is positioned before the first batch.
+// Batches returns an iterator that is positioned before the first batch.
 func (r *Result) Batches() Batches {
 	slices.SortFunc(r.AbortedTransactions, func(a, b Aborted) int { return cmp.Compare(a.FirstOffset, b.FirstOffset) })
 	return Batches{rest: r.RecordBatches, coming: r.AbortedTransactions, aborting: map[kafka.ProducerID]bool{}}

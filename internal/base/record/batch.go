@@ -154,7 +154,8 @@ func (b Batch) SetMaxTimestamp(t TimestampType, millis int64) {
 	b.renewCRC()
 }
 
-// ClearProducer makes b a batch of no producer and no transaction.
+// ClearProducer removes the batch's producer ID, epoch and sequence number, and its transactional
+// flag.
 func (b Batch) ClearProducer() {
 	b[offAttributes+1] &^= attrTransactional
 	for i := offProducerID; i < offCount; i++ { // the ID, the epoch and the sequence become -1
@@ -299,7 +300,7 @@ func (c *Codecs) ReadEndTransaction(b Batch) (m EndTransaction, millis int64, ok
 // __transaction_state. Producer ID and epoch are not enough: librdkafka, and all clients before
 // KIP-890, use one epoch for all their transactions. The zero value identifies no transaction.
 type Decision struct {
-	Cluster   uint64            `json:"cluster,string"` // see ClusterSum
+	Cluster   uint64            `json:"cluster,string"` // hash of the cluster ID; see ClusterSum
 	Partition int32             `json:"partition"`
 	Epoch     kafka.LeaderEpoch `json:"epoch"`
 	Offset    kafka.Offset      `json:"offset"`

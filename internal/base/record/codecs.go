@@ -61,7 +61,7 @@ type Codecs struct {
 	gzip, lz4, zstd, snappy, walk sync.Pool  // *gzipReader, *lz4.Reader, *zstd.Decoder, *snappyReader, *stream
 	gzipOut, lz4Out, zstdOut      sync.Pool  // *gzipWriter, *lz4.Writer, *zstdEncoder
 	wide                          sync.Mutex // locked while a zstd frame is decoded with the largest window
-	large                         sync.Mutex // see gatherShared
+	large                         sync.Mutex // held by the one stream that holds a record larger than gatherShared
 	fitting
 }
 
@@ -72,13 +72,13 @@ var errTooMuchOutput = errors.New("decompressed records exceed the limit")
 type reader struct {
 	io.Reader
 	put    func()
-	narrow bool // the decoder has less memory than the input asks for
+	narrow bool // the decoder got a smaller window than the input asks for
 }
 
 // needsMemory reports whether input that failed to decode might succeed if the decoder got all the
 // memory that the input asks for.
 func (r reader) needsMemory(err error) bool {
-	return r.narrow || errors.Is(err, zstd.ErrWindowSizeExceeded) // in a later frame
+	return r.narrow || errors.Is(err, zstd.ErrWindowSizeExceeded) // a later frame may ask for a larger window than the first
 }
 
 // open returns a decoder of src, which the caller must put back. window is one of
@@ -201,7 +201,7 @@ func NewCodecs(limit memory.Limit) *Codecs {
 	}}
 }
 
-// errNoMemory refuses a batch above batchMax.
+// errNoMemory returns the error for a batch larger than batchMax.
 func (c *Codecs) errNoMemory(what string) error {
 	return kafka.ErrMessageTooLarge.With("%s exceeds the %d MiB that the node's memory limit allows; send smaller batches, or give the node more memory",
 		what, c.batchMax>>20)
@@ -214,7 +214,7 @@ func (c *Codecs) windows(limit int64) (windows [3]uint64, n int) {
 	switch {
 	case c.batchMax == 0:
 		return [3]uint64{0, zstdWindowMax}, 2
-	case limit <= c.batchMax: // no content refers further back than its own size
+	case limit <= c.batchMax: // a window as large as the output is always enough
 		return [3]uint64{0, uint64(c.batchMax)}, 2
 	}
 	return [3]uint64{0, uint64(c.batchMax), zstdWindowMax}, 3

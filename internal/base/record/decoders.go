@@ -64,20 +64,20 @@ const (
 
 var errSnappy = errors.New("malformed snappy framing")
 
-// snappyReader decodes both forms.
+// snappyReader decodes snappy, with xerial framing or as one raw block.
 type snappyReader struct {
 	src    *bytes.Reader
 	first  bool
 	framed bool
 	in     []byte
-	out    []byte // decoded, but not read
+	out    []byte // decoded bytes that have not been read yet
 	buf    []byte
-	limit  int64 // of a decoded block, in bytes
+	limit  int64 // size limit of a decoded block, in bytes
 }
 
 func (s *snappyReader) reset(src *bytes.Reader) {
 	s.src, s.first, s.framed, s.out = src, true, false, nil
-	if cap(s.buf) > 1<<20 { // from a large raw block
+	if cap(s.buf) > 1<<20 { // do not keep the buffer of a large raw block
 		s.buf = nil
 	}
 	if cap(s.in) > 1<<20 {
@@ -155,7 +155,7 @@ func (s *snappyReader) block(n int) error {
 
 const (
 	lz4Magic      = 0x184d2204
-	lz4HeaderSize = 7 // without the content size
+	lz4HeaderSize = 7 // bytes, without the optional content size
 	lz4Stored     = 1 << 31
 )
 
@@ -180,7 +180,7 @@ func lz4Frame(data []byte) (int, error) {
 		return 0, errLZ4Linked
 	}
 	p := lz4HeaderSize
-	if flags&0x08 != 0 { // content size
+	if flags&0x08 != 0 { // the header includes the content size
 		p += 8
 	}
 	checksum := 0
@@ -201,7 +201,7 @@ func lz4Frame(data []byte) (int, error) {
 		}
 		p += int(size) + checksum
 	}
-	if flags&0x04 != 0 { // content checksum
+	if flags&0x04 != 0 { // the frame ends with a content checksum
 		p += 4
 	}
 	if p > len(data) {
@@ -266,21 +266,21 @@ func (c *Codecs) openZstd(src *bytes.Reader, wide uint64) (reader, error) {
 	return reader{Reader: z, put: func() { _ = z.Reset(nil); c.zstd.Put(z) }, narrow: narrow}, nil
 }
 
-// withZstdWindow returns a copy of a patchable frame whose header states the given window. window
-// must be a power of two.
+// withZstdWindow returns a copy of a zstd frame with its header patched to state the given window
+// size. The frame must be patchable (see zstdWindowOf), and window must be a power of two.
 func withZstdWindow(src *bytes.Reader, window uint64) *bytes.Reader {
 	frame := make([]byte, src.Len())
-	_, _ = src.ReadAt(frame, 0) // src is unread, and has these bytes
+	_, _ = src.ReadAt(frame, 0) // cannot fail: src is unread and has len(frame) bytes
 	frame[5] = byte(bits.TrailingZeros64(window)-10) << 3
 	return bytes.NewReader(frame)
 }
 
-// openWideZstd waits until no other frame is decoded with a wide window. stated and patchable are
-// the results of zstdWindowOf.
+// openWideZstd returns a decoder with a large window, after waiting until no other frame is decoded
+// with one. stated and patchable are the results of zstdWindowOf.
 func (c *Codecs) openWideZstd(src *bytes.Reader, window, stated uint64, patchable bool) (reader, error) {
 	narrow := window < zstdWindowMax && stated > window
 	if narrow {
-		if !patchable { // the window is the size of the content
+		if !patchable { // such a frame's window is its content size, which cannot be changed
 			return reader{}, errTooMuchOutput
 		}
 		src = withZstdWindow(src, window)
@@ -302,8 +302,9 @@ func newZstd(window uint64) (*zstd.Decoder, error) {
 	return zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderLowmem(true), zstd.WithDecoderMaxWindow(window))
 }
 
-// zstdWindowOf returns the window size that a frame states (RFC 8878, 3.1.1.1), 0 if there is no
-// frame, and whether the size has a byte of its own, which can be patched.
+// zstdWindowOf returns the window size that a frame's header states (RFC 8878, 3.1.1.1); 0 if there
+// is no frame. patchable reports whether the size is stored in a byte of its own, which can be
+// overwritten.
 func zstdWindowOf(h []byte) (window uint64, patchable bool) {
 	if len(h) < 14 || binary.LittleEndian.Uint32(h) != zstdMagic {
 		return 0, false

@@ -46,7 +46,7 @@ type Keep struct {
 
 // Applied is the result of Apply.
 type Applied struct {
-	Records  int // records kept
+	Records  int // number of records kept
 	Dropped  int
 	Verbatim bool // the batch is unchanged
 }

@@ -35,15 +35,15 @@ const (
 // Limits describes the batches that a partition accepts. Times are in milliseconds.
 type Limits struct {
 	Origin          Origin
-	MaxBatchBytes   int   // max.message.bytes: of the batch as stored
-	MaxUncompressed int64 // bytes; 0 is DefaultMaxUncompressed
+	MaxBatchBytes   int   // size limit of the batch as stored (max.message.bytes)
+	MaxUncompressed int64 // size limit of the decompressed records; 0 means DefaultMaxUncompressed
 	Compacted       bool  // cleanup.policy has compact: every record needs a key
 	Codec           Codec // compression.type; KeepCodec for "producer"
-	Level           Level // of Codec, if a batch is recompressed
+	Level           Level // compression level for Codec, if a batch is recompressed
 	TimestampType   TimestampType
 	BeforeMax       int64     // message.timestamp.before.max.ms
 	AfterMax        int64     // message.timestamp.after.max.ms
-	Now             int64     // wall clock, since 1970
+	Now             int64     // the current time, in milliseconds since 1970
 	ProduceVersion  int16     // version of the Produce request: zstd needs 7; 0 skips the check
 	Inspector       Inspector // gets each record that has passed the other checks; may be nil
 }
@@ -59,7 +59,7 @@ type Valid struct {
 
 // RecordError describes one rejected record (KIP-467).
 type RecordError struct {
-	Index   int32 // within the batch
+	Index   int32 // the record's position within the batch
 	Message string
 }
 
@@ -103,7 +103,7 @@ func (c *Codecs) Validate(buf []byte, l *Limits) (Valid, error) {
 	w.inspector = l.Inspector
 	if b.TimestampType() == LogAppendTime && (l.TimestampType == LogAppendTime || b.MaxTimestamp() == NoTimestamp) {
 		w.fixed, w.base, w.refuseAll = true, b.MaxTimestamp(), true
-	} // otherwise it is stored as CreateTime with the records' own timestamps
+	} // a batch that no branch changed is stored as CreateTime, with its records' timestamps
 	if l.TimestampType == CreateTime {
 		w.low, w.high = clock.AddMillis(l.Now, -l.BeforeMax), clock.AddMillis(l.Now, l.AfterMax)
 	}
@@ -262,8 +262,8 @@ type Exempt struct{ Key, Value Marks }
 // Marks describe which keys, or which values, are exempt. Null is always exempt.
 type Marks struct {
 	Any bool // every key, or every value, is exempt
-	// Header is the name of a header. If a record has headers of that name, it matches if all of
-	// them have one of Values. Otherwise it matches if its key or value begins with one of
+	// Header is the name of a record header. A record with such headers is exempt if each of them
+	// has one of Values. A record without them is exempt if its key or value begins with one of
 	// Prefixes.
 	Header   string
 	Values   [][]byte
@@ -284,7 +284,7 @@ func PrefixOf(data []byte) Prefix {
 	return Prefix{bits: word(data), mask: 1<<(8*len(data)) - 1, size: int32(len(data))}
 }
 
-// word returns the first eight bytes, filled up with zeros.
+// word returns the first eight bytes of data as a number, padded with zeros.
 func word(data []byte) (w uint64) {
 	if len(data) >= 8 {
 		return binary.LittleEndian.Uint64(data)
@@ -328,8 +328,8 @@ func (m *Marks) match(r []byte, s span, headers int) bool {
 	return false
 }
 
-// matchHeaders reports whether a record has the header, and whether all its values are known. It
-// decodes lengths of one byte inline.
+// matchHeaders reports whether a record has the header Marks.Header, and whether all its values are
+// in Marks.Values. It decodes lengths of one byte inline.
 func (m *Marks) matchHeaders(r []byte, at int) (found, known bool) {
 	for r[at] >= 0x80 {
 		at++
@@ -342,7 +342,7 @@ func (m *Marks) matchHeaders(r []byte, at int) (found, known bool) {
 		at = name + int(size)
 		named := string(r[name:at]) == m.Header
 		size, value := int32(r[at]>>1), at+1
-		if r[at]&0x81 != 0 { // long or null
+		if r[at]&0x81 != 0 { // the length takes more than one byte, or is null
 			size, value = varint32(r, at)
 		}
 		at = value + int(max(size, 0))

@@ -16,13 +16,13 @@ type walker struct {
 	needKeys  bool
 	low, high int64 // bounds of a timestamp, inclusive
 	refuseAll bool  // reject all records: a producer may not set LogAppendTime
-	now       int64 // wall clock
+	now       int64 // the current time, in milliseconds since 1970
 	inspector Inspector
 	exempt    *Exempt
 
-	max        int64 // largest timestamp
+	max        int64 // largest timestamp seen so far
 	errs       []RecordError
-	wrong      int  // rejected records, listed or not
+	wrong      int  // number of rejected records, including those not listed
 	badTime    bool // a record was rejected for its timestamp
 	unfinished bool // the inspector has not seen all records
 }
@@ -48,7 +48,7 @@ func (w *walker) walk(data []byte) error {
 		p += int(size)
 
 		var delta int64
-		q := 2 // after the attributes, which are unused, and a delta of one byte
+		q := 2 // skip the unused attributes byte and a one-byte timestamp delta
 		if len(r) > 1 && r[1] < 0x80 {
 			delta = int64(r[1]>>1) ^ -int64(r[1]&1)
 		} else if delta, q = varint(r, 1); q < 0 {
@@ -64,7 +64,7 @@ func (w *walker) walk(data []byte) error {
 			q = behind
 		}
 		keyAt, keySize := 0, int32(-1)
-		if q < len(r) && r[q] == 1 { // -1
+		if q < len(r) && r[q] == 1 { // 1 encodes the length -1, which means null
 			q++
 		} else {
 			keySize, q = varint32(r, q)
@@ -142,7 +142,7 @@ func (w *walker) refuse(i int32, ts int64, nullKey bool) {
 	case nullKey && w.needKeys:
 		msg = "a compacted topic takes no record without a key"
 	case !w.refuseAll && ts == NoTimestamp:
-		return // no timestamp: not checked
+		return // a record without a timestamp is not checked
 	case !w.refuseAll:
 		msg = kafka.ErrInvalidTimestamp.With("timestamp %d is outside of [%d, %d] "+
 			"(message.timestamp.before.max.ms and message.timestamp.after.max.ms)", ts, w.low, w.high).Msg
@@ -196,9 +196,9 @@ func errRecordOffset(i int32) error {
 
 // Inspector applies rules to the content of records; see [Limits].
 type Inspector interface {
-	// Inspect returns an error if the record is refused. The Exempt, which may be nil, describes
-	// later records that need no call. Inspect must not wait for I/O, nor keep the slices. It may
-	// be called twice for one record.
+	// Inspect returns an error if the record is refused. It may also return an Exempt, which
+	// describes later records for which Inspect need not be called. Inspect must not wait for I/O,
+	// nor keep the slices. It may be called twice for one record.
 	Inspect(key, value []byte, headers RawHeaders) (*Exempt, error)
 }
 
@@ -219,7 +219,7 @@ func (w *walker) inspect(i int32, r []byte) {
 	case n > 0 && w.errs[n-1].Index == i:
 		return
 	case n == maxRecordErrors:
-		w.unfinished = true // an inspector's errors are expensive
+		w.unfinished = true // stop inspecting, because an inspector's errors are expensive
 		return
 	}
 	f := fields{b: r, p: 1}
@@ -234,9 +234,9 @@ func (w *walker) inspect(i int32, r []byte) {
 	}
 }
 
-// gatherShared is the largest record that many streams may hold at the same time, in bytes. Only
-// one stream at a time holds a larger record, because a small compressed request can contain a
-// record of hundreds of megabytes.
+// gatherShared is the record size, in bytes, up to which any number of streams may buffer a record
+// at the same time. Only one stream at a time buffers a larger record, because a small compressed
+// request can contain a record of hundreds of megabytes.
 const gatherShared = 2 << 20
 
 // gather makes the window contain the next n bytes. If it returns false, err is set.
@@ -291,9 +291,9 @@ const streamWindow = 32 << 10
 type stream struct {
 	r      io.Reader
 	buf    []byte
-	p, end int         // unread: buf[p:end]
+	p, end int         // the unread bytes are buf[p:end]
 	left   int64       // bytes that may still be decoded
-	err    error       // sticky; io.EOF at the end
+	err    error       // the first error; io.EOF at the end of the input
 	large  *sync.Mutex // locked while buf exceeds gatherShared
 }
 

@@ -25,7 +25,7 @@ type Group struct {
 	mu      struct {
 		sync.Mutex
 		ctx     context.Context         // nil before Run
-		early   []func(context.Context) // passed to Go before Run
+		early   []func(context.Context) // functions passed to Go before Run began
 		stopped bool
 	}
 }

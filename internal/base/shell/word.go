@@ -23,7 +23,7 @@ func Word(text string) string {
 		for _, b := range []byte(text[:n]) {
 			switch {
 			case unsafe(r):
-				word = fmt.Appendf(word, `\%03o`, b) // in hexadecimal, a digit after it would be ambiguous
+				word = fmt.Appendf(word, `\%03o`, b) // octal, because a digit after a hexadecimal escape would be ambiguous
 			case b == '\'' || b == '\\':
 				word = append(word, '\\', b)
 			default:

@@ -13,7 +13,7 @@ import (
 // Names of encodings in addition to those of the WHATWG Encoding Standard.
 const (
 	Binary = "binary" // all bytes unchanged, including a byte-order mark
-	Text   = "text"   // UTF-8, or UTF-16 if there are NUL characters, which text does not have
+	Text   = "text"   // UTF-8, or UTF-16 if the bytes include NULs, which UTF-8 text never has
 )
 
 // ErrDamaged is returned for bytes that are invalid in the encoding of the file.
@@ -56,7 +56,7 @@ func Decode(file []byte) ([]byte, error) {
 	return text, nil
 }
 
-// TrimMark returns UTF-8 text without its byte-order mark.
+// TrimMark removes the byte-order mark, if any, from UTF-8 text.
 func TrimMark(text []byte) []byte { return bytes.TrimPrefix(text, []byte(utf8Mark)) }
 
 // marked returns the encoding that a byte-order mark at the start of head declares, and the mark's
@@ -76,8 +76,9 @@ func marked(head []byte) (name string, length int) {
 // sample is the number of bytes that unmarked examines.
 const sample = 512
 
-// unmarked returns the encoding of UTF-16 text without a byte-order mark, or "". In UTF-16 text at
-// least half of the characters are below U+0100, and none is a control character.
+// unmarked detects UTF-16 text that has no byte-order mark, and returns its encoding, or "". It
+// requires that at least half of the characters are below U+0100, and that none is a control
+// character.
 func unmarked(head []byte) string {
 	for first, name := range []string{utf16LE, utf16BE} { // first is the position of the first low byte
 		latin, pairs := 0, len(head)/2
@@ -138,7 +139,7 @@ func decoderOf(name string) (transform.Transformer, error) {
 
 type strict struct {
 	transform.Transformer
-	replacement []byte // U+FFFD in the encoding, which is valid input
+	replacement []byte // U+FFFD in the source encoding; in the input, it is valid text
 }
 
 func (s *strict) Transform(dst, src []byte, atEOF bool) (nDst, nSrc int, err error) {

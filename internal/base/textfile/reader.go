@@ -63,7 +63,7 @@ func (r *Reader) detect() error {
 		name = cmp.Or(guess, "utf-8")
 	}
 	r.marked = mark > 0
-	_, _ = r.in.Discard(mark) // it is buffered
+	_, _ = r.in.Discard(mark) // cannot fail: the bytes are already buffered
 	if name == "" || name == "utf-8" && r.encoding == "" {
 		r.text = r.in
 		return nil
@@ -84,12 +84,12 @@ var ErrOldMac = errors.New("lines end with CR only, as old Mac programs write th
 
 // Lines reads the lines of a stream.
 type Lines struct {
-	Number int // of the line that the last Next returned or failed in, from 1
+	Number int // number of the line that Next last returned or failed in, starting at 1
 
 	text *Reader
 	in   *bufio.Reader
 	max  int
-	long []byte // a line that exceeds the buffer of in
+	long []byte // collects a line that is longer than the reader's buffer
 }
 
 // NewLines returns the lines of r, of at most max bytes each.

@@ -10,12 +10,12 @@ import (
 	"unicode"
 )
 
-// Unit is what a number without a unit counts.
+// Unit is the unit of a key's or flag's plain number, such as milliseconds or bytes.
 type Unit struct {
 	name  string
-	scale int64 // in nanoseconds or bytes
+	scale int64 // the size of the unit, in nanoseconds or bytes
 	size  bool
-	rate  bool // per second
+	rate  bool // the unit is a rate per second
 	parts bool // the number may have a fraction
 }
 
@@ -34,7 +34,8 @@ var (
 
 const day = int64(24 * time.Hour)
 
-// timeScales are matched exactly, because M is a month or a minute. Months have no fixed length.
+// timeScales are the units of durations. They are case-sensitive, because M could mean month or
+// minute. Months are not supported, because they have no fixed length.
 var timeScales = map[string]int64{
 	"ns": 1, "us": 1e3, "µs": 1e3, "ms": 1e6, "s": 1e9, "sec": 1e9, "second": 1e9, "seconds": 1e9,
 	"m": 60e9, "min": 60e9, "minute": 60e9, "minutes": 60e9, "h": 3600e9, "hour": 3600e9, "hours": 3600e9,
@@ -49,7 +50,7 @@ var sizeScales = map[string]int64{
 	"ki": 1 << 10, "mi": 1 << 20, "gi": 1 << 30, "ti": 1 << 40, "pi": 1 << 50,
 }
 
-// textMax limits the cost of exact arithmetic.
+// textMax limits the length of a value, and so the cost of exact arithmetic on it.
 const textMax = 64
 
 // sum adds the terms of a text such as "1h 30m". It returns nil if the text is anything else.
@@ -88,9 +89,10 @@ func ParseDuration(text string) (time.Duration, error) {
 	return 0, errors.New("want a duration with a unit, such as 500ms, 30s, 5m, 2h or 7d")
 }
 
-// Plain returns a duration or a size as a number of u. A text that does not begin with a digit and
-// end with a letter is returned as it is, for the caller's own parser. Parts of a byte are dropped;
-// any other value must be a whole number of u, except for Gigabytes.
+// Plain converts a duration or size such as "7d" to a plain number in the unit u. Text that does
+// not both begin with a digit and end with a letter is returned unchanged, for the caller's own
+// parser. Fractions of a byte are dropped; any other value must be a whole number of u, unless u is
+// Gigabytes.
 func (u Unit) Plain(text string) (string, error) {
 	amount := strings.TrimSpace(text)
 	if digits := strings.TrimLeft(amount, "+-."); digits == "" || !unicode.IsDigit(rune(digits[0])) ||
@@ -127,7 +129,7 @@ func Plain(name, value string) (string, error) {
 	return value, nil
 }
 
-// Of returns the unit that a name has, such as milliseconds for retention.ms.
+// Of returns the unit that the name of a key implies, such as milliseconds for retention.ms.
 func Of(name string) (u Unit, ok bool) {
 	words := strings.Split(strings.ReplaceAll(name, "_", "."), ".")
 	ends := func(suffixes ...string) bool {

@@ -17,8 +17,8 @@ func Unmounted(dir string) string {
 	return inMounts(dir, func(mounts, dir string) string { return unmounted(string(fstab), mounts, dir) })
 }
 
-// VolumeOf returns the mount point of the file system that has dir, if that file system outlasts a
-// container. It returns "" for the root file system and for memory.
+// VolumeOf returns the mount point of the file system that contains dir, if that file system
+// outlasts a container. It returns "" for the root file system and for in-memory file systems.
 func VolumeOf(dir string) string { return inMounts(dir, volumeOf) }
 
 // inMounts calls find with the process's mounts and the real path of dir. It returns "" if either
@@ -86,7 +86,7 @@ func unmounted(fstab, mounts, dir string) string {
 	return expected
 }
 
-// unescape decodes the octal escapes of both files, such as \040 for a space.
+// unescape decodes the octal escapes in fstab and mountinfo, such as \040 for a space.
 func unescape(s string) string {
 	var b strings.Builder
 	for i := 0; i < len(s); i++ {

@@ -49,7 +49,7 @@ func (OS) RenameNew(oldName, newName string) error { return renameNew(oldName, n
 func linkNew(oldName, newName string) error {
 	err := os.Link(oldName, newName)
 	if errors.Is(err, fs.ErrExist) && sameFile(oldName, newName) {
-		err = nil // NFS has repeated the request after a lost response
+		err = nil // the link succeeded: NFS repeated the request after a lost response
 	}
 	if err != nil {
 		return err
@@ -227,12 +227,11 @@ func control(f *os.File, op string, call func(fd int) error) error {
 	return nil
 }
 
-// HasName reports whether an open file that was removed under one name has another name (a hard
-// link).
+// HasName reports whether an open file that has been removed still has another name (a hard link).
 func HasName(f File) bool {
 	in := f.OSFile()
 	if in == nil {
-		return false // in memory
+		return false // an in-memory file has no other names
 	}
 	var st unix.Stat_t
 	err := control(in, "fstat", func(fd int) error { return unix.Fstat(fd, &st) })

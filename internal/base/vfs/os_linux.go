@@ -14,7 +14,7 @@ const errFileSystemCorrupt = unix.EUCLEAN
 
 // boot returns the kernel's random ID of this boot.
 func boot() string {
-	id, _ := os.ReadFile("/proc/sys/kernel/random/boot_id") // unknown without /proc
+	id, _ := os.ReadFile("/proc/sys/kernel/random/boot_id") // without /proc, the ID stays empty (unknown)
 	return string(id)
 }
 
@@ -64,7 +64,8 @@ func dropCache(f *os.File, offset, length int64) error {
 }
 
 func readOnce(f *os.File, b []byte, offset int64) (n int) {
-	_ = control(f, "preadv2", func(fd int) (err error) { // EOPNOTSUPP before Linux 6.14, and on some file systems
+	// The call fails with EOPNOTSUPP before Linux 6.14, and on some file systems.
+	_ = control(f, "preadv2", func(fd int) (err error) {
 		n, err = unix.Preadv2(fd, [][]byte{b}, offset, unix.RWF_DONTCACHE)
 		return err
 	})
@@ -82,7 +83,7 @@ func blockSize(st *unix.Statfs_t) int64 {
 
 func renameNew(oldName, newName string) error {
 	err := unix.Renameat2(unix.AT_FDCWD, oldName, unix.AT_FDCWD, newName, unix.RENAME_NOREPLACE)
-	if errors.Is(err, unix.EINVAL) || errors.Is(err, unix.ENOSYS) { // NFS
+	if errors.Is(err, unix.EINVAL) || errors.Is(err, unix.ENOSYS) { // the file system lacks such a rename, as NFS does
 		if linked := linkNew(oldName, newName); !errors.Is(linked, unix.EPERM) {
 			return linked
 		}
@@ -100,7 +101,7 @@ var osPageSize = int64(os.Getpagesize())
 func cached(f *os.File, offset, length int64) (all bool) {
 	first := offset / osPageSize
 	pages := (offset+length-1)/osPageSize - first + 1
-	_ = control(f, "cachestat", func(fd int) error { // all stays false
+	_ = control(f, "cachestat", func(fd int) error { // after an error, all stays false
 		var stat unix.Cachestat_t
 		part := unix.CachestatRange{Off: uint64(offset), Len: uint64(length)}
 		all = unix.Cachestat(uint(fd), &part, &stat, 0) == nil && stat.Cache >= uint64(pages) ||
@@ -116,7 +117,7 @@ func resident(fd int, first, pages int64) bool {
 	if err != nil {
 		return false
 	}
-	defer func() { _ = unix.MunmapPtr(mapped, uintptr(pages*osPageSize)) }() // the range is valid
+	defer func() { _ = unix.MunmapPtr(mapped, uintptr(pages*osPageSize)) }() // cannot fail: the range was just mapped
 	var states [1024]byte
 	for done := int64(0); done < pages; done += int64(len(states)) {
 		n := min(pages-done, int64(len(states)))

@@ -26,8 +26,8 @@ func allocate(*os.File, int64, int64) error { return errors.ErrUnsupported }
 // writeBack does nothing: there is no such system call.
 func writeBack(*os.File, int64, int64) error { return nil }
 
-// dropCache does nothing: there is no such system call, and the pages that it guards against
-// (marked clean by a failed fsync) are specific to Linux.
+// dropCache does nothing, because this operating system has no such system call. Only Linux needs
+// it, to discard pages that a failed fsync has marked clean.
 func dropCache(*os.File, int64, int64) error { return nil }
 
 func blockSize(st *unix.Statfs_t) int64 { return int64(st.Bsize) }

@@ -66,7 +66,7 @@ type FS interface {
 // Info describes a file.
 type Info struct {
 	Name string
-	Size int64 // bytes
+	Size int64 // in bytes
 	Dir  bool
 	// Modified is the time of the last write to the content.
 	Modified time.Time
@@ -146,8 +146,8 @@ func Temporary(err error) bool {
 	return TooManyOpen(err) || NoSpace(err) && !IsSync(err)
 }
 
-// IsSync reports whether an error comes from a sync, or may come from one because it names neither
-// file nor call.
+// IsSync reports whether an error comes from a sync. An error that names neither a file nor a call
+// counts too, because it might.
 func IsSync(err error) bool {
 	var named *fs.PathError
 	switch {

@@ -82,7 +82,7 @@ func (b *Budget) Acquire(n int64, done <-chan struct{}) error {
 			return ErrCanceled
 		}
 	}
-	b.used.Add(-n) // granted in the meantime
+	b.used.Add(-n) // the bytes were granted in the meantime; give them back
 	b.grantLocked()
 	return ErrCanceled
 }

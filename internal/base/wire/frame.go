@@ -23,14 +23,14 @@ import (
 // instead, several half-received frames could fill the memory and wait for each other forever.
 type Frames struct {
 	Buffers
-	large     *Budget // for all frames
+	large     *Budget // the common part, which frames of any size may use
 	medium    *Budget
 	small     *Budget
-	begun     *Budget // for the beginnings of frames
+	begun     *Budget // the part for the first bytes of frames that are still arriving
 	mediumMax int64   // the largest medium frame, in bytes
 
-	oversizeMax int64                // see AdmitOversize
-	oversize    weak.Pointer[Buffer] // of the last oversize frame; it belongs to the holder of all of large
+	oversizeMax int64                // size limit of frames that exceed the budget; see AdmitOversize
+	oversize    weak.Pointer[Buffer] // the last oversize frame's buffer; whoever has reserved all of large owns it
 }
 
 // SmallFrame is the largest frame that counts as small, in bytes.
@@ -59,11 +59,12 @@ func (f *Frames) Waiting() bool {
 func (f *Frames) MaxFrame() int64 { return max(f.large.limit, f.oversizeMax) }
 
 // AdmitOversize admits frames of up to size bytes, even if they exceed the limit. Such a frame
-// reserves the whole common part, so that there is one at a time. AdmitOversize must be called
-// before the first frame is read.
+// reserves all memory that is common to all frames, so only one can exist at a time. AdmitOversize
+// must be called before the first frame is read.
 func (f *Frames) AdmitOversize(size int64) { f.oversizeMax = size }
 
-// oversizeBuffer returns the buffer for an oversize frame. Memory may not suffice for two.
+// oversizeBuffer returns the buffer for an oversize frame. It reuses the last one if possible,
+// because memory may not suffice for two.
 func (f *Frames) oversizeBuffer(size int) *Buffer {
 	if b := f.oversize.Value(); b != nil {
 		if size <= cap(b.B) {
@@ -84,8 +85,8 @@ type Frame struct {
 	frames   *Frames
 	buffer   *Buffer
 	from     *Budget
-	reserved int64 // bytes of from
-	oversize bool  // buffer is Frames.oversize
+	reserved int64 // bytes reserved in the budget from
+	oversize bool  // the frame uses the shared buffer Frames.oversize
 }
 
 // Oversize reports whether the frame exceeds the limit; see [Frames.AdmitOversize]. Nothing should
@@ -207,8 +208,8 @@ func ParseHeader(frame []byte) (Header, error) {
 }
 
 const (
-	chunkBytes = 16 << 10 // read at once, so that small frames need few system calls
-	maxProven  = 4 << 20  // largest buffer allocated for a length prefix, once a frame of that size has arrived
+	chunkBytes = 16 << 10 // size of one read, so that small frames need few system calls
+	maxProven  = 4 << 20  // largest buffer to allocate on a length prefix alone, once a frame of that size has arrived
 )
 
 // FrameReader reads frames from a connection. While it waits for a frame on a plain socket, it uses
@@ -225,7 +226,7 @@ type FrameReader struct {
 
 	header  [4]byte
 	headerN int
-	chunk   *Buffer // nil, or bytes read after the last frame: chunk.B[at:]
+	chunk   *Buffer // holds the bytes read beyond the last frame, in chunk.B[at:]; may be nil
 	at      int
 	proven  int // size of the largest frame received
 
@@ -241,8 +242,8 @@ type FrameReader struct {
 
 // frameProgress is the progress of a partially received frame.
 type frameProgress struct {
-	size    atomic.Int64 // 0 unless the reader waits for the client to send the rest
-	arrived atomic.Int64 // bytes
+	size    atomic.Int64 // size of the frame; 0 unless the reader waits for the client to send the rest
+	arrived atomic.Int64 // bytes of the frame that have arrived
 }
 
 // NewFrameReader returns a reader for frames of at most limit bytes.
@@ -338,7 +339,7 @@ func (r *FrameReader) readBody(f *Frame, size int, done <-chan struct{}) error {
 	if r.chunk != nil {
 		have = len(r.chunk.B) - r.at
 	}
-	room := size // of the first buffer
+	room := size // size of the first buffer
 	var err error
 	if have < size && size > min(r.proven, maxProven) {
 		room = min(size, max(have, 512))
@@ -391,7 +392,7 @@ func (r *FrameReader) readRest(f *Frame, n, room, size int, done <-chan struct{}
 func (r *FrameReader) grow(f *Frame, n, size int, done <-chan struct{}) (room int, err error) {
 	room = min(size, 4*max(n, r.proven))
 	if f.reserved < int64(size) {
-		r.progress.size.Store(0) // the reader does not wait for the client
+		r.progress.size.Store(0) // while waiting for memory, the reader is not waiting for the client
 		if err := f.reserveWhole(r.frames, int64(size), done); err != nil {
 			return 0, err
 		}

@@ -6,9 +6,9 @@ import (
 	"fmt"
 )
 
-// GuardLimits bound the memory of a decoded request, beside its frame.
+// GuardLimits bound the memory that a decoded request takes in addition to its frame.
 type GuardLimits struct {
-	MaxDecoded int64 // bytes
+	MaxDecoded int64 // in bytes
 	// A decoded request may use Free bytes, plus Amplification bytes for each byte of its body. The
 	// smallest useful element, a topic name in Metadata, grows about tenfold when it is decoded.
 	Free          int64
@@ -35,7 +35,7 @@ var ErrNoSchema = errors.New("no schema for this API key and version")
 // Refusal is the error for a request that is malformed or would take too much memory to decode.
 type Refusal struct {
 	Key, Version int16
-	Offset       int // bytes into the body
+	Offset       int // position of the fault in the body, in bytes
 	Reason       string
 }
 
@@ -45,8 +45,8 @@ func (r *Refusal) Error() string {
 
 // The memory, in bytes, that kmsg allocates for unknown tags.
 const (
-	unknownTagBytes = 96  // map entry
-	tagMapBytes     = 512 // map, for the first unknown tag of a structure
+	unknownTagBytes = 96  // one entry in the map of unknown tags
+	tagMapBytes     = 512 // the map itself, allocated for a structure's first unknown tag
 )
 
 // Check checks the body of a request against its schema, without allocating memory. It returns a

@@ -34,10 +34,10 @@ type Payload struct {
 
 // Part is a part of a Payload: bytes, or the section of a file.
 type Part struct {
-	Bytes []byte // if File is nil
+	Bytes []byte // the content, if File is nil
 	File  *os.File
-	Off   int64 // bytes
-	Len   int64 // bytes
+	Off   int64 // start of the section in File, in bytes
+	Len   int64 // length of the section, in bytes
 }
 
 // Size returns the length of the payload in bytes.

@@ -18,16 +18,16 @@ type schema struct {
 	flexible int16 // first version with compact lengths and tagged fields (KIP-482); none if greater than max
 	fields   []field
 	compiled sync.Once
-	programs []program // by version - min
+	programs []program // one for each version, starting at min
 }
 
 type fieldKind uint8
 
 const (
-	fixedField         fieldKind = iota // size bytes
-	stringField                         // not null
+	fixedField         fieldKind = iota // a value of field.size bytes
+	stringField                         // a string that cannot be null
 	nullableField                       // string or null
-	bytesField                          // not null
+	bytesField                          // bytes that cannot be null
 	nullableBytesField                  // bytes or null
 	structsField                        // array of structures, or null
 	valuesField                         // array of primitives, or null
@@ -70,7 +70,7 @@ const (
 // op is one step of a program.
 type op struct {
 	kind opKind
-	size int64 // as in field
+	size int64 // same meaning as field.size
 	body []op
 	wire int64 // opArray: minimal size of an element on the wire, in bytes
 	flat bool  // opArray: all elements have that size, and need no check

@@ -51,8 +51,8 @@ type Finder struct {
 		sync.Mutex
 		wanted  map[kafka.TopicPartition]bool
 		known   map[kafka.TopicPartition]known
-		tallies map[Span]Tally // a group that has read everything asks for the same span again
-		times   map[Span]int64 // of the first record in the bucket from Span.From on; To is 0
+		tallies map[Span]Tally // cached, because a group that has read everything asks for the same span again
+		times   map[Span]int64 // cached timestamp of the first record in the bucket from Span.From on; Span.To is 0
 	}
 }
 
@@ -131,13 +131,13 @@ func (f *Finder) Find(ctx context.Context, ids []kafka.TopicPartition) map[kafka
 }
 
 // AtLeaders is like Find, but uses only the answers of leaders, because a follower's high watermark
-// may be below acknowledged records.
+// may not include all acknowledged records yet.
 func (f *Finder) AtLeaders(ctx context.Context, ids []kafka.TopicPartition) map[kafka.TopicPartition]Bounds {
 	return f.atLeaders(ctx, ids, boundsRPC, f.o.Local)
 }
 
-// OfLogs is like AtLeaders, but returns the log end in place of the high watermark. The high
-// watermark may be below acknowledged records: with acks=1, and after an election.
+// OfLogs is like AtLeaders, but returns the log end in place of the high watermark. With acks=1,
+// and after an election, the high watermark may not include all acknowledged records.
 func (f *Finder) OfLogs(ctx context.Context, ids []kafka.TopicPartition) map[kafka.TopicPartition]Bounds {
 	return f.atLeaders(ctx, ids, logBoundsRPC, f.o.Led)
 }

@@ -26,8 +26,8 @@ func (f *Finder) Skipped(ctx context.Context, spans []Span) map[Span]int64 {
 	return f.atReplicas(ctx, spans, f.skippedOn)
 }
 
-// atReplicas computes a number for each span, on a node that has an in-sync replica of its
-// partition. on queries one node, and returns the numbers for a prefix of the spans.
+// atReplicas computes a number for each span, on a node that has an in-sync replica of the span's
+// partition. The function on queries one node, and may answer only for the first spans.
 func (f *Finder) atReplicas(
 	ctx context.Context, spans []Span, on func(context.Context, kafka.BrokerID, []Span) []int64,
 ) map[Span]int64 {
@@ -97,7 +97,7 @@ const (
 // counter holds the buffers and the remaining read budget of one request.
 type counter struct {
 	f     *Finder
-	left  int // bytes
+	left  int // bytes that may still be read
 	buf   []byte
 	plain []byte // decompressed records
 	wake  chan struct{}
@@ -124,7 +124,7 @@ func (f *Finder) count(ctx context.Context, spans []Span) []int64 {
 			inBucket = append(inBucket, func() { counts[i] += c.tally(ctx, r, Span{s.ID, s.From, local}, true).Skipped })
 		}
 	}
-	for _, count := range inBucket { // last, because the bucket may use up the time
+	for _, count := range inBucket { // read the bucket last, because it may use up the time limit
 		count()
 	}
 	return counts
@@ -164,7 +164,7 @@ func (c *counter) advance(ctx context.Context, r Replica, t *Tally) bool {
 		case res.Pending:
 			c.awaitDownload(ctx)
 		case t.Next > from:
-		case isolation == replica.ReadCommitted: // an open transaction follows
+		case isolation == replica.ReadCommitted: // the read stopped at an open transaction
 			isolation = replica.ReadUncommitted
 		default:
 			return false
@@ -195,7 +195,7 @@ func (c *counter) read(r Replica, t *Tally, isolation replica.Isolation) (replic
 	}
 	defer res.Records.Release()
 	c.left -= res.Records.Len()
-	if file, position, length := res.Records.File(); length > int64(t.Wants()) { // one large batch
+	if file, position, length := res.Records.File(); length > int64(t.Wants()) { // the first batch is too large: read only its header
 		c.buf = slices.Grow(c.buf[:0], record.HeaderSize)[:record.HeaderSize]
 		_, err = file.ReadAt(c.buf, position)
 	} else {

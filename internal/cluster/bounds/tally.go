@@ -12,7 +12,7 @@ import (
 const (
 	tallyFirst = 16 << 10
 	tallyStep  = 512 << 10
-	tallyMax   = 4 << 20 // once the tally has found a record
+	tallyMax   = 4 << 20 // limit on further reading once the tally has found a record
 )
 
 // Tally counts the offsets of a range that are not lag: transaction markers, aborted records, and
@@ -26,11 +26,11 @@ const (
 // A tally always reads up to the first record. Beyond it, the tally continues only in a log with
 // transactions, and only up to tallyMax bytes. All later offsets count as lag.
 type Tally struct {
-	Next, End kafka.Offset // the rest of the range
+	Next, End kafka.Offset // the part of the range that is not counted yet
 	Skipped   int64
-	Found     bool // there is a record
+	Found     bool // the range contains at least one record
 
-	first        kafka.Offset // of the record that was found
+	first        kafka.Offset // offset of the first record, if Found
 	untilFound   bool         // the tally ends at the first record
 	transactions bool
 	bytes        int
@@ -53,7 +53,7 @@ func (t *Tally) Wants() int {
 	return tallyStep
 }
 
-// Pass advances the tally to an offset. The log has no batches in between.
+// Pass advances the tally to an offset, over a gap in which the log has no batches.
 func (t *Tally) Pass(to kafka.Offset) {
 	to = max(t.Next, min(to, t.End))
 	if !t.Found {

@@ -54,7 +54,7 @@ func (f *Finder) localTimes(ctx context.Context, spans []Span) []int64 {
 			times[i] = c.firstTime(ctx, r, s)
 		}
 	}
-	for _, find := range inBucket { // last, because the bucket may use up the time
+	for _, find := range inBucket { // read the bucket last, because it may use up the time limit
 		find()
 	}
 	return times
@@ -111,11 +111,11 @@ func (c *counter) timeAt(offset kafka.Offset) int64 {
 	b = b[:b.Size()]
 	data, memory, err := c.f.codecs.PlainWithin(c.plain, b, plainMax)
 	c.plain, c.left = memory, c.left-len(data)
-	if errors.Is(err, kafka.ErrMessageTooLarge) { // the records of a batch have nearly the same time
+	if errors.Is(err, kafka.ErrMessageTooLarge) { // use the batch's time: its records have nearly the same time
 		c.left -= plainMax
 		return b.MaxTimestamp()
 	}
-	millis := b.MaxTimestamp() // if a compaction has removed the rest of the batch
+	millis := b.MaxTimestamp() // the fallback if compaction has removed the rest of the batch
 	if err == nil {
 		err = b.Views(data, func(v *record.View) bool {
 			if v.Offset >= offset {

@@ -19,7 +19,7 @@ type Transactions struct {
 
 // Oldest is the oldest open transaction of a partition, at which read_committed consumers stop.
 type Oldest struct {
-	Partition int              `json:"partition"` // position in the request
+	Partition int              `json:"partition"` // index of the partition in the request
 	First     kafka.Offset     `json:"first"`
 	Producer  kafka.ProducerID `json:"producer"`
 }
@@ -68,7 +68,7 @@ func (f *Finder) openHere(ctx context.Context, ids []kafka.TopicPartition) Trans
 			continue
 		}
 		producers, err := r.Producers()
-		if err != nil { // another node leads
+		if err != nil { // this node does not lead the partition
 			continue
 		}
 		oldest := Oldest{Partition: i, First: kafka.NoOffset}

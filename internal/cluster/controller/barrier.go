@@ -14,9 +14,9 @@ import (
 )
 
 const (
-	barrierInterval = 10 * time.Millisecond  // between the beginnings of two rounds
-	barrierRetry    = 250 * time.Millisecond // after which an unanswered round is repeated
-	postponedMax    = 100                    // ReadIndex requests of other nodes; they retry
+	barrierInterval = 10 * time.Millisecond  // minimum time between the starts of two rounds
+	barrierRetry    = 250 * time.Millisecond // time after which an unanswered round is repeated
+	postponedMax    = 100                    // limit on postponed ReadIndex requests; their senders retry dropped ones
 )
 
 // barrier implements Store.Barrier with rounds of Raft's ReadIndex. All calls that arrive before a
@@ -28,14 +28,14 @@ const (
 // has applied 50. A call must not join a round that has already begun, because that round's index
 // may be older than the call.
 type barrier struct {
-	waiting []waiter // for the next round
-	active  []waiter // of the round under way
+	waiting []waiter // calls that wait for the next round
+	active  []waiter // calls that wait for the round under way
 	// round numbers the active round, and is the context of its ReadIndex request. It starts at a
 	// random value, so that answers meant for an earlier process never match.
 	round  uint64
 	index  uint64 // the index to wait for; 0 until Raft has answered
 	began  time.Time
-	leader uint64      // when the round began
+	leader uint64      // Raft ID of the leader when the round began
 	timer  clock.Timer // delays the next round; nil if there is no delay
 
 	postponed []*raftpb.Message // ReadIndex requests of other nodes that this leader cannot answer yet
@@ -71,10 +71,10 @@ func (l *loop) resume() {
 // waiter is one call of Barrier.
 type waiter struct {
 	ctx  context.Context
-	done chan error // buffered
+	done chan error // buffered, so that sending never blocks the loop
 }
 
-// prune drops calls whose context has ended.
+// prune drops the calls of Barrier whose context has ended.
 func (b *barrier) prune() {
 	b.waiting = slices.DeleteFunc(b.waiting, func(w waiter) bool { return w.ctx.Err() != nil })
 }
@@ -86,7 +86,7 @@ func (b *barrier) answered(rs raft.ReadState) {
 	}
 }
 
-// stop fails all calls.
+// stop fails all waiting calls of Barrier.
 func (b *barrier) stop(err error) {
 	if b.timer != nil {
 		b.timer.Stop()
@@ -117,8 +117,8 @@ func (l *loop) serveBarriers() {
 				w.done <- nil
 			}
 			b.active = nil
-		case b.index == 0 && l.readable() && (now.Sub(b.began) >= barrierRetry || b.leader != l.known): // the request or its leader may be gone
-			l.requestIndex(now) // the answer to an earlier request of the round is as good
+		case b.index == 0 && l.readable() && (now.Sub(b.began) >= barrierRetry || b.leader != l.known): // the request may be lost, or the leader has changed
+			l.requestIndex(now) // repeat the request; an answer to either request ends the round
 			return
 		default:
 			return

@@ -27,12 +27,12 @@ func (c *Controller) run(ctx context.Context, command any, validateOnly bool) (a
 		ctx, cancel = context.WithTimeout(ctx, commandTimeout)
 		defer cancel()
 	}
-	var doubt error // of the last attempt whose outcome is unknown
+	var doubt error // the error of the last attempt whose outcome is unknown
 	for again := false; ; again = true {
 		answer, outcome := c.try(ctx, transport.Command{Command: command, ValidateOnly: validateOnly})
 		if outcome == done {
 			if doubt != nil && errors.Is(answer.Err, kafka.ErrKafkaStorageError) {
-				return nil, doubt // this node's disk failed, maybe before the attempt
+				return nil, doubt // this node's disk failed; an earlier attempt may have succeeded
 			}
 			if _, tier := command.(metadata.ChangeTier); tier && doubt != nil && answer.Err != nil {
 				return nil, doubt // the first attempt may have succeeded, and later changes may build on it
@@ -97,7 +97,7 @@ func (c *Controller) try(ctx context.Context, command transport.Command) (transp
 
 func (c *Controller) forward(ctx context.Context, r result, command transport.Command) (transport.Answer, outcome) {
 	command.Timeout, command.Relay = 0, r.relay
-	if _, heartbeat := command.Command.(metadata.Heartbeat); heartbeat && r.relay { // see heartbeatResult
+	if _, heartbeat := command.Command.(metadata.Heartbeat); heartbeat && r.relay { // a relayed heartbeat must grant no lease; see heartbeatResult
 		command.ValidateOnly = true
 	}
 	if deadline, bounded := ctx.Deadline(); bounded {
@@ -112,7 +112,7 @@ func (c *Controller) forward(ctx context.Context, r result, command transport.Co
 	case err == nil && errors.Is(answer.Err, kafka.ErrRequestTimedOut):
 		return answer, unknown
 	case err == nil:
-		err = c.WaitApplied(ctx, answer.Offset) // the caller reads its own writes
+		err = c.WaitApplied(ctx, answer.Offset) // so that the caller reads its own writes
 	}
 	if err != nil {
 		return transport.Answer{Err: kafka.ErrRequestTimedOut.With("the command was forwarded to the controller, but no answer arrived (%v); "+
@@ -126,8 +126,8 @@ func (c *Controller) forward(ctx context.Context, r result, command transport.Co
 // recognized, or does no harm if it runs twice.
 func repeatable(command any) bool {
 	switch c := command.(type) {
-	// With a base offset, a second attempt fails if the first has changed the resource. The caller
-	// then computes its change again.
+	// A SetConfig with a base offset is safe to repeat: the second attempt fails if the first has
+	// changed the resource, and the caller then computes its change again.
 	case metadata.SetConfig:
 		return c.Base > 0
 	case metadata.ChangeLink:
@@ -153,7 +153,7 @@ func (c *Controller) Execute(ctx context.Context, f transport.Command) transport
 	switch {
 	case err != nil:
 		return transport.Answer{Err: err}
-	case r.relay: // this node knows no leader, either
+	case r.relay: // this node does not know a leader either
 		return transport.Answer{Err: kafka.ErrNotController.With("node %d knows no controller", c.o.NodeID)}
 	case r.forward != 0:
 		answer, _ := c.forward(ctx, r, f)

@@ -31,17 +31,17 @@ const callsMax = 10_000
 // wait for a quorum: do not hold a lock while calling them.
 type Controller struct {
 	o         Options
-	id        uint64 // Raft ID
+	id        uint64 // this node's Raft ID
 	bus       *metadata.Bus
 	inbox     *inbox.Inbox
-	room      chans.Semaphore          // a token for each call under way
-	leader    atomic.Uint64            // Raft ID; 0 if unknown
+	room      chans.Semaphore          // one slot for each call under way
+	leader    atomic.Uint64            // the leader's Raft ID; 0 if unknown
 	term      atomic.Uint64            // the last term in which a leader was known
-	elections atomic.Int64             // terms in which a leader became known
-	process   atomic.Pointer[[16]byte] // the last incarnation that this process registered; nil before
+	elections atomic.Int64             // number of terms in which a leader became known
+	process   atomic.Pointer[[16]byte] // the incarnation ID that this process last registered; nil before it registers
 	loop      *loop                    // owned by the loop's goroutine; others post to the inbox
 
-	leaderSince atomic.Pointer[time.Time] // see Status.Since
+	leaderSince atomic.Pointer[time.Time] // when the leader last changed; see Status.Since
 }
 
 var _ metadata.Store = (*Controller)(nil)
@@ -135,7 +135,7 @@ func (c *Controller) mine(r *recovered) error {
 	}
 	cs := r.meta.GetConfState()
 	members := slices.Concat(cs.GetVoters(), cs.GetLearners(), cs.GetVotersOutgoing(), cs.GetLearnersNext())
-	// A node that was removed from the cluster is not a member and may become one again.
+	// A node that was removed from the cluster is missing from the members, but may rejoin.
 	if !slices.Contains(members, c.id) && len(r.entries) == 0 && !c.o.Start.Join && !c.o.Joined {
 		return fmt.Errorf("the metadata in %s belong to another data directory (Raft ID %x is not one of %x); do not copy data directories",
 			c.o.Dir, c.id, members)
@@ -269,7 +269,7 @@ func (c *Controller) led(raftID, term uint64) {
 	if raftID != raft.None || c.leader.Load() != raft.None {
 		c.leaderSince.Store(new(c.o.Clock.Now()))
 	}
-	if raftID != raft.None && term != c.term.Load() { // a term has one leader
+	if raftID != raft.None && term != c.term.Load() { // count each term once: it has only one leader
 		c.elections.Add(1)
 		c.term.Store(term)
 	}

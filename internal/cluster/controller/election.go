@@ -15,7 +15,7 @@ import (
 	"chronik/internal/cluster/peer"
 )
 
-// campaignsMax is the maximum number of campaigns of one voter before it leaves elections to Raft's
+// campaignsMax is how often one voter campaigns early before it leaves elections to Raft's
 // timeouts.
 const campaignsMax = 20
 
@@ -27,8 +27,8 @@ const campaignsMax = 20
 // campaigns at once, and each further one half a tick (50 ms) later, which avoids split votes. If
 // there is a leader after all, the pre-vote fails and nothing changes.
 type election struct {
-	dead  map[uint64]death // by Raft ID
-	left  int              // campaigns
+	dead  map[uint64]death // the last known death of each node's process, by Raft ID
+	left  int              // number of early campaigns that this node may still start
 	timer clock.Timer
 	// since is when this node last began a campaign. A candidate does not start over until patience
 	// has passed. Starting over resolves a split vote faster than Raft's timeout would. patience

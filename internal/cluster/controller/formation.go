@@ -25,9 +25,9 @@ func (o *Options) formAlone() (*pb.ClusterFormed, error) {
 	return formation.New(o.ClusterID, voters, o.Release.Highest, o.FirstUser)
 }
 
-// firstState returns the first state of a cluster: a snapshot at index 1 with the cluster's ID,
-// level, voters and first user, the same on all voters. The snapshot has term 1, in which no
-// election takes place.
+// firstState returns the initial Raft state of a new cluster, which is the same on all voters: a
+// snapshot at index 1 with the cluster's ID, level, voters and first user. The snapshot has term 1,
+// in which no election takes place.
 func firstState(formed *pb.ClusterFormed) *recovered {
 	img, _ := metadata.Empty().Apply(1, &pb.Entry{Term: 1, Records: []*pb.Record{{
 		Reason: "cluster formed",
@@ -84,7 +84,7 @@ func (l formationLog) Write(formed *pb.ClusterFormed) error {
 		last, err = j.write(payload)
 		return err
 	})
-	if err == nil { // close alone would not wait for space on the disk
+	if err == nil { // wait for the sync here: close does not wait for space on the disk
 		err = j.log.WaitDurable(context.Background(), last)
 	}
 	if err = errors.Join(err, j.close()); err != nil {

@@ -79,8 +79,8 @@ type waitingHeartbeat struct {
 	call  *call
 	hb    metadata.Heartbeat
 	round uint64 // the confirming round; 0 until that round begins
-	// counts is true if the heartbeat came from the broker itself. Only then may the answer grant a
-	// lease.
+	// counts is true if the heartbeat came directly from the broker, and was not relayed. Only then
+	// may the answer grant a lease.
 	counts bool
 }
 
@@ -92,7 +92,7 @@ type waitingAnswer struct {
 	round  uint64 // the confirming round; 0 until that round begins
 }
 
-// newest returns the image with all proposals.
+// newest returns the image that includes all pending proposals.
 func (l *loop) newest() *metadata.Image {
 	if l.commands.speculative != nil {
 		return l.commands.speculative
@@ -105,8 +105,8 @@ func (l *loop) monitors() bool {
 	return l.leading != 0 && l.imageTerm == l.leading && l.confirm.monitoring == l.leading
 }
 
-// startMonitoring begins to monitor the brokers as soon as this leader knows what is committed. It
-// fences brokers that are known to be dead and handles heartbeats that arrived too early.
+// startMonitoring begins to monitor the brokers as soon as this new leader knows Raft's commit
+// index. It fences brokers that are known to be dead and handles heartbeats that arrived too early.
 func (l *loop) startMonitoring() {
 	if l.leading == 0 || l.imageTerm != l.leading || l.confirm.monitoring == l.leading {
 		return
@@ -293,7 +293,7 @@ func (l *loop) leadershipChanged(previous uint64) {
 	l.refuseHeartbeats(kafka.ErrNotController.With("the controller lost its leadership"))
 	l.confirm = confirmations{round: l.confirm.round, confirmed: l.confirm.round, previous: previous}
 	l.liveness.Deposed()
-	l.member = voterChanges{followed: l.member.followed} // proposals may be lost
+	l.member = voterChanges{followed: l.member.followed} // reset the state: pending proposals may be lost with the leadership
 	if l.leading == 0 {
 		return
 	}
@@ -331,7 +331,7 @@ func (l *loop) checkBrokers(late time.Duration) {
 	case l.monitors():
 	case l.overtaken():
 		age = l.writeAge()
-	default: // the other disks may be as slow
+	default: // keep the leadership: the other voters' disks may be just as slow
 		age = 0
 	}
 	if l.liveness.ShouldHandOver(now, l.newest(), l.o.NodeID, age) && l.mayGrant() {

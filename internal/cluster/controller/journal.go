@@ -124,8 +124,8 @@ func appendMessage(dst []byte, m proto.Message) ([]byte, error) {
 	return dst, nil
 }
 
-// snapshotInstalled flags a snapshot from another node: it replaces all earlier entries. A snapshot
-// of this node keeps the entries after its index.
+// snapshotInstalled is the flag of a snapshot that was received from another node, and replaces all
+// earlier entries. Without the flag, the entries after the snapshot's index remain valid.
 const snapshotInstalled = 1
 
 // appendSnapshotBegin encodes the beginning of a snapshot. Chunks and end follow, possibly with

@@ -25,7 +25,7 @@ const (
 // the fields; other goroutines post to the inbox.
 type loop struct {
 	o       *Options
-	id      uint64 // Raft ID
+	id      uint64 // this node's Raft ID
 	bus     *metadata.Bus
 	inbox   *inbox.Inbox
 	journal *journal
@@ -34,32 +34,32 @@ type loop struct {
 	lead    func(raftID, term uint64) // reports the leader to the Controller
 	tick    clock.Timer
 
-	image     *metadata.Image // with all applied entries
+	image     *metadata.Image // the metadata after all applied entries
 	imageTerm uint64          // Raft term of the last applied entry
 	confState *raftpb.ConfState
-	hardState *raftpb.HardState // the newest, durable or not
-	lastIndex uint64            // of the last entry passed to the journal
+	hardState *raftpb.HardState // the newest hard state, whether or not it is durable
+	lastIndex uint64            // index of the last entry passed to the journal
 	// savedCommit is the commit index in the last hard state that was passed to the journal.
 	savedCommit uint64
 	found       uint64 // index of the last entry in the directory when it was opened
 	process     *atomic.Pointer[[16]byte]
 	known       uint64 // Raft ID of the leader, as last reported
 	knownTerm   uint64
-	leaderSeen  time.Time // the last time that a leader was known, or the start
+	leaderSeen  time.Time // when a leader was last known; at first, when the loop started
 	// leaderHeard is the time of the last message from the known leader, or when it became known.
 	leaderHeard time.Time
 	leading     uint64 // the term in which this node leads; 0 if it does not lead
-	err         error  // final: the journal failed, or the log cannot be read
+	err         error  // set once, if the journal fails or the log cannot be read
 
-	writes    []write // passed to the journal, oldest first
-	written   int64   // payloads passed to the journal
-	appending int     // Raft appends among writes
+	writes    []write // callbacks that wait for the journal, oldest first
+	written   int64   // number of payloads passed to the journal
+	appending int     // number of Raft appends that are not durable yet
 
 	commands commands
 	barrier  barrier
 	liveness *decide.Liveness
 	confirm  confirmations
-	ticked   time.Time // the last tick
+	ticked   time.Time // time of the last tick
 	led      uint64    // Raft ID of the last leader other than this node
 	snapshot snapshotting
 	election election

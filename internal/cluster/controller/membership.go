@@ -26,9 +26,9 @@ type voterChanges struct {
 	image     *metadata.Image
 	confState *raftpb.ConfState
 	due       bool                // a tick has passed since the last check
-	waits     bool                // for a learner to catch up or a change to be applied: check again with the next tick
+	waits     bool                // a learner must catch up, or a change be applied; check again at the next tick
 	followed  *metadata.Image     // the last image passed to the Transport
-	contacts  map[uint64]*contact // by Raft ID; of this leadership
+	contacts  map[uint64]*contact // the members' last messages during this leadership, by Raft ID
 }
 
 // progressOf is the leader's view of a member.
@@ -77,8 +77,8 @@ func (l *loop) caughtUp() map[uint64]bool {
 	return caughtUp
 }
 
-// lost returns the cutoff for lost voters: a voter that has been down since then loses its vote to
-// a live broker. The zero time means that no voter does.
+// lost returns the cutoff time for lost voters: a voter that has been down since before that time
+// is replaced by a live broker. The zero time means that no voter is replaced.
 func (l *loop) lost() time.Time {
 	if l.o.VoterLost == nil {
 		return time.Time{}
@@ -113,7 +113,7 @@ func (l *loop) reconcile() {
 		m.waits = true
 		l.relinquish(plan.reason)
 	default:
-		m.waits = true // check whether the change takes effect
+		m.waits = true // check at the next tick whether the change has taken effect
 		l.proposeMembership(plan)
 	}
 }

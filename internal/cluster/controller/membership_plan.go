@@ -19,9 +19,9 @@ const votersWanted = 3
 // membershipPlan is one change of the membership; without changes there is nothing to do.
 type membershipPlan struct {
 	changes []*raftpb.ConfChangeSingle
-	voters  []metadata.Voter // after the change; nil if the voters do not change
+	voters  []metadata.Voter // the voters after the change; nil if they stay the same
 	reason  string
-	waits   bool // for a learner to catch up before the next change
+	waits   bool // a learner must catch up before the next change
 }
 
 func (p membershipPlan) removes(id uint64) bool {
@@ -31,8 +31,8 @@ func (p membershipPlan) removes(id uint64) bool {
 }
 
 // planMembership returns the next change. It is pure. caughtUp are the reachable members that have
-// almost all of the log. Voters that have been down since lost are replaced; if lost is zero, no
-// voter is replaced.
+// almost all of the log. Voters that have been down since before the time lost are replaced; if
+// lost is zero, no voter is replaced.
 func planMembership(img *metadata.Image, cs *raftpb.ConfState, caughtUp map[uint64]bool, lost time.Time) membershipPlan {
 	p := newPlanner(img, cs, caughtUp, lost)
 	if !p.learners() {
@@ -70,7 +70,7 @@ func (p *planner) votes() {
 			return
 		}
 		p.plan = membershipPlan{waits: true}
-		if i == 0 { // if no learner can replace a lost disk, none can replace another voter
+		if i == 0 { // the first step replaces lost disks; if that must wait, so must the others
 			return
 		}
 	}
@@ -133,7 +133,9 @@ func (p *planner) candidates() []*metadata.Broker {
 		id := transport.RaftID(b.Directory)
 		switch {
 		case !slices.Contains(p.cs.GetLearners(), id) || p.img.Vote(b.ID) == metadata.VoteNever:
-		case b.Fenced || !p.caughtUp[id]: // live brokers have stored the cluster ID, so that a loss of their metadata is noticed
+		// Only live brokers qualify. They have stored the cluster ID, so a loss of their metadata
+		// would be noticed.
+		case b.Fenced || !p.caughtUp[id]:
 			p.plan.waits = true
 		case p.img.Draining(b.ID):
 			draining = append(draining, b)
@@ -178,7 +180,7 @@ func (p *planner) replacement() bool {
 		case to != nil && (reason != "" || to == same || same.Fenced):
 			reason = fmt.Sprintf("broker %d replaces voter %d, whose data directory is gone", to.ID, v.ID)
 			p.change(raftpb.ConfChangeAddNode, transport.RaftID(to.Directory))
-		case reason == "" || len(p.cs.GetVoters()) == 1: // a live broker will become a voter again itself
+		case reason == "" || len(p.cs.GetVoters()) == 1: // a live broker will become a voter again with its new directory
 			continue
 		default:
 			to = nil
@@ -196,7 +198,7 @@ func (p *planner) gone() []metadata.Voter {
 	return slices.DeleteFunc(p.voters(), func(v metadata.Voter) bool { return p.registered[transport.RaftID(v.Directory)] != nil })
 }
 
-// unknown plans to remove a Raft voter that is not in the image.
+// unknown plans the removal of a Raft voter that the image does not list.
 func (p *planner) unknown() bool {
 	known := map[uint64]bool{}
 	for _, v := range p.voters() {

@@ -37,10 +37,10 @@ func (l *loop) mayStep(m *raftpb.Message) bool {
 	return l.err == nil
 }
 
-// servedUnknown detects an old copy from the events of an entry. A process serves only after it has
-// stored its own registration. So if the events show that another process served from this data
-// directory, with a registration that the directory did not have when it was opened, the directory
-// has lost data.
+// servedUnknown detects from an entry's events that the data directory is an old copy (ErrOldCopy).
+// A process serves clients only after it has stored its own registration. So data is missing if the
+// events show that an earlier process served from this directory, but the directory lacked that
+// process's registration when it was opened.
 func (l *loop) servedUnknown(events []metadata.Event) error {
 	if l.o.Transport == nil {
 		return nil

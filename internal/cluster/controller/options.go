@@ -19,7 +19,7 @@ import (
 // Options of a [Controller].
 type Options struct {
 	FS  vfs.FS
-	Dir string // of the metadata WAL; created if it does not exist
+	Dir string // directory of the metadata WAL; created if it does not exist
 
 	NodeID kafka.BrokerID
 	// Directory is the random ID of the data directory; the Raft ID derives from it.
@@ -33,7 +33,7 @@ type Options struct {
 	Joined bool
 
 	Defaults decide.Defaults
-	Limits   decide.Limits // 10,000 partitions per request, as in Kafka, and 200,000 in the cluster by default
+	Limits   decide.Limits // by default 10,000 partitions per request, as in Kafka, and 200,000 in the cluster
 	Liveness decide.LivenessOptions
 	// LastHeard returns the time of the last message from a broker's node (peer.Node.LastHeard). It
 	// must not block. nil if unknown.
@@ -55,7 +55,7 @@ type Options struct {
 	// Fatal is called at most once, when the metadata WAL fails or holds data that this release
 	// cannot read. The process must stop.
 	Fatal func(error)
-	// FirstUser of the cluster, if this node forms one alone; nil for none.
+	// FirstUser is the cluster's first user if this node forms a cluster alone; nil for none.
 	FirstUser *formation.FirstUser
 	// ClusterAddress is the host:port for other nodes; empty on a single node.
 	ClusterAddress string
@@ -70,9 +70,9 @@ type Options struct {
 	// For tests.
 	snapshotBytes  int64            // size of the log at which a snapshot is taken, 1 MiB by default
 	eventsRetained int              // batches of events kept for slow cursors; 0 for metadata.DefaultRetained
-	voters         []metadata.Voter // of a new cluster; nil for this node alone
-	tick           time.Duration    // of Raft
-	entriesKept    uint64           // below the last snapshot, for followers that lag a little
+	voters         []metadata.Voter // the voters of a new cluster; nil for this node alone
+	tick           time.Duration    // the length of a Raft tick
+	entriesKept    uint64           // entries kept below the last snapshot, for followers that lag a little
 }
 
 func (o *Options) setDefaults() {

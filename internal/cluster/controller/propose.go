@@ -12,7 +12,7 @@ import (
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
 
-// entryBytesMax is the size of records at which an entry takes no further commands.
+// entryBytesMax is the total size of records at which no further command is added to a Raft entry.
 const entryBytesMax = 1 << 20
 
 // call is a command under way in the loop.
@@ -20,8 +20,8 @@ type call struct {
 	ctx          context.Context
 	command      any
 	validateOnly bool
-	local        bool         // from another node: not forwarded again
-	done         chan result  // buffered
+	local        bool         // decide the command here: it came from another node and must not be forwarded again
+	done         chan result  // buffered, so that sending never blocks the loop
 	notify       func(result) // called in the loop instead of done, for the loop's own commands
 }
 
@@ -84,7 +84,7 @@ func errFailed(err error) error {
 	return kafka.ErrKafkaStorageError.With("the metadata WAL of this node failed: %v", err)
 }
 
-// refuse fails all calls.
+// refuse fails all waiting commands with err.
 func (c *commands) refuse(err error) {
 	for _, p := range c.proposals {
 		p.lose(err)
@@ -142,7 +142,7 @@ func (l *loop) applied(index, term uint64) {
 		}
 	}
 	if len(c.proposals) == 0 {
-		c.speculative = nil // the applied image is the same or newer
+		c.speculative = nil // the applied image has caught up with the speculative one
 	}
 }
 
@@ -206,8 +206,9 @@ func (l *loop) passOn() {
 	l.commands.queue = rest
 }
 
-// showsMembership reports whether a removed node needs this command: a heartbeat, whose answer
-// tells it of the removal, or a registration, which makes it a member again.
+// showsMembership reports whether a command is one that a removed node must be able to send: a
+// heartbeat, whose answer tells the node of its removal, or a registration, which makes it a member
+// again.
 func showsMembership(command any) bool {
 	switch command.(type) {
 	case metadata.RegisterBroker, metadata.Heartbeat:
@@ -226,7 +227,7 @@ func (l *loop) forgotten() bool {
 func (l *loop) propose(b *batch) bool {
 	c := &l.commands
 	if len(b.entry.GetRecords()) == 0 {
-		// Nothing to write, but the answers may depend on proposals under way.
+		// The commands wrote no records, but their answers may depend on proposals under way.
 		if n := len(c.proposals); n > 0 {
 			last := c.proposals[n-1]
 			last.calls = append(last.calls, b.next.calls...)

@@ -14,7 +14,7 @@ import (
 // snapshot of the current image. It belongs to the loop.
 type storage struct {
 	*raft.MemoryStorage
-	kept   uint64 // entries below the last snapshot
+	kept   uint64 // number of entries to keep below the last snapshot
 	newest func() (*metadata.Image, *raftpb.SnapshotMetadata)
 }
 
@@ -26,7 +26,7 @@ func (s *storage) Snapshot() (*raftpb.Snapshot, error) {
 
 // restore fills the storage with the recovered state.
 func (s *storage) restore(r *recovered) error {
-	if r.meta.GetIndex() > 0 { // 0 on a node that joins
+	if r.meta.GetIndex() > 0 { // the index is 0 on a node that is joining
 		if err := s.ApplySnapshot(&raftpb.Snapshot{Metadata: r.meta}); err != nil {
 			return err
 		}

@@ -185,12 +185,12 @@ func (l *loop) apply(e *raftpb.Entry) bool {
 			return false
 		}
 		if entry.GetTerm() != e.GetTerm() {
-			entry = nil // decided on an image that was never committed
+			entry = nil // ignore the entry: it was decided on an image that was never committed
 		}
 		batch.Image, batch.Events = l.image.Apply(offset, entry)
 	}
 	if batch.Image.Level() != l.image.Level() {
-		// Write a snapshot, so that an older release refuses the directory at its start, instead of
+		// Write a snapshot, so that an older release refuses this directory at startup, instead of
 		// failing later at an entry that it cannot read.
 		l.snapshot.due = true
 		l.o.Logger.Warn("cluster level raised; older releases can no longer open this node's data", "level", batch.Image.Level())

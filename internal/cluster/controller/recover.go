@@ -16,15 +16,15 @@ import (
 
 // recovered is the state that results from replaying a metadata WAL.
 type recovered struct {
-	image     *metadata.Image          // of the last complete snapshot; nil if there is none
-	meta      *raftpb.SnapshotMetadata // of that snapshot
+	image     *metadata.Image          // the image of the last complete snapshot; nil if there is none
+	meta      *raftpb.SnapshotMetadata // Raft's metadata of the last complete snapshot
 	hardState *raftpb.HardState
-	entries   []*raftpb.Entry // after the snapshot, contiguous
-	bytes     int64           // of the payloads with entries after the snapshot
+	entries   []*raftpb.Entry // the entries after the snapshot, without gaps
+	bytes     int64           // total size of the payloads that hold entries after the snapshot
 	positions []position
-	size      int64   // bytes of the snapshot
-	begin     wal.LSN // of the snapshot; 0 if it is not from the journal
-	crowded   bool    // there are many files, which a new snapshot would release
+	size      int64   // size of the snapshot, in bytes
+	begin     wal.LSN // where the snapshot begins in the journal; 0 if it did not come from the journal
+	crowded   bool    // the WAL has many files, which a new snapshot would release
 	joining   bool    // this node was joining and has no metadata yet
 
 	// The snapshot that is being read.
@@ -143,7 +143,7 @@ func (r *recovered) check() error {
 		switch {
 		case len(r.entries) > 0:
 		case r.begun.GetIndex() == 1 || r.hardState == nil && r.begun == nil:
-			*r = recovered{} // empty, or the node stopped while forming the cluster
+			*r = recovered{} // the WAL is empty, or the node stopped while forming the cluster
 			return nil
 		case r.begun == nil || r.installed: // the node stopped before it received a complete snapshot
 			*r = recovered{joining: true, hardState: r.hardState}
@@ -199,8 +199,8 @@ type Inspection struct {
 	// Committed is the commit index known to the node; on a single node all entries are committed.
 	Committed      metadata.Offset
 	SnapshotOffset metadata.Offset
-	Term           uint64   // Raft's newest
-	Voters         []uint64 // Raft IDs, as of the snapshot
+	Term           uint64   // the newest Raft term
+	Voters         []uint64 // the voters' Raft IDs, as of the snapshot
 	Entries        []InspectedEntry
 }
 
@@ -212,7 +212,7 @@ type InspectedEntry struct {
 	// it was decided in.
 	Ignored bool
 	Kind    string   // "records", "leader" for a new leader's empty entry, "membership"
-	Records []string // as JSON
+	Records []string // the entry's records, as JSON
 }
 
 // Inspect reads the metadata WAL in a directory of a stopped node without changing it. Damage is an

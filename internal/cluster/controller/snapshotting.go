@@ -18,11 +18,11 @@ const snapshotWindow = 4
 // snapshotting keeps the metadata WAL short: when the WAL has grown, the image is written as a
 // snapshot, between other writes, and everything before the snapshot is released.
 type snapshotting struct {
-	grown     int64      // bytes of appends since the last snapshot
-	size      int64      // bytes of the last snapshot
-	index     uint64     // of the last snapshot
+	grown     int64      // bytes appended since the last snapshot
+	size      int64      // size of the last snapshot, in bytes
+	index     uint64     // Raft index of the last snapshot
 	due       bool       // take a snapshot whatever the size
-	positions []position // of appends after the last snapshot, oldest first
+	positions []position // journal positions of the appends after the last snapshot, oldest first
 
 	// The snapshot being written; meta is nil if there is none.
 	meta  *raftpb.SnapshotMetadata
@@ -45,12 +45,12 @@ func (s *snapshotting) stop() {
 }
 
 // considerSnapshot begins a snapshot when the log has outgrown both snapshotBytes and the last
-// snapshot. This bounds the cost of snapshots and of a start to a small multiple of the image's
+// snapshot. This bounds the cost of snapshots, and of startup, to a small multiple of the image's
 // size.
 func (l *loop) considerSnapshot() {
 	s := &l.snapshot
 	index, term := uint64(l.image.Offset()), l.imageTerm
-	if s.meta != nil || l.err != nil || index <= s.index { // index is ahead while a snapshot is being installed
+	if s.meta != nil || l.err != nil || index <= s.index { // s.index is ahead while a snapshot is being installed
 		return
 	}
 	// A snapshot that is due at the start waits until this node's broker has registered. It is then
@@ -84,7 +84,7 @@ func (l *loop) beginSnapshot(meta *raftpb.SnapshotMetadata, img *metadata.Image,
 
 func (l *loop) continueSnapshot(meta *raftpb.SnapshotMetadata, window int) {
 	s := &l.snapshot
-	if s.meta != meta { // replaced by another snapshot
+	if s.meta != meta { // another snapshot has replaced this one
 		return
 	}
 	index := meta.GetIndex()

@@ -37,7 +37,7 @@ func (c *Controller) Barrier(ctx context.Context) error {
 func (c *Controller) CreateTopics(ctx context.Context, topics []metadata.CreateTopic, validateOnly bool) []metadata.CreateTopicResult {
 	results := make([]metadata.CreateTopicResult, len(topics))
 	var requested []metadata.CreateTopic
-	var at []int // the indexes in results of the requested topics
+	var at []int // for each topic that is sent to the controller, its index in results
 	for i, t := range topics {
 		if t.ID.IsZero() {
 			t.ID = kafka.NewTopicID()
@@ -140,7 +140,8 @@ func (c *Controller) UpdateISR(ctx context.Context, cmd metadata.UpdateISR) (kaf
 
 // ChangeLink changes a link, its topics or their partitions.
 func (c *Controller) ChangeLink(ctx context.Context, cmd metadata.ChangeLink, validateOnly bool) error {
-	// An older release has no such command. This node may not have applied a new level yet.
+	// A controller of an older release does not know this command. If the level seems too low, this
+	// node may just not have applied the new level yet.
 	if c.Image().Level() < metadata.LinkLevel {
 		if err := cmp.Or(c.Barrier(ctx), c.Image().CheckLinkLevel()); err != nil {
 			return err
@@ -233,7 +234,8 @@ func (c *Controller) ChangeTier(ctx context.Context, cmd metadata.ChangeTier) er
 	return c.do(ctx, cmd, false)
 }
 
-// ForgetTier removes a deleted topic from the image's dropped tiers.
+// ForgetTier removes a deleted topic from the list of topics whose objects in the bucket await
+// deletion.
 func (c *Controller) ForgetTier(ctx context.Context, id kafka.TopicID) error {
 	if err := c.checkTierLevel(ctx); err != nil {
 		return err
@@ -246,7 +248,7 @@ func (c *Controller) KeepTopic(ctx context.Context, cmd metadata.KeepTopic) erro
 	return c.do(ctx, cmd, false)
 }
 
-// ClaimBucket adds a claim to the image's claims.
+// ClaimBucket records a claim on the cluster's directory in the bucket; see metadata.Claim.
 func (c *Controller) ClaimBucket(ctx context.Context, cmd metadata.ClaimBucket) error {
 	return c.do(ctx, cmd, false)
 }
@@ -265,12 +267,13 @@ func (c *Controller) MirrorPartitions(ctx context.Context, cmd metadata.MirrorPa
 	return c.do(ctx, cmd, false)
 }
 
-// Promote makes this cluster stop following the directory of another cluster.
+// Promote makes this standby stop following another cluster's directory in the bucket.
 func (c *Controller) Promote(ctx context.Context, directory string) error {
 	return c.do(ctx, decide.Promote{Directory: directory}, false)
 }
 
-// SkipProducerIDs makes all later allocations of producer IDs start at above or higher.
+// SkipProducerIDs ensures that all producer IDs allocated from now on are at least the argument
+// above.
 func (c *Controller) SkipProducerIDs(ctx context.Context, above kafka.ProducerID) error {
 	if c.Image().NextProducerID() >= above {
 		return nil
@@ -281,7 +284,7 @@ func (c *Controller) SkipProducerIDs(ctx context.Context, above kafka.ProducerID
 // RaiseLevel raises the cluster's level and returns it. INVALID_UPDATE_VERSION names the brokers
 // that prevent the change.
 func (c *Controller) RaiseLevel(ctx context.Context, to compat.Level, validateOnly bool) (compat.Level, error) {
-	// An older release has no such command.
+	// A controller of an older release does not know this command.
 	if err := c.controllerRuns(to, kafka.ErrInvalidUpdateVersion); err != nil {
 		return 0, err
 	}

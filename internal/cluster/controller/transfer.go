@@ -79,14 +79,14 @@ func (l *loop) giveUpLeadership(reason string) bool {
 }
 
 // relinquish hands over the leadership, unless a transfer has failed within transferPause. It is
-// for cases in which this node could also keep leading.
+// for voluntary handovers, where this node could just as well keep leading.
 func (l *loop) relinquish(reason string) {
 	if !l.o.Clock.Now().Before(l.transfer.retry) {
 		l.giveUpLeadership(reason)
 	}
 }
 
-// overtaken reports whether another voter has all entries on its disk.
+// overtaken reports whether another voter has stored all of this leader's entries on its disk.
 func (l *loop) overtaken() bool {
 	return slices.ContainsFunc(l.progress(), func(p progressOf) bool { return p.id != l.id && !p.learner && p.active && p.match == l.lastIndex })
 }
@@ -97,7 +97,7 @@ type successor struct {
 	broker   kafka.BrokerID
 	stopping bool
 	slow     bool
-	match    uint64 // index of its last known entry
+	match    uint64 // index of the last entry that the voter is known to have
 }
 
 // before reports whether s is preferred to o.

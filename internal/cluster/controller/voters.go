@@ -42,7 +42,7 @@ func (c *Controller) ChangeVoter(ctx context.Context, cmd metadata.ChangeVoter, 
 }
 
 // controllerRuns returns an error if the controller is another node whose release is known not to
-// support the level. The error has the code of the argument refusal.
+// support the level. The error gets its code from the argument refusal.
 func (c *Controller) controllerRuns(l compat.Level, refusal *kafka.Error) error {
 	if id := c.Controller(); id != kafka.NoLeader && id != c.o.NodeID && c.o.Peer != nil {
 		if at, ok := c.o.Peer(id); ok && !at.Release.RunsAt(l) {
@@ -62,7 +62,7 @@ func changeVoter(img *metadata.Image, cs *raftpb.ConfState, caughtUp map[uint64]
 			"run `chronik cluster upgrade` once all nodes run this release", votersLevel, img.Level())
 	}
 	voters := newPlanner(img, cs, caughtUp, time.Time{}).voters()
-	directory := kafka.TopicID(c.Directory) // Kafka prints both in the same form
+	directory := kafka.TopicID(c.Directory) // print the directory ID like a topic ID, as Kafka does
 	switch at := slices.IndexFunc(voters, func(v metadata.Voter) bool { return v.ID == c.ID }); {
 	case c.Add && at >= 0:
 		return decide.Decision{}, kafka.ErrDuplicateVoter.With("broker %d is already a voter", c.ID)
@@ -224,8 +224,8 @@ func (c *Controller) DescribeQuorum(ctx context.Context) (metadata.Quorum, error
 // contact is what the leader knows from a member's messages.
 type contact struct {
 	heard, caughtUp time.Time
-	match           uint64 // index of its last known entry
-	end             uint64 // of the leader's log when the last message arrived
+	match           uint64 // index of the last entry that the member is known to have
+	end             uint64 // the end of the leader's log when the member's last message arrived
 }
 
 // heardFrom records a message from another member. As in Kafka, a member that has reached the log

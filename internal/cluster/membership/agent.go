@@ -32,12 +32,12 @@ type Agent struct {
 	o  Options
 	id kafka.BrokerID
 
-	base     time.Time    // reference for leaseEnd
+	base     time.Time    // the time from which leaseEnd is measured
 	leaseEnd atomic.Int64 // nanoseconds since base
 	epoch    atomic.Int64
 
-	wake    chan struct{}  // buffered, 1: send a heartbeat now
-	sending sync.WaitGroup // heartbeats without a response
+	wake    chan struct{}  // a signal on it makes Run send a heartbeat at once
+	sending sync.WaitGroup // counts the heartbeats that await a response
 	stopped atomic.Bool    // the context of Run has ended
 
 	mu struct {
@@ -50,13 +50,13 @@ type Agent struct {
 // state holds the agent's view of its membership and the requests made of the agent.
 type state struct {
 	ready, shuttingDown bool
-	fenced              bool  // according to the last response
-	mayShutDown         bool  // according to a response
+	fenced              bool  // the last response said that this broker is fenced
+	mayShutDown         bool  // a response has allowed this broker to shut down
 	over                error // why this process can no longer be a member
 	unregistered        bool  // the registration was removed: register again
 
-	sent        uint64 // number of heartbeats
-	answered    uint64 // number of the latest answered heartbeat
+	sent        uint64 // number of heartbeats sent
+	answered    uint64 // sequence number of the latest answered heartbeat
 	outstanding int
 	failing     bool // the last heartbeat failed
 	leased      bool // whether the lease was valid when last logged
@@ -109,7 +109,7 @@ func (a *Agent) LeaseValid() bool {
 }
 
 // alone reports whether this is the only broker and the only voter, so that no other broker can
-// lead or register without it. The voters matter because a removed broker may still be one.
+// lead or register without it. The voters matter because a removed broker may still be a voter.
 func (a *Agent) alone() bool {
 	img := a.o.Controller.Image()
 	b := img.Broker(a.id)
@@ -120,8 +120,8 @@ func (a *Agent) alone() bool {
 // BrokerEpoch returns the epoch of the registration; -1 before the broker has registered.
 func (a *Agent) BrokerEpoch() kafka.BrokerEpoch { return kafka.BrokerEpoch(a.epoch.Load()) }
 
-// Changed sends a heartbeat at once, because the result of Damaged or SyncAge changed. It does not
-// block.
+// Changed tells the agent that the result of Options.Damaged or Options.SyncAge has changed, so
+// that it sends a heartbeat at once. It does not block.
 func (a *Agent) Changed() {
 	chans.Signal(a.wake)
 }
@@ -148,7 +148,7 @@ func (a *Agent) Shutdown(ctx context.Context) error {
 type Status struct {
 	LeaseValid, Fenced, ShuttingDown bool
 	Epoch                            kafka.BrokerEpoch
-	// Lease is the remaining time; negative after its end.
+	// Lease is the time left of the lease; negative once it has expired.
 	Lease time.Duration
 }
 

@@ -59,7 +59,7 @@ func (a *Agent) send(ctx context.Context) {
 	hb := a.beatOf(&a.mu.state)
 	a.mu.Unlock()
 	hb.SyncAge, hb.Damaged, hb.DiskFull = syncAge, damaged, a.o.DiskFull != nil && a.o.DiskFull()
-	sent := a.o.Clock.Now() // before the controller can receive the heartbeat
+	sent := a.o.Clock.Now() // the lease counts from before the send, so that it never outlasts the controller's
 	a.sending.Go(func() {
 		ctx, cancel := context.WithTimeout(ctx, a.o.Lease)
 		defer cancel()

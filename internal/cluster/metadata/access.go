@@ -51,7 +51,7 @@ func checkACLs(m *pb.AclsChanged) error {
 
 // aclsChanged replaces the whole set of ACLs at once, so that no request sees half of a change.
 func (f *fold) aclsChanged(m *pb.AclsChanged) {
-	removed, _ := ACLsOf(m.GetRemoved()) // both were checked when the entry was decoded or decided
+	removed, _ := ACLsOf(m.GetRemoved()) // ACLsOf cannot fail: both lists were checked when the entry was decoded or decided
 	added, _ := ACLsOf(m.GetAdded())
 	f.img.acls = f.img.acls.With(added, removed)
 }

@@ -10,7 +10,7 @@ import (
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
 
-// deletedLength is the number of IDs of deleted topics that an image keeps.
+// deletedLength is the number of deleted topics whose IDs an image remembers.
 const deletedLength = 256
 
 // historyLength is the number of changes in a partition's history.

@@ -49,7 +49,8 @@ func (img *Image) PublishInterval(configured time.Duration) time.Duration {
 	return configured
 }
 
-// Served returns t if clients read from it. It returns nil if t is nil or only a backup copy.
+// Served returns t if clients read from that tier. It returns nil if t is nil or only a backup
+// copy.
 func (t *Tier) Served() *Tier {
 	if t == nil || t.Copy {
 		return nil
@@ -78,7 +79,7 @@ func (img *Image) Keep() time.Duration {
 	if value == "" || img.level < BackupLevel {
 		return 0
 	}
-	millis, _ := strconv.ParseInt(strings.TrimSpace(value), 10, 64) // checked when it was set
+	millis, _ := strconv.ParseInt(strings.TrimSpace(value), 10, 64) // the value was checked when it was set
 	return time.Duration(min(max(millis, 0), keepMax.Milliseconds())) * time.Millisecond
 }
 
@@ -116,9 +117,9 @@ func (t *Topic) Loading() bool {
 	return false
 }
 
-// Borrows reports whether a restored partition's backup still consists of the objects of the topic
-// that it was restored from. The leader soon uploads its own objects instead. Until then, the
-// records count as not uploaded and stay on the disk, because the new upload needs them.
+// Borrows reports whether a restored partition still uses the source topic's objects as its backup.
+// The leader soon uploads objects of its own. Until then, the records count as not uploaded and
+// stay on the disk, because that upload needs them.
 func (img *Image) Borrows(id kafka.TopicPartition) bool {
 	tier := img.TierOf(id)
 	return tier.Copy && tier.Generation == 0 && tier.Start < img.TopicByID(id.Topic).SharedEnd(id.Partition)
@@ -147,13 +148,14 @@ func (img *Image) TopicOrKept(id kafka.TopicID) *Topic {
 	return img.Dropped(id).Kept
 }
 
-// KeepTopic deletes a topic, and keeps it restorable if Image.Keeps says so. With Release or
-// Deleted, it changes a topic that is already deleted. The command can be repeated.
+// KeepTopic is the command that deletes a topic, but keeps it restorable if Image.Keeps allows
+// that. With Release or Deleted set, it instead changes a topic that is already deleted. The
+// command can be repeated.
 type KeepTopic struct {
 	ID kafka.TopicID
 	// Epochs is Topic.Epochs before the leaders were told to refuse records. If it has changed, a
 	// new leader may have records that the bucket lacks, and the error is INVALID_UPDATE_VERSION.
 	Epochs  int64
-	Release bool         // the topic cannot be restored any more, and its objects are deleted
-	Deleted *DroppedTier // a kept topic of the cluster that this cluster replaces or follows
+	Release bool         // stop keeping the deleted topic, so that its objects are deleted
+	Deleted *DroppedTier // adds a deleted, restorable topic of the cluster that this one replaces or follows
 }

@@ -66,8 +66,8 @@ func (img *Image) Draining(id kafka.BrokerID) bool {
 	return isTrue(img.Config(BrokerConfig(id))[DrainKey])
 }
 
-// DrainToKey is the configuration key of a draining broker that names the broker that is to take
-// over its replicas and its vote.
+// DrainToKey is the broker configuration key that names the successor of a draining broker, which
+// takes over its replicas and its role as a voter.
 const DrainToKey = "broker.drain.to"
 
 // DrainTo returns the broker that is to take the replicas and the vote of a draining broker where
@@ -91,10 +91,12 @@ func (img *Image) MovesStopped() bool {
 	return strings.EqualFold(strings.TrimSpace(value), "false")
 }
 
-// EmptiedKey is the configuration key of a broker whose last replica an operator has moved away.
+// EmptiedKey is the broker configuration key that marks a broker from which an operator has moved
+// all replicas.
 const EmptiedKey = "broker.emptied"
 
-// Emptied reports whether the broker gets replicas only if no other broker can take them.
+// Emptied reports whether an operator has moved all replicas off the broker. Such a broker gets
+// replicas only if no other broker can take them.
 func (img *Image) Emptied(id kafka.BrokerID) bool {
 	return isTrue(img.Config(BrokerConfig(id))[EmptiedKey])
 }

@@ -42,9 +42,9 @@ type Bus struct {
 
 	mu struct {
 		sync.Mutex
-		ring     []Batch // by offset; only batches with events
+		ring     []Batch // the batches that have events, sorted by offset
 		retained int
-		events   int // in the ring
+		events   int // number of events in the ring
 		// floor is the image before the ring's first batch. A cursor at or after its offset misses
 		// nothing.
 		floor   *Image
@@ -94,7 +94,7 @@ func (b *Bus) dropFirstLocked() {
 	b.mu.floor = b.mu.ring[0].Image
 	b.mu.events -= len(b.mu.ring[0].Events)
 	b.mu.ring[0] = Batch{}
-	b.mu.ring = b.mu.ring[1:] // append copies the rest to a new array from time to time
+	b.mu.ring = b.mu.ring[1:] // a later append moves the rest to a new array, which frees the old one
 }
 
 // dropReadLocked drops old batches that all cursors have read, if there are many events.
@@ -200,7 +200,7 @@ func (b *Bus) Subscribe(name string, after Offset) *Cursor {
 type Cursor struct {
 	bus    *Bus
 	name   string
-	image  *Image // after the last batch; guarded by bus.mu
+	image  *Image // the image after the last batch that was read; guarded by bus.mu
 	closed bool   // guarded by bus.mu
 }
 

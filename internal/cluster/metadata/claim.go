@@ -8,7 +8,7 @@ import (
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
 
-// ClaimLevel is the lowest cluster level at which the metadata contain claims.
+// ClaimLevel is the lowest cluster level at which the metadata record claims on the bucket.
 const ClaimLevel compat.Level = 8
 
 // claimsMax is the maximum number of claims that an image keeps.
@@ -22,14 +22,14 @@ const claimsMax = 64
 // object is written, and only a cluster whose metadata have the ID of the newest object may use the
 // directory. A copy that was made before claim 7 does not know that ID, and stays out.
 type Claim struct {
-	ID     [16]byte // random
-	Number int64    // of the object
-	Offset Offset   // of the record
+	ID     [16]byte // random, and stored in the claim object too
+	Number int64    // the sequence number of the claim object
+	Offset Offset   // the metadata offset of the claim's record
 }
 
 // ClaimBucket commits a claim; the controller sets its Offset. Forced means that an operator takes
 // the directory over from another cluster, or from another copy of this one. All leader epochs then
-// rise by PromotedEpochs, so that they exceed those of the records that the other one wrote.
+// rise by PromotedEpochs, so that they exceed the epochs of the previous owner's records.
 type ClaimBucket struct {
 	Claim  Claim
 	Forced bool
@@ -48,8 +48,8 @@ func (img *Image) Claim(id [16]byte) (Claim, bool) {
 }
 
 // bucketClaimed adds a claim, and drops an old one if there are more than claimsMax. It avoids
-// dropping the claims with the previous number, even after many failed attempts to write the next
-// one, because one of them is the newest claim in the bucket.
+// dropping a claim whose Number precedes the new claim's: one of those is the newest claim in the
+// bucket, however many attempts to write the next one have failed.
 func (f *fold) bucketClaimed(m *pb.BucketClaim) {
 	next, _ := ClaimOf(m) // DecodeEntry has checked the claim
 	next.Offset = f.img.offset
@@ -59,7 +59,7 @@ func (f *fold) bucketClaimed(m *pb.BucketClaim) {
 		if i < 0 {
 			i = slices.IndexFunc(claims, func(c Claim) bool { return c.Number == next.Number })
 		}
-		if i == claimsMax { // all others have the previous number
+		if i == claimsMax { // all other claims have the previous number
 			i = 0
 		}
 		claims = slices.Delete(claims, i, i+1)

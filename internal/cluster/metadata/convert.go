@@ -79,7 +79,8 @@ func withHistory(p *Partition) *pb.Partition {
 	return m
 }
 
-// timeOf returns UTC, so that images compare equal on all nodes.
+// timeOf converts milliseconds since 1970 to a time in UTC, so that images compare equal on all
+// nodes.
 func timeOf(millis int64) time.Time { return time.UnixMilli(millis).UTC() }
 
 // MillisOrZero returns a time in milliseconds since 1970; 0 for the zero time.
@@ -135,8 +136,8 @@ func brokerOf(m *pb.BrokerRegistered, epoch kafka.BrokerEpoch, since time.Time) 
 	return b
 }
 
-// releaseMessage returns nil for the zero value, so that records at level 0 do not contain the
-// field.
+// releaseMessage converts a release. It returns nil for the zero value, so that records at level 0
+// do not contain the field.
 func releaseMessage(r compat.Release) *pb.Release {
 	if r == (compat.Release{}) {
 		return nil

@@ -44,8 +44,8 @@ type ScramUser struct {
 	Mechanism string
 }
 
-// ScramCredential is what a server knows of a password (RFC 5802). It is immutable, and hidden in
-// logs and messages.
+// ScramCredential is what a server stores instead of a password (RFC 5802). It is immutable, and
+// hidden in logs and messages.
 type ScramCredential struct {
 	Salt       []byte
 	StoredKey  []byte
@@ -91,9 +91,9 @@ func (img *Image) setCredential(u ScramUser, c ScramCredential) {
 	img.credentials = img.credentials.with(u, c)
 }
 
-// Succeeding returns img, which comes from a snapshot, with each unchanged credential's Since taken
-// from the earlier image. Other credentials count as new, because the snapshot does not tell
-// whether they were removed meanwhile.
+// Succeeding prepares img, which comes from a snapshot, to replace the image earlier. Each
+// unchanged credential keeps its Since from earlier. Other credentials count as new, because the
+// snapshot does not tell whether they were removed meanwhile.
 func (img *Image) Succeeding(earlier *Image) *Image {
 	next := *img
 	for u, old := range earlier.credentials.all() {
@@ -170,8 +170,8 @@ func (f *fold) scramCredentialChanged(m *pb.ScramCredentialChanged) {
 // credential. The zero form means no credential.
 type ScramForm struct {
 	Iterations int32
-	SaltBytes  int    // 0 for a salt of Kafka's tools: a random number of 130 bits, in base 36
-	Alphabet   string // the characters of a salt that is text; empty if it has any bytes
+	SaltBytes  int    // 0 for the salts of Kafka's tools, which are 130 random bits in base 36
+	Alphabet   string // the character set of a salt that is text; empty for a binary salt
 }
 
 // UserForm holds the ScramForm of both credentials of a user.

@@ -121,7 +121,7 @@ func Difference(before, after *Image) iter.Seq[Event] {
 	return func(yield func(Event) bool) {
 		d := difference{before: before, after: after}
 		d.meta = EventMeta{Offset: after.offset, Reason: "difference of two images"}
-		more := true // subscribers read all events, so an early end need not save work
+		more := true // after yield stops, events are still computed; subscribers never stop early anyway
 		d.emit = func(e Event) { more = more && yield(e) }
 		if before.level != after.level {
 			d.emit(LevelRaised{d.meta, after.level})

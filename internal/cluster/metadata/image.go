@@ -24,7 +24,7 @@ type Image struct {
 	// from configs. See ConfigChangedAt.
 	configsEmptied Offset
 
-	deleted []kafka.TopicID // the topics deleted last, oldest first; copied by each deletion
+	deleted []kafka.TopicID // the most recently deleted topics, oldest first; copied at each deletion
 
 	voters    []Voter // sorted by ID; replaced by each change
 	formation []Voter
@@ -36,18 +36,18 @@ type Image struct {
 
 	topics  tree[kafka.TopicID, *Topic]
 	names   tree[string, kafka.TopicID]
-	unified tree[string, string] // names with '.' or '_', by their form with '_' only
+	unified tree[string, string] // topic names that contain '.' or '_', keyed by the name with each '.' replaced by '_'
 	brokers tree[kafka.BrokerID, *Broker]
-	configs tree[Resource, *resourceConfig] // of brokers and groups; never empty ones
+	configs tree[Resource, *resourceConfig] // configurations of brokers and groups; empty ones are removed
 
 	acls        *acl.Set
 	credentials tree[ScramUser, ScramCredential]
-	userForms   tree[UserForm, int] // the number of users of each form
+	userForms   tree[UserForm, int] // the number of users whose credentials have each form
 	quotas      *Quotas
 	tokens      tokens
 
 	dropped tree[kafka.TopicID, DroppedTier]
-	forks   tree[kafka.TopicID, []kafka.TopicID] // the topics with a Share of the key
+	forks   tree[kafka.TopicID, []kafka.TopicID] // for each topic, the forks that have records in its objects
 	secret  []byte
 	claims  []Claim // oldest first; replaced by each change
 
@@ -56,7 +56,7 @@ type Image struct {
 
 type resourceConfig struct {
 	values map[string]string
-	offset Offset // of the last change
+	offset Offset // the metadata offset of the last change
 }
 
 // Empty returns the image before the first record.
@@ -264,8 +264,8 @@ func (img *Image) ConfiguredResources() iter.Seq[Resource] {
 }
 
 // SameMembers reports whether two images have the same brokers, in the same state, and the same
-// voters. It only compares the roots of the trees of brokers, so it may return false for equal
-// images that do not share them.
+// voters. It compares the brokers only by the root pointers of their trees, so it may return false
+// for equal images that do not share a tree.
 func (img *Image) SameMembers(other *Image) bool {
 	return img.brokers.root == other.brokers.root && slices.Equal(img.voters, other.voters)
 }

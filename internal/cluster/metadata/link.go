@@ -19,12 +19,12 @@ const LinkLevel compat.Level = 10
 // Link copies topics from another Kafka cluster, the source, with their offsets. It is immutable.
 type Link struct {
 	Name      string   `json:"name"`
-	Bootstrap []string `json:"bootstrap"`  // host:port of brokers of the source
-	ClusterID string   `json:"cluster_id"` // of the source; nothing is read from another cluster
+	Bootstrap []string `json:"bootstrap"`  // host:port of the source's brokers
+	ClusterID string   `json:"cluster_id"` // the source's cluster ID; nothing is read from a cluster with another ID
 	// Topics and Exclude are patterns of names; see Selects.
 	Topics         []string `json:"topics"`
 	Exclude        []string `json:"exclude"`
-	BytesPerSecond int64    `json:"bytes_per_second"` // of all nodes together; 0 for no limit
+	BytesPerSecond int64    `json:"bytes_per_second"` // limit for all nodes together; 0 for no limit
 	Paused         bool     `json:"paused"`
 	// Login is the name of the nodes' file with TLS settings and secrets; empty if there are none.
 	Login string `json:"login"`
@@ -39,16 +39,17 @@ type Link struct {
 	// ProducerIDFloor the next one afterwards. The cluster never allocates the IDs in between.
 	OwnProducerIDs  kafka.ProducerID `json:"own_producer_ids"`
 	ProducerIDFloor kafka.ProducerID `json:"producer_id_floor"`
-	Offset          Offset           `json:"offset"` // of the last change
+	Offset          Offset           `json:"offset"` // the metadata offset of the link's last change
 }
 
-// LinkCopiedPrefix begins the keys of Link.Options that list what the link has copied.
+// LinkCopiedPrefix is the prefix of the keys in Link.Options that list what the link has copied.
 const LinkCopiedPrefix = "copied."
 
 // TakeoverLevel is the lowest cluster level at which a link takes over topics without records.
 const TakeoverLevel compat.Level = 12
 
-// LinkClaimsOption is the key in Link.Options of the IDs of the topics that the link has claimed.
+// LinkClaimsOption is the key in Link.Options whose value lists the IDs of the topics that the link
+// has claimed.
 const LinkClaimsOption = LinkCopiedPrefix + "claims"
 
 // Claims reports whether the link has claimed a local topic. Clients cannot write to a claimed
@@ -99,11 +100,11 @@ type LinkState string
 // The states of a linked topic.
 const (
 	LinkFollowing LinkState = "following" // the leaders fetch from the source
-	LinkDraining  LinkState = "draining"  // likewise, but a cutover has begun
-	LinkSealed    LinkState = "sealed"    // nobody writes, so that the ends of the logs stand still
+	LinkDraining  LinkState = "draining"  // the leaders still fetch, but a cutover has begun
+	LinkSealed    LinkState = "sealed"    // nobody writes, so the logs' ends do not move
 	LinkOpen      LinkState = "open"      // clients write; nothing is ever fetched again
 	LinkReturning LinkState = "returning" // clients cannot add records, but transactions can end
-	LinkReturned  LinkState = "returned"  // likewise; the source has the records
+	LinkReturned  LinkState = "returned"  // clients cannot add records; the source has all of them again
 )
 
 // Fed reports whether the topic gets its records only from the source, and not from clients.
@@ -119,7 +120,7 @@ type LinkedTopic struct {
 	SourceID kafka.TopicID `json:"source_id"` // zero if the source has no topic IDs
 	State    LinkState     `json:"state"`
 	Created  time.Time     `json:"created"`
-	Since    time.Time     `json:"since"` // of State
+	Since    time.Time     `json:"since"` // when the topic entered its State
 	// Notes record the progress of a cutover or return, so that any node can continue it.
 	Notes map[string]string `json:"notes"`
 }
@@ -141,7 +142,7 @@ type LinkStop struct {
 	Cause StopCause    `json:"cause"`
 	From  kafka.Offset `json:"from"`
 	To    kafka.Offset `json:"to"`
-	Text  string       `json:"text"` // for people
+	Text  string       `json:"text"` // a human-readable explanation
 }
 
 // LinkOrder is an operator's decision about a stopped partition.
@@ -149,9 +150,9 @@ type LinkOrder string
 
 // The values of LinkOrder.
 const (
-	OrderRetry   LinkOrder = "retry"   // compare again; the partition stops if the cause remains
-	OrderSkip    LinkOrder = "skip"    // accept StopLost or StopCompacted
-	OrderDiscard LinkOrder = "discard" // remove the records of StopTruncated
+	OrderRetry   LinkOrder = "retry"   // compare with the source again; the partition stops again if the cause remains
+	OrderSkip    LinkOrder = "skip"    // accept the loss of a StopLost or StopCompacted, and continue
+	OrderDiscard LinkOrder = "discard" // remove the records that the source has lost (StopTruncated)
 )
 
 // LinkedPartition is the state of a partition of a linked topic. Most have the zero value.
@@ -160,7 +161,7 @@ type LinkedPartition struct {
 	// if the source has a gap there, too.
 	Start kafka.Offset `json:"start"`
 	Stop  LinkStop     `json:"stop"`
-	Order LinkOrder    `json:"order"` // that the leader has yet to carry out
+	Order LinkOrder    `json:"order"` // an operator's order that the leader has yet to carry out
 	// Skipped is the number of lost offsets that an operator has accepted.
 	Skipped int64 `json:"skipped"`
 	// AcceptedTo is the offset below which StopCompacted no longer stops the partition, because an
@@ -169,7 +170,7 @@ type LinkedPartition struct {
 	// Cutover is the first offset that did not come from the source. It is set when the topic stops
 	// being fed.
 	Cutover kafka.Offset `json:"cutover"`
-	Since   time.Time    `json:"since"` // of the last stop or order
+	Since   time.Time    `json:"since"` // time of the last stop or order
 }
 
 // Stopped reports whether the partition has stopped following its source.
@@ -179,7 +180,7 @@ func (p LinkedPartition) Stopped() bool { return p.Stop.Cause != "" }
 type links struct {
 	byName     tree[string, *Link]
 	topics     tree[kafka.TopicID, *LinkedTopic]
-	partitions tree[kafka.TopicPartition, LinkedPartition] // without zero values
+	partitions tree[kafka.TopicPartition, LinkedPartition] // partitions whose state is the zero value are left out
 }
 
 func (l links) len() int64 { return int64(l.byName.len() + l.topics.len() + l.partitions.len()) }
@@ -270,8 +271,8 @@ func (img *Image) CheckLinkLevel() error {
 		"run `chronik cluster upgrade` once all nodes run this release", LinkLevel, img.level)
 }
 
-// ChangeLink is the command for all changes of a link. Exactly one of the fields from Put on is
-// set. Nodes forward the command as JSON, so the names of fields are a format.
+// ChangeLink is the command for all changes of a link. Exactly one of Put and the fields after it
+// is set. Nodes forward the command as JSON, so the JSON names must never change.
 type ChangeLink struct {
 	Link   string    `json:"link"`
 	Time   time.Time `json:"time"` // by the sender's clock
@@ -312,11 +313,11 @@ func (c ChangeLink) Repeatable() bool {
 // DeleteLink removes a link. Topics that were cut over stay as ordinary topics. Any other topic of
 // the link prevents the removal, unless Topics has it deleted.
 type DeleteLink struct {
-	Topics bool `json:"topics"` // delete the topics that are fed or returned
+	Topics bool `json:"topics"` // also delete the topics that are still fed from the source, or were returned to it
 }
 
-// CopyAccess changes ACLs or quotas, and sets the option LinkCopiedPrefix+Kind to Copied. It fails
-// with INVALID_UPDATE_VERSION unless the link's Offset is Base.
+// CopyAccess changes ACLs or quotas on behalf of a link, and stores Copied in the link's option
+// LinkCopiedPrefix+Kind. It fails with INVALID_UPDATE_VERSION unless the link's Offset equals Base.
 type CopyAccess struct {
 	Base   Offset        `json:"base"`
 	Add    []acl.Rule    `json:"add"`
@@ -329,11 +330,11 @@ type CopyAccess struct {
 // FollowTopic describes a topic of the source.
 type FollowTopic struct {
 	Name     string            `json:"name"`
-	ID       kafka.TopicID     `json:"id"` // random for a new topic: see Image.WasDeleted
+	ID       kafka.TopicID     `json:"id"` // random for a new topic, because IDs must not be reused; see Image.WasDeleted
 	SourceID kafka.TopicID     `json:"source_id"`
-	Config   map[string]string `json:"config"` // of a new topic; the caller has validated it
-	Starts   []kafka.Offset    `json:"starts"` // the source's log start of each partition
-	Notes    map[string]string `json:"notes"`  // of a new topic
+	Config   map[string]string `json:"config"` // the configuration of a new topic; the caller has validated it
+	Starts   []kafka.Offset    `json:"starts"` // each partition's log start at the source
+	Notes    map[string]string `json:"notes"`  // the first notes of a new topic; see LinkedTopic.Notes
 	// Replaces names an empty local topic with the same name, which the link has claimed. It is
 	// deleted in the same entry.
 	Replaces *EmptyTopic `json:"replaces,omitempty"`
@@ -343,7 +344,7 @@ type FollowTopic struct {
 // long as no leader epoch of the topic changes.
 type EmptyTopic struct {
 	ID     kafka.TopicID `json:"id"`
-	Epochs int64         `json:"epochs"` // see Topic.Epochs
+	Epochs int64         `json:"epochs"` // the result of Topic.Epochs when the leaders reported
 }
 
 // ChangeLinkedTopic moves a topic from one state to another, or keeps the state if both are equal.
@@ -353,7 +354,7 @@ type ChangeLinkedTopic struct {
 	ID    kafka.TopicID      `json:"id"`
 	From  LinkState          `json:"from"`
 	To    LinkState          `json:"to"`
-	Notes map[string]*string `json:"notes"` // nil removes a note
+	Notes map[string]*string `json:"notes"` // a nil value removes the note
 	// KeepNotes prevents existing notes from being overwritten.
 	KeepNotes bool `json:"keep_notes,omitempty"`
 }
@@ -368,8 +369,8 @@ type OpenPartition struct {
 	HighestProducer kafka.ProducerID     `json:"highest_producer"`
 }
 
-// LinkReport is a change that the leader of a fed partition requests; one field from SourceEpoch on
-// is set.
+// LinkReport is a change that the leader of a linked partition requests. Exactly one of SourceEpoch
+// and the fields after it is set.
 type LinkReport struct {
 	Partition   kafka.TopicPartition `json:"partition"`
 	LeaderEpoch kafka.LeaderEpoch    `json:"leader_epoch"`
@@ -405,7 +406,7 @@ const (
 	// LinkEpochs is how far the leader epoch of a linked partition stays ahead of the source's.
 	// Clients ignore metadata with a lower epoch than they have seen.
 	LinkEpochs = 100
-	// LinkProducerIDs is the distance between the producer IDs of a source and those that this
-	// cluster allocates later.
+	// LinkProducerIDs is the gap that this cluster leaves between a source's producer IDs and the
+	// IDs that it allocates itself.
 	LinkProducerIDs kafka.ProducerID = 1 << 40
 )

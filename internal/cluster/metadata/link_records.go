@@ -32,7 +32,8 @@ func (f *fold) linkRecord(meta EventMeta, r *pb.Record) {
 	}
 }
 
-// putLink and the next two functions return the name of the link that has changed, or "".
+// putLink stores a link. Like the next two functions, it returns the name of the link that has
+// changed, or "".
 func (img *Image) putLink(m *pb.Link, offset Offset) string {
 	img.links.byName = img.links.byName.with(m.GetName(), &Link{
 		Name: m.GetName(), Bootstrap: m.GetBootstrap(), ClusterID: m.GetClusterId(), Topics: m.GetTopics(), Exclude: m.GetExclude(),
@@ -130,8 +131,8 @@ func (w *chunkWriter) addLinks(img *Image) {
 	}
 }
 
-// linkItem reads an item about a link. If it ignores an item, the item count in the snapshot's
-// header reveals that.
+// linkItem reads a snapshot item about a link. An item that it ignores is detected later, by the
+// item count in the snapshot's header.
 func (r *SnapshotReader) linkItem(item *pb.SnapshotItem) error {
 	switch k := item.GetItem().(type) {
 	case *pb.SnapshotItem_Link:

@@ -20,9 +20,9 @@ import (
 // coordinator shards whose share groups read it.
 const QueuesLevel compat.Level = 12
 
-// QueuesResource is the resource type that holds a topic's list. The resource's name is the topic's
-// ID in hexadecimal, and its keys are the shards. Unlike real configuration, it causes no events,
-// and other clusters do not copy it.
+// QueuesResource is the resource type that lists the coordinator shards whose share groups read a
+// topic. The resource's name is the topic's ID in hexadecimal, and its keys are the shards. Unlike
+// real configuration, it causes no events, and other clusters do not copy it.
 const QueuesResource ResourceType = 100
 
 func queuesOf(id kafka.TopicID) Resource { return Resource{Type: QueuesResource, Name: id.Hex()} }
@@ -47,7 +47,7 @@ func (img *Image) QueueShards(id kafka.TopicID) (shards []int32) {
 	return shards
 }
 
-// QueueTopics yields the topics that have a list of such shards, sorted by ID.
+// QueueTopics yields the topics that share groups have read, sorted by ID.
 func (img *Image) QueueTopics() iter.Seq[*Topic] {
 	return func(yield func(*Topic) bool) {
 		for r := range img.configs.all() {

@@ -17,17 +17,17 @@ const (
 	ConsumerByteRateQuota       = "consumer_byte_rate"
 	RequestPercentageQuota      = "request_percentage"
 	ControllerMutationRateQuota = "controller_mutation_rate"
-	ConnectionCreationRateQuota = "connection_creation_rate" // of IP addresses only
+	ConnectionCreationRateQuota = "connection_creation_rate" // applies only to IP addresses
 )
 
-// QuotaPart is a part of a QuotaEntity: a name, the default for all names without their own, or
-// neither.
+// QuotaPart is the user, client ID or address of a QuotaEntity. It is a specific name, or the
+// default for all names without their own quota, or absent.
 type QuotaPart struct {
 	Name    string
 	Default bool
 }
 
-// Absent reports whether the part is not part of the entity.
+// Absent reports whether the entity lacks this part.
 func (p QuotaPart) Absent() bool { return p == QuotaPart{} }
 
 // QuotaEntity names the clients that quotas apply to: a user, a client ID, both, or an IP address.
@@ -53,7 +53,7 @@ func (e QuotaEntity) String() string {
 // Quotas are the client quotas of an Image. They are immutable; images share them until a quota
 // changes, so that callers can compare the pointer.
 type Quotas struct {
-	entities tree[QuotaEntity, map[string]float64] // never empty maps
+	entities tree[QuotaEntity, map[string]float64] // the quotas of each entity, by key; no map is empty
 }
 
 var noQuotas = &Quotas{newTree[QuotaEntity, map[string]float64](CompareEntities)}
@@ -94,10 +94,10 @@ func (q *Quotas) Client(key, user, clientID string) (value float64, e QuotaEntit
 		return 0, QuotaEntity{}, false
 	}
 	u, c, all := QuotaPart{Name: user}, QuotaPart{Name: clientID}, QuotaPart{Default: true}
-	if user == "" { // of a certificate without a subject
+	if user == "" { // a certificate without a subject gives an empty user name
 		u = all
 	}
-	if clientID == "" { // otherwise c would be absent, and the user's quota would take precedence
+	if clientID == "" { // without this, the client ID would count as absent, and the user's quota would win
 		c = all
 	}
 	for _, e := range [...]QuotaEntity{{User: u, ClientID: c}, {User: u, ClientID: all},

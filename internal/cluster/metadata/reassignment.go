@@ -120,7 +120,7 @@ func (p *Partition) Target() []kafka.BrokerID {
 // Vacated returns the brokers from which an operator has moved the partition away.
 func (p *Partition) Vacated() []kafka.BrokerID { return lists.Without(p.PlacedFrom, p.Target()) }
 
-// Placement says what a [Reassign] means for [Partition.Placed].
+// Placement says whether a [Reassign] counts as an operator's choice; see [Partition.Placed].
 type Placement int8
 
 const (
@@ -133,7 +133,8 @@ const (
 	Release
 )
 
-// Releasing returns the change that releases a partition.
+// Releasing returns the Reassign that lets the controller move a partition again after an operator
+// has placed it.
 func Releasing(tp kafka.TopicPartition) Reassign {
 	return Reassign{Partition: tp, Replicas: []kafka.BrokerID{}, Base: AnyPartitionEpoch, Placement: Release}
 }

@@ -47,8 +47,8 @@ func (img *Image) Discards() bool {
 	return img.Config(allBrokers)[DiscardsKey] != ""
 }
 
-// Mirrors reports whether the records of a topic come from a followed cluster. Nobody else writes
-// them.
+// Mirrors reports whether the records of a topic come from a followed cluster. Clients cannot write
+// to such a topic.
 func (img *Image) Mirrors(topic *Topic) bool { return !topic.Internal && img.Follows() != "" }
 
 // MirrorPartitions changes partitions of a topic while this cluster follows another one.
@@ -78,8 +78,8 @@ const PromotedEpochs = 1000
 // a standby, or be a standby.
 const RegionLevel compat.Level = 5
 
-// RestoreLevel is the lowest cluster level at which a restore works like a standby that is promoted
-// at once. So it also restores the recent records in packs.
+// RestoreLevel is the lowest cluster level at which a restore is implemented as a standby that is
+// promoted at once. Such a restore includes the recent records that were uploaded in packs.
 const RestoreLevel compat.Level = 6
 
 // CutLevel is the lowest cluster level at which commit markers identify their transaction, and the

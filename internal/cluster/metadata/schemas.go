@@ -3,8 +3,8 @@ package metadata
 import "chronik/internal/base/compat"
 
 const (
-	// SchemasTopic is the log of a schema registry: of the built-in one, or of another that runs as
-	// a client.
+	// SchemasTopic is the topic in which a schema registry stores its schemas: either the built-in
+	// registry, or an external one that connects as a client.
 	SchemasTopic = "_schemas"
 	// SchemasKey is the topic key that assigns SchemasTopic to the built-in registry.
 	SchemasKey = "chronik.schemas"

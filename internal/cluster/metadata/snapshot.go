@@ -26,9 +26,9 @@ const (
 	snapshotVersion        = 1
 	snapshotVersionLeveled = 2
 
-	snapshotLast  = 1 // flag of the last chunk
+	snapshotLast  = 1 // the flag that marks the last chunk
 	chunkHeader   = 20
-	chunkBytes    = 128 << 10 // of items, after which a chunk ends
+	chunkBytes    = 128 << 10 // a chunk ends once its items have this many bytes
 	chunkBytesMax = 64 << 20
 )
 
@@ -82,7 +82,7 @@ func (w *chunkWriter) flush(flags byte) {
 	head = binary.BigEndian.AppendUint32(head, w.number)
 	head = append(head, 0, 0, 0, 0, 0, 0, 0, 0)
 	buf, err := proto.MarshalOptions{Deterministic: true}.MarshalAppend(head, &w.chunk)
-	if err != nil { // only for strings that are not UTF-8, which package decide refuses
+	if err != nil { // fails only for strings that are not UTF-8, which package decide refuses
 		panic(fmt.Sprintf("metadata: encode a snapshot: %v", err))
 	}
 	binary.BigEndian.PutUint32(buf[12:], uint32(len(buf)-chunkHeader))

@@ -87,7 +87,7 @@ func (r *SnapshotReader) Add(chunk []byte) error {
 		return fmt.Errorf("%w: chunk %d: %w", ErrCorruptSnapshot, number, err)
 	}
 	for _, item := range c.GetItems() {
-		if err := checkLevel(item.GetHeader().GetLevel()); err != nil { // not damage
+		if err := checkLevel(item.GetHeader().GetLevel()); err != nil { // an unknown level is not damage, so do not report it as such
 			return err
 		}
 		if err := r.item(item); err != nil {

@@ -68,11 +68,11 @@ type Store interface {
 	// the argument above.
 	SkipProducerIDs(ctx context.Context, above kafka.ProducerID) error
 	// ForgetTier removes a deleted topic from Image.DroppedTiers once its objects are gone. It
-	// fails while forks have records in these objects.
+	// fails while forked topics still have records in these objects.
 	ForgetTier(ctx context.Context, id kafka.TopicID) error
 	// KeepTopic deletes a topic so that it can be restored, or changes such a deleted topic.
 	KeepTopic(ctx context.Context, cmd KeepTopic) error
-	// ClaimBucket adds a claim to Image.Claims.
+	// ClaimBucket records a claim on the cluster's directory in the bucket; see Claim.
 	ClaimBucket(ctx context.Context, cmd ClaimBucket) error
 	// ChangeLink changes a link, its topics or their partitions: completely or not at all.
 	ChangeLink(ctx context.Context, cmd ChangeLink, validateOnly bool) error
@@ -99,15 +99,15 @@ type CreateTopic struct {
 	// may include deleted records that are kept, and the source may be a deleted topic that is
 	// kept.
 	ForkOf kafka.TopicID
-	// Shares are the shares of a restored fork, whose source may not exist. For a new fork, Shares
-	// is nil and the shares follow from ForkOf.
+	// Shares names the topics whose objects hold the records of a restored fork, whose source may
+	// no longer exist. For a new fork, Shares is nil and follows from ForkOf.
 	Shares []Share
 	Reason string
 }
 
 // CreateTopicResult is the result of one CreateTopic.
 type CreateTopicResult struct {
-	Topic *Topic // as created or, with validateOnly, as it would be; nil on error
+	Topic *Topic // the created topic or, with validateOnly, the topic as it would be; nil on error
 	Err   error
 }
 
@@ -115,7 +115,7 @@ type CreateTopicResult struct {
 type CreatePartitions struct {
 	Topic      string
 	Count      int32
-	Assignment [][]kafka.BrokerID // of the new partitions only; nil to let the controller place them
+	Assignment [][]kafka.BrokerID // the replicas of the new partitions only; nil lets the controller place them
 	Reason     string
 }
 
@@ -126,7 +126,7 @@ type ResourceType int8
 const (
 	TopicResource         ResourceType = 2
 	BrokerResource        ResourceType = 4
-	ClientMetricsResource ResourceType = 16 // older releases keep this type, but do not change it
+	ClientMetricsResource ResourceType = 16 // older releases store resources of this type, but cannot change them
 	GroupResource         ResourceType = 32
 	// LogoutResource is chronik's own. Its name is a principal, and its keys are that principal's
 	// console sessions that were logged out before they expired.
@@ -136,8 +136,8 @@ const (
 // LogoutLevel is the lowest cluster level with [LogoutResource].
 const LogoutLevel compat.Level = 12
 
-// Resource is a topic by name, a broker by ID in decimal, all brokers (""), a subscription to the
-// metrics of clients or a group.
+// Resource names what a configuration belongs to: a topic by name, a broker by ID in decimal, all
+// brokers (""), a subscription to client metrics, or a group.
 type Resource struct {
 	Type ResourceType
 	Name string
@@ -256,8 +256,8 @@ type ISRMember struct {
 	Epoch  kafka.BrokerEpoch
 }
 
-// DamagedPartitionsMax is the most damaged partitions that one heartbeat reports. Further ones are
-// reported as the first ones are repaired.
+// DamagedPartitionsMax is the maximum number of damaged partitions in one heartbeat. The rest are
+// reported once earlier ones are repaired.
 const DamagedPartitionsMax = 4096
 
 // Heartbeat is sent by each broker to the controller, twice a second and when something changes.

@@ -19,10 +19,11 @@ type Tier struct {
 	Start, End  kafka.Offset
 	Manifest    [16]byte // names the manifest that lists the objects; zero in a fork that started without records
 	Objects     int32
-	Bytes       int64             // of record batches
-	LeaderEpoch kafka.LeaderEpoch // of the leader that committed the tier
-	// Generation counts how often all of the partition's objects were deleted or replaced while its
-	// log lived on. In a later generation, the same offsets may be uploaded again in other objects.
+	Bytes       int64             // total size of the record batches
+	LeaderEpoch kafka.LeaderEpoch // the epoch of the leader that committed the tier
+	// Generation counts how often all of the partition's objects were deleted or replaced while the
+	// partition continued to exist. In a later generation, the same offsets may be uploaded again
+	// in other objects.
 	Generation int32
 	// Copy is true for the backup of a log that stays whole on the disks; see backup.go.
 	Copy bool
@@ -35,9 +36,10 @@ type Tier struct {
 	Pin     Pin
 }
 
-// Pin is an earlier state of a tier, which a restore or a second region takes instead of the
-// current one. It is set while the newer objects may have transactions that are in no cut (see
-// pin.go in package tier). Packs have the records of those objects.
+// Pin is an earlier state of a tier, which a restore or a standby uses instead of the current
+// state. It is set while the newer objects may contain transactions that no cut lists as completely
+// uploaded (see pin.go in package tier). The records of those newer objects are also in packs, the
+// uploads of recent records.
 type Pin struct {
 	Set      bool
 	End      kafka.Offset
@@ -46,10 +48,10 @@ type Pin struct {
 	Bytes    int64
 }
 
-// PublishedTier is like TierOf, but returns the tier that a restore or a second region takes.
+// PublishedTier is like TierOf, but returns the tier that a restore or a standby uses; see Pin.
 func (img *Image) PublishedTier(tp kafka.TopicPartition) Tier {
 	t := img.TierOf(tp)
-	if t.Pin.Set && img.Uploads(img.TopicByID(tp.Topic)) { // otherwise the packs are not kept
+	if t.Pin.Set && img.Uploads(img.TopicByID(tp.Topic)) { // a pin depends on packs, which are kept only while the topic uploads
 		t.End, t.Manifest, t.Objects, t.Bytes = max(t.Pin.End, t.Start), t.Pin.Manifest, t.Pin.Objects, t.Pin.Bytes
 	}
 	t.Pin = Pin{}
@@ -87,7 +89,7 @@ func (t *Tier) Equal(other *Tier) bool {
 // Image.SharesOf.
 type Share struct {
 	Topic kafka.TopicID
-	Ends  []kafka.Offset // by partition
+	Ends  []kafka.Offset // the end of the share in each partition
 }
 
 // OffsetRange is the range of offsets from Start up to End.
@@ -97,7 +99,7 @@ type OffsetRange struct{ Start, End kafka.Offset }
 type DroppedTier struct {
 	Topic kafka.TopicID
 	Name  string
-	Since time.Time // of the deletion
+	Since time.Time // when the topic was deleted
 	Kept  *Topic    // the topic at its deletion; nil unless it can be restored
 }
 
@@ -121,7 +123,7 @@ type ChangeTier struct {
 	Base        [16]byte
 	Tier        Tier
 	Release     kafka.Offset // deleted records below this offset are not kept any more
-	Pin         bool         // pins the tier as it is before the change, unless it has a pin
+	Pin         bool         // pin the tier in its state before the change, unless it is pinned already
 	Unpin       bool
 	Reason      string
 }
@@ -139,8 +141,8 @@ func (img *Image) Uploads(t *Topic) bool {
 	return t.Tiered() && !isTrue(t.Config["remote.log.copy.disable"]) || img.Copies(t)
 }
 
-// HasTier reports whether a topic is tiered or backed up, or one of its partitions still has
-// records in the bucket from when it was.
+// HasTier reports whether a topic is tiered or backed up, or once was and still has records in the
+// bucket.
 func (img *Image) HasTier(t *Topic) bool {
 	if t.Tiered() || img.Copies(t) {
 		return true
@@ -239,7 +241,7 @@ func (t *Topic) SharedEnd(partition int32) (end kafka.Offset) {
 // offsets.
 func (t *Topic) InheritedShares(ends []kafka.Offset) []Share {
 	var shares []Share
-	before := make([]kafka.Offset, len(ends)) // the end of the earlier shares
+	before := make([]kafka.Offset, len(ends)) // for each partition, the end of the earlier shares
 	for _, s := range append(t.Shares[:len(t.Shares):len(t.Shares)], Share{Topic: t.ID, Ends: ends}) {
 		own, any := Share{Topic: s.Topic, Ends: make([]kafka.Offset, len(ends))}, false
 		for i, end := range ends {
@@ -290,7 +292,7 @@ func (img *Image) BucketDirectory() string {
 	return cmp.Or(config[FollowsKey], config[BucketDirectoryKey], img.clusterID)
 }
 
-// Tiers reports whether a topic has records in the bucket or may write them.
+// Tiers reports whether any topic has records in the bucket, or may upload some.
 func (img *Image) Tiers() bool {
 	for topic := range img.Topics() {
 		if img.HasTier(topic) {

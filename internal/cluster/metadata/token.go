@@ -29,8 +29,8 @@ type Token struct {
 	Requester    string // the user who created it (KIP-373)
 	Renewers     []string
 	IssueMillis  int64
-	ExpiryMillis int64 // the only field that changes
-	MaxMillis    int64 // the limit of ExpiryMillis
+	ExpiryMillis int64 // when the token expires; the only field that changes
+	MaxMillis    int64 // the latest expiry that a renewal can set
 }
 
 // Expired reports whether the token is no longer valid.
@@ -60,7 +60,7 @@ type ChangeTokens struct {
 	Create *CreateToken `json:",omitempty"`
 	Renew  *RenewToken  `json:",omitempty"`
 	Copy   []Token      `json:",omitempty"` // adds or replaces tokens of another cluster
-	Remove []string     `json:",omitempty"` // IDs, which need not exist
+	Remove []string     `json:",omitempty"` // IDs of the tokens to remove; they need not exist
 	// Sweep removes up to TokensPerChange tokens that have expired at this time.
 	Sweep  time.Time `json:",omitzero"`
 	Reason string
@@ -72,9 +72,9 @@ const TokensPerChange = 1000
 // CreateToken adds a token.
 type CreateToken struct {
 	Token Token
-	// Salts is the result of Image.Salts for the requester at the time when its login was checked.
-	// The command fails if they have changed since. Otherwise a token created just as the user is
-	// removed could outlive the user.
+	// Salts is the result of Image.Salts for the requester when the requester's login was checked.
+	// The command fails if the salts have changed since. Otherwise a token that is created just as
+	// its user is removed could outlive the user.
 	Salts []byte
 }
 
@@ -90,7 +90,7 @@ type tokens struct {
 	byID     tree[string, *Token]
 	byDigest tree[TokenDigest, *Token]
 	owned    tree[string, int] // the weight of the tokens of each owner
-	weight   int               // of all
+	weight   int               // the total weight of all tokens
 }
 
 func noTokens() tokens {

@@ -63,8 +63,8 @@ func (t tree[K, V]) all() iter.Seq2[K, V] {
 	return func(yield func(K, V) bool) { t.root.walk(yield) }
 }
 
-// unshared appends the keys of the nodes below n that t does not share. If both are versions of one
-// tree, these are the keys that have changed and those on the paths to them.
+// unshared appends the keys of the nodes in n's subtree that t does not share. If n and t are
+// versions of one tree, these are the changed keys, plus the keys on the paths to them.
 func (t tree[K, V]) unshared(keys []K, n *treeNode[K, V]) []K {
 	if n == nil {
 		return keys
@@ -98,7 +98,7 @@ func (t tree[K, V]) set(n *treeNode[K, V], key K, value V) (_ *treeNode[K, V], a
 	default:
 		m.key, m.value = key, value
 	}
-	if !added { // same shape
+	if !added { // only a value was replaced, so the tree needs no rebalancing
 		return &m, false
 	}
 	return m.balanced(), true

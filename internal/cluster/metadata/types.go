@@ -16,8 +16,8 @@ type Topic struct {
 	Name         string
 	ID           kafka.TopicID
 	Internal     bool              // created by the brokers, such as __consumer_offsets
-	Config       map[string]string // overrides by Kafka's key
-	ConfigOffset Offset            // last change of Config
+	Config       map[string]string // the topic's configuration overrides, by key
+	ConfigOffset Offset            // the metadata offset of the last change of Config
 	Partitions   Partitions
 	ForkOf       kafka.TopicID // the source of this fork; zero if this topic is not a fork
 	Shares       []Share       // topics whose objects hold this fork's records, in record order
@@ -65,7 +65,7 @@ type Partition struct {
 	// partition would have without the operator's moves.
 	PlacedFrom []kafka.BrokerID
 
-	created Offset // see Created; 0 below createdLevel
+	created Offset // the metadata offset of the partition's creation; 0 below createdLevel
 }
 
 // createdLevel is the lowest cluster level at which a partition keeps the offset of its creation.

@@ -45,7 +45,7 @@ func (v vector[T]) with(i int, value T) vector[T] {
 		panic("metadata: index out of range of a vector")
 	}
 	if i == v.count {
-		if v.root != nil && v.count == 1<<((v.depth+1)*vectorBits) { // full: add a level
+		if v.root != nil && v.count == 1<<((v.depth+1)*vectorBits) { // the trie is full: add a level
 			v.root = &vectorNode[T]{children: []*vectorNode[T]{v.root}}
 			v.depth++
 		}

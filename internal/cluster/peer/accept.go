@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	acceptPause   = 200 * time.Millisecond // after an error
+	acceptPause   = 200 * time.Millisecond // pause after Accept fails
 	acceptWarning = 10 * time.Second       // minimum interval between log lines
 )
 
@@ -90,7 +90,7 @@ func (n *Node) serve(socket net.Conn) {
 	if h.kind == Control {
 		c := newControl(n.ctx, n, in.conn, false, h.identity, me.ClusterID)
 		defer c.cancel()
-		if n.register(&c.link, c) == nil { // otherwise the peer learns the reason when it dials again
+		if n.register(&c.link, c) == nil { // if register refuses, the peer learns the reason when it dials again
 			n.release(socket)
 			err := c.serve()
 			n.opts.Logger.Debug("control connection of a peer ended", "peer", c.identity().Broker, "reason", err)

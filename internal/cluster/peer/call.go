@@ -137,8 +137,8 @@ func (c *control) answerIfRoom(id uint64, status byte, payload []byte) error {
 	return nil
 }
 
-// admitCall counts a new handler. It returns false if too many are running, for this peer or in
-// total.
+// admitCall counts a handler that is about to start. It returns false if too many are running, for
+// this peer or in total.
 func (c *control) admitCall() bool {
 	limit := c.node.opts.Limits.Calls
 	if c.node.running.Add(1) > int64(4*limit) {

@@ -26,11 +26,11 @@ type Conn struct {
 	link
 	reader *frameReader
 
-	out    []byte // ended frames, then the current one
-	begun  int    // start of the current frame; -1 if there is none
-	failed error  // why a frame could not be ended
+	out    []byte // the completed frames, followed by the frame being built
+	begun  int    // position in out of the frame being built; -1 if there is none
+	failed error  // the error of EndFrame, which the next Flush returns
 
-	section   Section // if it is not empty, Flush sends it after out[:sectionAt]
+	section   Section // a range of a file that Flush sends after out[:sectionAt]; may be empty
 	sectionAt int
 }
 
@@ -188,7 +188,7 @@ func (c *Conn) writeSection(head []byte, s Section) error {
 	if err != nil {
 		return err
 	}
-	closed := source.Control(func(from uintptr) { // meanwhile the descriptor cannot be reused
+	closed := source.Control(func(from uintptr) { // Control keeps the descriptor from being closed and reused
 		err = c.writeRaw(socket, s.Length, func(to uintptr, done int64) (int, error) {
 			at := s.Position + done
 			return syscall.Sendfile(int(to), int(from), &at, int(s.Length-done))
@@ -211,7 +211,7 @@ func (l *link) writeRaw(socket syscall.RawConn, length int64, call func(fd uintp
 			var n int
 			if n, err = call(fd, done); n > 0 {
 				done += int64(n)
-				l.writes.Add(2) // progress, for the sweeper
+				l.writes.Add(2) // show progress to Node.sweep; the count stays odd
 			} else if err == nil {
 				err = io.ErrUnexpectedEOF
 			}

@@ -22,10 +22,10 @@ const (
 	framePing    = 1
 	framePong    = 2
 	frameCall    = 3 // id u64, method u8, milliseconds until the caller's deadline u32 (0: none), body
-	frameAnswer  = 4 // id u64, status u8, then by status
+	frameAnswer  = 4 // id u64, status u8, then a body that depends on the status
 	frameNotify  = 5 // method u8, body
 	frameCluster = 6 // the cluster ID that the sender has joined
-	frameRefuse  = 7 // the reason; the connection ends
+	frameRefuse  = 7 // carries the reason for a refusal; the connection then ends
 	frameBye     = 8 // the sender's process shuts down; the connection ends
 )
 
@@ -35,7 +35,7 @@ type control struct {
 	link
 	reader      *frameReader
 	dialled     bool
-	ctx         context.Context // for handlers; ends with the connection
+	ctx         context.Context // the context of handlers; it ends with the connection
 	cancel      context.CancelFunc
 	sentCluster string        // the cluster ID that the handshake sent
 	refusing    atomic.Bool   // set after a refusal: received frames are dropped
@@ -52,7 +52,7 @@ type control struct {
 		calls    map[uint64]*waiter
 		lastCall uint64
 		written  uint64 // calls up to this ID may have reached the peer
-		running  int    // running handlers of the peer's calls
+		running  int    // number of running handlers of the peer's calls
 	}
 }
 
@@ -249,8 +249,8 @@ func (c *control) readLoop() error {
 	}
 }
 
-// receive handles a frame. release frees the memory budget of body. If done is true, the caller
-// must call it; otherwise the call's handler does.
+// receive handles a frame. release frees the memory that is reserved for body. If done is true, the
+// caller must call release; otherwise the call's handler does.
 func (c *control) receive(typ byte, body []byte, release func()) (done bool, err error) {
 	f := cursor.LittleEndian(body)
 	switch {
@@ -313,9 +313,9 @@ const callHead = 8 + 1 + 4
 
 const (
 	statusOK     = 0 // followed by the response
-	statusKafka  = 1 // code i16, text
-	statusError  = 2 // text
-	statusNotRun = 3 // text
+	statusKafka  = 1 // followed by a Kafka error code i16 and a text
+	statusError  = 2 // followed by the text of the handler's error
+	statusNotRun = 3 // no handler ran; followed by the reason as text
 )
 
 // answered wakes the caller, unless the caller has given up.
@@ -343,7 +343,7 @@ func decodeAnswer(from kafka.BrokerID, m Method, status byte, body []byte) ([]by
 		code := int16(binary.LittleEndian.Uint16(body))
 		known, ok := kafka.ByCode(code).(*kafka.Error)
 		if !ok {
-			break // code 0: an error must not become a success
+			break // treat code 0 as malformed: an error must not become a success
 		}
 		return nil, &kafka.Error{Code: code, Name: known.Name, Msg: string(body[2:])}
 	case statusError:

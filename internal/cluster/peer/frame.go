@@ -37,7 +37,7 @@ func endFrame(b []byte, start int) {
 // only as the bytes arrive, so that a bogus length cannot exhaust the memory.
 type frameReader struct {
 	source   io.Reader
-	max      int                  // bytes of a body
+	max      int                  // size limit of a frame's body, in bytes
 	received func()               // called after every successful read
 	admit    func(size int) error // called before reading a body above readBufferSize; may block
 

@@ -22,10 +22,10 @@ const (
 
 const (
 	magic        = "CHPR"
-	anyBroker    = kafka.BrokerID(-1) // expected broker if the dialling node does not know the ID
-	handshakeMax = 2 << 10            // bytes of either message, without its header
-	stringMax    = 255                // bytes of a cluster ID or an address
-	textMax      = 1000               // bytes of a refusal
+	anyBroker    = kafka.BrokerID(-1) // stands for the expected broker if the dialling node does not know its ID
+	handshakeMax = 2 << 10            // size limit of a hello or welcome in bytes, without its header
+	stringMax    = 255                // size limit of a cluster ID or an address, in bytes
+	textMax      = 1000               // size limit of a refusal's text, in bytes
 
 	tlsHandshake, tlsMajor = 22, 3 // the first bytes of a TLS connection
 )
@@ -43,7 +43,7 @@ type welcome struct {
 	version  byte
 	refused  bool
 	identity Identity
-	text     string // reason of a refusal
+	text     string // the reason, if the connection is refused
 }
 
 // RefusedError is returned if a peer refused this node, or is not the intended one.
@@ -180,7 +180,8 @@ func decodeWelcome(message []byte) (welcome, error) {
 // is in none.
 func sameCluster(a, b string) bool { return a == "" || b == "" || a == b }
 
-// objection returns why this node, self, refuses the sender of the hello; "" if it accepts it.
+// objection returns why this node, self, refuses the sender of the hello; "" if it has no
+// objection.
 func (h hello) objection(self Identity, servesData bool) string {
 	from := h.identity
 	switch {
@@ -274,7 +275,7 @@ func (n *Node) welcomePeer(in incoming) (hello, Identity, error) {
 	}
 	me := n.Self()
 	objection := n.vet(in, h.identity.Broker)
-	if objection != "" { // a stranger learns nothing that it does not already know
+	if objection != "" { // do not reveal this node's identity to a refused peer
 		me = Identity{Broker: h.expected, Address: in.conn.LocalAddr().String()}
 	} else {
 		objection = h.objection(me, n.data.Load() != nil)
@@ -322,7 +323,7 @@ type Kind byte
 const (
 	Control Kind = 1 // calls, notifications, pings
 	Hot     Kind = 2 // replication of new records
-	CatchUp Kind = 3 // replication of replicas that lag far
+	CatchUp Kind = 3 // replication to replicas that are far behind
 )
 
 func (k Kind) String() string {

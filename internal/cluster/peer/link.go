@@ -17,14 +17,14 @@ type link struct {
 	node *Node
 	conn net.Conn // the socket, or a *tls.Conn on it
 	kind Kind
-	seq  uint64 // order of connection
+	seq  uint64 // numbers the connections in the order in which they were made
 	peer atomic.Pointer[Identity]
 
 	receivedAt     atomic.Int64  // time of the last data on this connection (Node.sinceBase)
-	peerReceivedAt *atomic.Int64 // the same for all connections with the broker
+	peerReceivedAt *atomic.Int64 // time of the last data on any connection with this broker
 	writes         atomic.Uint64 // counts starts and ends of writes: odd during a write
 
-	sweep struct { // owned by the sweeper
+	sweep struct { // used only by Node.sweep
 		writes   uint64
 		writesAt time.Duration
 		pingedAt time.Duration

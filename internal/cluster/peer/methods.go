@@ -28,10 +28,10 @@ const (
 	Table              Method = 17 // call: the coordinator of a table to a partition leader, or a request for its status; from level 4 on
 	FlushTier          Method = 18 // call: to a partition leader, to upload its log; from level 4 on
 	CommitOffsets      Method = 19 // call: the controller commits restored offsets of a group; from level 4 on
-	RegionStatus       Method = 20 // call: what a node has of a followed cluster; from level 5 on
+	RegionStatus       Method = 20 // call: how much of the followed cluster a node has copied; from level 5 on
 	FollowOffsets      Method = 21 // call: the controller commits the offsets of a group in the followed cluster; from level 5 on
 
-	PartitionBounds Method = 22 // call: to a partition leader, for the lag of groups; at any level, because callers do without a response
+	PartitionBounds Method = 22 // call: to a partition leader, for the lag of groups; any level, because callers tolerate a missing response
 	SaveReport      Method = 23 // call: the node saves its logs' ends and groups' offsets in the bucket; from level 8 on
 
 	SkippedOffsets   Method = 30 // call: to a partition leader, for the offsets that are not lag; any level, see PartitionBounds
@@ -42,30 +42,30 @@ const (
 	Hurry Method = 36 // notification: the sender waits for replicas that lag; any level, because older nodes drop it
 
 	ReadSchemas  Method = 40 // call: to the leader of _schemas, for its committed records; from level 9 on
-	WriteSchemas Method = 41 // call: to the leader of _schemas, a change of the registry; from level 9 on
+	WriteSchemas Method = 41 // call: to the leader of _schemas, to change the registry; from level 9 on
 	LogBounds    Method = 42 // call: to a partition leader, before a schema is deleted; from level 9 on
 
 	ClientCall Method = 50 // call: a Kafka request of an HTTP client; at any level, like PartitionBounds
 	ClientGet  Method = 51 // call: a GET of /v1 for an HTTP client; at any level, like PartitionBounds
 
-	LinkStatus  Method = 60 // call: what a node has of a link's source; from level 10 on
-	LinkLogin   Method = 61 // call: the login at a link's source, encrypted for the caller; from level 10 on
-	LinkOffsets Method = 62 // call: to a group coordinator, the offsets at a link's source; from level 10 on
+	LinkStatus  Method = 60 // call: how much of a link's source a node has copied; from level 10 on
+	LinkLogin   Method = 61 // call: for the credentials for a link's source, encrypted for the caller; from level 10 on
+	LinkOffsets Method = 62 // call: to a group coordinator, to copy offsets from a link's source; from level 10 on
 	LinkSurvey  Method = 63 // call: a node's disk, groups and access control, for a link; from level 10 on
 	LinkAbort   Method = 64 // call: abort the transactions of a sealed partition; from level 10 on
 
 	LoadShare   Method = 70 // call: a partition leader takes over a share group's state; from level 11 on
 	WriteShares Method = 71 // call: a partition leader stores states of a share group; from level 11 on
 	ShareStatus Method = 72 // call: to a partition leader, for the locks of a share group; from level 11 on
-	CopyShares  Method = 73 // call: to a group coordinator, states from a backup or another cluster; from level 11 on
-	DeadLetters Method = 74 // call: to a leader of a dead-letter topic, a Produce request; from level 11 on
+	CopyShares  Method = 73 // call: to a group coordinator, to store share states from a backup or another cluster; from level 11 on
+	DeadLetters Method = 74 // call: a Produce request to a leader of a dead-letter topic; from level 11 on
 	ResumeShare Method = 75 // call: to a partition leader, to write waiting dead letters; from level 11 on
-	ShareStarts Method = 76 // call: to a group coordinator, the starts of share groups in a partition; from level 12 on
+	ShareStarts Method = 76 // call: to a group coordinator, for the start offsets of share groups in a partition; from level 12 on
 
-	CutStep     Method = 80 // call: from the controller, a step of a cut of transactions in the bucket; from level 12 on
+	CutStep     Method = 80 // call: the controller asks a node for one step of a cut (see metadata.CutLevel); from level 12 on
 	CloseTier   Method = 81 // call: to a partition leader, to upload its log before the topic is deleted; from level 12 on
-	TopicGroups Method = 82 // call: the offsets of a node's groups in a topic that is deleted; from level 12 on
-	UndoGroup   Method = 83 // call: to a group coordinator, the offsets in a restored topic; from level 12 on
+	TopicGroups Method = 82 // call: for the offsets of a node's groups in a topic that is being deleted; from level 12 on
+	UndoGroup   Method = 83 // call: to a group coordinator, to set a group's offsets in a restored topic; from level 12 on
 )
 
 // methods has the names of all methods.

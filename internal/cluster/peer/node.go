@@ -55,23 +55,23 @@ type Node struct {
 	handlers  [256]atomic.Pointer[Handler]
 	receivers [256]atomic.Pointer[func(Identity, []byte)]
 	data      atomic.Pointer[func(*Conn)]
-	running   atomic.Int64 // handlers
-	large     *wire.Budget // of control frames above readBufferSize
+	running   atomic.Int64 // number of running handlers
+	large     *wire.Budget // memory budget for control frames larger than readBufferSize
 	refusals  clock.LogLimit[refusal]
 
-	sweptAt, caughtUpAt atomic.Int64 // since base; see Resuming
+	sweptAt, caughtUpAt atomic.Int64 // times on the scale of sinceBase; see Resuming
 
 	goroutines sync.WaitGroup
 	mu         struct {
 		sync.Mutex
 		started, closing bool
 		peers            map[kafka.BrokerID]*outgoing
-		removed          map[kafka.BrokerID]*outgoing // removed peers; a successor waits until its goroutine has ended
+		removed          map[kafka.BrokerID]*outgoing // removed peers; a new outgoing for the broker waits for the old one's goroutine
 		received         map[kafka.BrokerID]*atomic.Int64
 		links            map[uint64]*link
-		controls         map[uint64]*control // the control connections among links
+		controls         map[uint64]*control // the subset of links that are control connections
 		handshakes       []handshake
-		accepted         int // accepted connections, handshakes included
+		accepted         int // number of accepted connections, including those in their handshake
 		lastLink         uint64
 		leaving          map[kafka.BrokerID][16]byte // incarnations that announced their shutdown
 		watchers         []func(Event)
@@ -295,23 +295,23 @@ type Options struct {
 }
 
 // Limits bounds the resources that peers, and others that reach the cluster port, can use. Zero
-// means the default.
+// means the default, which ends each field's comment.
 type Limits struct {
-	Connections  int   // accepted connections; 512
-	Handshakes   int   // accepted connections before their handshake; 64
-	Calls        int   // running calls of one peer, and pending calls to one peer; 1,024 each
-	ControlFrame int   // bytes of a call, response or notification; 64 MiB
-	ControlQueue int   // unsent bytes of a control connection; 64 MiB
-	LargeFrames  int64 // bytes of all control frames above 64 KiB that are being received; 256 MiB
-	DataFrame    int   // bytes of a frame of a data connection; 128 MiB
+	Connections  int   // accepted connections; default 512
+	Handshakes   int   // accepted connections that are still in their handshake; default 64
+	Calls        int   // running calls from one peer, and pending calls to one peer; default 1,024 each
+	ControlFrame int   // bytes of a call, response or notification; default 64 MiB
+	ControlQueue int   // unsent bytes of a control connection; default 64 MiB
+	LargeFrames  int64 // bytes of all control frames above 64 KiB that are being received; default 256 MiB
+	DataFrame    int   // bytes of a frame of a data connection; default 128 MiB
 
-	Handshake  time.Duration // time to complete the handshake; 5 s
-	Dial       time.Duration // time to connect; 1 s
-	Ping       time.Duration // interval between pings; 250 ms
-	Silence    time.Duration // time without data from a peer before it is disconnected; 3 s
-	WriteStall time.Duration // time without progress of a write before the peer is disconnected; 5 s
-	RedialMin  time.Duration // delay before the second redial (the first is immediate); 10 ms
-	RedialMax  time.Duration // largest delay between redials; 500 ms
+	Handshake  time.Duration // time to complete the handshake; default 5 s
+	Dial       time.Duration // time to connect; default 1 s
+	Ping       time.Duration // interval between pings; default 250 ms
+	Silence    time.Duration // time without data from a peer before it is disconnected; default 3 s
+	WriteStall time.Duration // time that a write may stall before the peer is disconnected; default 5 s
+	RedialMin  time.Duration // delay before the second redial (the first is immediate); default 10 ms
+	RedialMax  time.Duration // largest delay between redials; default 500 ms
 }
 
 func (l Limits) withDefaults(limit memory.Limit) Limits {
@@ -348,7 +348,7 @@ func (n *Node) sweep() {
 		}
 		now := n.sinceBase()
 		if now-last > limits.Silence/2 {
-			patientUntil = now + limits.Silence // this process was suspended: data from peers may wait to be read
+			patientUntil = now + limits.Silence // this process was suspended, so data from peers may be waiting unread
 			n.caughtUpAt.Store(int64(now + interval))
 		}
 		last = now
@@ -363,8 +363,8 @@ func (n *Node) sweep() {
 }
 
 // Resuming reports whether this process has just resumed after being suspended. Status is
-// unreliable then: data that has waited in a socket counts as just heard, although the peer may
-// have closed the connection long ago.
+// unreliable then: old data in a socket looks as if it had just arrived, although the peer may have
+// closed the connection long ago.
 func (n *Node) Resuming() bool {
 	now := n.sinceBase()
 	return now-time.Duration(n.sweptAt.Load()) > n.opts.Limits.Silence/2 || now < time.Duration(n.caughtUpAt.Load())

@@ -30,19 +30,19 @@ type outgoing struct {
 	ctx     context.Context
 	cancel  context.CancelFunc
 	ended   chan struct{}
-	// before is the outgoing for the same broker at its previous address. This one starts to dial
-	// only after that one's goroutine has ended.
+	// before is the same broker's outgoing for its previous address. Dialling starts only after the
+	// goroutine of before has ended.
 	before  *outgoing
-	running bool // guarded by Node.mu
+	running bool // the goroutine has been started; guarded by Node.mu
 
 	mu struct {
 		sync.Mutex
 		control  *control // nil while not connected
-		identity Identity // of the connected process, or the last one
+		identity Identity // the connected process, or else the last one that was connected
 		known    bool     // identity is set
 		here     bool     // the peer has been connected at this address
 		refused  bool
-		ended    time.Time // see Status.Ended
+		ended    time.Time // when the last connection ended; see Status.Ended
 		err      error
 		logged   bool // the outage was logged
 	}
@@ -132,7 +132,7 @@ func (n *Node) dialOnce(ctx context.Context, address string, expected kafka.Brok
 	stop := context.AfterFunc(ctx, func() { _ = socket.Close() })
 	self := n.Self()
 	conn, peer, err := n.introduce(socket, self, kind, expected, secure)
-	if cancelled, late := !stop(), !inTime(); cancelled { // the error of the closed socket says nothing
+	if cancelled, late := !stop(), !inTime(); cancelled { // report the cancellation: the closed socket's error would not explain it
 		err = ctx.Err()
 	} else if late {
 		err = fmt.Errorf("no handshake within %v", n.opts.Limits.Handshake)

@@ -61,7 +61,7 @@ func (n *Node) secure(socket net.Conn) (incoming, error) {
 		return in, nil
 	}
 	config := n.tlsConfig()
-	config.ClientAuth = tls.RequireAnyClientCert // objection verifies the certificate, so both nodes can log the reason
+	config.ClientAuth = tls.RequireAnyClientCert // Node.objection verifies the certificate later, so both nodes can log the reason
 	conn := tls.Server(replayed, config)
 	if err := conn.Handshake(); err != nil {
 		return in, fmt.Errorf("TLS handshake: %w", err)
@@ -73,12 +73,12 @@ func (n *Node) secure(socket net.Conn) (incoming, error) {
 // leads to the expected broker.
 func (n *Node) secureDialled(socket net.Conn, expected kafka.BrokerID) (*tls.Conn, error) {
 	config := n.tlsConfig()
-	config.InsecureSkipVerify = true // objection verifies the certificate, which has a node's name instead of a host's
+	config.InsecureSkipVerify = true // Node.objection verifies the certificate, which names a node instead of a host
 	conn := tls.Client(socket, config)
 	if err := conn.Handshake(); err != nil {
 		if noTLS(err) {
 			if op, ok := errors.AsType[*net.OpError](err); ok {
-				err = op.Err // without the local port, so that repeated log lines are equal
+				err = op.Err // drop the addresses: the local port would make repeated log lines differ
 			}
 			return nil, fmt.Errorf("%w: %w", errNoTLS, err)
 		}

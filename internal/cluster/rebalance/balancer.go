@@ -55,11 +55,11 @@ type Usage struct {
 // new plan from the metadata, so a crash or another controller only delays the moves.
 type Balancer struct {
 	o       Options
-	changed chan struct{} // a slot of one
+	changed chan struct{} // signals a change that may call for a step; capacity 1
 
-	samples samples // of moves in progress, for their rate
+	samples samples // recent progress of the running moves, to compute their rates
 
-	// Used by Run: the last warnings, so that each is logged once.
+	// The warnings that Run logged last, so that it logs each only once.
 	unmet   string
 	stalled map[kafka.TopicPartition]string
 	failed  string // why the last step could not start moves
@@ -125,7 +125,7 @@ func relevant(event metadata.Event) bool {
 	case metadata.PartitionAssigned:
 		return e.Partition.Reassignment == nil && e.Partition.PartitionEpoch > 0 // a move ended
 	case metadata.ISRUpdated:
-		return len(e.Partition.ISR) == len(e.Partition.Replicas) // moves may have waited for this
+		return len(e.Partition.ISR) == len(e.Partition.Replicas) // the partition is fully in sync again, which moves may have waited for
 	case metadata.ConfigChanged:
 		return e.Resource.Type == metadata.BrokerResource
 	case metadata.BrokerFenced, metadata.BrokerUnfenced, metadata.BrokerRemoved, metadata.LevelRaised, metadata.SnapshotInstalled:
@@ -269,7 +269,7 @@ func (b *Balancer) Cluster(ctx context.Context) (Cluster, error) {
 // slots counts moves in progress.
 type slots struct {
 	used     int
-	internal map[kafka.TopicID]bool // the internal topics of which a partition moves
+	internal map[kafka.TopicID]bool // the internal topics that have a moving partition
 }
 
 func (s *slots) take(topic *metadata.Topic) {
@@ -289,7 +289,7 @@ func (b *Balancer) next(cluster Cluster, plan Plan, limit int) []Move {
 		}
 	}
 	for topic, p := range cluster.Image.Partitions() {
-		if p.Reassignment != nil && copies(cluster.Image, p) { // other moves may stand still for ever
+		if p.Reassignment != nil && copies(cluster.Image, p) { // count only moves that can progress; the others may stall forever
 			take(topic, slices.ContainsFunc(p.Reassignment.Removing(), cluster.gone))
 		}
 	}
@@ -320,7 +320,7 @@ func (b *Balancer) next(cluster Cluster, plan Plan, limit int) []Move {
 // copies reports whether a reassignment can make progress: the partition has a leader, and no new
 // replica is held back by a slow disk.
 func copies(img *metadata.Image, p *metadata.Partition) bool {
-	still := func(id kafka.BrokerID) bool { // the move keeps its slot while a broker that is gone is replaced
+	still := func(id kafka.BrokerID) bool { // a slow broker stalls the move; one that is gone does not, as it will be replaced
 		broker := img.Broker(id)
 		return broker != nil && !broker.Fenced && broker.Slow && !slices.Contains(p.ISR, id)
 	}

@@ -5,10 +5,10 @@ import (
 	"slices"
 )
 
-// evening describes a goal that evens out some quantity, by moving replicas from brokers with much
-// of it to brokers with little. Racks and disks may forbid every move between the fullest and the
-// emptiest broker, so all pairs that differ enough are tried. Each move narrows a difference, so
-// the process ends.
+// evening (from "to even out") describes a goal that evens out some quantity, by moving replicas
+// from brokers with much of it to brokers with little. Racks and disks may forbid every move
+// between the fullest and the emptiest broker, so all pairs that differ enough are tried. Each move
+// narrows a difference, so the process ends.
 //
 // The threshold for the first move is higher than for later ones. With a mean of 100 replicas,
 // moves begin once a broker is more than 10 off, and continue until none is more than 3 off. With a
@@ -43,7 +43,7 @@ type donor struct {
 	// forRack lists, by rack, the partitions that a broker in that rack can take without reducing
 	// the partition's number of racks.
 	forRack map[string][]*partition
-	passed  []int // by the receiver's index: how many partitions were looked at
+	passed  []int // for each receiver, by index: how many of the partitions were already considered
 }
 
 // even makes the moves of a goal. A move can enable another move that the round has already passed

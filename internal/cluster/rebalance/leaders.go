@@ -34,7 +34,7 @@ func (p *planner) spreadLeaders() {
 		return
 	}
 	for p.preferLeast(p.partitions, func(part *partition, from, to *broker) bool {
-		return from.preferred-to.preferred >= 2 && part.leads[from.index] > part.leads[to.index] // the topic stays as even as it is
+		return from.preferred-to.preferred >= 2 && part.leads[from.index] > part.leads[to.index] // the move must not make the topic's leaders less even
 	}) {
 		continue
 	}
@@ -104,7 +104,7 @@ func (p *planner) spreadTopicLeaders(topic []*partition) {
 // passes one partition to B, and B another to C. It returns false if there is no chain. Later calls
 // for other brokers cannot create one.
 func (p *planner) relieve(topic []*partition, from *broker) bool {
-	leads, reached := topic[0].leads, make([]*partition, len(p.brokers)) // by broker index: the partition that it would lead
+	leads, reached := topic[0].leads, make([]*partition, len(p.brokers)) // reached has, by broker index, the partition that the broker would take over
 	var to *broker
 	for queue := []*broker{from}; len(queue) > 0 && to == nil; queue = queue[1:] {
 		for _, part := range topic {

@@ -24,14 +24,14 @@ func (p *planner) countPlaced(m *metadata.Partition) {
 	}
 }
 
-// fills reports whether the broker may get replicas just to even out the spread. It may not if an
-// operator has moved more replicas off it than onto it: the operator may be emptying it in several
-// steps.
+// fills reports whether the broker may get replicas merely to balance the cluster. It may not if an
+// operator has moved more replicas off it than onto it, because the operator may be emptying it in
+// several steps.
 func (b *broker) fills() bool { return b.takes && b.vacated <= 0 }
 
-// reserve returns the emptied broker that should take the partition's replica from the leaving
-// broker from; nil if none should. An emptied broker is used only if from drains to it, or if from
-// is gone and no other broker (best) can take the replica.
+// reserve returns an emptied broker to take over the partition's replica from the leaving broker
+// from; nil if none should. An emptied broker is used only if from drains to it, or if from is gone
+// and best, the best other candidate, is nil.
 func (p *planner) reserve(part *partition, from, best *broker) *broker {
 	if successor := p.byID[from.successor]; successor != nil && fitsEmptied(part, successor) {
 		return successor

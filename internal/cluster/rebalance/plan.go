@@ -10,7 +10,7 @@ import (
 )
 
 // Goal is the purpose of a move. Goals are met in this order, and no goal undoes an earlier goal.
-// The first four are hard: where such a goal cannot be met, the plan says so. Only Evacuate applies
+// The first four are hard goals: the plan reports those that it cannot meet. Only Evacuate applies
 // to partitions that an operator has placed.
 type Goal int
 
@@ -101,7 +101,7 @@ type Move struct {
 	Partition kafka.TopicPartition
 	Topic     string
 	From, To  []kafka.BrokerID // in order of preference
-	Bytes     int64            // to copy
+	Bytes     int64            // the number of bytes to copy
 	Goal      Goal             // the first goal that the move serves
 	Repair    bool             // the move replaces a replica on a lost or unregistered broker
 }
@@ -111,7 +111,7 @@ type Unmet struct {
 	Topic     string
 	Partition int32
 	Goal      Goal
-	Broker    kafka.BrokerID // with the replica or the disk; kafka.NoLeader for several brokers
+	Broker    kafka.BrokerID // the broker with the replica or the disk; kafka.NoLeader if there are several
 	Reason    string
 	// WaitsFor lists the brokers whose recovery would solve the problem, because they could take
 	// the replica or have its records. If it is empty, an operator has to change the cluster.
@@ -122,7 +122,7 @@ type Unmet struct {
 type Load struct {
 	ID                         kafka.BrokerID
 	ReplicasBefore, Replicas   int
-	PreferredBefore, Preferred int   // partitions whose preferred leader is the broker
+	PreferredBefore, Preferred int   // number of partitions that have the broker as their preferred leader
 	DiskBefore, Disk, DiskPeak int64 // bytes used; the peak is before any source has deleted its replica
 	DiskCapacity               int64 // 0 if unknown
 	Leaves                     bool  // the broker drains, is lost or is not registered
@@ -202,7 +202,7 @@ func (p *planner) grow(part *partition) bool {
 	best := p.bestBy(part, func(b *broker) int {
 		return p.racksOf(&partition{to: append(slices.Clone(part.to), b.id)}, nil, nil)
 	})
-	if best == nil { // as for a new topic
+	if best == nil { // fall back to an emptied broker, as for a new topic
 		best = p.emptiedFor(part)
 	}
 	if best == nil {
@@ -219,8 +219,8 @@ func (p *planner) grow(part *partition) bool {
 
 func (p *planner) shrink(part *partition, isr []kafka.BrokerID) {
 	worst, worstRacks := -1, 0
-	placed := part.topic.Partitions.At(part.index).Placed() // keeps its preferred leader
-	for i, id := range slices.Backward(part.to) {           // the preferred leader last
+	placed := part.topic.Partitions.At(part.index).Placed() // a partition that an operator placed keeps its preferred leader
+	for i, id := range slices.Backward(part.to) {           // consider the preferred leader last
 		b := p.byID[id]
 		racks := p.racksOf(&partition{to: slices.Delete(slices.Clone(part.to), i, i+1)}, nil, nil)
 		if worst >= 0 {

@@ -17,21 +17,21 @@ type planner struct {
 	brokers    []*broker // sorted by ID
 	byID       map[kafka.BrokerID]*broker
 	partitions []*partition // sorted by topic and index
-	racks      int          // number of racks with a broker that serves
+	racks      int          // number of racks with a healthy broker that is not leaving
 	unmet      []Unmet
 }
 
 type broker struct {
 	id     kafka.BrokerID
-	index  int // in planner.brokers
+	index  int // the broker's position in planner.brokers
 	rack   string
 	leaves bool // no replica may stay on the broker
-	gone   bool // leaves because it is lost or not registered
-	serves bool // stays, and is neither fenced, slow nor shutting down
-	takes  bool // accepts new replicas: serves, and is neither cordoned nor emptied
+	gone   bool // the broker is lost or not registered; this implies leaves
+	serves bool // the broker is not leaving, fenced, slow or shutting down
+	takes  bool // the broker accepts new replicas: it serves, and is neither cordoned nor emptied
 
 	cordoned bool
-	emptied  bool // by an operator
+	emptied  bool // an operator has moved all replicas off the broker
 	// vacated is how many more replicas operators have moved off the broker than onto it. placed is
 	// how many of the broker's replicas operators have placed.
 	vacated, placed int
@@ -39,7 +39,7 @@ type broker struct {
 	successor kafka.BrokerID
 
 	replicas, preferred int
-	capacity            int64 // 0 if unknown
+	capacity            int64 // size of the disk in bytes; 0 if unknown
 	used, peak          int64
 	before              Load
 }
@@ -47,21 +47,23 @@ type broker struct {
 type partition struct {
 	topic *metadata.Topic
 	index int32
-	// from are the replicas, or the target of the reassignment that is in progress.
+	// from lists the current replicas, or the target of a reassignment in progress. The field to
+	// lists the replicas after the plan.
 	from, to []kafka.BrokerID
-	// moving is true for partitions that are left as they are, except for their evacuation:
-	// partitions that already move, have no leader to copy from, or were placed by an operator.
+	// moving is true for partitions that the plan changes only to take replicas off leaving
+	// brokers: partitions that already move, have no leader to copy from, or were placed by an
+	// operator.
 	moving bool
 	bytes  int64
 	goal   Goal
-	spread []int // the topic's replicas by broker index, shared by its partitions
-	leads  []int // the topic's preferred leaders by broker index, likewise; set by spreadLeaders
+	spread []int // how many of the topic's replicas each broker has, by broker index; shared by its partitions
+	leads  []int // like spread, but counts preferred leaders; set by spreadLeaders
 }
 
 // Make computes a plan. It is pure, and equal clusters give equal plans.
 func Make(c Cluster) Plan {
 	p := newPlanner(c)
-	p.evacuate(func(b *broker) bool { return b.gone }) // before drains take the space
+	p.evacuate(func(b *broker) bool { return b.gone }) // lost brokers first, before drains use up the free space
 	p.evacuate(func(b *broker) bool { return b.leaves && !b.gone })
 	p.spreadRacks()
 	p.relieveDisks()
@@ -94,7 +96,7 @@ func newPlanner(c Cluster) *planner {
 	for topic, m := range c.Image.Partitions() {
 		replicas := m.Target()
 		for _, id := range replicas {
-			if p.byID[id] == nil { // removed from the cluster
+			if p.byID[id] == nil { // the broker was removed from the cluster
 				add(&broker{id: id, leaves: true, gone: true, successor: kafka.NoLeader})
 			}
 		}
@@ -130,8 +132,8 @@ func newPlanner(c Cluster) *planner {
 	return p
 }
 
-// count adds to the disks' usage the bytes that a reassignment in progress has yet to copy, and
-// subtracts the bytes that it will delete.
+// count adjusts the disks' usage for a reassignment in progress. It adds the bytes that remain to
+// be copied, and subtracts the bytes that will be deleted.
 func (p *planner) count(c Cluster, tp kafka.TopicPartition, m *metadata.Partition) {
 	for _, id := range m.Reassignment.Adding() {
 		left := max(0, c.Sizes[tp]-c.Replicas[id][tp])
@@ -165,7 +167,7 @@ func (p *planner) replace(part *partition, from, to *broker, goal Goal) {
 	to.peak += part.bytes
 }
 
-// fits reports whether the broker can take a replica of the partition.
+// fits reports whether the broker accepts new replicas and has room for the partition.
 func (p *planner) fits(part *partition, to *broker) bool { return to.takes && hasRoom(part, to) }
 
 func hasRoom(part *partition, to *broker) bool {
@@ -257,11 +259,11 @@ func (p *planner) evacuate(empties func(*broker) bool) {
 			if !empties(from) {
 				continue
 			}
-			if only := p.awaited(part); len(only) > 0 { // a move could not end before one of them returns
+			if only := p.awaited(part); len(only) > 0 { // a move could not finish until one of these brokers returns
 				p.stay(part, from, only, "only the brokers %v have all its records, and none of them can lead now", only)
 				continue
 			}
-			if len(part.topic.Partitions.At(part.index).ISR) == 0 { // the controller refuses the move
+			if len(part.topic.Partitions.At(part.index).ISR) == 0 { // the controller refuses to move a partition with an empty ISR
 				p.stay(part, from, nil, "no replica has all its records: "+
 					"elect one of them with 'kafka-leader-election.sh --election-type unclean', or delete the topic")
 				continue
@@ -272,7 +274,9 @@ func (p *planner) evacuate(empties func(*broker) bool) {
 			}
 			if to = cmp.Or(p.reserve(part, from, to), to); to != nil {
 				p.replace(part, from, to, Evacuate)
-				part.moving = true // later goals would delay the move, and run although an operator has stopped them
+				// Keep later goals off this partition. Their changes would delay the move, and
+				// would run even if an operator has stopped automatic moves.
+				part.moving = true
 				continue
 			}
 			if later := p.later(part, from); len(later) > 0 {
@@ -281,7 +285,7 @@ func (p *planner) evacuate(empties func(*broker) bool) {
 			}
 			p.stay(part, from, nil, "no broker can take the replica of broker %d: %s", id, p.why(part))
 			if from.gone {
-				part.moving = true // other moves go on meanwhile
+				part.moving = true // leave this partition alone; other moves continue meanwhile
 			}
 		}
 	}
@@ -381,7 +385,7 @@ func (p *planner) spreadRacks() {
 // rackMove returns the move that gives the partition one rack more than it has; nil if there is
 // none.
 func (p *planner) rackMove(part *partition, have int) (from, to *broker) {
-	for _, id := range slices.Backward(part.to) { // the preferred leader last
+	for _, id := range slices.Backward(part.to) { // consider the preferred leader last
 		from := p.byID[id]
 		if to := p.best(part, from); to != nil && p.racksOf(part, from, to) > have {
 			return from, to

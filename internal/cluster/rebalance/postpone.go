@@ -18,9 +18,9 @@ const Disabled = "rebalance.enable is false"
 type postponed struct {
 	c        Cluster
 	disabled bool   // rebalance.enable is false
-	drains   string // for moves off a broker that drains
-	relief   string // for moves off a full disk
-	others   string // for moves that spread load
+	drains   string // the reason for moves off a draining broker
+	relief   string // the reason for moves off a full disk
+	others   string // the reason for moves that spread the load
 }
 
 // Postponed returns a function that explains why a move of a plan for the cluster cannot start now,
@@ -53,9 +53,9 @@ func (p *postponed) why(m Move) string {
 		}
 	}
 	part := img.Partition(m.Partition)
-	moving := part != nil && part.Reassignment != nil // a dead target must not stall a drain
+	moving := part != nil && part.Reassignment != nil // a move to a dead broker must not stall a drain
 	switch {
-	case removed: // by an operator
+	case removed: // replace the replicas of a broker that an operator removed at once
 		return ""
 	case p.disabled && !drains && !moving:
 		return Disabled
@@ -80,7 +80,7 @@ func fragile(c Cluster) string {
 			if back := slices.DeleteFunc(complete(p), c.leaves); len(back) > 0 {
 				return fmt.Sprintf("%s/%d has no leader: broker %d must return first", topic.Name, p.Index, back[0])
 			}
-			continue // the records are given up, and must not block other moves for ever
+			continue // the partition's records are given up, and must not block other moves forever
 		}
 		if len(isr) == len(replicas) || len(isr) > img.MinInsyncReplicas(topic, len(replicas)) {
 			continue

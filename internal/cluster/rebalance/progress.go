@@ -23,10 +23,10 @@ const (
 
 // Progress is the state of a reassignment that is in progress.
 type Progress struct {
-	Bytes, Copied int64            // of all replicas that the reassignment adds
+	Bytes, Copied int64            // total and copied bytes of all replicas that the reassignment adds
 	WaitsFor      []kafka.BrokerID // replicas that are not in sync yet
 	Rate          float64          // copied bytes per second; 0 if unknown
-	Left          time.Duration    // until the expected end; negative if unknown
+	Left          time.Duration    // the expected time until the move ends; negative if unknown
 	Reasons       []string         // sentences on why the move stands still or does not end
 }
 
@@ -81,7 +81,7 @@ func (s *samples) add(now time.Time, c Cluster) {
 		}
 		tp := topic.TopicPartition(p.Index)
 		list := s.of[tp]
-		if len(list) > 0 && !slices.Equal(list[0].target, p.Reassignment.Target) { // samples of an earlier reassignment
+		if len(list) > 0 && !slices.Equal(list[0].target, p.Reassignment.Target) { // the samples belong to an earlier reassignment
 			list = nil
 		}
 		for len(list) > 1 && now.Sub(list[1].at) >= progressWindow {

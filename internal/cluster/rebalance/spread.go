@@ -41,8 +41,8 @@ func (p *planner) spreadTopic(partitions []*partition) {
 
 func smallestFirst(a, b *partition) int { return cmp.Compare(a.bytes, b.bytes) }
 
-// crowdedTopicFirst sorts first the partitions of the topic that has most replicas on from, and
-// then the smallest.
+// crowdedTopicFirst orders partitions by how many replicas their topic has on the broker from, most
+// first, and then by size, smallest first.
 func crowdedTopicFirst(a, b *partition, from *broker) int {
 	return cmp.Or(cmp.Compare(b.spread[from.index], a.spread[from.index]), smallestFirst(a, b))
 }
@@ -75,9 +75,10 @@ func overfills(from, to *broker, bytes int64) bool {
 	return to.crowded(bytes) && (from.capacity == 0 || (to.used+bytes)*100/to.capacity > from.used*100/from.capacity+1)
 }
 
-// uneven reports whether the counts most and least call for moves. One of them must be more than
-// percent off the mean. They must also differ from each other by more than that margin and by more
-// than allowed, because racks of different sizes may keep both off the mean.
+// uneven reports whether the highest and lowest counts, most and least, are far enough apart to
+// start moves. One of them must be more than percent off the mean. They must also differ from each
+// other by more than that margin and by more than allowed, because racks of different sizes may
+// keep both off the mean.
 func uneven(most, least, mean, percent, allowed int) bool {
 	margin := mean * percent / 100
 	return max(most-mean, mean-least) > margin && most-least > max(allowed, margin)
@@ -113,7 +114,7 @@ func (p *planner) spreadDisks() {
 	fullness := func(b *broker) int64 { return b.used * 100 / max(1, b.capacity) }
 	p.even(&evening{
 		goal: DiskSpread, partitions: p.partitions,
-		prefer:    func(a, b *partition, _ *broker) int { return smallestFirst(b, a) }, // few large moves
+		prefer:    func(a, b *partition, _ *broker) int { return smallestFirst(b, a) }, // largest first, so that few moves suffice
 		compare:   func(a, b *broker) int { return cmp.Compare(fullness(a), fullness(b)) },
 		begins:    func(from, to *broker) bool { return fullness(from)-fullness(to) > diskSpreadPercent },
 		continues: func(from, to *broker) bool { return fullness(from)-fullness(to) > diskEvenPercent },

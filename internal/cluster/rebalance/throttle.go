@@ -35,13 +35,13 @@ const (
 // Throttle holds the limits on the replication to a replica that is not in sync, in bytes per
 // second.
 type Throttle struct {
-	Added bool // by a reassignment; otherwise the replica lags
+	Added bool // a reassignment adds the replica; if false, the replica merely lags
 	// Moves is the shared limit of all added replicas that the leader's node sends to: a rate,
 	// Automatic or Unlimited.
 	Moves int64
-	// Leader is the shared limit of all throttled replicas that the leader's node sends to, and
-	// Follower the shared limit of all throttled replicas on the follower's node. If either is not
-	// Unlimited, Moves is Automatic or Unlimited.
+	// Leader is the limit that all throttled replicas share on the leader's node, and Follower the
+	// same on the follower's node. If either is set, that is, not Unlimited, Moves is Automatic or
+	// Unlimited.
 	Leader, Follower int64
 }
 

@@ -20,7 +20,7 @@ type background struct {
 		queue   []job // jobs that wait for the disk
 		waiting map[job]struct{}
 		running int
-		onDisk  int // running jobs that wait for the disk
+		onDisk  int // number of running jobs that wait for the disk
 	}
 }
 
@@ -37,7 +37,7 @@ const (
 	jobResign                   // give up leadership after a failed append
 	jobRepair                   // repair a damaged replica
 	jobScrub                    // scrub after a damaged read
-	jobDropAside                // delete the files that were set aside
+	jobDropAside                // delete the damaged files that were set aside
 	jobProducers                // read the state of the producers at the end of the tier
 )
 

@@ -38,7 +38,7 @@ type Comparison struct {
 	Broker kafka.BrokerID
 	At     time.Time
 	From   kafka.Offset
-	To     kafka.Offset // exclusive; everything before it was compared
+	To     kafka.Offset // the comparison has covered all offsets below To
 	// Compacted says that ranges were left out because a replica has compacted them.
 	Compacted bool
 	// Difference describes different records; "" if there are none.
@@ -171,7 +171,7 @@ func (c *comparison) chunk(own rangeCopy) error {
 		switch {
 		case err != nil:
 			r.Unchecked = err.Error()
-		case theirs.sum == own.digest(), theirs.from >= own.to: // retention has deleted the replica's whole range
+		case theirs.sum == own.digest(), theirs.from >= own.to: // the copies are equal, or retention has deleted the replica's whole range
 			r.To = own.to
 		case c.compact && (own.gaps || theirs.gaps):
 			r.To, r.Compacted = own.to, true
@@ -219,7 +219,8 @@ func (c *comparison) call(id kafka.BrokerID, q *compareRequest) (rangeCopy, erro
 	return theirs, err
 }
 
-// settle decides which of the different copies are wrong, and marks those copies as damaged.
+// settle decides which of the replicas' differing copies of a range are wrong, and marks those as
+// damaged.
 func (c *comparison) settle(own rangeCopy, differ []rangeCopy) error {
 	first, end := own.to, own.from
 	for i := range differ {
@@ -232,7 +233,7 @@ func (c *comparison) settle(own rangeCopy, differ []rangeCopy) error {
 		switch r := c.results[id]; {
 		case i >= 0:
 			all = append(all, differ[i])
-		case r.To == own.to && !slices.Contains(c.skipped, id): // equal
+		case r.To == own.to && !slices.Contains(c.skipped, id): // this replica's copy equals the leader's
 			same := own
 			same.broker = id
 			all = append(all, same)

@@ -25,11 +25,11 @@ var compareRPC = peer.RPC[*compareRequest, []byte]{
 type compareAction uint8
 
 const (
-	askDigest   compareAction = 0 // for the digest of the batches in [from, to)
-	askBatches  compareAction = 1 // for their fingerprints
-	markDamaged compareAction = 2 // the copy with the digest sum is wrong in [first, end)
-	askRecords  compareAction = 3 // for the batches in [from, to); sent by any replica
-	askIntact   compareAction = 4 // for the end of the verified records in [from, to); sent by a follower
+	askDigest   compareAction = 0 // asks for the digest of the batches in [from, to)
+	askBatches  compareAction = 1 // asks for the fingerprints of the batches in [from, to)
+	markDamaged compareAction = 2 // tells the replica that its copy, with the digest sum, is wrong in [first, end)
+	askRecords  compareAction = 3 // asks for the batches in [from, to); sent by any replica
+	askIntact   compareAction = 4 // asks how far the records in [from, to) are intact; sent by a follower
 )
 
 type compareRequest struct {
@@ -89,7 +89,7 @@ func (c *rangeCopy) digest() [sha256.Size]byte {
 	return sha256.Sum256(appendFingerprints(make([]byte, 0, len(c.batches)*fingerprintSize), c.batches))
 }
 
-// encode appends the fingerprints only if they were asked for.
+// encode encodes a copy of a range. It includes the fingerprints only if whole is set.
 func (c *rangeCopy) encode(whole bool) []byte {
 	le := binary.LittleEndian
 	b := le.AppendUint64(nil, uint64(c.from))
@@ -160,7 +160,7 @@ func (m *Manager) serveComparison(_ context.Context, _ peer.Identity, q *compare
 		p.ScrubIfCorrupt(err)
 		return nil, err
 	}
-	if q.action == markDamaged && own.digest() == q.sum { // otherwise the range has changed since
+	if q.action == markDamaged && own.digest() == q.sum { // a different digest means that the range has changed since the comparison
 		if err := p.disk.MarkDamaged(q.first, q.end, q.reason); err != nil {
 			return nil, err
 		}
@@ -184,7 +184,7 @@ func (m *Manager) auditNow(image *metadata.Image, request string) {
 	}
 	var only *kafka.TopicID
 	if name != "" {
-		only = new(kafka.TopicID) // without such a topic, there is nothing to verify
+		only = new(kafka.TopicID) // if the topic does not exist, the zero ID matches no partition
 		if topic := image.Topic(name); topic != nil {
 			*only = topic.ID
 		}
@@ -196,11 +196,11 @@ func (m *Manager) auditNow(image *metadata.Image, request string) {
 type audit struct {
 	sync.Mutex
 	compared []Comparison
-	last     time.Time // the last repair
+	last     time.Time // time of the last repair
 	repairs  int
 
 	repairing bool      // Partition.repair is running
-	retry     time.Time // no attempt before this time, unless something changes
+	retry     time.Time // no repair is tried before this time, unless something changes
 	obstacle  string    // the error of the last attempt, as logged
 }
 
@@ -217,7 +217,7 @@ func (a *audit) repaired(now time.Time) {
 	a.Lock()
 	defer a.Unlock()
 	a.last, a.obstacle = now, ""
-	a.compared = nil // these results were for the damaged records
+	a.compared = nil // the results of earlier comparisons were about the damaged records
 	a.repairs++
 }
 
@@ -228,7 +228,7 @@ type Audit struct {
 	Damaged   []log.Damage
 	Repairing bool      // the replica is damaged, or has not regained all its former records
 	Alone     bool      // there is no other replica to repair it from
-	Repaired  time.Time // the last repair; zero if there was none
+	Repaired  time.Time // time of the last repair; zero if there was none
 	Repairs   int
 	SetAside  bool // damaged files are kept until the replica is in sync
 	// Compared has the results of the last comparison with the other replicas, sorted by broker. It

@@ -97,7 +97,7 @@ func (p *Partition) tryRepair(ctx context.Context) error {
 	p.mu.Lock()
 	expendable, epoch, leader, refills := p.expendableLocked(), p.mu.leaderEpoch, p.mu.leaderID, p.mu.refill.active
 	var others []kafka.BrokerID
-	if expendable || p.mu.meta != nil && !p.mu.follower && len(p.mu.meta.ISR) <= 1 { // otherwise the controller is about to act
+	if expendable || p.mu.meta != nil && !p.mu.follower && len(p.mu.meta.ISR) <= 1 { // in other cases the controller is about to remove this replica from the ISR
 		others = slices.Concat(p.mu.meta.ISR, p.mu.meta.Replicas)
 	}
 	p.mu.Unlock()
@@ -149,7 +149,7 @@ func (p *Partition) endDamage(repaired bool) {
 		return
 	}
 	p.setDamaged(false)
-	if len(p.disk.Damaged()) > 0 { // onDamaged may have come first
+	if len(p.disk.Damaged()) > 0 { // more damage was found, and onDamaged may already have reported it
 		p.setDamaged(true)
 	}
 	p.node.damageChanged()
@@ -246,8 +246,8 @@ func (p *Partition) repairIfDamaged() {
 	}
 }
 
-// checkAside deletes the files that the store set aside, once the leader has confirmed that the
-// replica is complete again.
+// checkAside deletes the damaged files that the store set aside, once the leader has confirmed that
+// the replica is complete again.
 func (p *Partition) checkAside() {
 	if !p.disk.Aside() || p.damaged.Load() {
 		return
@@ -295,7 +295,8 @@ func (m *Manager) Damaged() []kafka.TopicPartition {
 // even a damaged one: its damage is probably elsewhere.
 
 const (
-	// mendBytesMax is the size of the largest range that is mended.
+	// mendBytesMax is the size of the largest damaged range that is overwritten with another
+	// replica's bytes.
 	mendBytesMax = 8 << 20
 	// mendRangesMax is the maximum number of ranges that are mended in one attempt. With more
 	// ranges, a truncation is faster.
@@ -365,7 +366,7 @@ func (p *Partition) askIntact(ctx context.Context, leader kafka.BrokerID, from, 
 		if len(b) != 8 || kafka.Offset(binary.LittleEndian.Uint64(b)) <= from {
 			return fmt.Errorf("invalid response %x for offset %d", b, from)
 		}
-		if from = kafka.Offset(binary.LittleEndian.Uint64(b)); from < to { // leave half of the disk's time to producers
+		if from = kafka.Offset(binary.LittleEndian.Uint64(b)); from < to { // pause, to leave half of the disk's time to producers
 			if !clock.Sleep(ctx, p.node.clock, p.node.clock.Now().Sub(began)) {
 				return ctx.Err()
 			}

@@ -69,7 +69,7 @@ func (p *Partition) deleteRemote(ctx context.Context, offset kafka.Offset) error
 		if err := p.node.keeper.DeleteBelow(ctx, l, epoch, offset); err != nil {
 			return err
 		}
-		for p.tier.Load() == l.Tier { // until the change arrives here
+		for p.tier.Load() == l.Tier { // wait until this node has applied the change
 			select {
 			case <-moved:
 			case <-ctx.Done():

@@ -38,7 +38,7 @@ func (m *Manager) sourceOf(img *metadata.Image, topic *metadata.Topic) Source {
 	return nil
 }
 
-// setSource sets the source for the leader epochs that begin from now on.
+// setSource sets the Source that feeds the partition from its next leader epoch on.
 func (p *Partition) setSource(s Source) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -144,13 +144,13 @@ func (f Feed) append(r log.CompactedRange) error {
 	return nil
 }
 
-// Load announces that the empty log is about to be filled from a compacted log, whose tombstones
-// below offset deletes may have been removed. Followers that still have records from an earlier
-// leader epoch must then start again from an empty log.
+// Load announces that this empty log is about to be filled from a compacted log, which may lack the
+// tombstones below the offset in the argument deletes. Followers that still have records from an
+// earlier leader epoch must then start again from an empty log.
 func (f Feed) Load(deletes kafka.Offset) { f.p.loading.Store(&emptyStart{f.epoch, deletes}) }
 
-// scan checks the order of the batches and their leader epochs. It returns the range up to the end
-// of the last batch, and leaves only the epochs in r that begin after it.
+// scan checks the order of r's batches and of their leader epochs. It returns the part of r up to
+// the end of the last batch. r keeps only the epochs that begin after that part.
 func (f Feed) scan(r *log.CompactedRange) (s *log.CompactedRange, gaps bool, err error) {
 	p := f.p
 	last := p.disk.LastRecordEpoch()
@@ -240,7 +240,7 @@ func (p *Partition) discard(ctx context.Context, m *metadata.Partition) error {
 		"partition", p.id.Partition, "from", int64(from), "to", int64(p.disk.LogEnd()))
 	if err := p.disk.Truncate(ctx, from); err != nil {
 		p.mu.Lock()
-		p.mu.discards = from // for the next attempt to lead in this epoch
+		p.mu.discards = from // keep the offset for the next attempt to lead in this epoch
 		p.mu.Unlock()
 		return diskError(err)
 	}

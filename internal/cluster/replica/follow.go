@@ -108,13 +108,13 @@ func (m *Manager) await(cursor *metadata.Cursor) *metadata.Batch {
 
 // work lists the partitions and settings that a run of batches affects.
 type work struct {
-	image   *metadata.Image // to apply
-	last    *metadata.Image // of the last batch
+	image   *metadata.Image // the image to apply
+	last    *metadata.Image // the image after the last batch
 	dirty   map[kafka.TopicPartition]struct{}
 	resized map[kafka.TopicPartition]struct{} // partitions with a config default that depends on the replica count
 	configs map[kafka.TopicID]struct{}        // topics with a changed configuration
 	broker  bool                              // the configuration of brokers changed
-	live    bool                              // a broker may have become acceptable in in-sync sets
+	live    bool                              // a broker may have become eligible for in-sync sets
 }
 
 func newWork(image *metadata.Image) *work {
@@ -168,7 +168,7 @@ func (w *work) addEvent(image *metadata.Image, e metadata.Event) {
 		}
 	case metadata.BrokerRegistered, metadata.BrokerRemoved: // some defaults depend on the number of brokers
 		w.broker, w.live = true, true
-	case metadata.BrokerUnfenced, metadata.BrokerStateChanged: // the broker may be accepted again
+	case metadata.BrokerUnfenced, metadata.BrokerStateChanged: // the broker may be eligible for in-sync sets again
 		w.live = true
 	case metadata.SnapshotInstalled:
 		w.broker, w.live = true, true
@@ -211,7 +211,7 @@ func (m *Manager) do(w *work) {
 	if w.live && m.replicates {
 		m.review(true)
 	}
-	if len(gone) > 0 { // without waiting for the removal of files
+	if len(gone) > 0 { // do not wait for the removal of the files
 		m.done.Go(func() { m.forEachParallel(gone, m.remove) })
 	}
 }
@@ -339,7 +339,7 @@ func (m *Manager) sweep() {
 		if image.TopicByID(id.Topic) != nil {
 			if p := image.Partition(id); p != nil && !slices.Contains(p.Replicas, m.o.Broker) {
 				m.log.Info("deleting a replica that moved to other brokers while this node was down", "partition", id)
-				m.retryLater(id) // not removed here: the replica may move back meanwhile
+				m.retryLater(id) // leave the removal to the loop: the replica may move back meanwhile
 			}
 			continue
 		}
@@ -412,7 +412,7 @@ func (m *Manager) reloadConfig(image *metadata.Image) {
 func (m *Manager) resolve(image *metadata.Image, t *metadata.Topic, p *metadata.Partition) config.Topic {
 	c, err := m.config.ResolveTopic(t.Config)
 	if err != nil {
-		if last, ok := m.reported.Swap(t.ID, t.ConfigOffset); !ok || last != t.ConfigOffset { // once, not for each partition
+		if last, ok := m.reported.Swap(t.ID, t.ConfigOffset); !ok || last != t.ConfigOffset { // log once per configuration, not once per partition
 			m.log.Error("invalid or unknown keys in a topic's configuration; "+
 				"its deletion and compaction are suspended on this node", "topic", t.Name, "error", err)
 		}

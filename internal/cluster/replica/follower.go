@@ -60,10 +60,11 @@ func (p *Partition) checkFollowerLocked(epoch kafka.LeaderEpoch) error {
 	return nil
 }
 
-// order takes the ordered slot for a change that the leader of the epoch requests.
+// order takes the slot Partition.ordered, for a change of the log that the leader of the epoch
+// requests.
 func (p *Partition) order(epoch kafka.LeaderEpoch) error {
 	if err := p.checkFollower(epoch); err != nil {
-		return err // without waiting for a change of leadership
+		return err // fail early, without waiting for a change of leadership to finish
 	}
 	p.ordered.Take()
 	if err := p.checkFollower(epoch); err != nil {
@@ -350,8 +351,8 @@ func (p *Partition) ResetFollower(ctx context.Context, epoch kafka.LeaderEpoch, 
 // A crash in between is harmless. If the log is still empty at 0, it is below the leader's start
 // and is reset. If it has the batch, it adopts the leader's start like any other follower.
 
-// straddles reports whether the log is empty and its end lies inside the batch first, which may be
-// nil.
+// straddles reports whether the log is empty and its end offset lies inside first, the first batch
+// received. first may be nil.
 func (p *Partition) straddles(first record.Batch) bool {
 	end := p.disk.LogEnd()
 	return first != nil && first.BaseOffset() < end && end < first.NextOffset() && p.disk.LogStart() == end
@@ -372,7 +373,7 @@ func (p *Partition) appendStraddling(base kafka.Offset, write func() error) erro
 		return err
 	}
 	p.mu.Lock()
-	p.disk.SetHighWatermark(max(start, p.mu.progress.highWatermark)) // only committed records are deleted
+	p.disk.SetHighWatermark(max(start, p.mu.progress.highWatermark)) // the deleted records were committed, so the high watermark is at least start
 	p.mu.Unlock()
 	return p.disk.SetLogStart(ctx, start)
 }

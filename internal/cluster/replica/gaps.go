@@ -75,7 +75,8 @@ type emptyStart struct {
 }
 
 // startFollowerLocked is called when a session opens, and records whether the follower's log is
-// empty. It returns the offset below which the follower needs no removed tombstones.
+// empty. It returns the offset below which tombstones that compaction has removed do not matter to
+// this follower.
 func (p *Partition) startFollowerLocked(r FollowRequest, deletes kafka.Offset) kafka.Offset {
 	if r.LastEpoch == kafka.NoLeaderEpoch || r.LogEnd <= p.disk.LogStart() {
 		if deletes == 0 { // the usual case, which needs no entry

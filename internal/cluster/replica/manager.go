@@ -27,8 +27,8 @@ type Options struct {
 	Metadata metadata.Store
 	Store    *store.Store
 	Broker   kafka.BrokerID
-	Config   *config.Config // as at the start; the image has later changes
-	Codecs   *record.Codecs // shared with the node's logs; nil for separate ones
+	Config   *config.Config // the configuration at startup; later changes come from the image
+	Codecs   *record.Codecs // shared with the node's logs; if nil, the manager creates its own
 	Clock    clock.Clock
 	Logger   *slog.Logger
 	// Concurrency is the number of partitions that are changed at a time; 256 if 0. Most of the
@@ -82,22 +82,22 @@ type Manager struct {
 	mu struct {
 		sync.Mutex
 		applied metadata.Offset
-		waiting chan struct{}      // closed when applied moves; nil if no call waits
+		waiting chan struct{}      // closed when the applied offset advances; nil if no call waits
 		kicked  bool               // the loop has to run once more
 		idle    context.CancelFunc // ends the loop's wait for events; nil while the loop works
 		retry   []kafka.TopicPartition
-		timer   clock.Timer // for retry; nil while retry is empty
+		timer   clock.Timer // fires when the partitions in retry are due; nil while there are none
 		closed  bool
 		// removing has the partitions whose files are being removed.
 		removing map[kafka.TopicPartition]struct{}
 	}
-	config     *config.Config // as of the last image; used only by the loop
+	config     *config.Config // the configuration as of the last image; used only by the loop
 	audited    string         // the last request for an audit; used only by the loop
-	replicates bool           // there are streams
+	replicates bool           // the manager has Streams, so it replicates to other nodes
 	// reported maps each topic whose unknown keys were logged to the offset of that configuration.
 	reported sync.Map
 
-	ctx     context.Context // set by Run; no partition exists before
+	ctx     context.Context // set by Run; no partition exists before that
 	stop    context.CancelFunc
 	stopped chan struct{} // closed when ctx has ended
 	done    sync.WaitGroup
@@ -304,8 +304,8 @@ type node struct {
 	clock       clock.Clock
 	log         *slog.Logger
 	streams     Streams                  // never nil
-	lease       func() bool              // nil: always valid
-	brokerEpoch func() kafka.BrokerEpoch // nil: taken from the image
+	lease       func() bool              // if nil, the lease is always valid
+	brokerEpoch func() kafka.BrokerEpoch // if nil, the epoch is taken from the image
 	metadata    metadata.Store
 	remote      Remote                                       // may be nil
 	keeper      Keeper                                       // see Options.Keeper
@@ -314,12 +314,12 @@ type node struct {
 	again       func(p kafka.TopicPartition, now bool)       // Manager.applyAgain
 	lagMax      time.Duration
 	onDamage    func()       // may be nil
-	damaged     atomic.Int64 // partitions with damaged bytes
+	damaged     atomic.Int64 // number of partitions with damaged bytes
 	background  *background
 	configs     config.TopicSet
 	peers       peer.Endpoint // see Options.Peers
-	differences atomic.Int64  // found between replicas
-	expired     atomic.Int64  // records; see Expired
+	differences atomic.Int64  // number of differences found between replicas
+	expired     atomic.Int64  // number of records that were already past retention when produced; see Expired
 	expiredLog  clock.LogLimit[expiredKey]
 }
 
@@ -411,7 +411,7 @@ type onStore struct{ s *store.Store }
 func (o onStore) create(id kafka.TopicPartition, c config.Topic) (disk, error) {
 	p, err := o.s.CreatePartition(id, c)
 	if err != nil {
-		return nil, err // not p: a nil pointer in an interface is not nil
+		return nil, err // do not return p: a nil pointer in an interface is not nil
 	}
 	return p, nil
 }

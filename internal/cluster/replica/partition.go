@@ -24,24 +24,24 @@ type Partition struct {
 	disk   disk
 	node   *node
 	config atomic.Pointer[config.Topic]
-	tier   atomic.Pointer[metadata.Tier] // as last applied; nil if there is none, or only a copy
+	tier   atomic.Pointer[metadata.Tier] // the tier as last applied; nil if there is none, or only a backup copy
 
 	// ordered is held over I/O. It orders changes of leadership and the changes that a leader
 	// requests of this replica's log. A leader's own appends do not take the slot: the store
 	// rejects appends of an old epoch.
 	ordered   clock.Slot
-	appending atomic.Int32 // running calls of Append
+	appending atomic.Int32 // number of running calls of Append
 	// streamed is true while there are sessions, so that appends have to be reported to the
 	// streams.
 	streamed atomic.Bool
 	damaged  atomic.Bool // the log has damaged or missing bytes; see setDamaged
-	// settled lets idle partitions skip checkLag. It is the sum of log start and log end when
-	// checkLag last found nothing to do, so it differs from the current sum once either offset
-	// moves. It may also be unsettled or notLeading.
+	// settled lets idle partitions skip checkLag. It holds the sum of log start and log end at the
+	// last checkLag that found nothing to do; once either offset moves, the sum differs. It may
+	// also hold one of the constants unsettled and notLeading.
 	settled atomic.Int64
 
-	loading atomic.Pointer[emptyStart] // see Feed.Load; nil if the log never was loaded
-	expired atomic.Pointer[Expired]    // nil for none
+	loading atomic.Pointer[emptyStart] // set by Feed.Load; nil if that was never called
+	expired atomic.Pointer[Expired]    // records that were already past retention when produced; nil for none
 	audit   atomic.Pointer[audit]      // nil until first needed; see audited
 
 	mu guarded
@@ -62,19 +62,19 @@ type guarded struct {
 	gone        error        // the error for all requests once this node no longer has the partition
 	leader      bool         // this node leads, and the start of leaderEpoch is durable
 	follower    bool         // this node follows leaderID in leaderEpoch
-	resigned    time.Time    // the end of the last leadership of this node
+	resigned    time.Time    // when this node last stopped leading the partition
 	resigning   bool         // an append failed: no further appends in this epoch
 	source      Source       // feeds the partition in leaderEpoch; nil if clients write it
-	nextSource  Source       // the same for the next leader epoch
-	writeBlocks []writeBlock // see CloseFor
-	barred      error        // see Options.Barred
+	nextSource  Source       // the source that will feed the partition in the next leader epoch
+	writeBlocks []writeBlock // refuse client records while the topic is being deleted; see CloseFor
+	barred      error        // why clients must not add records, or nil; see Options.Barred
 	leaderID    kafka.BrokerID
 	leaderEpoch kafka.LeaderEpoch
 	leadsSince  kafka.LeaderEpoch    // the first of the consecutive leader epochs in which this node leads
-	starting    chan struct{}        // closed once this leader's next epoch has started; else nil
-	deposed     kafka.LeaderEpoch    // the newest leader epoch in the metadata: older ones do not begin
-	meta        *metadata.Partition  // as last applied
-	epoch       kafka.PartitionEpoch // of meta
+	starting    chan struct{}        // non-nil while this leader starts its next epoch; closed once it has started
+	deposed     kafka.LeaderEpoch    // the newest leader epoch in the metadata; this node starts no older epoch
+	meta        *metadata.Partition  // the partition's metadata, as last applied
+	epoch       kafka.PartitionEpoch // the partition epoch of meta
 	progress    progress
 	sessions    []*session // at most one for each follower
 	emptyStarts map[kafka.BrokerID]emptyStart
@@ -89,10 +89,10 @@ type guarded struct {
 	discards kafka.Offset
 	// watermarkEpoch is the leader epoch in which the high watermark last moved.
 	watermarkEpoch kafka.LeaderEpoch
-	committed      waitQueue // waits for the high watermark
-	durable        waitQueue // waits for this node's disk
+	committed      waitQueue // requests that wait for the high watermark
+	durable        waitQueue // requests that wait for this node's disk
 	watchers       []chan<- struct{}
-	signalled      time.Time // when the watchers were last signalled, or would have been
+	signalled      time.Time // when the watchers were last signalled, even if there were none
 }
 
 // Unlock releases the mutex and reports what changed.
@@ -176,7 +176,7 @@ func (p *Partition) Leader() (id kafka.BrokerID, epoch kafka.LeaderEpoch, led bo
 	return p.mu.leaderID, p.mu.leaderEpoch, p.mu.leader
 }
 
-// clientLag is the time in which producers learn that this node no longer leads.
+// clientLag is how long producers may take to learn that this node no longer leads.
 const clientLag = 5 * time.Second
 
 // MayLead reports whether this node may have been elected without knowing it yet: it is in sync,
@@ -230,7 +230,7 @@ func (p *Partition) Bounds(epoch kafka.LeaderEpoch) (Snapshot, error) {
 
 // offsetsLocked does not set LastStable, which may need the disk.
 func (p *Partition) offsetsLocked() Snapshot {
-	local := p.disk.LogStart() // read before the tier: see LogStart
+	local := p.disk.LogStart() // read this before the tier; LogStart explains why
 	return Snapshot{
 		LogStart:      logStart(p.tier.Load(), local),
 		LocalStart:    local,
@@ -349,7 +349,7 @@ func (p *Partition) describeLocked(m *metadata.Partition) {
 	p.mu.leaderID = m.Leader
 	p.mu.progress.follows = m.Leader != p.node.broker
 	p.settled.Store(unsettled)
-	p.tier.Store(m.Tier.Served()) // first: readers must know where the records are before the files are deleted
+	p.tier.Store(m.Tier.Served()) // store the tier first: readers must know it before local files are deleted
 	p.disk.SetTier(m.Tier.Served().Range())
 	start, uploaded := m.Tier.Range()
 	if m.Tier != nil && m.Tier.Copy && p.node.metadata.Image().Borrows(p.id) {
@@ -382,7 +382,7 @@ type AppendRequest struct {
 	Batches []byte
 	Acks    Acks
 	Origin  Origin // batches FromClient are fully checked, others are trusted
-	Version int16  // of the Produce request
+	Version int16  // the version of the Produce request
 	Client  string // client ID, for messages
 	// LeaderEpoch is the only epoch in which the append may happen, or NoLeaderEpoch for any. A
 	// coordinator passes the one in which it loaded its state.
@@ -399,8 +399,8 @@ type AppendRequest struct {
 // Appended is the result of an append.
 type Appended struct {
 	BaseOffset  kafka.Offset
-	EndOffset   kafka.Offset      // exclusive
-	LeaderEpoch kafka.LeaderEpoch // in which the records were appended
+	EndOffset   kafka.Offset      // the offset after the last appended record
+	LeaderEpoch kafka.LeaderEpoch // the epoch in which the records were appended
 	AppendTime  int64             // milliseconds since 1970; -1 unless the topic uses LogAppendTime
 	LogStart    kafka.Offset
 	Duplicate   bool // an idempotent producer repeated a batch: the offsets are those of the original
@@ -429,7 +429,7 @@ type FetchRequest struct {
 	LeaderEpoch      kafka.LeaderEpoch // the client's current leader epoch (KIP-320), or NoLeaderEpoch
 	LastFetchedEpoch kafka.LeaderEpoch // the epoch of the record before From (KIP-595), or NoLeaderEpoch
 	AnyReplica       bool              // a follower may answer, up to its high watermark (KIP-392)
-	Wake             chan<- struct{}   // see RemoteRead
+	Wake             chan<- struct{}   // signalled when a pending read of the tier may have a result; see RemoteRead
 }
 
 // Snapshot holds a partition's offsets at one moment.

@@ -111,7 +111,7 @@ func (p *Partition) readmit(r AppendRequest, epoch kafka.LeaderEpoch) (kafka.Lea
 	starting := p.mu.starting
 	p.mu.Unlock()
 	if starting != nil {
-		<-starting // the disk syncs the start of the epoch
+		<-starting // wait until the start of the next epoch is on disk
 	}
 	next, err := p.admit(r)
 	if err == nil && next == epoch {
@@ -207,7 +207,7 @@ func (p *Partition) Wait(ctx context.Context, acks Acks, a Appended, deadline ti
 	p.mu.Lock()
 	queue := p.waitsLocked(acks)
 	if !answered && !queue.remove(w) {
-		err = <-w.done // answered in the meantime
+		err = <-w.done // the waiter was answered in the meantime
 	}
 	queue.release(w)
 	p.mu.Unlock()
@@ -423,7 +423,7 @@ func (p *Partition) BeginTransactionCheck(producer kafka.Producer, v2 bool) (*lo
 	if _, err := p.Bounds(kafka.NoLeaderEpoch); err != nil {
 		return nil, err
 	}
-	if err := p.clientRefusal(); err != nil { // the transaction could not end in a fed partition
+	if err := p.clientRefusal(); err != nil { // a partition that a Source feeds would refuse the transaction's marker
 		return nil, err
 	}
 	return p.disk.BeginTransactionCheck(producer, v2)

@@ -184,20 +184,20 @@ func (p *Partition) diverging(r FetchRequest, s Snapshot) (*kafka.EpochOffset, e
 type FetchResult struct {
 	Snapshot
 	Records   Records
-	Full      bool                     // MaxBytes ended the read before the limit
+	Full      bool                     // the read stopped at MaxBytes, although more records are readable
 	More      bool                     // the next fetch will return more records, from another segment
-	Behind    int64                    // bytes after Records in the local log; 0 if Records reach the limit or are from the tier
+	Behind    int64                    // bytes of the local log after Records; 0 if no more are readable, or Records are from the tier
 	Next      kafka.Offset             // the offset to continue from; it passes over records that compaction removed
 	Aborted   []log.AbortedTransaction // with ReadCommitted: transactions overlapping Records, by first offset
 	Pending   bool                     // the records are being downloaded from the tier
-	Diverging *kafka.EpochOffset       // where the client has to truncate, if set; then there are no Records
+	Diverging *kafka.EpochOffset       // if set, the client must truncate its log here, and there are no Records
 }
 
 // Records are whole record batches: a range of a file, which is kept until Release, or a copy. The
 // first batch may start below the requested offset.
 type Records struct {
 	slice  log.Slice
-	file   io.Closer // releases data that is neither a segment nor a copy; else nil
+	file   io.Closer // closed by Release if the data is neither in a segment nor a copy; otherwise nil
 	copied []byte
 }
 
@@ -248,7 +248,7 @@ func (r *Records) Release() {
 		r.slice.Release()
 	}
 	if r.file != nil {
-		_ = r.file.Close() // the file is only read
+		_ = r.file.Close() // a failed close loses nothing: the file is only read
 	}
 	*r = Records{}
 }
@@ -271,7 +271,7 @@ func CopiedRecords(b []byte) Records { return Records{copied: b} }
 // ReadReplica is a replica that a consumer may read from instead of the leader (KIP-392).
 type ReadReplica struct {
 	Broker kafka.BrokerID
-	LogEnd kafka.Offset // the known durable end
+	LogEnd kafka.Offset // the replica's durable end, as far as the leader knows
 }
 
 // ReadReplicas appends the other in-sync replicas that have the offset. It appends none if this
@@ -295,7 +295,7 @@ func (p *Partition) ReadReplicas(dst []ReadReplica, from kafka.Offset) []ReadRep
 // Committed is a part of a partition's log that is committed and whose transactions are decided.
 type Committed struct {
 	Batches []byte       // whole record batches; the first may start below the requested offset
-	Next    kafka.Offset // continue from here
+	Next    kafka.Offset // the offset at which to continue reading
 
 	from    kafka.Offset
 	aborted []log.AbortedTransaction

@@ -39,12 +39,12 @@ func (p *Partition) apply(ctx context.Context, m *metadata.Partition) error {
 	p.mu.progress.elect()
 	p.mu.proposal = nil
 	p.mu.followed = followed{highWatermark: p.mu.progress.highWatermark}
-	p.mu.Unlock() // reports the end of the old epoch's sessions
+	p.mu.Unlock() // Unlock tells the streams that the old epoch's sessions have ended
 	p.streamed.Store(false)
 	if m.Leader == p.node.broker || m.Leader == kafka.NoLeader {
 		p.node.streams.Stop(p)
 	}
-	if err := p.ordered.TakeOrEnd(ctx); err != nil { // wait for the changes that an older leader requested
+	if err := p.ordered.TakeOrEnd(ctx); err != nil { // wait for changes that an older leader requested to finish
 		return err
 	}
 	defer p.ordered.Free()
@@ -239,7 +239,7 @@ const (
 // Values of Partition.settled that are not offsets.
 const (
 	unsettled  = -1 // the next checkLag must not be skipped
-	notLeading = -2 // nothing to do until this node leads, or there are other replicas
+	notLeading = -2 // no check is needed until this node leads a partition with other replicas
 )
 
 // isSettled reports whether checkLag can be skipped. A leader's log start and log end never
@@ -261,7 +261,7 @@ func (p *Partition) checkLag(now time.Time) {
 	p.endReplacedLocked()
 	p.mu.progress.checkLag(now, p.disk.LogEnd())
 	p.reviewLocked()
-	if start > p.mu.sentStart { // retention does not report a new log start
+	if start > p.mu.sentStart { // retention raises the log start without telling the streams
 		p.mu.sentStart, p.mu.changed = start, true
 	}
 	if p.mu.proposal == nil && !p.mu.resigning && p.mu.progress.completeAt(end) {

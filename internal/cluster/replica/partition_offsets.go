@@ -15,9 +15,9 @@ const (
 	TimestampLatest                int64 = -1
 	TimestampEarliest              int64 = -2
 	TimestampMax                   int64 = -3 // the record with the largest timestamp (KIP-734)
-	TimestampEarliestLocal         int64 = -4 // KIP-405
-	TimestampLatestTiered          int64 = -5 // KIP-1005
-	TimestampEarliestPendingUpload int64 = -6 // KIP-1023
+	TimestampEarliestLocal         int64 = -4 // the first offset in the local files (KIP-405)
+	TimestampLatestTiered          int64 = -5 // the last offset in the tier (KIP-1005)
+	TimestampEarliestPendingUpload int64 = -6 // the first offset that is not uploaded yet (KIP-1023)
 )
 
 // nothingFound is the result of an unsuccessful search.
@@ -116,7 +116,8 @@ func (p *Partition) searchLatest(ctx context.Context, s Snapshot, limit kafka.Of
 	return choose(found, ok, err, limit, lagging)
 }
 
-// choose returns the result of a search, hiding records at or above limit from clients.
+// choose returns the result of a search by timestamp, but hides a record at or above limit from
+// clients.
 func choose(found kafka.TimestampOffset, ok bool, err error, limit kafka.Offset, lagging error) (kafka.TimestampOffset, error) {
 	switch {
 	case err != nil:

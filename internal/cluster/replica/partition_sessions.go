@@ -43,10 +43,10 @@ type Streams interface {
 // FollowRequest is a follower's request to replicate a partition: the frame Follow.
 type FollowRequest struct {
 	Follower    kafka.BrokerID
-	BrokerEpoch kafka.BrokerEpoch // of the follower's registration (KIP-903)
-	LeaderEpoch kafka.LeaderEpoch // in which the follower follows
+	BrokerEpoch kafka.BrokerEpoch // the epoch of the follower's registration (KIP-903)
+	LeaderEpoch kafka.LeaderEpoch // the leader epoch in which the follower wants to follow
 	LogEnd      kafka.Offset
-	LastEpoch   kafka.LeaderEpoch // of its last record; NoLeaderEpoch if the log is empty
+	LastEpoch   kafka.LeaderEpoch // the epoch of the follower's last record; NoLeaderEpoch if its log is empty
 }
 
 // FollowAction is a leader's answer to a Follow.
@@ -72,12 +72,12 @@ const (
 // FollowDecision is the answer to a Follow.
 type FollowDecision struct {
 	Action      FollowAction
-	LeaderEpoch kafka.LeaderEpoch // the current one
-	From        kafka.Offset      // FollowStream: the first offset to send
-	Session     Session           // FollowStream
-	Truncate    kafka.EpochOffset // FollowTruncate
-	Reset       log.ResetState    // FollowReset
-	Err         error             // FollowRefuse: a *kafka.Error
+	LeaderEpoch kafka.LeaderEpoch // the partition's current leader epoch
+	From        kafka.Offset      // with FollowStream: the first offset to send
+	Session     Session           // with FollowStream: the session to read from
+	Truncate    kafka.EpochOffset // with FollowTruncate: where the follower must truncate
+	Reset       log.ResetState    // with FollowReset: the state that the follower must reset its log to
+	Err         error             // with FollowRefuse: the reason, a *kafka.Error
 }
 
 // Session is a leader's stream to one follower in one leader epoch. Once it has ended,
@@ -103,21 +103,21 @@ type Session interface {
 
 // FollowerRead is the result of Session.Read.
 type FollowerRead struct {
-	Records       []byte              // the buffer, with whole batches appended
-	File          log.Summed          // unless it is empty: the batches instead; the caller must release it
-	Next          kafka.Offset        // after the last batch; without batches, the offset below which none remain
+	Records       []byte              // the caller's buffer, with whole batches appended
+	File          log.Summed          // if not empty, holds the batches in place of Records; the caller must release it
+	Next          kafka.Offset        // the offset after the last batch; without batches, no batch remains below it
 	Gaps          bool                // compaction removed records or deletions: the follower has to use AppendCompacted
 	Epochs        []kafka.EpochOffset // with gaps: the leader epochs that start in the range
-	Deletes       kafka.Offset        // deletions below this offset may be missing; see log.CompactedRange
+	Deletes       kafka.Offset        // tombstones and markers below this offset may be missing; see log.CompactedRange
 	HighWatermark kafka.Offset
-	LogStart      kafka.Offset // of the leader's files
+	LogStart      kafka.Offset // the first offset in the leader's files
 	LogEnd        kafka.Offset
 }
 
 // FollowPosition is the end of a follower's log, as sent with a Follow.
 type FollowPosition struct {
 	LogEnd    kafka.Offset
-	LastEpoch kafka.LeaderEpoch // of the last record; NoLeaderEpoch if the log is empty
+	LastEpoch kafka.LeaderEpoch // the epoch of the last record; NoLeaderEpoch if the log is empty
 }
 
 // session implements Session. It ends with the next Follow of the same broker, with the leader
@@ -127,7 +127,7 @@ type session struct {
 	follower    kafka.BrokerID
 	brokerEpoch kafka.BrokerEpoch
 	epoch       kafka.LeaderEpoch
-	logStart    kafka.Offset // the follower's; guarded by Partition.mu
+	logStart    kafka.Offset // the follower's log start; guarded by Partition.mu
 	deletes     kafka.Offset // the follower has missed no deletion below this offset; see gaps.go
 	fresh       kafka.Offset // the log end at the start of the session
 }
@@ -161,7 +161,7 @@ func (p *Partition) Follow(r FollowRequest) FollowDecision {
 	switch missed := d.Action == FollowStream && p.missedDeletes(r, deletes); {
 	case missed && !member:
 		d.Action = FollowReset
-	case missed && p.loadedDeletes(r.LeaderEpoch) > 0: // the leader has discarded the same records
+	case missed && p.loadedDeletes(r.LeaderEpoch) > 0: // the leader has discarded the same records for a Feed.Load
 		d.Action, found = FollowTruncate, kafka.EpochOffset{Epoch: r.LastEpoch, Offset: p.disk.LogStart()}
 	}
 	switch d.Action {
@@ -192,7 +192,7 @@ func (p *Partition) endsWith(r FollowRequest) bool {
 	switch {
 	case r.LogEnd != p.disk.LogEnd():
 		return false
-	case r.LastEpoch == kafka.NoLeaderEpoch: // both have no records
+	case r.LastEpoch == kafka.NoLeaderEpoch: // neither log has records
 		return r.LogEnd == p.disk.LogStart()
 	}
 	return r.LastEpoch == p.disk.LastRecordEpoch() && r.LogEnd == p.disk.LogEnd()
@@ -219,7 +219,7 @@ func (p *Partition) admitFollowerLocked(r FollowRequest) (d FollowDecision, ok b
 	case !p.mu.leader:
 		return d.refuse(kafka.ErrNotLeaderOrFollower.With("broker %d does not lead %s-%d", p.node.broker, p.topic, p.id.Partition)), false
 	case p.mu.progress.replica(r.Follower) == nil || r.Follower == p.node.broker:
-		d.Action = FollowPark // the assignment has not arrived here yet
+		d.Action = FollowPark // this node has not yet learned of the follower's assignment
 		return d, false
 	}
 	if b := p.node.registered(r.Follower); b != nil && r.BrokerEpoch < b.Epoch {

@@ -23,34 +23,34 @@ import (
 // otherwise a topic with one replica would refuse acks=all while it moves.
 type progress struct {
 	local         kafka.BrokerID
-	replicas      []kafka.BrokerID // assigned, in order of preference
+	replicas      []kafka.BrokerID // the assigned replicas, in order of preference
 	adding        []kafka.BrokerID // the replicas that a reassignment adds
-	committed     []kafka.BrokerID // in-sync set of the metadata, sorted
+	committed     []kafka.BrokerID // the in-sync set according to the metadata, sorted
 	proposed      []kafka.BrokerID // in-sync set of the outstanding proposal, sorted; nil if there is none
-	minInsync     int              // as configured
+	minInsync     int              // min.insync.replicas as configured; see effectiveMinInsync
 	follows       bool             // this replica is a follower: only the local end matters
 	ends          []replicaEnd     // one for each assigned replica, sorted by broker
 	highWatermark kafka.Offset
 
-	// For the in-sync set; see below.
+	// The state for deciding which replicas are in sync; see the comment above endMark.
 	lagMax     time.Duration
 	epochStart kafka.Offset // the log end when this node became leader
-	marks      []endMark    // ascending
+	marks      []endMark    // past log ends, oldest first
 }
 
 // replicaEnd is the progress of one replica.
 type replicaEnd struct {
 	broker kafka.BrokerID
 	end    kafka.Offset // durable end; NoOffset before the first acknowledgement
-	known  kafka.Offset // the highest end in this leader epoch: a member that follows again does not count as lagging
+	known  kafka.Offset // the highest end in this leader epoch, so that a member that reconnects does not count as lagging
 
-	streamed bool      // the replica follows in this epoch
+	streamed bool      // the replica has a replication session in this epoch
 	since    time.Time // when streamed last changed
 }
 
 // assign sets the replicas and the committed in-sync set, and removes replicas that are no longer
-// assigned. It retains the slices without modifying them. An outstanding proposal remains until it
-// is answered.
+// assigned. It keeps references to the slices, but does not modify them. An outstanding proposal
+// remains until it is answered.
 func (p *progress) assign(replicas, adding, committed []kafka.BrokerID) {
 	p.replicas, p.adding, p.committed = replicas, adding, committed
 	if !slices.IsSorted(committed) {
@@ -269,7 +269,7 @@ func (p *progress) admissible(b kafka.BrokerID, now time.Time) bool {
 }
 
 // wanted returns the in-sync set to propose, sorted, and the reason; nil if the set is unchanged.
-// other reports whether the controller would accept a broker.
+// The function other reports whether the controller would accept a broker.
 func (p *progress) wanted(now time.Time, other func(kafka.BrokerID) bool) (isr []kafka.BrokerID, reason string) {
 	for _, b := range p.committed {
 		if why := p.lagging(b, now); why != "" {

@@ -68,8 +68,8 @@ type RemoteLog struct {
 type RemoteRead struct {
 	RemoteLog
 	From        kafka.Offset
-	Limit       kafka.Offset // return only batches below it
-	LocalStart  kafka.Offset // the files have the records from here on
+	Limit       kafka.Offset // return only batches below this offset
+	LocalStart  kafka.Offset // the first offset in the local files
 	MaxBytes    int
 	MinOneBatch bool            // return the first batch even if it is larger than MaxBytes
 	Aborted     bool            // return the aborted transactions, too
@@ -78,14 +78,15 @@ type RemoteRead struct {
 
 // LogStart returns the first offset that can be read, here or in the tier.
 func (p *Partition) LogStart() kafka.Offset {
-	local := p.disk.LogStart() // read first: files are deleted after the tier has their records
+	local := p.disk.LogStart() // read this before the tier: files are deleted only after the tier has their records
 	return logStart(p.tier.Load(), local)
 }
 
 // Tier returns the part of the log that a Remote reads, as last applied; nil if there is none.
 func (p *Partition) Tier() *metadata.Tier { return p.tier.Load() }
 
-// DeferCompaction keeps this node from compacting the log for d, while the log is copied.
+// DeferCompaction keeps this node from compacting the log for d, while the log is being copied to
+// the bucket.
 func (p *Partition) DeferCompaction(d time.Duration) { p.disk.DeferCompaction(d) }
 
 // RemoteLog returns the current tier in the form that the methods of Remote take.
@@ -122,7 +123,8 @@ func (p *Partition) fetchRemote(r FetchRequest, res FetchResult, limit kafka.Off
 	if err != nil {
 		return FetchResult{}, err
 	}
-	if got.Records.Len() == 0 && !got.Pending && !got.Full && got.Next > r.From { // a gap, which compaction has left: the next records are in the files
+	// Compaction has left a gap in the tier, and the next records are in the files.
+	if got.Records.Len() == 0 && !got.Pending && !got.Full && got.Next > r.From {
 		r.From, r.LastFetchedEpoch = got.Next, kafka.NoLeaderEpoch
 		return p.fetch(r)
 	}
@@ -181,13 +183,13 @@ func (p *Partition) releasable() kafka.Offset {
 type tierEnd struct {
 	tier      metadata.Tier
 	read      ReadProducers
-	failed    error // of the last attempt
-	known     bool  // producers is set
+	failed    error // the error of the last attempt to read the state
+	known     bool  // the field producers has been read
 	producers []byte
 }
 
-// errReadingProducers means that a partition waits for the Remote. readProducers applies the
-// metadata again.
+// errReadingProducers means that a partition waits for the Remote to read its producer state. When
+// that is done, readProducers applies the metadata again.
 var errReadingProducers = errors.New("the producer state at the end of the tier is still being read")
 
 // continueTier resets the log to the end of the tier if the log ends before that offset. That is

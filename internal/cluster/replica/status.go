@@ -21,7 +21,7 @@ type Status struct {
 	LeaderEpoch   kafka.LeaderEpoch
 	LogStart      kafka.Offset // see Partition.LogStart
 	LogEnd        kafka.Offset
-	Durable       kafka.Offset // on this node's disk
+	Durable       kafka.Offset // the end of the records that are on this node's disk
 	HighWatermark kafka.Offset
 	LeaseValid    bool // the lease is valid; see Options.Lease
 	Damaged       []log.Damage
@@ -29,14 +29,15 @@ type Status struct {
 	// deleted or compacted.
 	KeepsAll bool
 	Expired  Expired
-	// Continues describes what the partition is waiting for before it can accept records after the
-	// end of its tier; "" if it is not waiting.
+	// Continues describes what the partition is waiting for before its log can continue at the end
+	// of its tier and accept records; "" if it is not waiting.
 	Continues string
-	// ContinueFailure is why the last attempt to continue has failed. It may name the bucket.
+	// ContinueFailure is why the last attempt to continue at the end of the tier failed. The text
+	// may name the bucket.
 	ContinueFailure string
 
-	// Only set on the leader:
-	ISR       []kafka.BrokerID // as applied here, sorted
+	// The remaining fields are set only on the leader.
+	ISR       []kafka.BrokerID // the in-sync set as this node has applied it, sorted
 	Proposal  *ProposalStatus  // nil if none is outstanding
 	Followers []FollowerStatus // all other replicas, sorted
 	// Waiting explains why the high watermark is below the log end; "" if it is not.
@@ -56,7 +57,7 @@ type FollowerStatus struct {
 	InSync    bool
 	Connected bool         // the replica follows in the leader's epoch
 	Since     time.Time    // when Connected last changed
-	Durable   kafka.Offset // acknowledged in this epoch; NoOffset if nothing was
+	Durable   kafka.Offset // the end that the follower has acknowledged in this epoch; NoOffset if none
 	// Lagging explains why the follower cannot be in the in-sync set; "" if it can.
 	Lagging string
 }
@@ -148,7 +149,7 @@ func (p *progress) undecided(b kafka.BrokerID) string {
 
 // Stats are counters over the partitions of this node.
 type Stats struct {
-	Waiting int   // appends that wait for their acknowledgement
+	Waiting int   // number of appends that wait for their acknowledgement
 	Expired int64 // records that were older than the retention when they were produced
 	// Differences is how many ranges with different committed records were found in replicas.
 	Differences int64
@@ -177,10 +178,10 @@ func (p *Partition) Size() int64 {
 // Expired counts records that were older than the topic's retention when clients produced them.
 // They are acknowledged, as in Kafka, and soon deleted.
 type Expired struct {
-	Records   int64 // since the node started; the other fields describe the last record
+	Records   int64 // the count since the node started; the other fields describe the last such record
 	Time      time.Time
 	Client    string // client ID
-	Timestamp int64  // the largest, milliseconds since 1970
+	Timestamp int64  // the batch's largest timestamp, in milliseconds since 1970
 	Unit      string // the likely unit of Timestamp, if it is not milliseconds
 }
 

@@ -12,7 +12,7 @@ import (
 type writeBlock struct {
 	attempt uint64
 	until   time.Time
-	allowed []kafka.ProducerID // that may complete their transactions
+	allowed []kafka.ProducerID // the producers that may still complete their transactions
 }
 
 // CloseFor makes the partition refuse client records for d, with a retriable error. This lets the

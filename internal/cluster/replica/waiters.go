@@ -19,7 +19,7 @@ type Acknowledged interface {
 // not allocate.
 type waiter struct {
 	end      kafka.Offset
-	to       Acknowledged // of Await; nil for a goroutine that receives from done
+	to       Acknowledged // the receiver that was passed to Await; nil if a goroutine receives from done
 	done     chan error   // capacity 1: answering never blocks
 	deadline time.Time    // zero if there is none, and while the waiter is unused
 
@@ -34,7 +34,7 @@ type waitQueue struct {
 	waiting []*waiter // sorted by end; waiting[:head] were answered
 	head    int
 	free    []*waiter
-	closed  bool // waiters are not reused, so that no timer remains
+	closed  bool // the queue is closed: waiters are not reused, so that no timer remains
 }
 
 const freeWaitersMax = 256

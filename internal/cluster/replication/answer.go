@@ -11,16 +11,17 @@ import (
 	"chronik/internal/cluster/replica"
 )
 
-// A Follow is answered at once, unless the follower's metadata are newer than this node's. Then it
-// is parked until this node leads, or Limits.ParkedFor has passed.
+// The leader answers a Follow at once, unless the follower's metadata are newer than its own. In
+// that case the Follow is parked (deferred) until this node leads, or Limits.ParkedFor has passed.
 
-// answer queries the partition and acts on the decision. It runs on the partition's admitter.
+// answer asks the partition how to answer a Follow, and acts on the decision. It runs on the
+// goroutine of the partition's admitter.
 func (o *outbound) answer(f *feed) {
 	for {
 		o.mu.Lock()
 		if f.state == feedEnded {
 			o.mu.Unlock()
-			o.s.unlist(f) // the feed may have ended before enlist
+			o.s.unlist(f) // the feed may have ended before enlist added it
 			return
 		}
 		if f.state == feedParked {
@@ -111,7 +112,7 @@ func (o *outbound) park(f *feed) bool {
 	return true
 }
 
-// tryAgain is called when this node starts to lead the partition.
+// tryAgain answers a parked Follow again, because this node has started to lead the partition.
 func (o *outbound) tryAgain(f *feed) {
 	o.mu.Lock()
 	parked := f.state == feedParked
@@ -247,7 +248,7 @@ func (s *Streams) enlist(f *feed) bool {
 	return true
 }
 
-// unlist removes a feed that has ended.
+// unlist removes a feed that has ended from the partition's list of followers.
 func (s *Streams) unlist(f *feed) {
 	id := f.request.id
 	s.led.Lock()
@@ -294,7 +295,7 @@ type refusalGroup struct {
 	leader     kafka.BrokerID
 	code       int16
 	partitions int
-	example    string // the first message
+	example    string // the first refusal's message
 }
 
 // refused logs a rejection soon, together with others of the same leader and cause.

@@ -13,7 +13,7 @@ import (
 
 // inbound is the follower's side of one connection, with the partitions that follow over it. While
 // the inbound has partitions, one goroutine dials and writes (Follows, acks) and another one reads.
-// Everything below work is guarded by source.mu, except where noted.
+// The fields after work are guarded by source.mu, except where noted.
 type inbound struct {
 	s    *Streams
 	src  *source
@@ -21,27 +21,27 @@ type inbound struct {
 	work *sync.Cond // the writer waits here
 
 	partitions map[kafka.TopicPartition]*following
-	sessions   map[sessionID]*following // on this connection
+	sessions   map[sessionID]*following // the sessions on this connection
 	follows    []*following             // Follows to write, in order
 	acks       []*following             // partitions whose durable end has to be acknowledged
 	stops      []sessionID              // sessions that have ended
 
-	writing    bool // a goroutine is writing: the writer, or the reader after a commit
+	writing    bool // a goroutine is writing to the connection: the writer, or the reader after a commit
 	woken      int  // how often the writer woke up; for tests
 	committing bool // the reader runs a group commit and will write the acks
 
-	unsynced      partition // used by the reader: has appends that need a Commit; nil if there are none
-	unsyncedBytes int       // used by the reader: bytes of these appends
-	active        bool      // used by the reader: a frame arrived
-	committed     writing   // used by the reader
+	unsynced      partition // a partition with appends that need a Commit, or nil; used only by the reader
+	unsyncedBytes int       // bytes of the appends that need a Commit; used only by the reader
+	active        bool      // a frame has arrived on this connection; used only by the reader
+	committed     writing   // the frames that the reader writes after a commit; used only by the reader
 
-	running   bool // the goroutine is running
+	running   bool // the inbound's goroutine is running
 	conn      conn // nil while disconnected
 	broken    bool // conn has ended
 	reachable bool // the broker has just become reachable: dial immediately
 	closed    bool
-	expired   bool        // there were no partitions for Limits.Linger
-	timer     clock.Timer // for Limits.Linger; nil unless running
+	expired   bool        // the inbound has had no partitions for Limits.Linger
+	timer     clock.Timer // measures Limits.Linger; nil unless running
 }
 
 // runLocked starts the inbound's goroutine, if necessary.
@@ -53,7 +53,7 @@ func (in *inbound) runLocked() {
 }
 
 func (in *inbound) queueFollowLocked(f *following) {
-	if f.followQueued || in.conn == nil { // a new connection starts with all partitions
+	if f.followQueued || in.conn == nil { // without a connection, do nothing: a new one sends Follows for all partitions
 		return
 	}
 	f.followQueued = true
@@ -216,8 +216,9 @@ func (in *inbound) write(c conn) error {
 	return nil
 }
 
-// take waits for something to write. again is true from the second call on, when the writer has
-// written the previous work. It returns false once the connection has ended.
+// take waits until there is something to write. again is false in the first call, and true in later
+// calls, when the writer has finished its previous write. It returns false once the connection has
+// ended.
 func (in *inbound) take(w *writing, again bool) bool {
 	in.src.mu.Lock()
 	defer in.src.mu.Unlock()
@@ -412,8 +413,8 @@ func (in *inbound) repair(id sessionID, epoch kafka.LeaderEpoch, change func(*fo
 	})
 }
 
-// errUnchanged prevents an endless loop: following again from the same position would get the same
-// answer.
+// errUnchanged means that a truncation or reset had no effect. It prevents an endless loop:
+// following again from the same position would get the same answer.
 var errUnchanged = errors.New("log unchanged: the leader and this replica disagree about the start of their leader epochs")
 
 // changed runs change and checks that it had an effect.

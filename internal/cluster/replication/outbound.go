@@ -26,21 +26,21 @@ type outbound struct {
 	mu struct {
 		sync.Mutex
 		sessions map[sessionID]*feed
-		dirty    []*feed // feeds for the sender, in order
+		dirty    []*feed // the feeds that the sender has to look at, in order
 		// wanted means that the sender has to look at dirty now. Otherwise the sender waits for an
 		// ack or for more bytes.
 		wanted   bool
 		deferred int     // appended bytes that wait for an ack or for more bytes
-		small    int     // small writes since the last Ack frame
-		spare    []*feed // reused as the next dirty
+		small    int     // number of small writes since the last Ack frame
+		spare    []*feed // a slice to reuse as the next value of dirty
 		waiting  []*feed // feeds that wait for room in the stream's window
-		parked   []*feed // parked feeds, by the time at which they are rejected
-		lagging  []*feed // feeds whose high watermark waits for a batch
-		held     []*feed // feeds that wait for their limits
-		pending  int     // unanswered Follows
+		parked   []*feed // feeds whose Follow is deferred, in the order in which they time out
+		lagging  []*feed // feeds with a new high watermark that waits to be sent along with a batch
+		held     []*feed // feeds that wait for their rate limits
+		pending  int     // number of unanswered Follows
 		inFlight int64   // bytes sent and not acknowledged
 		closed   bool
-		sending  bool // a goroutine is sending: the sender, or one that has appended
+		sending  bool // a goroutine is writing: the sender, or a goroutine that has just appended
 
 		parkTimer, heldTimer clock.Timer // nil unless running
 		lagTimer             clock.Timer // reused, because it starts after most commits
@@ -48,7 +48,7 @@ type outbound struct {
 	}
 	work   *sync.Cond    // the sender waits here
 	ended  chan struct{} // closed with the connection
-	marks  []watermark   // used by the sender
+	marks  []watermark   // buffer for the watermarks of one frame; used only by the sender
 	gapped []byte        // used by the sender: buffer for batches with gaps
 	file   log.Slice     // used by the sender: the batches that the next flush sends from their file
 	unsent int64         // used by the sender: bytes of batches in the connection's buffer
@@ -216,7 +216,7 @@ func (o *outbound) acks(body []byte) error {
 		f := o.mu.sessions[m.session]
 		if f == nil || f.request.leaderEpoch != m.leaderEpoch {
 			o.mu.Unlock()
-			continue // an ended session
+			continue // the ack is for a session that has ended
 		}
 		if f.state == feedAdmitting || f.state == feedParked {
 			f.early = m
@@ -267,7 +267,7 @@ func (o *outbound) queueLocked(f *feed) {
 		f.queued = true
 		o.mu.dirty = append(o.mu.dirty, f)
 	}
-	o.wakeLocked() // also for a queued feed: the sender may be waiting for more bytes
+	o.wakeLocked() // wake it even if the feed was queued already: the sender may be waiting for more bytes
 }
 
 // wakeLocked makes the sender look at the dirty feeds immediately.
@@ -276,7 +276,7 @@ func (o *outbound) wakeLocked() {
 		return
 	}
 	o.mu.wanted = true
-	if !o.mu.sending { // otherwise the sender checks again after sending
+	if !o.mu.sending { // a goroutine that is sending checks again when it has finished
 		o.work.Signal()
 	}
 }
@@ -300,12 +300,12 @@ type feed struct {
 	state   feedState
 	again   bool // leadership started during the answer: answer again before parking
 	until   time.Time
-	queued  bool // in o.mu.dirty
+	queued  bool // the feed is in o.mu.dirty
 	starved bool // the window is full or a limit is reached; an ack queues the feed
-	held    bool // in o.mu.held
+	held    bool // the feed is in o.mu.held
 	lagging bool // the high watermark moved since the last read
-	listed  bool // in o.mu.lagging
-	due     bool // the high watermark has waited long enough
+	listed  bool // the feed is in o.mu.lagging
+	due     bool // the high watermark has waited long enough, and is sent even without a batch
 	// early is the last ack that arrived before the session started. early.session is 0 if there
 	// was none.
 	early   ack
@@ -315,12 +315,12 @@ type feed struct {
 
 	// Used by the sender.
 	next          kafka.Offset
-	highWatermark kafka.Offset // as last sent
+	highWatermark kafka.Offset // the high watermark that was last sent
 	logStart      kafka.Offset
 	perOffset     float64 // recent average of bytes per offset
 	growth        growth
 	limits        []limit
-	limitsAt      metadata.Offset // of the image that limits were computed from; -1 at first
+	limitsAt      metadata.Offset // the offset of the image that the rate limits were computed from; -1 at first
 }
 
 type feedState uint8
@@ -329,7 +329,7 @@ const (
 	feedAdmitting feedState = iota // the Follow was not answered yet
 	feedParked                     // the Follow is newer than this node's metadata
 	feedStreaming
-	feedMoved // to the other connection; acks may still arrive
+	feedMoved // the partition has moved to the other connection; acks may still arrive
 	feedAnswering
 	feedEnded
 )

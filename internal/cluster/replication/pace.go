@@ -21,7 +21,7 @@ import (
 
 const (
 	paceInterval = time.Second
-	paceStep     = 1.0 / 16 // the largest increase
+	paceStep     = 1.0 / 16 // the largest increase of the pace in one step
 	// delayMin is the smallest increase in the duration of syncs that halves the pace. Less would
 	// not be noticed, because requests take longer than that anyway.
 	delayMin = 500 * time.Microsecond
@@ -47,16 +47,16 @@ const (
 // reassignment adds. The automatic rate is pace * max(least, share * traffic), where traffic is the
 // rate of the bytes that producers wait for.
 type copies struct {
-	least            int64 // bytes per second
+	least            int64 // the lowest rate before the pace is applied, in bytes per second
 	share            float64
-	senders          int64   // a node receives that many times the rate at which it sends
+	senders          int64   // a node may receive at this multiple of the rate at which it may send
 	slowest, fastest float64 // bounds of the pace
 	idle             float64 // the value that the pace approaches while there are no copies
-	// target is the delay of syncs at which the pace stays constant, as a share of the delay that
-	// halves the pace.
+	// target is the slowdown of syncs at which the pace stays constant, as a fraction of the
+	// slowdown that halves the pace.
 	target float64
 
-	bits   atomic.Uint64 // of the pace
+	bits   atomic.Uint64 // the pace, as the bits of a float64
 	waited atomic.Bool   // a copy has waited for the rate since the last reading
 }
 
@@ -88,14 +88,14 @@ type reading struct {
 
 // pacer sets the pace of copies. Except for pause, its fields belong to one goroutine.
 type pacer struct {
-	pause atomic.Int32 // readings until copies continue
+	pause atomic.Int32 // number of readings until paused copies continue
 
 	kinds    []*copies
 	last     reading
-	recent   average   // duration of syncs in seconds
-	since    int       // readings in recent
-	quiet    []float64 // the last durations without copies
-	measured time.Time // time of the last quiet reading, or of the last pause
+	recent   average   // the recent duration of syncs, in seconds
+	since    int       // number of readings that recent includes
+	quiet    []float64 // the last measured durations of syncs without copies
+	measured time.Time // time of the last reading without copies, or of the last pause
 }
 
 func newPacer(now time.Time, kinds ...*copies) *pacer {
@@ -119,10 +119,10 @@ func (p *pacer) read(now reading) {
 		}
 		p.pause.Add(-1)
 		p.measured = now.at
-	case copying && hot && now.at.Second() < 2 && now.at.Sub(p.measured) > quietValid: // two seconds, in case a tick is late
+	case copying && hot && now.at.Second() < 2 && now.at.Sub(p.measured) > quietValid: // the pause may begin in the first two seconds of a minute, in case a tick is late
 		p.pause.Store(pauseReadings)
 	case syncs.Count < readingSyncs && syncs.Seconds < readingBusy.Seconds():
-		return // wait for more
+		return // too few syncs so far; wait for the next reading
 	case !copying:
 		p.addQuiet(typical(syncs))
 		p.measured = now.at
@@ -130,7 +130,7 @@ func (p *pacer) read(now reading) {
 		for _, c := range p.kinds {
 			c.setPace(c.pace() + min(max(c.idle-c.pace(), -paceStep), paceStep))
 		}
-	case !hot: // nobody waits for these syncs, and there is no limit
+	case !hot: // no producer waits for these syncs, so copies have no limit
 		p.forget()
 	case len(p.quiet) > 0:
 		p.adjust(typical(syncs))
@@ -164,7 +164,7 @@ func (p *pacer) adjust(took float64) {
 	quiet := p.quietValue()
 	p.recent.add(min(took, quiet+2*tolerance(quiet)), recentReadings)
 	if p.since++; p.since < recentReadings-1 {
-		return // too few to judge
+		return // too few readings to judge
 	}
 	strain := (p.recent.value() - quiet) / tolerance(quiet)
 	for _, c := range p.kinds {
@@ -172,13 +172,14 @@ func (p *pacer) adjust(took float64) {
 		case strain >= 1:
 			c.setPace(c.pace() / 2)
 			p.forget()
-		case waited || strain > c.target: // otherwise the effect of a higher rate is unknown
+		case waited || strain > c.target: // with strain below the target, speed up only if the rate has delayed a copy
 			c.setPace(c.pace() + paceStep*(1-max(strain, 0)/c.target))
 		}
 	}
 }
 
-// tolerance returns by how many seconds syncs may be slower than quiet before the pace is halved.
+// tolerance returns how many seconds longer than quiet, their duration without copies, syncs may
+// take before the pace is halved.
 func tolerance(quiet float64) float64 { return max(quiet/2, delayMin.Seconds()) }
 
 // average is a moving average over a number of readings, in which older readings count less.

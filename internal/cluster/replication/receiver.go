@@ -142,7 +142,7 @@ func (in *inbound) append(body []byte) error {
 	}
 	in.received(m.session, m.leaderEpoch, arrival{m.base, m.highWatermark, int64(len(batches))}, func(f *following) error {
 		hold := in.kind == peer.Hot && in.unsyncedBytes+len(batches) <= commitBytes
-		if hold { // even if the append fails: it may have written before the epoch ended
+		if hold { // commit even if the append fails: it may have written before the epoch ended
 			in.unsynced = f.p
 			in.unsyncedBytes += len(batches)
 		}
@@ -212,7 +212,7 @@ func (in *inbound) failed(f *following, id sessionID, what string, err error) {
 		return
 	}
 	level := slog.LevelWarn
-	if notFollowing(err) || f.retries > 0 { // expected after a change of leadership; or logged before
+	if notFollowing(err) || f.retries > 0 { // no warning: this is expected after a change of leadership, or was logged before
 		level = slog.LevelDebug
 	}
 	in.s.log.Log(in.s.ctx, level, "replication from the leader failed; retrying", "what", what, "partition", f.id, "topic", f.p.Topic(),

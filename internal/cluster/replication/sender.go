@@ -25,7 +25,7 @@ var appendHead [appendSize]byte
 // send is the sender's goroutine: it reads new batches of dirty feeds from the page cache and
 // writes them.
 func (o *outbound) send() {
-	defer func() { _ = o.conn.Close() }() // ends the reader, too
+	defer func() { _ = o.conn.Close() }() // closing the connection also ends the reader
 	for feeds := o.take(false); feeds != nil; feeds = o.take(true) {
 		// Let goroutines that are about to append run first, so that their batches are in the same
 		// frame. If there are no such goroutines, yielding takes no time.
@@ -71,7 +71,7 @@ func (o *outbound) takeLocked() []*feed {
 	feeds := o.mu.dirty
 	clear(o.mu.spare)
 	o.mu.dirty = o.mu.spare[:0]
-	o.mu.spare = feeds // no longer in use by the time of the next take
+	o.mu.spare = feeds // reuse the slice: the sender is done with it by the next take
 	return feeds
 }
 
@@ -108,7 +108,7 @@ func (o *outbound) held(f *feed, bytes int) {
 
 func (o *outbound) released(f *feed) {
 	o.mu.Lock()
-	if !f.queued || len(o.mu.dirty) == 0 { // the feed was sent with another feed
+	if !f.queued || len(o.mu.dirty) == 0 { // the feed's records were already sent along with another feed's
 		o.mu.Unlock()
 		return
 	}
@@ -130,9 +130,9 @@ func (o *outbound) deferLocked(f *feed, bytes int) bool {
 	return true
 }
 
-// sendAndUnlock has the dirty feeds sent. If they are small, the sender is idle and nothing is in
-// flight, the write cannot block, and the caller's goroutine does it, which is faster than waking
-// the sender. Otherwise it wakes the sender, unless the bytes should wait for more; see
+// sendAndUnlock gets the dirty feeds sent. If they are small, the sender is idle and nothing is in
+// flight, the write cannot block, so the caller's goroutine writes, which is faster than waking the
+// sender. Otherwise it wakes the sender, unless it is better to wait for more bytes; see
 // smallWrites.
 func (o *outbound) sendAndUnlock() {
 	if o.mu.deferred > inlineBytes || o.kind != peer.Hot || o.mu.sending || o.mu.inFlight > 0 || o.mu.wanted {
@@ -152,7 +152,7 @@ func (o *outbound) sendAndUnlock() {
 	}
 	o.mu.Unlock()
 	if !fine {
-		_ = o.conn.Close() // ends the reader, too
+		_ = o.conn.Close() // closing the connection also ends the reader
 	}
 }
 
@@ -240,7 +240,7 @@ func (o *outbound) look(f *feed) {
 
 // sendCompacted sends a range in which compaction left gaps.
 func (o *outbound) sendCompacted(f *feed, got *replica.FollowerRead, batches []byte) {
-	batches = append(o.gapped[:0], batches...) // the batches lie where the frame will be built
+	batches = append(o.gapped[:0], batches...) // copy them, because the frame is built in the buffer that holds them
 	o.gapped = batches
 	r := &f.request
 	o.conn.EndFrame(appendCompacted{
@@ -272,7 +272,7 @@ func (o *outbound) prepare(f *feed) (room int, due, ok bool) {
 		f.starved = true
 		return 0, false, false
 	case all < roomMin && o.mu.inFlight > 0:
-		f.queued = true // the feed is queued in waiting instead
+		f.queued = true // the feed is in o.mu.waiting, so it must not be added to dirty
 		o.mu.waiting = append(o.mu.waiting, f)
 		return 0, false, false
 	}
@@ -367,7 +367,8 @@ func (o *outbound) move(f *feed) {
 	o.conn.EndFrame(move{f.request.session, to}.appendTo(o.conn.BeginFrame(frameMove)))
 }
 
-// watermark is called when only the high watermark moved.
+// watermark is called when a partition's high watermark has moved, but it has no new records to
+// send.
 func (o *outbound) watermark(f *feed) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

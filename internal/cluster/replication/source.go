@@ -21,7 +21,7 @@ type source struct {
 
 	mu struct {
 		sync.Mutex
-		inbounds [2]*inbound // hot, catch-up
+		inbounds [2]*inbound // one for the hot connection, one for the catch-up connection
 		closed   bool
 	}
 }
@@ -37,16 +37,16 @@ type following struct {
 	// Guarded by src.mu.
 	inbound      *inbound
 	session      sessionID   // the current session; 0 if there is none
-	followQueued bool        // in the inbound's follows
-	ackQueued    bool        // in the inbound's acks, and in no other inbound's
-	repairing    bool        // the log is being truncated or reset; follow afterwards
+	followQueued bool        // the partition is in inbound.follows
+	ackQueued    bool        // the partition is in inbound.acks, and in no other inbound's
+	repairing    bool        // the log is being truncated or reset; a new Follow is sent afterwards
 	gone         bool        // replaced, or no longer followed
-	retries      int         // successive
+	retries      int         // number of consecutive retries
 	retry        clock.Timer // nil unless running
 
 	// Used by the reader of a catch-up connection.
 	last      arrival
-	perOffset float64 // bytes
+	perOffset float64 // estimated bytes per offset
 	growth    growth
 }
 
@@ -196,11 +196,11 @@ func (src *source) remove(f *following) {
 		delete(in.partitions, f.id)
 	}
 	if len(in.partitions) == 0 {
-		in.work.Signal() // the inbound is idle
+		in.work.Signal() // the inbound has become idle; let its writer notice
 	}
 }
 
-// dropLocked ends the session. tell means that the leader has to be informed.
+// dropLocked ends the partition's session. If tell is set, it informs the leader.
 func (src *source) dropLocked(f *following, tell bool) {
 	if f.session == 0 {
 		return
@@ -249,7 +249,7 @@ func (src *source) shut() {
 	}
 	src.mu.Unlock()
 	for _, c := range conns {
-		_ = c.Close() // ends its goroutines
+		_ = c.Close() // closing the connection ends its reader and writer
 	}
 }
 

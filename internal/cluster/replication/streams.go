@@ -29,24 +29,24 @@ type Streams struct {
 	dial    dialer
 	stats   counters
 	hot     atomic.Int64 // bytes sent and received that producers wait for
-	traffic traffic      // of hot
+	traffic traffic      // measures the rate of the counter hot
 
 	sent, received budgets
 	lagging, added copies
-	pacer          *pacer                    // of both; used by keepPace
-	hurryUntil     atomic.Pointer[time.Time] // see Hurry
+	pacer          *pacer                    // sets the pace of both kinds of copies; used by keepPace
+	hurryUntil     atomic.Pointer[time.Time] // when the effect of the last Hurry ends
 	session        atomic.Uint64
 
 	started chan struct{} // closed by Start or Close
 	find    finder        // set before started is closed
 
-	led struct { // the followers of partitions led here; the slices are never modified
+	led struct { // the followers of the partitions that this node leads; the slices are never modified
 		sync.RWMutex
 		feeds map[kafka.TopicPartition][]*feed
 	}
 	admitters [admitters]admitter
 
-	followed struct { // the partitions followed here
+	followed struct { // the partitions that this node follows
 		sync.RWMutex
 		partitions map[kafka.TopicPartition]*following
 		sources    map[kafka.BrokerID]*source
@@ -60,7 +60,7 @@ type Streams struct {
 		started   bool
 		closed    bool
 	}
-	ctx     context.Context // of Run
+	ctx     context.Context // the context of Run
 	running chan struct{}   // closed once ctx is set
 	done    sync.WaitGroup
 }
@@ -72,7 +72,7 @@ func New(o Options) *Streams {
 	s := newStreams(o, func(ctx context.Context, to kafka.BrokerID, kind peer.Kind) (conn, error) {
 		c, err := o.Peers.DialData(ctx, to, kind)
 		if err != nil {
-			return nil, err // not c: a nil pointer in an interface is not nil
+			return nil, err // do not return c: a nil pointer in an interface is not nil
 		}
 		return c, nil
 	})
@@ -104,7 +104,7 @@ func (s *Streams) Serve(replicas Replicas) {
 	s.start(func(id kafka.TopicPartition) (partition, error) {
 		p, err := replicas.Partition(id)
 		if err != nil {
-			return nil, err // as in New
+			return nil, err // return a plain nil: a nil pointer in an interface is not nil
 		}
 		return p, nil
 	})
@@ -293,7 +293,7 @@ type dialer func(ctx context.Context, to kafka.BrokerID, kind peer.Kind) (conn, 
 
 type counters struct {
 	framesSent, bytesSent, writes atomic.Int64
-	limitedBytes, copiesReceived  atomic.Int64 // of replicas that are not in sync
+	limitedBytes, copiesReceived  atomic.Int64 // bytes sent to, and received by, replicas that are not in sync
 	framesReceived, bytesReceived atomic.Int64
 	compactedReceived             atomic.Int64
 	acksSent, acksReceived        atomic.Int64
@@ -305,14 +305,14 @@ type counters struct {
 // Stats are counters since the start, of leaders and followers together unless noted.
 type Stats struct {
 	Inbound, Outbound       int     // connections from followers, connections to leaders
-	HotFeeds, CatchUpFeeds  int     // followers of partitions led here, by connection
-	ThrottledFeeds          int     // of these feeds, the ones that wait for a limit
+	HotFeeds, CatchUpFeeds  int     // followers of partitions that this node leads, by kind of connection
+	ThrottledFeeds          int     // feeds that wait for a rate limit
 	LimitedBytes            int64   // the part of BytesSent for followers that are not in sync
 	LaggingPace, AddedPace  float64 // pace of copies, as a share of their normal rate
-	InFlightBytes           int64   // sent to followers and not acknowledged
+	InFlightBytes           int64   // bytes sent to followers and not acknowledged yet
 	FramesSent, BytesSent   int64   // Append and Watermark frames to followers, and bytes of their batches
-	Writes                  int64   // writes to connections for these frames
-	FramesReceived          int64   // from leaders
+	Writes                  int64   // writes to connections that carried the frames in FramesSent
+	FramesReceived          int64   // frames received from leaders
 	BytesReceived           int64
 	CompactedReceived       int64 // received frames with compacted ranges
 	AckFramesSent           int64
@@ -320,8 +320,8 @@ type Stats struct {
 	Parked                  int64
 	Refusals                int64
 	Truncates, Resets       int64
-	Moves                   int64 // to the other connection, as a leader
-	Connects, FollowRetries int64 // as a follower
+	Moves                   int64 // partitions that this leader moved between the hot and catch-up connections
+	Connects, FollowRetries int64 // connections made, and Follows repeated, as a follower
 }
 
 // Stats visits every connection: call it for a scrape, not for a request.
@@ -387,7 +387,7 @@ type Options struct {
 	// limits adapt. If Syncs is nil, the limits do not adapt.
 	Syncs  func() wal.Syncs
 	Clock  clock.Clock  // clock.System if nil
-	Logger *slog.Logger // discards if nil
+	Logger *slog.Logger // if nil, nothing is logged
 	Limits Limits
 	// Memory scales down the default windows, because data in flight occupies socket buffers.
 	Memory memory.Limit
@@ -400,15 +400,16 @@ type Replicas interface {
 
 // Limits bound the data in flight. Zero means the default.
 type Limits struct {
-	// PartitionWindow is the number of unacknowledged bytes per partition and follower; 4 MiB.
+	// PartitionWindow is the number of unacknowledged bytes per partition and follower; default 4
+	// MiB.
 	PartitionWindow int64
-	// StreamWindow is the number of unacknowledged bytes per connection; 16 MiB.
+	// StreamWindow is the number of unacknowledged bytes per connection; default 16 MiB.
 	StreamWindow int64
-	// FrameBytes is the number of bytes of a partition per frame, unless one batch is larger; 256
-	// KiB.
+	// FrameBytes is the number of bytes of a partition per frame, unless one batch is larger;
+	// default 256 KiB.
 	FrameBytes int
 	// CatchUpBytes is the backlog at which a partition with a full window moves to the catch-up
-	// connection; 4 MiB. The partition moves back when its backlog is below an eighth of
+	// connection; default 4 MiB. The partition moves back when its backlog is below an eighth of
 	// CatchUpBytes.
 	CatchUpBytes int64
 	// CatchUpRate and MoveRate limit the replication to replicas that are not in sync, in bytes per
@@ -420,18 +421,18 @@ type Limits struct {
 	// traffic if that is more.
 	CatchUpRate, MoveRate int64
 	// Parked is the number of Follows per connection that can wait for the leader's metadata;
-	// 16,384.
+	// default 16,384.
 	Parked int
-	// ParkedFor is the time after which a parked Follow is rejected; 2 s.
+	// ParkedFor is the time after which a parked Follow is rejected; default 2 s.
 	ParkedFor time.Duration
-	// WatermarkDelay is how long a new high watermark waits for a batch to carry it; 5 ms.
+	// WatermarkDelay is how long a new high watermark waits for a batch to carry it; default 5 ms.
 	WatermarkDelay time.Duration
-	// Linger is the time for which a connection without partitions stays open; 5 s.
+	// Linger is the time for which a connection without partitions stays open; default 5 s.
 	Linger time.Duration
 	// RetryMin and RetryMax limit the delay before a rejected follower follows again, or a failed
-	// connection is dialled again; 10 ms and 1 s.
+	// connection is dialled again; by default 10 ms and 1 s.
 	RetryMin, RetryMax time.Duration
-	// Repairs is the number of partitions that are truncated or reset at a time; 16.
+	// Repairs is the number of partitions that are truncated or reset at a time; default 16.
 	Repairs int
 }
 

@@ -28,9 +28,9 @@ const creditMax = 50 * time.Millisecond
 // the log grows by earns a free byte. The replica gets 18 MiB/s, and catches up after 128 s.
 type growth struct {
 	end   kafka.Offset // end of the written records at the last frame; 0 before the first
-	bytes int64        // written since the first frame and not copied yet
-	// While copies are paused, the log's growth is added to owed instead of bytes. It moves to
-	// bytes gradually after the pause, so that it is not copied in one burst.
+	bytes int64        // bytes that producers wrote since the first frame, and that are not copied yet
+	// While copies are paused, the log's growth is added to the field owed instead of the field
+	// bytes. After the pause it moves to bytes gradually, so that it is not copied in one burst.
 	paused bool
 	owed   int64
 }
@@ -83,8 +83,8 @@ func (l *limit) delay(now time.Time, rate float64) time.Duration {
 
 // budgets holds a node's limiters for one direction.
 type budgets struct {
-	catchUp pace.Limiter // replicas that lag, automatic
-	moves   pace.Limiter // replicas that are being added
+	catchUp pace.Limiter // the automatic limit for replicas that lag
+	moves   pace.Limiter // the limit for replicas that reassignments add
 	leader  pace.Limiter // leader.replication.throttled.rate
 
 	mu        sync.Mutex
@@ -168,7 +168,7 @@ const hurryFor = 2 * time.Second
 func (s *Streams) Hurry() {
 	s.hurry()
 	for b := range s.image().Brokers() {
-		s.o.Peers.Notify(b.ID, peer.Hurry, nil) // the caller repeats it
+		s.o.Peers.Notify(b.ID, peer.Hurry, nil) // a dropped notification is harmless: Hurry is called repeatedly
 	}
 }
 
@@ -262,7 +262,7 @@ func (o *outbound) hold(f *feed, wait time.Duration) {
 	if f.state != feedStreaming || o.mu.closed {
 		return
 	}
-	f.starved = true // an ack may end this early, because the replica may be in sync then
+	f.starved = true // an ack ends the hold early, because the replica may be in sync by then
 	if !f.held {
 		f.held = true
 		o.mu.held = append(o.mu.held, f)

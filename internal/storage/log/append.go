@@ -30,7 +30,7 @@ func (l *Log) Append(batches []byte, epoch kafka.LeaderEpoch, origin record.Orig
 	err := l.usableLocked(false)
 	next, last, segmentBytes := l.mu.end, l.mu.epochs.last().Epoch, l.mu.config.SegmentBytes
 	if err == nil {
-		l.mu.producers.enter(epoch) // before the batches are checked against the producers
+		l.mu.producers.enter(epoch) // a new range of epochs must drop old producers before the batches are checked
 	}
 	l.mu.Unlock()
 	if err != nil {
@@ -297,7 +297,7 @@ func (l *Log) Roll() error {
 	}
 	l.mu.Lock()
 	s := l.activeLocked()
-	there := s == nil || s.base == l.mu.end // a gap may have left an active segment without batches
+	there := s == nil || s.base == l.mu.end // the active segment may be empty and still begin earlier, after a gap
 	l.mu.Unlock()
 	if there {
 		return nil
@@ -329,7 +329,9 @@ func (l *Log) roll() error {
 		}
 	}
 	s := l.newSegment(end)
-	if recovering { // remove the transaction index that the last process wrote, possibly for another history
+	// Remove any transaction index that the last process wrote: it may describe records that were
+	// truncated since.
+	if recovering {
 		if err := removeFile(l.o.FS, s.abortedPath()); err != nil {
 			return err
 		}
@@ -362,7 +364,8 @@ func (l *Log) roll() error {
 	return nil
 }
 
-// syncUpTo moves the synced state over the gap before the first segment, which begins at base.
+// syncUpTo advances the synced state over the gap before the log's first segment, which begins at
+// base.
 //
 // Open assumes that every segment file below the synced segment belongs to the log. If a reset has
 // removed the segments 0 and 83, and the leader's first batch is at 185, a power loss must
@@ -383,7 +386,7 @@ func (l *Log) syncUpTo(base kafka.Offset) error {
 // seal completes a segment: it writes the index, and during recovery truncates the files to the
 // segment's end.
 func (l *Log) seal(s *segment, recovering bool) error {
-	err := s.data.flushTail() // after a kill, the records in the page cache must have no gap
+	err := s.data.flushTail() // write the tail now, so that a kill leaves no gap before the next segment
 	if err != nil {
 		return err
 	}

@@ -17,11 +17,11 @@ import (
 type CleanOptions struct {
 	CleanLimits
 	DeleteRetention int64   // delete.retention.ms
-	MapBytes        int64   // memory for keys
+	MapBytes        int64   // memory for the key map, in bytes
 	MapLoad         float64 // maximum load factor of the key map, below 1
 	IOBytes         int     // approximate size of the buffers
-	// KeepDeletes, unless nil, is the offset from which tombstones and transaction markers stay
-	// beyond DeleteRetention.
+	// KeepDeletes, unless nil, is the offset from which tombstones and transaction markers are kept
+	// even after DeleteRetention has passed.
 	KeepDeletes *kafka.Offset
 	// Pace is called before each read and write with its size. An error ends the compaction.
 	Pace func(bytes int64) error
@@ -32,18 +32,18 @@ type CleanOptions struct {
 
 // CleanResult is the result of a compaction.
 type CleanResult struct {
-	From, To       kafka.Offset // the part that is now compacted
+	From, To       kafka.Offset // the range of offsets that is now compacted
 	Partial        bool         // the key map was too small for the whole cleanable range
-	BytesRead      int64        // the dirty part counts twice
+	BytesRead      int64        // the dirty part is read, and counted, twice
 	BytesWritten   int64
-	BytesBefore    int64 // of all segments examined
+	BytesBefore    int64 // size of all examined segments before the compaction
 	BytesAfter     int64
 	RecordsBefore  int64
 	RecordsAfter   int64
-	Keyless        int64 // removed records without a key, from before the topic was compacted
+	Keyless        int64 // number of records removed for having no key; they predate the topic's compaction
 	SegmentsBefore int
 	SegmentsAfter  int
-	Keys           int // in the key map
+	Keys           int // number of keys in the key map
 }
 
 // cleaner is the state of one compaction, which makes two passes. The first pass reads the dirty
@@ -68,14 +68,14 @@ type cleaner struct {
 	now    int64
 
 	keep      record.Keep
-	discard   bool // the current batch: drop its records
-	expired   bool // the current batch: its delete horizon has passed
+	discard   bool // the records of the current batch are to be dropped
+	expired   bool // the delete horizon of the current batch has passed
 	deletesTo kafka.Offset
 }
 
 // lastOfProducer is the part of a producer's state that must remain in the log.
 type lastOfProducer struct {
-	offset kafka.Offset // of its last record; NoOffset if only a marker is known
+	offset kafka.Offset // offset of the producer's last record; NoOffset if only a marker is known
 	epoch  kafka.ProducerEpoch
 }
 
@@ -254,7 +254,7 @@ const offsetMapEntryBytes = 24
 type offsetMap struct {
 	slots []offsetSlot
 	n     int
-	limit int // maximum n of this table
+	limit int // number of entries at which the current table is full
 	most  int // maximum number of slots
 	load  float64
 	// latest is the highest offset that the map covers. Compaction keeps all records above it.
@@ -266,7 +266,7 @@ type offsetSlot struct {
 	offset int64 // offset+1; 0 for a free slot
 }
 
-const offsetMapSlots = 4096 // initial size
+const offsetMapSlots = 4096 // the initial number of slots
 
 // newOffsetMap returns a map that uses at most bytes of memory, and no more than keys entries need.
 func newOffsetMap(bytes int64, load float64, keys int64) *offsetMap {
@@ -347,14 +347,14 @@ func (m *offsetMap) get(key []byte) kafka.Offset {
 // determines which batches were aborted, and which markers have no records left, like Kafka's
 // CleanedTransactionMetadata.
 type cleanedTransactions struct {
-	toCome    []AbortedTransaction // not reached yet, by first offset
+	toCome    []AbortedTransaction // aborted transactions that the pass has not reached yet, sorted by first offset
 	aborted   map[kafka.ProducerID]*abortedSeen
 	committed map[kafka.ProducerID]struct{}
 }
 
 type abortedSeen struct {
 	AbortedTransaction
-	batches bool // at least one was visited
+	batches bool // at least one batch of the transaction was seen
 }
 
 func newCleanedTransactions(aborted []AbortedTransaction) cleanedTransactions {
@@ -389,8 +389,8 @@ func (t *cleanedTransactions) batch(b record.Batch) (aborted bool) {
 }
 
 // marker handles a control batch. done reports that no record of its transaction is left, so that
-// the marker may expire. If records of an aborted transaction are left, kept is the entry for the
-// transaction index.
+// the marker may expire. If records of an aborted transaction remain, kept describes that
+// transaction for the transaction index.
 func (t *cleanedTransactions) marker(b record.Batch, m *marker) (done bool, kept *AbortedTransaction) {
 	t.upTo(b.LastOffset())
 	if b.Count() == 0 {
@@ -398,7 +398,7 @@ func (t *cleanedTransactions) marker(b record.Batch, m *marker) (done bool, kept
 	}
 	id := b.ProducerID()
 	switch {
-	case m == nil: // does not end a transaction
+	case m == nil: // a control batch that does not end a transaction
 		return false, nil
 	case m.Type == record.ControlAbort:
 		a := t.aborted[id]

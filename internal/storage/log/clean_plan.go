@@ -19,7 +19,7 @@ type CleanLimits struct {
 	// Durable is the log's state in the last durable checkpoint. Recovery replays nothing below it,
 	// so only segments below it may be rewritten.
 	Durable Checkpoint
-	Now     int64 // wall clock, milliseconds
+	Now     int64 // the current time, in milliseconds since 1970
 	MinLag  int64 // min.compaction.lag.ms
 	MaxLag  int64 // max.compaction.lag.ms; math.MaxInt64 for no limit
 }
@@ -28,8 +28,8 @@ type CleanLimits struct {
 type Cleanable struct {
 	From       kafka.Offset // first offset that was never compacted
 	To         kafka.Offset // end of the segments that may be compacted now
-	DirtyBytes int64        // of the segments from From to To
-	TotalBytes int64        // including the earlier segments
+	DirtyBytes int64        // size of the segments between From and To
+	TotalBytes int64        // size of all segments below To
 	// Overdue is the time by which the oldest uncompacted record exceeds MaxLag, in milliseconds,
 	// or 0.
 	Overdue int64
@@ -37,7 +37,7 @@ type Cleanable struct {
 	// checkpoint.
 	Waiting int64
 
-	segments   []*segment // all up to To
+	segments   []*segment // all segments below To
 	ends       []kafka.Offset
 	generation uint64
 }
@@ -172,10 +172,10 @@ type cleanerState struct {
 	// deletesBelow is the offset after the last tombstone or transaction marker that compaction has
 	// removed. See [Log.DeletesRemovedBelow].
 	deletesBelow kafka.Offset
-	// begunBelow is the end of the last compaction that has replaced a segment, whether or not it
-	// has finished. It is not in the file.
+	// begunBelow is the end offset of the last compaction that has replaced a segment, whether or
+	// not that compaction has finished. It is not stored in the file.
 	begunBelow kafka.Offset
-	dirty      bool // differs from the file
+	dirty      bool // the state differs from the file, and must be written
 }
 
 func (c cleanerState) encode(generation uint64) []byte {
@@ -217,7 +217,7 @@ func (l *Log) openCleaner() error {
 	c, generation, err := decodeCleaner(b)
 	if err != nil {
 		l.o.Logger.Warn("damaged compaction state; the log counts as never compacted", "partition", l.o.Name, "file", l.cleanerPath(), "reason", err)
-		c = cleanerState{deletesBelow: l.mu.end, dirty: true} // assume that all deletions were removed
+		c = cleanerState{deletesBelow: l.mu.end, dirty: true} // assume the worst: all tombstones and markers were removed
 	} else if generation != l.mu.generation {
 		c.firstDirty, c.dirty = 0, true
 	}
@@ -226,8 +226,8 @@ func (l *Log) openCleaner() error {
 	return nil
 }
 
-// cut updates the state after a truncation. It marks the file for rewriting, because the file must
-// record the new generation.
+// cut updates the cleaner's state after a truncation. It marks the file for rewriting, because the
+// file must record the new generation.
 func (c *cleanerState) cut(end kafka.Offset) {
 	c.dirty = c.dirty || c.firstDirty > 0 || c.deletesBelow > 0
 	c.firstDirty, c.deletesBelow, c.begunBelow = min(c.firstDirty, end), min(c.deletesBelow, end), min(c.begunBelow, end)

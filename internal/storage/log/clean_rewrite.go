@@ -121,7 +121,7 @@ func (c *cleaner) judge(b record.Batch) error {
 	}
 	c.keep.Marker = b.Control() && done
 	c.keep.Horizon = record.NoTimestamp
-	if b.LastOffset() <= c.keys.latest { // otherwise the records that a tombstone deletes may still exist
+	if b.LastOffset() <= c.keys.latest { // beyond the key map, the records that a tombstone deletes may still exist
 		c.keep.Horizon = clock.AddMillis(c.now, c.o.DeleteRetention)
 	}
 	c.keep.Empty = b.NextOffset() == c.plan.To || c.lastOfProducer(b)
@@ -188,7 +188,7 @@ func (c *cleaner) replace() error {
 	}
 	l.mu.Unlock()
 	if err := l.swap(o.seg, o.inputs, c.plan.generation, o.data, o.index); err != nil {
-		o.failed = l.usable(false) == ErrFailed // the files may belong to the log
+		o.failed = l.usable(false) == ErrFailed // after ErrFailed the files may already belong to the log, so keep them
 		return err
 	}
 	c.r.BytesAfter += o.seg.size
@@ -203,7 +203,7 @@ type cleanReader struct {
 	l   *Log
 	o   *CleanOptions
 	buf []byte
-	// bytes read
+	// n is the number of bytes read.
 	n int64
 }
 
@@ -314,15 +314,15 @@ type cleanOutput struct {
 	c       *cleaner
 	seg     *segment
 	inputs  []*segment
-	end     kafka.Offset // of the last input
-	paths   []string     // files created
+	end     kafka.Offset // the end offset of the last input segment
+	paths   []string     // the files that were created
 	data    vfs.File
 	index   vfs.File
 	failed  bool // the files may belong to the log: do not remove them
 	changed bool // the output differs from the input
 
-	buf      []byte // batches in the segment's state that are not written yet
-	at       int64  // bytes in the file
+	buf      []byte // batches that were added to the segment's state, but not written yet
+	at       int64  // number of bytes written to the file
 	unsynced int64
 	last     record.Batch // header of the last batch read
 	head     [record.HeaderSize]byte
@@ -340,7 +340,7 @@ func (c *cleaner) newOutput(base kafka.Offset) (*cleanOutput, error) {
 func (o *cleanOutput) create(final string) (vfs.File, error) {
 	name := final + cleanedSuffix
 	fs := o.c.l.o.FS
-	if err := removeFile(fs, name); err != nil { // left by an earlier compaction
+	if err := removeFile(fs, name); err != nil { // an earlier compaction may have left such a file
 		return nil, err
 	}
 	file, err := fs.Create(name)
@@ -419,7 +419,7 @@ func (o *cleanOutput) finish() (err error) {
 			return err
 		}
 		_ = file.Close()
-	} else if err := removeFile(l.o.FS, s.abortedPath()+cleanedSuffix); err != nil { // left by an earlier compaction: it would be renamed, too
+	} else if err := removeFile(l.o.FS, s.abortedPath()+cleanedSuffix); err != nil { // a file left by an earlier compaction would be renamed, too
 		return err
 	}
 	if err := l.o.FS.SyncDir(l.o.Dir); err != nil {

@@ -14,13 +14,13 @@ import (
 )
 
 // Damage is a range of the log whose bytes have changed since they were written, found by a read, a
-// scrub or when the log was opened. It is not served.
+// scrub or when the log was opened. Reads of the range fail.
 type Damage struct {
 	File     string
-	Position int64 // of the first byte
+	Position int64 // position of the first damaged byte in the file
 	Length   int64
 	First    kafka.Offset
-	End      kafka.Offset // exclusive
+	End      kafka.Offset // the offset after the damaged range
 	// Differs means that the checksums are valid, but most other replicas have other records.
 	Differs bool
 	// Mendable means that only the bytes are lost: their checksum and the state that the log
@@ -60,7 +60,9 @@ func (l *Log) addDamage(s *segment, generation uint64, d Damage) bool {
 	})
 	i, _ := slices.BinarySearchFunc(s.damaged, d.Position, func(k Damage, at int64) int { return int(k.Position - at) })
 	s.damaged = slices.Insert(s.damaged, i, d)
-	if d.First <= s.base && d.End >= s.end { // like a lost segment, it is truncated or deleted without its index
+	// The whole segment is damaged. Treat it like a lost one, which is truncated or deleted without
+	// reading its index.
+	if d.First <= s.base && d.End >= s.end {
 		s.loaded = true
 	}
 	return true
@@ -76,9 +78,9 @@ func (l *Log) closeDamaged(s *segment, generation uint64, d Damage) {
 	}
 }
 
-// refuse returns the error of a read from an offset in a damaged range. The code is
-// CORRUPT_MESSAGE, because consumers react to KAFKA_STORAGE_ERROR by looking for another leader,
-// and retry forever without reporting it to the application.
+// refuse returns the error for a read that begins in a damaged range. The code is CORRUPT_MESSAGE,
+// because on KAFKA_STORAGE_ERROR consumers would look for another leader, and retry forever without
+// telling the application.
 func (l *Log) refuse(from kafka.Offset) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -255,7 +257,7 @@ func (l *Log) ReplayDamaged(base kafka.Offset, position, length int64, first, en
 		s.rollTimestamp, s.rollKnown = record.NoTimestamp, true
 	}
 	s.closeIntervalLocked()
-	s.index.open = interval{start: position, length: length, base: first} // with an invalid checksum
+	s.index.open = interval{start: position, length: length, base: first} // the checksum is left invalid on purpose
 	s.closeIntervalLocked()
 	s.size, s.end = position+length, end
 	s.damaged = append(slices.Clone(s.damaged), d)
@@ -285,7 +287,7 @@ const (
 	damageName  = "damage"
 	damageFixed = 32
 	damageRange = 8 + 8 + 8 + 8 + 8 + 4 + 2
-	reasonMax   = 1 << 10 // bytes
+	reasonMax   = 1 << 10 // size limit of a stored reason, in bytes
 )
 
 var damageFormat = vfs.Format{Magic: "chronDMG", Version: 1, HeaderSize: damageFixed, Order: binary.BigEndian}
@@ -354,7 +356,7 @@ func (l *Log) openDamage(names []string) error {
 		return nil
 	}
 	if generation != l.mu.generation {
-		return nil // truncated since
+		return nil // the log was truncated since the file was written
 	}
 	for _, d := range all {
 		i := slices.IndexFunc(l.mu.segments, func(s *segment) bool { return s.base == d.base })
@@ -431,7 +433,7 @@ func (l *Log) saveDamageIfIdle() {
 	case l.maintenance <- struct{}{}:
 		defer func() { <-l.maintenance }()
 		l.writeDamageOrWarn()
-	default: // the next sync saves it
+	default: // the maintenance slot is taken; the next sync saves the damage
 	}
 }
 

@@ -43,7 +43,7 @@ func parseName(name, suffix string) (kafka.Offset, bool) {
 // SizeOf returns the bytes in the segments of a log that is not open.
 func SizeOf(fsys vfs.FS, dir string, c *Checkpoint) (int64, error) {
 	bytes := c.Position
-	if c.Segment <= c.LogStart { // there is no other segment
+	if c.Segment <= c.LogStart { // the active segment is the only one
 		return bytes, nil
 	}
 	names, err := fsys.ReadDir(dir)

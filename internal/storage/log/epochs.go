@@ -76,7 +76,7 @@ func (h epochHistory) endOf(epoch kafka.LeaderEpoch, logStart, logEnd kafka.Offs
 	switch higher {
 	case len(h):
 		return none
-	case 0: // older than all known epochs: begin where this log does
+	case 0: // the epoch is older than all known ones, so it ends where the log begins
 		return kafka.EpochOffset{Epoch: epoch, Offset: max(h[0].Offset, logStart)}
 	}
 	return kafka.EpochOffset{Epoch: h[higher-1].Epoch, Offset: h[higher].Offset}
@@ -99,8 +99,8 @@ const (
 
 var epochsFormat = vfs.Format{Magic: "chronEPO", Version: 1, HeaderSize: epochsHeaderSize, Order: binary.BigEndian}
 
-// encode returns the content of the file. The generation shows whether the file includes the last
-// truncation.
+// encode returns the content of the file. It includes the log's generation, so that a file from
+// before the last truncation can be recognized.
 func (h epochHistory) encode(generation uint64) []byte {
 	b := epochsFormat.Begin(len(h) * epochsEntrySize)
 	b = append(b, 0, 0)

@@ -16,7 +16,8 @@ import (
 // A file with unsynced writes is synced before it is closed, because the kernel reports a failed
 // writeback only to descriptors that were open at that time (fsync(2)).
 type Files struct {
-	// Memory lowers the limit of all tails. It must be set before the first use.
+	// Memory is the node's memory limit, which lowers the limit on the write buffers of all
+	// segments (tail.go). It must be set before the first use.
 	Memory memory.Limit
 
 	fs     vfs.FS
@@ -31,11 +32,11 @@ type Files struct {
 		// Open files that are not in use, least recently used first: dirty holds the files with
 		// unsynced writes, and clean the others.
 		clean, dirty ring
-		flushing     chan struct{} // closed when the running flush of dirty files ends; nil if none is running
+		flushing     chan struct{} // closed when the running flush of dirty files ends; nil if none runs
 		closed       bool
 		freeing      []vfs.File // unlinked files whose blocks are being freed; see discard
-		freeingBytes int64      // their size
-		hurry        bool       // see Hurry
+		freeingBytes int64      // total size of the files in freeing
+		hurry        bool       // free blocks without regard to syncs; see Hurry
 	}
 }
 
@@ -79,10 +80,10 @@ type handle struct {
 	dirty    bool // written since the last sync began
 	synced   bool // not written since the last successful sync
 	removed  bool // unlinked: closed with the last reference, and never opened again
-	nameless bool // removed, and no name is left
+	nameless bool // the file was removed and has no other name
 
 	syncing chan struct{} // one slot: serializes syncs
-	syncErr error         // of the first failed sync; guarded by syncing
+	syncErr error         // the error of the first failed sync; guarded by syncing
 }
 
 func (f *Files) handle(path string) handle {
@@ -106,7 +107,7 @@ func (h *handle) sync() (opened bool, err error) {
 		return false, err
 	}
 	h.clean()
-	if err = file.Datasync(); errors.As(err, new(tailError)) { // no page is lost, so the sync can be repeated
+	if err = file.Datasync(); errors.As(err, new(tailError)) { // only the tail's write failed; no page is lost, so the sync can be repeated
 		h.releaseDirty()
 		return true, fmt.Errorf("sync %s: %w", h.path, err)
 	} else if err != nil {
@@ -183,7 +184,7 @@ func (h *handle) open(do func() (vfs.File, error)) (vfs.File, error) {
 	h.opening = nil
 	if err != nil {
 		f.mu.open--
-		if h.removed && notExist(err) { // unlinked meanwhile
+		if h.removed && notExist(err) { // the file was unlinked meanwhile
 			err = fmt.Errorf("open %s: %w", h.path, ErrClosed)
 		}
 	} else {
@@ -210,7 +211,7 @@ func (h *handle) adopt(file vfs.File) {
 }
 
 // retire marks the file as unlinked, like remove. It also waits until no goroutine is opening the
-// path for this handle, so that another file may take the path.
+// path for this handle, so that another file may take over the path.
 func (h *handle) retire() {
 	f := h.files
 	f.mu.Lock()
@@ -305,7 +306,7 @@ func (h *handle) dropLocked() []vfs.File {
 
 func closeAll(files []vfs.File) {
 	for _, file := range files {
-		_ = file.Close() // synced, or not needed
+		_ = file.Close() // the error does not matter: the file is synced, or no longer needed
 	}
 }
 

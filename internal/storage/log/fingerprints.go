@@ -9,7 +9,7 @@ import (
 // CRC is the batch's own checksum, which does not cover Base, Epoch and Size.
 type Fingerprint struct {
 	Base  kafka.Offset
-	Next  kafka.Offset // after the last record
+	Next  kafka.Offset // the offset after the batch's last record
 	Epoch kafka.LeaderEpoch
 	Size  int32
 	CRC   uint32
@@ -39,7 +39,7 @@ type fingerprints struct {
 	all    []Fingerprint
 	expect kafka.Offset // the next offset
 	to     kafka.Offset
-	left   int // number of batches to return
+	left   int // number of batches still to collect
 	gaps   bool
 	done   bool
 }
@@ -117,7 +117,7 @@ func (l *Log) MarkDamaged(first, end kafka.Offset, reason string) (Damage, bool,
 	if s := l.mu.segments[max(l.segmentIndexLocked(first), 0)]; at.s != s { // a gap up to the end of the segment
 		at = place{s, s.size, first}
 	}
-	if stop.s != at.s { // the next segments follow in another pass
+	if stop.s != at.s { // stop at the segment's end; a later pass covers the next segments
 		stop = place{at.s, at.s.size, at.s.end}
 	}
 	l.mu.Unlock()

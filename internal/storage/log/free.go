@@ -146,7 +146,7 @@ func (f *Files) free() {
 // closing the file frees more blocks at once.
 func (f *Files) shrink(file vfs.File) int64 {
 	size, err := file.Size()
-	if err != nil || f.ended() || vfs.HasName(file) || !f.syncRemoval(file.Name()) { // another name may be a user's backup
+	if err != nil || f.ended() || vfs.HasName(file) || !f.syncRemoval(file.Name()) { // do not truncate a file with another name, which may be a user's backup
 		return size
 	}
 	for size > freeStep && !f.ended() {

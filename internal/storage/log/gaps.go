@@ -19,8 +19,8 @@ import (
 // So the leader sends From = 100, which states that nothing is left of offsets 100 to 184. Without
 // it, the follower could not tell a gap from records that it has missed.
 type CompactedRange struct {
-	From kafka.Offset // the end of the log to which it is appended
-	Next kafka.Offset // exclusive: the offset after the last batch, or above
+	From kafka.Offset // must equal the end of the log that the range is appended to
+	Next kafka.Offset // the end of the range; at least the offset after the last batch
 	// Epochs are the leader epochs that begin in [From, Next), ascending. They cannot be derived
 	// from the batches, because compaction may have removed the first records of an epoch. A
 	// follower that recorded too late a start would, once it leads, fail to make other replicas
@@ -70,9 +70,9 @@ func (l *Log) ReplayCompacted(s *CompactedRange, base kafka.Offset, position int
 	return l.skip(s.Next)
 }
 
-// wasReplaced reports whether replay may ignore that the segment at base is missing. That is so if
-// a truncation had left that segment empty, and the next roll replaced it before anything was
-// written to it.
+// wasReplaced reports whether replay may ignore that the segment at base is missing. It may if a
+// truncation had left that segment empty, and the next roll replaced it before anything was written
+// to it.
 func (l *Log) wasReplaced(base kafka.Offset, position int64) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -238,8 +238,8 @@ func (l *Log) EpochsIn(from, to kafka.Offset) []kafka.EpochOffset {
 }
 
 // Swaps returns a counter that increases whenever segments leave the log: replaced by compacted
-// ones, deleted or truncated. Information about the log from before and after a change is not
-// consistent.
+// ones, deleted or truncated. If it changes between two reads of the log, their results may not fit
+// together.
 func (l *Log) Swaps() uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()

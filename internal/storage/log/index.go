@@ -15,7 +15,7 @@ import (
 const (
 	indexEntrySize  = 32
 	indexHeaderSize = 32
-	indexTailMax    = 128 // entries buffered in memory
+	indexTailMax    = 128 // maximum number of entries that are buffered in memory
 )
 
 // indexFormat covers only the header: the entries follow, each with its own checksum.
@@ -25,10 +25,10 @@ var indexFormat = vfs.Format{Magic: "chronIDX", Version: 1, HeaderSize: indexHea
 // contiguous.
 type entry struct {
 	base         uint32 // offset of the first batch, relative to the segment's base
-	position     uint32 // of its first byte
-	length       uint32 // bytes
+	position     uint32 // position of the interval's first byte in the segment
+	length       uint32 // size of the interval, in bytes
 	crc          uint32 // CRC32C of the interval's bytes
-	maxTimestamp int64  // largest in the segment up to the interval's end
+	maxTimestamp int64  // the largest timestamp in the segment up to the interval's end
 	maxOffset    uint32 // base offset of the first batch with maxTimestamp, relative to the segment's base
 }
 
@@ -88,9 +88,9 @@ func checkIndexHeader(b []byte, base kafka.Offset) error {
 
 // interval describes the bytes at the end of a segment that have no index entry yet.
 type interval struct {
-	start  int64 // byte position
+	start  int64 // position of the first byte in the segment
 	length int64
-	base   kafka.Offset // of the first batch, if length > 0
+	base   kafka.Offset // offset of the first batch; valid if length > 0
 	crc    uint32
 }
 
@@ -103,9 +103,9 @@ func (i *interval) entry(base kafka.Offset) entry {
 
 // indexState is the state of a segment's index. Guarded by Log.mu.
 type indexState struct {
-	written int      // entries in the file
-	tail    []entry  // the following entries, not written yet
-	open    interval // the interval after tail, not an entry yet
+	written int      // number of entries in the file
+	tail    []entry  // the entries after those in the file, not written yet
+	open    interval // the bytes after the last entry, which have no entry yet
 }
 
 // closeIntervalLocked turns the open interval into an entry.
@@ -205,9 +205,9 @@ func readEntry(s *segment, file vfs.File, ordinal int, buf []byte) (entry, error
 	return entryIn(s, b, ordinal)
 }
 
-// searchEntries returns the last of the first n entries for which before holds, and its position;
-// -1 if there is none. before must hold for a prefix of the entries. The last steps search one
-// block in memory.
+// searchEntries returns the last of the first n entries for which the function before returns true,
+// and its position; -1 if there is none. before must be true up to some entry and false afterwards.
+// The last steps of the search read one block into memory.
 func searchEntries(s *segment, file vfs.File, n int, before func(entry) bool) (found entry, at int, err error) {
 	back := scanBuffers.Get().(*[]byte)
 	defer scanBuffers.Put(back)

@@ -44,25 +44,25 @@ type Log struct {
 	mu struct {
 		sync.Mutex
 		config      Config
-		segments    []*segment // ascending; the last one is active. Empty until the first append
+		segments    []*segment // sorted by offset; the last one is active; empty until the first append
 		logStart    kafka.Offset
 		end         kafka.Offset
 		generation  uint64
-		synced      Checkpoint // LogStart and Generation are set by syncedLocked
+		synced      Checkpoint // the synced state; syncedLocked fills in LogStart and Generation
 		epochs      epochHistory
 		epochsDirty bool
 		producers   producers
 		checks      map[kafka.ProducerID]*TransactionCheck
 		refused     map[kafka.ProducerID]refusedBatch
-		snapshots   []kafka.Offset    // of the snapshot files, ascending
+		snapshots   []kafka.Offset    // offsets of the producer snapshot files, ascending
 		stale       []kafka.Offset    // snapshot files that FinishRecovery removes
-		pending     []pendingSnapshot // ascending
+		pending     []pendingSnapshot // producer snapshots that the next sync writes, ascending
 		recent      recentBatches
 		hints       readHints
 		cleaner     cleanerState
 		cutting     bool   // StateAt announced a truncation that is not done yet: no segment may be replaced
-		swaps       uint64 // see Swaps
-		recovering  bool   // until FinishRecovery
+		swaps       uint64 // counts the times that segments left the log; see Swaps
+		recovering  bool   // true until FinishRecovery
 		damageFile  []byte // content of the file "damage"; nil if there is none
 		failed      bool
 		closed      bool
@@ -77,10 +77,10 @@ type writer struct {
 	markers  []*marker
 	crcs     []uint32
 	staged   []staged
-	epochs   []kafka.EpochOffset // of the compacted range, not yet in the history
+	epochs   []kafka.EpochOffset // epochs of the compacted range that are not in the history yet
 	deletes  kafka.Offset        // CompactedRange.Deletes
 	indexBuf []byte
-	window   referenceWindow // for replay
+	window   referenceWindow // read-ahead buffer for replaying appends by reference
 }
 
 // forget drops the references to the batches. They point into a request's buffer, which would
@@ -329,7 +329,7 @@ func (l *Log) retry(do func() error) error {
 // log is open ([Log.Reconfigure]).
 type Config struct {
 	SegmentBytes  int64 // segment.bytes: maximum size of a segment
-	SegmentMillis int64 // segment.ms, in record time
+	SegmentMillis int64 // segment.ms, measured by record timestamps
 	// RollBytes and RollMillis further limit the size and the time span of a segment, so that
 	// retention, which deletes whole segments, keeps little more than configured; 0 for no limit. A
 	// larger batch gets a segment of its own.
@@ -381,8 +381,8 @@ type Options struct {
 // log.
 type Checkpoint struct {
 	Segment    kafka.Offset // base offset of the active segment
-	Position   int64        // its synced size, in bytes
-	EndOffset  kafka.Offset // offset at Position: the log's end
+	Position   int64        // the synced size of the active segment, in bytes
+	EndOffset  kafka.Offset // the log's end offset, which corresponds to Position
 	LogStart   kafka.Offset
 	Generation uint64 // incremented by every truncation and reset
 }
@@ -392,7 +392,7 @@ type Placement struct {
 	Segment    *SegmentFile // the file to sync if the batches are logged by reference; nil for a duplicate
 	Base       kafka.Offset // base offset of the segment
 	Position   int64        // position in the segment
-	Length     int64        // bytes
+	Length     int64        // size of the append, in bytes
 	CRC        uint32       // CRC-32C of the bytes
 	Generation uint64
 	Rolled     bool  // the segment is new, and its directory entry not synced
@@ -400,7 +400,7 @@ type Placement struct {
 	Reserved   int64 // disk space that was taken for later appends, in bytes
 
 	BaseOffset    kafka.Offset
-	EndOffset     kafka.Offset // exclusive
+	EndOffset     kafka.Offset // the offset after the last appended record
 	LogAppendTime int64        // milliseconds, if the topic uses append time; else -1
 	// Duplicate means that nothing was written, because an idempotent producer repeated one of its
 	// last five batches. Offsets and LogAppendTime are those of the original batch.
@@ -411,7 +411,7 @@ type Placement struct {
 type AbortedTransaction struct {
 	ProducerID  kafka.ProducerID
 	FirstOffset kafka.Offset
-	LastOffset  kafka.Offset // of the abort marker
+	LastOffset  kafka.Offset // offset of the abort marker
 	// LastStable is the last stable offset just after the marker. A read that ends at or below it
 	// can ignore all transactions that were aborted later.
 	LastStable kafka.Offset
@@ -421,8 +421,8 @@ type AbortedTransaction struct {
 // never served.
 type Corruption struct {
 	File     string
-	Position int64        // in the file, bytes
-	Offset   kafka.Offset // approximate; -1 if unknown
+	Position int64        // position of the damage in the file, in bytes
+	Offset   kafka.Offset // approximate offset of the damage; -1 if unknown
 	Reason   string
 }
 

@@ -54,7 +54,7 @@ func (l *Log) lookUp(target kafka.Offset, read bool) (place, error) {
 		if last || p.position < size {
 			return p, nil
 		}
-		l.mu.Lock() // no batch is left up to the end of the segment
+		l.mu.Lock() // the segment has no batch at or after target; continue with the next segment
 		if segments = l.mu.segments; i+1 >= len(segments) || segments[i] != s {
 			l.mu.Unlock()
 			return l.lookUp(target, read)
@@ -69,7 +69,7 @@ func (l *Log) knownLocked(s *segment, target kafka.Offset) (place, bool) {
 	if target >= s.end || s.size == 0 && s.loaded {
 		return place{s, s.size, s.end}, true
 	}
-	for _, d := range s.damaged { // the content is damaged, including its offsets
+	for _, d := range s.damaged { // offsets inside a damaged range cannot be read from the file
 		if d.First <= target && target < d.End {
 			return place{s, d.Position, d.First}, true
 		}
@@ -116,7 +116,7 @@ func (l *Log) locatePosition(s *segment, position int64, once bool) (place, erro
 	if err != nil {
 		return place{}, l.examine(s, generation, span{from: int64(e.position)}, err)
 	}
-	if p.position == int64(e.position) && p.position > 0 { // a read that ends here does not verify this header
+	if p.position == int64(e.position) && p.position > 0 { // take the offset from the index: a read that ends here does not verify the header
 		p.offset = s.base + kafka.Offset(e.base)
 	}
 	return p, nil
@@ -153,8 +153,9 @@ func (l *Log) intervalBytes() int64 {
 	return l.mu.config.IndexIntervalBytes
 }
 
-// searchIndex returns the last entry for which before holds, or the start of the segment if there
-// is none. before must hold for a prefix of the entries. A damaged index is rebuilt first.
+// searchIndex returns the last entry for which the function before returns true, or the start of
+// the segment if there is none. before must be true up to some entry and false afterwards. A
+// damaged index is rebuilt first.
 func (l *Log) searchIndex(s *segment, before func(entry) bool) (entry, error) {
 	e, _, err := l.searchOrdinal(s, before)
 	return e, err
@@ -207,8 +208,8 @@ func (l *Log) searchIndexOnce(s *segment, before func(entry) bool) (entry, int, 
 	return searchEntries(s, file, written, before)
 }
 
-// lastBefore returns the largest i below n for which before holds; -1 if there is none. before must
-// hold for a prefix.
+// lastBefore returns the largest i below n for which before returns true; -1 if there is none.
+// before must be true up to some i and false afterwards.
 func lastBefore(n int, before func(int) bool) int {
 	return sort.Search(n, func(i int) bool { return !before(i) }) - 1
 }
@@ -329,18 +330,18 @@ func (l *Log) buildIndex(s *segment, to, intervalBytes int64) (*segment, error) 
 // which are the most common, need no lookup. Its memory grows with the batches: most logs of a node
 // are idle.
 type recentBatches struct {
-	ring []batchPlace // up to recentMax
+	ring []batchPlace // the last batches, at most recentMax
 	n    int          // number of batches ever added; ring[(n-1)%recentMax] is the newest
 }
 
 const recentMax = 64
 
 type batchPlace struct {
-	offset      kafka.Offset // of the batch's first record
+	offset      kafka.Offset // offset of the batch's first record
 	next        kafka.Offset // offset after the batch; 0 for hints
-	base        kafka.Offset // of its segment
+	base        kafka.Offset // base offset of the batch's segment
 	position    int64
-	length, crc uint32 // of the whole batch; 0 for hints
+	length, crc uint32 // size and CRC of the whole batch; 0 for hints
 }
 
 func (r *recentBatches) add(p batchPlace) {
@@ -373,7 +374,7 @@ func (r *recentBatches) find(offset kafka.Offset) (batchPlace, bool) {
 
 // readHints holds the ends of the last reads, where the next reads usually begin.
 type readHints struct {
-	slots []batchPlace // up to hintsMax
+	slots []batchPlace // at most hintsMax
 	next  int
 }
 

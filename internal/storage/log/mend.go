@@ -48,9 +48,9 @@ func (l *Log) Mend(d Damage, batches []byte) error {
 	left := slices.ContainsFunc(l.mu.segments, func(s *segment) bool { return len(s.damaged) > 0 })
 	l.mu.Unlock()
 	switch {
-	case i < 0: // state was derived without the range meanwhile; see passedOverLocked
+	case i < 0: // the range is no longer mendable; see passedOverLocked
 		return l.notMended(d.First, d.End)
-	case left: // the file "damage" may stay as it is, because opening the log checks its ranges
+	case left: // other damage remains; the file "damage" needs no update, as Open rechecks its ranges
 		return nil
 	}
 	return l.writeDamage()

@@ -16,8 +16,8 @@ import (
 // starts notice the loss, too. If all files are missing, an empty index is written for that
 // purpose.
 
-// restore returns the base offsets of all segments, including those whose file is missing, and
-// separately the base offsets of the missing segments.
+// restore returns the base offsets of all segments, including those whose file is missing. lost
+// lists only the missing ones.
 func (l *Log) restore(c *Checkpoint, names []string, bases []kafka.Offset) (all, lost []kafka.Offset, err error) {
 	if c.EndOffset <= c.LogStart {
 		return bases, nil, nil
@@ -98,7 +98,7 @@ func (l *Log) markLost(base kafka.Offset) error {
 	return vfs.ReplaceFile(l.o.FS, l.finalPath(base, indexSuffix), appendIndexHeader(nil, base))
 }
 
-// lost marks a sealed segment whose file is missing as one damaged range.
+// lost marks a sealed segment whose file is missing: the whole segment becomes one damaged range.
 func (s *segment) lost(end kafka.Offset) {
 	s.loaded, s.end = true, end
 	s.damaged = []Damage{{File: s.data.path, First: s.base, End: end, Reason: "file missing"}}

@@ -70,7 +70,7 @@ func (l *Log) open() error {
 // replay.
 func (l *Log) openSegments(names []string, bases []kafka.Offset) error {
 	c := l.o.Checkpoint
-	position := int64(-1) // end of the valid part
+	position := int64(-1) // -1 means up to the last valid batch
 	active := len(bases) - 1
 	var lost []kafka.Offset
 	if c != nil {
@@ -119,7 +119,8 @@ func (l *Log) openSegments(names []string, bases []kafka.Offset) error {
 	return l.checkEnd()
 }
 
-// checkEnd compares the files with the checkpoint, or derives the state from them if there is none.
+// checkEnd compares the end of the files with the checkpoint. Without a checkpoint, it derives the
+// log's state from the files.
 func (l *Log) checkEnd() error {
 	c, s := l.o.Checkpoint, l.activeLocked()
 	switch {
@@ -127,7 +128,7 @@ func (l *Log) checkEnd() error {
 		l.mu.logStart, l.mu.end = l.mu.segments[0].base, s.end
 		l.mu.synced = Checkpoint{Segment: l.mu.segments[0].base, EndOffset: l.mu.segments[0].base}
 	case c != nil && s != nil && s.end < c.EndOffset && (s.size == c.Position || s.base != c.Segment):
-		s.end = c.EndOffset // a gap at the end
+		s.end = c.EndOffset // the segment ends with a gap that compaction left
 	case c != nil && s != nil && s.end != c.EndOffset:
 		return &Corruption{
 			File: s.data.path, Position: c.Position, Offset: s.end,
@@ -203,7 +204,7 @@ func (l *Log) openActive(s *segment, position int64) error {
 	if !discover && err == nil && s.size < position {
 		level := slog.LevelWarn
 		if l.o.Unclean {
-			level = slog.LevelInfo // a truncation may have shortened an interval
+			level = slog.LevelInfo // expected after a truncation, which may have shortened an interval
 		}
 		l.o.Logger.Log(context.Background(), level, "index ends before the synced end of its segment; rebuilding the rest",
 			"partition", l.o.Name, "index", s.indexFile.path, "position", s.size)
@@ -251,7 +252,8 @@ func (l *Log) readIndexEnd(s *segment, size int64) (written int, last entry, err
 	if err := checkIndexHeader(head[:min(bytes, indexHeaderSize)], s.base); err != nil {
 		return 0, entry{}, &Corruption{File: s.indexFile.path, Offset: s.base, Reason: err.Error()}
 	}
-	// After the synced part there may be garbage; within that part the entries are complete.
+	// The file may have garbage after its synced part, but the entries within that part are
+	// complete.
 	back := scanBuffers.Get().(*[]byte)
 	defer scanBuffers.Put(back)
 	n := lastBefore(int((bytes-indexHeaderSize)/indexEntrySize), func(i int) bool {

@@ -18,9 +18,9 @@ const duplicateWindow = 5
 // producedBatch is the state kept for a batch.
 type producedBatch struct {
 	lastSequence int32
-	offsetDelta  int32 // of its last record
+	offsetDelta  int32 // offset of the batch's last record, relative to its first
 	lastOffset   kafka.Offset
-	timestamp    int64 // largest
+	timestamp    int64 // the batch's largest timestamp
 }
 
 func (b *producedBatch) firstSequence() int32 {
@@ -43,8 +43,8 @@ type producer struct {
 	coordinatorEpoch int32
 	count            int8 // number of batches kept
 	batches          [duplicateWindow]producedBatch
-	lastTimestamp    int64        // of its last batch or marker, milliseconds
-	lastAppend       int64        // wall clock, milliseconds; expiry counts from here
+	lastTimestamp    int64        // timestamp of the producer's last batch or marker, in milliseconds
+	lastAppend       int64        // wall-clock time of the last append in milliseconds; expiry counts from it
 	txnFirst         kafka.Offset // start of its open transaction; NoOffset if there is none
 }
 
@@ -94,17 +94,17 @@ func (p *producer) duplicate(b record.Batch) *producedBatch {
 type transaction struct {
 	id    kafka.ProducerID
 	first kafka.Offset
-	last  kafka.Offset // of the marker; NoOffset while open
+	last  kafka.Offset // offset of the marker; NoOffset while the transaction is open
 }
 
 // producers is the producer state of a partition up to offset end, like Kafka's
 // ProducerStateManager. Guarded by Log.mu.
 type producers struct {
 	byID         map[kafka.ProducerID]*producer
-	ongoing      []transaction // by first
-	unreplicated []transaction // by first
+	ongoing      []transaction // the open transactions, sorted by first offset
+	unreplicated []transaction // ended transactions whose marker is not below the high watermark, sorted by first offset
 	end          kafka.Offset
-	epochRange   uint8         // of the leader epochs; see kafka.EpochRangeSize
+	epochRange   uint8         // the range that the log's leader epochs are in; see kafka.EpochRangeSize
 	epochs       *epochHistory // if set, a scan of the segments adds the leader epochs
 }
 
@@ -212,7 +212,7 @@ func (s *producers) apply(b record.Batch, m *marker, nowMillis int64) (aborted *
 	}
 	p := s.get(id)
 	p.lastAppend = nowMillis
-	if b.Control() && m == nil { // a marker whose record was removed by compaction: its epoch still fences
+	if b.Control() && m == nil { // compaction removed the marker's record, but its epoch still fences the producer
 		p.setEpoch(b.ProducerEpoch())
 	} else {
 		aborted = s.step(&p, b, m)
@@ -266,7 +266,7 @@ type ProducerState struct {
 	kafka.Producer
 	LastSequence     int32        // -1 if unknown
 	LastTimestamp    int64        // milliseconds; -1 if unknown
-	CoordinatorEpoch int32        // of its last marker; -1 if there is none
+	CoordinatorEpoch int32        // coordinator epoch of the producer's last marker; -1 if there is none
 	TransactionStart kafka.Offset // start of its open transaction; NoOffset if there is none
 }
 
@@ -290,7 +290,7 @@ func (l *Log) ProducerStates() []ProducerState {
 // ProducerAppendInfo.
 func (p *producer) check(l *Log, b record.Batch, m *marker, origin record.Origin) error {
 	if b.Control() && m == nil {
-		return nil // does not end a transaction
+		return nil // a control batch that does not end a transaction
 	}
 	if b.ProducerEpoch() < p.epoch {
 		return kafka.ErrInvalidProducerEpoch.With("producer %d with epoch %d is fenced in %s: a newer instance with epoch %d has taken over",
@@ -322,7 +322,7 @@ func (p *producer) checkSequence(l *Log, b record.Batch) error {
 	if p.epoch == record.NoProducerEpoch { // a producer without state (expired, deleted or new) may begin anywhere
 		return l.checkFirst(b)
 	}
-	if b.ProducerEpoch() != p.epoch { // a new epoch begins at 0
+	if b.ProducerEpoch() != p.epoch { // a new producer epoch must begin with sequence 0
 		if first != 0 {
 			return kafka.ErrOutOfOrderSequenceNumber.With("producer %d starts epoch %d in %s with sequence number %d, want 0 (last epoch: %d)",
 				b.ProducerID(), b.ProducerEpoch(), l.o.Name, first, p.epoch)
@@ -366,7 +366,7 @@ func (l *Log) stage(batches []record.Batch, markers []*marker, origin record.Ori
 				return &copied, nil
 			}
 		}
-		if p.repeats(b, markers[i], origin) { // the marker is committed once the log's current end is
+		if p.repeats(b, markers[i], origin) { // a duplicate marker; it is committed once the log's current end is committed
 			return &producedBatch{lastOffset: l.LogEnd() - 1, timestamp: record.NoTimestamp}, nil
 		}
 		if err := p.check(l, b, markers[i], origin); err != nil {
@@ -393,7 +393,7 @@ func (l *Log) stage(batches []record.Batch, markers []*marker, origin record.Ori
 type refusedBatch struct {
 	epoch    kafka.ProducerEpoch
 	sequence int32
-	at       int64 // wall clock, milliseconds
+	at       int64 // wall-clock time of the refusal, in milliseconds
 }
 
 // refusedKept is how long producers retry a batch: the default of delivery.timeout.ms.

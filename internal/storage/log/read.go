@@ -14,7 +14,7 @@ import (
 type Slice struct {
 	File     vfs.File
 	Position int64
-	Length   int64        // bytes; 0 if there is nothing to read and nothing to release
+	Length   int64        // in bytes; 0 if there is nothing to read and nothing to release
 	First    kafka.Offset // base offset of the first batch, or the requested offset if that is higher
 	Next     kafka.Offset // offset of the next read: no other batches remain below it
 	Full     bool         // maxBytes ended the slice: another batch below limit follows in the same file
@@ -94,7 +94,8 @@ func (l *Log) addHint(s *Slice, generation uint64) {
 }
 
 // read is like Read, but does not verify the batches. If once is set, the search for the end of the
-// slice bypasses the page cache, which its read-ahead would otherwise fill with most of the log.
+// slice bypasses the page cache; otherwise its read-ahead would fill the cache with most of the
+// log.
 func (l *Log) read(from kafka.Offset, maxBytes int, limit kafka.Offset, atLeastOne, once bool) (Slice, error) {
 	for {
 		swaps := l.Swaps()
@@ -105,7 +106,7 @@ func (l *Log) read(from kafka.Offset, maxBytes int, limit kafka.Offset, atLeastO
 			s.File, err = s.handle.acquire()
 			s.Position, s.Length = start.position, stop.position-start.position
 		}
-		if l.Swaps() != swaps { // the segment may have left the log: repeat
+		if l.Swaps() != swaps { // the segment may have left the log, so look it up again
 			if err == nil {
 				s.Release()
 			}
@@ -133,9 +134,9 @@ func (l *Log) state() (swaps, generation uint64) {
 // read. Smaller reads are usually at the log's end.
 const readOnceMin = 64 << 10
 
-// ReadCopy appends the batches that Read would find to dst, as a copy, because a truncation may
-// still remove them. next is the offset to continue from: no batch between the returned batches and
-// next remains in the log. next is above from unless from has reached limit.
+// ReadCopy appends to dst a copy of the batches that Read would find. A copy stays valid even if a
+// truncation removes the batches. next is the offset to continue from: the log has no batch between
+// the returned ones and next. next is above from unless from has reached limit.
 func (l *Log) ReadCopy(dst []byte, from kafka.Offset, maxBytes int, limit kafka.Offset, atLeastOne bool) (b []byte, next kafka.Offset, err error) {
 	for suspect := 0; ; {
 		generation := l.Generation()
@@ -150,7 +151,7 @@ func (l *Log) ReadCopy(dst []byte, from kafka.Offset, maxBytes int, limit kafka.
 			s.Release()
 		}
 		if l.Generation() != generation {
-			continue // truncated meanwhile: the bytes may be from two histories
+			continue // the log was truncated meanwhile, so the bytes may mix old and new records
 		}
 		if err == nil {
 			return out, s.Next, nil

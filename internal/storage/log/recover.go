@@ -127,7 +127,7 @@ func (l *Log) FinishRecovery() error {
 		if err := l.removeSnapshots(gone); err != nil {
 			return err
 		}
-		if len(gone) > 0 { // the snapshots must not reappear when another history reaches their offsets
+		if len(gone) > 0 { // make the removal durable, or the snapshots could reappear and match other records
 			if err := l.o.FS.SyncDir(l.o.Dir); err != nil {
 				return err
 			}
@@ -257,8 +257,7 @@ func (l *Log) readReference(name string, position, length int64) ([]byte, error)
 	return w.buf[:min(length, n)], nil
 }
 
-// MayContinue reports whether the files of a log that is not open may have bytes after checkpoint
-// c.
+// MayContinue reports whether the files of a closed log may contain bytes beyond checkpoint c.
 func MayContinue(fsys vfs.FS, dir string, c Checkpoint) bool {
 	longer := func(base kafka.Offset, size int64) bool {
 		info, err := fsys.Stat(path.Join(dir, fileName(base, dataSuffix)))
@@ -280,7 +279,7 @@ func (l *Log) ReplayUnlogged(epoch kafka.LeaderEpoch) (bytes int64, err error) {
 		}
 		l.mu.Unlock()
 		b, err := l.unloggedAt(base, position, epoch)
-		if b == nil && err == nil && base != end { // the append may have begun a segment
+		if b == nil && err == nil && base != end { // the append may have started a new segment
 			base, position = end, 0
 			b, err = l.unloggedAt(base, position, epoch)
 		}

@@ -104,7 +104,7 @@ func (l *Log) Begin(b ResetState) error {
 	if err != nil {
 		return kafka.ErrCorruptMessage.With("initial state of %s at offset %d: %v", l.o.Name, b.Offset, err)
 	}
-	if err := l.retry(l.makeDir); err != nil { // Sync writes the epochs only if there is a directory
+	if err := l.retry(l.makeDir); err != nil { // create the directory: without one, Sync would not write the epochs
 		return err
 	}
 	l.mu.Lock()
@@ -112,7 +112,7 @@ func (l *Log) Begin(b ResetState) error {
 	if err := l.usableLocked(true); err != nil {
 		return err
 	}
-	// During recovery there may be the file of a segment whose records are replayed later.
+	// During recovery, a segment's file may already exist although its records are replayed later.
 	filled := slices.ContainsFunc(l.mu.segments, func(s *segment) bool { return s.size > 0 })
 	if l.mu.logStart != b.Offset || l.mu.end != b.Offset || filled {
 		return fmt.Errorf("%s cannot begin at offset %d because it has offsets %d to %d: %w", l.o.Name, b.Offset, l.mu.logStart, l.mu.end, ErrNotAtEnd)

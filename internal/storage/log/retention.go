@@ -119,7 +119,7 @@ func (l *Log) lastTime(s *segment) int64 {
 		return largest
 	}
 	info, err := l.o.FS.Stat(s.data.path)
-	if err != nil { // deleted or replaced meanwhile
+	if err != nil { // the segment was deleted or replaced meanwhile
 		return l.o.Clock.Now().UnixMilli()
 	}
 	return max(largest, info.Modified.UnixMilli())
@@ -138,9 +138,9 @@ func (l *Log) timed(s *segment) bool {
 
 // Oldest describes the oldest segment of a log.
 type Oldest struct {
-	End   kafka.Offset // exclusive
+	End   kafka.Offset // the offset after the segment's last record
 	Bytes int64
-	Time  int64 // its largest timestamp in milliseconds; the time of its last change if no record has one
+	Time  int64 // the largest timestamp in milliseconds; the file's modification time if no record has one
 }
 
 // OldestOf describes the oldest segment of a log that is not open. ok is false if the log must be
@@ -151,7 +151,7 @@ func OldestOf(fsys vfs.FS, dir string, c *Checkpoint) (o Oldest, ok bool) {
 		return o, false
 	}
 	var bases []kafka.Offset
-	for _, name := range names { // sorted
+	for _, name := range names { // the names are sorted, so the oldest segment comes first
 		if base, ok := parseName(name, dataSuffix); ok && base <= c.Segment {
 			bases = append(bases, base)
 		}

@@ -26,13 +26,13 @@ var (
 type scanner struct {
 	path     string
 	file     vfs.File
-	position int64 // of the next batch
-	end      int64 // of the part
+	position int64 // position of the next batch in the file
+	end      int64 // position at which the scan ends
 	chunk    int   // bytes read at once
-	once     bool  // add nothing to the page cache
+	once     bool  // read without adding to the page cache
 	expect   kafka.Offset
 
-	buf  []byte // the last bytes read; uses back
+	buf  []byte // the last bytes read; its memory comes from the pooled buffer back
 	at   int64  // position of buf's first byte
 	back []byte
 }

@@ -36,9 +36,9 @@ type ScrubOptions struct {
 // meanwhile.
 //
 // Scrub drops sealed segments from the page cache piece by piece just before it reads them, so that
-// it checks the disk and not the memory. This brings used pages back into the cache; unused pages
-// were read once and are evicted first. The active segment is read through the cache, and from the
-// disk once it is sealed.
+// it checks the disk and not the memory. The read brings the pages back into the cache, where those
+// that nobody else uses are evicted first. The active segment is read through the cache, and from
+// the disk once it is sealed.
 func (l *Log) Scrub(o *ScrubOptions) error {
 	segments := l.allSegments()
 	for i, s := range segments {
@@ -65,12 +65,12 @@ type scrub struct {
 	sealed     bool
 	generation uint64
 	file       vfs.File
-	found      bool  // new damage
+	found      bool  // the pass has found new damage
 	forgotten  int64 // position below which cached pages were dropped
 	next       int   // first entry not examined yet
 	most       int   // entries that are read at once; 0 for scrubEntries
 	entries    []entry
-	ends       []kafka.Offset // of the entries
+	ends       []kafka.Offset // the end offset of each entry
 }
 
 func (c *scrub) run() error {
@@ -224,7 +224,7 @@ func (c *scrub) fitting(from int, limit int64) (to int, length int64) {
 func (c *scrub) check() error {
 	for from := 0; from < len(c.entries); {
 		to, length := c.fitting(from, scrubChunk)
-		if err := beginsWithBatch(c.s, c.file, &c.entries[from]); err != nil { // only a single interval exceeds a chunk
+		if err := beginsWithBatch(c.s, c.file, &c.entries[from]); err != nil { // a piece larger than a chunk is a single interval; check it before allocating
 			length = 0
 		}
 		if err := c.o.Pace(length); err != nil {

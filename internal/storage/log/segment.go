@@ -17,7 +17,7 @@ type SegmentFile struct {
 	log *Log
 	seg *segment
 
-	writing  chan struct{} // see tailFile; made at the first opening
+	writing  chan struct{} // held while the file changes (see tailFile); created when the file is first opened
 	reserver *tailFile     // the descriptor that has reserved disk space last; guarded by writing
 }
 
@@ -56,17 +56,17 @@ type segment struct {
 	abortedName string // path of the transaction index
 
 	size          int64        // bytes that belong to the log
-	end           kafka.Offset // exclusive
+	end           kafka.Offset // the offset at which the segment ends, exclusive
 	index         indexState
 	tornBytes     int64        // bytes after the end of a log that was opened without a checkpoint
 	rebuilt       int          // number of index rebuilds
-	loaded        bool         // index, maxTimestamp and maxOffset are known; else only base, size and end are
+	loaded        bool         // if false, only base, size and end are known, not index, maxTimestamp or maxOffset
 	maxTimestamp  int64        // record.NoTimestamp if there is none
 	maxOffset     kafka.Offset // base offset of the first batch with maxTimestamp
 	rollTimestamp int64        // largest timestamp of the first batch, from which segment.ms counts; valid if rollKnown
 	rollKnown     bool
 	createdMillis int64    // when this process created or opened it
-	damaged       []Damage // not served; ascending, copied on write
+	damaged       []Damage // ranges that are not served, ascending; copied on write
 	unverified    span     // the batches whose headers were used without their checksums; see Mend
 	changes       uint32   // number of times that files were created or truncated
 	changesSynced uint32   // value of changes at the last sync of files and directory
@@ -74,7 +74,7 @@ type segment struct {
 	writtenBack   int64    // position below which WriteBack has begun to write
 	trust         trust
 
-	aborted       []AbortedTransaction // by the offset of their markers
+	aborted       []AbortedTransaction // aborted transactions, sorted by the offsets of their markers
 	abortedLoaded bool
 	abortedDirty  bool
 }
@@ -180,9 +180,9 @@ func (l *Log) unlink(s *segment) error {
 // Sealed is the part of a closed segment from some offset on.
 type Sealed struct {
 	Start, End kafka.Offset
-	Bytes      int64        // of the batches
+	Bytes      int64        // total size of the batches
 	Segment    kafka.Offset // base offset of the segment
-	Position   int64        // of the first batch in the segment
+	Position   int64        // position of the first batch in the segment
 }
 
 // SealedFrom returns the rest of the closed segment that contains offset from. ok is false if from

@@ -249,8 +249,8 @@ func (l *Log) loadProducers(opening bool) error {
 //
 // A power loss can bring back snapshots that a truncation or reset has removed, and they describe
 // records that are gone. So when the log is opened, newestSnapshot drops the snapshots above the
-// end. If no record was synced since the last reset, it also drops those of earlier generations.
-// Otherwise that sync has made their removal durable.
+// end. If no record was synced since the last reset, it also drops those of earlier generations. If
+// a record was synced, that sync has made their removal durable.
 func (l *Log) newestSnapshot(opening bool) (newest producers, err error) {
 	l.mu.Lock()
 	offsets := slices.Clone(l.mu.snapshots)
@@ -259,7 +259,7 @@ func (l *Log) newestSnapshot(opening bool) (newest producers, err error) {
 	}
 	end, generation, first := l.mu.end, l.mu.generation, l.mu.end
 	check := opening && l.o.Checkpoint != nil
-	empty := check && end <= l.mu.logStart && l.o.Checkpoint.Position == 0 // perhaps nothing was synced since a reset
+	empty := check && end <= l.mu.logStart && l.o.Checkpoint.Position == 0 // the log is empty, so perhaps nothing was synced since a reset
 	if len(l.mu.segments) > 0 {
 		first = l.mu.segments[0].base
 	}
@@ -267,7 +267,7 @@ func (l *Log) newestSnapshot(opening bool) (newest producers, err error) {
 	slices.Sort(offsets)
 	for _, o := range slices.Backward(slices.Compact(offsets)) {
 		if o > end {
-			if check { // replay may lead to another history
+			if check { // drop it: replay may write other records at these offsets
 				l.dropSnapshot(o)
 			}
 			continue

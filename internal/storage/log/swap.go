@@ -30,10 +30,10 @@ var swapFormat = vfs.Format{Magic: "chronSWP", Version: 1, HeaderSize: swapFixed
 
 // swapPlan is the content of the swap file.
 type swapPlan struct {
-	base       kafka.Offset   // of the new segment and of the first replaced segment
-	end        kafka.Offset   // exclusive
-	size       int64          // of the new data file, in bytes
-	generation uint64         // of the log
+	base       kafka.Offset   // base offset of the new segment, and of the first replaced one
+	end        kafka.Offset   // the offset at which the new segment ends, exclusive
+	size       int64          // size of the new data file, in bytes
+	generation uint64         // the log's generation at the time of the swap
 	aborted    bool           // the new segment has a transaction index
 	others     []kafka.Offset // base offsets of the other replaced segments
 }
@@ -190,7 +190,7 @@ func (l *Log) swap(out *segment, inputs []*segment, generation uint64, data, ind
 	if err != nil {
 		return err
 	}
-	if err := l.writeCleaner(); err != nil { // records which deletions are removed
+	if err := l.writeCleaner(); err != nil { // first record which tombstones and markers the swap removes
 		return err
 	}
 	if err := l.replaceFile(l.swapPath(), p.encode()); err != nil {

@@ -96,7 +96,7 @@ func (l *Log) SyncOldest() (c Checkpoint, more bool, err error) {
 	if s != nil {
 		s.closeIntervalLocked()
 	} else if a := l.activeLocked(); a != nil && !l.sealedLocked(a) {
-		at = a // completely synced, but its end may have moved over a gap
+		at = a // the segment is completely synced, but its end may have moved over a gap
 	}
 	var size int64
 	var end kafka.Offset
@@ -124,7 +124,7 @@ func (l *Log) SyncOldest() (c Checkpoint, more bool, err error) {
 		l.mu.synced.Segment, l.mu.synced.Position, l.mu.synced.EndOffset = at.base, size, end
 	}
 	a := l.activeLocked()
-	gap := a != nil && !l.sealedLocked(a) && a.end > l.mu.synced.EndOffset // no bytes may follow the gap yet
+	gap := a != nil && !l.sealedLocked(a) && a.end > l.mu.synced.EndOffset // a gap at the log's end is unsynced too, although it has no bytes
 	return l.syncedLocked(), l.unsyncedLocked() > 0 || gap, nil
 }
 

@@ -49,10 +49,10 @@ type tailFile struct {
 	mu struct {
 		sync.Mutex
 		bytes    []byte      // the tail; nil while appends are rare. Replaced or moved only under writing
-		position int64       // of bytes[0] in the file
+		position int64       // position of bytes[0] in the file
 		reserved int64       // position below which the file has disk space
-		frequent int         // small appends in a row without a pause
-		last     int64       // time of the last append; see trust
+		frequent int         // number of consecutive small appends without a pause
+		last     int64       // time of the last append, by the file system's clock; see trust
 		failed   bool        // the last write of the tail failed
 		timer    clock.Timer // runs while bytes is not nil
 	}
@@ -146,7 +146,7 @@ func (f *tailFile) reserve(p *Placement, c *Config) bool {
 	err := f.change(at, func() error { return f.File.Allocate(at, end-at) })
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if err != nil { // the write that follows succeeds, or reports the cause
+	if err != nil { // fall back to a plain write, which succeeds or reports the cause
 		f.mu.frequent = 0
 		return false
 	}
@@ -200,13 +200,13 @@ func (f *tailFile) expire() {
 func (f *tailFile) end() error {
 	f.mu.Lock()
 	reserved := f.mu.reserved
-	f.mu.reserved = 0 // the tail takes nothing more
+	f.mu.reserved = 0 // no further append may go into the tail
 	f.mu.Unlock()
 	if err := f.writeTail(); err != nil {
 		return err
 	}
 	f.free()
-	if f.of.reserver != f { // a truncation would free the space of a later descriptor's tail
+	if f.of.reserver != f { // a later descriptor has reserved space since, which a truncation would free
 		return nil
 	}
 	if f.of.reserver = nil; reserved == 0 {
@@ -245,7 +245,7 @@ func (f *tailFile) flush() error {
 	f.mu.Lock()
 	empty := len(f.mu.bytes) == 0
 	f.mu.Unlock()
-	if empty { // a sync does not wait for a large append
+	if empty { // return at once, so that a sync does not wait for a large append
 		return nil
 	}
 	f.lock()
@@ -281,7 +281,7 @@ func (f *tailFile) writeTail() error {
 func (f *tailFile) writeAtEnd(b []byte, at int64) error {
 	l := f.of.log
 	err := f.write(b, at)
-	if err == nil || l.recovering() { // FinishRecovery truncates what follows the end
+	if err == nil || l.recovering() { // during recovery, FinishRecovery truncates a partial write
 		return err
 	}
 	if cut := f.truncate(at); cut != nil {

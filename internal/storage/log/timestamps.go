@@ -85,7 +85,7 @@ func (l *Log) searchTimestamp(s *segment, millis int64, from kafka.Offset) (kafk
 			return kafka.TimestampOffset{}, false, l.verify(s, generation, unverified, size)
 		}
 		if b.NextOffset() <= from {
-			unverified = r.position // deleted
+			unverified = r.position // the batch precedes the searched range, so it needs no verification
 		}
 		if b.MaxTimestamp() < millis || b.NextOffset() <= from {
 			continue

@@ -82,7 +82,7 @@ func (l *Log) AbortedTransactions(from, to kafka.Offset) ([]AbortedTransaction, 
 		list := s.aborted
 		l.mu.Unlock()
 		first, _ := slices.BinarySearchFunc(list, from, func(a AbortedTransaction, from kafka.Offset) int { return cmp.Compare(a.LastOffset, from) })
-		for _, a := range list[first:] { // in the order of their markers
+		for _, a := range list[first:] { // the list is sorted by the offsets of the markers
 			if a.FirstOffset < to {
 				found = append(found, a)
 			}

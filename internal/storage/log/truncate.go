@@ -51,7 +51,7 @@ func (l *Log) StateAt(offset kafka.Offset) (Checkpoint, error) {
 	at := place{offset: offset}
 	if offset >= c.LogStart {
 		if at, err = l.cutAt(offset); err == nil && at.s != nil && at.offset >= c.LogStart {
-			_, err = l.indexBelow(at) // damage must not fail a truncation once it is logged
+			_, err = l.indexBelow(at) // check for damage now, because a logged truncation must not fail
 		}
 		if err != nil {
 			l.mu.Lock()
@@ -59,12 +59,12 @@ func (l *Log) StateAt(offset kafka.Offset) (Checkpoint, error) {
 			l.mu.Unlock()
 			return c, err
 		}
-		if at.s == nil { // no batch is left, but the offsets stay
+		if at.s == nil { // no batch remains, but the log keeps its offsets
 			c.Segment, c.Position, c.EndOffset = offset, 0, offset
 			return c, nil
 		}
 	}
-	if at.offset < c.LogStart { // nothing is left
+	if at.offset < c.LogStart { // the truncation removes the whole log
 		start := min(offset, c.LogStart)
 		return Checkpoint{Segment: start, EndOffset: start, LogStart: start, Generation: c.Generation}, nil
 	}
@@ -94,13 +94,13 @@ func (l *Log) TruncateTo(offset kafka.Offset) (kafka.Offset, error) {
 		l.mu.generation++
 		l.mu.cleaner.cut(end)
 		keep := offset
-		if l.mu.recovering { // opened at StateAt(offset): only the epochs that began there are left to remove
+		if l.mu.recovering { // the log was opened at StateAt(offset), so only the epochs that began there remain to remove
 			keep = end
 		}
 		l.truncateEpochsLocked(keep)
 		l.mu.epochsDirty = true // the epoch file records the generation
 		if len(l.mu.segments) > 0 {
-			l.takeSnapshotLocked() // earlier snapshot files have the old generation, too
+			l.takeSnapshotLocked() // take a new snapshot, because the existing files have the old generation
 		}
 		return end, nil
 	}
@@ -113,7 +113,7 @@ func (l *Log) TruncateTo(offset kafka.Offset) (kafka.Offset, error) {
 		if index, err = l.indexBelow(at); err != nil {
 			return err
 		}
-		return l.loadAborted(at.s) // read after the truncation, the file would belong to another history
+		return l.loadAborted(at.s) // load the transaction index now: after the truncation it would no longer match
 	})
 	if err != nil {
 		return 0, err
@@ -131,7 +131,7 @@ func (l *Log) TruncateTo(offset kafka.Offset) (kafka.Offset, error) {
 		return 0, l.fail(fmt.Errorf("truncate %s to offset %d: %w", l.o.Name, offset, err))
 	}
 	l.mu.Lock()
-	l.takeSnapshotLocked() // with the new generation
+	l.takeSnapshotLocked() // this snapshot has the new generation
 	l.mu.Unlock()
 	return at.offset, nil
 }
@@ -151,7 +151,7 @@ func (l *Log) cutAt(offset kafka.Offset) (place, error) {
 	switch {
 	case i < 0:
 		return place{offset: offset}, nil
-	case damaged != nil: // its missing records must not become a gap
+	case damaged != nil: // a damaged range's missing records must not turn into a gap
 		return place{damaged, 0, damaged.base}, nil
 	}
 	at, err := l.locate(offset)
@@ -235,7 +235,7 @@ func (l *Log) indexBelow(at place) (*segment, error) {
 			}
 			return cut, err
 		}
-		cut.addLocked(b, checksum(b), at.position+1) // do not close an interval: none ended here
+		cut.addLocked(b, checksum(b), at.position+1) // the large interval size keeps the interval open, as it was here
 	}
 }
 

@@ -40,18 +40,18 @@ const (
 //
 // Times are the file system's, in nanoseconds since 1970. Guarded by Log.mu.
 type trust struct {
-	// This process wrote everything from older.position on, and from newer.position on. There are
-	// two marks, half of trustFor apart, so that recent bytes stay trusted when the older mark
-	// expires.
+	// This process wrote all bytes from a mark's position on, no earlier than the mark's time.
+	// There are two marks, half of trustFor apart, so that recent bytes stay trusted when the older
+	// mark expires.
 	older, newer mark
-	wrote        int64 // start of the last append
+	wrote        int64 // when the last append began
 	appending    bool
 
 	verified      []span // ascending and disjoint
 	verifiedSince int64
 
 	modified int64  // the file's modification time at the last check; 0 if there was an append since
-	changes  uint64 // appends, truncations and foreign writes
+	changes  uint64 // counts appends, truncations and writes by other programs
 }
 
 // mark is the size of a segment at a time. The zero value marks nothing.
@@ -79,8 +79,8 @@ func (t *trust) quiet(now int64) bool {
 	return !t.appending && !recent(t.wrote, now, quietAfter)
 }
 
-// revoke ends the trust in all bytes of the segment. One evicted page is reason enough, because
-// reading it makes the kernel read the following pages from the disk, too.
+// revoke makes all bytes of the segment need verification again. One evicted page is reason enough,
+// because reading it makes the kernel read the following pages from the disk, too.
 func (t *trust) revoke() { t.older, t.newer, t.verified = mark{}, mark{}, nil }
 
 // changed revokes the trust and invalidates the verifications in progress.
@@ -128,10 +128,11 @@ func (l *Log) trusts(s *segment, file vfs.File, from, to int64) bool {
 	if !cached {
 		s.trust.revoke()
 	}
-	return s.trust.covers(from, to, now) // another reader may have brought the pages in
+	return s.trust.covers(from, to, now) // check again: another reader may have brought the pages in from the disk
 }
 
-// checkModified revokes the trust if another program has written to the file.
+// checkModified makes the segment's bytes need verification again if another program has written to
+// the file.
 func (l *Log) checkModified(s *segment, file vfs.File) {
 	t := &s.trust
 	l.mu.Lock()
@@ -238,7 +239,7 @@ var verifyBuffers = sync.Pool{New: func() any { return new([verifyChunk]byte) }}
 // verify checks the bytes in [from, to) of a segment before they are used, unless they are trusted.
 // generation is the log's generation from before the positions were looked up.
 func (l *Log) verify(s *segment, generation uint64, from, to int64) error {
-	if from >= to || l.o.ReadOnly { // tools show damaged batches
+	if from >= to || l.o.ReadOnly { // read-only logs skip the check, so that tools can show damaged batches
 		return nil
 	}
 	file, err := s.data.acquire()
@@ -324,11 +325,11 @@ type verification struct {
 	scrub
 	wanted span
 	copied []byte // the bytes of wanted, if they were read already
-	once   bool   // add nothing to the page cache
+	once   bool   // read without adding to the page cache
 
 	back *[verifyChunk]byte
-	buf  []byte // the last bytes read; uses back
-	at   int64  // position of buf
+	buf  []byte // the last bytes read; its memory comes from the pooled buffer back
+	at   int64  // position of buf in the file
 }
 
 // run returns the range of the verified intervals, or errSuspect at the first interval that does
@@ -389,7 +390,7 @@ func (v *verification) matches(e *entry, end int64) bool {
 	for at := int64(e.position); at < e.end(); {
 		b := v.bytesAt(at, end)
 		if b == nil {
-			b = v.bytesAt(at, e.end()) // the disk may fail to read a later interval
+			b = v.bytesAt(at, e.end()) // read only this interval: the disk may have failed on a later one
 		}
 		if b == nil {
 			return false
@@ -412,7 +413,7 @@ func (v *verification) bytesAt(at, end int64) []byte {
 	if at < v.at || at >= v.at+int64(len(v.buf)) {
 		v.buf, v.at = v.back[:min(end-at, verifyChunk)], at
 		if readMaybeOnce(v.file, v.s.data.path, v.buf, at, v.once) != nil {
-			v.buf = nil // mismatch reads again, and returns the error
+			v.buf = nil // the method mismatch reads again, and returns the error
 			return nil
 		}
 	}

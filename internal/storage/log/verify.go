@@ -21,7 +21,7 @@ func (l *Log) Verify(ctx context.Context, found func(*Corruption)) error {
 	l.mu.Unlock()
 	for i, s := range segments {
 		err := l.verifySegment(ctx, s, i == len(segments)-1, func(c *Corruption) {
-			if l.Generation() == generation && !s.data.gone() { // otherwise truncated or deleted meanwhile
+			if l.Generation() == generation && !s.data.gone() { // otherwise the segment was truncated or deleted meanwhile
 				found(c)
 			}
 		})
@@ -126,7 +126,7 @@ func (l *Log) verifyIntervals(ctx context.Context, s *segment, file vfs.File, fo
 		}
 		e, ok, err := l.entryAt(s, i)
 		if errors.As(err, &fault) {
-			found(fault) // the batches are checked instead
+			found(fault) // the index is unusable, so the caller checks the batches instead
 			return position, offset, nil
 		}
 		if err != nil {

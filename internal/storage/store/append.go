@@ -19,7 +19,7 @@ var ErrAppendFailed = errors.New("append failed")
 // Result is the result of an append.
 type Result struct {
 	BaseOffset    kafka.Offset
-	LastOffset    kafka.Offset // inclusive
+	LastOffset    kafka.Offset // offset of the last record, inclusive
 	LogAppendTime int64        // milliseconds since 1970; -1 unless the topic uses LogAppendTime
 	Duplicate     bool         // an idempotent producer repeated a batch: the offsets are those of the original
 }
@@ -82,7 +82,7 @@ func (p *Partition) AppendReplicated(batches []byte, hold bool) (Result, error) 
 	if len(rest) == 0 {
 		return p.appendReplicated(batches, hold)
 	}
-	first, err := p.appendReplicated(head, false) // not held: the caller does not commit after an error
+	first, err := p.appendReplicated(head, false) // do not hold this part: after an error, the caller would not commit it
 	if err != nil {
 		return first, err
 	}
@@ -127,9 +127,9 @@ type appender int
 
 const (
 	byLeader       appender = iota
-	byHeldLeader            // calls RequestCommit
-	byFollower              // with the batches of a leader
-	byHeldFollower          // like byFollower, and calls Commit
+	byHeldLeader            // a leader that will call RequestCommit
+	byFollower              // a follower, with its leader's batches
+	byHeldFollower          // a follower that will call Commit
 )
 
 func (a appender) leads() bool { return a == byLeader || a == byHeldLeader }
@@ -171,7 +171,7 @@ func (p *Partition) append(op operation, batches []byte, by appender, write func
 	lazy := p.lazy.Load() && (!by.leads() || !at.InMemory && p.noteUnlogged(at.Generation, record.Batch(batches).LeaderEpoch()))
 	p.head = op.encode(p.head[:0])
 	e := wal.Entry{Head: p.head, Body: batches, Stream: &p.stream, End: int64(op.end), Lazy: lazy, AwaitCommit: by.holds()}
-	if at.Length > 0 && !at.InMemory { // else the file has no bytes to refer to
+	if at.Length > 0 && !at.InMemory { // a reference is possible only if the bytes are in the file
 		e.Reference = at.Segment
 	}
 	if _, err := p.s.submitEntry(&e); err != nil {

@@ -14,7 +14,7 @@ import (
 // not open at all, its directory is moved to damaged/, and all its records count as missing. In
 // both cases package replica fills the log from its leader, and then the moved files are deleted.
 
-// setAside moves the partition's files away.
+// setAside moves the partition's directory to damaged/.
 func (p *Partition) setAside(why error) error {
 	fsys, dir := p.s.o.FS, path.Join(p.s.o.Dir, damagedDir)
 	from, to := p.s.partitionDir(p.id), path.Join(dir, fmt.Sprintf("%s.%d", p.id, p.s.wal.Next()))
@@ -53,10 +53,10 @@ func (s *Store) asideOf() (map[string][]string, error) {
 	return found, nil
 }
 
-// Aside reports whether files of the partition were set aside.
+// Aside reports whether damaged files of the partition were moved to damaged/, and are still there.
 func (p *Partition) Aside() bool { return p.aside.Load() }
 
-// DropAside deletes the files that were set aside, because the partition is complete again.
+// DropAside deletes the partition's files in damaged/, once the partition is complete again.
 func (p *Partition) DropAside() error {
 	if !p.aside.Load() {
 		return nil

@@ -21,7 +21,7 @@ func (p *Partition) StartEpoch(ctx context.Context, epoch kafka.LeaderEpoch) err
 	if err != nil {
 		return err
 	}
-	return p.s.wal.WaitAfter(ctx, &p.stream, lsn) // producers wait, and the bulk data of other partitions may take long
+	return p.s.wal.WaitAfter(ctx, &p.stream, lsn) // wait only for this partition: producers wait, and others' bulk data may take long
 }
 
 func (p *Partition) submitEpoch(epoch kafka.LeaderEpoch) (wal.LSN, error) {
@@ -96,9 +96,9 @@ func (p *Partition) Truncate(ctx context.Context, to kafka.Offset) error {
 		return p.logged(ctx, &op, func() error {
 			end, err := l.TruncateTo(op.offset)
 			if err == nil {
-				p.logStart.Store(int64(l.LogStart())) // lower, if the offset was below it
+				p.logStart.Store(int64(l.LogStart())) // the start drops if the log was truncated below it
 				p.ended(end)
-				l.OnHighWatermark(min(end, kafka.Offset(p.highWatermark.Load()))) // the producers may come from an old snapshot
+				l.OnHighWatermark(min(end, kafka.Offset(p.highWatermark.Load()))) // the producer state may have been reloaded from an old snapshot
 			}
 			p.markDirty() // a clean stop has to sync the truncated files, because the next start trusts them
 			return err
@@ -153,7 +153,7 @@ func (p *Partition) SetLogStart(ctx context.Context, offset kafka.Offset) error 
 	if offset <= p.LogStart() {
 		return nil
 	}
-	if end := p.LogEnd(); offset > end { // reset in the meantime
+	if end := p.LogEnd(); offset > end { // the log was reset in the meantime
 		return kafka.ErrOffsetOutOfRange.With("cannot delete records of %s up to offset %d: the log ends at %d", p.name(), offset, end)
 	}
 	l, err := p.opened()
@@ -215,9 +215,9 @@ func (p *Partition) restructure(ctx context.Context, do func(*log.Log) error) er
 	return do(l)
 }
 
-// logged makes an operation durable and then applies it. A checkpoint that is written meanwhile
-// starts before the operation. A submitted operation must be applied, so ctx is ignored from then
-// on.
+// logged makes an operation durable and then applies it. If a checkpoint is written meanwhile, its
+// replay starts before the operation. A submitted operation must be applied, so ctx is ignored from
+// then on.
 func (p *Partition) logged(ctx context.Context, op *operation, apply func() error) error {
 	p.beginChange()
 	lsn, err := p.s.submit(op)
@@ -233,15 +233,15 @@ func (p *Partition) logged(ctx context.Context, op *operation, apply func() erro
 		p.s.fail(fmt.Errorf("apply logged %s of partition %s: %w", opNames[op.kind], p.name(), err))
 		return storageError(err)
 	}
-	// This step is skipped after an error, so that no checkpoint can start after a change that only
-	// recovery can apply.
+	// This step is skipped after an error, so that no checkpoint can skip the change, which then
+	// only recovery can apply.
 	p.endChange()
 	return nil
 }
 
-// beginChange keeps checkpoints from starting after a change that is about to be logged. It reads
-// the next LSN under the mutex: otherwise a concurrent checkpoint could release the WAL beyond that
-// LSN, and the following checkpoint would start at records that are gone.
+// beginChange keeps the replay of later checkpoints from starting after a change that is about to
+// be logged. It reads the next LSN under the mutex: otherwise a concurrent checkpoint could release
+// the WAL beyond that LSN, and the following checkpoint would start at records that are gone.
 func (p *Partition) beginChange() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -282,11 +282,11 @@ func (p *Partition) syncLog(l *log.Log) (log.Checkpoint, error) {
 type opKind uint8
 
 const (
-	opAppend          opKind = 1 // batches, in the record or by reference
-	opTruncate        opKind = 2 // truncate to offset, in a new generation; base is the synced state up to offset
+	opAppend          opKind = 1 // an append; the batches are in the record, or stored by reference
+	opTruncate        opKind = 2 // truncate to offset, in a new generation; operation.base is the synced state up to offset
 	opEpoch           opKind = 3
 	opLogStart        opKind = 4 // advance the log start; operation.base has the new start
-	opReset           opKind = 5 // continue empty at offset, in a new generation
+	opReset           opKind = 5 // restart the log empty at offset, in a new generation
 	opCreate          opKind = 6
 	opDelete          opKind = 7
 	opAppendCompacted opKind = 8 // an append of a compacted range, perhaps without batches
@@ -305,7 +305,7 @@ type operation struct {
 	// generation after it.
 	generation uint64
 
-	// Append: position and content of the bytes.
+	// For an append: where the bytes were written, and what they contain.
 	segment  kafka.Offset
 	position int64
 	length   uint32
@@ -313,13 +313,13 @@ type operation struct {
 	first    kafka.Offset // for a compacted range, its start: the first batch may be above it
 	end      kafka.Offset
 	epochs   []kafka.EpochOffset // the epochs that start in a compacted range
-	deletes  kafka.Offset        // of a compacted range
+	deletes  kafka.Offset        // for a compacted range, its CompactedRange.Deletes
 
 	epoch  kafka.LeaderEpoch
-	offset kafka.Offset   // of epoch, truncate, reset
-	base   log.Checkpoint // of truncate and log start
+	offset kafka.Offset   // for opEpoch, opTruncate and opReset
+	base   log.Checkpoint // the synced state, for opTruncate and opLogStart
 
-	reset log.ResetState // of a reset
+	reset log.ResetState // the log's new state, for opReset
 }
 
 const (

@@ -38,20 +38,20 @@ const (
 type cleaners struct {
 	runs     atomic.Int64
 	failures atomic.Int64
-	read     atomic.Int64 // bytes
+	read     atomic.Int64 // bytes read by all cleaners
 	written  atomic.Int64
-	removed  atomic.Int64 // records
+	removed  atomic.Int64 // records removed by all cleaners
 	dropped  atomic.Int64 // bytes by which the logs have shrunk
 	running  atomic.Int64
-	limiter  pace.Limiter // of the reads and writes of all cleaners
+	limiter  pace.Limiter // limits the reads and writes of all cleaners together
 
 	mu struct {
 		sync.Mutex
-		threads     int // running
+		threads     int // number of running cleaners
 		busy        map[*Partition]bool
-		ratioMax    float64 // as of the last search for the dirtiest log
+		ratioMax    float64 // the largest dirty ratio, as of the last search for the dirtiest log
 		uncleanable int
-		overdue     int64 // milliseconds
+		overdue     int64 // the longest excess over max.compaction.lag.ms, in milliseconds
 		spaceWarned bool
 	}
 }
@@ -180,7 +180,7 @@ func isDue(c *log.Cleanable, leastRatio float64) bool {
 	return c.DirtyBytes > 0 && (c.Overdue > 0 || c.Ratio() > leastRatio)
 }
 
-// beforeHold limits a planned compaction to the records that Options.Held does not keep.
+// beforeHold limits a planned compaction to the records below the offset that Options.Held returns.
 func (p *Partition) beforeHold(all log.Cleanable) log.Cleanable {
 	if p.s.o.Held == nil {
 		return all
@@ -194,7 +194,7 @@ func (p *Partition) beforeHold(all log.Cleanable) log.Cleanable {
 			return c
 		}
 	}
-	return log.Cleanable{} // the next search meets the error again, and counts it
+	return log.Cleanable{} // ignore the error here: the next search meets it again, and counts it
 }
 
 // compacts reports whether the log may be compacted now.
@@ -254,7 +254,7 @@ func (p *Partition) clean(c log.Cleanable) bool {
 	var keepDeletes *kafka.Offset
 	if topic.Copied {
 		keepDeletes = new(kafka.Offset(p.copyEnd.Load()))
-		p.copyAwaited.Store(nil) // if this compaction overtakes the copy, the next one waits again
+		p.copyAwaited.Store(nil) // restart the wait, in case this compaction overtakes the copy in the bucket
 	}
 	n := max(cfg.CleanerThreads, 1)
 	s.clean.running.Add(1)
@@ -371,8 +371,8 @@ func (s *Store) noteCheckpoints(c *checkpoint) {
 // delete.retention.ms is. The compacted records can then still be appended to the older ones in
 // the bucket, which the packs of a log with transactions rely on (package publish).
 
-// copyWait plus three publishing intervals is how long compaction and retention wait for a copy
-// that has stopped growing.
+// copyWait, plus three intervals between uploads of recent records, is how long compaction and
+// retention wait for a copy in the bucket that has stopped growing.
 const copyWait = time.Minute
 
 // copyAwaited records since when compaction or retention has been waiting for the copy to grow
@@ -382,7 +382,7 @@ type copyAwaited struct {
 	since time.Time
 }
 
-// SetCopyEnd records where the copy of the log ends. It never blocks.
+// SetCopyEnd records where the log's copy in the bucket ends. It never blocks.
 func (p *Partition) SetCopyEnd(end kafka.Offset) {
 	if p.copyEnd.Swap(int64(end)) != int64(end) && p.copyAwaited.Swap(nil) != nil {
 		p.retainSoon()
@@ -434,8 +434,8 @@ func (p *Partition) withinBucket(start kafka.Offset) kafka.Offset {
 	return start
 }
 
-// waitedFor reports whether the copy has been stuck at end for so long that the caller may go ahead
-// without it. The first call for an end starts the clock.
+// waitedFor reports whether the log's copy in the bucket has been stuck at end for so long that the
+// caller may go ahead without it. The first call with a new end starts the clock.
 func (p *Partition) waitedFor(end kafka.Offset) bool {
 	now, waits := p.s.o.Clock.Now(), p.copyAwaited.Load()
 	if waits == nil || waits.end != end {

@@ -85,7 +85,7 @@ func (s *Store) open(ctx context.Context) error {
 		return fmt.Errorf("lock data directory: %w", err)
 	}
 	s.lock = lock
-	for _, name := range []string{IdentityName, checkpointName} { // unfinished writes of earlier releases
+	for _, name := range []string{IdentityName, checkpointName} { // remove temporary files that earlier releases may have left
 		_ = fsys.Remove(path.Join(dir, name+".new"))
 	}
 	if s.identity, err = openIdentity(fsys, dir, s.o.NodeID); err != nil {
@@ -175,7 +175,7 @@ func (s *Store) Close() error {
 	}
 	s.mu.closed = true
 	s.mu.Unlock()
-	s.stopBackground() // no file is closed under a Run that has not returned
+	s.stopBackground() // first, so that no file is closed while Run still uses it
 	s.drain()          // appends after Run may have filled the WAL
 	err := s.shutdown()
 	if failed := s.failed(); failed != nil {

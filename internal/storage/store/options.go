@@ -31,12 +31,12 @@ type Options struct {
 	Fatal func(error)
 	// Name returns a topic's name for messages; if Name is nil, the topic's ID is used.
 	Name func(id [16]byte) string
-	// Held is asked before retention by time or compaction deletes records of a partition below
-	// end. It returns the offset from which they must stay, or end. It may block briefly, and may
-	// be nil.
+	// Held is called before retention by time, or compaction, deletes a partition's records below
+	// end. It returns the first offset that must be kept, or end if all may go. It may block
+	// briefly, and may be nil.
 	Held func(id kafka.TopicPartition, end kafka.Offset) kafka.Offset
-	// LastCut returns the time before which all transactions are complete in the bucket, or are not
-	// required to be. It may be nil.
+	// LastCut returns the time up to which all transactions are completely uploaded to the bucket,
+	// or need not be; see metadata.CutLevel. It may be nil.
 	LastCut func() time.Time
 	// OpenFiles is the maximum number of open segments and indexes; 0: files.open.max.
 	OpenFiles int
@@ -55,7 +55,8 @@ type Options struct {
 	TailAfter int
 }
 
-// IdentityName is the first file that is created in a data directory.
+// IdentityName is the name of the file with the node's identity, the first file that is created in
+// a data directory.
 const IdentityName = "node"
 
 const (

@@ -24,12 +24,12 @@ type Partition struct {
 	id     kafka.TopicPartition
 	stream wal.Stream
 
-	appending chan struct{}     // one-slot: order of appends, held over the write
+	appending chan struct{}     // one-slot semaphore that orders appends; held during the write
 	head      []byte            // guarded by appending: buffer for the head of a WAL record
 	fence     kafka.LeaderEpoch // guarded by appending: a leader's appends of older epochs are rejected
 	unlogged  *unloggedSlot     // guarded by appending: nil before the first append with sync=interval
 	uncut     kafka.LeaderEpoch // guarded by appending: no batch of this epoch or a later one was truncated
-	changing  clock.Slot        // truncation, reset, log start, deletion; taken before appending
+	changing  clock.Slot        // held during a truncation, reset, change of log start or deletion; taken before appending
 	opening   clock.Slot
 
 	log            atomic.Pointer[log.Log]
@@ -41,27 +41,27 @@ type Partition struct {
 	dirty          atomic.Bool
 	deleting       atomic.Bool
 	configured     atomic.Bool                     // config holds the topic's configuration, not the defaults
-	leads          atomic.Bool                     // led here, as of the last StartEpoch, Follow or replicated append
-	follows        atomic.Bool                     // followed here: retention follows the leader
-	mirrors        atomic.Bool                     // led here with the records of another cluster
-	lazy           atomic.Bool                     // sync = interval
+	leads          atomic.Bool                     // this node leads, as of the last StartEpoch, Follow or replicated append
+	follows        atomic.Bool                     // this node follows, so its log start follows the leader's
+	mirrors        atomic.Bool                     // this node leads, but the records come from another cluster
+	lazy           atomic.Bool                     // the topic has sync=interval
 	segment        atomic.Pointer[log.SegmentFile] // last segment appended to
 	sinceSnapshot  atomic.Int64                    // bytes appended since the last snapshot of the producers
 	sinceWriteBack atomic.Int64                    // bytes appended since the partition was last queued for writeBackLoop
 	sinceCacheDrop atomic.Int64                    // bytes replicated since the partition was last queued for dropCache
 	retentionDue   atomic.Bool                     // a segment was rolled since the last retention check
-	fetched        atomic.Bool                     // read since the last dropCache
+	fetched        atomic.Bool                     // the partition was read since the last dropCache
 	tier           atomic.Pointer[tierRange]       // the offsets in the bucket; nil if there are none
 	onDurable      atomic.Pointer[func(end kafka.Offset)]
 	onDamaged      atomic.Pointer[func()]
 	onScrubbed     atomic.Pointer[func(pace func(bytes int64) error)]
 	scrubbed       atomic.Int64                   // time of the last complete scrub, nanoseconds since 1970; 0 if there was none
-	checkpointed   atomic.Pointer[log.Checkpoint] // as of the durable checkpoint
+	checkpointed   atomic.Pointer[log.Checkpoint] // the log's state in the last durable checkpoint
 	aside          atomic.Bool                    // files of the partition were set aside; see setAside
-	checked        atomic.Bool                    // see checkFiles
-	retained       atomic.Pointer[retained]       // see mayExpire
-	copyEnd        atomic.Int64                   // see SetCopyEnd
-	copyAwaited    atomic.Pointer[copyAwaited]    // nil unless the copy is awaited
+	checked        atomic.Bool                    // checkFiles has run
+	retained       atomic.Pointer[retained]       // caches when retention next has work in a closed log; see mayExpire
+	copyEnd        atomic.Int64                   // where the log's copy in the bucket ends; see SetCopyEnd
+	copyAwaited    atomic.Pointer[copyAwaited]    // nil unless compaction or retention waits for the copy in the bucket
 	deferred       atomic.Pointer[time.Time]      // the end of DeferCompaction; nil if it was never called
 	uncleanable    atomic.Int64                   // time of the next attempt after a failed compaction, nanoseconds since 1970; 0 if none failed
 
@@ -72,7 +72,7 @@ type Partition struct {
 		sync.Mutex
 		// The state until the log is opened; afterwards the log has the current state.
 		state      partitionState
-		changeFrom wal.LSN // at most the LSN of a change that is logged and not applied yet; 0 if there is none
+		changeFrom wal.LSN // a lower bound on the LSN of a logged change that is not applied yet; 0 if there is none
 		err        error   // why the partition accepts nothing more
 	}
 }
@@ -103,7 +103,7 @@ func (s *Store) newPartition(id kafka.TopicPartition, st partitionState) *Partit
 	}
 	p.mu.state = st
 	unknown := s.o.Config.Topic
-	unknown.KeepsAll = true // the topic may retain records that the defaults would delete
+	unknown.KeepsAll = true // delete nothing yet: the topic may retain records that the defaults would delete
 	p.config.Store(s.configs.Of(unknown))
 	p.logEnd.Store(int64(st.synced.EndOffset))
 	p.durable.Store(int64(st.synced.EndOffset))
@@ -233,7 +233,7 @@ func (s *Store) logConfig(c *config.Topic) log.Config {
 		SegmentBytes: int64(c.SegmentBytes), SegmentMillis: segmentMillis,
 		IndexIntervalBytes: int64(c.IndexIntervalBytes), VerifyTransactions: s.o.Config.Transactions.Verify,
 	}
-	if c.Sync != config.SyncInterval { // there, the page cache keeps acknowledged records through a kill
+	if c.Sync != config.SyncInterval { // no tail with sync=interval, where acknowledged records must be in the page cache
 		l.TailAfter = max(s.o.TailAfter, 0)
 	}
 	millis, bytes := c.RetentionMillis, c.RetentionBytes
@@ -290,7 +290,7 @@ func (p *Partition) opened() (*log.Log, error) {
 	return l, nil
 }
 
-// use makes an open log available. The caller has the opening slot.
+// use publishes a log that has just been opened. The caller holds the slot p.opening.
 func (p *Partition) use(l *log.Log) {
 	l.OnHighWatermark(kafka.Offset(p.highWatermark.Load()))
 	p.log.Store(l)
@@ -304,7 +304,7 @@ func (p *Partition) use(l *log.Log) {
 	}
 }
 
-// openCurrent opens the log at its end. The caller has the opening slot.
+// openCurrent opens the log at its end. The caller holds the slot p.opening.
 func (p *Partition) openCurrent() (*log.Log, error) {
 	p.mu.Lock()
 	st := p.mu.state
@@ -365,7 +365,7 @@ func (p *Partition) openFiles(st *partitionState, rewrites bool) (*log.Log, erro
 		Unclean: p.s.unclean && !p.synced || st.synced.Position == 0, Rewrites: rewrites,
 	}
 	l, err := log.Open(o)
-	if vfs.Unreadable(err) { // a single error proves no damage
+	if vfs.Unreadable(err) { // try again: a single error does not prove damage
 		l, err = log.Open(o)
 	}
 	if !errors.As(err, new(*log.Corruption)) && !vfs.Unreadable(err) || p.deleting.Load() {
@@ -378,7 +378,7 @@ func (p *Partition) openFiles(st *partitionState, rewrites bool) (*log.Log, erro
 }
 
 func (p *Partition) removeFiles() error {
-	p.opening.Take() // the log may be about to be opened
+	p.opening.Take() // wait for a goroutine that is opening the log
 	l := p.log.Load()
 	p.opening.Free()
 	aside := p.DropAside() // delete the files in damaged/ too; continue if that fails

@@ -29,7 +29,7 @@ const (
 	hurryAt   = 8
 	shortenAt = 4
 	fullAt    = 2
-	relaxedAt = 3 // the disk no longer counts as full
+	relaxedAt = 3 // from this multiple on, the disk no longer counts as full
 
 	spaceInterval = time.Second
 	// shortenInterval is the pause between deletions, because readers may keep deleted files open
@@ -100,7 +100,7 @@ func (s *Store) checkSpace(settled bool) {
 	}
 }
 
-// dropReserve frees the reserve file.
+// dropReserve deletes the reserve file, to free its space for the metadata.
 func (s *Store) dropReserve() {
 	if !s.pressure.reserved.Load() {
 		return
@@ -143,7 +143,7 @@ func (s *Store) writeReserve(size int64) {
 	s.pressure.reserved.Store(true)
 }
 
-// findReserve looks for the reserve file early in the start, which may need the file's space. An
+// findReserve looks for the reserve file early during startup, which may need the file's space. An
 // incomplete file is removed and written again later.
 func (s *Store) findReserve() {
 	name := path.Join(s.o.Dir, reserveName)
@@ -169,7 +169,7 @@ func (s *Store) shortenAll(list []*Partition, wanted int64, tiered bool, floor i
 		if wanted <= 0 || s.stopping() {
 			return wanted
 		}
-		tier := p.tier.Load() // may become empty while the log is shortened
+		tier := p.tier.Load() // load it once: the tier may become empty while the log is shortened
 		if tier.Empty() == tiered {
 			continue
 		}
@@ -257,7 +257,7 @@ func (p *Partition) shorten(wanted, floor int64, tier *tierRange) (freed int64, 
 // spaceStepBytes (16 MiB) of the space above disk.free.min.bytes, and appends draw on that grant
 // until it is used up. A batch of 1 MiB draws 2 MiB: one for the segment and one for the WAL.
 type space struct {
-	granted atomic.Int64 // granted to appends until the next check of the file system
+	granted atomic.Int64 // bytes that appends may use before the file system is checked again
 	refused atomic.Int64
 }
 

@@ -43,7 +43,7 @@ type Reader interface {
 func (p *Partition) Log() (Reader, error) {
 	l, err := p.opened()
 	if err != nil {
-		return nil, storageError(err) // not l: a nil pointer in an interface is not nil
+		return nil, storageError(err) // do not return l: a nil pointer in an interface is not nil
 	}
 	return l, nil
 }

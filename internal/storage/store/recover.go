@@ -32,10 +32,10 @@ type recovery struct {
 	survey
 	s          *Store
 	gathered   int64        // bytes of records that are not applied yet
-	partitions int          // changed by replay
-	bytes      atomic.Int64 // of the replayed batches
-	diverged   atomic.Bool  // a log ends before a reference that did not reach the disk, or after the records in the WAL
-	deferred   bool         // logs are left to the next checkpoint; see finish
+	partitions int          // number of partitions that replay has changed
+	bytes      atomic.Int64 // total size of the replayed batches
+	diverged   atomic.Bool  // a log and the WAL disagree: referenced bytes never reached the disk, or the log has more records
+	deferred   bool         // syncing the logs is left to the next checkpoint; see finish
 }
 
 // recoverRetrying retries the recovery while the disk is too full for the data that replay must
@@ -191,7 +191,7 @@ func (r *recovery) finish(ctx context.Context) error {
 func (r *recovery) checkpoint() error {
 	s := r.s
 	if r.deferred {
-		s.retrySync() // in the background, so that the next recovery is short
+		s.retrySync() // write the checkpoint in the background, so that the next recovery is short
 		return nil
 	}
 	if s.dirtyCount.Load() == 0 {
@@ -252,8 +252,8 @@ func (pl *plan) ends() {
 // Until then the partition's files are unchanged and the WAL is not released, so a second crash
 // loses nothing.
 
-// canWait reports whether the records can be applied after the start, which requires that the log's
-// end offset and epoch are known without reading its files.
+// canWait reports whether replaying the partition's records can be postponed until after startup.
+// That requires that the log's end offset and epoch are known without reading its files.
 func (pl *plan) canWait() bool {
 	known := pl.epoch.Epoch != kafka.NoLeaderEpoch || pl.synced.EndOffset == 0
 	return pl.appends && pl.log == nil && known && !pl.changed && !pl.referenced && len(pl.records) > 0

@@ -38,7 +38,7 @@ func (r *recovery) gather(ctx context.Context, rec wal.Record) error {
 // include it.
 func (pl *plan) needs(op *operation) bool {
 	if op.generation != pl.generation {
-		return false // in the synced state, or truncated
+		return false // the operation is part of the synced state, or was truncated later
 	}
 	switch op.kind {
 	case opAppend, opAppendCompacted:
@@ -221,7 +221,7 @@ func (r *recovery) applyTruncate(pl *plan, op *operation) error {
 }
 
 // applyReset restores the state of a reset. The plan already has the reset's offset. If the log is
-// not empty, its state is newer and was synced completely.
+// not empty, its state is newer than the reset, and completely synced.
 func (r *recovery) applyReset(pl *plan, op *operation) error {
 	l, err := r.open(pl)
 	if err != nil {
@@ -286,13 +286,13 @@ type plan struct {
 	deleted    bool
 	appends    bool           // there are appends to replay
 	referenced bool           // some appends are by reference: only the segments have their bytes
-	rebased    bool           // an operation had its own synced state, whose epoch only the log's files have
+	rebased    bool           // replay starts from a state that an operation logged; only the log's files know its epoch
 	changed    bool           // there are operations other than appends and epochs
 	last       log.Checkpoint // the end of the last append
-	unlogged   *unloggedEntry // the files continue after the WAL's records; nil if not
+	unlogged   *unloggedEntry // set if the log's files continue beyond the WAL's records
 	records    gathered
-	lastRecord kafka.LeaderEpoch // of the last record, after postpone
-	bytes      int64             // of the appends in records, after postpone
+	lastRecord kafka.LeaderEpoch // leader epoch of the last record; set by postpone
+	bytes      int64             // total size of the appends in records; set by postpone
 	p          *Partition
 	log        *log.Log
 	ended      bool // the log ends before a reference that did not reach the disk

@@ -87,8 +87,9 @@ func (p *Partition) expireProducers() int {
 		return 0
 	}
 	now := p.s.o.Clock.Now()
-	// Uploads learn from the producers' states that they must wait for a cut (see HasMarkers). So
-	// do not expire producers while no cuts are written, as in an outage of the bucket.
+	// Uploads use the producer state to see whether the log has transactions, and so must wait for
+	// a cut (see HasMarkers and metadata.CutLevel). So do not expire producers while no cuts are
+	// written, as in an outage of the bucket.
 	if c := p.topic(); p.s.o.LastCut != nil && (c.Copied || c.RemoteStorage) && HasMarkers(l) {
 		now = p.s.o.LastCut()
 	}
@@ -116,13 +117,13 @@ func (p *Partition) applyRetention() error {
 	tier := p.tier.Load()
 	millis, bytes, limit := p.retentionLimits(c, tier)
 	start, err := l.RetentionStart(p.s.o.Clock.Now(), millis, bytes, limit)
-	if err == nil && start > p.LogStart() && tier.Empty() { // otherwise the bucket keeps the records
+	if err == nil && start > p.LogStart() && tier.Empty() { // with a tier, holds do not matter: the bucket keeps the records
 		start, err = p.withinHold(l, start, millis, bytes)
 	}
 	if err != nil || start <= p.LogStart() {
 		return err
 	}
-	if p.topic() != c || p.tier.Load() != tier { // changed while the log was opened or read
+	if p.topic() != c || p.tier.Load() != tier { // the configuration or the tier changed while the log was opened or read
 		p.retainSoon()
 		return nil
 	}
@@ -140,7 +141,7 @@ func (p *Partition) applyRetention() error {
 	return p.SetLogStart(context.Background(), start)
 }
 
-// withinHold returns how far retention may raise the log start towards start. Options.Held keeps
+// withinHold returns how far retention may raise the log start towards start. Options.Held protects
 // records from retention by time, but not from retention by size.
 func (p *Partition) withinHold(l *log.Log, start kafka.Offset, millis, bytes int64) (kafka.Offset, error) {
 	if p.s.o.Held == nil || millis < 0 {
@@ -175,8 +176,8 @@ func (p *Partition) retentionLimits(c *config.Topic, tier *tierRange) (millis, b
 	return millis, bytes, min(highWatermark, p.s.releasable(tier))
 }
 
-// HoldTiered sets whether records must stay on the disk although they are in the bucket. They must
-// until all nodes are known to be able to read the bucket.
+// HoldTiered sets whether records must stay on the disk although they are in the bucket. That is
+// required until all nodes are known to be able to read the bucket.
 func (s *Store) HoldTiered(hold bool) {
 	if s.holdsTiered.Swap(hold) && !hold {
 		for _, p := range s.Partitions() {
@@ -258,7 +259,7 @@ func (p *Partition) SetTier(start, end kafka.Offset) {
 		t = &tierRange{start, end}
 	}
 	if old := p.tier.Load(); old != nil && t != nil && *old == *t {
-		return // retention compares the pointers
+		return // keep the old pointer, because retention detects changes by comparing pointers
 	}
 	if old := p.tier.Swap(t); !t.Empty() && (old.Empty() || old.End < t.End) {
 		p.retainSoon() // the disk no longer needs the uploaded records

@@ -38,16 +38,16 @@ var errScrubStopped = errors.New("scrub stopped")
 // progress. Each pass starts at a different partition, so that the scrub reaches all partitions on
 // a node that restarts often.
 type scrubber struct {
-	bytes  atomic.Int64 // read
-	passes atomic.Int64 // completed, over all partitions
-	damage atomic.Int64 // ranges found
+	bytes  atomic.Int64 // bytes read by all passes
+	passes atomic.Int64 // number of completed passes over all partitions
+	damage atomic.Int64 // number of damaged ranges found
 	state  atomic.Pointer[ScrubState]
 	wanted atomic.Pointer[scrubRequest] // the last request
 	wake   chan struct{}                // one-slot signal: wanted has changed
 
 	// Used only by the goroutine.
 	serving *scrubRequest // the last request that was started
-	rate    pace.Rate     // in bytes
+	rate    pace.Rate     // the read rate, in bytes per second
 	limiter pace.Limiter
 	buf     []byte
 }
@@ -58,8 +58,8 @@ type scrubRequest struct {
 	only *kafka.TopicID // nil for all topics
 }
 
-// ScrubNow verifies all partitions, or those of one topic, without delay. ScrubState.Request names
-// the request once the pass is complete.
+// ScrubNow verifies all partitions, or those of one topic, without delay. Once the pass is
+// complete, ScrubState.Request equals the argument request.
 func (s *Store) ScrubNow(request string, only *kafka.TopicID) {
 	s.scrub.wanted.Store(&scrubRequest{request, only})
 	chans.Signal(s.scrub.wake)

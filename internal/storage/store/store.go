@@ -34,7 +34,7 @@ type Store struct {
 	scrub      scrubber
 	clean      cleaners
 	configs    config.TopicSet
-	boot       string // see vfs.FS.Boot
+	boot       string // the ID of the machine's current boot; see vfs.FS.Boot
 	unclean    bool
 	cleanStart wal.LSN // the WAL's position at a clean start; 0 after an unclean shutdown
 
@@ -52,23 +52,23 @@ type Store struct {
 	fatal atomic.Pointer[error]
 
 	written         atomic.Int64 // bytes appended since Open
-	sinceCheckpoint atomic.Int64 // bytes logged, including those by reference
+	sinceCheckpoint atomic.Int64 // bytes logged since the last checkpoint, including those stored by reference
 	dirtyCount      atomic.Int64
 	checkpoints     atomic.Int64
-	creating        chan struct{} // one-slot: creation of a partition
-	syncSlot        chan struct{} // one-slot: syncs of segments and checkpoints
+	creating        chan struct{} // one-slot semaphore, held while a partition is created
+	syncSlot        chan struct{} // one-slot semaphore, held during syncs of segments and checkpoints
 	syncWanted      chan struct{}
-	rolled          chan struct{}   // to retentionLoop
-	cacheDrops      chan *Partition // to cacheLoop
+	rolled          chan struct{}   // wakes retentionLoop
+	cacheDrops      chan *Partition // the partitions whose cached pages cacheLoop should drop
 	writeBack       writeBack
 	stop            chan struct{}
 	background      sync.WaitGroup
 	running         atomic.Bool // the goroutines of Run are running
 	draining        atomic.Bool // stopBackground has begun
 	walFull         atomic.Bool
-	closing         atomic.Bool // Close syncs the logs
+	closing         atomic.Bool // Close has begun to sync the logs
 	syncDeferred    atomic.Bool // the last background sync found no space
-	holdsTiered     atomic.Bool // see HoldTiered
+	holdsTiered     atomic.Bool // keep records on the disk although the bucket has them; see HoldTiered
 }
 
 // Unclean reports whether the last process did not shut down cleanly: with sync=interval, records
@@ -210,13 +210,13 @@ type Stats struct {
 	WAL             wal.Stats
 	Partitions      int
 	Dirty           int   // partitions with appends that are not synced to their segments
-	Checkpoints     int64 // written
+	Checkpoints     int64 // checkpoints written
 	SinceCheckpoint int64 // bytes logged since the last checkpoint
 	SpaceRefusals   int64 // appends rejected for lack of space
 	DiskFull        bool  // the disk is nearly full
 	Shortened       int64 // bytes deleted before their retention time, because the disk was nearly full
 	Scrubbed        int64 // bytes read by the scrub
-	ScrubPasses     int64 // completed
+	ScrubPasses     int64 // completed passes of the scrub
 	Damaged         int64 // damaged ranges found
 	Cleaner         CleanerStats
 }

@@ -71,9 +71,9 @@ func (s *Store) Checkpoint() error {
 	return err
 }
 
-// survives handles an error of a background sync. Temporary errors, such as no space for an index
-// or the checkpoint, are harmless: replay starts where it did before. All others are fatal, in
-// particular failed syncs.
+// survives handles an error of a background sync, and reports whether the store can continue.
+// Temporary errors, such as no space for an index or the checkpoint, are harmless: replay starts
+// where it did before. All others are fatal, in particular failed syncs.
 func (s *Store) survives(err error) bool {
 	if !vfs.Temporary(err) {
 		s.fail(err)
@@ -174,7 +174,7 @@ func (p *Partition) syncDirty() error {
 		if err == nil && p.snapshotDue() {
 			p.sinceSnapshot.Store(0)
 			if err = l.Snapshot(); p.s.closing.Load() && vfs.Temporary(err) {
-				err = nil // the next start reads more, which is better than an unclean end
+				err = nil // skip the snapshot: a slower next start is better than an unclean shutdown
 			}
 		}
 	}
@@ -337,7 +337,7 @@ func (p *Partition) checkpointInto(c *checkpoint, start wal.LSN) {
 	from, st := p.mu.changeFrom, p.mu.state
 	p.mu.Unlock()
 	if p.deleting.Load() || st.created >= start {
-		return // the WAL has the partition's creation or deletion from start on
+		return // replay from start will meet the partition's creation or deletion in the WAL
 	}
 	if from != 0 {
 		c.from = min(c.from, from)
@@ -362,7 +362,8 @@ func (p *Partition) checkpointInto(c *checkpoint, start wal.LSN) {
 const (
 	// writeBackUnit is the default of Options.WriteBackBytes.
 	writeBackUnit = 64 << 10
-	// writeBackMost is the largest number of units that one write subtracts from writeBack.due.
+	// writeBackMost limits how much one write subtracts from writeBack.due, in multiples of
+	// writeBack.unit.
 	writeBackMost = 4
 	// writeBackQueue is the number of partitions that can wait. A partition that does not fit is
 	// queued again by a later append.
@@ -375,7 +376,7 @@ const (
 type writeBack struct {
 	unit  int64 // see Options.WriteBackBytes
 	queue chan *Partition
-	due   atomic.Int64 // bytes appended and not yet matched by writes
+	due   atomic.Int64 // bytes appended, minus the bytes written back for them
 	wake  chan struct{}
 }
 
@@ -384,7 +385,7 @@ func (w *writeBack) init(unit int64) {
 }
 
 func (w *writeBack) appended(p *Partition, n int64) {
-	if n >= p.s.o.Config.WALReferenceMinBytes { // synced by the WAL's group commit
+	if n >= p.s.o.Config.WALReferenceMinBytes { // large appends are synced by the WAL's group commit anyway
 		return
 	}
 	if p.sinceWriteBack.Add(n) >= w.unit {
@@ -423,7 +424,7 @@ func (w *writeBack) write() error {
 			if err != nil {
 				return err
 			}
-			w.due.Add(-min(n, writeBackMost*w.unit)) // most of a longer range was synced by group commits
+			w.due.Add(-min(n, writeBackMost*w.unit)) // count only part of a long range: group commits have synced most of it
 		default:
 			w.due.Store(0)
 		}

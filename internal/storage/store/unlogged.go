@@ -25,7 +25,7 @@ import (
 // transaction whose records another has lost. If the system has no boot ID, only the WAL counts.
 
 const (
-	unloggedMagic     = "CHRNUNLG\x01\x00" // with the version
+	unloggedMagic     = "CHRNUNLG\x01\x00" // the last two bytes are the format version
 	unloggedEntrySize = 16 + 4 + 8 + 4
 )
 
@@ -86,12 +86,14 @@ func (u *unloggedSlots) release(slot *unloggedSlot) {
 }
 
 // noteUnlogged writes the partition's entry, once for each generation and leader epoch. If it
-// returns false, the append has to wait for the WAL. The caller has the appending slot.
+// returns false, the append has to wait for the WAL. The caller holds the slot p.appending.
 func (p *Partition) noteUnlogged(generation uint64, epoch kafka.LeaderEpoch) bool {
 	if p.s.boot == "" {
 		return true
 	}
-	if epoch < p.uncut { // if a write to the disk fails, truncated batches reappear, and only the epoch tells them from new ones
+	// Batches of this epoch may have been truncated. They can reappear if a write to the disk
+	// fails, and only their epoch could tell them from new batches.
+	if epoch < p.uncut {
 		return false
 	}
 	if p.unlogged == nil {

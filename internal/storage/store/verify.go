@@ -21,7 +21,7 @@ import (
 // Problem is damage found in a file.
 type Problem struct {
 	File     string
-	Position int64 // byte in the file
+	Position int64 // position in the file, in bytes
 	Detail   string
 }
 
@@ -33,9 +33,9 @@ func (p Problem) String() string {
 type Summary struct {
 	Clean      bool // the last process shut down cleanly
 	WALFiles   int
-	WALRecords int64 // to be replayed by the next start
+	WALRecords int64 // number of WAL records that the next start will replay
 	Partitions int
-	Bytes      int64 // of segments
+	Bytes      int64 // total size of the segments
 }
 
 // Verify reads the data directory of a stopped node and reports damage. It changes nothing. Bytes
@@ -110,7 +110,7 @@ func inspect(fsys vfs.FS, dir string, report func(Problem)) (in *inspection, err
 	}
 	in.summary.WALFiles = in.walFiles[walDir] + in.walFiles[metadataDir]
 	quiet := in.report
-	in.report = func(p Problem) { // the first pass has reported damage of the WAL itself
+	in.report = func(p Problem) { // the first pass has already reported damage in the WAL itself
 		if path.Ext(p.File) != ".wal" {
 			quiet(p)
 		}

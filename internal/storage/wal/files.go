@@ -24,9 +24,9 @@ type file struct {
 	header
 	f        vfs.File
 	name     string
-	size     int64 // bytes preallocated or used before: writing below does not grow the file
+	size     int64 // bytes preallocated or used before; writes below this size do not grow the file
 	position int64 // start of the next group
-	growing  bool  // not preallocated
+	growing  bool  // the file was not preallocated, and grows with each write
 }
 
 // dropWritten is called after n more bytes were synced. It drops the file's pages from the page
@@ -35,7 +35,7 @@ type file struct {
 func (f *file) dropWritten(n int64) {
 	from, to := (f.position-n)/dropStep-1, f.position/dropStep-1
 	if from = max(from, 0); from < to {
-		_ = f.f.DropCache(from*dropStep, (to-from)*dropStep) // an optimization
+		_ = f.f.DropCache(from*dropStep, (to-from)*dropStep) // only an optimization, so errors are ignored
 	}
 }
 
@@ -50,11 +50,11 @@ type files struct {
 		closed  bool
 		retryAt time.Time
 		peak    int   // the recent maximum number of live files
-		peakAt  int64 // Stats.Files at that time
+		peakAt  int64 // the value of Stats.Files when peak was set
 	}
 	scanned   []scannedFile // files found by Open, for Replay
 	number    uint64        // the last file number assigned; owned by the writer
-	nextName  int           // guarded by mu
+	nextName  int           // the highest number used in a file name; guarded by mu
 	dirSynced bool          // the name of the directory is synced; owned by the writer
 	wake      chan struct{} // wakes makeSpares
 	released  chan struct{} // wakes the writer after Release
@@ -152,7 +152,7 @@ func (l *Log) startFile(f *file, first LSN) (*file, error) {
 		return nil, err
 	}
 	fs.mu.Lock()
-	var last vfs.File // completely synced; reopened for reuse
+	var last vfs.File // the previous file; it is completely synced, and is opened again when it is reused
 	if i := len(fs.mu.live) - 1; i >= 0 {
 		last, fs.mu.live[i].f = fs.mu.live[i].f, nil
 	}

@@ -14,7 +14,7 @@ const (
 	groupMagic    = 0x50524757         // "WGRP"
 	formatVersion = 1
 
-	headerBlock  = 4096 // the file header's block; the first group follows
+	headerBlock  = 4096 // size of the file header's block; the first group follows it
 	fileHeader   = 8 + 4 + 4 + 8 + 8 + 8 + 4
 	groupHeader  = 4 + 4 + 4 + 4 + 8 + 8 + 8
 	recordHeader = 4
@@ -26,7 +26,7 @@ const (
 
 // header is the content of a file's first block.
 type header struct {
-	number uint64 // counts the uses of all files
+	number uint64 // the file's place in the log; each new or reused file gets the next number
 	salt   uint64 // new for each use, so that groups of an earlier use are not mistaken for current groups
 	first  LSN    // first record of the file; all earlier records were durable when the header was written
 }
@@ -45,8 +45,8 @@ func (h header) encode(block []byte) {
 type headerState int
 
 const (
-	headerZero    headerState = iota // never used
-	headerValid                      // in use, or used before
+	headerZero    headerState = iota // the file was never used
+	headerValid                      // the file is in use, or was used before
 	headerDamaged                    // neither zero nor valid
 )
 
@@ -88,9 +88,9 @@ func isZero(b []byte) bool {
 // groupHead is a group's header.
 type groupHead struct {
 	crc             uint32
-	length          uint32 // of the records in bytes, without padding
-	count           uint32 // records
-	salt            uint64 // of the file
+	length          uint32 // size of the records in bytes, without padding
+	count           uint32 // number of records
+	salt            uint64 // the salt of the file's header
 	first           LSN
 	referencesUntil LSN // referenced bodies below this LSN were synced when the group was written
 }

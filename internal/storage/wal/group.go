@@ -16,9 +16,9 @@ type group struct {
 	buf      []byte // space for the header, then the records
 	members  []member
 	refs     []Reference
-	wanted   bool          // an entry that is not lazy needs a sync
-	urgent   bool          // requested from the writer
-	walDone  chan struct{} // to the completer: the group itself is synced
+	wanted   bool          // the group needs a sync, because it has an entry that is not lazy
+	urgent   bool          // the writer has been asked to write the group
+	walDone  chan struct{} // tells the completer that the group itself is synced
 	direct   bool          // the completer also runs the callbacks of streams without references
 }
 
@@ -26,10 +26,10 @@ type group struct {
 type member struct {
 	stream *Stream
 	end    int64
-	// lastRef is the last file that this stream added to the group's refs; nil if all its bodies
-	// are in the group itself.
+	// lastRef is the last file that this stream added to the group's references; nil if the group
+	// itself contains all of the stream's bodies.
 	lastRef  Reference
-	behind   bool // the stream's member in an earlier group reports this end, once that group's references are synced
+	behind   bool // the stream's member in an earlier group will report this end, once its references are synced
 	extended bool // a later group has raised end since the last callback
 }
 

@@ -32,9 +32,9 @@ type Stream struct {
 
 	// Guarded by Log.mu.
 	group      uint64  // the last group with an entry of the stream
-	slot       int     // index in that group's members
-	bytes      int64   // size of its bodies in that group
-	referenced LSN     // of its last record by reference
+	slot       int     // the stream's index among that group's members
+	bytes      int64   // size of the stream's bodies in that group
+	referenced LSN     // LSN of the stream's last record that is stored by reference
 	unsynced   *member // the stream's last member in a written group whose references are not synced yet
 }
 
@@ -54,10 +54,11 @@ type Reference interface {
 type Entry struct {
 	// The record is Head followed by Body, or Head alone if it is stored by reference.
 	Head, Body []byte
-	// Reference is the file where Head locates Body; nil to always store Body in the log.
+	// Reference is the file that already contains Body, at the place that Head describes; nil to
+	// always store Body in the log.
 	Reference Reference
 	Stream    *Stream // may be nil
-	End       int64   // for Stream.OnDurable
+	End       int64   // passed to Stream.OnDurable once the entry is durable
 	// A Lazy entry does not request a sync. It is written with the next group that is synced, or
 	// after Options.LazyDelay.
 	Lazy bool
@@ -76,18 +77,18 @@ type Log struct {
 	mu struct {
 		sync.Mutex
 		filling  *group   // the pending group
-		free     []*group // without buffers
+		free     []*group // unused groups, which have no buffers
 		buffers  [][]byte // free buffers
-		buffered int      // buffers allocated so far
+		buffered int      // number of buffers allocated so far
 		writing  bool     // a group is being written, by the writer or a caller of Commit
 		turns    int      // how often the writer woke up or yielded; for tests
 		sequence uint64
 		next     LSN // the LSN of the next record
-		durable  LSN // all records below are durable
-		written  LSN // all records below are durable, except for referenced bodies
+		durable  LSN // all records below this LSN are durable
+		written  LSN // all records below this LSN are durable, except for referenced bodies
 		err      error
 		closed   bool
-		lazySet  bool          // the timer is running
+		lazySet  bool          // the timer for lazy entries is running
 		wake     chan struct{} // closed when durable, written or err changes; nil if no call waits
 	}
 	work      *sync.Cond // the writer waits for a group to write
@@ -95,9 +96,9 @@ type Log struct {
 	lazyTimer clock.Timer
 	yieldAt   time.Time // the writer does not yield before this time
 
-	references      chan *group // to the completer, in order
+	references      chan *group // passes groups to the completer, in order
 	inCompleter     atomic.Int64
-	uncalled        atomic.Int64          // groups in the completer whose callbacks for streams without references are pending
+	uncalled        atomic.Int64          // number of groups in the completer with pending callbacks for streams without references
 	called          chan struct{}         // signals that uncalled is 0
 	referencesUntil atomic.Uint64         // references below this LSN are synced
 	waits           atomic.Pointer[error] // why nothing can be written, or nil
@@ -233,12 +234,12 @@ const HistogramBuckets = 26
 
 // Stats has the counters of a log since Open.
 type Stats struct {
-	Groups         int64 // written and synced, one fdatasync each
+	Groups         int64 // groups written and synced, with one fdatasync each
 	Records        int64
-	Bytes          int64 // of groups
+	Bytes          int64 // total size of the groups
 	ReferenceSyncs int64 // fdatasyncs of files that records refer to
 	FullWaits      int64 // calls that blocked because a group or the log was full
-	Files          int64 // started
+	Files          int64 // files started, whether new or reused
 	SyncSeconds    float64
 	SyncHistogram  [HistogramBuckets]int64
 	SyncRunning    time.Duration // duration of the running sync; 0 if there is none
@@ -250,8 +251,8 @@ type counters struct {
 	histogram                                                [HistogramBuckets]atomic.Int64
 	mu                                                       struct {
 		sync.Mutex
-		running time.Time // zero if no sync runs
-		syncs   Syncs     // that have ended
+		running time.Time // when the running sync began; zero if none runs
+		syncs   Syncs     // the durations of finished syncs
 	}
 }
 

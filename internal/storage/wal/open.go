@@ -124,8 +124,8 @@ func (l *Log) openFiles() (LSN, error) {
 		if s, err = scanHeaders(l.o.FS, l.o.Dir); err != nil {
 			return 0, err
 		}
-		// Check again: the header that showed writes after the clean shutdown may have been in the
-		// page cache only.
+		// Check again: the header that suggested writes after the clean shutdown may have existed
+		// only in the page cache.
 		if clean, err := l.openClean(s); clean || err != nil {
 			return l.o.Clean, err
 		}
@@ -231,9 +231,9 @@ type Options struct {
 	// LazyDelay bounds how long a group of only lazy entries waits for other entries; default 50
 	// ms.
 	LazyDelay time.Duration
-	// Clean is the end of the log after a clean shutdown, as recorded by the owner. If nothing was
-	// written since, no file is read, Replay returns nothing, and the files are reused. Otherwise
-	// Clean is used as From. 0 means that the end is found by reading.
+	// Clean is the LSN at which the log ended at its last clean shutdown, as recorded by the owner.
+	// If nothing was written since, no file is read, Replay returns nothing, and the files are
+	// reused. Otherwise Clean is used as From. 0 means that the end is found by reading.
 	Clean LSN
 	// From is the first LSN that the owner needs. Files that end before it are not read and may be
 	// missing. 0 means all existing records; then the owner must check itself that the beginning is
@@ -260,8 +260,8 @@ const (
 	pageSize      = 4 << 10
 	growingEnough = 256 << 10 // size of a growing file that triggers the preallocation of a spare
 	spareFilesMin = 2         // files kept for reuse, if that many were used
-	buffersMax    = 8         // buffers of groups between submission and the sync of the log
-	behindMax     = 4096      // groups on the disk that wait for the sync of a reference
+	buffersMax    = 8         // limit on groups that hold a buffer, from submission until the log is synced
+	behindMax     = 4096      // limit on written groups that wait for the sync of a reference
 	freeGroupsMax = 64        // groups kept for reuse
 	spaceRetry    = 50 * time.Millisecond
 	fullRetry     = 100 * time.Millisecond

@@ -14,7 +14,7 @@ import (
 // CorruptionError reports damage that a crash cannot explain: data that was durable is broken.
 type CorruptionError struct {
 	File   string
-	Offset int64 // bytes
+	Offset int64 // position of the damage in the file, in bytes
 	Detail string
 }
 
@@ -28,7 +28,7 @@ type scannedFile struct {
 	path  string
 	size  int64
 	state headerState
-	end   int64 // after the last complete group
+	end   int64 // position after the last complete group
 }
 
 // scan reads the files of a log that is not open. It changes nothing.
@@ -37,9 +37,9 @@ type scan struct {
 	dir   string
 	all   []scannedFile // every file of the directory
 	run   []scannedFile // the files of the log: consecutive numbers up to the highest
-	end   LSN           // after the last complete group
+	end   LSN           // the LSN after the last complete group
 	names int           // the highest number in a file name
-	again bool          // the files were read before: their tails are checked
+	again bool          // the files were read before, so their tails are already checked
 }
 
 // scanHeaders reads the headers of all files.
@@ -238,7 +238,7 @@ type groupReader struct {
 	name   string
 	size   int64
 	window []byte
-	at     int64 // position of the window
+	at     int64 // position of the window in the file
 }
 
 const windowBytes = 1 << 20
@@ -312,7 +312,7 @@ func (r *groupReader) find(at int64, want func(groupHead) bool) (int64, groupHea
 		case want(g):
 			return at, g, nil
 		default:
-			at = next // nothing was written over a complete group
+			at = next // skip the whole group: a complete one cannot contain a newer group
 		}
 	}
 	return 0, groupHead{}, nil
@@ -327,12 +327,12 @@ type Inspection struct {
 // FileInfo describes a file of a log.
 type FileInfo struct {
 	Path    string
-	Size    int64  // bytes
+	Size    int64  // in bytes
 	Number  uint64 // 0 for a spare file, or if the header is damaged
 	First   LSN
 	Damaged bool  // the header is neither valid nor zero: the file was about to be used, or it is damaged
-	Needed  bool  // its records were read
-	End     int64 // after the last complete group, if Needed
+	Needed  bool  // the file has needed records, which were read
+	End     int64 // position after the last complete group; set if Needed
 }
 
 // Inspect reads the log in a directory that no process uses, like Open, without changing it. It

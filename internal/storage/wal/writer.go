@@ -98,7 +98,9 @@ func (l *Log) writeAndComplete(g *group) bool {
 		l.mu.Unlock()
 	}
 	for deferred && l.uncalled.Load() > 0 {
-		<-l.called // otherwise the completer would run the callbacks of this and later groups only after the sync of the references
+		// Wait for the completer to catch up. Otherwise it would run the callbacks of this and
+		// later groups only after the sync of the references.
+		<-l.called
 	}
 	// Callbacks must not delay the next group. If a group is waiting, the completer runs the
 	// callbacks, and also those of later groups until it has caught up, which keeps the callbacks

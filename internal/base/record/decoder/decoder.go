@@ -15,10 +15,11 @@ import (
 // Name says how to read a key or value. Numbers are big-endian.
 type Name string
 
-// The decoders. The caller handles the first three, of which two need a schema registry.
+// The decoders. The caller implements Auto, Registry and Text itself; the first two need a schema
+// registry.
 const (
-	Auto     Name = "auto"     // Registry, or else the result of Guess
-	Registry Name = "registry" // JSON if the bytes name a schema, or else as they are
+	Auto     Name = "auto"     // like Registry for bytes with a schema; otherwise the result of Guess
+	Registry Name = "registry" // JSON if the bytes name a schema; otherwise the bytes unchanged
 	Text     Name = "text"     // the bytes as they are
 	Hex      Name = "hex"
 	Int16    Name = "int16"
@@ -28,7 +29,7 @@ const (
 	Uint64   Name = "uint64"
 	Float32  Name = "float32"
 	Float64  Name = "float64"
-	UUID     Name = "uuid" // 16 bytes; a UUID of Java's serializer is text
+	UUID     Name = "uuid" // 16 raw bytes; Java's UUID serializer writes text, so use Text for it
 )
 
 // Fixed lists the decoders of values with a fixed size, and All lists every decoder.
@@ -39,7 +40,7 @@ var (
 
 var sizes = map[Name]int{Int16: 2, Int32: 4, Int64: 8, Uint32: 4, Uint64: 8, Float32: 4, Float64: 8, UUID: 16}
 
-// Size returns the number of bytes that a decoder takes; 0 for any.
+// Size returns the input size that a decoder requires, in bytes; 0 if any size will do.
 func (n Name) Size() int { return sizes[n] }
 
 // UsesSchemas reports whether a decoder shows the JSON of bytes that have a schema.
@@ -61,9 +62,9 @@ func (n Name) Check(size int) error {
 	return nil
 }
 
-// Guess returns the decoder that suits bytes which are not text and name no schema; "" if there is
-// no likely one. Any 8 bytes are some number, so it accepts only common magnitudes: counters, IDs
-// and timestamps up to nanoseconds, and floats from 1e-9 to 1e15. A UUID needs a valid version.
+// Guess returns the likely decoder for bytes that are not text and have no schema ID; "" if none is
+// likely. Any 8 bytes are a valid number, so it accepts only common magnitudes: counters, IDs and
+// timestamps up to nanoseconds, and floats from 1e-9 to 1e15. A UUID needs a valid version.
 func Guess(data []byte) Name {
 	switch len(data) {
 	case 4:
@@ -86,7 +87,7 @@ func Guess(data []byte) Name {
 	return ""
 }
 
-// Append appends the text of bytes that have passed [Name.Check].
+// Append decodes data, which must have passed [Name.Check], and appends the resulting text to dst.
 func (n Name) Append(dst, data []byte) []byte {
 	switch n {
 	case Hex:
@@ -121,8 +122,9 @@ func appendFloat(dst []byte, f float64, bits int) []byte {
 	return strconv.AppendFloat(dst, f, 'g', -1, bits)
 }
 
-// AppendJSON appends the result of Append for Hex or one of Fixed as a JSON number, or else as a
-// string. JSON has no numbers for NaN and infinity.
+// AppendJSON appends text, a result of Append for Hex or one of Fixed, as JSON: as a number if it
+// is one, and otherwise as a string. NaN and infinity become strings, because JSON has no numbers
+// for them.
 func (n Name) AppendJSON(dst, text []byte) []byte {
 	if n == Hex || n == UUID || bytes.ContainsAny(text, "NI") {
 		return append(append(append(dst, '"'), text...), '"')

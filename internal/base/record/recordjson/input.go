@@ -22,12 +22,12 @@ import (
 type Input struct {
 	Partition   wholeNumber `json:"partition"`
 	Timestamp   wholeNumber `json:"timestamp"`
-	TS          wholeNumber `json:"ts"` // kcat
+	TS          wholeNumber `json:"ts"` // kcat's name for the timestamp
 	Key         jsonBytes   `json:"key"`
 	KeyBase64   string      `json:"key_base64"`
 	Value       jsonBytes   `json:"value"`
 	ValueBase64 string      `json:"value_base64"`
-	Payload     jsonBytes   `json:"payload"` // kcat
+	Payload     jsonBytes   `json:"payload"` // kcat's name for the value
 	Headers     jsonHeaders `json:"headers"`
 
 	// The decoded key and value, as `chronik consume` prints them; see PreferJSON.
@@ -37,8 +37,8 @@ type Input struct {
 	// The origin of the record, which is ignored.
 	Topic  json.RawMessage `json:"topic"`
 	Offset json.RawMessage `json:"offset"`
-	Broker json.RawMessage `json:"broker"` // kcat
-	TSType json.RawMessage `json:"tstype"` // kcat
+	Broker json.RawMessage `json:"broker"` // printed by kcat
+	TSType json.RawMessage `json:"tstype"` // printed by kcat
 
 	// Details that the HTTP API adds to a record that it returns.
 	KeyInfo    json.RawMessage `json:"key_info"`
@@ -107,7 +107,8 @@ func (b *jsonBytes) UnmarshalJSON(raw []byte) error {
 	return err
 }
 
-// or returns the bytes of b, or else the decoded bytes of the base64 field.
+// or returns the decoded bytes of encoded, the base64 form of the field, or b's own bytes if
+// encoded is empty. It is an error if both are given.
 func (b jsonBytes) or(field, encoded string) ([]byte, error) {
 	if encoded == "" {
 		return b.bytes, nil
@@ -133,8 +134,8 @@ type Record struct {
 type Spacing bool
 
 const (
-	Compact  Spacing = false // it is removed
-	Verbatim Spacing = true  // it is kept
+	Compact  Spacing = false // white space is removed
+	Verbatim Spacing = true  // white space is kept
 )
 
 // Empty reports whether the input mentions no key, value or header.
@@ -182,7 +183,7 @@ func (j *Input) Record(spacing Spacing) (r Record, err error) {
 	}
 	if given {
 		r.Timestamp, r.HasTimestamp = ms, true
-		if nano := time.UnixMilli(ms).UnixNano(); nano/1e6 != ms { // overflows clients' nanoseconds
+		if nano := time.UnixMilli(ms).UnixNano(); nano/1e6 != ms { // clients that count nanoseconds would overflow
 			return r, fmt.Errorf("timestamp %d is after the year 2262: want milliseconds since 1970", ms)
 		}
 	}
@@ -311,7 +312,7 @@ func Explain(err error) error {
 	var kind *json.UnmarshalTypeError
 	var syntax *json.SyntaxError
 	switch {
-	case errors.As(err, &syntax) && syntax.Error() == "unexpected end of JSON input": // in an array, since Go 1.27
+	case errors.As(err, &syntax) && syntax.Error() == "unexpected end of JSON input": // Go 1.27 reports a truncated array this way
 		return io.ErrUnexpectedEOF
 	case errors.As(err, &kind) && kind.Field == "":
 		return fmt.Errorf(`want objects such as {"key": "a", "value": "b"}, not %s`, kind.Value)
@@ -325,9 +326,9 @@ func Explain(err error) error {
 	return err
 }
 
-// PreferJSON replaces a key or value by text, the field key_json or value_json, if the record will
-// be encoded with a schema. Otherwise it keeps the raw bytes, so that a copy of a topic is exact,
-// and returns needs as an error if there are none.
+// PreferJSON sets a key or value to text, which is the field key_json or value_json, if the record
+// will be encoded with a schema. Otherwise it keeps the raw bytes, so that a copy of a topic is
+// exact. If only the JSON form was given, it then returns an error with the message needs.
 func PreferJSON(data *[]byte, text json.RawMessage, encodes bool, needs string) error {
 	switch {
 	case text != nil && encodes:

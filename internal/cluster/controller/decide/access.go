@@ -232,8 +232,8 @@ func (s State) changeQuotas(c metadata.ChangeQuotas) (Decision, error) {
 	return d, nil
 }
 
-// quotaKeys holds the valid quota keys: first for users and client IDs, then for addresses. The
-// map's value tells whether the quota must be an integer.
+// quotaKeys holds the valid quota keys: element 0 those for users and client IDs, element 1 those
+// for IP addresses. A key maps to true if its quota must be an integer.
 var quotaKeys = [2]map[string]bool{
 	{
 		metadata.ProducerByteRateQuota: true, metadata.ConsumerByteRateQuota: true,
@@ -263,12 +263,12 @@ func CheckQuota(c metadata.QuotaChange) error {
 	for key, value := range c.Values {
 		integer, known := keys[key]
 		switch {
-		case value == nil: // also unknown keys, as in Kafka
+		case value == nil: // a removal is valid even for an unknown key, as in Kafka
 		case !known:
 			return kafka.ErrInvalidRequest.With("Invalid configuration key %.100q for %s", key, e)
 		case integer && math.Abs(*value-math.Round(*value)) > 1e-6:
 			return kafka.ErrInvalidRequest.With("Configuration %s must be a Long value", key)
-		case !(*value > 0) || math.IsInf(*value, 0): // also NaN
+		case !(*value > 0) || math.IsInf(*value, 0): // the negated comparison also rejects NaN
 			return kafka.ErrInvalidRequest.With("Configuration %s must be positive, not %v; remove the key to lift the quota", key, *value)
 		}
 	}
@@ -328,7 +328,7 @@ func (s State) changeTokens(c metadata.ChangeTokens) (Decision, error) {
 	}
 	set, removed := c.Copy, c.Remove
 	switch {
-	case c.Create != nil && s.Image.Token(c.Create.Token.ID) == nil: // otherwise this is a retry
+	case c.Create != nil && s.Image.Token(c.Create.Token.ID) == nil: // if the token exists, this is a retry
 		if err := s.admitToken(c.Create); err != nil {
 			return Decision{}, err
 		}

@@ -12,15 +12,15 @@ import (
 
 // Limits of one step. A step that reaches its limit is followed by another one.
 const (
-	balanceMax     = 1000 // partitions that get another leader, as in Kafka
-	addReplicasMax = 64   // partitions that get replicas, which then copy the whole log
+	balanceMax     = 1000 // maximum number of partitions that get another leader, as in Kafka
+	addReplicasMax = 64   // maximum number of partitions that get new replicas, each copying a whole log
 )
 
 // BalanceLeaders returns the leadership of each partition to its preferred replica, the first in
 // the list, if that replica is in sync. The answer is the number of changed partitions.
 type BalanceLeaders struct {
 	Settled []kafka.BrokerID // brokers that have been live for a while
-	Max     int              // partitions to change
+	Max     int              // maximum number of partitions to change
 }
 
 func (s State) balanceLeaders(c BalanceLeaders) Decision {
@@ -54,7 +54,7 @@ func countOf(records []*pb.Record) func(*metadata.Image) any {
 // replicas are never moved. The answer is the number of changed partitions.
 type AddReplicas struct {
 	Settled []kafka.BrokerID // brokers that have been live for a while
-	Max     int              // partitions to change
+	Max     int              // maximum number of partitions to change
 }
 
 var internalTopics = []string{kafka.OffsetsTopic, kafka.TransactionStateTopic, kafka.ShareGroupStateTopic, metadata.SchemasTopic}
@@ -98,7 +98,7 @@ func (s State) addReplicasTo(topic *metadata.Topic, p *metadata.Partition, settl
 		return nil
 	case p.Reassignment != nil:
 		return s.withoutLost(topic, p)
-	case p.Placed(): // package rebalance replaces its lost replicas
+	case p.Placed(): // an operator placed it; package rebalance replaces its lost replicas
 		return nil
 	// Only rebalance.enable=false set at run time counts. If the brokers were merely started with
 	// it, internal topics must still get their replicas as the cluster grows.
@@ -118,7 +118,7 @@ func (s State) addReplicasTo(topic *metadata.Topic, p *metadata.Partition, settl
 	}
 	ch := change(topic, p, fmt.Sprintf("replicas added as brokers joined: %d of %d", len(next), want))
 	if s.Image.Level() >= reassignLevel {
-		ch.moveTo(kept, next) // acks=all goes on without the new replicas
+		ch.moveTo(kept, next) // as a reassignment, so that acks=all does not wait for the new replicas
 	} else {
 		ch.next.Replicas = next
 	}

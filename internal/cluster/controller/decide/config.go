@@ -66,7 +66,8 @@ func (s State) setConfig(c metadata.SetConfig) (Decision, error) {
 		Reason: reasonOr(c.Reason, "configuration changed"),
 		Kind:   &pb.Record_ConfigChanged{ConfigChanged: m},
 	}}}
-	if slices.ContainsFunc(m.Set, func(e *pb.ConfigEntry) bool { return e.GetKey() == metadata.RestoresKey }) { // existing topics wait, too
+	// A change of RestoresKey must reach existing topics too, so begin new leader epochs.
+	if slices.ContainsFunc(m.Set, func(e *pb.ConfigEntry) bool { return e.GetKey() == metadata.RestoresKey }) {
 		d.Records = append(d.Records, &pb.Record{
 			Reason: c.Reason, Kind: &pb.Record_LeaderEpochsRaised{LeaderEpochsRaised: &pb.LeaderEpochsRaised{Promoted: 1}},
 		})
@@ -189,8 +190,8 @@ func (s State) checkSchemas(topic string, partitions int, config map[string]stri
 	return nil
 }
 
-// checkSchemasChange applies checkSchemas to the result of a configuration change. The topic is
-// taken from the registry only by setting chronik.schemas=false. Removing the key is rejected,
+// checkSchemasChange applies checkSchemas to the result of a configuration change. Only
+// chronik.schemas=false stops the registry from using the topic. Removing the key is rejected,
 // because tools that replace a whole configuration omit the keys that they do not know.
 func (s State) checkSchemasChange(c metadata.SetConfig) error {
 	if c.Resource.Type != metadata.TopicResource {

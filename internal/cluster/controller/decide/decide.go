@@ -20,8 +20,8 @@ type State struct {
 	Damaged  Damages
 	// Leased are the brokers whose process has a valid lease. Only RegisterBroker reads it.
 	Leased map[kafka.BrokerID]bool
-	// Lost is a cutoff: brokers that have been fenced since then are not expected to return. If
-	// Lost is zero, any broker may return. Only AddReplicas reads it.
+	// Lost is a cutoff time: a broker that has been fenced since before it is not expected to
+	// return. If Lost is zero, any broker may return. Only AddReplicas reads it.
 	Lost time.Time
 	// Releases are the known releases of the brokers' processes. Only RaiseLevel reads it.
 	Releases map[kafka.BrokerID]compat.Release
@@ -32,9 +32,9 @@ type State struct {
 
 // Defaults supply the values that a command leaves unset.
 type Defaults struct {
-	Partitions int32 // of a topic (num.partitions)
-	// ReplicationFactor of a topic (default.replication.factor). 0 follows the number of registered
-	// brokers: 3 from three brokers on, else 1.
+	Partitions int32 // partitions of a new topic (num.partitions)
+	// ReplicationFactor is that of a new topic (default.replication.factor). If it is 0, topics get
+	// 3 replicas with three or more registered brokers, and otherwise 1.
 	ReplicationFactor int16
 	// OffsetsReplicationFactor is the replication factor of __consumer_offsets
 	// (offsets.topic.replication.factor); 0 for ReplicationFactor.
@@ -47,7 +47,7 @@ type Defaults struct {
 // Limits bound the number of partitions.
 type Limits struct {
 	PartitionsPerRequest int
-	Partitions           int // of the cluster
+	Partitions           int // maximum number of partitions in the cluster
 }
 
 // Damages are the replicas that brokers reported as damaged, by broker.
@@ -74,7 +74,8 @@ type (
 	Promote struct{ Directory string }
 	// UnregisterBroker removes a broker from the cluster.
 	UnregisterBroker struct{ ID kafka.BrokerID }
-	// ForgetTier removes a deleted topic from the dropped tiers.
+	// ForgetTier removes a deleted topic from the list of topics whose objects in the bucket await
+	// deletion.
 	ForgetTier struct{ ID kafka.TopicID }
 	// RaiseLevel is answered with the cluster's resulting level.
 	RaiseLevel struct{ To compat.Level }

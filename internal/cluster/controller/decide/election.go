@@ -7,14 +7,14 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// fitness ranks brokers as leaders: the lower the better.
+// fitness ranks how suitable a broker is as a leader; lower is better.
 type fitness int
 
 const (
 	fit           fitness = iota
 	slow                  // the disk takes seconds for a sync or is nearly full
 	shuttingDown          // leads only partitions that no other broker can lead
-	damagedLeader         // a leader with a damaged replica: stays until another can lead, never elected
+	damagedLeader         // leads with a damaged replica; stays until another can lead, but is never elected
 	unfit                 // fenced, not registered, or its replica is damaged
 )
 
@@ -180,7 +180,7 @@ func (s State) electNamed(ch *partitionChange, leader kafka.BrokerID, unclean bo
 	case unclean && (f == unfit || !slices.Contains(p.ISR, leader) && !slices.Contains(p.ELR, leader)):
 		ch.electUnclean(leader)
 		return nil
-	case unclean && slices.Contains(p.ELR, leader): // an ELR member has all committed records
+	case unclean && slices.Contains(p.ELR, leader): // not unclean after all: an ELR member has all committed records
 		ch.next.ISR = []kafka.BrokerID{leader}
 	case unclean:
 	case f == unfit:

@@ -56,8 +56,8 @@ func strain(hb *metadata.Heartbeat) string {
 	return ""
 }
 
-// unfence lifts the fence of a broker that is ready. The broker must first have applied the
-// metadata that fenced it, so that it no longer acts on its old leaderships.
+// unfence unfences a broker that is ready. The broker must first have applied the metadata that
+// fenced it, so that it no longer acts on its old leaderships.
 func (v *Liveness) unfence(c *BrokerState, b *metadata.Broker, hb metadata.Heartbeat) {
 	if !hb.Ready || hb.ShuttingDown || hb.Applied < b.StateOffset {
 		return

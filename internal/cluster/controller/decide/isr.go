@@ -49,10 +49,10 @@ func (s State) updateISR(c metadata.UpdateISR) (Decision, error) {
 			return refuse(kafka.ErrIneligibleReplica, "broker %d is fenced", m.Broker)
 		case b.Epoch != m.Epoch:
 			return refuse(kafka.ErrIneligibleReplica, "broker %d has epoch %d, not %d", m.Broker, b.Epoch, m.Epoch)
-		case slices.Contains(p.ISR, m.Broker): // members may stay
+		case slices.Contains(p.ISR, m.Broker): // a replica that is already in the ISR may stay
 		case b.InControlledShutdown:
 			return refuse(kafka.ErrIneligibleReplica, "broker %d shuts down", m.Broker)
-		case b.Slow && !s.Image.UnderMinInsync(topic, p): // below the minimum, a slow replica beats none
+		case b.Slow && !s.Image.UnderMinInsync(topic, p): // admit a slow broker only while the ISR is below min.insync.replicas
 			return refuse(kafka.ErrIneligibleReplica, "broker %d has a slow or full disk", m.Broker)
 		case s.Damaged.has(m.Broker, c.Partition):
 			return refuse(kafka.ErrIneligibleReplica, "the replica on broker %d is damaged", m.Broker)

@@ -63,9 +63,9 @@ func levelRaised(to compat.Level, releases map[kafka.BrokerID]compat.Release) *p
 	}
 }
 
-// raisedAlone returns the records that raise the level when the only broker of a cluster registers
-// with a newer release, and the resulting level. It also creates the cluster's secret if that level
-// allows one.
+// raisedAlone returns the records that raise the cluster level, and the new level, when the only
+// broker of a cluster registers with a newer release. It also creates the cluster's secret if that
+// level allows one.
 func (s State) raisedAlone(c metadata.RegisterBroker) (records []*pb.Record, at compat.Level) {
 	at = s.Image.Level()
 	others := slices.ContainsFunc(s.Image.Voters(), func(v metadata.Voter) bool { return v.ID != c.ID })

@@ -177,7 +177,7 @@ func (c *linkChange) replace(l metadata.Link) error {
 	case l.ClusterID != old.ClusterID:
 		return kafka.ErrInvalidRequest.With("link %s copies cluster %s, not %s; create another link", l.Name, old.ClusterID, l.ClusterID)
 	}
-	next := withClaims(l, nil) // a link that is paused would never end them
+	next := withClaims(l, nil) // drop the claims on topics: a paused link would never release them
 	c.putLink(next)
 	c.changeClaims(next)
 	return nil
@@ -226,8 +226,8 @@ func (s State) leaveLink(topic *metadata.Topic) ([]*pb.Record, error) {
 	return c.records, nil
 }
 
-// inherit copies the state of a link to a standby. It writes only what differs, because the standby
-// repeats the command.
+// inherit copies the state of a link from the followed cluster to this standby. It writes only what
+// differs, because the standby repeats the command.
 func (c *linkChange) inherit(in *metadata.InheritLink) error {
 	switch {
 	case c.Image.Follows() == "":
@@ -252,8 +252,8 @@ func (c *linkChange) inherit(in *metadata.InheritLink) error {
 	return nil
 }
 
-// copyAccess changes ACLs or quotas, and in the same entry updates the link's list of those that it
-// has copied.
+// copyAccess changes ACLs or quotas on behalf of a link. The same entry updates the link's list of
+// the ACLs or quotas that it has copied.
 func (c *linkChange) copyAccess(a *metadata.CopyAccess) error {
 	if a.Base != c.link.Offset {
 		return kafka.ErrInvalidUpdateVersion.With("link %s has changed meanwhile", c.link.Name)
@@ -278,7 +278,8 @@ func (c *linkChange) copyAccess(a *metadata.CopyAccess) error {
 	return nil
 }
 
-// claim replaces the link's claims. It ignores topics that are gone or linked.
+// claim replaces the list of local topics that the link has claimed; see metadata.Link.Claims. It
+// ignores topics that are deleted or already linked.
 func (c *linkChange) claim(ids []kafka.TopicID) error {
 	if c.Image.Level() < metadata.TakeoverLevel {
 		return kafka.ErrUnsupportedVersion.With("a link takes over empty topics from cluster level %d on", metadata.TakeoverLevel)
@@ -307,8 +308,8 @@ func withClaims(l metadata.Link, ids []string) *metadata.Link {
 	return &l
 }
 
-// changeClaims begins new leader epochs in the topics whose claim differs between the current link
-// and next.
+// changeClaims begins new leader epochs in the topics that next claims or releases, compared with
+// the current link.
 func (c *linkChange) changeClaims(next *metadata.Link) {
 	for topic := range c.Image.Topics() {
 		if c.link.Claims(topic.ID) == next.Claims(topic.ID) {
@@ -320,8 +321,8 @@ func (c *linkChange) changeClaims(next *metadata.Link) {
 	}
 }
 
-// deleteEmpty deletes a topic that a linked one replaces, and returns its replication factor. The
-// rest of the command sees the image without the topic.
+// deleteEmpty deletes an empty local topic so that a linked topic can replace it, and returns its
+// replication factor. The rest of the command sees the image without the topic.
 func (c *linkChange) deleteEmpty(name string, e *metadata.EmptyTopic) (replicas int16, err error) {
 	topic := c.Image.Topic(name)
 	if topic == nil || topic.ID != e.ID || !c.link.Claims(e.ID) || topic.Epochs() != e.Epochs {

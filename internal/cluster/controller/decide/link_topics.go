@@ -14,7 +14,7 @@ import (
 // the next range of epochs at the cutover.
 const linkedEpochMax = math.MaxInt32 - 2*kafka.EpochRangeSize
 
-// linked returns a topic of the link.
+// linked returns one of the link's topics, with its link state.
 func (c *linkChange) linked(id kafka.TopicID) (*metadata.Topic, *metadata.LinkedTopic, error) {
 	t := c.Image.LinkedTopic(id)
 	if t == nil || t.Link != c.link.Name {
@@ -70,7 +70,7 @@ func (c *linkChange) createLinked(f *metadata.FollowTopic) (err error) {
 	if err != nil {
 		return err
 	}
-	for _, p := range record.GetTopicCreated().GetPartitions() { // enough for most sources
+	for _, p := range record.GetTopicCreated().GetPartitions() { // start with a high leader epoch, above that of most sources
 		p.LeaderEpoch = metadata.LinkEpochs
 	}
 	c.records = append(c.records, record)
@@ -80,8 +80,8 @@ func (c *linkChange) createLinked(f *metadata.FollowTopic) (err error) {
 	return nil
 }
 
-// nextLinkStates returns the states to which changeTopic may move a topic. The step from sealed to
-// open is not among them: only the method open takes it.
+// nextLinkStates returns the states to which changeTopic may move a topic. It omits the step from
+// sealed to open, which only the method open may take.
 func nextLinkStates(from metadata.LinkState) []metadata.LinkState {
 	switch from {
 	case metadata.LinkFollowing:
@@ -183,7 +183,7 @@ func (c *linkChange) report(r metadata.LinkReport) error {
 	topic, t, err := c.linked(r.Partition.Topic)
 	p := c.Image.Partition(r.Partition)
 	if err != nil || p == nil || p.LeaderEpoch != r.LeaderEpoch || !t.State.Fetches() {
-		return nil // outdated; the current leader finds the same if it still matters
+		return nil // the report is outdated; the current leader will repeat it if it still applies
 	}
 	state := c.Image.LinkedPartition(r.Partition)
 	switch {
@@ -198,7 +198,7 @@ func (c *linkChange) report(r metadata.LinkReport) error {
 		state.Start, state.Order = r.Skip.To, ""
 		state.Skipped += int64(r.Skip.To - r.Skip.From)
 	case r.Discard && state.Order == metadata.OrderDiscard:
-		if state.Order = ""; c.checkDiscard(topic, p, state.Stop) == nil { // an upload may have followed the order
+		if state.Order = ""; c.checkDiscard(topic, p, state.Stop) == nil { // check again: records may have been uploaded since the order
 			state.Stop = metadata.LinkStop{}
 			c.raiseEpoch(r.Partition, p.LeaderEpoch+1, metadata.DiscardReason)
 		}
@@ -207,8 +207,8 @@ func (c *linkChange) report(r metadata.LinkReport) error {
 	return nil
 }
 
-// checkDiscard refuses to truncate records that have already had effects which a truncation cannot
-// undo.
+// checkDiscard refuses to truncate a linked partition if the records to be removed have had effects
+// that a truncation cannot undo.
 func (c *linkChange) checkDiscard(topic *metadata.Topic, p *metadata.Partition, stop metadata.LinkStop) error {
 	var why string
 	switch table := topic.Config["chronik.table"]; {
@@ -240,7 +240,7 @@ func (c *linkChange) order(o metadata.OrderPartition) error {
 		state.Stop, state.Order = metadata.LinkStop{}, ""
 	case o.Order == metadata.OrderSkip && stop.Cause == metadata.StopLost:
 		state.Stop, state.Order = metadata.LinkStop{}, o.Order
-	case o.Order == metadata.OrderSkip && stop.Cause == metadata.StopCompacted && stop.To > stop.From: // as the leader permits
+	case o.Order == metadata.OrderSkip && stop.Cause == metadata.StopCompacted && stop.To > stop.From: // allowed only if the stop names a range to skip
 		state.Stop, state.AcceptedTo = metadata.LinkStop{}, stop.To
 	case o.Order == metadata.OrderDiscard && stop.Cause == metadata.StopTruncated:
 		if err := c.checkDiscard(topic, c.Image.Partition(o.Partition), stop); err != nil {
@@ -271,8 +271,8 @@ func (c *linkChange) recopy(id kafka.TopicID) error {
 	return nil
 }
 
-// cutoverBegun returns the error for deleting a topic during its cutover. The topic's notes record
-// that the source was fenced, and would be lost with it.
+// cutoverBegun returns the error for an attempt to delete a topic during its cutover. The topic's
+// notes record that writes to the source were blocked, and that knowledge would be lost.
 func cutoverBegun(topic *metadata.Topic) error {
 	return kafka.ErrPolicyViolation.With("the cutover of topic %s has begun, and may have fenced the source; "+
 		"first run `chronik link cutover %[1]s --cancel`", topic.Name)

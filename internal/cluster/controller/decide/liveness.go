@@ -12,10 +12,10 @@ import (
 )
 
 const (
-	slowSync            = 2 * time.Second  // a broker whose disk takes longer for a sync is slow,
-	slowRecovery        = 10 * time.Second // until all syncs have been faster for this long
+	slowSync            = 2 * time.Second  // a broker whose disk takes longer than this for a sync is slow
+	slowRecovery        = 10 * time.Second // a slow broker recovers once all its syncs have been fast for this long
 	settledAfter        = 10 * time.Second // a live broker gets leaders and replicas back after this time
-	addReplicasInterval = 5 * time.Second  // between two searches for internal topics that lack replicas
+	addReplicasInterval = 5 * time.Second  // time between two searches for internal topics that lack replicas
 )
 
 // LivenessOptions configure a [Liveness]. Zero means the default.
@@ -47,14 +47,14 @@ type LivenessOptions struct {
 //     extends all leases.
 type Liveness struct {
 	o       LivenessOptions
-	began   time.Time // of the leadership; zero without one
+	began   time.Time // when this node became the leader; zero if it does not lead
 	brokers map[kafka.BrokerID]*process
-	proofs  map[kafka.BrokerID]proof // of death; a later leadership may need them if the leader dies
+	proofs  map[kafka.BrokerID]proof // proofs that processes died; kept across leaderships, in case the leader dies
 	damages Damages                  // cache of Damaged; nil if outdated
 
-	handOver  time.Time // the last attempt to hand over the leadership
+	handOver  time.Time // time of the last attempt to hand over the leadership
 	balancing round
-	adding    round // of replicas
+	adding    round // the periodic task that adds replicas to internal topics
 }
 
 // round is a periodic task that takes several steps.
@@ -67,16 +67,16 @@ func (r *round) due(now time.Time, interval time.Duration) bool {
 	return !r.running && now.Sub(r.last) >= interval
 }
 
-// process is the state of one registration.
+// process is the controller's view of one registered broker process.
 type process struct {
 	epoch     kafka.BrokerEpoch
 	heardAt   time.Time // when the lease began; at first, when this leader began to count
-	heard     bool      // there was a heartbeat
+	heard     bool      // a heartbeat of this process has arrived
 	last      metadata.Heartbeat
 	fastSince time.Time // syncs have been fast since then; zero if the last one was slow
-	liveSince time.Time // without a fence
-	pending   int       // commands under way
-	fencing   bool      // one of these commands fences the broker
+	liveSince time.Time // the broker has not been fenced since then
+	pending   int       // number of commands about this broker that are under way
+	fencing   bool      // a pending command fences the broker
 	// relieved is the metadata offset at which a broker that is shutting down finished handing over
 	// its leaderships, as far as possible; 0 if it has not asked to shut down.
 	relieved metadata.Offset
@@ -94,8 +94,8 @@ func NewLiveness(o LivenessOptions) *Liveness {
 	return &Liveness{o: o, proofs: map[kafka.BrokerID]proof{}}
 }
 
-// Elected begins a leadership. previous is the broker that led before, and heard the time of its
-// last message; both may be unknown.
+// Elected is called when this node becomes the leading controller. previous is the broker that led
+// before, and heard is the time of its last message; both may be unknown.
 func (v *Liveness) Elected(now time.Time, img *metadata.Image, previous kafka.BrokerID, heard time.Time) {
 	v.began, v.balancing.last = now, now
 	v.brokers = map[kafka.BrokerID]*process{}
@@ -110,7 +110,7 @@ func (v *Liveness) Elected(now time.Time, img *metadata.Image, previous kafka.Br
 	}
 }
 
-// Deposed ends the leadership.
+// Deposed is called when this node stops being the leading controller.
 func (v *Liveness) Deposed() {
 	v.began, v.brokers, v.damages, v.balancing, v.adding = time.Time{}, nil, nil, round{}, round{}
 }

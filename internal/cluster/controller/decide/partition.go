@@ -13,7 +13,7 @@ import (
 type partitionChange struct {
 	topic *metadata.Topic
 	old   *metadata.Partition
-	next  metadata.Partition // Replicas, ISR and Leader after the change; record sets ELR
+	next  metadata.Partition // Replicas, ISR and Leader after the change; the method record computes the ELR
 	// ineligible are replicas that may lack committed records: they do not become eligible leaders.
 	ineligible []kafka.BrokerID
 	reason     string
@@ -97,7 +97,7 @@ func (c *partitionChange) eligible(img *metadata.Image) []kafka.BrokerID {
 	return slices.Sorted(slices.Values(elr))
 }
 
-// leave removes a broker from the ISR, except the last member.
+// leave removes a broker from the ISR, unless it is the last member.
 func (c *partitionChange) leave(id kafka.BrokerID) {
 	if len(c.next.ISR) > 1 {
 		c.next.ISR = without(c.next.ISR, id)

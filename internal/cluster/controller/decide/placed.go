@@ -44,8 +44,9 @@ func (s State) placedFrom(p *metadata.Partition, r metadata.Reassign) []kafka.Br
 	return from
 }
 
-// release returns the record that lets the rebalancer move a placed partition again. It returns nil
-// if the partition is not placed, and cancelling its reassignment would not make it so.
+// release returns the record that lets the rebalancer move a partition again after an operator has
+// placed it. It returns nil if the partition is not placed, and would not be after its reassignment
+// is cancelled.
 func (s State) release(topic *metadata.Topic, p *metadata.Partition, reason string) *pb.Record {
 	ch := change(topic, p, reasonOr(reason, "replicas")+"; released")
 	ch.next.PlacedFrom = nil
@@ -144,7 +145,7 @@ func brokerConfigChanged(id kafka.BrokerID, m *pb.ConfigChanged, reason string) 
 }
 
 // spared reports whether a broker should be the last choice for new partitions, because an operator
-// has moved all its replicas away. That holds only if another broker could lead the partitions.
+// has moved all its replicas away. It returns false if no other broker could lead the partitions.
 func (s State) spared(id kafka.BrokerID) bool {
 	if !s.Image.Emptied(id) {
 		return false

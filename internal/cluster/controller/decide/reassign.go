@@ -41,7 +41,8 @@ func (s State) reassignPartitions(c metadata.ReassignPartitions) (Decision, erro
 	return d, nil
 }
 
-// reassign returns nil if the partition already has, or moves to, these replicas.
+// reassign returns the record that starts, changes or cancels one partition's move. It returns nil
+// if the partition already has these replicas, or is moving to them.
 func (s State) reassign(r metadata.Reassign, keepReplicationFactor bool, reason string) (*pb.Record, error) {
 	topic, p, err := s.find(r.Partition)
 	if err != nil {

@@ -106,7 +106,8 @@ func (s State) mirrorPartitions(c metadata.MirrorPartitions) (Decision, error) {
 	return d, nil
 }
 
-// promote ends following. If following has already ended, an earlier attempt succeeded.
+// promote turns this standby into a primary. If the cluster no longer follows another, an earlier
+// attempt has succeeded.
 func (s State) promote(c Promote) (Decision, error) {
 	all := metadata.Resource{Type: metadata.BrokerResource}
 	switch follows := s.Image.Follows(); {

@@ -58,7 +58,7 @@ func (s State) brokerState(c BrokerState) (Decision, error) {
 	c.Fenced.apply(&next.Fenced)
 	c.ShuttingDown.apply(&next.InControlledShutdown)
 	c.Slow.apply(&next.Slow)
-	if next.Fenced { // the broker reports both flags again when it returns
+	if next.Fenced { // a fenced broker reports a slow disk or a shutdown again when it returns
 		next.InControlledShutdown, next.Slow = false, false
 	}
 	record := &pb.Record{
@@ -130,7 +130,7 @@ func (s State) leaves(ch *partitionChange, b *metadata.Broker) {
 
 // dropDamaged removes damaged replicas from ISR and ELR. The last member of an ISR stays, and
 // remains leader: its intact records can still be read, and no other replica has them. Partitions
-// that are already changed by the records in before are left to the next heartbeat, because a
+// that the records in the argument before already change are left to the next heartbeat, because a
 // second change would be computed on the same state.
 func (s State) dropDamaged(id kafka.BrokerID, damaged []kafka.TopicPartition, before []*pb.Record) []*pb.Record {
 	if len(damaged) == 0 {
@@ -167,7 +167,7 @@ func (s State) replaceDamaged(ch *partitionChange, id kafka.BrokerID) {
 	if ch.next.Leader == id || !slices.Contains(ch.next.ISR, ch.next.Leader) {
 		ch.elect(s)
 	}
-	ch.completeReassignment() // as in elect
+	ch.completeReassignment() // the election may complete a reassignment; see elect
 }
 
 // damageMatters reports whether the damaged replica is in the ISR or ELR, and another replica could

@@ -77,8 +77,8 @@ func (s State) changeTier(c metadata.ChangeTier) (Decision, error) {
 	return Decision{Records: records}, nil
 }
 
-// pinAfter returns the pin of the tier old after a change. A pin ends if its objects are replaced
-// or deleted as a whole.
+// pinAfter returns the metadata.Pin that the tier old has after a change. The pin is removed if all
+// of the tier's objects are replaced or deleted.
 func pinAfter(old metadata.Tier, c metadata.ChangeTier) metadata.Pin {
 	switch {
 	case c.Unpin, c.Tier.Copy, c.Tier.End < old.End:
@@ -124,8 +124,9 @@ func (s State) forgetTier(c ForgetTier) (Decision, error) {
 	}}}, nil
 }
 
-// startWithTiers adds the tiers of a fork or a restored topic to its record. A partition begins in
-// a leader epoch above the epochs of its records, so that epochs never fall along the log.
+// startWithTiers adds the tiers of a forked or restored topic to the record that creates the topic.
+// Each partition begins in a leader epoch above those of its existing records, so that epochs never
+// decrease along the log.
 func (s State) startWithTiers(t metadata.CreateTopic, record *pb.TopicCreated) error {
 	switch {
 	case len(t.Tiers) == 0 && t.ForkOf.IsZero():
@@ -179,7 +180,8 @@ func (s State) startWithTiers(t metadata.CreateTopic, record *pb.TopicCreated) e
 	return nil
 }
 
-// claimBucket adds a claim. If the image already has it, an earlier attempt succeeded.
+// claimBucket records a claim on the cluster's directory in the bucket; see metadata.Claim. If the
+// image already has the claim, an earlier attempt succeeded.
 func (s State) claimBucket(c metadata.ClaimBucket) (Decision, error) {
 	if at := s.Image.Level(); at < metadata.ClaimLevel {
 		return Decision{}, kafka.ErrUnsupportedVersion.With(
@@ -198,10 +200,10 @@ func (s State) claimBucket(c metadata.ClaimBucket) (Decision, error) {
 	return d, nil
 }
 
-// kept returns the new value of metadata.Tier.Kept when the tier old gets a new start. Deleted
-// records below release are no longer kept.
+// kept returns the new value of metadata.Tier.Kept, the number of deleted but restorable offsets,
+// when the tier old gets a new start. Deleted records below the offset release are no longer kept.
 func (s State) kept(old metadata.Tier, start, release kafka.Offset) kafka.Offset {
-	if s.Image.Keep() == 0 || old.KeptStart() == old.End { // the bucket has no earlier records
+	if s.Image.Keep() == 0 || old.KeptStart() == old.End { // the bucket has no deleted records to keep
 		return 0
 	}
 	return max(start-max(old.KeptStart(), release), 0)

@@ -35,7 +35,7 @@ func (s State) createTopics(c CreateTopics) Decision {
 			if record, err = s.createTopic(t); record != nil {
 				records := append([]*pb.Record{record}, s.endEmptied(t.Assignment...)...)
 				d.Records = append(d.Records, records...)
-				if i+1 < len(c.Topics) { // check the next topics against this topic, too
+				if i+1 < len(c.Topics) { // later topics of the command must see this topic in the image
 					s.Image, _ = s.Image.Apply(offset, &pb.Entry{Records: records})
 				}
 			}
@@ -65,7 +65,7 @@ func (s State) partitionsAsked(t metadata.CreateTopic) int {
 	return max(0, int(t.Partitions))
 }
 
-// createTopic returns nil if an earlier attempt has created the topic.
+// createTopic returns the record that creates a topic; nil if an earlier attempt has created it.
 func (s State) createTopic(t metadata.CreateTopic) (*pb.Record, error) {
 	if t.Name == kafka.ClusterMetadataTopic {
 		return nil, kafka.ErrInvalidRequest.With("Creation of internal topic %s is prohibited.", kafka.ClusterMetadataTopic)
@@ -179,8 +179,8 @@ func (s State) checkAssignment(assignment [][]kafka.BrokerID, first, replication
 }
 
 // checkReplicas checks the requested replicas of a partition. has lists its current replicas, and
-// keeps lists those that no running move removes. A replica in keeps may stay on an unregistered
-// broker, because other replicas may have to be replaced first.
+// keeps lists those of them that no running move removes. A replica in keeps is accepted even on an
+// unregistered broker, because other replicas may have to be replaced first.
 func (s State) checkReplicas(replicas, has, keeps []kafka.BrokerID) error {
 	if len(replicas) == 0 {
 		return kafka.ErrInvalidReplicaAssignment.With("The manual partition assignment includes an empty replica list.")

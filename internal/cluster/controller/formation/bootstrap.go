@@ -40,7 +40,8 @@ type Options struct {
 	// ClusterID is stored in the data directory; empty if the directory has never belonged to a
 	// cluster.
 	ClusterID string
-	// Voters is the same list on all nodes. A node that it does not name only joins.
+	// Voters must be the same list on all nodes. A node that is not in the list never forms a
+	// cluster; it only joins one.
 	Voters []VoterAddress
 	// FirstUser is the first user of a new cluster; nil for none. If any voter has a first user,
 	// the node that forms the cluster must have one.
@@ -57,7 +58,7 @@ type Options struct {
 
 // Start is the result of Bootstrap, for controller.Open.
 type Start struct {
-	Join bool // this node has no metadata and receives them from other nodes
+	Join bool // this node has no metadata yet, and will receive them from other nodes
 	// ClusterID is the ID of the cluster to join. Metadata of any other cluster are refused.
 	ClusterID string
 }
@@ -159,9 +160,9 @@ const (
 	// timeout, up to answerMax.
 	answerTimeout = time.Second
 	answerMax     = 8 * time.Second
-	roundSoon     = 5 * time.Millisecond  // before the next round if something has changed
-	roundMin      = 25 * time.Millisecond // between two rounds, doubled up to roundMax
+	roundSoon     = 5 * time.Millisecond  // delay of the next round after another node has changed its state
+	roundMin      = 25 * time.Millisecond // first delay between two rounds; it doubles up to roundMax
 	roundMax      = 400 * time.Millisecond
-	waitingLog    = 3 * time.Second // between two equal log lines
-	waitingWarn   = 3 * time.Second // after which waiting is logged as a warning
+	waitingLog    = 3 * time.Second // time between two equal log lines
+	waitingWarn   = 3 * time.Second // time after which the wait is logged as a warning
 )

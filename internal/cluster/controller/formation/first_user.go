@@ -53,9 +53,9 @@ func formedWith(formation *pb.ClusterFormed, node peer.Identity) bool {
 	})
 }
 
-// firstUsers adds the cluster's first users to a formation record that is sent to one of the
-// founding voters. That needs the cluster's first image, because the users may have changed since.
-// If the image is a later one, firstUsers returns true, and the voter must join like any other
+// firstUsers adds the cluster's initial users to a formation record that is sent to one of the
+// founding voters. Only the cluster's first image shows these users, because they may have changed
+// since. If img is a later image, firstUsers returns true, and the voter must join like any other
 // node.
 func firstUsers(img *metadata.Image, formation *pb.ClusterFormed) (missing bool) {
 	if !img.FormedWithUsers() {

@@ -34,8 +34,9 @@ func newClusterID() string {
 	return base64.RawURLEncoding.EncodeToString(b[:])
 }
 
-// form runs on the lowest voter when all others have answered that they are empty. The other voters
-// write the formation first; this node writes it when all of them have confirmed.
+// form forms the cluster. It runs on the voter with the lowest ID, once all others have answered
+// that they have no metadata. The other voters write the formation first; this node writes it when
+// all of them have confirmed.
 func (b *bootstrap) form(ctx context.Context) {
 	voters, at := []metadata.Voter{b.self}, b.o.Transport.Self().Release.Highest
 	for i, t := range b.targets {
@@ -81,8 +82,9 @@ func (b *bootstrap) form(ctx context.Context) {
 	}
 }
 
-// Hello answers another node: as an empty node while Bootstrap runs, and later from the metadata.
-// In between, this node is starting.
+// Hello answers another node's Hello. While Bootstrap runs, the answer is that this node is empty;
+// once the controller runs, it comes from the metadata. In between, the answer is that this node is
+// starting.
 func (b *bootstrap) Hello(ctx context.Context, from peer.Identity, m *pb.Hello, img *metadata.Image) *pb.HelloAnswer {
 	starting := &pb.HelloAnswer{State: pb.HelloAnswer_STARTING}
 	switch {
@@ -94,7 +96,8 @@ func (b *bootstrap) Hello(ctx context.Context, from peer.Identity, m *pb.Hello, 
 	return starting
 }
 
-// Form answers the lowest voter. It refuses once Bootstrap has ended.
+// Form handles the request of the voter with the lowest ID to store a new cluster. It refuses once
+// Bootstrap has ended.
 func (b *bootstrap) Form(ctx context.Context, from peer.Identity, m *pb.Form) error {
 	return inside(ctx, b, func() error { return b.accept(from, m) }, transport.ErrNotForming)
 }

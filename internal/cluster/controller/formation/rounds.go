@@ -25,17 +25,17 @@ import (
 type bootstrap struct {
 	o       Options
 	self    metadata.Voter
-	list    string // the configured voters
+	list    string // the configured voters, in the form of voterList
 	voter   bool   // this node is a configured voter
 	lowest  bool   // this node is the voter with the lowest ID
 	targets []target
 	inbox   *inbox.Inbox
 	over    chan struct{} // closed when Bootstrap returns
 	calls   sync.WaitGroup
-	calling context.Context // of all calls
+	calling context.Context // the context of all calls to other nodes
 
 	mustJoin bool                        // an earlier process of this node was joining
-	asked    map[kafka.BrokerID][16]byte // incarnation of the last Hello, by broker
+	asked    map[kafka.BrokerID][16]byte // the incarnation that each broker's last Hello came from
 	lowestAt [16]byte                    // data directory of the node at the lowest voter's address
 	// challenge is the random value last sent to the lowest voter, and bound is that voter's data
 	// directory. A Form is accepted only from that directory and with that challenge, so a delayed
@@ -47,10 +47,10 @@ type bootstrap struct {
 	forming bool // this node is the lowest voter and waits for confirmations
 
 	round    round
-	timeouts int // rounds in which an answer timed out
-	retries  int // rounds since another node changed its state
+	timeouts int // number of rounds in which an answer timed out
+	retries  int // number of rounds since another node changed its state
 	timer    clock.Timer
-	waiting  string // last logged
+	waiting  string // the reason for waiting that was last logged
 	logged   time.Time
 	since    time.Time // when the wait began
 	result   *Start
@@ -60,7 +60,7 @@ type bootstrap struct {
 // round is one round of Hello requests to all targets.
 type round struct {
 	number  int
-	answers []helloResult // by target
+	answers []helloResult // one answer for each target
 	open    int
 }
 
@@ -115,7 +115,7 @@ func inside[T any](ctx context.Context, b *bootstrap, f func() T, fallback T) T 
 	case <-b.over:
 	case <-ctx.Done():
 	}
-	select { // f may have been the last event
+	select { // f may have run just before the end; prefer its result
 	case value := <-result:
 		return value
 	default:
@@ -123,7 +123,7 @@ func inside[T any](ctx context.Context, b *bootstrap, f func() T, fallback T) T 
 	}
 }
 
-// ask begins a round.
+// ask begins a round: it sends a Hello to all targets.
 func (b *bootstrap) ask(ctx context.Context) {
 	if b.round.open > 0 || b.forming || ctx.Err() != nil {
 		return
@@ -222,8 +222,8 @@ func (b *bootstrap) arm(ctx context.Context, wait time.Duration) {
 // directory.
 const NewDiskAdvice = "If its disk is only not mounted, stop the node, mount the disk and start it again"
 
-// found handles the answer of a member: this node becomes a voter if the cluster was formed with
-// it, and otherwise joins.
+// found handles the answer of a node that already belongs to a cluster. This node becomes a voter
+// if it is one of the cluster's founding voters, and otherwise joins the cluster.
 func (b *bootstrap) found(member *pb.HelloAnswer) {
 	formation, err := metadata.VotersOf(member.GetFormation().GetVoters())
 	if err == nil && !b.mustJoin && b.listed(formation) && !member.GetUsersMissing() {
@@ -299,7 +299,7 @@ func (b *bootstrap) wait() {
 		b.since = now
 	}
 	b.waiting, b.logged = text, now
-	level := slog.LevelInfo // nodes that start together wait for one another
+	level := slog.LevelInfo // no warning at first: nodes that start together wait for one another
 	if now.Sub(b.since) >= waitingWarn {
 		level = slog.LevelWarn
 	}
@@ -325,7 +325,7 @@ func (b *bootstrap) obstacle() string {
 	for i, s := range b.round.answers {
 		t := b.targets[i]
 		if t.id == kafka.NoLeader && b.voter {
-			continue // the address in cluster.join need not agree
+			continue // the node at the address in cluster.join need not agree
 		}
 		switch {
 		case s.err != nil:

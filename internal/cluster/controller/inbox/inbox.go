@@ -13,7 +13,7 @@ type Inbox struct {
 		events []func()
 		closed bool
 	}
-	wake chan struct{} // holds a token if there are events or the inbox is closed
+	wake chan struct{} // holds a value if there are events, or if the inbox is closed
 }
 
 // New returns an empty Inbox.

@@ -129,8 +129,8 @@ func mirrorMessage(k metadata.MirrorPartitions) *pb.MirrorPartitions {
 	return mirror
 }
 
-// utf8Text replaces invalid UTF-8, which protobuf refuses. It is only for messages to people: names
-// and values that are not UTF-8 must fail to encode.
+// utf8Text replaces invalid UTF-8, which protobuf refuses. Use it only for human-readable text:
+// names and values that are not UTF-8 must fail to encode.
 func utf8Text(text string) string { return strings.ToValidUTF8(text, "?") }
 
 func newTopicMessage(t metadata.CreateTopic) *pb.CreateTopics_Topic {

@@ -30,7 +30,7 @@ type Command struct {
 type Answer struct {
 	Value  any
 	Err    error           // a *kafka.Error
-	Offset metadata.Offset // of the metadata that the answer depends on
+	Offset metadata.Offset // the metadata offset that the answer depends on
 }
 
 // DescribeQuorum is the command that the leader answers with a metadata.Quorum.

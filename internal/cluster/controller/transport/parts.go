@@ -15,17 +15,17 @@ const PartBytes = 256 << 10
 
 const (
 	partTimeout    = 5 * time.Second
-	messageBytes   = 1 << 30 // largest Raft message
-	partsReceiving = 4       // messages received at a time; a further one replaces the oldest
+	messageBytes   = 1 << 30 // size limit of a Raft message
+	partsReceiving = 4       // limit on partly received messages; a further one evicts the oldest
 )
 
 // parts is a large message that has arrived only in part.
 type parts struct {
-	from     [16]byte // incarnation
+	from     [16]byte // the sender's incarnation ID
 	transfer uint64
 	next     uint32
 	data     []byte
-	number   uint64 // position in the order of arrival
+	number   uint64 // the message's position in the order of arrival
 }
 
 // sendParts sends a message in parts, each after the last one has been acknowledged. It returns
@@ -87,7 +87,7 @@ func (t *Transport) gather(from peer.Identity, part *pb.RaftPart) ([]byte, error
 			return nil, fmt.Errorf("message of %d bytes exceeds the limit of %d", part.GetSize(), messageBytes)
 		}
 		if p == nil && len(t.mu.receiving) >= partsReceiving {
-			t.forgetOldestLocked() // a live sender starts again
+			t.forgetOldestLocked() // the evicted message's sender, if it is alive, will send it again
 		}
 		t.mu.begun++
 		p = &parts{from: from.Incarnation, transfer: part.GetTransfer(), number: t.mu.begun}

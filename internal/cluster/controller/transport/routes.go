@@ -26,7 +26,8 @@ import (
 func RaftID(directory [16]byte) uint64 {
 	sum := sha256.Sum256(directory[:])
 	id := binary.BigEndian.Uint64(sum[:8])
-	// 0 means no node, and Raft uses the highest IDs itself (LocalAppendThread, LocalApplyThread).
+	// Avoid 0, which means no node, and the highest IDs, which Raft uses itself (LocalAppendThread,
+	// LocalApplyThread).
 	return max(1, id&^(1<<63))
 }
 
@@ -34,9 +35,9 @@ func RaftID(directory [16]byte) uint64 {
 type routes struct {
 	broker    map[uint64]kafka.BrokerID // by Raft ID
 	member    map[kafka.BrokerID]route
-	override  map[kafka.BrokerID]string // configured addresses
+	override  map[kafka.BrokerID]string // configured addresses, which take precedence over registered ones
 	learned   []learned                 // members that the image does not have, oldest first
-	forwarded int                       // commands forwarded to any member
+	forwarded int                       // number of commands forwarded to an arbitrary member; rotates the first choice
 }
 
 // learned is a member that is missing from this node's image, and known only from its Raft
@@ -53,8 +54,8 @@ type learned struct {
 // keeps sending Raft messages, and is learned, too.
 const learnedMax = 8
 
-// route is the address in use for a broker. image is the address that the metadata had when the
-// route was set, so that a newly registered address is noticed.
+// route is the address in use for a broker. Its field image is the broker's address in the metadata
+// when the route was set, so that a newly registered address is noticed.
 type route struct {
 	address, image string
 }
@@ -204,8 +205,8 @@ func (t *Transport) brokerOfLocked(raftID uint64) (kafka.BrokerID, bool) {
 	return kafka.NoLeader, false
 }
 
-// members returns the known brokers in ascending order, and how often it was called before, so that
-// callers can rotate through them.
+// members returns the known brokers in ascending order, and the number of earlier calls, which lets
+// callers rotate through the brokers.
 func (t *Transport) members() ([]kafka.BrokerID, int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -215,8 +216,8 @@ func (t *Transport) members() ([]kafka.BrokerID, int) {
 }
 
 const (
-	seekInterval = 2 * time.Second // between two contacts to the address in cluster.join
-	seekTimeout  = 8 * time.Second // for the answer
+	seekInterval = 2 * time.Second // time between two calls to the address in cluster.join
+	seekTimeout  = 8 * time.Second // how long to wait for the answer
 )
 
 // seek contacts the address in cluster.join while this node knows no leader. If all nodes have new

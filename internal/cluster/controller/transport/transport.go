@@ -62,7 +62,7 @@ type Receiver interface {
 type Sender int
 
 const (
-	SenderUnknown Sender = iota // the message has another recipient or a false sender
+	SenderUnknown Sender = iota // the message is for another node, or its sender's ID is false
 	SenderMember                // the sender considers itself a member
 	SenderLeader                // the sender leads, in a term that is not outdated
 )
@@ -84,14 +84,14 @@ type Transport struct {
 		sync.Mutex
 		controller Receiver // nil before Attach and after Run
 		greeter    Greeter  // nil before Begin
-		join       string   // as configured
+		join       string   // the address in cluster.join
 		routes     routes
 		receiving  map[kafka.BrokerID]*parts
-		sending    map[kafka.BrokerID]bool // a large message is being sent
+		sending    map[kafka.BrokerID]bool // the brokers to which a large message is being sent
 		transfers  uint64
-		begun      uint64 // large messages that other nodes began to send
+		begun      uint64 // number of large messages that other nodes have begun to send
 	}
-	work service.Group // seek, and the senders of large messages
+	work service.Group // runs the method seek, and the senders of large messages
 }
 
 // New returns a Transport and registers its handlers. Call it before the peer node starts.

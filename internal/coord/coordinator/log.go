@@ -22,8 +22,9 @@ type Log interface {
 	// Read appends whole batches to dst, from the first one with a record at or after the offset
 	// from. It appends at least one batch, unless compaction removed all up to the log end offset.
 	Read(dst []byte, from kafka.Offset, maxBytes int) ([]byte, error)
-	// LeaseValid reports whether this node may answer reads that no commit confirms. Otherwise
-	// another broker may lead the partition and have newer records.
+	// LeaseValid reports whether this node may answer a read without waiting for a commit that
+	// confirms its leadership. If not, another broker may lead the partition and have newer
+	// records.
 	LeaseValid() bool
 	// Watch signals w, without blocking, when the result of Offsets may have changed, until unwatch
 	// is called.

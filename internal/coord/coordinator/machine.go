@@ -61,7 +61,7 @@ type Tx struct {
 type output struct {
 	records  []Record
 	producer *kafka.Producer        // owns the records' transaction; nil outside a transaction
-	marker   *record.EndTransaction // ends the producer's transaction; excludes records
+	marker   *record.EndTransaction // ends the producer's transaction; if set, there are no records
 }
 
 // NewTx returns a Tx for tests of machines; see [Tx.Take].
@@ -70,9 +70,9 @@ func NewTx(now time.Time, timers *Timers) *Tx { return &Tx{Now: now, timers: tim
 // Millis returns Now in milliseconds since 1970.
 func (tx *Tx) Millis() int64 { return tx.Now.UnixMilli() }
 
-// Append writes a record and keeps its slices. The operation changes the state itself. All records
-// of an operation are in one batch, unless they exceed Options.BatchMax: then a failover can keep
-// only the first ones.
+// Append writes a record and keeps its slices. The operation itself must apply the change to the
+// machine's state. All records of an operation are in one batch, unless they exceed
+// Options.BatchMax: then a failover can keep only the first ones.
 func (tx *Tx) Append(rec Record) { tx.out.records = append(tx.out.records, rec) }
 
 // Appended returns the number of records so far.
@@ -157,7 +157,7 @@ func (t *Timers) set(key TimerKey, deadline time.Time, op func(*Tx)) {
 
 // delay extends all deadlines.
 func (t *Timers) delay(d time.Duration) {
-	for _, e := range t.heap { // keeps the heap's order
+	for _, e := range t.heap { // every deadline moves equally, so the heap stays in order
 		e.deadline = e.deadline.Add(d)
 	}
 }

@@ -200,8 +200,8 @@ const (
 	partitionsCluster = 16
 )
 
-// PartitionsOf returns the number of partitions of a new internal topic in a cluster with this
-// number of nodes: configured, unless configured is -1.
+// PartitionsOf returns the number of partitions of a new internal topic. That is the argument
+// configured or, if that is -1, a default for a cluster with this number of nodes.
 func PartitionsOf(configured int32, nodes int) int32 {
 	switch {
 	case configured > 0:

@@ -44,13 +44,13 @@ const (
 	loadsMax = 8 // shards that replay their logs at the same time
 )
 
-// BatchBytesMax is the size above which larger batches save no more time.
+// BatchBytesMax is the size above which larger batches bring no further speedup.
 const BatchBytesMax = 512 << 10
 
 // Runtime runs the shards of one internal topic that this node leads.
 type Runtime[M Machine] struct {
 	opts    Options[M]
-	running service.Group   // the shards
+	running service.Group   // the goroutines of the shards
 	loads   chans.Semaphore // has one element for each shard that replays its log
 
 	mu struct {
@@ -86,7 +86,7 @@ func (r *Runtime[M]) Elect(partition int32, epoch kafka.LeaderEpoch) {
 	s := newShard(r, partition, epoch)
 	started := r.running.Go(func(ctx context.Context) {
 		if old != nil {
-			<-old.gone // at most one machine per partition
+			<-old.gone // wait, so that a partition never has two machines
 		}
 		s.run(ctx)
 	})
@@ -241,7 +241,7 @@ func (p *Promise[R]) Begun() bool {
 	if !p.Done() {
 		return true
 	}
-	<-p.done // is closed right after Done becomes true
+	<-p.done // done is closed right after Done becomes true
 	return !NeverBegun(p.err)
 }
 

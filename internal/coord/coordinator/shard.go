@@ -49,7 +49,7 @@ type shard[M Machine] struct {
 	alarm   clock.Timer
 	armed   time.Time // deadline of alarm; zero if it is not set
 	blocked time.Time // when the open batch became full; zero if it is not full
-	open    batch     // collects operations while others are in flight
+	open    batch     // collects operations while earlier batches are in flight
 	flight  []batch   // appended and not committed, in order
 	refused refusal   // retry state after a failed append of open
 	end     kafka.Offset
@@ -76,9 +76,9 @@ type operation[M Machine] struct {
 // batch is a sequence of operations that are appended together, with the answers that wait for its
 // commit.
 type batch struct {
-	written  []output // by operation
+	written  []output // the output of each operation that writes
 	bytes    int
-	records  kafka.Offset // their number
+	records  kafka.Offset // the number of records in written
 	answers  []settler
 	hooks    []func() // see Tx.OnCommit
 	ops      int
@@ -168,7 +168,7 @@ func (s *shard[M]) run(ctx context.Context) {
 		}
 		level := slog.LevelWarn
 		if errors.Is(ResponseError(err), kafka.ErrNotCoordinator) {
-			level = slog.LevelDebug // Resign follows
+			level = slog.LevelDebug // the runtime is about to get a Resign call
 		}
 		backoff := pace.Backoff(backoffMin, backoffMax, failures)
 		log.Log(s.ctx, level, "coordinator shard failed, reloading", "error", err, "backoff", backoff)

@@ -124,7 +124,7 @@ func (s *shard[M]) perform(m M, op operation[M]) {
 	case writes || len(s.open.written) > 0:
 		if writes {
 			s.open.written = append(s.open.written, tx.out)
-			s.open.records += kafka.Offset(max(len(tx.out.records), 1)) // a marker is one
+			s.open.records += kafka.Offset(max(len(tx.out.records), 1)) // a marker counts as one record
 			for _, r := range tx.out.records {
 				s.open.bytes += recordBytes(r)
 			}
@@ -135,7 +135,7 @@ func (s *shard[M]) perform(m M, op operation[M]) {
 		s.flight[len(s.flight)-1].park(&tx)
 		return
 	}
-	for _, f := range tx.committed { // no uncommitted records
+	for _, f := range tx.committed { // all records are committed, so the hooks can run now
 		f()
 	}
 	if !s.log.LeaseValid() {
@@ -195,7 +195,7 @@ func (s *shard[M]) flush() error {
 // zero after a successful append.
 type refusal struct {
 	again   time.Time // time of the next attempt
-	retries int       // scheduled so far
+	retries int       // retries scheduled so far
 	until   time.Time // deadline for all attempts
 }
 

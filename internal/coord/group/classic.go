@@ -47,9 +47,9 @@ type classic struct {
 	id           string
 	state        State
 	previous     State
-	stateSince   int64 // milliseconds; -1 if unknown
+	stateSince   int64 // when the state last changed, in milliseconds; -1 if unknown
 	protocolType string
-	protocol     *string // chosen for this generation
+	protocol     *string // the protocol chosen for this generation
 	generation   int32
 	leader       string // member ID; "" for none
 

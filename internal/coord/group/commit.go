@@ -16,16 +16,16 @@ import (
 type Commit struct {
 	Group           string
 	Version         int16
-	Generation      int32 // -1 without group membership
+	Generation      int32 // -1 if the client is not a member of the group
 	MemberID        string
 	InstanceID      *string
-	RetentionMillis int64 // -1 for the retention of the configuration
+	RetentionMillis int64 // -1 to use the configured retention
 	Topics          []CommitTopic
 	// Copied marks offsets that come from another cluster. Such a commit needs no member and is
 	// accepted even if the group has members.
 	Copied bool
 
-	linked bool // see committed
+	linked bool // the offsets are copied from the source of a link
 }
 
 // CommitTopic is a topic of a Commit.
@@ -223,7 +223,7 @@ type Copy struct {
 
 // NotCopied lists the topics in which a copy left the group's local offsets unchanged.
 type NotCopied struct {
-	InUse []string // members read them here
+	InUse []string // members in this cluster read these topics
 	Ahead []string // a client has committed a higher offset here
 }
 

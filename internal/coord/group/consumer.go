@@ -25,8 +25,8 @@ const (
 type consumerGroup struct {
 	memberTable[*consumerMember]       // the members are immutable
 	hash                         int64 // hash of the subscribed topics' metadata in this epoch
-	// partitionsHash is hash without racks. It is not stored: 0 after a load, until the
-	// subscriptions are resolved.
+	// partitionsHash is like the field hash, but ignores racks. It is not stored: 0 after a load,
+	// until the subscriptions are resolved.
 	partitionsHash int64
 	legacy         bool // the log has a record of kind partitionMetadataKind
 
@@ -41,7 +41,7 @@ type consumerGroup struct {
 	// sizes. Such a member is removed at its next heartbeat.
 	unstorable map[string]int
 
-	permissions Permissions // limit the matches of regular expressions; unknown after a replay
+	permissions Permissions // limit which topics the regular expressions match; unknown after a replay
 }
 
 // consumerMember is a member of a consumer group. It is immutable.
@@ -182,7 +182,7 @@ func (g *consumerGroup) state() string {
 	case g.epoch > g.targetEpoch:
 		return stateAssigning
 	}
-	for _, mb := range g.members { // in any order
+	for _, mb := range g.members { // map order does not matter here
 		if !mb.reconciledTo(g.targetEpoch) {
 			return stateReconciling
 		}
@@ -203,7 +203,7 @@ func (g *consumerGroup) settled() bool {
 	if g.epoch > g.targetEpoch {
 		return false
 	}
-	for _, mb := range g.members { // in any order
+	for _, mb := range g.members { // map order does not matter here
 		if !mb.away() && !mb.reconciledTo(g.targetEpoch) {
 			return false
 		}
@@ -215,7 +215,7 @@ func (g *consumerGroup) settled() bool {
 // default if no member requests an assignor.
 func (m *Machine) assignorOf(g *consumerGroup) string {
 	votes := map[string]int{}
-	for _, mb := range g.members { // in any order
+	for _, mb := range g.members { // map order does not matter here
 		if mb.assignor != nil {
 			votes[*mb.assignor]++
 		}
@@ -231,12 +231,12 @@ func (m *Machine) assignorOf(g *consumerGroup) string {
 
 // subscribesTo reports whether any member subscribes to the topic.
 func (g *consumerGroup) subscribesTo(topic string) bool {
-	for _, r := range g.regexes { // in any order
+	for _, r := range g.regexes { // map order does not matter here
 		if _, ok := slices.BinarySearch(r.topics, topic); ok {
 			return true
 		}
 	}
-	for _, mb := range g.members { // in any order
+	for _, mb := range g.members { // map order does not matter here
 		if _, ok := slices.BinarySearch(mb.topics, topic); ok {
 			return true
 		}
@@ -247,7 +247,7 @@ func (g *consumerGroup) subscribesTo(topic string) bool {
 // classicMembers returns the number of members that use the classic protocol.
 func (g *consumerGroup) classicMembers() int {
 	n := 0
-	for _, mb := range g.members { // in any order
+	for _, mb := range g.members { // map order does not matter here
 		if mb.classic != nil {
 			n++
 		}

@@ -36,7 +36,7 @@ func (m *Machine) joinConsumer(tx *coordinator.Tx, g *consumerGroup, r *JoinRequ
 	if !g.supportsClassic(r) {
 		return nil, kafka.ErrInconsistentGroupProtocol
 	}
-	if unknown && r.InstanceID == nil && r.Version >= 4 { // KIP-394
+	if unknown && r.InstanceID == nil && r.Version >= 4 { // the client must join again with its new ID (KIP-394)
 		return joinError(id, kafka.ErrMemberIDRequired), nil
 	}
 	sub, ok := parseSubscription(r.protocols[0].metadata)
@@ -89,7 +89,7 @@ func (g *consumerGroup) supportsClassic(r *JoinRequest) bool {
 	all := g.classicMembers()
 	return slices.ContainsFunc(r.protocols, func(p protocol) bool {
 		n := 0
-		for _, mb := range g.members { // in any order
+		for _, mb := range g.members { // map order does not matter here
 			if mb.classic != nil && slices.ContainsFunc(mb.classic.protocols, func(o protocol) bool { return o.name == p.name }) {
 				n++
 			}
@@ -262,7 +262,7 @@ func (m *Machine) leaveConsumer(tx *coordinator.Tx, g *consumerGroup, leaving []
 		row := kmsg.NewLeaveGroupResponseMember()
 		row.MemberID, row.InstanceID = leaving[i].MemberID, leaving[i].InstanceID
 		id := row.MemberID
-		if id == "" { // from an administrator
+		if id == "" { // an administrator removes the member by its instance ID
 			id = staticID(g, row.InstanceID)
 		}
 		mb, err := g.find(id, row.InstanceID)
@@ -289,7 +289,7 @@ func (m *Machine) leaveConsumer(tx *coordinator.Tx, g *consumerGroup, leaving []
 
 // answerJoinConsumer answers JoinGroup to a consumer group.
 func (m *Machine) answerJoinConsumer(tx *coordinator.Tx, g *consumerGroup, r *JoinRequest, p *JoinPromise) {
-	if len(g.members) == 0 { // the request has a member ID
+	if len(g.members) == 0 { // an empty group cannot know the request's member ID
 		coordinator.Answer(tx, p, joinError(r.MemberID, kafka.ErrUnknownMemberID))
 		return
 	}
@@ -302,7 +302,7 @@ func (m *Machine) answerJoinConsumer(tx *coordinator.Tx, g *consumerGroup, r *Jo
 
 // answerSyncConsumer answers SyncGroup to a consumer group.
 func (m *Machine) answerSyncConsumer(tx *coordinator.Tx, g *consumerGroup, r *SyncRequest, p *SyncPromise) {
-	if r.Version >= 5 && (r.ProtocolType == nil || r.Protocol == nil) { // KIP-559
+	if r.Version >= 5 && (r.ProtocolType == nil || r.Protocol == nil) { // required since version 5 (KIP-559)
 		coordinator.Answer(tx, p, syncError(kafka.ErrInconsistentGroupProtocol))
 		return
 	}

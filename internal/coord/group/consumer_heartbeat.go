@@ -15,7 +15,7 @@ import (
 )
 
 // ConsumerHeartbeatRequest is a ConsumerGroupHeartbeat request (KIP-848) with its client. The
-// machine keeps its strings.
+// machine keeps references to the request's strings.
 type ConsumerHeartbeatRequest struct {
 	*kmsg.ConsumerGroupHeartbeatRequest
 	ClientID    string

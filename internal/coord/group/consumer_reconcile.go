@@ -128,7 +128,7 @@ type epochAssignment []epochTopic
 type epochTopic struct {
 	topic      kafka.TopicID
 	partitions []int32
-	epochs     []int32 // parallel to partitions
+	epochs     []int32 // the epoch of each element of partitions
 }
 
 // assignedIn returns the partitions of a, all received in one epoch.

@@ -57,7 +57,7 @@ func memberRecord(group string, mb *consumerMember) coordinator.Record {
 	if mb.classic == nil {
 		return coordinator.Record{Key: kindKey(memberKind, group, mb.id), Value: noTags(v)}
 	}
-	c := kbin.AppendUvarint(nil, 1) // a nullable struct that is not null
+	c := kbin.AppendUvarint(nil, 1) // marks a nullable struct as not null
 	c = kbin.AppendInt32(c, mb.classic.sessionTimeout)
 	c = kbin.AppendCompactArrayLen(c, len(mb.classic.protocols))
 	for _, p := range mb.classic.protocols {
@@ -111,7 +111,7 @@ func assignmentBytesMax(group, member string, a assign.Assignment) int {
 	const (
 		fields    = 64      // fixed fields of key and value, without the names
 		topic     = 16 + 17 // the ID, three lengths and the tags
-		partition = 4 + 4   // with its epoch
+		partition = 4 + 4   // a partition number and its epoch
 	)
 	n := fields + len(group) + len(member)
 	for i := range a {
@@ -164,15 +164,15 @@ func (g *consumerGroup) tombstones(tx *coordinator.Tx) {
 	tx.Append(tombstone(epochKind, g.id))
 }
 
-// markRecord stores newPartitions.mark. It is encoded as a regular expression of the group with the
-// empty name. That group cannot exist, so other releases ignore the record.
+// markRecord stores newPartitions.mark. It is encoded as a regular expression record of a group
+// whose name is empty. That group cannot exist, so other releases ignore the record.
 func markRecord(at kafka.Offset, millis int64) coordinator.Record {
 	return regexRecord("", "", resolvedRegex{version: int64(at), time: millis})
 }
 
 func replayedConsumerGroup(id string) *consumerGroup {
 	g := newConsumerGroup(id)
-	g.owners = nil // until indexOwners
+	g.owners = nil // indexOwners rebuilds it
 	return g
 }
 

@@ -264,8 +264,8 @@ func (s *subscriptions) of(mb *consumerMember) []kafka.TopicID {
 // topicHashes are hashes of everything that the assignment depends on apart from the members; 0
 // without subscribed topics. Kafka computes its hash differently, but the two are never compared.
 type topicHashes struct {
-	partitions int64 // covers the IDs and partitions of the subscribed topics
-	all        int64 // also covers the replicas' racks if any member has a rack
+	partitions int64 // hash of the IDs and partitions of the subscribed topics
+	all        int64 // like partitions, but includes the replicas' racks if any member has a rack
 	moving     bool  // racks are hashed and may change again: replicas are moving
 }
 
@@ -307,7 +307,7 @@ func (m *Machine) hashTopics(g *consumerGroup) topicHashes {
 type resolvedRegex struct {
 	topics  []string // sorted
 	version int64    // metadata offset at which the topics were resolved
-	time    int64    // milliseconds
+	time    int64    // when the topics were resolved, in milliseconds
 }
 
 // subscribe updates the group's regular expressions after a member has changed its expression. A
@@ -324,7 +324,7 @@ func (m *Machine) subscribe(tx *coordinator.Tx, g *consumerGroup, old, next stri
 
 // usedRegexes returns the regular expressions of the members, sorted.
 func (g *consumerGroup) usedRegexes() (patterns []string) {
-	for _, mb := range g.members { // in any order
+	for _, mb := range g.members { // map order does not matter here
 		if mb.regex != "" {
 			patterns = append(patterns, mb.regex)
 		}

@@ -74,8 +74,8 @@ func (m *Machine) List(states, types []string) []kmsg.ListGroupsResponseGroup {
 	return out
 }
 
-// ConsumerDescribe returns the description of a consumer group: GROUP_ID_NOT_FOUND for an unknown
-// or a classic group.
+// ConsumerDescribe returns the description of a consumer group. The error is GROUP_ID_NOT_FOUND for
+// an unknown or a classic group.
 func (m *Machine) ConsumerDescribe(id string) kmsg.ConsumerGroupDescribeResponseGroup {
 	row := kmsg.NewConsumerGroupDescribeResponseGroup()
 	row.Group = id

@@ -181,12 +181,12 @@ func (m *Machine) joinExisting(tx *coordinator.Tx, g *classic, r *JoinRequest, p
 	mb := g.byID[r.MemberID]
 	switch {
 	case g.state == PreparingRebalance:
-		m.updateMember(tx, g, r, mb, p, "") // not a new cause
+		m.updateMember(tx, g, r, mb, p, "") // the running rebalance already has its cause
 	case g.state == CompletingRebalance && !mb.matches(r.protocols):
 		m.updateMember(tx, g, r, mb, p, "member changed its subscription")
-	case g.state == CompletingRebalance: // a retry
+	case g.state == CompletingRebalance: // the member repeats its request
 		coordinator.Answer(tx, p, g.joined(mb, g.leader == mb.id))
-	case g.state == Stable && g.leader == mb.id: // leaders request a new assignment this way, for example after a change of a topic
+	case g.state == Stable && g.leader == mb.id: // leaders rejoin to request a new assignment, for example after a topic has changed
 		m.updateMember(tx, g, r, mb, p, "leader joined again")
 	case g.state == Stable && !mb.matches(r.protocols):
 		m.updateMember(tx, g, r, mb, p, "member changed its subscription")

@@ -21,18 +21,18 @@ type Limits struct {
 	MinSessionTimeout     time.Duration
 	MaxSessionTimeout     time.Duration
 	InitialRebalanceDelay time.Duration
-	MaxSize               int // members of a group
+	MaxSize               int // the maximum number of members in a group
 	// OffsetsRetention is how long unused offsets outlive their topic's retention; negative means
 	// unlimited.
 	OffsetsRetention      time.Duration
 	OffsetsRetentionCheck time.Duration // interval between checks; 0 disables the checks
-	OffsetMetadataMax     int           // UTF-16 code units of a committed offset's metadata
+	OffsetMetadataMax     int           // size limit of a committed offset's metadata, in UTF-16 code units
 	RecordMaxBytes        int           // size limit of one record, from max.message.bytes of __consumer_offsets
 	// DataRetention returns how long a topic keeps its records: negative if unlimited, 0 if the
 	// topic does not exist.
 	DataRetention func(topic string) time.Duration
-	// HasRecord reports whether a partition may have the record at an offset. Nil is the same as
-	// false.
+	// HasRecord reports whether a partition may have the record at an offset. A nil function counts
+	// as always false.
 	HasRecord func(kafka.TopicPartition, kafka.Offset) bool
 	// Consumer returns the limits of a consumer group (KIP-848).
 	Consumer func(group string) ConsumerLimits
@@ -46,7 +46,7 @@ type Limits struct {
 type ConsumerLimits struct {
 	SessionTimeout    time.Duration
 	HeartbeatInterval time.Duration
-	MaxSize           int      // members
+	MaxSize           int      // the maximum number of members in a group
 	Assignors         []string // the assignors that members may choose; the first is the default
 	MigrationPolicy   string   // bidirectional, upgrade, downgrade or disabled
 }
@@ -92,7 +92,7 @@ func (m *Machine) Loaded(tx *coordinator.Tx) {
 	maps.DeleteFunc(m.classics, func(id string, g *classic) bool { return g.implied && m.offsets[id] == nil })
 	for _, id := range slices.Sorted(maps.Keys(m.groups)) {
 		if m.groups[id].loaded(m, tx) {
-			delete(m.classics, id) // it was created only for the offsets
+			delete(m.classics, id) // the group was created only to hold offsets
 		} else {
 			delete(m.groups, id)
 		}

@@ -18,7 +18,7 @@ import (
 // have everything else in common: this file, and replayMembers.
 type heartbeatGroup interface {
 	anyGroup
-	// base and causes are those of the group's memberTable.
+	// base and causes are implemented by the group's memberTable.
 	base() *membership
 	causes(member, cause string) Rebalance
 	// remove removes a member with its assignments. It writes no record.
@@ -44,12 +44,13 @@ const (
 	epochStaticLeave = -2 // in a request and in the log: a static member has left temporarily
 )
 
-// protocolKinds are the kinds of records that each heartbeat protocol has under its own numbers.
+// protocolKinds are the kinds of the records that all heartbeat protocols have. Each protocol uses
+// its own numbers for them.
 type protocolKinds struct {
-	epoch       int16 // the group exists while it has this record
+	epoch       int16 // the record kind of the group epoch; the group exists while it has this record
 	targetEpoch int16
-	member      [3]int16 // a member's records, in the order in which they are removed
-	noTarget    int32    // the target epoch of a group without that record
+	member      [3]int16 // the kinds of a member's records, in the order in which they are removed
+	noTarget    int32    // the target epoch to assume while the group has no record of its target
 }
 
 // membership is the part of a memberTable that does not depend on the type of the members.
@@ -156,8 +157,8 @@ func (m *Machine) removeMembers(tx *coordinator.Tx, g heartbeatGroup, ids []stri
 	}
 }
 
-// removeAfter removes the member that key names once d has passed. If still is not nil, it must
-// return true at that time.
+// removeAfter removes the member that key names once d has passed. If the function still is not
+// nil, the member is removed only if it returns true at that time.
 func (m *Machine) removeAfter(tx *coordinator.Tx, g heartbeatGroup, key coordinator.TimerKey, d time.Duration, cause string, still func() bool) {
 	tx.After(key, d, func(tx *coordinator.Tx) {
 		t, member := g.base(), key.B

@@ -59,7 +59,7 @@ func (m *Machine) upgraded(old *classic, limits *Limits, c *ConsumerLimits) (*co
 			}
 		}
 	}
-	for range g.indexOwners() { // the leader's assignment is invalid
+	for range g.indexOwners() { // the leader has assigned a partition twice
 		return nil, nil, kafka.ErrGroupIDNotFound.With("Cannot upgrade classic group %s to consumer group because its leader has assigned a "+
 			"partition to two members.", old.id)
 	}
@@ -111,7 +111,7 @@ func (m *Machine) upgrade(tx *coordinator.Tx, old *classic, g *consumerGroup) {
 		m.answerSync(tx, mb, syncError(kafka.ErrRebalanceInProgress))
 		m.restartSession(tx, g, mb.id, millis(mb.sessionTimeout))
 	}
-	for id := range old.pendingJoin { // in any order
+	for id := range old.pendingJoin { // map order does not matter here
 		tx.Cancel(sessionKey(old.id, id))
 	}
 	tx.Cancel(joinKey(old.id))
@@ -152,8 +152,9 @@ func (m *Machine) mayDowngrade(next *classic) bool {
 }
 
 // downgrade replaces the consumer group by a classic group without the removed members and starts a
-// rebalance. It returns false, without any change, unless the last members of the consumer protocol
-// are among the removed, others stay, and the configuration allows it.
+// rebalance. It does so only if the last members of the consumer protocol are among the removed,
+// other members stay, and the configuration allows it. Otherwise it changes nothing and returns
+// false.
 func (m *Machine) downgrade(tx *coordinator.Tx, g *consumerGroup, removed []string, why Rebalance) bool {
 	var staying []*consumerMember
 	for _, id := range g.order {

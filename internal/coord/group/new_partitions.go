@@ -161,12 +161,12 @@ func (m *Machine) topicsOf(group string) []string {
 		maps.Copy(topics, g.subscribed)
 	}
 	if c := m.consumer(group); c != nil {
-		for _, mb := range c.members { // in any order
+		for _, mb := range c.members { // map order does not matter here
 			for _, name := range mb.topics {
 				topics[name] = struct{}{}
 			}
 		}
-		for pattern := range c.regexes { // in any order
+		for pattern := range c.regexes { // map order does not matter here
 			for _, name := range m.patterns.Resolve(pattern, m.topics()) {
 				topics[name] = struct{}{}
 			}

@@ -17,11 +17,11 @@ import (
 type committed struct {
 	offset      kafka.Offset
 	commitTime  int64 // milliseconds
-	expireTime  int64 // milliseconds; -1 for the retention of the configuration
+	expireTime  int64 // milliseconds; -1 to use the configured retention
 	metadata    string
 	topicID     kafka.TopicID
 	partition   int32
-	leaderEpoch kafka.LeaderEpoch // of the last consumed record; NoLeaderEpoch if unknown
+	leaderEpoch kafka.LeaderEpoch // the epoch of the last consumed record; NoLeaderEpoch if unknown
 	place       kafka.Offset      // position in the log relative to other commits, see transactions.written
 	linked      bool              // copied from the source of a link, not committed by a client here
 	transacted  bool              // versions is set, or was for an earlier value
@@ -189,12 +189,12 @@ func (m *Machine) dropTopics(tx *coordinator.Tx, key coordinator.TimerKey,
 	affected func(*groupOffsets) bool, drop func(topic string, c *committed) bool, deleted func(kafka.TopicID) bool,
 ) {
 	var ids []string
-	for id, o := range m.offsets { // in any order
+	for id, o := range m.offsets { // map order does not matter here
 		if affected(o) {
 			ids = append(ids, id)
 		}
 	}
-	for id, g := range m.groups { // in any order
+	for id, g := range m.groups { // map order does not matter here
 		if g, ok := g.(*shareGroup); ok && slices.ContainsFunc(g.states.Topics(), deleted) {
 			ids = append(ids, id)
 		}
@@ -271,7 +271,7 @@ type FetchedOffset struct {
 	Offset      kafka.Offset
 	LeaderEpoch kafka.LeaderEpoch
 	Metadata    string
-	Pending     bool // an open transaction has another offset of the partition
+	Pending     bool // an open transaction has committed another offset for the partition
 }
 
 // Fetch returns committed offsets: those of the given topics, or all offsets if topics is nil. An

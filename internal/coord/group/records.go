@@ -62,7 +62,7 @@ func emptyGroupRecord(g *classic) coordinator.Record {
 func groupTombstone(id string) coordinator.Record { return coordinator.Record{Key: groupKey(id)} }
 
 func (g *classic) tombstones(tx *coordinator.Tx) {
-	for member := range g.pendingJoin { // in any order
+	for member := range g.pendingJoin { // map order does not matter here
 		tx.Cancel(sessionKey(g.id, member))
 	}
 	tx.Append(groupTombstone(g.id))
@@ -74,7 +74,8 @@ func offsetKey(group, topic string, partition int32) []byte {
 	return key.AppendTo(make([]byte, 0, 10+len(group)+len(topic)))
 }
 
-// linkedTag marks committed.linked in the value of an offset. Kafka counts its tags from 0.
+// linkedTag is the tagged field that stores committed.linked in an offset's record. Kafka counts
+// its own tags from 0, so they do not collide.
 const linkedTag = 10_000
 
 func offsetRecord(group, topic string, c *committed) coordinator.Record {
@@ -119,7 +120,7 @@ func (m *Machine) Replay(rec coordinator.Replayed) error {
 		return replayMembers(m, rec, &consumerKinds, replayedConsumerGroup)
 	case shareMemberKind, shareEpochKind, shareTargetEpochKind, shareTargetKind, shareAssignmentKind, sharestore.TopicKind, sharestore.StateKind:
 		return replayMembers(m, rec, &shareKinds, newShareGroup)
-	default: // as in Kafka: another version may have written the record
+	default: // skip it, as Kafka does: another version may have written the record
 		m.logger.Warn("ignored record of unknown kind", "kind", kind, "offset", int64(rec.Offset))
 		return nil
 	}

@@ -255,7 +255,7 @@ func (s *Service) bounds() *bounds {
 	}
 	resolved := c.Topic
 	if topic != nil {
-		resolved, _ = c.ResolveTopic(topic.Config) // unknown keys were logged
+		resolved, _ = c.ResolveTopic(topic.Config) // unknown keys were logged elsewhere
 	}
 	// An append must fit in a segment, and may have a batch of other operations before the large
 	// record.

@@ -31,9 +31,9 @@ func CheckShares(img *metadata.Image) error {
 type ShareLimits struct {
 	SessionTimeout    time.Duration
 	HeartbeatInterval time.Duration
-	MaxSize           int // members
+	MaxSize           int // the maximum number of members in a group
 	Hold              config.Hold
-	StartsAtEnd       bool // in partitions without a state
+	StartsAtEnd       bool // a partition without a state is read from its end
 	NewHolds          bool // a group that is created now holds retention by default
 }
 
@@ -50,8 +50,8 @@ func (s *Service) shareLimits(group string) ShareLimits {
 // share partitions, so nothing has to be revoked first: each member gets its target at its next
 // heartbeat. The group never expires.
 type shareGroup struct {
-	memberTable[*shareMember]       // the epoch is 0 during a replay, until the group's own record
-	hash                      int64 // of the subscribed topics in this epoch
+	memberTable[*shareMember]       // during a replay, the epoch is 0 until the group's own record is read
+	hash                      int64 // hash of the subscribed topics in this epoch
 	states                    sharestore.Table
 
 	holdsByDefault bool    // see config.HoldIfNew
@@ -60,7 +60,7 @@ type shareGroup struct {
 
 // shareMember is a member of a share group. Its slices are immutable.
 type shareMember struct {
-	id            string // "" during a replay, until the member's own record
+	id            string // during a replay, "" until the member's own record is read
 	rack          *string
 	clientID      string
 	clientHost    string
@@ -111,8 +111,9 @@ func (m *Machine) ensureShareGroup(tx *coordinator.Tx, id string) (*shareGroup, 
 	return m.shareGroup(id)
 }
 
-// checkWithoutOffsets returns GROUP_ID_NOT_FOUND if the ID of a missing group has offsets, which a
-// share group cannot have. Offsets in an open transaction outlive their classic group.
+// checkWithoutOffsets returns GROUP_ID_NOT_FOUND if no group has the ID but offsets exist for it,
+// because a share group cannot have offsets. That happens because offsets in an open transaction
+// outlive their classic group.
 func (m *Machine) checkWithoutOffsets(id string) error {
 	if m.offsets[id] != nil || len(m.txns.pendingOf(&id)) > 0 {
 		return kafka.ErrGroupIDNotFound.With("Group %s is not a share group: a transaction commits offsets for it.", id)
@@ -126,7 +127,7 @@ func (g *shareGroup) remove(member string) { g.deleteMember(member) }
 func (g *shareGroup) removable() bool { return false }
 
 func (g *shareGroup) subscribesTo(topic string) bool {
-	for _, mb := range g.members { // in any order
+	for _, mb := range g.members { // map order does not matter here
 		if _, ok := slices.BinarySearch(mb.topics, topic); ok {
 			return true
 		}

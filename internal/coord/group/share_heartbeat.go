@@ -16,8 +16,8 @@ import (
 	"chronik/internal/coord/group/assign"
 )
 
-// ShareHeartbeatRequest is a ShareGroupHeartbeat request with its client. The machine keeps its
-// strings.
+// ShareHeartbeatRequest is a ShareGroupHeartbeat request with its client. The machine keeps
+// references to the request's strings.
 type ShareHeartbeatRequest struct {
 	*kmsg.ShareGroupHeartbeatRequest
 	ClientID   string
@@ -77,7 +77,7 @@ func (m *Machine) ShareHeartbeat(tx *coordinator.Tx, r *ShareHeartbeatRequest) (
 	if err := m.updateShareMember(tx, g, mb, r); err != nil {
 		return nil, err
 	}
-	before, missed := mb.assigned, r.MemberEpoch != mb.epoch // the last response was lost
+	before, missed := mb.assigned, r.MemberEpoch != mb.epoch // the epochs differ if the last response was lost
 	m.advanceShare(tx, g, mb)
 	m.restartSession(tx, g, mb.id, limits.SessionTimeout)
 	m.watchDemands(tx, g, limits.HeartbeatInterval/2)
@@ -139,8 +139,8 @@ func (m *Machine) updateShareMember(tx *coordinator.Tx, g *shareGroup, mb *share
 
 func (mb *shareMember) client() string { return clientOf(mb.clientID, mb.clientHost) }
 
-// startEpoch must be called before writing the change that causes it: if a failover keeps only the
-// first records, the next coordinator must still compute a new target.
+// startEpoch must be called before writing the change that causes the new epoch: if a failover
+// keeps only the first records, the next coordinator must still compute a new target.
 func (g *shareGroup) startEpoch(m *Machine, tx *coordinator.Tx, why Rebalance) {
 	g.epoch++
 	g.hash, g.stale = hashShared(g.input(m.topics()).Topics), false

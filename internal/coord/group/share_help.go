@@ -15,8 +15,8 @@ import (
 // which keeps the number of sessions and fetches low. With 8 members and 8 partitions, a burst in
 // one partition would then be left to one member while 7 are idle. So twice in each heartbeat
 // interval, the coordinator asks the partition leaders for their backlogs. A member whose own
-// partitions have no backlog is also assigned one that has: it "helps" there. The leader keeps the
-// order of keys, no matter who fetches.
+// partitions have no backlog is also assigned a partition with a backlog: it "helps" there. The
+// leader keeps the order of keys, no matter who fetches.
 
 // helpLinger is how long a member keeps helping in a partition after its backlog has ended, in case
 // of another burst.
@@ -25,7 +25,7 @@ const helpLinger = time.Minute
 // Demand describes the backlog of a share partition: the records that one more member could fetch
 // now.
 type Demand struct {
-	Ready     int64        // before Next
+	Ready     int64        // records before Next that are ready for delivery
 	Next, End kafka.Offset // the range that the leader has not taken from the log yet
 	Locked    bool         // members hold other records
 }
@@ -58,7 +58,7 @@ func (m *Machine) watchDemands(tx *coordinator.Tx, g *shareGroup, every time.Dur
 
 // divided reports whether some member's target lacks a partition of its subscribed topics.
 func (g *shareGroup) divided(topics Topics) bool {
-	for _, mb := range g.members { // in any order
+	for _, mb := range g.members { // map order does not matter here
 		n := 0
 		for _, name := range mb.topics {
 			n += int(topics.Partitions(name))
@@ -74,14 +74,14 @@ func (g *shareGroup) divided(topics Topics) bool {
 // members get the changes with their next heartbeats.
 func (m *Machine) help(tx *coordinator.Tx, g *shareGroup, now Demands) {
 	backlogs, helpers := map[kafka.TopicPartition]int64{}, map[kafka.TopicPartition]int64{}
-	for tp, d := range now { // in any order
+	for tp, d := range now { // map order does not matter here
 		if n := d.backlog(g.demands[tp]); n > 0 {
 			backlogs[tp] = n
 		}
 	}
 	g.demands = now
 	changed := false
-	for _, mb := range g.members { // in any order
+	for _, mb := range g.members { // map order does not matter here
 		for tp, needed := range mb.helps {
 			if backlogs[tp] > 0 {
 				mb.helps[tp] = tx.Now
@@ -110,7 +110,7 @@ func (m *Machine) help(tx *coordinator.Tx, g *shareGroup, now Demands) {
 			changed = true
 		}
 	}
-	if changed { // a new epoch lets a lost response be noticed; the history does not list it
+	if changed { // with a new epoch, a lost response is noticed; the history does not list this change
 		g.epoch++
 		tx.Append(g.epochRecord())
 	}

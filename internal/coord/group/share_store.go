@@ -22,8 +22,8 @@ import (
 // This file connects the sharestore.Table of each share group to the machine, and implements
 // sharestore.Coordinator.
 
-// ShareView is the durable state of a partition in the View of a share group. A partition has one
-// from the group's first fetch or reset on.
+// ShareView is the durable state of a partition in the View of a share group. A partition gets a
+// state with the group's first fetch or reset.
 type ShareView = sharestore.View
 
 // Shares returns the store of the states of all share groups of the cluster.
@@ -135,7 +135,7 @@ func (g *shareGroup) holds(l ShareLimits) bool {
 // a start offset in it, and those that may still start at one of its existing records.
 func (m *Machine) shareStarts(tp kafka.TopicPartition) (all []share.Progress) {
 	name, _ := m.topics().ByID(tp.Topic)
-	for id, other := range m.groups { // in any order
+	for id, other := range m.groups { // map order does not matter here
 		if g, ok := other.(*shareGroup); ok && g.states.Reads(tp.Topic) {
 			limits := m.limits().Share(id)
 			if p := g.states.Progress(tp, g.holds(limits)); p.Started || !limits.StartsAtEnd {
@@ -155,7 +155,7 @@ func (s *Service) ShareStarts(ctx context.Context, shard int32, tp kafka.TopicPa
 
 // sharedTopics returns the topics of all share groups, sorted.
 func (m *Machine) sharedTopics() (ids []kafka.TopicID) {
-	for _, other := range m.groups { // in any order
+	for _, other := range m.groups { // map order does not matter here
 		if g, ok := other.(*shareGroup); ok {
 			ids = append(ids, g.states.Topics()...)
 		}
@@ -184,7 +184,7 @@ func listing[R any](s *Service, group string, op func(*Machine, *coordinator.Tx)
 			_, err := committed.Wait(ctx)
 			if err == nil {
 				if err = s.shares.List(ctx, shard, ids); err != nil {
-					s.listAll(shard) // the states exist, whether or not the client repeats
+					s.listAll(shard) // the states exist even if the client does not retry, so keep trying
 				}
 			}
 			if err != nil {
@@ -215,8 +215,8 @@ func (s *Service) listAll(shard int32) {
 	})
 }
 
-// ShareOffsets returns the states of a share group; see sharestore.Table.Views. Any other ID has
-// none.
+// ShareOffsets returns the states of a share group; see sharestore.Table.Views. For an ID that is
+// not a share group's, there are none.
 func (m *Machine) ShareOffsets(group string) []ShareView {
 	if g, ok := m.groups[group].(*shareGroup); ok {
 		return g.states.Views(m.topics(), g.holds(m.limits().Share(group)))

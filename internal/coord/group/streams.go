@@ -22,7 +22,8 @@ const (
 	stateNotReady = "NotReady"
 	// notReadyFilter is Kafka's name for that state in the filter of ListGroups.
 	notReadyFilter = "not_ready"
-	// streamsFirstEpoch is the epoch before the first member, which has an empty target assignment.
+	// streamsFirstEpoch is a group's epoch before its first member joins. The target assignment of
+	// that epoch is empty.
 	streamsFirstEpoch = 1
 )
 
@@ -40,13 +41,13 @@ type streamsGroup struct {
 
 	holders   streams.Holders
 	layout    *streams.Layout // nil after a replay, until the first heartbeat
-	recordMax int             // the size of a record with which layout was computed
+	recordMax int             // the record size limit with which layout was computed
 	endpoints *endpoints      // nil if outdated
 }
 
 // streamsInputs are the inputs of a target assignment other than the members.
 type streamsInputs struct {
-	hash      int64 // of the IDs and partition counts of the topology's topics
+	hash      int64 // hash of the IDs and partition counts of the topology's topics
 	validated int32 // the topology's epoch if the topics fit it, otherwise -1
 	standbys  int
 }
@@ -110,7 +111,7 @@ func (g *streamsGroup) state() string {
 	case g.epoch > g.targetEpoch:
 		return stateAssigning
 	}
-	for id := range g.members { // in any order
+	for id := range g.members { // map order does not matter here
 		if !g.progress[id].Reached(g.targetEpoch) {
 			return stateReconciling
 		}
@@ -170,8 +171,8 @@ func (s *Service) streamsLimits(group string) config.StreamsGroups {
 	return s.opts.Config.Load().ResolveStreamsGroup(own)
 }
 
-// StreamsHeartbeatRequest is a StreamsGroupHeartbeat request with its client. The machine keeps its
-// strings.
+// StreamsHeartbeatRequest is a StreamsGroupHeartbeat request with its client. The machine keeps
+// references to the request's strings.
 type StreamsHeartbeatRequest struct {
 	*kmsg.StreamsGroupHeartbeatRequest
 	ClientID   string
@@ -205,7 +206,7 @@ func (r *StreamsHeartbeatRequest) Prepare() (err error) {
 	}
 	r.owned = streams.TasksOf(r.ActiveTasks, r.StandbyTasks)
 	if t := r.Topology; t != nil {
-		// The copy has no unknown tags, which point into the request's frame.
+		// Copy the topology without its unknown tags, which point into the request's frame.
 		r.topology, err = streams.NewTopology(t.Epoch, fieldsOf(appendSubtopologies(nil, t.Subtopologies)).subtopologies())
 	}
 	return err
@@ -287,7 +288,7 @@ func (g *streamsGroup) validateHeartbeat(r *StreamsHeartbeatRequest, layout *str
 	if r.MemberEpoch != p.Epoch && (r.MemberEpoch != p.PreviousEpoch || r.owned == nil || !p.Assigned.Covers(r.owned)) {
 		return kafka.ErrFencedMemberEpoch.With("Member %s is in epoch %d, not %d. It must abandon its tasks and rejoin.", r.MemberID, p.Epoch, r.MemberEpoch)
 	}
-	for t := range r.owned { // in any order
+	for t := range r.owned { // map order does not matter here
 		// A member can still hold a task of a topic that was created again with fewer partitions.
 		if _, held := p.Holds(t); !held && layout.Problem == nil && (t.Partition < 0 || t.Partition >= layout.Tasks[t.Subtopology]) {
 			return kafka.ErrInvalidRequest.With("Member %s reports tasks that do not exist in the topology.", r.MemberID)

@@ -19,7 +19,7 @@ import (
 // StreamsDescription is the description of a streams group.
 type StreamsDescription struct {
 	kmsg.StreamsGroupDescribeResponseGroup
-	Topics []string // all topics that it names; the caller must not change the slice
+	Topics []string // all topics that the description names; the caller must not change the slice
 }
 
 // StreamsDescribe queues a description of one streams group.
@@ -144,7 +144,7 @@ func (g *streamsGroup) currentEndpoints(topics Topics) *endpoints {
 		return g.endpoints
 	}
 	tasks := map[endpoint]streams.Tasks{}
-	for id, mb := range g.members { // in any order
+	for id, mb := range g.members { // map order does not matter here
 		if at := mb.endpoint; at != nil {
 			if tasks[*at] == nil {
 				tasks[*at] = streams.Tasks{}

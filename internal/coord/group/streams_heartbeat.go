@@ -22,7 +22,8 @@ const streamsMemberMax = 32 << 10
 // StreamsAnswer is the result of a StreamsGroupHeartbeat.
 type StreamsAnswer struct {
 	*kmsg.StreamsGroupHeartbeatResponse
-	// Missing are the internal topics that the caller should create. It must not change them.
+	// Missing are the internal topics that the caller should create. The caller must not change the
+	// slice.
 	Missing []kmsg.TopicInfo
 }
 
@@ -67,7 +68,8 @@ func (m *Machine) StreamsHeartbeat(tx *coordinator.Tx, r *StreamsHeartbeatReques
 	p, resp := g.progress[r.MemberID], kmsg.NewPtrStreamsGroupHeartbeatResponse()
 	resp.MemberID, resp.MemberEpoch, resp.HeartbeatIntervalMillis = r.MemberID, p.Epoch, int32(c.HeartbeatInterval.Milliseconds())
 	resp.Status = g.statuses(u.member, delayed)
-	// A member that reports other tasks may have missed the answer with its assignment.
+	// A member that reports tasks other than its assigned ones may have missed the answer with its
+	// assignment.
 	if r.MemberEpoch == epochJoin || !before.Assigned.Same(p.Assigned) || r.owned != nil && !r.owned.Same(p.Assigned) {
 		resp.ActiveTasks, resp.StandbyTasks, resp.WarmupTasks = p.Assigned.Rows(streams.Active), p.Assigned.Rows(streams.Standby), []kmsg.TaskIDs{}
 	}
@@ -223,7 +225,7 @@ func (m *Machine) reconcileStreams(tx *coordinator.Tx, g *streamsGroup, mb *stre
 }
 
 func (g *streamsGroup) statuses(mb *streamsMember, delayed bool) []streams.Status {
-	all := []streams.Status{} // null would mean unchanged
+	all := []streams.Status{} // not nil, which tells the client that nothing has changed
 	if mb.topologyEpoch < g.topology.Epoch {
 		all = append(all, *streams.Statusf(streams.StaleTopology, "The member has topology epoch %d, the group %d.", mb.topologyEpoch, g.topology.Epoch))
 	}

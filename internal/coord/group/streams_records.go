@@ -31,7 +31,7 @@ var streamsKinds = protocolKinds{streamsEpochKind, streamsTargetEpochKind, [...]
 const (
 	tagValidated       = 0
 	tagAssignorConfigs = 1
-	tagShutdown        = 10_000 // not in Kafka
+	tagShutdown        = 10_000 // chronik's own tag; Kafka does not have it
 )
 
 const standbysConfig = "num.standby.replicas"
@@ -113,11 +113,11 @@ func appendTasks(v []byte, tasks streams.Tasks, withEpochs bool) []byte {
 func tasksBytesMax(l *streams.Layout) int {
 	const (
 		fields      = 64
-		subtopology = 24    // the lengths and the tags
-		task        = 4 + 4 // with its epoch
+		subtopology = 24    // bytes of a subtopology's lengths and tags
+		task        = 4 + 4 // bytes of a task and its epoch
 	)
 	n := fields + coordinator.NameMax
-	for id, tasks := range l.Tasks { // in any order
+	for id, tasks := range l.Tasks { // map order does not matter here
 		n += 4*(subtopology+len(id)) + int(tasks)*task
 	}
 	return n

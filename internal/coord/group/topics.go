@@ -133,7 +133,7 @@ func (m *Machine) TopicsChanged(names []string) {
 	if len(names) > affectedMax {
 		names = nil
 	}
-	for _, g := range m.groups { // in any order
+	for _, g := range m.groups { // map order does not matter here
 		g.topicsChanged(names)
 	}
 }

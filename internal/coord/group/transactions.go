@@ -41,7 +41,7 @@ type groupPartition struct {
 type producer struct {
 	epoch            kafka.ProducerEpoch
 	coordinatorEpoch int32
-	used             int64 // milliseconds
+	used             int64 // when the producer was last used, in milliseconds
 	offsets          map[groupPartition]committed
 	check            *TransactionCheck
 }
@@ -302,7 +302,7 @@ func (s *Service) EndTransaction(partition int32, p kafka.Producer, end record.E
 type versions struct {
 	plain   *committed // the value before the first of these transactions; nil if there was none
 	all     []version  // the last one is the current value
-	dropped bool       // there were more between plain and all
+	dropped bool       // versions between plain and all[0] were discarded
 }
 
 type version struct {

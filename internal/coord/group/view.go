@@ -26,8 +26,8 @@ type View struct {
 	Epoch      int32     // generation or group epoch
 	Protocol   string    // the protocol of a classic group, or the assignor
 	Members    []MemberView
-	Offsets    []OffsetView // by topic and partition
-	Shares     []ShareView  // of a share group, by topic and partition
+	Offsets    []OffsetView // sorted by topic and partition
+	Shares     []ShareView  // only for a share group; sorted by topic and partition
 	History    []Rebalance  // oldest first
 	WaitsFor   []string     // the events that the group waits for, as phrases
 	// Pending lists, by producer, the partitions (as TOPIC/PARTITION) whose offsets are in an open
@@ -57,7 +57,7 @@ type OffsetView struct {
 	Partition int32
 	Offset    kafka.Offset
 	Committed time.Time
-	Metadata  string // from the client
+	Metadata  string // the text that the client committed with the offset
 	Linked    bool   // copied from the source of a link, not committed by a client here
 	// Decision identifies the transaction that committed the offset, or is zero. If it is set,
 	// Before is the last value committed without a decision; nil if there is none.
@@ -314,8 +314,8 @@ func topicName(topics Topics, id kafka.TopicID) string {
 // toRevoke precedes the partitions in a member's WaitsFor text.
 const toRevoke = "to revoke "
 
-// KeepTopics removes the topics that keep rejects from the view. If there are any, it also clears
-// the free texts that could name them.
+// KeepTopics removes from the view the topics for which keep returns false. If it removes any, it
+// also clears the free texts that could name them.
 func (v *View) KeepTopics(keep func(topic string) bool) {
 	removed := false
 	remove := func(topic string) bool {

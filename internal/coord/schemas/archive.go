@@ -52,7 +52,7 @@ func inherits(img *metadata.Image, m mark) bool {
 	return !standby && img.BucketDirectory() != img.ClusterID() && m.Heir != img.ClusterID()
 }
 
-// mark returns the mark of the view, which must be loaded.
+// mark returns the view's current mark record. The view must be loaded.
 func (s *Service) mark() mark {
 	defer View{s}.unlock()
 	return View{s}.lock().mark
@@ -62,8 +62,8 @@ func (s *Service) mark() mark {
 type keeper struct {
 	*Service
 	at     place
-	saved  kafka.Offset // end of the last copy that this node has saved at that place
-	copied string       // name of the last copy that it has applied
+	saved  kafka.Offset // the end offset of the last copy that this node has saved for the place at
+	copied string       // name of the last copy that this node has applied
 }
 
 const (
@@ -88,7 +88,7 @@ func (s *Service) keep(ctx context.Context) {
 		pause := min(keepShare*s.opts.Clock.Now().Sub(began), time.Minute)
 		if err == nil {
 			failures = 0
-		} else if failures, pause = failures+1, keepPoll/4; failures > 20 && ctx.Err() == nil { // longer than a start
+		} else if failures, pause = failures+1, keepPoll/4; failures > 20 && ctx.Err() == nil { // tolerate the failures while a cluster starts
 			s.saveFailures.Add(1)
 			if _, ok := warned.Allow(struct{}{}, began); ok {
 				s.opts.Logger.Warn("cannot exchange schemas with the bucket; a restore or a second region would lack new schemas", "error", err)
@@ -299,8 +299,8 @@ func (s *Service) Conflicts(ctx context.Context, records []coordinator.Record) (
 	return conflicts, nil
 }
 
-// difference returns the records that turn ours into theirs. Without replace they only add, and
-// conflicts counts the versions that contradict ours.
+// difference returns the records that turn ours into theirs. Unless replace is set, the records
+// only add, and conflicts counts the versions that contradict ours.
 func difference(ours []entry, theirs *state, replace bool) (entries []entry, conflicts int) {
 	have, texts := map[string]entry{}, map[idKey]string{}
 	for _, e := range ours {
@@ -317,7 +317,7 @@ func difference(ours []entry, theirs *state, replace bool) (entries []entry, con
 		case exists && bytes.Equal(own.record().Value, rec.Value):
 		case replace:
 			if entries = append(entries, e); exists && v != nil && (v.ID != own.version.ID || v.Text != own.version.Text) {
-				removals = append(removals, own.removal()) // frees its ID
+				removals = append(removals, own.removal()) // the removal frees the schema's ID
 			}
 		case v != nil && (exists && v.ID != own.version.ID || texts[v.idKey()] != "" && texts[v.idKey()] != v.Text):
 			conflicts++

@@ -50,7 +50,7 @@ func isFalse(b *bool) bool { return b != nil && !*b }
 // patched returns a copy of c with the values of the patch.
 func (c Config) patched(patch ConfigPatch) (Config, error) {
 	fields := ConfigPatch{}
-	_ = json.Unmarshal(AppendJSON(nil, c), &fields) // an object
+	_ = json.Unmarshal(AppendJSON(nil, c), &fields) // cannot fail: c encodes as a JSON object
 	maps.Copy(fields, patch)
 	var next Config
 	text, err := json.Marshal(fields)
@@ -88,7 +88,7 @@ func CheckSettings(scope string, fields map[string]any, mode Mode) (map[string]a
 	for name := range fields {
 		stored[name] = nil
 	}
-	c, _ := Config{}.patched(patch) // check has returned the error
+	c, _ := Config{}.patched(patch) // any error is already in err
 	return stored, cmp.Or(err, json.Unmarshal(AppendJSON(nil, c), &stored))
 }
 
@@ -119,7 +119,7 @@ type Mode string
 const (
 	ReadWrite        Mode = "READWRITE"
 	ReadOnly         Mode = "READONLY"
-	ReadOnlyOverride Mode = "READONLY_OVERRIDE" // of a context: also for subjects with a mode of their own
+	ReadOnlyOverride Mode = "READONLY_OVERRIDE" // set on a context, it also overrides the modes of its subjects
 	Import           Mode = "IMPORT"            // clients choose the IDs and versions, and nothing is checked
 	Forward          Mode = "FORWARD"           // another registry takes the registrations
 )

@@ -73,7 +73,8 @@ func (m *Metadata) withoutVersion() *Metadata {
 	return rest.merge(nil)
 }
 
-// Equal reports whether the registry stores two sets of metadata alike. Either may be nil.
+// Equal reports whether the registry would store two sets of metadata identically. Either may be
+// nil.
 func (m *Metadata) Equal(other *Metadata) bool {
 	return reflect.DeepEqual(m.merge(&Metadata{}), other.merge(&Metadata{}))
 }

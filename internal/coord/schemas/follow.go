@@ -29,8 +29,8 @@ type view struct {
 type reader struct {
 	readRequest
 	state *state
-	shown bool      // state is the view's
-	heard time.Time // of the last response
+	shown bool      // state is shared with the view
+	heard time.Time // when the last response arrived
 	// led is the epoch of the leader that sent the last response. After an unclean election, the
 	// log of a later leader may lack records that the reader has applied.
 	led     kafka.LeaderEpoch
@@ -67,7 +67,7 @@ func (s *Service) follow(ctx context.Context) {
 		if errors.Is(err, kafka.ErrOffsetOutOfRange) {
 			r = nil
 		}
-		if failures++; failures > 100 { // longer than a failover
+		if failures++; failures > 100 { // tolerate the failures during a failover
 			if _, ok := warned.Allow(struct{}{}, s.opts.Clock.Now()); ok {
 				s.opts.Logger.Warn("cannot read _schemas from its leader; this node lacks new schemas", "leader", at.leader, "error", err)
 			}
@@ -195,7 +195,7 @@ func (v *view) reached(ctx context.Context, at place, end kafka.Offset) error {
 const (
 	// catchUpMax is how long a request waits for a leader and its records: longer than a failover.
 	catchUpMax = 8 * time.Second
-	// refreshMax is how long a read waits for new records if it can do without them.
+	// refreshMax is how long a read waits for new records if it can also be answered without them.
 	refreshMax = time.Second
 )
 

@@ -51,7 +51,7 @@ func (l *exclusiveLog) Offsets() (coordinator.Offsets, error) {
 
 func (l *exclusiveLog) Append(batches []byte) (kafka.Offset, error) {
 	want := l.end
-	for b, rest, _ := record.Next(batches); b != nil; b, rest, _ = record.Next(rest) { // the shard has built them
+	for b, rest, _ := record.Next(batches); b != nil; b, rest, _ = record.Next(rest) { // cannot fail: the shard has built these batches
 		want += kafka.Offset(b.Count())
 	}
 	end, err := l.Log.Append(batches)
@@ -69,14 +69,14 @@ func (l *exclusiveLog) Append(batches []byte) (kafka.Offset, error) {
 type readRequest struct {
 	Topic kafka.TopicID     `json:"topic"`
 	From  kafka.Offset      `json:"from"`  // NoOffset asks only for the end
-	Epoch kafka.LeaderEpoch `json:"epoch"` // of the last batch before From
-	Wait  bool              `json:"wait"`  // for new records, up to pollWait
+	Epoch kafka.LeaderEpoch `json:"epoch"` // the leader epoch of the last batch before From
+	Wait  bool              `json:"wait"`  // wait up to pollWait for new records
 }
 
 // page is a part of the committed log.
 type page struct {
-	End     kafka.Offset // of all that was committed before the request
-	Next    kafka.Offset // follows Batches
+	End     kafka.Offset // the end of all records that were committed before the request
+	Next    kafka.Offset // the offset after Batches
 	Batches []byte
 }
 

@@ -28,8 +28,8 @@ func layoutsOf(parsed schema.Schema) *layouts {
 type purpose uint8
 
 const (
-	toRegister purpose = iota // it becomes a new version
-	toFind                    // its producer fails
+	toRegister purpose = iota // without a match, the schema becomes a new version
+	toFind                    // without a match, the producer that asked fails
 )
 
 // mayUse reports whether a request may get the ID of a version that differs at most in the indexes
@@ -38,14 +38,15 @@ const (
 // The client that sent the request will write message indexes in its own numbering. So if the
 // version numbers its messages differently, a registration creates a new version. A look-up cannot
 // create one, so it also accepts a version whose indexes chronik does not trust. Because Java's
-// deserializer does trust them, that is allowed in only two cases: either the request has
-// normalize, with which Confluent's registry finds it too, or the messages concerned are only parts
-// of others.
+// deserializer does trust them, that is allowed in only two cases: either the request asks for
+// normalization, in which case Confluent's registry finds the version too, or the messages
+// concerned are only parts of others.
 func (want *layouts) mayUse(has *layouts, normalize bool, why purpose) bool {
 	switch open := has.Entries == schema.EntriesOpen; {
 	case want.indexes == has.indexes && want.Entries == schema.EntriesOpen:
-		// Go's serializer sends the maps first wherever they are. A look-up assumes that its file
-		// is the registered one, unless the registry has moved the maps itself.
+		// Go's serializer sends the maps first, wherever the source file has them. A look-up
+		// assumes that the client's file is the registered one, unless the registry has moved the
+		// maps itself.
 		return open && !has.MapsLater || why == toFind && !has.Pinned
 	case want.indexes == has.indexes:
 		return true
@@ -57,7 +58,7 @@ func (want *layouts) mayUse(has *layouts, normalize bool, why purpose) bool {
 }
 
 // existing returns the newest version that equals the proposed schema, and prefers a version with
-// the same canonical text. With deleted, it also considers deleted versions.
+// the same canonical text. If deleted is set, it also considers deleted versions.
 func (v View) existing(ctx context.Context, p *proposal, deleted bool, why purpose) (similar *Version, err error) {
 	candidates := p.live()
 	if deleted {
@@ -98,7 +99,7 @@ func (v View) existing(ctx context.Context, p *proposal, deleted bool, why purpo
 		}
 		switch {
 		case similar != nil:
-		case p.sent != nil && p.sent.canonical == has.canonical && !has.Pinned: // the client's ID in earlier releases
+		case p.sent != nil && p.sent.canonical == has.canonical && !has.Pinned: // earlier releases gave the client this version's ID
 			similar = &c
 		case want.plain != has.plain && (!p.asked.Normalize || want.normalized != has.normalized):
 		case want.mayUse(has, p.asked.Normalize, why):
@@ -129,7 +130,7 @@ func (p *proposal) refersAs(v Version) bool {
 		references = slices.Clone(references)
 		for i, r := range references {
 			subject := Qualify(contextOf(p.subject), r.Subject)
-			if references[i].Subject = subject; r.Version == Latest { // other registries store that
+			if references[i].Subject = subject; r.Version == Latest { // other registries store Latest unresolved
 				references[i].Version = p.newest[subject]
 			}
 		}

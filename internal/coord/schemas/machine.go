@@ -53,7 +53,7 @@ func (m *machine) Loaded(tx *coordinator.Tx) {
 	}
 	if len(gone) > 0 || m.unmarked && !reflect.DeepEqual(kept, mark{}) {
 		kept.Highest = union(kept.Highest, gone)
-		_ = m.write(tx, markEntry(kept)) // too large only if max.message.bytes admits no deletion either
+		_ = m.write(tx, markEntry(kept)) // fails only if max.message.bytes is too small even for a deletion
 	}
 }
 
@@ -72,8 +72,8 @@ func (m *machine) write(tx *coordinator.Tx, entries ...entry) error {
 		return nil
 	}
 	for i, e := range entries {
-		// Another registry may have written this key with other bytes. Compaction would keep that
-		// record, and a deleted value would come back, so it gets a tombstone.
+		// Another registry may have written this key in a different encoding. Compaction would keep
+		// that record, and a deleted value would come back, so it gets a tombstone.
 		for _, spelling := range m.spellings[e.key] {
 			tx.Append(coordinator.Record{Key: []byte(spelling)})
 		}
@@ -178,7 +178,7 @@ func (m *machine) idFor(p *proposal) (int32, error) {
 // Deletion describes the deletion of a subject or of one of its versions.
 type Deletion struct {
 	Version   int32 // may be Latest; 0 for the whole subject
-	Permanent bool  // the versions must be deleted softly before
+	Permanent bool  // the versions must already be soft-deleted
 	// Verbatim allows, in the mode Import, a soft deletion of a version that others refer to. The
 	// registry that is being copied may have such versions.
 	Verbatim bool `json:",omitempty"`

@@ -21,7 +21,7 @@ const (
 	// still be in use. If its highest ID is 700, this registry continues at 100,701, so that new
 	// schemas on the two sides do not get the same ID.
 	foreignRoom = 100_000
-	// mergeBytes is the size after which a merge continues with another change.
+	// mergeBytes is the size at which a merge ends one change and continues with the next.
 	mergeBytes = 256 << 10
 )
 
@@ -77,7 +77,7 @@ func (f *Foreign) Apply(offset kafka.Offset, rec coordinator.Record) {
 
 // Merger is the plan of a merge: the content of another registry that this one lacks.
 type Merger struct {
-	Subjects, Versions int // of the other registry
+	Subjects, Versions int // how many the other registry has
 	// Conflicts lists the versions that cannot be merged, and Settings the subjects and contexts
 	// whose configuration cannot be merged. Both maps are keyed by the reason.
 	Conflicts, Settings map[string][]string
@@ -98,10 +98,10 @@ type merge struct {
 
 // PlanMerge compares this registry with another one, and changes nothing. A merge adds versions
 // with their IDs, unless the ID, the version or the subject has another meaning here. It removes
-// nothing. With follow, it also copies the other registry's soft deletions and changes of
+// nothing. If follow is set, it also copies the other registry's soft deletions and changes of
 // configuration.
 func (s *Service) PlanMerge(ctx context.Context, theirs *Foreign, follow bool) (*Merger, error) {
-	if at := s.place(); at.topic.IsZero() { // without starting the registry
+	if at := s.place(); at.topic.IsZero() { // check without starting the registry
 		return planMerge(newState(), theirs.state, follow, s.recordMax()), nil
 	} else if !at.owned {
 		return nil, NotPermitted.With("this cluster has a topic _schemas that does not belong to the built-in registry")
@@ -114,8 +114,8 @@ func (s *Service) PlanMerge(ctx context.Context, theirs *Foreign, follow bool) (
 	return planMerge(View{s}.lock(), theirs.state, follow, recordMax), nil
 }
 
-// Unknown names the versions of the built-in registry whose IDs the other one lacks, or uses for
-// other schemas. They are sorted.
+// Unknown names the versions of the built-in registry whose IDs the other registry lacks, or uses
+// for other schemas. They are sorted.
 func (s *Service) Unknown(ctx context.Context, theirs *Foreign) (names []string, err error) {
 	if at := s.place(); at.topic.IsZero() || !at.owned {
 		return nil, nil
@@ -268,7 +268,8 @@ func (m *Merger) planConfigs(ours, theirs *state, follow bool) {
 	}
 }
 
-// Merge carries out a plan. After an error, a part may be done, and a new plan has the rest.
+// Merge carries out a plan. After an error, the plan may be partly done; a new plan then covers the
+// rest.
 func (s *Service) Merge(ctx context.Context, m *Merger) error {
 	part, size := merge{Highest: m.change.Highest}, 0
 	for i, rec := range m.change.Records {

@@ -14,15 +14,16 @@ import (
 
 // Request is a schema that a client registers, looks up or checks, in the form of the REST API.
 type Request struct {
-	Text       string      `json:"schema"` // if empty, that of the latest version
+	Text       string      `json:"schema"` // if empty, the latest version's text is used
 	Type       schema.Type `json:"schemaType,omitempty"`
 	References []Reference `json:"references,omitempty"`
-	Metadata   *Metadata   `json:"metadata,omitempty"` // if nil, that of the latest version; likewise RuleSet
+	Metadata   *Metadata   `json:"metadata,omitempty"` // if nil, the latest version's is used; likewise RuleSet
 	RuleSet    *RuleSet    `json:"ruleSet,omitempty"`
 	ID         *int32      `json:"id,omitempty"`      // only in the mode Import
-	Version    int32       `json:"version,omitempty"` // that the schema must have or get; may be Latest
+	Version    int32       `json:"version,omitempty"` // the version that the schema must have or get; may be Latest
 	Normalize  bool        `json:"normalize,omitempty"`
-	// SkipsEntries says that the client counts no entries of Protobuf maps in message indexes.
+	// SkipsEntries means that the client does not count the entries of Protobuf maps in its message
+	// indexes.
 	SkipsEntries bool `json:"skipsEntries,omitempty"`
 	// Verbatim makes the mode Import accept the schema without checks, as another registry stored
 	// it; see unparsed.go.
@@ -39,26 +40,26 @@ const noID = -1
 // proposal only if the copy still equals its state, and otherwise returns errChanged.
 type proposal struct {
 	subject    string
-	versions   []Version // all of the subject
+	versions   []Version // all versions of the subject
 	config     Config
 	mode       Mode
 	referenced []Version
 	newest     map[string]int32 // the latest version of each subject in referenced
 
-	asked   Request       // with the references' numbers, and the text to be stored
-	given   []Reference   // those of asked before they were normalized
+	asked   Request       // the request, with its references' versions resolved and the text to be stored
+	given   []Reference   // the references of asked before they were normalized
 	parsed  schema.Schema // nil if the text cannot be parsed; see unparsed.go
-	sent    *layouts      // of the request's own text, if spell has rewritten it
+	sent    *layouts      // the layouts of the request's original text, if spell has rewritten it
 	invalid error         // why only an import may store the schema
-	broken  error         // why only a verbatim import may store it
+	broken  error         // why only a verbatim import may store the schema
 	schema  *Schema       // with the inherited metadata and rules
-	id      int32         // or noID
+	id      int32         // the schema's ID, or noID
 	version int32
 
 	renumbered int32 // a version that differs only in its Protobuf message indexes, or 0
 }
 
-// propose parses a request. The caller has a slot for parsing.
+// propose parses a request. The caller must hold a slot of Service.parsing.
 func (v View) propose(subject string, r Request) (*proposal, error) {
 	p := &proposal{subject: subject, asked: r, id: noID}
 	source, err := v.gather(p)
@@ -111,7 +112,7 @@ func (v View) spell(p *proposal, source *schema.Source) (err error) {
 	r := &p.asked
 	byClient := r.Normalize
 	r.Normalize, p.given = p.mode != Import && (byClient || isTrue(p.config.Normalize)), r.References
-	if p.mode == Import || p.parsed == nil { // the text stays, so that the GUID is that of the other registry
+	if p.mode == Import || p.parsed == nil { // keep the text, so that the GUID equals the other registry's
 		return nil
 	}
 	if r.Text = p.parsed.Canonical(); r.Normalize {

@@ -8,9 +8,9 @@ import (
 )
 
 // ByID returns a version with an ID. subject is the subject or the context in which the client
-// found the ID, and may be empty. If several versions have the ID, ByID prefers one whose subject
-// prefer accepts; prefer may be nil, and must not block. For a known ID of the subject, ByID
-// neither waits nor allocates.
+// found the ID, and may be empty. If several versions have the ID, ByID favors one whose subject
+// the function prefer accepts; that function may be nil, and must not block. For a known ID of the
+// subject, ByID neither waits nor allocates.
 func (s *Service) ByID(ctx context.Context, id int32, subject string, prefer func(subject string) bool) (Version, error) {
 	var guessed, contexts bool
 	look := func(state *state) *Version {
@@ -25,7 +25,7 @@ func (s *Service) ByID(ctx context.Context, id int32, subject string, prefer fun
 		if err := s.CatchUp(ctx); err != nil {
 			return Version{}, err
 		}
-	case guessed: // without a leader the guess stands: only a first context could make it wrong
+	case guessed: // without a leader, keep the guess: only the creation of a first context could make it wrong
 		_ = s.refresh(ctx, refreshMax)
 	default:
 		return v, nil
@@ -45,7 +45,7 @@ func (s *state) isUse(id int32, subject string, v *Version) bool {
 	return s.inSubject(Qualify(contextOf(v.Subject), name), id) != nil
 }
 
-// suits reports whether a version exists, and prefer accepts it.
+// suits reports whether v is not nil, and the function prefer accepts its subject.
 func (v Version) suits(prefer func(subject string) bool) bool {
 	return v.Schema != nil && (prefer == nil || prefer(v.Subject))
 }
@@ -64,7 +64,8 @@ func (s *Service) ByGUID(ctx context.Context, guid GUID, prefer func(subject str
 	return v, err
 }
 
-// find returns the zero Version if there is none even after catching up.
+// find looks up a version with the function in, and catches up with the leader if there is none. It
+// returns the zero Version if there is still none.
 func (s *Service) find(ctx context.Context, in func(*state) *Version) (Version, error) {
 	if v := s.peek(in); v.Schema != nil {
 		return v, nil
@@ -75,7 +76,7 @@ func (s *Service) find(ctx context.Context, in func(*state) *Version) (Version, 
 	return s.peek(in), nil
 }
 
-// peek returns the zero Version if this node has none.
+// peek is like find, but does not catch up. It returns the zero Version if this node has none.
 func (s *Service) peek(in func(*state) *Version) Version {
 	s.view.RLock()
 	defer s.view.RUnlock()
@@ -90,7 +91,7 @@ func (s *Service) peek(in func(*state) *Version) Version {
 func (s *state) byID(id int32, subject string, prefer func(string) bool) *Version {
 	context, name := Split(subject)
 	if name != "" {
-		subject = s.resolve(subject) // may be in a context in which the ID has another meaning
+		subject = s.resolve(subject) // the resolved subject may be in a context where the ID means another schema
 		context, name = Split(subject)
 		v := s.inSubject(subject, id)
 		if v == nil && context == DefaultContext && len(s.contexts) > 0 { // the client may not know the context
@@ -150,7 +151,7 @@ func (s *Service) Read(ctx context.Context, read func(View) error) error {
 		loaded := s.view.state != nil && !s.view.topic.IsZero()
 		s.view.RUnlock()
 		if loaded {
-			if err := read(View{s}); CodeOf(err).Status() != 404 && CodeOf(err) != InvalidSchema { // a reference may be missing
+			if err := read(View{s}); CodeOf(err).Status() != 404 && CodeOf(err) != InvalidSchema { // InvalidSchema may mean that this node still lacks a reference
 				return err
 			}
 		}
@@ -190,7 +191,8 @@ func (v View) Locate(subject string) string {
 	return subject
 }
 
-// Version returns a version, whose number may be Latest. With deleted, it may be deleted softly.
+// Version returns a version, whose number may be Latest. If deleted is set, soft-deleted versions
+// are found too.
 func (v View) Version(subject string, number int32, deleted bool) (Version, error) {
 	s := v.lock()
 	defer v.unlock()
@@ -204,7 +206,8 @@ func (v View) Version(subject string, number int32, deleted bool) (Version, erro
 	return *found, nil
 }
 
-// Versions returns the versions of a subject in order; with deleted, also those deleted softly.
+// Versions returns the versions of a subject in order. If deleted is set, it includes soft-deleted
+// ones.
 func (v View) Versions(subject string, deleted bool) ([]Version, error) {
 	s := v.lock()
 	defer v.unlock()
@@ -236,7 +239,7 @@ func (v View) Uses(of Version, deleted bool) []Version {
 	return sorted(uses, deleted)
 }
 
-// WithGUID returns the versions with a GUID, also those that are deleted softly.
+// WithGUID returns the versions with a GUID, including soft-deleted ones.
 func (v View) WithGUID(guid GUID) []Version {
 	uses := copies(v.lock().guids[guid])
 	v.unlock()

@@ -46,9 +46,9 @@ func (s *state) named(id serde.ID, subject string, prefer func(string) bool) *Ve
 	return s.byID(int32(id.Number), subject, prefer)
 }
 
-// Visible reports whether the caller may see the schema with an ID: whether sees accepts any
-// subject that has the schema. subject is that of the key or value in which the ID was found. sees
-// must not block.
+// Visible reports whether the caller may see the schema with an ID: whether the function sees
+// accepts any subject that has the schema. subject is the subject of the key or value in which the
+// ID was found. sees must not block.
 func (s *Service) Visible(ctx context.Context, subject string, id serde.ID, sees func(string) bool) (bool, error) {
 	v, err := s.find(ctx, func(state *state) *Version { return state.named(id, subject, sees) })
 	return v.Schema != nil && sees(v.Subject), err
@@ -85,7 +85,7 @@ type members struct {
 	alias string // the subject that this one stands for, if any
 }
 
-// Belongs reports whether an ID belongs to a version of a subject, which may be deleted softly. It
+// Belongs reports whether an ID belongs to a version of a subject, even a soft-deleted version. It
 // does not wait, and after the first call for a subject that exists it neither locks nor allocates.
 // The result false is final only after [Service.CatchUp].
 func (s *Service) Belongs(subject string, id int32) bool {
@@ -122,7 +122,7 @@ func (s *Service) membersOf(subject string) *members {
 	s.Start()
 	s.view.RLock()
 	defer s.view.RUnlock()
-	return s.setMembersLocked(strings.Clone(subject)) // the caller's string does not escape
+	return s.setMembersLocked(strings.Clone(subject)) // clone, so that the caller's string does not escape to the heap
 }
 
 func (s *Service) setMembersLocked(subject string) *members {
@@ -143,7 +143,8 @@ func (s *Service) setMembersLocked(subject string) *members {
 	return m
 }
 
-// updateMembersLocked renews the sets of the subjects that entries have changed, or all sets.
+// updateMembersLocked rebuilds the members of the subjects that entries have changed, or of all
+// subjects if all is set.
 func (s *Service) updateMembersLocked(entries []entry, all bool) {
 	changed := map[string]bool{}
 	for _, e := range entries {

@@ -56,7 +56,7 @@ type mark struct {
 	Highest map[string]int32 `json:"highestIds,omitempty"`
 	// Floor is the highest ID that the cluster replaced by this one may have assigned.
 	Floor int32 `json:"idFloor,omitempty"`
-	// Saved is an ID up to which the schemas are in a copy in the bucket; see idRoom.
+	// Saved is an ID up to which all schemas are saved in the bucket; see idRoom.
 	Saved int32 `json:"idSaved,omitempty"`
 	// Copies means that this cluster is a standby, and the schemas are copies of the active
 	// cluster's.
@@ -74,8 +74,8 @@ type entry struct {
 	mode      Mode
 	upTo      int32 // DELETE_SUBJECT: the highest deleted version
 	mark      mark
-	other     *coordinator.Record // of a type that the registry does not act on
-	spelling  string              // the bytes of the key, if they are not key.bytes
+	other     *coordinator.Record // set for a record of a type that the registry does not act on
+	spelling  string              // the key as the log has it, if that differs from key.bytes
 }
 
 func versionEntry(v Version) entry {

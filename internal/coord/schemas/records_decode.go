@@ -91,7 +91,7 @@ func (d *decoder) anyVersion(k key, value []byte) (*Version, error) {
 	return &Version{Subject: k.Subject, Version: k.Version, ID: *v.ID, Deleted: v.Deleted, Schema: s}, nil
 }
 
-// setText completes a schema. It appends to text.
+// setText completes a schema. It may append to text.
 func (s *Schema) setText(text []byte) {
 	s.shared = unique.Make(string(text))
 	s.Text, s.GUID = s.shared.Value(), s.guid(text)
@@ -129,7 +129,7 @@ func (d *decoder) usualVersion(value []byte) *Version {
 // scanner reads JSON of a known layout.
 type scanner struct {
 	rest   []byte
-	text   []byte // the last string
+	text   []byte // the string that was read last
 	failed bool
 }
 
@@ -146,7 +146,7 @@ func (s *scanner) need(literal string) bool {
 	return !s.failed
 }
 
-// int reads a literal and a number of up to nine digits.
+// int reads the literal before, and then a number of up to nine digits.
 func (s *scanner) int(before string) (n int32) {
 	s.need(before)
 	digits := 0
@@ -157,8 +157,8 @@ func (s *scanner) int(before string) (n int32) {
 	return n
 }
 
-// string reads a literal and a string with only short escapes. The result is valid until the next
-// call.
+// string reads the literal before, and then a string with only short escapes. The result is valid
+// until the next call.
 func (s *scanner) string(before string) []byte {
 	if !s.need(before) || !s.need(`"`) {
 		return nil

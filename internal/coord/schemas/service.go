@@ -125,14 +125,14 @@ func (s *Service) recordMax() int {
 
 func (s *Service) topicConfig() config.Topic {
 	own := s.opts.Store.Image().Config(metadata.Resource{Type: metadata.TopicResource, Name: metadata.SchemasTopic})
-	c, _ := s.opts.Config.Load().ResolveTopic(own) // valid when it was set
+	c, _ := s.opts.Config.Load().ResolveTopic(own) // the configuration was validated when it was set
 	return c
 }
 
 // place identifies the registry's topic and its current leader.
 type place struct {
 	topic  kafka.TopicID // zero if _schemas does not exist
-	owned  bool          // by the built-in registry
+	owned  bool          // the built-in registry owns the topic
 	leader kafka.BrokerID
 	epoch  kafka.LeaderEpoch
 }
@@ -200,7 +200,8 @@ func (s *Service) checkLevel(ctx context.Context) error {
 	return nil
 }
 
-// pausedMax limits the requests that keep a parsed schema without a slot for parsing.
+// pausedMax limits the requests that have given up their parsing slot while they still hold a
+// parsed schema; see giveWay.
 const pausedMax = 32
 
 // giveWay lets waiting requests use the caller's slot for parsing, and then takes a slot again. A
@@ -217,10 +218,10 @@ func (s *Service) giveWay(ctx context.Context) error {
 
 // Stats are the metrics of a node's registry.
 type Stats struct {
-	Subjects, Versions, Schemas int64 // with those that are deleted softly
+	Subjects, Versions, Schemas int64 // soft-deleted ones included
 	Offset                      kafka.Offset
-	Registered, Incompatible    int64 // while this node was the leader
-	Skipped                     int64 // invalid records
+	Registered, Incompatible    int64 // registrations accepted and refused while this node was the leader
+	Skipped                     int64 // invalid records that were skipped
 	SaveFailures                int64
 }
 

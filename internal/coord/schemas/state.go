@@ -11,20 +11,20 @@ import (
 
 // state is the result of a sequence of records. Its versions are immutable, except for Deleted.
 type state struct {
-	subjects  map[string][]*Version // in the order of their numbers
+	subjects  map[string][]*Version // each subject's versions, in ascending order
 	ids       map[idKey][]*Version
 	guids     map[GUID][]*Version
-	referrers map[versionKey][]*Version // by the version that they refer to
+	referrers map[versionKey][]*Version // for each version, the versions that refer to it
 
 	configs  map[string]Config
 	modes    map[string]Mode
-	contexts map[string]bool  // without the default context
-	highest  map[string]int32 // ID ever seen, by context
+	contexts map[string]bool  // all contexts except the default context
+	highest  map[string]int32 // the highest ID ever seen in each context
 	mark     mark
 	unmarked bool // the last record of the mark is a tombstone, which Confluent's registry writes
 
 	others    map[string]*coordinator.Record // records of other types, by key
-	spellings map[key][]string               // other bytes in which the log has a key with a value
+	spellings map[key][]string               // other encodings of a key under which the log holds a value
 }
 
 type idKey struct {
@@ -93,7 +93,7 @@ func (s *state) apply(e entry) error {
 	return nil
 }
 
-// put sets or deletes an element.
+// put sets m[k] to v if present is true, and otherwise deletes the key.
 func put[K comparable, V any](m map[K]V, k K, v V, present bool) {
 	if present {
 		m[k] = v
@@ -179,7 +179,7 @@ func (s *state) resolve(subject string) string {
 	return subject
 }
 
-// has reports whether a subject has a version; with deleted, a deleted one counts.
+// has reports whether a subject has a version. If deleted is set, soft-deleted versions count.
 func (s *state) has(subject string, deleted bool) bool {
 	return deleted && len(s.subjects[subject]) > 0 || s.version(versionKey{subject, Latest}) != nil
 }

@@ -68,7 +68,8 @@ func within(subject, scope string) bool {
 	return subject == scope || scope == everywhere || name == "" && contextOf(subject) == context
 }
 
-// hasPrefix is the filter of lists. A prefix without a context matches only the default context.
+// hasPrefix reports whether a subject matches the prefix filter of a list request. A prefix without
+// a context matches only the default context.
 func hasPrefix(subject, prefix string) bool {
 	context, name := Split(subject)
 	if rest, all := strings.CutPrefix(prefix, AllContexts); all {

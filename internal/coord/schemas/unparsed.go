@@ -17,7 +17,7 @@ import (
 // import marks its requests as verbatim, and the registry then stores them without these checks.
 // Clients find such a version like any other.
 
-// token matches a comment, or else in its group a string, a word or any other character.
+// token matches a comment, or else captures a string, a word or any other character.
 var token = sync.OnceValue(func() *regexp.Regexp {
 	return regexp.MustCompile(`(?s)//[^\r\n]*|/\*.*?\*/|("(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*'|\w+|\S)`)
 })

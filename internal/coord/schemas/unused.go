@@ -21,8 +21,9 @@ import (
 const howToForce = "To delete it anyway, add force=true to the request, " +
 	"or set the broker key schemas.safe.delete=false."
 
-// CheckUnused returns an error if retained records may need a version, or with 0 a subject, that is
-// about to be deleted permanently. The error names only topics that visible accepts.
+// CheckUnused returns an error if retained records may need a version that is about to be deleted
+// permanently; version 0 stands for the whole subject. The error names only topics that visible
+// accepts.
 func (s *Service) CheckUnused(ctx context.Context, subject string, version int32, visible func(string) bool) error {
 	if !s.opts.Config.Load().SchemasSafeDelete {
 		return nil
@@ -61,8 +62,8 @@ func (s *Service) CheckUnused(ctx context.Context, subject string, version int32
 		"their schema. The soft deletion hides the schema and keeps them readable. %s", subject, which, howToForce)
 }
 
-// usedAs returns the versions that a permanent deletion removes or breaks, and the names without
-// contexts under which clients reach their subjects.
+// usedAs returns the versions that a permanent deletion removes or breaks. It also returns the
+// names, without their contexts, under which clients reach the subjects of these versions.
 func (v View) usedAs(subject string, version int32) (doomed []Version, names []string, err error) {
 	s := v.lock()
 	defer v.unlock()
@@ -90,7 +91,7 @@ func (v View) records(ctx context.Context, versions []Version) (map[string]bool,
 	defer v.s.parsing.Release()
 	names := map[string]bool{}
 	for _, version := range versions {
-		if parsed, err := v.parse(version); err == nil { // else only the subject's name tells
+		if parsed, err := v.parse(version); err == nil { // if it cannot be parsed, only the subject's name is evidence
 			for _, name := range parsed.Records() {
 				names[name] = true
 			}
@@ -116,7 +117,7 @@ func topicsOf(img *metadata.Image, subjects []string, records map[string]bool) (
 		return slices.ContainsFunc(subjects, func(subject string) bool { return usesSubject(topic, subject, records) })
 	}
 	sources := map[kafka.TopicID]bool{}
-	for deleted := range img.DroppedTiers() { // known for as long as a fork has its records
+	for deleted := range img.DroppedTiers() { // a deleted topic stays known for as long as a fork has its records
 		sources[deleted.Topic] = uses(deleted.Name)
 	}
 	for topic := range img.Topics() {

@@ -24,7 +24,7 @@ type Version struct {
 	Subject string
 	Version int32
 	ID      int32
-	Deleted bool // softly: the ID still resolves
+	Deleted bool // soft-deleted: the ID still resolves
 	*Schema
 }
 
@@ -37,9 +37,9 @@ type Schema struct {
 	Metadata   *Metadata
 	RuleSet    *RuleSet
 
-	shared  unique.Handle[string]   // of Text, so that the leader's two states have one copy
-	md5     string                  // the field of that name in a record of Confluent's
-	layouts atomic.Pointer[layouts] // once a look-up has needed them
+	shared  unique.Handle[string]   // interns Text, so that the leader's two states share one copy
+	md5     string                  // the field md5 of a record that Confluent's registry wrote
+	layouts atomic.Pointer[layouts] // computed when a look-up first needs them
 }
 
 // Reference names the version that a schema imports. A subject without a context is in the context
@@ -110,7 +110,7 @@ func (g *GUID) UnmarshalText(text []byte) error {
 // referencesMax limits the references of a schema, with those of the schemas that it refers to.
 const referencesMax = 10_000
 
-// source returns a schema of a subject with all that it refers to.
+// source returns a subject's schema together with all schemas that it refers to.
 func (s *state) source(subject string, root *Schema) (*schema.Source, error) {
 	r := resolver{state: s, sources: map[*Version]*schema.Source{}}
 	return r.resolve(subject, root)
@@ -118,7 +118,7 @@ func (s *state) source(subject string, root *Schema) (*schema.Source, error) {
 
 type resolver struct {
 	*state
-	sources    map[*Version]*schema.Source // nil while the version's references are resolved
+	sources    map[*Version]*schema.Source // an entry is nil while that version's references are being resolved
 	references int
 }
 
@@ -158,7 +158,7 @@ func (s *Service) Source(v Version) (*schema.Source, error) {
 	return state.source(v.Subject, v.Schema)
 }
 
-// parse parses a stored version. The caller has a slot for parsing.
+// parse parses a stored version. The caller must hold a slot of Service.parsing.
 func (v View) parse(stored Version) (schema.Schema, error) {
 	source, err := v.s.Source(stored)
 	if err != nil {

@@ -28,7 +28,7 @@ type change struct {
 	SetMode       *modeChange `json:"setMode,omitempty"`
 	DeleteMode    *modeChange `json:"deleteMode,omitempty"`
 	DeleteContext bool        `json:"deleteContext,omitempty"`
-	Merge         *merge      `json:"merge,omitempty"` // from level 10 on
+	Merge         *merge      `json:"merge,omitempty"` // used from cluster level 10 on
 }
 
 type modeChange struct {
@@ -66,8 +66,8 @@ type Writer struct {
 	dryRun, step bool
 }
 
-// Register returns the version of a subject that equals a schema, and adds it if there is none.
-// added is false if this node had the version before.
+// Register returns the subject's version that equals the request's schema, and adds a version if
+// there is none. added is false if this node already had the version.
 func (w Writer) Register(ctx context.Context, subject string, r Request) (v Version, added bool, err error) {
 	if err := checkSubject(subject); err != nil {
 		return v, false, err
@@ -91,7 +91,7 @@ func (w Writer) Register(ctx context.Context, subject string, r Request) (v Vers
 
 // Delete deletes a subject or a version, and returns the numbers of the versions.
 func (w Writer) Delete(ctx context.Context, subject string, d Deletion) ([]int32, error) {
-	err := w.s.Read(ctx, func(v View) error { // without creating the topic
+	err := w.s.Read(ctx, func(v View) error { // Read does not create the topic
 		_, err := v.Versions(subject, true)
 		return err
 	})
@@ -120,7 +120,8 @@ func (w Writer) DeleteConfig(ctx context.Context, scope string) (Config, error) 
 	return out.Config, err
 }
 
-// SetMode sets the mode of a subject or a context. Without force, Import needs an empty scope.
+// SetMode sets the mode of a subject or a context. Unless force is set, the mode Import is allowed
+// only if the scope has no schemas.
 func (w Writer) SetMode(ctx context.Context, scope string, mode Mode, force bool) error {
 	if err := cmp.Or(checkScope(scope), mode.check(scope)); err != nil {
 		return err
@@ -142,7 +143,7 @@ func (w Writer) DeleteContext(ctx context.Context, context string) error {
 	return err
 }
 
-// writeMax is how long a change may take, with the wait for a leader.
+// writeMax is how long a change may take, including the wait for a leader.
 const writeMax = 15 * time.Second
 
 // write sends a change to the leader, and returns once this node's view has it. The outcome is
@@ -150,7 +151,7 @@ const writeMax = 15 * time.Second
 func (w Writer) write(ctx context.Context, c *change) (*outcome, error) {
 	s := w.s
 	if w.dryRun {
-		out := &outcome{Numbers: []int32{cmp.Or(c.Delete, &Deletion{}).Version}} // a step deletes nothing
+		out := &outcome{Numbers: []int32{cmp.Or(c.Delete, &Deletion{}).Version}} // a dry run deletes nothing, so report the requested version
 		return out, w.check(ctx, func(m *machine) error { return s.apply(m, nil, c, out) })
 	}
 	s.Start()
@@ -165,7 +166,7 @@ func (w Writer) write(ctx context.Context, c *change) (*outcome, error) {
 		case out.Error != nil:
 			return out, out.Error
 		case out.Failure == "":
-			_ = s.refresh(ctx, refreshMax) // a read that misses the change catches up itself
+			_ = s.refresh(ctx, refreshMax) // if this fails, a read that misses the change catches up by itself
 			return out, nil
 		case out.Begun && !c.repeatable():
 			return out, ForwardingFailed.With("The change may or may not have been made: %s. Look before you repeat it.", out.Failure)
@@ -220,7 +221,7 @@ func (s *Service) writable(ctx context.Context, dryRun bool) (place, error) {
 		return place{}, NotPermitted.With("This cluster only follows another one: change the schemas there, " +
 			"or promote this cluster with `chronik region promote`.")
 	case placeOf(img).topic.IsZero() && img.BucketDirectory() != img.ClusterID():
-		return place{}, errInheriting // the keeper creates the topic, unless the restore brings one
+		return place{}, errInheriting // the keeper will create the topic, unless the restore brings one
 	case placeOf(img).topic.IsZero():
 		if err := s.createTopic(ctx, dryRun); err != nil || dryRun {
 			return place{}, err

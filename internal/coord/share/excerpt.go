@@ -25,15 +25,15 @@ type excerpt struct {
 
 	// Buffers that are reused by the next scan.
 	spans    []span
-	buffer   []byte // bytes of a file
-	position int    // of buffer
+	buffer   []byte // bytes read from a file
+	position int    // the position of buffer in that file
 	plain    []byte
 }
 
 type batch struct {
 	offsets
 	Section
-	used bool // a record is acquired
+	used bool // a record of the batch was acquired
 }
 
 // Section is a range of the bytes of replica.Records.
@@ -52,8 +52,8 @@ type scanner struct {
 	codecs *record.Codecs
 	seed   maphash.Seed
 	now    time.Time
-	// findRemoved asks for excerpt.removed, which takes decoding the batches that have lost
-	// records.
+	// findRemoved makes the scanner fill excerpt.removed. That requires decoding the batches that
+	// have lost records.
 	findRemoved bool
 }
 
@@ -111,8 +111,8 @@ func (s *scanner) scan(e *excerpt, p plan, read *replica.FetchResult) error {
 	return nil
 }
 
-// found notes that the log has nothing from present up to the range r, and returns the next value
-// of present.
+// found is called for a range r that the log has. It notes the offsets from present up to r as
+// removed, and returns the next value of present.
 func (s *scanner) found(e *excerpt, present kafka.Offset, r offsets) kafka.Offset {
 	if s.findRemoved && present < r.first {
 		e.removed = append(e.removed, offsets{present, r.first})
@@ -151,7 +151,7 @@ func (s *scanner) inspect(e *excerpt, records *replica.Records, b batch) error {
 	return s.views(e, records, b, func(v *record.View) {
 		r := inspection{offset: v.Offset}
 		if s.rules.OrderByKey && v.Key != nil {
-			r.key = maphash.Bytes(s.seed, v.Key) | 1 // keys that collide only wait for each other
+			r.key = maphash.Bytes(s.seed, v.Key) | 1 // a hash collision only makes two keys wait for each other
 		}
 		if header := s.rules.NotBeforeHeader; header != "" {
 			for name, value := range v.Headers() {
@@ -164,7 +164,8 @@ func (s *scanner) inspect(e *excerpt, records *replica.Records, b batch) error {
 	})
 }
 
-// After a batch below smallBatch, reading readAhead bytes is cheaper than a call for each header.
+// After a batch smaller than smallBatch, reading readAhead bytes at once is cheaper than one read
+// for each header.
 const (
 	smallBatch = 4 << 10
 	readAhead  = 16 << 10

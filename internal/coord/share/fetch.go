@@ -32,15 +32,15 @@ type fetch struct {
 	records int64 // acquired so far
 	bytes   int
 	refused int  // entries that do not exist, or that the client may not read
-	loading bool // a state or tiered records are on their way
+	loading bool // a partition's state or tiered records are still loading
 	moved   bool // the client must look for another leader
 
-	since      time.Time // of the request, or of the event that ended its wait
+	since      time.Time // the time of the request, or of the event that ended its wait
 	confirming bool      // records wait for a write; see confirmedFor
-	// yielding is set once a partition waits for such a write. The later partitions of the round
-	// then deliver nothing either. Otherwise the partition that a slow member has just acknowledged
-	// would always be the only one with a recent write, and the others would starve. They still
-	// read, and request their own writes, so that one commit serves all.
+	// yielding is set once a partition waits for a confirming write. The later partitions of the
+	// round then deliver nothing either. Otherwise the partition that a slow member has just
+	// acknowledged would always be the only one with a recent write, and the others would starve.
+	// They still read, and request their own writes, so that one commit serves all.
 	yielding bool
 	cramped  bool // a batch did not fit; only a response's first batch may exceed MaxBytes
 }
@@ -59,7 +59,7 @@ func (f *fetch) run(ctx context.Context, began time.Time) {
 	}
 	for _, id := range f.request.Fetch.Forget {
 		if p := f.service.find(Key{s.group, id}); p != nil {
-			_ = p.check() // drops it if the leader has changed; no later fetch may check
+			_ = p.check() // drops the partition if its leader has changed; there may be no later fetch to do so
 		}
 	}
 	f.since = began
@@ -170,7 +170,7 @@ func (f *fetch) each(visit func(*partition) error) {
 			f.session.next = at
 		}
 		switch {
-		case f.records > before: // clients ignore records beside an error; the next fetch meets it again
+		case f.records > before: // clients ignore records that come with an error, so leave the error to the next fetch
 		case err != nil:
 			f.fail(e, err)
 		case !ready:
@@ -188,7 +188,7 @@ func (f *fetch) each(visit func(*partition) error) {
 func (f *fetch) prepare(e *entry) (ready bool, err error) {
 	if err := f.request.Check(e.id); err != nil {
 		if f.refused++; e.partition != nil {
-			f.moved = f.moved || e.partition.check() != nil // the topic may be deleted
+			f.moved = f.moved || e.partition.check() != nil // the topic may have been deleted
 		}
 		return false, err
 	}
@@ -239,7 +239,7 @@ func (f *fetch) fail(e *entry, err error) {
 		if !errors.Is(err, kafka.ErrCorruptMessage) { // Java's consumer throws on codes that it does not expect
 			err = kafka.ErrKafkaStorageError
 		} else {
-			err = kafka.ErrCorruptMessage // the message names files
+			err = kafka.ErrCorruptMessage // drop the original message, which names files
 		}
 	}
 	f.response.of(e.id).FetchErr = err
@@ -260,7 +260,7 @@ const (
 // acquire locks records of a partition, and adds them to the response.
 func (f *fetch) acquire(ctx context.Context, p *partition) error {
 	if p.reading.TakeOrEnd(ctx) != nil {
-		return nil // nobody reads the response
+		return nil // nobody would read the response
 	}
 	defer p.reading.Free()
 	r := f.request.Fetch
@@ -337,7 +337,7 @@ func (f *fetch) read(p *partition, next *plan, maxBytes int) (replica.FetchResul
 		r.Isolation = replica.ReadCommitted
 	}
 	result, err := p.log.Fetch(r)
-	if result.Pending || errors.Is(err, kafka.ErrOffsetOutOfRange) { // a new log start wakes the fetch, too
+	if result.Pending || errors.Is(err, kafka.ErrOffsetOutOfRange) { // a new log start also wakes the fetch
 		f.loading = true
 		return replica.FetchResult{Next: next.first, Pending: result.Pending}, nil
 	}
@@ -353,7 +353,7 @@ func (f *fetch) take(ctx context.Context, p *partition, next plan, read replica.
 	scanner := scanner{rules: &next.rules, codecs: s.opts.Codecs, seed: s.seed, now: s.opts.Clock.Now(), findRemoved: !p.holds(&next.rules)}
 	err := scanner.scan(e, next, &read)
 	if err == nil && len(e.removed) > 0 {
-		if err := p.askHolds(ctx, &next.rules); err != nil { // Java's consumer would throw on it
+		if err := p.askHolds(ctx, &next.rules); err != nil { // Java's consumer would throw on this error
 			p.warn("cannot ask the coordinator whether compaction waits for a share group; its members wait", "error", err)
 			read.Records.Release()
 			return next.first, nil
@@ -400,7 +400,7 @@ func (f *fetch) available(p *partition, enough int) (int, error) {
 	}
 	read, err := f.read(p, &next, enough)
 	defer read.Records.Release()
-	if err != nil && next.first < next.localStart { // acquire reports the error, or passes over it
+	if err != nil && next.first < next.localStart { // acquire reports the error, or skips these records
 		return enough, nil
 	}
 	if read.Full || read.More {

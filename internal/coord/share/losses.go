@@ -15,8 +15,9 @@ import (
 
 // A group loses records in two ways. Retention and DeleteRecords raise the log start, and
 // window.trim counts the unfinished offsets below it. Compaction leaves gaps, if the group does not
-// hold retention (config.HoldKey), and window.learn counts the unfinished offsets in them. The gaps
-// that a holding group meets are older than its start offset, and are no loss.
+// hold retention (config.HoldKey), and window.learn counts the unfinished offsets in them. If a
+// group holds retention, any gaps that it meets are older than its start offset, and do not count
+// as a loss.
 //
 // A window only learns of a gap when a member fetches that far, which may be days later. So after
 // each compaction the leader also counts the gaps ahead of the group, and reports them at once.
@@ -30,16 +31,16 @@ const LossesKept = time.Hour
 type Loss struct {
 	Key
 	Offsets     int64
-	First, Last time.Time // of their deletions
+	First, Last time.Time // when the first and the last of the offsets were deleted
 
-	ahead int64 // of Offsets: those that the group has not reached yet
+	ahead int64 // how many of Offsets the group has not reached yet
 }
 
 // trim drops the offsets below the log start from a loaded window.
 func (p *partition) trim() {
 	bounds, err := p.log.Snapshot(p.epoch)
 	if err != nil {
-		return // another node leads
+		return // another node leads the partition
 	}
 	var removed int64
 	p.update(func(w *window) { removed = w.trim(bounds.LogStart) })
@@ -64,7 +65,8 @@ func (p *partition) askHolds(ctx context.Context, rules *config.ShareGroups) err
 	return err
 }
 
-// noteLoss reports offsets that the window has counted as dead. where is for the log message.
+// noteLoss reports offsets that the window has counted as dead. The argument where goes into the
+// log message.
 func (p *partition) noteLoss(removed int64, where string, offset kafka.Offset) {
 	if removed > 0 {
 		p.service.report(p.key, p.log, func(ahead int64) (int64, int64) { return removed - ahead, max(0, ahead-removed) }, where, offset)
@@ -99,8 +101,8 @@ func (s *Service) countAhead(ctx context.Context, key Key, l Log, state State, e
 	return nil
 }
 
-// report adds to a Loss. count gets Loss.ahead, and returns the number of offsets that were not
-// reported before, and the new Loss.ahead.
+// report adds to a Loss. The function count is given Loss.ahead, and returns the number of offsets
+// that were not reported before, and the new Loss.ahead.
 func (s *Service) report(key Key, from Log, count func(ahead int64) (int64, int64), where string, offset kafka.Offset) {
 	now := s.opts.Clock.Now()
 	s.mu.Lock()

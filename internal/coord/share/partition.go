@@ -32,7 +32,7 @@ type partition struct {
 		full    bool              // the window had no room after the last change
 		// written is closed after the next write; nil unless someone waits for it.
 		written chan struct{}
-		// confirming is the highest version for which a fetch waits.
+		// confirming is the highest version of the window for whose commit a fetch waits.
 		confirming  uint64
 		confirmed   time.Time // when the last committed load or write was sent
 		sentVersion uint64
@@ -40,11 +40,11 @@ type partition struct {
 		configured  int64     // see Options.ConfigVersion
 		timer       clock.Timer
 		timerAt     time.Time // zero unless the timer is set
-		fetched     time.Time // when a fetch last came for the partition
+		fetched     time.Time // when the partition was last fetched
 		stalled     time.Time // since when all fetches have failed to read some record
 		unreadable  bool
 
-		storing, lettering  bool // whether a goroutine is writing the state, and one the dead letters
+		storing, lettering  bool // whether a goroutine is writing the state, and whether one is writing dead letters
 		storeErr, letterErr error
 	}
 }

@@ -15,7 +15,7 @@ import (
 // coordinator can cause that many.
 const quietFailures = 10
 
-// pause waits before the next attempt, and reports whether ctx has not ended.
+// pause waits before the next attempt. It returns false if ctx has ended.
 func (s *Service) pause(ctx context.Context, failures int) bool {
 	return clock.Sleep(ctx, s.opts.Clock, pace.Backoff(10*time.Millisecond, 500*time.Millisecond, failures))
 }
@@ -52,7 +52,7 @@ func (p *partition) load(ctx context.Context) {
 
 func (p *partition) tryLoad(ctx context.Context) error {
 	o := &p.service.opts
-	if err := o.Barrier(ctx); err != nil { // the group's settings may be milliseconds old
+	if err := o.Barrier(ctx); err != nil { // the group's settings may have changed milliseconds ago
 		return err
 	}
 	bounds, err := p.log.Snapshot(p.epoch)
@@ -101,7 +101,7 @@ func (p *partition) initialOffset(ctx context.Context) (kafka.Offset, error) {
 	if rules.ResetEarliest {
 		return find(replica.TimestampEarliest)
 	}
-	latest, err := find(replica.TimestampLatest) // first, so that no record slips in between
+	latest, err := find(replica.TimestampLatest) // look up the end first, so that no record slips in between the look-ups
 	if err != nil || !rules.ResetByDuration {
 		return latest, err
 	}
@@ -115,8 +115,8 @@ func (p *partition) initialOffset(ctx context.Context) (kafka.Offset, error) {
 // writeSpans bounds the size of one call of Store.Write.
 const writeSpans = 50_000
 
-// store starts to write the changes of partitions of one group. A partition has one write in
-// flight; changes that arrive meanwhile share the next.
+// store starts to write the changes of partitions of one group. A partition has at most one write
+// in flight; changes that arrive meanwhile go into the next write.
 func (s *Service) store(partitions ...*partition) {
 	for len(partitions) > 0 {
 		var changed []*partition
@@ -178,7 +178,7 @@ func (p *partition) nextWrite() (Write, bool) {
 		p.mu.storing = false
 		return Write{}, false
 	}
-	if p.mu.sentVersion != w.version { // a repetition succeeds without a new commit
+	if p.mu.sentVersion != w.version { // a repeated write succeeds without a new commit
 		p.mu.sentVersion, p.mu.sent = w.version, p.service.opts.Clock.Now()
 	}
 	return Write{Partition: p.key.Partition, ID: p.mu.id, Sequence: w.version, State: w.state()}, true

@@ -30,7 +30,7 @@ const (
 
 // Progress is how far a share group has durably finished a partition. Nodes send it as JSON.
 type Progress struct {
-	Group []byte       `json:"group"` // need not be UTF-8
+	Group []byte       `json:"group"` // bytes, because a group ID need not be UTF-8
 	Start kafka.Offset `json:"start"`
 	// Started is false, and Start 0, until the group's first fetch chooses a start.
 	Started bool `json:"started,omitempty"`
@@ -63,7 +63,7 @@ type Retention struct {
 // Hold names a share group that keeps retention from deleting expired records of a partition.
 type Hold struct {
 	Key
-	end   kafka.Offset // of the expired records
+	end   kafka.Offset // the offset after the expired records
 	asked time.Time    // when their deletion was last tried
 }
 
@@ -83,7 +83,7 @@ func (r *Retention) held(ctx context.Context, id kafka.TopicPartition, end kafka
 	switch {
 	case topic == nil || topic.Internal || img.Level() < metadata.QueuesLevel:
 		return end
-	case !r.o.LeaseValid(): // the metadata may lack a queue; such a node accepts no new records either
+	case !r.o.LeaseValid(): // this node's metadata may lack a share group; without a lease, it accepts no new records either
 		return 0
 	case img.Restores() || img.TierOf(topic.TopicPartition(0)).Loading: // a restore copies the groups after the records
 		return 0
@@ -236,8 +236,8 @@ func (r *Retention) scan(ctx context.Context, before map[kafka.TopicPartition]de
 	return counted
 }
 
-// count resumes the groups that are below a log's start, and counts what a new compaction has taken
-// from the groups. It returns the deletions that need no further call.
+// count calls Resume for the groups whose start is below the log's start, and counts the unfinished
+// records that a new compaction has removed. It returns the deletions that need no further call.
 func (r *Retention) count(ctx context.Context, img *metadata.Image, l *replica.Partition, before, now deletions) (deletions, error) {
 	all, err := r.starts(ctx, img, l.ID())
 	if err != nil {

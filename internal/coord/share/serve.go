@@ -14,11 +14,12 @@ import (
 // Request is a ShareFetch or a ShareAcknowledge.
 type Request struct {
 	Group, Member string
-	Epoch         int32 // of the session
+	Epoch         int32 // the epoch of the share session
 	Renews        bool
 	Partitions    []PartitionRequest
 	Fetch         *Fetch // nil for ShareAcknowledge
-	// Connection ends after the connection's last request, and closes the sessions that it opened.
+	// Connection is a context that ends after the connection's last request. Its end closes the
+	// sessions that the connection opened.
 	Connection context.Context
 	// Check returns an error if a partition does not exist, or the client may not read it.
 	Check func(kafka.TopicPartition) error
@@ -89,7 +90,7 @@ func (r *Request) acknowledges() bool {
 func (s *Service) Serve(ctx context.Context, r *Request) (*Response, error) {
 	began, rules := s.opts.Clock.Now(), s.opts.Config(r.Group)
 	session, entries, err := s.enter(r, rules.MaxSessions)
-	if errors.Is(err, kafka.ErrShareSessionLimitReached) { // clients ask again at once
+	if errors.Is(err, kafka.ErrShareSessionLimitReached) { // wait, because clients would ask again at once
 		clock.Sleep(ctx, s.opts.Clock, r.Fetch.MaxWait)
 	}
 	if err != nil {
@@ -125,8 +126,8 @@ func (s *Service) acknowledge(ctx context.Context, r *Request, m *member, respon
 		if p != nil {
 			var version uint64
 			dropped := p.change(func(w *window) {
-				// Even an ignored acknowledgement waits for the store: the start that made it
-				// obsolete may not be committed yet.
+				// Even an ignored acknowledgement waits for the store: the start offset that made
+				// it obsolete may not be committed yet.
 				if err = w.acknowledge(m, request.Acknowledgements); err == nil && !onlyRenews(request.Acknowledgements) {
 					version = w.version
 				}

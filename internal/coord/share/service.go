@@ -64,7 +64,7 @@ type Service struct {
 		sync.Mutex
 		queues   map[string]*queue // by group
 		sessions int
-		entries  int // of all sessions
+		entries  int // the number of entries in all sessions
 		losses   map[Key]Loss
 	}
 }

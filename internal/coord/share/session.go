@@ -27,7 +27,7 @@ type session struct {
 	epoch   int32
 	entries []*entry
 	index   map[kafka.TopicPartition]*entry
-	detach  func() bool // from the connection
+	detach  func() bool // detaches the session from its connection
 
 	// fetching guards the following, and the fields of the entries.
 	fetching clock.Slot
@@ -118,14 +118,15 @@ func (s *Service) closeSession(closed *session) {
 
 	for _, p := range partitions {
 		if p.check() == nil {
-			_ = p.change(func(w *window) { w.releaseAll(closed.member) }) // no window, no locks
+			_ = p.change(func(w *window) { w.releaseAll(closed.member) }) // without a window, there are no locks to release
 		}
 		s.dropIfUnused(p)
 	}
 	s.store(partitions...)
 }
 
-// growth returns the most partitions that a fetch can add to the session. s may be nil.
+// growth returns the maximum number of partitions that a fetch can add to the session. s may be
+// nil.
 func (s *session) growth(r *Request) (n int) {
 	if s == nil {
 		return len(r.Partitions)
@@ -140,7 +141,8 @@ func (s *session) growth(r *Request) (n int) {
 	return n
 }
 
-// update adds and forgets partitions, and returns the change of their number.
+// update adds and removes the partitions that a request names, and returns by how much their number
+// has changed.
 func (s *session) update(r *Request) int {
 	before := len(s.entries)
 	for _, p := range r.Partitions {

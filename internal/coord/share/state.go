@@ -30,7 +30,7 @@ const (
 	Released     Cause = 2
 	LockExpired  Cause = 3
 	SessionEnded Cause = 4
-	InvalidTime  Cause = 5 // in the not-before header
+	InvalidTime  Cause = 5 // the not-before header has an invalid time
 )
 
 // Run is a range of unfinished offsets with the same history.
@@ -88,7 +88,7 @@ func (s State) Below(end kafka.Offset) State {
 	return below
 }
 
-// A run's flags. The other bits are for further fields.
+// The flags of an encoded run. The other bits are reserved for future fields.
 const (
 	causeBits = 0x07
 	delayBit  = 0x08
@@ -156,7 +156,7 @@ type Store interface {
 	Write(ctx context.Context, group string, writes []Write) []error
 }
 
-// Coordinators are a Store with the other calls between a node and the coordinators.
+// Coordinators extends Store with the other calls between a node and the coordinators.
 type Coordinators interface {
 	Store
 	// Starts returns the committed progress of the groups in a partition of __consumer_offsets.
@@ -191,14 +191,14 @@ type Loaded struct {
 type Write struct {
 	Partition kafka.TopicPartition
 	ID        uint64
-	Sequence  uint64 // from 1 after each load
+	Sequence  uint64 // restarts at 1 after each load
 	State     State
 }
 
 // DeadLetters writes dead letters (KIP-1191).
 type DeadLetters interface {
 	// Write makes one attempt to write a dead letter for each record of the runs, on the node that
-	// leads the partition. It returns the offset below which all are committed, also with an
-	// error; the caller repeats the call for the rest.
+	// leads the partition. It returns the offset below which all dead letters are committed, even
+	// if it also returns an error; the caller repeats the call for the rest.
 	Write(ctx context.Context, key Key, runs []Run) (kafka.Offset, error)
 }

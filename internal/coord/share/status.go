@@ -52,8 +52,8 @@ type Status struct {
 type Unfinished struct {
 	Offset     kafka.Offset
 	Deliveries int16
-	Cause      Cause  // set while it waits for its dead letter
-	Member     string // holds the lock; empty without one
+	Cause      Cause  // set while the record waits for its dead letter to be written
+	Member     string // the member that holds the lock; empty if there is no lock
 	// Acquired is the time of the delivery, and Deadline the end of the lock.
 	Acquired, Deadline time.Time
 }
@@ -72,7 +72,8 @@ type Lock struct {
 type Stats struct {
 	Sessions, Partitions                                     int
 	Acquired, Accepted, Released, Rejected, Renewed, Expired int64
-	// Removed counts the unfinished offsets that retention, compaction or DeleteRecords took.
+	// Removed counts the unfinished offsets that retention, compaction or DeleteRecords has
+	// deleted.
 	Dead, Removed, InvalidTimes int64
 }
 

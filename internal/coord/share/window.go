@@ -24,7 +24,7 @@ import (
 type window struct {
 	rules    config.ShareGroups
 	now      time.Time
-	millis   int64 // now, since 1970
+	millis   int64 // the current time, in milliseconds since 1970
 	counters *counters
 
 	spans []span // ascending
@@ -41,10 +41,10 @@ type window struct {
 	overrun   int64
 	overrunAt time.Time
 
-	surveyed bool // totals and the spans' behind are current
+	surveyed bool // totals and the field behind of each span are up to date
 	totals   totals
-	keys     map[uint64]struct{} // memory for survey
-	spare    []span              // memory for splitAll
+	keys     map[uint64]struct{} // scratch memory for survey
+	spare    []span              // scratch memory for splitAll
 }
 
 // span is a Run plus the state that only the leader has, such as its lock.
@@ -276,11 +276,11 @@ func (s *span) join(next *span) bool {
 // totals summarize the spans. They are cached until the window changes, because every waiting
 // member asks for them.
 type totals struct {
-	locked, archiving, delayed, waiting int64 // offsets
-	behindKey                           int64 // of waiting
+	locked, archiving, delayed, waiting int64 // numbers of offsets
+	behindKey                           int64 // how many of waiting are behind an earlier record with the same key
 	delayedRuns                         int
-	backoffRuns                         int       // of delayedRuns
-	deadline                            time.Time // of the first lock to end; zero without locks
+	backoffRuns                         int       // how many of delayedRuns are due to a backoff
+	deadline                            time.Time // when the first lock expires; zero without locks
 	due                                 int64     // the end of the first delay; 0 without delays
 	// wanted is the index of the first span to deliver or inspect, or the number of spans.
 	wanted int
@@ -324,7 +324,7 @@ func (w *window) survey() *totals {
 	return t
 }
 
-// markBehind marks the records that must wait for their key.
+// markBehind marks the records that must wait for an earlier record with the same key.
 func (w *window) markBehind() {
 	if w.keys == nil && w.rules.OrderByKey {
 		w.keys = make(map[uint64]struct{})
@@ -388,8 +388,8 @@ func (w *window) inspectable(i int) bool {
 }
 
 // room returns how many more offsets the window may take, or the limit that it has reached. In
-// Kafka's window, finished offsets after the start count, too. With delays or order they do not,
-// because one record must not hold up all others.
+// Kafka's window, finished offsets after the start count, too. With delays or key order they do
+// not, because one record must not hold up all others.
 func (w *window) room() (int64, Limit) {
 	t := w.survey()
 	used := int64(w.end - w.start())

@@ -70,7 +70,7 @@ func byType(acks []Acknowledgement, start kafka.Offset) iter.Seq2[offsets, int8]
 // acknowledge applies all acknowledgements, which have passed checkForm, or none. As in Kafka, it
 // ignores offsets below the start.
 func (w *window) acknowledge(m *member, acks []Acknowledgement) error {
-	if last := acks[len(acks)-1].Last; last >= w.end { // such as a delivery of the previous leader
+	if last := acks[len(acks)-1].Last; last >= w.end { // for example, records that the previous leader delivered
 		if len(w.spans) > 0 {
 			return kafka.ErrInvalidRequest.With("this leader has not delivered offset %d", last)
 		}
@@ -175,7 +175,7 @@ func (w *window) release(s *span, cause Cause) {
 	w.version++
 }
 
-// retryTime returns NotBefore after a number of deliveries, rounded up.
+// retryTime returns NotBefore for a record that has failed a number of deliveries, rounded up.
 func (w *window) retryTime(deliveries int16) int64 {
 	first := w.rules.Backoff
 	if first == 0 {
@@ -206,7 +206,8 @@ func (w *window) archiving() []Run {
 	return lists.Filter(w.state().Runs, func(r Run) bool { return r.Cause != NoCause })
 }
 
-// lettersWritten archives the offsets below end of runs that archiving has returned.
+// lettersWritten finishes the offsets below end, whose dead letters are written. runs is an earlier
+// result of archiving.
 func (w *window) lettersWritten(runs []Run, end kafka.Offset) {
 	for _, r := range runs {
 		spans := w.within(r.First, min(r.End, end))

@@ -12,10 +12,10 @@ type Acquired struct {
 // reads.
 type claim struct {
 	member    *member
-	left      int64 // records
+	left      int64 // how many more records may be acquired
 	exact     bool  // left is not rounded up to the end of a batch
 	batchSize int64 // the client's preferred length of a range
-	others    int64 // records that the member gets of other partitions
+	others    int64 // records that the member gets from other partitions
 
 	lock     *lock
 	acquired []Acquired
@@ -76,9 +76,9 @@ func (w *window) acquireBatch(c *claim, b *batch) {
 // isolate shrinks the delivery of records that have failed repeatedly.
 //
 // Suppose that one record in a delivery of 500 crashes its consumer. All 500 are delivered again
-// together, and would reach the delivery limit together. So from half of the limit on, each
-// delivery has half as many records as the one before, and the last allowed delivery has a single
-// record. Only the record that causes the crash then fails its last attempt.
+// together, and would reach the delivery limit together. So once half of the allowed deliveries are
+// used, each delivery has half as many records as the one before, and the last allowed delivery has
+// a single record. Only the record that causes the crash then fails its last attempt.
 func (w *window) isolate(c *claim, s *span) {
 	limit, deliveries := w.rules.DeliveryLimit, int(s.Deliveries)
 	halvings := deliveries - max(2, (limit+1)/2) + 1

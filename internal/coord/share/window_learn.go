@@ -17,7 +17,7 @@ type plan struct {
 	localStart kafka.Offset
 }
 
-// inspectAhead is the least number of new offsets that a plan reads if it must inspect them,
+// inspectAhead is the minimum number of new offsets that a plan reads if it must inspect them,
 // because only a few may turn out to be deliverable.
 const inspectAhead = 500
 
@@ -134,7 +134,7 @@ func (w *window) inspect(i int, end kafka.Offset, e *excerpt) (invalid kafka.Off
 		if len(records) > 0 && records[0].offset == s.First {
 			r := records[0]
 			if rest.scheduled() && !w.rules.OrderByKey && r.notBefore > w.millis {
-				rest.NotBefore = r.notBefore // the following times are no earlier, but for the slack
+				rest.NotBefore = r.notBefore // the later records are due no earlier than this, apart from the slack
 				break
 			}
 			records, s.End, s.key = records[1:], s.First+1, r.key
@@ -165,7 +165,7 @@ func (w *window) schedule(s *span, notBefore int64) bool {
 	switch {
 	case notBefore == invalidTime:
 		w.counters.invalidTimes.Add(1)
-		if w.rules.DeadLetterTopic != "" { // otherwise an early delivery is better than none
+		if w.rules.DeadLetterTopic != "" { // without a dead-letter topic, an early delivery is better than none
 			w.giveUp(s, InvalidTime)
 		}
 		return false

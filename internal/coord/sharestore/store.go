@@ -75,7 +75,7 @@ func New(o Options) *Store {
 	return s
 }
 
-// call makes a call to a coordinator. here is the handler of the call.
+// call sends a request to a coordinator. If that is this node, it calls the handler here directly.
 func call[Req, Resp any](
 	ctx context.Context, s *Store, to kafka.BrokerID, rpc peer.RPC[Req, Resp], req Req,
 	here func(context.Context, peer.Identity, Req) (Resp, error),
@@ -212,7 +212,7 @@ func (s *Store) Remind(ctx context.Context, keys []share.Key) {
 		case p.Leader == s.o.NodeID:
 			(*resume)(key)
 		case s.o.Peers != nil:
-			_, _ = resumeRPC.Call(ctx, s.o.Peers, p.Leader, share.Load{Key: key}) // the next reminder follows
+			_, _ = resumeRPC.Call(ctx, s.o.Peers, p.Leader, share.Load{Key: key}) // on failure, the next reminder tries again
 		}
 	}
 }
@@ -255,7 +255,7 @@ func readPartition(r *kbin.Reader) kafka.TopicPartition {
 	return kafka.TopicPartition{Topic: r.Uuid(), Partition: r.Int32()}
 }
 
-// done returns an error unless exactly all bytes were read.
+// done returns an error unless r has read all of its bytes, and no more.
 func done(r *kbin.Reader) error {
 	if !r.Ok() || len(r.Src) > 0 {
 		return errors.New("the size of the message does not match its fields")
@@ -273,7 +273,7 @@ func decodeLoad(b []byte) (l share.Load, err error) {
 func decodeLoaded(b []byte) (l share.Loaded, err error) {
 	r := &kbin.Reader{Src: b}
 	l.ID = uint64(r.Int64())
-	l.State, err = share.DecodeState(r.Src) // which is empty, and so invalid, if the ID is incomplete
+	l.State, err = share.DecodeState(r.Src) // if the ID was incomplete, r.Src is empty, which DecodeState rejects
 	return l, err
 }
 

@@ -69,11 +69,11 @@ type topic struct {
 // leaderEpoch and attempt likewise keep a delayed load from taking the id away from the current
 // leader.
 type state struct {
-	key         []byte // of the record
+	key         []byte // the key of the state's record in the log
 	id          uint64
 	sequence    uint64
 	leaderEpoch kafka.LeaderEpoch
-	attempt     uint64 // of the last load; not stored, since delayed loads cannot reach another coordinator
+	attempt     uint64 // the attempt number of the last load; not stored, since a delayed load cannot reach another coordinator
 	written     int64  // when the state last changed, in milliseconds since 1970
 	origin      origin
 	encoded     []byte // a valid share.State; immutable
@@ -139,7 +139,8 @@ func (t Table) DropTopic(tx *coordinator.Tx, id kafka.TopicID) {
 	tx.Append(coordinator.Record{Key: t.topicKey(id)})
 }
 
-// Load is share.Store.Load. It always writes, so that the fences survive a failover.
+// Load is share.Store.Load. It always writes, so that earlier leaders stay fenced after a failover
+// of the coordinator.
 func (t Table) Load(op Op, l share.Load) (share.Loaded, error) {
 	if !op.Has(l.Partition) {
 		return share.Loaded{}, kafka.ErrUnknownTopicID.With("partition %s does not exist", l.Partition)
@@ -179,7 +180,7 @@ func (t Table) Write(op Op, writes []Write) []int16 {
 		switch s, ok := t.state(w.Partition); {
 		case !ok || s.id != w.ID:
 			codes[i] = kafka.ErrFencedStateEpoch.Code
-		case w.Sequence <= s.sequence: // repeated, or overtaken
+		case w.Sequence <= s.sequence: // the write is a repetition, or a later write has overtaken it
 		case len(s.key)+stateOverhead+len(w.Encoded) > op.RecordMaxBytes:
 			codes[i] = kafka.ErrMessageTooLarge.Code
 		default:
@@ -213,7 +214,7 @@ type Copied struct {
 	Partition kafka.TopicPartition
 	State     share.State
 	Written   int64 // milliseconds since 1970
-	Initial   bool  // only for a partition that has no start yet
+	Initial   bool  // apply only if the partition has no start offset yet
 }
 
 // Copy stores a state from the source of a link, if linked is set, or else from a backup. read says
@@ -221,8 +222,9 @@ type Copied struct {
 //
 // A copy always replaces an earlier copy, or a start offset chosen by a first fetch. If clients
 // have changed the state here, the copy replaces it only while no member reads the topic, and only
-// if the copy is newer (from a backup) or starts at a higher offset (from a link). The results
-// report a state that was kept because members read it, or because it is ahead of the link's.
+// if the copy is newer (from a backup) or starts at a higher offset (from a link). If the local
+// state was kept, inUse says that members read the topic, and ahead that the local state is ahead
+// of the link's.
 func (t Table) Copy(op Op, c Copied, linked, read bool) (inUse, ahead bool) {
 	from := byBackup
 	if linked {
@@ -257,7 +259,7 @@ type View struct {
 	TopicID     kafka.TopicID
 	Partition   int32
 	State       share.State
-	LeaderEpoch kafka.LeaderEpoch // of the last load
+	LeaderEpoch kafka.LeaderEpoch // the leader epoch of the last load
 	Written     time.Time         // zero for an added partition before its first fetch
 	Linked      bool              // copied from the source of a link, and not changed by a client here
 	Holds       bool              // retention by time and compaction wait for the unfinished records
@@ -266,7 +268,7 @@ type View struct {
 // Views returns all partitions of the group's topics, sorted. A partition whose start is not chosen
 // yet starts at NoOffset.
 func (t Table) Views(topics Topics, holds bool) (all []View) {
-	for id, read := range t.topics { // in any order
+	for id, read := range t.topics { // map order does not matter here
 		name, _ := topics.ByID(id)
 		for p := range topics.Partitions(name) {
 			v := View{Topic: name, TopicID: id, Partition: p, Holds: holds}

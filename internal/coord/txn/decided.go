@@ -73,7 +73,7 @@ type cut struct {
 	round   string
 	end     record.Decision
 	open    map[string]bool // transactional IDs that were committed before end, and lack markers
-	held    []Markers       // of later commits
+	held    []Markers       // the held-back markers of later commits
 	timer   coordinator.TimerKey
 	promise *coordinator.Promise[record.Decision]
 }

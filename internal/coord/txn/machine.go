@@ -24,7 +24,7 @@ type Limits struct {
 // coordinator.Machine, without a clock, goroutines or I/O.
 type Machine struct {
 	limits func() Limits
-	nextID func() (kafka.ProducerID, bool) // false if no ID is reserved
+	nextID func() (kafka.ProducerID, bool) // returns false if no producer ID is reserved
 	send   func(Markers)                   // must not block
 	logger *slog.Logger
 	byID   map[string]*transaction
@@ -32,7 +32,7 @@ type Machine struct {
 	// cluster returns the value for the Cluster field of a new decision, the tag by which backups
 	// order committed transactions. If cluster is nil or returns 0, markers are not tagged.
 	cluster func() uint64
-	holding *cut   // nil unless markers are kept back
+	holding *cut   // nil unless markers are being held back
 	awaited []*cut // calls of Decided that wait for markers
 
 	unloaded atomic.Bool // read by the sender of markers
@@ -103,7 +103,7 @@ func (m *Machine) List(want func(*Description) bool) []Description {
 }
 
 // deferMax is how long an operation waits for a transaction whose markers are being written.
-// Clients that have to retry wait for 20 to 100 ms.
+// Waiting here is faster than a client's retry, which comes after 20 to 100 ms.
 const deferMax = 100 * time.Millisecond
 
 // deferred is an operation that waits until its transaction is complete.

@@ -73,7 +73,8 @@ func (m *Machine) sendMarkers(tx *coordinator.Tx, t *transaction) {
 }
 
 // sender sends the markers of decided transactions to the leaders of their partitions until all are
-// written. Once a broker has requestsMax requests in flight, further markers share the next one.
+// written. Once a broker has requestsMax requests in flight, further markers are combined into the
+// next request.
 type sender struct {
 	node    kafka.BrokerID
 	store   metadata.Store

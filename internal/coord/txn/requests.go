@@ -79,7 +79,7 @@ func (t *transaction) continues(r *Init) bool {
 func (m *Machine) nextEpoch(t *transaction, r *Init) error {
 	known := r.named() && t.producer.Epoch != record.NoProducerEpoch
 	if known && r.Producer != t.producer && t.producer.Epoch <= epochLast {
-		return nil // continues has checked that r names the predecessor
+		return nil // continues has checked that r names the previous producer epoch
 	}
 	last := record.NoProducerEpoch
 	if known {
@@ -154,7 +154,7 @@ func (m *Machine) Add(tx *coordinator.Tx, r *Add, p *coordinator.Promise[struct{
 	coordinator.Answer(tx, p, struct{}{})
 }
 
-// lacks returns a partition that is not in the open transaction.
+// lacks returns one of the given partitions that is not in the open transaction, if there is one.
 func (t *transaction) lacks(topics []Topic) (name string, partition int32, lacks bool) {
 	for _, topic := range topics {
 		for _, p := range topic.Partitions {

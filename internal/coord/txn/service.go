@@ -75,8 +75,8 @@ func NewService(o Options) *Service {
 }
 
 // nextID returns a new producer ID. If none is reserved, it returns false and reserves a block in
-// the background. It cannot leave that to the next InitProducerId, which may never come: a producer
-// that has used up its epochs needs a new ID just to end its transaction.
+// the background. Reserving cannot be left to the next InitProducerId, which may never come: a
+// producer that has used up its epochs needs a new ID just to end its transaction.
 func (s *Service) nextID() (kafka.ProducerID, bool) {
 	id, ok := s.opts.IDs.Take()
 	if !ok {
@@ -170,8 +170,8 @@ func (s *Service) Describe(id string) *coordinator.Promise[Description] {
 	})
 }
 
-// List queues a list of the transactional IDs that this node coordinates, with a promise for each
-// partition.
+// List queues a request for the transactional IDs that this node coordinates, with a promise for
+// each partition.
 func (s *Service) List(want func(*Description) bool) []*coordinator.Promise[[]Description] {
 	return coordinator.DoAll(s.placement.Runtime, func(m *Machine) []Description { return m.List(want) })
 }

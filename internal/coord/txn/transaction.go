@@ -211,7 +211,7 @@ func (m *Machine) Replay(rec coordinator.Replayed) error {
 	if len(rec.Key) < 2 {
 		return kafka.ErrInvalidRecord.With("key has %d bytes", len(rec.Key))
 	}
-	if kind := binary.BigEndian.Uint16(rec.Key); kind != keyVersion { // as in Kafka: a later version may have written the record
+	if kind := binary.BigEndian.Uint16(rec.Key); kind != keyVersion { // skip it, as Kafka does: a later version may have written the record
 		m.logger.Warn("ignored record of unknown kind", "kind", kind, "offset", int64(rec.Offset))
 		return nil
 	}

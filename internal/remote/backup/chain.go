@@ -34,7 +34,7 @@ type Entry struct {
 	// Owners are the clusters that have used the directory, the current one last.
 	Owners     []string        `json:"owners"`
 	Written    int64           `json:"written"` // milliseconds since 1970
-	Offset     metadata.Offset `json:"offset"`  // of the image
+	Offset     metadata.Offset `json:"offset"`  // the metadata offset of the snapshot
 	Topics     int             `json:"topics"`
 	Partitions int             `json:"partitions"`
 	// Transactions is the topic ID of __transaction_state in hexadecimal, by which its records are
@@ -45,11 +45,11 @@ type Entry struct {
 	// Claim is the ID of the claim that was the last change to the image; empty if the last change
 	// was something else.
 	Claim string `json:"claim,omitempty"`
-	// Restoring is the number of the backup from which the cluster is being restored; 0 if it is
-	// complete.
+	// Restoring is the number of the backup from which the cluster is being restored; 0 if no
+	// restore is in progress.
 	Restoring int64  `json:"restoring,omitempty"`
-	Bytes     int    `json:"bytes"`  // of the snapshot
-	Sum       string `json:"sha256"` // of the snapshot
+	Bytes     int    `json:"bytes"`  // the size of the snapshot
+	Sum       string `json:"sha256"` // the checksum of the snapshot
 }
 
 // Owner is the cluster that may use the directory.
@@ -85,9 +85,9 @@ func (c *chain) newest(ctx context.Context, known *Entry) (*Entry, error) {
 	switch {
 	case known != nil && number == known.Number:
 		return known, nil
-	case known != nil && number == 0: // not all stores can continue after a key
+	case known != nil && number == 0: // list from the start: not all stores can continue a listing after a key
 		last, err := c.newest(ctx, nil)
-		if err == nil && (last == nil || last.Number < known.Number) { // the list may be old
+		if err == nil && (last == nil || last.Number < known.Number) { // the listing may be outdated
 			if _, err := c.entry(ctx, known.Number); err == nil {
 				return known, nil
 			}

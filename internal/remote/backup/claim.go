@@ -31,7 +31,7 @@ import (
 
 const (
 	claimBytesMax = 4 << 10
-	// claimsKept is the least number of claims that stay in the bucket.
+	// claimsKept is the minimum number of claims that stay in the bucket.
 	claimsKept = 10
 	// commitMax is the timeout for committing a claim to the metadata. When a cluster shuts down,
 	// its last node has no quorum, and saves its backup without a new claim.
@@ -92,7 +92,7 @@ func (c claims) newest(ctx context.Context, known *claim) (*claim, error) {
 	for _, n := range all {
 		number = max(number, n)
 	}
-	if known != nil && number < known.Number { // the list may be old
+	if known != nil && number < known.Number { // the listing may be outdated
 		switch _, err := c.bucket.Stat(ctx, c.key(known.Number)); {
 		case err == nil:
 			number = known.Number
@@ -172,7 +172,7 @@ func (s *Service) commit(ctx context.Context, cmd metadata.ClaimBucket) (string,
 	}
 	_, _ = rand.Read(cmd.Claim.ID[:]) // never fails
 	limit := commitMax
-	if deadline, ok := ctx.Deadline(); ok { // the backup needs time, too
+	if deadline, ok := ctx.Deadline(); ok { // leave time for the backup
 		limit = min(limit, time.Until(deadline)/2)
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
@@ -237,7 +237,7 @@ func (s *Service) claimForBackup(ctx context.Context, c *chain) error {
 }
 
 const (
-	// claimPause is the least time between two claims, except those written for a backup.
+	// claimPause is the minimum time between two claims, except those written for a backup.
 	claimPause = 2 * time.Second
 	// probationMargin is added to the time within which a running original cluster checks the
 	// bucket.
@@ -315,7 +315,7 @@ func (s *Service) contest(ctx context.Context, c *chain) error {
 		return s.Fenced()
 	}
 	s.o.Logger.Error("a copy of this cluster has started with the same bucket; taking the directory back. Stop the copy", "directory", c.directory)
-	defer chans.Signal(s.changed) // the copy may have written the newest backup
+	defer chans.Signal(s.changed) // the copy of this cluster may have written the newest backup
 	// The copy raised its leader epochs when it started. Force this cluster's epochs above them, or
 	// the copy's uploads, packs and table commits would count as newer.
 	err := s.claim(ctx, c, true, s.contested != h.claim.Number)

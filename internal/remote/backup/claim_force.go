@@ -92,7 +92,7 @@ func (s *Service) CheckWrites(ctx context.Context) error {
 	return nil
 }
 
-// mayTakeBack returns why takeBack must not run.
+// mayTakeBack returns an error if takeBack must not run.
 func (s *Service) mayTakeBack(ctx context.Context, c *chain, last *Entry) error {
 	if s.o.Store.Image().Level() < metadata.ClaimLevel {
 		return fmt.Errorf("cluster %s has replaced this one, which needs level %d to take the directory back: run `chronik cluster upgrade`",
@@ -146,9 +146,9 @@ func (s *Service) abandoned(ctx context.Context, c *chain, last *Entry) error {
 	return nil
 }
 
-// overtake raises this cluster's leader epochs until they are one raise short of being well above
-// those in last. last is a backup from another history, whose epochs may have been raised too; it
-// may be nil.
+// overtake raises this cluster's leader epochs repeatedly, until one more raise would put them well
+// above those in last. last is a backup from another history, whose epochs may have been raised
+// too; it may be nil.
 func (s *Service) overtake(ctx context.Context, c *chain, last *Entry) error {
 	if last == nil {
 		return nil
@@ -174,10 +174,10 @@ func (s *Service) overtake(ctx context.Context, c *chain, last *Entry) error {
 }
 
 // outrun marks this history as the newer one below metadata.ClaimLevel, where there are no claims.
-// It skips far more producer IDs than the other history, which wrote the backup last, will ever
-// allocate. The other history then recognizes all later backups as foreign. No other evidence
-// lasts: after a rollback the abandoned history has the higher offsets and epochs, and its next
-// start replaces its registrations. last may be nil.
+// The argument last is the other history's backup, or nil. outrun skips far more producer IDs than
+// that history will ever allocate. The other history then recognizes all later backups as foreign.
+// No other evidence lasts: after a rollback the abandoned history has the higher offsets and
+// epochs, and its next start replaces its registrations.
 func (s *Service) outrun(ctx context.Context, c *chain, last *Entry) error {
 	if last == nil || s.o.Store.Image().Level() < metadata.RegionLevel {
 		return nil

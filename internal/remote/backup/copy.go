@@ -25,7 +25,7 @@ type copier struct {
 	store  metadata.Store
 	from   *source
 	result *Result
-	static *config.Config // of this node; nil for the defaults
+	static *config.Config // this node's configuration; nil for the defaults
 	// held overrides the backup's tier for partitions whose objects have not all arrived. A nil
 	// value leaves the partition's current tier in place.
 	held map[kafka.TopicPartition]*metadata.Tier
@@ -46,7 +46,8 @@ func (c *copier) reason() string {
 var ownKeys = map[string]bool{metadata.BucketDirectoryKey: true, metadata.FollowsKey: true,
 	metadata.PromoteKey: true, metadata.RestoresKey: true, metadata.DiscardsKey: true, metadata.SuperUsersKey: true}
 
-// changes returns how to change the configuration of a resource.
+// changes returns the changes to apply to a resource whose configuration is have here, and want in
+// the backup.
 func (c *copier) changes(have, want map[string]string) map[string]*string {
 	values := map[string]*string{}
 	for key, value := range want {
@@ -221,7 +222,7 @@ func (c *copier) topics(ctx context.Context) error {
 		switch here := img.Topic(topic.Name); {
 		case here == nil:
 			err = c.createTopic(ctx, img, topic)
-		case c.follows, img.Restores() && here.ID == topic.ID: // a later backup may have arrived, with what was uploaded until then
+		case c.follows, img.Restores() && here.ID == topic.ID: // a later backup may have arrived, which lists more uploaded records
 			err = c.changeTopic(ctx, here, topic)
 		default:
 			c.result.Failed = append(c.result.Failed, c.from.nameTaken(img, topic)...)
@@ -248,7 +249,8 @@ func (c *copier) createTopic(ctx context.Context, img *metadata.Image, topic *me
 		ReplicationFactor: int16(c.from.replicas(topic, target{img: img, static: c.static})), Reason: c.reason(),
 	}
 	if c.from.img.HasTier(topic) {
-		if len(topic.Shares) > 0 { // a fork without records of its source is like any other topic, and the source may not exist
+		// A fork that shares no records is like any other topic. Its source may not exist.
+		if len(topic.Shares) > 0 {
 			cmd.ForkOf, cmd.Shares = topic.ForkOf, topic.Shares
 		}
 		for p := range topic.Partitions.All() {
@@ -262,7 +264,7 @@ func (c *copier) createTopic(ctx context.Context, img *metadata.Image, topic *me
 	}
 	results := c.store.CreateTopics(ctx, []metadata.CreateTopic{cmd}, false)
 	for errors.Is(results[0].Err, kafka.ErrInvalidReplicationFactor) && int(cmd.ReplicationFactor) > max(1, topic.Partitions.At(0).ReplicationFactor()) {
-		cmd.ReplicationFactor-- // not all nodes take new replicas
+		cmd.ReplicationFactor-- // not all nodes accept new replicas
 		results = c.store.CreateTopics(ctx, []metadata.CreateTopic{cmd}, false)
 	}
 	return c.result.fail("topic "+topic.Name, results[0].Err)
@@ -287,7 +289,7 @@ func (c *copier) producerIDs(ctx context.Context) error {
 }
 
 // producerIDRoom is the number of producer IDs that the followed cluster can allocate before this
-// one skips more.
+// cluster has to skip further IDs.
 const producerIDRoom kafka.ProducerID = 1 << 40
 
 // links copies the links to other Kafka clusters. Their topics thus stay closed to producers, and

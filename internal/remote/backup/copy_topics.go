@@ -84,7 +84,7 @@ func (c *copier) keptTopics(ctx context.Context) error {
 	}
 	for d := range c.from.img.DroppedTiers() {
 		if d.Kept != nil && img.Dropped(d.Topic).Kept == nil && !slices.ContainsFunc(c.from.img.ForksOf(d.Topic), missing) {
-			if img.TopicByID(d.Topic) != nil { // from an earlier backup
+			if img.TopicByID(d.Topic) != nil { // the topic was copied from an earlier backup
 				if err := c.result.fail("topic "+d.Name, c.store.DeleteTopic(ctx, d.Topic)); err != nil {
 					return err
 				}

@@ -20,7 +20,7 @@ import (
 // Package publish writes cuts.
 type Cut struct {
 	Version int   `json:"version"`
-	Number  int64 `json:"number"` // a cut has all transactions of those with lower numbers
+	Number  int64 `json:"number"` // a cut includes all transactions of the cuts with lower numbers
 	// Began is when the cut began, in milliseconds since 1970: it has all commits acknowledged
 	// before then. It is only reported, and decides no transaction's outcome.
 	Began   int64            `json:"began"`

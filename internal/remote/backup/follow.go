@@ -34,14 +34,14 @@ type Follower struct {
 	Lacks func(ctx context.Context, id kafka.TopicPartition, tier metadata.Tier, from kafka.Offset) (string, error)
 	// Find compares the objects in the bucket with a backup; nil to trust the backup.
 	Find Finder
-	// Cut limits the transactional offset commits that Read applies to those of the cut's
-	// transactions. With nil it applies none. A change takes effect at the next Read.
+	// Read applies transactional offset commits only if their transaction is in Cut. If Cut is nil,
+	// it applies none. A change takes effect at the next Read.
 	Cut *Cut
 
 	store     metadata.Store
 	chain     *chain
 	from      *source            // nil before the first Read
-	found     *Found             // objects beyond the backup; nil before a promotion has searched
+	found     *Found             // objects that are newer than the backup; nil until a promotion has searched for them
 	reports   map[string]*Report // by key
 	damaged   []string           // errors of damaged reports
 	copied    int64              // the number of the last backup whose metadata were copied completely
@@ -49,7 +49,7 @@ type Follower struct {
 	awaited   map[kafka.TopicPartition]awaited
 }
 
-// NewFollower returns a Follower of the cluster with a directory in the bucket.
+// NewFollower returns a Follower of the cluster that uses the given directory in the bucket.
 func NewFollower(store metadata.Store, b bucket.Bucket, directory string) *Follower {
 	return &Follower{Clock: clock.System{}, store: store, chain: &chain{b, directory},
 		reports: map[string]*Report{}, committed: map[Text]string{}, Keeps: func(string) bool { return false }}
@@ -83,7 +83,7 @@ func (f *Follower) Read(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if f.from != nil && newest.Number < f.from.entry.Number { // a copy of the bucket that is behind
+	if f.from != nil && newest.Number < f.from.entry.Number { // this is a copy of the bucket, and it lags behind
 		newest = f.from.entry
 	}
 	from := f.from
@@ -193,8 +193,8 @@ func (f *Follower) Log(id kafka.TopicPartition) (l Log, written int64, ok bool) 
 
 // Groups returns the groups whose offsets have changed since the last call, limited to topics that
 // were copied from the followed cluster. end returns a partition's end in this cluster. An offset
-// above it is lowered to it, and dated a millisecond earlier, so that the true offset wins once its
-// records have arrived. Forget makes Groups return a group again.
+// beyond that end is lowered to the end, and dated a millisecond earlier, so that the true offset
+// wins once its records have arrived. Forget makes Groups return a group again.
 func (f *Follower) Groups(end func(kafka.TopicPartition) (kafka.Offset, bool)) []Group {
 	if f.from == nil {
 		return nil
@@ -241,9 +241,9 @@ func (f *Follower) TakeOver(ctx context.Context, now int64) error {
 
 // Outcome is the state that a promotion has reached.
 type Outcome struct {
-	Logs    map[kafka.TopicPartition]Log      // of this cluster
-	Packs   map[kafka.TopicPartition][]Packed // of the replaced cluster
-	Aborted []string                          // see Result
+	Logs    map[kafka.TopicPartition]Log      // the logs of this cluster
+	Packs   map[kafka.TopicPartition][]Packed // the packs of the replaced cluster
+	Aborted []string                          // see Result.Aborted
 	// Partial are the topics with transactions that may be committed in only some partitions.
 	Partial []string
 	// Decided is the time before which all acknowledged transactions are complete, in milliseconds
@@ -285,7 +285,7 @@ func (f *Follower) add(ctx context.Context, e Entry) error {
 
 // Ownership says which cluster uses a directory in the bucket.
 type Ownership struct {
-	Owner string // the ID of the cluster that owns it
+	Owner string // the ID of the cluster that owns the directory
 	// Source is the cluster that has written the records: the owner, or the cluster that the owner
 	// is about to replace.
 	Source string
@@ -326,7 +326,7 @@ const (
 	arrivalChecks = 32
 )
 
-// awaited is the oldest tier of a partition whose objects have not all arrived.
+// awaited is a partition's oldest tier whose objects have not all arrived in the bucket.
 type awaited struct {
 	tier  *metadata.Tier
 	since time.Time

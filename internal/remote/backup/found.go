@@ -22,32 +22,32 @@ import (
 type Found struct {
 	Version int         `json:"version"`
 	Tiers   []FoundTier `json:"tiers"`   // tiers that continue the backup's tiers; newer topics first
-	Skipped []Objects   `json:"skipped"` // beyond the backup, but not in Tiers
+	Skipped []Objects   `json:"skipped"` // objects that are newer than the backup, but not in Tiers
 	Missing []Objects   `json:"missing"` // named by the backup, but not in the bucket
 }
 
-// FoundTier is the tier of a partition with the objects that follow those of a backup.
+// FoundTier is a partition's tier, extended by the objects that were uploaded after the backup.
 type FoundTier struct {
-	Topic       string            `json:"topic"` // its ID, hexadecimal
-	Name        string            `json:"name"`  // empty if it is not known
+	Topic       string            `json:"topic"` // the topic ID, in hexadecimal
+	Name        string            `json:"name"`  // the topic's name; empty if it is not known
 	Partition   int32             `json:"partition"`
 	From        kafka.Offset      `json:"from"` // the first offset that the backup lacks
 	Start       kafka.Offset      `json:"start"`
 	End         kafka.Offset      `json:"end"`
-	Manifest    string            `json:"manifest"` // hexadecimal
+	Manifest    string            `json:"manifest"` // the manifest's ID, in hexadecimal
 	Objects     int32             `json:"objects"`
 	Bytes       int64             `json:"bytes"`
-	LeaderEpoch kafka.LeaderEpoch `json:"leaderEpoch"` // of the last object
+	LeaderEpoch kafka.LeaderEpoch `json:"leaderEpoch"` // the leader epoch of the last object
 }
 
-// Objects describes the objects of a partition with the offsets From up to To.
+// Objects describes the objects of a partition that cover the offsets [From, To).
 type Objects struct {
-	Topic     string       `json:"topic"` // its ID, hexadecimal
-	Name      string       `json:"name"`  // empty if it is not known
+	Topic     string       `json:"topic"` // the topic ID, in hexadecimal
+	Name      string       `json:"name"`  // the topic's name; empty if it is not known
 	Partition int32        `json:"partition"`
 	From      kafka.Offset `json:"from"`
 	To        kafka.Offset `json:"to"`
-	Reason    string       `json:"reason,omitempty"` // why they are skipped
+	Reason    string       `json:"reason,omitempty"` // why the objects are skipped
 	// Stale objects were never part of the log, because a former leader wrote them.
 	Stale bool `json:"stale,omitempty"`
 }
@@ -55,7 +55,7 @@ type Objects struct {
 // Search is a request to find the objects in a directory that are newer than a backup.
 type Search struct {
 	Directory string
-	Image     *metadata.Image // of the backup
+	Image     *metadata.Image // the metadata in the backup
 	Saved     int64           // when the backup was written, in milliseconds since 1970
 	// Pinned are the partitions whose newer objects must not be used; see metadata.Pin.
 	Pinned map[kafka.TopicPartition]bool
@@ -153,7 +153,7 @@ func (f *Follower) decide(ctx context.Context, from *source, key string) ([]byte
 	return content, bucket.Write(ctx, b, key, content)
 }
 
-// rewindToPins replaces the pinned tiers in the image by their earlier states.
+// rewindToPins replaces each pinned tier in the image by its state at the time of the pin.
 func (s *source) rewindToPins() {
 	s.pinned = map[kafka.TopicPartition]bool{}
 	for topic := range s.img.Topics() {

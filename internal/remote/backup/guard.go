@@ -143,7 +143,7 @@ func (s *Service) Barred() error {
 	return nil
 }
 
-// shared returns an error unless most voters are known to have the bucket of this node.
+// shared returns an error unless most voters are known to use the same bucket as this node.
 func (s *Service) shared() error {
 	if s.o.Shared == nil {
 		return nil
@@ -183,7 +183,7 @@ func (s *Service) publishInterval() time.Duration {
 	return s.o.Store.Image().PublishInterval(s.o.Config.Load().RegionPublishInterval)
 }
 
-// interval returns the time between two steps: it is shorter while the node publishes.
+// interval returns the time between two steps of Run. It is shorter while the node publishes.
 func (s *Service) interval() time.Duration {
 	c := s.o.Config.Load()
 	if every := s.publishInterval(); every > 0 && s.o.Store.Image().Level() >= metadata.RegionLevel {
@@ -199,8 +199,8 @@ func (s *Service) backupOnly() bool {
 	return c.RegionPublishInterval == 0 && 4*s.interval() <= c.BackupInterval && s.Fenced() == nil
 }
 
-// newest returns the last backup in the directory. owned is an error if another cluster owns the
-// directory. If Confirm has just read the bucket, newest reuses its result.
+// newest returns the last backup in the directory. The result owned is an error if another cluster
+// owns the directory. If Confirm has just read the bucket, newest reuses its result.
 func (s *Service) newest(ctx context.Context, c *chain) (last *Entry, owned, err error) {
 	// The probation of a copied cluster assumes that the original checks the bucket at least every
 	// 1.5 intervals; see settles.
@@ -319,8 +319,8 @@ func (c *Custody) setDiffered(differed bool) error {
 	return c.o.FS.SyncDir(c.o.Dir)
 }
 
-// hasUpload reports whether the bucket has the manifest or the last object of a tier. Package tier
-// replaces the manifest if only the manifest is lost.
+// hasUpload reports whether the bucket has the manifest or the last object of a tier. Either one
+// suffices, because package tier rebuilds a lost manifest.
 func (c *Custody) hasUpload(ctx context.Context, directory string, id kafka.TopicPartition, t metadata.Tier) (bool, error) {
 	if _, err := c.o.Bucket.Stat(ctx, format.ManifestKey(directory, id, t.Manifest)); !errors.Is(err, bucket.ErrNotFound) {
 		return err == nil, err
@@ -354,8 +354,8 @@ func (c *Custody) changed() {
 	c.shared = shared
 }
 
-// Problems returns why nodes cannot use the bucket until an operator acts, as far as this
-// node knows.
+// Problems lists the reasons, known to this node, why nodes cannot use the bucket until an operator
+// acts.
 func (c *Custody) Problems() []string {
 	problems := c.sharing.Problems()
 	if backups := c.backups.Load(); backups != nil {

@@ -47,12 +47,12 @@ type history struct {
 	claimed  metadata.Offset // offset of the claim's record; 0 if from another history
 	backup   *Entry          // the newest backup; nil if there is none
 	foreign  string          // why backup is from another history; empty if it is not
-	certain  bool            // backup is from this history, whatever was found before
+	certain  bool            // backup is known to be from this history, whatever earlier checks found
 	complete bool            // the bucket was seen to have the last uploads
 	emptied  bool            // the bucket had backups, and has none any more
 
 	// owned is set once this process has seen a claim of its own history made after its start, and
-	// ownedAt is when. settled is set once such a claim was settled.
+	// ownedAt is the time at which it did. settled is set once such a claim was settled.
 	owned   bool
 	ownedAt time.Time
 	settled bool
@@ -232,7 +232,7 @@ func (s *Service) catchUp(ctx context.Context) error {
 }
 
 // judgeBackup decides whether the newest backup is from this history. It is called only if the
-// newest claim is, or if there is no claim.
+// newest claim is from this history, or if there is no claim.
 func (s *Service) judgeBackup(ctx context.Context, c *chain, h *history, last *Entry) (err error) {
 	if last == nil {
 		h.backup, h.foreign = nil, ""
@@ -309,8 +309,8 @@ func (c *chain) image(ctx context.Context, e *Entry) (*metadata.Image, error) {
 
 func timeOf(millis int64) string { return time.UnixMilli(millis).UTC().Format(time.RFC3339) }
 
-// divergence returns why img cannot be a later state of the metadata in a backup; empty if it can
-// be. saved is the backup's image, or nil if that is damaged. This detects other histories in
+// divergence returns why img cannot have evolved from the metadata in a backup; empty if it can
+// have. saved is the backup's image, or nil if that is damaged. This detects other histories in
 // backups without a claim, such as those of older releases and levels.
 func divergence(e *Entry, saved, img *metadata.Image) string {
 	if e.Offset > img.Offset() {
@@ -322,7 +322,7 @@ func divergence(e *Entry, saved, img *metadata.Image) string {
 	if saved.NextProducerID() > img.NextProducerID() {
 		return "it has later producer IDs"
 	}
-	for b := range img.Brokers() { // each process of a copy has registered after the copy was made
+	for b := range img.Brokers() { // every process of a cluster's copy has registered after the copy was made
 		was := saved.Broker(b.ID)
 		registered := b.Epoch > 0 && metadata.Offset(b.Epoch) <= saved.Offset()
 		if was != nil && was.Epoch > b.Epoch || registered && (was == nil || was.Incarnation != b.Incarnation) {
@@ -410,8 +410,8 @@ func (s *Service) missing(ctx context.Context, c *chain, h *history) (string, er
 	return "", nil
 }
 
-// UsesBucket returns a topic that has records or a table in the bucket, or may write them; empty if
-// there is none.
+// UsesBucket returns the name of a topic that has records or a table in the bucket, or may write
+// some there; empty if there is no such topic.
 func UsesBucket(img *metadata.Image) string {
 	for topic := range img.Topics() {
 		if topic.Tiered() || img.Copies(topic) || topic.Config[config.TableKey] == config.TableIceberg {

@@ -321,9 +321,9 @@ func (s *source) sharesLeft(img *metadata.Image) []string {
 	return nil
 }
 
-// makeRoom deletes the local group with g's ID if exactly one of the two is a share group, so that
-// g can be stored. It returns false if the local group must stay: it has members, or was changed
-// more recently.
+// makeRoom deletes the local group with g's ID if one of the two is a share group and the other is
+// not, so that g can be stored. It returns false if the local group must stay: it has members, or
+// was changed more recently.
 func (n *Node) makeRoom(ctx context.Context, g Group) (bool, error) {
 	v, exists, err := n.Groups.View(ctx, string(g.ID))
 	if err != nil || !exists || (v.Type == group.ShareType) == (g.Shares != nil) {

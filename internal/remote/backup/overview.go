@@ -11,15 +11,15 @@ import (
 	"chronik/internal/remote/bucket"
 )
 
-// resultBytesMax limits the description of a restore.
+// resultBytesMax limits the size of the object that holds a restore's Result.
 const resultBytesMax = 256 << 20
 
 // Overview lists the clusters in the bucket.
 type Overview struct {
 	Bucket    string
-	Directory string   // of this cluster
+	Directory string   // this cluster's directory in the bucket
 	Fenced    error    // why this cluster must not use the directory; nil if it may
-	Clusters  []*Saved // by directory
+	Clusters  []*Saved // sorted by directory
 }
 
 // Saved is a directory in the bucket with backups.

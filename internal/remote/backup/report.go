@@ -30,20 +30,20 @@ const (
 type Report struct {
 	Version int            `json:"version"`
 	Node    kafka.BrokerID `json:"node"`
-	Cluster string         `json:"cluster,omitempty"` // of the node
+	Cluster string         `json:"cluster,omitempty"` // the ID of the reporting node's cluster
 	Written int64          `json:"written"`           // milliseconds since 1970
-	Logs    []Log          `json:"logs"`              // of the partitions that the node leads, or did a moment ago
-	Groups  []Group        `json:"groups"`            // that the node coordinates, or did a moment ago
-	// Cuts is true if the cluster writes cuts. Unpublished is true if the cluster could, but this
-	// node does not publish: it then uploads transactions that are in no cut.
+	Logs    []Log          `json:"logs"`              // the partitions that the node leads, or led a moment ago
+	Groups  []Group        `json:"groups"`            // the groups that the node coordinates, or coordinated a moment ago
+	// Cuts is true if the cluster writes cuts. Unpublished is true if the cluster could write them,
+	// but this node does not publish: it then uploads transactions that are in no cut.
 	Cuts        bool `json:"cuts,omitempty"`
 	Unpublished bool `json:"unpublished,omitempty"`
 }
 
 // Log describes the log of a partition at its leader.
 type Log struct {
-	Topic       string            `json:"topic"`          // its ID, hexadecimal
-	Name        string            `json:"name,omitempty"` // of the topic, which a backup may not have yet
+	Topic       string            `json:"topic"`          // the topic ID, in hexadecimal
+	Name        string            `json:"name,omitempty"` // the topic's name, which a backup may not have yet
 	Partition   int32             `json:"partition"`
 	LeaderEpoch kafka.LeaderEpoch `json:"leaderEpoch"`
 	Start       kafka.Offset      `json:"start"`
@@ -67,8 +67,8 @@ type Offset struct {
 	// State is an encoded share.State, of which only the part below Offset applies; nil for a
 	// consumer group's offset.
 	State []byte `json:"state,omitempty"`
-	// Decision identifies the transaction that committed the offset, or is zero. If a restore's cut
-	// lacks that transaction, it uses Before instead, which may be nil.
+	// Decision identifies the transaction that committed the offset, or is zero. If the cut lacks
+	// that transaction, a restore uses Before instead, which may be nil.
 	Decision record.Decision `json:"decision,omitzero"`
 	Before   *Offset         `json:"before,omitempty"`
 }
@@ -232,7 +232,7 @@ type place struct {
 // merged combines the reports of all nodes.
 type merged struct {
 	logs    map[place]Log             // by topic ID
-	names   map[string]string         // of topics, by ID
+	names   map[string]string         // topic names by ID
 	offsets map[Text]map[place]Offset // by group, then topic name
 	shares  bool                      // some offsets are states of share groups
 }
@@ -269,8 +269,8 @@ func merge(all []*Report) *merged {
 
 // Local is the state that only one node knows.
 type Local struct {
-	Logs   []Log   // of the partitions that the node leads
-	Groups []Group // that the node coordinates
+	Logs   []Log   // the partitions that the node leads
+	Groups []Group // the groups that the node coordinates
 	// Loaded reports whether this node coordinates a group ID and has loaded its shard. If so, a
 	// group that is not in Groups has no state to save.
 	Loaded func(group string) bool
@@ -282,18 +282,18 @@ type Local struct {
 type reported struct {
 	at        time.Time
 	took      time.Duration
-	directory string // of groups; empty before the last report was read or written
+	directory string // the directory that groups belongs to; empty until the last report was read or written
 	groups    []Group
-	sum       [sha256.Size]byte // of groups
+	sum       [sha256.Size]byte // the checksum of groups
 	logs      []Log
-	former    map[place]time.Time // since when other nodes lead some of logs
-	left      map[Text]time.Time  // since when other nodes coordinate some of groups
-	key       string              // of the last report; empty if this node may have other reports
+	former    map[place]time.Time // for entries of logs that another node now leads, since when
+	left      map[Text]time.Time  // for entries of groups that another node now coordinates, since when
+	key       string              // the last report's key; empty if this node may have other reports
 	cuts      [2]bool             // Cuts and Unpublished of the last report
 	postponed bool                // the node could not report its logs and groups
 }
 
-// handOverMin is the least time for which a node keeps reporting a group or log that has moved to
+// handOverMin is the minimum time for which a node keeps reporting a group or log that has moved to
 // another node.
 const handOverMin = 5 * time.Minute
 
@@ -318,7 +318,7 @@ func (s *Service) report(ctx context.Context, directory string) error {
 	img, interval := s.o.Store.Image(), s.publishInterval()
 	r.Cuts, r.Unpublished = img.Cuts(interval), interval == 0 && img.Cuts(time.Second)
 	if !r.Cuts {
-		r.Groups = withoutDecisions(r.Groups) // no cut will have them
+		r.Groups = withoutDecisions(r.Groups) // no cut will include these decisions
 	}
 	slices.SortFunc(r.Groups, func(a, b Group) int { return cmp.Compare(a.ID, b.ID) })
 	groups, err := json.Marshal(r.Groups)

@@ -24,36 +24,36 @@ type source struct {
 	entry     *Entry // the newest backup
 	saved     *Entry // the backup that holds img; differs from entry while a cluster is being restored
 	img       *metadata.Image
-	retention *Retention // that belongs to img
-	taken     *Report    // the logs that the cluster took over, until it has saved them; or nil
+	retention *Retention // the retention settings that belong to img
+	taken     *Report    // the logs that the cluster took over and has not saved yet; nil if there are none
 	known     *merged
-	times     map[place]int64                   // of the reports of logs
-	reporters map[kafka.BrokerID]int64          // the times of the reports of the cluster's nodes
-	packs     map[kafka.TopicPartition][]Packed // nil if they are not used
+	times     map[place]int64                   // when each log was reported
+	reporters map[kafka.BrokerID]int64          // when each of the cluster's nodes wrote its report
+	packs     map[kafka.TopicPartition][]Packed // nil if packs are not used
 	pinned    map[kafka.TopicPartition]bool     // img has these tiers as of their metadata.Pin
-	found     *Found                            // the objects that img was extended by; nil until then
-	notes     []string                          // about found
-	limited   bool                              // cut decides which offsets count
+	found     *Found                            // the objects that img was extended with; nil until it is extended
+	notes     []string                          // remarks about found
+	limited   bool                              // only the group offsets that cut includes are restored
 	cut       *Cut                              // nil if there is none
-	uncut     bool                              // the cluster wrote no cuts when it was lost
-	silent    bool                              // some node was not publishing then, and uploaded without waiting for cuts
+	uncut     bool                              // the cluster was not writing cuts when it was lost
+	silent    bool                              // at that time, some node was not publishing, and uploaded without waiting for cuts
 }
 
 // Packed describes a partition's records in packs, according to the newest pack of one node.
 type Packed struct {
-	Start, End kafka.Offset // of the records in packs
-	Log        Log          // of the partition in the publishing cluster
-	Written    int64        // the time, in milliseconds since 1970
+	Start, End kafka.Offset // the range of the records in packs
+	Log        Log          // the partition's log in the publishing cluster
+	Written    int64        // milliseconds since 1970
 }
 
-// end returns the offset up to which a partition's tier and packs are contiguous. It also returns
-// the latest known bounds of the original log, and when they were reported.
+// end returns the offset up to which a partition's tier and packs have its records without a gap.
+// It also returns the latest known bounds of the original log, and when they were reported.
 func (s *source) end(id kafka.TopicPartition, tier metadata.Tier) (end kafka.Offset, l Log, written int64) {
 	at := place{id.Topic.Hex(), id.Partition}
 	end, l, written = tier.End, s.known.logs[at], s.times[at]
 	packs := s.packs[id]
 	slices.SortFunc(packs, func(a, b Packed) int { return cmp.Compare(a.Start, b.Start) })
-	var last Packed // from the latest leader; earlier leaders have outdated bounds
+	var last Packed // take the latest leader's; earlier leaders have outdated bounds
 	for _, p := range packs {
 		if p.Start <= max(end, p.Log.Start) {
 			end = max(end, p.End)
@@ -151,7 +151,7 @@ func (s *Service) inspect(ctx context.Context, c *chain, number int64) (*source,
 	if from.packs, err = s.o.Published(ctx, c.directory, from.saved.Owner()); err != nil || at >= metadata.RestoreLevel || s.o.Store.Image().Follows() != "" {
 		return from, err
 	}
-	for _, packs := range from.packs { // at this level, packs are used only to report lost records
+	for _, packs := range from.packs { // at this cluster level, packs are used only to report lost records
 		for i := range packs {
 			packs[i].Start, packs[i].End = 0, 0
 		}

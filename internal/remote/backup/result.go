@@ -16,20 +16,20 @@ import (
 type Result struct {
 	Version   int    `json:"version"`
 	Directory string `json:"directory"`
-	Backup    int64  `json:"backup"` // its number
+	Backup    int64  `json:"backup"` // the number of the backup
 	Saved     int64  `json:"saved"`  // when the backup was written, in milliseconds since 1970
 	Topics    int    `json:"topics"`
-	Groups    int    `json:"groups"`  // with restored offsets
-	Records   int64  `json:"records"` // offsets in the bucket
+	Groups    int    `json:"groups"`  // the number of groups with restored offsets
+	Records   int64  `json:"records"` // the number of offsets that the bucket holds
 	Lost      []Lost `json:"lost"`
 	// Failed are the items that could not be restored.
 	Failed   []string `json:"failed"`
-	Finished int64    `json:"finished"` // milliseconds since 1970; 0 for a plan, or while it runs
+	Finished int64    `json:"finished"` // milliseconds since 1970; 0 for a plan, or while the restore runs
 	// Reported is the time of the oldest node report that Lost is based on, in milliseconds since
 	// 1970. Later records may be lost without being listed. It is 0 if a node has left no report.
 	Reported int64     `json:"reported,omitempty"`
 	Empty    []string  `json:"empty,omitempty"`   // topics whose records were not in the bucket
-	Dropped  []Dropped `json:"dropped,omitempty"` // by group
+	Dropped  []Dropped `json:"dropped,omitempty"` // sorted by group
 	Skipped  []Objects `json:"skipped,omitempty"` // in the bucket, but not restored
 	Notes    []string  `json:"notes,omitempty"`   // what an operator should check
 	// Aborted are the topics with committed transactions that were not published completely.
@@ -69,7 +69,7 @@ func (s *source) result(directory string, to target) *Result {
 	if to.logs != nil {
 		r.Ends = []Log{}
 	}
-	ends := map[place]kafka.Offset{} // of the partitions whose records are restored
+	ends := map[place]kafka.Offset{} // the end of each partition whose records are restored
 	for topic := range s.topics() {
 		if to.logs != nil && s.img.HasTier(topic) && to.img.TopicByID(topic.ID) == nil {
 			continue // the topic was not restored, and its objects stay
@@ -102,7 +102,7 @@ func (s *source) result(directory string, to target) *Result {
 	return r
 }
 
-// account adds the restored and the lost records of a partition, and returns its end.
+// account adds a partition's restored and lost records to r, and returns the partition's end.
 func (s *source) account(r *Result, topic *metadata.Topic, p *metadata.Partition, to target) kafka.Offset {
 	id, tier := topic.TopicPartition(p.Index), tierOf(p)
 	end, l, written := s.end(id, tier)
@@ -136,14 +136,14 @@ func tierOf(p *metadata.Partition) metadata.Tier {
 	return *p.Tier
 }
 
-// accountObjects adds the objects that are skipped or missing.
+// accountObjects adds the skipped and the missing objects to r.
 func (s *source) accountObjects(r *Result, ends map[place]kafka.Offset, to target) {
 	if s.found == nil {
 		return
 	}
 	for _, o := range s.found.Skipped {
 		o.Name = s.nameOf(o.Topic, o.Name)
-		if o.From = max(o.From, ends[place{o.Topic, o.Partition}]); o.From >= o.To { // packs had the records
+		if o.From = max(o.From, ends[place{o.Topic, o.Partition}]); o.From >= o.To { // the records were restored from packs
 			continue
 		}
 		if r.Skipped = append(r.Skipped, o); !o.Stale {
@@ -151,7 +151,7 @@ func (s *source) accountObjects(r *Result, ends map[place]kafka.Offset, to targe
 		}
 	}
 	for _, o := range s.found.Missing {
-		if to.logs != nil { // a cluster that has followed keeps an earlier tier
+		if to.logs != nil { // a former standby keeps an earlier version of the tier
 			tier := to.img.TierOf(kafka.TopicPartition{Topic: ParseTopicID(o.Topic), Partition: o.Partition})
 			o.From, o.To = max(o.From, tier.Start), min(o.To, tier.End)
 		}
@@ -167,7 +167,7 @@ func (s *source) accountObjects(r *Result, ends map[place]kafka.Offset, to targe
 	}
 }
 
-// lose adds lost records. Ranges that touch become one.
+// lose adds a range of lost records to the result, and merges adjacent ranges.
 func (r *Result) lose(l Lost) {
 	for i := range r.Lost {
 		if x := &r.Lost[i]; x.Topic == l.Topic && x.Partition == l.Partition && l.From <= x.To && x.From <= l.To {
@@ -261,8 +261,9 @@ func (to target) usualReplicas() int {
 	return min(int(n), to.img.BrokerCount())
 }
 
-// replicas returns how many replicas a topic gets: as many as it had, or the usual number if its
-// cluster was too small for that, or if the number is not known.
+// replicas returns how many replicas a restored topic gets. That is as many as it had. It gets the
+// default number instead if the old cluster was too small for the default, or if the old number is
+// not known.
 func (s *source) replicas(topic *metadata.Topic, to target) int {
 	n := topic.Partitions.At(0).ReplicationFactor()
 	if usual := to.usualReplicas(); n == 0 || s.img.BrokerCount() < usual {

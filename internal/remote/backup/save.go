@@ -66,7 +66,7 @@ func (s *Service) SaveReport(ctx context.Context) error {
 }
 
 // atOnce calls write now, between two steps of Run, if this cluster may write to its directory. It
-// retries as long as write returns the error that the argument again names.
+// retries as long as write returns the error that is passed as again.
 func (s *Service) atOnce(ctx context.Context, again error, write func(*chain) error) (err error) {
 	img := s.o.Store.Image()
 	switch {
@@ -170,7 +170,7 @@ func (s *Service) SaveAtStop(ctx context.Context, leaseValid func() bool) {
 		return
 	}
 	limit := stopSaveLimit
-	if deadline, ok := ctx.Deadline(); ok { // the rest of the stop needs time, too
+	if deadline, ok := ctx.Deadline(); ok { // leave time for the rest of the shutdown
 		limit = min(limit, time.Until(deadline)/4)
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)

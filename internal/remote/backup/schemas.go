@@ -36,7 +36,7 @@ type Schemas struct {
 	fenced    func() error
 }
 
-// Schemas returns the copies of the schema registry.
+// Schemas returns the store for copies of the schema registry.
 func (s *Service) Schemas() *Schemas {
 	return &Schemas{s.Guarded(), func() string { return s.o.Store.Image().BucketDirectory() }, s.Fenced}
 }
@@ -50,7 +50,7 @@ func (s *Service) schemasTaken(ctx context.Context, img, saved *metadata.Image, 
 	switch {
 	case own == nil, s.o.SchemaConflicts == nil, directory == img.BucketDirectory():
 		return nil, nil
-	case theirs != nil && !theirs.HoldsSchemas(): // copies are from before another registry got the topic
+	case theirs != nil && !theirs.HoldsSchemas(): // the saved copies date from before another registry took over the topic
 		return nil, nil
 	}
 	copies := &Schemas{bucket: s.o.Bucket, directory: func() string { return directory }}
@@ -132,7 +132,7 @@ func (s *Schemas) Save(ctx context.Context, topic kafka.TopicID, epoch kafka.Lea
 	}
 	content := encodeSchemas(records)
 	err = s.bucket.Create(ctx, prefix+next.String(), bytes.NewReader(content), int64(len(content)))
-	if err != nil && !errors.Is(err, bucket.ErrExists) { // the name determines the content
+	if err != nil && !errors.Is(err, bucket.ErrExists) { // an object with the same name has the same content
 		return err
 	}
 	copies = slices.DeleteFunc(copies, func(c schemaCopy) bool { return c.topic != next.topic || c == next })

@@ -68,12 +68,12 @@ type Service struct {
 	o  Options
 	mu struct {
 		sync.Mutex
-		directory string // that the following fields describe; empty for none
-		learned   int64  // when they were read, in milliseconds since 1970
-		failed    error  // of the last attempt
+		directory string // the directory that the following fields describe; empty for none
+		learned   int64  // when these fields were read, in milliseconds since 1970
+		failed    error  // the error of the last attempt
 		failing   int64  // when attempts began to fail, in milliseconds since 1970
 		last      *Entry // the newest backup; nil if there is none
-		confirmed int64  // when Confirm read last, in milliseconds since 1970
+		confirmed int64  // when Confirm last read the bucket, in milliseconds since 1970
 		history   history
 		checked   time.Time // when the last complete check began
 	}
@@ -102,8 +102,8 @@ var (
 )
 
 const (
-	// knownFor is the least time for which the result of an ownership check stays valid. A cluster
-	// that could not reach the bucket for longer may have lost the directory.
+	// knownFor is the minimum time for which the result of an ownership check stays valid. A
+	// cluster that could not reach the bucket for longer may have lost the directory.
 	knownFor = 5 * time.Minute
 	// retryPause is the longest pause after a failure.
 	retryPause = 5 * time.Second
@@ -223,7 +223,7 @@ func WatchDirectory(ctx context.Context, cursor *metadata.Cursor, changed chan<-
 	}
 }
 
-// note records the result of a step. It logs each new error once, and the recovery.
+// note records the result of a step. It logs each new error once, and logs when the errors end.
 func (s *Service) note(ctx context.Context, err error) {
 	s.mu.Lock()
 	before := s.mu.failed
@@ -233,7 +233,7 @@ func (s *Service) note(ctx context.Context, err error) {
 	}
 	s.mu.Unlock()
 	switch {
-	case ctx.Err() != nil, needsOperator(err): // logged by announce
+	case ctx.Err() != nil, needsOperator(err): // announce logs the errors that need an operator
 	case err != nil && before != nil && before.Error() == err.Error():
 	case err != nil && errors.Is(s.Problem(), ErrFenced):
 		s.o.Logger.Error("this cluster is fenced from the bucket", "error", err)
@@ -393,7 +393,7 @@ func (s *Service) takeOver(ctx context.Context, c *chain, last *Entry, next Entr
 	return err
 }
 
-// add writes the next backup. It fails if another cluster has written it.
+// add writes the next backup. It fails if another cluster has written a backup with that number.
 func (s *Service) add(ctx context.Context, c *chain, e Entry) error {
 	e.Retention = retentionOf(s.o.Config.Load())
 	img := s.o.Store.Image()
@@ -442,7 +442,7 @@ const (
 	// topicsDelay postpones the backup after a change of a topic, so that it includes related
 	// changes and the topic's first records.
 	topicsDelay = time.Second
-	// topicsPause is the least time between two backups because of topics.
+	// topicsPause is the minimum time between two backups that changes of topics trigger.
 	topicsPause = 5 * time.Second
 )
 
@@ -463,7 +463,7 @@ func (s *Service) watchTopics(ctx context.Context, cursor *metadata.Cursor, chan
 
 func definesTopic(event metadata.Event) bool {
 	switch e := event.(type) {
-	case metadata.PartitionAssigned: // of a new topic, or added to one
+	case metadata.PartitionAssigned: // a partition of a new topic, or one added to an existing topic
 		return e.Partition.PartitionEpoch == 0
 	case metadata.ConfigChanged:
 		return e.Resource.Type == metadata.TopicResource

@@ -71,13 +71,13 @@ var probeRPC = peer.RPC[*probeRequest, *probeAnswer]{
 type (
 	probeRequest struct {
 		Key string `json:"key,omitempty"`
-		// Refused is sent instead of Key by a node that refuses to start. It is the reason.
+		// Refused is set instead of Key by a node that refuses to start, and gives the reason.
 		Refused string `json:"refused,omitempty"`
 	}
 	probeAnswer struct {
 		Bucket string `json:"bucket"` // empty if the node has none
 		Found  bool   `json:"found"`
-		Error  string `json:"error,omitempty"` // of the bucket
+		Error  string `json:"error,omitempty"` // the error that the node got from the bucket
 		// Passing means that the error may be temporary.
 		Passing bool `json:"passing,omitempty"`
 		Uses    bool `json:"uses"`
@@ -94,7 +94,7 @@ const (
 	// probePrefix puts probes at the top level. They avoid a directory of their own, because NFS
 	// caches for a minute that a directory does not exist.
 	probePrefix   = "check-"
-	probeMax      = 10 * time.Second // for a round of questions
+	probeMax      = 10 * time.Second // the time limit for asking all nodes once
 	probePauseMin = 100 * time.Millisecond
 	probePauseMax = 30 * time.Second
 	refusalMax    = 4 << 10 // bytes
@@ -201,7 +201,7 @@ func (s *Sharing) results() map[kafka.BrokerID]probeResult {
 // unsure returns the brokers to ask: those whose current process has not found a probe yet. A
 // broker that has missed one is asked again, because its directory may be mounted later.
 func (s *Sharing) unsure(img *metadata.Image, fenced bool) (ask []*metadata.Broker) {
-	if s.o.Peers == nil || img.Level() < metadata.TierLevel || img.Follows() != "" && img.Promotes() == "" { // a follower may be unable to write
+	if s.o.Peers == nil || img.Level() < metadata.TierLevel || img.Follows() != "" && img.Promotes() == "" { // a standby may be unable to write to the bucket
 		return nil
 	}
 	results := s.results()
@@ -231,7 +231,7 @@ func (s *Sharing) probe(ctx context.Context, brokers []*metadata.Broker) error {
 		asking.Go(func() { errs[i] = s.ask(limited, b, key) })
 	}
 	asking.Wait()
-	limited, cancel = context.WithTimeout(context.WithoutCancel(ctx), commitMax) // also while the node stops
+	limited, cancel = context.WithTimeout(context.WithoutCancel(ctx), commitMax) // must run even while the node stops
 	defer cancel()
 	return errors.Join(append(errs, s.o.Bucket.Delete(limited, key))...)
 }
@@ -297,7 +297,7 @@ func (s *Sharing) serveProbe(ctx context.Context, from peer.Identity, r *probeRe
 	case !strings.HasPrefix(r.Key, probePrefix):
 		return nil, fmt.Errorf("%.100q is not the key of a probe", r.Key)
 	case s.o.Bucket != nil:
-		ctx, cancel := context.WithTimeout(ctx, probeMax/2) // the sender has to learn of a failure
+		ctx, cancel := context.WithTimeout(ctx, probeMax/2) // leave time to tell the sender of a failure
 		defer cancel()
 		_, err := s.o.Bucket.Stat(ctx, r.Key)
 		a = probeAnswer{Bucket: s.o.Bucket.Name(), Found: err == nil, Uses: s.o.Uses() && s.Majority() == nil}

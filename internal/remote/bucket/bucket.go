@@ -32,9 +32,9 @@ type Bucket interface {
 	Name() string
 
 	// Create creates an object of size bytes from content, which it reads once, in order. If
-	// content is an io.Seeker, it may also begin again. It returns ErrExists if another Create has
-	// made the object. After any other error the object may exist, but only whole: delete it, or
-	// use a new key for the next attempt.
+	// content is an io.Seeker, Create may rewind it and try again. It returns ErrExists if another
+	// Create has made the object. After any other error the object may exist, but only whole:
+	// delete it, or use a new key for the next attempt.
 	Create(ctx context.Context, key string, content io.Reader, size int64) error
 
 	// Replace creates or overwrites a small object; the last writer wins. It is only for hints to
@@ -58,7 +58,7 @@ type Bucket interface {
 	Delete(ctx context.Context, keys ...string) error
 
 	// Sweep removes the parts of unfinished uploads below prefix that began before a time, and
-	// returns the number of uploads. They cost space but are not listed.
+	// returns the number of uploads. Such parts take up space, but List does not show them.
 	Sweep(ctx context.Context, prefix string, before time.Time) (int, error)
 
 	Close() error
@@ -104,8 +104,8 @@ func Ensure(ctx context.Context, b Bucket, key string, content []byte) error {
 	return nil
 }
 
-// NewReader returns a reader of an object for packages that want an io.ReaderAt. Its calls end with
-// ctx.
+// NewReader returns a reader of an object for packages that want an io.ReaderAt. Its reads are
+// cancelled when ctx ends.
 func NewReader(ctx context.Context, b Bucket, key string) io.ReaderAt {
 	return &reader{ctx: ctx, bucket: b, key: key}
 }
@@ -125,7 +125,8 @@ type Downloader interface {
 	Download(ctx context.Context, key string, offset, length int64) io.ReadCloser
 }
 
-// Download returns a range of an object. io.EOF means that the range or the object ends.
+// Download returns a reader for a range of an object. It returns io.EOF at the end of the range or
+// of the object.
 func Download(ctx context.Context, b Bucket, key string, offset, length int64) io.ReadCloser {
 	if d, ok := b.(Downloader); ok {
 		return d.Download(ctx, key, offset, length)
@@ -135,7 +136,7 @@ func Download(ctx context.Context, b Bucket, key string, offset, length int64) i
 
 const (
 	keyMaxBytes     = 900 // S3 allows 1,024 with the prefix
-	elementMaxBytes = 255 // of a file name
+	elementMaxBytes = 255 // the length limit of a file name
 )
 
 // CheckKey returns an error if a key is not valid in every kind of bucket.
@@ -186,7 +187,8 @@ var (
 	ErrContent       = errors.New("the content could not be read") // from the reader passed to Create
 )
 
-// contentError is an error of the content that is written, as opposed to one of the store.
+// contentError is an error from reading the content to be written, as opposed to an error of the
+// store.
 type contentError struct{ error }
 
 func (e *contentError) Unwrap() error { return e.error }
@@ -201,9 +203,9 @@ type Error struct {
 	Op     string // such as "create"
 	Bucket string
 	Key    string // "" if it concerns the whole bucket
-	Kind   error  // one of the above
+	Kind   error  // one of the Err variables above
 	Err    error  // the cause; may be nil
-	Advice string // the next step; may be empty
+	Advice string // what the operator should do; may be empty
 	// RetryAfter is how long the store asks to wait, 0 if it does not say.
 	RetryAfter time.Duration
 }
@@ -247,10 +249,10 @@ type Config struct {
 	Instance    bool
 	CA          string
 	Overwriting bool         // the store cannot refuse to overwrite an object
-	Memory      memory.Limit // lowers the number of parts in memory
+	Memory      memory.Limit // a memory limit lowers the number of upload parts in memory
 
-	FS    vfs.FS      // for directories; the operating system's if nil
-	Clock clock.Clock // the system's if nil
+	FS    vfs.FS      // used for file:// URLs; nil for the operating system's
+	Clock clock.Clock // nil for the system clock
 }
 
 // ConfigFrom returns the configuration of a node's bucket.

@@ -113,13 +113,14 @@ func (s *s3Bucket) probe(ctx context.Context, google bool) error {
 type Step struct {
 	Name  string // such as "read the object"
 	Err   error  // nil if it succeeded
-	Bytes int64  // transferred; 0 if the step does not measure the rate
+	Bytes int64  // bytes transferred; 0 if the step does not measure the rate
 	Took  time.Duration
 }
 
-// Check tries all operations that tiered storage needs, with objects that it deletes, and calls
-// report after each one. A transfer of size bytes measures the rate. It continues after errors, so
-// that all missing permissions are found at once, but without an object there is nothing to read.
+// Check tries all operations that tiered storage needs, on test objects that it deletes afterwards,
+// and calls report after each one. A transfer of size bytes measures the rate. It continues after
+// errors, so that all missing permissions are found at once, but skips the reads if it could not
+// create an object.
 func Check(ctx context.Context, b Bucket, size int64, report func(Step)) {
 	small, large := checkPrefix+rand.Text(), checkPrefix+rand.Text()
 	step := func(name string, transferred int64, do func() error) bool {
@@ -176,8 +177,8 @@ func Check(ctx context.Context, b Bucket, size int64, report func(Step)) {
 	})
 }
 
-// checkListing checks the listings that find backups: in order, in pages, from a part of a name on,
-// and after a key that may not exist.
+// checkListing checks the kinds of listings that are used to find backups: sorted, in pages, with a
+// prefix that ends within a name, and starting after a key that may not exist.
 func checkListing(ctx context.Context, b Bucket) (err error) {
 	dir := checkPrefix + rand.Text() + "/"
 	keys := []string{dir + "a/1", dir + "a/3", dir + "b/1", dir + "c1"}

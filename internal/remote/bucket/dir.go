@@ -19,7 +19,8 @@ import (
 	"chronik/internal/base/vfs"
 )
 
-// uploads is the directory of unfinished files below the bucket's directory. Keys cannot name it.
+// uploads is the directory of unfinished files below the bucket's directory. No valid key can refer
+// to it.
 const uploads = ".uploads"
 
 // dir keeps each object in a file below a directory, which can be on a network file system that
@@ -121,7 +122,7 @@ func (d *dir) writeAs(ctx context.Context, name string, content io.Reader, size 
 	return err
 }
 
-// write writes a new file durably, except for its name.
+// write writes and syncs a new file, but does not sync its directory entry.
 func (d *dir) write(ctx context.Context, name string, content io.Reader, size int64) error {
 	f, err := d.fs.Create(name)
 	if err != nil {
@@ -232,7 +233,7 @@ func (d *dir) Delete(ctx context.Context, keys ...string) error {
 	return nil
 }
 
-// Sweep ignores prefix: files that are being written do not show their key.
+// Sweep ignores prefix, because the names of unfinished files do not contain their keys.
 func (d *dir) Sweep(ctx context.Context, _ string, before time.Time) (int, error) {
 	removed := 0
 	names, err := d.fs.ReadDir(path.Join(d.root, uploads))
@@ -392,7 +393,7 @@ func (l *listing) walk(ctx context.Context, below string) bool {
 	return true
 }
 
-// entry is a file, or a directory, whose key ends with a slash.
+// entry is a file or a directory. A directory's key ends with a slash.
 type entry struct {
 	key  string
 	info vfs.Info
@@ -419,7 +420,7 @@ func (l *listing) entries(below string) ([]entry, error) {
 			return nil, err
 		}
 		switch {
-		case err != nil: // deleted meanwhile
+		case err != nil: // the file was deleted meanwhile
 		case info.Dir && asDir:
 			entries = append(entries, entry{key + "/", info})
 		case !info.Dir && asFile:

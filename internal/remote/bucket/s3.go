@@ -32,8 +32,8 @@ const (
 	partsInMemory = 8
 	partsInFlight = 4
 
-	// An operation is retried for retryLong without progress. It is tried retryAtLeast times, even
-	// if each try takes longer.
+	// An operation is given up after retryLong without progress, but only after retryAtLeast tries,
+	// however long each takes.
 	retryLong    = 30 * time.Second
 	retryAtLeast = 3
 	retryFirst   = 100 * time.Millisecond // the pause after the first try, doubled with each try
@@ -59,7 +59,7 @@ type s3Bucket struct {
 	parts      sync.Pool       // *[]byte of onceMax
 
 	checking clock.Slot // guards checked
-	checked  bool       // the store refuses to overwrite objects
+	checked  bool       // a check has shown that the store refuses to overwrite objects
 }
 
 func openS3(c Config, name, prefix string) (*s3Bucket, error) {
@@ -102,7 +102,7 @@ func httpTransport(ca string) (*http.Transport, error) {
 	t := &http.Transport{
 		Proxy: func(r *http.Request) (*url.URL, error) {
 			if strings.HasPrefix(r.URL.Hostname(), "169.254.") {
-				return nil, nil // a metadata service is on this machine
+				return nil, nil // no proxy: the metadata service is local to this machine
 			}
 			return http.ProxyFromEnvironment(r)
 		},
@@ -134,7 +134,7 @@ func (s *s3Bucket) Close() error {
 	return nil
 }
 
-// full returns the key in the store; an error if key is invalid.
+// full returns the key with the bucket's prefix, as the store sees it; an error if key is invalid.
 func (s *s3Bucket) full(op, key string) (string, error) {
 	if err := CheckKey(key); err != nil {
 		return "", &Error{Op: op, Bucket: s.Name(), Key: key, Kind: ErrMisconfigured, Err: err}
@@ -166,7 +166,7 @@ func (s *s3Bucket) again(ctx context.Context, r *retries, err *Error) bool {
 	pause := pace.Backoff(s.retryPause, retryMax, r.tries-1)
 	pause = max(pause/2+rand.N(pause/2), err.RetryAfter)
 	if pause > s.retryFor {
-		return false // the caller has other work to do
+		return false // too long to wait here; the caller has other work to do
 	}
 	if !clock.Sleep(ctx, s.clock, pause) {
 		err.Err = fmt.Errorf("%w after %w", ctx.Err(), err.Err)
@@ -194,7 +194,8 @@ var (
 )
 
 // keys provides the credentials: those of the machine's role if instance is set, else those of the
-// environment or of the shared credentials file. Only instance asks a metadata service.
+// environment or of the shared credentials file. A metadata service is asked only if instance is
+// set.
 type keys struct {
 	instance bool
 	metadata string // the address of the metadata service; "" for the usual one
@@ -219,7 +220,7 @@ func (k *keys) RetrieveWithCredContext(cc *credentials.CredContext) (credentials
 	switch {
 	case errors.Is(err, fs.ErrNotExist), err == nil && value.AccessKeyID == "":
 		return credentials.Value{}, errNoCredentials
-	case err != nil: // the error may cite the file
+	case err != nil: // the error may quote the credentials file
 		return credentials.Value{}, errBadCredentials
 	}
 	return value, nil
@@ -251,7 +252,7 @@ func (r *refusal) Error() string {
 	return text
 }
 
-// status returns the HTTP status of an error response; 0 if err is none.
+// status returns the HTTP status of an error response; 0 if err is not such a response.
 func status(err error) int {
 	var r minio.ErrorResponse
 	if !errors.As(err, &r) {
@@ -304,7 +305,7 @@ func untrusted(err error) bool {
 	return errors.As(err, new(*tls.CertificateVerificationError)) || errors.As(err, new(x509.UnknownAuthorityError)) || errors.As(err, new(tls.RecordHeaderError))
 }
 
-// credentialCodes are the errors for credentials that the store does not know, or not any more.
+// credentialCodes are the error codes for unknown, wrong or expired credentials.
 var credentialCodes = []string{"InvalidAccessKeyId", "SignatureDoesNotMatch", "ExpiredToken", "InvalidToken", "TokenRefreshRequired", "InvalidSecurity"}
 
 // explain sets the kind and the advice for an error response.
@@ -354,8 +355,8 @@ func (s *s3Bucket) explain(e *Error, r minio.ErrorResponse) {
 	}
 }
 
-// renew prepares another try after an error that comes from old credentials, or from a region that
-// is not known yet.
+// renew prepares another try after an error that was caused by outdated credentials, or by a region
+// that was not known yet.
 func (s *s3Bucket) renew(e *Error) bool {
 	r, ok := errors.AsType[*refusal](e)
 	if !ok {

@@ -166,9 +166,9 @@ type download struct {
 	ctx      context.Context
 	key      string
 	at, left int64         // position and length of the unread range
-	body     io.ReadCloser // from at on; nil before a request
-	size     int64         // of the object, once there was a response
-	etag     string        // of the first response
+	body     io.ReadCloser // the content from position at on; nil before a request
+	size     int64         // the object's size, known after the first response
+	etag     string        // the ETag of the first response
 	retries  retries
 }
 
@@ -193,7 +193,8 @@ func (d *download) Read(p []byte) (int, error) {
 	}
 }
 
-// read makes a request if there is none. io.EOF means that the range or the object ends here.
+// read reads from the open response, and first sends a request if none is open. io.EOF means that
+// the range or the object ends here.
 func (d *download) read(p []byte) (int, error) {
 	if len(p) == 0 || d.size > 0 && d.at >= d.size {
 		return 0, io.EOF

@@ -18,7 +18,8 @@ import (
 	"chronik/internal/base/clock"
 )
 
-// abortMax bounds the time for aborting an upload that failed. Sweep does it later otherwise.
+// abortMax bounds the time for aborting an upload that failed. If that time runs out, Sweep aborts
+// the upload later.
 const abortMax = 5 * time.Second
 
 // errRestart is returned if the store wants an upload to begin again.
@@ -51,7 +52,8 @@ func (w *write) large(ctx context.Context, content io.Reader, size int64) error 
 	}
 }
 
-// upload makes one upload. It is aborted unless it creates the object.
+// upload makes one attempt at a multipart upload, and aborts the upload unless it has created the
+// object.
 func (w *write) upload(ctx context.Context, content io.Reader, size int64) error {
 	if err := w.free(ctx); err != nil {
 		return err
@@ -167,7 +169,7 @@ func (s *s3Bucket) abort(ctx context.Context, full, id string) error {
 type part struct {
 	content []byte
 	sum     string        // MD5 in base64, which the store checks
-	took    time.Duration // to read the content
+	took    time.Duration // how long it took to read the content
 	release func()
 }
 
@@ -178,12 +180,12 @@ const (
 	// more than a part, so that a segment of that size still fits together with its index and
 	// footer.
 	onceMax = PartSize + 256<<10
-	// readStep is how much is read at a time. It is hashed while it is in the processor's caches,
-	// and a request that needs the processor waits for one step at most.
+	// readStep is how much is read at a time. Steps are small so that the bytes are hashed while
+	// they are in the CPU cache, and other requests wait at most one step for the CPU.
 	readStep = 64 << 10
 	// sendStep is how much of a part is sent at a time if it is sent slowly.
 	sendStep = 64 << 10
-	// sendMax is the longest time over which a part is spread.
+	// sendMax is the longest time over which the sending of one part is spread.
 	sendMax = 10 * time.Second
 )
 

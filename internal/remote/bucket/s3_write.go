@@ -46,11 +46,11 @@ func (s *s3Bucket) Create(ctx context.Context, key string, content io.Reader, si
 // A conditional PUT cannot simply be retried. Suppose that it succeeds, but the response is lost.
 // The retry gets 412 Precondition Failed, exactly as if another node had been first, and callers
 // use that result to decide who owns a backup's number. So each write stores a random ID in the
-// object's metadata. After a 412, it reads the ID back, and succeeds if it is its own.
+// object's metadata. After a 412, it reads the ID back, and succeeds if the ID is its own.
 type write struct {
 	s         *s3Bucket
 	key, full string
-	writer    string // random
+	writer    string // a random ID that identifies this write
 }
 
 // options returns the options of the request that creates the object.
@@ -184,8 +184,8 @@ func (s *s3Bucket) delete(ctx context.Context, batch []minio.ObjectInfo) error {
 // Google Cloud Storage.
 var withoutDeleteMany = []int{http.StatusBadRequest, http.StatusMethodNotAllowed, http.StatusNotImplemented}
 
-// absent reports whether an object was not there to be deleted. S3 does not report this, but other
-// stores do.
+// absent reports whether a deletion failed because the object did not exist. S3 does not report
+// this as an error, but other stores do.
 func absent(err error) bool { return minio.ToErrorResponse(err).Code == minio.NoSuchKey }
 
 // deleteEach is like deleteMany, but sends one request per object.

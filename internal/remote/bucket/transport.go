@@ -307,7 +307,7 @@ func (w *write) stream(ctx context.Context, content io.Reader, size int64) error
 	if done, err := w.done(ctx); done || err != nil {
 		return err
 	}
-	if e.Kind == ErrChanged { // the object in the way was deleted meanwhile
+	if e.Kind == ErrChanged { // the conflicting object was deleted meanwhile
 		return errRestart
 	}
 	e.Err = fmt.Errorf("%w: %w", errRestart, e.Err)
@@ -315,10 +315,10 @@ func (w *write) stream(ctx context.Context, content io.Reader, size int64) error
 }
 
 // streamed is the body of a request. It withholds its last bytes until the content has ended
-// without an error, so that the store creates no object otherwise.
+// without an error, so that the store creates no object from content that fails.
 type streamed struct {
 	mu      sync.Mutex // the transport may still read after the response
-	content io.Reader  // nil after end
+	content io.Reader  // nil once end was called
 	left    int64
 	failed  error
 }

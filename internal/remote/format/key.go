@@ -22,15 +22,15 @@ const (
 	topicsElement  = "/topics/"
 )
 
-// ClusterPrefix begins the keys of all topics of a cluster.
+// ClusterPrefix returns the key prefix of all topics of a cluster.
 func ClusterPrefix(cluster string) string { return cluster + topicsElement }
 
-// TopicPrefix begins the keys of a topic.
+// TopicPrefix returns the key prefix of a topic's objects.
 func TopicPrefix(cluster string, topic kafka.TopicID) string {
 	return ClusterPrefix(cluster) + topic.Hex() + "/"
 }
 
-// PartitionPrefix begins the keys of a partition.
+// PartitionPrefix returns the key prefix of a partition's objects.
 func PartitionPrefix(cluster string, p kafka.TopicPartition) string {
 	return TopicPrefix(cluster, p.Topic) + strconv.Itoa(int(p.Partition)) + "/"
 }
@@ -58,7 +58,7 @@ type Name struct {
 	Cluster   string
 	Partition kafka.TopicPartition
 	ID        ID
-	Manifest  bool // the following fields are only set for segment objects
+	Manifest  bool // the key names a manifest; the following fields are set only for segment objects
 	Start     kafka.Offset
 	End       kafka.Offset
 	Epoch     kafka.LeaderEpoch
@@ -107,9 +107,9 @@ func parseHex(dst []byte, s string) bool {
 // A Note records when a partition's tier start advanced. Its object is a manifest of the deleted
 // records' objects, which the tier's own manifests will stop listing.
 type Note struct {
-	Start kafka.Offset // the new start
+	Start kafka.Offset // the tier's new start offset
 	Time  int64        // milliseconds since 1970
-	ID    ID           // of the manifest
+	ID    ID           // the manifest's ID
 }
 
 // KeptPrefix returns the key prefix of the objects that are needed only to undo a topic's
@@ -118,7 +118,7 @@ func KeptPrefix(cluster string, topic kafka.TopicID) string {
 	return cluster + "/kept/" + topic.Hex() + "/"
 }
 
-// NotePrefix begins the keys of a partition's notes, which sort by their starts.
+// NotePrefix returns the key prefix of a partition's notes. Their keys sort by start offset.
 func NotePrefix(cluster string, p kafka.TopicPartition) string {
 	return KeptPrefix(cluster, p.Topic) + strconv.Itoa(int(p.Partition)) + "/"
 }

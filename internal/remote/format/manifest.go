@@ -14,8 +14,8 @@ import (
 
 const (
 	manifestVersion = 1
-	// ManifestObjectsMax is the number of objects that a manifest lists itself. Beyond it, they
-	// move to an older manifest.
+	// ManifestObjectsMax limits the objects that a manifest lists directly. Beyond that number,
+	// they move to a separate manifest of older objects.
 	ManifestObjectsMax = 1000
 	// ManifestBytesMax limits the size of a manifest. There is room for a million objects in older
 	// manifests.
@@ -27,7 +27,7 @@ type Manifest struct {
 	Version     int               `json:"version"`
 	Cluster     string            `json:"cluster"`
 	Topic       string            `json:"topic"`
-	TopicID     string            `json:"topicId"` // as in keys
+	TopicID     string            `json:"topicId"` // in the same form as in object keys
 	Partition   int32             `json:"partition"`
 	LeaderEpoch kafka.LeaderEpoch `json:"leaderEpoch"`
 	Written     int64             `json:"written"` // milliseconds since 1970
@@ -37,8 +37,8 @@ type Manifest struct {
 	// Compacted is the offset below which compaction may have removed overwritten values from the
 	// objects of a copy.
 	Compacted kafka.Offset `json:"compacted,omitempty"`
-	Older     []Older      `json:"older,omitempty"` // ascending, below Objects
-	Objects   []Object     `json:"-"`               // ascending; encoded one on each line
+	Older     []Older      `json:"older,omitempty"` // ascending; they cover the offsets below Objects
+	Objects   []Object     `json:"-"`               // ascending; encoded as one line each
 }
 
 // Object describes a segment object.
@@ -48,13 +48,13 @@ type Object struct {
 	// if it is shared with another topic.
 	Start        kafka.Offset `json:"start"`
 	End          kafka.Offset `json:"end"`
-	Bytes        int64        `json:"bytes"`                  // of record batches
-	Size         int64        `json:"size"`                   // of the object
-	MaxTimestamp int64        `json:"maxTimestamp"`           // milliseconds since 1970; -1 if there is none
-	Epochs       Epochs       `json:"epochs"`                 // see Epochs
+	Bytes        int64        `json:"bytes"`        // the size of the record batches
+	Size         int64        `json:"size"`         // the size of the whole object
+	MaxTimestamp int64        `json:"maxTimestamp"` // milliseconds since 1970; -1 if there is none
+	Epochs       Epochs       `json:"epochs"`
 	Aborted      bool         `json:"aborted,omitempty"`      // there are records of aborted transactions
 	Transactions bool         `json:"transactions,omitempty"` // there are records of transactions, or markers
-	Untimed      bool         `json:"untimed,omitempty"`      // there may be batches without a timestamp beside others
+	Untimed      bool         `json:"untimed,omitempty"`      // some batches may lack a timestamp while others have one
 	// Undecided are the transactions that were open where a fork ended. For the fork they count as
 	// aborted, whatever happened later in the source.
 	Undecided []Undecided `json:"undecided,omitempty"`
@@ -63,16 +63,16 @@ type Object struct {
 // Undecided is a transaction whose end is not part of a fork.
 type Undecided struct {
 	Producer kafka.ProducerID `json:"producer"`
-	First    kafka.Offset     `json:"first"` // offset of its first record
+	First    kafka.Offset     `json:"first"` // the offset of the transaction's first record
 }
 
-// Older describes a manifest of older objects, which has no older manifests itself.
+// Older describes a manifest of older objects. Such a manifest never refers to further manifests.
 type Older struct {
 	Key          string       `json:"key"`
 	Start        kafka.Offset `json:"start"`
 	End          kafka.Offset `json:"end"`
 	Objects      int          `json:"objects"`
-	Bytes        int64        `json:"bytes"` // the sum over the objects, as is Size
+	Bytes        int64        `json:"bytes"` // summed over the objects, like Size
 	Size         int64        `json:"size"`
 	MaxTimestamp int64        `json:"maxTimestamp"`
 }
@@ -117,7 +117,7 @@ func (m *Manifest) Start() kafka.Offset {
 	return 0
 }
 
-// End returns the offset after the last one; 0 for an empty manifest.
+// End returns the offset after the manifest's last record; 0 for an empty manifest.
 func (m *Manifest) End() kafka.Offset {
 	switch {
 	case len(m.Objects) > 0:
@@ -157,7 +157,7 @@ func (m *Manifest) Extend(start kafka.Offset, o Object) (next, older *Manifest) 
 		next.Older = append(next.Older, older.summary())
 		next.Objects = nil
 	}
-	next.Objects = append(slices.Clip(next.Objects), o) // copies: m stays as it is
+	next.Objects = append(slices.Clip(next.Objects), o) // Clip forces a copy, so m stays unchanged
 	return next, older
 }
 

@@ -21,14 +21,15 @@ import (
 )
 
 const (
-	// PackEntryBytes is the largest size of an entry's batches, unless it has a single larger one.
+	// PackEntryBytes limits the total size of an entry's batches. Only an entry with a single batch
+	// may exceed it.
 	PackEntryBytes = 4 << 20
 
 	packsElement    = "/packs/"
 	packFooterSize  = 48
 	packSections    = 2 // index, ends: in this order after the batches
 	packTailBytes   = 64 << 10
-	packSectionsMax = 32 << 20 // bytes of a section, which has room for a million partitions
+	packSectionsMax = 32 << 20 // the size limit of a section; enough for a million partitions
 )
 
 var packFormat = vfs.Format{Magic: "chronPCK", Version: 1, HeaderSize: packFooterSize - 4, Order: binary.BigEndian}
@@ -42,10 +43,10 @@ type PackObject struct {
 	Size    int64 // bytes
 }
 
-// PacksPrefix begins the keys of a cluster's packs.
+// PacksPrefix returns the key prefix of a cluster's packs.
 func PacksPrefix(directory, cluster string) string { return directory + packsElement + cluster + "/" }
 
-// PackPrefix begins the keys of a node's packs.
+// PackPrefix returns the key prefix of a node's packs.
 func PackPrefix(directory, cluster string, node kafka.BrokerID) string {
 	return fmt.Sprintf("%s%010d/", PacksPrefix(directory, cluster), node)
 }
@@ -90,7 +91,7 @@ type Pack struct {
 	Cluster string // the cluster that wrote the pack
 	Node    kafka.BrokerID
 	Written int64       // milliseconds since 1970: records that were committed later are not in it
-	Bytes   int64       // of record batches, with which the object begins
+	Bytes   int64       // the size of the record batches at the start of the object
 	Entries []PackEntry // ascending by partition, then by offset; their batches follow one another
 	Ends    []PackEnd   // ascending by partition
 }
@@ -98,10 +99,10 @@ type Pack struct {
 // PackEntry describes batches of a partition in a pack.
 type PackEntry struct {
 	Partition    kafka.TopicPartition
-	LeaderEpoch  kafka.LeaderEpoch // of the leader that wrote the pack
-	Start, End   kafka.Offset      // a log that ends at Start ends at End after them, even if there are gaps
-	Position     int64             // bytes
-	Length       int64             // bytes
+	LeaderEpoch  kafka.LeaderEpoch // the epoch of the leader that wrote the pack
+	Start, End   kafka.Offset      // appending the batches takes a log's end from Start to End, even if they have gaps
+	Position     int64             // the byte position of the batches in the object
+	Length       int64             // the size of the batches in bytes
 	CRC          uint32            // CRC-32C of the bytes
 	MaxTimestamp int64             // milliseconds since 1970; -1 if there is none
 	Markers      []PackMarker      // ascending
@@ -119,8 +120,8 @@ type PackMarker struct {
 // pack are current.
 type PackEnd struct {
 	Partition   kafka.TopicPartition
-	LeaderEpoch kafka.LeaderEpoch // in which the node leads the partition, or led it last
-	LogStart    kafka.Offset      // of the whole log, including the records in the bucket
+	LeaderEpoch kafka.LeaderEpoch // the epoch in which the node leads the partition, or last led it
+	LogStart    kafka.Offset      // the start of the whole log, including the records in the bucket
 	// Each record in [Start, End) is in a pack, possibly of an earlier leader, or in the tier of
 	// the newest backup.
 	Start, End kafka.Offset

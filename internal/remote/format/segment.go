@@ -21,7 +21,7 @@ const IndexStep = 256 << 10
 const (
 	sections   = 4 // producers, epochs, aborted, index: in this order after the batches
 	footerSize = 100
-	indexSize  = 32 // of an entry
+	indexSize  = 32 // the size of an index entry
 	epochSize  = 12
 	// tailBytes is how much Open reads first: nearly always enough for the footer and the sections
 	// that Open needs.
@@ -43,7 +43,7 @@ var footerFormat = vfs.Format{Magic: "chronARC", Version: 1, HeaderSize: footerS
 type Footer struct {
 	Partition    kafka.TopicPartition // the partition that wrote the object
 	Start, End   kafka.Offset
-	Bytes        int64 // of record batches, with which the object begins
+	Bytes        int64 // the size of the record batches at the start of the object
 	MaxTimestamp int64 // milliseconds since 1970; -1 if there is none
 
 	sections [sections]section
@@ -96,7 +96,7 @@ func decodeFooter(b []byte, size int64) (f Footer, err error) {
 	return f, nil
 }
 
-// position returns where a section begins.
+// position returns the byte position at which a section begins in the object.
 func (f *Footer) position(section int) int64 {
 	at := f.Bytes
 	for _, s := range f.sections[:section] {
@@ -107,9 +107,9 @@ func (f *Footer) position(section int) int64 {
 
 // Interval is a part of an object that consists of complete record batches.
 type Interval struct {
-	Offset       kafka.Offset // of the first batch
-	Position     int64        // bytes
-	Length       int64        // bytes
+	Offset       kafka.Offset // the offset of the first batch
+	Position     int64        // the byte position of the batches in the object
+	Length       int64        // the size of the batches in bytes
 	MaxTimestamp int64        // milliseconds since 1970; -1 if there is none
 	CRC          uint32       // CRC-32C of the bytes
 }
@@ -122,7 +122,7 @@ type Segment struct {
 	Footer
 	Intervals []Interval // all batches, ascending
 	// Aborted are the aborted transactions with records in the object, in the order of their
-	// markers, which may follow after its end.
+	// markers. A marker may lie after the object's end.
 	Aborted []log.AbortedTransaction
 	Epochs  Epochs
 }
@@ -216,10 +216,10 @@ func (s *Segment) Find(offset kafka.Offset) int {
 	return max(0, sort.Search(len(s.Intervals), func(i int) bool { return s.Intervals[i].Offset > offset })-1)
 }
 
-// Read returns the verified batches from the interval with an offset on, about maxBytes but at
-// least one interval, and the offset to continue from.
+// Read returns verified batches, starting with the interval that contains the offset from. It reads
+// about maxBytes, but at least one interval, and also returns the offset to continue from.
 func (s *Segment) Read(r io.ReaderAt, from kafka.Offset, maxBytes int64) (batches []byte, next kafka.Offset, err error) {
-	if len(s.Intervals) == 0 { // compaction has left nothing
+	if len(s.Intervals) == 0 { // compaction has removed all batches
 		return nil, s.End, nil
 	}
 	first := s.Find(from)

@@ -24,25 +24,25 @@ type Source interface {
 type Range struct {
 	Partition  kafka.TopicPartition
 	Start, End kafka.Offset
-	Bytes      int64  // of the batches
+	Bytes      int64  // the size of the batches
 	Producers  []byte // the state of the producers at End; see Segment.ReadProducers
 }
 
 // readBytes is how much a Writer reads at once. Only a larger batch takes more memory.
 const readBytes = 512 << 10
 
-// Writer produces a segment object. It is an io.Reader of Size bytes. Before it returns a batch it
-// verifies the checksum. Memory: one read.
+// Writer produces a segment object. It is an io.Reader of Size bytes. It verifies each batch's
+// checksum before returning the batch, and holds only one read of the log in memory.
 type Writer struct {
 	source Source
 	r      Range
 	footer Footer
 	middle []byte // the sections before the index
 
-	next  kafka.Offset // of the batches that are read next
+	next  kafka.Offset // the offset of the next batch to read
 	read  int64        // bytes of batches that were read
 	steps []Interval
-	buf   []byte // the last read
+	buf   []byte // the result of the last read
 	rest  []byte // the bytes that Read returns next
 	ended bool   // rest is the end of the object
 
@@ -110,7 +110,7 @@ func (w *Writer) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// fill reads more batches, or appends what follows them.
+// fill reads more batches or, after the last batch, appends the sections that end the object.
 func (w *Writer) fill() error {
 	if w.ended {
 		return io.EOF

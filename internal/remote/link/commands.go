@@ -20,9 +20,9 @@ import (
 	"chronik/internal/remote/link/target"
 )
 
-// Put creates a link if l.Offset is 0, and otherwise replaces it. sent is a new login, or nil. With
-// try, the source must respond; a new link is also refused if it could not copy a selected topic,
-// or if a node cannot connect. The result is nil without try.
+// Put creates a link if l.Offset is 0, and otherwise replaces it. sent is a new login, or nil. If
+// try is set, the source must respond; a new link is also refused if it could not copy a selected
+// topic, or if a node cannot connect. The result is nil unless try is set.
 func (s *Service) Put(ctx context.Context, l metadata.Link, sent login.Properties, try, validateOnly bool) (plan *settings.Plan, err error) {
 	cmd := metadata.ChangeLink{Link: l.Name, Put: &l, Reason: "link " + l.Name + " set up"}
 	if err := s.Change(ctx, cmd, true); err != nil { // before any connection is made
@@ -142,7 +142,7 @@ func onlyHere(ctx context.Context, src *source.Client, status *target.Status, ca
 
 // Removal is the result of the deletion of a link.
 type Removal struct {
-	Topics []string // that are deleted
+	Topics []string // the topics that are deleted with the link
 	// Warnings list the data that is lost with the topics, and the problems that will no longer be
 	// reported once the link is gone.
 	Warnings []string

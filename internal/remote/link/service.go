@@ -45,9 +45,9 @@ type running struct {
 	copier  *settings.Copier // used only by Service.lead
 
 	mu       sync.Mutex
-	failed   map[string]string       // by activity, why it fails
-	problems []string                // of the last discovery on this node
-	found    map[string]finding.List // of the last copy of each part on this node
+	failed   map[string]string       // why each failing activity fails
+	problems []string                // the problems that the last discovery on this node found
+	found    map[string]finding.List // for each part, the findings of its last copy on this node
 }
 
 // New returns a Service; Run starts it.
@@ -98,7 +98,7 @@ func (s *Service) Run(ctx context.Context) {
 }
 
 // reconcile starts and stops links to match the image, and reports whether anything changed. A
-// standby runs no links: it gets their records from the cluster that it follows.
+// standby runs no links: it gets the linked topics' records from the cluster that it follows.
 func (s *Service) reconcile(ctx context.Context, img *metadata.Image) (changed bool) {
 	s.mu.Lock()
 	before := s.mu.running // only this goroutine replaces the map, and nobody changes it
@@ -136,7 +136,7 @@ const connecting = "connect"
 // releasing is the activity that unblocks claimed empty topics while the source is unreachable.
 const releasing = "release empty topics"
 
-// run connects to the source, and again when the login has changed.
+// run connects to the source, and reconnects when the login has changed.
 func (s *Service) run(ctx context.Context, r *running) {
 	defer service.Start(ctx, r.fetcher.Measure)()
 	for ctx.Err() == nil {
@@ -144,13 +144,13 @@ func (s *Service) run(ctx context.Context, r *running) {
 		if s.note(ctx, r, connecting, err); err != nil {
 			var held error
 			if s.Store.Controller() == s.NodeID {
-				held = settings.NewCopier(s.Cluster, r.link, nil).Release(ctx) // again after the pause
+				held = settings.NewCopier(s.Cluster, r.link, nil).Release(ctx) // on failure, the loop tries again
 			}
 			s.note(ctx, r, releasing, held)
 			clock.Sleep(ctx, s.Clock, min(target.RetryPause, s.Poll))
 			continue
 		}
-		s.note(ctx, r, releasing, nil) // from here on, lead does it
+		s.note(ctx, r, releasing, nil) // from here on, Service.lead calls Release
 		if r.link.Paused {
 			src.Close()
 			return
@@ -224,7 +224,8 @@ func (s *Service) note(ctx context.Context, r *running, what string, err error) 
 	}
 }
 
-// watch returns the problems of open topics whose source has got records since the cutover.
+// watch returns a problem for each cut-over topic that has received records at the source since its
+// cutover.
 func (s *Service) watch(ctx context.Context, l *metadata.Link, src *source.Client) ([]string, error) {
 	if s.Store.Controller() != s.NodeID {
 		return nil, nil

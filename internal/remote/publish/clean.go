@@ -40,9 +40,9 @@ type group struct {
 	first, last int64 // the times of the first and the last pack
 	// needs has the offset that each partition's tier must reach before the packs are deleted.
 	needs     map[kafka.TopicPartition]kafka.Offset
-	since     metadata.Offset // offset of metadata whose tiers meet needs; 0 until they do
-	settled   time.Time       // when a backup had these metadata; zero if none has
-	uploading time.Time       // when the tier was told to upload the rest
+	since     metadata.Offset // the offset of a metadata image whose tiers cover needs; 0 until they do
+	settled   time.Time       // when a backup was seen to include that image; zero until then
+	uploading time.Time       // when the tier was told to upload the remaining records
 }
 
 func newGroup(first int64) *group {
@@ -97,15 +97,16 @@ func (r *Publisher) clean(ctx context.Context, publish bool) error {
 	return nil
 }
 
-// settled reports whether the tier has had the records of a group for a while.
+// settled reports whether the tiers have had all records of a group of packs for long enough to
+// delete the packs.
 func (r *Publisher) settled(g *group) bool {
 	img := r.o.Metadata.Image()
 	for id, end := range g.needs {
 		if !covered(img, id, end) {
-			g.since, g.settled = 0, time.Time{} // they were set if the uploads were off for a while
+			g.since, g.settled = 0, time.Time{} // they may have been set while uploads were off
 			return false
 		}
-		if uploads(img, id) { // otherwise uploads may continue
+		if uploads(img, id) { // with uploads off, keep the entry: they may be turned on again
 			delete(g.needs, id) // a tier that becomes shorter later was deleted on purpose
 		}
 	}
@@ -159,7 +160,7 @@ func (r *Publisher) upload(g *group) {
 	g.uploading = now
 }
 
-// deleteUpTo deletes the packs below a prefix up to a time.
+// deleteUpTo deletes the packs with a key prefix whose time is at most last.
 func (r *Publisher) deleteUpTo(ctx context.Context, prefix string, last int64) error {
 	var keys []string
 	for o, err := range r.o.Bucket.List(ctx, prefix, "") {
@@ -198,8 +199,8 @@ func (r *Publisher) parseKey(key string) (format.PackObject, bool) {
 type sighting struct {
 	at       time.Time
 	metadata metadata.Offset
-	// off are the pack's partitions that were not uploaded then. If their uploads resume, the pack
-	// is needed again, even if no sweep sees that.
+	// off are the pack's partitions whose uploads were turned off at that time. If their uploads
+	// resume, the pack is needed again, even if no sweep notices the change.
 	off []kafka.TopicPartition
 }
 
@@ -208,7 +209,7 @@ type sighting struct {
 // that it took from them.
 func (r *Publisher) sweep(ctx context.Context) error {
 	now, img := r.now(), r.o.Metadata.Image()
-	newest := map[string]format.PackObject{} // by prefix of the node
+	newest := map[string]format.PackObject{} // the newest pack under each node's key prefix
 	for o, err := range r.o.Bucket.List(ctx, r.place.directory+"/packs/", "") {
 		if err != nil {
 			return err
@@ -259,8 +260,8 @@ func (r *Publisher) sweep(ctx context.Context) error {
 	return nil
 }
 
-// coveredEnds reports whether all partitions of a pack are covered, and returns those that are not
-// uploaded. A damaged pack is nil.
+// coveredEnds reports whether the function covered is true for all partitions of a pack, and
+// returns the partitions whose uploads are turned off. pack is nil if it is damaged.
 func coveredEnds(img *metadata.Image, pack *format.Pack) (off []kafka.TopicPartition, all bool) {
 	if pack == nil {
 		return nil, true

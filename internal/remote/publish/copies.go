@@ -32,15 +32,16 @@ type awaited uint8
 
 const (
 	awaitsNothing awaited = iota
-	// awaitsCopy is for a log without transactions. If it gets one, its copy waits for the cut.
+	// awaitsCopy is for a log without transactions. If the log gets a transaction, its copy waits
+	// for the cut.
 	awaitsCopy
-	// awaitsFirstCopy is for a log that lost tombstones before it was backed up. Packs cannot carry
-	// it, and its copy cannot wait for a cut, because cuts wait for the partition.
+	// awaitsFirstCopy is for a log that lost tombstones before it was backed up. Packs cannot
+	// publish such a log, and its copy cannot wait for a cut, because cuts wait for the partition.
 	awaitsFirstCopy
 )
 
-// awaits returns what publishing a copied log from an offset must wait for. begins is true if no
-// pack has records after the copy.
+// awaits returns what the packs of a copied log must wait for before they can continue at the
+// offset from. begins is true if no pack has records beyond the copy's end.
 func awaits(l store.Reader, logStart, from kafka.Offset, begins bool) awaited {
 	switch {
 	case l.DeletesRemovedBelow() > max(from, logStart):
@@ -50,14 +51,14 @@ func awaits(l store.Reader, logStart, from kafka.Offset, begins bool) awaited {
 	case store.Compacted(l, logStart) > from:
 		return awaitsCopy
 	}
-	s, closed, _ := l.SealedFrom(max(from, logStart)) // after an error, the packs try to read the log
+	s, closed, _ := l.SealedFrom(max(from, logStart)) // after an error, publishing in packs is tried instead
 	if begins && closed && s.Bytes+l.SizeFrom(s.End) > skipBytes {
 		return awaitsCopy
 	}
 	return awaitsNothing
 }
 
-// tellUploads calls Options.Published.
+// tellUploads tells the tier's manager where the packs of each partition end (Options.Published).
 func (r *Publisher) tellUploads() {
 	if r.o.Published == nil {
 		return
@@ -80,8 +81,8 @@ func (r *Publisher) tellUploads() {
 }
 
 // forgetCopies drops the progress of copied partitions while publishing is off, since their copies
-// and packs are then deleted. That includes those that this node only knows from its last pack: it
-// would otherwise tell their leaders later that the deleted packs have their records.
+// and packs are then deleted. That includes partitions that this node knows only from its last
+// pack. Otherwise it would later tell their leaders that the deleted packs have their records.
 func (r *Publisher) forgetCopies(img *metadata.Image) {
 	r.mu.Lock()
 	maps.DeleteFunc(r.mu.partitions, func(id kafka.TopicPartition, x *progress) bool { return x.copied || !publishes(img, id) })
@@ -99,7 +100,7 @@ type copiedLog struct {
 // ReadCopy returns errAwaitsCopy instead of compacted records that packs must not have.
 func (l copiedLog) ReadCopy(dst []byte, from kafka.Offset, maxBytes int, limit kafka.Offset, atLeastOne bool) ([]byte, kafka.Offset, error) {
 	b, next, err := l.Reader.ReadCopy(dst, from, maxBytes, limit, atLeastOne)
-	if err != nil || store.Compacted(l.Reader, l.x.logStart) <= from { // after the read, because compaction runs meanwhile
+	if err != nil || store.Compacted(l.Reader, l.x.logStart) <= from { // check after the read, because compaction runs concurrently
 		return b, next, err
 	}
 	if l.x.awaits = awaits(l.Reader, l.x.logStart, from, false); l.x.awaits != awaitsNothing {
@@ -134,8 +135,8 @@ func (r *Publisher) inCut(round string, published []kafka.TopicPartition) []kafk
 func (r *Publisher) backupOnly() bool { return r.o.Config.Load().RegionPublishInterval == 0 }
 
 // idleAfter is the number of rounds without a change after which a node writes no more packs. One
-// would not do: a transaction whose marker has no decision is known to be complete only from later
-// packs.
+// round is not enough: if a marker has no record.Decision, only later packs show that its
+// transaction is complete.
 const idleAfter = 3
 
 // idle reports whether a round can do without a pack, because the last one still describes the
@@ -150,8 +151,8 @@ func (r *Publisher) idle() bool {
 	if !same {
 		r.unchanged = 0
 	}
-	// The newest group is never deleted. An empty pack starts a new group, so that the last one
-	// with records can go.
+	// The newest group is never deleted. An empty pack starts a new group, so that the last group
+	// with records can be deleted.
 	n := len(r.groups)
 	rotate := n > 0 && len(r.groups[n-1].needs) > 0 && r.now().UnixMilli()-r.groups[n-1].first >= groupPeriod.Milliseconds()
 	return r.unchanged >= idleAfter && !rotate

@@ -20,8 +20,8 @@ import (
 
 // Nodes publish at different moments, or not at all. So the bucket can have the commit marker of a
 // transaction in one partition, and lack its records in another. A cut (backup.Cut) says which
-// transactions it has completely. In each interval, the controller's node takes all nodes through
-// these steps, each after the one before has ended everywhere:
+// transactions the bucket has completely. In each interval, the controller's node takes all nodes
+// through these steps, each after the one before has ended everywhere:
 //
 //  1. begin: the nodes note which segments wait for their upload. Each transaction coordinator
 //     notes the end of its log, and keeps back the markers of later commits.
@@ -44,7 +44,8 @@ const (
 	// cutsKept is the number of cuts that stay in the bucket. A replicated bucket may still lack
 	// the packs of the newest cuts, and a standby then uses an older one.
 	cutsKept = 120
-	// lateRound replaces the round for a node that may have run the begin step after other steps.
+	// lateRound is sent in place of the round's name to a node that may have run the begin step
+	// after other steps.
 	lateRound = "late"
 )
 
@@ -52,7 +53,7 @@ const (
 type cutter struct {
 	r      *Publisher
 	last   *backup.Cut            // the newest cut; only its number if another node wrote it; nil if it is not known
-	layout []kafka.TopicPartition // the partitions of the last cut, which a backup has
+	layout []kafka.TopicPartition // the partitions of the last cut; a backup is known to have them all
 }
 
 // runCuts writes cuts until ctx ends.
@@ -217,7 +218,7 @@ func lacking(topic *metadata.Topic, index int32, answers map[kafka.BrokerID]*ans
 	return fmt.Errorf("node %d leads %s/%d: %s", leader, topic.Name, index, why)
 }
 
-// write creates a cut, unless the last cut is equal and recent.
+// write creates a cut, unless the last cut is recent and has the same content.
 func (c *cutter) write(ctx context.Context, next *backup.Cut) error {
 	o, img := &c.r.o, c.r.o.Metadata.Image()
 	if slices.Equal(next.Decided, c.last.Decided) && reflect.DeepEqual(next.Groups, c.last.Groups) &&
@@ -227,7 +228,7 @@ func (c *cutter) write(ctx context.Context, next *backup.Cut) error {
 	if err := backup.WriteCut(ctx, o.Bucket, img.BucketDirectory(), img.ClusterID(), next); err != nil {
 		return err
 	}
-	if err := o.Backups.Confirm(ctx); err != nil { // a cluster that takes over later finds the cut
+	if err := o.Backups.Confirm(ctx); err != nil { // confirm ownership, so that a cluster that takes over later finds the cut
 		return err
 	}
 	if c.last = next; next.Number%cutsKept == 0 {
@@ -272,7 +273,7 @@ func (c *cutter) each(ctx context.Context, s *step, limit time.Duration) map[kaf
 	return c.eachOwn(ctx, limit, func(kafka.BrokerID) *step { return s })
 }
 
-// eachOwn is like each, with a request for each node.
+// eachOwn is like each, but builds a separate request for each node.
 func (c *cutter) eachOwn(ctx context.Context, limit time.Duration, request func(kafka.BrokerID) *step) map[kafka.BrokerID]*answer {
 	o := &c.r.o
 	ctx, cancel := context.WithCancel(ctx)

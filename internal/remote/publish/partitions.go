@@ -16,14 +16,14 @@ type progress struct {
 	id    kafka.TopicPartition
 	p     Partition // nil if this node does not lead the partition any more
 	epoch kafka.LeaderEpoch
-	ended time.Time // of the leadership, if p is nil
+	ended time.Time // when this node's leadership ended, if p is nil
 	// decides is true for partitions of __transaction_state; see func decides.
 	decides bool
-	copied  bool // the tier is a copy, or will be one
+	copied  bool // the tier is a copy of the local log, or will be one
 	// awaits says why start and end are not known, if the copy has to catch up first.
 	awaits awaited
-	// compactedIn is the last round of cuts that had begun when packs may last have got compacted
-	// records; nil if they have none. See noteCompacted.
+	// compactedIn is the newest round of cuts that had begun when compacted records may last have
+	// gone into packs; nil if the packs have none. See noteCompacted.
 	compactedIn *string
 	// confirmed is the time before which all committed records are published; zero if it is not
 	// known.
@@ -43,28 +43,29 @@ type progress struct {
 	stated format.PackEnd
 
 	tier metadata.Tier
-	seen struct { // an earlier end of the tier, and the metadata with it
+	seen struct { // an earlier end of the tier, and the metadata offset that had it
 		end kafka.Offset
 		at  metadata.Offset
 	}
 	saved kafka.Offset // the end of the tier in a backup
 	// since is the metadata offset at which this leader chose where its packs begin. The packs
-	// count as published only once a backup includes that offset, and so the tier that they
-	// continue.
+	// count as published only once a backup includes that offset, and with it the tier that the
+	// packs continue.
 	since     metadata.Offset
 	logStart  kafka.Offset
 	uploading time.Time    // when the tier was last told to upload the records
 	high      kafka.Offset // the high watermark
 }
 
-// formerlyLed returns the progress of a partition whose leadership has ended with a pack's end.
+// formerlyLed returns the progress of a partition that this node no longer leads, given its end e
+// in a pack.
 func formerlyLed(e format.PackEnd, now time.Time) *progress {
 	return &progress{id: e.Partition, epoch: e.LeaderEpoch, ended: now, known: true, start: e.Start, end: e.End, next: e.End,
 		logStart: e.LogStart, high: e.HighWatermark, stated: e}
 }
 
 // staleMax is the time for which a node keeps listing the end of a partition that it no longer
-// leads, although the tier has the records. The new leader continues from that end.
+// leads, even if the tier has the records. The new leader continues from that end.
 const staleMax = 10 * time.Minute
 
 // Publishes reports whether the records of a topic are published.
@@ -77,7 +78,7 @@ func Publishes(c *config.Topic) bool {
 // has no tier.
 func decides(topic string) bool { return topic == kafka.TransactionStateTopic }
 
-// follow finds out which partitions this node leads, and their offsets.
+// follow updates which partitions this node leads, and their offsets.
 func (r *Publisher) follow(img *metadata.Image, now time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -90,7 +91,7 @@ func (r *Publisher) follow(img *metadata.Image, now time.Time) {
 		}
 		bounds, err := p.Bounds(epoch)
 		if err != nil {
-			continue // another node leads
+			continue // another node leads the partition
 		}
 		id := p.ID()
 		x := r.mu.partitions[id]
@@ -183,7 +184,7 @@ func (r *Publisher) sortedLocked(keep func(*progress) bool) []*progress {
 	return all
 }
 
-// packEnd describes the partition in a pack.
+// packEnd returns the partition's entry for Pack.Ends.
 func (x *progress) packEnd() format.PackEnd {
 	start := max(x.start, min(x.saved, x.next)) // packs with older records may be deleted
 	high := max(x.high, x.next, x.inherited)

@@ -28,7 +28,7 @@ const (
 type Protection struct {
 	Topic string
 	State State
-	Age   time.Duration // all committed records that are older are in the bucket; Unconfirmed if that is not known
+	Age   time.Duration // committed records older than this are in the bucket; Unconfirmed if that is not known
 	Why   string        // empty if the topic is protected
 }
 
@@ -75,8 +75,8 @@ func (r *Publisher) savedUntil(id kafka.TopicPartition, cuts bool) (until time.T
 	return x.confirmed, true
 }
 
-// LastCut returns the time before which all transactions are in a cut. That is the present if the
-// cluster writes no cuts, and the zero time if this node has not seen one yet.
+// LastCut returns the time before which all transactions are in a cut. It returns the current time
+// if the cluster writes no cuts, and the zero time if this node has not seen a cut yet.
 func (r *Publisher) LastCut() time.Time {
 	if !r.cuts() {
 		return r.now()
@@ -93,8 +93,8 @@ func (r *Publisher) LastCut() time.Time {
 const awaitPoll = 50 * time.Millisecond
 
 // Await waits until the bucket has all records and transactions that were committed before a time,
-// for a partition that this node leads. It gives up limit after that time, or three intervals after
-// it if that is sooner.
+// for a partition that this node leads. It gives up when limit or three publish intervals have
+// passed since that time, whichever is shorter.
 //
 // DeleteRecords calls it, because Kafka Streams deletes the records that it has processed. If the
 // deletion reached the bucket before the transaction that processed them, a restore would abort

@@ -72,8 +72,8 @@ type Options struct {
 	Works func(bool)
 	// Pace waits until n more bytes may be written to the bucket.
 	Pace func(ctx context.Context, n int64) error
-	// Refuse makes the node refuse records for tiered topics with an error; nil makes it accept
-	// them again.
+	// Refuse makes the node refuse records for tiered topics with the given error. With nil, the
+	// node accepts them again.
 	Refuse func(error)
 	Cuts   *CutOptions // nil to take no part in cuts
 	Clock  clock.Clock
@@ -93,14 +93,14 @@ type Publisher struct {
 	log   *slog.Logger
 	quiet clock.LogLimit[string]
 	began time.Time
-	wake  chan struct{} // for a round that a cut asks for
+	wake  chan struct{} // starts a round early when a cut asks for one
 
 	// Used only by the goroutine of Run.
-	place     place            // that the following fields belong to
+	place     place            // the place that the following fields belong to
 	last      int64            // time of this node's newest pack; 0 if there is none
 	current   time.Time        // when this node last knew that no packs were deleted because uploads were off
-	empty     bool             // the newest pack has no records, and can be deleted once a newer pack says as much
-	ends      []format.PackEnd // of the newest pack, by partition
+	empty     bool             // the newest pack has no records, so it can be deleted once a newer pack states the same ends
+	ends      []format.PackEnd // the partition ends in the newest pack, sorted by partition
 	over      []string         // keys of packs without records that newer packs replace
 	groups    []*group
 	writer    *format.PackWriter
@@ -108,16 +108,16 @@ type Publisher struct {
 	found     map[string]sighting // unneeded packs of other nodes and clusters
 	refused   bool
 	unchanged int                    // rounds in a row that had nothing new to publish; see idle
-	published []kafka.TopicPartition // by the last round; see outcome
+	published []kafka.TopicPartition // the partitions that the last round published; see outcome
 
 	mu struct {
 		sync.Mutex
 		partitions map[kafka.TopicPartition]*progress // changed only by the goroutine of Run
 		confirmed  time.Time                          // records from before this time are published; zero if not known
 		active     bool                               // this node publishes
-		failed     error                              // of the last attempt
-		failing    time.Time                          // since when attempts fail
-		refusal    error                              // of records for tiered topics; nil if this node accepts them
+		failed     error                              // the error of the last attempt
+		failing    time.Time                          // when attempts began to fail
+		refusal    error                              // why this node refuses records for tiered topics; nil if it accepts them
 		packs      int64
 		bytes      int64
 		asked      []chan<- outcome // steps of cuts that wait for the next round
@@ -171,7 +171,7 @@ func (r *Publisher) Run(ctx context.Context) {
 			}
 			next = now.Add(pause)
 		}
-		pace.SleepOrWake(ctx, r.o.Clock, min(next.Sub(r.now()), pollInterval), r.wake) // the interval may change
+		pace.SleepOrWake(ctx, r.o.Clock, min(next.Sub(r.now()), pollInterval), r.wake) // wake up regularly, because the configured interval may change
 	}
 }
 
@@ -269,8 +269,8 @@ func (r *Publisher) confirm(began time.Time, complete bool) {
 	}
 }
 
-// Check makes the node refuse records from the start if another cluster owns the directory. Run it
-// before clients connect.
+// Check makes the node refuse records right from its startup if another cluster owns the directory.
+// Call it before clients connect.
 func (r *Publisher) Check(ctx context.Context) {
 	if r.interval() > 0 {
 		_ = r.owns(ctx, true) // Run checks again
@@ -283,7 +283,7 @@ func (r *Publisher) Check(ctx context.Context) {
 // owns returns an error if this cluster must not write to its directory.
 func (r *Publisher) owns(ctx context.Context, publish bool) error {
 	err := r.o.Backups.Fenced()
-	if publish && err != nil && !errors.Is(err, backup.ErrFenced) { // the last answer of the bucket is too old
+	if publish && err != nil && !errors.Is(err, backup.ErrFenced) { // the last confirmation from the bucket is too old
 		if err = r.o.Backups.Confirm(ctx); err == nil {
 			err = r.o.Backups.Fenced()
 		}
@@ -330,7 +330,7 @@ func (r *Publisher) note(ctx context.Context, publish bool, err error) {
 	r.mu.failed, r.mu.active = err, publish
 	r.mu.Unlock()
 	switch {
-	case errors.Is(err, backup.ErrFenced): // logged by fence
+	case errors.Is(err, backup.ErrFenced): // fence logs this error
 	case err != nil && !publish:
 		r.log.Debug("cannot delete packs", "error", err)
 	case err != nil:

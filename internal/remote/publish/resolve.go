@@ -18,12 +18,13 @@ import (
 	"chronik/internal/storage/store"
 )
 
-// skipBytes limits how many bytes a new leader publishes although the tier already has them.
-// Publishing them lets a standby continue its logs without a gap. From this size on they are
-// skipped: the standby then restarts its log at the tier's end, and drops its local records.
+// skipBytes limits how many bytes a new leader publishes that the tier already has. Publishing them
+// lets a standby continue its logs without a gap. From this size on they are skipped: the standby
+// then restarts its log at the tier's end, and drops its local records.
 const skipBytes = 64 << 20
 
-// begin loads this node's state from its earlier packs, at startup and whenever the place changes.
+// begin loads this node's state from its earlier packs, at startup and whenever the directory or
+// the cluster ID changes.
 func (r *Publisher) begin(ctx context.Context, at place) error {
 	if r.place == at {
 		return nil
@@ -88,8 +89,8 @@ func (r *Publisher) resolve(ctx context.Context, img *metadata.Image) error {
 	if len(unknown) == 0 {
 		return nil
 	}
-	// Save a backup first. A restore discovers a tier's uploads that are newer than the backup, but
-	// not a copy's.
+	// Save a backup first. A restore finds uploads that are newer than its backup only for tiered
+	// topics, not for copies.
 	if slices.ContainsFunc(unknown, func(x *progress) bool { return x.copied }) {
 		if err := r.o.Save(ctx, img.Offset()); err != nil {
 			return err
@@ -166,13 +167,13 @@ func (r *Publisher) tryEnds(ctx context.Context, wanted map[kafka.TopicPartition
 	return published, r.readRanges(ctx, packs, doubted, published)
 }
 
-// outdated reports whether what was known about packs at a time must be checked. If the backup or
-// the uploads were off for a while since then, some of them are deleted.
+// outdated reports whether knowledge about packs from time t is too old to trust. If backups or
+// uploads have been off for a while since then, some of those packs are deleted.
 func (r *Publisher) outdated(t time.Time) bool { return r.now().Sub(t).Abs() > settledMin/2 }
 
-// recheckFormer shortens the ranges of the partitions that this node has led to what packs really
-// have, if the node was away for a while. The next pack repeats these ranges, and a new leader
-// trusts a recent pack.
+// recheckFormer corrects the published ranges of the partitions that this node used to lead, if the
+// node was away for a while: it shortens them to what the packs really have. That matters because
+// the next pack repeats these ranges, and a new leader trusts a recent pack.
 func (r *Publisher) recheckFormer(ctx context.Context, img *metadata.Image) error {
 	var former []*progress
 	if r.outdated(r.current) {
@@ -218,8 +219,8 @@ func byPartition(list []*progress) map[kafka.TopicPartition]*progress {
 // opensAtOnce is the number of indexes of packs that are read at a time.
 const opensAtOnce = 16
 
-// readRanges adds the ranges that the packs really have to published. It reads from the newest pack
-// back, until the range of each wanted partition reaches its tier.
+// readRanges reads which ranges the packs really contain, and adds them to published. It reads from
+// the newest pack back, until the range of each wanted partition reaches its tier.
 //
 // Publishing these records again would not do: a restore ignores an earlier leader's records from
 // where a later leader begins, and so would lack records of the last cut until they are published.
@@ -298,7 +299,8 @@ func (x *progress) continuation(published []format.PackEnd) (start, end, inherit
 	slices.SortFunc(published, func(a, b format.PackEnd) int { return cmp.Compare(a.Start, b.Start) })
 	for _, e := range published {
 		if e.LeaderEpoch < x.epoch {
-			// After an unclean election, this log has other records from the end of that epoch on.
+			// After an unclean election, this log may have different records from the end of that
+			// epoch on.
 			e.End = min(e.End, endOfEpoch(l.EndOffsetForEpoch(e.LeaderEpoch), bounds.LocalStart))
 		}
 		switch {
@@ -330,7 +332,7 @@ func (x *progress) continuation(published []format.PackEnd) (start, end, inherit
 // publishing starts at the high watermark.
 func (x *progress) continueDecisions(published []format.PackEnd, l store.Reader, bounds replica.Snapshot) (start, end kafka.Offset) {
 	start = bounds.HighWatermark
-	for _, e := range published { // a leader that did not know the end reports 0
+	for _, e := range published { // a leader that did not know the end has reported 0
 		if e.LeaderEpoch < x.epoch {
 			e.End = min(e.End, endOfEpoch(l.EndOffsetForEpoch(e.LeaderEpoch), bounds.LocalStart))
 		}

@@ -10,12 +10,14 @@ import (
 
 // Status says how far this node has published the partitions that it leads.
 type Status struct {
-	Active bool          // region.publish.interval.ms is set, and the cluster's level allows it
-	Lag    time.Duration // committed records that are older are published, if the node has run for longer; 0 if it leads no tiered partition
-	Bytes  int64         // in the logs after the published ends
-	Err    error         // of the last attempt
-	Packs  int64         // written since the start
-	Packed int64         // bytes of record batches in them
+	Active bool // region.publish.interval.ms is set, and the cluster's level allows it
+	// Committed records older than Lag are published, provided that the node has run for longer
+	// than that. It is 0 if the node leads no tiered partition.
+	Lag    time.Duration
+	Bytes  int64 // bytes in the logs that are not published yet
+	Err    error // the error of the last attempt
+	Packs  int64 // packs written since the node started
+	Packed int64 // bytes of record batches in those packs
 }
 
 // Refusal returns why this node refuses records for topics with remote storage; nil if it does not.
@@ -36,7 +38,8 @@ func (r *Publisher) Failure() error {
 	return r.mu.failed
 }
 
-// overdueMin is the least delay of publishing that is reported as a problem. A failover takes less.
+// overdueMin is the shortest delay of publishing that is reported as a problem. A failover takes
+// less.
 const overdueMin = 20 * time.Second
 
 // Problem says why records or transactions have not been published for several intervals; empty if
@@ -55,7 +58,7 @@ func (r *Publisher) Problem() string {
 	return ""
 }
 
-// Status visits every partition: call it for a scrape, not for a request.
+// Status visits every partition, so call it when metrics are scraped, not for each request.
 func (r *Publisher) Status() Status {
 	r.mu.Lock()
 	s := Status{Active: r.mu.active, Err: r.mu.failed, Packs: r.mu.packs, Packed: r.mu.bytes}

@@ -21,7 +21,7 @@ type CutOptions struct {
 	SaveMetadata func(context.Context) error
 	// Begin is tier.Manager.BeginCut. Calling written releases the segments that wait for this cut.
 	Begin func() (written func())
-	// Hold and Decided are the methods of txn.Service.
+	// Hold and Decided are the txn.Service methods of the same names.
 	Hold    func(ctx context.Context, round string) error
 	Decided func(ctx context.Context, round string) ([]record.Decision, error)
 	// Offsets is backup.Node.OffsetsWithin.
@@ -34,15 +34,15 @@ const (
 	stepDecide  = "decide"
 	stepPublish = "publish"
 	stepEnd     = "end"
-	stepStatus  = "status" // is no part of a cut; see Protection
+	stepStatus  = "status" // not a step of a cut; see Protection
 )
 
 // step is the request to take a step of a cut.
 type step struct {
 	Name    string           `json:"name"`
 	Round   string           `json:"round,omitempty"`   // the same for all steps of a cut
-	Decided record.Decisions `json:"decided,omitempty"` // of publish
-	Error   string           `json:"error,omitempty"`   // of end: why there is no cut
+	Decided record.Decisions `json:"decided,omitempty"` // set in the step publish
+	Error   string           `json:"error,omitempty"`   // set in the step end: why there is no cut
 }
 
 // answer is a node's result for a step. Its other fields are valid even if Error is set.
@@ -53,7 +53,7 @@ type answer struct {
 	Partitions map[string][]int32 `json:"partitions,omitempty"`
 	Pack       int64              `json:"pack,omitempty"` // the time of the last pack with these partitions
 	Groups     []backup.Group     `json:"groups,omitempty"`
-	// Ages are those of Publisher.Ages, in milliseconds, by topic ID.
+	// Ages has the results of Publisher.Ages, in milliseconds, by topic ID.
 	Ages map[string]int64 `json:"ages,omitempty"`
 	// Obstacles are the errors of Options.Obstacle, by topic ID.
 	Obstacles map[string]string `json:"obstacles,omitempty"`
@@ -64,11 +64,11 @@ var stepRPC = peer.RPC[*step, *answer]{Method: peer.CutStep, Request: peer.JSON[
 
 // cutState is a node's knowledge of the cluster's cuts.
 type cutState struct {
-	round   string // the last one that has begun
+	round   string // the last round that has begun
 	began   time.Time
 	written func()
 	until   time.Time // transactions that were committed before this time are in a cut, or need none
-	any     bool      // there was a cut since the cluster began to write them
+	any     bool      // a cut was written since the cluster turned cuts on
 	failed  string    // why the last round wrote no cut
 }
 

@@ -37,7 +37,7 @@ func (r *Publisher) publish(ctx context.Context, img *metadata.Image, began time
 	}
 	defer func() {
 		if r.writer.Cap() > packBytes/4 && r.writer.Len() < packBytes/16 {
-			r.writer = &format.PackWriter{} // release the memory of a peak
+			r.writer = &format.PackWriter{} // release the memory that a burst has allocated
 		}
 	}()
 	for turn := 0; ; {
@@ -56,8 +56,8 @@ func (r *Publisher) publish(ctx context.Context, img *metadata.Image, began time
 		if err := r.write(ctx, img, began.UnixMilli()); err != nil {
 			return false, err
 		}
-		// A copy's backlog may take hours. End the round, so that the other partitions get the
-		// next one.
+		// A copy's backlog may take hours. End the round, so that the other partitions do not wait
+		// for their next round.
 		if r.now().Sub(began).Abs() > stepMax+r.interval() {
 			for _, x := range behind(led) {
 				if x.copied {
@@ -71,7 +71,7 @@ func (r *Publisher) publish(ctx context.Context, img *metadata.Image, began time
 	}
 }
 
-// behind returns the partitions with records for the next pack.
+// behind returns the partitions that still have records to add to the next pack.
 func behind(led []*progress) []*progress {
 	var waiting []*progress
 	for _, x := range led {
@@ -95,7 +95,7 @@ func (r *Publisher) add(x *progress, n int) error {
 	}
 	for before := r.writer.Len(); x.next < x.target && r.writer.Len()-before < max(n, 1); {
 		next, err := r.writer.Add(from, x.id, x.epoch, x.next, x.target, max(n-(r.writer.Len()-before), 1))
-		if errors.Is(err, kafka.ErrOffsetOutOfRange) || errors.Is(err, errAwaitsCopy) { // deleted or compacted meanwhile
+		if errors.Is(err, kafka.ErrOffsetOutOfRange) || errors.Is(err, errAwaitsCopy) { // the records were deleted or compacted meanwhile
 			r.mu.Lock()
 			x.known = false
 			r.mu.Unlock()
@@ -112,7 +112,7 @@ func (r *Publisher) add(x *progress, n int) error {
 }
 
 func (r *Publisher) warn(x *progress, err error) {
-	if errors.Is(err, errAwaitsCopy) { // Protection shows it
+	if errors.Is(err, errAwaitsCopy) { // Protection already reports this condition
 		return
 	}
 	if suppressed, ok := r.quiet.Allow("log "+x.id.String(), r.now()); ok {
@@ -120,12 +120,12 @@ func (r *Publisher) warn(x *progress, err error) {
 	}
 }
 
-// endsLocked returns the ends for the next pack, by partition.
+// endsLocked returns the partition ends to write into the next pack, sorted by partition.
 func (r *Publisher) endsLocked() (ends []format.PackEnd) {
 	for _, x := range r.sortedLocked(func(x *progress) bool { return x.known || x.p != nil }) {
 		if x.known || x.awaits == awaitsCopy && x.end > x.tier.End { // a restore still needs the earlier packs
 			ends = append(ends, x.packEnd())
-		} else { // such an end says that records may be missing
+		} else { // this entry tells readers that records may be missing
 			ends = append(ends, format.PackEnd{Partition: x.id, LeaderEpoch: x.epoch, LogStart: x.logStart, HighWatermark: max(x.high, 1)})
 		}
 	}
@@ -138,7 +138,7 @@ func (r *Publisher) write(ctx context.Context, img *metadata.Image, millis int64
 	all, ends := r.sortedLocked(func(x *progress) bool { return x.known }), r.endsLocked()
 	r.mu.Unlock()
 	before := r.last
-	r.last = max(r.last+1, millis) // also after a failure, because the pack may exist
+	r.last = max(r.last+1, millis) // advance even after a failure, because the pack may exist
 	content, err := r.writer.Finish(r.place.cluster, r.o.Broker, r.last, ends)
 	if err != nil {
 		return err

@@ -41,14 +41,14 @@ type cache struct {
 	parts  lru[partKey, *cachedPart]
 	unread atomic.Int64 // bytes that were downloaded lately and are not used yet
 	coming atomic.Int64 // bytes that are being downloaded
-	files  atomic.Int64 // ever created; names the next one
-	sent   atomic.Int64 // files in responses
-	held   atomic.Int64 // uses of blocks in responses
+	files  atomic.Int64 // the number of files ever created, which names the next file
+	sent   atomic.Int64 // the number of files that responses are sending
+	held   atomic.Int64 // the number of references to blocks that responses hold
 
 	memory struct {
 		sync.Mutex
 		parts []*cachedPart // oldest first
-		bytes int64         // that their blocks take
+		bytes int64         // the memory that the blocks of parts take
 		late  []*cachedPart // parts counted in unread, oldest first, and some that were used since
 	}
 }
@@ -61,10 +61,10 @@ func (c *cache) memoryMax() int64 {
 // cachedPart is a part of an object: whole record batches.
 type cachedPart struct {
 	key    partKey
-	block  atomic.Pointer[block]  // nil once it is not in memory
-	path   atomic.Pointer[string] // nil unless it is in a file
+	block  atomic.Pointer[block]  // nil once the part is no longer in memory
+	path   atomic.Pointer[string] // nil unless the part is in a file
 	size   int64
-	taken  int64        // memory for the block
+	taken  int64        // the bytes of memory that block takes
 	sum    uint32       // CRC-32C of the file; set before path
 	intact atomic.Int64 // when the file was last compared with sum, in nanoseconds since 1970
 	end    kafka.Offset // where the next part begins
@@ -79,7 +79,7 @@ type cachedPart struct {
 	modified atomic.Int64 // the file's modification time when it was last compared with sum
 }
 
-// place is the start of a batch. A part has at most one in placeStep bytes.
+// place is the start of a batch. A part records at most one place for every placeStep bytes.
 type place struct {
 	offset   kafka.Offset
 	position int64
@@ -190,8 +190,8 @@ func (c *cache) drop(p *cachedPart) {
 	c.forget(p)
 }
 
-// toFile moves a part from memory to a file. It returns false if another call does so, or if that
-// failed: then the part has to be downloaded again.
+// toFile moves a part from memory to a file. It returns false if another call is doing so, or if
+// the move failed; in that case the part has to be downloaded again.
 func (c *cache) toFile(p *cachedPart) bool {
 	if !p.filing.CompareAndSwap(false, true) {
 		return false
@@ -210,7 +210,7 @@ func (c *cache) toFile(p *cachedPart) bool {
 		return false
 	}
 	p.path.Store(&name)
-	if c.get(p.key) != p { // forgotten while it was written
+	if c.get(p.key) != p { // the part was evicted while its file was written
 		c.forget(p)
 		return false
 	}
@@ -299,15 +299,15 @@ func (c *cache) crowded() bool {
 type part struct {
 	object      *format.Object
 	segment     *format.Segment
-	first, last int // intervals
+	first, last int // indexes of the first and the last interval
 	end         int // the last interval of the span
 }
 
 // partBytes is the size of a part, unless one interval is larger.
 const partBytes = 1 << 20
 
-// partOf returns the part with an interval. A span consists of the intervals that begin in the same
-// upload part (bucket.PartSize) of the object.
+// partOf returns the part that contains an interval. A span consists of the intervals that begin in
+// the same upload part (bucket.PartSize) of the object.
 func partOf(o *format.Object, s *format.Segment, interval int) part {
 	first, end := interval, interval
 	n := s.Intervals[interval].Position / bucket.PartSize
@@ -364,8 +364,8 @@ type partKey struct {
 
 func (p part) key() partKey { return partKey{p.object.Key, p.position()} }
 
-// span returns the name of the download. It is the same for all parts of a span, so that none of
-// them is downloaded twice at a time.
+// span returns the name of the job that downloads the part's span. It is the same for all parts of
+// a span, so that none of them is downloaded twice concurrently.
 func (p part) span() string {
 	return p.object.Key + "@" + strconv.FormatInt(p.position()/bucket.PartSize, 10)
 }
@@ -389,7 +389,7 @@ func (b *block) hold() bool {
 	return false
 }
 
-// Close ends one use.
+// Close releases one reference to the block.
 func (b *block) Close() error {
 	if b.refs.Add(-1) == 0 && b.buffer != nil {
 		b.pool.put(b.buffer)
@@ -418,7 +418,7 @@ type pool struct {
 	used chans.Semaphore // has a token for each buffer in use
 	mu   sync.Mutex
 	free [][]byte // most recently used last: that buffer may still be in the processor's caches
-	keep int      // beyond this number, free buffers are unmapped
+	keep int      // free buffers beyond this number are unmapped
 }
 
 func newPool() *pool { return &pool{used: make(chans.Semaphore, buffersMax), keep: freeMax} }

@@ -27,8 +27,8 @@ type cut struct {
 
 // found is a range of a part.
 type found struct {
-	start, end int64        // positions
-	next       kafka.Offset // continue from here
+	start, end int64        // byte positions
+	next       kafka.Offset // the offset at which to continue
 	full       bool         // the range was cut at maxBytes
 }
 
@@ -55,7 +55,7 @@ func (c *cache) read(p *cachedPart, q cut) (replica.Records, found, error) {
 	return replica.Records{}, found{}, errEvicted
 }
 
-// readBlock returns records that are in memory. It ends a use of the block.
+// readBlock returns records that are in memory. It takes over the caller's reference to the block.
 func (c *cache) readBlock(b *block, p *cachedPart, q cut) (replica.Records, found, error) {
 	at, err := p.find(bytes.NewReader(b.batches), q)
 	if err != nil || at.start == at.end {
@@ -107,7 +107,8 @@ func (c *cache) verify(f vfs.File, p *cachedPart) error {
 	if err != nil {
 		return err
 	}
-	// Check the page cache before intact: another reader clears intact before it loads pages.
+	// Check the page cache first, and p.intact second: another reader clears p.intact before it
+	// loads pages.
 	if f.Cached(0, p.size) && p.modified.Load() == modified.UnixNano() {
 		if last := p.intact.Load(); last != 0 && now-last < int64(intactFor) {
 			return nil

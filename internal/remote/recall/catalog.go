@@ -13,13 +13,13 @@ import (
 	"chronik/internal/remote/format"
 )
 
-// catalog finds the object that has an offset, in the manifests of the tier.
+// catalog uses a tier's manifests to find the object that contains an offset.
 type catalog struct {
 	o         *Options
 	downloads *downloads
 	streams   *streams
 	heads     lru[kafka.TopicPartition, *head] // the newest manifest of each partition that was read
-	older     lru[string, *format.Manifest]    // by key
+	older     lru[string, *format.Manifest]    // older manifests, by key
 }
 
 // head is the most recently loaded manifest of a partition. It stays valid for the offsets that it
@@ -29,7 +29,7 @@ type head struct {
 	id         format.ID
 	generation int32
 	manifest   *format.Manifest
-	losses     int64 // downloads.losses before the manifest was loaded
+	losses     int64 // the value of downloads.losses before the manifest was loaded
 }
 
 // covers reports whether the cached manifest is current and contains offset.
@@ -37,7 +37,7 @@ func (h *head) covers(t *metadata.Tier, offset kafka.Offset) bool {
 	return h.generation == t.Generation && h.manifest.Start() <= offset && offset < h.manifest.End()
 }
 
-// object returns the object with an offset of the tier.
+// object returns the tier's object that contains an offset.
 func (c *catalog) object(l replica.RemoteLog, offset kafka.Offset, wake chan<- struct{}) (*format.Object, error) {
 	h, ok := c.heads.get(l.Partition)
 	if !ok || !h.covers(l.Tier, offset) {
@@ -105,7 +105,9 @@ func (c *catalog) loadManifest(ctx context.Context, key string, id format.ID) (*
 	if err != nil {
 		return nil, 0, err
 	}
-	c.streams.responded(c.o.Clock.Now().Sub(began)) // for a part of a large object, a store may first load megabytes from its disk
+	// Measure the store's latency with manifests. For a part of a large object, a store may first
+	// load megabytes from its disk.
+	c.streams.responded(c.o.Clock.Now().Sub(began))
 	m, err := format.DecodeManifest(id, b)
 	if err != nil {
 		return nil, 0, damaged(c.o.Bucket, key, err)
@@ -113,8 +115,8 @@ func (c *catalog) loadManifest(ctx context.Context, key string, id format.ID) (*
 	return m, int64(len(b)), nil
 }
 
-// lru maps keys to values and forgets the least recently used ones beyond a number of bytes. It can
-// be used concurrently.
+// lru maps keys to values and evicts the least recently used values when their size exceeds a
+// limit. It can be used concurrently.
 type lru[K comparable, V any] struct {
 	mu      sync.Mutex
 	limit   int64 // bytes
@@ -158,7 +160,7 @@ func (c *lru[K, V]) put(k K, v V, size int64) (forgotten []V) {
 	return forgotten
 }
 
-// remove removes a value if the key still has it, and reports whether it had.
+// remove removes the key if its value is still v, and reports whether it did.
 func (c *lru[K, V]) remove(k K, v V) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

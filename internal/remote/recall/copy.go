@@ -24,20 +24,20 @@ type Copy struct {
 	bucket bucket.Bucket
 	id     kafka.TopicPartition
 	start  kafka.Offset
-	key    string // of the object that index belongs to
+	key    string // the key of the object that index belongs to
 	index  *format.Segment
 }
 
 // Unreadable is the error of an object that is missing or damaged.
 type Unreadable struct {
 	Key string
-	End kafka.Offset // of the records that depend on it
+	End kafka.Offset // the offset after the records that depend on the object
 	Err error
 }
 
 func (e *Unreadable) Error() string { return fmt.Sprintf("cannot read %s: %v", e.Key, e.Err) }
 
-// unreadable returns an *Unreadable unless another attempt may succeed.
+// unreadable wraps err in an *Unreadable, unless another attempt may succeed.
 func unreadable(ctx context.Context, key string, end kafka.Offset, err error) error {
 	if errors.Is(err, bucket.ErrNotFound) || errors.Is(err, bucket.ErrTooLarge) || !bucket.IsError(err) && ctx.Err() == nil {
 		return &Unreadable{key, end, err}
@@ -140,7 +140,7 @@ func between(batches []byte, from, to kafka.Offset) []byte {
 // no producer state: a producer's first batches could be mistaken for duplicates of old ones, and a
 // transaction that was open at the restore's end would never be closed.
 func withoutProducers(batches []byte, aborted []log.AbortedTransaction) (_ []byte, end kafka.Offset) {
-	kept, until := batches[:0], map[kafka.ProducerID]kafka.Offset{} // the last offset of an aborted transaction
+	kept, until := batches[:0], map[kafka.ProducerID]kafka.Offset{} // until has the last offset of each producer's aborted transaction
 	for len(batches) > 0 {
 		b := record.Batch(batches[:record.Batch(batches).Size()])
 		batches = batches[len(b):]

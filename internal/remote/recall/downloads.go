@@ -18,8 +18,9 @@ import (
 	"chronik/internal/remote/bucket"
 )
 
-// downloads runs jobs: one at a time for each key, remote.log.reader.threads in total, and jobs
-// that clients wait for first. A failed job can be repeated after a pause.
+// downloads runs download jobs: at most one at a time for each key, and at most
+// remote.log.reader.threads in total. Jobs that clients wait for run first. A failed job can be
+// repeated after a pause.
 type downloads struct {
 	o       *Options
 	workers service.Group
@@ -30,12 +31,12 @@ type downloads struct {
 	bytes    atomic.Int64
 	failed   atomic.Int64
 	losses   atomic.Int64          // reads of objects that are missing or damaged
-	warned   clock.LogLimit[error] // by kind of bucket error
+	warned   clock.LogLimit[error] // limits the warnings for each kind of bucket error
 
 	mu struct {
 		sync.Mutex
 		jobs          map[string]*job
-		wanted, ahead []*job // waiting; a job that became wanted is in both
+		wanted, ahead []*job // the queues of waiting jobs; a read-ahead job that became wanted is in both
 		running       int
 	}
 }
@@ -45,9 +46,9 @@ type job struct {
 	do       func(context.Context) error
 	state    jobState
 	wanted   bool
-	wake     []chan<- struct{} // signalled when a part is there, and at the end
+	wake     []chan<- struct{} // signalled when a part has arrived, and when the job ends
 	failures int
-	err      error // of the last attempt
+	err      error // the error of the last attempt
 	retry    time.Time
 }
 
@@ -219,8 +220,8 @@ func (d *downloads) progress(key string) {
 	signal(wake)
 }
 
-// aheadMax is the most spans that are downloaded ahead of a sequential reader. The number begins at
-// one, and doubles when the reader has to wait for a distant store.
+// aheadMax is the maximum number of spans that are downloaded ahead of a sequential reader. The
+// number begins at one, and doubles when the reader has to wait for a distant store.
 const aheadMax = 4
 
 // aheadFor returns the new number of spans to read ahead, given the current number n. It grows if

@@ -24,7 +24,7 @@ type loader struct {
 type request struct {
 	part
 	ahead int  // how many spans to download ahead of the reader
-	early bool // nobody waits for it yet
+	early bool // a read ahead: nobody waits for the data yet
 	whole bool // the reader probably goes on to the end of the object
 }
 
@@ -53,7 +53,7 @@ func (l *loader) openAhead(o *format.Object, next request) {
 }
 
 // open reads the end of an object. It downloads a small object whole, which saves the second
-// request. It does not use the part in q.
+// request. It ignores the part that q names.
 func (l *loader) open(ctx context.Context, o *format.Object, q request) (*format.Segment, error) {
 	if s, ok := l.segments.get(o.Key); ok {
 		return s, nil
@@ -125,7 +125,7 @@ func (l *loader) downloadAhead(q request) {
 	if l.cache.get(q.key()) != nil || q.whole && l.streams.follow(q.part, func() { l.downloadAhead(q) }) {
 		return
 	}
-	l.cache.coming.Add(q.rest()) // before the next span is considered
+	l.cache.coming.Add(q.rest()) // count it now, before the next span is considered
 	q.early = true
 	if !l.downloads.startAhead(q.span(), func(ctx context.Context) error { return l.fetch(ctx, q) }) {
 		l.cache.coming.Add(-q.rest())
@@ -160,7 +160,7 @@ func (l *loader) fetch(ctx context.Context, q request) error {
 			return err
 		}
 		following, more := p.next()
-		if _, goesOn := p.nextSpan(); !more && goesOn && content.pause() { // before anybody can ask for the next span
+		if _, goesOn := p.nextSpan(); !more && goesOn && content.pause() { // pause before anybody can ask for the next span
 			content = nil
 		}
 		err = l.store(p, buf, q.ahead)
@@ -203,7 +203,7 @@ func (l *loader) fetchPart(ctx context.Context, content io.Reader, p part) (*blo
 // while they are in the CPU cache.
 const arriving = 128 << 10
 
-// fetchInterval reads an interval to its place in the part, and verifies it.
+// fetchInterval reads an interval into its position in batches, and verifies it.
 func (l *loader) fetchInterval(content io.Reader, p part, i int, batches []byte) error {
 	at := p.segment.Intervals[i]
 	from := at.Position - p.position()

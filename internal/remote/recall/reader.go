@@ -32,7 +32,7 @@ type Options struct {
 	// Directory returns the cluster's directory in the bucket; see metadata.Image.BucketDirectory.
 	Directory func() string
 	FS        vfs.FS
-	Dir       string // of the cache; its content is deleted at the start
+	Dir       string // the cache's directory; its content is deleted at startup
 	// CacheMinBytes is the size of the cache if the disk has no more space; 64 MiB if 0.
 	CacheMinBytes int64
 	Config        *config.Live
@@ -92,7 +92,7 @@ func (r *Reader) Read(q replica.RemoteRead) (replica.FetchResult, error) {
 			return replica.FetchResult{Pending: true, Next: q.From}, nil
 		case errors.Is(err, errEvicted):
 		case err == nil && res.Records.Len() == 0 && !res.Full && res.Next > q.From && res.Next < min(q.Limit, q.Tier.End):
-			q.From = res.Next // a gap at the end of a part
+			q.From = res.Next // skip a gap at the end of a part
 		default:
 			return res, err
 		}
@@ -165,7 +165,7 @@ func (r *Reader) readAhead(q *replica.RemoteRead, p part, reached *cachedPart) {
 			s, open := r.loader.segments.get(o.Key)
 			if more = open && len(s.Intervals) > 0; more {
 				p = partOf(o, s, s.Find(o.Start))
-			} else if !open { // its first span follows, and the others once a consumer reads on
+			} else if !open { // openAhead downloads the first span; the others follow once a consumer reads on
 				r.loader.openAhead(o, next)
 				left -= o.Size
 			}
@@ -211,7 +211,7 @@ func (r *Reader) timeout() error {
 
 // Stats are counters since the start, and the current state.
 type Stats struct {
-	Bytes      int64 // downloaded
+	Bytes      int64 // bytes downloaded
 	Failures   int64 // failed downloads
 	Waiting    int   // downloads that wait or run
 	CacheBytes int64
@@ -241,8 +241,8 @@ func damaged(b bucket.Bucket, key string, err error) error {
 func (e *damagedError) Error() string { return fmt.Sprintf("%s is damaged: %v", e.object, e.err) }
 func (e *damagedError) Unwrap() error { return e.err }
 
-// lost reports whether an error means that the bucket does not have an object, or has it with other
-// content.
+// lost reports whether an error means that the bucket does not have an object, or that the object's
+// content is wrong.
 func lost(err error) bool {
 	return errors.As(err, new(*damagedError)) || errors.Is(err, bucket.ErrNotFound)
 }
@@ -274,8 +274,8 @@ type producers struct {
 	log replica.RemoteLog
 
 	mu     sync.Mutex
-	since  time.Time // of the first attempt, or of the last attempt that the bucket did not answer
-	failed bool      // the last attempt
+	since  time.Time // the time of the first attempt, or of the last attempt that the bucket did not answer
+	failed bool      // the last attempt failed
 }
 
 func (p *producers) attempt(ctx context.Context) ([]byte, error) {

@@ -34,7 +34,7 @@ type streams struct {
 
 	mu   sync.Mutex
 	all  []*stream // oldest first
-	fast time.Time // the last response within nearDelay
+	fast time.Time // when a response last arrived within nearDelay
 }
 
 // stream is a request for a span, or for the rest of an object from there on.
@@ -42,8 +42,8 @@ type stream struct {
 	body   io.ReadCloser
 	of     *streams
 	object string
-	end    int64     // of the request
-	asked  time.Time // zero once there was a response
+	end    int64     // the end of the requested byte range
+	asked  time.Time // when the request was sent; zero once there was a response
 
 	// Guarded by streams.mu.
 	at   int64       // the end of the span that is being read, or was read last
@@ -51,8 +51,8 @@ type stream struct {
 	then func()      // starts the download of the following span
 }
 
-// open returns a request that begins with a part: a request that is idle there, or a new one. A new
-// request goes to the end of the object if whole is true.
+// open returns a request that begins at part p. It resumes an idle request that stopped there, or
+// starts a new one. A new request goes to the end of the object if whole is true.
 func (s *streams) open(ctx context.Context, b bucket.Bucket, p part, whole bool) *stream {
 	next := p.position() + p.rest()
 	if t := s.resume(p.object.Key, p.position(), next); t != nil {
@@ -69,8 +69,8 @@ func (s *streams) open(ctx context.Context, b bucket.Bucket, p part, whole bool)
 	return t
 }
 
-// resume returns the request that is idle at the position from, to read up to the position to; nil
-// if there is none.
+// resume returns the idle request that stopped at the byte position from, and prepares it to read
+// up to the position to; nil if there is no such request.
 func (s *streams) resume(object string, from, to int64) *stream {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -84,8 +84,8 @@ func (s *streams) resume(object string, from, to int64) *stream {
 	return nil
 }
 
-// follow arranges for then to be called once a running request has read the span before p. It
-// returns false if no request continues at p.
+// follow arranges for the function then to be called once a running request has read the span
+// before p. It returns false if no request continues at p.
 func (s *streams) follow(p part, then func()) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -189,7 +189,7 @@ func (s *streams) near() bool {
 	return !s.fast.IsZero() && s.clock.Now().Sub(s.fast) < nearFor
 }
 
-// responded notes a response, whose first byte came after a delay.
+// responded records the latency of a response: the delay until its first byte.
 func (s *streams) responded(delay time.Duration) {
 	if delay > nearDelay {
 		return

@@ -52,7 +52,7 @@ func (r *reader) compareEnds(ctx context.Context, all map[kafka.TopicPartition]*
 			if err == nil {
 				err = difference(c.End-1, there, l.EpochForOffset(c.End-1))
 			}
-			if err != nil { // concerns only this partition
+			if err != nil { // the error concerns only this partition
 				r.failed(p, err)
 				continue
 			}
@@ -111,7 +111,7 @@ func (r *reader) epochThere(ctx context.Context, p *led, offset kafka.Offset) (k
 }
 
 // discard removes the records that the followed cluster has lost, if an operator has decided so
-// (metadata.DiscardsKey). The logs then continue like the logs of the other cluster.
+// (metadata.DiscardsKey). The logs then continue with the followed cluster's records.
 func (r *reader) discard(ctx context.Context, img *metadata.Image, all map[kafka.TopicPartition]*led) error {
 	if !img.Discards() {
 		return nil

@@ -38,7 +38,7 @@ type decisions struct {
 	cluster uint64      // the record.ClusterSum of the cluster that wrote the packs
 	cut     *backup.Cut // nil if there is none
 	named   bool        // a marker or state with a record.Decision was seen
-	// last has the last named transaction of each coordinator in each topic.
+	// last has, for each coordinator and topic, the record.Decision of the last transaction.
 	last map[place]record.Decision
 	// loaded is like last, for the markers that this node has loaded from copies.
 	loaded map[place]record.Decision
@@ -46,13 +46,13 @@ type decisions struct {
 
 	states  bool                           // the packs have the states of transactions
 	log     kafka.TopicID                  // the topic with the states of transactions; zero if the other cluster does not publish it
-	read    map[string]bool                // packs, by key
-	claims  claims                         // of packs
+	read    map[string]bool                // the keys of the packs that were read
+	claims  claims                         // the partition ends that the packs state
 	until   map[kafka.TopicPartition]int64 // records committed before this time are published, in milliseconds since 1970
 	newest  int64                          // the time of the newest pack
 	least   int64                          // the minimum of until, but at least overdue()
-	stated  int64                          // the minimum of until for the states of transactions
-	unnamed map[kafka.Producer][]*decision // by the producer of their markers, in the order of their times
+	stated  int64                          // like least, for the partitions of the transaction state topic
+	unnamed map[kafka.Producer][]*decision // keyed by the producer of their markers, in order of time
 	codecs  record.Codecs
 }
 
@@ -69,8 +69,8 @@ const (
 	// transaction states. Earlier transactions are complete by now, unless a partition is not being
 	// published.
 	decisionsBefore = 2 * time.Minute
-	// overdueAfter is how long unnamed transactions wait for a partition that is not published.
-	// Packs with their states exist for at least that long.
+	// overdueAfter is how long unnamed transactions wait for a partition that is not published. The
+	// packs with these transactions' states exist for at least that long.
 	overdueAfter = packsStay
 )
 
@@ -79,7 +79,7 @@ func newDecisions() *decisions {
 		until: map[kafka.TopicPartition]int64{}, unnamed: map[kafka.Producer][]*decision{}}
 }
 
-// marker is a marker that commits a transaction.
+// marker is a commit marker of a transaction.
 type marker struct {
 	producer kafka.Producer
 	decision record.Decision
@@ -101,7 +101,7 @@ func (d *decisions) commits(m marker) bool {
 	switch {
 	case m.decision.IsZero():
 		return !d.states || d.beforeCuts(m.millis) || m.millis <= d.limit(m.producer)
-	case m.decision.Cluster != d.cluster: // from before the followed cluster's own promotion, which decided it
+	case m.decision.Cluster != d.cluster: // the transaction predates the followed cluster's own promotion, which decided it
 		return true
 	}
 	d.named = true
@@ -144,8 +144,8 @@ func (d *decisions) sum() {
 	d.least = max(d.least, d.overdue())
 }
 
-// complete returns the time up to which this cluster has all records and transactions, given that
-// it has applied a pack written at the time written; 0 if there is no such time.
+// complete returns the time up to which this cluster has all records and transactions; 0 if there
+// is no such time. written is the write time of a pack that it has applied.
 func (d *decisions) complete(written int64) int64 {
 	if d.states {
 		written = min(written, d.stated, d.settledUntil())
@@ -266,18 +266,18 @@ func (d *decisions) abortedTopics() (topics []string) {
 //
 // With KIP-890, the epoch identifies the transaction. Other producers keep their epoch, but their
 // transactions follow one another: all markers of one are written before the next one begins. So
-// their markers are divided at a time, which is put between two transactions, as far from both as
-// possible. If one was complete at 10.0 s, and the next one, which is not published everywhere, was
-// committed at 10.4 s, the markers up to 10.2 s commit. That is right unless the clocks differ by
-// 0.2 s, which the bucket cannot tell. The result of a promotion says so.
+// their markers are separated by a time limit, which lies midway between two transactions. If one
+// was complete at 10.0 s, and the next one, which is not published everywhere, was committed at
+// 10.4 s, the markers up to 10.2 s commit. That is right unless the clocks differ by 0.2 s, which
+// the bucket cannot tell. The result of a promotion says so.
 
-// decision is a committed transaction without a name.
+// decision is a committed transaction whose markers carry no record.Decision.
 type decision struct {
-	at      int64   // when it was committed, in milliseconds since 1970
+	at      int64   // when the transaction was committed, in milliseconds since 1970
 	done    int64   // when all markers were written; 0 if that is not known
-	places  []place // the partitions that it wrote to
+	places  []place // the partitions that the transaction wrote to
 	alone   bool    // no other transaction has its producer epoch (KIP-890)
-	settled bool    // everything that it wrote is published
+	settled bool    // everything that the transaction wrote is published
 }
 
 func (d *decisions) addUnnamed(v *kmsg.TxnMetadataValue) {
@@ -341,7 +341,7 @@ func (d *decisions) publishedIn(img *metadata.Image, x *decision) bool {
 	})
 }
 
-// limit returns the latest timestamp that a producer's unnamed commit marker may have to be
+// limit returns the latest timestamp up to which a producer's unnamed commit markers may be
 // appended.
 func (d *decisions) limit(producer kafka.Producer) int64 {
 	list, margin := d.unnamed[producer], clocksMax.Milliseconds()

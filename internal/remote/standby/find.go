@@ -20,8 +20,8 @@ import (
 )
 
 const (
-	// listedMax limits the listing of a partition with many objects. After this many, it skips
-	// ahead to roughly the same number of newest objects.
+	// listedMax limits the listing of a partition with many objects. After this many objects, the
+	// listing skips ahead, and lists only about as many of the newest ones.
 	listedMax = 1000
 	// findsAtOnce is the number of partitions whose objects are read at a time.
 	findsAtOnce = 32
@@ -30,19 +30,19 @@ const (
 // listing holds the objects of a partition that were found in the bucket.
 type listing struct {
 	id    kafka.TopicPartition
-	topic *metadata.Topic // in the backup; nil if it is newer
-	tier  metadata.Tier   // in the backup
+	topic *metadata.Topic // the topic in the backup; nil if it is newer than the backup
+	tier  metadata.Tier   // the tier as the backup has it
 	epoch kafka.LeaderEpoch
 
-	present   []metadata.OffsetRange // of objects that begin within tier
-	beyond    []segment              // that end after tier
+	present   []metadata.OffsetRange // the ranges of the objects that begin within tier
+	beyond    []segment              // the objects that end after tier
 	manifests []bucket.Object
 	jumped    bool // the listing has left out objects
 	// open means that the last range in present has no end yet. The listing has just skipped ahead,
 	// the range covers the skipped objects, and the next listed object will end it.
 	open bool
 
-	name    string // of the topic
+	name    string // the topic's name
 	written int64  // the time of the newest manifest, in milliseconds since 1970
 	found   backup.Found
 }
@@ -87,7 +87,7 @@ func Find(ctx context.Context, b bucket.Bucket, q backup.Search) (*backup.Found,
 	return collect(all), nil
 }
 
-// collect joins the findings of all partitions. Of two new topics with one name, the later one
+// collect joins the findings of all partitions. If two new topics have the same name, the newer one
 // comes first.
 func collect(all []*listing) *backup.Found {
 	names, written := map[kafka.TopicID]string{}, map[kafka.TopicID]int64{}
@@ -225,7 +225,7 @@ func (l *listing) continueTier(ctx context.Context, b bucket.Bucket, q backup.Se
 		return err
 	}
 	if l.topic != nil && !l.topic.Tiered() && l.tier != (metadata.Tier{}) {
-		if l.written > q.Saved { // otherwise its objects are being deleted
+		if l.written > q.Saved { // otherwise the tier's objects are being deleted
 			l.skip(l.tier.End, later, skipWithdrawn)
 		}
 		return nil
@@ -254,8 +254,8 @@ func (l *listing) continueTier(ctx context.Context, b bucket.Bucket, q backup.Se
 	return l.extend(ctx, b, q, base, objects)
 }
 
-// laterManifests returns the newest manifests that reach beyond the saved tier, and notes the
-// topic's name and the time from them.
+// laterManifests returns the newest manifests that reach beyond the saved tier, and sets l.name and
+// l.written from them.
 func (l *listing) laterManifests(ctx context.Context, b bucket.Bucket, directory string) (later []*format.Manifest, err error) {
 	saved := format.ManifestKey(directory, l.id, l.tier.Manifest)
 	slices.SortFunc(l.manifests, func(a, b bucket.Object) int { return b.Modified.Compare(a.Modified) })
@@ -300,7 +300,7 @@ func (l *listing) chain(ctx context.Context, b bucket.Bucket, later []*format.Ma
 	at, epoch := l.tier.End, l.epoch
 	for _, s := range l.beyond {
 		// The first upload to an empty tier begins at the log start, which may be above the tier's
-		// end. Only a manifest can tell that from a missing object.
+		// end. Only a manifest can distinguish this case from a missing object.
 		begins := l.tier.Empty() && len(objects) == 0 && s.Start > at &&
 			slices.ContainsFunc(later, func(m *format.Manifest) bool { return m.Start() == s.Start })
 		if s.Start != at && !begins || s.Epoch < epoch {

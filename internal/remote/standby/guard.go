@@ -12,8 +12,8 @@ import (
 	"chronik/internal/remote/backup"
 )
 
-// Source is the followed cluster as the source of mirrored partitions. Nodes without a bucket need
-// it, too, to refuse clients.
+// Source is the replica.Source of partitions that mirror the followed cluster. Nodes without a
+// bucket also need it, to refuse clients' writes to these partitions.
 var Source replica.Source = followed{}
 
 type followed struct{}
@@ -40,7 +40,7 @@ func Guard(s metadata.Store, static *config.Config) metadata.Store {
 }
 
 // keeps returns a function that reports whether a user is a super user of this cluster. A super
-// user keeps its password while this cluster follows another one.
+// user keeps its local password while this cluster follows another one.
 func keeps(s metadata.Store, static *config.Config) func(user string) bool {
 	return func(user string) bool {
 		principal := "User:" + user

@@ -22,10 +22,10 @@ type leader struct {
 	failed  []string         // items that could not be copied
 	listed  bool             // the final packs are chosen
 	final   bool             // the offsets of groups are those of the final cut
-	// same is the time since which no log has diverged, while a discard is in progress; zero if one
-	// has.
+	// While a discard is in progress, same is the time since which all logs have matched the
+	// followed cluster's. It is zero while a log differs.
 	same    time.Time
-	asked   time.Time // since when the cluster is to be promoted; zero if it is not
+	asked   time.Time // when the promotion was requested; zero if it was not
 	renewed time.Time // when the offsets of all groups were last committed
 }
 
@@ -107,10 +107,11 @@ func (l *leader) publish(status *Status) {
 }
 
 // renewEvery is the interval at which the offsets of unchanged groups are copied again. An earlier
-// copy may have been skipped because the group had members here, or be about to expire.
+// copy may have been skipped because the group had members here, and copied offsets would otherwise
+// expire.
 const renewEvery = 10 * time.Minute
 
-// groups commits offsets of groups that have changed.
+// groups commits the copied offsets of those groups whose offsets have changed.
 func (l *leader) groups(ctx context.Context, nodes []*NodeStatus) error {
 	led := leaders(nodes)
 	if now := l.s.o.Clock.Now(); now.Sub(l.renewed) > renewEvery {
@@ -190,8 +191,8 @@ func (l *leader) status(img *metadata.Image, nodes []*NodeStatus) *Status {
 	return status
 }
 
-// mirrored returns the partitions whose records come from the followed cluster, with their leader
-// epochs.
+// mirrored returns the partitions whose records come from the followed cluster, with their local
+// leader epochs.
 func mirrored(img *metadata.Image) map[kafka.TopicPartition]kafka.LeaderEpoch {
 	all := map[kafka.TopicPartition]kafka.LeaderEpoch{}
 	for topic := range img.Topics() {

@@ -26,21 +26,22 @@ import (
 const (
 	// loadBytes is how much of an object is read at once, unless a batch is larger.
 	loadBytes = 8 << 20
-	// loadReads limits the reads for one partition in a poll, so that the others get their packs.
+	// loadReads limits the reads for one partition in a poll, so that loading does not delay the
+	// packs of other partitions.
 	loadReads = 16
 	// loadsAtOnce is the number of partitions that are loaded at a time.
 	loadsAtOnce = 4
 )
 
-// load is the state of a log that is loaded in one leader epoch.
+// load tracks the loading of one log from its copy in the bucket, during one leader epoch.
 type load struct {
 	epoch    kafka.LeaderEpoch
 	tier     metadata.Tier
-	copy     *recall.Copy // of tier; nil before its manifest was read
+	copy     *recall.Copy // reads the tier; nil until its manifest was read
 	complete kafka.Offset // the log has missed no deletion below this offset
-	stuck    time.Time    // since when the log has not grown
-	end      kafka.Offset // of the log, since stuck
-	skipped  bool         // the log lacks an object, and so the leader epochs of its offsets
+	stuck    time.Time    // when the log last grew
+	end      kafka.Offset // the log's end at the time stuck
+	skipped  bool         // an object was skipped, so the log lacks the leader epochs of its offsets
 	codecs   record.Codecs
 
 	// The result of the last poll.
@@ -110,8 +111,8 @@ func (r *reader) unloaded() (bytes int64) {
 	return bytes
 }
 
-// loadSome appends the next parts of a copy. A promotion waits for an unreadable object, and then
-// continues after it.
+// loadSome appends the next parts of a copy. A promotion waits for an unreadable object, but after
+// missingFor it skips that object.
 func (r *reader) loadSome(ctx context.Context, directory string, p *led, l *load) error {
 	for range loadReads {
 		end := p.LogEnd()
@@ -122,7 +123,7 @@ func (r *reader) loadSome(ctx context.Context, directory string, p *led, l *load
 		if gone := (*recall.Unreadable)(nil); errors.As(err, &gone) && r.final && r.s.o.Clock.Now().Sub(l.stuck) > missingFor {
 			r.s.o.Logger.Error("skipping records of a backup", "topic", p.Topic(), "partition", p.ID().Partition, "error", err)
 			next, err, l.lost = &log.CompactedRange{From: end, Next: gone.End}, nil, append(l.lost, gone.Key)
-			l.end, l.skipped = gone.End, true // the next unreadable object has been awaited, too
+			l.end, l.skipped = gone.End, true // stuck is not reset, so the next unreadable object is skipped without another wait
 		}
 		if err != nil || next == nil {
 			return err
@@ -155,7 +156,7 @@ func (l *load) noteCommits(batches []byte) error {
 }
 
 // next returns the part of the copy that continues the log; nil if the packs will continue it
-// instead, or if it is being emptied.
+// instead, or if the log is being emptied.
 func (r *reader) next(ctx context.Context, directory string, p *led, l *load) (*log.CompactedRange, error) {
 	end := p.LogEnd()
 	if l.tier.Empty() {
@@ -184,7 +185,8 @@ func (r *reader) next(ctx context.Context, directory string, p *led, l *load) (*
 	return l.copy.Read(ctx, end, int64(r.s.o.Memory.Scale(loadBytes)))
 }
 
-// compare returns FENCED_LEADER_EPOCH if the copy has another record at the last offset of the log.
+// compare returns FENCED_LEADER_EPOCH if the copy has a different record at the last offset of the
+// log.
 func (l *load) compare(p *led) error {
 	last := p.LogEnd() - 1
 	if last < max(p.LocalStart(), l.tier.Start) || l.skipped {

@@ -29,8 +29,8 @@ func (r *reader) isDamaged(name string) bool {
 	return r.wrong[name] >= wrongMax
 }
 
-// open returns the index of a pack. If the index is damaged, the next poll skips the pack: older
-// packs and the tier must suffice.
+// open returns the index of a pack. If the index is damaged, the next poll skips the pack, and can
+// get its records only from older packs or the tier.
 func (r *reader) open(ctx context.Context, o format.PackObject) (*format.Pack, error) {
 	if p := r.packs[o.Key]; p != nil {
 		return p, nil
@@ -137,13 +137,13 @@ func (r *reader) lacking(o format.PackObject, all map[kafka.TopicPartition]*led)
 	return bytes
 }
 
-// lacks reports whether an entry has records for a partition; p is nil if this node does not lead
-// it.
+// lacks reports whether a pack's entry has records that partition p still needs. p is nil if this
+// node does not lead the partition.
 func (r *reader) lacks(p *led, e *format.PackEntry) bool {
 	return p != nil && e.End > p.LogEnd() && r.usable(p)
 }
 
-// noteStarts notes where the entries of each leader begin.
+// noteStarts fills r.starts with the offsets at which each leader's pack entries begin.
 func (r *reader) noteStarts(ctx context.Context, objects []format.PackObject, all map[kafka.TopicPartition]*led) error {
 	r.starts = map[kafka.TopicPartition][]kafka.EpochOffset{}
 	for _, o := range objects {
@@ -190,7 +190,7 @@ func (r *reader) usable(p *led) bool {
 	return b == nil || b.epoch != p.epoch
 }
 
-// applyPack appends the entries of a pack that continue logs.
+// applyPack appends those entries of a pack that have the next records of a local log.
 func (r *reader) applyPack(ctx context.Context, o format.PackObject, all map[kafka.TopicPartition]*led) (appended bool, left int64, err error) {
 	pack, err := r.open(ctx, o)
 	if errors.Is(err, bucket.ErrNotFound) {
@@ -251,7 +251,7 @@ func (r *reader) applyPack(ctx context.Context, o format.PackObject, all map[kaf
 	if err := flush(); err != nil {
 		return appended, left, err
 	}
-	for id, end := range ends { // keep reading from running ahead of the disks; after an error it runs ahead anyway
+	for id, end := range ends { // do not let reading run ahead of the disks; after an error it does so anyway
 		_ = all[id].feed().Await(ctx, end, r.s.o.Clock.Now().Add(appendWait))
 	}
 	return appended, left, ctx.Err()
@@ -287,7 +287,7 @@ func listPublished(ctx context.Context, b bucket.Bucket, directory, cluster stri
 	return all, nil
 }
 
-// packsStay is the least time for which packs stay in the bucket.
+// packsStay is the minimum time for which packs stay in the bucket.
 const packsStay = 10 * time.Minute
 
 // newestCut returns the newest cut whose packs have all arrived, or known if there is no newer such
@@ -306,7 +306,7 @@ func (p *published) newestCut(ctx context.Context, b bucket.Bucket, known *backu
 			c, err = backup.ReadCut(ctx, b, o.key)
 		}
 		switch {
-		case errors.Is(err, bucket.ErrNotFound): // deleted, because there are many newer ones
+		case errors.Is(err, bucket.ErrNotFound): // the cut was deleted, because there are many newer ones
 			return nil, nil, errAgain
 		case err != nil:
 			return nil, nil, err
@@ -320,8 +320,8 @@ func (p *published) newestCut(ctx context.Context, b bucket.Bucket, known *backu
 }
 
 // arrived reports whether the packs that a cut needs are in the bucket, given the time of each
-// node's newest pack. If a node has no packs at all and the needed one is old, they count as
-// arrived: they were deleted after the tiers got their records.
+// node's newest pack. An old pack of a node that has no packs at all counts as arrived: it was
+// deleted after its records had reached the tiers.
 func arrived(c *backup.Cut, newest map[kafka.BrokerID]int64, now time.Time) bool {
 	for node, needed := range c.Packs {
 		if have, ok := newest[node]; have < needed && (ok || now.Sub(time.UnixMilli(needed)) < packsStay) {
@@ -345,8 +345,8 @@ func (s *Service) setCut(c *backup.Cut, final bool) {
 	s.mu.cut, s.mu.final = c, final
 }
 
-// Published returns the ranges of a cluster's partitions according to the newest pack of each node,
-// for the plan and the result of a restore by a cluster at the given level.
+// Published returns the offset ranges that a cluster has published, according to each node's newest
+// pack. A restore uses them for its plan and its result; at is the level of the restoring cluster.
 func Published(ctx context.Context, b bucket.Bucket, directory, cluster string, at compat.Level) (map[kafka.TopicPartition][]backup.Packed, error) {
 	final, err := packsOf(ctx, b, directory, cluster, at >= backup.SaveLevel)
 	if err != nil {

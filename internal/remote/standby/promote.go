@@ -155,12 +155,12 @@ type finalPacks struct {
 	// Inherited is set if the replaced cluster had itself taken these packs over from an earlier
 	// owner.
 	Inherited *inherited `json:"inherited,omitempty"`
-	// Cut selects the named transactions to commit; nil selects none. Damaged lists the keys of
-	// newer cuts that could not be read.
+	// Cut selects which transactions to commit, among those whose markers carry a record.Decision;
+	// nil selects none. Damaged lists the keys of newer cuts that could not be read.
 	Cut     *backup.Cut `json:"cut,omitempty"`
 	Damaged []string    `json:"damaged,omitempty"`
 
-	listing *published // without Inherited, until the list is written
+	listing *published // the packs without Inherited; kept until the list is written
 }
 
 type finalPack struct {
@@ -186,7 +186,8 @@ const (
 // errNotListed means that the controller's node has not listed the final packs yet.
 var errNotListed = errors.New("the controller's node has not listed the last packs of the replaced cluster yet")
 
-// choosePacks lists the final packs, unless that was done before. This cluster owns the directory.
+// choosePacks lists the final packs, unless that was done before. This cluster must already own the
+// directory.
 func (s *Service) choosePacks(ctx context.Context, directory, cluster string) error {
 	key := backup.FinalPacksKey(directory, cluster)
 	if _, err := s.o.Bucket.Stat(ctx, key); !errors.Is(err, bucket.ErrNotFound) {
@@ -390,7 +391,7 @@ func (v *saver) save(ctx context.Context, img *metadata.Image, result *backup.Re
 	return backup.MarkSaved(ctx, o.Bucket, img.BucketDirectory(), img.ClusterID(), o.Clock.Now().UnixMilli())
 }
 
-// logEnds returns the ends of logs by the ID of the topic.
+// logEnds returns the end of each log, keyed by topic ID and partition.
 func logEnds(logs []backup.Log) map[place]kafka.Offset {
 	ends := make(map[place]kafka.Offset, len(logs))
 	for _, l := range logs {

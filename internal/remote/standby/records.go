@@ -19,12 +19,12 @@ import (
 )
 
 const (
-	// readBytes is how much of a pack is read at once, if its entries are not larger.
+	// readBytes is how much of a pack is read at once, unless a single entry is larger.
 	readBytes = 16 << 20
-	// appendWait is how long a node waits for its followers after a pack.
+	// appendWait is how long a node waits for its followers after it has appended a pack.
 	appendWait = 10 * time.Second
-	// restartAfter is the time after which a partition continues at the end of the tier if the pack
-	// with its next records is missing. A replicated bucket may have it later.
+	// restartAfter is how long a partition waits for a missing pack with its next records, which
+	// may still arrive in a replicated bucket. After that, it continues at the end of the tier.
 	restartAfter = 10 * time.Second
 	// missingFor is how long a promotion waits for missing packs and objects.
 	missingFor = time.Minute
@@ -40,28 +40,28 @@ type reader struct {
 	packs    map[string]*format.Pack                      // by key: packs that may be needed again
 	damaged  map[string]bool                              // keys of packs that cannot be read
 	lost     []string                                     // keys of damaged objects, for the result of a promotion
-	wrong    map[string]int                               // see isDamaged
-	applied  map[kafka.BrokerID]int64                     // see NodeStatus
-	own      backup.Ownership                             // as last read
-	gap      gap                                          // keeps applied from advancing
-	waiting  map[kafka.TopicPartition]time.Time           // since when the next records are missing
-	late     map[kafka.TopicPartition]time.Time           // since when a promotion waits for the missing records
+	wrong    map[string]int                               // see the method isDamaged
+	applied  map[kafka.BrokerID]int64                     // see NodeStatus.Applied
+	own      backup.Ownership                             // who owned the directory when that was last read
+	gap      gap                                          // the missing records that keep applied from advancing
+	waiting  map[kafka.TopicPartition]time.Time           // for each log, since when its next records have been missing
+	late     map[kafka.TopicPartition]time.Time           // for each log, since when a promotion has waited for the missing records
 	broken   map[kafka.TopicPartition]*brokenLog          // logs that cannot continue
 	compared map[kafka.TopicPartition]kafka.EpochOffset   // log ends that compareEnds has already verified
-	decided  *decisions                                   // transactions
+	decided  *decisions                                   // decides which transactions may commit
 	held     map[kafka.TopicPartition]marker              // logs that wait for the other partitions of a transaction
-	loads    map[kafka.TopicPartition]*load               // of the logs that end before their copies
-	starts   map[kafka.TopicPartition][]kafka.EpochOffset // of the entries that may be appended, with the epochs of their writers
+	loads    map[kafka.TopicPartition]*load               // the progress of each log that ends before its copy in the bucket
+	starts   map[kafka.TopicPartition][]kafka.EpochOffset // the start offsets of the pack entries that may be appended, with their writers' epochs
 	final    bool                                         // the followed cluster publishes no more, because this cluster owns the directory
-	aborted  map[string]bool                              // topics in which this node has replaced a marker that commits
+	aborted  map[string]bool                              // topics in which this node has replaced a commit marker with an abort
 	partial  map[string]bool                              // topics whose transactions may be committed in only some partitions
-	chosen   *finalPacks                                  // nil before they are read
+	chosen   *finalPacks                                  // the final packs; nil until they are read
 	tiered   bool                                         // learnTiered has run for the final packs
 }
 
 // brokenLog is a log that differs from the followed cluster's log.
 type brokenLog struct {
-	epoch kafka.LeaderEpoch // in which the difference was found
+	epoch kafka.LeaderEpoch // the leader epoch in which the difference was found
 	err   error
 }
 
@@ -69,7 +69,7 @@ type brokenLog struct {
 type led struct {
 	*replica.Partition
 	epoch kafka.LeaderEpoch
-	claim format.PackEnd // of the newest packs; the zero value if there is none
+	claim format.PackEnd // the partition's end according to the newest packs; zero if there is none
 	found bool           // the packs have the next records of the log
 	ahead bool           // the tier has the next records of the log
 	done  bool           // nothing is left to do for the promotion
@@ -241,8 +241,8 @@ func (r *reader) led() map[kafka.TopicPartition]*led {
 	return all
 }
 
-// claims reads each node's newest pack, and sets the claim of each led partition from them. It
-// returns the packs of the nodes that lead a partition in the followed cluster.
+// claims reads each node's newest pack, and from these packs sets led.claim for each partition that
+// this node leads. It returns the packs of the nodes that lead a partition in the followed cluster.
 func (r *reader) claims(ctx context.Context, objects []format.PackObject, all map[kafka.TopicPartition]*led) (map[kafka.BrokerID]*format.Pack, error) {
 	newest := map[kafka.BrokerID]format.PackObject{}
 	for _, o := range objects {
@@ -334,10 +334,10 @@ func (r *reader) publishBehind(bytes int64) {
 	r.s.mu.node.Behind = bytes
 }
 
-// append appends the batches of an entry that the log does not have, and reports whether there were
-// any. Errors concern only this partition.
+// append appends those batches of an entry that the log lacks, and reports whether there were any.
+// Errors concern only this partition.
 func (r *reader) append(ctx context.Context, p *led, e *format.PackEntry, batches []byte) bool {
-	if !follows(p, e) { // the entry before could not be appended
+	if !follows(p, e) { // the previous entry could not be appended
 		return false
 	}
 	end := p.LogEnd()
@@ -375,8 +375,8 @@ func (r *reader) failed(p *led, err error) {
 	p.waits = err.Error()
 }
 
-// split returns the leader epoch of the last batch before an offset, NoLeaderEpoch if there is
-// none, and the batches from there on.
+// split divides batches at the offset at. It returns the leader epoch of the last batch before that
+// offset (NoLeaderEpoch if there is none), and the batches from that offset on.
 func split(batches []byte, at kafka.Offset) (before kafka.LeaderEpoch, rest []byte) {
 	before = kafka.NoLeaderEpoch
 	for len(batches) > 0 {
@@ -423,7 +423,7 @@ func (r *reader) restart(ctx context.Context, img *metadata.Image, all map[kafka
 			return err
 		}
 	}
-	for id, p := range all { // DeleteRecords and retention, for records that are not in the tier
+	for id, p := range all { // apply DeleteRecords and retention to the records that are not in the tier
 		start := p.claim.LogStart
 		if tier := img.TierOf(id); tier.Copy {
 			start = max(start, tier.Start)

@@ -28,8 +28,8 @@ type Options struct {
 	Store  metadata.Store
 	Bucket bucket.Bucket
 	Remote replica.Remote // reads the tiers in Bucket
-	Static *config.Config // without dynamic keys
-	Memory memory.Limit   // lowers readBytes
+	Static *config.Config // the node's configuration without dynamic keys
+	Memory memory.Limit   // a memory limit lowers readBytes
 	// Partitions returns the partitions of which this node has a replica.
 	Partitions func() []*replica.Partition
 	// Peers is nil on a node without peers.
@@ -49,14 +49,15 @@ type Options struct {
 	Logger *slog.Logger
 }
 
-// Service follows another cluster as long as the metadata say so.
+// Service makes this cluster follow another one, for as long as the metadata configure it as a
+// standby.
 type Service struct {
 	o     Options
 	every atomic.Int64 // time.Duration between the newest packs of a node; 0 if it is unknown
 	mu    struct {
 		sync.Mutex
 		node   NodeStatus // as of the last poll of the packs
-		status *Status    // of the cluster, on the controller's node; nil elsewhere
+		status *Status    // the whole cluster's status, on the controller's node; nil elsewhere
 		failed map[string]string
 		cut    *backup.Cut // see currentCut
 		final  bool
@@ -98,8 +99,8 @@ func (s *Service) Run(ctx context.Context) {
 // errAgain ends a poll and starts the next one at once.
 var errAgain = errors.New("more to do")
 
-// repeat calls poll at the interval of the packs, and at once if the cluster's configuration
-// changes.
+// repeat calls poll as often as the followed cluster writes packs, and at once if the cluster's
+// configuration changes.
 func (s *Service) repeat(ctx context.Context, what string, poll func(context.Context, *metadata.Image) error) {
 	changed := make(chan struct{}, 1)
 	var watch sync.WaitGroup
@@ -141,7 +142,7 @@ func publishInterval(img *metadata.Image) time.Duration {
 	return time.Duration(millis) * time.Millisecond
 }
 
-// note records the result of a poll. It logs each new error once, and the recovery.
+// note records the result of a poll. It logs each new error once, and logs when the errors end.
 func (s *Service) note(ctx context.Context, what string, err error) {
 	if ctx.Err() != nil {
 		return

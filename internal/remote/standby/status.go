@@ -27,15 +27,15 @@ type NodeStatus struct {
 	Applied map[kafka.BrokerID]int64 `json:"applied"`
 	// NoPacks is true if this node has listed the followed cluster's packs, and found none.
 	NoPacks bool `json:"noPacks,omitempty"`
-	// Behind are the bytes in packs that this node still has to append.
+	// Behind is the number of bytes in packs that this node still has to append.
 	Behind     int64       `json:"behind"`
-	Partitions []Partition `json:"partitions"` // that the node leads
+	Partitions []Partition `json:"partitions"` // the partitions that the node leads
 	Error      string      `json:"error,omitempty"`
 	// Damaged lists the keys of packs that a promotion had to skip.
 	Damaged []string `json:"damaged,omitempty"`
 	// Aborted are the topics in which a promotion aborts transactions that were committed.
 	Aborted []string `json:"aborted,omitempty"`
-	// Partial and Decided are for backup.Outcome.
+	// Partial and Decided supply the fields of the same names in backup.Outcome.
 	Partial []string `json:"partial,omitempty"`
 	Decided *int64   `json:"decided,omitempty"`
 	// Gap names a partition that has kept Applied from advancing for a long time.
@@ -45,12 +45,13 @@ type NodeStatus struct {
 // Partition is the state of a mirrored partition at its leader.
 type Partition struct {
 	ID            kafka.TopicPartition `json:"-"`
-	Topic         []byte               `json:"topic"` // its ID
+	Topic         []byte               `json:"topic"` // the topic ID
 	Index         int32                `json:"partition"`
 	LeaderEpoch   kafka.LeaderEpoch    `json:"leaderEpoch"`
 	End           kafka.Offset         `json:"end"`
 	HighWatermark kafka.Offset         `json:"highWatermark"`
-	// Known is the end in the followed cluster as of its newest pack; 0 if there is none.
+	// Known is the partition's end in the followed cluster, according to the newest pack; 0 if
+	// there is no pack.
 	Known kafka.Offset `json:"known"`
 	// Complete is true once the partition is ready for the promotion.
 	Complete bool   `json:"complete,omitempty"`
@@ -65,7 +66,7 @@ type Partition struct {
 
 // Status describes how this cluster follows another one.
 type Status struct {
-	Follows string `json:"follows"` // the directory
+	Follows string `json:"follows"` // the followed directory in the bucket
 	Cluster string `json:"cluster"` // the ID of the cluster that owns the directory
 	// Saved is when that cluster's metadata were last saved, in milliseconds since 1970.
 	Saved   int64 `json:"saved"`
@@ -73,13 +74,14 @@ type Status struct {
 	// Applied is the time up to which all published records are here; 0 if the other cluster
 	// publishes none.
 	Applied   int64    `json:"applied"`
-	Behind    int64    `json:"behind"` // bytes that are published and not here
+	Behind    int64    `json:"behind"` // bytes that are published but have not arrived here
 	Promotes  string   `json:"promotes,omitempty"`
 	Problems  []string `json:"problems"`
-	Behinds   []Behind `json:"partitions"` // all mirrored partitions, by topic and number
+	Behinds   []Behind `json:"partitions"` // all mirrored partitions, sorted by topic and number
 	Published bool     `json:"published"`  // the other cluster publishes packs
-	// Unread is true while the nodes have neither applied a pack nor seen that there is none, as
-	// after their start. Published is then false, whatever the other cluster does.
+	// Unread is true until the nodes have either applied a pack or seen that there is none, as is
+	// the case just after they start. Meanwhile Published is false, even if the other cluster
+	// publishes.
 	Unread bool `json:"unread,omitempty"`
 }
 
@@ -88,12 +90,12 @@ type Behind struct {
 	Topic     string       `json:"topic"`
 	Partition int32        `json:"partition"`
 	End       kafka.Offset `json:"end"`
-	// Known is the highest end that the followed cluster has reported, Reported the time of that
+	// Known is the highest end that the followed cluster has reported. Reported is the time of that
 	// report, in milliseconds since 1970.
 	Known    kafka.Offset `json:"known"`
 	Reported int64        `json:"reported"`
 	Waits    string       `json:"waits,omitempty"`
-	Differs  bool         `json:"differs,omitempty"` // see Partition
+	Differs  bool         `json:"differs,omitempty"` // see Partition.Differs
 }
 
 // Missing returns the number of offsets that the followed cluster is known to have and this cluster
@@ -105,8 +107,8 @@ var statusRPC = peer.RPC[[]byte, []byte]{Method: peer.RegionStatus, Request: pee
 
 // The requests of statusRPC.
 const (
-	askNode    = "node"    // a NodeStatus
-	askCluster = "cluster" // the Status, of the controller's node
+	askNode    = "node"    // asks for a NodeStatus
+	askCluster = "cluster" // asks the controller's node for the Status
 )
 
 func (s *Service) serveStatus(_ context.Context, _ peer.Identity, request []byte) ([]byte, error) {
@@ -139,7 +141,8 @@ func (s *Service) Status(ctx context.Context) (*Status, error) {
 	return ask[Status](ctx, s, s.o.Store.Controller(), askCluster)
 }
 
-// ask returns a status of a node. This node's own status is encoded too, which copies it.
+// ask requests a status from a node. This node's own status is also encoded and decoded, so the
+// result is always a copy.
 func ask[T any](ctx context.Context, s *Service, node kafka.BrokerID, what string) (*T, error) {
 	var body []byte
 	var err error
@@ -234,7 +237,7 @@ func (s *Service) Waits(id kafka.TopicPartition) []string {
 // gap is a partition that appears only in the packs, or only in the metadata. A promotion would
 // lose its records.
 type gap struct {
-	text  string // empty if there is none
+	text  string // describes the gap; empty if there is none
 	since time.Time
 }
 
@@ -324,8 +327,8 @@ func (r *reader) findGap(img *metadata.Image, newest map[kafka.BrokerID]*format.
 // nodes must reach the same decisions, including one that has just started or polls less often.
 type claims map[kafka.TopicPartition][]claim
 
-// claim describes the period in which one leader has published a partition, as far as its packs
-// show.
+// claim describes the period in which one leader has published a partition, according to that
+// leader's packs.
 type claim struct {
 	epoch kafka.LeaderEpoch
 	first int64 // the time of the first of these packs, in milliseconds since 1970

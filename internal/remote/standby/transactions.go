@@ -33,7 +33,7 @@ func (r *reader) complete(ctx context.Context, objects []format.PackObject, all 
 			if !waits {
 				r.late[id] = r.s.o.Clock.Now()
 			}
-			continue // more is to come
+			continue // more records will follow
 		}
 		if p.behind() && r.decided.states {
 			r.partial[p.Topic()] = true
@@ -53,9 +53,9 @@ func (r *reader) complete(ctx context.Context, objects []format.PackObject, all 
 						return err
 					}
 				}
-				// The marker of a transaction has the next epoch of the producer (KIP-890). The
-				// markers of an older client have the same epoch in all its transactions, and prove
-				// nothing.
+				// The marker of a transaction has the next epoch of the producer (KIP-890). An
+				// older client keeps its epoch across transactions, so its markers do not show
+				// which transaction they end.
 				commit = markers[kafka.Producer{ID: t.ID, Epoch: t.Epoch + 1}]
 			}
 			if err := p.endTransaction(t.Producer, commit, r.s.o.Clock.Now()); err != nil {
@@ -76,9 +76,10 @@ func (r *reader) complete(ctx context.Context, objects []format.PackObject, all 
 	return nil
 }
 
-// markers returns the producers that have a commit marker in some partition, so that their unnamed
-// transactions are committed in the other partitions too. With cuts it returns none: a named
-// transaction is committed only if all of its markers are published.
+// markers returns the producers that have a commit marker in some partition, so that their
+// transactions are committed in the other partitions too. This applies only to markers without a
+// record.Decision. With cuts it returns none, because a transaction is then committed only if all
+// of its markers are published.
 func (r *reader) markers(ctx context.Context, objects []format.PackObject) (map[kafka.Producer]bool, error) {
 	decided := map[kafka.Producer]bool{}
 	if r.decided.cut != nil || r.decided.named {
@@ -86,7 +87,7 @@ func (r *reader) markers(ctx context.Context, objects []format.PackObject) (map[
 	}
 	for _, o := range objects {
 		if r.decided.states && o.Time-clocksMax.Milliseconds() > r.decided.least {
-			continue // its markers were not appended
+			continue // this partition's markers were not appended
 		}
 		pack, err := r.openOrEmpty(ctx, o)
 		if err != nil {
@@ -164,7 +165,8 @@ func (r *reader) settle(p *led, batches []byte, end kafka.Offset) ([]byte, kafka
 }
 
 // abortedTopics returns the topics with committed transactions that are not published completely.
-// Every node finds the transactions whose states are in packs, also after a change of the leaders.
+// The transaction states in the packs are read by every node, so a change of leaders does not lose
+// them.
 func (r *reader) abortedTopics() []string {
 	topics := slices.AppendSeq(r.decided.abortedTopics(), maps.Keys(r.aborted))
 	slices.Sort(topics)
@@ -197,7 +199,7 @@ func (r *reader) learnCopied(img *metadata.Image, all map[kafka.TopicPartition]*
 		}
 	}
 	for id, p := range all {
-		// Packs say that a log ends at 0 while they wait for its copy.
+		// While a partition waits for its copy to be uploaded, packs give its end as 0.
 		uploading := r.decided.cut == nil || p.claim.End == 0 && img.TierOf(id).End > 0
 		if topic := img.TopicByID(id.Topic); topic != nil && !topic.Tiered() && uploading && p.claim.End < p.claim.HighWatermark {
 			r.partial[p.Topic()] = true

@@ -34,8 +34,8 @@ const deferFor = time.Minute
 // rewrite is a replacement for a copy, which is being uploaded and is not committed yet.
 type rewrite struct {
 	why     string
-	end     kafka.Offset // it covers the segments up to this offset
-	deletes kafka.Offset // log.Log.DeletesRemovedBelow, when it began
+	end     kafka.Offset // the rewrite covers the segments up to this offset
+	deletes kafka.Offset // the value of log.Log.DeletesRemovedBelow when the rewrite began
 	objects []format.Object
 	failing bool // the bucket has refused the last upload
 }
@@ -44,7 +44,7 @@ type rewrite struct {
 func (r *pass) compacted() kafka.Offset { return store.Compacted(r.log, r.p.LocalStart()) }
 
 // keepCopy maintains a copy before more segments are added: it removes, trims or rewrites the copy
-// as needed. busy is true if it has done a step, and waits if the next step has to wait.
+// as needed. busy is true if it has done a step; waits is true if the next step has to wait.
 func (r *pass) keepCopy(ctx context.Context) (busy, waits bool, err error) {
 	tier, start := r.tier(), r.p.LocalStart()
 	switch {
@@ -67,7 +67,7 @@ func (r *pass) keepCopy(ctx context.Context) (busy, waits bool, err error) {
 				return false, false, err
 			}
 		}
-		if !tier.Copy && start > 0 { // a restored log has to begin there
+		if !tier.Copy && start > 0 { // a restored log has to begin at this offset
 			return true, false, r.replace(ctx, tier, &rewrite{why: "the backup begins"})
 		}
 	}
@@ -99,10 +99,10 @@ func (r *pass) followStart(ctx context.Context, tier metadata.Tier) error {
 
 // plan returns the rewrite that is due; nil if there is none.
 //
-// A rewrite must reach as far as compaction has looked, or it lacks keys whose old value is removed
-// and whose new value is beyond its end. A log does not know that offset if a restart has
-// interrupted the compaction, or if it got compacted records from an earlier leader. So a rewrite
-// also covers all records that this leader began with.
+// A rewrite must reach as far as compaction has looked, or the copy would lack keys whose old value
+// was removed and whose new value lies beyond the copy's end. A log does not know that offset if a
+// restart has interrupted the compaction, or if it got compacted records from an earlier leader. So
+// a rewrite also covers all records that the log had when this node became its leader.
 func (r *pass) plan(ctx context.Context, tier metadata.Tier) (*rewrite, error) {
 	compacted := r.compacted()
 	w := &rewrite{end: max(compacted, tier.End), deletes: r.log.DeletesRemovedBelow()}
@@ -180,7 +180,7 @@ func (m *Manager) missing(ctx context.Context, id kafka.TopicPartition, tier met
 	return missing, last, err
 }
 
-// mend checks that the bucket has all objects of a partition's copy, and otherwise waits until the
+// mend checks that the bucket has all objects of a partition's copy, and if not, waits until the
 // copy is rewritten. This node must lead the partition. Without mend, the leader notices a lost
 // object only at its next periodic check.
 func (m *Manager) mend(ctx context.Context, id kafka.TopicPartition) error {
@@ -268,7 +268,7 @@ func (r *pass) endRewrite() {
 func (r *pass) replace(ctx context.Context, tier metadata.Tier, w *rewrite) error {
 	old, err := r.manifest(ctx, tier)
 	if lost := (*lostManifest)(nil); errors.As(err, &lost) {
-		r.sweepAt, err = r.m.now(), nil // a listing finds the old objects
+		r.sweepAt, err = r.m.now(), nil // the next sweep finds the old objects
 	}
 	start := r.p.LocalStart()
 	next := metadata.Tier{Start: start, End: start}
@@ -277,7 +277,7 @@ func (r *pass) replace(ctx context.Context, tier metadata.Tier, w *rewrite) erro
 		objects := slices.DeleteFunc(slices.Clone(w.objects), func(o format.Object) bool { return o.End <= start })
 		next, err = r.list(ctx, format.Manifest{Deletes: w.deletes, Compacted: r.compacted()}, max(start, objects[0].Start), w.objects[n-1].End, objects...)
 	}
-	if err == nil && r.m.o.Confirm != nil { // the old objects are deleted afterwards
+	if err == nil && r.m.o.Confirm != nil { // confirm first, because the old objects are deleted afterwards
 		err = r.m.o.Confirm(ctx)
 	}
 	if err != nil {
@@ -286,7 +286,7 @@ func (r *pass) replace(ctx context.Context, tier metadata.Tier, w *rewrite) erro
 	}
 	next.Copy, next.Generation = true, tier.Generation+1
 	if err := r.move(ctx, tier, next, w.why); err != nil {
-		r.sweepAt = r.m.now() // a listing finds the objects if they were not committed
+		r.sweepAt = r.m.now() // the next sweep finds the objects if they were not committed
 		return err
 	}
 	for _, o := range w.objects {

@@ -23,9 +23,9 @@ import (
 // its first record could be uploaded.
 //
 // So the leaders are called in rounds. In each round they accept records only from producers that
-// had an open transaction in any partition in the previous round. A producer that is once seen
-// between two transactions thus cannot begin another. When none is left, the leaders upload their
-// logs.
+// had an open transaction in any partition in the previous round. Once a producer has been seen
+// without an open transaction, it thus cannot begin another. When no transaction is left open, the
+// leaders upload their logs.
 
 type closeRequest struct {
 	Topic     kafka.TopicID      `json:"topic"`
@@ -37,7 +37,7 @@ type closeRequest struct {
 }
 
 type closeResponse struct {
-	Open []kafka.ProducerID `json:"open,omitempty"` // that have an open transaction
+	Open []kafka.ProducerID `json:"open,omitempty"` // the producers that have an open transaction
 }
 
 var closeRPC = peer.RPC[*closeRequest, *closeResponse]{Method: peer.CloseTier, Request: peer.JSON[closeRequest](), Response: peer.JSON[closeResponse]()}
@@ -138,18 +138,18 @@ const (
 	dropSettle = time.Hour
 )
 
-// dropping is the controller's state for a deleted topic.
+// dropping is the controller's progress in removing the objects of one deleted topic.
 type dropping struct {
-	next time.Time // of the next listing
-	// Once a backup includes img, the objects that no fork in img uses are deleted. img is nil
-	// until the next listing is due.
+	next time.Time // the time of the next listing
+	// img is a metadata image that waits for a backup. Once a backup includes it, the objects that
+	// none of its forks use are deleted. It is nil until the next listing is due.
 	img   *metadata.Image
 	forks int // forks that shared the topic's objects at the last listing
 }
 
 // dropTopics removes the objects of deleted topics while this node is the controller. The metadata
 // list these topics until nothing is left. Once a day it also removes the parts of interrupted
-// uploads, which are not listed but cost space.
+// uploads, which do not show in listings but take up space.
 func (m *Manager) dropTopics(ctx context.Context) {
 	t := m.o.Clock.NewTicker(m.o.Config.Load().RemoteTaskInterval)
 	defer t.Stop()

@@ -16,8 +16,9 @@ import (
 	"chronik/internal/remote/format"
 )
 
-// expire applies the retention of the whole log to the objects: first the tier's start moves, then
-// the objects are deleted. Only committed objects count, and the local records that follow them.
+// expire applies the topic's retention to the objects: first the tier's start moves, then the
+// objects are deleted. The log's size counts as the committed objects plus the local records that
+// follow them.
 func (r *pass) expire(ctx context.Context) error {
 	tier, c := r.tier(), r.config
 	switch {
@@ -60,7 +61,7 @@ func (r *pass) trim(ctx context.Context, tier metadata.Tier, start kafka.Offset,
 			}
 			if !limit.expires(&o, last) {
 				r.head = o
-				r.head.MaxTimestamp = last // so that the next passes need no request
+				r.head.MaxTimestamp = last // remember it, so that later passes need not ask the bucket
 				break
 			}
 		}
@@ -86,7 +87,8 @@ type retention struct {
 	now           time.Time
 	millis, bytes int64 // negative for no limit
 	excess        int64 // bytes above the limit
-	// held reports whether a share group still needs records below an offset; it overrides millis.
+	// held reports whether a share group still needs records below an offset; such records stay
+	// even if they are older than millis.
 	held func(end kafka.Offset) bool
 }
 
@@ -114,7 +116,7 @@ func (r *pass) move(ctx context.Context, from, to metadata.Tier, reason string) 
 		if !r.leads() {
 			return errNotLeader
 		}
-		r.checkAt = time.Time{} // look again
+		r.checkAt = time.Time{} // apply retention again in the next pass
 	}
 	return err
 }
@@ -154,7 +156,7 @@ func (r *pass) removeAll(ctx context.Context, m *format.Manifest) error {
 	var gone []format.Object
 	for o, err := range r.m.manifests.all(ctx, m) {
 		if err != nil {
-			r.sweepAt = r.m.now() // a listing finds the rest
+			r.sweepAt = r.m.now() // the next sweep finds the remaining objects
 			return err
 		}
 		gone = append(gone, o)
@@ -167,7 +169,7 @@ func (r *pass) removeAll(ctx context.Context, m *format.Manifest) error {
 const deleteMax = 1000
 
 // remove schedules the deletion of objects that the tier no longer contains. Objects of other
-// topics, objects that forks use, and objects with kept records stay.
+// topics, objects that forks use, and objects with deleted but still restorable records stay.
 func (r *pass) remove(objects []format.Object) {
 	img := r.m.o.Metadata.Image()
 	if img.TopicByID(r.id.Topic) == nil { // dropTopics decides, because the topic may be kept
@@ -253,9 +255,9 @@ func (r *pass) sweep(ctx context.Context) error {
 	return nil
 }
 
-// announce logs a warning if key has records that the cluster before a restore uploaded, and that
-// this cluster does not use. The old cluster may have kept running, and uploaded them after the
-// restore had chosen its objects.
+// announce logs a warning if the object key was uploaded by the cluster that a restore has
+// replaced, and has records that this cluster does not use. The old cluster may have kept running,
+// and uploaded them after the restore had chosen its objects.
 func (r *pass) announce(key string) {
 	name, _ := format.ParseKey(key)
 	if !name.Manifest && name.End > r.tier().Start && name.Epoch+metadata.PromotedEpochs/2 < r.epoch {
@@ -272,7 +274,7 @@ type sweeper struct {
 	shares    []metadata.OffsetRange
 	abandoned time.Time // objects older than this are not part of a running upload
 
-	part *format.Manifest // the manifest that lists the objects in the range below
+	part *format.Manifest // the manifest that lists the objects in the range of the following fields
 	from kafka.Offset
 	to   kafka.Offset
 }

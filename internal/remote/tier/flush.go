@@ -125,7 +125,7 @@ func (m *Manager) FlushTopic(ctx context.Context, topic *metadata.Topic) error {
 	return m.o.Flushed(ctx)
 }
 
-// Saved returns once a backup has all changes of the metadata so far.
+// Saved returns once a backup includes all metadata changes made so far.
 func (m *Manager) Saved(ctx context.Context) error { return m.o.Flushed(ctx) }
 
 // eachLeader calls f for the partitions of a topic concurrently. It returns the first error, with
@@ -194,7 +194,8 @@ func (m *Manager) flushAt(id kafka.TopicPartition, flush func(kafka.BrokerID) er
 	}
 }
 
-// flushRPC returns the offset up to which the records of a partition are in the bucket.
+// flushRPC asks a leader to flush a partition. It returns the offset up to which the partition's
+// records are in the bucket.
 var flushRPC = peer.RPC[kafka.TopicPartition, kafka.Offset]{
 	Method: peer.FlushTier,
 	Request: peer.Binary(
@@ -228,8 +229,8 @@ const (
 	// urgentRate and urgentShare are the same limits for uploads that are behind. With a second
 	// region, records are uploaded twice.
 	urgentRate, urgentShare = 32 << 20, 3
-	// urgentFor is how long all uploads get the higher limit after one has needed it. They share
-	// one limiter, so a slow upload would hold up an urgent one.
+	// urgentFor is how long all uploads get the higher limit after one upload has needed it. They
+	// share one limiter, so a slow upload would hold up an urgent one.
 	urgentFor = time.Second
 	// steadyMax is the number of concurrent uploads above which the higher limit applies. More slow
 	// uploads would hold all of the bucket's part buffers, and leave none for tables and backups.
@@ -280,7 +281,8 @@ func (t *traffic) measure(now time.Time, total int64) {
 	t.at, t.total = now, total
 }
 
-// awaitRate returns once the next n bytes may follow, within the limit for all uploads together.
+// awaitRate returns once the next n bytes may be uploaded, within the limit for all uploads
+// together.
 func (m *Manager) awaitRate(ctx context.Context, n int64, urgent bool) error {
 	rate := m.rate(urgent)
 	if rate == math.MaxInt64 || n == 0 {

@@ -41,7 +41,8 @@ func (m *Manager) Fork(ctx context.Context, f Fork) ([]metadata.Tier, error) {
 	return eachPartition(ctx, m, &f, (*forkedPartition).fork)
 }
 
-// MayFork returns why forks and restores, which write to the bucket, fail until an operator acts.
+// MayFork returns an error if forks and restores, which write to the bucket, will fail until an
+// operator acts.
 func (m *Manager) MayFork() error {
 	if m.o.Barred == nil {
 		return nil
@@ -110,7 +111,7 @@ type forkedPartition struct {
 	f        *Fork
 	from, to kafka.TopicPartition
 
-	tier     metadata.Tier // of the source
+	tier     metadata.Tier // the source partition's tier
 	manifest *format.Manifest
 }
 
@@ -243,7 +244,7 @@ func (p *forkedPartition) latest(ctx context.Context, o *format.Object) (int64, 
 	if err != nil {
 		return 0, fmt.Errorf("read %s: %w", o.Key, err)
 	}
-	latest, last := record.NoTimestamp, s.Find(o.End-1) // the interval that the end may divide
+	latest, last := record.NoTimestamp, s.Find(o.End-1) // o.End may fall inside the interval last
 	for _, i := range s.Intervals[:last] {
 		latest = max(latest, i.MaxTimestamp)
 	}
@@ -269,8 +270,8 @@ func (p *forkedPartition) latest(ctx context.Context, o *format.Object) (int64, 
 // intervalsMax is the largest number of intervals that are read with one request.
 const intervalsMax = bucket.PartSize / format.IndexStep
 
-// write writes the fork's manifests. It shares only objects with the source, not manifests, which
-// are deleted when newer manifests replace them.
+// write writes the fork's manifests. A fork shares objects with its source, but needs its own
+// manifests, because the source deletes a manifest when a newer one replaces it.
 func (p *forkedPartition) write(ctx context.Context, tier metadata.Tier, undecided []format.Undecided) (metadata.Tier, error) {
 	directory := p.m.o.Metadata.Image().BucketDirectory()
 	next := &format.Manifest{Cluster: directory, Topic: p.f.Name, TopicID: p.to.Topic.Hex(),
@@ -335,7 +336,7 @@ func (p *forkedPartition) undecided(ctx context.Context, end kafka.Offset) ([]fo
 	}
 	c := p.m.o.Config.Load()
 	longest := (c.Transactions.MaxTimeout + transactionMargin).Milliseconds()
-	topic, _ := c.ResolveTopic(p.f.Source.Config) // has defaults for unknown keys
+	topic, _ := c.ResolveTopic(p.f.Source.Config) // an error about unknown keys is harmless: defaults are used
 	// from is the earliest time at which a transaction that is open at offset end can have begun.
 	// The margin is wide because the record at that offset may have a timestamp in the future, or
 	// its upload may have waited for a transaction.

@@ -23,7 +23,7 @@ import (
 // next day, it releases the offsets below 700 in the metadata, and then deletes the note and the
 // objects. A restore in between joins the notes and the manifest (restore.go).
 
-// logStart returns the first offset of a log with a tier.
+// logStart returns the first offset of a log, counting the records in its tier.
 func logStart(tier metadata.Tier, p Partition) kafka.Offset {
 	if tier.Copy || tier.Empty() {
 		return max(tier.Start, p.LocalStart())
@@ -31,7 +31,8 @@ func logStart(tier metadata.Tier, p Partition) kafka.Offset {
 	return tier.Start
 }
 
-// keep writes notes for new deletions, and releases those that are older than backup.keep.ms.
+// keep writes notes for new deletions, and releases the records that were deleted more than
+// backup.keep.ms ago.
 func (r *pass) keep(ctx context.Context) error {
 	tier := r.tier()
 	if err := r.note(ctx, tier, tier.Start); err != nil {
@@ -49,13 +50,13 @@ func (r *pass) keep(ctx context.Context) error {
 			return err
 		}
 		if keep == 0 {
-			r.sweepAt = r.m.now() // a listing finds the objects that have no note
+			r.sweepAt = r.m.now() // the next sweep finds the objects that have no note
 		}
 	}
 	return r.dropNotes(ctx)
 }
 
-// dropNotes deletes the notes of released records, and their objects.
+// dropNotes deletes the notes and the objects of records that are no longer kept.
 func (r *pass) dropNotes(ctx context.Context) error {
 	floor, prefix := r.tier().KeptStart(), format.NotePrefix(r.directory(), r.id)
 	for ; len(r.notes) > 0 && r.notes[0].Start <= floor; r.notes = r.notes[1:] {
@@ -91,7 +92,7 @@ func (r *pass) note(ctx context.Context, tier metadata.Tier, start kafka.Offset)
 	}
 	noted := tier.KeptStart()
 	for _, n := range r.notes {
-		if n.Start <= start { // otherwise it is from a history that a restore has abandoned
+		if n.Start <= start { // otherwise the note is from a history that a restore has abandoned
 			noted = max(noted, n.Start)
 		}
 	}

@@ -50,10 +50,11 @@ type Partition interface {
 	Log() (store.Reader, error)
 	// Seal closes the active segment, and returns the offset at which the next one begins.
 	Seal() (kafka.Offset, error)
-	// DeferCompaction keeps this node from compacting the log for d. It replaces earlier calls.
+	// DeferCompaction keeps this node from compacting the log for d. Each call overrides the
+	// previous one.
 	DeferCompaction(d time.Duration)
-	// CloseFor refuses the records of all but the allowed producers for d; Closed is true
-	// meanwhile.
+	// CloseFor refuses records for the duration d, except those of the allowed producers. Closed is
+	// true meanwhile.
 	CloseFor(attempt uint64, d time.Duration, allowed []kafka.ProducerID)
 	Closed() bool
 	// Appending reports whether an append is running.
@@ -83,13 +84,13 @@ type ManagerOptions struct {
 	// may refer to are not deleted, because a restore would need them. Saved is nil if there are no
 	// backups.
 	Saved func() metadata.Offset
-	// Save returns once a backup includes the metadata up to an offset. It is called only for
-	// copies and pins.
+	// Save returns once a backup includes the metadata up to an offset. It is called only for tiers
+	// that are copies (copy.go) or get pinned (pin.go).
 	Save func(context.Context, metadata.Offset) error
 	// Flushed saves a backup after FlushTopic.
 	Flushed func(context.Context) error
-	// Load does a step of preparing a partition whose tier is Loading, and reports whether the
-	// partition is ready.
+	// Load does one step of restoring a partition whose tier is marked Loading, and reports whether
+	// the partition is ready.
 	Load func(context.Context, kafka.TopicPartition, kafka.LeaderEpoch) (ready bool, err error)
 	// Held tells retention which records share groups still need; see store.Options.
 	Held   func(id kafka.TopicPartition, end kafka.Offset) kafka.Offset
@@ -133,9 +134,9 @@ type Manager struct {
 	traffic   traffic
 	quiet     clock.LogLimit[string]
 
-	uploading   atomic.Int32 // segments
+	uploading   atomic.Int32 // the number of segments being uploaded
 	urgentUntil atomic.Int64 // nanoseconds since 1970
-	publishing  atomic.Int64 // since when publishing works, likewise; or notPublishing
+	publishing  atomic.Int64 // when publishing began to work, in nanoseconds since 1970; or notPublishing
 	// The numbers of the last cut that has begun, and of the last one written; see BeginCut.
 	cutBegun, cutWritten atomic.Int64
 	published            atomic.Pointer[map[kafka.TopicPartition]kafka.Offset] // see Published
@@ -155,12 +156,13 @@ type counters struct {
 	objects, bytes, failures, lost, deleted atomic.Int64
 }
 
-// task is the work for one led partition. Manager.mu guards it, except for progress.
+// task is the work for one partition that this node leads. Manager.mu guards it, except for
+// progress.
 type task struct {
 	p        Partition
 	epoch    kafka.LeaderEpoch
 	queued   bool         // in the queue or running
-	seen     bool         // led, as of the last schedule call
+	seen     bool         // this node led the partition at the last call of schedule
 	flush    bool         // somebody waits for an upload
 	doubted  atomic.Bool  // mend has found an object of the copy missing
 	flushing bool         // the running pass began because of a flush
@@ -168,8 +170,8 @@ type task struct {
 	status   Status
 
 	retryAt  time.Time
-	failures int // in a row
-	progress     // belongs to the goroutine that runs the task, and to Manager.mu while it is not queued
+	failures int // consecutive failures
+	progress     // owned by the goroutine that runs the task; guarded by Manager.mu while the task is not queued
 }
 
 // progress is the state that a task keeps between passes.
@@ -178,11 +180,11 @@ type progress struct {
 	// remains.
 	idleEnd kafka.Offset
 	checkAt time.Time // when to apply retention next
-	sweepAt time.Time // the next listing
-	// head caches the first unexpired object. Its MaxTimestamp is the result of lastTime.
+	sweepAt time.Time // when to list the partition's objects next, to find leftovers
+	// head caches the first unexpired object. Its MaxTimestamp is the result of pass.lastTime.
 	head    format.Object
-	written *written     // an object that is not committed
-	stamp   int64        // the time in the last manifest, so that no two are equal
+	written *written     // an object that is uploaded but not committed yet
+	stamp   int64        // the time in the last manifest; it always rises, so that no two manifests are equal
 	retired []superseded // ascending by time
 	// lostSince is when the bucket was first seen to lack a manifest; zero if no manifest is
 	// missing.
@@ -216,7 +218,8 @@ func NewManager(o ManagerOptions) *Manager {
 	return m
 }
 
-// Run follows the partitions until ctx ends. The next leader repeats interrupted uploads.
+// Run uploads and expires the partitions' records until ctx ends. The next leader repeats
+// interrupted uploads.
 func (m *Manager) Run(ctx context.Context) {
 	m.running.Go(m.watch)
 	m.running.Go(m.dropTopics)
@@ -277,7 +280,8 @@ func (m *Manager) schedule() {
 	}
 }
 
-// taskLocked returns the task of a partition; nil if this node does not lead it or it has no tier.
+// taskLocked returns the task of a partition; nil if this node does not lead it or the partition
+// has no tier.
 func (m *Manager) taskLocked(img *metadata.Image, p Partition, now time.Time) *task {
 	_, epoch, led := p.Leader()
 	if !led {
@@ -295,7 +299,7 @@ func (m *Manager) taskLocked(img *metadata.Image, p Partition, now time.Time) *t
 		m.mu.tasks[id] = t
 	}
 	t.seen = true
-	if p.Config().Undoable && !t.queued { // write the note soon, because its time counts as the deletion's
+	if p.Config().Undoable && !t.queued { // write the note soon, because its time counts as the time of the deletion
 		if start := logStart(img.TierOf(id), p); start != t.start {
 			t.start, t.checkAt = start, time.Time{}
 		}

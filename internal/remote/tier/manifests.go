@@ -25,7 +25,7 @@ type manifests struct {
 	bucket bucket.Bucket
 
 	mu      sync.Mutex
-	byKey   map[string]*format.Manifest // immutable
+	byKey   map[string]*format.Manifest // the manifests are immutable
 	objects int
 }
 
@@ -114,8 +114,8 @@ func (c *manifests) forget(key string) {
 	}
 }
 
-// all yields the objects of a manifest in order. It reads each older manifest only when it gets
-// there.
+// all yields the objects of a manifest in order. It reads each older manifest only when the
+// iteration reaches it.
 func (c *manifests) all(ctx context.Context, m *format.Manifest) iter.Seq2[format.Object, error] {
 	return func(yield func(format.Object, error) bool) {
 		for _, part := range m.Older {
@@ -196,7 +196,7 @@ type segment struct {
 	format.Name
 	key    string
 	size   int64
-	object *format.Object // nil until its end was read
+	object *format.Object // nil until the end of the object was read
 }
 
 // rediscover finds the tier's objects by listing the bucket.
@@ -313,7 +313,7 @@ func (r *pass) list(
 	return next, err
 }
 
-// repaired replaces a manifest if an error says that the bucket has lost it.
+// repaired calls repair if err means that the bucket has lost a manifest.
 func (r *pass) repaired(ctx context.Context, err error) error {
 	lost := (*lostManifest)(nil)
 	if !errors.As(err, &lost) {

@@ -26,11 +26,11 @@ type pass struct {
 	stable kafka.Offset // the last stable offset
 	config *config.Topic
 	copies bool // the bucket gets a copy of the log
-	tiered bool // from the same metadata as copies; config may be older
+	tiered bool // tiered storage is on, according to the same metadata as copies; config may be older
 	log    store.Reader
 }
 
-// errNotLeader ends a pass.
+// errNotLeader ends a pass when this node has lost the leadership.
 var errNotLeader = errors.New("this node does not lead the partition any more")
 
 // pass does the work that is due for a partition, but uploads at most one object. more is true if
@@ -154,8 +154,8 @@ func (r *pass) change(ctx context.Context, cmd metadata.ChangeTier) error {
 		case refuses(err) && sameRange(r.tier(), cmd.Tier):
 			return nil // an earlier attempt was committed
 		case refuses(err) && doubts > 0, errors.Is(err, kafka.ErrUnknownTopicID) && r.config.Undoable:
-			// An earlier attempt may have been committed and since been changed again, or be part
-			// of a deleted topic that is still restorable.
+			// An earlier attempt may have been committed. The tier may have changed again since, or
+			// its topic may be deleted but still restorable.
 			return fmt.Errorf("%w: %w", errUnknown, err)
 		case refuses(err):
 			return fmt.Errorf("%w: %w", errRefused, err)
@@ -214,10 +214,11 @@ func (m *Manager) BeginCut() (written func()) {
 }
 
 // Published tells the Manager where the packs of each partition end. NoOffset means that the packs
-// and the cuts wait for the partition's first copy, which must not wait for them in return.
+// and the cuts wait for the partition's first copy, so that copy must not wait for packs or cuts.
 func (m *Manager) Published(ends map[kafka.TopicPartition]kafka.Offset) { m.published.Store(&ends) }
 
-// packed returns the partition's end from the last call of Published; 0 if there is none.
+// packed returns where the partition's packs end, as last passed to Published; 0 if that is not
+// known.
 func (r *pass) packed() kafka.Offset {
 	if ends := r.m.published.Load(); ends != nil {
 		return (*ends)[r.id]

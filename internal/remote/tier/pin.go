@@ -29,8 +29,8 @@ type pinning struct {
 	until int64 // the number of the cut that ends the pin (see BeginCut); 0 if it is not chosen yet
 }
 
-// starves reports whether a segment that waits for a cut is to be uploaded behind a pin. Uploading
-// a copy would free no disk space.
+// starves reports whether a segment that waits for a cut must be uploaded anyway, with the tier
+// pinned, to free disk space. That is never so for a copy, whose upload frees no space.
 func (r *pass) starves(s log.Sealed) bool {
 	every := r.interval()
 	return !r.copies && r.m.o.Metadata.Image().Cuts(every) && r.since(r.awaitedSince) >= 3*every+overdueCut && r.packed() >= s.End && r.needsSpace()
@@ -48,8 +48,9 @@ func (r *pass) needsSpace() bool {
 	})
 }
 
-// pin returns once the newest backup of the metadata has a pin of the tier. Only then may the
-// object be written, because a restore also takes the objects that are newer than its backup.
+// pin pins the tier, and returns once the newest backup of the metadata includes the pin. Only then
+// may the object be written, because a restore also takes the objects that are newer than its
+// backup.
 func (r *pass) pin(ctx context.Context) error {
 	r.pinning.until = r.m.cutBegun.Load() + 1
 	if tier := r.tier(); !tier.Pin.Set {
@@ -58,7 +59,7 @@ func (r *pass) pin(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if !r.tier().Pin.Set { // change takes a refusal for success if the offsets are as requested
+		if !r.tier().Pin.Set { // change reports a refusal as success if the offsets are already as requested
 			return errRefused
 		}
 		r.m.log.Warn("a disk is full or slow, so segments are uploaded before their transactions are published; a restore takes their records from packs",
@@ -73,8 +74,8 @@ func (r *pass) pin(ctx context.Context) error {
 }
 
 // unpin ends the tier's pin once a cut has all transactions of the uploaded objects, or no cut is
-// to come. It saves a backup, because a restore ignores new objects while its backup has the pin,
-// and without publishing their records are in no pack.
+// to come. It then saves a backup: a restore from a backup with the pin would ignore the new
+// objects, and if publishing is off, no pack has their records either.
 func (r *pass) unpin(ctx context.Context) error {
 	tier := r.tier()
 	if !tier.Pin.Set {
@@ -98,7 +99,7 @@ func (r *pass) unpin(ctx context.Context) error {
 }
 
 // awaitUnpinned returns once the pins of a topic have ended. Until then, a restore may abort
-// transactions that are uploaded.
+// transactions although they are uploaded.
 func (m *Manager) awaitUnpinned(ctx context.Context, topic *metadata.Topic) error {
 	if err := m.o.Metadata.Barrier(ctx); err != nil { // other nodes set the pins
 		return err

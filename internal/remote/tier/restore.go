@@ -24,14 +24,14 @@ type Restore struct {
 	DryRun    bool // nothing is written
 }
 
-// Restored is a partition of a restore.
+// Restored describes one partition in the result of a restore.
 type Restored struct {
 	Tier metadata.Tier
 	// Missing counts the requested offsets that cannot be restored: they are not in the bucket, or
 	// a gap separates them from the newer records.
 	Missing kafka.Offset
-	// Compacted is true if compaction has removed values that were still current at the time to
-	// restore.
+	// Compacted is true if compaction has removed values that were still current at the restore's
+	// point in time.
 	Compacted bool
 	Oldest    int64 // the largest timestamp of the first object; 0 or less if there is none
 }
@@ -51,7 +51,7 @@ func (m *Manager) Restore(ctx context.Context, r Restore) ([]Restored, error) {
 		case err != nil || got.Tier.Empty():
 			return got, err
 		case r.DryRun:
-			got.Tier.Manifest[0] = 1 // the controller checks that there is one
+			got.Tier.Manifest[0] = 1 // a placeholder: the controller checks that there is a manifest
 			return got, nil
 		}
 		undecided, err := p.undecided(ctx, got.Tier.End)
@@ -106,7 +106,7 @@ func (p *forkedPartition) findKept(ctx context.Context, r *Restore) (got Restore
 	return got, found, nil
 }
 
-// keptNotes returns the notes of the source's kept records.
+// keptNotes returns the notes that list the source's deleted but restorable records.
 func (p *forkedPartition) keptNotes(ctx context.Context, old metadata.Tier) ([]format.Note, error) {
 	if old.Kept == 0 {
 		return nil, nil
@@ -153,8 +153,8 @@ func (p *forkedPartition) runs(ctx context.Context, old metadata.Tier, notes []f
 	var run *format.Manifest
 	for _, m := range sources {
 		for _, o := range m.Objects {
-			// Objects shared with another topic are not in the listing. They are protected only
-			// until the first rewrite.
+			// Objects shared with another topic are not in the listing. They are protected from
+			// deletion only until the copy's first rewrite.
 			held := sizes[o.Key] == o.Size || !strings.HasPrefix(o.Key, prefix) && old.Generation == 0
 			switch {
 			case !held || o.End <= start || o.End > old.End:
@@ -173,7 +173,8 @@ func (p *forkedPartition) runs(ctx context.Context, old metadata.Tier, notes []f
 	return runs, nil
 }
 
-// manifestsFrom reads the notes with objects from an offset on, and then the manifest of the tier.
+// manifestsFrom reads the notes that list objects at or after the offset start, and then the tier's
+// manifest.
 func (p *forkedPartition) manifestsFrom(ctx context.Context, old metadata.Tier, notes []format.Note, start kafka.Offset) ([]*format.Manifest, error) {
 	notes = slices.DeleteFunc(slices.Clone(notes), func(n format.Note) bool { return n.Start <= start })
 	all, prefix := make([]*format.Manifest, len(notes)+1), format.NotePrefix(p.m.o.Metadata.Image().BucketDirectory(), p.from)
@@ -201,7 +202,7 @@ func (p *forkedPartition) manifestsFrom(ctx context.Context, old metadata.Tier, 
 	return all, err
 }
 
-// load is the pass of a partition whose topic is being restored.
+// load does a pass for a partition whose topic is being restored.
 func (r *pass) load(ctx context.Context, topic *metadata.Topic) (more bool, err error) {
 	tier := r.tier()
 	if !tier.Loading {

@@ -13,9 +13,9 @@ import (
 
 // Status describes the uploads of a partition that this node leads.
 type Status struct {
-	Pending int64     // bytes that are not in the bucket, with the active segment
+	Pending int64     // bytes that are not in the bucket yet, including the active segment
 	Err     error     // why the last attempt failed; nil if it did not
-	Since   time.Time // of the first failure in a row
+	Since   time.Time // when the current series of failures began
 	Uncut   bool      // the next segment waits until all nodes have published its transactions
 }
 
@@ -46,8 +46,8 @@ func (m *Manager) Status(id kafka.TopicPartition) (s Status, ok bool) {
 // coordinator takes less.
 const obstacleAfter = 15 * time.Second
 
-// Obstacle returns the error of one of a topic's partitions on this node whose passes keep failing;
-// nil if there is none.
+// Obstacle returns the error of a partition of the topic whose passes keep failing on this node;
+// nil if there is no such partition.
 func (m *Manager) Obstacle(topic kafka.TopicID) error {
 	now := m.now()
 	m.mu.Lock()
@@ -63,19 +63,19 @@ func (m *Manager) Obstacle(topic kafka.TopicID) error {
 // Stats are the counters of a Manager since its start, and sums over the partitions that this node
 // leads.
 type Stats struct {
-	Objects  int64 // uploaded and committed
-	Bytes    int64 // of record batches in them
-	Lost     int64 // uploaded, but overtaken by another change
+	Objects  int64 // objects uploaded and committed
+	Bytes    int64 // bytes of record batches in those objects
+	Lost     int64 // objects uploaded, but not committed because another change came first
 	Deleted  int64
 	Failures int64 // passes of partitions that ended with an error
 
-	Pending int64 // bytes that are not in the bucket, with the active segments
+	Pending int64 // bytes that are not in the bucket yet, including the active segments
 	Failing int   // partitions whose last attempt failed
 	// Behind is how long the longest-failing partition has been failing; 0 if none fails.
 	Behind time.Duration
 }
 
-// Stats visits every partition: call it for a scrape, not for a request.
+// Stats visits every partition, so call it when metrics are scraped, not for each request.
 func (m *Manager) Stats() Stats {
 	c := &m.stats
 	s := Stats{Objects: c.objects.Load(), Bytes: c.bytes.Load(), Lost: c.lost.Load(), Deleted: c.deleted.Load(), Failures: c.failures.Load()}
@@ -96,8 +96,8 @@ func (m *Manager) Stats() Stats {
 // rest is not in the bucket.
 type Description struct {
 	Partition   int32        `json:"partition"`
-	Start       kafka.Offset `json:"start_offset"`       // of the whole log
-	LocalStart  kafka.Offset `json:"local_start_offset"` // of this node's files
+	Start       kafka.Offset `json:"start_offset"`       // the start of the whole log
+	LocalStart  kafka.Offset `json:"local_start_offset"` // the start of this node's files
 	BucketEnd   kafka.Offset `json:"bucket_end_offset"`
 	End         kafka.Offset `json:"end_offset"`
 	LocalBytes  int64        `json:"local_bytes"`
@@ -172,7 +172,7 @@ type Refusals struct {
 	Superseded Refusal // a newer history of this cluster has written to the bucket
 }
 
-// A Refusal holds the error for clients while its reason lasts.
+// A Refusal holds the error that clients get while one reason to refuse records applies.
 type Refusal struct{ err atomic.Pointer[error] }
 
 // Set begins the refusal, or ends it if err is nil.
@@ -183,7 +183,7 @@ func (r *Refusals) For(topic *config.Topic) error {
 	if err := r.Replaced.err.Load(); (topic.RemoteStorage || topic.Copied) && err != nil && *err != nil {
 		return *err
 	}
-	if err := r.Superseded.err.Load(); topic.RemoteStorage && err != nil { // nobody reads a copy
+	if err := r.Superseded.err.Load(); topic.RemoteStorage && err != nil { // a topic that only has a copy in the bucket never reads from there
 		return *err
 	}
 	return nil

@@ -19,7 +19,7 @@ import (
 // written is an object in the bucket that is not committed yet.
 type written struct {
 	format.Object
-	began time.Time // of the upload
+	began time.Time // when the upload began
 	pins  bool      // the object may have transactions that are in no cut
 }
 
@@ -78,7 +78,7 @@ func (r *pass) upload(ctx context.Context) (more, waits bool, err error) {
 }
 
 // since returns the time since a segment was written. A time in the future means that the clock was
-// set back; the segment does not wait for that time.
+// set back; it counts like a time in the past, so that the segment does not wait for it.
 func (r *pass) since(written time.Time) time.Duration { return r.m.now().Sub(written).Abs() }
 
 // sealIdle closes the active segment if nothing was written to it for segment.ms. Otherwise the
@@ -127,7 +127,7 @@ func (r *pass) report(pending int64) {
 	}
 }
 
-// reportUncut sets in the partition's status whether its next segment waits for other nodes to
+// reportUncut records in the partition's status whether its next segment waits for other nodes to
 // publish.
 func (r *pass) reportUncut(waits bool) {
 	r.m.mu.Lock()
@@ -181,7 +181,7 @@ func (r *pass) commit(ctx context.Context) (done bool, err error) {
 			return false, nil
 		}
 		old, next, err := r.extend(ctx, tier, o.Object)
-		if err == nil && r.m.o.Confirm != nil { // the commit lets replicas delete the records
+		if err == nil && r.m.o.Confirm != nil { // confirm first, because the commit lets replicas delete the records
 			err = r.m.o.Confirm(ctx)
 		}
 		if err != nil {
@@ -205,7 +205,7 @@ func (r *pass) commit(ctx context.Context) (done bool, err error) {
 				r.abandon(ctx, o.Key)
 				return false, err
 			}
-		default: // a listing finds the leftovers
+		default: // a later sweep finds the leftovers
 			r.written = nil
 			return false, err
 		}
@@ -238,11 +238,11 @@ func (r *pass) removeBelow(start kafka.Offset, old *format.Manifest) {
 	}
 	r.remove(gone)
 	if len(old.Older) > 0 && old.Older[0].End <= start {
-		r.sweepAt = r.m.now() // a listing finds the objects of older manifests
+		r.sweepAt = r.m.now() // the next sweep finds the objects of older manifests
 	}
 }
 
-// retire schedules the deletion of a tier's manifest that was replaced, unless it is pinned.
+// retire schedules the deletion of a replaced tier's manifest, unless the manifest is pinned.
 func (r *pass) retire(old metadata.Tier) {
 	if old.Manifest == [16]byte{} || old.Manifest == r.tier().Pin.Manifest {
 		return
@@ -286,7 +286,7 @@ func (r *pass) abandon(ctx context.Context, key string) {
 	r.discard(ctx, key)
 }
 
-// discard deletes an object that no manifest will name. If that fails, a listing finds it later.
+// discard deletes an object that no manifest will name. If that fails, a later sweep finds it.
 func (r *pass) discard(ctx context.Context, key string) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), discardMax)
 	defer cancel()
@@ -316,7 +316,7 @@ type source struct {
 	w           *format.Writer
 	segment     log.Sealed
 	cold        bool
-	at, dropped int64 // positions in the segment: read, and dropped from the page cache
+	at, dropped int64 // how far the segment has been read, and how far dropped from the page cache
 	deferred    int64 // the position at which compaction is deferred again
 }
 

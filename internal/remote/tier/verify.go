@@ -33,12 +33,12 @@ type FindingKind string
 const (
 	Missing      FindingKind = "missing"
 	Damaged      FindingKind = "damaged"
-	Unreferenced FindingKind = "unreferenced" // no manifest lists it; it is deleted after a day
+	Unreferenced FindingKind = "unreferenced" // no manifest lists the object; it is deleted after a day
 )
 
 // Verified is the result of one part of a verification.
 type Verified struct {
-	Objects  int // that exist and have the right size
+	Objects  int // the number of objects that exist and have the right size
 	Bytes    int64
 	Findings []Finding
 	Next     string // where the next part begins; empty after the last one
@@ -46,7 +46,7 @@ type Verified struct {
 
 // VerifyOptions says what to verify.
 type VerifyOptions struct {
-	Topic string // empty for all
+	Topic string // empty for all topics
 	Read  bool   // read all objects and compare their checksums
 	From  string // Verified.Next of the previous part
 	// Enough is the time after which Verify returns a partial result. It finishes the current
@@ -155,7 +155,7 @@ func (c *verifier) report(id kafka.TopicPartition, kind FindingKind, key, format
 func (c *verifier) partition(ctx context.Context, id kafka.TopicPartition, from kafka.Offset) (kafka.Offset, error) {
 	tier := c.tier(id)
 	dir := c.img.BucketDirectory()
-	listed := map[string]int64{} // sizes
+	listed := map[string]int64{} // object sizes by key
 	var objects []format.Object
 	if !tier.Empty() {
 		key := format.ManifestKey(dir, id, tier.Manifest)
@@ -242,7 +242,7 @@ func (c *verifier) withKept(ctx context.Context, id kafka.TopicPartition, tier m
 	return slices.CompactFunc(objects, func(a, b format.Object) bool { return a.Key == b.Key }), nil
 }
 
-// leftOver reports an object that nothing refers to.
+// leftOver adds a finding for an object that nothing refers to.
 func (c *verifier) leftOver(id kafka.TopicPartition, tier metadata.Tier, objects []format.Object, o bucket.Object) {
 	name, ok := format.ParseKey(o.Key)
 	if !ok || name.Manifest { // manifests are small and replaced with every upload
@@ -293,7 +293,8 @@ func (c *verifier) object(ctx context.Context, id kafka.TopicPartition, o *forma
 	return nil
 }
 
-// missingOrDamaged classifies an error. If both results are false, the object is damaged.
+// missingOrDamaged classifies an error from reading an object. If both results are false, the
+// object is damaged.
 func missingOrDamaged(err error) (missing, temporary bool) {
 	e := (*bucket.Error)(nil)
 	if !errors.As(err, &e) {
@@ -343,7 +344,7 @@ func (m *Manager) verifyContent(ctx context.Context, o *format.Object) error {
 	return nil
 }
 
-// strangers reports objects whose topic neither exists nor is listed as deleted.
+// strangers adds findings for objects whose topic neither exists nor is listed as deleted.
 func (c *verifier) strangers(ctx context.Context) error {
 	prefix := format.ClusterPrefix(c.img.BucketDirectory())
 	for after := ""; ; {
@@ -354,7 +355,7 @@ func (c *verifier) strangers(ctx context.Context) error {
 			}
 			name, ok := format.ParseKey(o.Key)
 			if ok && (c.img.TopicByID(name.Partition.Topic) != nil || c.img.HasDroppedTier(name.Partition.Topic)) {
-				known = format.TopicPrefix(c.img.BucketDirectory(), name.Partition.Topic) + "~" // after all partitions
+				known = format.TopicPrefix(c.img.BucketDirectory(), name.Partition.Topic) + "~" // "~" sorts after the keys of all the topic's partitions
 				break
 			}
 			c.report(name.Partition, Unreferenced, o.Key, "the cluster has no such topic")

@@ -35,7 +35,7 @@ type Options struct {
 // Service deletes and restores topics. It has no goroutine.
 type Service struct {
 	o     Options
-	loads sync.Map // by kafka.TopicPartition: the *load of its last step
+	loads sync.Map // kafka.TopicPartition -> the *load of its last step
 }
 
 // New returns a Service that handles the calls of other nodes.
@@ -55,7 +55,7 @@ const reopenMax = time.Second
 // Save uploads everything that a restore of a topic needs. The caller must delete the topic before
 // timeout ends; producers are refused until then. See tier.Manager.Close for attempt.
 func (s *Service) Save(ctx context.Context, topic *metadata.Topic, attempt uint64, timeout time.Duration) (err error) {
-	if topic.Loading() { // it has no records of its own yet
+	if topic.Loading() { // the topic has no records of its own yet
 		return nil
 	}
 	if s.o.Store.Image().Uploads(topic) {
@@ -63,7 +63,7 @@ func (s *Service) Save(ctx context.Context, topic *metadata.Topic, attempt uint6
 			if err != nil {
 				ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), reopenMax)
 				defer cancel()
-				_ = s.o.Tier.Reopen(ctx, topic, attempt) // see reopenMax
+				_ = s.o.Tier.Reopen(ctx, topic, attempt) // on failure, the topic reopens by itself; see reopenMax
 			}
 		}()
 		if err := s.o.Tier.Close(ctx, topic, attempt, timeout); err != nil {

@@ -33,7 +33,7 @@ type savedOffset struct {
 	Partition int32        `json:"partition"`
 	Offset    kafka.Offset `json:"offset"`
 	Metadata  []byte       `json:"metadata,omitempty"`
-	State     []byte       `json:"state,omitempty"` // a share.State, which counts up to Offset
+	State     []byte       `json:"state,omitempty"` // an encoded share.State, of which only the part below Offset applies
 }
 
 // topicGroups has the offsets of all groups in a topic. It is both stored in the bucket and sent
@@ -165,8 +165,8 @@ func (s *Service) readGroups(ctx context.Context, id kafka.TopicID) ([]savedGrou
 // commitsMax is the number of groups that get their offsets at the same time.
 const commitsMax = 16
 
-// commit gives groups their offsets in a restored topic. Share groups get theirs only if the topic
-// exists.
+// commit gives groups their offsets in a restored topic. Share groups get their offsets only once
+// the topic exists.
 func (s *Service) commit(ctx context.Context, name string, id kafka.TopicID, groups []savedGroup) error {
 	var all errgroup.Group
 	all.SetLimit(commitsMax)
@@ -218,7 +218,7 @@ func (s *Service) answerGroup(ctx context.Context, _ peer.Identity, r *topicGrou
 			_, err = s.o.Groups.Commit(&group.Commit{Group: string(g.ID), Version: offsetCommitVersion, Generation: -1, RetentionMillis: -1,
 				Copied: true, Topics: []group.CommitTopic{offsets}}).Wait(ctx)
 		}
-		if err != nil && !errors.Is(err, kafka.ErrGroupIDNotFound) { // otherwise a group of another type has the name now
+		if err != nil && !errors.Is(err, kafka.ErrGroupIDNotFound) { // ErrGroupIDNotFound means that a group of another type has the name now
 			return none, err
 		}
 	}

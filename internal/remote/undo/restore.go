@@ -73,13 +73,14 @@ func (o Origin) Whole() bool { return !o.Deleted.IsZero() && o.At == Latest }
 // Plan describes the records and groups that a restore brings back.
 type Plan struct {
 	Partitions []tier.Restored
-	Groups     int      // that get offsets
+	Groups     int      // the number of groups that get offsets
 	Notes      []string // ways in which the result may surprise the user
 }
 
 // Prepare completes cmd so that it creates a restored topic. Unless it is a dry run, it also writes
-// the topic's manifests, which tier.Manager.Unfork deletes, and commits its groups' offsets. These
-// come before the topic, so that a waiting consumer never finds the topic without them.
+// the topic's manifests, which tier.Manager.Unfork deletes, and commits its groups' offsets. The
+// offsets are committed before the topic is created, so that a waiting consumer never finds the
+// topic without them.
 func (s *Service) Prepare(ctx context.Context, o Origin, cmd *metadata.CreateTopic, dryRun bool) (*Plan, error) {
 	r := tier.Restore{
 		Fork:      tier.Fork{Source: o.Topic, Name: cmd.Name, ID: cmd.ID, Before: o.At},
@@ -95,7 +96,7 @@ func (s *Service) Prepare(ctx context.Context, o Origin, cmd *metadata.CreateTop
 		return o.At != Latest && !slices.ContainsFunc(plan.Partitions, func(p tier.Restored) bool { return !p.Tier.Empty() })
 	}
 	if plan.Partitions, err = s.o.Tier.Restore(ctx, r); err == nil && uploads && dryRun && lacksTime() {
-		r.Upload = s.o.Tier.FlushPartition // only the uploads, which are due anyway, tell whether it is refused
+		r.Upload = s.o.Tier.FlushPartition // only a real upload, which is due anyway, shows whether the restore would be refused
 		plan.Partitions, err = s.o.Tier.Restore(ctx, r)
 	}
 	if err != nil {
@@ -171,8 +172,8 @@ func (s *Service) notes(o Origin, partitions []tier.Restored) (notes []string) {
 
 func timeText(t time.Time) string { return t.UTC().Format(time.RFC3339) }
 
-// Source feeds the partitions of a topic that is being restored. Nodes without a bucket need it,
-// too, to refuse clients.
+// Source feeds the partitions of a topic that is being restored. Nodes without a bucket also need
+// it, to refuse clients' writes to these partitions.
 var Source replica.Source = kept{}
 
 type kept struct{}
@@ -190,7 +191,7 @@ const (
 	stepMax = 30 * time.Second
 )
 
-// load is the state of a log that is loaded in one leader epoch.
+// load tracks the loading of one restored log, during one leader epoch.
 type load struct {
 	epoch kafka.LeaderEpoch
 	copy  *recall.Copy

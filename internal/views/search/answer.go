@@ -164,13 +164,13 @@ func (c *scan) finish() {
 	}
 }
 
-// matches collects the matching records of a part, in the order of their offsets. Its memory stays
-// below about twice the size of the answer, however large and many the records are.
+// matches collects the matching records of one step of a scan, in the order of their offsets. Its
+// memory stays below about twice the size of the answer, however large and many the records are.
 type matches struct {
 	ask     *Request
-	room    int // records that the answer may still have
+	room    int // how many more records the answer may have
 	records []Record
-	size    int  // of records, in bytes
+	size    int  // the size of records, in bytes
 	more    bool // further matching records were left out
 }
 
@@ -200,7 +200,7 @@ func (m *matches) addDecoded(v *record.View, json [2][]byte) {
 
 // keepLast keeps only the last records, as many as fill the answer.
 func (m *matches) keepLast() {
-	n, size := 0, 0 // of the records that stay
+	n, size := 0, 0 // count and size of the records that stay
 	for n < min(len(m.records), m.room) && size < m.ask.Bytes {
 		n++
 		size += m.records[len(m.records)-n].size()

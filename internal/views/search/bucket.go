@@ -18,12 +18,12 @@ import (
 var errBucket = errors.New("the bucket has not answered in time")
 
 const (
-	// bucketRetry is the interval at which a read from the bucket is repeated if nothing wakes it.
+	// bucketRetry is the interval at which a read from the bucket is repeated if no signal arrives.
 	bucketRetry = time.Second
 	// bucketPatience is how long an unresponsive bucket may delay the work on local records.
 	bucketPatience = 5 * time.Second
 	// lookUpExtra is how long a repeated look-up of a timestamp may run past the request's time. It
-	// is less than patience, so that the calling node still gets the answer.
+	// is less than the constant patience, so that the calling node still gets the answer.
 	lookUpExtra = 3 * time.Second
 )
 
@@ -87,7 +87,7 @@ func (c *scan) narrowOnDisk() error {
 	if err != nil {
 		return err
 	}
-	o, err := c.log.Snapshot(kafka.NoLeaderEpoch) // afterwards: files may have been deleted meanwhile
+	o, err := c.log.Snapshot(kafka.NoLeaderEpoch) // take the snapshot afterwards: files may have been deleted meanwhile
 	if err != nil {
 		return err
 	}
@@ -157,8 +157,8 @@ func (o *outages) has(id kafka.TopicPartition) bool {
 // round of a search.
 const outageGap = 2 * patience
 
-// judge records the waits of a call that has ended. If the bucket has delivered nothing for too
-// long, judge makes the scans continue without it.
+// judge records how long a finished call has waited for the bucket. If the bucket has delivered
+// nothing for too long, judge makes the scans continue without it.
 func (o *outages) judge(scans []scan, began, now time.Time) {
 	waited, delivered := false, false
 	for i := range scans {

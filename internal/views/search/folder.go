@@ -22,9 +22,9 @@ import (
 // choose files without opening them.
 type indexFile struct {
 	start, end kafka.Offset
-	epoch      kafka.LeaderEpoch // of the record before end
+	epoch      kafka.LeaderEpoch // the leader epoch of the record before end
 	blocks     int
-	older      bool // of an older release, or outdated; see renew.go
+	older      bool // written by an older release, or outdated; see renew.go
 }
 
 // indexSuffix puts the version of the indexing rules into file names, so that a release ignores
@@ -56,7 +56,7 @@ type folder struct {
 		sync.Mutex
 		read  bool
 		files []indexFile // sorted, without overlaps; replaced, never changed
-		older []indexFile // files of an older release, which are not in files; sorted, replaced
+		older []indexFile // files of an older release, which are not in files; sorted; replaced, never changed
 	}
 }
 
@@ -91,7 +91,7 @@ func (f *folder) files() ([]indexFile, error) {
 		}
 	}
 	slices.SortFunc(all, func(a, b indexFile) int { return cmp.Or(cmp.Compare(a.start, b.start), cmp.Compare(b.end, a.end)) })
-	for _, file := range all { // a process that ended while it joined files has left both the result and its parts
+	for _, file := range all { // a crash while joining files leaves both the result and its parts
 		if file.older {
 			older = append(older, file)
 		} else if n := len(found); n == 0 || found[n-1].end <= file.start {

@@ -22,9 +22,9 @@ import (
 )
 
 const (
-	indexInterval = time.Second // between looks for new records
-	sweepInterval = time.Minute // between looks for files to delete
-	buildRetry    = time.Minute // after an error, such as a damaged range of the log
+	indexInterval = time.Second // how often to look for new records
+	sweepInterval = time.Minute // how often to look for files to delete
+	buildRetry    = time.Minute // the pause after an error, such as a damaged range of the log
 	// rangeFirst is the number of records that are assumed to fit into one index file, until the
 	// partition has filled a file.
 	rangeFirst = 500_000
@@ -37,12 +37,12 @@ type indexer struct {
 	words   text.Splitter
 	builder index.Builder
 	pacer   pacer
-	perFile map[kafka.TopicPartition]kafka.Offset // offsets of the last full file
-	small   map[kafka.TopicPartition]kafka.Offset // last stable offsets at which a log had too few records without an index
+	perFile map[kafka.TopicPartition]kafka.Offset // how many offsets the last full file covered
+	small   map[kafka.TopicPartition]kafka.Offset // the last stable offset at which a log had too few unindexed records to index them
 	later   map[kafka.TopicPartition]time.Time    // when to try again after an error
 
-	renewLater map[kafka.TopicPartition]time.Time // likewise, for files of older releases
-	renewPause time.Time                          // a pause for all partitions: the bucket may be away
+	renewLater map[kafka.TopicPartition]time.Time // like later, for the renewal of files from older releases
+	renewPause time.Time                          // pauses the renewal of all partitions, since the bucket may be unreachable
 
 	reviewed registryMark // when all files were last verified
 }
@@ -115,10 +115,11 @@ func (x *indexer) measure() {
 	x.s.stats.unindexed.Store(lag)
 }
 
-// partition builds a file for the newest records without an index, if there are enough.
+// partition builds an index file for a partition's newest unindexed records, if there are enough of
+// them.
 func (x *indexer) partition(ctx context.Context, id kafka.TopicPartition, l Log) (built bool, err error) {
 	o, err := l.Snapshot(kafka.NoLeaderEpoch)
-	if err != nil { // another node leads
+	if err != nil { // another node leads the partition
 		return false, err
 	}
 	f := x.s.folder(id)
@@ -156,7 +157,7 @@ func (x *indexer) extend(ctx context.Context, id kafka.TopicPartition, l Log, o 
 // current deletes the files below the log's start, and the files whose records the log has lost. It
 // returns the remaining files.
 func (x *indexer) current(ctx context.Context, f *folder, files []indexFile, l Log, o replica.Snapshot) ([]indexFile, error) {
-	ctx, cancel := context.WithTimeout(ctx, bucketPatience) // if the log has lost a file's epoch, it asks the bucket
+	ctx, cancel := context.WithTimeout(ctx, bucketPatience) // a log that no longer knows a file's epoch asks the bucket
 	defer cancel()
 	ends := map[kafka.LeaderEpoch]kafka.Offset{}
 	var old []indexFile
@@ -311,7 +312,7 @@ func epochAt(ctx context.Context, l Log, leader kafka.LeaderEpoch, end kafka.Off
 	if o, err := l.Snapshot(leader); err != nil || end > o.LocalStart && found != kafka.NoLeaderEpoch {
 		return found, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, bucketPatience) // the record has left the disk
+	ctx, cancel := context.WithTimeout(ctx, bucketPatience) // the record may be only in the bucket
 	defer cancel()
 	for epoch := leader; ; {
 		// Ask for the end of the previous epoch, which is where this epoch begins.

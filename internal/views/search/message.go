@@ -22,9 +22,9 @@ type Request struct {
 	Since  int64  `json:"since"` // timestamps in milliseconds; since <= timestamp < until
 	Until  int64  `json:"until"`
 	Oldest bool   `json:"oldest"` // begin with the oldest records
-	Limit  int    `json:"limit"`  // records of each partition
-	Bytes  int    `json:"bytes"`  // size of the answer, exceeded by at most a few records
-	Millis int    `json:"millis"` // time to search
+	Limit  int    `json:"limit"`  // the maximum number of records for each partition
+	Bytes  int    `json:"bytes"`  // the size limit of the answer, exceeded by at most a few records
+	Millis int    `json:"millis"` // the time limit of the search
 	Parts  []Part `json:"parts"`
 }
 
@@ -48,13 +48,13 @@ type Answer struct {
 // PartAnswer is the result for one partition, as far as it was searched.
 type PartAnswer struct {
 	Records []Record     `json:"records"` // in the order of the search
-	From    kafka.Offset `json:"from"`    // the range to search at the beginning of the call
+	From    kafka.Offset `json:"from"`    // the start of the range that was left to search when the call began
 	To      kafka.Offset `json:"to"`
 	Done    bool         `json:"done"` // the whole range was searched
 	// LeftFrom and LeftTo are the range that is left to search.
 	LeftFrom kafka.Offset `json:"left_from"`
 	LeftTo   kafka.Offset `json:"left_to"`
-	Read     int64        `json:"read"` // offsets whose records were compared; the index excluded the others
+	Read     int64        `json:"read"` // the number of offsets whose records were compared; the index excluded the others
 	Missing  []Missing    `json:"missing"`
 	Error    string       `json:"error"` // why the search did not start or continue
 	// Held means that an open transaction begins at To, and hides all later records.

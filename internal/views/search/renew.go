@@ -38,7 +38,7 @@ func (x *indexer) renew(ctx context.Context, id kafka.TopicPartition, l Log, o r
 			return false, nil
 		}
 		err := x.extend(ctx, id, l, o, from, to)
-		if err != nil && ctx.Err() == nil && !moved(err) { // new records do not wait for the bucket
+		if err != nil && ctx.Err() == nil && !moved(err) { // pause the renewal, so that indexing new records does not wait for the bucket
 			now := x.s.o.Clock.Now()
 			x.renewLater[id], x.renewPause = now.Add(renewRetry), now.Add(buildRetry)
 			x.s.o.Logger.Warn("cannot replace an outdated search index; trying again later", "partition", id, "error", err)

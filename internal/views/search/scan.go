@@ -31,13 +31,13 @@ type scan struct {
 	ask    *Request
 	part   Part // From and To are the range that is left to search
 	answer *PartAnswer
-	size   *atomic.Int64   // of the answers for all partitions, in bytes
+	size   *atomic.Int64   // the size of the answers for all partitions, in bytes
 	soon   context.Context // ends when the time of the request has passed
-	late   context.Context // ends lookUpExtra later
+	late   context.Context // ends lookUpExtra after soon
 	files  []indexFile     // index files that can be used
 	epochs map[kafka.LeaderEpoch]kafka.Offset
-	window kafka.Offset // offsets of a part
-	bytes  float64      // size of an offset's records in the last part
+	window kafka.Offset // how many offsets to search in one step
+	bytes  float64      // the average bytes per offset in the last step
 	begun  bool
 	err    error // the error with which the scan has stopped
 
@@ -48,14 +48,14 @@ type scan struct {
 
 	local     kafka.Offset // the records before this offset are only in the bucket
 	wide      bool         // the bucket has yet to say where the records since Request.Since begin
-	first     kafka.Offset // while wide: where these records begin on the disk
+	first     kafka.Offset // while wide is set, where those records begin on the disk
 	patient   bool         // the scan may wait for the bucket
 	waited    bool         // the scan waited for the bucket until the request's time had passed
-	delivered bool         // the bucket has let the scan advance
+	delivered bool         // the scan has advanced with records from the bucket
 }
 
 const (
-	windowFirst = 2000 // small, because most searches for frequent words find enough in it
+	windowFirst = 2000 // small, because most searches for frequent words find enough matches in so many offsets
 	windowMin   = 256  // the smallest range that counts as unreadable
 )
 
@@ -135,7 +135,7 @@ func (c *scan) next(ctx context.Context, from, to kafka.Offset) error {
 		to = min(to, from+c.window)
 	} else {
 		from = max(from, to-c.window)
-		if from < c.local && c.local < to { // records on the disk do not wait for the bucket
+		if from < c.local && c.local < to { // split the range, so that records on the disk do not wait for the bucket
 			from = c.local
 		}
 	}
@@ -143,7 +143,7 @@ func (c *scan) next(ctx context.Context, from, to kafka.Offset) error {
 	bytes, err := c.read(ctx, from, to)
 	switch {
 	case err != nil:
-	case c.window < window: // reduced by read
+	case c.window < window: // read has reduced the window
 	case bytes < partMin && to-from == window:
 		c.window *= 4
 	case bytes > partMax:
@@ -208,7 +208,7 @@ func (c *scan) matching(file indexFile, from, to kafka.Offset) ([]offsets, error
 	for i, b := range r.Blocks {
 		if found[i/8]>>(i%8)&1 == 1 && b.MaxTimestamp >= c.ask.Since && b.MinTimestamp < c.ask.Until && start < to && b.End > from {
 			next := offsets{max(from, start), min(to, b.End)}
-			if n := len(ranges); n > 0 && ranges[n-1].to == next.from { // batches in two blocks are read once
+			if n := len(ranges); n > 0 && ranges[n-1].to == next.from { // merge, so that a batch that spans two blocks is read once
 				ranges[n-1].to = next.to
 			} else {
 				ranges = append(ranges, next)
@@ -340,9 +340,9 @@ func (c *scan) unreadable(from, to kafka.Offset, err error) (noted bool, _ error
 	}
 	s, lost := c.log.Snapshot(kafka.NoLeaderEpoch)
 	switch {
-	case lost != nil: // another node leads
+	case lost != nil: // another node leads the partition
 		return false, lost
-	case from < s.LogStart: // expired meanwhile
+	case from < s.LogStart: // the records have expired meanwhile
 		c.part.From = min(max(c.part.From, s.LogStart), c.part.To)
 		return false, nil
 	case errors.Is(err, kafka.ErrOffsetNotAvailable): // until this node knows that the range is in the bucket

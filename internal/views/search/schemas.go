@@ -42,8 +42,8 @@ type RegistryState int
 
 // The states of a registry.
 const (
-	RegistryUnsupported RegistryState = iota // by the cluster's level; index files list no IDs
-	RegistryEmpty                            // no ID has a meaning
+	RegistryUnsupported RegistryState = iota // the cluster's level is too low for a registry; index files list no IDs
+	RegistryEmpty                            // the registry has no schemas, so no ID has a meaning
 	RegistryInUse
 )
 
@@ -67,7 +67,7 @@ type use struct {
 	id   serde.ID
 }
 
-// meaning is the schema to which a use refers. It is zero for an unknown ID.
+// meaning is the schema that a schema ID refers to. It is zero for an unknown ID.
 type meaning struct {
 	guid      schemas.GUID
 	inSubject bool

@@ -20,7 +20,7 @@ import (
 // Limits of a search.
 const (
 	LimitMax    = 10_000
-	resultBytes = 64 << 20 // of the records of a result
+	resultBytes = 64 << 20 // the size limit for the records of a result
 	// patience is how long a search waits for a partition to get a leader that responds.
 	patience = 5 * time.Second
 	retry    = 100 * time.Millisecond
@@ -39,7 +39,7 @@ type Search struct {
 	Query  string
 	Since  int64 // NoTime for no limit; Since <= timestamp < Until
 	Until  int64
-	Limit  int           // number of records, 1 to LimitMax
+	Limit  int           // the maximum number of records, 1 to LimitMax
 	Oldest bool          // return the oldest matching records, the oldest first, instead of the newest
 	Time   time.Duration // after this time, the search returns the records found so far
 }
@@ -60,7 +60,7 @@ type Covered struct {
 	Topic     string
 	Partition int32
 	From, To  kafka.Offset
-	Read      int64 // offsets whose records were compared; the index excluded the others
+	Read      int64 // the number of offsets whose records were compared; the index excluded the others
 }
 
 // running is a search in progress.
@@ -81,8 +81,8 @@ type partition struct {
 	read     int64
 	missing  []Missing
 	done     bool
-	held     bool      // an open transaction begins at to
-	heard    time.Time // of the last answer without an error
+	held     bool      // an open transaction begins at the offset in the field to
+	heard    time.Time // when the last answer without an error arrived
 	stalls   int       // calls in which this partition came first and nothing advanced
 }
 
@@ -284,8 +284,8 @@ func (r *running) giveUp(reason string) {
 //
 // Timestamps within a partition can be out of order, such as 10, 30, 20. In a search for the oldest
 // records these sort as 10, 30, 30. A partition's later records can then never sort before its last
-// one, so merge can end the partition's search once that one is beyond the limit. With the raw
-// timestamps, every partition would have to be read to its end.
+// one, so merge can end the partition's search once its last record is beyond the limit. With the
+// raw timestamps, every partition would have to be read to its end.
 type place struct {
 	time  int64
 	part  int
@@ -410,9 +410,9 @@ func joined(all []Missing) (joined []Missing) {
 }
 
 // Skipped counts the offsets before the first committed record of each span, as far as the leader
-// gets in 300 ms. Those offsets are not lag. Skipped is implemented as a search because leaders of
-// older releases support searches, so a group that has read everything shows no lag even during an
-// upgrade.
+// can search in 300 ms. Those offsets are not lag. Skipped is implemented as a search because
+// leaders of older releases support searches, so a group that has read everything shows no lag even
+// during an upgrade.
 func (s *Service) Skipped(ctx context.Context, leader kafka.BrokerID, spans []bounds.Span) []int64 {
 	const spansMax, withinMillis = 1000, 300
 	var parts []Part

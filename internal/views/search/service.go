@@ -42,7 +42,7 @@ type Options struct {
 	// topic was deleted.
 	Leader func(kafka.TopicPartition) (leader kafka.BrokerID, exists bool)
 	Config *config.Live
-	Memory memory.Limit // lowers the limits of searches, results and index files
+	Memory memory.Limit // a memory limit lowers the limits of searches, results and index files
 	// Log returns the log of a partition of which this node has a replica.
 	Log func(kafka.TopicPartition) (Log, error)
 	// Indexed returns the partitions of which this node has a replica and whose topics have an
@@ -51,14 +51,14 @@ type Options struct {
 	// Peers is nil on a node without peers.
 	Peers  peer.Endpoint
 	FS     vfs.FS
-	Dir    string // for the index; it belongs to the service
+	Dir    string // the index's directory, which only this service may use
 	Codecs *record.Codecs
 	Clock  clock.Clock
 	Logger *slog.Logger
 	// CPU is the budget that the node's background jobs share. If it is nil, the service creates
 	// its own.
 	CPU *pace.CPU
-	// Written returns the number of records in all logs of this node, where large records count as
+	// Written returns the number of records in all logs of this node; a large record counts as
 	// several. While the number grows quickly, indexes are built slowly, and searches use only half
 	// of the processors.
 	Written func() int64
@@ -73,23 +73,23 @@ type Options struct {
 
 // Service searches partitions and builds their indexes.
 type Service struct {
-	resultBytes int // the constant, under the memory limit
-	blocksMax   int // index.BlocksMax, under the memory limit
+	resultBytes int // the constant resultBytes, lowered to fit the memory limit
+	blocksMax   int // index.BlocksMax, lowered to fit the memory limit
 	o           Options
 	readers     chan *reader    // free readers; the capacity limits concurrent scans
-	spares      chan *reader    // likewise, for the other processors while the node is idle
+	spares      chan *reader    // more free readers, which use the other processors while the node is idle
 	searches    chans.Semaphore // slots of searches that this node has received
 	folders     struct {
 		sync.Mutex
 		byID map[kafka.TopicPartition]*folder
 	}
-	codec   *serde.Codec // by GUIDs, whose meaning never changes
+	codec   *serde.Codec // only for schemas named by GUID, whose meaning never changes
 	outages outages
 	stats   counters
 	// unindexedMin is the size in bytes at which the records at the end of a log get an index. A
 	// smaller tail is quick to read without one.
 	unindexedMin int
-	callBytes    int // size of the records in an answer: connections between nodes also carry heartbeats
+	callBytes    int // limits the records in an answer, because connections between nodes also carry heartbeats
 	callTime     time.Duration
 
 	stopped chan struct{} // closed when Run returns
@@ -136,13 +136,13 @@ type counters struct {
 
 // Stats are counters since the start of the node, and the state of the index.
 type Stats struct {
-	Searches  int64 // received by this node
+	Searches  int64 // searches received by this node
 	Running   int64
-	Records   int64 // indexed
-	Bytes     int64 // of indexed record batches
+	Records   int64 // records indexed
+	Bytes     int64 // bytes of indexed record batches
 	Damaged   int64 // index files that were deleted and rebuilt
 	Unindexed int64 // records of partitions led by this node that have no index yet
-	Size      int64 // of the index on this node's disk, in bytes
+	Size      int64 // the size of the index on this node's disk, in bytes
 }
 
 // Stats returns the current counters.

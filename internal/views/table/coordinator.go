@@ -39,8 +39,8 @@ const (
 	collectMax = cycleMax / 2
 	// retryMax is the longest pause after a failure.
 	retryMax = 30 * time.Second
-	// schemaRounds is how often leaders are asked for a file, each time with more columns. In the
-	// last round, values that do not fit are stored whole in kafka.value.
+	// schemaRounds is how many times leaders are asked for a file, each time with more columns. In
+	// the last round, values that do not fit are stored whole in kafka.value.
 	schemaRounds = 4
 )
 
@@ -48,7 +48,7 @@ const (
 const (
 	offsetsProperty = "chronik.offsets" // the next offset of each partition: 0:1200,1:1187
 	skippedProperty = "chronik.skipped" // offsets that retention had deleted before they were written
-	wholeProperty   = "chronik.whole"   // values that kafka.value holds, because some field has no column
+	wholeProperty   = "chronik.whole"   // counts the values kept whole in kafka.value, because some field has no column
 	topicProperty   = "chronik.topic"
 	// unmatchedProperty counts the values that have no schema or do not match it.
 	unmatchedProperty = "chronik.unmatched"
@@ -71,7 +71,7 @@ type coordinator struct {
 	stop  context.CancelFunc
 
 	// Only the goroutine of run uses the following fields.
-	table    *iceberg.Table // nil if it has to be loaded
+	table    *iceberg.Table // nil until the table is loaded, or if it must be loaded again
 	loadedAt time.Time
 	// hinted is the version that this coordinator last wrote to the version hint; 0 after the table
 	// was loaded.
@@ -81,7 +81,7 @@ type coordinator struct {
 	next    map[int32]kafka.Offset
 	epochs  epochs
 	swept   time.Time
-	awaited time.Time // since when files of a copied table are missing; zero if none are
+	awaited time.Time // since when files of a copied table have been missing; zero if none are
 	strayed bool      // a sweep has found a path outside of the table's location
 
 	mu struct {
@@ -104,7 +104,7 @@ type Status struct {
 	Skipped   int64     `json:"skipped"`
 	Whole     int64     `json:"whole"`
 	Unmatched int64     `json:"unmatched"`
-	Error     string    `json:"error,omitempty"` // of the last attempt
+	Error     string    `json:"error,omitempty"` // the error of the last attempt
 }
 
 // Lag returns how long the table has been behind the topic.
@@ -119,8 +119,8 @@ func newCoordinator(ctx context.Context, s *Service, t *metadata.Topic, dir stri
 	c := &coordinator{s: s, topic: t.ID, name: t.Name, dir: dir, log: s.o.Logger.With("topic", t.Name)}
 	c.ctx, c.stop = context.WithCancel(ctx)
 	c.mu.status = Status{Topic: t.Name, LagRecords: -1, Complete: s.o.Clock.Now()}
-	// Schedule the first sweep an hour from now, so that a change of the leader does not cause one
-	// each time.
+	// Schedule the first sweep an hour from now, so that a change of the leader does not cause a
+	// sweep each time.
 	c.swept = c.mu.status.Complete.Add(time.Hour - sweepInterval)
 	return c
 }
@@ -199,7 +199,7 @@ func (c *coordinator) interval() time.Duration {
 	if t == nil {
 		return time.Minute
 	}
-	resolved, _ := c.s.o.Config.Load().ResolveTopic(t.Config) // unknown keys were logged
+	resolved, _ := c.s.o.Config.Load().ResolveTopic(t.Config) // unknown keys were logged elsewhere
 	return clock.Millis(resolved.TableIntervalMillis)
 }
 
@@ -215,7 +215,7 @@ func (c *coordinator) cycle() (more bool, err error) {
 		return false, err
 	}
 	answers, columns, err := c.collect(ctx)
-	if err = cmp.Or(err, ctx.Err(), c.fenced()); err != nil { // files may take minutes
+	if err = cmp.Or(err, ctx.Err(), c.fenced()); err != nil { // check again: writing the files may have taken minutes
 		return false, err
 	}
 	var files []iceberg.DataFile
@@ -254,7 +254,7 @@ func (c *coordinator) cycle() (more bool, err error) {
 	}
 	if len(files) > 0 || seen.skipped > 0 || c.table.Version == 0 { // engines can also read a table without records
 		if err := c.commit(ctx, files, columns, next, seen); err != nil {
-			c.table = nil // its last version is unknown
+			c.table = nil // the table's last version is unknown, so load it again
 			return false, err
 		}
 	}

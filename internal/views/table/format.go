@@ -81,7 +81,7 @@ func Check(c *config.Config, hasSchemas bool, overrides map[string]string) error
 	if !slices.ContainsFunc(slices.Collect(maps.Keys(overrides)), func(k string) bool { return strings.HasPrefix(k, config.TableKey) }) {
 		return nil
 	}
-	t, _ := c.ResolveTopic(overrides) // its errors were reported earlier
+	t, _ := c.ResolveTopic(overrides) // errors were reported earlier
 	v := valuesOf(&t)
 	switch {
 	case v.Schema != "" && (v.Kind == config.TableBytes || v.Kind == config.TableRegistry):

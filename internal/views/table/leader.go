@@ -122,7 +122,7 @@ func (s *Service) write(ctx context.Context, q *request, id kafka.TopicID, forma
 		}
 	}
 	misses := w.Misses()
-	if !stuck { // the next file begins with the columns
+	if !stuck { // the next file starts with the added columns
 		misses.Stated = nil
 	}
 	if !q.Final && q.Schema.Evolve(misses) != q.Schema {
@@ -148,7 +148,7 @@ func (s *Service) offsets(ctx context.Context, id kafka.TopicID, p span) span {
 	start, end, epoch, err := s.o.Log.Bounds(at)
 	switch {
 	case err != nil, p.Epoch == nil, *p.Epoch == epoch, p.From == kafka.NoOffset:
-	case *p.Epoch > epoch: // records that this node lacks are not lost
+	case *p.Epoch > epoch: // this node is behind; records that it lacks must not count as lost
 		err = fmt.Errorf("the table has records of leader epoch %d, but broker %d leads in epoch %d: its metadata are old", *p.Epoch, s.o.NodeID, epoch)
 	default:
 		var kept kafka.Offset
@@ -275,7 +275,7 @@ const (
 	// readMax is the time after which a file is closed although it is not full: records may
 	// compress well, or come slowly from the bucket.
 	readMax = 30 * time.Second
-	// readMin is the least time that a file gets when several files share readMax.
+	// readMin is the minimum time that a file gets when several files share readMax.
 	readMin = time.Second
 	// firstReadsMax is extra time that all partitions share for their first reads. The sum with
 	// readMax is small enough for schemaRounds files to fit into collectMax.
@@ -290,7 +290,7 @@ const (
 type budget struct {
 	clock clock.Clock
 	left  time.Duration // shared equally by the partitions that have yet to be read
-	spare time.Duration // for the first reads that need it
+	spare time.Duration // extra time for whichever reads need it first
 }
 
 // begin waits for the node's only slot for building a file, and returns the file's budget.

@@ -80,7 +80,7 @@ func (c *coordinator) remove(ctx context.Context, lost map[int32]kafka.Offset) e
 	now := c.s.o.Clock.Now()
 	change := iceberg.Change{Properties: map[string]string{offsetsProperty: encodeOffsets(next), epochsProperty: c.epochs.encode(next)},
 		Tag: lostTag(c.table.Meta.Refs, now), Now: now}
-	if m == nil { // only aborted records
+	if m == nil { // the range had only aborted records
 		c.next = next
 		return nil
 	}

@@ -25,7 +25,7 @@ func (c *coordinator) maintain(ctx context.Context) {
 		if !errors.Is(err, iceberg.ErrLost) {
 			c.log.Warn("small files of the table not merged", "error", err)
 		}
-		c.table = nil // its last version is unknown
+		c.table = nil // the table's last version is unknown, so load it again
 		return
 	}
 	now := c.s.o.Clock.Now()
@@ -61,7 +61,7 @@ func (c *coordinator) merge(ctx context.Context) error {
 	}
 	defer c.s.building.Free()
 	files, err := c.combine(ctx, m.Small, nil)
-	if lost := (*lostFile)(nil); errors.As(err, &lost) { // the manifests are merged without the files: otherwise their number would grow for ever
+	if lost := (*lostFile)(nil); errors.As(err, &lost) { // merge the manifests without the files, or their number would grow for ever
 		c.log.Error("a data file of the table is lost or damaged: queries that need it fail", "error", err)
 		m.Small, files, err = nil, nil, nil
 	}

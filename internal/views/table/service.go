@@ -39,7 +39,7 @@ type Log interface {
 
 // Options configure a Service.
 type Options struct {
-	Memory   memory.Limit // lowers the size of data files
+	Memory   memory.Limit // a memory limit lowers the size of data files
 	NodeID   kafka.BrokerID
 	Metadata interface {
 		Image() *metadata.Image
@@ -72,7 +72,7 @@ type Service struct {
 	building clock.Slot         // held while a file is built
 	waiting  atomic.Int64       // files that wait for the slot
 
-	running sync.WaitGroup // the coordinators
+	running sync.WaitGroup // the goroutines of the coordinators
 
 	mu struct {
 		sync.Mutex
@@ -115,7 +115,7 @@ func concernsTables(event metadata.Event) bool {
 	switch e := event.(type) {
 	case metadata.TopicCreated, metadata.TopicDeleted, metadata.SnapshotInstalled:
 		return true
-	case metadata.ConfigChanged: // also whether this cluster follows another one
+	case metadata.ConfigChanged: // may also change whether this cluster follows another one
 		return e.Resource.Type == metadata.TopicResource || e.Resource == metadata.Resource{Type: metadata.BrokerResource}
 	case metadata.PartitionLeaderChanged:
 		return e.Partition.Index == 0
@@ -259,13 +259,13 @@ func parseTopic(text string) (id kafka.TopicID, err error) {
 // partitions, and any node sends it to a coordinator for the status. It is JSON, because it
 // contains an Iceberg schema; fields can be added.
 type request struct {
-	Topic string `json:"topic"` // its ID in hexadecimal
+	Topic string `json:"topic"` // the topic ID, in hexadecimal
 	// Status asks the coordinator for the table's status.
 	Status    bool           `json:"status,omitempty"`
 	Directory string         `json:"directory,omitempty"` // where the file belongs
 	Schema    *schema.Schema `json:"schema,omitempty"`
 	Objects   bool           `json:"objects,omitempty"` // JSON objects become columns
-	Values    *values        `json:"values,omitempty"`  // absent below level 5
+	Values    *values        `json:"values,omitempty"`  // absent below cluster level 5
 	// Final requests a file even if the schema lacks columns.
 	Final      bool   `json:"final,omitempty"`
 	Partitions []span `json:"partitions,omitempty"`
@@ -292,7 +292,7 @@ type answer struct {
 	File       *iceberg.DataFile `json:"file,omitempty"` // nil if there are no records
 	Whole      int64             `json:"whole,omitempty"`
 	Unmatched  int64             `json:"unmatched,omitempty"`
-	Misses     *schema.Shape     `json:"misses,omitempty"` // columns are missing: there is no file
+	Misses     *schema.Shape     `json:"misses,omitempty"` // the columns that are missing; if set, there is no file
 	Partitions []span            `json:"partitions,omitempty"`
 	Status     *Status           `json:"status,omitempty"`
 }
@@ -324,7 +324,7 @@ func (r Replicas) EndOfEpoch(ctx context.Context, id kafka.TopicPartition, epoch
 	if err != nil || end.Offset != kafka.NoOffset {
 		return end.Offset, err
 	}
-	s, err := p.Snapshot(kafka.NoLeaderEpoch) // all records are older
+	s, err := p.Snapshot(kafka.NoLeaderEpoch) // all records are from older epochs
 	return s.LogEnd, err
 }
 

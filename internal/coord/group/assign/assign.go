@@ -114,16 +114,16 @@ type problem struct {
 	in          Input
 	topics      []topic
 	partitions  int
-	subscribed  [][]int32 // by member: indexes of topics in ascending order; equal subscriptions share the slice
+	subscribed  [][]int32 // each member's topic indexes, ascending; members with equal subscriptions share a slice
 	homogeneous bool
-	owner       []int32 // by partition: its member in the current target; none if that member cannot keep it
+	owner       []int32 // each partition's member in the current target; none if that member cannot keep it
 	racks       racks
 }
 
 // topic is a topic with subscribers.
 type topic struct {
 	*Topic
-	first       int // index of its partition 0
+	first       int // the index of the topic's partition 0 among the partitions of all topics
 	subscribers []int32
 }
 
@@ -141,7 +141,7 @@ func newProblem(in Input) *problem {
 
 // subscriptions indexes the members' subscriptions: it fills in the fields topics and subscribed.
 func (p *problem) subscriptions() {
-	index := slices.Repeat([]int32{none}, len(p.in.Topics)) // in p.topics; none without subscribers
+	index := slices.Repeat([]int32{none}, len(p.in.Topics)) // each input topic's index in p.topics; none if it has no subscribers
 	p.subscribed = make([][]int32, len(p.in.Members))
 	for m := range p.in.Members {
 		if m > 0 && same(p.in.Members[m].Topics, p.in.Members[m-1].Topics) {
@@ -167,7 +167,7 @@ func (p *problem) subscriptions() {
 	for m := range p.subscribed {
 		if m > 0 && len(p.subscribed[m]) > 0 && len(p.subscribed[m]) == len(p.subscribed[m-1]) && &p.subscribed[m][0] == &p.subscribed[m-1][0] {
 			p.subscribe(m)
-			continue // shared slice with converted indexes
+			continue // the slice is shared, and its indexes are already converted
 		}
 		for i, t := range p.subscribed[m] {
 			p.subscribed[m][i] = index[t]

@@ -16,7 +16,7 @@ const balanceRounds = 16
 // the one with the fewest, while these differ by two or more.
 type heterogeneous struct {
 	*problem
-	size  []int      // by member: number of partitions
+	size  []int      // the number of partitions of each member
 	order []int      // indexes of topics in the order of assignment
 	at    [2][]int32 // buffers for heaps
 }
@@ -113,7 +113,7 @@ func (h *heterogeneous) balance(t *topic) (moved int) {
 		least.add(m)
 		most.add(m)
 	}
-	var own [][]int32 // partitions of this topic, by member
+	var own [][]int32 // each member's partitions of this topic
 	for !most.empty() {
 		from, to := most.top(), least.top()
 		if h.size[from]-h.size[to] <= 1 {
@@ -206,10 +206,10 @@ func (h *heterogeneous) exchange() {
 	}
 }
 
-// memberHeap is a heap of members with access by member.
+// memberHeap is a heap of members that can find each member's position.
 type memberHeap struct {
 	items  []int32
-	at     []int32 // by member: index in items; none if it is not in the heap
+	at     []int32 // each member's index in items; none if it is not in the heap
 	before func(a, b int32) bool
 }
 

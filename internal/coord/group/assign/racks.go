@@ -74,9 +74,9 @@ func (r *racks) options(partition int) []int32 {
 // a rack; outdated entries are removed when they are found.
 type rackLists struct {
 	racks *racks
-	rack  []int32 // by partition: its rack
+	rack  []int32 // the rack of each partition
 	moves [][]int // by rack*n+other: local partitions of rack that would also be local in other
-	weak  [][]int // by rack: partitions that are not local
+	weak  [][]int // for each rack, its partitions that are not local
 }
 
 func newRackLists(r *racks, rack []int32) *rackLists {

@@ -101,7 +101,7 @@ func (p *sharePool) assign(members []Member, got [][]kafka.TopicPartition) {
 		}
 	}
 	for extra := range 2 {
-		next := 0 // in turn, which spreads each topic over the members
+		next := 0 // members take turns, which spreads each topic over them
 		for _, tp := range p.partitions {
 			for tried := 0; vacant[tp] > 0 && tried < len(p.members); tried++ {
 				give(p.members[next], tp, least+extra)

@@ -12,22 +12,22 @@ const improveRacks = 64
 // A greedy choice is not enough. Suppose that racks a and b can each take one partition. Partition
 // 0 has replicas in both, and partition 1 only in a. If 0 goes to a, 1 must be read across racks;
 // moving 0 to b makes both local. This is a maximum flow from partitions to racks, computed with
-// augmenting paths over the racks, of which there are few. A larger share stays with the rack that
-// reserved it. The search starts from the partitions that members keep, so that few partitions
-// move.
+// augmenting paths over the racks, of which there are few. Once a rack has reserved an extra
+// partition for one of its members, it keeps that reservation. The search starts from the
+// partitions that members keep, so that few partitions move.
 type spread struct {
 	*homogeneous
-	rack     []int32 // by partition; none until the partition is placed
-	members  []int   // by rack
-	count    []int   // by rack: number of partitions
-	reserved []int   // by rack: number of larger shares; their sum is at most extra
-	left     int     // larger shares that are not reserved
+	rack     []int32 // the rack of each partition; none until the partition is placed
+	members  []int   // the number of members in each rack
+	count    []int   // the number of partitions in each rack
+	reserved []int   // for each rack, how many of its members get one extra partition; the sum is at most extra
+	left     int     // extra partitions that no rack has reserved
 
 	lists *rackLists // nil if partitions do not move between racks
-	dead  []bool     // by rack: no path leads to a rack with capacity, and none will later
-	via   []step     // by rack: last step of the path
+	dead  []bool     // for each rack, whether no path leads from it to a rack with capacity, now or later
+	via   []step     // for each rack, the last step of the path that reached it
 	queue []int32    // racks that the search has reached, in order
-	seen  []bool     // by rack: whether the search has reached the rack
+	seen  []bool     // for each rack, whether the search has reached it
 }
 
 // step is an edge of a path: the partition leaves rack from.
@@ -77,8 +77,8 @@ func (s *spread) free(rack int32) int {
 	return s.members[rack]*s.minimum + s.reserved[rack] - s.count[rack]
 }
 
-// room reports whether the rack has capacity for a partition. If necessary, it reserves a larger
-// share.
+// room reports whether the rack has capacity for a partition. If necessary, it reserves an extra
+// partition for one of the rack's members.
 func (s *spread) room(rack int32) bool {
 	if s.free(rack) > 0 {
 		return true
@@ -121,8 +121,8 @@ func (s *spread) place() {
 	}
 }
 
-// roomiest returns the rack with the most capacity, including a larger share that it could reserve;
-// none if all are full.
+// roomiest returns the rack with the most capacity, including an extra partition that it could
+// reserve; none if all are full.
 func (s *spread) roomiest(among []int32) int32 {
 	best, most := int32(none), 0
 	for _, r := range among {
@@ -138,8 +138,8 @@ func (s *spread) roomiest(among []int32) int32 {
 }
 
 // improve makes the partition local if other partitions can move and remain local. It is a
-// breadth-first search from the partition's local racks for one that has capacity or a partition
-// that is not local.
+// breadth-first search from the partition's local racks for a rack that has capacity, or that holds
+// a partition that is not local.
 func (s *spread) improve(partition int) {
 	clear(s.seen)
 	s.queue = s.queue[:0]

@@ -34,10 +34,10 @@ func (Uniform) Assign(in Input) []Assignment {
 // rack.
 type homogeneous struct {
 	*problem
-	minimum int     // partitions of every member
+	minimum int     // every member gets at least this many partitions
 	extra   int     // number of members with one more partition
-	kept    []int   // by member: number of kept partitions
-	keeper  []int32 // by partition: the member that keeps it
+	kept    []int   // the number of partitions that each member keeps
+	keeper  []int32 // for each partition, the member that keeps it
 }
 
 func newHomogeneous(p *problem) *homogeneous {
@@ -55,8 +55,8 @@ func (h *homogeneous) assign() []int32 {
 }
 
 // allowances returns how many partitions each member may keep, and how many of its partitions are
-// local. Larger shares go to members that have more than the minimum, first to members whose local
-// partitions alone exceed the minimum.
+// local. The shares above the minimum go to members that already have more than the minimum, and
+// first to members whose local partitions alone exceed the minimum.
 func (h *homogeneous) allowances() (allowed []int, local []int) {
 	members := len(h.in.Members)
 	owned, local := make([]int, members), make([]int, members)
@@ -89,7 +89,7 @@ func (h *homogeneous) allowances() (allowed []int, local []int) {
 // keep lets members keep partitions within their allowance, local ones first.
 func (h *homogeneous) keep(s *spread) {
 	allowed, local := h.allowances()
-	others := make([]int, len(allowed)) // by member: number of remote partitions to keep
+	others := make([]int, len(allowed)) // how many remote partitions each member keeps
 	for m := range others {
 		local[m] = min(local[m], allowed[m])
 		others[m] = allowed[m] - local[m]

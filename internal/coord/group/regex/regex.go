@@ -20,7 +20,7 @@ const cachedMax = 10_000
 // Names are the topics of one version of the metadata.
 type Names interface {
 	Names() []string      // sorted
-	Offset() kafka.Offset // of the metadata
+	Offset() kafka.Offset // the metadata offset at which Names was taken
 }
 
 // Validate returns INVALID_REGULAR_EXPRESSION if the pattern is invalid.
@@ -52,8 +52,8 @@ type Cache struct {
 
 type resolved struct {
 	compiled *regexp.Regexp // nil if the pattern is invalid
-	literals []string       // see literals
-	offset   kafka.Offset   // metadata offset at which topics was resolved; -1 for none
+	literals []string       // see the function literals
+	offset   kafka.Offset   // metadata offset at which topics was resolved; -1 if never
 	topics   []string
 }
 
@@ -69,8 +69,9 @@ func newResolved(pattern string) *resolved {
 func NewCache() *Cache { return &Cache{patterns: make(map[string]*resolved)} }
 
 // Resolve returns the matching topics, sorted. The slice is shared and must not be modified; the
-// same slice is returned until the result changes. An invalid pattern has no matches. The time is
-// linear in the names, about microseconds for a hundred topics, so an operation can call Resolve.
+// same slice is returned until the result changes. An invalid pattern has no matches. Resolve takes
+// time linear in the number of names, microseconds for a hundred topics, so it is fast enough to
+// call in a shard's operation.
 func (c *Cache) Resolve(pattern string, names Names) []string {
 	r := c.patterns[pattern]
 	if r == nil {
@@ -111,9 +112,9 @@ func (r *resolved) matches(name string) bool {
 const literalsMax = 64
 
 // literals returns the names that a pattern contains literally, alone or as alternatives:
-// "^(__consumer_offsets|orders)$" has two, ".*" and "__consumer_.*" have none. Only such a name
-// matches an internal topic. A name can have ".*" on both sides, because some clients add the
-// wildcards to search within names.
+// "^(__consumer_offsets|orders)$" has two, ".*" and "__consumer_.*" have none. A pattern matches an
+// internal topic only through such a literal name. A name can have ".*" on both sides, because some
+// clients add the wildcards to search within names.
 func literals(pattern string) []string {
 	re, err := syntax.Parse(pattern, syntax.Perl)
 	if err != nil {

@@ -17,7 +17,7 @@ type Member struct {
 
 // Assign returns the target of each member. The members' numbers of active tasks differ by one at
 // most. Within that balance a task stays where it is, or else goes where its state is. A task with
-// a changelog gets the given number of standbys, as far as there are other processes.
+// a changelog gets the given number of standbys, if there are enough other processes.
 func Assign(t *Topology, l *Layout, members []Member, standbys int) []Tasks {
 	if len(members) == 0 {
 		return nil
@@ -60,7 +60,7 @@ type process struct {
 	index   int
 	threads []*thread
 	idlest  *thread
-	tasks   Tasks // of all threads, with the role Active
+	tasks   Tasks // the active tasks of all its threads
 }
 
 func newAssignment(members []Member) *assignment {
@@ -80,10 +80,11 @@ func newAssignment(members []Member) *assignment {
 	return a
 }
 
-// place assigns tasks, which brings the total over all threads to total. It prefers threads that
-// had the task before, trying the roles in order, as long as they are below their fair share.
+// place assigns tasks; total is the number of tasks that all threads have afterwards. It prefers
+// threads that had the task before, trying the roles in order, as long as they are below their fair
+// share.
 func (a *assignment) place(tasks []Task, total int, roles ...Role) {
-	share, larger := total/len(a.threads), total%len(a.threads) // larger threads may get share+1
+	share, larger := total/len(a.threads), total%len(a.threads) // larger is the number of threads that may get share+1 tasks
 	for _, th := range a.threads {
 		if len(th.tasks) > share {
 			larger--
@@ -120,7 +121,8 @@ func (a *assignment) previousThread(t Task) (best *thread) {
 	return best
 }
 
-// giveIdlest assigns a task to the idlest process that has no copy of it. There must be one.
+// giveIdlest assigns a task to the idlest process that has no copy of it. Such a process must
+// exist.
 func (a *assignment) giveIdlest(t Task) {
 	p := heap.Pop(&a.processes).(*process)
 	if p.tasks.Has(t.as(Active)) {

@@ -33,7 +33,7 @@ func Statusf(code int8, format string, args ...any) *Status {
 type Layout struct {
 	Problem *Status          // why there are no tasks; nil if the application can run
 	Missing []kmsg.TopicInfo // the internal topics to create, sorted, with partition counts
-	Tasks   map[string]int32 // number of tasks by subtopology; nil with a Problem
+	Tasks   map[string]int32 // number of tasks by subtopology; nil if Problem is set
 }
 
 // Layout decides the partition counts of internal topics and the number of tasks. partitions

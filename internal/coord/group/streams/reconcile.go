@@ -100,8 +100,8 @@ func (h Holders) Remove(who Holder, p Progress) {
 	}
 }
 
-// Free reports whether who may start a task, because no other member holds a conflicting copy of
-// it.
+// Free reports whether the holder given as who may start a task, that is, whether no other member
+// holds a conflicting copy of it.
 func (h Holders) Free(who Holder, t Task) bool {
 	for _, role := range []Role{Active, Standby} {
 		for _, o := range h[t.as(role)] {

@@ -15,7 +15,7 @@ import (
 // The limits of a topology bound the work of [Topology.Layout].
 const (
 	SubtopologiesMax = 2_000
-	TopicsMax        = 20_000 // counting each use of a topic
+	TopicsMax        = 20_000 // a topic counts once for each use
 )
 
 // IDMaxBytes limits the length of a subtopology's ID, which is hashed whenever a [Task] is a map
@@ -34,7 +34,7 @@ type Topology struct {
 	Subtopologies []Subtopology // sorted by ID
 
 	inputs  map[string][]string // subtopology -> source and repartition topics that it reads
-	readers map[string]string   // the inverse
+	readers map[string]string   // topic -> the subtopology that reads it
 	topics  []string            // all topics, sorted
 }
 

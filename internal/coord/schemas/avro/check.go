@@ -18,7 +18,7 @@ func valuesMax(bytes int) int { return 1<<16 + 32*bytes }
 
 // valueError says where in a value an error is.
 type valueError struct {
-	fields []string // the innermost first
+	fields []string // the path to the value, innermost field first
 	err    error
 }
 
@@ -66,8 +66,8 @@ func (s *Schema) CheckWithin(payload []byte, budget *schema.Budget) error {
 
 type checker struct {
 	cursor.Cursor
-	values int      // that may still follow
-	fields []string // around the error
+	values int      // how many more values may follow
+	fields []string // the names of the fields that enclose the error
 }
 
 func (c *checker) value(n *node, depth int) {
@@ -120,7 +120,7 @@ func checkDecimal(n *node, b []byte) error {
 
 func sized(c *cursor.Cursor) []byte { return c.Bytes(c.Count(uint64(c.Varint()), 1)) }
 
-// content reads a bytes or a fixed.
+// content reads a value of the Avro type bytes or fixed.
 func content(c *cursor.Cursor, n *node) []byte {
 	if n.kind == kindFixed {
 		return c.Bytes(n.size)

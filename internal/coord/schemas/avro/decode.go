@@ -39,7 +39,7 @@ func (s *Schema) appendJSON(dst, payload []byte, wraps bool) ([]byte, error) {
 // decoder reads a payload that has been checked.
 type decoder struct {
 	cursor.Cursor
-	end   int // the length of the output at which it gives up
+	end   int // the output length at which decoding gives up
 	wraps bool
 	trial encoder // finds out how a text would be read
 }
@@ -92,7 +92,7 @@ func (d *decoder) union(dst []byte, n *node) []byte {
 }
 
 func (d *decoder) items(dst []byte, n *node) []byte {
-	var left uint64 // in the block
+	var left uint64 // items left in the current block
 	for i := 0; len(dst) <= d.end; i, left = i+1, left-1 {
 		if left == 0 {
 			if left, _ = block(&d.Cursor); left == 0 {

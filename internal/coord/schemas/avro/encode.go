@@ -46,7 +46,7 @@ func (s *Schema) AppendStandard(dst, text []byte) ([]byte, error) {
 }
 
 func parseValue(text []byte) (value, error) {
-	v, err := jsontree.Parse(text, 2*schema.ValueDepthMax) // with wrappers
+	v, err := jsontree.Parse(text, 2*schema.ValueDepthMax) // union wrappers can double the depth
 	if err != nil {
 		return v, fmt.Errorf("invalid JSON: %w", err)
 	}
@@ -70,14 +70,14 @@ func (s *Schema) encode(dst []byte, v *value, e encoder, jsonBytes int) ([]byte,
 }
 
 type encoder struct {
-	steps    int  // that are left; unions within unions can multiply the attempts
+	steps    int  // the remaining budget of steps; nested unions can multiply the attempts
 	standard bool // the value is in Avro's JSON encoding: with wrappers and all fields, without logical types
-	wary     bool // the value may be meant to be standard, so nothing is decided by convention
-	wrapped  bool // the value is within a wrapper, which both encodings have
-	defaults bool // the value is a default, which knows neither logical types nor wrappers
-	lax      bool // only checks what Java checks of a default; the output is of no use
-	choosing bool // the value is within a union that has a choice
-	inexact  int  // counts the values that would be decoded to another JSON text
+	wary     bool // the value may be in Avro's JSON encoding, so no ambiguity is settled by convention
+	wrapped  bool // the value is inside a union wrapper, which both encodings allow
+	defaults bool // the value is a field's default, which has neither logical types nor union wrappers
+	lax      bool // check only what Java checks in a default; the output is then unusable
+	choosing bool // the value is inside a union with several possible branches
+	inexact  int  // counts the values that would decode to a different JSON text
 }
 
 func ambiguous(format string, args ...any) *valueError {
@@ -225,7 +225,7 @@ func parseFloat(v *value, bits int) (float64, bool) {
 	f, err := strconv.ParseFloat(v.Text, bits)
 	switch v.Text {
 	case "NaN":
-		return math.Float64frombits(0x7ff8 << 48), true // that of Java and C; Go's has another bit
+		return math.Float64frombits(0x7ff8 << 48), true // the NaN of Java and C; Go's differs in one bit
 	case "Infinity", "-Infinity", "INF", "-INF":
 		return f, true
 	}
@@ -256,7 +256,7 @@ func (e *encoder) record(dst []byte, n *node, v *value, depth int) (_ []byte, ba
 		if at, ok := n.index[m.Key]; ok {
 			if members[at] == nil {
 				missing--
-			} else if !e.defaults { // Java takes the first, and most others the last
+			} else if !e.defaults { // for a duplicate field, Java takes the first value, and most other libraries the last
 				return nil, &valueError{err: fmt.Errorf("the field %.60q is given twice", m.Key)}
 			}
 			members[at] = m
@@ -304,7 +304,7 @@ func halfPair(text []byte) []byte {
 		if !bytes.HasPrefix(text, []byte(`\u`)) {
 			return 0
 		}
-		u, _ := strconv.ParseUint(string(text[2:6]), 16, 16) // the text is valid
+		u, _ := strconv.ParseUint(string(text[2:6]), 16, 16) // cannot fail: the text is valid JSON
 		return rune(u)
 	}
 	for i := bytes.IndexByte(text, '\\'); i >= 0; i = bytes.IndexByte(text, '\\') {

@@ -17,9 +17,9 @@ import (
 // logical is a valid logical type. The specification says to ignore all others.
 type logical struct {
 	name             string
-	precision, scale int    // of a decimal
-	layout           string // of a date, time or timestamp
-	perSecond        int64  // the units of a time or timestamp
+	precision, scale int    // set only for a decimal
+	layout           string // the text format of a date, time or timestamp
+	perSecond        int64  // units per second of a time or timestamp
 }
 
 const (
@@ -27,10 +27,11 @@ const (
 	layoutLocal = "2006-01-02T15:04:05.999999999"
 
 	secondsPerDay = 24 * 60 * 60
-	// Only the years 0 to 9999 have a text; other values are written as numbers.
+	// Only the years 0 to 9999 are written as text; other values are written as numbers.
 	secondsMin, secondsEnd = -62167219200, 253402300800
 
-	// digitsMax bounds the decimals that are converted, which takes more than linear time.
+	// digitsMax limits the length of the decimals that are converted, because conversion takes more
+	// than linear time.
 	digitsMax = 2000
 )
 
@@ -90,7 +91,8 @@ func (l *logical) appendInteger(dst []byte, i int64) []byte {
 	return append(time.Unix(seconds, nanos).UTC().AppendFormat(append(dst, '"'), l.layout), '"')
 }
 
-// parseTime is the inverse of appendInteger. It refuses a text that is finer than the type.
+// parseTime is the inverse of appendInteger. It refuses a time that is more precise than the type
+// allows.
 func (l *logical) parseTime(text string) (int64, bool) {
 	t, err := time.Parse(l.layout, text)
 	if err != nil {
@@ -118,7 +120,7 @@ func (l *logical) holds(b []byte) bool {
 	return len(bytes.TrimPrefix(new(logical).appendDecimal(nil, b), []byte("-"))) <= l.precision
 }
 
-// appendBytes appends the content of a bytes or a fixed as JSON.
+// appendBytes appends a value of the Avro type bytes or fixed as JSON.
 func (l *logical) appendBytes(dst, b []byte) []byte {
 	switch {
 	case l.isDecimal():

@@ -48,18 +48,18 @@ type node struct {
 	logical logical
 	props   []value
 
-	name    string // with the namespace; empty unless a record, enum or fixed
+	name    string // the full name, with the namespace; empty unless the node is a record, enum or fixed
 	doc     *value
-	aliases []string // with their namespaces
+	aliases []string // full names, with their namespaces
 	isError bool     // a record that is declared as "error"
 	text    int      // which of the parsed texts defines the name
 
 	fields        []field
 	symbols       []string
 	defaultSymbol *value
-	index         map[string]int // of fields or symbols, by name
+	index         map[string]int // the position of each field or symbol, by name
 	size          int
-	element       *node // of an array or a map
+	element       *node // the type of an array's items or a map's values
 	branches      []*node
 }
 
@@ -94,7 +94,7 @@ func qualify(namespace, name string) string {
 // Schema is an Avro schema.
 type Schema struct {
 	root       *node
-	referenced []*node // the roots of the references
+	referenced []*node // the root types of the referenced schemas
 	library    *avro.Schema
 	canonical  string
 	records    []string
@@ -145,10 +145,10 @@ type parser struct {
 	names map[string]*node
 	text  int // the number of the current text
 
-	// of the current text
+	// These fields describe the text that is being parsed.
 	forward []*node
 	records []*node
-	repeats [][2]*node // definitions of names that an earlier text has, with the earlier ones
+	repeats [][2]*node // pairs of definitions: one that repeats a name from an earlier text, and the earlier one
 }
 
 func (p *parser) parse(text string, stored bool) (*node, error) {

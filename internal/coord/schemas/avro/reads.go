@@ -50,7 +50,8 @@ func (c *comparison) report(rule, detail, fix string) {
 	}
 }
 
-// versions reorders the reader's and the writer's type into the earlier and the proposed version.
+// versions takes the reader's and the writer's type, and returns them in the order earlier version,
+// proposed version.
 func (c *comparison) versions(r, w *node) (earlier, proposed *node) {
 	if c.forward {
 		return r, w

@@ -36,7 +36,7 @@ func (s *Schema) Format(name string) (string, bool) {
 
 type printer struct {
 	normalize bool
-	essential bool // only what the library needs to decide validity and compatibility
+	essential bool // print only what the Avro library needs to decide validity and compatibility
 	shallow   bool // named types within the root appear by name
 
 	defined map[*node]bool

@@ -70,11 +70,11 @@ func (e *encoder) bare(dst []byte, n *node, v *value, depth int) (_ []byte, bad 
 	defer func(was bool) { e.choosing = was }(e.choosing)
 	e.choosing = e.choosing || n.hasChoice()
 	start, before := len(dst), e.inexact
-	var best, rival *node // dst ends with the value as best
+	var best, rival *node // best is the branch whose encoding is at the end of dst
 	bestInexact := 0
 	for i, b := range n.branches {
 		if best != nil && bestInexact == 0 && b.kind == kindRecord && len(b.fields) != len(v.Items) {
-			continue // it cannot be exact, and to try would double the work at each level of a tree
+			continue // this branch cannot be exact, and trying it would double the work at each level of a tree
 		}
 		e.inexact = before
 		out, failed := e.value(binary.AppendVarint(dst, int64(i)), b, v, depth)
@@ -98,7 +98,7 @@ func (e *encoder) bare(dst []byte, n *node, v *value, depth int) (_ []byte, bad 
 	}
 	e.inexact = before + bestInexact
 	switch {
-	case rival != nil && n.wrapped(v, false) >= 0 && bestInexact > 0: // the wrapper is the better reading
+	case rival != nil && n.wrapped(v, false) >= 0 && bestInexact > 0: // reading the value as a union wrapper fits better
 		return dst, nil
 	case rival != nil:
 		return nil, ambiguous(`%v fits both %v and %v; name its type, as in {%q: ...}`, v, best, rival, rival.typeName())
@@ -156,7 +156,8 @@ func (e *encoder) needsWrapper(n *node, index int, text []byte) bool {
 	return bad != nil || chosen != int64(index)
 }
 
-// takes reports whether a type has values that are JSON strings, or else numbers.
+// takes reports whether a type has values that are JSON strings (if quoted is set) or JSON numbers
+// (if not).
 func (n *node) takes(quoted bool) bool {
 	switch n.kind {
 	case kindInt, kindLong:
@@ -169,7 +170,8 @@ func (n *node) takes(quoted bool) bool {
 	return false
 }
 
-// sharesKeys reports whether another type has objects with the keys of an object of n.
+// sharesKeys reports whether a JSON object of type n could have the same keys as an object of the
+// other type.
 func (n *node) sharesKeys(other *node) bool {
 	switch {
 	case other == n || other.kind != kindRecord && other.kind != kindMap && other.logical.name != "duration":

@@ -73,7 +73,8 @@ func checkSize(payload []byte) error {
 	return nil
 }
 
-// failure says why a value is invalid. Unions discard most failures, so the text is built late.
+// failure says why a value is invalid. Unions discard most failures, so the text is built only when
+// needed.
 type failure struct {
 	path   []string // the innermost step first
 	format string
@@ -210,7 +211,7 @@ func (b *budget) checkInPlace(n *node, v any, seen evaluated) *failure {
 }
 
 func (b *budget) checkUnion(n *node, v any, seen evaluated) *failure {
-	var deepest *failure // most likely that of the branch that was meant
+	var deepest *failure // most likely the failure of the branch that the producer meant
 	match := -1
 	for i, branch := range n.branches {
 		switch f := b.check(branch, v, seen); {
@@ -332,9 +333,9 @@ func (b *budget) checkArray(n *node, array []any, seen evaluated) *failure {
 
 const (
 	stepsPerByte    = 64          // the steps that a validation may take for each byte of a payload
-	recursionMax    = 10_000      // schemas that apply within one another
-	backtrackingMax = time.Second // for all patterns of one payload that need backtracking
-	patternSizeMax  = 1 << 20     // instructions of all patterns of a schema
+	recursionMax    = 10_000      // the maximum nesting of schemas during a validation
+	backtrackingMax = time.Second // the time limit for all backtracking patterns of one payload
+	patternSizeMax  = 1 << 20     // the limit on the compiled instructions of all patterns in a schema
 
 	// In a [schema.Budget], decoding takes decodeSteps and one for each byte, and backtracking
 	// takes one for each stepTime.
@@ -367,7 +368,8 @@ func (b *budget) leave() { b.depth-- }
 
 type stopped struct{ err error }
 
-// stop ends the work at once. Below not or oneOf, an ordinary failure could turn into success.
+// stop aborts the work with a panic that catch recovers. An ordinary failure would not do: inside
+// the keywords "not" and "oneOf", it could turn into success.
 func stop(err error) { panic(stopped{err}) }
 
 // catch is deferred by the exported functions, and returns the error of stop.

@@ -8,8 +8,8 @@ import (
 )
 
 // conjunction stands for the values that all its parts accept, each part by its own keywords. The
-// schemas in a part's field all are parts too. Ignoring a part or a keyword only adds values, so a
-// comparison may skip any of a writer's that it does not understand.
+// schemas in a part's field all (node.all) are parts too. Ignoring a part or a keyword only adds
+// values, so a comparison may skip any part or keyword of a writer that it does not understand.
 type conjunction struct {
 	parts []*node
 	types types
@@ -70,7 +70,7 @@ func (c *comparison) property(w *conjunction, name string) *conjunction {
 	return c.and(nil, nodes...)
 }
 
-// some reports whether has is true for a part of w.
+// some reports whether the function has returns true for any part of w.
 func (c *comparison) some(w *conjunction, has func(*node) bool) bool {
 	c.spend(1 + len(w.parts)/8)
 	return slices.ContainsFunc(w.parts, has)
@@ -208,7 +208,7 @@ func (c *comparison) disjoint(a, b *conjunction) bool {
 	if !known {
 		c.enter()
 		defer c.leave()
-		c.disjoints[pair] = false // ends a cycle
+		c.disjoints[pair] = false // a provisional answer, which ends the recursion in a cycle
 		result = c.excludes(a, b, common) || c.excludes(b, a, common)
 		c.disjoints[pair] = result
 	}

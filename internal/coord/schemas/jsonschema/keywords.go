@@ -18,13 +18,13 @@ type pending struct {
 	resource   *resource
 	at         *place
 	object     map[string]any
-	references []string // the keywords that link resolves
+	references []string // the reference keywords, which link resolves later
 	text       []byte   // becomes the signature
 	err        error
 }
 
-// isAnnotation reports whether no draft gives a keyword an effect on validation. The specification
-// says to ignore unknown keywords.
+// isAnnotation reports whether a keyword has no effect on validation in any draft. The
+// specification says to ignore unknown keywords.
 func isAnnotation(keyword string) bool {
 	switch keyword {
 	case "$ref", "allOf", "anyOf", "oneOf", "not", "dependencies", "type", "enum", "multipleOf", "pattern", "format",
@@ -252,7 +252,7 @@ func (d *pending) assertion(key string, v any) bool {
 		d.typeKeyword(v)
 	case "const":
 		d.enum = map[string]any{identity(v): v}
-	case "enum": // read after const
+	case "enum": // const, if present, was read before
 		items, ok := v.([]any)
 		if !ok {
 			d.invalid(key, "an array")
@@ -316,7 +316,7 @@ func (d *pending) count(key string, v any) int {
 	if typeOf(v) != typeInteger || toDecimal(n).sign < 0 {
 		d.invalid(key, "an integer of at least 0")
 	}
-	f, _ := n.Float64() // no payload is as large as a count that is rounded
+	f, _ := n.Float64() // rounding is harmless: no payload reaches such a count
 	return int(min(f, noMaxContains))
 }
 

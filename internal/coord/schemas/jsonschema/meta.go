@@ -46,8 +46,8 @@ const (
 	simpleTypes = `{"enum":["array","boolean","integer","null","number","object","string"]}`
 )
 
-// metaSchema returns a schema of draft 7 that accepts what the meta-schema of a draft does, apart
-// from formats. Its definitions have the names of the original's.
+// metaSchema returns a schema of draft 7 that accepts the same values as the meta-schema of a
+// draft, apart from formats. Its definitions have the same names as in that meta-schema.
 func metaSchema(draft int) string {
 	const newest = 2020
 	of := func(name string) string { return `{"type":"` + name + `"}` }

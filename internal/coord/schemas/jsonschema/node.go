@@ -11,7 +11,7 @@ import (
 // node is a schema in a form that is the same for all drafts. A nil node accepts every value.
 type node struct {
 	excluded   types
-	enum       map[string]any // by identity; also holds const
+	enum       map[string]any // the allowed values, keyed by their identity; also holds the value of const
 	bounds     []bound
 	multipleOf json.Number
 	pattern    *pattern
@@ -26,12 +26,12 @@ type node struct {
 	dependentSchemas      map[string]*node
 
 	prefixItems              []*node
-	items                    *node // those after prefixItems
+	items                    *node // the schema of the items after prefixItems
 	unevaluatedItems         *node
 	uniqueItems              bool
 	contains                 *node
 	minContains, maxContains int
-	containsEvaluates        bool // from 2020-12 on
+	containsEvaluates        bool // contains marks items as evaluated, as it does since draft 2020-12
 
 	// all holds the schemas that must all match: those of allOf, the targets of references, and one
 	// extra node each for anyOf and oneOf. Only these extra nodes have branches, and they have no
@@ -47,7 +47,7 @@ type node struct {
 	// Two nodes are the same if their signatures are equal and their children are the same.
 	signature   string
 	children    []*node
-	fingerprint uint32 // tells most different nodes apart at once
+	fingerprint uint32 // a hash that quickly tells most unequal nodes apart
 }
 
 // isAlias reports whether n has no effect beside that of its $ref.
@@ -179,7 +179,7 @@ func (b bound) admits(d decimal) bool {
 	return beyond < 0 || beyond == 0 && !b.exclusive
 }
 
-// implies reports whether every value within b is within c.
+// implies reports whether every value that satisfies bound b also satisfies bound c.
 func (b bound) implies(c bound) bool {
 	return b.of == c.of && b.direction == c.direction && (c.admits(b.value) || b.exclusive && b.value == c.value)
 }

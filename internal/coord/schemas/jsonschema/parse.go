@@ -70,12 +70,12 @@ type parser struct {
 	all         []*resource
 	resources   map[string]*resource // by address
 	names       map[string]*resource // by the name of the reference
-	nodes       map[uintptr]*node    // by the object that they were read from
+	nodes       map[uintptr]*node    // keyed by the JSON object that each node was read from
 	pending     map[*node]*pending
 	patterns    map[string]*pattern
 	patternSize int
 	stored      bool              // see schema.Source
-	metas       map[int]*resource // by draft
+	metas       map[int]*resource // the meta-schema of each draft
 }
 
 // resource is a document, or a part of one with its own $id.
@@ -85,7 +85,7 @@ type resource struct {
 	value   any
 	node    *node
 	anchors map[string]*node
-	dynamic map[string]*node // $recursiveAnchor has the empty name
+	dynamic map[string]*node // dynamic anchors by name; $recursiveAnchor has the empty name
 	rival   bool             // a different resource has the same address
 }
 
@@ -312,7 +312,8 @@ func (p *parser) resolve(d *pending, keyword string) *node {
 	if keyword == "$ref" || r.dynamic[fragment] != target {
 		return target
 	}
-	// The outermost dynamic anchor wins. That is known now if it is the root's or the only one.
+	// The outermost dynamic anchor wins. It can be resolved while parsing if it is the root's
+	// anchor, or the only one.
 	if outermost := p.root.dynamic[fragment]; outermost != nil {
 		return outermost
 	}

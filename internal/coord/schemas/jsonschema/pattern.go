@@ -18,7 +18,7 @@ import (
 // otherwise with backtracking and a time limit.
 type pattern struct {
 	text         string
-	prefix       string // of every string that matches
+	prefix       string // every matching string begins with it
 	size         int
 	linear       *regexp.Regexp
 	backtracking *regexp2.Regexp

@@ -36,11 +36,11 @@ type problems = []schema.Problem
 type comparison struct {
 	budget
 	options        schema.Options
-	reader, writer string // as a Problem names them
-	exact          bool   // neither leniency nor defaults apply, as below not
+	reader, writer string // the names of the two schemas in a Problem
+	exact          bool   // neither leniency nor defaults apply, for example inside the keyword "not"
 
 	results map[question]*result
-	passed  []question // in the order of their answers
+	passed  []question // the questions that have passed, in the order in which they were answered
 
 	numbers      map[*node]uint64
 	conjunctions map[string]*conjunction
@@ -60,7 +60,7 @@ type question struct {
 
 type result struct {
 	problems problems
-	asked    bool // again, so that other answers may rest on this one
+	asked    bool // the question was asked again, so other answers may depend on this one
 }
 
 func (c *comparison) lenient() bool { return c.options.Lenient && !c.exact }
@@ -78,7 +78,8 @@ func (c *comparison) keyword(rule, keyword, demand string) problems {
 
 func keep(what string) string { return "leave " + what + " as it is in the earlier schema" }
 
-// fix chooses between the fixes for a proposed reader and a proposed writer.
+// fix returns the advice reader if the reader is the proposed schema, and otherwise the advice
+// writer.
 func (c *comparison) fix(reader, writer string) string {
 	if c.options.ReaderIsOld {
 		return writer
@@ -209,7 +210,7 @@ func (c *comparison) compareUnion(w *conjunction, r *node) problems {
 	if match >= 0 {
 		return c.compareOverlap(w, r, match)
 	}
-	if w.types&(w.types-1) != 0 { // each type may have its own branch
+	if w.types&(w.types-1) != 0 { // w allows several types, and each may match a different branch
 		var list problems
 		for t := typeNull; t <= typeFraction; t <<= 1 {
 			list = add(list, c.compare(c.only(w, t), r))

@@ -120,8 +120,8 @@ func (c *comparison) withPattern(n *node, p *pattern) *node {
 	return nil
 }
 
-// coversOthers reports whether target accepts the properties that w does not declare and that
-// match p. If p is nil, they are those that match no pattern of r.
+// coversOthers reports whether target accepts the properties that w does not declare and that match
+// p. If p is nil, it checks those that match no pattern of r instead.
 func (c *comparison) coversOthers(w *conjunction, r *node, p *pattern, target *node) bool {
 	covers := func(n *node) bool { return c.compare(c.and(nil, n), target) == nil }
 	if covers(nil) || p != nil && c.compare(c.patternProperty(w, p), target) == nil {
@@ -188,11 +188,11 @@ func (c *comparison) compareDependencies(w *conjunction, r *node) (list problems
 }
 
 func (c *comparison) compareArray(w *conjunction, r *node) (list problems) {
-	length := 0 // of the writer's tuple
+	length := 0 // the length of the writer's tuple
 	for _, n := range w.parts {
 		length = max(length, len(n.prefixItems))
 	}
-	last := max(length, len(r.prefixItems)) // stands for all later items too
+	last := max(length, len(r.prefixItems)) // this index also stands for all later items
 	for i := 0; i <= last && r.item(i) != nil; i++ {
 		own := c.each(w, func(n *node) *node { return n.item(i) })
 		if own.types == 0 || c.bounded(w, bound{boundKind: boundKind{of: typeArray, direction: 1}, value: fromInt(i)}) {

@@ -116,7 +116,7 @@ type decimal struct {
 func splitNumber(n json.Number) (negative bool, digits string, exponent int64) {
 	digits, negative = strings.CutPrefix(string(n), "-")
 	if i := strings.IndexAny(digits, "eE"); i >= 0 {
-		exponent, _ = strconv.ParseInt(digits[i+1:], 10, 48) // saturates, and is then refused below
+		exponent, _ = strconv.ParseInt(digits[i+1:], 10, 48) // on overflow, the result is the largest value, which is refused below
 		digits = digits[:i]
 	}
 	whole, fraction, _ := strings.Cut(digits, ".")

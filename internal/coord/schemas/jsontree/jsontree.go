@@ -16,9 +16,9 @@ import (
 // Value is a JSON value.
 type Value struct {
 	Kind  Kind
-	Key   string  // of a member of an object
+	Key   string  // set if the value is a member of an object
 	Text  string  // the content of a string, or another scalar as it was written
-	Items []Value // elements or members
+	Items []Value // the elements of an array, or the members of an object
 }
 
 // Kind is the type of a JSON value.
@@ -52,8 +52,8 @@ func (v *Value) MemberText(key string) (string, bool) {
 	return "", false
 }
 
-// Distinct returns the members without repetitions. A repeated key has its last value in its first
-// place.
+// Distinct returns the members without repetitions. A repeated key keeps the position of its first
+// occurrence, and the value of its last.
 func (v *Value) Distinct() (members []Value) {
 	places := map[string]int{}
 	for _, m := range v.Items {
@@ -175,13 +175,13 @@ func (s *scanner) string() string {
 		return quoted[1:end]
 	}
 	var text string
-	_ = json.Unmarshal([]byte(quoted), &text) // the text is valid
+	_ = json.Unmarshal([]byte(quoted), &text) // cannot fail: the text is valid JSON
 	return text
 }
 
 // Style says how a value is written. The zero style is that of Java's Avro library.
 type Style struct {
-	Order    func(a, b string) int                // of keys; nil keeps their order
+	Order    func(a, b string) int                // sorts the keys of objects; nil keeps their order
 	Number   func(dst []byte, text string) []byte // nil keeps integers, and writes others as doubles
 	Distinct bool                                 // see [Value.Distinct]
 }

@@ -20,7 +20,7 @@ type layout struct {
 	descriptor protoreflect.MessageDescriptor
 	fields     map[protowire.Number]*fieldLayout
 	required   []protoreflect.Name
-	jsonBytes  int // of its names and default values
+	jsonBytes  int // the bytes that the message's field names and default values take in JSON
 }
 
 type fieldLayout struct {
@@ -28,9 +28,9 @@ type fieldLayout struct {
 	wire      protowire.Type
 	packable  bool
 	text      bool
-	required  int // its index in layout.required, or -1
+	required  int // the field's index in layout.required, or -1
 	message   *layout
-	jsonBytes int // of the longest name of an enum's value
+	jsonBytes int // for an enum field, the length of the longest value name
 }
 
 func layoutsOf(file *File) map[protoreflect.FullName]*layout {
@@ -48,7 +48,7 @@ func layoutsOf(file *File) map[protoreflect.FullName]*layout {
 		add(f.Messages())
 		extensions = slices.AppendSeq(extensions, each(f.Extensions()))
 	}
-	longest := map[protoreflect.FullName]int{} // name of a value, by enum
+	longest := map[protoreflect.FullName]int{} // the length of each enum's longest value name
 	for _, l := range all {
 		for f := range each(l.descriptor.Fields()) {
 			l.add(f, all, longest)
@@ -111,9 +111,9 @@ func (s *Schema) CheckMessage(indexes, message []byte) error {
 	return err
 }
 
-// check checks a message, and returns the checker with its findings. With decide, it is an error if
-// the payload fits several of the messages that the indexes can name. Unknown fields decide
-// nothing, because a valid record may have them.
+// check checks a message, and returns the checker with its findings. If decide is set, it is an
+// error if the payload fits several of the messages that the indexes can name. Unknown fields
+// decide nothing, because a valid record may have them.
 func (f *File) check(encoded, message []byte, decide bool) (c checker, err error) {
 	defer schema.Recover(&err)
 	var room [4]protoreflect.MessageDescriptor
@@ -149,7 +149,7 @@ func (f *File) checkAs(m protoreflect.MessageDescriptor, message []byte) (checke
 
 type checker struct {
 	layouts map[protoreflect.FullName]*layout
-	path    []string // around the error, the innermost field first
+	path    []string // the fields that enclose the error, the innermost first
 
 	root      protoreflect.MessageDescriptor
 	jsonBytes int  // an estimate of the bytes that JSON adds to the message
@@ -265,6 +265,6 @@ func (c *checker) whole(l *layout, b []byte, depth int) error {
 		c.foreign = true
 		return nil
 	}
-	c.jsonBytes += len(content) // each level is copied
+	c.jsonBytes += len(content) // each level of nesting copies the content
 	return c.whole(inner, content, depth+1)
 }

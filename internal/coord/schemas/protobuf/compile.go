@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	filesMax = schema.ReferencesMax + 100 // with the built-in ones
+	filesMax = schema.ReferencesMax + 100 // leaves room for the built-in files
 	// lookupsMax bounds the work of the linker, which looks for each name in each scope of each
 	// visible file.
 	lookupsMax = 32 * schema.StepsMax
@@ -27,7 +27,7 @@ const (
 // has given up.
 type compiler struct {
 	set   map[string]*descriptorpb.FileDescriptorProto
-	texts map[string]string // sources or descriptors
+	texts map[string]string // each file as source text or as a descriptor
 	bare  bool              // drops custom options other than Confluent's
 
 	implicit map[protoreflect.FullName]bool // see File
@@ -39,7 +39,7 @@ type compiler struct {
 type compiled struct {
 	linker.File // nil while the imports are compiled
 
-	paths     int  // along public imports; the linker follows each, and diamonds multiply them
+	paths     int  // the number of paths along public imports; the linker follows each, and diamonds multiply them
 	unchecked bool // see File
 }
 

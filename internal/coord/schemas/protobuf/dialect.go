@@ -13,9 +13,9 @@ import (
 
 const metaFile = "confluent/meta.proto"
 
-// isMeta reports whether an option is one of metaFile. Confluent's libraries know these by their
-// names alone: Kafka Connect's converter uses them without the import, also in packages that begin
-// with io.confluent, where the rules of scopes hide them.
+// isMeta reports whether an option is declared in metaFile. Confluent's libraries know these by
+// their names alone: Kafka Connect's converter uses them without the import, also in packages that
+// begin with io.confluent, where the rules of scopes hide them.
 func isMeta(name string) bool {
 	switch name {
 	case "confluent.file_meta", "confluent.message_meta", "confluent.field_meta",
@@ -28,13 +28,13 @@ func isMeta(name string) bool {
 // repair fixes the constructs that Confluent's Java libraries write and protoc refuses. It works on
 // a file that is not linked yet, and estimates the cost of linking it.
 type repair struct {
-	bare     bool // see compiler
+	bare     bool // see compiler.bare
 	usesMeta bool
 
-	scopes      int // in which the linker looks for a relative name in other files
-	names       int // that the linker looks for in each visible file
-	comparisons int // of map fields with the fields before them
-	depth       int // of the deepest option, which the compiler reads recursively
+	scopes      int // counts the scopes in which the linker looks for a relative name in other files
+	names       int // counts the names that the linker looks for in each visible file
+	comparisons int // counts the comparisons of map fields with the fields before them
+	depth       int // the nesting of the deepest option, which the compiler reads recursively
 }
 
 func (r *repair) file(f *descriptorpb.FileDescriptorProto) error {
@@ -123,8 +123,8 @@ func (r *repair) entries(m *descriptorpb.DescriptorProto) {
 	}
 }
 
-// jsonNames gives fields whose JSON names collide, such as the columns USER_ID and USERID, their
-// own names as JSON names.
+// jsonNames handles fields whose JSON names collide, such as the columns USER_ID and USERID: each
+// gets its own field name as its JSON name.
 func jsonNames(m *descriptorpb.DescriptorProto) {
 	uses := make(map[string]int, len(m.GetField()))
 	for _, f := range m.GetField() {

@@ -28,9 +28,10 @@ type File struct {
 	descriptor protoreflect.FileDescriptor
 	// implicit are the messages that the compiler derives from maps and groups in a source.
 	implicit map[protoreflect.FullName]bool
-	// unchecked says that the compiler got a descriptor, which it checks less than a source.
+	// unchecked says that the compiler got a descriptor, which it checks less strictly than source
+	// text.
 	unchecked bool
-	pinned    bool // the text ends with pin
+	pinned    bool // the text ends with the marker pin
 
 	layouts func() map[protoreflect.FullName]*layout
 }
@@ -125,7 +126,7 @@ func each[T any](l list[T]) iter.Seq[T] {
 	}
 }
 
-// Files returns the compiled file, after all files that it needs.
+// Files returns the compiled file and all files that it needs, with the compiled file last.
 func (f *File) Files() []protoreflect.FileDescriptor { return closure(f.descriptor) }
 
 // descriptors returns the files of a descriptor set, or of a single descriptor, in base64; nil for

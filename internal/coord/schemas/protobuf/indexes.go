@@ -12,8 +12,9 @@ import (
 	"chronik/internal/coord/schemas/schema"
 )
 
-// SplitIndexes splits a payload into its message indexes and the message. The indexes are their
-// number and each of them, as signed varints; they are empty if the payload does not begin so.
+// SplitIndexes splits a payload into its message indexes and the message. The indexes are encoded
+// as signed varints: first their count, then each index. The result indexes is empty if the payload
+// does not begin that way.
 func SplitIndexes(payload []byte) (indexes, message []byte) {
 	c := cursor.LittleEndian(payload)
 	for range c.Count(uint64(c.Varint()), 1) {
@@ -25,8 +26,8 @@ func SplitIndexes(payload []byte) (indexes, message []byte) {
 	return payload[:len(payload)-c.Len()], c.Rest()
 }
 
-// appendIndexes appends the indexes of a message. It refuses those that name another message for
-// Go's deserializer, which counts the entries of all maps.
+// appendIndexes appends the indexes of a message. It refuses indexes that would name a different
+// message for Go's deserializer, which counts the entries of all maps.
 func (f *File) appendIndexes(dst []byte, message protoreflect.MessageDescriptor) ([]byte, error) {
 	var indexes []int
 	for m, ok := message, true; ok; m, ok = m.Parent().(protoreflect.MessageDescriptor) {
@@ -93,7 +94,7 @@ func decodeIndexes(dst []int, encoded []byte) ([]int, error) {
 	if c.Done() != nil {
 		return nil, errors.New("the schema's ID is not followed by Protobuf's message indexes")
 	}
-	if len(dst) == 0 { // stands for the first message
+	if len(dst) == 0 { // an empty list stands for the first message
 		dst = append(dst, 0)
 	}
 	return dst, nil
@@ -133,7 +134,7 @@ func (f *File) named(
 		}
 		all := f.candidates(room[:0], f.top().Messages(), indexes, skipping)
 		var unchecked protoreflect.MessageDescriptor
-		if len(all) > candidatesMax { // check those for the most and for the fewest entries
+		if len(all) > candidatesMax { // too many: check only those that assume the most and the fewest map entries
 			unchecked = all[candidatesMax/2]
 			all = slices.Delete(all, candidatesMax/2, len(all)-candidatesMax/2)
 		}
@@ -143,7 +144,7 @@ func (f *File) named(
 			return all, nil
 		}
 	}
-	if m := f.at(indexes); m != nil && fits(m) { // a group
+	if m := f.at(indexes); m != nil && fits(m) { // the indexes may name a Protobuf group
 		return append(room[:0], m), nil
 	}
 	return nil, fmt.Errorf("the Protobuf schema has no message with the indexes %v", slices.Clone(indexes))
@@ -151,11 +152,12 @@ func (f *File) named(
 
 // order describes the messages of one scope.
 type order struct {
-	declared int // without the entries of maps
-	leading  int // declared messages before the first entry or group
-	entries  int // that are declared
+	declared int // the number of declared messages, not counting map entries
+	leading  int // declared messages before the first map entry or group
+	entries  int // the number of map entries that are declared as messages
 	implicit int
-	// afterEntry and afterImplicit say that a declared message follows one of these.
+	// afterEntry and afterImplicit are set if a declared message follows a declared map entry, or
+	// an implicit message, respectively.
 	afterEntry, afterImplicit bool
 }
 
@@ -193,7 +195,7 @@ func (f *File) order(in protoreflect.MessageDescriptors) (o order) {
 func (f *File) candidates(
 	dst []protoreflect.MessageDescriptor, in protoreflect.MessageDescriptors, indexes []int, skipping bool,
 ) []protoreflect.MessageDescriptor {
-	declared, entries, implicit := 0, 0, 0 // that precede, or may precede, the message
+	declared, entries, implicit := 0, 0, 0 // count the messages that precede, or may precede, this one
 	for i := 0; i < in.Len() && declared <= indexes[0]; i++ {
 		switch m := in.Get(i); {
 		case f.implicit[m.FullName()]:

@@ -91,7 +91,7 @@ func (s *Schema) needsType(m protoreflect.Message) bool {
 	return isOrdinary(d)
 }
 
-// twins returns the messages whose fields have the same names as those of another one.
+// twins returns the messages whose field names are the same as those of another message.
 func (f *File) twins() map[protoreflect.FullName]bool {
 	twins, byFields := map[protoreflect.FullName]bool{}, map[string]protoreflect.FullName{}
 	for _, m := range messages(f.top().Messages(), nil) {

@@ -75,14 +75,15 @@ type pair struct {
 
 type comparison struct {
 	forward    bool                           // the writer is the proposed schema
-	fieldTypes map[protoreflect.FullName]bool // only if forward
+	fieldTypes map[protoreflect.FullName]bool // filled only if forward is set
 	seen       map[pair]bool
 	queue      []pair
 	steps      int
 	problems   []schema.Problem
 }
 
-// versions returns the reader's and the writer's side as the earlier and the proposed one.
+// versions takes a value for the reader and one for the writer, and returns them in the order
+// earlier schema, proposed schema.
 func versions[T any](c *comparison, r, w T) (earlier, proposed T) {
 	if c.forward {
 		return r, w
@@ -101,7 +102,7 @@ func (c *comparison) report(rule string, path protoreflect.FullName, change, fix
 	}
 }
 
-// alone reports a declaration that only one of the two schemas has.
+// alone reports a problem for a declaration that only one of the two schemas has.
 func (c *comparison) alone(rule string, path protoreflect.FullName, what string, inReader bool, keep, remove string) {
 	if inReader == c.forward {
 		c.report(rule, path, what+" was removed", keep)
@@ -179,8 +180,8 @@ func (c *comparison) requiredField(rule string, f protoreflect.FieldDescriptor, 
 	c.alone(rule, f.FullName(), "the required "+describe(f), inReader, "keep the "+describe(f), "make the field optional")
 }
 
-// members reports the members of a writer's oneof that the reader lacks. Removing a whole oneof is
-// allowed.
+// members reports a problem for the members of a writer's oneof that the reader lacks. Removing a
+// whole oneof is allowed.
 func (c *comparison) members(w protoreflect.OneofDescriptor, readers fieldsByNumber, nameStays bool) {
 	all := slices.Collect(each(w.Fields()))
 	missing := slices.DeleteFunc(slices.Clone(all), func(f protoreflect.FieldDescriptor) bool {
@@ -195,7 +196,7 @@ func (c *comparison) members(w protoreflect.OneofDescriptor, readers fieldsByNum
 	}
 }
 
-// exclusion reports a reader's oneof with members that the writer can set together.
+// exclusion reports a problem if a reader's oneof has members that the writer can set together.
 func (c *comparison) exclusion(r protoreflect.OneofDescriptor, writers fieldsByNumber) {
 	origins, plain := map[protoreflect.Descriptor]bool{}, 0
 	var names []string

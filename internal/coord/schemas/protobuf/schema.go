@@ -24,8 +24,8 @@ type Schema struct {
 	types     *dynamicpb.Types
 	canonical string
 	records   []string
-	generated bool                           // it came as a descriptor
-	first     protoreflect.MessageDescriptor // nil if there is none
+	generated bool                           // the schema came as a descriptor, not as source text
+	first     protoreflect.MessageDescriptor // the file's first message; nil if it has none
 	twins     func() map[protoreflect.FullName]bool
 }
 
@@ -79,7 +79,7 @@ func parse(text string, references map[string]string, stored bool) (_ *Schema, e
 	}
 	s.addRecords(file.top().Messages())
 	s.types = dynamicpb.NewTypes(s.files)
-	s.first, _ = file.Message("") // payloads get the error
+	s.first, _ = file.Message("") // any error is reported when a payload needs the message
 	s.twins = sync.OnceValue(file.twins)
 	p := printer{schema: s}
 	if s.canonical = p.print(); p.err != nil {
@@ -98,8 +98,9 @@ func (s *Schema) addRecords(in protoreflect.MessageDescriptors) {
 // Records implements schema.Schema.
 func (s *Schema) Records() []string { return s.records }
 
-// AppendNames appends the full names of the messages that encoded indexes can name; usually that is
-// one. With fitting, it leaves out those that the message does not fit, if it fits any.
+// AppendNames appends the full names of the messages that encoded indexes can refer to; usually
+// there is one. If fitting is set and the encoded message fits some of them, the others are left
+// out.
 func (s *Schema) AppendNames(dst []string, indexes, message []byte, fitting bool) ([]string, error) {
 	var room [4]protoreflect.MessageDescriptor
 	all, err := s.file.named(room[:0], indexes, func(protoreflect.MessageDescriptor) bool { return true })
@@ -121,7 +122,7 @@ func (s *Schema) AppendNames(dst []string, indexes, message []byte, fitting bool
 func (s *Schema) importsOnly() *protoregistry.Files {
 	imported, all := new(protoregistry.Files), s.file.Files()
 	for _, f := range all[:len(all)-1] {
-		_ = imported.RegisterFile(f) // s.files has accepted them
+		_ = imported.RegisterFile(f) // cannot fail: s.files has accepted the same files
 	}
 	return imported
 }
@@ -134,14 +135,16 @@ func (s *Schema) Canonical() string { return s.canonical }
 func (s *Schema) Normalized() string { return (&printer{schema: s, normalize: true}).print() }
 
 // TextFor returns the text to store for a client, so that it numbers nested messages as the client
-// does. asked says that the client itself, not a setting, has asked to normalize: the serializer
-// for Java, which sends a source, then skips the entries of maps. skips says that it always does.
+// does. asked means that the client itself, not a setting, has asked to normalize; Java's
+// serializer, which sends source text, then does not count map entries. skips means that the client
+// never counts them.
 func (s *Schema) TextFor(normalize, asked, skips bool) string {
 	id, p := s.numbering(), printer{schema: s, normalize: normalize}
 	pinned := id.Entries == schema.EntriesCounted
 	if (skips || asked && !s.generated) && (normalize || pinned) {
-		// With the maps last, all deserializers count as this client does. But if the messages
-		// concerned are parts of others, the maps stay, so that other serializers find the version.
+		// With the maps last, all deserializers count messages as this client does. But if the
+		// affected messages are only used as fields of others, the maps stay in place, so that
+		// other serializers still find this version.
 		pinned = pinned && !id.Parts && s.file.top() == s.file.descriptor
 		p.noEntries, p.entriesLast = true, pinned
 	}

@@ -21,15 +21,15 @@ type printer struct {
 	noExtensions bool // leaves out extensions and custom options
 	noEntries    bool // writes all maps as map<K, V>, even if that changes message indexes
 	entriesLast  bool // writes nested messages before maps, wherever the schema has them
-	identity     bool // the text is only compared, so it may lose the order that gives a meaning
+	identity     bool // the text is only compared, so even a meaningful order may be lost
 
 	out    []byte
 	depth  int
 	opened bool                           // the last line opened a block
-	spaced bool                           // an empty line precedes the next one
+	spaced bool                           // an empty line precedes the next line
 	groups map[protoreflect.FullName]bool // the messages that groups declare
 	inner  map[string]bool                // see innerNames
-	copied int                            // bytes; see copiedBytesMax
+	copied int                            // bytes copied so far; see copiedBytesMax
 	err    error
 }
 
@@ -50,7 +50,7 @@ func (p *printer) line(format string, args ...any) {
 	p.out = append(p.out, '\n')
 }
 
-// section separates the next line, if the block has another, from the previous ones.
+// section puts an empty line before the next line of the block, if there is one.
 func (p *printer) section() { p.spaced = true }
 
 func (p *printer) block(head string, body func()) {
@@ -79,7 +79,7 @@ func (p *printer) print() string {
 		p.findGroups(m.Extensions())
 	}
 	if f.Syntax() == protoreflect.Editions {
-		p.line(`edition = "2023";`) // the only one that the compiler accepts
+		p.line(`edition = "2023";`) // the only edition that the compiler accepts
 	} else {
 		p.line("syntax = %q;", f.Syntax())
 	}

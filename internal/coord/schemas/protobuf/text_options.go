@@ -16,7 +16,8 @@ import (
 	"chronik/internal/coord/schemas/schema"
 )
 
-// copiedBytesMax bounds the work for nested options: each level copies and indents those within it.
+// copiedBytesMax bounds the work for nested options: each level copies and indents the text of the
+// levels within it.
 const copiedBytesMax = 16 * printedBytesMax
 
 func (p *printer) statements(options proto.Message) {
@@ -77,7 +78,7 @@ func (p *printer) innerNames() map[string]bool {
 			p.inner[part] = true
 		}
 		if f.Path() == own.Path() || strings.HasPrefix(string(own.Package())+".", string(f.Package())+".") {
-			_ = walk.Descriptors(f, func(d protoreflect.Descriptor) error { // returns no other error
+			_ = walk.Descriptors(f, func(d protoreflect.Descriptor) error { // cannot fail: the callback returns no error
 				name := string(d.Name())
 				p.inner[name] = p.inner[name] || name != string(d.FullName())
 				return nil

@@ -8,20 +8,20 @@ import (
 
 // The limits of schemas.
 const (
-	TextBytesMax      = 1 << 20 // of one schema
-	TotalBytesMax     = 8 << 20 // of a schema with all its references
+	TextBytesMax      = 1 << 20 // the size of one schema
+	TotalBytesMax     = 8 << 20 // the size of a schema with all its references
 	NestingMax        = 256     // levels of brackets in a text
-	NameBytesMax      = 1024    // of a name in Avro or Protobuf, with all that qualifies it
-	ReferencesMax     = 1000    // direct and indirect ones
+	NameBytesMax      = 1024    // the length of a fully qualified name in Avro or Protobuf
+	ReferencesMax     = 1000    // the number of direct and indirect references
 	ReferenceDepthMax = 100     // the length of a chain of references
-	StepsMax          = 1 << 20 // of one comparison
-	ProblemsMax       = 100     // a comparison reports no more
+	StepsMax          = 1 << 20 // the steps of one comparison
+	ProblemsMax       = 100     // the problems that one comparison reports
 )
 
 // The limits of payloads.
 const (
 	ValueDepthMax = 1000      // levels of values within values
-	JSONBytesMax  = 128 << 20 // of one payload as JSON
+	JSONBytesMax  = 128 << 20 // the size of one payload as JSON
 )
 
 // Limit returns an error that wraps ErrLimit.
@@ -38,8 +38,8 @@ func CheckName(name string) error {
 	return nil
 }
 
-// Recover is deferred where libraries read schemas and payloads, which can be anything that users
-// write. It turns a panic, which would end the node, into an error.
+// Recover turns a panic, which would end the node, into an error. Defer it where libraries read
+// schemas and payloads, which can be anything that users write.
 func Recover(err *error) {
 	if p := recover(); p != nil {
 		*err = fmt.Errorf("this cannot be read: %v", p)

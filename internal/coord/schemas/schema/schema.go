@@ -69,23 +69,25 @@ type Schema interface {
 // Identity has texts that are equal for all spellings of a schema that Confluent's registry treats
 // as the same. They are never stored, so they may change with a release.
 type Identity struct {
-	Plain      string // for a request as it is
-	Normalized string // for a request with normalize
+	Plain      string // compared if the request does not ask for normalization
+	Normalized string // compared if the request asks for normalization
 
-	Indexes string // of each Protobuf message, which the other texts ignore
+	Indexes string // the indexes of each Protobuf message, which the other two texts ignore
 	Numbering
 }
 
-// Numbering says how far serializers agree about the indexes of a Protobuf schema's messages.
+// Numbering says to what extent serializers agree about the indexes of a Protobuf schema's
+// messages.
 type Numbering struct {
 	Entries Entries
-	// Parts says that each message whose index depends on entries is the type of a field, and so is
-	// hardly ever a record of its own.
+	// Parts means that each message whose index depends on map entries is used as the type of a
+	// field, and so is hardly ever a record of its own.
 	Parts bool
 	// MapsLater says that some nested messages precede the maps, so readers trust their indexes.
 	MapsLater bool
-	// Pinned says that the text was stored for a serializer that counts as the text does. Readers
-	// rely on that, so no serializer that counts otherwise may get its ID.
+	// Pinned means that the text was stored for a serializer that numbers messages in the order of
+	// the text. Readers rely on that, so a serializer that numbers them differently must not get
+	// this schema's ID.
 	Pinned bool
 }
 
@@ -96,8 +98,8 @@ type Entries uint8
 // The values of Entries.
 const (
 	EntriesHarmless Entries = iota // no index can name several messages
-	EntriesCounted                 // the schema declares the entries, so they count
-	EntriesOpen                    // it has fields map<K, V>, which only some serializers count
+	EntriesCounted                 // the schema declares its map entries as messages, so indexes count them
+	EntriesOpen                    // the schema has map<K, V> fields, whose entries only some serializers count
 )
 
 // Options change the rules of [Schema.Reads].

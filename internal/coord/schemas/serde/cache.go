@@ -33,7 +33,7 @@ var (
 // The bounds of a Cache. Beyond them it drops the least recently used schemas.
 const (
 	CacheSchemasMax   = 1000
-	CacheTextBytesMax = 32 << 20 // with references
+	CacheTextBytesMax = 32 << 20 // includes the texts of referenced schemas
 )
 
 // Cache has parsed schemas by their IDs. It is safe for concurrent use.
@@ -47,7 +47,7 @@ type Cache[T any] struct {
 		sync.RWMutex
 		entries map[ID]*entry[T]
 		loading map[ID]chan struct{}
-		loads   int64 // the clock of entry.used
+		loads   int64 // a counter that serves as the clock for entry.used
 		bytes   int
 	}
 }
@@ -55,7 +55,7 @@ type Cache[T any] struct {
 type entry[T any] struct {
 	value T
 	err   error
-	until time.Time // of err
+	until time.Time // when a cached err expires
 	bytes int
 	used  atomic.Int64
 }
@@ -152,7 +152,7 @@ func (c *Cache[T]) load(ctx context.Context, id ID) (T, error) {
 
 func textBytes(s *schema.Source) int {
 	bytes := len(s.Text)
-	references, _ := s.Flatten() // the schema has been parsed
+	references, _ := s.Flatten() // cannot fail: the schema has been parsed
 	for _, r := range references {
 		bytes += len(r.Source.Text)
 	}
@@ -170,7 +170,7 @@ func (c *Cache[T]) addLocked(id ID, e *entry[T]) {
 		}
 		c.dropLocked(oldest)
 	}
-	// An entry that is used from now on is younger than the new one.
+	// Entries that are used from now on will count as more recent than this new one.
 	e.used.Store(c.mu.loads + 1)
 	c.mu.entries[id], c.mu.bytes, c.mu.loads = e, c.mu.bytes+e.bytes, c.mu.loads+2
 }
@@ -192,7 +192,8 @@ func Parse(source *schema.Source) (s schema.Schema, err error) {
 		}
 	}
 	if s, err = parse(source); err == nil && len(s.Canonical()) > schema.TextBytesMax {
-		// Numbers can grow, and a registry could not parse the text that it has stored.
+		// Numbers can get longer in canonical form, and a registry must be able to parse the text
+		// that it stores.
 		return nil, schema.Limit("in canonical form the schema has more than %d bytes; split it with references",
 			schema.TextBytesMax)
 	}

@@ -28,7 +28,7 @@ import (
 const (
 	requestMax  = 10 * time.Second
 	responseMax = 16 << 20
-	idleMax     = 8 // connections
+	idleMax     = 8 // the limit on idle connections
 	contentType = "application/vnd.schemaregistry.v1+json"
 )
 
@@ -46,7 +46,7 @@ type Client struct {
 type ClientOptions struct {
 	URLs    []string // without credentials and a trailing slash
 	TLS     *tls.Config
-	Timeout time.Duration // of a request
+	Timeout time.Duration // the time limit of one request
 	// Patience is how long a request is repeated while the registry responds with the status 429.
 	Patience time.Duration
 	// Authorize adds credentials to a request; nil for none.
@@ -103,7 +103,7 @@ func (c *Client) Close() { c.http.CloseIdleConnections() }
 // For returns a client that looks up numeric IDs in the context of a subject.
 func (c *Client) For(subject string) *Client { return &Client{c.o, c.http, subject} }
 
-// Below returns a client whose paths begin with a prefix.
+// Below returns a client that adds a prefix to the paths of all requests.
 func (c *Client) Below(prefix string) *Client {
 	below := *c
 	below.o.URLs = lists.Map(c.o.URLs, func(address string) string { return address + prefix })
@@ -151,7 +151,7 @@ func (c *Client) fill(ctx context.Context, s *schema.Source, path string, seen m
 	*s = schema.Source{Type: cmp.Or(a.Type, schema.Avro), Text: a.Text, Stored: true}
 	for _, r := range a.References {
 		path := "/subjects/" + url.PathEscape(r.Subject) + "/versions/" + strconv.Itoa(r.Version) + "?deleted=true"
-		if strings.HasPrefix(r.Subject, ":.") { // so are the references of that schema
+		if strings.HasPrefix(r.Subject, ":.") { // ask for that schema's references to be qualified with their context, too
 			path += "&referenceFormat=qualified"
 		}
 		if seen[path] == nil {
@@ -255,14 +255,14 @@ func (c *Client) send(ctx context.Context, method, address string, body []byte) 
 		return text, nil
 	}
 	r := &Refusal{Method: method, URL: address, Status: response.StatusCode}
-	_ = json.Unmarshal(text, r) // any text can be in the body
+	_ = json.Unmarshal(text, r) // ignore errors: the body need not be JSON
 	if r.Status == http.StatusUnauthorized || r.Status == http.StatusForbidden {
 		r.hint = c.o.Unauthorized
 	}
 	return nil, r
 }
 
-// Refusal is a response with another status than 200.
+// Refusal is a response with a status other than 200.
 type Refusal struct {
 	Method, URL string `json:"-"`
 	Status      int    `json:"-"`

@@ -22,9 +22,10 @@ func NewCodec(r Registry, c clock.Clock, retryAfter time.Duration) *Codec {
 	return &Codec{NewCache(r, Parse, c, retryAfter)}
 }
 
-// Encode sets the key or value of a record to a JSON text in the encoding of the schema s. A number
-// goes into the prefix, a GUID into a header. message names a Protobuf message; if it is empty, the
-// text may name one, or else the first one is used. After an error the record is unchanged.
+// Encode sets the key or value of a record to a JSON text in the encoding of the schema s. A
+// numeric ID goes before the payload, a GUID into a header. message names a Protobuf message; if it
+// is empty, the text may name one, or else the first one is used. After an error the record is
+// unchanged.
 func Encode(r *record.Record, p Part, id ID, s schema.Schema, text []byte, message string) error {
 	encoded, err := s.AppendPayload(id.prefix(len(text)), text, message)
 	if err == nil {

@@ -57,7 +57,7 @@ func (p Part) Header() string {
 	return "__value_schema_id"
 }
 
-// of returns the part of a record.
+// of returns a pointer to the record's key or value.
 func (p Part) of(r *record.Record) *[]byte {
 	if p == Key {
 		return &r.Key
@@ -66,7 +66,7 @@ func (p Part) of(r *record.Record) *[]byte {
 }
 
 const (
-	magicNumber = 0 // begins a key, a value or a header; the number follows
+	magicNumber = 0 // begins a key, a value or a header; the numeric schema ID follows
 	magicGUID   = 1 // begins a header; the GUID follows
 	prefixBytes = 1 + 4
 	headerBytes = 1 + 16
@@ -138,7 +138,7 @@ func (f Frame) CheckWithin(s schema.Schema, budget *schema.Budget) error {
 	if err := budget.Spend(1 + len(f.Data)/bytesPerStep); err != nil {
 		return err
 	}
-	if p, ok := s.(*protobuf.Schema); ok { // takes linear time
+	if p, ok := s.(*protobuf.Schema); ok { // needs no budget: checking Protobuf takes linear time
 		return p.CheckMessage(f.Message())
 	}
 	return s.(*avro.Schema).CheckWithin(f.Data, budget)

@@ -22,17 +22,17 @@ type Batch struct {
 	key, value part
 	exempt     record.Exempt
 
-	steps  schema.Budget // at the beginning
+	steps  schema.Budget // the initial value of budget
 	budget schema.Budget
 
 	failed bool
-	first  cause // if failed
+	first  cause // the cause of the first failure, if failed is set
 	unsure bool
 
 	// Buffers that later batches reuse.
 	name     []byte
 	records  []string
-	subjects map[string]string // each to itself
+	subjects map[string]string // interned subject names: each maps to itself
 }
 
 // part has the rule for keys or for values, and the IDs that have passed it in this batch.
@@ -42,7 +42,7 @@ type part struct {
 	last    passed
 	others  map[serde.ID]passed
 	marks   *record.Marks
-	headers []byte // the memory of marks.Values
+	headers []byte // the backing memory of marks.Values
 }
 
 // passed is an ID that belongs to its subject.
@@ -101,11 +101,13 @@ func (b *Batch) End() {
 // Steps returns the work for the batch so far.
 func (b *Batch) Steps() int64 { return int64(b.steps - b.budget) }
 
-// Unsure reports whether a record was refused for an ID that a later schema could make valid.
+// Unsure reports whether a record was refused for an ID that a newly registered schema could make
+// valid.
 func (b *Batch) Unsure() bool { return b.unsure }
 
-// Report counts and logs the error of the append, if the batch has refused a record. The log is
-// where users of old protocol versions, and of clients that drop the message, find the cause.
+// Report counts and logs the error of the append, if the batch has refused a record. Old protocol
+// versions and some clients drop the error's message, so their users find the cause only in the
+// log.
 func (b *Batch) Report(client string, err error) {
 	if !b.failed {
 		return
@@ -187,8 +189,8 @@ func (b *Batch) overBudget() error {
 		"send smaller batches, or simplify the schema", b.steps)
 }
 
-// Limits on the marks of a part, because they are searched one by one and the producer chooses the
-// size of headers.
+// Limits on the number and size of a part's record.Marks. The marks are searched one by one, and
+// the producer chooses the size of headers.
 const marksMax, markedHeaderMax = 32, 64
 
 // exempt records the prefix or header of a record that has passed, so that other records with the
@@ -203,7 +205,7 @@ func (p *part) exempt(f *serde.Frame, data, header []byte) {
 		return
 	}
 	payload := f.Data
-	if _, ok := p.last.schema.(*protobuf.Schema); ok { // the indexes decide about the subject
+	if _, ok := p.last.schema.(*protobuf.Schema); ok { // the message indexes determine the subject
 		_, payload = f.Message()
 	}
 	if prefix := data[:len(data)-len(payload)]; len(m.Prefixes) < marksMax && len(prefix) <= record.PrefixMax {
@@ -230,7 +232,8 @@ func (b *Batch) admit(p *part, f *serde.Frame) (err error) {
 			return nil
 		}
 	}
-	// A record that can be several Protobuf messages passes if one of them has the schema.
+	// A record that could be any of several Protobuf messages passes if the subject of one of them
+	// has the schema.
 	registry, subject := b.v.registry, ""
 	if !slices.ContainsFunc(b.records, func(record string) bool {
 		next.record, subject = record, registry.Resolve(b.subject(p, record))
@@ -243,7 +246,7 @@ func (b *Batch) admit(p *part, f *serde.Frame) (err error) {
 			"register the schema there", p.which, f.ID, subject)
 	}
 	if p.Check == config.CheckPayload && next.schema == nil {
-		context, _ := schemas.Split(subject) // of an alias's target
+		context, _ := schemas.Split(subject) // an alias may point into another context
 		if next.schema, err = b.schema(p, context, f.ID); err != nil {
 			return err
 		}

@@ -35,9 +35,9 @@ type Validator struct {
 	batches sync.Pool // *Batch
 	caches  sync.Map  // context → *serde.Cache[schema.Schema]
 	refused [causes]atomic.Int64
-	logged  clock.LogLimit[string] // by topic
+	logged  clock.LogLimit[string] // limits the log messages for each topic
 
-	lock  chans.Semaphore // has an element while a caller owns round
+	lock  chans.Semaphore // a lock that guards round
 	round struct {
 		began time.Time
 		err   error
@@ -50,7 +50,8 @@ func New(r Registry, c clock.Clock, log *slog.Logger) *Validator {
 }
 
 const (
-	// roundPause is the least time between the starts of two rounds.
+	// roundPause is the minimum time between the starts of two rounds in which this node catches up
+	// with the registry.
 	roundPause = 20 * time.Millisecond
 	// roundMax limits a round, during which the producer's connection waits.
 	roundMax = 2 * time.Second
@@ -94,7 +95,7 @@ func (v *Validator) parsed(in string, id serde.ID) (schema.Schema, error) {
 		cache, _ = v.caches.LoadOrStore(in, serde.NewCache(local{v.registry, in}, serde.Parse, v.clock, retryAfter))
 	}
 	// The cache's key is the GUID, because an import can give a numeric ID another meaning. Get
-	// does not wait here: its registry is a local.
+	// does not wait here: its registry has the type local, which reads only this node's schemas.
 	return cache.(*serde.Cache[schema.Schema]).Get(context.Background(), serde.ID{GUID: version.GUID})
 }
 

@@ -25,10 +25,10 @@ type Outcome string
 // The outcomes, in the order in which [Checker.Account] lists them.
 const (
 	Copied   Outcome = "copied"
-	Returned Outcome = "returned" // only in the account of a return
-	LeftOut  Outcome = "left out" // on purpose
+	Returned Outcome = "returned" // used only when topics move back to the source
+	LeftOut  Outcome = "left out" // not copied, on purpose
 	Pending  Outcome = "pending"  // the link copies it without an operator's help
-	Failed   Outcome = "failed"   // also items that the source hides, unless they are left out
+	Failed   Outcome = "failed"   // includes items that the source hides, unless they are left out
 )
 
 // Item is one line of the report that Account returns. An Item without names applies to all topics,
@@ -45,7 +45,7 @@ type accountant struct {
 	*settings.Copier
 	status *target.Status
 	names  map[[3]string][]string // by part, outcome and reason
-	paused bool                   // so nothing that is pending will be copied
+	paused bool                   // the link is paused, so pending items will not be copied
 }
 
 func (a *accountant) add(part string, o Outcome, why string, names ...string) {
@@ -70,7 +70,8 @@ func (s *Checker) Account(ctx context.Context, link string, topics []string) ([]
 	return s.AccountOf(ctx, status, src, catalog, topics), nil
 }
 
-// Visit returns the status of a link, and its source with all topics. The caller closes the source.
+// Visit returns the status of a link, a client of its source, and the source's topics. The caller
+// closes the client.
 func (s *Checker) Visit(ctx context.Context, link string) (status *target.Status, src *source.Client, catalog *source.Catalog, err error) {
 	if err := s.Store.Barrier(ctx); err != nil {
 		return nil, nil, nil, fmt.Errorf("reach the controller: %w", err)
@@ -124,7 +125,7 @@ func (a *accountant) forTopics(ctx context.Context, catalog *source.Catalog) {
 	}
 	img, scope := a.Store.Image(), source.ScopeOf(a.Link)
 	for name, there := range catalog.Topics {
-		_, t, _ := target.Linked(img, a.Link.Name, name) // nil if the link lacks it
+		_, t, _ := target.Linked(img, a.Link.Name, name) // t is nil if the link does not have the topic
 		switch rule, _ := settings.WhyLeftOut(img, a.Link, scope, there); {
 		case t != nil && (t.State == metadata.LinkReturning || t.State == metadata.LinkReturned):
 			a.add(source.PartTopics, LeftOut, string(t.State)+" to the source", name)
@@ -207,7 +208,7 @@ func (a *accountant) forGroups(ctx context.Context, topics []string) {
 
 // forHiddenGroups adds an item for the groups that the source may be hiding from the link's login.
 // Only the operator can tell whether they are needed. Once the link copies no topic any more, the
-// source may drop them.
+// source may let these groups expire.
 func (a *accountant) forHiddenGroups(scope source.Scope, shown []string, fed bool) {
 	const hides = "the source shows only those on which the login has DESCRIBE"
 	if len(scope.Groups) == 0 {

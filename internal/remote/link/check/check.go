@@ -29,11 +29,11 @@ import (
 // Checker inspects links and their sources. It changes neither cluster.
 type Checker struct{ *target.Cluster }
 
-// Report is the result of a check. Negative numbers are unknown.
+// Report is the result of a check. A negative number means that the value is unknown.
 type Report struct {
 	ClusterID string
 	Brokers   int
-	Version   string // of Kafka, guessed from the requests that the source knows
+	Version   string // the source's Kafka version, guessed from the requests that it supports
 	Topics    []TopicReport
 	Need
 	// The numbers of groups, ACLs, quotas and subjects at the source.
@@ -64,9 +64,10 @@ func (c *inspection) ownership() *settings.Ownership {
 }
 
 // Check reports whether a link could copy everything that it selects. It changes neither cluster.
-// If a link with that name exists, its topics count as already copied. sent is as for Try.
+// If a link with that name exists, its topics count as already copied. sent is a new login, or nil
+// to use l.Login.
 func (s *Checker) Check(ctx context.Context, l metadata.Link, sent login.Properties) (*Report, error) {
-	if err := decide.CheckLink(&l); err != nil { // the name may become a path
+	if err := decide.CheckLink(&l); err != nil { // validate first: the link's name may become part of a path
 		return nil, err
 	}
 	if err := s.CheckTopic("", l.TopicConfig); err != nil {
@@ -83,7 +84,7 @@ func (s *Checker) Check(ctx context.Context, l metadata.Link, sent login.Propert
 		l.Created = old.Created
 		found.Add(finding.Notice, "link", "link %s copies this source already", l.Name)
 	} else if err := s.Change(ctx, metadata.ChangeLink{Link: l.Name, Put: &l}, true); err != nil {
-		if old != nil || l.ClusterID == s.Store.Image().ClusterID() { // its topics are not this source's
+		if old != nil || l.ClusterID == s.Store.Image().ClusterID() { // the existing link's topics are not from this source
 			return nil, err
 		}
 		found.Add(finding.Blocker, "link", "%s", *kafka.Message(err))
@@ -232,7 +233,8 @@ func (c *inspection) checkACLs(ctx context.Context, e *settings.Ownership, readi
 	return principals, found
 }
 
-// checkUsers finds the users to create. No request returns their passwords or keys.
+// checkUsers lists the users that the operator must create here, because no request to the source
+// returns their passwords or keys.
 func (c *inspection) checkUsers(ctx context.Context, img *metadata.Image, principals []string) (found finding.List) {
 	var passwords, others []string
 	resp, err := kmsg.NewPtrDescribeUserSCRAMCredentialsRequest().RequestWith(ctx, c.Source.Client)
@@ -381,7 +383,8 @@ func checkVersions(v *kversion.Versions) (found finding.List) {
 	return found
 }
 
-// checkNodes lets the other nodes connect, since each one fetches the partitions that it leads.
+// checkNodes checks that the other nodes can connect to the source, since each node fetches the
+// partitions that it leads.
 func (c *inspection) checkNodes(ctx context.Context) (found finding.List) {
 	p := &target.Probe{Link: c.Link.Name, Seeds: c.Link.Bootstrap, Brokers: c.catalog.Addresses, Cluster: c.catalog.ClusterID, OwnLogin: c.Source.Link.Login == source.OwnLogin(c.Link.Name)}
 	var mu sync.Mutex

@@ -26,19 +26,20 @@ const (
 type TopicReport struct {
 	Name       string
 	Partitions int
-	Offsets    int64 // from the starts to the ends; compacted topics have fewer records
-	Bytes      int64 // of one replica
+	Offsets    int64 // the sum of end minus start over the partitions; compacted topics have fewer records
+	Bytes      int64 // the size of one replica
 	Estimated  bool  // Bytes is computed from a sample
 	Policy     string
 }
 
-// Need estimates the space and time that the first copy takes. Negative numbers are unknown.
+// Need estimates the space and time that the first copy takes. A negative number means that the
+// value is unknown.
 type Need struct {
-	Bytes       int64 // of one replica of all topics
+	Bytes       int64 // the size of one replica of all topics
 	Replicas    int
-	DiskBytes   int64 // of all replicas, without the topics that are tiered here
+	DiskBytes   int64 // the size of all replicas, without the topics that are tiered here
 	BucketBytes int64
-	FreeBytes   int64 // on all nodes together
+	FreeBytes   int64 // the free space of all nodes together
 	// BytesPerSecond is the rate of a sample, or the link's limit if that is lower.
 	BytesPerSecond int64
 	// Growth is the bytes per second that were written to the topics in the last hour.
@@ -65,7 +66,7 @@ func (c *inspection) checkSizes(ctx context.Context) (found finding.List) {
 		found.Add(finding.Warning, "sizes", "some partitions count as empty: %v", err)
 	}
 	samples, rate := c.sample(ctx, slices.DeleteFunc(from, func(p source.Position) bool { return p.Offset >= ends[p.Name] }), ends)
-	recent, _ := c.Source.Offsets(ctx, c.Clock.Now().Add(-time.Hour).UnixMilli(), names) // lacks the idle partitions
+	recent, _ := c.Source.Offsets(ctx, c.Clock.Now().Add(-time.Hour).UnixMilli(), names) // the result lacks partitions without recent records
 	sizes, err := c.Source.Sizes(ctx, names)
 	if err != nil && len(names) > 0 {
 		found.Add(finding.Notice, "sizes", "estimated from a sample: %v", err)
@@ -82,7 +83,7 @@ func (c *inspection) checkSizes(ctx context.Context) (found finding.List) {
 			n := source.Name{Topic: f.Name, Index: int32(i)}
 			offsets := max(0, int64(ends[n]-start))
 			size, known := sizes[n]
-			if offsets > 0 && (!known || c.plan.Configs[f.Name].Tiered()) { // log directories lack the source's tier
+			if offsets > 0 && (!known || c.plan.Configs[f.Name].Tiered()) { // the sizes of log directories do not include the source's tiered storage
 				size, t.Estimated = max(size, scale(offsets, s.bytes, s.offsets)), true
 			}
 			if first, ok := recent[n]; ok {
@@ -208,7 +209,7 @@ func (c *inspection) sample(ctx context.Context, from []source.Position, ends ma
 					s, next := samples[at.Topic], at.Offset
 					total += int64(len(part.RecordBatches))
 					var converted int
-					part.RecordBatches, converted, _ = source.WholeBatches(c.Codecs, part.RecordBatches) // the copy reports invalid ones
+					part.RecordBatches, converted, _ = source.WholeBatches(c.Codecs, part.RecordBatches) // invalid batches are reported later, when they are copied
 					for w := part.Batches(); w.Next(); {
 						s.bytes, next = s.bytes+int64(len(w.Batch)), w.NextOffset()
 					}

@@ -28,11 +28,11 @@ type Result struct {
 	SourceStart kafka.Offset
 	// SourceEnd is above To if the source has newer records than were compared.
 	SourceEnd  kafka.Offset
-	Compacted  bool  // the last value of each key was compared
-	Records    int64 // that both sides have, without markers
-	Committed  int64 // those of Records that a read_committed consumer gets
+	Compacted  bool  // only the last value of each key was compared
+	Records    int64 // the number of records that both sides have, without markers
+	Committed  int64 // how many of Records a read_committed consumer gets
 	Hash       string
-	Difference string // the first one; empty if the sides are equal
+	Difference string // the first difference; empty if the sides are equal
 }
 
 // Depth selects which already verified records a verification reads again.
@@ -40,7 +40,7 @@ type Depth int
 
 const (
 	Everything Depth = iota
-	OnDoubt          // all of a compacted partition, if its new records have a gap on both sides
+	OnDoubt          // compare a compacted partition in full only if its new records have a gap on both sides
 	Nothing
 )
 
@@ -217,12 +217,12 @@ const (
 type lastValues struct {
 	seed    maphash.Seed
 	keysMax int
-	byHash  map[uint64]keyState // without keys that neither side has a value for
-	share   keyShare            // of this pass
+	byHash  map[uint64]keyState // omits keys for which neither side has a value
+	share   keyShare            // the subset of keys that this pass compares
 	later   []keyShare
 }
 
-// keyShare selects the keys whose hashes end in certain bits.
+// keyShare selects a subset of the keys: those whose hashes equal bits under mask.
 type keyShare struct{ mask, bits uint64 }
 
 // keyState packs the offset of a key's last record in either cluster, shifted left by 3, with three

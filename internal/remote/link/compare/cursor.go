@@ -31,7 +31,7 @@ const sidePatience = 2 * time.Minute
 // Side is a job's client for one of the two clusters.
 type Side struct {
 	Cluster *target.Cluster
-	name    string // for messages
+	name    string // names the side in messages
 	// locate returns the leader of a partition and the topic's ID. fresh bypasses a cache.
 	locate func(ctx context.Context, n source.Name, fresh bool) (kafka.BrokerID, kafka.TopicID, error)
 	Call   Call
@@ -39,8 +39,8 @@ type Side struct {
 	Spend func(ctx context.Context, bytes int)
 }
 
-// Here returns the side for this cluster. It pins the topics' current IDs, and adds the
-// bytes that it reads to read.
+// Here returns the Side for this cluster. It sticks to the topics' current IDs, and counts the
+// bytes that it reads in the argument read.
 func Here(s *target.Cluster, call Call, read *atomic.Int64) *Side {
 	first := s.Store.Image()
 	locate := func(_ context.Context, n source.Name, _ bool) (kafka.BrokerID, kafka.TopicID, error) {
@@ -55,7 +55,7 @@ func Here(s *target.Cluster, call Call, read *atomic.Int64) *Side {
 	return &Side{Cluster: s, name: "this cluster", locate: locate, Call: call, Spend: spend}
 }
 
-// There returns the side for the source, limited to the link's rate. It pins the topic IDs in
+// There returns the Side for the source, limited to the link's rate. It sticks to the topic IDs in
 // catalog.
 func There(s *target.Cluster, src *source.Client, catalog *source.Catalog) *Side {
 	var mu sync.Mutex
@@ -96,7 +96,8 @@ func There(s *target.Cluster, src *source.Client, catalog *source.Catalog) *Side
 	return &Side{Cluster: s, name: "the source", locate: locate, Call: call, Spend: spend}
 }
 
-// AtLeader calls try until it succeeds or fails for good, or sidePatience has passed.
+// AtLeader calls try with the partition's leader until try succeeds or fails permanently, or
+// sidePatience has passed.
 func (d *Side) AtLeader(ctx context.Context, n source.Name, try func(context.Context, kafka.BrokerID, kafka.TopicID) error) error {
 	clk := d.Cluster.Clock
 	for began, fails := clk.Now(), 0; ; fails++ {
@@ -112,7 +113,7 @@ func (d *Side) AtLeader(ctx context.Context, n source.Name, try func(context.Con
 		if err == nil {
 			return nil
 		}
-		if !finding.Lasting(err) && clk.Now().Sub(began) > sidePatience { // make it permanent: a new job would fail the same way
+		if !finding.Lasting(err) && clk.Now().Sub(began) > sidePatience { // make the error permanent: a new job would fail the same way
 			err = finding.Refusal("failing for %s: %v", sidePatience, err)
 		}
 		if finding.Lasting(err) || !clock.Sleep(ctx, clk, pace.Backoff(20*time.Millisecond, target.RetryPause, fails)) {
@@ -166,17 +167,17 @@ const cursorBytes = 1 << 20
 type Cursor struct {
 	Side        *Side
 	Name        source.Name
-	From, To    kafka.Offset // from rises if the log's start passes the cursor
+	From, To    kafka.Offset // From rises if the log's start passes the cursor
 	Uncommitted bool         // also read open transactions; aborted is then never set
 	Compacted   bool
 
 	// The current record, if ok. Its memory is valid until the next advance.
 	record.View
 	OK    bool
-	Batch rangeread.Batches // of the last response
+	Batch rangeread.Batches // the batches of the last response
 
-	next    kafka.Offset // of the next fetch
-	skip    kafka.Offset // of the last fetch; a response may repeat earlier batches
+	next    kafka.Offset // the offset of the next fetch
+	skip    kafka.Offset // the offset of the last fetch; a response may repeat earlier batches
 	Records record.Cursor
 	memory  []byte
 }

@@ -21,7 +21,7 @@ import (
 
 // Keys of the notes that a link stores with a topic.
 const (
-	// returnNote holds the type returning as JSON. It never changes once written.
+	// returnNote holds a value of type returning, as JSON. It never changes once written.
 	returnNote = "return"
 	// sentNote holds the ends of the source's partitions after the last returned record. It is
 	// absent while the return runs.
@@ -35,7 +35,7 @@ const (
 // twice. That producer's records after Ends show how far earlier attempts got.
 type returning struct {
 	Producer kafka.Producer `json:"producer"`
-	Ends     []kafka.Offset `json:"ends"` // of the source's partitions before the first record
+	Ends     []kafka.Offset `json:"ends"` // the ends of the source's partitions before the first record was sent back
 }
 
 // Back takes the next steps of a return, which moves topics back to the source after their cutover.
@@ -115,7 +115,7 @@ func (c *steps) send(ctx context.Context, status *target.Status, catalog *source
 			return fmt.Errorf("%s has no leader at the source", n)
 		}
 	}
-	if err := c.lift(ctx, topics); err != nil { // first, because a fence can deny the producer ID
+	if err := c.lift(ctx, topics); err != nil { // lift the fence first: it can make the source deny a producer ID
 		return err
 	}
 	if err := c.noteReturn(ctx, topics); err != nil {
@@ -130,7 +130,7 @@ func (c *steps) send(ctx context.Context, status *target.Status, catalog *source
 }
 
 // quiet returns nil once the topics' records and group offsets can no longer change in this
-// cluster, and an error before.
+// cluster, and an error until then.
 func (c *steps) quiet(ctx context.Context, status *target.Status, topics []target.Topic) error {
 	for _, n := range target.PartitionsOf(topics...) {
 		if p, ok := status.Partitions[n]; !ok || p.LastStable < p.End {
@@ -198,7 +198,7 @@ func (c *steps) refence(ctx context.Context, topics []target.Topic) error {
 	if err := c.connect(ctx); err != nil {
 		return err
 	}
-	if _, err := c.source.Catalog(ctx, target.NamesOf(topics)); err != nil { // it checks the cluster's ID
+	if _, err := c.source.Catalog(ctx, target.NamesOf(topics)); err != nil { // Catalog verifies the source's cluster ID
 		return err
 	}
 	var changes []metadata.ChangeLinkedTopic
@@ -247,7 +247,7 @@ func endsOf(t target.Topic, ends map[source.Name]kafka.Offset) []kafka.Offset {
 }
 
 func noteOfEnds(t target.Topic, ends map[source.Name]kafka.Offset) string {
-	note, _ := json.Marshal(endsOf(t, ends)) // only numbers
+	note, _ := json.Marshal(endsOf(t, ends)) // cannot fail: only numbers
 	return string(note)
 }
 
@@ -312,7 +312,7 @@ func (c *steps) noteReturn(ctx context.Context, topics []target.Topic) error {
 	producer := kafka.Producer{ID: kafka.ProducerID(resp.ProducerID), Epoch: kafka.ProducerEpoch(resp.ProducerEpoch)}
 	var changes []metadata.ChangeLinkedTopic
 	for _, t := range topics {
-		note, _ := json.Marshal(returning{producer, endsOf(t, ends)}) // only numbers
+		note, _ := json.Marshal(returning{producer, endsOf(t, ends)}) // cannot fail: only numbers
 		change := target.Noting(t, returnNote, string(note))
 		change.KeepNotes = true // another node may have begun to send
 		changes = append(changes, change)

@@ -52,7 +52,7 @@ func (c *steps) checkReturn(ctx context.Context, img *metadata.Image, topics []t
 }
 
 // grownBeforeReturn describes where other producers have written at the source since the cutover;
-// "" if nowhere. A copy of this cluster counts as such a producer.
+// "" if none has. A copy of this cluster counts as such a producer.
 func (c *steps) grownBeforeReturn(ctx context.Context, img *metadata.Image, topics []target.Topic) (string, error) {
 	ends, err := c.source.Offsets(ctx, source.Latest, target.PartitionsOf(topics...))
 	var where []string
@@ -103,9 +103,9 @@ func (c *steps) checkGroupsThere(ctx context.Context, topics []target.Topic) (st
 	return fmt.Sprintf("the groups %s have members at the source, which would read all returned records again unless you stop them", finding.SomeOf(busy)), err
 }
 
-// checkWriting describes where the source would refuse the link's records; "" if nowhere. A fence
-// hides the login's permissions, so they are inferred from the other ACLs. If that is wrong, the
-// first record is refused, and the fence is restored.
+// checkWriting describes where the source would refuse the link's records; "" if it would accept
+// them all. A fence hides the login's permissions, so they are inferred from the other ACLs. If
+// that is wrong, the first record is refused, and the fence is restored.
 func (c *steps) checkWriting(ctx context.Context, topics []target.Topic) (string, error) {
 	may, err := c.source.Permissions(ctx, target.NamesOf(topics))
 	if err != nil {
@@ -180,14 +180,14 @@ func (c *steps) warnOfSizes(ctx context.Context, topics []target.Topic) error {
 type groupOffset struct {
 	group, metadata string
 	here, there     kafka.Offset
-	share           bool // the start of a share group
-	copied          bool // from the source, which has lost it since
+	share           bool // the offset is the start of a share group
+	copied          bool // the offset was copied from the source, which has since lost it
 }
 
 // ownGroups returns the offsets to commit at the source, ascending in each partition. These are the
-// offsets that clients have committed here, and copied offsets that the source no longer has: it
-// drops a group some days after its last member. Other copied offsets are left out, because they
-// would undo a reset at the source.
+// offsets that clients have committed here, and copied offsets that the source no longer has, since
+// it drops a group some days after the last member has left. Other copied offsets are left out,
+// because they would undo a reset at the source.
 func (c *steps) ownGroups(ctx context.Context, topics []target.Topic) (map[source.Name][]*groupOffset, error) {
 	nodes, err := c.s.Survey(ctx, target.SurveyRequest{Groups: true, Topics: target.NamesOf(topics)})
 	if err != nil {

@@ -30,7 +30,8 @@ import (
 const (
 	// sendBytes limits the batches of a return, unless one record is larger.
 	sendBytes = 512 << 10
-	// rangesMax limits the ranges in a warning. The last one then includes all later ones.
+	// rangesMax limits the ranges in a warning. If there are more, the last range is extended to
+	// cover them.
 	rangesMax = 10
 
 	sizeKey     = "max.message.bytes"
@@ -50,15 +51,15 @@ type sender struct {
 	sent     compare.Cursor // reads the records written to the source since the move back began
 	topic    kafka.TopicID
 	producer kafka.Producer
-	limit    int          // of a batch, in bytes
-	end      kafka.Offset // at the source, after the last record that was placed
-	seen     kafka.Offset // at the source, after the last record of any producer that is known
+	limit    int          // the size limit of a batch, in bytes
+	end      kafka.Offset // the source's offset after the last record known to have arrived there
+	seen     kafka.Offset // the source's offset after the last known record of any producer
 	sequence int32
 	holes    bool           // the source has deleted records that an earlier attempt may have sent
-	groups   []*groupOffset // ascending; those that are not translated yet
+	groups   []*groupOffset // the group offsets that are not translated yet, ascending
 
 	records  int64
-	differs  string            // says where offsets differ first
+	differs  string            // describes the first place where the two clusters' offsets differ
 	foreign  [][2]kafka.Offset // ranges at the source that other producers have written
 	warnings []string
 }
@@ -88,7 +89,7 @@ func (c *steps) sendAll(ctx context.Context, j *job, status *target.Status, cata
 		c.Did = append(c.Did, fmt.Sprintf("returned %s of %s, which ends at offset %d here and at %d at the source; %s",
 			human.Count(d.records, "record"), d.own.Name, d.own.To, d.end, cmp.Or(d.differs, "all records have the same offsets")))
 	}
-	if cleaned, err := c.cleaned(ctx, topics); err != nil { // compaction has gone on meanwhile
+	if cleaned, err := c.cleaned(ctx, topics); err != nil { // compaction has continued meanwhile
 		return err
 	} else if cleaned != "" {
 		c.warn("%s", cleaned)

@@ -33,13 +33,13 @@ type Cutover struct {
 // Producers must not write to both clusters, so a topic is opened here only after the source has
 // stopped changing and the copy is complete. Suppose that both clusters end at offset 1000, but a
 // producer's batch is still being replicated at the source. If the topic were opened now, offset
-// 1000 would be two different records, and the source's one would be lost. So the cutover first
-// fences the source with an ACL, waits until its ends have stood still, and seals the topics, which
-// stops the copying. It compares the ends once more before it opens them.
+// 1000 would be two different records, and the source's record would be lost. So the cutover first
+// fences the source with an ACL, waits until the source's ends stop moving, and seals the topics,
+// which stops the copying. It compares the ends once more before it opens them.
 type cutover struct {
 	*steps
-	// ends are the source's ends at the last check, and still is the time since which they have not
-	// moved.
+	// ends are the source's ends at the last check, and the field still is the time since which
+	// they have not moved.
 	ends   map[source.Name]kafka.Offset
 	still  time.Time
 	waited bool // this call has waited for its second check
@@ -99,7 +99,7 @@ func (c *cutover) next(ctx context.Context) error {
 	case c.DryRun:
 		return c.rehearse(ctx, status, fed, ends)
 	case len(following) > 0:
-		if _, err := c.planFence(ctx, following); err != nil { // a refusal should not follow hours of reading
+		if _, err := c.planFence(ctx, following); err != nil { // check the fence first, so that a refusal does not come after hours of reading
 			return err
 		}
 		if err := c.verifyRest(following, early); err != nil {
@@ -180,7 +180,7 @@ func (c *cutover) drain(ctx context.Context, status *target.Status, topics []tar
 	}
 	err := behind(status, topics, ends)
 	switch sealed := target.InState(topics, metadata.LinkSealed); {
-	case err != nil && len(sealed) > 0: // of an earlier cutover with other topics
+	case err != nil && len(sealed) > 0: // an earlier cutover with other topics has sealed them
 		return c.move(ctx, sealed, metadata.LinkDraining, nil)
 	case err != nil:
 		return err
@@ -247,7 +247,7 @@ func (c *cutover) open(ctx context.Context, status *target.Status, topics []targ
 
 // copyLast copies settings and groups a last time, which may take longer than a call.
 func (c *steps) copyLast(ctx context.Context, status *target.Status, topics []target.Topic) error {
-	if _, err := c.source.Catalog(ctx, target.NamesOf(topics)); err != nil { // it checks the cluster's ID
+	if _, err := c.source.Catalog(ctx, target.NamesOf(topics)); err != nil { // Catalog verifies the source's cluster ID
 		return err
 	}
 	for _, problem := range c.copier().CopySettings(ctx) {
@@ -331,7 +331,7 @@ func (c *cutover) verifyRest(topics []target.Topic, when string) error {
 // rehearse is the dry run of a cutover. It makes the same checks, and reports the steps that would
 // be taken and anything that they would wait for.
 func (c *cutover) rehearse(ctx context.Context, status *target.Status, topics []target.Topic, ends map[source.Name]kafka.Offset) error {
-	if !c.NoVerify && !c.s.jobs.has(c.jobKey(early)) { // a refusal should not follow hours of reading
+	if !c.NoVerify && !c.s.jobs.has(c.jobKey(early)) { // check first, so that a refusal does not come after hours of reading
 		if err := c.foresee(ctx, status, topics, ends); err != nil {
 			return err
 		}
@@ -392,7 +392,7 @@ func (c *cutover) rehearseGroups(ctx context.Context, topics []target.Topic) err
 	if busy := slices.DeleteFunc(slices.Clone(groups), func(g *source.Group) bool { return !g.HasMembers() }); len(busy) > 0 {
 		c.warn("these groups still have members at the source; stop them before the cutover: %s", finding.SomeOf(source.IDsOf(busy)))
 	}
-	// The cutover waits for open transactions before it reads the offsets.
+	// Ignore groups with offsets in open transactions: the real cutover waits for those to end.
 	err = settings.UnreadOf(slices.DeleteFunc(groups, func(g *source.Group) bool { return errors.Is(g.Err, kerr.UnstableOffsetCommit) }))
 	if errors.Is(err, settings.ErrDenied) {
 		return finding.Refusal("%v", err)

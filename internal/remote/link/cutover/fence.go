@@ -23,7 +23,7 @@ type Fence string
 // On a source with allow.everyone.if.no.acl.found, the first ACL on a topic locks out all its
 // readers. FenceAllow keeps their access.
 const (
-	FenceAuto  Fence = "auto"           // as the source needs; none if the source does not permit any
+	FenceAuto  Fence = "auto"           // whichever fence the source needs; none if the source does not permit any
 	FenceDeny  Fence = "deny"           // DENY WRITE for everyone
 	FenceAllow Fence = "deny-and-allow" // also ALLOW ALL for everyone, on topics without ACLs
 	FenceNone  Fence = "none"
@@ -38,7 +38,7 @@ func FenceACLs(topic string, fence Fence) []acl.Rule {
 	deny := acl.Rule{Resource: acl.Topic, Pattern: acl.Literal, Name: topic, Principal: acl.AnyPrincipal, Host: acl.Any, Permission: acl.Deny, Operation: acl.Write}
 	allow := deny
 	allow.Permission, allow.Operation = acl.Allow, acl.All
-	return map[Fence][]acl.Rule{FenceDeny: {deny}, FenceAllow: {allow, deny}}[fence] // readers never lose their access
+	return map[Fence][]acl.Rule{FenceDeny: {deny}, FenceAllow: {allow, deny}}[fence] // ALLOW comes first, so that readers never lose their access
 }
 
 // planFence returns the fence of each topic that lacks one at the source.
@@ -59,7 +59,7 @@ func (c *steps) planFence(ctx context.Context, topics []target.Topic) (plan map[
 	for _, t := range topics {
 		switch covered, fenced := source.Coverage(rules, t.Name); {
 		case fenced:
-		case t.Notes[FenceNote] != "": // only some of its ACLs may exist
+		case t.Notes[FenceNote] != "": // the fence was begun, and some of its ACLs may be missing
 			plan[t.Name] = Fence(t.Notes[FenceNote])
 		default:
 			if plan[t.Name] = FenceDeny; !covered {
@@ -74,7 +74,7 @@ func (c *steps) planFence(ctx context.Context, topics []target.Topic) (plan map[
 		return nil, c.unfenced(err)
 	}
 	fence := c.Fence
-	if len(bare) > 0 && fence != FenceAllow && topics[0].State.Fed() { // a return restores the fence that it had removed
+	if len(bare) > 0 && fence != FenceAllow && topics[0].State.Fed() { // a move back to the source restores the fence that it had removed
 		if fence, err = c.fenceOfBare(ctx, rules, bare); err != nil {
 			return nil, err
 		}
@@ -201,7 +201,7 @@ func (c *steps) unfence(ctx context.Context, topics []target.Topic) error {
 	if err := c.connect(ctx); err != nil {
 		return err
 	}
-	if _, err := c.source.Catalog(ctx, names); err != nil { // it checks the cluster's ID
+	if _, err := c.source.Catalog(ctx, names); err != nil { // Catalog verifies the source's cluster ID
 		return err
 	}
 	resp, verb := kmsg.NewPtrDeleteACLsResponse(), "removed"
@@ -236,7 +236,7 @@ func (c *steps) noteIgnoredFences(ctx context.Context, topics []target.Topic) {
 	if len(topics) == 0 {
 		return
 	}
-	may, _ := c.source.Permissions(ctx, target.NamesOf(topics)) // the watch of open topics finds records that get past the fence
+	may, _ := c.source.Permissions(ctx, target.NamesOf(topics)) // on an error, the watch of open topics still finds records that get past the fence
 	if passed := slices.DeleteFunc(target.NamesOf(topics), func(name string) bool { return !may[name].Has(acl.Write) }); len(passed) > 0 {
 		c.warn("the link's own login still may write at the source, so the fence does not stop clients like it, "+
 			"such as super users: %s", finding.Some(passed))

@@ -60,7 +60,7 @@ type abortRequest struct {
 }
 
 type abortResponse struct {
-	Aborted []string `json:"aborted"` // for people
+	Aborted []string `json:"aborted"` // descriptions of the aborted transactions, for the operator
 }
 
 var abortRPC = peer.RPC[*abortRequest, *abortResponse]{Method: peer.LinkAbort, Request: peer.JSON[abortRequest](), Response: peer.JSON[abortResponse]()}
@@ -137,7 +137,7 @@ func (s *Runner) serveAbort(ctx context.Context, _ peer.Identity, r *abortReques
 	if p == nil || t == nil || t.State != metadata.LinkSealed {
 		return nil, kafka.ErrNotLeaderOrFollower
 	}
-	end := p.LogEnd() // before the producers: of two calls at once, the later append fails
+	end := p.LogEnd() // read the end before the producers, so that the later of two concurrent appends fails
 	producers, err := p.Producers()
 	if err != nil {
 		return nil, err
@@ -176,7 +176,7 @@ func knownEnds(img *metadata.Image, t target.Topic) (ends []kafka.Offset, ok boo
 	return ends, true
 }
 
-// Growth returns a sentence for each open topic that has grown at the source.
+// Growth returns a message for each cut-over topic that has received new records at the source.
 func Growth(ctx context.Context, src *source.Client, img *metadata.Image, topics []target.Topic) (grown []string, err error) {
 	if len(topics) == 0 {
 		return nil, nil
@@ -187,7 +187,7 @@ func Growth(ctx context.Context, src *source.Client, img *metadata.Image, topics
 	}
 	var names []source.Name
 	for _, t := range topics {
-		if there := catalog.Topics[t.Name]; there != nil && there.Err == nil { // it may be deleted by now
+		if there := catalog.Topics[t.Name]; there != nil && there.Err == nil { // the source's topic may be deleted by now
 			for i := range there.Partitions {
 				names = append(names, source.Name{Topic: t.Name, Index: int32(i)})
 			}

@@ -46,14 +46,14 @@ func NewRunner(c *target.Cluster) *Runner {
 // the step is StepDone.
 type Request struct {
 	Link   string
-	Topics []string // for Verify, all if it is empty
+	Topics []string // for Verify, an empty list means all topics
 	User   string   // the principal whose permissions Call has
 	Call   compare.Call
 	// MayRead returns why User cannot read a topic here. It is valid only during the call.
 	MayRead func(topic string) error
 	DryRun  bool
 	Run     string // Progress.Run of the previous call
-	Cancel  bool   // Cutover and Back: return to the state before
+	Cancel  bool   // for Cutover and Back: undo the step and return to the previous state
 	// Force lets Cutover proceed without the source, and abort open transactions. It lets Back
 	// proceed despite the harm that checkReturn finds.
 	Force bool
@@ -82,12 +82,12 @@ const (
 type Progress struct {
 	Step     Step
 	Waits    string   // why the step is not complete
-	Did      []string // the changes of this call; in a dry run, those that would follow
+	Did      []string // the changes that this call made; in a dry run, those that it would make
 	Warnings []string
-	Bytes    int64 // that the step has read so far
+	Bytes    int64 // the bytes that the step has read so far
 	Run      string
 
-	Compared []compare.Result // of a verification that has ended
+	Compared []compare.Result // the results of a finished verification
 	Cutovers []Cutover
 }
 
@@ -139,8 +139,8 @@ func (s *Runner) advance(ctx context.Context, r Request, next func(*steps, conte
 	}
 }
 
-// leftBehind describes the changes made so far and the state they leave. It is appended to a
-// refusal, which is returned instead of the call's progress.
+// leftBehind describes the changes made so far and the state they leave. The text is appended to
+// the error when a step is refused, because the caller then gets no Progress.
 func (c *steps) leftBehind() (said string) {
 	if c.Did != nil && !c.DryRun {
 		said = ". Done so far: " + strings.Join(c.Did, "; ")
@@ -157,8 +157,8 @@ func (c *steps) leftBehind() (said string) {
 }
 
 // uncancelled returns an error if the command was cancelled since its first call; the repeated
-// calls would otherwise start it again. waiting are the topics in the command's starting state. The
-// request's field Run identifies their state at the first call.
+// calls would otherwise start it again. waiting are the topics in the command's starting state.
+// Request.Run identifies the state that they had at the first call.
 func (c *steps) uncancelled(waiting []target.Topic) error {
 	fields := make([]string, 0, 2*len(waiting))
 	for _, t := range waiting {
@@ -215,7 +215,8 @@ func (c *steps) topics(img *metadata.Image) (all []target.Topic, err error) {
 	return all, nil
 }
 
-// look returns the status of the link, and the topics of the request in its image.
+// look returns the status of the link, and the request's topics according to that status's metadata
+// image.
 func (c *steps) look(ctx context.Context) (*target.Status, []target.Topic, error) {
 	if err := c.s.Store.Barrier(ctx); err != nil { // another node may have taken the last step
 		return nil, nil, fmt.Errorf("reach the controller: %w", err)

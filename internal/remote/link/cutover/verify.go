@@ -24,15 +24,15 @@ import (
 // partitionsAtOnce is the number of partitions that a job reads at a time.
 const partitionsAtOnce = 4
 
-// verifiedNote is the key of the topic's note that holds the type verified as JSON.
+// verifiedNote is the key of the topic's note that holds a value of type verified, as JSON.
 const verifiedNote = "verified"
 
 // verified records how far a topic was found equal to its source, so that a cutover reads only the
 // rest.
 type verified struct {
-	To []kafka.Offset `json:"to"` // by partition
-	// Stopped is the last time that a partition was stopped or resumed by an operator. If it has
-	// changed, records may have been replaced since the verification.
+	To []kafka.Offset `json:"to"` // how far each partition is verified
+	// Stopped is the last time that a partition was stopped, or was resumed by an operator. If it
+	// has changed, records may have been replaced since the verification.
 	Stopped time.Time `json:"stopped"`
 }
 
@@ -65,7 +65,7 @@ func (s *Runner) Verify(ctx context.Context, r Request) (*Progress, error) {
 	})
 }
 
-// verify returns errRuns until Compared has the results.
+// verify runs the comparison as a job. It returns errRuns until Progress.Compared has the results.
 func (c *steps) verify(key string, topics []string, again compare.Depth) error {
 	return c.await(key, func(ctx context.Context, own *steps, j *job) error {
 		own.Topics = topics

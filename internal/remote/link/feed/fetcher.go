@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	// passPause is the least time between two passes of the fetcher over all partitions.
+	// passPause is the minimum time between two passes of the fetcher over all partitions.
 	passPause = 50 * time.Millisecond
 	// idlePause is the time between two passes while all partitions are being fetched.
 	idlePause = time.Minute
@@ -27,8 +27,9 @@ const (
 	reportsMax = 1000
 )
 
-// Fetcher assigns the partitions of one link that this node leads to sessions. A session gives a
-// partition back after any error, and the fetcher compares it with the source again.
+// Fetcher copies the partitions of one link that this node leads, by assigning them to fetch
+// sessions. A session gives a partition back after any error, and the fetcher compares it with the
+// source again.
 type Fetcher struct {
 	s       *target.Cluster
 	link    *metadata.Link
@@ -36,7 +37,7 @@ type Fetcher struct {
 	speed   speedometer
 	wake    chan struct{}
 	limiter pace.Limiter
-	working sync.WaitGroup // sessions and trims
+	working sync.WaitGroup // the goroutines of sessions and trims
 	// adopted is the last image that adopt has applied completely. Only run uses it.
 	adopted *metadata.Image
 
@@ -44,9 +45,9 @@ type Fetcher struct {
 		sync.Mutex
 		partitions map[kafka.TopicPartition]*partition
 		sessions   map[kafka.BrokerID]*session
-		rate       pace.Rate // this node's share
+		rate       pace.Rate // this node's share of the link's rate limit
 		trims      int
-		bytes      int64 // appended
+		bytes      int64 // bytes appended so far
 	}
 }
 
@@ -83,8 +84,8 @@ func (f *Fetcher) Run(ctx context.Context, src *source.Client) {
 	}
 }
 
-// adopt makes the partitions match the image. The result is false if a replica has not applied the
-// image yet.
+// adopt makes the fetcher's set of partitions match the image. The result is false if a replica has
+// not applied the image yet.
 func (f *Fetcher) adopt(img *metadata.Image) (complete bool) {
 	complete = true
 	led, leaders := map[kafka.TopicPartition]*partition{}, map[kafka.BrokerID]bool{}
@@ -361,7 +362,7 @@ func (m *speedometer) read() target.Speed {
 	return target.Speed{Copied: (last.copied - first.copied) / span, Growth: (last.grown - first.grown) / span}
 }
 
-// offsetBytesLocked returns the average size of an offset in all partitions.
+// offsetBytesLocked returns the average bytes per offset over all partitions.
 func (f *Fetcher) offsetBytesLocked() float64 {
 	var bytes, offsets int64
 	for _, p := range f.mu.partitions {

@@ -34,11 +34,11 @@ type partition struct {
 	// The remaining fields are guarded by fetcher.mu.
 	fetchState *fetchState          // nil while no session fetches the partition
 	busy       bool                 // a trim is running
-	report     *metadata.LinkReport // for the controller; the partition waits for the result
+	report     *metadata.LinkReport // a report to send to the controller; the partition waits for the result
 	beginAt    kafka.Offset         // where a trim must move the log's start; see mustBegin
 	outside    bool                 // the source has answered OFFSET_OUT_OF_RANGE
-	fresh      bool                 // this fetcher has seen its creation, and has not fetched it yet
-	fails      int                  // in a row
+	fresh      bool                 // this fetcher saw the partition being created, and has not fetched it yet
+	fails      int                  // consecutive failures
 	retryAt    time.Time
 	waits      string // why the partition makes no progress
 
@@ -48,8 +48,8 @@ type partition struct {
 	trimTo kafka.Offset
 	// synced is the latest time at which this log is known to have had all of the source's records.
 	synced time.Time
-	// mark is the source's end at an earlier time. When the log reaches that end, synced advances
-	// to that time.
+	// mark holds the source's end at an earlier time, with that time. When the log reaches that
+	// end, synced advances to that time.
 	mark struct {
 		end kafka.Offset
 		at  time.Time
@@ -84,7 +84,7 @@ type fetchState struct {
 	// then nil.
 	last    record.Batch
 	doubted bool // the last response was NOT_LEADER_OR_FOLLOWER
-	empty   int  // responses without records since the last one with some of this partition
+	empty   int  // consecutive responses without records of this partition
 }
 
 func (p *partition) feed() replica.Feed { return p.Feed(p.epoch) }
@@ -161,7 +161,7 @@ func (t *fetchState) lost(from, to kafka.Offset) *metadata.LinkReport {
 	return r
 }
 
-// skip makes the log end at a later offset, below which the caller then deletes everything.
+// skip advances the log's end to the offset to. The caller then deletes everything below it.
 //
 // The markers of open transactions may be among the skipped offsets, so ABORT markers take their
 // place. They apply only to records that are deleted: if such a transaction goes on at the source,

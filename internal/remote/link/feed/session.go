@@ -22,7 +22,8 @@ import (
 )
 
 const (
-	// fetchWait is how long the source holds a fetch without records. New partitions wait for it.
+	// fetchWait is how long the source holds a fetch without records. A partition that joins the
+	// session may wait this long for its first fetch.
 	fetchWait = 500 * time.Millisecond
 	// The size of a fetch response is linkBytes divided by the number of the link's sessions on
 	// this node, but stays between the following two constants. A session holds at most three
@@ -42,7 +43,7 @@ const (
 
 // session fetches from one broker of the source, in a fetch session (KIP-227): requests and
 // responses name only the partitions that have changed. One goroutine fetches while a second one
-// appends the previous response. The fields from states on are guarded by fetcher.mu.
+// appends the previous response. The field states and those after it are guarded by fetcher.mu.
 type session struct {
 	f      *Fetcher
 	source *source.Client
@@ -50,13 +51,13 @@ type session struct {
 
 	states  map[source.Name]*fetchState
 	names   map[kafka.TopicID]string
-	changed map[source.Name]*fetchState   // since the last request
-	removed map[source.Name]kafka.TopicID // likewise
-	known   map[source.Name]*fetchState   // for which the source has an offset
-	behind  map[source.Name]*fetchState   // compacted, and below the source's end
-	id      int32                         // 0 if the source has no session
-	epoch   int32                         // of the next request
-	byName  bool                          // a topic has no ID
+	changed map[source.Name]*fetchState   // partitions changed since the last request
+	removed map[source.Name]kafka.TopicID // partitions removed since the last request
+	known   map[source.Name]*fetchState   // partitions whose fetch offset the source knows
+	behind  map[source.Name]*fetchState   // compacted partitions that have not reached the source's end
+	id      int32                         // the fetch session's ID; 0 if the source has no session
+	epoch   int32                         // the session epoch of the next request
+	byName  bool                          // fetch by topic name, because a topic has no ID
 	// answered is the start time of the last request that got a response.
 	answered time.Time
 }
@@ -135,7 +136,7 @@ func (s *session) run(ctx context.Context) {
 		}
 		f.limiter.Reserve(f.now(), rate, float64(size))
 		pause := f.limiter.Delay(f.now(), rate)
-		if size == 0 && err == nil { // for sources that do not wait
+		if size == 0 && err == nil { // some sources respond at once instead of waiting for records
 			pause = max(pause, passPause-f.now().Sub(began))
 		}
 		if pause > 0 {
@@ -189,7 +190,8 @@ func (s *session) request() kmsg.Request {
 	return req
 }
 
-// continueLocked notes the source's session. The result is false if the response has no content.
+// continueLocked records the ID and epoch of the source's fetch session. The result is false if the
+// response has no content.
 func (s *session) continueLocked(resp *kmsg.FetchResponse) (bool, error) {
 	err := kerr.ErrorForCode(resp.ErrorCode)
 	if errors.Is(err, kerr.FetchSessionIDNotFound) || errors.Is(err, kerr.InvalidFetchSessionEpoch) {
@@ -241,7 +243,7 @@ type arrived struct {
 	*kmsg.FetchResponseTopicPartition
 	id        kafka.TopicID
 	topic     string
-	batches   []byte // complete, and of format 2
+	batches   []byte // only complete batches, all in message format 2
 	converted int
 	err       error
 }
@@ -398,7 +400,7 @@ func (t *fetchState) take(batches []byte, now time.Time) (log.CompactedRange, *m
 			t.last = nil
 		}
 		switch {
-		case b.NextOffset() <= r.From && r.Batches == nil: // the log has it
+		case b.NextOffset() <= r.From && r.Batches == nil: // the log already has the batch
 			rest = rest[len(b):]
 			continue
 		case b.BaseOffset() < r.Next && b.Count() == 0 && r.Batches == nil: // an empty batch that spans compacted offsets

@@ -19,7 +19,7 @@ type Severity string
 
 // The severities.
 const (
-	Blocker Severity = "error"   // the topics cannot move like this
+	Blocker Severity = "error"   // the topics cannot be migrated until this is fixed
 	Warning Severity = "warning" // clients may notice, unless the operator acts
 	Notice  Severity = "note"    // a difference by design
 )

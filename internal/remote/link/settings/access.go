@@ -20,7 +20,8 @@ import (
 	"chronik/internal/remote/link/target"
 )
 
-// aclsMax limits the ACLs that narrowing may produce to the most that the metadata can hold.
+// aclsMax limits the ACLs that result from narrowing wide ACLs to single names. It is the most that
+// the metadata can hold.
 const aclsMax = 100_000
 
 func (c *Copier) copyACLs(ctx context.Context, _ *Ownership) (finding.List, error) {
@@ -30,7 +31,7 @@ func (c *Copier) copyACLs(ctx context.Context, _ *Ownership) (finding.List, erro
 	} else if err != nil {
 		return Unreadable(source.PartACLs, err), nil
 	}
-	e := NewOwnership(c.Store.Image(), c.Link, nil) // after reading the ACLs, so that it knows every cutover whose fence they include
+	e := NewOwnership(c.Store.Image(), c.Link, nil) // built after the ACLs were read, so that it knows every cutover whose fence they include
 	p, err := c.PlanACLs(ctx, e, theirs, nil)
 	if err != nil {
 		return nil, err
@@ -99,7 +100,7 @@ func (p *ACLPlan) want(r acl.Rule) {
 
 func (p *ACLPlan) follow(theirs []acl.Rule) error {
 	there := map[acl.Rule]bool{}
-	wide := map[acl.Rule][]acl.Rule{} // by their grantOf
+	wide := map[acl.Rule][]acl.Rule{} // the wide ACLs, keyed by grantOf
 	for _, r := range theirs {
 		if there[r] = true; isWide(r) {
 			wide[grantOf(r)] = append(wide[grantOf(r)], r)
@@ -139,8 +140,9 @@ func (p *ACLPlan) follow(theirs []acl.Rule) error {
 // add adds an ACL that this cluster lacks, narrowed if necessary to the linked topics and groups.
 func (p *ACLPlan) add(r acl.Rule) {
 	const shared = "they would apply to this cluster's own "
-	// A first wide ACL could lock out this cluster's own clients. They may use names that the link
-	// cannot know: transactional IDs, and groups that have no offsets yet.
+	// If a wide ACL is the first one on a resource, it could lock out this cluster's own clients.
+	// They may use names that the link cannot know: transactional IDs, and groups that have no
+	// offsets yet.
 	locks := p.lockable && p.shared() && isWide(r)
 	switch of := map[acl.Resource]Names{acl.Topic: p.Topics, acl.Group: p.groups}[r.Resource]; {
 	case len(source.Covered(r, of.own)) > 0, locks && r.Resource == acl.Group:
@@ -238,7 +240,7 @@ type quotas map[metadata.QuotaEntity]map[string]float64
 func (c *Copier) ReadQuotas(ctx context.Context, left finding.Tally) (quotas, error) {
 	ctx, cancel := context.WithTimeout(ctx, source.RequestMax)
 	defer cancel()
-	resp, err := kmsg.NewPtrDescribeClientQuotasRequest().RequestWith(ctx, c.Source.Client) // no filter matches all
+	resp, err := kmsg.NewPtrDescribeClientQuotasRequest().RequestWith(ctx, c.Source.Client) // a request without a filter matches all quotas
 	if err == nil {
 		err = kerr.ErrorForCode(resp.ErrorCode)
 	}

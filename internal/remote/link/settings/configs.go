@@ -31,8 +31,8 @@ var keptKeys = []string{
 const (
 	beforeKey = "message.timestamp.before.max.ms"
 	afterKey  = "message.timestamp.after.max.ms"
-	// differenceKey replaces both of these keys before Kafka 3.6, and provides their default until
-	// Kafka 4.
+	// Before Kafka 3.6, differenceKey takes the place of both keys above. Until Kafka 4, it
+	// provides their default.
 	differenceKey = "message.timestamp.difference.max.ms"
 	// configNote holds the configuration that the link last applied to a topic, as JSON.
 	configNote = "config"
@@ -55,7 +55,7 @@ func ownKey(key string) string {
 	return ""
 }
 
-// translated returns the source's values in the terms of this cluster.
+// translated converts the source's topic configuration to this cluster's keys and values.
 func translated(c source.Config) map[string]string {
 	const unlimited = "9223372036854775807"
 	values := map[string]string{"retention.ms": "-1", "retention.bytes": "-1", "cleanup.policy": "delete"} // for sources that do not show these keys
@@ -132,7 +132,7 @@ func fitTiering(values map[string]string) {
 }
 
 func noteOf(values map[string]string) string {
-	text, _ := json.Marshal(values) // strings
+	text, _ := json.Marshal(values) // cannot fail: only strings
 	return string(text)
 }
 

@@ -27,8 +27,9 @@ type Copier struct {
 	*target.Cluster
 	Link   *metadata.Link
 	Source *source.Client
-	due    map[string]time.Time // by part
-	// groups has a hash of each group's offsets that are copied completely.
+	due    map[string]time.Time // when each part is to be copied next
+	// groups has a hash of each group's offsets, for the groups whose offsets are copied
+	// completely.
 	groups      map[string]uint64
 	groupsSince time.Time // when groups was last empty
 	Registry    Registry
@@ -50,7 +51,7 @@ var copiedParts = []struct {
 	{source.PartGroups, (*Copier).copyGroups},
 	{source.PartACLs, (*Copier).copyACLs},
 	{source.PartQuotas, (*Copier).copyQuotas},
-	{LeftGroups, (*Copier).nameGroupsLeft}, // at its own pace, so that the offsets do not wait for it
+	{LeftGroups, (*Copier).nameGroupsLeft}, // a part of its own, so that copying offsets does not wait for it
 }
 
 // CopyDue copies the parts that are due, and passes each result to done. The caller has checked the
@@ -101,9 +102,9 @@ func (c *Copier) CopySettings(ctx context.Context) (problems []string) {
 // out and reported.
 type Ownership struct {
 	Image  *metadata.Image
-	link   *metadata.Link // as in img, if it exists
+	link   *metadata.Link // the link as img has it, if it exists there
 	Topics Names
-	groups Names // only after addGroups
+	groups Names // set by addGroups
 	// moved is true once the cutover of any topic has begun. From then on, something that
 	// disappears at the source may have been removed by an operator who is shutting the source
 	// down.
@@ -156,7 +157,7 @@ type ledger map[[8]byte]bool
 
 func (e *Ownership) ledger(kind string) ledger {
 	l := ledger{}
-	all, _ := base64.RawStdEncoding.DecodeString(e.link.Options[metadata.LinkCopiedPrefix+kind]) // from String
+	all, _ := base64.RawStdEncoding.DecodeString(e.link.Options[metadata.LinkCopiedPrefix+kind]) // cannot fail: ledger.String has encoded it
 	for ; len(all) >= 8; all = all[8:] {
 		l[[8]byte(all)] = true
 	}

@@ -26,7 +26,8 @@ import (
 )
 
 const (
-	// offsetsPerCall is the number of offsets after which a call to a coordinator is full.
+	// offsetsPerCall is the number of offsets after which no more groups are added to a call to a
+	// coordinator.
 	offsetsPerCall = 2000
 	// lastCopyTries is the number of attempts at a cutover's last copy of offsets. With their
 	// pauses, they outlast an election.
@@ -247,7 +248,7 @@ type groupResult struct {
 	Ahead []string `json:"ahead,omitempty"`
 	Error string   `json:"error,omitempty"`
 
-	partial bool // an offset was cut at the end of the copy, or left out
+	partial bool // an offset was lowered to the end of the copied records, or left out
 	// belowStart has the partitions in which the group is behind the log's start, with that start.
 	belowStart []source.Offset
 }
@@ -294,7 +295,8 @@ func (c *Copier) commitOffsets(ctx context.Context, img *metadata.Image, groups 
 	return results, nil
 }
 
-// clamp lowers offsets to the ends of the copied logs. A consumer beyond the end would be reset.
+// clamp lowers offsets to the ends of the copied logs. A consumer with an offset beyond the end
+// would fall back to auto.offset.reset.
 func clamp(g *source.Group, img *metadata.Image, status *target.Status) (r groupResult) {
 	kept := g.Offsets[:0]
 	for _, o := range g.Offsets {
@@ -405,7 +407,7 @@ func (c *Copier) WhyRefused(g *source.Group, topics []string, nodes *target.Surv
 		case !source.Contains(topics, o.Topic):
 		case otherType:
 			return "this cluster has a group of that name and of another type; delete it with `chronik group delete`"
-		case len(o.Metadata) > limit && len(utf16.Encode([]rune(string(o.Metadata)))) > limit: // Kafka counts as Java does
+		case len(o.Metadata) > limit && len(utf16.Encode([]rune(string(o.Metadata)))) > limit: // Kafka counts UTF-16 code units, as Java does
 			return "the metadata of their offsets exceed this cluster's offset.metadata.max.bytes"
 		}
 	}

@@ -12,7 +12,8 @@ import (
 	"chronik/internal/remote/link/target"
 )
 
-// Pseudo-parts under which the status lists the topics and groups that are not selected.
+// The status lists unselected topics and groups under these names, as if they were parts that a
+// link copies.
 const (
 	LeftTopics = "names of topics"
 	LeftGroups = "names of groups"

@@ -18,7 +18,7 @@ import (
 	"chronik/internal/remote/link/target"
 )
 
-// SchemasTooLarge says why large schemas are not copied, and what to do.
+// SchemasTooLarge is the text that says why large schemas are not copied, and what to do.
 const SchemasTooLarge = "they, or schemas that they refer to, exceed max.message.bytes of this cluster's topic _schemas; raise it"
 
 // Registry has the source's schemas, as read from its registry's topic so far.
@@ -139,7 +139,7 @@ func (r *Registry) apply(codecs *record.Codecs, p rangeread.Result) (err error) 
 }
 
 // OwnSchemas names the schemas of this cluster that the source is not known to have. m compares the
-// two registries; it is nil if the source's cannot be read.
+// two registries; it is nil if the source's registry cannot be read.
 func (c *Copier) OwnSchemas(ctx context.Context) (m *schemas.Merger, own []string, err error) {
 	theirs := schemas.NewForeign(source.ScopeOf(c.Link).RegistryContext())
 	if !source.ScopeOf(c.Link).Skips(source.PartSchemas) {

@@ -20,7 +20,8 @@ import (
 // For a share group, the link copies only the start offsets. Kafka's API does not show which later
 // records are finished, so those are delivered again.
 
-// WithoutShares removes the share groups if the cluster's level has none, and names them.
+// WithoutShares removes the share groups from groups if the cluster's level does not support them,
+// and adds their names to left.
 func WithoutShares(img *metadata.Image, groups []*source.Group, left finding.Tally) []*source.Group {
 	err := group.CheckShares(img)
 	return slices.DeleteFunc(groups, func(g *source.Group) bool {
@@ -31,7 +32,7 @@ func WithoutShares(img *metadata.Image, groups []*source.Group, left finding.Tal
 	})
 }
 
-// shareCopy returns the starts of a share group for its coordinator.
+// shareCopy returns the start offsets of a share group, in the form that its coordinator takes.
 func (s coordinatorSide) shareCopy(call *offsetsCall, g target.GroupOffsets, current func(kafka.TopicID) bool) *group.ShareCopy {
 	r := &group.ShareCopy{Group: string(g.ID), Linked: true, Current: current}
 	for _, o := range g.Offsets {
@@ -71,13 +72,13 @@ func (c *Copier) copyShareKeys(ctx context.Context, groups []*source.Group, left
 // first fetch here would otherwise skip the records written since the cutover.
 func (c *Copier) startAtEnds(img *metadata.Image, groups []*source.Group) {
 	for _, g := range groups {
-		own := c.Store.Image().Config(metadata.Resource{Type: metadata.GroupResource, Name: g.ID}) // newer than img
+		own := c.Store.Image().Config(metadata.Resource{Type: metadata.GroupResource, Name: g.ID}) // read the current image, which may be newer than img
 		if keys := c.Config.Load().ResolveShareGroup(own); keys.ResetEarliest || keys.ResetByDuration {
 			continue
 		}
 		for _, o := range g.Unstarted {
 			if img.LinkedTopic(img.Topic(o.Topic).ID).State == metadata.LinkSealed {
-				o.Offset, o.Initial = math.MaxInt64, true // clamp lowers it
+				o.Offset, o.Initial = math.MaxInt64, true // clamp lowers the offset to the log's end
 				g.Offsets = append(g.Offsets, o)
 			}
 		}

@@ -26,8 +26,8 @@ type Plan struct {
 	// Findings concern the other parts that the link copies. Only Put sets them.
 	Findings []finding.Finding
 
-	Configs map[string]source.Config // of the new topics
-	Left    finding.Tally            // the keys that are not copied
+	Configs map[string]source.Config // the configurations of the new topics
+	Left    finding.Tally            // the configuration keys that are not copied
 }
 
 // NotCreated begins the text of a problem that appears only when a plan is carried out.
@@ -68,7 +68,7 @@ func (c *Copier) Discover(ctx context.Context) (problems []string, left finding.
 			return nil
 		})
 	}
-	_ = group.Wait() // see errs
+	_ = group.Wait() // the errors are in errs
 	for i, err := range errs {
 		switch f := plan.Follow[i]; {
 		case err == nil && f.Replaces != nil:
@@ -136,8 +136,8 @@ func (c *Copier) Plan(ctx context.Context, catalog *source.Catalog) (*Plan, erro
 	return plan, nil
 }
 
-// lacks reports whether this cluster lacks a topic of the source, or partitions of it. taken is the
-// result of inTheWay.
+// lacks reports whether this cluster lacks a topic of the source, or some of its partitions. taken
+// is the result of inTheWay.
 func lacks(img *metadata.Image, l *metadata.Link, here *metadata.Topic, there *source.Topic, taken map[kafka.TopicID]error) (lacks bool, problem string) {
 	if here != nil {
 		if t := img.LinkedTopic(here.ID); t != nil && t.Link == l.Name {
@@ -192,8 +192,9 @@ var (
 		"it can check that only while all replicas of the topic are in sync and their leaders respond")
 )
 
-// emptiness returns, for each topic, nil if its leaders in the image's epochs confirm that it has
-// never had a record. It briefly waits for leaders that are starting an epoch.
+// emptiness checks whether topics have never had a record. A topic's result is nil if its leaders
+// confirm that, in the leader epochs that img has. It briefly waits for leaders that are starting
+// an epoch.
 func (c *Copier) emptiness(ctx context.Context, img *metadata.Image, ids []kafka.TopicID) map[kafka.TopicID]error {
 	results := map[kafka.TopicID]error{}
 	for began := c.Clock.Now(); len(ids) > 0; {
@@ -288,7 +289,7 @@ func (c *Copier) claim(ctx context.Context, plan *Plan) error {
 	return nil
 }
 
-// Release ends the claims of a link.
+// Release ends the link's claims on local topics, so that clients can use them again.
 func (c *Copier) Release(ctx context.Context) error {
 	if l := c.Store.Image().Link(c.Link.Name); l == nil || l.Options[metadata.LinkClaimsOption] == "" {
 		return nil

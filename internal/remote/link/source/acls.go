@@ -63,7 +63,8 @@ func Covered(r acl.Rule, sorted []string) []string {
 
 func appliesTo(r acl.Rule, topic string) bool { return len(Covered(r, []string{topic})) > 0 }
 
-// Coverage reports whether any ACL applies to a topic, and whether one of them is a fence.
+// Coverage reports whether any ACL applies to a topic, and whether one of them is a fence, which
+// denies writes to everyone.
 func Coverage(rules []acl.Rule, topic string) (covered, fenced bool) {
 	for _, r := range rules {
 		if appliesTo(r, topic) {
@@ -126,8 +127,8 @@ type Permissions int32
 // Has reports whether an operation is permitted.
 func (p Permissions) Has(o acl.Operation) bool { return p&(1<<o) != 0 }
 
-// Permissions returns the login's permissions on the topics, or with nil on all. It omits topics
-// for which the source does not report them, as before Kafka 2.3.
+// Permissions returns the login's permissions on the topics, or on all topics if topics is nil. It
+// omits topics for which the source does not report them, as before Kafka 2.3.
 func (s *Client) Permissions(ctx context.Context, topics []string) (map[string]Permissions, error) {
 	req := kmsg.NewPtrMetadataRequest()
 	req.AllowAutoTopicCreation, req.IncludeTopicAuthorizedOperations = false, true

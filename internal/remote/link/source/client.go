@@ -77,7 +77,7 @@ func withTLS(dial Dial, conf *tls.Config) Dial {
 		named.ServerName, _, _ = net.SplitHostPort(address) // Dial has accepted the address
 		secure := tls.Client(conn, named)
 		if err := secure.HandshakeContext(ctx); err != nil {
-			_ = conn.Close() // the handshake has the error
+			_ = conn.Close() // report the handshake's error, not this one
 			return nil, fmt.Errorf("TLS with %s: %w", address, err)
 		}
 		return secure, nil
@@ -90,7 +90,7 @@ type Catalog struct {
 	Brokers   int
 	// FirstBroker is the ID of one of the brokers.
 	FirstBroker int32
-	Addresses   []string // of all brokers
+	Addresses   []string // the addresses of all brokers
 	Topics      map[string]*Topic
 }
 
@@ -110,8 +110,8 @@ type Partition struct {
 	LeaderEpoch kafka.LeaderEpoch // negative if the source does not say
 }
 
-// Catalog returns the named topics, or with nil all that the login may describe. It fails if
-// another cluster than the link's responds.
+// Catalog returns the named topics; if topics is nil, all topics that the login may describe. It
+// fails if the cluster that responds is not the link's source.
 func (s *Client) Catalog(ctx context.Context, topics []string) (*Catalog, error) {
 	ctx, cancel := context.WithTimeout(ctx, RequestMax)
 	defer cancel()
@@ -173,7 +173,7 @@ type Name struct {
 
 func (n Name) String() string { return fmt.Sprintf("%s-%d", n.Topic, n.Index) }
 
-// Positions for Source.Offsets.
+// Special values for the position argument of Client.Offsets.
 const (
 	Latest   int64 = -1
 	Earliest int64 = -2
@@ -199,7 +199,7 @@ func (s *Client) Settled(ctx context.Context, partitions []Name, ends map[Name]k
 			return fmt.Errorf("%s has records from offset %d on that the source's replicas have not committed yet", n, ends[n])
 		}
 	}
-	if e, ok := errors.AsType[*kerr.Error](err); ok && !e.Retriable { // the source does not answer debugging clients
+	if e, ok := errors.AsType[*kerr.Error](err); ok && !e.Retriable { // the source refuses requests with the debugging replica ID
 		return nil
 	}
 	return err
@@ -259,7 +259,8 @@ func (s *Client) Versions(ctx context.Context) (*kversion.Versions, error) {
 // service with its own administration.
 var ErrNoAPI = errors.New("the source does not support the request")
 
-// WhyFailed adds the missing permission or unsupported request to an error.
+// WhyFailed adds the cause to an error: the permission that is missing, or the request that the
+// source does not support.
 func (s *Client) WhyFailed(ctx context.Context, key kmsg.Key, right string, err error) error {
 	if errors.Is(err, kerr.ClusterAuthorizationFailed) {
 		return fmt.Errorf("the login lacks %s on the source's cluster", right)

@@ -17,7 +17,7 @@ import (
 
 // Config is the configuration of a topic of the source.
 type Config struct {
-	Values map[string]string // the effective ones
+	Values map[string]string // the effective values, including defaults
 	Set    []string          // the keys that are set on the topic itself
 	Err    error
 }
@@ -27,8 +27,8 @@ func (c Config) Tiered() bool {
 	return c.Values[metadata.RemoteStorageKey] == "true" || c.Values["confluent.tier.enable"] == "true" || c.Values["redpanda.remote.write"] == "true"
 }
 
-// TopicConfigs returns the configurations of topics. Each has an entry; it is empty if the source
-// lacks DescribeConfigs.
+// TopicConfigs returns the configurations of topics. Every topic has an entry, which is empty if
+// the source does not support DescribeConfigs.
 func (s *Client) TopicConfigs(ctx context.Context, topics []string) (map[string]Config, error) {
 	ctx, cancel := context.WithTimeout(ctx, RequestMax)
 	defer cancel()
@@ -66,7 +66,8 @@ func (s *Client) TopicConfigs(ctx context.Context, topics []string) (map[string]
 	return all, nil
 }
 
-// describeConfig returns the configuration of one resource: the given keys, or with nil all.
+// describeConfig returns the configuration of one resource: the given keys, or all keys if keys is
+// nil.
 func (s *Client) describeConfig(ctx context.Context, kind kmsg.ConfigResourceType, name string, keys []string) ([]kmsg.DescribeConfigsResponseResourceConfig, error) {
 	req := kmsg.NewPtrDescribeConfigsRequest()
 	req.Resources = []kmsg.DescribeConfigsRequestResource{{ResourceType: kind, ResourceName: name, ConfigNames: keys}}

@@ -59,7 +59,7 @@ func (s *Client) Unreadable(ctx context.Context, catalog *Catalog, topics []meta
 	from := lists.Map(topics, func(f metadata.FollowTopic) Position { return Position{Name{f.Name, 0}, f.Starts[0]} })
 	byLeader := catalog.ByLeader(from)
 	for _, leader := range slices.Sorted(maps.Keys(byLeader)) {
-		parts, _ := s.FetchOnce(ctx, leader, byLeader[leader], 1) // other errors pass, and the status shows those that last
+		parts, _ := s.FetchOnce(ctx, leader, byLeader[leader], 1) // other errors are usually temporary, and the status shows those that last
 		for i, p := range parts {
 			if errors.Is(p.Err, kerr.TopicAuthorizationFailed) {
 				denied = append(denied, byLeader[leader][i].Topic)
@@ -70,7 +70,7 @@ func (s *Client) Unreadable(ctx context.Context, catalog *Catalog, topics []meta
 	return denied
 }
 
-// Sizes returns the size of the largest replica of partitions, as far as the source says.
+// Sizes returns the size of each partition's largest replica, if the source reports it.
 func (s *Client) Sizes(ctx context.Context, partitions []Name) (sizes map[Name]int64, err error) {
 	if len(partitions) == 0 {
 		return nil, nil
@@ -100,7 +100,7 @@ func (s *Client) Sizes(ctx context.Context, partitions []Name) (sizes map[Name]i
 	return sizes, err
 }
 
-// Positions that all formats share.
+// Byte positions that are the same in all message formats.
 const (
 	lengthAt = 8
 	magicAt  = 16
@@ -110,7 +110,8 @@ const (
 const legacyMax = ResponseMax
 
 // WholeBatches returns the complete batches of a response in format 2, and the number of messages
-// that it has converted from older formats. If there were none, the result is a slice of data.
+// that it has converted from older formats. If nothing was converted, the result is a slice of
+// data.
 func WholeBatches(codecs *record.Codecs, data []byte) (batches []byte, converted int, err error) {
 	batches = data[:0]
 	for rest := data; ; {
@@ -140,7 +141,7 @@ func WholeBatches(codecs *record.Codecs, data []byte) (batches []byte, converted
 	}
 }
 
-// nextEntry returns the first batch or message; nil if data ends before its end.
+// nextEntry returns the first batch or message in data; nil if it is incomplete.
 func nextEntry(data []byte) ([]byte, error) {
 	if len(data) <= magicAt {
 		return nil, nil
@@ -174,7 +175,8 @@ func readMessage(entry []byte) (m kmsg.MessageV1, err error) {
 	return kmsg.MessageV1{Offset: old.Offset, Attributes: old.Attributes & codecMask, Timestamp: record.NoTimestamp, Key: old.Key, Value: old.Value}, err
 }
 
-// readMessages returns a message, or the messages in a compressed one with its attributes.
+// readMessages decodes a message. For a compressed message it returns the inner messages, with the
+// outer one's attributes.
 func readMessages(codecs *record.Codecs, entry []byte) (all []kmsg.MessageV1, err error) {
 	outer, err := readMessage(entry)
 	if err != nil || outer.Attributes&codecMask == 0 {

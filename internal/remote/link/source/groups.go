@@ -25,7 +25,7 @@ const groupsPerRequest = 200
 type Group struct {
 	ID      string
 	state   string // "" before Kafka 2.6
-	Kind    string // the type, or before Kafka 3.8 the protocol type
+	Kind    string // the group type, or before Kafka 3.8 the protocol type
 	Offsets []Offset
 	// Unstarted are the partitions that a share group reads, but in which it has no start.
 	Unstarted []Offset
@@ -81,8 +81,9 @@ func (s *Client) Groups(ctx context.Context, scope Scope) (all []*Group, err err
 	return slices.CompactFunc(all, func(a, b *Group) bool { return a.ID == b.ID }), err
 }
 
-// ReadOffsets sets the offsets of groups in the topics, which are sorted, or their errors. With
-// stable, offsets in an open transaction are an error (from Kafka 2.5 on).
+// ReadOffsets fetches the groups' offsets in the topics, which must be sorted, and stores the
+// offsets or an error in each group. If stable is set, offsets in an open transaction are an error
+// (from Kafka 2.5 on).
 func (s *Client) ReadOffsets(ctx context.Context, groups []*Group, topics []string, stable bool) {
 	ctx, cancel := context.WithTimeout(ctx, 4*RequestMax)
 	defer cancel()
@@ -271,8 +272,8 @@ func (s *Client) Commit(ctx context.Context, id string, share bool, offsets kadm
 	return cmp.Or(err, results.Error())
 }
 
-// shareStarts returns the starts of a share group in the topics, and its partitions without one.
-// topics and starts are sorted.
+// shareStarts returns a share group's start offsets in the topics, and the partitions in which it
+// has no start offset. topics and starts are sorted.
 func (s *Client) shareStarts(ctx context.Context, id string, topics []string) (starts, unstarted []Offset, err error) {
 	req := kmsg.NewPtrDescribeShareGroupOffsetsRequest()
 	req.Groups = []kmsg.DescribeShareGroupOffsetsRequestGroup{{GroupID: id}}

@@ -29,7 +29,7 @@ const scopeOption = "scope"
 // Scope selects the parts that a link copies besides topics. The zero value selects everything.
 type Scope struct {
 	Skip   []string `json:"skip,omitempty"`
-	Groups []string `json:"groups,omitempty"` // patterns of group IDs; without any, all groups
+	Groups []string `json:"groups,omitempty"` // patterns of group IDs; empty for all groups
 	// SchemasTopic is the topic of the source's registry, if that is not _schemas.
 	SchemasTopic string `json:"schemas_topic,omitempty"`
 	// SchemaContext is the context here that gets the schemas of the source's default context;
@@ -39,7 +39,7 @@ type Scope struct {
 
 // ScopeOf returns the scope of a link.
 func ScopeOf(l *metadata.Link) (s Scope) {
-	_ = json.Unmarshal([]byte(l.Options[scopeOption]), &s) // SetScope has written it, or nobody
+	_ = json.Unmarshal([]byte(l.Options[scopeOption]), &s) // the option is either valid JSON from SetScope, or empty
 	return s
 }
 
@@ -58,7 +58,7 @@ func SetScope(l *metadata.Link, s Scope) error {
 	if err := cmp.Or(kafka.CheckTopicName(s.RegistryTopic()), schemas.CheckContext(s.RegistryContext())); err != nil {
 		return kafka.ErrInvalidRequest.With("schemas: %v", err)
 	}
-	text, _ := json.Marshal(s) // strings
+	text, _ := json.Marshal(s) // cannot fail: only strings
 	options := map[string]string{}
 	maps.Copy(options, l.Options)
 	options[scopeOption], l.Options = string(text), options
@@ -76,7 +76,7 @@ func (s Scope) RegistryContext() string { return cmp.Or(s.SchemaContext, schemas
 
 // SelectsGroup reports whether --groups matches a group.
 func (s Scope) SelectsGroup(id string) bool {
-	flat := func(name string) string { return strings.ReplaceAll(name, "/", "\x00") } // or * would stop there
+	flat := func(name string) string { return strings.ReplaceAll(name, "/", "\x00") } // otherwise * would not match a slash
 	return len(s.Groups) == 0 || slices.ContainsFunc(s.Groups, func(pattern string) bool {
 		ok, _ := path.Match(flat(pattern), flat(id)) // SetScope has checked the pattern
 		return ok

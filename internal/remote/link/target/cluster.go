@@ -45,7 +45,7 @@ type Options struct {
 	Volume func() (total, usable int64, err error)
 	Peers  peer.Endpoint // nil on a node without peers
 	FS     vfs.FS
-	Dir    string // of the logins
+	Dir    string // the directory in which logins are stored
 	Dial   source.Dial
 	Codecs *record.Codecs
 	Memory memory.Limit
@@ -125,8 +125,9 @@ func awsKeys(role bool) (login.AWSKeys, error) {
 	return login.AWSKeys{ID: id, Secret: secret, SessionToken: token}, err
 }
 
-// Try returns a client of the source of a link that need not exist yet, and the source's topics.
-// sent is a new login; with nil, l.Login applies. The caller closes the client.
+// Try connects to the source of a link, which need not exist yet, and returns the client and the
+// source's topics. sent is a new login; if it is nil, l.Login is used. The caller closes the
+// client.
 func (s *Cluster) Try(ctx context.Context, l *metadata.Link, sent login.Properties) (src *source.Client, c *source.Catalog, err error) {
 	for _, address := range l.Bootstrap {
 		if host, _, err := config.SplitHostPort(address); err != nil || host == "" || strings.ContainsAny(address, "/@,") {
@@ -137,7 +138,7 @@ func (s *Cluster) Try(ctx context.Context, l *metadata.Link, sent login.Properti
 		src, err = s.Connect(ctx, l)
 	} else {
 		anonymous := *l
-		anonymous.Login = "" // so that the properties cannot pass for the node's own
+		anonymous.Login = "" // so that the properties cannot be mistaken for the node's stored login
 		src, err = s.connect(&anonymous, sent)
 	}
 	if err != nil {
@@ -154,12 +155,13 @@ func (s *Cluster) Try(ctx context.Context, l *metadata.Link, sent login.Properti
 	return src, c, nil
 }
 
-// Find returns the link of a name, after a barrier if this node does not know the link.
+// Find returns the link with a name. If this node does not know the link, it first catches up with
+// the metadata.
 func (s *Cluster) Find(ctx context.Context, name string) (*metadata.Link, error) {
 	if s.Store.Image().Link(name) == nil {
 		ctx, cancel := context.WithTimeout(ctx, NodeMax)
 		defer cancel()
-		_ = s.Store.Barrier(ctx) // without a controller, this node's image has to do
+		_ = s.Store.Barrier(ctx) // without a controller, use this node's image as it is
 	}
 	if l := s.Store.Image().Link(name); l != nil {
 		return l, nil
@@ -267,7 +269,7 @@ func Recreated(t *metadata.LinkedTopic, there *source.Topic) bool {
 	return !t.SourceID.IsZero() && !there.ID.IsZero() && t.SourceID != there.ID
 }
 
-// Replaced reports whether the source's partition has other records than the copy.
+// Replaced reports whether the source's partition has records that differ from those copied here.
 func Replaced(img *metadata.Image, id kafka.TopicPartition) bool {
 	cause := img.LinkedPartition(id).Stop.Cause
 	return cause == metadata.StopRecreated || cause == metadata.StopDiffers || cause == metadata.StopTruncated
@@ -286,8 +288,8 @@ func Absent(t Topic, there *source.Topic) (string, error) {
 	return "", nil
 }
 
-// HashOf returns the hash of an ACL or a quota. It must not change, because ledgers are stored in
-// the metadata.
+// HashOf returns the hash of an ACL or a quota. It must not change, because the metadata store
+// these hashes.
 func HashOf(fields ...string) [8]byte {
 	var b []byte
 	for _, field := range fields {

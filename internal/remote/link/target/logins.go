@@ -38,7 +38,7 @@ import (
 type Logins struct {
 	*Options
 	tokens *login.Tokens
-	// changing is read-locked from saving a login until the link refers to it.
+	// changing is read-locked from the time a login is saved until the link refers to it.
 	changing sync.RWMutex
 }
 

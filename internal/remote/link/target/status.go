@@ -19,12 +19,12 @@ import (
 // NodeStatus is one node's view of a link. Nodes exchange it as JSON.
 type NodeStatus struct {
 	Node kafka.BrokerID `json:"node"`
-	// Bytes were appended since the node started or the link last changed.
+	// Bytes counts the bytes appended since the node started or the link last changed.
 	Bytes      int64             `json:"bytes"`
 	Speed      Speed             `json:"speed"`
 	Problems   []string          `json:"problems"`
 	Notes      []string          `json:"notes,omitempty"` // items that the link leaves out on purpose
-	Partitions []PartitionStatus `json:"partitions"`      // that the node leads
+	Partitions []PartitionStatus `json:"partitions"`      // the partitions that the node leads
 }
 
 // PartitionStatus is a linked partition as its leader sees it.
@@ -71,7 +71,7 @@ type Status struct {
 	Speeds     map[kafka.BrokerID]Speed
 	Problems   []string
 	Notes      []string
-	Partitions map[source.Name]PartitionStatus // without those whose current leader has not responded
+	Partitions map[source.Name]PartitionStatus // omits partitions whose current leader has not responded
 }
 
 type statusRequest struct {

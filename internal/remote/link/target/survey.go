@@ -65,8 +65,8 @@ type Disk struct {
 type SurveyRequest struct {
 	Groups bool            `json:"groups"`
 	Topics []string        `json:"topics,omitempty"` // sorted
-	Probe  *Probe          `json:"probe,omitempty"`  // instead of the rest
-	Ends   []kafka.TopicID `json:"ends,omitempty"`   // likewise
+	Probe  *Probe          `json:"probe,omitempty"`  // if set, the fields above are ignored
+	Ends   []kafka.TopicID `json:"ends,omitempty"`   // like Probe, replaces the ordinary survey
 }
 
 // SurveyRPC asks one node for its part of a Survey.
@@ -212,9 +212,9 @@ func (s *Cluster) Survey(ctx context.Context, r SurveyRequest) (*Survey, error) 
 
 // GroupOffsets are the offsets of a group, as nodes send them to each other.
 type GroupOffsets struct {
-	ID      []byte          `json:"id"` // need not be UTF-8
+	ID      []byte          `json:"id"` // bytes, because a group ID need not be UTF-8
 	Offsets []source.Offset `json:"offsets"`
-	Share   bool            `json:"share,omitempty"` // the offsets are starts of a share group; from level 11 on
+	Share   bool            `json:"share,omitempty"` // the offsets are the start offsets of a share group; from cluster level 11 on
 }
 
 // LogEnd is where a leader's log ends.
@@ -261,7 +261,7 @@ func (s *Cluster) probe(ctx context.Context, p *Probe) error {
 	ctx, cancel := context.WithTimeout(ctx, probeMax)
 	defer cancel()
 	l := &metadata.Link{Name: p.Link, Bootstrap: p.Seeds, ClusterID: p.Cluster, Topics: []string{"*"}, Login: source.OwnLogin(p.Link)}
-	if err := decide.CheckLink(l); err != nil { // the name becomes a path
+	if err := decide.CheckLink(l); err != nil { // validate first: the link's name becomes part of a path
 		return err
 	}
 	addresses := slices.Concat(p.Seeds, p.Brokers)
@@ -285,7 +285,7 @@ func (s *Cluster) probe(ctx context.Context, p *Probe) error {
 		}
 	}
 	tried.Wait()
-	if slices.Contains(errs[:len(p.Seeds)], nil) { // one is enough
+	if slices.Contains(errs[:len(p.Seeds)], nil) { // one reachable seed is enough
 		errs = errs[len(p.Seeds):]
 	}
 	return cmp.Or(cmp.Or(errs...), login)

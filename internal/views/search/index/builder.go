@@ -12,15 +12,15 @@ import (
 // KiB for the values of its fields.
 const BlocksMax = 1024
 
-// blockMax is the size of keys and values at which a block ends although its filter is not full, in
-// bytes. A search reads whole blocks.
+// blockMax limits the keys and values in a block, in bytes. A block ends at this size even if its
+// filter is not full, because a search reads whole blocks.
 const blockMax = 1 << 20
 
 // Block is a range of offsets whose records share one filter. It begins where the previous block
 // ends.
 type Block struct {
 	End          kafka.Offset
-	MinTimestamp int64 // of its records, milliseconds
+	MinTimestamp int64 // the smallest timestamp of the block's records, in milliseconds
 	MaxTimestamp int64
 	Bytes        int32 // size of the batches that have its records
 }
@@ -28,21 +28,21 @@ type Block struct {
 // Builder builds the index of a range of offsets. It reuses its memory, at most 40 MiB.
 type Builder struct {
 	Records int64
-	Bytes   int64 // of the batches
+	Bytes   int64 // the size of the batches
 	// Schemas lists the schemas with which the records were decoded, in at most 4 MiB. If it is
 	// nil, the file is written in the version that older releases read.
 	Schemas []byte
 
 	start   kafka.Offset
 	blocks  []Block
-	filters []*[filterWords]uint64 // more than blocks if there was a larger range before
+	filters []*[filterWords]uint64 // one for each block, plus spare ones from an earlier, larger range
 	values  [][]byte               // as values.appendTo returns them; as many as filters
 
-	open   Filter // of the last block, which has not ended
+	open   Filter // the filter of the last block, which is still being filled
 	fields values
 	block  Block
-	filled bool // block has records
-	size   int  // of the keys and values of these records
+	filled bool // the last block has records
+	size   int  // the size of the keys and values in the last block
 	batch  int32
 }
 
@@ -74,7 +74,7 @@ func (b *Builder) Blocks() int { return len(b.blocks) }
 // Full reports whether the range has as many blocks as it can have. Then it must end.
 func (b *Builder) Full() bool { return len(b.blocks) == BlocksMax }
 
-// Add adds a record. words are its words.
+// Add adds a record, which the caller has split into words.
 func (b *Builder) Add(r *record.View, words *text.Splitter) {
 	b.open.Add(words)
 	b.fields.add(words)
@@ -173,7 +173,8 @@ func transpose(m *[64]uint64) {
 // all its records. No real field has this name.
 const commonWords text.FieldName = 4
 
-// commonMax limits the words of the first record that are candidates for being in all records.
+// commonMax limits how many words of a block's first record are checked for occurring in all its
+// records.
 const commonMax = 128
 
 // common finds the words that all records of a block have.

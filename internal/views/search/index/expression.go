@@ -16,12 +16,12 @@ import (
 type Expression struct {
 	kind  kind
 	term  Term
-	word  uint64 // hash
+	word  uint64 // the hash of the word
 	of    []Expression
-	field text.FieldName // or the mark
+	field text.FieldName // the field's name, or the mark for hasMarked
 	test  Test
 	span  span
-	once  bool // only for blocks in which no record has the field more than once
+	once  bool // applies only to blocks in which no record has the field more than once
 }
 
 // Test evaluates a condition on a record that has only one field.
@@ -33,12 +33,12 @@ const (
 	unknown kind = iota // any block may have matching records: the zero value
 	every
 	none
-	has       // a term, and perhaps a word
+	has       // blocks that have a term, and perhaps a word
 	hasMarked // a term that only blocks with a mark are sure to have
 	and
 	or
 	not
-	some // nothing is known about blocks that have only matching records
+	some // gives no information on which blocks have only matching records
 	// The kinds of conditions on a field. If a block lists all texts of the field, the Test is run
 	// on each of them. The kinds differ in how they treat other blocks.
 	fieldWords
@@ -101,7 +101,7 @@ func Some(e Expression) Expression {
 	return Expression{kind: some, of: []Expression{e}}
 }
 
-// In matches records with a field that has all words of a list, begins with a prefix unless it is
+// In matches records in which a field has all words of a list, begins with a prefix unless it is
 // "", and passes the test.
 func In(field text.FieldName, words []string, prefix string, test Test) Expression {
 	all := []Expression{{kind: has, term: wordTerm(uint64(field))}, Prefix(prefix)}
@@ -364,7 +364,7 @@ func (r *Range) common(word uint64) ([]byte, error) {
 	})
 }
 
-// field returns the blocks for a condition on a field.
+// field is like find, for a condition on a field.
 func (r *Range) field(e *Expression, all bool) (blocks []byte, err error) {
 	blocks = r.fill(false)
 	if e.kind != fieldEither && !all {
@@ -397,7 +397,7 @@ func (r *Range) field(e *Expression, all bool) (blocks []byte, err error) {
 type tester struct {
 	field text.FieldName
 	test  Test
-	known map[string]bool // results
+	known map[string]bool // cached results
 	one   text.Splitter
 }
 
@@ -456,8 +456,8 @@ func (s span) widened(flags byte, places int) span {
 	return span{s.low - text.Number(places), s.high + text.Number(places)}
 }
 
-// meets reports whether a block may have a number in s. numbers has the block's smallest and
-// largest number; gaps may be empty.
+// meets reports whether a block may have a number in the span s. numbers has the block's smallest
+// and largest number; gaps may be empty.
 func (s span) meets(numbers span, gaps []byte) bool {
 	switch {
 	case s.high < numbers.low || numbers.high < s.low || s.low > s.high:

@@ -55,7 +55,7 @@ const recentHashes = 1 << 10
 type Filter struct {
 	bits  [filterWords]uint64
 	set   int
-	pairs int // the part of set that is due to pairs
+	pairs int // how much of set is due to pairs
 	// recent avoids setting the bits of frequent words again.
 	recent [recentHashes]uint64
 }

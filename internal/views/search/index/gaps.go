@@ -20,8 +20,8 @@ import (
 const jump = 0xff
 
 const (
-	near    = 64 // numbers that determine the unit, and after which it is determined again
-	unitMax = 57 // the distances of all numbers fit
+	near    = 64 // this many numbers determine a unit; then it is determined again
+	unitMax = 57 // the largest unit, at which the distance between any two numbers fits
 )
 
 // distances has the smallest distance that a byte stands for, and how many distances it covers, in
@@ -106,7 +106,7 @@ func unitOf(sorted []text.Number, coarser int) byte {
 }
 
 // covers iterates over the ranges of numbers that gaps cover, each from first up to, but not
-// including, end. The first range is the smallest number.
+// including, end. The first range contains only the smallest number.
 type covers struct {
 	rest       []byte
 	unit       byte

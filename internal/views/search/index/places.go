@@ -16,19 +16,19 @@ import (
 
 const (
 	blockParts = 127
-	anywhere   = 127  // instead of a part: in many parts, or unknown
+	anywhere   = 127  // stands in for a part number: the value is in many parts, or the part is unknown
 	another    = 0x80 // this bit is set if the list has another part
 	listMax    = 8
-	placesMax  = 6 << 10 // bytes, of all fields of a block
+	placesMax  = 6 << 10 // the size limit in bytes for all fields of a block together
 )
 
 // placed is a number with the record that has it.
 type placed struct {
 	number text.Number
-	record int32 // counted in the block, from 1 on; 0 if unknown
+	record int32 // the record's number in the block, from 1; 0 if unknown
 }
 
-// placesOf returns the pseudo field under which a block stores the places of a field.
+// placesOf returns the pseudo field under which a block stores the places of a field's numbers.
 func placesOf(field text.FieldName) text.FieldName { return text.FieldName(field.With(6)) }
 
 // appendPlaces appends the places of sorted numbers. gaps is their encoding, and records is the
@@ -147,7 +147,7 @@ func (r *Range) together(all []Expression, blocks []byte) error {
 	return nil
 }
 
-// addPlaces adds to the places of each block the parts with numbers in a span.
+// addPlaces extends each block's set in to by the parts that have numbers in the span of e.
 func (r *Range) addPlaces(to []places, e *Expression) error {
 	blocks, err := r.find(*e, false)
 	if err != nil {

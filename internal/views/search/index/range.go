@@ -49,10 +49,10 @@ var ErrDamaged = errors.New("damaged index file")
 // Head is the header of a file: the partition and the offsets that it covers.
 type Head struct {
 	Partition  kafka.TopicPartition
-	Epoch      kafka.LeaderEpoch // of the record before End
+	Epoch      kafka.LeaderEpoch // the leader epoch of the record before End
 	Start, End kafka.Offset
 	Records    int64
-	Bytes      int64 // of the batches
+	Bytes      int64 // the size of the batches
 }
 
 // Range is an open file. It is not safe for concurrent use.
@@ -151,7 +151,7 @@ func (r *Range) readHead() error {
 	return nil
 }
 
-// row reads the row of a bit: whether it is set in each block.
+// row reads the row of one filter bit, which says for each block whether that bit is set.
 func (r *Range) row(bit int, dst []byte) error {
 	perPage := pageContent / r.width
 	if err := r.load(r.rows + bit/perPage); err != nil {
@@ -317,7 +317,7 @@ func (b *Builder) writeColumns(w *pageWriter) {
 type columns struct {
 	complete []byte // bitmap of the blocks that name all their fields
 	names    []text.FieldName
-	ends     []int // of the columns, after start
+	ends     []int // where each column ends, relative to start
 	start    int
 }
 

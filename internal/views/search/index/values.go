@@ -11,10 +11,10 @@ import (
 // Limits of a block's summary of its field values.
 const (
 	fieldsMax  = 64
-	textsMax   = 8  // different texts of a field; with more, only its numbers are of interest
-	textMax    = 32 // length of these texts, in bytes
+	textsMax   = 8  // the distinct texts kept for a field; with more, only its numbers are kept
+	textMax    = 32 // the length limit of such a text, in bytes
 	numbersMax = 1 << 13
-	valuesMax  = 6 << 10 // bytes of texts, and different numbers with gaps, of all fields
+	valuesMax  = 6 << 10 // the budget of all fields: bytes of texts, plus distinct numbers with gaps
 )
 
 // values collects a block's summary: the values of its fields, and the words that all its records
@@ -23,10 +23,10 @@ type values struct {
 	records int
 	common  common
 	fields  []field
-	places  [4 * fieldsMax]uint8 // hash table: position in fields, from 1 on
-	partial bool                 // there are more fields
+	places  [4 * fieldsMax]uint8 // a hash table of 1-based positions in fields
+	partial bool                 // the block has more fields than fit
 	room    int                  // what is left of valuesMax
-	sorted  []text.Number        // for the numbers of a field
+	sorted  []text.Number        // scratch memory for the numbers of a field
 }
 
 // field is a field in the records of a block.
@@ -34,19 +34,19 @@ type field struct {
 	name       text.FieldName
 	records    int    // number of records that have the field
 	numeric    int    // number of records with a number in the field
-	last       int    // number of the last record with the field
-	lastNumber int    // number of the last record with a number
-	texts      []byte // each after its length
-	count      int    // of the texts
-	many       bool   // there are other texts
-	blank      bool   // one of the other texts has no words
+	last       int    // the index of the last record that has the field
+	lastNumber int    // the index of the last record with a number in the field
+	texts      []byte // the distinct texts, each preceded by its length
+	count      int    // the number of texts
+	many       bool   // the field has texts that are not in texts
+	blank      bool   // one of those omitted texts has no words
 	twice      bool   // a record has the field more than once
 	rounded    bool   // see text.Rounded
 	coarse     bool   // numbers has only the smallest and the largest
 	merged     bool   // numbers lacks some of the records
 	numbers    []placed
-	places     []byte // of the numbers
-	before     span   // of the previous block
+	places     []byte // where in the block the numbers occur
+	before     span   // the span of the field's numbers in the previous block
 }
 
 // span is the range from the smallest to the largest number.
@@ -188,10 +188,12 @@ func (f *field) sort() {
 const (
 	everyRecord  = 1 << iota // all records have the field
 	everyNumeric             // all records have a number in it
-	allTexts                 // all its texts follow, each after its length. Otherwise its smallest and largest number follow, if it has any, and their gaps.
-	hasBlank                 // a text has no words
-	single                   // no record has the field more than once
-	hasRounded               // a number may differ from the number that stands for its place
+	// With allTexts, all texts of the field follow, each preceded by its length. Otherwise its
+	// smallest and largest number follow, if it has any, and their gaps.
+	allTexts
+	hasBlank   // a text has no words
+	single     // no record has the field more than once
+	hasRounded // a number may differ from the number that stands for its place
 )
 
 // appendTo appends the block's summary.

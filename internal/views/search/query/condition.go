@@ -121,7 +121,7 @@ const anywhere text.FieldName = 0
 // phrase matches consecutive words.
 type phrase struct {
 	field  text.FieldName
-	words  []string // folded, at least one
+	words  []string // case-folded; at least one
 	hashes []uint64
 	prefix bool // the last word is a prefix
 }
@@ -181,10 +181,10 @@ func (p *phrase) expression(int32) index.Expression {
 	for _, w := range words {
 		all = append(all, index.Word(w))
 	}
-	return index.Some(index.And(all...)) // some records with these words: they have to be consecutive
+	return index.Some(index.And(all...)) // only some records with all the words match, because the words must be consecutive
 }
 
-// alone turns a condition into a test for the index.
+// alone wraps a condition as an index.Test, which evaluates it on a record with a single field.
 func alone(c condition) index.Test {
 	return func(one *text.Splitter) bool { return c.matches(one, 0) }
 }
@@ -263,7 +263,7 @@ func (e exists) needles() []clause { return nil }
 // between matches a field that is a number from low to high.
 type between struct {
 	field     text.FieldName
-	name      []byte // of a field in a JSON document; see endOfName
+	name      []byte // the field's name as it appears in a JSON document; see endOfName
 	low, high bound
 }
 
@@ -277,7 +277,7 @@ type bound struct {
 	unrounded int
 }
 
-// boundOf returns false if a text is not a number.
+// boundOf parses a bound. It returns false if the text is not a number.
 func boundOf(number string, exclusive bool) (bound, bool) {
 	n, err := strconv.ParseFloat(number, 64)
 	if err != nil || math.IsNaN(n) {

@@ -11,13 +11,13 @@ import (
 // fieldOf is a field that a query names. The zero value stands for the whole record.
 type fieldOf struct {
 	partition bool
-	forms     []text.FieldName // of its path; see formsOf
-	name      []byte           // of a field in a JSON document; see endOfName
+	forms     []text.FieldName // the forms of the field's path; see formsOf
+	name      []byte           // the field's name as it appears in a JSON document; see endOfName
 }
 
 func (f *fieldOf) known() bool { return len(f.forms) > 0 }
 
-// on applies in to each form of the field's path, and returns the OR of the results.
+// on calls the function in for each form of the field's path, and returns the OR of the results.
 func (f *fieldOf) on(in func(text.FieldName) condition) condition {
 	switch len(f.forms) {
 	case 0:

@@ -24,17 +24,17 @@ type needle struct {
 	text []byte // ASCII, in lower case
 	// next tests the bytes after the text; nil accepts all.
 	next func([]byte) bool
-	more int  // length of the word that follows, if next seeks one
-	name bool // of a field, which most records have
-	rare pair // two of its bytes, which are sought first
+	more int  // the length of the following word, if next looks for one
+	name bool // text is a field name, which most records have
+	rare pair // two bytes of text, which are searched for first
 }
 
 // clause is a list of needles. Every matching record contains at least one of them.
 type clause []needle
 
 const (
-	clausesMax = 4 // that are sought
-	needlesMax = 8 // in a clause
+	clausesMax = 4 // the most clauses that are searched for
+	needlesMax = 8 // the most needles in a clause
 	// needleMin is the length of the shortest needle that is worth searching for, in bytes.
 	needleMin = 2
 	// needleMax limits the time to compare a needle at one position.
@@ -82,7 +82,7 @@ func (c clause) rank() (names, length int) {
 
 // rarest returns the two bytes of a text that are probably the rarest ones.
 func rarest(text []byte) pair {
-	// greatest for bytes that are not in frequent
+	// the rarity is greatest for bytes that are not in the constant frequent
 	rarity := func(at int) int { return strings.IndexByte(frequent, text[at]) & math.MaxInt }
 	places := make([]int, len(text))
 	for i := range places {
@@ -122,12 +122,13 @@ func allIn(data []byte, clauses []clause) bool {
 	return true
 }
 
-// before returns a test for the bytes after a needle: may the next word be the given word?
+// before returns a test for the bytes after a needle, which reports whether the next word may be
+// the given one.
 func before(word []byte) func([]byte) bool {
 	return func(rest []byte) bool {
 		for i, c := range rest {
 			switch c = lower(c); {
-			case c == '\\' || c >= utf8.RuneSelf: // perhaps separators
+			case c == '\\' || c >= utf8.RuneSelf: // an escape or a non-ASCII character may be a separator
 				return true
 			case '0' <= c && c <= '9' || 'a' <= c && c <= 'z':
 				return i > 0 && hasPrefix(rest[i:], word)
@@ -195,7 +196,7 @@ func indexPairPortable(firsts, seconds []byte, first, second byte) int {
 	for ; i+8 <= len(firsts); i += 8 {
 		a, b := binary.LittleEndian.Uint64(firsts[i:i+8]), binary.LittleEndian.Uint64(seconds[i:i+8])
 		differs := ((a ^ uint64(first)*ones) | (b ^ uint64(second)*ones)) &^ (caseBit * ones)
-		if zeros := (differs - ones) &^ differs & highBits; zeros != 0 { // its lowest bit is in the first byte that is 0
+		if zeros := (differs - ones) &^ differs & highBits; zeros != 0 { // the lowest set bit of zeros is in the first byte of differs that is 0
 			return i + bits.TrailingZeros64(zeros)/8
 		}
 	}
@@ -216,7 +217,7 @@ func hidingLeads(query string) (leads []byte) {
 	folded := text.Fold([]byte(query))
 	for r, folding := range text.FoldingsToASCII() {
 		hides := bytes.Contains(folded, []byte(folding))
-		for n := 1; n < len(folding); n++ { // gros* finds groß
+		for n := 1; n < len(folding); n++ { // a prefix may end inside a folding: gros* finds groß
 			hides = hides || bytes.Contains(folded, []byte(folding[:n]+"*"))
 		}
 		if lead := string(r)[0]; hides && !slices.Contains(leads, lead) {

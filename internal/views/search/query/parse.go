@@ -20,7 +20,7 @@ const (
 
 // Error is a mistake in a query.
 type Error struct {
-	Position int // in characters, from 1 on
+	Position int // in characters, counted from 1
 	Message  string
 }
 
@@ -64,7 +64,7 @@ type parser struct {
 	at    int
 	depth int
 	terms int
-	field string // before the parentheses around the current position, with its colon
+	field string // the field name and colon before the parentheses that enclose the current position
 	name  fieldOf
 	hints []string
 }

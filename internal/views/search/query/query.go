@@ -50,12 +50,12 @@ type Scanner struct {
 
 	words  text.Splitter
 	view   record.View
-	next   []int // positions of the needles of the first clause
+	next   []int // the next position of each needle of the first clause
 	hidden int   // position of the next character that may hide a needle
 }
 
 // Scan calls visit for the matching records of a batch with offsets in [from, to), in order. data
-// are its decompressed records. The record is valid during the call. Errors are those of
+// has the batch's decompressed records. The record is valid during the call. Errors are those of
 // Batch.Views.
 //
 // Most batches and records are excluded by the query's needles.
@@ -152,7 +152,7 @@ func (p *parser) hint(format string, args ...any) {
 
 // doubtWord adds hints for a word without quotes, which begins at start.
 func (p *parser) doubtWord(start int, given string) {
-	if start > 0 && p.text[start-1] == ':' { // the value of a field
+	if start > 0 && p.text[start-1] == ':' { // the word is the value of a field
 		name := p.text[strings.LastIndexAny(p.text[:start], " \t\r\n()\"")+1 : start-1]
 		p.doubtValue(cmp.Or(name, "FIELD"), given)
 		return

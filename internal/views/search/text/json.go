@@ -24,8 +24,8 @@ type document struct {
 	// the words are already in s.Words, and word is the index of the next one.
 	escapes bool
 	word    int
-	depth   int // of the containers in s.open
-	names   int // read so far
+	depth   int // the number of open containers in s.open
+	names   int // the number of field names read so far
 }
 
 // namesKept is the number of field names that are cached from the previous document.
@@ -191,7 +191,7 @@ func (d *document) quoted() (start, end int, decoded []byte) {
 			return from, p, nil
 		}
 		escapes := 0
-		for d.text[p-1-escapes] == '\\' { // ends at the quote before the string
+		for d.text[p-1-escapes] == '\\' { // the loop ends at the opening quote at the latest
 			escapes++
 		}
 		if p++; escapes%2 == 1 {

@@ -46,8 +46,8 @@ func NumberOf(text []byte) (Number, bool) {
 	return PlaceOf(n), true
 }
 
-// exactDigits is the most digits that decimal converts by one division. Up to that length, a
-// float64 holds dividend and divisor exactly.
+// exactDigits is the maximum number of digits that the function decimal converts with a single
+// division. Up to that length, a float64 holds dividend and divisor exactly.
 const exactDigits = 15
 
 var powersOfTen = [exactDigits + 1]float64{1, 1e1, 1e2, 1e3, 1e4, 1e5, 1e6, 1e7, 1e8, 1e9, 1e10, 1e11, 1e12, 1e13, 1e14, 1e15}
@@ -138,7 +138,7 @@ func CompareAt(place Number, a, b []byte) int {
 // scientific is the number sign · 0.digits · 10^exponent.
 type scientific struct {
 	sign     int    // 0 for zero and the infinities, which are equal to all others at their place
-	digits   []byte // neither the first nor the last is 0
+	digits   []byte // neither the first nor the last digit is 0
 	exponent int64
 }
 

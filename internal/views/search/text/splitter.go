@@ -9,10 +9,10 @@ import (
 
 // Word is a word of a record.
 type Word struct {
-	Hash uint64 // 0 between the parts of a record, which no phrase spans
+	Hash uint64 // 0 marks a boundary between the parts of a record, which no phrase spans
 	// Head is the first 8 bytes of the folded word, little-endian.
 	Head     uint64
-	from, to int32 // the word before folding; see Splitter.text
+	from, to int32 // the position of the word before folding; see Splitter.text
 }
 
 // Field is a named text of a record: its key, its value, a header, or a scalar of a JSON document
@@ -20,7 +20,7 @@ type Word struct {
 type Field struct {
 	Name     FieldName
 	From, To int32 // its words: Splitter.Words[From:To]
-	start    int32 // of its text; see Splitter.text
+	start    int32 // where the field's text begins; see Splitter.text
 	end      int32
 }
 
@@ -38,7 +38,7 @@ type Splitter struct {
 	// strings whose escapes were decoded. They are valid until the record's memory is reused.
 	texts  []span
 	length int32
-	spare  []byte // for decoded strings
+	spare  []byte // scratch memory for decoded strings
 	folded []byte
 	open   []container
 	names  [namesKept]knownName

@@ -212,7 +212,7 @@ type class uint8
 
 const (
 	separator class = iota
-	letter          // or digit
+	letter          // a letter or a digit
 	composing       // a mark or letter that a normalized text may have as part of another character
 	whole           // a word by itself, because its script has no spaces between words
 )
@@ -225,7 +225,7 @@ const (
 	ligatures     = 0x18
 )
 
-// dotAbove is the mark that İ has in addition to I.
+// dotAbove is the combining dot that distinguishes İ from I.
 const dotAbove = '\u0307'
 
 type runeInfo struct {

@@ -23,11 +23,11 @@ type column struct {
 	parent   *column
 	children []*column // in the order of the schema; a list has one, its element
 	sources  map[string][]*column
-	leaves   []int // the file's columns below it, in order; a scalar has one
+	leaves   []int // the indexes of the Parquet columns below this one, in order; a scalar has one
 	repeated int   // the repetition level of its values, or of a list's elements
 	defined  int   // the definition level at which it is not null
 
-	value *jsonlite.Value // of the object that is being written
+	value *jsonlite.Value // this column's value in the JSON object that is being written
 	typed *typed.Value    // like value, for a value with a schema
 	plan  *plan           // how typed is written
 
@@ -150,8 +150,8 @@ func (l *layout) column(f *schema.Field, parent *column, path []string) *column 
 	return c
 }
 
-// miss returns the shape, within top, that collects the values below this column that fit no
-// column.
+// miss returns the part of the shape top that belongs to this column. It collects the nested values
+// that fit no column.
 func (c *column) miss(top *schema.Shape) *schema.Shape {
 	switch {
 	case c == nil:
@@ -159,7 +159,7 @@ func (c *column) miss(top *schema.Shape) *schema.Shape {
 	case c.parent != nil && c.parent.Kind == schema.List:
 		return c.parent.miss(top).Elements()
 	case c.parent != nil && c.parent.Kind == schema.Map:
-		return new(schema.Shape) // its type was stated, and stays
+		return new(schema.Shape) // the column's type was stated, so it does not change
 	}
 	return c.parent.miss(top).Field(c.Source)
 }
@@ -186,12 +186,12 @@ func decimalBytes(precision int) int {
 	return limit.BitLen()/8 + 1
 }
 
-// decimalValue returns the stored form of an unscaled integer that has at most that many digits.
+// decimalValue returns the stored form of an unscaled integer that has at most precision digits.
 func decimalValue(unscaled []byte, precision int) parquet.Value {
 	if precision <= int64Digits {
 		n := int64(0)
 		if len(unscaled) > 0 {
-			n = int64(int8(unscaled[0])) >> 7 // the sign in all bits
+			n = int64(int8(unscaled[0])) >> 7 // extend the sign to all bits
 		}
 		for _, b := range unscaled {
 			n = n<<8 | int64(b)
@@ -204,7 +204,7 @@ func decimalValue(unscaled []byte, precision int) parquet.Value {
 	return parquet.FixedLenByteArrayValue(resize(unscaled, decimalBytes(precision)))
 }
 
-// resize returns a two's complement integer with another number of bytes.
+// resize returns the two's complement integer n in size bytes.
 func resize(n []byte, size int) []byte {
 	fill := byte(0)
 	if len(n) > 0 && n[0] >= 0x80 {
@@ -247,7 +247,7 @@ const boundMax = 16
 // stats returns the statistics of a written file. Columns inside lists have only a size.
 func (l *layout) stats(m *format.FileMetaData) []ColumnStats {
 	all := make([]ColumnStats, len(l.byLeaf))
-	bounded := make([]bool, len(l.byLeaf)) // every row group has bounds or no value
+	bounded := make([]bool, len(l.byLeaf)) // whether every row group has bounds for the column, or no values
 	for i, c := range l.byLeaf {
 		all[i].ID, bounded[i] = c.ID, c.repeated == 0
 	}
@@ -335,7 +335,7 @@ func (c *column) bounds(low, high []byte) (lower, upper []byte) {
 		return cutText(low), raiseText(high)
 	case schema.Binary:
 		return bytes.Clone(low[:min(len(low), boundMax)]), raiseBytes(high)
-	case schema.UUID: // readers disagree about their order
+	case schema.UUID: // readers disagree about the order of UUIDs
 		return nil, nil
 	case schema.Decimal:
 		return decimalBound(low, c.Precision), decimalBound(high, c.Precision)

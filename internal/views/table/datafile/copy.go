@@ -19,7 +19,7 @@ func (w *Writer) Copy(content []byte, drop func(partition int32, offset int64) b
 	if err != nil {
 		return err
 	}
-	there := map[int]int{} // leaves of the file by field ID
+	there := map[int]int{} // the file's leaf columns, by field ID
 	for _, c := range leafColumns(f.Root(), nil) {
 		there[c.ID()] = c.Index()
 	}
@@ -43,9 +43,9 @@ func (w *Writer) Copy(content []byte, drop func(partition int32, offset int64) b
 	return w.parquet.Flush()
 }
 
-// chosen are the rows of a group that are copied.
+// chosen selects which rows of a row group are copied.
 type chosen struct {
-	dropped []bool // by row; nil for none
+	dropped []bool // whether each row is dropped; nil if none is
 	count   int64
 }
 

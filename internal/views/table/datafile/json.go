@@ -20,7 +20,7 @@ import (
 // depthMax limits how deep the shape of a value is examined; schema.Evolve makes no deeper columns.
 const depthMax = 6
 
-// parseObject parses a JSON object. It returns nil for other values, and for objects whose text
+// parseObject parses a JSON object. It returns nil for other values, and for objects with text that
 // columns could not store exactly.
 func parseObject(value []byte) *jsonlite.Value {
 	start := bytes.TrimLeft(value, " \t\r\n")
@@ -210,8 +210,8 @@ func (w *Writer) list(c *column, v *jsonlite.Value, rep, def int) bool {
 	return complete
 }
 
-// prefer moves the columns whose types the user has declared before other columns of the same
-// field.
+// prefer reorders the columns of each field, so that those with a type that the user has declared
+// come first.
 func (l *layout) prefer(stated []*schema.Field) { prefer(l.fields, stated) }
 
 func prefer(sources map[string][]*column, stated []*schema.Field) {

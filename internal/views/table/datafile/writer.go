@@ -16,10 +16,10 @@ import (
 )
 
 const (
-	rowGroupBytes  = 16 << 20 // of records before compression
+	rowGroupBytes  = 16 << 20 // the size of a row group's records before compression
 	pendingValues  = 1 << 15  // values between two calls of the Parquet writer
 	pageBytes      = 256 << 10
-	pagesBytes     = 16 << 20 // of all columns together
+	pagesBytes     = 16 << 20 // the page buffers of all columns together
 	dictionaryMax  = 1 << 20
 	timestampFirst = -62135596800000 // 0001-01-01T00:00:00Z, in milliseconds: engines have no earlier time
 	timestampLast  = 253402300799999 // engines have no time after 9999-12-31
@@ -36,7 +36,7 @@ type Writer struct {
 	parquet *parquet.GenericWriter[any]
 	leaves  []*parquet.ColumnWriter
 
-	values  [][]parquet.Value // by leaf: rows that the Parquet writer does not have yet
+	values  [][]parquet.Value // for each leaf column, the values not yet passed to the Parquet writer
 	pending int
 	group   int // bytes of records in the current row group
 	marks   []int
@@ -400,6 +400,6 @@ func (w *Writer) store(p *plan, v *typed.Value, rep, def int) bool {
 type Format struct {
 	Objects bool            // fields of JSON objects become columns
 	Stated  []*schema.Field // the JSON fields that have stated types
-	Source  typed.Source    // values have schemas; nil if not
+	Source  typed.Source    // decodes values that have schemas; nil if they have none
 	Final   bool            // values whose schema needs more columns are kept whole
 }

@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	_ "embed" // schemas
+	_ "embed" // for the Avro schemas of manifests
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -51,7 +51,7 @@ type entry struct {
 
 // DataFile is a Parquet file of the table.
 type DataFile struct {
-	Content     int32        `avro:"content"` // 0: records
+	Content     int32        `avro:"content"` // 0 means a file of records
 	Path        string       `avro:"file_path"`
 	Format      string       `avro:"file_format"`
 	Partition   struct{}     `avro:"partition"`
@@ -168,7 +168,7 @@ func decode[T any](content []byte, what string) ([]T, error) {
 const (
 	// mergeWidth is the number of manifests of similar size that are merged into one.
 	mergeWidth = 10
-	// mergedMax is the number of files from which a manifest is no longer merged.
+	// mergedMax is the number of files at which a manifest becomes too large to be merged again.
 	mergedMax = 5000
 	// SmallBytes is the size below which data files are merged.
 	SmallBytes = 16 << 20
@@ -305,7 +305,7 @@ func (t *Table) replace(ctx context.Context, operation string, m *Merge, files [
 	}
 	for _, e := range m.entries {
 		if gone[e.File.Path] {
-			e.Status, e.SnapshotID = deleted, nil // it inherits the snapshot that deletes it
+			e.Status, e.SnapshotID = deleted, nil // the entry inherits the ID of the snapshot that deletes it
 		}
 		entries = append(entries, e)
 	}

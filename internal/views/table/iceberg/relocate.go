@@ -54,9 +54,9 @@ type Relocation struct {
 // Snapshots keep their IDs.
 //
 // A store replicates objects in any order, so a copy may have version 12 but not yet one of its
-// data files. The error is then ErrIncomplete. With partial, a moved table instead continues from
-// the newest version that has all its files or, if there is none, all its manifests. Sweep then
-// keeps the data files that exist now. The other errors are those of Append.
+// data files. The error is then ErrIncomplete. If partial is set, a moved table instead continues
+// from the newest version that has all its files or, if there is none, all its manifests. Sweep
+// then keeps the data files that exist now. The other errors are those of Append.
 func (t *Table) Relocate(ctx context.Context, now time.Time, partial bool) (Relocation, error) {
 	r := &relocator{t: t, present: map[string]bool{}, manifests: map[string]*moved{}}
 	newest := now.UnixMilli() // the store's clock may be ahead
@@ -78,7 +78,7 @@ func (t *Table) Relocate(ctx context.Context, now time.Time, partial bool) (Relo
 	if !t.Moved() && slices.EqualFunc(next.Snapshots, t.Meta.Snapshots, func(a, b Snapshot) bool { return a.ManifestList == b.ManifestList }) {
 		return done, nil
 	}
-	if base.Version < t.Version || t.Moved() && t.Meta.Properties[keptProperty] != "" { // copies have new times
+	if base.Version < t.Version || t.Moved() && t.Meta.Properties[keptProperty] != "" { // copied objects have new modification times
 		next.Properties[keptProperty] = strconv.FormatInt(newest, 10)
 	}
 	next.LastUpdatedMS = max(now.UnixMilli(), t.Meta.LastUpdatedMS)
@@ -95,8 +95,8 @@ type relocator struct {
 // moved is the state of one manifest during a relocation.
 type moved struct {
 	missing string // the key of one of its data files that the bucket lacks
-	stale   bool   // it has paths to rewrite
-	path    string // at the new location; empty until the manifest is written there
+	stale   bool   // the manifest has paths to rewrite
+	path    string // the path at the new location; empty until the manifest is written there
 	length  int64
 }
 

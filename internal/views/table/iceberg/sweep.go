@@ -9,7 +9,7 @@ import (
 	"chronik/internal/remote/bucket"
 )
 
-// sweepAge is the age from which an unreferenced file is deleted. A commit with an unknown outcome
+// sweepAge is the age at which an unreferenced file is deleted. A commit with an unknown outcome
 // may still need its files, and a query may still read a snapshot that has expired.
 const sweepAge = 3 * 24 * time.Hour
 
@@ -34,7 +34,7 @@ func (t *Table) Sweep(ctx context.Context, now time.Time) (int, error) {
 			unneeded = append(unneeded, o)
 		}
 	}
-	if last.Before(now) { // the store's time: this node's clock may be ahead
+	if last.Before(now) { // use the store's time: this node's clock may be ahead
 		now = last
 	}
 	var old []string

@@ -231,7 +231,7 @@ func (t *Table) entries(ctx context.Context, m *manifest) ([]entry, error) {
 
 // Change describes a commit, apart from its files.
 type Change struct {
-	Schema     *schema.Schema    // nil: as before
+	Schema     *schema.Schema    // nil keeps the schema
 	Properties map[string]string // added to those of the table
 	Tag        string            // the name under which the previous snapshot is kept for ever; empty for none
 	Now        time.Time
@@ -257,7 +257,7 @@ func (t *Table) commit(ctx context.Context, operation string, entries []entry, k
 		next.Schemas, next.CurrentSchemaID, next.LastColumnID = append(next.Schemas, c.Schema), c.Schema.ID, c.Schema.LastID()
 	}
 	maps.Copy(next.Properties, c.Properties)
-	now := max(c.Now.UnixMilli(), next.LastUpdatedMS) // the times of the log must not fall
+	now := max(c.Now.UnixMilli(), next.LastUpdatedMS) // the times in the snapshot log must not decrease
 	next.LastSequenceNumber++
 	s := Snapshot{SnapshotID: randomID(), SequenceNumber: next.LastSequenceNumber, TimestampMS: now, SchemaID: next.CurrentSchemaID}
 	if parent := next.CurrentSnapshotID; parent >= 0 {

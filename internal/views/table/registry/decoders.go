@@ -20,7 +20,7 @@ import (
 
 const (
 	negativeFor = 5 * time.Minute // until a schema that does not exist is looked up again
-	messagesMax = 1000            // of a schema
+	messagesMax = 1000            // the limit on the messages of one schema
 )
 
 type (

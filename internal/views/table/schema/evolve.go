@@ -125,8 +125,8 @@ func (e *evolution) column(prefix, source, suffix string, kind Kind, s *Shape, d
 var reserved = []string{"_file", "_pos", "_deleted", "_spec_id", "_partition", "_row_id", "_last_updated_sequence_number", "_change_type",
 	"_change_ordinal", "_commit_snapshot_id"}
 
-// name returns the name of a new column: the name of the JSON field, with a number if that name is
-// taken.
+// name returns the name of a new column: the name of the JSON field, with a number appended if that
+// name is taken.
 func (e *evolution) name(prefix, wanted string) string {
 	wanted = strings.Map(func(r rune) rune {
 		if unicode.IsControl(r) {
@@ -330,7 +330,7 @@ type Shape struct {
 	Seen    [types]int    `json:"seen,omitzero"`    // the number of values by type
 	Fields  []*NamedShape `json:"fields,omitempty"` // in the order in which they were seen
 	Element *Shape        `json:"element,omitempty"`
-	Stated  []*Field      `json:"stated,omitempty"` // fields with stated types; only of whole values
+	Stated  []*Field      `json:"stated,omitempty"` // fields with stated types; set only in the shape of a whole value
 
 	byName map[string]*Shape
 }

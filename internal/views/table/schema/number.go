@@ -32,8 +32,8 @@ func AsDouble(text string) (float64, bool) {
 	return f, digits == sameDigits && exponent == sameExponent
 }
 
-// exponentMax is beyond the exponents of all numbers that columns hold. Sums with it do not
-// overflow.
+// exponentMax is larger than the exponent of any number that a column can hold, but small enough
+// that sums with it do not overflow.
 const exponentMax = 1 << 30
 
 // decimal returns a number as 0.digits * 10^exponent, without zeros at the ends of digits.
@@ -62,7 +62,7 @@ func AsDecimal(text string, precision, scale int) ([]byte, bool) {
 	if digits == "" {
 		return []byte{0}, true
 	}
-	zeros := exponent - len(digits) + scale // behind the last digit
+	zeros := exponent - len(digits) + scale // the number of zeros after the last digit
 	if zeros < 0 || len(digits)+zeros > precision {
 		return nil, false
 	}
@@ -79,7 +79,7 @@ func DecimalHolds(unscaled []byte, precision int) bool {
 	if 8*len(unscaled) <= bits {
 		return true
 	}
-	if len(unscaled) > 64 { // no encoder writes that many
+	if len(unscaled) > 64 { // no encoder writes that many bytes
 		return false
 	}
 	n := new(big.Int).SetBytes(unscaled)

@@ -26,7 +26,7 @@ const (
 	Date           Kind = "date"        // days since 1970
 	Time           Kind = "time"        // microseconds since midnight
 	Timestamp      Kind = "timestamptz" // microseconds since 1970
-	LocalTimestamp Kind = "timestamp"   // the same, in an unknown time zone
+	LocalTimestamp Kind = "timestamp"   // microseconds since 1970, in an unknown time zone
 	UUID           Kind = "uuid"
 	String         Kind = "string"
 	Binary         Kind = "binary"
@@ -42,13 +42,13 @@ const PrecisionMax = 38
 type Field struct {
 	ID        int      `json:"id,omitempty"`
 	Name      string   `json:"name"`
-	Source    string   `json:"source,omitempty"` // the field of values that it holds
+	Source    string   `json:"source,omitempty"` // the field of the record values that this column holds
 	Stated    bool     `json:"stated,omitempty"` // its type was stated, not derived from JSON values
 	Required  bool     `json:"required,omitempty"`
 	Kind      Kind     `json:"kind"`
-	Precision int      `json:"precision,omitempty"` // of a decimal
+	Precision int      `json:"precision,omitempty"` // set only for a decimal
 	Scale     int      `json:"scale,omitempty"`
-	Fields    []*Field `json:"fields,omitempty"` // of a struct; a list has one, its element, and a map two
+	Fields    []*Field `json:"fields,omitempty"` // a struct's fields; a list has one, its element, and a map has two
 }
 
 // Schema is a table's columns.
@@ -92,7 +92,8 @@ func First() *Schema {
 	}}}}
 }
 
-// Columns returns all columns except kafka: those for the fields of values.
+// Columns returns the columns for the fields of record values: all columns except the one named
+// kafka.
 func (s *Schema) Columns() []*Field { return s.Fields[1:] }
 
 // LastID returns the highest field ID.
@@ -166,8 +167,8 @@ type (
 	}
 )
 
-// If a column's name differs from its field's, the column's doc has one of these prefixes and then
-// the field's name.
+// If a column's name differs from its field's name, the column's doc string consists of one of
+// these prefixes and the field's name.
 const (
 	inferredDoc = "JSON field "
 	statedDoc   = "field "

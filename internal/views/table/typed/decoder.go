@@ -39,7 +39,7 @@ func (o One) Find(r *record.Record) (Decoder, []byte, error) { return o.Decoder,
 
 // Value is the content of one column for a record's value. The zero value is null.
 type Value struct {
-	Scalar parquet.Value // a decimal has the bytes of its unscaled integer, the highest first
+	Scalar parquet.Value // for a decimal, the bytes of its unscaled integer, big-endian
 	// Items are the fields of a struct, the elements of a list, or the alternating keys and values
 	// of a map. Items is empty but not nil if there are none.
 	Items []Value
@@ -89,7 +89,7 @@ const (
 // have millions.
 type Budget struct{ columns, depth int }
 
-// Enter reports whether a nested type can have columns. Leave it afterwards.
+// Enter reports whether a nested type can have columns. Call Leave afterwards.
 func (b *Budget) Enter() bool { b.depth++; return b.depth <= depthMax && b.columns < columnsMax }
 
 // Leave ends a nested type.
@@ -227,7 +227,8 @@ func Micros(micros int64) (parquet.Value, bool) {
 	return parquet.Int64Value(micros), micros >= firstDay*dayMicros && micros < (lastDay+1)*dayMicros
 }
 
-// NanosSuffix is appended to the Source of a time for the column with its nanoseconds.
+// NanosSuffix is appended to the Source of a time column, to form the Source of the column that
+// holds its nanoseconds.
 const NanosSuffix = ".nanos"
 
 // NanosField returns the column for the nanoseconds of the time in another column.

@@ -18,8 +18,8 @@ import (
 type Decoder struct {
 	schema  *avro.Schema
 	options []avro.Opt
-	fields  []typed.Part[any] // of a record; any other type is one field with the name value
-	names   []string          // of a record's fields
+	fields  []typed.Part[any] // a record's fields; any other type has a single field, named "value"
+	names   []string          // the names of a record's fields
 	columns []*schema.Field
 }
 

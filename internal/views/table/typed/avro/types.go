@@ -144,7 +144,7 @@ func (c *compiler) text(name string, n *avro.SchemaNode) typed.Part[any] {
 // branch is a type of a union.
 type branch struct {
 	put     func(a *typed.Arena, v any, columns []typed.Value) bool
-	columns []int // of the union's columns
+	columns []int // indexes into the union's columns
 }
 
 // union returns the Part for a union. Each type has its own column, except that types with equal
@@ -180,7 +180,7 @@ func (c *compiler) union(name string, n *avro.SchemaNode) typed.Part[any] {
 			if t.Type == "record" && (f.Kind == schema.Boolean || f.Kind == schema.Struct && another) {
 				record := t.Name
 				if slices.ContainsFunc(columns, func(o *schema.Field) bool { return o.Source == f.Source+"."+record }) {
-					record = tag // the other record is of another namespace
+					record = tag // the other record is in another namespace
 				}
 				f.Source, f.Name = f.Source+"."+record, f.Name+"_"+record[strings.LastIndexByte(record, '.')+1:]
 			}

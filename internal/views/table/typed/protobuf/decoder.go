@@ -22,14 +22,14 @@ import (
 // Decoder decodes the values of one message type. It implements typed.Decoder.
 type Decoder struct {
 	message protoreflect.MessageDescriptor
-	parts   []typed.Part[value] // of its fields, or one of the whole message
+	parts   []typed.Part[value] // one part for each field, or a single part for the whole message
 	fields  []protoreflect.FieldDescriptor
 	columns []*schema.Field
 }
 
 type value = protoreflect.Value
 
-// valueName is the name of the column of messages that are not structs.
+// valueName is the name of the single column of a message that does not become a struct.
 const valueName = "value"
 
 func newDecoder(m protoreflect.MessageDescriptor) *Decoder {
@@ -52,8 +52,8 @@ func (d *Decoder) Message() protoreflect.MessageDescriptor { return d.message }
 // Columns implements typed.Decoder.
 func (d *Decoder) Columns() []*schema.Field { return d.columns }
 
-// decoding ignores extensions that this program happens to know: they are unknown fields, like any
-// that the schema lacks.
+// decoding ignores extensions that happen to be compiled into this program: they count as unknown
+// fields, like any that the schema lacks.
 var decoding = proto.UnmarshalOptions{AllowPartial: true, Resolver: new(protoregistry.Types)}
 
 // Decode implements typed.Decoder. A value with fields that the schema does not have is not
@@ -146,7 +146,7 @@ func (c *compiler) special(name string, m protoreflect.MessageDescriptor) (typed
 	return typed.Part[value]{}, false
 }
 
-const secondsMax = 1e12 // beyond all years that tables have
+const secondsMax = 1e12 // beyond any year that a table can hold
 
 var encoding = protojson.MarshalOptions{UseProtoNames: true, AllowPartial: true, Resolver: new(protoregistry.Types)}
 

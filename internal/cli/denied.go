@@ -18,7 +18,7 @@ import (
 // needs lists the permissions that a command needs on each type of resource, spelled as for
 // `chronik acl`. The list is necessary because most of Kafka's errors name only the resource type.
 type needs struct {
-	topic, group, txn, cluster string // describe by default
+	topic, group, txn, cluster string // the operation needed on each type of resource; describe by default
 
 	args  acl.Resource // the type of resource that the arguments name
 	first bool         // only the first argument names a resource
@@ -78,8 +78,8 @@ func needsOf(cmd *cobra.Command) needs {
 	return needs{}
 }
 
-// lackedPermission finds the permission in the message of a node, which some responses have. Nodes
-// of earlier releases say "right" for permission.
+// lackedPermission matches the missing permission in a node's error message. Nodes of earlier
+// releases say "right" for permission.
 var lackedPermission = regexp.MustCompile(`lacks the (?:permission|right) ([A-Z_]+) on (?:topic ([\w.-]*\w))?`)
 
 // explainDenial completes an authorization error with the missing permissions and the next step.
@@ -160,7 +160,8 @@ func flagText(cmd *cobra.Command, name string) string {
 	return ""
 }
 
-// loginUser returns the user as whom a command logs in. Commands of quotas have another --user.
+// loginUser returns the user as whom a command logs in. In the quota commands, --user means the
+// user to limit instead.
 func loginUser(cmd *cobra.Command) string {
 	for ; cmd != nil; cmd = cmd.Parent() {
 		if f := cmd.PersistentFlags().Lookup("user"); f != nil {

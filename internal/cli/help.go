@@ -141,7 +141,7 @@ func manPage(cmd *cobra.Command, related []string) string {
 		{"EXAMPLES", cmd.Example},
 	} {
 		if body := strings.TrimRight(section[1], "\n"); body != "" {
-			page += fmt.Sprintf(".SH %s\n.nf\n%s\n.fi\n", section[0], roff(body)) // the help has its line breaks
+			page += fmt.Sprintf(".SH %s\n.nf\n%s\n.fi\n", section[0], roff(body)) // keep the line breaks of the help text
 		}
 	}
 	return page + ".SH SEE ALSO\n" + roff(strings.Join(related, ", ")) + "\n"

@@ -47,7 +47,8 @@ its topics and, for transactions, on its transactional ID.`,
 	return cmd
 }
 
-// resourceFlags are the resources of a command beside the topics in its arguments.
+// resourceFlags are the flags that name resources, in addition to the topics in a command's
+// arguments.
 type resourceFlags struct {
 	groups, txns   []string
 	tokens, owners []string
@@ -78,7 +79,7 @@ func (r *resourceFlags) selection(cmd *cobra.Command, args []string) acl.Selecti
 		s.Operations, s.Topics = strings.Split(args[1], ","), args[2:]
 	}
 	if cmd.Flags().Changed("host") {
-		s.Host = cmp.Or(r.host, `""`) // an empty variable must not stand for all hosts
+		s.Host = cmp.Or(r.host, `""`) // an empty --host, as from an unset shell variable, must not match all hosts
 	}
 	return s
 }
@@ -151,7 +152,7 @@ begin with the rest; * alone for all.`,
 // not listed.
 func noteUnknownUser(ctx context.Context, cmd *cobra.Command, a admin.Client, user string) {
 	name := strings.TrimPrefix(user, "User:")
-	if name == "" || name == acl.Any || name == "ANONYMOUS" || strings.Contains(name, "=") { // the subject of a certificate
+	if name == "" || name == acl.Any || name == "ANONYMOUS" || strings.Contains(name, "=") { // a name with "=" is the subject of a certificate
 		return
 	}
 	if known, err := a.Mechanisms(ctx, name); err != nil || len(known) > 0 {
@@ -277,7 +278,7 @@ names more.`,
 	return cmd
 }
 
-// newSuperChange returns the command that adds super users to the cluster's or, if add is false,
+// newSuperChange returns the command that adds cluster-wide super users or, if add is false,
 // removes them.
 func newSuperChange(c *connect.Flags, add bool) *cobra.Command {
 	cmd := &cobra.Command{
@@ -328,7 +329,7 @@ At least one super user who can log in must remain.`
 // superUser is a row of `acl super --json`.
 type superUser struct {
 	Principal string `json:"principal"`
-	From      string `json:"from"` // "cluster", or "node 1" for its configuration
+	From      string `json:"from"` // where the user is listed: "cluster", or a node's configuration, as in "node 1"
 }
 
 // superUsers returns the super users of the cluster, and the super users in the configuration of
@@ -368,7 +369,7 @@ configuration.`,
 		Args: cobra.MinimumNArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			topics := slices.Clone(args[2:])
-			for i, topic := range topics { // a name has no slash
+			for i, topic := range topics { // a topic name cannot contain a slash
 				if name, partition, ok := strings.Cut(topic, "/"); ok {
 					if _, err := strconv.ParseUint(partition, 10, 31); err != nil {
 						return exit.Usagef("%s: want TOPIC or TOPIC/PARTITION", topic)
@@ -391,7 +392,7 @@ configuration.`,
 					return err
 				}
 				authorizer := nodes[0].Authorizer()
-				for _, user := range acl.Principals(nodes[0].Value(metadata.SuperUsersKey)) { // includes the cluster's
+				for _, user := range acl.Principals(nodes[0].Value(metadata.SuperUsersKey)) { // the value includes the cluster-wide super users
 					authorizer.SuperUsers[user] = true
 				}
 				return printDecisions(cmd, c.JSON, questions, (*acl.Set)(nil).With(rules, nil), authorizer)

@@ -25,7 +25,8 @@ type access struct {
 	superUsers []string
 }
 
-// planAccess plans the new ACLs and super users. The function that it returns adds the removals.
+// planAccess plans the new ACLs and super users. It returns a function that adds their removals to
+// the plan.
 func (p *plan) planAccess(ctx context.Context, user *login) (planRemovals func(), err error) {
 	var have, added, removed access
 	list, listed := "", false
@@ -107,7 +108,7 @@ func (p *plan) addSuperUsers(action string, op kmsg.IncrementalAlterConfigOp, pr
 	addStep(p, []item[alteration]{{c, part}}, func(a admin.Client, ctx context.Context, parts ...alteration) ([]error, error) {
 		errs, err := a.AlterConfigs(ctx, parts...)
 		if a.DryRun && afterAdditions && err == nil && !denied(errs[0]) {
-			errs[0] = nil // the cluster may refuse it for lack of the users that the plan adds
+			errs[0] = nil // the check may fail only because the plan has yet to add the users
 		}
 		return errs, err
 	})
@@ -157,7 +158,7 @@ func deleteACLs(a admin.Client, ctx context.Context, rules ...acl.Rule) ([]error
 
 // login is the user of a command.
 type login struct {
-	principal string // "" if only the nodes know it: with a certificate or a token
+	principal string // "" for a login with a certificate or token, whose principal only the nodes know
 }
 
 // checkLockout refuses a change after which the user would lack the permissions to undo it.

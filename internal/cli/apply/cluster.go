@@ -100,8 +100,8 @@ func (c *cluster) topics(ctx context.Context) (map[string]topic, []kmsg.Metadata
 	return topics, resp.Brokers, nil
 }
 
-// moving returns the number of replicas that moving partitions will have; nothing if the user may
-// not ask.
+// moving returns the number of replicas that each moving partition will have after its move. The
+// result is empty if the user may not list the moves.
 func (c *cluster) moving(ctx context.Context) (map[string]map[int32]int, error) {
 	resp, err := kmsg.NewPtrListPartitionReassignmentsRequest().RequestWith(ctx, c)
 	if err == nil {
@@ -132,7 +132,7 @@ func denied(err error) bool {
 // described is the configuration of a resource.
 type described struct {
 	own      map[string]string           // set on the resource; "" for a secret
-	synonyms map[string][]config.Synonym // of retention.Keys
+	synonyms map[string][]config.Synonym // the synonyms of each key in retention.Keys
 }
 
 // configs returns the configurations of resources. Only values that come from the given source
@@ -168,8 +168,8 @@ func nameOf(kind kmsg.ConfigResourceType, name string) string {
 	return "cluster"
 }
 
-// clusterConfig returns the keys that are set on all brokers, and for each key that a file
-// cannot have, the reason.
+// clusterConfig returns the cluster-wide broker settings. For each key that may not appear in a
+// file, it also returns the reason.
 func (c *cluster) clusterConfig(ctx context.Context) (values, excluded map[string]string, err error) {
 	all, err := c.configs(ctx, admin.Broker, config.FromAllBrokers, []string{""})
 	values, excluded = map[string]string{}, map[string]string{}

@@ -39,7 +39,8 @@ func addFlags(cmd *cobra.Command) flags {
 	return flags{c, c.AddRegistryFlag(cmd)}
 }
 
-// withCluster calls run with a context without --timeout, which limits each request.
+// withCluster calls run with a context that has no deadline, because --timeout applies to each
+// request.
 func (f flags) withCluster(cmd *cobra.Command, run func(context.Context, *cluster) error) error {
 	if f.registry.InContext() {
 		return exit.Usagef("--registry: the file has all contexts; give the URL without /contexts/")
@@ -125,7 +126,7 @@ With --dry-run, the exit code is 0 if nothing differs, 5 if something does, and
 	return cmd
 }
 
-// readFile reads a file, or stdin for "-". It also returns the files that the file names.
+// readFile reads a file, or stdin for "-". It also returns the other files that it refers to.
 func readFile(name string, stdin io.Reader) (*state.State, []string, error) {
 	if name == "-" && stdin != nil {
 		return state.Read("stdin", stdin)
@@ -310,7 +311,7 @@ type export struct {
 	*cluster
 	state.State
 	note    func(format string, args ...any)
-	letters *config.Config // see letterSettings
+	letters *config.Config // the cached result of letterSettings
 }
 
 func (e *export) readCluster(ctx context.Context) error {

@@ -30,7 +30,7 @@ const (
 	quietFailures = 2
 	firstRetry    = 250 * time.Millisecond
 	retryMax      = 30 * time.Second
-	nodeTimeout   = 30 * time.Second // of each request
+	nodeTimeout   = 30 * time.Second // time limit of each request
 )
 
 // watcher applies the file of apply.file.
@@ -38,11 +38,11 @@ type watcher struct {
 	*broker.Inside
 	cluster *cluster
 
-	files    []string // that the file names
-	stamp    string   // of all files, before they were last read
-	failures int      // in a row
+	files    []string // other files that the applied file refers to
+	stamp    string   // identifies the state of all files just before they were last read
+	failures int      // number of consecutive failed runs
 	since    time.Time
-	logged   string // the last error
+	logged   string // the last error that was logged
 	// open has the fields of the file that the last complete run could not apply; nil before that
 	// run. Later runs apply only these fields, so that they do not keep undoing an operator's
 	// changes.
@@ -57,7 +57,7 @@ func OnNode(ctx context.Context, node *broker.Inside) {
 	}}
 	w := &watcher{Inside: node, cluster: &cluster{Client: limited(here, nodeTimeout), registry: node.Registry}}
 	w.cluster.resize = func(ctx context.Context, topic string, replicas int, check bool) error {
-		if check { // the node may do everything, and retries a failed change
+		if check { // skip checks: the node has all permissions, and retries a failed change
 			return nil
 		}
 		return node.Resize(ctx, topic, replicas)
@@ -185,7 +185,7 @@ func (w *watcher) report(err error) {
 		w.logged = err.Error()
 		w.Logger.Error("file not applied completely; the node tries again", "file", w.File, "error", err)
 	}
-	w.Report(w.since, err) // last, because a probe refers to the log
+	w.Report(w.since, err) // report after logging, because a probe's error refers to the log
 }
 
 // wait returns when a failed run is due for a retry, or when the files have changed. Either way, it
@@ -207,7 +207,8 @@ func (w *watcher) wait(ctx context.Context) {
 	}
 }
 
-// stampNow returns a text that changes with the files. It follows links, which Kubernetes replaces.
+// stampNow returns a text that changes whenever the files change. It follows symbolic links,
+// because Kubernetes updates files by replacing links.
 func (w *watcher) stampNow() string {
 	var stamp strings.Builder
 	for _, name := range append([]string{w.File}, w.files...) {

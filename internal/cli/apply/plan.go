@@ -30,16 +30,16 @@ type change struct {
 	Action  string    `json:"action"`
 	Name    string    `json:"name"` // such as "topic orders"
 	Details []string  `json:"details,omitempty"`
-	Losses  []string  `json:"losses,omitempty"` // why it can delete records
-	Amount  *api.Loss `json:"amount,omitempty"` // of the records that it deletes now
-	Deletes bool      `json:"deletes"`          // it needs a confirmation
+	Losses  []string  `json:"losses,omitempty"` // why the change can delete records
+	Amount  *api.Loss `json:"amount,omitempty"` // how much data the change deletes immediately
+	Deletes bool      `json:"deletes"`          // the change deletes data, so it needs a confirmation
 	Done    bool      `json:"done"`
 
 	place state.Place
 	// affectsRetention is set if the change has a key that decides which records topics keep.
 	affectsRetention bool
-	held             bool                        // run skips it
-	shortened        map[string]retention.Change // by topic
+	held             bool                        // run skips this change
+	shortened        map[string]retention.Change // how the change shortens retention, by topic
 }
 
 func (c *change) failed(err error) error {
@@ -52,12 +52,13 @@ func (c *change) failed(err error) error {
 	return c.place.Errorf("%w", err)
 }
 
-// step makes changes that do not depend on each other. send returns the error of each. With check,
-// it changes nothing, and returns the errors that the cluster can foresee.
+// step is a set of changes that do not depend on each other. Its function send makes them, and
+// returns an error for each. If check is set, send changes nothing, and returns the errors that the
+// cluster can foresee.
 type step struct {
 	changes []*change
 	send    func(ctx context.Context, at []int, check bool) ([]error, error) // at has indexes in changes
-	whole   bool                                                             // not to be split into batches
+	whole   bool                                                             // the changes must not be split into batches
 }
 
 // item is a change with its part of a request.
@@ -240,7 +241,7 @@ func (c *change) loses(losses ...string) {
 	c.Losses, c.Deletes = append(c.Losses, losses...), c.Deletes || len(losses) > 0
 }
 
-// shortens records that a change may make a topic lose records.
+// shortens records that a change shortens a topic's retention, and so may delete records.
 func (c *change) shortens(topic string, before, after retention.Keeping) {
 	if c.shortened == nil {
 		c.shortened = map[string]retention.Change{}

@@ -26,8 +26,8 @@ import (
 	"chronik/internal/node/retention"
 )
 
-// planTopics plans the topics, and the cluster's configuration, which has their defaults. The
-// function that it returns adds the deletions.
+// planTopics plans the topics, and the cluster's configuration, which has their defaults. It
+// returns a function that adds the deletions of topics to the plan.
 func (p *plan) planTopics(ctx context.Context) (planDeletions func(), err error) {
 	if p.want.Topics == nil && p.want.Cluster == nil {
 		return func() {}, nil
@@ -87,7 +87,7 @@ func (p *plan) deletes(name string) bool {
 // nothing in between.
 func (p *plan) planConfigs(ctx context.Context, topics map[string]topic) error {
 	var ofCluster item[alteration]
-	var defaults map[string]string // after the change; nil without one that matters
+	var defaults map[string]string // the topic defaults after the change; nil if no relevant default changes
 	if p.want.Cluster != nil {
 		have, _, err := p.clusterConfig(ctx)
 		if err != nil {
@@ -107,7 +107,7 @@ func (p *plan) planConfigs(ctx context.Context, topics map[string]topic) error {
 		return err
 	}
 	var first, last []item[alteration]
-	losers := map[string][]string{} // topics by what the cluster's change does to them
+	losers := map[string][]string{} // topics, grouped by how the cluster-wide change affects them
 	for _, name := range names {
 		d := have[name]
 		it, own := item[alteration]{}, d.own
@@ -152,7 +152,7 @@ func creation(c *change, name string, want state.Topic, brokers int) item[admin.
 	if want.Partitions != 0 {
 		c.Details = append(c.Details, fmt.Sprint("partitions: ", want.Partitions))
 	}
-	if want.Replicas == 1 && brokers > 1 { // as in the export of a single node
+	if want.Replicas == 1 && brokers > 1 { // a file that was exported from a single node has replicas: 1
 		c.Details = append(c.Details, "replicas: 1; each partition is offline while its node is, and is lost with the node's disk")
 	} else if want.Replicas != 0 {
 		c.Details = append(c.Details, fmt.Sprint("replicas: ", want.Replicas))
@@ -203,7 +203,8 @@ type deletedTopic struct {
 	topic
 }
 
-// deleteTopics names topics by their IDs, and so spares one that was created again since the plan.
+// deleteTopics deletes topics by ID, so that it spares a topic that was recreated since the plan
+// was made.
 func deleteTopics(a admin.Client, ctx context.Context, parts ...deletedTopic) ([]error, error) {
 	req, errs := kmsg.NewPtrDeleteTopicsRequest(), make([]error, len(parts))
 	var ids []kafka.TopicID
@@ -246,7 +247,7 @@ func (p *plan) compareConfig(
 		op, k := admin.KeyChange{Name: key}, find(key)
 		switch {
 		case k == nil, key == metadata.SuperUsersKey, had && wanted && state.Same(k, old, value):
-			continue // a key of a newer release stays, and planAccess has the super users
+			continue // keep keys of a newer release; planAccess handles the super users
 		case wanted:
 			op.Value, after[key] = &value, value
 		case p.prune:
@@ -264,7 +265,7 @@ func (p *plan) compareConfig(
 	return it, after
 }
 
-// shown returns a value on one short line.
+// shown formats a value for display on one short line.
 func shown(value string, set bool) string {
 	switch line := strings.Join(strings.Fields(value), " "); {
 	case !set:
@@ -317,8 +318,8 @@ func takesLetters(topic map[string]string) bool {
 	return state.Same(config.TopicKey(config.DeadLetterEnableKey), topic[config.DeadLetterEnableKey], "true")
 }
 
-// alterGroups leaves a dead-letter topic out of a check if the earlier steps, which have not run
-// yet, may make it valid.
+// alterGroups changes the configurations of groups. In a dry run, it leaves out a dead-letter topic
+// that earlier steps, which have not run yet, may make valid.
 func (p *plan) alterGroups(a admin.Client, ctx context.Context, parts ...alteration) ([]error, error) {
 	later := func(op admin.KeyChange) bool {
 		if !a.DryRun || op.Name != config.DeadLetterTopicKey || op.Value == nil {

@@ -181,8 +181,8 @@ func auditNow(cmd *cobra.Command, c *connect.ClusterFlags, path, topic string) e
 	return nil
 }
 
-// awaitAudit returns once a number of nodes have completed a request. It prints the progress to
-// standard error.
+// awaitAudit returns once the given number of nodes have completed the requested audit. It prints
+// the progress to standard error.
 func awaitAudit(cmd *cobra.Command, c *connect.ClusterFlags, path, request string, nodes int) error {
 	last := ""
 	for {

@@ -66,7 +66,7 @@ func barred(cmd *cobra.Command, c *connect.ClusterFlags) error {
 	return nil
 }
 
-// defaultKeep is the metadata.KeepKey that `backup on` sets.
+// defaultKeep is the value that `backup on` gives the key metadata.KeepKey.
 const defaultKeep = 24 * time.Hour
 
 func turnOn(ctx context.Context, cmd *cobra.Command, a admin.Client) error {

@@ -46,8 +46,8 @@ docs/internals/performance.md lists further measurements, for developers.`,
 	return cmd
 }
 
-// Guard makes a measurement check its numbers first, and remove its temporary directories and
-// topics when it is interrupted.
+// Guard wraps a benchmark command, so that it validates its numeric flags first, and removes its
+// temporary directories and topics when it is interrupted.
 func Guard(cmd *cobra.Command) *cobra.Command {
 	run := cmd.RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -168,7 +168,7 @@ func WorkloadCommand(w Workload) *cobra.Command {
 		if o.Security, err = c.Options(cmd.Flags()); err != nil {
 			return exit.Usage(err)
 		}
-		if len(o.Security) > 0 && use == "produce" { // the records are read back with prebuilt requests
+		if len(o.Security) > 0 && use == "produce" { // verification reads the records back with prebuilt requests
 			if cmd.Flags().Changed("verify") && o.Verify {
 				return exit.Usagef("--verify needs a listener without TLS and authentication")
 			}
@@ -264,9 +264,9 @@ type Workload struct {
 	Use, Short, Example string
 	Defaults            Options
 	Run                 func(context.Context, Options) ([]*Report, error)
-	// Lacks are the flags that do not apply, and fixed those that allow only one value. Using them
-	// otherwise is refused, so that a result never appears to have been measured with a flag that
-	// had no effect.
+	// Lacks lists the flags that do not apply to the workload, and fixed those that allow only one
+	// value. Any other use of these flags is refused, so that a result never appears to have been
+	// measured with a flag that had no effect.
 	Lacks string
 	Fixed map[string]string
 }

@@ -150,7 +150,7 @@ type Reader struct {
 	frame     []byte
 	setOffset func(int64)
 	Buf       []byte
-	Next      int64 // offset
+	Next      int64 // the next offset to read
 }
 
 func OpenReader(ctx context.Context, t *Target, partition, maxBytes int32, from int64) (*Reader, error) {

@@ -48,8 +48,8 @@ func MakeBatch(o *Options, codecs *record.Codecs, seed uint64) ([]byte, error) {
 	return batch, nil
 }
 
-// Header appends the size of a frame, which sized sets, and a request header v1 with an empty
-// client ID.
+// Header begins a frame: a placeholder for the size, which Sized fills in, and a request header v1
+// with an empty client ID.
 func Header(key, version int16) []byte {
 	dst := make([]byte, 4) // the size
 	dst = binary.BigEndian.AppendUint16(dst, uint16(key))
@@ -86,7 +86,7 @@ func ProduceFrame(topic string, partition int32, acks int16, batch []byte) (fram
 // FetchFrame returns a Fetch request for one partition. setOffset sets its offset.
 func FetchFrame(topic string, partition, maxBytes int32) (frame []byte, setOffset func(int64)) {
 	f := Header(1, fetchVersion)
-	f = binary.BigEndian.AppendUint32(f, 0xffffffff) // a consumer
+	f = binary.BigEndian.AppendUint32(f, 0xffffffff) // replica ID -1: a consumer
 	f = binary.BigEndian.AppendUint32(f, 500)        // max wait
 	f = binary.BigEndian.AppendUint32(f, 1)          // min bytes
 	f = binary.BigEndian.AppendUint32(f, uint32(maxBytes))
@@ -100,7 +100,7 @@ func FetchFrame(topic string, partition, maxBytes int32) (frame []byte, setOffse
 	f = binary.BigEndian.AppendUint32(f, 0xffffffff) // any leader epoch
 	at := len(f)
 	f = binary.BigEndian.AppendUint64(f, 0)
-	f = binary.BigEndian.AppendUint64(f, ^uint64(0)) // log start is for followers
+	f = binary.BigEndian.AppendUint64(f, ^uint64(0)) // log start offset: only followers set it
 	f = binary.BigEndian.AppendUint32(f, uint32(maxBytes))
 	f = binary.BigEndian.AppendUint32(f, 0) // no forgotten topics
 	f = AppendString(f, "")

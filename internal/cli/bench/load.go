@@ -34,7 +34,7 @@ func (w *Worker) Measure(began time.Time, records, bytes int) {
 
 // Drive runs a worker for each of o.Connections through the warm-up and the measurement, which ends
 // early after an error, or after enough records unless enough is 0. Each worker must return once
-// its phase is stop. The report is valid even with an error.
+// stop is signalled. The report is valid even with an error.
 func Drive(ctx context.Context, o *Options, workload string, enough int64, work func(*Worker) error) (*Report, error) {
 	ctx, cancel := context.WithCancel(ctx) // ends the progress line
 	defer cancel()
@@ -109,7 +109,7 @@ func (w *Worker) Exchange(conn net.Conn, inFlight int, pace *pacer, next func() 
 	for began := range sent {
 		if err := receive(began); err != nil {
 			_ = conn.Close()
-			for range sent { // until the writer stops
+			for range sent { // drain the channel until the writer stops
 			}
 			return fmt.Errorf("bench: read from %s: %w", conn.RemoteAddr(), err)
 		}
@@ -155,8 +155,8 @@ func progress(ctx context.Context, w io.Writer, what string, m *meter) {
 type phases struct {
 	Measuring, Stop atomic.Bool
 	Began           time.Time
-	pids            []int         // of the brokers
-	cpu, compiling  time.Duration // their CPU time during the measurement, without and of JIT compilers
+	pids            []int         // process IDs of the brokers
+	cpu, compiling  time.Duration // the brokers' CPU time while measuring; compiling is the JIT compilers' part, which cpu omits
 }
 
 // run runs the phases and returns the duration of the measurement.
@@ -194,7 +194,7 @@ func CPUOf(pids []int) (total, compilers time.Duration) {
 		total += ProcessCPU(pid)
 		threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", pid)) // the pattern is valid
 		for _, thread := range threads {
-			if name, cpu := readStat(thread); strings.HasSuffix(name, " CompilerThre") { // cut to 15 bytes
+			if name, cpu := readStat(thread); strings.HasSuffix(name, " CompilerThre") { // Linux cuts thread names to 15 bytes
 				compilers += cpu
 			}
 		}
@@ -202,7 +202,8 @@ func CPUOf(pids []int) (total, compilers time.Duration) {
 	return total, compilers
 }
 
-// CPUSince returns the CPU time since a call of CPUOf: without the compilers, and of the compilers.
+// CPUSince returns the CPU time used since a call of CPUOf, in two parts: that of everything but
+// the JIT compilers, and that of the compilers.
 func CPUSince(pids []int, totalBefore, compilersBefore time.Duration) (work, compiling time.Duration) {
 	total, compilers := CPUOf(pids)
 	compiling = max(0, compilers-compilersBefore) // an idle compiler's thread may end

@@ -27,16 +27,16 @@ const DefaultRecordBytes = 1024
 type Options struct {
 	Bootstrap   []string          // host:port
 	Topic       string            // created if missing; "" for a temporary topic
-	Partitions  int32             // of a new topic
-	Replicas    int16             // of a new topic; -1 for the broker's default
-	TopicConfig map[string]string // of a new topic
+	Partitions  int32             // used if the topic is created
+	Replicas    int16             // used if the topic is created; -1 for the broker's default
+	TopicConfig map[string]string // used if the topic is created
 	KeepTopic   bool
 	Exists      func() // called if Topic is not new; may be nil
 
 	Security []kgo.Opt // TLS and authentication of DriverClient
 
 	Driver      string // client or raw
-	RecordBytes int    // of a record's value
+	RecordBytes int    // size of a record's value
 	BatchSize   int    // records per batch (raw), or the maximum batch size in bytes divided by the record size (client)
 	Linger      time.Duration
 	Acks        int16
@@ -45,9 +45,9 @@ type Options struct {
 	Codec       record.Codec
 	Rate        int // records per second of all connections; 0 for no limit
 
-	SchemaID uint32 // of Produce: begins each value, unless it is 0
+	SchemaID uint32 // for Produce: the schema ID that begins each value; 0 for none
 
-	Groups int // of Commit; by default one per connection
+	Groups int // number of groups for Commit; by default one per connection
 
 	FetchBytes int32 // maximum bytes per partition in a fetch
 	Records    int64 // minimum number to consume; 0 to consume for Duration
@@ -57,14 +57,14 @@ type Options struct {
 	Verify   bool // read back all acknowledged records
 
 	keys   bool  // add keys to records, for compacted topics
-	Orders bool  // Produce with DriverRaw: send orders, each of which is different
-	Drops  bool  // delete the topic afterwards, although it has a name
+	Orders bool  // for Produce with DriverRaw: the values are sample orders, all different
+	Drops  bool  // delete the topic afterwards, even if Topic is set
 	Enough int64 // Produce with DriverRaw: stop after this number of records; 0 for never
 
-	PIDs []int       // of the brokers, for Report.BrokerCPU
-	TLS  *tls.Config // of both drivers, instead of Security; nil for none
+	PIDs []int       // process IDs of the brokers, for Report.BrokerCPU
+	TLS  *tls.Config // used by both drivers instead of Security; nil without TLS
 
-	Progress io.Writer // nil for none
+	Progress io.Writer // receives a progress line; may be nil
 }
 
 // Check sets defaults and validates the options.

@@ -168,7 +168,7 @@ type rawProducer struct {
 	at     int     // position of the partition's number in frame
 	turn   int
 	ack    Ack
-	orders *orders // nil: the batch does not change
+	orders *orders // nil if every request sends the same batch
 }
 
 // ProduceRaw runs o.Connections sockets. Each sends its own batch to one partition or, if there are
@@ -206,7 +206,7 @@ func ProduceRaw(ctx context.Context, o *Options, t *Target) (*Report, []Ack, err
 // OrdersPerConnection is an upper bound on the number of orders that one connection sends.
 const OrdersPerConnection = 1_000_000_000
 
-// MakeBatch returns the batch of a connection.
+// MakeBatch returns the batch that one connection sends.
 func (w *rawProducer) makeBatch(codecs *record.Codecs, connection int) (batch []byte, err error) {
 	if !w.o.Orders {
 		return MakeBatch(w.o, codecs, uint64(connection)+uint64(time.Now().UnixNano()))
@@ -269,7 +269,7 @@ type orders struct {
 
 const (
 	OrderDigits   = 12
-	CustomerFirst = 10_000 // so that all have as many digits
+	CustomerFirst = 10_000 // the lowest customer number; all then have the same number of digits
 	CustomerLast  = 99_999
 )
 

@@ -25,7 +25,7 @@ type Report struct {
 	Elapsed     time.Duration `json:"elapsed_ns"`
 	Requests    int64         `json:"requests"`
 	Records     int64         `json:"records"`
-	Bytes       int64         `json:"bytes"` // of batches (raw) or record values (client)
+	Bytes       int64         `json:"bytes"` // size of batches (raw) or record values (client)
 	Errors      int64         `json:"errors"`
 	FirstError  string        `json:"first_error,omitempty"`
 	Verified    string        `json:"verified,omitempty"` // what was read back

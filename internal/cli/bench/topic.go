@@ -24,12 +24,12 @@ import (
 type Target struct {
 	Name    string
 	ID      kadm.TopicID
-	tls     *tls.Config // nil for none
+	tls     *tls.Config // nil without TLS
 	leaders []string    // address of each partition's leader, as advertised
 	Start   []int64     // log end offset of each partition before the workload
 	compact bool        // compacted: records need keys, and offsets have gaps
 	Client  *kgo.Client
-	Admin   *kadm.Client // of client
+	Admin   *kadm.Client // wraps client
 	Drop    bool
 }
 
@@ -245,7 +245,7 @@ func Verify(ctx context.Context, o *Options, t *Target, r *Report, acked []Ack) 
 			return fmt.Errorf("bench: %s/%d has %d of %d acknowledged batches of one connection", t.Name, a.partition, got, a.Batches)
 		}
 	}
-	exact := r.Errors == 0 && o.Driver != DriverJava // which is stopped with requests in flight
+	exact := r.Errors == 0 && o.Driver != DriverJava // the Java producer is stopped with requests in flight
 	if records < want || exact && records != want {
 		return fmt.Errorf("bench: %s has %d records, but %d were acknowledged", t.Name, records, want)
 	}

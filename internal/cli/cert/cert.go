@@ -95,7 +95,7 @@ func (f *certFlags) authority(create bool) (*certs.Authority, error) {
 
 const authorityName = "chronik authority"
 
-// explained adds the next step to the error of an existing file.
+// explained adds advice to the error for a file that already exists.
 func explained(err error) error {
 	if errors.As(err, new(*certs.ExistsError)) {
 		return fmt.Errorf("%w; --renew replaces it", err)
@@ -301,9 +301,9 @@ type certView struct {
 	Issuer    string    `json:"issuer"`
 	NotBefore time.Time `json:"not_before"`
 	NotAfter  time.Time `json:"not_after"`
-	Expires   time.Time `json:"expires"`              // of the certificate, or earlier of an authority in the files
-	ExpiresBy string    `json:"expires_by,omitempty"` // the authority that expires earlier
-	Uses      []string  `json:"uses"`                 // servers, clients, authority
+	Expires   time.Time `json:"expires"`              // when the certificate expires, or a CA in the files if that is earlier
+	ExpiresBy string    `json:"expires_by,omitempty"` // the CA that expires before the certificate, if any
+	Uses      []string  `json:"uses"`                 // any of "servers", "clients" and "authority"
 	SHA256    string    `json:"sha256"`
 }
 

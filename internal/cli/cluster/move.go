@@ -80,7 +80,7 @@ until one of their nodes drains or is lost. That needs cluster level 8.`,
 func moved(cmd *cobra.Command, c *connect.ClusterFlags, topic, name string, wanted func(kadm.PartitionDetail) bool) error {
 	return c.WithAdmin(cmd, func(ctx context.Context, adm *kadm.Client) error {
 		var differs error
-		for { // until the timeout, because the node that responds may not know of the end yet
+		for { // poll until the timeout: the responding node may not know yet that the move has ended
 			topics, err := adm.ListTopicsWithInternal(ctx, topic)
 			if err = cmp.Or(err, topics[topic].Err); err != nil {
 				return cmp.Or(differs, err)

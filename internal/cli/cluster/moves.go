@@ -256,7 +256,8 @@ func noMoves(unmet []api.UnmetView) string {
 	return "a disk is too full, and no replica can move off it"
 }
 
-// blocked returns the partitions with a matching goal that is not met, each once.
+// blocked returns the partitions that have an unmet balancing goal for which the condition is true,
+// each once.
 func blocked(unmet []api.UnmetView, match func(api.UnmetView) bool) (names []string) {
 	seen := map[string]bool{}
 	for _, u := range unmet {

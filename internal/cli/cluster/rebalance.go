@@ -331,7 +331,8 @@ func releasePartitions(ctx context.Context, client *kgo.Client, topics []api.Pla
 	return errors.Join(errs...)
 }
 
-// placedText names placed partitions and emptied nodes; "" if there are none.
+// placedText names the partitions that an operator has placed and the nodes that an operator has
+// emptied; "" if there are none.
 func placedText(v *api.PlacedView) string {
 	if v == nil {
 		return ""
@@ -354,7 +355,7 @@ func placedText(v *api.PlacedView) string {
 
 // printPlaced prints the manual placements that the plan leaves alone.
 func printPlaced(p *output.Lines, v *api.BalanceView) {
-	if v.Placed == nil { // from an older release
+	if v.Placed == nil { // the node runs an older release
 		return
 	}
 	if what := placedText(v.Placed); what != "" {
@@ -370,7 +371,7 @@ func printPlaced(p *output.Lines, v *api.BalanceView) {
 // notePlacedLevel warns if the cluster's level is too low to keep an operator's placement of
 // replicas.
 func notePlacedLevel(cmd *cobra.Command, c *connect.ClusterFlags) {
-	if v, err := quickStatus(cmd, c); err == nil && v.Level > 0 && v.Level < metadata.PlacedLevel { // a move needs no HTTP
+	if v, err := quickStatus(cmd, c); err == nil && v.Level > 0 && v.Level < metadata.PlacedLevel { // ignore errors: a move must work without HTTP
 		output.Note(cmd, "at level %d, the cluster may undo this move; "+
 			"to keep it, first run 'chronik cluster upgrade', or 'chronik cluster rebalance --stop'", v.Level)
 	}

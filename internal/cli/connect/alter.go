@@ -70,7 +70,7 @@ func NilIfEmpty(values map[string]string) map[string]*string {
 	return all
 }
 
-// SetDefault sets a key of all brokers.
+// SetDefault sets a cluster-wide default of a broker key.
 func SetDefault(ctx context.Context, a admin.Client, key, value string) error {
 	if err := a.SetConfig(ctx, admin.Broker, "", map[string]*string{key: &value}); err != nil {
 		return fmt.Errorf("set %s: %w", key, err)

@@ -40,7 +40,7 @@ const NodeTimeout = 3 * time.Second
 type ClusterFlags struct {
 	*Flags
 	http    []string
-	used    func()                  // nil without the flag; see input.Watch
+	used    func()                  // notes that the flag was used; nil without the flag; see input.Watch
 	Reached map[kafka.BrokerID]bool // brokers that responded to Find over Kafka
 }
 
@@ -95,7 +95,7 @@ func (c *ClusterFlags) Find(ctx context.Context) ([]Node, error) {
 		}
 	}
 	if len(found) == 0 {
-		// older releases may refuse the address
+		// Nodes of older releases may refuse to tell their HTTP address.
 		if err := addressDenial(ctx, adm); err != nil && slices.Contains(addrs, "") {
 			return nil, err
 		}
@@ -136,7 +136,7 @@ const httpOff = "none"
 // addressOf reads an address from one broker's configuration. It returns "" if the broker does not
 // respond. local means that the broker runs on this machine.
 func addressOf(ctx context.Context, client *kgo.Client, b kadm.BrokerDetail, key string, local bool) string {
-	// requested alone, this key needs no permission
+	// This key needs no permission if it is the only one requested.
 	req := admin.ConfigsRequest(kmsg.ConfigResourceTypeBroker, []string{strconv.Itoa(int(b.NodeID))}, key)
 	resp, err := req.RequestWith(ctx, client)
 	if err == nil && len(resp.Resources) == 1 && resp.Resources[0].ErrorCode != 0 && key == schemasKey {
@@ -295,7 +295,7 @@ func (n Node) local() bool {
 // local. Nodes with access control require credentials from other hosts, and for records.
 func (s *security) loggedIn(nodes []Node) []Node {
 	mechanism, err := s.Login()
-	// the node says which credentials are missing, if it needs any
+	// Go on without credentials. If the node needs any, its error says which.
 	if err != nil || mechanism == nil {
 		return nodes
 	}
@@ -311,7 +311,7 @@ func (s *security) loggedIn(nodes []Node) []Node {
 				auth, err := s.readToken(ctx)
 				return auth.Token, err
 			}
-		case s.delegated: // not valid over HTTP
+		case s.delegated: // a delegation token is not valid over HTTP
 		default:
 			n.User, n.Password = s.User, s.Password
 		}
@@ -325,11 +325,11 @@ func (s *security) loggedIn(nodes []Node) []Node {
 // 29092:9092 it advertises localhost:29092, where nothing listens inside its container. The command
 // therefore dials the node's listener in place of the advertised address.
 type ownNode struct {
-	listener   string // host:port
-	advertised string // host:port
-	seed       string // one of the two
+	listener   string // the node's listening address, as host:port
+	advertised string // the node's advertised address, as host:port
+	seed       string // listener or advertised: the one to connect to first
 	learned    sync.Once
-	actual     atomic.Pointer[string] // see learn
+	actual     atomic.Pointer[string] // the address that the node reports as advertised; set by learn
 }
 
 // named reports whether the user has said which brokers to connect to.
@@ -348,8 +348,9 @@ func (c *Flags) Brokers() []string {
 	return c.Bootstrap
 }
 
-// findOwn returns nil if the user has named a broker, or if the node does not run. Outside the
-// image, the variables may describe an unrelated cluster, so the default ports are tried first.
+// findOwn returns the node that the environment configures. It returns nil if the user has named a
+// broker, or if the node does not run. Outside the container image, the environment variables may
+// describe an unrelated cluster, so the default ports are tried first.
 func (c *Flags) findOwn(logsIn bool) *ownNode {
 	if c.named() || os.Getenv(config.EnvImageData) == "" && slices.ContainsFunc(nearBootstrap, c.accepts) {
 		return nil
@@ -366,7 +367,7 @@ func (c *Flags) findOwn(logsIn bool) *ownNode {
 		name, published := cfg.Advertised(i)
 		own := &ownNode{listener: hostPort(host, port), advertised: hostPort(cmp.Or(name, host), cmp.Or(published, port))}
 		if own.seed = own.listener; cfg.Kafka[i].TLS {
-			own.seed = own.advertised // the name in the certificate
+			own.seed = own.advertised // the certificate has the advertised name
 		}
 		if port != 0 && c.accepts(own.listener) {
 			return own
@@ -400,9 +401,9 @@ func listenersFor(cfg *config.Config, tls, logsIn bool) []int {
 	return order
 }
 
-// learn asks a single node for its advertised address. The environment does not have the flags of
-// `start`, nor the result of `cluster advertise`. After an error, the command's own request reports
-// it.
+// learn asks a single node for its advertised address. The environment alone may not tell it,
+// because flags of `start` or `cluster advertise` can change it. learn ignores errors; the
+// command's own request reports them.
 func (o *ownNode) learn(opts []kgo.Opt) {
 	o.learned.Do(func() {
 		client, err := kgo.NewClient(append(slices.Clip(opts), kgo.RequestRetries(0))...)

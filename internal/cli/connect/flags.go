@@ -36,17 +36,17 @@ type Flags struct {
 	Timeout   time.Duration
 	JSON      bool
 	flags     *pflag.FlagSet
-	answered  bool   // a broker has responded
-	dialed    func() // see watch; nil without flags
+	answered  bool   // at least one broker has responded
+	dialed    func() // notes that the connection flags were used; nil without flags; see watch
 
 	fileNamesBrokers bool     // --command-config has bootstrap.servers
 	own              *ownNode // nil unless the command connects to the node of its environment
 
-	// Consumes makes the clients obey fetch.max.wait.ms of --command-config.
+	// If Consumes is set, the clients use the fetch.max.wait.ms of --command-config.
 	Consumes  bool
 	fetchWait time.Duration // 0 for the command's default
 	cmd       *cobra.Command
-	noted     bool     // the ignored settings have been named
+	noted     bool     // the user has been told which settings are ignored
 	idle      sync.Map // flags without effect that were already reported
 }
 
@@ -132,7 +132,7 @@ func (c *Flags) Open(opts ...kgo.Opt) (*kgo.Client, error) {
 	if err != nil {
 		return nil, exit.Usage(err)
 	}
-	if trimmed := config.SplitList(strings.Join(c.Bootstrap, ",")); !slices.Equal(trimmed, c.Bootstrap) { // "a:9092, b:9092"
+	if trimmed := config.SplitList(strings.Join(c.Bootstrap, ",")); !slices.Equal(trimmed, c.Bootstrap) { // allow spaces, as in "a:9092, b:9092"
 		c.Bootstrap = trimmed
 	}
 	if len(c.Bootstrap) == 0 {
@@ -149,7 +149,8 @@ func (c *Flags) Open(opts ...kgo.Opt) (*kgo.Client, error) {
 	if c.own != nil {
 		c.own.learn(all)
 	}
-	// after a response, a connection that closes at once means a stopped broker, not a wrong --tls
+	// Once a broker has responded, a connection that closes at once means a stopped broker, not a
+	// wrong --tls.
 	if c.answered {
 		all = append(all, kgo.AlwaysRetryEOF())
 	}
@@ -223,7 +224,7 @@ func (c *Flags) ExplainIn(partition string, err error) error {
 		return fmt.Errorf("%w\nFor a listener without TLS omit --tls and --tls-ca, for one with SASL set --user and --password-file", err)
 	case errors.As(err, &closed):
 		return fmt.Errorf("%w\nFor a listener with TLS set --tls or --tls-ca, for one with SASL --user and --password-file", err)
-	case errors.As(err, &op) && op.Op == "remote error" && strings.Contains(op.Err.Error(), "certificate"): // an alert of TLS
+	case errors.As(err, &op) && op.Op == "remote error" && strings.Contains(op.Err.Error(), "certificate"): // the broker has sent a TLS alert
 		return fmt.Errorf("%w\nSet --tls-cert and --tls-key to a client certificate of an authority that the listener accepts", err)
 	case errors.As(err, new(x509.HostnameError)):
 		return fmt.Errorf("%w\nSet --bootstrap to a name in the broker's certificate", err)
@@ -337,7 +338,7 @@ func (c *Flags) node(id int32, addr string, conf *tls.Config) Node {
 
 // refusalError is an error code with the broker's message in place of the general description.
 type refusalError struct {
-	code error // of kerr
+	code error // an error from package kerr
 	text string
 }
 

@@ -34,7 +34,7 @@ var ErrNoRegistry = errors.New("the cluster has no schema registry: start a node
 type RegistryFlags struct {
 	*Flags
 	url  string
-	used func() // see input.Watch
+	used func() // notes that the flags were used; see input.Watch
 }
 
 // AddRegistryFlag adds --registry to a command and its subcommands.
@@ -123,7 +123,7 @@ func (c *Flags) otherTLS(ca string) (*tls.Config, error) {
 	if conf.RootCAs, err = x509.SystemCertPool(); err != nil {
 		conf.RootCAs = x509.NewCertPool()
 	}
-	pem, _ := pemText("--tls-ca", c.ca, c.pem.ca) // tlsConfig has read it
+	pem, _ := pemText("--tls-ca", c.ca, c.pem.ca) // tlsConfig has already read the file without an error
 	if conf.RootCAs.AppendCertsFromPEM(pem); ca == "" {
 		return conf, nil
 	}

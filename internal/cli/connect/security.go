@@ -45,11 +45,11 @@ type security struct {
 	delegated     bool // User and Password are a delegation token
 	passwordFile  string
 	tokenFile     string
-	token         func(context.Context) (string, error) // from the issuer; nil without one
+	token         func(context.Context) (string, error) // gets a token from the OAuth issuer; nil without an issuer
 	CommandConfig string
-	loginUsed     func() // see watch; nil without flags
+	loginUsed     func() // notes that the login flags were used; nil without flags; see watch
 
-	pem struct{ ca, cert, key string } // texts in the properties file
+	pem struct{ ca, cert, key string } // PEM texts given directly in the properties file
 
 	ignored []string // names in the properties file that have no effect
 }
@@ -71,8 +71,8 @@ func (s *security) addFlags(f *pflag.FlagSet) {
 // Options returns the client's options. It reads all files.
 func (c *Flags) Options(flags *pflag.FlagSet) ([]kgo.Opt, error) { return c.options(flags, false) }
 
-// options implements Options. With withOwn, the client also looks for the node that the environment
-// configures.
+// options implements Options. If withOwn is set, the client also looks for the node that the
+// environment configures.
 func (c *Flags) options(flags *pflag.FlagSet, withOwn bool) ([]kgo.Opt, error) {
 	if c.dialed != nil {
 		c.dialed()

@@ -32,7 +32,7 @@ import (
 
 type consumeFlags struct {
 	from      string
-	position  input.Position // of from
+	position  input.Position // the parsed value of --from
 	partition []int32
 	count     int64
 	follow    bool
@@ -226,7 +226,7 @@ func runConsume(cmd *cobra.Command, c *connect.Flags, p *consumeFlags, topics []
 		err = nil // the reader is gone, as with `| head`
 	}
 	if ctx.Err() == nil {
-		stopSignals() // a signal ends the process
+		stopSignals() // from now on, a signal ends the process
 	}
 	if p.group != "" && !p.share {
 		commit, cancel := context.WithTimeout(context.WithoutCancel(ctx), min(c.Timeout, 5*time.Second))
@@ -276,7 +276,7 @@ func (p *consumeFlags) noteCommitted(ctx context.Context, cmd *cobra.Command, ad
 	}
 	ctx, cancel := fetch.WithPatience(ctx)
 	defer cancel()
-	committed, _ := adm.FetchOffsets(ctx, p.group) // the member reports errors
+	committed, _ := adm.FetchOffsets(ctx, p.group) // the group member will report any error later
 	for _, o := range committed.Sorted() {
 		if o.At >= 0 && parts[o.Topic] != nil {
 			input.NoEffect(cmd, "where the group has committed offsets; `chronik group reset-offsets` moves them", "from")
@@ -320,7 +320,7 @@ const (
 	topicsInterval = 2 * time.Second
 )
 
-// checkShare refuses the flags that a share group decides for all of its members.
+// checkShare refuses flags for settings that a share group has for all its members together.
 func (p *consumeFlags) checkShare(cmd *cobra.Command) error {
 	switch group := shell.Word(p.group); {
 	case !p.share:
@@ -433,7 +433,7 @@ func (r *reading) takeShared(ctx context.Context, fetches kgo.Fetches) (done boo
 		if done || ctx.Err() != nil {
 			return done, failed
 		}
-		r.note("%v", failed) // as after a change of the leader
+		r.note("%v", failed) // this happens after a leader change, for example
 	}
 	return done, err
 }
@@ -446,7 +446,7 @@ func (r *reading) checkTopicIDs(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, topicsInterval)
 	defer cancel()
-	topics, _ := kadm.NewClient(r.client).ListTopicsWithInternal(ctx, r.topics...) // ask reports failures
+	topics, _ := kadm.NewClient(r.client).ListTopicsWithInternal(ctx, r.topics...) // reading.ask reports any failure
 	r.idsChecked = time.Now()
 	for _, t := range topics.Sorted() {
 		if t.Err != nil {

@@ -35,12 +35,12 @@ var errUndecoded = errors.New("--raw prints the bytes")
 type decoder struct {
 	flags   *connect.RegistryFlags
 	note    func(format string, args ...any)
-	wanted  [2]bool // by the parts of a record
+	wanted  [2]bool // whether to decode the key, and the value
 	buffers [2][]byte
 	headers []record.Header
 
 	client  *serde.Client // nil until it is needed, and after a failure
-	absent  time.Time     // when to look for the registry again
+	absent  time.Time     // the registry was not found; look for it again at this time
 	readers map[topicPart]*partReader
 	noted   map[string]bool
 }
@@ -55,7 +55,7 @@ type topicPart struct {
 type partReader struct {
 	*serde.Codec
 	subject   string
-	inSubject map[serde.ID]bool // for frames that may be numbers
+	inSubject map[serde.ID]bool // whether the subject has each ID; tells a schema ID from a value that is just a number
 }
 
 func (p *consumeFlags) checkRegistry() error {
@@ -95,7 +95,7 @@ func (d *decoder) before(
 	}
 }
 
-// decode returns a record with the JSON of its parts, which is valid until the next call.
+// decode returns a record with its key and value as JSON. The JSON is valid until the next call.
 func (d *decoder) decode(ctx context.Context, r *kgo.Record) (output.Decoded, error) {
 	d.headers = d.headers[:0]
 	for _, h := range r.Headers {
@@ -109,7 +109,7 @@ func (d *decoder) decode(ctx context.Context, r *kgo.Record) (output.Decoded, er
 		}
 		connected := d.client != nil
 		text, err := d.json(ctx, r, p, f)
-		if err != nil && connected { // another node may respond
+		if err != nil && connected { // try again: another node may respond
 			d.disconnect()
 			text, err = d.json(ctx, r, p, f)
 		}
@@ -127,7 +127,8 @@ func (d *decoder) decode(ctx context.Context, r *kgo.Record) (output.Decoded, er
 	return output.Decoded{Record: r, KeyJSON: texts[serde.Key], ValueJSON: texts[serde.Value]}, nil
 }
 
-// json returns nil if the frame is not a value of a schema, and an error if the registry fails.
+// json decodes a key or value that begins with a schema ID. It returns nil if the bytes are not a
+// value of a schema, and an error if the registry fails.
 func (d *decoder) json(ctx context.Context, r *kgo.Record, p serde.Part, f serde.Frame) ([]byte, error) {
 	reader, err := d.reader(ctx, topicPart{r.Topic, p})
 	if err != nil {
@@ -176,8 +177,8 @@ func (d *decoder) reader(ctx context.Context, of topicPart) (_ *partReader, err 
 // ID. After missesMax unknown IDs, IDs of implausibleID and above are no longer looked up.
 const missesMax, implausibleID = 100, 1 << 24
 
-// schemasOf is the registry of a partReader. A schema that the user may not read counts as
-// unreadable, so that others are still decoded.
+// schemasOf looks up schemas for a partReader. A schema that the user may not read is treated like
+// one that cannot be parsed, so that other records are still decoded.
 type schemasOf struct {
 	*serde.Client
 	misses int

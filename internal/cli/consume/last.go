@@ -28,10 +28,10 @@ func (p *consumeFlags) last() int64 {
 // take offsets too, so it reads ranges of growing size, from the end towards the start.
 type tail struct {
 	fetch.Cursor
-	start   int64   // of the log
+	start   int64   // the log start offset
 	from    int64   // start of the range that the cursor reads; the result once done
 	wanted  int64   // records still wanted before the end of that range
-	offsets []int64 // of the last records of the range, at least as many as wanted
+	offsets []int64 // offsets of the last records of the range, at least as many as wanted
 }
 
 const tailBytes = 1 << 20

@@ -28,11 +28,11 @@ import (
 // unread has the unread ranges of all partitions that are not finished.
 type unread map[fetch.TopicPartition]*fetch.Stretch
 
-// unread returns the ranges to read of parts.
+// unread returns the range that is to be read in each of the partitions.
 func (p *consumeFlags) unread(ctx context.Context, a admin.Client, parts map[string]map[int32]kgo.Offset, note func(string, ...any)) (unread, error) {
 	start := p.position
 	if p.last() > 0 {
-		start.Position = api.Position{Kind: api.AtStart} // see keepLast
+		start.Position = api.Position{Kind: api.AtStart} // keepLast moves the start later
 	}
 	logs, err := resolve(ctx, a, parts, start)
 	if err != nil {
@@ -77,9 +77,9 @@ func resolve(ctx context.Context, a admin.Client, parts map[string]map[int32]kgo
 }
 
 // checkReach refuses a start far beyond the end of the logs, when consume would wait for records.
-// Such a run also waits for partitions whose offsets are unknown now.
+// Partitions whose offsets are unknown now are no error, because such a run waits for them too.
 func (p *consumeFlags) checkReach(ctx context.Context, a admin.Client, parts map[string]map[int32]kgo.Offset) error {
-	if p.position.CheckReach(0, false, time.Now()) == nil { // not even beyond empty logs
+	if p.position.CheckReach(0, false, time.Now()) == nil { // the position is within reach even if the logs are empty
 		return nil
 	}
 	ctx, cancel := fetch.WithPatience(ctx)
@@ -116,16 +116,16 @@ type reading struct {
 	out     *bufio.Writer
 	print   func(io.Writer, *kgo.Record) error
 	note    func(format string, args ...any)
-	rest    unread                          // nil to read without end
-	known   map[string]map[int32]kgo.Offset // partitions so far, if new partitions are to be read too
+	rest    unread                          // what remains to be read; nil to read without end
+	known   map[string]map[int32]kgo.Offset // the partitions found so far; set if new partitions are to be read too
 	printed int64
 	waits   bool // whether "waiting for the brokers" was printed
 
-	ids        map[string]kadm.TopicID // with --share
+	ids        map[string]kadm.TopicID // topic IDs by name; set with --share
 	idsChecked time.Time
 }
 
-// pollMax is how long to wait for records before checking for the reason.
+// pollMax is how long to wait for records before checking why none arrive.
 const pollMax = 500 * time.Millisecond
 
 // run prints records until ctx ends, --count is reached, or all records are read.
@@ -302,7 +302,7 @@ func (r *reading) wait(why error) {
 	}
 }
 
-// ask checks that brokers respond and the topics exist: the client does not report either.
+// ask checks that brokers respond and the topics exist: the Kafka client reports neither problem.
 func (r *reading) ask(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, min(r.timeout, 5*time.Second))
 	defer cancel()

@@ -35,12 +35,12 @@ import (
 type devFlags struct {
 	plan      devcluster.Plan
 	ephemeral bool
-	remove    string // see removeAtEnd
+	remove    string // the value of the hidden flag that runs removeAtEnd
 	noRestart bool
 	demo      bool
 	secure    bool
-	schemas   int          // the port of node 1
-	files     *secure.Node // with secure
+	schemas   int          // the schema registry port of node 1
+	files     *secure.Node // the files for --secure; nil without that flag
 }
 
 // Command returns `chronik dev`.
@@ -126,7 +126,7 @@ func runDev(cmd *cobra.Command, d *devFlags) error {
 	if err != nil {
 		return exit.Usage(err)
 	}
-	if err := devcluster.CheckPorts(placed); err != nil { // before anything is written
+	if err := devcluster.CheckPorts(placed); err != nil { // check before any file is written
 		return err
 	}
 	switch secured := secure.WasSecured(d.plan.Dir); {
@@ -165,7 +165,8 @@ func stopOnSignals(ctx context.Context, stop func()) (kill chan struct{}, releas
 }
 
 // planSchemas chooses the ports of the schema registry. By default only node 1 has a fixed port,
-// because Kafka's REST proxy and Connect use the next two. release ends the claim to that port.
+// because Kafka's REST proxy and Connect use the next two. The returned function release gives up
+// the reservation of that port.
 func (d *devFlags) planSchemas(given bool) (release func()) {
 	first, release := d.schemas, func() {}
 	if !given {

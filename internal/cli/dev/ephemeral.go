@@ -44,7 +44,8 @@ func makeEphemeral() (string, error) {
 
 // freePorts gives free ports to an ephemeral cluster, except where a flag names a port. Scripts
 // that do not read the addresses expect the default ports, so these are used if all are free,
-// unless --kafka-port is 0. release ends the claim to the default ports.
+// unless --kafka-port is 0. The returned function release gives up the reservation of the default
+// ports.
 func (d *devFlags) freePorts(flags *pflag.FlagSet) (release func()) {
 	var claims []func()
 	release = func() {
@@ -75,8 +76,9 @@ func (d *devFlags) freePorts(flags *pflag.FlagSet) (release func()) {
 	return func() {}
 }
 
-// startRemover starts a process that removes the directory once all copies of alive are closed.
-// This process and the nodes hold them, so the data goes even if this process is killed.
+// startRemover starts a process that removes the directory once all copies of the file alive are
+// closed. This process and the nodes hold those copies, so the data is removed even if this process
+// is killed.
 func startRemover(self, dir string) (alive *os.File, wait func(), err error) {
 	ended, alive, err := os.Pipe()
 	if err != nil {
@@ -95,12 +97,12 @@ func startRemover(self, dir string) (alive *os.File, wait func(), err error) {
 	}, nil
 }
 
-// removeAtEnd removes the directory of an ephemeral cluster at the end of the input.
+// removeAtEnd removes the directory of an ephemeral cluster when standard input reaches its end.
 func removeAtEnd(input io.Reader, dir string) error {
 	if _, err := os.Stat(filepath.Join(dir, ephemeralMark)); err != nil || !strings.HasPrefix(filepath.Base(dir), "chronik-dev-") {
 		return fmt.Errorf("%s is not the directory of an ephemeral cluster", dir)
 	}
-	signal.Ignore(syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP) // sent to whole process trees
+	signal.Ignore(syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP) // these signals may be sent to the whole process tree
 	if _, err := io.Copy(io.Discard, input); err != nil {
 		return err
 	}
@@ -154,7 +156,8 @@ func (d *devFlags) announce(ctx context.Context, out io.Writer, laid []devcluste
 			return nil
 		}
 	}
-	// This fails if the parent has ended, perhaps before this process first looked.
+	// Printing fails if the parent has ended, which it may have done before this process began to
+	// watch it.
 	if err := screen.aside(func() error { return d.printAddresses(out, laid, screen.greeting[0]) }); err != nil {
 		return fmt.Errorf("print the addresses: %w", err)
 	}
@@ -172,7 +175,7 @@ func readiness(ctx context.Context, n devcluster.Node) string {
 		return ""
 	}
 	defer func() { _ = resp.Body.Close() }()
-	body, _ := io.ReadAll(resp.Body) // a part matches nothing
+	body, _ := io.ReadAll(resp.Body) // a truncated body just fails to match
 	return strings.TrimSpace(string(body))
 }
 

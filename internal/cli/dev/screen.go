@@ -33,7 +33,7 @@ type devScreen struct {
 	terminal *os.File // nil if out is not a terminal
 	laid     []devcluster.Node
 	greeting []string
-	ready    chan struct{} // closed with the greeting
+	ready    chan struct{} // closed when the greeting is printed
 	now      func() time.Time
 	// user and password are for nodes with http.reads.authorize=true; empty without --secure.
 	user, password string
@@ -256,7 +256,7 @@ func (s *devScreen) panelLocked() []string {
 	for _, n := range s.laid {
 		_, _ = fmt.Fprintln(t, strings.Join(s.rowLocked(n, cluster), "\t"))
 	}
-	_ = t.Flush() // into memory
+	_ = t.Flush() // writing to memory cannot fail
 	return append([]string{"", head}, strings.Split(strings.TrimRight(table.String(), "\n"), "\n")...)
 }
 
@@ -277,7 +277,7 @@ func (s *devScreen) rowLocked(n devcluster.Node, cluster *api.ClusterView) []str
 	switch {
 	case view != nil:
 		offset = strconv.FormatInt(view.Offset, 10)
-	case st.State == devcluster.Serving && s.now().Sub(st.Since) > 2*devLook: // a request was sent
+	case st.State == devcluster.Serving && s.now().Sub(st.Since) > 2*devLook: // the node has been up long enough to be asked for its status
 		offset = "no response"
 	}
 	if st.Pid > 0 {

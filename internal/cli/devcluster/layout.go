@@ -30,17 +30,19 @@ const host = "127.0.0.1"
 
 // Plan describes a cluster on this machine.
 type Plan struct {
-	Dir         string // of the directories node-1, node-2 and so on; created if necessary
-	Nodes       int    // at least 1
-	KafkaPort   int    // of node 1; the other nodes have the following ports. 0 means the ports in existing node.toml files, or free ones
-	ClusterPort int    // as KafkaPort
-	HTTPPort    int    // as KafkaPort
+	Dir   string // parent of the directories node-1, node-2 and so on; created if necessary
+	Nodes int    // at least 1
+	// KafkaPort is the port of node 1; the other nodes have the following ports. 0 means the ports
+	// in existing node.toml files, or free ones.
+	KafkaPort   int
+	ClusterPort int // the cluster port of node 1; works like KafkaPort
+	HTTPPort    int // the HTTP port of node 1; works like KafkaPort
 	// Schemas returns the port of a node's schema registry, 0 for a free one. If Schemas is nil,
 	// the nodes have no registry.
 	Schemas func(id int) int
 	Set     []string // KEY=VALUE, for all nodes
-	// Own returns further keys of a node, which Set overrides; nil for none. Only the user can read
-	// node.toml then.
+	// Own returns additional configuration keys for a node, which Set overrides. It may be nil; if
+	// it is not, node.toml is made readable only by its owner.
 	Own func(id int) map[string]string
 	// Scheme is the prefix of the Kafka listeners, such as sasl+tls://.
 	Scheme string
@@ -53,7 +55,7 @@ type Node struct {
 	Kafka   string
 	Cluster string
 	HTTP    string
-	Schemas string // a URL; empty for none
+	Schemas string // the schema registry's URL; empty without a registry
 }
 
 // ConfigFile returns the path of node.toml.
@@ -152,7 +154,7 @@ func (p *Plan) write(n *Node, all []Node) error {
 			set = append(set, key+"="+own[key])
 		}
 	}
-	// the previous file may be readable by other users
+	// Remove the previous file first, because it may be readable by other users.
 	if err := os.Remove(n.ConfigFile()); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
@@ -183,7 +185,7 @@ func (p *Plan) Check() error {
 		}
 		value, err := units.Plain(key, value)
 		if err = cmp.Or(err, config.CheckBroker(key, value)); err != nil {
-			return fmt.Errorf("--set %s: %w", key, err) // the value may be a password
+			return fmt.Errorf("--set %s: %w", key, err) // omit the value, which may be a password
 		}
 	}
 	if _, err := os.Stat(filepath.Join(p.Dir, "node")); err == nil {
@@ -207,7 +209,7 @@ func lastAddresses(file string) (kafka, cluster, http string) {
 	}
 	get := func(key string) string {
 		v, _ := values[key].(string)
-		v = v[strings.LastIndex(v, "/")+1:] // without a scheme
+		v = v[strings.LastIndex(v, "/")+1:] // strip the scheme
 		if _, port, err := config.SplitHostPort(v); err != nil || port == 0 {
 			return ""
 		}
@@ -323,7 +325,7 @@ func quoted(s string) string {
 const (
 	freeFrom = 10_000
 	freeTo   = 32_000
-	freeTry  = 1000 // attempts
+	freeTry  = 1000 // maximum attempts to find free ports
 )
 
 // FreeAddresses returns n unused addresses of 127.0.0.1. Until this process ends, no call in any

@@ -26,7 +26,7 @@ import (
 const (
 	restartMin = 300 * time.Millisecond // pause before the restart of a node that served clients
 	restartMax = 8 * time.Second        // longest pause before the restart of a node that failed to start, repeatedly
-	stopMax    = time.Minute            // longer than the stop of a node with the defaults
+	stopMax    = time.Minute            // longer than a node with default settings takes to stop
 )
 
 // exitUsage is the exit code for an invalid configuration, after which a restart would fail again.
@@ -38,7 +38,7 @@ type Supervisor struct {
 	Binary    string
 	Nodes     []Node
 	NoRestart bool
-	Held      []*os.File                             // see Command
+	Held      []*os.File                             // files that stay open in each node's process; see Command.Held
 	Changed   func(Status)                           // called when the state of a node has changed
 	Line      func(id int, line string, stderr bool) // called for each line of output
 
@@ -66,7 +66,7 @@ type Status struct {
 	Node  Node
 	State State
 	Pid   int           // while Starting, Serving or Stopping
-	Since time.Time     // of the last change of State
+	Since time.Time     // when State last changed
 	Why   string        // how the process ended, if Restarting, Down or Stopped
 	After time.Duration // the pause before the restart, if Restarting
 	Code  int           // exit code of the last process; -1 if it was killed
@@ -189,7 +189,7 @@ type Command struct {
 	Node   Node
 	Args   []string   // nil means start --config node.toml
 	Env    []string   // in addition to Environ
-	Held   []*os.File // stay open in the process until it ends
+	Held   []*os.File // files that stay open in the process until it ends
 	// Orphan is the signal that the process gets when its parent ends: SIGTERM, or SIGKILL in
 	// tests. On other systems than Linux, the process continues instead.
 	Orphan syscall.Signal
@@ -205,7 +205,7 @@ type Process struct {
 	cmd    *exec.Cmd
 	serves chan struct{}
 	ended  chan struct{}
-	err    error                  // of Wait; set before ended is closed
+	err    error                  // the result of Wait; set before ended is closed
 	last   atomic.Pointer[string] // the last line on standard error
 }
 

@@ -8,14 +8,14 @@ const (
 	Failure = 1 // the command failed
 	Invalid = 2 // invalid flags, arguments or configuration: nothing was done
 	Fatal   = 3 // a node stopped because it could not make data durable or found an old copy of its data
-	Cut     = 4 // a start was interrupted by a signal, or a clean stop by a second one or shutdown.max.ms
+	Cut     = 4 // a signal interrupted the start, or a second signal or shutdown.max.ms cut the stop short
 	Differs = 5 // apply --dry-run found a difference
 )
 
 // Error is an error with an exit code.
 type Error struct {
 	Code int
-	Err  error // nil if everything was printed
+	Err  error // nil if the command has already printed its error
 }
 
 func (e *Error) Error() string {

@@ -212,8 +212,8 @@ func explainTransaction(cmd *cobra.Command, c *connect.ClusterFlags, id string) 
 	})
 }
 
-// askTransaction returns the response of the first node that has one: every node asks the
-// coordinator.
+// askTransaction returns the response of the first node that has one. Any node will do, because
+// each one asks the coordinator.
 func askTransaction(ctx context.Context, found []connect.Node, id string) (*api.TransactionView, error) {
 	var errs []error
 	for _, n := range found {

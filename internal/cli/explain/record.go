@@ -33,7 +33,7 @@ func explainRecord(cmd *cobra.Command, c *connect.ClusterFlags, arg, path string
 	return c.WithNodes(cmd, func(ctx context.Context, found []connect.Node) error {
 		v, err := askReaders(ctx, found, path)
 		if err != nil {
-			if g, groupErr := askGroup(ctx, found, arg); groupErr == nil { // a group may have such a name
+			if g, groupErr := askGroup(ctx, found, arg); groupErr == nil { // the argument may also be a group's name
 				return printGroup(cmd, c, g)
 			}
 			return err
@@ -42,7 +42,8 @@ func explainRecord(cmd *cobra.Command, c *connect.ClusterFlags, arg, path string
 	})
 }
 
-// askReaders returns all pages from the first node that has them: every node asks the coordinators.
+// askReaders returns all pages from the first node that has them. Any node will do, because each
+// one asks the coordinators.
 func askReaders(ctx context.Context, found []connect.Node, path string) (*api.Readers, error) {
 	var errs []error
 	var earlier error
@@ -53,7 +54,7 @@ func askReaders(ctx context.Context, found []connect.Node, path string) (*api.Re
 			return all, nil
 		case api.Status(err) == http.StatusNotFound && strings.Contains(err.Error(), "there is no GET "):
 			earlier = fmt.Errorf("node %d runs an earlier release, which cannot explain a record: upgrade one node", n.ID)
-		case api.Status(err) != 0: // more specific than a failed connection; later nodes are newer
+		case api.Status(err) != 0: // a response is more specific than a failed connection, so report it first
 			errs = append([]error{err}, errs...)
 		default:
 			errs = append(errs, err)

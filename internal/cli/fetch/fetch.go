@@ -29,7 +29,7 @@ import (
 // leader, before it shows the rest.
 const leaderPatience = 1.0 / 3
 
-// WithPatience returns a context that ends after leaderPatience.
+// WithPatience returns a context that ends after the fraction leaderPatience of ctx's time.
 func WithPatience(ctx context.Context) (context.Context, context.CancelFunc) {
 	end, ok := ctx.Deadline()
 	if !ok {
@@ -76,7 +76,7 @@ func Outside(logs []*admin.Log, position input.Position) string {
 	var lacking []string
 	for _, l := range logs {
 		switch {
-		case position.Kind != api.AtOffset || position.N == 0: // 0 is the start
+		case position.Kind != api.AtOffset || position.N == 0: // offset 0 always means the start of the log
 		case position.N < l.Start:
 			lacking = append(lacking, fmt.Sprintf("%v begins at %d", l.Partition, l.Start))
 		case position.N > l.End:
@@ -95,16 +95,16 @@ type Cursor struct {
 	TopicPartition
 	Stretch
 	Uncommitted bool
-	Size        int32 // of the next read, in bytes
+	Size        int32 // size of the next read, in bytes
 	// Take receives the response for the offsets from next on, and moves the cursor. If the
-	// response has no batches, no batch exists before passed.
+	// response has no batches, the log has none below the offset passed.
 	Take func(got *kmsg.FetchResponseTopicPartition, passed int64) error
 	Done bool
-	Err  error // why it is not done
+	Err  error // why the cursor has not finished
 }
 
 const (
-	cursorBytes = 16 << 20 // of a response, unless one batch is larger
+	cursorBytes = 16 << 20 // maximum size of a response, unless one batch is larger
 	cursorRetry = 50 * time.Millisecond
 )
 
@@ -126,7 +126,7 @@ func (c *Cursor) Records(got *kmsg.FetchResponseTopicPartition) ([]*kgo.Record, 
 	return found.Records, next, found.Err
 }
 
-// RunCursors reads until all cursors are over, ctx ends, or none has moved for the time of
+// RunCursors reads until all cursors are over, ctx ends, or no cursor has moved for the duration
 // patience.
 func RunCursors(ctx context.Context, client *kgo.Client, all []*Cursor, patience time.Duration) {
 	for last := time.Now(); ; {
@@ -232,9 +232,9 @@ func Step(ctx context.Context, client *kgo.Client, leader int32, patience time.D
 	return moved
 }
 
-// receive takes the response for the cursor, and reports whether the cursor has changed. nothing
-// means that the response has no batches although no size limit kept them out. local lists the
-// first offsets on the leaders' disks.
+// receive takes the response for the cursor, and reports whether the cursor has changed. The
+// argument nothing means that the response has no batches although no size limit kept them out.
+// local lists the first offsets on the leaders' disks.
 func (c *Cursor) receive(got *rangeread.Result, nothing bool, local func() (kadm.ListedOffsets, error)) bool {
 	if c.Err = got.Err; c.Err != nil {
 		return c.over()
@@ -251,7 +251,7 @@ func (c *Cursor) receive(got *rangeread.Result, nothing bool, local func() (kadm
 	if c.Err = c.Take(&got.FetchResponseTopicPartition, passed); c.Done || c.Stretch != before.Stretch || c.Uncommitted != before.Uncommitted {
 		return true
 	}
-	c.Size = min(8*before.Size, cursorBytes) // the next batch is larger, or had no room
+	c.Size = min(8*before.Size, cursorBytes) // the next batch is larger than Size, or did not fit in the response
 	return false
 }
 

@@ -94,7 +94,7 @@ func alterConfig(cmd *cobra.Command, c *connect.Flags, group string, values map[
 			return err
 		}
 	}
-	return c.Administer(cmd, func(ctx context.Context, a admin.Client) error { // with a new --timeout, after the answer
+	return c.Administer(cmd, func(ctx context.Context, a admin.Client) error { // start a new --timeout, since the user may have taken long to confirm
 		if err := admin.First(a.AlterConfigs(ctx, change)); err != nil {
 			return err
 		}

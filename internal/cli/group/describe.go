@@ -152,7 +152,8 @@ func groupLags(ctx context.Context, client *kgo.Client, queues queueSource, grou
 	return all, errors.Join(missing, err)
 }
 
-// lagTable has the columns of share groups only if there is such a group.
+// lagTable builds the table of lag. It has the columns for share groups only if there is such a
+// group.
 func lagTable(all []groupDescription, byPartition bool) (head []string, rows [][]string) {
 	queues := slices.ContainsFunc(all, func(g groupDescription) bool { return g.Type == shareType })
 	join := func(cells, ofQueue []string, member ...string) []string {
@@ -200,7 +201,8 @@ func (s queueSource) add(ctx context.Context, all []groupDescription) error {
 			if err == nil {
 				break
 			}
-			// Other nodes would answer the same for this group. Keep this node for the next one.
+			// Other nodes would give the same response for this group. Keep using this node for the
+			// next group.
 			if failure = err; slices.Contains([]int{http.StatusNotFound, http.StatusGatewayTimeout}, api.Status(err)) {
 				break
 			}
@@ -237,7 +239,7 @@ func (g *groupDescription) getQueue(ctx context.Context, node connect.Node, unkn
 		if o.Queue == nil {
 			continue
 		}
-		if o.Lag < 0 && p.End >= 0 { // otherwise it is reported already
+		if o.Lag < 0 && p.End >= 0 { // an unknown end offset has already been reported
 			unknown.Add(p.Topic, p.Partition, kerr.LeaderNotAvailable)
 		}
 		p.Committed, p.Start, p.End = int64(o.Offset), int64(o.Start), int64(o.End)
@@ -288,7 +290,7 @@ const lagReadMax = 5 * time.Second
 type backlog struct {
 	fetch.Cursor
 	tally bounds.Tally
-	first *time.Time // of the first record; nil if none was read
+	first *time.Time // timestamp of the first record; nil if none was read
 }
 
 func newBacklog(p fetch.TopicPartition, unread fetch.Stretch) *backlog {
@@ -305,7 +307,7 @@ func (b *backlog) add(got *kmsg.FetchResponseTopicPartition, passed int64) error
 		}
 		if len(records) > 0 && records[0].Offset < b.End {
 			b.first = new(records[0].Timestamp)
-		} else { // the time may be in a batch that is cut
+		} else { // the first record's time may be in a batch that was cut off
 			got.RecordBatches = wholeBatches(got.RecordBatches)
 		}
 	}
@@ -363,7 +365,7 @@ func readBacklogs(ctx context.Context, client *kgo.Client, all []groupDescriptio
 		for j := range all[i].Partitions {
 			if p := &all[i].Partitions[j]; p.Lag > 0 && all[i].Queue == nil {
 				b := backlogs[placeOf(p)]
-				lag := min(p.Lag, p.End-p.next()-b.tally.Skipped) // a share group may have finished some
+				lag := min(p.Lag, p.End-p.next()-b.tally.Skipped) // a share group may have finished some of these records
 				all[i].TotalLag -= p.Lag - lag
 				p.Lag, p.first = lag, b.first
 			}
@@ -375,7 +377,7 @@ func readBacklogs(ctx context.Context, client *kgo.Client, all []groupDescriptio
 func addAges(all []groupDescription, now time.Time) {
 	for i := range all {
 		g := &all[i]
-		if g.Queue != nil { // it has the ages from its coordinator
+		if g.Queue != nil { // a share group gets the ages from its coordinator
 			continue
 		}
 		oldest, known := 0.0, true

@@ -147,7 +147,7 @@ finished. The command says how many there are, and on a terminal asks first.`,
 				var failed []error
 				for _, name := range groups {
 					g, ok := deleted[name]
-					if !ok { // its coordinator has not responded
+					if !ok { // the group's coordinator has not responded
 						g.Err = cmp.Or[error](err, kerr.CoordinatorNotAvailable)
 					}
 					if g.Err != nil {

@@ -32,13 +32,14 @@ type groupDescription struct {
 	Coordinator int32          `json:"coordinator"`
 	Members     []memberRow    `json:"members"`
 	Partitions  []committedRow `json:"partitions"`
-	TotalLag    int64          `json:"total_lag"` // of partitions with a committed offset
-	// Uncommitted is the number of offsets in the other partitions; see [api.GroupRow].
+	TotalLag    int64          `json:"total_lag"` // sum over the partitions that have a committed offset
+	// Uncommitted is the number of offsets in the partitions without a committed offset; see
+	// [api.GroupRow].
 	Uncommitted int64 `json:"uncommitted_records,omitempty"`
 	// LagSeconds is the age of the oldest record that the group has not committed: 0 if there is
 	// none, absent if it is unknown or was not requested.
 	LagSeconds *float64         `json:"lag_seconds,omitempty"`
-	Queue      *api.QueueCounts `json:"queue,omitempty"` // of a share group; absent if unknown
+	Queue      *api.QueueCounts `json:"queue,omitempty"` // set for a share group, unless the counts are unknown
 }
 
 type memberRow struct {
@@ -54,7 +55,7 @@ type committedRow struct {
 	Topic      string   `json:"topic"`
 	Partition  int32    `json:"partition"`
 	Committed  int64    `json:"committed"` // -1 if none
-	Start      int64    `json:"start"`     // of the log; -1 like End if it is unknown, or the topic was deleted
+	Start      int64    `json:"start"`     // log start offset; Start and End are -1 if unknown, or if the topic was deleted
 	End        int64    `json:"end"`
 	Lag        int64    `json:"lag"` // records after the committed offset; -1 if there is none, or End is unknown
 	LagSeconds *float64 `json:"lag_seconds,omitempty"`
@@ -63,7 +64,7 @@ type committedRow struct {
 	// offset, and Member holds the oldest record.
 	Queue *api.QueuePartition `json:"queue,omitempty"`
 
-	first *time.Time // of the first record after the committed offset; nil if it is unknown
+	first *time.Time // timestamp of the first record after the committed offset; nil if it is unknown
 }
 
 // next returns the next offset that the group reads.
@@ -324,7 +325,7 @@ func describeStreams(
 // streamsGroup gives each member the partitions that its active tasks read.
 func streamsGroup(g *kmsg.StreamsGroupDescribeResponseGroup, topics kadm.TopicDetails) (groupDescription, partitionOwners) {
 	d := groupDescription{Group: g.Group, Type: "streams", State: g.State, Epoch: &g.Epoch, Members: []memberRow{}}
-	if d.Protocol = "sticky"; g.AssignorName != nil { // brokers with only version 0 have no other
+	if d.Protocol = "sticky"; g.AssignorName != nil { // brokers that support only version 0 have no other assignor
 		d.Protocol = *g.AssignorName
 	}
 	inputs, assigned := map[string][]string{}, partitionOwners{}
@@ -380,7 +381,8 @@ func describeShares(ctx context.Context, adm *kadm.Client, names []string, all *
 	return errors.Join(failed...)
 }
 
-// fetchOffsets returns the committed offsets of groups, which for share groups are their starts.
+// fetchOffsets returns the committed offsets of groups, which for share groups are their start
+// offsets.
 func fetchOffsets(ctx context.Context, adm *kadm.Client, all []groupDescription) (kadm.FetchOffsetsResponses, map[string]kadm.ShareOffsets) {
 	fetched, shares := kadm.FetchOffsetsResponses{}, map[string]kadm.ShareOffsets{}
 	var others []string

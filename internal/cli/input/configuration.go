@@ -60,7 +60,7 @@ func NodeConfig() (*config.Config, error) {
 	return config.Load(src)
 }
 
-// withFile reads the file that src names, or else the environment.
+// withFile reads the configuration file that src names, or else the one that the environment names.
 func withFile(src config.Sources) (config.Sources, error) {
 	place := "--config"
 	if src.FileName == "" {
@@ -103,8 +103,9 @@ var otherImages = []string{"/var/lib/kafka/data", "/bitnami/kafka/data", "/tmp/k
 // --data.
 const earlierDefault = "/chronik-data"
 
-// Volume prefers a directory that has a node's data, and then a volume that was mounted for Kafka.
-// The image's own volume comes last: it always exists, but is anonymous unless the user mounts one.
+// Volume chooses the data directory in a container. It prefers a directory that has a node's data,
+// and then a volume that was mounted for Kafka. The image's own volume comes last: it always
+// exists, but is anonymous unless the user mounts one.
 func (host) Volume(own string, logDirs []string) string {
 	mounted := mountedForKafka(logDirs, vfs.VolumeOf)
 	for _, dir := range slices.Concat(mounted, logDirs, []string{earlierDefault, own}) {

@@ -31,7 +31,7 @@ func (r *rewritten) Set(text string) error {
 	return r.Value.Set(text)
 }
 
-// WithUnit lets flags that are numbers of u take a value with a unit.
+// WithUnit lets numeric flags that are measured in u also accept a value with a unit.
 func WithUnit(flags *pflag.FlagSet, u units.Unit, names ...string) {
 	for _, name := range names {
 		f := flags.Lookup(name)
@@ -82,9 +82,9 @@ func Given(cmd *cobra.Command, names ...string) string {
 	return "--" + strings.Join(names, ", --")
 }
 
-// NoEffect says that the named flags have no effect, if the command line has any of them. when
-// completes the sentence, as in "with --raw". It is no error, because scripts that pass such flags
-// work.
+// NoEffect prints a note that the named flags have no effect, if the command line has any of them.
+// when completes the note, as in "with --raw". This is not an error, so that scripts which pass
+// such flags keep working.
 func NoEffect(cmd *cobra.Command, when string, names ...string) {
 	if given := Given(cmd, names...); given != "" {
 		output.Note(cmd, "%s: no effect %s", given, when)
@@ -220,7 +220,7 @@ func flagHint(cmd *cobra.Command, err error) string {
 	if unknown.GetSpecifiedShortnames() != "" {
 		return ""
 	}
-	for _, sub := range cmd.Commands() { // kafka-topics --create
+	for _, sub := range cmd.Commands() { // a flag may be meant as a subcommand, as in kafka-topics --create
 		if sub.Name() == name {
 			return fmt.Sprintf("; use '%s'", sub.CommandPath())
 		}

@@ -115,7 +115,7 @@ func (q Question) Due() bool {
 	return !*q.yes && output.IsTerminal(q.cmd.InOrStdin()) && output.IsTerminal(q.cmd.ErrOrStderr())
 }
 
-// Ask calls [Confirm] if the question is due.
+// Ask calls [Confirm] if a person can answer the question; see [Question.Due].
 func (q Question) Ask(purpose string) error {
 	if !q.Due() {
 		return nil
@@ -127,7 +127,7 @@ func (q Question) Ask(purpose string) error {
 // "Type yes to".
 func Confirm(cmd *cobra.Command, purpose string) error {
 	_, _ = fmt.Fprintf(cmd.ErrOrStderr(), "Type yes to %s: ", purpose)
-	answer, _ := bufio.NewReader(cmd.InOrStdin()).ReadString('\n') // without an answer, it is no
+	answer, _ := bufio.NewReader(cmd.InOrStdin()).ReadString('\n') // no answer counts as no
 	if !strings.EqualFold(strings.TrimSpace(answer), "yes") {
 		return errors.New("not confirmed; nothing was changed")
 	}

@@ -58,7 +58,8 @@ func addScopeFlags(cmd *cobra.Command, s *api.LinkScope) {
 	f.StringVar(&s.SchemaContext, "schema-context", "", "copy the source's schemas into this `CONTEXT`, such as .old, if their IDs are already used here")
 }
 
-// changedScope returns the scope with the flags that were given; nil if none was.
+// changedScope returns the link's scope, updated with the flags that were given; nil if no such
+// flag was given.
 func changedScope(cmd *cobra.Command, s, given api.LinkScope) (changed *api.LinkScope) {
 	f := cmd.Flags()
 	if f.Changed("skip") {
@@ -273,7 +274,7 @@ func addSourceFlags(cmd *cobra.Command) *sourceFlags {
 	return s
 }
 
-// login returns nil if no flag was given.
+// login returns the login at the source that the flags describe; nil if no flag was given.
 func (s *sourceFlags) login(cmd *cobra.Command) (*api.LinkLogin, error) {
 	if s.onNodes {
 		return &api.LinkLogin{OnNodes: true}, nil
@@ -308,7 +309,8 @@ func (s *sourceFlags) login(cmd *cobra.Command) (*api.LinkLogin, error) {
 	return &api.LinkLogin{Properties: p}, nil
 }
 
-// checkAddresses does not quote an address, which may contain a password.
+// checkAddresses validates the source's addresses. Its error does not quote an address, which may
+// contain a password.
 func checkAddresses(addresses []string) error {
 	for _, address := range addresses {
 		if host, _, err := config.SplitHostPort(address); err != nil || host == "" || strings.ContainsAny(address, "/@") {

@@ -52,7 +52,7 @@ failed topic also stops it.`,
 	return cmd
 }
 
-// cutOver opens the named topics, or with none all.
+// cutOver opens the named topics for writing on this cluster, or all topics if none is named.
 func (s *stepper) cutOver(cmd *cobra.Command, link string, named []string, body api.LinkCutover) (err error) {
 	states := []string{"following", "draining", "sealed"}
 	if !body.Cancel {
@@ -62,7 +62,7 @@ func (s *stepper) cutOver(cmd *cobra.Command, link string, named []string, body 
 		s.undo = ", and --cancel lets producers write at the source again"
 	}
 	if !body.Cancel && !body.Force {
-		items, _ := s.account(cmd, link, named, s.waitMax) // the cutover waits for the source, and asks again at its end
+		items, _ := s.account(cmd, link, named, s.waitMax) // ignore errors: the cutover waits for the source, and checks again when it ends
 		if err := s.incomplete(items, link, named, api.LinkPending, api.LinkFailed); err != nil {
 			return fmt.Errorf("%w\nThis command has changed nothing", err)
 		}
@@ -149,7 +149,7 @@ func (s *stepper) goBack(cmd *cobra.Command, link string, body api.LinkReturn) e
 		s.undo = ", and --cancel lets producers write here again"
 	}
 	if !body.Cancel && !body.Force {
-		items, _ := s.account(cmd, link, body.Topics, 0) // the return waits for the source, and asks again at its end
+		items, _ := s.account(cmd, link, body.Topics, 0) // ignore errors: the return waits for the source, and checks again when it ends
 		if err := s.incomplete(items, link, body.Topics, api.LinkFailed); err != nil {
 			return fmt.Errorf("%w\nThis command has changed nothing; --force returns the rest", err)
 		}
@@ -194,7 +194,7 @@ only the newer records.`,
 		}
 		var whole api.LinkProgress
 		var failed error
-		if len(args) == 0 { // first, because it waits for new topics
+		if len(args) == 0 { // do this first, because it waits for new topics
 			failed = s.settle(cmd, &whole, link, nil, true)
 		}
 		topics, err := topicsOf(cmd, c, link, args)

@@ -47,7 +47,7 @@ type request struct {
 	method, path string
 	body         any
 	dryRun       bool
-	secret       bool // the body has a login
+	secret       bool // the body contains credentials
 }
 
 // send sends a change to the first node that accepts a connection.
@@ -120,12 +120,13 @@ const (
 	restartsMax = 10
 )
 
-// stepper repeats the request of a verification, a cutover or a return until its last step.
+// stepper repeats the request of a verification, a cutover or a move back to the source, until its
+// last step.
 type stepper struct {
 	c       *connect.ClusterFlags
 	waitMax time.Duration
 	dryRun  bool
-	back    bool   // the command is a return
+	back    bool   // the command moves topics back to the source
 	undo    string // advice on how to cancel the steps taken so far
 }
 
@@ -136,8 +137,8 @@ func addStepFlags(cmd *cobra.Command, c *connect.ClusterFlags) *stepper {
 	return s
 }
 
-// run returns the last response, with the changes and warnings of all. It prints these as they
-// arrive. body returns the next request's body.
+// run repeats the request, and returns the last response with the changes and warnings of all
+// responses. It prints those as they arrive. body returns the next request's body.
 func (s *stepper) run(cmd *cobra.Command, path string, body func(previous *api.LinkProgress) any) (*api.LinkProgress, error) {
 	last := &api.LinkProgress{}
 	var bytes int64
@@ -229,7 +230,8 @@ func linkOf(cmd *cobra.Command, c *connect.ClusterFlags, topics []string, all bo
 	return status.Link.Name, nil
 }
 
-// topicsOf returns the named topics, or with none those of the link that have one of the states.
+// topicsOf returns the named topics. If none is named, it returns the link's topics that are in one
+// of the states.
 func topicsOf(cmd *cobra.Command, c *connect.ClusterFlags, link string, named []string, states ...string) ([]string, error) {
 	if len(named) > 0 {
 		return named, nil
@@ -326,8 +328,9 @@ func printAccount(w io.Writer, items []api.LinkItem) error {
 	return out.Err
 }
 
-// settle adds the account to the result of a step, and returns an error if items have failed. An
-// unavailable account is an error only if sure is set, because the source may be switched off.
+// settle adds the outcome of each topic, group and schema (the account) to the result of a step,
+// and returns an error if items have failed. An unavailable account is an error only if sure is
+// set, because the source may be switched off.
 func (s *stepper) settle(cmd *cobra.Command, p *api.LinkProgress, link string, topics []string, sure bool) (err error) {
 	patience, failures := s.waitMax, []string{api.LinkPending, api.LinkFailed}
 	if s.back && s.dryRun { // everything that would be returned is pending
@@ -343,7 +346,7 @@ func (s *stepper) settle(cmd *cobra.Command, p *api.LinkProgress, link string, t
 		verb = "returned"
 	}
 	err = fmt.Errorf("cannot tell whether link %s has %s all that it selects: %w", link, verb, err)
-	if status := api.Status(err); sure && status != http.StatusNotFound && status != http.StatusMethodNotAllowed { // of an earlier release
+	if status := api.Status(err); sure && status != http.StatusNotFound && status != http.StatusMethodNotAllowed { // these statuses come from an earlier release, which lacks the route
 		return err
 	}
 	output.Note(cmd, "warning: %v", err)

@@ -25,7 +25,7 @@ type Decoders struct {
 
 type partDecoder struct {
 	part, name string
-	text, json []byte // of the latest record
+	text, json []byte // the decoded forms of the latest record's key or value
 	noted      bool
 }
 
@@ -60,8 +60,9 @@ func (d *Decoders) Before(cmd *cobra.Command, raw bool, print func(io.Writer, De
 	}, nil
 }
 
-// decode returns the text and the JSON of a key or value, which are valid until the next call. nil
-// stands for the bytes as they are. ofSchema is the JSON from the registry, if any.
+// decode returns the text and the JSON of a key or value, which are valid until the next call. A
+// nil result means that the bytes are printed unchanged. ofSchema is the JSON from the registry, if
+// any.
 func (p *partDecoder) decode(cmd *cobra.Command, r Decoded, data, ofSchema []byte) (text, json []byte) {
 	name := decoder.Name(p.name)
 	switch {

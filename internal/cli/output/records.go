@@ -35,7 +35,7 @@ func RecordPrinter(format string) (func(io.Writer, Decoded) error, error) {
 	return pattern(format)
 }
 
-// Decodes reports whether a format prints the JSON of keys, and that of values.
+// Decodes reports whether a format prints keys as JSON, and whether it prints values as JSON.
 func Decodes(format string) (keys, values bool) {
 	both, fields := format == "json" || format == "key-value", strings.ReplaceAll(format, "%%", "")
 	return both || strings.Contains(fields, "%J"), both || format == "value" || strings.Contains(fields, "%j")
@@ -121,7 +121,7 @@ type Decoded struct {
 	*kgo.Record
 	KeyJSON, ValueJSON []byte
 
-	keyText, valueText []byte // set by [Decoders]; they have no quotes, unlike the JSON
+	keyText, valueText []byte // set by [Decoders]; plain text, without the quotes of the JSON form
 }
 
 // Readable returns the key and the value, as JSON if they have a schema, or as a decoder reads

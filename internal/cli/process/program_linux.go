@@ -14,7 +14,7 @@ import (
 // ReleaseProgram unmaps the resident pages of the program's code and constants. Package
 // initialization and startup touch pages all over the file, and Linux maps at least 64 KiB around
 // each touched byte. The pages stay in the page cache, and those in use return at their next
-// access. After a failure the process is only larger.
+// access. A failure is harmless: the process just uses more memory.
 func ReleaseProgram() {
 	smaps, _ := os.ReadFile("/proc/self/smaps")
 	for _, m := range unchanged(parseMappings(string(smaps)), reflect.ValueOf(ReleaseProgram).Pointer()) {

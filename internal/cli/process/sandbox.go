@@ -19,7 +19,7 @@ import (
 type Sandbox struct {
 	Dial   func(ctx context.Context, network, address string) (net.Conn, error)
 	Listen func(network, address string) (net.Listener, error)
-	FS     vfs.FS // of nodes
+	FS     vfs.FS // the file system that nodes use
 }
 
 type sandboxKey struct{}
@@ -29,8 +29,9 @@ func WithSandbox(ctx context.Context, s Sandbox) context.Context {
 	return context.WithValue(ctx, sandboxKey{}, s)
 }
 
-// SandboxOf returns the sandbox of a context. Without one, all fields of the result are nil, for
-// which clients and nodes use the machine. ctx may be nil, as that of a command that has not run.
+// SandboxOf returns the sandbox of a context. Without one, all fields of the result are nil, which
+// makes clients and nodes use the real machine. ctx may be nil, as that of a command that has not
+// run.
 func SandboxOf(ctx context.Context) (s Sandbox, ok bool) {
 	if ctx != nil {
 		s, ok = ctx.Value(sandboxKey{}).(Sandbox)
@@ -49,7 +50,7 @@ func (s Sandbox) DialTLS(conf *tls.Config) func(ctx context.Context, network, ad
 		named.ServerName, _, _ = net.SplitHostPort(address) // Dial has accepted the address
 		secure := tls.Client(conn, named)
 		if err := secure.HandshakeContext(ctx); err != nil {
-			_ = conn.Close() // the handshake has the error
+			_ = conn.Close() // the handshake's error is the one to report
 			return nil, err
 		}
 		return secure, nil

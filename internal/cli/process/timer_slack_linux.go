@@ -19,11 +19,11 @@ const (
 	kernelSlack = 50 * time.Microsecond
 )
 
-// RelaxTimers raises the timer slack of all threads, and so of the threads that they start. Without
-// the higher slack the node is only slower.
+// RelaxTimers raises the timer slack of all threads, and so of the threads that they start. A
+// failure is harmless: the node is just slower.
 func RelaxTimers() {
 	slack, err := unix.PrctlRetInt(unix.PR_GET_TIMERSLACK, 0, 0, 0, 0)
 	if err == nil && time.Duration(slack) == kernelSlack && runtime.GOMAXPROCS(0) == 2 {
-		_, _, _ = syscall.AllThreadsSyscall(unix.SYS_PRCTL, unix.PR_SET_TIMERSLACK, uintptr(timerSlack), 0) // ENOTSUP with cgo
+		_, _, _ = syscall.AllThreadsSyscall(unix.SYS_PRCTL, unix.PR_SET_TIMERSLACK, uintptr(timerSlack), 0) // fails with ENOTSUP in a build with cgo
 	}
 }

@@ -27,20 +27,20 @@ type delivery struct {
 	topic      string
 	open       func(batchBytes int) (*kgo.Client, error)
 	client     *kgo.Client
-	batchBytes int // maximum batch of client
+	batchBytes int // maximum batch size of d.client
 	large      *kgo.Client
-	largeBytes int      // maximum batch of large
+	largeBytes int      // maximum batch size of d.large
 	partitions int      // known partitions of the topic
 	validation []string // the topic's keys that turn on schema validation, with their values
 
-	ctx    context.Context // of all produce calls; canceled with a cause on timeout
+	ctx    context.Context // used by all produce calls; canceled with a cause on timeout
 	stop   context.CancelCauseFunc
 	broken chan struct{} // closed when sending has to stop
 	once   sync.Once     // closes broken
 	mu     struct {
 		sync.Mutex
 		sent, acked, failed int64
-		since               time.Time // the last acknowledgement, or the first unacknowledged record
+		since               time.Time // time of the last acknowledgement, or the first unacknowledged record
 		first               error
 	}
 }
@@ -221,7 +221,7 @@ func (d *delivery) explain(index int32, err error) error {
 	if errors.Is(err, kerr.InvalidRecord) { // the client drops the broker's message
 		return d.explainInvalid(err)
 	}
-	if errors.Is(err, kerr.TopicAuthorizationFailed) || errors.Is(err, kerr.ClusterAuthorizationFailed) { // the latter without a permission to write any topic
+	if errors.Is(err, kerr.TopicAuthorizationFailed) || errors.Is(err, kerr.ClusterAuthorizationFailed) { // the second error means that the user may not write to any topic
 		return fmt.Errorf("produce to topic %s: %w", d.topic, err)
 	}
 	if errors.Is(err, kerr.UnknownTopicOrPartition) {
@@ -231,7 +231,7 @@ func (d *delivery) explain(index int32, err error) error {
 }
 
 func (d *delivery) explainInvalid(err error) error {
-	if len(d.validation) == 0 { // or the user may not read the configuration
+	if len(d.validation) == 0 { // also empty if the user may not read the topic's configuration
 		return fmt.Errorf("%w\nA compacted topic needs keys, and a topic that validates schemas needs --schema or --key-schema", err)
 	}
 	return fmt.Errorf("%w\nTopic %s validates records (%s), and this or a later record of the batch has failed: "+

@@ -97,7 +97,7 @@ func (p *produceFlags) read(cmd *cobra.Command, in io.Reader, name string, send 
 	switch {
 	case err != nil:
 		return err
-	case p.whole: // JSON for a schema
+	case p.whole: // with a schema, the whole input is the JSON of one record
 		return readWhole(text, name, send)
 	case p.format == "json":
 		return p.readJSON(cmd, text, name, send)
@@ -177,8 +177,8 @@ func (p *produceFlags) readKeyed(cmd *cobra.Command, text *textfile.Reader, name
 	}
 }
 
-// doubt returns a function that prints a warning for the first line that looks like text in another
-// encoding than UTF-8.
+// doubt returns a function that checks lines, and prints a warning for the first one that looks
+// like text in an encoding other than UTF-8.
 func (p *produceFlags) doubt(cmd *cobra.Command) func([]byte, place) {
 	warned := p.encoding != ""
 	return func(line []byte, at place) {
@@ -245,11 +245,12 @@ type jsonRecords struct {
 	inArray bool
 	empty   bool // the last object has no key, value or headers
 
-	encodesKeys, encodesValues bool    // with a schema
-	printed                    printed // of the last object
+	encodesKeys, encodesValues bool    // whether keys, and values, are encoded with a schema
+	printed                    printed // the last object's key and value, if it has key_json or value_json
 }
 
-// printed has the parts of an input that come with key_json or value_json.
+// printed has the original bytes of a key and a value whose input also has key_json or value_json,
+// as the output of consume does.
 type printed [2]struct {
 	json  bool
 	bytes []byte
@@ -270,7 +271,7 @@ func (j *jsonRecords) next() (*kgo.Record, int, error) {
 	}
 	var input recordjson.Input
 	first, _ := j.peek()
-	if err := j.decoder.Decode(&input); j.inArray && errors.Is(err, io.EOF) { // after a comma
+	if err := j.decoder.Decode(&input); j.inArray && errors.Is(err, io.EOF) { // the input ends after a comma
 		return nil, line, io.ErrUnexpectedEOF
 	} else if err != nil {
 		return nil, line, hintPlainJSON(err, first)
@@ -361,7 +362,7 @@ type countedLines struct {
 	max    int64   // maximum bytes of a value
 	read   int64   // bytes read
 	passed int64   // offset of the current value
-	line   int     // line at passed
+	line   int     // the line number at offset passed
 	ends   []int64 // offsets of the line ends after passed
 }
 

@@ -45,11 +45,11 @@ type produceFlags struct {
 	encoding          string
 	whole             bool
 	maxRecord         int
-	schemas           [2]encoder // by the parts of a record
+	schemas           [2]encoder // the encoders of the key and of the value
 	registry          *connect.RegistryFlags
 
 	anyPartition bool    // --partition -1 was given: ignore the partitions of the input
-	printed      printed // of the record that is being sent
+	printed      printed // the current record's key and value, if its input has key_json or value_json
 }
 
 // Command returns `chronik produce`.
@@ -154,7 +154,7 @@ func (p *produceFlags) check(cmd *cobra.Command) ([]kgo.RecordHeader, error) {
 
 // options returns the options of a client with batches of at most batchBytes.
 func (p *produceFlags) options(batchBytes int) ([]kgo.Opt, error) {
-	batchBytes = min(max(batchBytes, 1<<10), 1<<29) // limits of the client
+	batchBytes = min(max(batchBytes, 1<<10), 1<<29) // the range that the Kafka client accepts
 	opts := []kgo.Opt{
 		kgo.AllowAutoTopicCreation(), kgo.RecordPartitioner(namedPartition{}), kgo.AllowIdempotentProduceCancellation(),
 		kgo.ProducerBatchMaxBytes(int32(batchBytes)), kgo.BrokerMaxWriteBytes(int32(max(2*batchBytes-1, 100<<20))),
@@ -222,7 +222,7 @@ func runProduce(cmd *cobra.Command, c *connect.Flags, p *produceFlags, topic str
 	interrupted := false
 	select {
 	case err = <-read:
-	case <-d.broken: // the input may be idle
+	case <-d.broken: // do not wait for more input, which may never come
 	case <-ctx.Done():
 		interrupted = true
 		d.breakOff()
@@ -232,7 +232,7 @@ func runProduce(cmd *cobra.Command, c *connect.Flags, p *produceFlags, topic str
 		err = nil // flush returns the cause
 	}
 	unflushed := d.flush()
-	if n := d.acked(); err != nil && unflushed == nil && n > 0 { // the user is about to repeat the command
+	if n := d.acked(); err != nil && unflushed == nil && n > 0 { // say how many were written, since the user may repeat the command
 		err = fmt.Errorf("%w\nproduced %s before this error", err, human.Count(n, "record"))
 	}
 	err = errors.Join(err, unflushed)
@@ -334,8 +334,9 @@ func (e *encoder) load(cmd *cobra.Command, client *serde.Client, ofTopic string)
 	return err
 }
 
-// checkRules refuses a schema whose serializers change what they write. Such a rule may encrypt
-// fields, which would be stored as plain text, and which consumers would fail to decrypt.
+// checkRules refuses a schema with a rule that makes serializers transform the data, for example by
+// encrypting fields. This command would store those fields as plain text, and consumers would fail
+// to decrypt them.
 func checkRules(cmd *cobra.Command, v subject.Version) error {
 	if v.RuleSet == nil {
 		return nil
@@ -425,7 +426,8 @@ type mismatchError struct {
 func (e *mismatchError) Unwrap() error { return e.err }
 
 func (e *mismatchError) Error() string {
-	// Protobuf's errors have a line within the value, which would contradict that of the input.
+	// Protobuf's errors give a line number within the value, which would contradict the line number
+	// in the input.
 	cause := regexp.MustCompile(`proto:.|\(line \d+:\d+\): `).ReplaceAllString(e.err.Error(), "")
 	return fmt.Sprintf("the %v does not fit schema %s: %s", e.part, e.schema, cause)
 }

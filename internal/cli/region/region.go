@@ -340,7 +340,7 @@ then lacks only the records of the last interval. The command sets
 			}
 			text := "this cluster does not publish its new records any more"
 			var protection api.ProtectionView
-			_ = c.Get(cmd.Context(), "/v1/backups/topics", &protection) // it only chooses the text
+			_ = c.Get(cmd.Context(), "/v1/backups/topics", &protection) // ignore errors: the result only selects the wording
 			if protection.Enabled {
 				text = "this cluster still publishes its new records for the backup; 'chronik backup off' ends that"
 			}
@@ -349,7 +349,7 @@ then lacks only the records of the last interval. The command sets
 				if protection.Enabled {
 					text = fmt.Sprintf("this cluster publishes the new records of all topics every %v", every)
 				}
-				// for example, without a bucket
+				// This fails on a cluster without a bucket, for example.
 				if err := c.Get(cmd.Context(), "/v1/region", &api.RegionView{}); err != nil {
 					output.Note(cmd, "cannot check that the nodes have a bucket: %v", err)
 				}
@@ -362,7 +362,7 @@ then lacks only the records of the last interval. The command sets
 	}
 }
 
-// publishInterval returns 0 for off.
+// publishInterval returns the interval at which records are published; 0 if publishing is off.
 func publishInterval(args []string) (time.Duration, error) {
 	switch {
 	case len(args) == 0:

@@ -58,13 +58,14 @@ type Change struct {
 // Step makes changes. If it fails, a new comparison finds what remains to do.
 type Step struct {
 	Changes []Change
-	// Run with check changes nothing, and returns the errors that the registry can foresee.
+	// Run makes the changes. If check is set, it changes nothing, and returns the errors that the
+	// registry can foresee.
 	Run func(ctx context.Context, check bool) error
 }
 
 // Difference lists the steps that make a registry match a file.
 type Difference struct {
-	Steps []Step   // in order
+	Steps []Step   // in the order in which they must run
 	Kept  []string // what would be deleted with prune
 
 	client *serde.Client
@@ -72,7 +73,7 @@ type Difference struct {
 	want   map[string]state.Subject
 	have   *snapshot
 	after  *content           // the versions after the steps so far
-	lists  map[string][]int32 // the numbers in after, by subject, ascending
+	lists  map[string][]int32 // the version numbers in d.after, by subject, ascending
 	errs   []error
 	unsure bool // the default context may inherit other settings than it shows
 }
@@ -246,7 +247,7 @@ func (d *Difference) planImport(scopes []string, prune bool) {
 			"or remove version and id to let the registry choose them"))
 	}
 	var changes []Change
-	for _, scope := range p.changed { // left in the mode IMPORT by a run that failed, unless the file wants that
+	for _, scope := range p.changed { // a failed run has left these in IMPORT mode, unless the file asks for that mode
 		if d.want[scope].Mode == schemas.Import {
 			p.settings[scope] = d.have.Settings[scope]
 		} else {
@@ -269,7 +270,7 @@ func (d *Difference) planImport(scopes []string, prune bool) {
 		}
 	}
 	if len(changes) > 0 {
-		p.to.snapshot = &snapshot{Settings: maps.Clone(d.have.Settings)} // as they will be at this step
+		p.to.snapshot = &snapshot{Settings: maps.Clone(d.have.Settings)} // the settings as they will be at this step
 		d.addStep(changes, func(ctx context.Context, client *serde.Client) error {
 			if err := p.apply(ctx, client); err != nil || len(p.tooLarge) == 0 {
 				return err
@@ -280,7 +281,8 @@ func (d *Difference) planImport(scopes []string, prune bool) {
 	}
 }
 
-// conflictOf returns the version with which the text of a conflict begins, or else the first one.
+// conflictOf returns the version that a conflict's text begins with, or the first version if the
+// text names none.
 func conflictOf(conflict string, from *snapshot) versionKey {
 	i := slices.IndexFunc(from.Versions, func(v subject.Version) bool { return strings.HasPrefix(conflict, v.String()+" ") })
 	return keyOf(from.Versions[max(i, 0)])
@@ -292,7 +294,7 @@ func (d *Difference) expect(v subject.Version) {
 	d.after.versions[keyOf(v)], d.lists[v.Subject] = v, slices.Insert(d.lists[v.Subject], at, v.Version)
 }
 
-// planRegistrations plans the versions without IDs, each after those that it refers to.
+// planRegistrations plans the versions without IDs, each after the versions that it refers to.
 func (d *Difference) planRegistrations(ctx context.Context, scopes []string) error {
 	present, waiting := contentOf(d.have), map[string][]state.Version{}
 	for _, scope := range scopes {
@@ -400,7 +402,8 @@ func (d *Difference) checkCompatible(ctx context.Context, v subject.Version, ear
 	return nil
 }
 
-// planDeletions deletes the subjects that the file lacks, each before those that it refers to.
+// planDeletions deletes the subjects that the file lacks, each before the subjects that it refers
+// to.
 func (d *Difference) planDeletions(prune bool) {
 	referrers, live := map[string][]string{}, map[string]bool{}
 	for _, v := range d.after.versions {

@@ -79,7 +79,8 @@ func readSides(ctx context.Context, client *serde.Client, names []string) (sides
 	return sides, nil
 }
 
-// withPrevious returns the names of the version before a version, and of that version.
+// withPrevious returns the name of the version that precedes the given one, and the name of the
+// given one.
 func withPrevious(ctx context.Context, client *serde.Client, name string) ([]string, error) {
 	v, err := subject.Get(ctx, client, name)
 	if err != nil {

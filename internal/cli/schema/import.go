@@ -367,7 +367,7 @@ func (p *plan) writeVersions(ctx context.Context, client *serde.Client) error {
 	return hide()
 }
 
-// depth orders scopes so that each comes after those whose settings it inherits.
+// depth returns a sort key that puts each scope after the scopes whose settings it inherits.
 func depth(scope string) int {
 	switch {
 	case scope == allContexts:

@@ -107,14 +107,14 @@ func decoded[T any](text json.RawMessage) *T {
 type plan struct {
 	from, to *content
 
-	add       []subject.Version   // each after those that it refers to
-	hide      []subject.Version   // to be deleted softly, each before those that it refers to
+	add       []subject.Version   // versions to add, each after the versions that it refers to
+	hide      []subject.Version   // versions to soft-delete, each before the versions that it refers to
 	settings  map[string]settings // the final settings of each scope that the import writes to
 	changed   []string            // scopes whose settings change
-	present   int                 // versions that the target has
+	present   int                 // number of versions that the target already has
 	conflicts []string
-	verbatim  bool                  // see schemas.Request
-	unparsed  map[versionKey]error  // see findUnparsed
+	verbatim  bool                  // the value of schemas.Request.Verbatim in the import's requests
+	unparsed  map[versionKey]error  // versions that cannot be parsed, with the error; see findUnparsed
 	tooLarge  map[versionKey]string // why a version is not copied; it does not block the others
 }
 

@@ -44,13 +44,13 @@ func (f *fileFlags) add(cmd *cobra.Command) {
 	cmd.Flags().BoolVar(&f.normalize, "normalize", false, "ignore differences of order and spelling in the schema")
 }
 
-// proposal is a file for a subject.
+// proposal is a schema file that is to be registered under a subject.
 type proposal struct {
 	file string
 	subject.Version
 }
 
-// read reads the files of pairs of a subject and a file.
+// read reads the schema files. The arguments are pairs of a subject and a file.
 func (f *fileFlags) read(cmd *cobra.Command, pairs []string) (all []proposal, err error) {
 	kind := schema.Type(strings.ToUpper(f.kind))
 	if !slices.Contains([]schema.Type{"", schema.Avro, schema.Protobuf, schema.JSON}, kind) {
@@ -93,7 +93,7 @@ func (f *fileFlags) refer(ctx context.Context, client *serde.Client, all []propo
 	return nil
 }
 
-// withFiles calls run with the proposals of pairs of a subject and a file.
+// withFiles reads pairs of a subject and a file, and calls run with the resulting proposals.
 func (f *fileFlags) withFiles(
 	cmd *cobra.Command, c flags, pairs []string, run func(context.Context, *serde.Client, []proposal) error,
 ) error {
@@ -194,7 +194,8 @@ cannot be read.
 			}
 		}
 		for pair := range slices.Chunk(pairs, 2) {
-			// A list of files would pass, each as the first version of a subject.
+			// Refuse a plain list of files. It would pass the check, because each file would be the
+			// first version of a new subject.
 			if _, err := os.Stat(pair[0]); len(pair) < 2 ||
 				!byName && err == nil && subject.IsFile(pair[0]) && filepath.Base(pair[0]) != filepath.Base(pair[1]) {
 				return exit.Usagef("want a subject before each file, or --by-name")
@@ -297,7 +298,7 @@ func unsupported(err error) bool {
 // The prefixes of the built-in registry's routes that check a change and make none.
 const (
 	whole  = "/dry-run"
-	asStep = "/dry-run-step" // of a plan: without the checks against the registry's content
+	asStep = "/dry-run-step" // dry run of a plan's step, without the checks against the registry's content
 )
 
 // NoDryRun is the note about a registry that lacks these routes.

@@ -104,7 +104,7 @@ func list(ctx context.Context, client *serde.Client, subjects []string, deleted 
 	}
 	lists, err := each(ctx, subjects, func(ctx context.Context, name string) ([]subject.Version, error) {
 		versions, err := listVersions(ctx, client, name, deleted)
-		if !named && (subject.NotFound(err) || err == nil && len(versions) == 0) { // deleted meanwhile
+		if !named && (subject.NotFound(err) || err == nil && len(versions) == 0) { // the subject was deleted meanwhile
 			return nil, nil
 		}
 		if err != nil {

@@ -28,7 +28,7 @@ const allContexts = ":.__GLOBAL:"
 // snapshot is the content of a registry, and the file of an export.
 type snapshot struct {
 	Format   int               `json:"exportFormat"`
-	Versions []subject.Version `json:"versions"` // by subject and version
+	Versions []subject.Version `json:"versions"` // sorted by subject and version
 	// Settings has the subjects and contexts with settings of their own; "" is the default context.
 	Settings map[string]settings `json:"settings"`
 
@@ -101,7 +101,7 @@ func listSubjects(ctx context.Context, client *serde.Client, deleted bool) (subj
 func listVersions(ctx context.Context, client *serde.Client, name string, deleted bool) ([]subject.Version, error) {
 	var all, live []int32
 	path := subject.Path(name) + "/versions"
-	if deleted { // first, so that a new version does not seem deleted
+	if deleted { // list these first, so that a version added meanwhile does not seem deleted
 		if err := client.Do(ctx, http.MethodGet, path+"?deleted=true", nil, &all); err != nil {
 			return nil, err
 		}
@@ -275,7 +275,8 @@ func (s *snapshot) adaptSettings() (dropped, invalidRules []string) {
 	return dropped, invalidRules
 }
 
-// pinReferences gives a number to the references to a latest version, which some registries store.
+// pinReferences replaces references to the "latest" version, which some registries store, with
+// version numbers.
 func (s *snapshot) pinReferences() {
 	latest := map[string]int32{}
 	for _, v := range s.Versions {

@@ -135,7 +135,7 @@ func (s *searchFlags) add(cmd *cobra.Command, limit int) {
 
 // run sends the search to the nodes, one after another until one responds, and prints the result.
 func (s *searchFlags) run(cmd *cobra.Command, path string, query url.Values) error {
-	// an HTTP request may not hold such a long query
+	// Check here, because an overlong query may not fit into an HTTP request.
 	if err := searchquery.CheckLength(query.Get("query")); err != nil {
 		return exit.Usage(err)
 	}

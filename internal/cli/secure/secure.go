@@ -43,9 +43,9 @@ const (
 
 // Node has the files of a node that was started with --secure.
 type Node struct {
-	dir      string // absolute
+	dir      string // an absolute path
 	first    bool   // the files were just created
-	Password string // of the first user
+	Password string // the first user's password
 	Changed  bool   // the password has changed since the last start
 	implied  bool   // --secure is implied by the directory, without the flag
 	// before lists the names in dir before this start, plus "." if dir existed. It is nil if they
@@ -180,7 +180,7 @@ func Cluster(p *devcluster.Plan) (*Node, error) {
 	return n, nil
 }
 
-// OpenCluster turns security off in the plan of a cluster that --secure has set up.
+// OpenCluster turns security off in the plan of a cluster that --secure has set up earlier.
 func OpenCluster(p *devcluster.Plan) {
 	p.Scheme = "tcp://"
 	p.Own = func(int) map[string]string { return map[string]string{"acl": "false", "cluster.tls": config.TLSOff} }
@@ -269,7 +269,7 @@ func localHosts() []string {
 // interfaceAddresses returns the machine's addresses that other hosts can use.
 func interfaceAddresses() []string {
 	var hosts []string
-	// without the addresses, clients need a name that the certificate has
+	// Ignore errors: without the addresses, clients can still use a name that the certificate has.
 	all, _ := net.InterfaceAddrs()
 	for _, a := range all {
 		if n, ok := a.(*net.IPNet); ok && n.IP.IsGlobalUnicast() {
@@ -355,7 +355,7 @@ func checkUnused(dataDir string) error {
 		dataDir, who)
 }
 
-// namesIn returns the value of Node.before.
+// namesIn lists the names in a directory, in the form that Node.before needs.
 func namesIn(dir string) map[string]bool {
 	files, err := os.ReadDir(dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {

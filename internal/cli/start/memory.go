@@ -106,7 +106,8 @@ func tuneRuntime() {
 				continue
 			}
 			metrics.Read(live)
-			// Each change stops the process for a moment.
+			// Set the percentage only if it has changed, because each call stops the process for a
+			// moment.
 			if percent := collectPercent(live[0].Value.Uint64()); percent > set*5/4 || percent < set*4/5 {
 				debug.SetGCPercent(percent)
 				set = percent

@@ -97,7 +97,7 @@ or the value of ` + input.EnvNewPassword + `.`,
 }
 
 // runNode runs a node until a signal, the end of ctx or a fatal error. files is nil without
-// --secure. runNode adds the parts of the operating system to deps.
+// --secure. runNode fills in the fields of deps that depend on the operating system.
 func runNode(ctx context.Context, cfg *config.Config, files *secure.Node, deps broker.Deps, supervised bool, stdout, stderr io.Writer) error {
 	logger := newLogger(cfg, stderr)
 	if err := checkDirectory(cfg.DataDir); err != nil {
@@ -145,7 +145,7 @@ func runNode(ctx context.Context, cfg *config.Config, files *secure.Node, deps b
 					logger.Error("the settings for clients were not written", "error", err)
 				}
 			}
-			announce(stdout, deps.Version, cfg, node, files) // scripts wait for its first line
+			announce(stdout, deps.Version, cfg, node, files) // scripts wait for the first line of this output
 			if !shared {
 				process.ReleaseProgram()
 			}
@@ -240,7 +240,7 @@ func announce(stdout io.Writer, version string, cfg *config.Config, node *broker
 	}
 	announceVariables(stdout, cfg)
 	announceMemory(stdout, cfg)
-	if node.NewData() { // unexpected if --data is misspelled
+	if node.NewData() { // a new directory may mean that --data is misspelled
 		_, _ = fmt.Fprintf(stdout, "The data directory %s is new.\n", cfg.DataDir)
 	}
 	if url := node.ConsoleURL(); url != "" {
@@ -264,7 +264,7 @@ func newLogger(cfg *config.Config, stderr io.Writer) *slog.Logger {
 	if err := level.UnmarshalText([]byte(cfg.LogLevel)); err != nil {
 		level = slog.LevelWarn
 	}
-	opts := &slog.HandlerOptions{Level: slog.Level(math.MinInt)} // loglevel decides
+	opts := &slog.HandlerOptions{Level: slog.Level(math.MinInt)} // let everything pass: package loglevel does the filtering
 	var out slog.Handler = slog.NewTextHandler(stderr, opts)
 	if cfg.LogFormat == "json" {
 		out = slog.NewJSONHandler(stderr, opts)

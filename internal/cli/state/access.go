@@ -111,7 +111,8 @@ func (r *reader) resource(v value) *acl.Rule {
 // ruleLists are the fields with names of resources.
 var ruleLists = map[acl.Resource]string{acl.Topic: "topics", acl.Group: "groups", acl.TransactionalID: "transactional-ids"}
 
-// aclsNode has an entry for the operations of each principal on each resource.
+// aclsNode returns the YAML of ACLs, with one entry for the operations of each principal on each
+// resource.
 func aclsNode(rules map[acl.Rule]Place) *yaml.Node {
 	operations := map[acl.Rule][]string{}
 	for _, rule := range slices.SortedFunc(maps.Keys(rules), acl.Compare) {

@@ -35,7 +35,7 @@ func (r *reader) subjects(v value) map[string]Subject {
 		f := r.fields(e.value, "compatibility", "mode", "settings", "versions")
 		s := Subject{Place: e.Place, Settings: map[string]any{}, Mode: schemas.Mode(strings.ToUpper(r.name(f["mode"])))}
 		if settings := r.object(f["settings"]); settings != nil {
-			_ = json.Unmarshal(settings, &s.Settings) // an object
+			_ = json.Unmarshal(settings, &s.Settings) // settings is always a JSON object
 		}
 		if level := r.name(f["compatibility"]); level != "" {
 			s.Settings[LevelSetting] = strings.ToUpper(level)
@@ -145,7 +145,7 @@ func (r *reader) schemaFile(v value, s *subject.Version) {
 		return
 	}
 	if r.schemaBytes > BytesMax {
-		return // reported already
+		return // the error has already been reported
 	}
 	r.files = append(r.files, path)
 	read, err := subject.Read(path, nil, s.Type)
@@ -186,7 +186,7 @@ func subjectsNode(subjects map[string]Subject) *yaml.Node {
 			others[verbatimSetting] = true
 		}
 		if len(others) > 0 {
-			encoded, _ := json.Marshal(others) // decoded from JSON
+			encoded, _ := json.Marshal(others) // values that were decoded from JSON always encode
 			put(m, "settings", text(string(encoded)))
 		}
 		if len(s.Versions) > 0 {

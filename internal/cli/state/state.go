@@ -32,7 +32,7 @@ type State struct {
 	Groups  map[string]Resource
 	ACLs    map[acl.Rule]Place
 	Quotas  map[metadata.QuotaEntity]Quota
-	Schemas map[string]Subject // also contexts; "" is the default context
+	Schemas map[string]Subject // subjects and contexts, by name; "" is the default context
 }
 
 // Place is a position in a file. It is zero for values that were read from a cluster.

@@ -25,7 +25,8 @@ import (
 const (
 	// BytesMax limits the file, and the schemas in the files that it names.
 	BytesMax = 32 << 20
-	// expandedMax limits the text after aliases are replaced; a value counts with valueCost more.
+	// expandedMax limits the size of the text after aliases are expanded. Each value counts as its
+	// length plus valueCost.
 	expandedMax = 256 << 20
 	valueCost   = 64
 	errorsShown = 20
@@ -36,7 +37,7 @@ type reader struct {
 	file        string
 	errs        []error
 	failures    int
-	files       []string // that the file names
+	files       []string // other files that this file refers to
 	schemaBytes int
 }
 

@@ -112,8 +112,8 @@ func LookUp(ctx context.Context, c *serde.Client, subject string, v Version, nor
 	var found Version
 	err := c.Do(ctx, http.MethodPost, Path(subject)+Normalize(normalize), v.Request(), &found)
 	if err == nil && found.Subject != subject {
-		// For a subject that does not exist, registries look into all contexts. The list of
-		// versions follows only aliases.
+		// For a subject that does not exist, registries search all contexts. So check the subject
+		// by listing its versions, which follows only aliases.
 		err = c.Do(ctx, http.MethodGet, Path(subject)+"/versions", nil, nil)
 	}
 	found.Type = cmp.Or(found.Type, schema.Avro)

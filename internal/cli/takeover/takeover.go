@@ -31,7 +31,8 @@ const (
 	planPatience = 5 * time.Minute
 )
 
-// Choose returns the cluster that the user named, or the only one beside this cluster.
+// Choose returns the backup of the cluster that the user named, or else of the only other cluster
+// in the bucket.
 func Choose(all *api.BackupsView, args []string) (*api.BackupView, error) {
 	if len(args) > 0 && strings.Contains(args[0], "://") {
 		if strings.TrimRight(args[0], "/") != strings.TrimRight(all.Bucket, "/") {
@@ -53,7 +54,7 @@ func Choose(all *api.BackupsView, args []string) (*api.BackupView, error) {
 		case len(args) > 0 && (b.Directory == args[0] || b.Cluster == args[0]):
 			return b, nil
 		case len(args) == 0 && b.Directory == all.Directory && (b.Restored != nil || b.Restoring):
-			return b, nil // the restore that this command has begun
+			return b, nil // resume the restore that this command has begun
 		case b.Directory != all.Directory && (b.Topics > 0 || b.HasObjects):
 			others = append(others, b)
 			names = append(names, fmt.Sprintf("  %s  saved at %s, %s", b.Directory, output.Time(b.Saved), human.Count(b.Topics, "topic")))
@@ -80,7 +81,7 @@ func Plan(cmd *cobra.Command, c *connect.ClusterFlags, directory string) (*api.R
 	return plan, c.Get(cmd.Context(), "/v1/backups?directory="+url.QueryEscape(directory), plan)
 }
 
-// AddNoWait adds the flag --no-wait, for the parameter wait of [Report].
+// AddNoWait adds the flag --no-wait, which decides the argument wait of [Report].
 func AddNoWait(cmd *cobra.Command, noWait *bool) {
 	cmd.Flags().BoolVar(noWait, "no-wait", false, "do not wait until this cluster has its own backup of the records")
 }
@@ -117,7 +118,8 @@ func Outdated(all *api.BackupsView) error {
 	return nil
 }
 
-// awaitSaved returns once the backups and tiers of the cluster have the records that it took over.
+// awaitSaved returns once the cluster's own backups and tiers contain the records that it has
+// restored.
 func awaitSaved(cmd *cobra.Command, c *connect.ClusterFlags, directory string) error {
 	defer process.Interruptible(cmd)()
 	ctx, late, owner := cmd.Context(), time.After(Patience), ""

@@ -35,12 +35,12 @@ import (
 type topicDescription struct {
 	Name       string             `json:"name"`
 	ID         string             `json:"id"`
-	Config     map[string]string  `json:"config"`                 // set on the topic
+	Config     map[string]string  `json:"config"`                 // the keys that are set on the topic itself
 	ConfigErr  string             `json:"config_error,omitempty"` // why Config is not known
-	NoEffect   map[string]string  `json:"no_effect,omitempty"`    // reasons by key of Config
+	NoEffect   map[string]string  `json:"no_effect,omitempty"`    // why a key in Config has no effect, by key
 	Partitions []partitionRow     `json:"partitions"`
 	ForkOf     string             `json:"fork_of,omitempty"`
-	Storage    []tier.Description `json:"storage,omitempty"` // of partitions with remote storage
+	Storage    []tier.Description `json:"storage,omitempty"` // only for partitions with remote storage
 }
 
 type partitionRow struct {
@@ -49,7 +49,7 @@ type partitionRow struct {
 	LeaderEpoch int32   `json:"leader_epoch"`
 	Replicas    []int32 `json:"replicas"`
 	ISR         []int32 `json:"isr"`
-	Start       int64   `json:"start_offset"` // -1 like End if they are not known, because there is no leader
+	Start       int64   `json:"start_offset"` // Start and End are -1 if the partition has no leader
 	End         int64   `json:"end_offset"`
 	Target      []int32 `json:"target,omitempty"` // the replicas after the reassignment in progress
 	Placed      bool    `json:"placed,omitempty"` // an operator has chosen the replicas
@@ -83,7 +83,8 @@ func newDescribe(c *connect.Flags) *cobra.Command {
 	return cmd
 }
 
-// describeTopics also returns an error if a part of the description is missing.
+// describeTopics describes topics. If a part of a description is missing, it returns an error along
+// with the rest.
 func describeTopics(ctx context.Context, client *kgo.Client, names []string) ([]topicDescription, error) {
 	adm, a := kadm.NewClient(client), admin.Over(client)
 	details, err := adm.ListTopicsWithInternal(ctx, names...)
@@ -136,7 +137,7 @@ func describeTopics(ctx context.Context, client *kgo.Client, names []string) ([]
 				continue
 			}
 			d.Config[c.Name] = *c.Value
-			if c.Documentation == nil { // from an old broker
+			if c.Documentation == nil { // old brokers send no documentation
 				continue
 			}
 			if why, ok := strings.CutPrefix(*c.Documentation, config.NoEffectHere); ok {
@@ -148,7 +149,7 @@ func describeTopics(ctx context.Context, client *kgo.Client, names []string) ([]
 	return all, unknown.Err()
 }
 
-// notNull avoids null in JSON.
+// notNull replaces a nil value with an empty one, so that the JSON does not have null.
 func notNull(ids []int32) []int32 { return append([]int32{}, ids...) }
 
 func printTopic(cmd *cobra.Command, t topicDescription) error {
@@ -199,8 +200,8 @@ func printTopic(cmd *cobra.Command, t topicDescription) error {
 	return p.Err
 }
 
-// addPlaced marks the partitions that an operator has placed. Other brokers do not know the key,
-// and the description already has the error of a topic whose configuration may not be read.
+// addPlaced marks the partitions that an operator has placed. A topic without that key is no error:
+// other Kafka brokers do not know it, and the description already reports a missing permission.
 func addPlaced(ctx context.Context, a admin.Client, topics []topicDescription) error {
 	names := lists.Map(topics, func(t topicDescription) string { return t.Name })
 	configs, err := a.Configs(ctx, admin.Topic, names, kafkaapi.PlacedKey)

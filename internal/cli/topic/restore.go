@@ -110,8 +110,8 @@ func (f *restoreFlags) run(cmd *cobra.Command, source string) error {
 }
 
 const (
-	loadPoll  = 200 * time.Millisecond // between two checks whether a restored topic is served
-	stuckPoll = 5 * time.Second        // between two checks whether it is stuck
+	loadPoll  = 200 * time.Millisecond // time between two checks whether a restored topic is served
+	stuckPoll = 5 * time.Second        // time between two checks whether the restore is stuck
 )
 
 // stuck returns why the nodes cannot download a topic, or nil. Only the HTTP API reports that, so
@@ -284,7 +284,7 @@ func (f *forkFlags) run(cmd *cobra.Command, source, name string) error {
 	})
 }
 
-// create creates a topic whose values name its source.
+// create creates a topic as a fork or restore; the configuration in values names its source.
 func (f *forkFlags) create(ctx context.Context, a admin.Client, name string, values map[string]*string) (*kmsg.CreateTopicsResponseTopic, error) {
 	a.DryRun, a.Timeout = f.dryRun, brokerTimeout(f.Flags)
 	return a.CreateTopic(ctx, admin.TopicWith(name, -1, f.replicas, values))

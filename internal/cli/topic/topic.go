@@ -147,7 +147,8 @@ func newList(c *connect.Flags) *cobra.Command {
 // kafkaID returns a topic ID in the format of Kafka's tools.
 func kafkaID(id kadm.TopicID) string { return kafka.TopicID(id).String() }
 
-// brokerTimeout ends before --timeout, so that the broker can still say what it is waiting for.
+// brokerTimeout returns a timeout for the broker that ends before --timeout, so that the broker can
+// still report what it is waiting for.
 func brokerTimeout(c *connect.Flags) time.Duration { return c.Timeout * 2 / 3 }
 
 func newDelete(c *connect.Flags) *cobra.Command {

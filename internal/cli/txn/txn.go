@@ -108,7 +108,7 @@ type txnDetail struct {
 	Coordinator   int32          `json:"coordinator"`
 	TimeoutMillis int32          `json:"timeout_ms"`
 	Started       *time.Time     `json:"started,omitempty"` // nil without an open transaction
-	Partitions    []txnPartition `json:"partitions"`        // without a marker yet
+	Partitions    []txnPartition `json:"partitions"`        // the partitions that have no transaction marker yet
 }
 
 type txnPartition struct {
@@ -139,7 +139,7 @@ func describeTxns(cmd *cobra.Command, c *connect.Flags, ids []string) error {
 		var failed []error
 		for _, id := range ids {
 			t, ok := described[id]
-			if !ok { // its coordinator has not responded
+			if !ok { // the transaction's coordinator has not responded
 				t.Err = cmp.Or[error](missing, kerr.CoordinatorNotAvailable)
 			}
 			d, err := describeTxn(ctx, admin, t)
@@ -251,7 +251,8 @@ end it with chronik txn abort.`,
 	return cmd
 }
 
-// findHanging also returns an error if partitions could not be checked.
+// findHanging returns the hanging transactions. If some partitions could not be checked, it returns
+// an error as well.
 func findHanging(ctx context.Context, admin *kadm.Client, topics []string, before time.Time) ([]hangingTxn, error) {
 	listed, err := admin.ListTopicsWithInternal(ctx, topics...)
 	if err != nil {

@@ -48,8 +48,8 @@ type tally struct {
 	history   *History
 	partition int32
 	acked     int64
-	seen      []bool // by number
-	highest   int64  // number
+	seen      []bool // indexed by record number
+	highest   int64  // the highest record number seen
 }
 
 func newTally(r *Report, h *History, partition int32) *tally {
@@ -77,7 +77,7 @@ func (t *tally) add(offset int64, key, value []byte) {
 		t.problem("partition %d, offset %d: changed record with key %q: %.60q", t.partition, offset, key, value)
 		return
 	}
-	for int64(len(t.seen)) <= number { // without an acknowledgement
+	for int64(len(t.seen)) <= number { // a record may be stored without having been acknowledged
 		t.seen = append(t.seen, false)
 	}
 	switch {
@@ -153,7 +153,7 @@ func read(ctx context.Context, open func(...kgo.Opt) (*kgo.Client, error), h *Hi
 		cancel()
 		for _, e := range fetches.Errors() {
 			p := int(e.Partition)
-			if p < 0 { // an error of the client
+			if p < 0 { // the error concerns the client, not a partition
 				p = unread
 			}
 			return fmt.Errorf("partition %d of %s is readable only up to offset %d of %d: %w", p, h.Topic, next[p], ends[p], e.Err)
@@ -189,7 +189,7 @@ func endOffsets(ctx context.Context, admin *kadm.Client, topic string, limit tim
 			}
 		}
 		patience := limit
-		if errors.Is(err, kerr.UnknownTopicOrPartition) { // of a node that has just started, or the topic was deleted
+		if errors.Is(err, kerr.UnknownTopicOrPartition) { // the node has just started, or the topic was deleted
 			patience = min(limit, unknownTopicPatience)
 		}
 		if err == nil && !missing || time.Since(began) > patience {
@@ -233,7 +233,7 @@ const keys = 100
 // History describes the records of one run and holds their acknowledgements. It is not safe for
 // concurrent use.
 type History struct {
-	Run        string  `json:"run"` // part of each key
+	Run        string  `json:"run"` // the run's ID, which is part of each record's key
 	Topic      string  `json:"topic"`
 	Shared     bool    `json:"shared"` // the topic may contain other records
 	ValueBytes int     `json:"value_bytes"`
@@ -242,7 +242,8 @@ type History struct {
 	acks [][]int64 // by partition and record number: the offset + acked, or 0 without an acknowledgement
 }
 
-// acked is added to offsets in History.acks. An acknowledgement without an offset has offset -1.
+// acked is added to the offsets in History.acks, so that 0 can mean "not acknowledged". It is 2
+// because an acknowledgement without an offset has offset -1.
 const acked = 2
 
 func (h *History) acknowledge(partition int32, number, offset int64) {
@@ -272,7 +273,8 @@ func (h *History) ours(key []byte) bool {
 	return ok && string(run) == h.Run
 }
 
-// value returns the record's number and letters that depend on run, partition and number.
+// value returns a record's value: its number, followed by letters that depend on the run, the
+// partition and the number.
 func (h *History) value(partition int32, number int64) []byte {
 	run := fnv.New64a()
 	_, _ = io.WriteString(run, h.Run)

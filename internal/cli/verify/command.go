@@ -190,14 +190,14 @@ type Report struct {
 	Complete       bool  `json:"complete"`       // everything could be read
 	Sent           int64 `json:"sent,omitempty"` // 0 if the history comes from a journal
 	Acknowledged   int64 `json:"acknowledged"`
-	Unknown        int64 `json:"unknown"`               // no acknowledgement: may be stored or not
+	Unknown        int64 `json:"unknown"`               // records without an acknowledgement, which may or may not be stored
 	Unacknowledged int64 `json:"stored_unacknowledged"` // unknown records that are stored
 
 	Lost       int64 `json:"lost"`
 	Duplicated int64 `json:"duplicated"`
 	OutOfOrder int64 `json:"out_of_order"`
 	Changed    int64 `json:"changed"`
-	Moved      int64 `json:"moved"` // stored at another offset than acknowledged
+	Moved      int64 `json:"moved"` // records stored at another offset than was acknowledged
 
 	P50 time.Duration `json:"p50_ns,omitempty"`
 	P99 time.Duration `json:"p99_ns,omitempty"`
@@ -205,7 +205,7 @@ type Report struct {
 	Gap Gap           `json:"longest_gap"`
 
 	Faults       int `json:"faults"`
-	FaultsFailed int `json:"faults_failed"` // commands with an error
+	FaultsFailed int `json:"faults_failed"` // number of fault commands that failed
 
 	Problems []string `json:"problems"` // the first problems
 }
@@ -283,9 +283,9 @@ func rounded(d time.Duration) time.Duration {
 // Faults runs a shell command repeatedly.
 type Faults struct {
 	Command string
-	Every   time.Duration // from start to start; a command that takes longer delays the next one
-	First   time.Duration // until the first start; 0 for Every
-	Grace   time.Duration // for which the last command may still run when the time is over; 0 for no limit
+	Every   time.Duration // time between the starts of two commands; a slow command delays the next one
+	First   time.Duration // time until the first start; 0 for Every
+	Grace   time.Duration // how long the last command may still run when the time is over; 0 for no limit
 	Log     io.Writer     // receives a line for each start and end, and the output
 }
 
@@ -367,7 +367,7 @@ func (f *Faults) run(round int) error {
 		for lines.Scan() {
 			_, _ = fmt.Fprintf(f.Log, "  %s\n", lines.Text())
 		}
-		_, _ = io.Copy(io.Discard, out) // after a very long line
+		_, _ = io.Copy(io.Discard, out) // drain the rest if a very long line has stopped the scanner
 	}()
 	state, err := cmd.Process.Wait() // cmd.Wait would close the pipe, which ends nodes that the command started in the background
 	select {

@@ -26,9 +26,9 @@ const recordsMax = 1_000_000_000
 type Options struct {
 	Open       func(...kgo.Opt) (*kgo.Client, error)
 	Topic      string             // created if missing; "" for a new topic with a random name
-	Partitions int32              // of a new topic
-	Replicas   int16              // of a new topic; -1 for the cluster's default
-	Config     map[string]*string // of a new topic
+	Partitions int32              // used if the topic is created
+	Replicas   int16              // used if the topic is created; -1 for the cluster's default
+	Config     map[string]*string // used if the topic is created
 	Rate       int                // records per second
 	ValueBytes int                // size of a value
 	Recovery   time.Duration      // time limit for missing acknowledgements at the end, and for reading without progress
@@ -55,8 +55,8 @@ type Writer struct {
 	o       Options
 	client  *kgo.Client
 	history *History
-	journal *journal // nil for none
-	limit   int      // unacknowledged records of a partition
+	journal *journal // nil without Options.Journal
+	limit   int      // maximum unacknowledged records per partition
 
 	mu struct {
 		sync.Mutex
@@ -66,7 +66,7 @@ type Writer struct {
 		interval   Interval
 		sent       int64
 		acked      int64
-		first      error // of a record
+		first      error // the first error with which a record failed
 		gap        Gap
 	}
 }
@@ -75,8 +75,8 @@ type Writer struct {
 type progress struct {
 	sent    int64
 	pending int
-	since   time.Time // the last acknowledgement, or when pending became positive
-	last    time.Time // the last acknowledgement
+	since   time.Time // time of the last acknowledgement, or when pending became positive
+	last    time.Time // time of the last acknowledgement
 }
 
 // Gap is the longest time in which a partition acknowledged no record although some were sent.
@@ -280,7 +280,7 @@ func (w *Writer) Slowest() (partition int32, last time.Time) {
 type Interval struct {
 	Began    time.Time
 	Duration time.Duration
-	Latency  histogram.Histogram // of the records that were acknowledged in it
+	Latency  histogram.Histogram // latency of the records acknowledged in this interval
 	Gap      Gap
 }
 

@@ -106,8 +106,8 @@ func SuperUsersChange(op kmsg.IncrementalAlterConfigOp, principals []string) Con
 	}}
 }
 
-// Authorizer returns the access control that a node's configuration sets up. It lacks the cluster's
-// super users, which belong to the [acl.Set].
+// Authorizer returns the access control that a node's configuration sets up. The result does not
+// include the cluster-wide super users, which are in the [acl.Set].
 func (c Config) Authorizer() *acl.Authorizer {
 	uncovered := strings.TrimSpace(c.Value("allow.everyone.if.no.acl.found"))
 	a := &acl.Authorizer{SuperUsers: map[string]bool{}, AllowUncovered: strings.EqualFold(uncovered, "true")}

@@ -27,11 +27,11 @@ type Client struct {
 	// Send sends a request to a node, or to Routed. If only some leaders respond to a routed
 	// request, it returns their results together with an error.
 	Send func(ctx context.Context, node kafka.BrokerID, req kmsg.Request) (kmsg.Response, error)
-	// DryRun makes changes return the errors that the cluster can foresee, and change nothing.
+	// With DryRun, methods change nothing, and return the errors that the cluster can foresee.
 	DryRun bool
 	// Timeout is how long the cluster may work on a change of topics; 15 s by default.
 	Timeout time.Duration
-	// Waits makes reads wait for missing leaders and coordinators until their context ends.
+	// With Waits, a read that finds no leader or coordinator waits for one until its context ends.
 	Waits bool
 }
 
@@ -93,7 +93,7 @@ func (c Client) Cluster(ctx context.Context) (*kmsg.MetadataResponse, error) {
 // package kafka.
 type Error struct {
 	Code    int16
-	Message string // the broker's; may be empty
+	Message string // the broker's error message; may be empty
 }
 
 // Err returns the error of a response, or nil for code 0.
@@ -116,8 +116,8 @@ func (e *Error) Unwrap() []error {
 // First returns the error of a request, or else the first error of its parts.
 func First(parts []error, request error) error { return cmp.Or(request, cmp.Or(parts...)) }
 
-// inOrder returns the result for each part of a request, which it finds by name: a Kafka client
-// that splits a request does not keep the order.
+// inOrder matches results to the parts of a request by name, and returns them in the request's
+// order. A Kafka client that splits a request does not keep that order.
 func inOrder[P, R any](parts []P, results []R, ofPart func(P) string, ofResult func(R) string) ([]R, error) {
 	byName := map[string]R{}
 	for _, r := range results {

@@ -41,8 +41,7 @@ func Setting(kind kmsg.ConfigResourceType, name string, values map[string]*strin
 	return change
 }
 
-// Applied returns a copy of the configuration own, updated with values. A nil value removes its
-// key.
+// Applied returns a copy of own with the given values applied. A nil value removes its key.
 func Applied(own map[string]string, values map[string]*string) map[string]string {
 	after := map[string]string{}
 	maps.Copy(after, own)

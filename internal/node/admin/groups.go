@@ -28,7 +28,7 @@ type Progress struct {
 	// in a partition of its topics from which it has not fetched yet.
 	Offsets map[Partition]int64
 
-	lags map[Partition]int64 // of a share group; -1 if its coordinator does not know
+	lags map[Partition]int64 // only for a share group; a lag is -1 if the coordinator does not know it
 }
 
 // Partitions returns the keys of Offsets, sorted.
@@ -41,7 +41,8 @@ func (g *Progress) Topics() []string {
 	return api.OrEmpty(slices.Compact(lists.Map(g.Partitions(), func(p Partition) string { return p.Topic })))
 }
 
-// Progress describes a group, which need not exist. The result is not nil even with an error.
+// Progress returns a group with its offsets. The group need not exist, and the result is not nil
+// even with an error.
 func (c Client) Progress(ctx context.Context, group string) (*Progress, error) {
 	g := &Progress{Group: group, Offsets: map[Partition]int64{}, lags: map[Partition]int64{}}
 	switch err := c.describeGroup(ctx, g); {
@@ -76,8 +77,8 @@ func (c Client) describeGroup(ctx context.Context, g *Progress) error {
 	}
 }
 
-// ListedGroup returns a group's entry in the list of its coordinator, or nil if there is none. If
-// types are given, the list has only groups of these types.
+// ListedGroup returns a group's entry in its coordinator's ListGroups response, or nil if there is
+// none. If types are given, only groups of these types are found.
 func (c Client) ListedGroup(ctx context.Context, group string, types ...string) (*kmsg.ListGroupsResponseGroup, error) {
 	coordinator, err := c.coordinatorOf(ctx, group)
 	if err != nil {
@@ -185,8 +186,8 @@ func (c Client) DeleteGroup(ctx context.Context, group string) error {
 	return Err(resp.Groups[0].ErrorCode, nil)
 }
 
-// CheckGroupDeletion returns the error that DeleteGroup would return, and changes nothing. It needs
-// a Client of [Over]; a node can check the permission itself.
+// CheckGroupDeletion returns the error that DeleteGroup would return, and changes nothing. The
+// Client must come from [Over]; code inside a node can check the permission directly.
 func (c Client) CheckGroupDeletion(ctx context.Context, group string) error {
 	err := c.mayDeleteGroup(ctx, group)
 	for c.again(ctx, err) {

@@ -36,7 +36,7 @@ type Log struct {
 	Partition
 	ID         kafka.TopicPartition
 	Start, End int64 // -1 if unknown
-	To         int64 // set by Resolve
+	To         int64 // the offset of the requested position; set by Resolve
 	Err        error // why the offsets are unknown
 }
 
@@ -131,11 +131,12 @@ type Listed struct {
 	Err    error
 }
 
-// List returns for each log the first offset at or after a time, or -1 if there is none. With
-// committed, a log ends at its first open transaction.
+// List returns for each log the first offset at or after a time, or -1 if there is none. If
+// committed is set, a log ends at its first open transaction.
 //
 // A partition has a retriable error while it lacks a leader, or a new leader does not know the high
-// watermark yet. If c waits, List then asks again, and returns the last result when ctx ends.
+// watermark yet. If c.Waits is set, List then asks again, and returns the last result when ctx
+// ends.
 func (c Client) List(ctx context.Context, logs []*Log, millis int64, committed bool) (last []Listed) {
 	for {
 		listed := c.listOnce(ctx, logs, millis, committed)
@@ -168,7 +169,7 @@ func (c Client) listOnce(ctx context.Context, logs []*Log, millis int64, committ
 	}
 	found := map[Partition]Listed{}
 	resp, err := req.RequestWith(ctx, c)
-	if resp != nil { // even with an error
+	if resp != nil { // a failed request may still have a partial response
 		for _, t := range resp.Topics {
 			for _, p := range t.Partitions {
 				found[Partition{t.Topic, p.Partition}] = Listed{p.Offset, Err(p.ErrorCode, nil)}

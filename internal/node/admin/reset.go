@@ -34,8 +34,8 @@ const (
 
 // Reset asks for new committed offsets of a group.
 type Reset struct {
-	// Partitions are the partitions to reset; the index -1 stands for a whole topic. Without any,
-	// they are those with a committed offset.
+	// Partitions are the partitions to reset; the index -1 stands for a whole topic. An empty list
+	// means all partitions with a committed offset.
 	Partitions []Partition
 	To         api.Position
 	Now        time.Time
@@ -48,7 +48,7 @@ type Reset struct {
 type ResetPlan struct {
 	*Progress
 	Logs []*Log      // sorted; To is the new offset
-	Gone []Partition // have a committed offset, but do not exist
+	Gone []Partition // partitions that have a committed offset but no longer exist
 }
 
 // From returns the group's present offset in a log, or -1.

@@ -28,8 +28,8 @@ type Options struct {
 	// Image returns the current metadata, which have the cluster's users; nil means that the
 	// cluster has no users.
 	Image func() *metadata.Image
-	// Secret determines the salts of unknown users. The secret is the same on all nodes and unknown
-	// to clients. nil means the cluster's secret.
+	// Secret returns the secret from which the fake salts of unknown users are derived. It must be
+	// the same on all nodes and unknown to clients. If Secret is nil, the cluster's secret is used.
 	Secret func() []byte
 	// DelegationSecret enables logins with delegation tokens. They need Barrier, which waits until
 	// Image is current.
@@ -108,11 +108,11 @@ func (a *Authenticator) begin(mechanism string) exchange {
 // Failure is a failed authentication.
 type Failure struct {
 	Mechanism string
-	User      string // as the client claims; may be empty
+	User      string // the user name that the client claims; may be empty
 	// Reason is for the log. It may reveal facts that clients must not learn, but no secrets. It is
-	// empty if an earlier Failure of the exchange had the reason.
+	// empty if an earlier Failure of the same exchange has already reported the reason.
 	Reason string
-	Answer string // for the client
+	Answer string // the message sent to the client
 }
 
 func (f *Failure) Error() string {
@@ -166,7 +166,7 @@ func ClusterSecret(img *metadata.Image) []byte {
 // removed. Users from the configuration file have a nil Grant, which is never revoked.
 type Grant struct {
 	exists func() bool
-	what   string // the credential, for the log
+	what   string // names the credential in log messages
 	// delegated means that the credential is a delegation token.
 	delegated bool
 }

@@ -25,7 +25,7 @@ const delegatedIterations = 4096
 // barrierLimit bounds the wait for a token that another node may have created or renewed.
 const barrierLimit = 2 * time.Second
 
-// wantsDelegation reports whether the client's first message has the extension.
+// wantsDelegation reports whether the client's first message has the extension tokenauth=true.
 func wantsDelegation(message string) bool {
 	fields := strings.Split(message, ",") // channel binding, authorization ID, user, nonce
 	return len(fields) > 4 && slices.ContainsFunc(fields[4:], func(f string) bool {
@@ -33,7 +33,8 @@ func wantsDelegation(message string) bool {
 	})
 }
 
-// delegate derives the keys of the token, and returns the identity that a valid proof gives.
+// delegate derives the SCRAM keys of a delegation token, and returns the identity that the client
+// gets if its proof is valid.
 func (e *scramExchange) delegate(ctx context.Context) (*identity, error) {
 	a := e.mechanism.a
 	t, err := a.findDelegation(ctx, e.user)

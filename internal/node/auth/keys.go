@@ -50,7 +50,7 @@ type keySet struct {
 		fetched time.Time     // when the last successful update began
 		ended   time.Time     // when the last update ended
 		asked   time.Time     // when a client last caused an update
-		err     error         // of the last update
+		err     error         // the result of the last update
 		running chan struct{} // closed when the update in progress ends; nil if no update runs
 	}
 }

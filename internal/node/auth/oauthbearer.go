@@ -45,8 +45,9 @@ func (b *bearer) next(ctx context.Context, message []byte) ([]byte, *identity, e
 	return []byte{}, who, nil
 }
 
-// CheckToken returns the user of a token outside of a Kafka connection. OAUTHBEARER must be
-// enabled. The grant also ends when the token expires. The error is for the log.
+// CheckToken verifies an OAuth token that did not arrive over a Kafka connection, and returns its
+// user. OAUTHBEARER must be enabled. The grant also ends when the token expires. The error is meant
+// for the log, not for the client.
 func (a *Authenticator) CheckToken(ctx context.Context, token string) (user string, _ *Grant, _ error) {
 	who, err := a.tokens.verify(ctx, token)
 	if err != nil {
@@ -125,7 +126,7 @@ func (v *tokenVerifier) verify(ctx context.Context, token string) (*identity, er
 	}
 	var claims jwt.Claims
 	var all map[string]any
-	if err := parsed.UnsafeClaimsWithoutVerification(&claims, &all); err != nil { // signer has verified the token
+	if err := parsed.UnsafeClaimsWithoutVerification(&claims, &all); err != nil { // v.signer has already verified the signature
 		return nil, errors.New("the token has a claim of the wrong type")
 	}
 	want := jwt.Expected{Time: v.clock.Now()}

@@ -137,7 +137,7 @@ func (a *Authenticator) verify(ctx context.Context, user, password string) (Proo
 	switch {
 	case !stored.known:
 		return nil, nil, refuse(user, "unknown user")
-	case err != nil || !m.proves(proof, stored.StoredKey): // err is for a short salt in FIPS mode
+	case err != nil || !m.proves(proof, stored.StoredKey): // err is set if the salt is too short for FIPS mode
 		return nil, nil, refuse(user, "wrong password")
 	}
 	return proof, stored.grant, nil

@@ -51,7 +51,7 @@ func newScram512(a *Authenticator) *scramMechanism {
 // account is a user's credential for one mechanism.
 type account struct {
 	metadata.ScramCredential
-	known bool // otherwise the credential is invented
+	known bool // false if the user does not exist; the credential is then made up
 	grant *Grant
 }
 
@@ -84,7 +84,7 @@ func (m *scramMechanism) sign(key, text []byte) []byte {
 // derive computes a credential from a password.
 func (m *scramMechanism) derive(password string, salt []byte, iterations int) metadata.ScramCredential {
 	salted, err := pbkdf2.Key(m.hash, password, salt, iterations, m.hash().Size())
-	if err != nil { // in FIPS mode, for a short salt
+	if err != nil { // the salt is too short for FIPS mode
 		return metadata.ScramCredential{}
 	}
 	return metadata.NewScramCredential(m.name, salt, salted, int32(iterations))
@@ -182,10 +182,10 @@ func (e *scramExchange) verify(message string, c *metadata.ScramCredential) ([]b
 // formOf returns the iteration counts and salt lengths that a user's SCRAM challenges show.
 //
 // SCRAM reveals them before the client has proven anything. If all real users had 4,096 iterations
-// and unknown names got 8,192, anyone could test which users exist. So an unknown user gets one of
-// the existing forms, chosen deterministically in proportion to the users that have it, and so that
-// adding a user changes the choice for few names. Both mechanisms are chosen together, because
-// clients can compare them.
+// and unknown names got 8,192, anyone could test which users exist. So an unknown user gets a
+// combination (a form) that some real user has. The choice is deterministic and weighted by the
+// number of users with each form, and adding a user changes it for only a few names. Both
+// mechanisms are chosen together, because clients can compare them.
 func (a *Authenticator) formOf(img *metadata.Image, user string) metadata.UserForm {
 	chosen, least := metadata.UserForm{SHA256: usualForm, SHA512: usualForm}, math.Inf(1)
 	for f, users := range img.UserForms() {
@@ -221,7 +221,7 @@ func (m *scramMechanism) invented(user string, of metadata.UserForm) metadata.Sc
 		c.Salt = m.a.scram[config.ScramSHA256].invented(user, of).Salt
 	case form.SaltBytes == 0:
 		number := read(17)
-		number[0] &= 3 // 130 bits
+		number[0] &= 3 // keep 130 of the 136 bits
 		c.Salt = []byte(new(big.Int).SetBytes(number).Text(36))
 	case form.Alphabet != "":
 		for i := range c.Salt {

@@ -18,7 +18,7 @@ const (
 	apiVersionsKey  = 18
 )
 
-// phase is the progress of a connection.
+// phase is how far a connection's authentication has progressed.
 type phase int8
 
 const (
@@ -40,10 +40,10 @@ type Session struct {
 	phase     phase
 	mechanism string
 	exchange  exchange
-	bare      bool // tokens have no request header
+	bare      bool // SASL tokens arrive without a Kafka request header
 
 	user    string                // set by the first authentication; never changes
-	grant   atomic.Pointer[Grant] // of the last authentication
+	grant   atomic.Pointer[Grant] // the result of the last authentication
 	expires time.Time
 	began   time.Time // start of the last reauthentication; zero if there was none
 }
@@ -177,7 +177,8 @@ func (s *Session) Authenticate(ctx context.Context, message []byte) (answer []by
 	return answer, s.limit(who), nil
 }
 
-// check returns an error if the connection cannot belong to the user.
+// check returns an error if the user name is invalid, or if the connection has already
+// authenticated as another user.
 func (s *Session) check(user string) error {
 	switch {
 	case !printable(user):
@@ -207,7 +208,7 @@ func (s *Session) limit(who *identity) time.Duration {
 	return max(refresh.Sub(now), time.Millisecond) // 0 would mean no limit
 }
 
-// name adds the mechanism to a failure.
+// name adds the name of the SASL mechanism to a failure.
 func (s *Session) name(err error) error {
 	var f *Failure
 	if !errors.As(err, &f) {

@@ -35,7 +35,7 @@ func ticketCipher(img *metadata.Image) (cipher.AEAD, error) {
 		return nil, ErrNoSecret
 	}
 	mac := hmac.New(sha256.New, img.Secret())
-	mac.Write([]byte("ticket 1\x00" + img.ClusterID())) // a restored cluster has the same secret
+	mac.Write([]byte("ticket 1\x00" + img.ClusterID())) // the ID tells a restored cluster, which has the same secret, from the original
 	block, err := aes.NewCipher(mac.Sum(nil))
 	if err != nil {
 		return nil, err
@@ -43,7 +43,8 @@ func ticketCipher(img *metadata.Image) (cipher.AEAD, error) {
 	return cipher.NewGCMWithRandomNonce(block)
 }
 
-// ticketHead is the size of the expiry in seconds, i64, and the length of the user, u16.
+// ticketHead is the size of a ticket's header: the expiry in seconds (int64) and the length of the
+// user name (uint16).
 const ticketHead = 10
 
 // ticketNonce is the size of the random nonce at the start of a sealed ticket.

@@ -40,9 +40,9 @@ type Inside struct {
 // applying is the node's progress in applying the file that apply.file names; see [Inside.Report].
 type applying struct {
 	problem atomic.Pointer[health.Finding]
-	digest  atomic.Value // string; see Inside.Identify
-	failed  atomic.Bool  // the problem will not end by waiting for other nodes
-	done    atomic.Bool  // at least once since the start
+	digest  atomic.Value // the digest of the file's content, as a string; see Inside.Identify
+	failed  atomic.Bool  // the problem is not one that waiting for other nodes will solve
+	done    atomic.Bool  // the whole file has been applied at least once since the start
 }
 
 func (a *applying) status() (digest string, problem *health.Finding) {
@@ -97,9 +97,9 @@ func (in *Inside) Registry(context.Context) (*serde.Client, error) {
 	}.Client(), nil
 }
 
-// Formed waits for the current metadata. It returns an error until all voters of a new cluster have
-// registered, because topics created earlier would get too few replicas by default. whole reports
-// whether all brokers are live.
+// Formed waits until this node's metadata are current. It then returns an error unless all voters
+// of a new cluster have registered, because topics created earlier would get too few replicas by
+// default. whole reports whether all brokers are live.
 func (in *Inside) Formed(ctx context.Context) (whole bool, err error) {
 	if err := in.b.controller.Barrier(ctx); err != nil {
 		return false, fmt.Errorf("%w: no controller responds: %w", errUnformed, err)
@@ -116,7 +116,7 @@ func (in *Inside) Formed(ctx context.Context) (whole bool, err error) {
 	return true, nil
 }
 
-// Resize starts the moves that give a topic's partitions another number of replicas.
+// Resize starts the moves that give a topic's partitions a different number of replicas.
 func (in *Inside) Resize(ctx context.Context, name string, replicas int) error {
 	if in.b.balancer == nil {
 		return errors.New("a single node has one replica of each partition")

@@ -73,8 +73,8 @@ type Deps struct {
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 	// Bucket replaces the bucket that the configuration names; nil opens the configured bucket.
 	Bucket bucket.Bucket
-	// MirrorPoll is the longest time between two polls for changes of a followed cluster or of a
-	// link's source; 0 means the defaults of packages standby and link.
+	// MirrorPoll is the longest time between two polls of another cluster, by a standby or by a
+	// link; 0 means the defaults of packages standby and link.
 	MirrorPoll time.Duration
 	// FirstUser is the first user of a new cluster; nil for none. A single node also adds the user
 	// at a later start if there is no super user.
@@ -87,8 +87,8 @@ type Deps struct {
 	OpenFiles func(wanted int) (limit int, err error)
 	// RecoverySyncs is passed to store.Options.
 	RecoverySyncs int
-	// Unmounted returns the mount point at or above dir that /etc/fstab lists and that has nothing
-	// mounted, or ""; nil disables the check.
+	// Unmounted returns a mount point at or above dir that is listed in /etc/fstab but is not
+	// mounted, or "" if there is none. nil disables the check.
 	Unmounted func(dir string) string
 	// Apply keeps the cluster in line with the file that apply.file names, until its context ends.
 	// It runs only if that key is set.
@@ -113,7 +113,7 @@ type Broker struct {
 	log  *slog.Logger
 
 	protection protection.Node
-	recorded   bool // see RecordedProtection
+	recorded   bool // Start has recorded the security settings in the data directory
 	files      openFiles
 	newData    bool // this process created the data directory
 
@@ -121,15 +121,15 @@ type Broker struct {
 	calls        *inproc.Node
 	server       *listener.Server
 	admin        *web.Server
-	timeline     *timeline.Timeline // nil without admin
+	timeline     *timeline.Timeline // nil without an HTTP listener
 	store        *store.Store
 	controller   *controller.Controller
 	replicas     *replica.Manager
 	bounds       *bounds.Finder
 	groups       *group.Service
 	shares       *share.Service
-	retention    atomic.Pointer[share.Retention]   // see held
-	cuts         atomic.Pointer[publish.Publisher] // see lastCut
+	retention    atomic.Pointer[share.Retention]   // read by held, which the store may call before this is set
+	cuts         atomic.Pointer[publish.Publisher] // the publisher, for lastCut, which the store may call before this is set
 	shareLeaders *lag.Leaders
 	txns         *txn.Service
 	markers      *txn.Writer
@@ -151,7 +151,7 @@ type Broker struct {
 	tables       *table.Service
 
 	schemas      *schemas.Service
-	schemaAPI    *schemaapi.API // nil without the key schemas, as is schemaServer
+	schemaAPI    *schemaapi.API // nil unless the key "schemas" is set, as is schemaServer
 	schemaServer *web.Server
 
 	// The following are nil on a node without a cluster listener.
@@ -162,22 +162,22 @@ type Broker struct {
 	streams         *replication.Streams
 	agent           *membership.Agent
 	begin           formation.Start                         // the result of forming or joining the cluster
-	opened          atomic.Pointer[replica.Manager]         // the field replicas, for the agent's goroutine
-	cancelHandOver  atomic.Pointer[context.CancelCauseFunc] // see watchQuorum
+	opened          atomic.Pointer[replica.Manager]         // a copy of the field replicas that the agent's goroutine may read
+	cancelHandOver  atomic.Pointer[context.CancelCauseFunc] // cancels the handover in progress; called by watchQuorum
 
 	incarnation [16]byte       // random, identifies this process
 	codecs      *record.Codecs // shared by the whole node, because its pools are large
 	cpu         *pace.CPU      // shared by the search index and tables
 
 	state  atomic.Pointer[string] // why the node does not serve; nil while it does
-	broken atomic.Pointer[error]  // the argument of Fatal
+	broken atomic.Pointer[error]  // the error that was passed to Fatal
 
-	applying applying // see Applied
-	recovery recovery // see InSync
+	applying applying // the progress of apply.file; see Applied
+	recovery recovery // tracks the replicas that have yet to catch up; see InSync
 
-	stopping, servedInCluster bool // see BeginStop
+	stopping, servedInCluster bool // BeginStop was called; at that time, the node was a ready member of a cluster
 
-	stops       []func(context.Context) error // see onStop
+	stops       []func(context.Context) error // the steps that Close runs, in reverse order
 	stopStreams func()
 	// background runs the services that stop right after the last request. They wait for each other
 	// and for the bucket, so they are all interrupted at once.
@@ -205,7 +205,8 @@ func (b *Broker) logger(component string) *slog.Logger { return b.log.With("comp
 
 func (b *Broker) setState(state string) { b.state.Store(&state) }
 
-// Ready returns why the node does not serve; nil while it does.
+// Ready returns nil while the node serves clients, and otherwise an error that says why it does
+// not.
 func (b *Broker) Ready() error {
 	if err := b.healthy(); err != nil {
 		return err

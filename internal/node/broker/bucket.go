@@ -135,7 +135,7 @@ func (b *Broker) startUploads(context.Context) error {
 		NodeID: b.id, Store: b.controller, Bucket: b.backups.Guarded(), Tier: b.uploads, Replicas: b.replicas, Groups: b.groups,
 		Peers: b.endpoint(), Memory: b.cfg.Memory, Clock: b.deps.Clock,
 	})
-	b.uploads.Publishes(false) // until the publisher's first round
+	b.uploads.Publishes(false) // the publisher sets the real value in its first round
 	b.background.Go(b.uploads.Run)
 	return nil
 }
@@ -152,7 +152,7 @@ func (b *Broker) startPublisher(ctx context.Context) error {
 		Bucket: b.backups.Guarded(), Metadata: b.controller, Backups: b.backups, Broker: b.id, Config: b.live,
 		Partitions: func(yield func(publish.Partition) bool) {
 			for _, p := range b.replicas.Partitions() {
-				if p.Source() != undo.Source && !yield(p) { // such a log is shorter than its tier
+				if p.Source() != undo.Source && !yield(p) { // the log of a topic that is being restored is shorter than its tier
 					return
 				}
 			}
@@ -203,14 +203,14 @@ func (b *Broker) startStandby(context.Context) error {
 // Region returns the status of this cluster as a standby.
 func (b *Broker) Region(ctx context.Context) (*standby.Status, error) { return b.standby.Status(ctx) }
 
-// BucketProblems returns the problems known to this node that keep nodes from using the bucket and
-// need an operator. It must not be called before Start has returned.
+// BucketProblems returns the problems that keep nodes from using the bucket until an operator acts,
+// as far as this node knows. It must not be called before Start has returned.
 func (b *Broker) BucketProblems() []string { return b.custody.Problems() }
 
 // bucketAndRegionProblems returns BucketProblems, or else why records are not being published.
 func (b *Broker) bucketAndRegionProblems() []string {
 	problems := b.BucketProblems()
-	if b.publisher != nil && len(problems) == 0 { // otherwise these are the cause
+	if b.publisher != nil && len(problems) == 0 { // a problem with the bucket would be the cause of the publisher's problem
 		if problem := b.publisher.Problem(); problem != "" {
 			return []string{problem}
 		}

@@ -36,7 +36,8 @@ func (b *Broker) joinCluster(ctx context.Context) error {
 	})
 	b.peers.Watch(func(peer.Event) { b.watchQuorum() })
 	b.run(ctx, b.peers.Run)
-	b.stopStreams = b.run(ctx, b.streams.Run) // in use once the replicas run, and stopped before them
+	// The streams are used only once the replicas run, and are stopped before the replicas.
+	b.stopStreams = b.run(ctx, b.streams.Run)
 	var voters []formation.VoterAddress
 	for _, v := range b.cfg.ClusterVoters {
 		voters = append(voters, formation.VoterAddress{ID: kafka.BrokerID(v.ID), Address: v.Addr})

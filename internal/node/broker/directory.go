@@ -21,10 +21,10 @@ import (
 // Names in the data directory, in addition to the names of package store.
 const (
 	pidName         = "chronik.pid"
-	changesName     = "http.changes"      // see httpChanges
-	variablesName   = config.VariablesKey // see PredatesVariables
+	changesName     = "http.changes"      // marks a directory whose release knew this key; see httpChanges
+	variablesName   = config.VariablesKey // marks a directory whose release read KAFKA_* variables; see PredatesVariables
 	metadataDirName = "metadata"
-	lockName        = "lock" // of package store
+	lockName        = "lock" // the lock file of package store
 )
 
 func (b *Broker) metadataDir() string { return path.Join(b.cfg.DataDir, metadataDirName) }
@@ -148,14 +148,14 @@ const (
 	filesToGrow = 16 << 10 // requested in addition, because max.connections can be raised at run time
 )
 
-// openFilesWanted returns the limit that a configuration needs.
+// openFilesWanted returns the limit of open files that a configuration needs.
 func openFilesWanted(c *config.Config) int {
 	return int(min(int64(c.OpenFilesMax)+int64(c.MaxConnections)+filesOfNode+2*peersMax+httpMax+filesToGrow, math.MaxInt32))
 }
 
-// shareFiles divides a limit of open files. Segments get files.open.max. If that would leave too
-// few for clients, the segments' share shrinks, down to half of what remains after the node's own
-// needs.
+// shareFiles divides the limit of open files between the node, segments and clients. Segments get
+// files.open.max. If that would leave too few for clients, the segments' share shrinks, down to
+// half of what remains after the node's own needs.
 func shareFiles(limit int, c *config.Config) (openFiles, error) {
 	if limit < filesMin {
 		return openFiles{}, fmt.Errorf("the limit of open files is %d, and a node needs at least %d: "+
@@ -200,7 +200,7 @@ func (b *Broker) quotas() *metadata.Quotas {
 	return b.controller.Image().Quotas()
 }
 
-// connectionLimits returns the current limits, which clients can change.
+// connectionLimits returns the current connection limits, which can be reconfigured at run time.
 func (b *Broker) connectionLimits() listener.ConnectionLimits {
 	c := b.live.Load()
 	return listener.ConnectionLimits{

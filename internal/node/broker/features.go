@@ -64,7 +64,8 @@ func (b *Broker) startTables(ctx context.Context) error {
 	return nil
 }
 
-// tableSchemas is the cluster's registry, for the tables of a node without schema.registry.url.
+// tableSchemas looks up the schemas of Iceberg tables in the cluster's own registry. It is used if
+// schema.registry.url is not set.
 type tableSchemas struct{ b *Broker }
 
 // Schema fails if the cluster has no registry, instead of reporting that the schema does not exist.

@@ -26,7 +26,7 @@ type recovery struct {
 	listed bool
 	behind []kafka.TopicPartition
 
-	connected atomic.Bool // all live nodes have been connected
+	connected atomic.Bool // every live node has been connected at least once
 }
 
 // InSync is like Ready, but also requires that each of the node's replicas has been in sync once,
@@ -44,8 +44,8 @@ func (b *Broker) InSync() error {
 }
 
 // checkConnected returns an error until each live node has connected to this one. Being in sync
-// does not prove that, because a follower opens its own connections. If DNS still has this node's
-// old address, the other nodes can neither elect a controller with it nor replicate from it.
+// does not prove that they can, because a follower opens its own connections. If DNS still has this
+// node's old address, the other nodes can neither elect a controller with it nor replicate from it.
 func (b *Broker) checkConnected(img *metadata.Image) error {
 	if b.peers == nil || b.recovery.connected.Load() {
 		return nil
@@ -80,7 +80,7 @@ func (r *recovery) check(img *metadata.Image, id kafka.BrokerID) error {
 			count++
 		}
 	}
-	if count > 0 { // without names of topics, because the client has not logged in
+	if count > 0 { // the error names no topics, because the client has not logged in
 		return fmt.Errorf("not ready: %d of this node's replicas are catching up", count)
 	}
 	if own := img.Broker(id); own != nil && img.LostVote(own) {

@@ -24,7 +24,7 @@ import (
 	"chronik/internal/node/records"
 )
 
-// Features returns the features of the HTTP port for a node that has not started its services.
+// Features returns the features of the HTTP API as they are before a node has started its services.
 func Features(n *web.Node) []web.Feature {
 	return new(Broker).features(&clusterapi.API{Node: n}, nil, nil, nil)
 }

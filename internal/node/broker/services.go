@@ -50,7 +50,8 @@ var services = []struct {
 	{startingListeners, (*Broker).startTables},
 	{startingListeners, (*Broker).startSearch},
 	{startingListeners, (*Broker).startTokenSweep},
-	{startingListeners, (*Broker).startBackground}, // the backups, and the services from here to the links, stop together
+	// The backups, and the services from here to the links, stop together.
+	{startingListeners, (*Broker).startBackground},
 	{startingListeners, (*Broker).startUploads},
 	{startingListeners, (*Broker).startPublisher},
 	{startingListeners, (*Broker).startStandby},
@@ -81,10 +82,10 @@ func (b *Broker) Start(ctx context.Context) error {
 // and writes a checkpoint, so that the next start has nothing to replay. The error says what did
 // not finish before ctx ended; acknowledged records are durable nevertheless.
 func (b *Broker) Close(ctx context.Context) error {
-	waiting, cancel := context.WithTimeout(ctx, b.cfg.ShutdownLimit/2) // the rest is for the stop
+	waiting, cancel := context.WithTimeout(ctx, b.cfg.ShutdownLimit/2) // the other half of the time is left for stopping
 	defer cancel()
 	b.BeginStop(waiting)
-	if b.servedInCluster && b.backups != nil { // while this node still has its partitions and groups
+	if b.servedInCluster && b.backups != nil { // save while this node still has its partitions and groups
 		b.backups.SaveAtStop(ctx, b.leaseValid)
 	}
 	if b.agent != nil && b.groups != nil { // before the listeners close, so that clients find the new leaders

@@ -199,7 +199,7 @@ func (b *Broker) startReplicas(ctx context.Context) error {
 		b.onClose(b.stopStreams)
 	}
 	stopCustody := b.run(ctx, b.custody.Run)
-	b.background.Go(func(ctx context.Context) { // the custody waits for the bucket when it stops
+	b.background.Go(func(ctx context.Context) { // stopping the custody service may have to wait for the bucket
 		<-ctx.Done()
 		stopCustody()
 	})
@@ -223,7 +223,7 @@ func (b *Broker) startBounds(ctx context.Context) error {
 			return b.search.Skipped(ctx, leader, spans)
 		},
 		// Each expiry check of committed offsets uses the bounds that the previous check requested,
-		// so they must stay valid for that long.
+		// so bounds must stay valid from one check to the next.
 		MaxAge: func() time.Duration { return b.live.Load().OffsetsRetentionCheck + time.Minute },
 	}.OnReplicas(b.replicas))
 	if b.peers != nil {

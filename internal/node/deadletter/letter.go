@@ -16,7 +16,7 @@ type Letter struct {
 	Group      string `json:"group"`
 	Deliveries int16  `json:"deliveries"`
 	Cause      string `json:"cause"`
-	// The other fields are empty in the letters of Apache Kafka.
+	// The fields below are empty in dead letters that Apache Kafka wrote.
 	TopicID string `json:"topic_id"`
 	Copy    Copy   `json:"copy"`
 	// Timestamp is the source record's timestamp, in decimal; empty if it could not be read. It
@@ -40,7 +40,7 @@ const (
 	Deleted   Copy = "deleted"
 	Compacted Copy = "compacted"
 	TooLarge  Copy = "too-large"
-	Denied    Copy = "denied" // see Options.MayCopy
+	Denied    Copy = "denied" // Options.MayCopy forbids copying the record
 )
 
 const (

@@ -28,11 +28,11 @@ const (
 // bundle collects dead letters to produce in one request. It works through its ranges of offsets
 // (runs) in order, until it is full.
 type bundle struct {
-	runs      []share.Run // what it has not passed yet
+	runs      []share.Run // the ranges of offsets that are still to be read
 	common    Letter
 	target    string
 	partition int32
-	letters   []producer.Record // with the offsets of the source
+	letters   []producer.Record // each has the offset of its source record
 	bytes     int
 }
 
@@ -59,7 +59,7 @@ func (b *bundle) add(r record.Record, c Copy, timestamp string) {
 }
 
 // addBelow adds a letter for each remaining offset below end, without the original record's
-// content. why is the reason.
+// content. why says why the content is missing.
 func (b *bundle) addBelow(end kafka.Offset, why Copy) {
 	for b.wants(end) {
 		b.add(record.Record{}, why, "")

@@ -30,7 +30,7 @@ const (
 
 // Options configure a Writer.
 type Options struct {
-	Cluster  producer.Cluster // with all permissions and without quotas
+	Cluster  producer.Cluster // acts with all permissions and without quotas
 	Config   *config.Live
 	Replicas *replica.Manager
 	Codecs   *record.Codecs
@@ -43,8 +43,8 @@ type Options struct {
 type Writer struct {
 	o        Options
 	producer producer.Producer
-	slots    chans.Semaphore // one for each bundle
-	unpack   sync.Mutex      // one batch at a time: 1 MiB can have 256 MiB of records
+	slots    chans.Semaphore // limits the bundles in progress
+	unpack   sync.Mutex      // decompress one batch at a time: 1 MiB can expand to 256 MiB
 }
 
 // New returns a Writer. It runs nothing in the background.
@@ -166,7 +166,7 @@ func (w *Writer) write(ctx context.Context, source kafka.TopicPartition, b *bund
 		return kafka.NoOffset, fmt.Errorf("read %s-%d for dead letters: %w", b.common.Topic, b.common.Partition, err)
 	}
 	for letters := b.letters; len(letters) > 0; {
-		now := w.o.Clock.Now().UnixMilli() // with the record's time, retention might delete a letter at once
+		now := w.o.Clock.Now().UnixMilli() // with the original timestamp, retention might delete a dead letter at once
 		for i := range letters {
 			letters[i].Timestamp = now
 		}

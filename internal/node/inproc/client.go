@@ -27,8 +27,8 @@ import (
 
 // Requests to other nodes share a connection with Raft and heartbeats, so their bytes are limited.
 const (
-	BytesMax     = 32 << 20         // of a request, and of a response
-	sendingBytes = 16 << 20         // of all requests in progress; further ones wait
+	BytesMax     = 32 << 20         // maximum size of a request, and of a response
+	sendingBytes = 16 << 20         // maximum size of all requests in progress; further ones wait
 	callMax      = 30 * time.Second // timeout, unless the context has a deadline
 )
 
@@ -186,7 +186,7 @@ func (c Client) Pass(ctx context.Context, node kafka.BrokerID, m peer.Method, bo
 	return response, err
 }
 
-// Handle serves what other nodes send with [Client.Pass].
+// Handle registers a handler for what other nodes send with [Client.Pass].
 func (n *Node) Handle(m peer.Method, serve func(context.Context, Client, []byte) ([]byte, error)) {
 	if n.Peers != nil {
 		passRPC(m).Handle(n.Peers, func(ctx context.Context, _ peer.Identity, p passed) ([]byte, error) {

@@ -50,7 +50,7 @@ type delivery struct {
 type queue struct {
 	partition int32
 	waiting   []int // indexes of records, in order
-	sequence  int32 // of waiting[0]
+	sequence  int32 // the sequence number of waiting[0]
 	// batch is the number of records in the current batch; 0 if there is none. A batch is repeated
 	// with exactly the same records, or else leaders would not recognize it.
 	batch   int
@@ -97,7 +97,7 @@ func (d *delivery) queues() (queues []*queue) {
 // target is the key by which a round groups batches into requests.
 type target struct {
 	leader    kafka.BrokerID
-	partition int32 // only in a dry run, whose requests have room for one batch
+	partition int32 // set only in a dry run, whose requests hold a single batch
 }
 
 // call is a Produce request to one leader.

@@ -32,9 +32,9 @@ type SchemaRef struct {
 	Strategy Strategy
 	Version  int32
 	ID       int32
-	Text     string // is registered if the subject does not have it
+	Text     string // the schema; it is registered if the subject does not have it
 	Type     schema.Type
-	Message  string // of a Protobuf schema; empty for the first
+	Message  string // the message type of a Protobuf schema; empty for the first one
 }
 
 // Encoder encodes JSON texts with one schema.
@@ -55,8 +55,9 @@ func (e *Encoder) EncodeStandard(r *record.Record, json []byte) error {
 	return serde.EncodeStandard(r, e.ref.Part, serde.ID{Number: uint32(e.ID)}, e.parsed, json, e.ref.Message)
 }
 
-// Keep is like Encode for a record that was read and printed earlier. If the original bytes
-// (printed) still match the JSON text, it reuses them and returns true; see [serde.Keep].
+// Keep is like Encode, for a record that was consumed as JSON and is now produced again. If the
+// original bytes (printed) still match the JSON text, it reuses them and returns true; see
+// [serde.Keep].
 func (e *Encoder) Keep(r *record.Record, json, printed []byte) bool {
 	return serde.Keep(r, e.ref.Part, serde.ID{Number: uint32(e.ID)}, e.parsed, json, e.ref.Message, printed)
 }
@@ -129,7 +130,7 @@ func (ref *SchemaRef) subject(s schema.Schema) string {
 	case ref.Strategy == TopicName:
 		return ref.Part.Subject(ref.Topic)
 	case len(s.Records()) == 0:
-		return "" // the registry refuses it
+		return "" // the registry refuses an empty subject
 	case ref.Strategy == RecordName:
 		return s.Records()[0]
 	}

@@ -43,13 +43,13 @@ func (s *Size) Add(r *Record) error {
 	return nil
 }
 
-// AnyPartition as a record's partition lets the key decide.
+// With the partition AnyPartition, a record's key decides where it goes.
 const AnyPartition = -1
 
 // Record is a record to produce. Its offset and sequence number are ignored.
 type Record struct {
 	record.Record
-	Partition int32 // or AnyPartition
+	Partition int32 // a partition number, or AnyPartition
 }
 
 // Result is the outcome for one record.
@@ -94,7 +94,7 @@ type Producer struct {
 
 	mu struct {
 		sync.Mutex
-		idle []kafka.Producer // with the next unused epoch
+		idle []kafka.Producer // producer IDs that are not in use, each with its next unused epoch
 	}
 }
 

@@ -43,7 +43,7 @@ type protection struct {
 	name    string
 	on      bool   // the protection is on in this configuration
 	omitted bool   // the protection is off, and no setting says so explicitly
-	missing string // for the error if omitted: what is missing, and how to fix it
+	missing string // the error text if omitted is set: what is missing, and how to fix it
 }
 
 func (n Node) protections() []protection {
@@ -99,8 +99,8 @@ func (n Node) openClusterPort() string {
 		"set cluster.tls=required with the certificates of `chronik cert cluster`, or cluster.tls=off if the network admits only the nodes"
 }
 
-// Record makes the files in the data directory match the configuration. A node on a full
-// disk starts without the files.
+// Record creates or removes the marker files in the data directory, so that they show which
+// protections are on. If the disk is full, the node starts without creating them.
 func (n Node) Record() {
 	for _, p := range n.protections() {
 		name := n.file(p)

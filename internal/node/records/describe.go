@@ -26,17 +26,17 @@ type Registry interface {
 }
 
 const (
-	catchUpMax = 2 * time.Second // records are shown as bytes rather than late
-	jsonMax    = 16 << 20        // of a decoded key or value
+	catchUpMax = 2 * time.Second // time limit for the registry to catch up; records are then shown as bytes
+	jsonMax    = 16 << 20        // maximum size of a decoded key or value
 	// recordBytes and headerBytes estimate the JSON overhead of a record and of a header.
 	recordBytes, headerBytes = 200, 24
 )
 
-// registryState remembers that a reader has caught up with the registry. After that, an unknown
-// schema in an already committed record is not worth another wait.
+// registryState remembers that a reader has caught up with the registry. After that, waiting again
+// would not help to find the unknown schema of a record that was already committed.
 type registryState struct {
 	sync.Mutex
-	attempt func() error // nil before the first
+	attempt func() error // nil until the first attempt to catch up with the registry
 }
 
 func (r *Reader) catchUp(ctx context.Context) error {

@@ -16,9 +16,9 @@ import (
 // fetched is the result of one Fetch.
 type fetched struct {
 	batches []record.Batch // without markers and aborted transactions
-	next    kafka.Offset   // above the requested offset
-	bytes   int            // of all batches in the response
-	gone    bool           // the partition now starts at next
+	next    kafka.Offset   // where to continue; always above the requested offset
+	bytes   int            // size of all batches in the response
+	gone    bool           // the requested offset was deleted; the partition now starts at next
 }
 
 // fetch reads the batches from an offset that is known to be below the partition's end. Each
@@ -42,7 +42,7 @@ func (r *Reader) fetchOn(
 	}
 	answer := &results[0]
 	err = cmp.Or(answered(node, answer.ErrorCode), answer.Err)
-	if errors.Is(err, kafka.ErrRequestTimedOut) { // see kafkaapi.Request.TellsPending
+	if errors.Is(err, kafka.ErrRequestTimedOut) { // the records are still being downloaded; see kafkaapi.Request.TellsPending
 		return fetched{}, errBucket
 	}
 	if errors.Is(err, kafka.ErrOffsetOutOfRange) {

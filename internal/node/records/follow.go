@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	eventBytes = 256 << 10        // of the records in an event, unless one record is larger
+	eventBytes = 256 << 10        // maximum size of the records in an event, unless one record is larger
 	warnAfter  = 5 * time.Second  // longer than an election
 	quietMax   = 15 * time.Second // proxies close connections that stay silent
 )
@@ -54,16 +54,16 @@ type follower struct {
 	g      *Range
 	rate   int64
 	send   func(*api.RecordsEvent, string) error
-	event  api.RecordsEvent // not sent yet
-	bytes  int              // of the event's records
+	event  api.RecordsEvent // the event being built; not sent yet
+	bytes  int              // size of the event's records
 	sentAt time.Time
 	health map[int32]*health
 }
 
 // health is the state that a stream keeps about a partition's availability.
 type health struct {
-	end     kafka.Offset // the last that was seen
-	failing time.Time    // since when; zero if the partition answers
+	end     kafka.Offset // the last end offset that was seen
+	failing time.Time    // when the partition began to fail; zero if it responds
 	warned  bool
 }
 
@@ -76,7 +76,7 @@ func (f *follower) round(ctx context.Context) (offsets int64, err error) {
 	if err != nil {
 		return 0, err
 	}
-	f.patience = patience{}  // the next round repeats, and the other partitions need not wait
+	f.patience = patience{}  // do not retry: the next round will, and the other partitions need not wait
 	f.registry.attempt = nil // the new records may have new schemas
 	f.skip(parts)
 	for _, p := range parts {
@@ -130,7 +130,7 @@ func (f *follower) read(ctx context.Context, p *part) (err error) {
 	return err
 }
 
-// watch adds warnings about a partition to the next event.
+// watch checks a partition's availability, and adds any warnings to the next event.
 func (f *follower) watch(p *part) {
 	h := f.health[p.Partition]
 	if h == nil {

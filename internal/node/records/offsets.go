@@ -21,9 +21,9 @@ const (
 // part is the state of one partition during a request.
 type part struct {
 	*Span
-	start, end kafka.Offset // of the partition; -1 if unknown
+	start, end kafka.Offset // the partition's bounds; -1 if unknown
 	from, to   kafka.Offset // the offsets of the span that can be read now
-	deleted    int64        // offsets of the span that were gone
+	deleted    int64        // number of offsets in the span that were already deleted
 	err        error
 }
 
@@ -149,7 +149,7 @@ func (r *Reader) listOn(
 	}
 }
 
-// answered returns the error of a code in a node's response; nil for 0.
+// answered converts the error code in a node's response to an error; nil for 0.
 func answered(node kafka.BrokerID, code int16) error {
 	if err := kafka.ByCode(code); err != nil {
 		return fmt.Errorf("node %d answers %w", node, err)

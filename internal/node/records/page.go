@@ -85,7 +85,8 @@ func after(parts []*part, all bool) *Range {
 	return g
 }
 
-// collect offers the records of each part until the selection refuses one.
+// collect offers the records of each partition to the page's selection, until the selection refuses
+// one.
 func (r *Reader) collect(ctx context.Context, parts []*part, newest bool, best *selection) {
 	var taken atomic.Int64
 	var scanners sync.WaitGroup
@@ -187,7 +188,7 @@ func (s *selection) wants(r rank) bool {
 func (s *selection) add(c *candidate) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.bar != nil && c.compare(*s.bar) > 0 { // the bar has moved since wants
+	if s.bar != nil && c.compare(*s.bar) > 0 { // s.bar has changed since the call of wants
 		if _, earlier := s.left[c.partition]; !earlier {
 			s.left[c.partition] = c.record.Offset
 		}

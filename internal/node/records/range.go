@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	// Open marks a span's bound that is not fixed yet. It comes from the range's times, or else
-	// from the partition's start or end.
+	// Open marks a span's bound that is not fixed yet. The bound is later resolved from the range's
+	// times, or else from the partition's start or end.
 	Open kafka.Offset = -1
 	// AtEnd makes a span start at the partition's end, as of the first read.
 	AtEnd kafka.Offset = -2

@@ -31,8 +31,8 @@ type Options struct {
 // Service holds the state that a node's readers share.
 type Service struct {
 	o       Options
-	schemas *serde.Codec // by GUIDs, whose meaning never changes
-	large   *wire.Budget // for decompressed batches above plainFree
+	schemas *serde.Codec // caches schemas by GUID, since a GUID's meaning never changes
+	large   *wire.Budget // memory for decompressed batches larger than plainFree
 }
 
 // New returns a service. It runs nothing in the background.
@@ -68,25 +68,25 @@ type Reader struct {
 	registry registryState
 }
 
-// Reader returns a reader of committed, whole records.
+// Reader returns a reader that reads only committed records, and does not cut them.
 func (s *Service) Reader(t Topic) *Reader { return &Reader{Service: s, topic: t, patience: brief} }
 
 // patience sets how long failed calls are retried.
 type patience struct {
 	leader time.Duration
-	slow   time.Duration // for the bucket and for the client's quota
+	slow   time.Duration // how long to wait for the bucket, or for the client's quota
 }
 
 var (
-	// brief is for a client that waits for a response. It covers the election after a node has
-	// failed.
+	// brief is the patience for a client that waits for a response. It is long enough for the
+	// election after a node has failed.
 	brief = patience{leader: time.Second, slow: 20 * time.Second}
-	// lasting is for an export, which would lose its progress on an error.
+	// lasting is the patience for an export, which would lose its progress on an error.
 	lasting = patience{leader: 30 * time.Second, slow: time.Minute}
 )
 
 const (
-	callMax            = 5 * time.Second // for a node that has become silent
+	callMax            = 5 * time.Second // time limit of a call, in case a node stops responding
 	retryMin, retryMax = 10 * time.Millisecond, 250 * time.Millisecond
 )
 
@@ -109,7 +109,7 @@ func (r *Reader) retry(ctx context.Context, try func() error) error {
 	began := r.o.Clock.Now()
 	for n := 0; ; n++ {
 		err := try()
-		if r.topic.Partitions() == 0 { // also without an error: a new topic may have the same name
+		if r.topic.Partitions() == 0 { // check this even without an error: a new topic may have the same name
 			return ErrDeleted
 		}
 		wait := r.patience.leader

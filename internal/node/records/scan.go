@@ -29,7 +29,7 @@ type visitor func(*record.View) bool
 type scanner struct {
 	*Reader
 	plain []byte
-	held  int64 // of Service.large
+	held  int64 // bytes reserved in Service.large
 	views []record.View
 }
 
@@ -50,7 +50,7 @@ func (s *scanner) decompress(ctx context.Context, b record.Batch) (data []byte, 
 		if !errors.Is(err, kafka.ErrMessageTooLarge) {
 			break
 		}
-		reserved := min(limit, s.o.Memory.Scale(largeBytes)) // under a memory limit, a larger batch is alone
+		reserved := min(limit, s.o.Memory.Scale(largeBytes)) // under a memory limit, a larger batch takes the whole budget
 		if s.large.Acquire(reserved, ctx.Done()) != nil {
 			return nil, ctx.Err()
 		}

@@ -36,7 +36,7 @@ type partition struct {
 	young      int64 // the first offset within the new retention.ms
 	held       int64 // the first offset that a share group keeps, or end
 	onDisk     int64 // the first offset that is not only in the bucket
-	bytes      int64 // of one replica with its part in the bucket; -1 if unknown
+	bytes      int64 // size of one replica, including its part in the bucket; -1 if unknown
 	err        error // why the offsets are unknown
 }
 
@@ -44,7 +44,7 @@ type partition struct {
 // reasons.
 func Count(ctx context.Context, c admin.Client, changes map[string]Change, now time.Time) map[string]api.Loss {
 	losses := map[string]api.Loss{}
-	if len(changes) == 0 { // no names would request all topics
+	if len(changes) == 0 { // an empty list of names would request all topics
 		return losses
 	}
 	ctx, cancel := context.WithTimeout(ctx, countMax)
@@ -93,7 +93,7 @@ func (c Change) in(p *partition) api.Loss {
 	if c.After.has("delete") {
 		l.Held = max(0, p.young-p.start-l.Records)
 	}
-	if free := p.held - p.start; len(c.Before.compactionLosses(c.After)) > 0 && l.Records < all { // only reading the keys would tell
+	if free := p.held - p.start; len(c.Before.compactionLosses(c.After)) > 0 && l.Records < all { // an exact count would require reading the keys
 		l.Records, l.AtMost = max(l.Records, free), true
 		l.Held = all - l.Records
 	}
@@ -107,7 +107,7 @@ func (c Change) in(p *partition) api.Loss {
 
 // leader is a node, with the affected partitions that it leads.
 type leader struct {
-	client     admin.Client // sends to the node
+	client     admin.Client // sends its requests to this leader
 	node       kafka.BrokerID
 	changes    map[string]Change
 	indexes    map[string][]int32

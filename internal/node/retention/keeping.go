@@ -86,7 +86,7 @@ func (k Keeping) compactionLosses(after Keeping) []string {
 	return []string{k.goes(after, policyKey, "which deletes all but the last record of each key")}
 }
 
-// lower returns a sentence for each of the keys whose limit falls.
+// lower returns a sentence for each of the given keys whose limit the change lowers.
 func (k Keeping) lower(after Keeping, effect string, keys ...string) (all []string) {
 	for _, key := range keys {
 		if after.limit(key) < k.limit(key) {

@@ -32,7 +32,7 @@ type CeilingOptions struct {
 	Sync        bool   // fdatasync before each response
 	Sendfile    bool   // serve a file instead of writing a log
 	Connections int
-	Bytes       int // of a payload, or of a response with Sendfile
+	Bytes       int // size of a payload, or of a response with Sendfile
 	InFlight    int
 	Warmup      time.Duration
 	Duration    time.Duration
@@ -117,7 +117,7 @@ func ceilingConn(ctx context.Context, o *CeilingOptions, addr string, w *bench.W
 	}
 	in, inFlight := io.Reader(conn), 1
 	if o.InFlight > 1 {
-		in, inFlight = bufio.NewReader(conn), o.InFlight+1 // InFlight wait behind the one that is read
+		in, inFlight = bufio.NewReader(conn), o.InFlight+1 // InFlight requests wait behind the one whose response is being read
 	}
 	return w.Exchange(conn, inFlight, nil, func() []byte { return request }, func(began time.Time) error {
 		_, err := io.ReadFull(in, answer)
@@ -129,7 +129,7 @@ func ceilingConn(ctx context.Context, o *CeilingOptions, addr string, w *bench.W
 }
 
 const (
-	ceilingFileBytes = 1 << 30 // of a log file, overwritten from the start when it is full
+	ceilingFileBytes = 1 << 30 // size of a log file, which is overwritten from the start when it is full
 	ceilingGroupMax  = 4 << 20
 )
 

@@ -141,7 +141,7 @@ func commitFrame(group, topic string, n int) (frame []byte, at, step int) {
 	at = len(f) + 4
 	for p := range n {
 		f = binary.BigEndian.AppendUint32(f, uint32(p))
-		f = binary.BigEndian.AppendUint64(f, 0)          // patched
+		f = binary.BigEndian.AppendUint64(f, 0)          // the offset, filled in before each request
 		f = binary.BigEndian.AppendUint32(f, 0xffffffff) // no leader epoch
 		f = append(f, 0, 0)                              // no metadata
 	}

@@ -82,7 +82,7 @@ func (d *Discard) serve(conn net.Conn) error {
 		}
 		req.SetVersion(version)
 		if req.IsFlexible() {
-			body = body[1:] // clients send no tags
+			body = body[1:] // skip the tagged fields, which clients leave empty
 		}
 		resp, err := d.answer(req, body)
 		if err != nil {

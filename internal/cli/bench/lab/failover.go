@@ -29,7 +29,7 @@ type FailoverOptions struct {
 	Dir    string   // for temporary data
 	Set    []string // KEY=VALUE for these nodes
 
-	Bootstrap []string // of a running cluster, with Kill and Restart
+	Bootstrap []string // addresses of a running cluster; used with Kill and Restart
 	Kill      string   // shell command that interrupts node $NODE
 	Restart   string   // shell command that restarts node $NODE
 
@@ -59,15 +59,15 @@ const failoverPatience = 5 * time.Minute
 type Interruption struct {
 	Target  string        `json:"target"` // leader, follower or controller
 	Node    int32         `json:"node"`
-	Was     string        `json:"was"` // the roles of the node
+	Was     string        `json:"was"` // the roles that the node had
 	Outage  time.Duration `json:"outage_ns"`
-	Healed  time.Duration `json:"healed_ns"` // from the restart until all replicas were in sync
-	Details string        `json:"details"`   // of each partition
+	Healed  time.Duration `json:"healed_ns"` // time from the restart until all replicas were in sync
+	Details string        `json:"details"`   // the result for each partition
 }
 
 // FailoverReport is the result of Failover.
 type FailoverReport struct {
-	Kind          string                   `json:"kind"` // kill, pause or stop
+	Kind          string                   `json:"kind"` // what was measured: acks=all, or a commit of offsets
 	What          string                   `json:"what"` // acks=all, or a commit of offsets
 	Driver        string                   `json:"driver"`
 	Interruptions []Interruption           `json:"interruptions"`

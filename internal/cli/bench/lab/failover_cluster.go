@@ -95,7 +95,7 @@ func (t *trio) lay(dir string, set ...string) (err error) {
 
 func (t *trio) start(i int) error {
 	c := devcluster.Command{Binary: t.binary, Node: t.laid[i], Orphan: syscall.SIGKILL}
-	if t.flags[i] != nil { // a further --kafka would replace the listener of the file
+	if t.flags[i] != nil { // passing another --kafka would replace the listener in the node's file
 		c.Args = append([]string{"start", "--config", c.Node.ConfigFile(), "--kafka", c.Node.Kafka}, t.flags[i]...)
 	}
 	p, err := devcluster.Start(c)
@@ -221,8 +221,8 @@ func (f *failover) prepare(ctx context.Context) error {
 	})
 }
 
-// startProbes runs a probe on each of the first n partitions of f.topic. setUp completes a probe;
-// its client is nil with the raw driver.
+// startProbes runs a probe on each of the first n partitions of f.topic. setUp finishes setting up
+// each probe; the client passed to it is nil with the raw driver.
 func (f *failover) startProbes(ctx context.Context, n int, setUp func(*probe, *kgo.Client)) (err error) {
 	f.watch = watchLeaders(f.topic, f.cluster.bootstrap())
 	ctx, f.stop = context.WithCancel(context.WithoutCancel(ctx))
@@ -292,7 +292,7 @@ func (f *failover) verify(ctx context.Context) error {
 	return nil
 }
 
-// numbersOf adds the number of each record in the batch by offset.
+// numbersOf stores the number that each record of the batch carries, by the record's offset.
 func numbersOf(b record.Batch, numbers map[int64]uint64) error {
 	if !b.VerifyCRC() {
 		return fmt.Errorf("the batch at offset %d fails its CRC", b.BaseOffset())

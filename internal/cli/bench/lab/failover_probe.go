@@ -240,7 +240,7 @@ type leaderWatch struct {
 	mu struct {
 		sync.Mutex
 		seen map[string]*clusterState // by address of the node
-		best []partitionState         // with the highest leader epoch that any node reported
+		best []partitionState         // each partition's state with the highest leader epoch that any node reported
 	}
 }
 
@@ -254,7 +254,7 @@ type clusterState struct {
 
 type partitionState struct {
 	leader   int32
-	addr     string // of the leader; "" if there is none
+	addr     string // the leader's address; "" if there is no leader
 	epoch    int32
 	inSync   int
 	replicas int
@@ -384,8 +384,8 @@ func (w *leaderWatch) now() clusterState {
 	return newest
 }
 
-// lacks returns why the cluster has not recovered, or "": every node has to have responded since a
-// time, list all other nodes, and report all replicas in sync.
+// lacks returns why the cluster has not recovered yet, or "" if it has. Every node must have
+// responded since the given time, list all other nodes, and report all replicas in sync.
 func (w *leaderWatch) lacks(since time.Time) string {
 	w.mu.Lock()
 	defer w.mu.Unlock()

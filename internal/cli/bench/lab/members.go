@@ -21,10 +21,10 @@ import (
 // MembersOptions configure Members.
 type MembersOptions struct {
 	Bootstrap []string
-	Members   int           // each on its own connection
-	Heartbeat time.Duration // interval of each member; 3 s
-	Session   time.Duration // 45 s
-	Patience  time.Duration // time limit of a step; 60 s
+	Members   int           // number of members, each on its own connection
+	Heartbeat time.Duration // each member's heartbeat interval; 3 s by default
+	Session   time.Duration // session timeout; 45 s by default
+	Patience  time.Duration // time limit of a step; 60 s by default
 	Progress  io.Writer
 }
 
@@ -108,13 +108,13 @@ type memberGroup struct {
 	group       string
 	topic, addr string
 	running     sync.WaitGroup
-	changed     chan struct{} // signalled, collapsing
+	changed     chan struct{} // signals a change; several changes may cause one signal
 	leave       chan struct{} // closed to make the additional member leave
 
 	mu struct {
 		sync.Mutex
 		places   map[int]place
-		lastJoin time.Time // of the first JoinGroup requests of all members
+		lastJoin time.Time // when the last member sent its first JoinGroup request
 		failed   error
 	}
 }
@@ -154,8 +154,8 @@ func (g *memberGroup) placed(i int, p *place) {
 	chans.Signal(g.changed)
 }
 
-// await waits until this number of members have distinct assignments in one generation, which is at
-// least atLeast.
+// await waits until the given number of members have distinct assignments in the same generation.
+// That generation must be atLeast or later.
 func (g *memberGroup) await(ctx context.Context, members int, atLeast int32) error {
 	end := time.NewTimer(g.o.Patience)
 	defer end.Stop()

@@ -26,13 +26,13 @@ type ScaleOptions struct {
 	Dir    string // for temporary data
 	Only   string // only the parts whose name contains this text
 
-	Partitions  int   // of three replicas, on three nodes
-	Dirty       int   // partitions of a node that is killed and has to replay them
-	Connections int   // to one node
-	Consumers   int   // of one partition
+	Partitions  int   // number of partitions, each with three replicas on three nodes
+	Dirty       int   // number of partitions that a killed node has to replay
+	Connections int   // number of connections to one node
+	Consumers   int   // number of consumers of one partition
 	Backlog     int64 // bytes that a consumer reads while others produce
 
-	Settle   time.Duration // before memory and idle CPU time are measured
+	Settle   time.Duration // pause before memory and idle CPU time are measured
 	Profiles string        // directory for profiles of the first node; "" for none
 	Out      io.Writer
 	Progress io.Writer
@@ -42,7 +42,7 @@ type ScaleOptions struct {
 type scalePart struct {
 	name  string
 	run   func(context.Context, *ScaleOptions) ([][3]string, error)
-	flags string // those that apply to some parts only
+	flags string // the flags that this part uses and some other parts do not
 }
 
 // parts returns the parts that Only selects.
@@ -104,7 +104,7 @@ func saveProfile(ctx context.Context, url, name string) error {
 
 // idle is the memory and CPU that an idle node uses.
 type idle struct {
-	mb      float64 // resident set
+	mb      float64 // resident memory, in MB
 	cores   float64
 	files   int
 	threads int
@@ -305,7 +305,7 @@ func (o *ScaleOptions) await(ctx context.Context, client *kgo.Client, inSync int
 	for {
 		asked := time.Now()
 		missing := -1
-		req := kmsg.NewPtrMetadataRequest() // of all topics
+		req := kmsg.NewPtrMetadataRequest() // asks for all topics
 		if m, err := req.RequestWith(ctx, client); err == nil {
 			missing = 0
 			for i := range m.Topics {

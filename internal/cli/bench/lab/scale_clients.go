@@ -79,7 +79,7 @@ func scaleConnections(ctx context.Context, o *ScaleOptions) ([][3]string, error)
 	return rows, err
 }
 
-// crowded adds a row with the memory of the node, and what has been added since before.
+// crowded adds a row with the node's memory, and its growth since the measurement before.
 func (o *ScaleOptions) crowded(ctx context.Context, t *trio, before idle, rows *[][3]string, name string) (idle, error) {
 	now, err := t.idle(ctx, min(o.Settle, 5*time.Second))
 	if err != nil {
@@ -176,7 +176,7 @@ func (c *crowd) work(ctx context.Context, frame func(partition int32) []byte, ev
 // fanOutRate is the number of records per second that scaleFanOut produces.
 const fanOutRate = 500
 
-// scaleFanOut measures how long records take to many consumers of one partition.
+// scaleFanOut measures how long records take to reach many consumers of one partition.
 func scaleFanOut(ctx context.Context, o *ScaleOptions) ([][3]string, error) {
 	t, err := o.single(ctx)
 	if err != nil {
@@ -215,7 +215,7 @@ func fanOut(ctx context.Context, o *bench.Options, t *bench.Target, consumers in
 		return nil, 0, err
 	}
 	start := ends[0]
-	sent := make([]atomic.Int64, fanOutRate*60) // by offset, in nanoseconds since 1970
+	sent := make([]atomic.Int64, fanOutRate*60) // send time of each offset, in nanoseconds since 1970
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	hists := make([]histogram.Histogram, consumers)
@@ -264,8 +264,8 @@ func readUntilDone(ctx context.Context, t *bench.Target, from int64, visit func(
 	}
 }
 
-// sendAll sends one record after the other and notes when, by offset. It does not wait for the
-// answers, so that slow answers do not lower the rate.
+// sendAll sends one record after the other, and stores the send time of each offset. It does not
+// wait for the answers, so that slow answers do not lower the rate.
 func sendAll(ctx context.Context, o *bench.Options, t *bench.Target, start int64, sent []atomic.Int64) error {
 	batch, err := bench.MakeBatch(o, &record.Codecs{}, 1)
 	if err != nil {

@@ -27,13 +27,13 @@ type SchemasOptions struct {
 	Dir      string // for temporary data
 	Schemas  int
 	Rounds   int
-	Duration time.Duration // of a round
+	Duration time.Duration // length of a round
 	Out      io.Writer
 	Progress io.Writer
 }
 
 var (
-	schemasLoadLimit   = limit{most: 2}   // s
+	schemasLoadLimit   = limit{most: 2}   // in seconds
 	schemasMemoryLimit = limit{most: 300} // MB
 )
 
@@ -41,7 +41,7 @@ var (
 type registry struct {
 	*subject
 	*SchemasOptions
-	rest string // the address of its REST API
+	rest string // the address of the node's REST API
 }
 
 // Schemas measures the start of a full registry, its look-ups, and what validation costs producers.
@@ -172,7 +172,7 @@ func (r *registry) call(ctx context.Context, method, path, body string) error {
 func finishResponse(resp *http.Response, path string) error {
 	defer func() { _ = resp.Body.Close() }()
 	if resp.StatusCode != http.StatusOK {
-		text, _ := io.ReadAll(resp.Body) // the status says enough
+		text, _ := io.ReadAll(resp.Body) // after a read error, the status alone is enough
 		return fmt.Errorf("%s: status %s: %s", path, resp.Status, text)
 	}
 	_, err := io.Copy(io.Discard, resp.Body)

@@ -19,10 +19,10 @@ import (
 type SearchOptions struct {
 	Binary   string // this program, which runs the node
 	Dir      string // for temporary data
-	Records  int64  // to search
+	Records  int64  // number of records to search
 	Rounds   int
-	Duration time.Duration // of a round
-	Only     string        // cost or queries; "" for both
+	Duration time.Duration // length of a round
+	Only     string        // run only "cost" or "queries"; "" for both
 	Out      io.Writer
 	Progress io.Writer
 }
@@ -148,8 +148,8 @@ func questions(each int64) []question {
 	}
 }
 
-// awaitIndex waits until the index has nearly all records: the last records of a partition are read
-// instead.
+// awaitIndex waits until the index has nearly all records. It cannot wait for all, because searches
+// read a partition's last records from the log instead.
 func (s *subject) awaitIndex(ctx context.Context, o *SearchOptions, produced int64) error {
 	for began := time.Now(); ; {
 		indexed, err := s.metric(ctx, "chronik_search_indexed_records_total")

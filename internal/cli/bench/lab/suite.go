@@ -31,23 +31,24 @@ type SuiteOptions struct {
 
 	Peer     string // addresses of other brokers to compare with, separated by commas
 	PeerName string
-	PeerPids []int  // of those brokers; nil for no comparison of CPU time
-	PeerTLS  string // their listeners with TLS; "" for no rows with TLS
+	PeerPids []int  // process IDs of those brokers; nil for no comparison of CPU time
+	PeerTLS  string // the peer's TLS listeners; "" to skip the rows with TLS
 	Certs    string // directory of `chronik cert`; all TLS listeners have the certificate of node 1
-	Jars     string // directory with the jars of Apache Kafka's tools; "" for no rows with them
-	Warm     bool   // whether the peer is warmed; always for published results
+	Jars     string // directory with the jars of Apache Kafka's tools; "" to skip the rows that use them
+	Warm     bool   // warm up the peer first; always set for published results
 	Plot     string // file for an SVG image of the comparison with Peer
 
 	Rounds   int // at least 5 for published results
 	Duration time.Duration
-	Within   time.Duration // rows have fewer rounds if all would take longer; 0 for no limit
+	Within   time.Duration // time limit, which is met by running fewer rounds; 0 for no limit
 	Brief    bool          // only the rows that are marked as main
 	Only     []string      // only rows whose name contains one of these texts, or OnlyAbsolutes
 	Out      io.Writer
 	Progress io.Writer
 }
 
-// OnlyAbsolutes selects the measurements without a reference.
+// OnlyAbsolutes is the value of --only that selects the measurements which are not compared with
+// anything.
 const OnlyAbsolutes = "absolutes"
 
 // boundPrefix begins the names of the rows that measure a reference implementation instead of
@@ -141,7 +142,7 @@ func (s *suite) runRows(ctx context.Context, rows []row) (err error) {
 	return err
 }
 
-// fewRounds is the number of rounds of a row that lacks the time for all.
+// fewRounds is the number of rounds that a row gets if there is no time for all rounds.
 const fewRounds = 3
 
 // runRow measures both workloads in turn and prints the row. left counts this row and those after
@@ -191,7 +192,7 @@ func measure(ctx context.Context, run trial, reports *[]*bench.Report) error {
 	syscall.Sync()
 	r, err := run(ctx)
 	*reports = append(*reports, r)
-	return cmp.Or(err, ctx.Err()) // an interrupted workload reports its part
+	return cmp.Or(err, ctx.Err()) // an interrupted workload returns a partial result without an error
 }
 
 func newSuiteCommand() *cobra.Command {
@@ -290,7 +291,7 @@ type suite struct {
 	*SuiteOptions
 	chronik, peer product
 	nodeFlags     [3][]string // further flags of each node of chronik
-	tls           *tls.Config // of clients; nil without PeerTLS
+	tls           *tls.Config // the clients' TLS configuration; nil without PeerTLS
 
 	now      func() time.Time
 	began    time.Time
@@ -303,14 +304,14 @@ type product struct {
 	plain, secure []string // addresses of the listeners without and with TLS
 	pids          []int
 	discards      bool            // whether it is `chronik bench discard`
-	dir           string          // with the data of all nodes; only for chronik
-	topics        []*bench.Target // of the current row
+	dir           string          // the data directory of all nodes; set only for chronik
+	topics        []*bench.Target // the topics of the current row
 	backlog       *bench.Target   // a topic with backlogRecords; nil until a workload needs it
 }
 
 const (
-	backlogRecords = 1 << 20                // of 1 KiB
-	roundWarmup    = 500 * time.Millisecond // from the start of a round to that of its measurement
+	backlogRecords = 1 << 20                // each record has 1 KiB
+	roundWarmup    = 500 * time.Millisecond // time from the start of a round until measuring begins
 	settleStep     = 300 * time.Millisecond // longer than the pauses with which chronik frees a file
 )
 
@@ -359,10 +360,10 @@ func (s *suite) options(p *product, of shape) bench.Options {
 	return o
 }
 
-// on returns a trial of a workload on a product, with another configuration of the topic unless
-// config is nil. The first round reads its records back.
+// on returns a trial that runs a workload against a product. If config is not nil, it is the
+// topic's configuration. The first round verifies its records by reading them back.
 func (s *suite) on(p *product, w workload, config map[string]string) trial {
-	var topic string // for all rounds
+	var topic string // all rounds use the same topic
 	var java *javaProducer
 	rounds := 0
 	return func(ctx context.Context) (r *bench.Report, err error) {
@@ -407,7 +408,8 @@ func (s *suite) on(p *product, w workload, config map[string]string) trial {
 	}
 }
 
-// onCeiling returns a trial of the ceiling with fsync, with the nodes of the suite.
+// onCeiling returns a trial that runs the reference log of `bench ceiling` with fsync, on as many
+// nodes as the suite has.
 func (s *suite) onCeiling(w workload) trial {
 	o := CeilingOptions{
 		Binary: s.Binary, Dir: s.Dir, Replicas: s.Nodes, Sync: true,

@@ -30,7 +30,7 @@ var (
 	loadedLimit = limit{most: 300} // MB
 )
 
-// absolutes measures start, memory and topic creation, which have no reference.
+// absolutes measures start, memory and topic creation, which are not compared with anything.
 func (s *subject) absolutes(ctx context.Context, o *SuiteOptions) error {
 	loaded := bench.ResidentMB(s.pid())
 	var starts []float64
@@ -137,7 +137,8 @@ func (t *trio) memory(ctx context.Context) []float64 {
 	return lists.Map(t.running, func(p *devcluster.Process) float64 { return bench.ResidentMB(p.Pid()) })
 }
 
-// absolutes measures memory, topic creation, groups, starts and failover, which have no reference.
+// absolutes measures memory, topic creation, groups, starts and failover, which are not compared
+// with anything.
 func (t *trio) absolutes(ctx context.Context, o *SuiteOptions, idle []float64) error {
 	loaded := t.memory(ctx)
 	rows := [][3]string{
@@ -248,7 +249,7 @@ func coldTrio(ctx context.Context, binary, dir string) (time.Duration, error) {
 // child is a process of this program that prints a line once it serves.
 type child struct {
 	cmd  *exec.Cmd
-	line string // its first line
+	line string // the first line that the child printed
 }
 
 // startChild starts a child and waits for its first line. In its own process group, a child
@@ -267,7 +268,7 @@ func startChild(binary string, ownGroup bool, args ...string) (*child, error) {
 	in := bufio.NewReader(out)
 	line, err := in.ReadString('\n')
 	if err != nil {
-		_ = cmd.Process.Kill() // it may have exited
+		_ = cmd.Process.Kill() // fails if the process has already exited
 		return nil, fmt.Errorf("bench: %s did not start: %w", cmd, errors.Join(err, cmd.Wait()))
 	}
 	go func() { _, _ = io.Copy(io.Discard, in) }() // until the child exits
@@ -277,7 +278,7 @@ func startChild(binary string, ownGroup bool, args ...string) (*child, error) {
 func (c *child) pid() int { return c.cmd.Process.Pid }
 
 func (c *child) end(signal syscall.Signal) {
-	_ = c.cmd.Process.Signal(signal) // it may have exited
+	_ = c.cmd.Process.Signal(signal) // fails if the process has already exited
 	_ = c.cmd.Wait()                 // the status only reports the signal
 }
 
@@ -369,8 +370,8 @@ func (s *subject) metric(ctx context.Context, name string) (float64, error) {
 	return sum, nil
 }
 
-// perSync returns a workload that reports the records per fdatasync of the WAL as its rate of
-// records.
+// perSync returns a workload that reports records per fdatasync of the WAL, in place of records per
+// second.
 func (s *subject) perSync(o bench.Options) trial {
 	return func(ctx context.Context) (*bench.Report, error) {
 		before, err := s.metric(ctx, walSyncs)

@@ -26,7 +26,7 @@ type workload struct {
 type variant struct {
 	partitions int32
 	codec      record.Codec
-	config     map[string]string // of the topic
+	config     map[string]string // the topic's configuration
 	run        func(context.Context, *bench.Options, *bench.Target) (*bench.Report, error)
 }
 
@@ -36,17 +36,17 @@ type shape struct {
 	connections, bytes, batch int
 }
 
-// references is the set of rows that a workload has.
+// references is a bit set of the comparisons in which a workload takes part. Each is a row.
 type references int
 
 const (
-	vsCeiling  references = 1 << iota // with fsync
-	vsDiscard                         // on one node
-	vsPeer                            // with its defaults, which do not sync
-	vsSynced                          // the peer with flush.messages=1
-	vsInterval                        // the peer, and chronik with sync=interval; on one node
-	bounds                            // the ceiling or discard, instead of chronik, against the peer
-	extra                             // not in a brief run
+	vsCeiling  references = 1 << iota // compare with the ceiling, with fsync
+	vsDiscard                         // compare with `chronik bench discard`, on one node
+	vsPeer                            // compare with the peer at its defaults, which do not sync
+	vsSynced                          // compare with the peer with flush.messages=1
+	vsInterval                        // compare the peer and chronik with sync=interval, on one node
+	bounds                            // compare the ceiling or the discarding broker, instead of chronik, with the peer
+	extra                             // a brief run omits the row
 )
 
 // Kinds of workloads that need more than their options.
@@ -275,18 +275,19 @@ func (w workload) fillsDisk() bool {
 }
 
 // A Java virtual machine compiles the code that it runs often, and three such machines on two cores
-// need more than a minute for that. If the peer's compilers are visible, each row begins with
-// rounds that do not count, until the compilers are idle.
+// need more than a minute for that. If the CPU time of the peer's JIT compilers can be read, each
+// row begins with rounds that do not count, until the compilers are idle.
 const (
-	compilerIdle = 0.05             // of the brokers' CPU time
+	compilerIdle = 0.05             // the JIT compilers count as idle below this share of the brokers' CPU time
 	compileFirst = 5 * time.Minute  // the limit for the first row, which meets a cold process
 	compileMost  = 20 * time.Second // the limit for each further row
 )
 
-// Otherwise the peer runs each kind of request until its rate has stopped rising.
+// If the CPU time of the compilers cannot be read, the peer runs each kind of request until its
+// rate has stopped rising.
 const (
-	warmFirst = 90 * time.Second // the least time for the first kind, which meets a cold process
-	warmLeast = 30 * time.Second // the least time for each further kind
+	warmFirst = 90 * time.Second // minimum warm-up for the first kind of request, which meets a cold process
+	warmLeast = 30 * time.Second // minimum warm-up for each further kind of request
 	warmMost  = 10 * time.Minute
 	warmRise  = 1.03 // a smaller gain is noise
 )
@@ -332,8 +333,8 @@ func rising(rates []float64) bool {
 	return median(rates[last:]) > warmRise*median(rates[last-third:last])
 }
 
-// compile repeats a workload until the compilers are idle, in two rounds in a row if they were
-// busy. The row says so if they still work after the limit.
+// compile repeats a workload until the JIT compilers are idle. If they were busy, they must be idle
+// for two consecutive rounds. If they are still busy at the time limit, the row says so.
 func (w *warmer) compile(ctx context.Context, kind string, share func(context.Context) (float64, error)) error {
 	most := compileMost
 	if len(w.warmed) == 0 {

@@ -20,17 +20,17 @@ type row struct {
 	target limit
 	a, b   trial
 	figure func(*bench.Report) float64
-	unit   string // of figure
+	unit   string // the unit of figure
 	also   []second
 	main   bool // whether a brief run has the row
 
 	// The following are set only in comparisons with another product.
-	kind    string // of requests; see workload
-	discard trial  // a's workload on a broker that discards; nil unless the client may be the limit
+	kind    string // the kind of requests that the row sends; see workload
+	discard trial  // the workload of a, run on a broker that discards; nil unless the client may be the limit
 	typical bool   // whether the row counts for the median of all rows
 }
 
-// compares reports whether b is another product.
+// compares reports whether the row's second workload runs on another product.
 func (r *row) compares(o *SuiteOptions) bool {
 	return o.Peer != "" && strings.HasSuffix(r.name, " / "+o.PeerName)
 }
@@ -39,8 +39,8 @@ func (r *row) compares(o *SuiteOptions) bool {
 type limit struct{ least, most float64 }
 
 var (
-	clientLimit  = limit{least: 0.9} // of a broker that discards, which makes up for a missed rate
-	typicalLimit = limit{least: 1.3} // of the median of the typical rows
+	clientLimit  = limit{least: 0.9} // a missed rate is excused at this share of a discarding broker's rate
+	typicalLimit = limit{least: 1.3} // the target for the median of the typical rows
 )
 
 func (l limit) String() string {
@@ -77,8 +77,8 @@ func p50(r *bench.Report) float64       { return float64(r.P50.Microseconds()) /
 type second struct {
 	name   string
 	of     func(*bench.Report) float64
-	format string // of the figures of both workloads
-	target limit  // of their ratio
+	format string // formats the figures of both workloads
+	target limit  // the target for the ratio of the two figures
 }
 
 var (

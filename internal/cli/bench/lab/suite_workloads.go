@@ -99,7 +99,7 @@ const groupMembers = 4
 // produceToGroup produces while a consumer group reads the topic. Only as many records count as the
 // group has read, so that a broker gains nothing by starving consumers.
 func produceToGroup(ctx context.Context, o *bench.Options, t *bench.Target) (*bench.Report, error) {
-	group := fmt.Sprintf("%s-%08x", t.Name, rand.Uint32()) // without the offsets of the last round
+	group := fmt.Sprintf("%s-%08x", t.Name, rand.Uint32()) // a new group, which has no offsets from the last round
 	var members []*kgo.Client
 	for range groupMembers {
 		// With an eager balancer, a stable group has all its assignments.
@@ -125,7 +125,7 @@ func produceToGroup(ctx context.Context, o *bench.Options, t *bench.Target) (*be
 	var failed error
 	var consuming sync.WaitGroup
 	consuming.Go(func() {
-		same := &bench.Options{Connections: groupMembers, Warmup: o.Warmup, Duration: o.Duration} // phases as the producers
+		same := &bench.Options{Connections: groupMembers, Warmup: o.Warmup, Duration: o.Duration} // the same warm-up and duration as the producers
 		read, failed = bench.Drive(ctx, same, "consume", 0, func(w *bench.Worker) error { return poll(ctx, members[w.Index], w) })
 	})
 	r, err := bench.ProduceTo(ctx, o, t)
@@ -164,7 +164,7 @@ func (s *suite) besideReader(producers bench.Options, dir string) trial {
 			return nil, err
 		}
 		return bench.OnTopic(ctx, &o, func(ctx context.Context, o *bench.Options, t *bench.Target) (*bench.Report, error) {
-			syscall.Sync() // dirty pages stay in the cache
+			syscall.Sync() // write back dirty pages, which cannot be evicted from the cache
 			reading, cancel := context.WithCancel(ctx)
 			done := make(chan error, 1)
 			go func() { done <- readAgain(reading, o, t, dir) }()
@@ -263,7 +263,8 @@ func linkSegments(dir string, t *bench.Target) (links []string) {
 	return links
 }
 
-// removeLinks removes each link once it is the last name of its file, and the node has seen that.
+// removeLinks removes each hard link of linkSegments, once the node has deleted the file's original
+// name and has seen that the link remains.
 func removeLinks(ctx context.Context, links []string) (err error) {
 	named := func(link string) bool {
 		var stat syscall.Stat_t
@@ -383,7 +384,7 @@ func (j *javaProducer) produce(ctx context.Context, o *bench.Options, t *bench.T
 			return nil, err
 		}
 	}
-	_ = j.cmd.Process.Signal(syscall.SIGCONT) // next notices if it has ended
+	_ = j.cmd.Process.Signal(syscall.SIGCONT) // j.next notices if the process has ended
 	r, err := bench.Drive(ctx, o, "produce", 0, func(w *bench.Worker) error {
 		for !w.Phase.Stop.Load() {
 			records := j.next()
@@ -409,7 +410,7 @@ func (j *javaProducer) produce(ctx context.Context, o *bench.Options, t *bench.T
 
 func (j *javaProducer) stop() {
 	if j.cmd != nil {
-		_ = j.cmd.Process.Kill() // it may have exited
+		_ = j.cmd.Process.Kill() // fails if the process has already exited
 		_ = j.cmd.Wait()         // the status only reports the kill
 	}
 }

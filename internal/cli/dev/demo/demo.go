@@ -41,7 +41,7 @@ const retryAfter = 2 * time.Second
 
 // Shop is the example data of one cluster.
 type Shop struct {
-	Client   []kgo.Opt     // reach the cluster
+	Client   []kgo.Opt     // options for connecting to the cluster
 	Registry *serde.Client // nil if the cluster has none; all values are JSON then
 	// Failed is called with the error of a service, unless the error repeats. It may be called
 	// concurrently.
@@ -55,8 +55,8 @@ type registered struct {
 	schema schema.Schema
 }
 
-// Run creates what is missing, and then runs the services until ctx ends. They outlast failures of
-// nodes.
+// Run creates what is missing, and then runs the services until ctx ends. The services survive node
+// failures.
 func (s *Shop) Run(ctx context.Context) {
 	s.keep(ctx, "setup", s.setUp)
 	var running sync.WaitGroup
@@ -164,12 +164,12 @@ message Shipment {
 )
 
 const (
-	orderEvery     = time.Second      // on average
+	orderEvery     = time.Second      // average time between orders
 	clicksPerOrder = 4                // on average
-	history        = 5 * time.Minute  // that the first run writes at once
+	history        = 5 * time.Minute  // the first run writes this much past activity at once
 	analyticsPace  = 2                // records per second
-	analyticsLag   = 30 * time.Minute // at which analytics keeps up
-	firstNumber    = 1001             // see FirstOrder
+	analyticsLag   = 30 * time.Minute // the analytics group stops falling behind at this lag
+	firstNumber    = 1001             // the number of the first order
 )
 
 type product struct {
@@ -208,7 +208,7 @@ func newOrder(number int64) order {
 type fields = map[string]any
 
 func newRecord(topic, key string, value any, headers ...kgo.RecordHeader) *kgo.Record {
-	text, _ := json.Marshal(value) // of strings and numbers
+	text, _ := json.Marshal(value) // strings and numbers always encode
 	return &kgo.Record{Topic: topic, Key: []byte(key), Value: text, Headers: headers}
 }
 
@@ -305,7 +305,7 @@ func (s *Shop) bill(ctx context.Context, opts []kgo.Opt) error {
 		for r := range fetches.RecordsAll() {
 			var o order
 			if json.Unmarshal(r.Value, &o) != nil || o.Order == "" {
-				continue // a user has produced it
+				continue // the record comes from a user, not from the demo
 			}
 			status := "PAID"
 			if strings.HasSuffix(o.Order, "13") {
@@ -377,7 +377,7 @@ func (s *Shop) analyze(ctx context.Context, opts []kgo.Opt) error {
 			return err
 		}
 		records := fetches.Records()
-		_ = client.CommitRecords(ctx, records...) // as in ship
+		_ = client.CommitRecords(ctx, records...) // fails during a rebalance; the next commit makes up for it
 		if len(records) > 0 && time.Since(records[0].Timestamp) < analyticsLag {
 			clock.Sleep(ctx, clock.System{}, time.Duration(len(records))*time.Second/analyticsPace)
 		}

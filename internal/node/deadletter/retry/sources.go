@@ -95,7 +95,8 @@ func (s *sources) recordOf(ctx context.Context, l *Letter) (r outgoing, size int
 	return r, size, err
 }
 
-// hasTimestamp compares in nanoseconds, so that times after 2262 overflow as they do in the client.
+// hasTimestamp reports whether a record has the given timestamp. It compares nanoseconds, so that
+// times after 2262 overflow as they do in the client.
 func hasTimestamp(r *kgo.Record, decimal string) bool {
 	millis, err := strconv.ParseInt(decimal, 10, 64)
 	return err == nil && millis*1e6 == r.Timestamp.UnixNano()

@@ -118,7 +118,7 @@ func (a *API) getWhy(r *web.Request) (any, error) {
 	return v, nil
 }
 
-// selection checks a request's selection of ACLs.
+// selection validates the ACL selection in a request.
 func selection(body *api.RuleSelection) (s acl.Selection, err error) {
 	permission, known := acl.ParsePermission(body.Permission)
 	s = acl.Selection{User: body.User, Permission: permission, Operations: body.Operations, Topics: body.Topics, Groups: body.Groups,
@@ -144,7 +144,7 @@ func refuseSelection(err error) error {
 	return kafka.ErrInvalidRequest.With("%v", err)
 }
 
-// rules is like selection, for a change. It fails if access control is off.
+// rules is like selection, for a request that changes ACLs. It fails if access control is off.
 func (a *API) rules(r *web.Request, body *api.RuleSelection) (acl.Selection, error) {
 	if a.Kafka.Authorizer == nil {
 		return acl.Selection{}, web.Refuse(http.StatusConflict, kafka.ErrSecurityDisabled.With(
@@ -168,7 +168,7 @@ func (a *API) createRules(ctx context.Context, r *web.Request, body *api.RuleSel
 	for i := range rules {
 		rules[i].Permission = cmp.Or(rules[i].Permission, acl.Allow)
 		rule := rules[i]
-		if err := rule.Check(); err != nil { // Kafka's API would create the other rules
+		if err := rule.Check(); err != nil { // check first: CreateAcls would skip this ACL and still create the others
 			return v, refuseSelection(err)
 		}
 		v.Rules = append(v.Rules, api.RuleOf(rule))

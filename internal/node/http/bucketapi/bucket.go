@@ -215,7 +215,7 @@ func (a *API) CheckHealth(_ *web.Request, b *health.Builder) {
 			}
 		}
 	}
-	if a.Backups != nil && a.Backups.Problem() == nil { // BucketProblems has that cause
+	if a.Backups != nil && a.Backups.Problem() == nil { // otherwise BucketProblems already reports the cause
 		if since, err := a.Backups.Failure(); err != nil {
 			b.Add(health.Finding{Kind: &health.Backups, Since: since, AtLeast: true, Why: err.Error()})
 		}

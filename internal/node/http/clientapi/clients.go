@@ -24,7 +24,7 @@ import (
 type API struct {
 	*web.Node
 	Rates  *traffic.Rates
-	Groups func(context.Context) []group.View // that this node coordinates
+	Groups func(context.Context) []group.View // returns the groups that this node coordinates
 }
 
 // Feature returns the routes and the metrics.
@@ -36,7 +36,8 @@ func (a *API) Feature() web.Feature {
 	}}
 }
 
-// The limit of writers, and of groups, for each topic in a list and for a single topic.
+// The most writers, and the most groups, that are returned per topic: in a list of topics, and for
+// a single topic.
 const clientsInList, clientsOfTopic = 10, 200
 
 func (a *API) getRates(r *web.Request) (any, error) {
@@ -113,7 +114,7 @@ func (a *API) writers(r *web.Request, wanted func(topic string) bool) (v api.Cli
 func (a *API) readers(ctx context.Context, r *web.Request, wanted func(topic string) bool) (v api.ClientsView) {
 	img, visible := a.Metadata.Image(), r.Describable(acl.Group)
 	for _, g := range a.Groups(ctx) {
-		var reader *api.ReaderView // of the topic of the previous offset; nil if that is not shown
+		var reader *api.ReaderView // the entry for the previous offset's topic; nil if that topic is not shown
 		for i, o := range g.Offsets {
 			if i == 0 || o.Topic != g.Offsets[i-1].Topic {
 				reader = nil

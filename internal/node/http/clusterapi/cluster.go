@@ -37,7 +37,8 @@ type API struct {
 	LeaseValid func() bool // whether the node may serve reads and acks=1 as a leader
 	// BucketProblems returns why nodes cannot use the bucket, as far as this node knows.
 	BucketProblems func() []string
-	// ApplyFile returns the digest of apply.file, and why the file is not applied; nil if it is.
+	// ApplyFile returns the digest of apply.file, and a finding that says why the file is not
+	// applied. The finding is nil if the file is applied.
 	ApplyFile func() (digest string, unapplied *health.Finding)
 
 	events eventCounts
@@ -237,7 +238,8 @@ func checkRemoval(img *metadata.Image, id kafka.BrokerID, lost bool) error {
 // mayStopBarrier limits how long a node waits for a controller before the node refuses to answer.
 const mayStopBarrier = 3 * time.Second
 
-// getMayStop needs a controller: an isolated node does not know which other nodes are running.
+// getMayStop reports whether a node can be stopped safely. It needs a controller, because an
+// isolated node does not know which other nodes are running.
 func (a *API) getMayStop(r *web.Request) (any, error) {
 	if a.Kafka != nil {
 		ctx, cancel := context.WithTimeout(r.Context(), mayStopBarrier)
@@ -298,7 +300,8 @@ func mayNotStop(img *metadata.Image, voters []kafka.BrokerID, id kafka.BrokerID)
 	return reasons
 }
 
-// getAudit returns the replicas of all topics, or of the topic that the parameter "topic" names.
+// getAudit returns the audit state of the replicas of all topics, or of the topic that the
+// parameter "topic" names.
 func (a *API) getAudit(r *web.Request) (any, error) {
 	img := a.Metadata.Image()
 	name := r.URL.Query().Get("topic")

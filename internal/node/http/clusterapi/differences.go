@@ -48,10 +48,10 @@ func (a *API) Settings() health.Settings {
 		values["allow.everyone.if.no.acl.found"] = strconv.FormatBool(access.AllowUncovered)
 	}
 	if digest, _ := a.ApplyFile(); digest != "" || a.Kafka.Static.ApplyFile == "" {
-		values[health.ApplyFileKey] = digest // of the content; the path may differ
+		values[health.ApplyFileKey] = digest // compare the file's content, since its path may differ between nodes
 	}
-	// Compare the effective retention defaults: each node deletes records by its own, and several
-	// keys can set each one.
+	// Compare the effective retention defaults, because several keys can set each of them. They
+	// matter because each node deletes records according to its own defaults.
 	kept := a.Kafka.Config.Load().Topic
 	values["log.retention.ms"], values["log.retention.bytes"] = fmt.Sprint(kept.RetentionMillis), fmt.Sprint(max(kept.RetentionBytes, -1))
 	values["log.cleanup.policy"] = fmt.Sprint(kept.CleanupPolicy.Delete, kept.CleanupPolicy.Compact)
@@ -102,7 +102,7 @@ func addLogins(values health.Settings, cfg *config.Config) {
 	add("sasl.oauthbearer.clock.skew.seconds", sasl, func(s config.Security) any { return s.OAuth.Skew })
 	add("sasl.oauthbearer.jwks.endpoint.url", sasl, func(s config.Security) any {
 		if _, isFile := config.FileOfURL(s.OAuth.KeysURL); isFile {
-			return "file:" // the path may differ
+			return "file:" // the path may differ between nodes
 		}
 		return s.OAuth.KeysURL
 	})
@@ -119,7 +119,7 @@ func setOf(list []string) string {
 	return fmt.Sprintf("%q", lists.Set(list))
 }
 
-// canonical returns one spelling for all values of a type that mean the same.
+// canonical normalizes a value, so that equivalent spellings compare as equal.
 func canonical(t config.Type, value string) string {
 	switch value = strings.TrimSpace(value); t {
 	case config.Boolean:

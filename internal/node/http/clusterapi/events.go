@@ -150,7 +150,7 @@ func (a *API) getTimeline(r *web.Request) (any, error) {
 	if q.Category != "" && !slices.Contains(categories, q.Category) {
 		return nil, web.Errorf(http.StatusBadRequest, "category=%s: want one of %s", web.Clip(q.Category), strings.Join(categories, ", "))
 	}
-	if node := given.Get("node"); node != "" { // it may have been removed
+	if node := given.Get("node"); node != "" { // the node need not exist: it may have been removed
 		id, err := strconv.ParseInt(node, 10, 32)
 		if err != nil || id < 0 {
 			return nil, web.Errorf(http.StatusBadRequest, "node=%s: want the ID of a node", web.Clip(node))

@@ -39,7 +39,7 @@ func (a *API) explainPartition(r *web.Request) (any, error) {
 	defer cancel()
 	var theirs api.Explanation
 	if r.Client.Get(ctx, own.Leader, r.URL.RequestURI(), &theirs) != nil {
-		return own, nil // the field node shows that the leader has not responded
+		return own, nil // the response names this node, which shows that the leader has not responded
 	}
 	return theirs, nil
 }
@@ -169,8 +169,8 @@ func notes(node kafka.BrokerID, t *metadata.Topic, local *replica.Status, transa
 	return append(all, lists.Without([]string{local.Expired.String(), transaction}, []string{""})...)
 }
 
-// since returns the change that began the current state: the first of the trailing changes for
-// which same is true. complete means that the history begins with the partition's creation.
+// since returns the change that began the current state, that is, the earliest change from which on
+// same is always true. complete means that the history begins with the partition's creation.
 func since(history []api.ChangeView, complete bool, same func(a, b api.ChangeView) bool) *api.ChangeView {
 	if len(history) == 0 {
 		return nil
@@ -300,7 +300,7 @@ func (x *explainer) waits() []string {
 	return w
 }
 
-// leaderWaits returns sentences about the delays that only the leader knows.
+// leaderWaits returns sentences about the delays that only the leader can see.
 func leaderWaits(s *replica.Status) []string {
 	var w []string
 	if s.Proposal != nil {
@@ -324,7 +324,8 @@ func brokers(ids []kafka.BrokerID) string {
 	return strings.Join(s, "")
 }
 
-// placedNote explains why the cluster does not move a placed partition.
+// placedNote explains why the cluster does not move a partition whose replicas an operator has
+// chosen.
 func placedNote(t *metadata.Topic, p *metadata.Partition) string {
 	return fmt.Sprintf("an operator has placed its replicas: they and the preferred leader change only if a node drains or is lost; "+
 		"'chronik cluster release %s/%d' ends that", t.Name, p.Index)

@@ -50,7 +50,7 @@ type Check func(*web.Request, *health.Builder)
 type Explainer func(*web.Request, *api.Explanation, *metadata.Image, *metadata.Topic, *metadata.Partition)
 
 const (
-	// A disk is low below 1/diskLowShare of free space.
+	// A disk counts as low on space if less than 1/diskLowShare of it is free.
 	diskLowShare = 20
 	// syncSlow is how long a sync may take before the controller moves leaderships away from the
 	// node.
@@ -77,7 +77,7 @@ func (a *API) getHealth(r *web.Request) (any, error) {
 	}
 	reports, silent := web.AskLive(r, "/v1/health", local)
 	comparing.Wait()
-	if own, ok := reports[a.NodeID]; ok && visible == nil { // the same on all nodes
+	if own, ok := reports[a.NodeID]; ok && visible == nil { // all nodes see the same cluster problems, so add them only once
 		own.Problems = append(own.Problems, a.ClusterProblems(r)...)
 		reports[a.NodeID] = own
 	}
@@ -93,7 +93,7 @@ func (a *API) getHealth(r *web.Request) (any, error) {
 	}), nil
 }
 
-// healthReport returns the problems that only this node knows. visible is nil for a client that
+// healthReport returns the problems that only this node can see. visible is nil for a client that
 // may describe the cluster.
 func (a *API) healthReport(ctx context.Context, r *web.Request, visible func(topic string) bool) health.Report {
 	report, b := health.Report{OwnTopics: visible != nil}, health.NewBuilder(a.NodeID, visible)
@@ -197,7 +197,8 @@ func (a *API) checkCertificates(b *health.Builder) {
 	}
 }
 
-// checkTransactions adds the partitions of old transactions that this node coordinates.
+// checkTransactions reports the partitions that are held up by long-open transactions that this
+// node coordinates.
 func (a *API) checkTransactions(ctx context.Context, b *health.Builder, named func(id string) bool) {
 	before := a.Now().Add(-transactionStuck).UnixMilli()
 	stuck := func(d *txn.Description) bool {

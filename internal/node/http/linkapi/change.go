@@ -63,7 +63,7 @@ func (a *API) putLink(ctx context.Context, r *web.Request, l metadata.Link, give
 			v.Link.Topics = append(v.Link.Topics, t.Name)
 		}
 	}
-	if plan == nil && err != nil { // the addresses may be malformed, and contain a password
+	if plan == nil && err != nil { // do not echo the addresses: a malformed one may contain a password
 		return v, a.auditLink(r, err, "set up link %q", l.Name)
 	}
 	return v, a.auditLink(r, err, "set up link %q: source %s, topics %s", l.Name, strings.Join(l.Bootstrap, ","), strings.Join(l.Topics, ","))
@@ -265,7 +265,7 @@ func (a *API) returnLink(ctx context.Context, r *web.Request, body *api.LinkRetu
 	if body.Cancel && body.Force {
 		return api.ResultView{}, web.RefuseField("cancel", "excludes force")
 	}
-	for _, topic := range body.Topics { // before clients are barred
+	for _, topic := range body.Topics { // check the permissions before any client is locked out
 		if err := r.Client.Require(acl.Read, acl.Topic, topic); err != nil && !body.Cancel {
 			return api.ResultView{}, err
 		}
@@ -291,7 +291,7 @@ func (a *API) advanceLink(
 	step.MayRead = func(topic string) error { return client.Require(acl.Read, acl.Topic, topic) }
 	p, err := advance(ctx, step)
 	for _, what := range p.Did {
-		_ = a.auditLink(r, nil, "link %s: %s", l.Name, what) // the result is nil
+		_ = a.auditLink(r, nil, "link %s: %s", l.Name, what) // auditLink returns the error that it is given, here nil
 	}
 	if err != nil {
 		return v, a.auditLink(r, err, "link %s: step %s", l.Name, p.Step)

@@ -30,7 +30,7 @@ type API struct {
 
 // Feature returns the routes and the metrics.
 func (a *API) Feature() web.Feature {
-	// With this permission, a user can give any permission to anybody.
+	// ALTER on the cluster lets a user give any permission to anybody.
 	alter := web.OnCluster(acl.Alter)
 	return web.Feature{Metrics: a.collect, Routes: []web.Route{
 		web.Change("POST /v1/link-check", a.checkLink).Needing(alter),
@@ -152,10 +152,11 @@ func watchLink(img *metadata.Image, l *metadata.Link, now time.Time) linkWatch {
 type linkedPartition struct {
 	api.LinkedPartitionView
 	follows bool // the partition is meant to follow the source
-	waiting bool // it is retried after a failure
+	waiting bool // the partition is waiting for a retry after a failure
 }
 
-// partition describes a partition. known means that status is from its leader.
+// partition describes a linked partition. known is true if status comes from the partition's
+// leader.
 func (w linkWatch) partition(topic *metadata.Topic, index int32, status target.PartitionStatus, known bool) linkedPartition {
 	t, state := w.img.LinkedTopic(topic.ID), w.img.LinkedPartition(topic.TopicPartition(index))
 	p := linkedPartition{LinkedPartitionView: api.LinkedPartitionView{Partition: index, End: kafka.NoOffset, SourceEnd: kafka.NoOffset, Skipped: state.Skipped}}
@@ -219,7 +220,7 @@ type linkHolds struct {
 
 func (h *linkHolds) add(topic string, p *linkedPartition) {
 	key := p.Stopped
-	if p.waiting { // the texts of one cause differ in their offsets
+	if p.waiting { // ignore digits: messages with the same cause differ in their offsets
 		key = strings.Map(func(r rune) rune {
 			if r >= '0' && r <= '9' {
 				return -1
@@ -245,7 +246,8 @@ func (h *linkHolds) sorted() []api.LinkHold {
 	return h.all
 }
 
-// shownLink removes the configuration that a link gives its topics, unless the client may see it.
+// shownLink prepares a link for a response. It removes the link's topic configuration unless the
+// client may see it.
 func (a *API) shownLink(r *web.Request, v api.LinkView) api.LinkView {
 	if r.MayRead(acl.DescribeConfigs, acl.Cluster, acl.ClusterName) != nil {
 		v.TopicConfig = nil

@@ -278,8 +278,8 @@ func (a *API) requestMoves(ctx context.Context, r *web.Request, img *metadata.Im
 // streams.
 const progressInterval = time.Second
 
-// endID is the id of the last event of a progress stream. Browsers reconnect with this id, and the
-// response 204 stops them.
+// endID is the id of the last event of a progress stream. A browser that reconnects with this id
+// gets status 204, which stops it from reconnecting again.
 const endID = "end"
 
 // The types of events of GET /v1/rebalance/progress. The last two end the stream.
@@ -297,8 +297,8 @@ type progress struct {
 	view     api.BalanceView
 }
 
-// balance returns a plan that is at most half a progressInterval old and based on metadata at or
-// after the offset from.
+// balance returns a plan that is at most half a progressInterval old, and is based on metadata no
+// older than the offset given as from.
 func (a *API) balance(ctx context.Context, from metadata.Offset) (rebalance.Cluster, api.BalanceView, error) {
 	p := &a.progress
 	if err := p.planning.Acquire(ctx); err != nil {
@@ -410,7 +410,8 @@ func progressView(img *metadata.Image, balance api.BalanceView, node kafka.Broke
 	return v
 }
 
-// progressKind returns the type of the event. While the balancer is off, only drains start moves.
+// progressKind returns the type of the event. While automatic balancing is off, moves start only
+// for nodes that are being drained.
 func progressKind(img *metadata.Image, balance api.BalanceView, node kafka.BrokerID, v api.ProgressView) string {
 	waits := func(m api.MoveView) bool { return m.Postponed != rebalance.Disabled }
 	switch {

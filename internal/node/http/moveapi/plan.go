@@ -221,7 +221,8 @@ func planReassign(c rebalance.Cluster, move metadata.Reassign) (plan rebalance.P
 	return rebalance.Assign(c, move.Partition, to), nil
 }
 
-// releaseOf returns the release that the parameters of GET /v1/rebalance describe; nil for none.
+// releaseOf returns the partitions and nodes that the parameters of GET /v1/rebalance hand back to
+// automatic balancing; nil for none.
 func releaseOf(img *metadata.Image, q url.Values) (*api.Release, error) {
 	if !q.Has("release") && !q.Has("release_node") && !q.Has("release_all") {
 		return nil, nil
@@ -237,8 +238,8 @@ func releaseOf(img *metadata.Image, q url.Values) (*api.Release, error) {
 	return r, nil
 }
 
-// placedIn returns those of a release's partitions and nodes that an operator has placed or
-// emptied.
+// placedIn filters a release down to the partitions that an operator has placed and the nodes that
+// an operator has emptied.
 func placedIn(img *metadata.Image, r *api.Release) (api.PlacedView, error) {
 	v := api.PlacedView{Topics: []api.PlacedTopicView{}, Emptied: []kafka.BrokerID{}}
 	named, err := namedIn(img, r)

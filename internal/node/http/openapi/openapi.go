@@ -10,7 +10,7 @@ import (
 	"chronik/internal/node/http/web"
 )
 
-// The program has the document compressed, which saves 350 KB.
+// The document is embedded in compressed form, which saves 350 KB.
 //
 //go:embed openapi.json.gz
 var document string

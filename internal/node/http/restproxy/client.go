@@ -58,7 +58,7 @@ func WithoutSlash(r *http.Request) *http.Request {
 	return r
 }
 
-// checkQuery refuses a dry run, which /v1 has and these routes would otherwise ignore.
+// checkQuery refuses the dry-run parameter of /v1, which these routes would otherwise ignore.
 func checkQuery(r *http.Request) error {
 	if r.URL.Query().Has("dry_run") {
 		return badRequest.with("the REST Proxy has no dry_run; use /v1/topics/TOPIC/records")

@@ -103,7 +103,7 @@ func failure(c Client, r producer.Result) *Error {
 	switch {
 	case r.Err == nil:
 		return nil
-	case r.Unknown: // no other code admits that the record may have been written
+	case r.Unknown: // only this code tells the client that the record may have been written
 		return &Error{kafkaRetriable, *kafka.Message(r.Err)}
 	}
 	return errorOf(c, r.Err)

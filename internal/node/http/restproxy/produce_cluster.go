@@ -78,7 +78,8 @@ type dataV3 struct {
 	Data     json.RawMessage `json:"data"`
 }
 
-// report is the outcome of a record. After an error it has only the first three fields.
+// report is the result of producing one record. After an error, only its first three fields are
+// set.
 type report struct {
 	ID        string `json:"id,omitempty"` // only in a batch
 	ErrorCode code   `json:"error_code,omitempty"`
@@ -159,8 +160,9 @@ func (b *batch) record(in *recordV3, out *report) (r producer.Record, err error)
 	return r, err
 }
 
-// timestampOf returns the milliseconds of a time as text or, as Java's clients write it by default,
-// in seconds since 1970. Without a time, it returns the current one.
+// timestampOf parses a record's timestamp and returns it in milliseconds. The input is a time as
+// text or, as Java clients write it by default, seconds since 1970. If there is none, the result is
+// the current time.
 func timestampOf(text json.RawMessage) (int64, error) {
 	at, seconds := time.Now(), 0.0
 	err := json.Unmarshal(text, &seconds)
@@ -172,7 +174,7 @@ func timestampOf(text json.RawMessage) (int64, error) {
 	default:
 		err = at.UnmarshalJSON(text)
 	}
-	if err != nil || at.UnixMilli() < 0 || at.Year() > 2261 { // later times overflow clients' nanoseconds
+	if err != nil || at.UnixMilli() < 0 || at.Year() > 2261 { // later times overflow a 64-bit count of nanoseconds in clients
 		return 0, badRequest.with("timestamp: want a time such as 2026-12-01T08:00:00Z, or seconds since 1970")
 	}
 	return at.UnixMilli(), nil

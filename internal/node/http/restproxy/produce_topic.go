@@ -78,7 +78,7 @@ func ProduceV2(w http.ResponseWriter, r *http.Request, c Client) {
 			continue
 		case e.Code == unauthorized:
 			status = http.StatusForbidden
-		case e.Code == tooManyRequests: // records have only these two other codes
+		case e.Code == tooManyRequests: // a record's result can only have one of the two codes below
 			e.Code = kafkaRetriable
 		case e.Code != kafkaRetriable:
 			e.Code = kafkaError

@@ -17,7 +17,8 @@ import (
 const (
 	// streamIdle is the time in which the next record of a stream must arrive.
 	streamIdle = time.Minute
-	// A stream reads this many bytes and records ahead of its reports. They form the next batch.
+	// A stream reads at most this many bytes and records while the previous batch is being written.
+	// They form the next batch.
 	aheadBytes, aheadRecords = 256 << 10, 1024
 	// recheckEvery is the interval at which the login of a busy stream is checked again.
 	recheckEvery = time.Second
@@ -52,7 +53,7 @@ func ProduceV3(w http.ResponseWriter, r *http.Request, c Client) {
 		control: http.NewResponseController(w), texts: make(chan json.RawMessage, aheadRecords),
 		ahead: semaphore.NewWeighted(aheadBytes), body: c.Body(),
 	}
-	_ = s.control.EnableFullDuplex() // HTTP/2 has it anyway
+	_ = s.control.EnableFullDuplex() // this call is needed only for HTTP/1
 	ctx, cancel := context.WithCancel(context.Background())
 	go s.read(ctx)
 	defer func() {
@@ -153,7 +154,7 @@ func (s *stream) read(ctx context.Context) {
 			return
 		}
 		s.texts <- text
-		if len(text) >= aheadBytes { // a large record counts for the server's limit until it is written
+		if len(text) >= aheadBytes { // a large record counts against the server's limit until it is written
 			if s.ahead.Acquire(ctx, aheadBytes) != nil {
 				return
 			}
@@ -165,8 +166,8 @@ func (s *stream) read(ctx context.Context) {
 	}
 }
 
-// withoutMark skips a byte-order mark. After an error, body must return the same error on every
-// further Read.
+// withoutMark skips a byte-order mark at the start of body. After an error, body must return the
+// same error on every further Read.
 func withoutMark(body io.Reader) io.Reader {
 	in := bufio.NewReader(body)
 	if first, _, err := in.ReadRune(); err == nil && first != '\ufeff' {
@@ -185,8 +186,8 @@ func (s *stream) Read(p []byte) (n int, err error) {
 	return n, s.bodyErr
 }
 
-// finish leaves the read deadline to net/http. If a deadline expires while net/http watches the
-// connection, all later requests on the connection have a cancelled context.
+// finish stops setting read deadlines, and leaves them to net/http. If a deadline expires while
+// net/http watches the connection, all later requests on the connection have a cancelled context.
 func (s *stream) finish() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -208,7 +209,7 @@ func (s *stream) extend() bool {
 	return !s.mu.stopped
 }
 
-// stop interrupts read.
+// stop interrupts the goroutine that runs s.read.
 func (s *stream) stop() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

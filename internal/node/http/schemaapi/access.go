@@ -74,7 +74,7 @@ func (c *call) subjectFor(o acl.Operation) (subject string, err error) {
 	return subject, err
 }
 
-// audit records a change with its result, which it returns.
+// audit records a change and its error in the audit log, and returns that error.
 func (c *call) audit(result error, format string, args ...any) error {
 	if c.dryRun != "" {
 		return result

@@ -32,10 +32,11 @@ type Options struct {
 const (
 	// Confluent's registry stores a schema in one Kafka record of by default at most 1 MiB. bodyMax
 	// leaves room for clients that escape more characters.
-	bodyMax = 4 << 20  // bytes
-	listMax = 64 << 20 // bytes of a list of schemas
-	// A request with a body above smallBody, or for a list of the whole registry, takes one of
-	// bulkyMax slots for each MiB, and waits for them for up to bulkyWait.
+	bodyMax = 4 << 20  // maximum size of a request body, in bytes
+	listMax = 64 << 20 // maximum size of a list of schemas, in bytes
+	// A large request takes one of the bulkyMax slots per MiB of its body, and waits at most
+	// bulkyWait for them. A request is large if its body exceeds smallBody, or if it lists the
+	// whole registry.
 	smallBody = 32 << 10
 	bulkyMax  = 16
 	bulkyWait = 5 * time.Second
@@ -62,10 +63,10 @@ type API struct {
 	opts        Options
 	routes      []route
 	bulky       *semaphore.Weighted
-	unsent      atomic.Int64 // bytes; see unsentMax
+	unsent      atomic.Int64 // bytes of large responses that clients have yet to read; at most unsentMax
 	calls       sync.Pool
 	contentType []string
-	responses   [600]atomic.Int64 // by status
+	responses   [600]atomic.Int64 // number of responses, by HTTP status
 }
 
 // New returns the API.
@@ -128,7 +129,8 @@ func (a *API) dispatch(w http.ResponseWriter, c *call) error {
 	return a.send(w, c.status, c.out)
 }
 
-// send responds unless slow clients hold too much memory.
+// send writes the response, unless responses that slow clients have yet to read already hold too
+// much memory.
 func (a *API) send(w http.ResponseWriter, status int, body []byte) error {
 	if size := int64(len(body)); size > smallBody {
 		defer a.unsent.Add(-size)
@@ -185,8 +187,8 @@ type cost int
 
 const (
 	usual   cost = iota
-	instant      // usually no wait, so it does without a timer
-	bulky        // memory that grows with the registry
+	instant      // the request rarely waits, so it gets no timer
+	bulky        // the request needs memory in proportion to the registry's size
 )
 
 type route struct {
@@ -200,7 +202,7 @@ type route struct {
 // release or another registry would ignore those and make the change.
 const (
 	dryRun     = "dry-run"
-	dryRunStep = "dry-run-step" // see schemas.Service.DryRun
+	dryRunStep = "dry-run-step" // like dryRun, but without checks against the registry's content
 )
 
 // routes returns all routes, the most frequent first. Each also exists below /contexts/{context}.

@@ -24,9 +24,9 @@ type call struct {
 	r        *http.Request
 	client   web.CustomClient
 
-	context   string // of subjects that name none
+	context   string // the context of subjects whose name includes none
 	inContext bool   // the path begins with a context
-	dryRun    string // the segment of the path that asks for one
+	dryRun    string // dryRun or dryRunStep if the path asks for a dry run
 	args      [2]string
 	argCount  int
 
@@ -58,7 +58,7 @@ func (c *call) param(name string) string {
 // flag returns a boolean parameter. Python's clients write True.
 func (c *call) flag(name string) bool { return strings.EqualFold(c.param(name), "true") }
 
-// scope returns the subject or context in the path; without one, the call's context.
+// scope returns the subject or context that the path names, or else the call's context.
 func (c *call) scope() string { return schemas.Qualify(c.context, c.args[0]) }
 
 // version returns the number in the path after the subject.
@@ -74,7 +74,8 @@ func (c *call) version() (int32, error) {
 	return int32(n), nil
 }
 
-// prefix returns the parameter subjectPrefix; def if it is missing outside a context.
+// prefix returns the parameter subjectPrefix. If the parameter is missing and the path names no
+// context, it returns def.
 func (c *call) prefix(def string) string {
 	switch prefix := c.param("subjectPrefix"); {
 	case strings.HasPrefix(prefix, schemas.AllContexts):
@@ -86,7 +87,8 @@ func (c *call) prefix(def string) string {
 	}
 }
 
-// paged applies the parameters offset and limit. The result is never nil, which would be null.
+// paged applies the parameters offset and limit. The result is never nil, which JSON would encode
+// as null.
 func paged[T any](c *call, list []T) []T {
 	offset, _ := strconv.Atoi(c.param("offset"))
 	list = list[min(max(offset, 0), len(list)):]
@@ -126,7 +128,7 @@ func (c *call) decode(into any) error {
 	return nil
 }
 
-// reply makes a value the response.
+// reply sets a value as the body of the response.
 func (c *call) reply(value any) error {
 	c.out = schemas.AppendJSON(c.out[:0], value)
 	return nil
@@ -196,7 +198,7 @@ func (c *call) withReferences(v schemas.Version) *schemas.Schema {
 	return s
 }
 
-// replyText makes the text of a version the response.
+// replyText sets the schema text of a version as the body of the response.
 func (c *call) replyText(v schemas.Version) error {
 	text, err := c.registry.Format(c.ctx, v, c.param("format"))
 	c.out = append(c.out[:0], text...)

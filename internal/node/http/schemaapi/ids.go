@@ -84,7 +84,7 @@ func (c *call) getSubjectsOfID() error {
 	return c.reply(paged(c, collect(uses, func(v schemas.Version) string { return v.Subject })))
 }
 
-// collect returns a property of each version, without consecutive repetitions.
+// collect returns one property of each version, and drops consecutive duplicates.
 func collect[T comparable](versions []schemas.Version, property func(schemas.Version) T) []T {
 	list := make([]T, len(versions))
 	for i, v := range versions {

@@ -54,7 +54,7 @@ func (c *call) setConfig() error {
 			return err
 		}
 	}
-	if level, ok := patch["compatibility"]; ok { // the name in PUT
+	if level, ok := patch["compatibility"]; ok { // PUT has another name for compatibilityLevel
 		patch["compatibilityLevel"] = level
 	}
 	config, err := c.writer().SetConfig(c.ctx, c.scope(), patch)
@@ -95,12 +95,12 @@ func (c *call) getMode() error {
 func (c *call) setMode() error {
 	given := struct {
 		Mode *schemas.Mode `json:"mode"`
-	}{new(schemas.Mode)} // only null makes it nil
+	}{new(schemas.Mode)} // Mode becomes nil only if the body has an explicit null
 	if err := cmp.Or(c.decode(&given), c.require(acl.AlterConfigs, c.scope())); err != nil {
 		return err
 	}
 	if given.Mode == nil {
-		if err := c.deleteMode(); err != nil && schemas.CodeOf(err) != schemas.SubjectNotFound { // it had no mode
+		if err := c.deleteMode(); err != nil && schemas.CodeOf(err) != schemas.SubjectNotFound { // SubjectNotFound means that no mode was set
 			return err
 		}
 		return c.reply(given)
@@ -139,8 +139,8 @@ func (c *call) deleteContext() error {
 	return c.audit(c.writer().DeleteContext(c.ctx, name), "delete context %s", name)
 }
 
-// getAssociations responds that a topic has no associations, so that serializers derive the subject
-// from its name.
+// getAssociations always responds that no subject is associated with a topic, so that serializers
+// derive the subject from the topic's name.
 func (c *call) getAssociations() error { return c.reply([]struct{}{}) }
 
 func (c *call) getRoot() error { return c.reply(struct{}{}) }

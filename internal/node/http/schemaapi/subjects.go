@@ -120,7 +120,8 @@ func (c *call) request() (schemas.Request, error) {
 			"write them into the schema's text, or into metadata.tags.")
 	}
 	body.Normalize = c.flag("normalize")
-	// Releases of the JavaScript client before 2026 name only their HTTP library.
+	// Releases of the JavaScript client before 2026 can be recognized only by the name of their
+	// HTTP library.
 	body.SkipsEntries = strings.HasPrefix(c.r.Header.Get("Confluent-Client-Version"), "javascript/") ||
 		strings.HasPrefix(c.r.UserAgent(), "axios/")
 	return body.Request, nil

@@ -71,7 +71,7 @@ const (
 
 var errNoRegistry = errors.New("this cluster has no schema registry; set the broker key schemas")
 
-// readRegistry leaves the registry idle in a cluster that does not use it.
+// readRegistry reads the registry, but does not activate it in a cluster that does not use it.
 func (a *API) readRegistry(ctx context.Context, read func(schemas.View) error) error {
 	if a.Schemas == nil || a.Kafka.Static.Schemas == "" && !schemas.Exists(a.Metadata.Image()) {
 		return errNoRegistry

@@ -65,7 +65,7 @@ func (a *API) getTable(r *web.Request) (any, error) {
 		return nil, web.Errorf(http.StatusNotFound, "%v", err)
 	}
 	withheld := r.MayReadRecords(t.Name)
-	if withheld != nil && web.RefusalOf(withheld).Audited { // wrong credentials
+	if withheld != nil && web.RefusalOf(withheld).Audited { // the client's credentials are wrong
 		return nil, withheld
 	}
 	view := api.TableDetail{TableView: a.tableStatus(r.Context(), t), Columns: []api.ColumnView{}}
@@ -126,7 +126,7 @@ func (a *API) tableStatus(ctx context.Context, t *metadata.Topic) api.TableView 
 	}
 }
 
-// collect collects the tables that this node writes.
+// collect collects the metrics of the tables that this node writes.
 func (a *API) collect(out metrics.Samples) {
 	if a.Tables == nil {
 		return
@@ -171,7 +171,7 @@ func catalogProblem(status int, message string) any {
 	kind := map[int]string{http.StatusUnauthorized: "NotAuthorizedException",
 		http.StatusForbidden: "ForbiddenException", http.StatusNotFound: "NoSuchTableException",
 		http.StatusServiceUnavailable: "ServiceUnavailableException"}[status]
-	if message == errNoNamespace.Error() { // has the status of a missing table
+	if message == errNoNamespace.Error() { // a missing namespace has the same HTTP status as a missing table
 		kind = "NoSuchNamespaceException"
 	}
 	return api.CatalogProblem{Error: api.CatalogError{Message: message, Type: kind, Code: status}}
@@ -230,11 +230,11 @@ func (a *API) getCatalogTable(r *web.Request) (any, error) {
 	if levels[0] != catalogNamespace {
 		return nil, errNoNamespace
 	}
-	// Engines split topics.orders.v1 at each dot.
+	// Query engines split a name such as topics.orders.v1 at each dot, so join the parts again.
 	name := strings.Join(append(levels[1:], r.PathValue("table")), ".")
 	t, err := a.tableOf(name)
 	if err != nil {
-		if refused := r.MayRead(acl.Read, acl.Topic, name); refused != nil { // as if the table existed
+		if refused := r.MayRead(acl.Read, acl.Topic, name); refused != nil { // do not reveal whether the table exists
 			return nil, refused
 		}
 		return nil, web.Errorf(http.StatusNotFound, "%v", err)

@@ -34,7 +34,7 @@ func (s *Server) allowed(r *http.Request) (*login, error) {
 		return anonymousLogin(), s.checkAnonymousChange(r)
 	}
 	identify := s.reader
-	if hasCertificate(r) { // for changes it counts before other credentials
+	if hasCertificate(r) { // for changes, a certificate takes precedence over other credentials
 		identify = s.checkCertificate
 	}
 	who, err := identify(r)
@@ -66,7 +66,7 @@ func (s *Server) checkAnonymousChange(r *http.Request) error {
 	on := s.opts.Changes == config.ChangesOn
 	switch {
 	case s.opts.Changes == config.ChangesTokens, !on && s.hasAdministrators():
-		_, err := s.administrator(r) // an error, which says what the request needs
+		_, err := s.administrator(r) // always fails here, with an error that names the credentials needed
 		return err
 	case len(s.opts.Passwords) > 0:
 		return askForLogin(r, "changes need a user name and password, or a token")

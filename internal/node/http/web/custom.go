@@ -77,8 +77,8 @@ func (s *Server) awaitAttach() bool {
 	}
 }
 
-// identify returns the principal of a CustomAPI's client. Clients need a login unless they could
-// use Kafka without one.
+// identify returns the principal of a CustomAPI's client. A client must log in unless it could use
+// the Kafka port without logging in.
 func (s *Server) identify(r *http.Request) (string, error) {
 	if err := s.foreignOrigin(r); err != nil {
 		return "", err
@@ -105,7 +105,7 @@ type CustomClient struct {
 	s         *Server
 	r         *http.Request
 	principal string
-	own       bool   // the node itself, which has all permissions
+	own       bool   // the client is the node itself, which has all permissions
 	client    Client // set by the first check of a permission
 }
 
@@ -134,7 +134,8 @@ func (c *CustomClient) Require(o acl.Operation, resource acl.Resource, name stri
 	return err
 }
 
-// Changed adds a change to the audit log. code is that of its error; 0 if it has succeeded.
+// Changed adds a change to the audit log. code is the change's error code, or 0 if it has
+// succeeded.
 func (c *CustomClient) Changed(change string, code int) {
 	e := auditlog.Event{
 		Kind: auditlog.Change, Principal: c.principal, Remote: acl.HostOf(remote(c.r)), API: c.s.opts.Custom.API,

@@ -135,7 +135,7 @@ func (n *Node) getHere(ctx context.Context, client inproc.Client, request []byte
 	}
 	from := caller{via: viaPeer, visitor: client.Listener == consoleListener, limited: limited}
 	if client.Principal != auth.Anonymous {
-		from.login = &login{principal: client.Principal, valid: func() bool { return true }} // the other node watches it
+		from.login = &login{principal: client.Principal, valid: func() bool { return true }} // the forwarding node checks that the login stays valid
 	}
 	r, err := http.NewRequestWithContext(as(ctx, from), http.MethodGet, pathAndQuery, http.NoBody)
 	if err != nil {
@@ -176,7 +176,7 @@ type bufferedResponse struct {
 	header http.Header
 	status int
 	body   bytes.Buffer
-	limit  int // of the body
+	limit  int // maximum size of the body
 	err    error
 }
 

@@ -22,11 +22,11 @@ const (
 	connectionsMax = 256              // further connections are closed at once
 	requestMax     = 30 * time.Second // time to receive a request with its body, which is ignored
 	answerMax      = 30 * time.Second // time for the client to read the response
-	profileMax     = 120              // duration of a profile, in seconds
-	profilesMax    = 4                // profiles in progress
+	profileMax     = 120              // maximum duration of a profile, in seconds
+	profilesMax    = 4                // maximum number of profiles in progress
 	profileGrace   = 1 * time.Minute  // time for the client to read a profile
-	insideMax      = 16               // reads of the console in progress, and reads of other nodes
-	slotWait       = 5 * time.Second  // time that these wait for a slot
+	insideMax      = 16               // maximum concurrent reads for the console, and likewise for other nodes
+	slotWait       = 5 * time.Second  // how long such a read waits for a slot
 )
 
 // inTime limits the time in which the client must read the response.
@@ -123,7 +123,7 @@ func (c *boundedConn) Close() error {
 }
 
 const (
-	StreamsMax     = 32               // open event streams
+	StreamsMax     = 32               // maximum number of open event streams
 	streamStallMax = 10 * time.Second // time within which a client must read the data sent to it
 	KeepAlive      = 15 * time.Second // interval of comments in a stream without events
 )
@@ -151,7 +151,7 @@ func (r *Request) Stream(serve func(context.Context, *EventWriter)) error {
 type EventWriter struct {
 	w       http.ResponseWriter
 	control *http.ResponseController
-	Buf     []byte // not yet sent
+	Buf     []byte // output that has not been sent yet
 }
 
 // Comment sends a comment, which clients ignore.
@@ -170,7 +170,7 @@ func (o *EventWriter) Event(id, kind string, v any) {
 	}
 	data, err := json.Marshal(v)
 	if err != nil {
-		panic(err) // plain structs
+		panic(err) // plain structs always encode
 	}
 	o.Buf = append(append(append(o.Buf, "event: "...), kind...), "\ndata: "...)
 	o.Buf = append(append(o.Buf, data...), "\n\n"...)
@@ -210,7 +210,7 @@ type loginLimit struct {
 
 type budgetKey struct {
 	from  netip.Prefix
-	claim [sha256.Size]byte // of a user's name or a token; zero for all that have not logged in yet
+	claim [sha256.Size]byte // hash of a user name or token; zero for all those that have not logged in yet
 }
 
 type budget struct {
@@ -263,14 +263,14 @@ func (l *loginLimit) budgetOf(key budgetKey) *budget {
 	return l.addLocked(budgetKey{from: key.from})
 }
 
-// separate gives a client that has logged in a budget of its own.
+// separate gives a client that has logged in its own budget of failed logins.
 func (l *loginLimit) separate(key budgetKey) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.addLocked(key)
 }
 
-// spend returns the time until the budget is whole again.
+// spend charges cost to a budget, and returns the time until the budget has refilled completely.
 func (l *loginLimit) spend(b *budget, cost time.Duration) time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -65,7 +65,7 @@ type logins struct {
 type failedLogin struct {
 	remote    netip.Addr
 	by        mechanism
-	principal string // as the client claims; may be empty
+	principal string // the principal that the client claims; may be empty
 }
 
 const (
@@ -323,7 +323,7 @@ func (s *Server) tokenOwner(token string) string {
 	if s.opts.Tokens == "" {
 		return ""
 	}
-	tokens, _ := readTokens(s.opts.Tokens) // none after an error
+	tokens, _ := readTokens(s.opts.Tokens) // if the file cannot be read, no token is valid
 	return tokens.owner(token)
 }
 

@@ -15,7 +15,8 @@ import (
 // before the handler runs, and GET /v1/permissions reports it without running the handler.
 type Need struct {
 	operation acl.Operation
-	// target returns the resource. It is nil if only the body names one, whose type is anyOf.
+	// target returns the resource that the permission is needed on. If only the request's body
+	// names the resource, target is nil and anyOf is the resource's type.
 	target func(*http.Request) (acl.Resource, string)
 	anyOf  acl.Resource
 	field  string
@@ -49,19 +50,20 @@ func OnAny(o acl.Operation, resource acl.Resource) Need {
 	return Need{operation: o, anyOf: resource, later: true}
 }
 
-// For returns the need only of the requests to a [Change] route whose body has a field.
+// For restricts the need to those requests to a [Change] route whose body has the given field.
 func (n Need) For(field string) Need {
 	n.field = field
 	return n
 }
 
-// Later returns a need that the server does not check, because the handler or Kafka's API does.
+// Later returns a copy of the need that the server does not check, because the handler or Kafka's
+// API checks it later.
 func (n Need) Later() Need {
 	n.later = true
 	return n
 }
 
-// Needing returns the route with further needs.
+// Needing returns the route with additional required permissions.
 func (r Route) Needing(needs ...Need) Route {
 	r.Needs = slices.Concat(r.Needs, needs)
 	return r
@@ -83,7 +85,8 @@ func (r *Request) lacks(route *Route, need Need) error {
 	return r.Client.Require(need.operation, resource, name)
 }
 
-// guard checks the route's needs for a field of the body, or with "" those of all its requests.
+// guard checks the permissions that the route requires for one field of the body. With the field
+// "", it checks those that all requests to the route require.
 func (r *Request) guard(field string) error {
 	for _, need := range r.route.Needs {
 		if need.field == field && !need.later {
@@ -144,11 +147,11 @@ func (s *Server) permissionsRoute() Route {
 type trial struct {
 	asker    *Request
 	admitted map[admission]admitted // checking a certificate for each request would be slow
-	fields   []string               // of the request that is being tried
+	fields   []string               // the fields of the request whose permissions are being checked
 	result   error
 }
 
-// admission has all that the admission of a client depends on in a route.
+// admission holds the properties of a route that decide whether a client is admitted to it.
 type admission struct {
 	access    Access
 	purpose   string
@@ -178,7 +181,7 @@ func (n *Node) trialMux() *http.ServeMux {
 	return mux
 }
 
-// try returns the refusal of "METHOD PATH FIELD...", or nil.
+// try checks a request that is written as "METHOD PATH FIELD...", and returns its refusal, or nil.
 func (t *trial) try(request string) error {
 	words := strings.Fields(request)
 	if len(words) < 2 || !strings.HasPrefix(words[1], "/") {

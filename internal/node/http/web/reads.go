@@ -56,8 +56,8 @@ func (n *Node) guarded(mux *http.ServeMux, own map[string]bool) http.Handler {
 	})
 }
 
-// describer returns a refusal unless the client may describe the cluster, and ends a read when the
-// client loses that permission.
+// describer returns a refusal unless the client may describe the cluster, and cancels a running
+// read if the client later loses that permission.
 func (n *Node) describer(r *http.Request, identify func(*http.Request) (*login, error)) error {
 	who, err := identify(r)
 	if err != nil {
@@ -190,7 +190,8 @@ func (s *Server) hasLogins() bool {
 	return len(s.opts.Passwords) > 0 || len(s.opts.Issuers) > 0 || s.hasAdministrators()
 }
 
-// reader returns the login of a request, which it checks only once.
+// reader returns the login of a request. It checks the credentials on the first call, and caches
+// the result.
 func (s *Server) reader(r *http.Request) (*login, error) {
 	caller := callerOf(r)
 	if caller.login != nil || caller.failed != nil {
@@ -265,7 +266,7 @@ func (s *Server) kafkaLogin(r *http.Request, purpose string) (*login, error) {
 	case hasCredentials(r):
 		return s.reader(r)
 	case s.admitsAnonymous(r):
-		return anonymousLogin(), s.foreignHost(r) // not only on loopback, because the response has more than metadata
+		return anonymousLogin(), s.foreignHost(r) // check the host on every listener, not only loopback: the response has more than metadata
 	case !s.hasLogins() && !s.opts.AuthorizeLoopback:
 		cause = ", because no Kafka listener admits this client without one: change the key kafka, or set http.admin.tokens"
 	}
@@ -316,15 +317,15 @@ const consoleListener = "console"
 // context, where no client can set it. Only the request's goroutine changes it.
 type caller struct {
 	via       via
-	visitor   bool   // of the console, on this node or on the node that has forwarded the request
+	visitor   bool   // the client uses the console, on this node or on the one that forwarded the request
 	login     *login // nil until credentials have been checked, and for anonymous clients
 	failed    error  // why the credentials were refused
-	proxied   bool   // the browser seems to use a proxy; only via the console
+	proxied   bool   // the browser seems to use a proxy; set only for console requests
 	unchecked bool   // the node shows all metadata to the client, whatever its ACLs are
 	describes bool   // the client may describe the cluster
 	limited   bool   // the client may not describe the cluster, here or on the node that has forwarded the request
 
-	ctx context.Context // of a read; nil for other requests
+	ctx context.Context // the context of a read request; nil for other requests
 	end context.CancelFunc
 }
 
@@ -339,7 +340,7 @@ func callerIn(ctx context.Context) *caller {
 	return &caller{} // a request to a CustomAPI
 }
 
-// as returns ctx for a request that does not come from the listener.
+// as returns a context with the given caller, for a request that does not come from the listener.
 func as(ctx context.Context, c caller) context.Context {
 	return context.WithValue(ctx, callerKey{}, &c)
 }
@@ -362,7 +363,7 @@ func withCaller(r *http.Request) (*http.Request, context.CancelFunc) {
 // accessCheck is the interval at which the access of a stream's client is checked again.
 const accessCheck = time.Second
 
-// while ends the context of a read soon after permitted has become false.
+// while cancels the context of a read request soon after permitted begins to return false.
 func (c *caller) while(permitted func() bool) {
 	if c.ctx == nil {
 		return

@@ -26,10 +26,10 @@ type Refusal struct {
 	Problem api.Problem
 	cause   error // why another node has not responded; nil for other refusals
 
-	retryAfter time.Duration // only for too many failed logins
+	retryAfter time.Duration // set only after too many failed logins
 
 	// Only for refusals with status 401 or 403:
-	foreign bool           // the request may be from a web page
+	foreign bool           // the request may come from a page of another web site
 	Audited bool           // already written to the audit log as a failed login
 	event   auditlog.Event // the principal and the missing permission, if any
 }
@@ -57,8 +57,8 @@ func Errorf(status int, format string, args ...any) *Refusal {
 	return &Refusal{Status: status, Problem: api.Problem{Error: fmt.Errorf(format, args...).Error()}}
 }
 
-// WithoutCode returns the refusal for an error with only its status and text; nil for nil. The
-// errors of the oldest routes have no other fields.
+// WithoutCode converts an error to a refusal that has only a status and a text, as the oldest
+// routes return it. It returns nil for nil.
 func WithoutCode(err error) error {
 	if err == nil {
 		return nil
@@ -175,8 +175,8 @@ func Clip(text string) string { return text[:min(len(text), loggedMax)] }
 // ErrStarting is the error of a node that does not serve yet.
 var ErrStarting = errors.New("the node is starting")
 
-// Starting returns why a node with open metadata does not serve yet. That can last: a node needs a
-// controller to start.
+// Starting returns why a node has opened its metadata but does not serve yet. This state can last
+// long, because a node needs a controller to start.
 func (n *Node) Starting() error {
 	if cause := n.NoController(); cause != "" {
 		return fmt.Errorf("%w; %s", ErrStarting, cause)
@@ -210,8 +210,8 @@ func (n *Node) explainTimeout(err error, dryRun bool) error {
 	return &refused
 }
 
-// Quorum returns the brokers that commit the metadata, and the brokers that only receive the
-// metadata, both sorted.
+// Quorum returns the voters, which commit the metadata, and the other brokers, which only receive
+// them. Both lists are sorted.
 func Quorum(img *metadata.Image, self kafka.BrokerID) (voters, learners []kafka.BrokerID) {
 	voters = lists.Map(img.Voters(), func(v metadata.Voter) kafka.BrokerID { return v.ID })
 	if len(voters) == 0 { // a single node records no voters

@@ -24,7 +24,7 @@ type Request struct {
 	*http.Request
 	W      http.ResponseWriter
 	Client Client
-	Status int // of the response if the handler succeeds; 200 unless the handler sets it
+	Status int // the response's HTTP status if the handler succeeds; 200 by default
 	// DescribesCluster says that the client may read the state of the nodes. It is set only for
 	// [Filtered] routes.
 	DescribesCluster bool
@@ -37,12 +37,14 @@ type Request struct {
 	route *Route
 }
 
-// RestartDeadline gives the client the full time to read what is written next.
+// RestartDeadline restarts the write deadline, so that the client has the full time to read what is
+// written next.
 func (r *Request) RestartDeadline() {
 	_ = http.NewResponseController(r.W).SetWriteDeadline(time.Now().Add(r.node.server.answerMax))
 }
 
-// ClearDeadlines lets a handler run for longer than the time in which a request must arrive.
+// ClearDeadlines removes the connection's deadlines, so that a handler can run for longer than the
+// read timeout.
 func (r *Request) ClearDeadlines() {
 	control := http.NewResponseController(r.W)
 	_ = control.SetReadDeadline(time.Time{}) // a read deadline would end the request's context
@@ -53,7 +55,7 @@ func (r *Request) ClearDeadlines() {
 // not ask further nodes.
 func (r *Request) Forwarded() bool { return callerOf(r.Request).via == viaPeer }
 
-// While ends the context of a read soon after permitted has become false.
+// While cancels the context of a read request soon after permitted begins to return false.
 func (r *Request) While(permitted func() bool) { callerOf(r.Request).while(permitted) }
 
 // MayRead returns a refusal unless the client has a permission, or the node does not check its
@@ -149,7 +151,8 @@ type Query struct {
 	Err error
 }
 
-// Number returns a parameter between least and most, or absent if it is not given.
+// Number returns an integer parameter, which must be between least and most. If the parameter is
+// missing, it returns the argument absent.
 func (q *Query) Number(name string, absent, least, most int) int {
 	if q.Get(name) == "" {
 		return absent
@@ -161,7 +164,7 @@ func (q *Query) Number(name string, absent, least, most int) int {
 	return n
 }
 
-// Flag returns a boolean parameter, or absent if it is not given.
+// Flag returns a boolean parameter. If the parameter is missing, it returns the argument absent.
 func (q *Query) Flag(name string, absent bool) bool {
 	text := cmp.Or(q.Get(name), strconv.FormatBool(absent))
 	if q.Err == nil && text != "true" && text != "false" {

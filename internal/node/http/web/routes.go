@@ -46,11 +46,12 @@ type Route struct {
 	// reports unknown paths.
 	Pattern string
 	Access  Access
-	// Purpose names the request in the refusal of an anonymous client; only with KafkaLogin.
+	// Purpose describes the request in the error that an anonymous client gets. It is used only
+	// with KafkaLogin.
 	Purpose string
 	Stage   Stage
 	Pool    Pool   // zero for a handler that limits its requests itself
-	Needs   []Need // see [Route.Needing]
+	Needs   []Need // the permissions that the route requires
 	Handle  Handler
 
 	logged bool // refusals go to the node's log
@@ -82,8 +83,8 @@ type Stage int
 
 const (
 	Complete     Stage = iota // all fields of the Node and of the features are set
-	MetadataOpen              // only NodeID and Metadata may be set
-	Listening                 // nothing may be set
+	MetadataOpen              // only Node.NodeID and Node.Metadata can be relied on
+	Listening                 // no field of the Node can be relied on yet
 )
 
 // Read returns a route that needs the permission DESCRIBE on the cluster.
@@ -94,7 +95,7 @@ func Filtered(pattern string, h Handler) Route {
 	return Route{Pattern: pattern, Access: PerResource, Pool: Reads, Handle: h}
 }
 
-// Early returns the route with the stage MetadataOpen.
+// Early returns a copy of the route that already works during startup, once the metadata are open.
 func (r Route) Early() Route {
 	r.Stage = MetadataOpen
 	return r
@@ -162,8 +163,8 @@ func (n *Node) handlerOf(route Route) http.HandlerFunc {
 	return s.inTime(h)
 }
 
-// admit returns the login of a route's client, or its refusal. The routes for metadata have checked
-// theirs before; see reads.go.
+// admit returns the login of a route's client, or its refusal. Routes that read metadata have
+// already checked their client; see reads.go.
 func (s *Server) admit(r *http.Request, route *Route) (*login, error) {
 	switch route.Access {
 	case KafkaLogin:

@@ -59,7 +59,7 @@ type Options struct {
 	// ClientCertificates lets a client certificate that TLS has verified authorize changes.
 	ClientCertificates bool
 	PrincipalRules     config.PrincipalRules // map client certificates to principals
-	// AuthorizeReads makes clients on other hosts need DESCRIBE on the cluster to read
+	// If AuthorizeReads is set, clients on other hosts need DESCRIBE on the cluster to read
 	// anything but the node's health.
 	AuthorizeReads bool
 	// AuthorizeLoopback extends AuthorizeReads to clients on this machine, which may be proxies.
@@ -70,7 +70,8 @@ type Options struct {
 	KafkaAdmits func(local bool) bool
 	// LoginFailures is the limit of failed logins of an address in a minute; 0 for none.
 	LoginFailures int
-	// Names are the names of this machine that requests without credentials may have as their host.
+	// Names are this machine's host names. A request without credentials may have one of them in
+	// its Host header.
 	Names []string
 	// ReadsAnonymously reports whether clients at an address may read records without
 	// authentication; nil means that no client may.
@@ -81,7 +82,8 @@ type Options struct {
 	PublicURL *url.URL
 	// Passwords check the passwords of the Kafka listeners' users.
 	Passwords []*auth.Authenticator
-	// PasswordsOnlyRead says that no Kafka listener accepts passwords, although there may be users.
+	// PasswordsOnlyRead allows a login with a password to read, but not to make changes. It is set
+	// if no Kafka listener accepts passwords, although there may be users.
 	PasswordsOnlyRead bool
 	// Issuers check the OAuth tokens of the Kafka listeners' clients.
 	Issuers []*auth.Authenticator
@@ -92,7 +94,8 @@ type Options struct {
 	// VerifyClient checks the certificate of an open connection against the current authorities. It
 	// is required for TLS with client certificates.
 	VerifyClient func(chain []*x509.Certificate) error
-	// Ready returns why the node does not serve Kafka clients; nil while it does.
+	// Ready returns nil while the node serves Kafka clients, and otherwise an error that says why
+	// it does not.
 	Ready func() error
 	// InSync is like Ready, but also requires that the node's replicas have caught up since its
 	// start.
@@ -110,7 +113,7 @@ type Server struct {
 	loopback bool // only this machine reaches the listener
 	http     *http.Server
 	running  service.Group
-	closing  context.Context // set by Run; ends with Shutdown, and event streams end with it
+	closing  context.Context // set by Run; canceled by Shutdown, which ends the event streams
 	origins  *http.CrossOriginProtection
 
 	pools     sync.Map      // the slots of each Pool
@@ -221,7 +224,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) { s.http.Hand
 // never changes, so handlers read it without a lock. [Route.Stage] says which one a route needs.
 type Node struct {
 	NodeID   kafka.BrokerID
-	Memory   memory.Limit // lowers the limits of records in progress
+	Memory   memory.Limit // lowers the memory limits for reading and writing records
 	Metadata Metadata     // nil until the metadata are open
 
 	// The following are nil until the node has started all its services.
@@ -229,14 +232,15 @@ type Node struct {
 	Listener *listener.Server
 	Calls    *inproc.Node
 	Now      func() time.Time
-	// PeerOnly has the responses to paths that only other nodes can request.
+	// PeerOnly maps the paths that only other nodes can request to the functions that compute their
+	// responses.
 	PeerOnly map[string]func() any
 
 	// Set by Attach:
 	server   *Server
 	features []Feature
 	routes   func() http.Handler   // builds the mux at the first request
-	trials   func() *http.ServeMux // the same for GET /v1/permissions
+	trials   func() *http.ServeMux // like routes, but builds the mux that GET /v1/permissions uses
 }
 
 // Metadata is a *[controller.Controller]. Its methods do not block.
@@ -387,7 +391,7 @@ func probe(w http.ResponseWriter, fine string, checks ...func() error) {
 	_, _ = fmt.Fprintln(w, fine)
 }
 
-// profile limits the duration and the number of profiles.
+// profile wraps a pprof handler, and limits the duration and the number of concurrent profiles.
 func (s *Server) profile(h http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if given := r.FormValue("seconds"); given != "" {

@@ -26,7 +26,8 @@ const (
 	sessionMaxBytes = 4000           // browsers drop a larger cookie
 )
 
-// withConsole serves the console beside the routes, which the console calls as its visitors.
+// withConsole serves the console in addition to the API's routes. The console calls those routes
+// with the identity of its visitor.
 func (s *Server) withConsole(routes http.Handler) http.Handler {
 	pages := s.inTime(console.New(visitors{s, routes}, s.opts.Version).ServeHTTP)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -143,8 +144,8 @@ func (n visitors) Login(r *http.Request, user, secret string) (string, error) {
 	return session, err
 }
 
-// resume returns the login of a session, or why it has ended. It returns neither after a logout,
-// and for the cookie of another cluster.
+// resume returns the login of a session, or the reason why the session has ended. Both are empty
+// after a logout, and for a cookie from another cluster.
 func (n visitors) resume(r *http.Request, session string) (*login, console.Ending) {
 	ticket, ok := auth.OpenTicket(n.opened().Metadata.Image(), session)
 	current := func() bool { return time.Now().Before(ticket.Expires) }
@@ -254,13 +255,13 @@ const (
 // because deleting the cookie in the browser would leave its copies valid.
 //
 // Any user can add entries by logging in and out, so a list has at most logoutsMax of them. Simply
-// dropping the oldest entry would revive its session. Instead, the next one gets the prefix
-// andOlder, and then also ends all tickets of the principal that expire before it. A user who logs
-// out that often may thus lose an old session, but never regains one.
+// dropping the oldest entry would revive its session. Instead, the next oldest entry gets the
+// prefix andOlder, and then also ends all tickets of the principal that expire before it. A user
+// who logs out that often may thus lose an old session, but never regains one.
 type logouts map[string]string
 
 func (l logouts) expiry(id string) int64 {
-	seconds, _ := strconv.ParseInt(l[id], 10, 64) // written by changes
+	seconds, _ := strconv.ParseInt(l[id], 10, 64) // the node wrote this value itself, so it parses
 	return seconds
 }
 
@@ -273,9 +274,9 @@ func (l logouts) end(t auth.Ticket) bool {
 	return false
 }
 
-// changes returns the changes to the list that log a ticket out; a nil value removes an entry. An
-// entry is removed only once it has expired or another entry covers it, so concurrent logouts do
-// not conflict.
+// changes returns the updates to the list that are needed to log a ticket out; a nil value removes
+// an entry. An entry is removed only once it has expired or another entry covers it, so concurrent
+// logouts do not conflict.
 func (l logouts) changes(t auth.Ticket, now time.Time) map[string]*string {
 	values := map[string]*string{t.ID: new(strconv.FormatInt(t.Expires.Unix(), 10))}
 	ids := slices.SortedFunc(maps.Keys(l), func(a, b string) int { return cmp.Or(cmp.Compare(l.expiry(a), l.expiry(b)), cmp.Compare(a, b)) })

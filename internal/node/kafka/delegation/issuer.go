@@ -21,7 +21,7 @@ import (
 // The limits of a token's size.
 const (
 	renewersMax   = 100
-	namesMaxBytes = 8 << 10 // of owner, requester and renewers together
+	namesMaxBytes = 8 << 10 // maximum size of the names of owner, requester and renewers together
 )
 
 // Issuer changes tokens for clients. Callers wait for current metadata first. Users are named
@@ -30,7 +30,7 @@ type Issuer struct {
 	Store  metadata.Store
 	Config config.Delegation
 	Clock  clock.Clock
-	Reason string // of the changes
+	Reason string // the reason that is recorded with each metadata change
 }
 
 // HMAC returns a token's HMAC; nil if the token was created with another secret.
@@ -47,13 +47,14 @@ func sign(secret config.Secret, id string) []byte {
 	return mac.Sum(nil)
 }
 
-// Create creates a token for the users in c. A lifetime of 0 or less means the longest one.
+// Create creates a delegation token with the owner, requester and renewers in c. A lifetime of 0 or
+// less means the maximum.
 func (i Issuer) Create(ctx context.Context, c metadata.CreateToken, lifetimeMillis int64) (*metadata.Token, error) {
 	t := &c.Token
 	if err := checkNames(t); err != nil {
 		return nil, err
 	}
-	t.ID = kafka.NewTopicID().String() // tokens have the same kind of ID
+	t.ID = kafka.NewTopicID().String() // token IDs have the same format as topic IDs
 	t.Digest = sha256.Sum256(sign(i.Config.Secret, t.ID))
 	t.IssueMillis = i.Clock.Now().UnixMilli()
 	t.MaxMillis = t.IssueMillis + atMost(lifetimeMillis, i.Config.MaxLifetime)
@@ -72,7 +73,8 @@ func checkNames(t *metadata.Token) error {
 	return nil
 }
 
-// atMost returns a client's period in milliseconds, in which 0 or less stands for the limit.
+// atMost caps a period that a client has requested, in milliseconds, at the limit. A period of 0 or
+// less means the limit.
 func atMost(millis int64, limit time.Duration) int64 {
 	if millis <= 0 {
 		return limit.Milliseconds()
@@ -85,16 +87,17 @@ func (i Issuer) Find(mac []byte) *metadata.Token {
 	return i.Store.Image().TokenByDigest(sha256.Sum256(mac))
 }
 
-// Renew lets a token expire after a period, at most the configured one, and returns the expiry.
+// Renew sets a token to expire after the given period, capped at the configured one, and returns
+// the new expiry.
 func (i Issuer) Renew(ctx context.Context, t *metadata.Token, user string, periodMillis int64) (int64, error) {
-	if t.Expired(i.Clock.Now()) { // Kafka checks this before the user here, and after it in Expire
+	if t.Expired(i.Clock.Now()) { // Kafka checks expiry before the user in Renew, but after the user in Expire
 		return 0, kafka.ErrDelegationTokenExpired
 	}
 	return i.Expire(ctx, t, user, atMost(periodMillis, i.Config.RenewPeriod))
 }
 
-// Expire lets a token expire after a period, and returns the expiry. As in Kafka, only the token's
-// lifetime limits the period. A negative period removes the token.
+// Expire sets a token to expire after the given period, and returns the new expiry. As in Kafka,
+// only the token's lifetime limits the period. A negative period removes the token.
 func (i Issuer) Expire(ctx context.Context, t *metadata.Token, user string, periodMillis int64) (int64, error) {
 	if !t.RenewableBy(user) {
 		return 0, kafka.ErrDelegationTokenOwnerMismatch

@@ -10,9 +10,9 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// access decides what the client of a request may do. The read side captures the principal and the
-// ACLs, so that the whole request is checked against one version of the metadata. The zero value
-// allows everything: there is no access control.
+// access decides what the client of a request may do. The principal and the ACLs are captured when
+// the request is read, so that the whole request is checked against one version of the metadata.
+// The zero value allows everything: there is no access control.
 type access struct {
 	by        *acl.Authorizer
 	acls      *acl.Set

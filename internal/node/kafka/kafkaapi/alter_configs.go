@@ -72,7 +72,7 @@ func (h *Handlers) changeConfigs(ctx context.Context, r *Request, changes []conf
 		c := &changes[i]
 		c.h, c.access, c.validateOnly, c.reason = h, &r.access, validateOnly, reason(r, api)
 		if c.changesSuperUsers() || c.changesAddresses() {
-			c.principal, errs[i] = r.access.principal, r.access.checkCluster(acl.Alter) // as for ACLs and passwords
+			c.principal, errs[i] = r.access.principal, r.access.checkCluster(acl.Alter) // needs the same permission as changing ACLs or passwords
 		}
 		if errs[i] == nil {
 			errs[i] = r.access.checkConfig(acl.AlterConfigs, c.key.kind, c.key.name)
@@ -119,8 +119,8 @@ func (h *Handlers) RefreshConfig() error {
 	return nil
 }
 
-// alterList appends the operation's elements that the list lacks, or removes the elements that the
-// list has. A list that is not set starts as the key's default.
+// alterList applies an APPEND or SUBTRACT operation to a list value; APPEND adds no duplicates. A
+// list that is not set starts as the key's default.
 func alterList(k *config.Key, current map[string]string, o configOperation) string {
 	value, ok := current[o.name]
 	if !ok && k != nil {
@@ -156,14 +156,15 @@ func checkAdvertised(img *metadata.Image, broker, value string) error {
 	if b == nil || len(b.Endpoints) == 0 {
 		return fmt.Errorf("broker %s has not registered its listeners yet", broker)
 	}
-	if name := metadata.BrokerConfig(b.ID).Name; name != broker { // as 01, whose value no node would read
+	if name := metadata.BrokerConfig(b.ID).Name; name != broker { // refuse a spelling such as 01: no node would read its settings
 		return fmt.Errorf("name the broker %s, not %s", name, broker)
 	}
 	listeners := lists.Map(b.Endpoints, func(e metadata.Endpoint) string { return e.Listener })
 	return config.CheckAdvertised(value, listeners)
 }
 
-// withAdvertisedSource marks the advertised addresses among the entries if a client has set them.
+// withAdvertisedSource reports advertised.listeners as a dynamic broker setting if it was set
+// through the API.
 func (h *Handlers) withAdvertisedSource(img *metadata.Image, entries []config.Entry) []config.Entry {
 	value, set := img.Config(h.thisBroker())[config.AdvertisedKey]
 	for i := range entries {

@@ -35,8 +35,8 @@ type Request struct {
 	// server then releases the request's memory as soon as the handler returns: a JoinGroup waits
 	// for the requests of all other members, which need memory, too.
 	Detached bool
-	// Stored may be set by a handler that keeps Body, but needs nothing that points into the frame.
-	// The next frame of the connection can then use the same memory.
+	// Stored may be set by a handler that keeps Body, but no longer uses any part of it that points
+	// into the frame. The next frame of the connection can then use the same memory.
 	Stored bool
 
 	// Mutate may be set by the server. It charges the client for created or deleted partitions, and
@@ -62,7 +62,7 @@ type Request struct {
 
 	access  access
 	created []string // topics that a Metadata or StreamsGroupHeartbeat request has created
-	changed string   // for the audit log: a change that Body does not tell
+	changed string   // for the audit log: describes a change that Body does not show
 	produce *produce // reused by the next Produce request
 }
 
@@ -98,7 +98,7 @@ type Conn struct {
 	ID              uint64
 	Listener        string     // name from the configuration, such as "127.0.0.1:9092"
 	Local           Address    // the address that the client dialled, if it can be determined
-	Remote          netip.Addr // the client
+	Remote          netip.Addr // the client's address
 	RemotePort      uint16
 	TLS             bool
 	SoftwareName    string // from ApiVersions (KIP-511)
@@ -113,7 +113,7 @@ type Conn struct {
 	deferredProduces atomic.Int32
 	// drain is the connection's state for pacing backlog reads; see giveWay. Only replies use it.
 	drain drain
-	// alive is the result of lifetime. Only replies and End use it.
+	// alive is the context that Conn.lifetime returns. Only replies and End use it.
 	alive context.Context
 	end   context.CancelFunc
 }

@@ -19,8 +19,8 @@ var asks = map[int16][]Ask{
 	14: {{acl.Read, acl.Group}},
 	15: {{acl.Describe, acl.Group}},
 	16: {{acl.Describe, acl.Group}, {acl.Describe, acl.Cluster}},
-	17: {}, // authentication
-	18: {}, // before authentication
+	17: {}, // SaslHandshake is part of authentication
+	18: {}, // ApiVersions precedes authentication
 	19: {{acl.Create, acl.Topic}, {acl.Create, acl.Cluster}, {acl.DescribeConfigs, acl.Topic}, {acl.Describe, acl.Topic}},
 	20: {{acl.Describe, acl.Topic}, {acl.Delete, acl.Topic}, {acl.Delete, acl.Cluster}},
 	21: {{acl.Delete, acl.Topic}},
@@ -35,12 +35,13 @@ var asks = map[int16][]Ask{
 	30: {{acl.Alter, acl.Cluster}},
 	31: {{acl.Alter, acl.Cluster}},
 	32: {{acl.DescribeConfigs, acl.Topic}, {acl.DescribeConfigs, acl.Group}, {acl.DescribeConfigs, acl.Cluster}},
-	// Describe is for a dead-letter topic, Alter for super.users and advertised.listeners
+	// Describe is needed to set a dead-letter topic, and Alter to set super.users or
+	// advertised.listeners.
 	33: {{acl.AlterConfigs, acl.Topic}, {acl.AlterConfigs, acl.Group}, {acl.Describe, acl.Topic},
 		{acl.AlterConfigs, acl.Cluster}, {acl.Alter, acl.Cluster}},
 	34: {{acl.Alter, acl.Cluster}},
 	35: {{acl.Describe, acl.Cluster}},
-	36: {}, // authentication
+	36: {}, // SaslAuthenticate is part of authentication
 	37: {{acl.Alter, acl.Topic}},
 	38: {{acl.CreateTokens, acl.User}},
 	39: {}, // the token names who may change it
@@ -48,7 +49,7 @@ var asks = map[int16][]Ask{
 	41: {{acl.Describe, acl.DelegationToken}, {acl.DescribeTokens, acl.User}},
 	42: {{acl.Delete, acl.Group}},
 	43: {{acl.Alter, acl.Cluster}},
-	// Alter on the cluster is for super.users and advertised.listeners
+	// Alter on the cluster is needed to set super.users or advertised.listeners.
 	44: {{acl.AlterConfigs, acl.Topic}, {acl.AlterConfigs, acl.Group}, {acl.Describe, acl.Topic},
 		{acl.AlterConfigs, acl.Cluster}, {acl.Alter, acl.Cluster}},
 	45: {{acl.Alter, acl.Cluster}},
@@ -67,7 +68,7 @@ var asks = map[int16][]Ask{
 	66: {{acl.Describe, acl.TransactionalID}},
 	68: {{acl.Read, acl.Group}, {acl.Describe, acl.Topic}},
 	69: {{acl.Describe, acl.Group}, {acl.Describe, acl.Topic}},
-	71: {}, // a client's own metrics
+	71: {}, // a client asks only about its own metrics
 	72: {},
 	74: {{acl.DescribeConfigs, acl.Cluster}},
 	75: {{acl.Describe, acl.Topic}},

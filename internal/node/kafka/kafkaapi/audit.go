@@ -31,7 +31,7 @@ type denial struct {
 func (h *Handlers) audited(ctx context.Context, k *Key, r *Request) Reply {
 	denied := &denial{}
 	r.access.denied = denied
-	changes := changesOf(r.Body) // before the handler, which rewrites the request for a fork
+	changes := changesOf(r.Body) // call this before the handler, which rewrites a request that creates a fork
 	reply := k.handle(h, ctx, r)
 	return func(ctx context.Context) Response {
 		resp := reply(ctx)

@@ -17,8 +17,8 @@ import (
 // not exist.
 const barrierMillis = 2000
 
-// barriers records the last failed barrier. Without a controller, a connection full of requests
-// that each need a barrier would otherwise wait for every barrier to time out.
+// barriers records when a metadata barrier last failed. Without a controller, a connection full of
+// requests that each need a barrier would otherwise wait for every barrier to time out.
 type barriers struct {
 	mu     sync.Mutex
 	failed time.Time
@@ -186,7 +186,8 @@ func (h *Handlers) waitApplied(ctx context.Context) error {
 	return nil
 }
 
-// reason returns the cause of a change, which the metadata stores.
+// reason describes the request that causes a change. The text is stored with the change in the
+// metadata.
 func reason(r *Request, api string) string {
 	return fmt.Sprintf("%s from client %q", api, r.ClientID)
 }

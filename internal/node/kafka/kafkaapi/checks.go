@@ -50,7 +50,7 @@ func (p *produce) takeCheck() {
 // producer. Any node can answer it; see RefusedTransactionalID.
 func CheckTransactionalID(id string, timeout time.Duration) *kmsg.InitProducerIDRequest {
 	req := kmsg.NewPtrInitProducerIDRequest()
-	req.TransactionalID, req.TransactionTimeoutMillis = &id, 0 // which an earlier release refuses last
+	req.TransactionalID, req.TransactionTimeoutMillis = &id, 0 // an earlier release refuses timeout 0, but only after its other checks
 	req.UnknownTags.Set(checkTag, binary.BigEndian.AppendUint32(nil, uint32(timeout.Milliseconds())))
 	return req
 }
@@ -64,7 +64,7 @@ func RefusedTransactionalID(resp *kmsg.InitProducerIDResponse) int16 {
 	return resp.ErrorCode
 }
 
-// checkedTimeout returns the timeout of CheckTransactionalID.
+// checkedTimeout returns the timeout in a dry-run request that CheckTransactionalID has built.
 func checkedTimeout(req *kmsg.InitProducerIDRequest) (millis int32, ok bool) {
 	if content, _ := tagged(&req.UnknownTags, checkTag); len(content) == 4 {
 		return int32(binary.BigEndian.Uint32(content)), true
@@ -89,7 +89,7 @@ func (h *Handlers) checkNewACLs(ctx context.Context, content []byte) error {
 	for i, rule := range cmd.Add {
 		cmd.Add[i] = rule.Canonical()
 	}
-	if err := h.changeACLs(ctx, metadata.ChangeACLs{}); err != nil { // passes all guards, and writes nothing
+	if err := h.changeACLs(ctx, metadata.ChangeACLs{}); err != nil { // an empty change runs the usual checks, and writes nothing
 		return err
 	}
 	_, err := decide.State{Image: h.Store.Image()}.Decide(cmd)

@@ -84,7 +84,7 @@ func (h *Handlers) updateFeatures(ctx context.Context, r *Request, req *kmsg.Upd
 	if err == nil {
 		err = h.raiseLevel(ctx, r, req)
 	}
-	if r.Version >= 2 || err != nil { // as in Kafka 4, an error is that of the whole request in all versions
+	if r.Version >= 2 || err != nil { // as in Kafka 4, any error fails the whole request, in all versions
 		resp.ErrorCode, resp.ErrorMessage = kafka.CodeOf(err), kafka.Message(err)
 		return
 	}
@@ -181,7 +181,7 @@ func (h *Handlers) describeQuorum(ctx context.Context, r *Request, req *kmsg.Des
 	}
 }
 
-// fillQuorum converts offsets to Kafka's, which are exclusive.
+// fillQuorum fills in the quorum's state. It converts offsets to Kafka's exclusive end offsets.
 func fillQuorum(row *kmsg.DescribeQuorumResponseTopicPartition, q metadata.Quorum) {
 	row.LeaderID, row.LeaderEpoch, row.HighWatermark = int32(q.Leader), int32(q.Term), int64(q.Committed)+1
 	for _, m := range q.Members {

@@ -24,7 +24,8 @@ type view struct {
 	listener string
 	local    Address // the address that the client dialled
 
-	// self is this node, and lost the result of lostFollowers. They are set for Metadata responses.
+	// self is this node's ID, and lost is the result of lostFollowers. Both are set only for
+	// Metadata responses.
 	self kafka.BrokerID
 	lost map[kafka.BrokerID]bool
 }

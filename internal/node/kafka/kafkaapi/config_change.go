@@ -35,7 +35,7 @@ type configChange struct {
 	replace      bool
 	validateOnly bool
 	reason       string
-	principal    string // who changes the super users
+	principal    string // the requesting user; set if super users or advertised addresses change
 	access       *access
 
 	refused []refusal // the keys that the last attempt refused
@@ -297,7 +297,7 @@ func (c *configChange) checkResource() error {
 			return nil
 		}
 		return c.h.checkBrokerName(name)
-	case kmsg.ConfigResourceTypeGroupConfig: // need not exist, as in Kafka
+	case kmsg.ConfigResourceTypeGroupConfig: // as in Kafka, the group need not exist
 		if name == "" {
 			return kafka.ErrInvalidRequest.With("the group name is empty; set defaults for all groups on brokers")
 		}

@@ -39,7 +39,8 @@ func (h *Handlers) consumerGroupHeartbeat(_ context.Context, r *Request) Reply {
 	}
 }
 
-// topicPermissions returns which topics the client may match with a regular expression.
+// topicPermissions returns a check of which topics the client's subscription by regular expression
+// may match.
 func (a *access) topicPermissions() group.Permissions {
 	if a.by == nil {
 		return group.Permissions{}

@@ -43,7 +43,7 @@ func (h *Handlers) createTopics(ctx context.Context, r *Request, req *kmsg.Creat
 	for i := range req.Topics {
 		t := &req.Topics[i]
 		if count[t.Topic] == 0 {
-			continue // reported already
+			continue // this topic already has its error in the response
 		}
 		rt := kmsg.NewCreateTopicsResponseTopic()
 		rt.Topic, rt.NumPartitions, rt.ReplicationFactor = t.Topic, -1, -1
@@ -297,7 +297,7 @@ func (h *Handlers) createPartitions(ctx context.Context, r *Request, req *kmsg.C
 	for i := range req.Topics {
 		t := &req.Topics[i]
 		if count[t.Topic] == 0 {
-			continue // reported already
+			continue // this topic already has its error in the response
 		}
 		var err error
 		if count[t.Topic] > 1 {

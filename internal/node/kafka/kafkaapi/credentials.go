@@ -123,7 +123,7 @@ func (h *Handlers) changeCredentials(ctx context.Context, r *Request, cmd *metad
 	for _, c := range all {
 		n := count[key(c)]
 		if n == 0 {
-			continue // reported already
+			continue // this user already has an error
 		}
 		err := refused
 		if err == nil && n > 1 {

@@ -58,7 +58,7 @@ func (c *configChange) checkDeadLetterTopic(img *metadata.Image, current, next m
 	if name == "" || name == deadLetterTopic(current) {
 		return nil
 	}
-	if err := c.access.check(acl.Describe, acl.Topic, name); err != nil { // the result shows whether it exists
+	if err := c.access.check(acl.Describe, acl.Topic, name); err != nil { // the result would reveal whether the topic exists
 		return err
 	}
 	var overrides map[string]string
@@ -72,7 +72,7 @@ func (c *configChange) checkDeadLetterTopic(img *metadata.Image, current, next m
 	return nil
 }
 
-// setBy returns the value of setByEntry after a change; empty for none.
+// setBy returns the value that the hidden entry setByEntry has after the change; empty for none.
 func (c *configChange) setBy(current, next map[string]string) string {
 	switch {
 	case deadLetterTopic(next) == "":

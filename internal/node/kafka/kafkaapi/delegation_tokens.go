@@ -94,7 +94,7 @@ func (h *Handlers) createDelegationToken(ctx context.Context, r *Request,
 
 func (h *Handlers) createToken(ctx context.Context, r *Request, names metadata.Token, lifetimeMillis int64) (*metadata.Token, error) {
 	issuer, err := h.issuer(ctx, r)
-	salts := h.Store.Image().Salts(names.Requester) // read first, so that they are not newer than the login
+	salts := h.Store.Image().Salts(names.Requester) // read the salts first, so that they are not newer than the login that is checked
 	if err = cmp.Or(err, r.Conn.Login.CheckDelegation(), auth.CheckOwner(names.Owner)); err != nil {
 		return nil, err
 	}
@@ -117,7 +117,7 @@ func (h *Handlers) expireDelegationToken(ctx context.Context, r *Request,
 	resp.ExpiryTimestamp, resp.ErrorCode = expiry, h.tokenCode(r, err)
 }
 
-// expiryChange is the type of the methods Issuer.Renew and Issuer.Expire.
+// expiryChange is the common signature of the methods Issuer.Renew and Issuer.Expire.
 type expiryChange func(delegation.Issuer, context.Context, *metadata.Token, string, int64) (int64, error)
 
 func (h *Handlers) changeExpiry(ctx context.Context, r *Request, mac []byte, periodMillis int64, change expiryChange) (int64, error) {

@@ -85,13 +85,13 @@ func (d *deletion) find(img *metadata.Image) *metadata.Topic {
 	case d.name == nil:
 		return img.TopicByID(d.id)
 	case d.purge:
-		topic, _ := undo.Purged(img, *d.name) // see ambiguous
+		topic, _ := undo.Purged(img, *d.name) // deletion.ambiguous reports the error
 		return topic
 	}
 	return img.Topic(*d.name)
 }
 
-// ambiguous returns the error for a purge of a name that several topics have had.
+// ambiguous returns an error if a purge gives a name that has belonged to several topics.
 func (d *deletion) ambiguous(img *metadata.Image) (err error) {
 	if d.purge && d.name != nil {
 		_, err = undo.Purged(img, *d.name)
@@ -166,7 +166,7 @@ func (h *Handlers) resolveDeletions(ctx context.Context, a *access, topics []del
 			d.err = kafka.ErrInvalidRequest.With("topic %s has both a name and an ID; send one of them", *d.name)
 		case d.name != nil && names[*d.name] != 1:
 			if names[*d.name] == 0 {
-				continue // reported already
+				continue // this topic already has its entry in the response
 			}
 			d.err = kafka.ErrInvalidRequest.With("duplicate topic %s (%d times)", *d.name, names[*d.name])
 			names[*d.name] = 0
@@ -179,7 +179,7 @@ func (h *Handlers) resolveDeletions(ctx context.Context, a *access, topics []del
 		default:
 			topic := d.find(img)
 			switch {
-			case d.name != nil && (topic == nil || topic.Name == *d.name) && !visible(*d.name): // otherwise the name is an ID
+			case d.name != nil && (topic == nil || topic.Name == *d.name) && !visible(*d.name): // if the names differ, the client has given a topic ID as the name
 				d.err = a.refusal(acl.Describe, acl.Topic, *d.name)
 			case topic == nil:
 				d.err = d.missing(barrier.err)
@@ -266,7 +266,7 @@ func (h *Handlers) deleteOne(ctx context.Context, id kafka.TopicID) error {
 	})
 }
 
-// repeat runs a command until its outcome is known or ctx ends.
+// repeat runs a controller command again and again until its outcome is known or ctx ends.
 func (h *Handlers) repeat(ctx context.Context, command func() error) error {
 	for {
 		err := command()

@@ -140,7 +140,7 @@ func (h *Handlers) configEntries(img *metadata.Image, conn *Conn, resource *kmsg
 		return entries, nil
 	case kmsg.ConfigResourceTypeBrokerLogger:
 		return h.loggerEntries(name)
-	case kmsg.ConfigResourceTypeClientMetrics: // need not exist, as in Kafka
+	case kmsg.ConfigResourceTypeClientMetrics: // as in Kafka, the subscription need not exist
 		if name == "" {
 			return nil, kafka.ErrInvalidRequest.With("the name of the client metrics subscription is empty")
 		}

@@ -113,7 +113,7 @@ func (e *elections) needed(p *metadata.Partition) bool {
 func (e *elections) run(ctx context.Context) {
 	var barrier barrierOnce
 	exists := func(one election) bool { return e.find(one) != nil }
-	if slices.ContainsFunc(e.list, func(one election) bool { return !exists(one) }) { // perhaps created through another node
+	if slices.ContainsFunc(e.list, func(one election) bool { return !exists(one) }) { // the topic may just have been created through another node
 		_ = barrier.wait(ctx, e.h)
 	}
 	concurrently(len(e.list), func(i int) {

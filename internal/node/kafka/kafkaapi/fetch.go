@@ -50,7 +50,7 @@ type fetch struct {
 	req     *fetchRequest
 	config  *config.Config
 	began   time.Time
-	session *fetchSession // of an incremental fetch
+	session *fetchSession // the session of an incremental fetch
 	create  bool          // a session was requested
 	entries []fetchEntry
 	nodes   []nodeEndpoint
@@ -59,7 +59,7 @@ type fetch struct {
 	worked  *time.Duration  // accumulates the request's working time without waits; may be nil
 	wake    chan<- struct{} // signalled when records from the bucket have arrived; nil before the fetch waits
 
-	tellsPending bool // see Request.TellsPending
+	tellsPending bool // copied from Request.TellsPending
 }
 
 func (f *fetch) run(ctx context.Context, fetchable func(maxBytes int) int) Response {
@@ -179,8 +179,8 @@ func (f *fetch) resolve() {
 }
 
 // maybeStale reports whether an error may disappear once this node has applied all committed
-// metadata. That includes OFFSET_OUT_OF_RANGE: a replaced leader that does not know it yet lacks
-// the newest offsets, and the error would make the consumer skip or repeat records.
+// metadata. That includes OFFSET_OUT_OF_RANGE: a leader that has been replaced without knowing it
+// lacks the newest offsets, and the error would make the consumer skip or repeat records.
 func (f *fetch) maybeStale() bool {
 	for i := range f.entries {
 		e := &f.entries[i]
@@ -218,7 +218,7 @@ func (f *fetch) read(ctx context.Context) bool {
 			return false
 		}
 	}
-	if f.pending() { // as in Kafka, regardless of the client's maximum wait (KIP-1018)
+	if f.pending() { // wait for the bucket regardless of the client's maximum wait, as Kafka does (KIP-1018)
 		wait = f.config.RemoteFetchMaxWait
 	}
 	if enough || wait <= 0 || f.mustReturn() || f.recordsAreOld(wait) {

@@ -19,8 +19,8 @@ import (
 // producers write 80 MB/s, two consumers would get only 50 MB/s each. So each consumer may always
 // read twice as fast as the node is written, here 160 MB/s.
 const (
-	// backlogMin is the number of unread bytes, over all partitions of a fetch, from which it
-	// counts as reading a backlog.
+	// A fetch counts as reading a backlog if at least backlogMin bytes are unread in its partitions
+	// together.
 	backlogMin = 64 << 20
 	// backlogRate is the shared rate for each processor, in bytes per second.
 	backlogRate = 50e6
@@ -34,8 +34,8 @@ const (
 	// fetch.backlog.delay.max.ms.
 	backlogDelayMax = 500 * time.Millisecond
 
-	// writingMin is the rate, in bytes per second, from which producers count as active. A consumer
-	// does not reach it with its own commits.
+	// writingMin is the write rate, in bytes per second, above which producers count as active. A
+	// consumer's own offset commits do not reach it.
 	writingMin = 256 << 10
 	// writingWindow is the time over which the write rate is measured. After writingStale without a
 	// backlog fetch, the measurement and each connection's drain start over.
@@ -45,14 +45,14 @@ const (
 
 // backlogs limits the rate at which a node serves consumers that are far behind.
 type backlogs struct {
-	limiter pace.Limiter // in seconds
+	limiter pace.Limiter // its unit is seconds, not bytes
 	delayed atomic.Int64 // sum of the delays, in nanoseconds
 
 	mu struct {
 		sync.Mutex
 		at      time.Time // start of the window
-		written int64     // at that time
-		rate    float64   // in the last window, in bytes per second
+		written int64     // bytes written to the node's logs when the window started
+		rate    float64   // write rate in the last window, in bytes per second
 	}
 }
 
@@ -79,8 +79,8 @@ func (f *fetch) giveWay(ctx context.Context) bool {
 // each byte written. It counts bytes rather than a rate, so that a consumer that falls behind in a
 // burst of writes can make up for it afterwards.
 type drain struct {
-	at      time.Time // of the last fetch of a backlog
-	written int64     // to the node's logs at that time
+	at      time.Time // time of the last fetch of a backlog
+	written int64     // bytes written to the node's logs at that time
 	credit  float64   // in bytes; negative if the last response was sent ahead of the writes that cover it
 }
 

@@ -23,11 +23,11 @@ type fetchRequest struct {
 	minBytes     int
 	maxBytes     int
 	isolation    replica.Isolation
-	rack         string // of the client (from version 11)
+	rack         string // the client's rack (from version 11)
 	replicaID    int32  // -1 for a consumer, -2 for a debugging consumer, otherwise a Kafka broker
 	entries      []fetchEntry
 	forgotten    []fetchKey
-	principal    string // of the client; empty without access control
+	principal    string // the client's principal; empty without access control
 }
 
 // fetchEntry is one partition of a Fetch request and its result.
@@ -48,14 +48,14 @@ type fetchEntry struct {
 	aborted         []log.AbortedTransaction
 	withAborted     bool // the response has the list of aborted transactions, even if empty
 	diverging       *kafka.EpochOffset
-	leaderHint      kafka.BrokerID // KIP-951; NoLeader for none
+	leaderHint      kafka.BrokerID // the current leader to report (KIP-951); NoLeader for none
 	leaderEpoch     kafka.LeaderEpoch
-	readReplica     kafka.BrokerID // KIP-392; NoLeader for none
-	partitionCount  int32          // of the topic
+	readReplica     kafka.BrokerID // the preferred read replica (KIP-392); NoLeader for none
+	partitionCount  int32          // number of partitions in the topic
 	knownPartitions int32          // partitions that the client knows when its session starts; see newPartitions in fetch_session.go
 	records         replica.Records
-	next            kafka.Offset // after records
-	size            int          // of records, in bytes
+	next            kafka.Offset // the offset that follows the records
+	size            int          // size of the records, in bytes
 	full            bool         // data remains beyond maxBytes
 	more            bool         // data remains that only the next fetch can return
 	behind          int64        // bytes that remain in the local log

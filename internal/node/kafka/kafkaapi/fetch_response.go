@@ -239,7 +239,7 @@ func (w *payloadWriter) string(flexible bool, s string) {
 	w.buf = append(w.buf, s...)
 }
 
-// nullableString, error and nodes are for flexible versions.
+// nullableString, error and nodes write the encoding of flexible versions only.
 func (w *payloadWriter) nullableString(s *string) {
 	if s == nil {
 		w.uvarint(0)
@@ -287,7 +287,7 @@ func (w *payloadWriter) records(r *replica.Records) (err error) {
 	return err
 }
 
-// finish splits the buffer at the sections.
+// finish builds the payload by splitting the buffer where the file sections belong.
 func (w *payloadWriter) finish() []wire.Part {
 	parts := make([]wire.Part, 0, 2*len(w.sections)+1)
 	from := 0

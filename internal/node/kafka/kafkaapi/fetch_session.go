@@ -31,7 +31,7 @@ type fetchParams struct {
 type sessionPartition struct {
 	key             fetchKey
 	topic           string // the name, once resolved; kept when the topic is deleted
-	fetchParams            // of the last request
+	fetchParams            // as given in the last request
 	highWatermark   kafka.Offset
 	logStart        kafka.Offset
 	knownPartitions int32 // number of partitions that the client knows; see newPartitions
@@ -42,7 +42,7 @@ type sessionPartition struct {
 // mutex.
 type fetchSession struct {
 	id                 int32
-	epoch              int32  // of the next request
+	epoch              int32  // the epoch that the next request must have
 	topicIDs           bool   // the session's version identifies topics by ID
 	principal          string // only this principal may use the session, which reveals topic names
 	partitions         map[fetchKey]*sessionPartition
@@ -112,14 +112,14 @@ type fetchSessions struct {
 	mu struct {
 		sync.Mutex
 		byID       map[int32]*fetchSession
-		partitions int // of all sessions
+		partitions int // number of partitions in all sessions together
 	}
 }
 
 // sessionLimits are the cache's limits, from the current configuration.
 type sessionLimits struct {
 	sessions   int
-	partitions int // of all sessions
+	partitions int // maximum number of partitions in all sessions together
 }
 
 // drop closes a session if it belongs to the principal. It is called for a full fetch, which closes
@@ -278,7 +278,8 @@ func (c *fetchSessions) finish(s *fetchSession, r *fetchRequest, entries []fetch
 	return nil
 }
 
-// changed records the result and reports whether the client must receive it.
+// changed records a partition's fetch result in the session, and reports whether the response must
+// include it.
 func (p *sessionPartition) changed(e *fetchEntry) bool {
 	changed := e.size > 0 || e.code != 0 || e.diverging != nil || e.readReplica != kafka.NoLeader
 	if p.highWatermark != e.highWatermark {
@@ -325,7 +326,8 @@ func (e *fetchEntry) countPartitions(topic *metadata.Topic, now time.Time) {
 	}
 }
 
-// newPartitions fails the entry, and returns true, if the client should refresh its metadata.
+// newPartitions sets an error on the entry, and returns true, if the topic has new partitions for
+// which the client should refresh its metadata.
 func (s *fetchSession) newPartitions(p *sessionPartition, e *fetchEntry, began, now time.Time) bool {
 	if p.knownPartitions == 0 {
 		p.knownPartitions = e.knownPartitions

@@ -28,7 +28,7 @@ func (f *fetch) await(ctx context.Context, wait time.Duration, minBytes, maxByte
 			defer p.Unwatch(signal)
 		}
 	}
-	for { // watching before reading again, so that no signal is missed
+	for { // the watch is set before each read, so that no signal is missed
 		if f.readOnce(minBytes, maxBytes) || f.mustReturn() {
 			return true
 		}
@@ -68,8 +68,8 @@ func (f *fetch) pending() bool {
 }
 
 // A partition counts as idle once nothing was written for quietWaits times the client's maximum
-// wait. With a factor of 1, a client that reads the same records twice would wait only the first
-// time.
+// wait. With a factor of 1, one wait would make the partition idle, so a repeated fetch of the same
+// records would not wait.
 const quietWaits = 4
 
 // recordsAreOld reports whether all partitions are idle, so that waiting for more records than were

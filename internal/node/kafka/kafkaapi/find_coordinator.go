@@ -73,7 +73,7 @@ func (h *Handlers) coordinator(ctx context.Context, barrier *barrierOnce, r *Req
 		return fail(kafka.ErrCoordinatorNotAvailable.With("coordinator of %[2]s (broker %[1]d) is disconnected, no other elected yet", id, key))
 	}
 	id, addr, err := h.liveCoordinator(ctx, r, key, at)
-	if errors.Is(err, kafka.ErrCoordinatorNotAvailable) && barrier.wait(ctx, h) == nil { // perhaps known by another node
+	if errors.Is(err, kafka.ErrCoordinatorNotAvailable) && barrier.wait(ctx, h) == nil { // this node's metadata may be stale
 		id, addr, err = h.liveCoordinator(ctx, r, key, at)
 	}
 	if err != nil {

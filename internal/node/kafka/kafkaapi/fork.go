@@ -24,7 +24,7 @@ import (
 // the records of another topic. The keys are not stored. Without ForkAtKey, the fork has all
 // records up to now.
 const (
-	ForkOfKey = "fork.of" // the name of the source
+	ForkOfKey = "fork.of" // the name of the topic to fork
 	ForkAtKey = "fork.at" // the fork has the records before this time; see api.ParseTime
 )
 
@@ -34,9 +34,9 @@ const clockDifferenceMax = time.Minute
 // fork describes the records that a fork begins with.
 type fork struct {
 	source   *metadata.Topic
-	before   int64                 // milliseconds since 1970
+	before   int64                 // the fork gets the records before this time, in milliseconds since 1970
 	origin   *undo.Origin          // nil unless the topic is restored
-	restored *v1.RestoredTopicView // the result
+	restored *v1.RestoredTopicView // the result of a restore
 }
 
 // forkOf rewrites a request for a fork into a request for a topic configured like the source, and
@@ -81,7 +81,7 @@ func (h *Handlers) forkOf(img *metadata.Image, r *Request, t *kmsg.CreateTopicsR
 	return f, inherit(t, f.source, given, false)
 }
 
-// forkTime returns the time of a key, which may be nil.
+// forkTime parses the time in a configuration value, which may be nil.
 func (h *Handlers) forkTime(topic, key string, at *string) (int64, error) {
 	if at == nil {
 		return math.MaxInt64, nil
@@ -170,7 +170,7 @@ func (h *Handlers) createForks(ctx context.Context, commands []metadata.CreateTo
 }
 
 func (h *Handlers) createFork(ctx context.Context, cmd metadata.CreateTopic, f *fork) (result metadata.CreateTopicResult) {
-	if f.origin != nil { // before groups get offsets in a topic that cannot be created
+	if f.origin != nil { // check first, so that groups get no offsets in a topic that cannot be created
 		if result = h.createAll(ctx, []metadata.CreateTopic{cmd}, true)[0]; result.Err != nil {
 			return result
 		}

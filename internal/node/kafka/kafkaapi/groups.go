@@ -166,7 +166,7 @@ func (h *Handlers) heartbeat(_ context.Context, r *Request) Reply {
 		resp := kmsg.NewPtrHeartbeatResponse()
 		_, err := op.wait(ctx, h)
 		if errors.Is(err, kafka.ErrCoordinatorLoadInProgress) {
-			err = nil // as in Kafka: loading restarts the session timeout
+			err = nil // as in Kafka, report success: loading the group restarts the session timeout
 		}
 		resp.ErrorCode = h.groupError("Heartbeat", req.Group, err)
 		return Response{Message: resp}

@@ -74,8 +74,8 @@ type Handlers struct {
 	Validator *validate.Validator
 	// Authorizer decides what clients may do; nil allows everything. See NewAuthorizer.
 	Authorizer *acl.Authorizer
-	Audit      *auditlog.Log  // nil for none
-	Traffic    *traffic.Meter // nil for none
+	Audit      *auditlog.Log  // nil without an audit log
+	Traffic    *traffic.Meter // nil if traffic is not measured
 	Telemetry  *telemetry.Receiver
 
 	fetchSessions fetchSessions

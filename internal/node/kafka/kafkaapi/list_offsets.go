@@ -51,16 +51,18 @@ func (h *Handlers) listOffsets(ctx context.Context, r *Request, req *kmsg.ListOf
 	l.together(ctx, searches, l.searchMillis())
 }
 
-// heldTag is the number of chronik's own empty tagged field in ListOffsets; see BelowHolds.
+// heldTag is the number of a tagged field that chronik adds to ListOffsets. The field has no
+// content; see BelowHolds.
 const heldTag = 10_000
 
-// BelowHolds caps the offsets that a ListOffsets request returns at the first record that is kept
-// for a share group in spite of retention or compaction. An earlier release keeps no such records,
-// and ignores the cap.
+// BelowHolds makes a ListOffsets request return no offset beyond the first record that a share
+// group protects from retention or compaction. An earlier release protects no records, and ignores
+// this.
 func BelowHolds(req *kmsg.ListOffsetsRequest) { req.UnknownTags.Set(heldTag, nil) }
 
-// startsMillis limits the time for all special offsets of a request. The offsets are known at once,
-// but their leader epochs may be in the bucket; after the limit, the epochs are omitted.
+// startsMillis limits the time that a request may spend on special offsets, such as the earliest.
+// The offsets are known at once, but their leader epochs may be in the bucket; after the limit, the
+// epochs are omitted.
 const startsMillis = 3000
 
 // searchMillis returns the timeout for all of a request's searches by timestamp.
@@ -91,7 +93,8 @@ type listOffsets struct {
 	barrier   barrierOnce
 }
 
-// answered reports whether the partition is a duplicate that was reported before.
+// answered reports whether the request names the partition more than once, and it is already in the
+// response.
 func (l *listOffsets) answered(topic string, partition int32) bool {
 	k := topicIndex{topic, partition}
 	if n := l.duplicate[k]; n > 1 {

@@ -25,7 +25,7 @@ import (
 //	5   whether the directory is closed to new replicas (KIP-1066)
 func (h *Handlers) describeLogDirs(_ context.Context, r *Request) Reply {
 	req := r.Body.(*kmsg.DescribeLogDirsRequest)
-	if err := r.access.checkCluster(acl.Describe); err != nil { // before version 3, the list is empty
+	if err := r.access.checkCluster(acl.Describe); err != nil { // before version 3, the response has no error code, only an empty list
 		resp := req.ResponseKind().(*kmsg.DescribeLogDirsResponse)
 		resp.ErrorCode = kafka.CodeOf(err)
 		return ready(resp)

@@ -243,7 +243,7 @@ func (h *Handlers) mayCreate(r *Request, req *kmsg.MetadataRequest) bool {
 }
 
 // autoCreate creates the missing topics. It returns an error if the outcome of a creation is
-// unknown. Other failures follow from the name, see absent.
+// unknown. Other failures are not returned, because absent derives them from the topic's name.
 func (h *Handlers) autoCreate(ctx context.Context, r *Request, names []string) (staleErr error) {
 	ctx, cancel := h.within(ctx, autoCreateMillis)
 	defer cancel()
@@ -274,7 +274,7 @@ func (h *Handlers) autoCreate(ctx context.Context, r *Request, names []string) (
 	}
 	for i, result := range h.createAll(ctx, commands, false) {
 		err := h.clientError("auto-create topic "+commands[i].Name, result.Err)
-		if err != nil && !errors.Is(err, kafka.ErrRequestTimedOut) { // such as a topic that many clients create at once
+		if err != nil && !errors.Is(err, kafka.ErrRequestTimedOut) { // a common cause is that many clients create the topic at once
 			_ = r.mutate(-partitionsOf(&commands[i], cfg))
 		}
 		switch {
@@ -294,9 +294,9 @@ func (h *Handlers) autoCreate(ctx context.Context, r *Request, names []string) (
 	return staleErr
 }
 
-// absent returns the error for a name without a topic. INVALID_TOPIC_EXCEPTION ends consumers, so
-// that error is only for names that no topic can ever have, and not for names that collide with
-// another topic.
+// absent returns the error for a topic that does not exist. INVALID_TOPIC_EXCEPTION is fatal to
+// consumers, so that error is only for names that no topic can ever have, and not for names that
+// collide with another topic.
 func absent(name string) int16 {
 	if err := kafka.CheckTopicName(name); err != nil {
 		return kafka.CodeOf(err)

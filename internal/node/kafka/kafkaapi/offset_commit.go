@@ -26,7 +26,7 @@ func (h *Handlers) offsetCommit(_ context.Context, r *Request) Reply {
 		c.refuse(err)
 		return ready(c.resp)
 	}
-	if c.unknown > 0 { // perhaps created through another node: look again on the write side, which may wait
+	if c.unknown > 0 { // the topic may just have been created through another node: retry where waiting is allowed
 		return func(ctx context.Context) Response {
 			staleErr := h.barrier(ctx)
 			c = h.newCommit(c.req, &r.access)
@@ -48,7 +48,7 @@ type commit struct {
 	resp    *kmsg.OffsetCommitResponse
 	unknown int // number of unknown partitions
 	known   group.Commit
-	into    [][]*kmsg.OffsetCommitResponseTopicPartition // response rows of known
+	into    [][]*kmsg.OffsetCommitResponseTopicPartition // the response row for each partition in known
 }
 
 func (h *Handlers) newCommit(req *kmsg.OffsetCommitRequest, a *access) *commit {
@@ -108,8 +108,8 @@ func (c *commit) resolve(img *metadata.Image, a *access, t *kmsg.OffsetCommitReq
 	}
 }
 
-// queue sends the known partitions to the coordinator. Without any, the operation is refused, which
-// leaves the response as it is.
+// queue sends the offsets of the known partitions to the coordinator. If no partition is known, it
+// sends nothing and leaves the response as it is.
 func (c *commit) queue(h *Handlers) operation[[][]int16] {
 	if len(c.into) == 0 {
 		return operation[[][]int16]{refused: kafka.ErrUnknownTopicOrPartition}
@@ -172,7 +172,7 @@ func (h *Handlers) txnOffsetCommit(ctx context.Context, r *Request, req *kmsg.Tx
 		return
 	}
 	var staleErr error
-	if c.unknown > 0 { // perhaps created through another node
+	if c.unknown > 0 { // the topic may just have been created through another node
 		staleErr = h.barrier(ctx)
 		c = h.newTxnCommit(req, &r.access)
 	}

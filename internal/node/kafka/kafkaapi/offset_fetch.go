@@ -42,7 +42,7 @@ func (h *Handlers) offsetFetch(_ context.Context, r *Request) Reply {
 		}
 	}
 	return func(ctx context.Context) Response {
-		if !started { // perhaps created through another node
+		if !started { // the topic may just have been created through another node
 			staleErr := h.barrier(ctx)
 			img := h.Store.Image()
 			for i := range fetches {
@@ -97,7 +97,7 @@ type groupFetch struct {
 	access   *access
 	refused  error                               // the client may not describe the group
 	hidden   []kmsg.OffsetFetchRequestGroupTopic // topics that the client may not describe
-	topics   []group.FetchTopic                  // nil for all
+	topics   []group.FetchTopic                  // nil to fetch the offsets of all topics
 	unknown  []kmsg.OffsetFetchRequestGroupTopic
 	missing  bool  // a topic or partition is unknown here; the response must not claim that it has no committed offset
 	stable   bool  // report offsets of open transactions as errors (KIP-447)
@@ -145,7 +145,7 @@ func (f *groupFetch) start(h *Handlers, named mentions) {
 	})
 }
 
-// sentMetadata limits how often a request can get the same offset's metadata; compare mentions.
+// sentMetadata limits how often one response repeats the metadata of the same committed offset.
 // Without a limit, every 4 bytes of a request could add 4 KiB to the response.
 type sentMetadata map[groupPartition]int
 

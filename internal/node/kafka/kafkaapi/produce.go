@@ -66,18 +66,19 @@ type produce struct {
 	received time.Time
 	deadline time.Time
 	waits    []produceWait
-	stale    []partitionIndex // errors that may be due to stale metadata
-	begins   []partitionIndex // a transaction begins here: ask its coordinator first
-	unsure   []partitionIndex // a schema may have been registered a moment ago
-	caughtUp bool             // with the schema registry, after the request was received
-	steps    int64            // that schema validation has taken
+	stale    []partitionIndex // partitions whose error may be due to stale metadata
+	begins   []partitionIndex // partitions in which a transaction begins; its coordinator is asked first
+	unsure   []partitionIndex // partitions whose batch has an unknown schema, which may just have been registered
+	caughtUp bool             // this node has caught up with the schema registry since the request arrived
+	steps    int64            // work that schema validation has done so far
 	queued   bool             // nothing appended yet: an earlier request of the connection comes first
-	checks   bool             // nothing is appended; see CheckAppend
+	checks   bool             // the request is a dry run that appends nothing; see CheckAppend
 	failed   bool
 	wait     produceProgress
 	hold     replica.Hold // used by the appends in progress
 
-	// Space for the usual request with one partition, and a method value, to avoid allocations.
+	// These fields avoid allocations: space for the usual request with one partition, and a cached
+	// method value.
 	oneTopic     [1]kmsg.ProduceResponseTopic
 	onePartition [1]kmsg.ProduceResponseTopicPartition
 	oneWait      [1]produceWait
@@ -258,7 +259,7 @@ func (p *produce) append(topic *metadata.Topic, in *kmsg.ProduceRequestTopicPart
 	return nil
 }
 
-// count reports an append to the meter.
+// count reports an append to the traffic meter.
 func (p *produce) count(topic *metadata.Topic, a *replica.Appended, bytes int) {
 	if c := p.r.Conn; c != nil && !a.Duplicate {
 		writer := traffic.Writer{Topic: topic.ID, Client: p.r.ClientID, Principal: c.Principal, Host: c.Remote}

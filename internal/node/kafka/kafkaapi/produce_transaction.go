@@ -22,7 +22,7 @@ import (
 // errBegins means that the coordinator must be asked before the append.
 var errBegins = errors.New("a transaction begins in this partition")
 
-// producedV2 is the first Produce version of v2 clients.
+// producedV2 is the first Produce version that implies transaction protocol v2 (KIP-890).
 const producedV2 = 12
 
 func transactional(batch []byte) bool {
@@ -37,7 +37,7 @@ func producerOf(b record.Batch) kafka.Producer {
 // agreed.
 func (p *produce) begin(partition *replica.Partition, batch record.Batch) error {
 	if !p.h.Static.Transactions.Verify && p.req.Version < producedV2 {
-		return nil // v1 clients have added the partition themselves
+		return nil // clients of transaction protocol v1 have added the partition themselves
 	}
 	check, err := partition.BeginTransactionCheck(producerOf(batch), p.req.Version >= producedV2)
 	if err != nil || check == nil || check.Agreed() {
@@ -51,7 +51,7 @@ func (p *produce) begin(partition *replica.Partition, batch record.Batch) error 
 func (p *produce) beginTransaction(ctx context.Context) {
 	begins := p.begins
 	p.begins = nil
-	// The coordinator keeps the names, which point into the request's frame.
+	// Copy the names: they point into the request's frame, and the coordinator keeps them.
 	add := &txn.Add{ID: strings.Clone(*p.req.TransactionID), VerifyOnly: p.req.Version < producedV2, Version: transactionVersion(p.req.Version, producedV2)}
 	type check struct {
 		partition *replica.Partition

@@ -52,7 +52,7 @@ func (p *produce) appendValid(partition *replica.Partition, r replica.AppendRequ
 func (p *produce) appendUnsure(ctx context.Context) {
 	unavailable := p.h.Validator.CatchUp(ctx, p.r.Received)
 	p.caughtUp = unavailable == nil
-	p.steps = 0 // or a large batch with a wrong ID would be sent again for ever
+	p.steps = 0 // reset the budget, or a large batch with a wrong schema ID would be retried for ever
 	defer p.hold.Release()
 	for _, l := range p.unsure {
 		_, in, answer := p.at(l)
@@ -61,7 +61,7 @@ func (p *produce) appendUnsure(ctx context.Context) {
 			err = p.append(topic, in, answer, &p.hold)
 		}
 		switch err {
-		case errBegins: // a marker was written meanwhile
+		case errBegins: // a transaction marker was written meanwhile
 			err = p.beginError(kafka.ErrTransactionAbortable.With("the transaction was aborted"))
 		case errUnsure:
 			if partition, err := p.h.partition(topic.Name, in.Partition); err == nil {

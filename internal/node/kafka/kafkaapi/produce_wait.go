@@ -13,10 +13,10 @@ import (
 // after the other.
 type produceProgress struct {
 	next    int    // index of the first append in produce.waits without a result
-	awaited bool   // the partition awaits that append and will call Acknowledged
+	awaited bool   // the partition is waiting for that append, and will call Acknowledged
 	wake    func() // the listener's callback, passed to Waits
 
-	acknowledged atomic.Bool // set last by Acknowledged
+	acknowledged atomic.Bool // set as the last step of Acknowledged
 	err          error
 }
 

@@ -5,10 +5,10 @@ import (
 	"chronik/internal/cluster/replica"
 )
 
-// Consumers read from a replica in their rack (KIP-392) if brokers have racks. The rule is that of
-// Apache Kafka's rack-aware selector: the leader if it is in the client's rack; otherwise the
-// in-sync replica in that rack with the highest log end offset, if it has the requested offset;
-// otherwise the leader. Kafka disables this unless replica.selector.class is set.
+// Consumers read from a replica in their rack (KIP-392) if brokers have racks. The replica is
+// chosen as by Apache Kafka's rack-aware selector: the leader if it is in the client's rack;
+// otherwise the in-sync replica in that rack with the highest log end offset, if it has the
+// requested offset; otherwise the leader. Kafka disables this unless replica.selector.class is set.
 
 // readReplicas selects replicas for one Fetch request. The zero value selects none.
 type readReplicas struct {
@@ -48,7 +48,8 @@ func (r *readReplicas) choose(e *fetchEntry) kafka.BrokerID {
 	return best.Broker
 }
 
-// redirect returns the closer replica instead of records. The offsets are the leader's.
+// redirect makes the response name the closer replica instead of returning records. The offsets in
+// the response are the leader's.
 func (f *fetch) redirect(e *fetchEntry, id kafka.BrokerID) {
 	s, err := e.partition.Snapshot(e.currentLeaderEpoch)
 	if err != nil {

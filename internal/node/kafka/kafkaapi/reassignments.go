@@ -98,7 +98,7 @@ func (h *Handlers) listPartitionReassignments(ctx context.Context, r *Request,
 	if err == nil {
 		err = h.barrier(ctx)
 	}
-	if err != nil { // a reassignment that another node accepted must be in the response
+	if err != nil { // a stale list could lack a reassignment that another node has accepted
 		resp.ErrorCode, resp.ErrorMessage = kafka.CodeOf(err), kafka.Message(err)
 		return
 	}
@@ -154,7 +154,8 @@ func SetBase(p *kmsg.AlterPartitionAssignmentsRequestTopicPartition, base kafka.
 	}
 }
 
-// baseOf returns the epoch of [SetBase], or metadata.AnyPartitionEpoch.
+// baseOf returns the partition epoch that [SetBase] has put into a request, or
+// metadata.AnyPartitionEpoch.
 func baseOf(p *kmsg.AlterPartitionAssignmentsRequestTopicPartition) (kafka.PartitionEpoch, error) {
 	value, ok := tagged(&p.UnknownTags, baseTag)
 	switch {
@@ -170,8 +171,8 @@ func baseOf(p *kmsg.AlterPartitionAssignmentsRequestTopicPartition) (kafka.Parti
 // content.
 const releaseTag = 10_001
 
-// SetRelease makes the request release a placed partition instead of moving it. Brokers that do not
-// know the field refuse the empty list of replicas.
+// SetRelease makes the request hand a manually placed partition back to automatic balancing,
+// instead of moving it. Brokers that do not know the field refuse the empty list of replicas.
 func SetRelease(p *kmsg.AlterPartitionAssignmentsRequestTopicPartition) {
 	p.Replicas = []int32{}
 	p.UnknownTags.Set(releaseTag, nil)

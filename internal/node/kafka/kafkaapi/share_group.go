@@ -241,8 +241,8 @@ func (h *Handlers) deleteShareGroupOffsets(ctx context.Context, r *Request,
 // loadWaits is how often onceLoaded waits, each time for up to two seconds.
 const loadWaits = 5
 
-// onceLoaded runs an operation, and waits for a coordinator that loads its groups: franz-go does
-// not repeat the requests that change offsets of share groups.
+// onceLoaded runs an operation. If the coordinator is still loading its groups, onceLoaded waits
+// for it, because franz-go does not retry requests that change a share group's offsets.
 func onceLoaded[R any](ctx context.Context, h *Handlers, id string, queue func() *coordinator.Promise[R]) (R, error) {
 	for waits := 0; ; waits++ {
 		v, err := enqueue(nil, queue).wait(ctx, h)

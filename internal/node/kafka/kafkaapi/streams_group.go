@@ -79,7 +79,7 @@ func (h *Handlers) checkStreamsHeartbeat(a *access, req *group.StreamsHeartbeatR
 // and quota, and returns the failures. The next heartbeat tries again.
 func (h *Handlers) createInternalTopics(ctx context.Context, r *Request, answer *group.StreamsAnswer) (failures []string) {
 	fail := func(topic string, err error) {
-		if !errors.Is(err, kafka.ErrTopicAlreadyExists) { // another member was faster
+		if !errors.Is(err, kafka.ErrTopicAlreadyExists) { // the topic exists if another member's heartbeat has created it first
 			failures = append(failures, fmt.Sprintf("%s (%.1000v)", topic, err))
 		}
 	}

@@ -14,7 +14,8 @@ import (
 	"chronik/internal/node/observe/telemetry"
 )
 
-// NewTelemetry returns a receiver for the field Telemetry. Store may be set later.
+// NewTelemetry returns a receiver for the field Handlers.Telemetry. Handlers.Store need not be set
+// yet.
 func (h *Handlers) NewTelemetry(codecs *record.Codecs) *telemetry.Receiver {
 	return telemetry.New(telemetry.Options{
 		Configs:  func() telemetry.Configs { return telemetry.ConfigsOf(h.Store.Image()) },
@@ -39,7 +40,7 @@ func (h *Handlers) getTelemetrySubscriptions(_ context.Context, r *Request,
 	}
 	resp.ClientInstanceID, resp.SubscriptionID, resp.RequestedMetrics = terms.Instance, terms.ID, terms.Prefixes
 	if r.Conn.SoftwareName == "kgo" && slices.Contains(terms.Prefixes, "*") {
-		resp.RequestedMetrics = []string{""} // franz-go takes * for a prefix, and would send nothing
+		resp.RequestedMetrics = []string{""} // franz-go treats * as a literal prefix, and would send nothing
 	}
 	resp.AcceptedCompressionTypes = []int8{int8(record.Zstd), int8(record.LZ4), int8(record.Gzip), int8(record.Snappy)}
 	resp.PushIntervalMillis, resp.TelemetryMaxBytes = int32(terms.Interval.Milliseconds()), h.Static.TelemetryMaxBytes

@@ -47,8 +47,8 @@ func (c *configChange) flush(ctx context.Context) error {
 }
 
 // ClaimKey is a broker key that, like [FlushKey], triggers an action and is not stored. Setting it
-// to true forces the cluster to be the owner of its directory in the bucket, after another history
-// or missing objects have fenced it.
+// to true forces the cluster to be the owner of its directory in the bucket, after it was fenced
+// because the bucket has another cluster's history or lacks objects.
 const ClaimKey = "bucket.claim"
 
 func (c *configChange) claims() bool {

@@ -23,13 +23,13 @@ import (
 // are not stored.
 const (
 	RestoreOfKey = "restore.of" // the name of the source, or the ID of a deleted topic
-	RestoreAtKey = "restore.at" // see api.ParseTime
+	RestoreAtKey = "restore.at" // the time to restore to; see api.ParseTime
 )
 
-// These are chronik's own tagged fields, like baseTag.
+// These tagged fields are chronik's own extensions of the protocol, like baseTag.
 const (
-	purgeTag  = 10_000 // of a DeleteTopics request, without content
-	resultTag = 10_000 // of a topic in a response to CreateTopics or DeleteTopics, with JSON
+	purgeTag  = 10_000 // an empty tagged field of a DeleteTopics request
+	resultTag = 10_000 // a tagged field with JSON, on a topic in a CreateTopics or DeleteTopics response
 )
 
 // SetPurge makes a deletion final. The request may then also name topics that are already deleted
@@ -106,7 +106,8 @@ func errNoBucketHere(node kafka.BrokerID) error {
 	return kafka.ErrInvalidRequest.With("node %d has no bucket; set its key bucket, or ask another node", node)
 }
 
-// prepareRestore completes the command that creates a restored topic, and describes the result.
+// prepareRestore fills in the rest of the command that creates a restored topic, and describes the
+// result.
 func (h *Handlers) prepareRestore(ctx context.Context, cmd *metadata.CreateTopic, f *fork, dryRun bool) error {
 	plan, err := h.Undo.Prepare(ctx, *f.origin, cmd, dryRun)
 	if known := (*kafka.Error)(nil); err != nil && !errors.As(err, &known) {
@@ -118,7 +119,7 @@ func (h *Handlers) prepareRestore(ctx context.Context, cmd *metadata.CreateTopic
 	if !f.origin.Deleted.IsZero() {
 		v.Deleted = new(f.origin.Deleted.UTC())
 	}
-	c, _ := h.Config.Load().ResolveTopic(cmd.Config) // checked before
+	c, _ := h.Config.Load().ResolveTopic(cmd.Config) // the configuration has already been validated
 	expires := false
 	for i, p := range plan.Partitions {
 		v.Partitions = append(v.Partitions, v1.RestoredPartition{Partition: int32(i), Start: int64(p.Tier.Start), End: int64(p.Tier.End)})
@@ -137,7 +138,7 @@ func (h *Handlers) deleteKeeping(ctx context.Context, topic *metadata.Topic, tim
 	if h.Undo == nil {
 		return errNoBucketHere(h.NodeID)
 	}
-	saving, cancel := h.within(ctx, int32(timeout.Milliseconds()*3/4)) // the rest is for the controller
+	saving, cancel := h.within(ctx, int32(timeout.Milliseconds()*3/4)) // the last quarter of the time is left for the controller
 	defer cancel()
 	for attempt := rand.Uint64(); ; {
 		if err := h.Undo.Save(saving, topic, attempt, timeout); err != nil && h.Store.Image().TopicByID(topic.ID) != nil {

@@ -62,8 +62,8 @@ func (c *connection) acceptToken() error {
 	return nil
 }
 
-// answer returns the reply with a result of the session. After a failure, it sends the response
-// with a delay, to slow down password guessing, and closes the connection.
+// answer returns the reply for one step of the SASL exchange. After a failure, it sends the
+// response with a delay, to slow down password guessing, and closes the connection.
 func (c *connection) answer(m kmsg.Response, err error) kafkaapi.Reply {
 	if err == nil {
 		c.admitted()
@@ -80,7 +80,7 @@ func (c *connection) answer(m kmsg.Response, err error) kafkaapi.Reply {
 	}
 }
 
-// admitted applies a successful authentication.
+// admitted updates the connection after a successful authentication.
 func (c *connection) admitted() {
 	if !c.session.Authenticated() {
 		return

@@ -29,15 +29,15 @@ type connection struct {
 	server   *Server
 	listener *listener
 	conn     net.Conn        // *tls.Conn on a TLS listener
-	socket   net.Conn        // below TLS; closing it does not block
+	socket   net.Conn        // the connection underneath TLS; closing it does not block
 	timed    *timedSocket    // the socket under a TLS connection; nil without TLS
-	raw      syscall.RawConn // of a plain TCP socket; nil otherwise
+	raw      syscall.RawConn // set only for a plain TCP socket
 	api      kafkaapi.Conn
 	opened   time.Time
 	ctx      context.Context // ends when no more responses can be sent
 	cancel   context.CancelFunc
 	queue    chan *inflight
-	wakeFunc func()        // the method value of wake
+	wakeFunc func()        // the method value c.wake
 	blocking chan struct{} // passes the write side to the write loop
 
 	reader   *wire.FrameReader
@@ -49,12 +49,12 @@ type connection struct {
 	current    *inflight    // taken from the queue; its reply has not run
 	out        *wire.Buffer // encoded responses that are not written yet; nil if there are none
 	reserved   int64        // bytes reserved for out
-	unsent     []timing     // of the responses in out
+	unsent     []timing     // the timing of each response in out
 	send       sender
 	work       stopwatch
 	last       bool        // the connection ends after the responses in out
 	smallFetch bool        // the last Fetch response had few bytes beside records
-	linger     clock.Timer // closes the socket some time after the last response; nil before
+	linger     clock.Timer // closes the socket some time after the last response; nil until then
 
 	wakeups       atomic.Int32                      // 0 while the write side has no owner; see handoff.go
 	writes        atomic.Bool                       // the write loop was started
@@ -80,14 +80,14 @@ type inflight struct {
 	request       kafkaapi.Request
 	reply         kafkaapi.Reply // nil if there is no response
 	frame         wire.Frame
-	decoded       int64 // bytes reserved from decodedFrom
+	decoded       int64 // bytes reserved in the budget decodedFrom
 	decodedFrom   *wire.Budget
-	key, version  int16 // of the response
+	key, version  int16 // API key and version of the response
 	correlationID int32
 	began         time.Time
 	quotas        *quota.Client       // nil without quotas
 	throttle      time.Duration       // time that the client must wait
-	bare          bool                // the response is a token without a header
+	bare          bool                // the response is a SASL token without a Kafka header
 	produce       kmsg.ProduceRequest // request.Body points here for Produce, so that the memory is reused
 }
 
@@ -166,7 +166,7 @@ func (c *connection) handshake() bool {
 	if err != nil {
 		c.server.counters.tlsFailures.Add(1)
 		if errors.Is(err, io.EOF) || errors.Is(err, net.ErrClosed) || errors.Is(err, syscall.ECONNRESET) {
-			c.log(slog.LevelDebug, "connection closed by the client before the TLS handshake", err) // such as a health check
+			c.log(slog.LevelDebug, "connection closed by the client before the TLS handshake", err) // health checks do this
 		} else {
 			c.logRefusal(nil, "connection closed: TLS handshake failed", err)
 		}

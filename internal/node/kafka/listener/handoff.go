@@ -38,7 +38,7 @@ func (c *connection) enqueue(it *inflight) {
 		select {
 		case c.queue <- it:
 		case <-c.ctx.Done():
-			c.wake() // nothing else cancels the reply for which the queue waits
+			c.wake() // the full queue waits for a reply, which nothing else would cancel
 			c.queue <- it
 		}
 	}
@@ -178,8 +178,8 @@ type responders struct {
 	done sync.WaitGroup
 }
 
-// respondersShare is the number of connections that a responder takes at once. More connections are
-// shared among several responders.
+// respondersShare is the most connections that one responder takes at once. If more are waiting,
+// several responders share them.
 const respondersShare = 4
 
 func (r *responders) init() { r.work = sync.NewCond(&r.mu.Mutex) }

@@ -17,8 +17,8 @@ import (
 type listener struct {
 	net.Listener
 	ListenerOptions
-	files  *tlsFiles   // of a TLS listener
-	config *tls.Config // of a TLS listener
+	files  *tlsFiles   // set only for a TLS listener
+	config *tls.Config // set only for a TLS listener
 	logins logins
 }
 
@@ -100,7 +100,7 @@ func (s *Server) accept(l *listener) {
 
 const (
 	acceptPause   = 200 * time.Millisecond // after a failed accept
-	acceptWarning = 10 * time.Second       // between two log messages
+	acceptWarning = 10 * time.Second       // minimum time between two warnings about failed accepts
 )
 
 // admit starts serving a connection, or closes it if a limit is reached.

@@ -80,10 +80,10 @@ func (c *connection) refuse(err error) {
 type refusal struct {
 	client       string
 	key, version int16
-	error        string // with the address; only without a request header
+	error        string // the error text, with the client's address; set only if there was no request header
 }
 
-// maxLoggedID is the logged part of a client ID, in bytes.
+// maxLoggedID is the number of bytes of a client ID that are logged.
 const maxLoggedID = 100
 
 // logRefusal logs a refused request; repetitions are logged at debug level. h is nil if there is no
@@ -186,7 +186,7 @@ func (c *connection) decode(it *inflight, h *wire.Header, cost wire.Cost) error 
 	body := it.request.Body
 	body.SetVersion(h.Version)
 	read, keepsFrame := body.ReadFrom, cost.HoldsFrame
-	if h.Key == produceKey { // strings point into the frame, too
+	if h.Key == produceKey { // a decoded Produce request's strings point into the frame, as its records do
 		read, keepsFrame = it.produce.UnsafeReadFrom, true
 	}
 	if err := read(h.Body); err != nil {
@@ -223,7 +223,8 @@ func (it *inflight) releaseDecoded() {
 	}
 }
 
-// intern avoids an allocation for each request: the client ID of a connection rarely changes.
+// intern returns a client ID as a string, and reuses the previous string if it is equal. A
+// connection's client ID rarely changes, so this saves an allocation per request.
 func (c *connection) intern(id []byte) string {
 	if c.clientID != string(id) {
 		c.clientID = string(id)

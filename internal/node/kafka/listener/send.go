@@ -13,12 +13,12 @@ import (
 )
 
 const (
-	writeBytes = 256 << 10 // per system call, so that the sweeper sees the progress of slow clients
+	writeBytes = 256 << 10 // maximum per system call, so that the sweeper sees the progress of slow clients
 	copyBytes  = 256 << 10 // buffer for file sections on TLS connections
 	// copyBytesLean replaces copyBytes while memory for responses is short. It is the size of two
 	// TLS records.
 	copyBytesLean = 32 << 10
-	sendfileBytes = 4 << 20 // per system call
+	sendfileBytes = 4 << 20 // maximum per system call
 )
 
 // sender writes to one socket. It keeps the functions for syscall.RawConn, because a new closure
@@ -40,7 +40,7 @@ type sender struct {
 func (s *sender) init(c *connection) {
 	s.c = c
 	timed := func(call func(fd uintptr) bool) func(fd uintptr) bool {
-		return func(fd uintptr) bool { // excludes the time that the client takes to read
+		return func(fd uintptr) bool { // timing each call excludes the wait for the client to read
 			defer c.work.end(c.work.begin())
 			return call(fd)
 		}
@@ -48,7 +48,8 @@ func (s *sender) init(c *connection) {
 	s.writeFunc, s.sendfileFunc = timed(s.writeOnce), timed(s.sendfileOnce)
 }
 
-// bytes writes p. With more, the kernel waits for more data before it sends an incomplete packet.
+// bytes writes p. If more is set, the kernel waits for more data before it sends an incomplete
+// packet.
 func (s *sender) bytes(p []byte, more bool) error {
 	s.c.writing.Store(true)
 	defer s.c.writing.Store(false)
@@ -138,8 +139,8 @@ func (s *sender) file(f *os.File, offset, length int64) error {
 	for length > 0 {
 		s.off, s.n = offset, int(min(length, sendfileBytes))
 		var sent error
-		// During Control, f is not closed, so that its descriptor cannot be reused for another
-		// file.
+		// Control keeps f open while the function runs, so its descriptor cannot be reused for
+		// another file.
 		err := raw.Control(func(fd uintptr) {
 			s.source = int(fd)
 			sent = s.c.raw.Write(s.sendfileFunc)

@@ -28,16 +28,16 @@ import (
 // Server is the node's Kafka listeners and their connections.
 type Server struct {
 	opts      Options
-	ctx       context.Context // of Run; used only by the goroutines that Run starts
+	ctx       context.Context // the context of Run; used only by the goroutines that Run starts
 	listeners []*listener
-	tls       []*tlsFiles // of the TLS listeners
+	tls       []*tlsFiles // the certificate files of each TLS listener
 
 	guard      wire.GuardLimits
 	frames     *wire.Frames
 	decoded    decodedMemory
 	responses  *wire.Budget
 	encoding   chans.Semaphore // slots for encoding responses that may be large
-	produces   sync.Pool       // *inflight
+	produces   sync.Pool       // reusable *inflight values for Produce requests
 	responders responders
 	counters   counters
 	quotas     *quota.Tracker
@@ -218,18 +218,18 @@ type ListenerOptions struct {
 	Name           string                // as configured, such as "tls://0.0.0.0:9093"
 	Address        string                // host:port
 	TLS            *TLSOptions           // nil without TLS
-	PrincipalRules config.PrincipalRules // of client certificates
+	PrincipalRules config.PrincipalRules // map client certificates to principals
 	Auth           *auth.Authenticator   // authenticates SASL clients; nil without SASL
 }
 
 // TLSOptions configure TLS. Changed files are reloaded.
 type TLSOptions struct {
-	CertFile     string // PEM, the chain
-	KeyFile      string // PEM
+	CertFile     string // the certificate chain, in PEM
+	KeyFile      string // the private key, in PEM
 	ClientCAFile string // PEM; the authorities that sign client certificates
 	ClientAuth   config.ClientAuth
-	MinVersion   uint16 // of TLS, as in crypto/tls; 0 for 1.2
-	MaxVersion   uint16 // 0 for the newest
+	MinVersion   uint16 // the oldest TLS version, as in crypto/tls; 0 for 1.2
+	MaxVersion   uint16 // the newest TLS version; 0 for no limit
 }
 
 // Limits bound the resources that clients can use, except the number of connections. The
@@ -238,7 +238,7 @@ type Limits struct {
 	RequestBytes          int32 // size of one request
 	PreAuthRequestBytes   int32 // size of one request before authentication, on listeners with SASL
 	RequestsInFlightBytes int64 // frames of all requests in progress
-	// Oversize admits requests above RequestsInFlightBytes, one at a time.
+	// If Oversize is set, requests larger than RequestsInFlightBytes are accepted, one at a time.
 	Oversize bool
 	// SocketBufferBytes limits each of the kernel's buffers of a connection; 0 lets them grow.
 	SocketBufferBytes    int

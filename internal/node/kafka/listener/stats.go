@@ -30,7 +30,7 @@ type Stats struct {
 
 // LoginStats counts authentications with SASL.
 type LoginStats struct {
-	Listener  string // its address
+	Listener  string // the listener's address
 	Mechanism string // empty for clients that failed before they named a mechanism
 	Succeeded int64
 	Failed    int64
@@ -40,7 +40,7 @@ type LoginStats struct {
 type APIStats struct {
 	Key         int16
 	Name        string
-	Requests    int64 // with a response
+	Requests    int64 // requests that got a response
 	Unsupported int64 // refused because the API key or version is not supported
 	// Latency counts requests by the time from reading the frame to writing the response: bucket i
 	// counts latencies of at most LatencyBounds[i] that do not belong to a lower bucket; the last

@@ -25,14 +25,14 @@ type sweepState struct {
 	activity  int64 // bytes read and written plus completed requests, at activeAt
 	activeAt  time.Time
 	written   int64
-	writtenAt time.Time // the last change of written, or the start of a write
+	writtenAt time.Time // when a write last began or made progress
 	blocked   int64     // bytes written at blockedAt
 	// blockedAt is when other requests began to wait for memory that the client occupies; zero if
 	// no request waits.
 	blockedAt   time.Time
 	request     int64 // number of the partially received request
 	requestAt   time.Time
-	requestBase int64 // bytes of the request at requestAt
+	requestBase int64 // bytes of that request that had arrived at requestAt
 	closed      bool  // the sweeper has closed the connection
 	revoked     bool  // the credential was revoked at the previous sweep
 }
@@ -115,13 +115,13 @@ func (s *Server) disconnect(c *connection, why string, counter *atomic.Int64) {
 	s.goroutines.Go(c.abort)
 }
 
-// silent reports whether a client has sent no request within the time of a handshake.
+// silent reports whether a client has sent no request within the handshake timeout.
 func (c *connection) silent(now time.Time) bool {
 	return c.read.Load() == 0 && now.Sub(c.opened) >= c.server.opts.Limits.Handshake
 }
 
 // unauthenticated reports whether the client of a listener with SASL has not authenticated within
-// the time of a handshake.
+// the handshake timeout.
 func (c *connection) unauthenticated(now time.Time) bool {
 	return c.session != nil && !c.authenticated.Load() && now.Sub(c.opened) >= c.server.opts.Limits.Handshake
 }

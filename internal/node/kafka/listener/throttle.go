@@ -56,7 +56,7 @@ func (c *connection) charge(it *inflight, size int) {
 	case strictMutations[it.key] > 0 && c.quotas.Limited(quota.Mutations):
 		it.request.Mutate = c.limitMutations(it, it.version >= strictMutations[it.key])
 	case (it.key == metadataKey || it.key == streamsGroupHeartbeatKey) && c.quotas.Limited(quota.Mutations):
-		it.request.Mutate = s.refuseMutations(it.quotas) // these create topics as a side effect
+		it.request.Mutate = s.refuseMutations(it.quotas) // these requests create topics as a side effect
 	case it.key == produceKey:
 		it.request.OverQuota = c.chargeProduce(it, size)
 	case fetches(it.key) && c.quotas.Limited(quota.Fetch):
@@ -149,7 +149,7 @@ func (it *inflight) timed() bool {
 	return it.quotas.Limited(quota.Requests) && it.answered()
 }
 
-// answered reports whether the request gets a response.
+// answered reports whether the client expects a response to the request.
 func (it *inflight) answered() bool { return it.key != produceKey || it.produce.Acks != 0 }
 
 func percent(d time.Duration) float64 { return 100 * d.Seconds() }
@@ -160,12 +160,12 @@ func (c *connection) pause(it *inflight, r quota.Resource, amount float64, now t
 }
 
 // wait makes the client wait: the response says for how long, and no request is read from the
-// connection in that time (KIP-219). wait returns the time before pauseMax and throttleMax are
-// applied. The pause after a request without a response is unbounded, because refusing the next
+// connection in that time (KIP-219). wait returns the full time, without the caps pauseMax and
+// throttleMax. The pause after a request without a response is unbounded, because refusing the next
 // request would lose its records.
 func (c *connection) wait(it *inflight, r quota.Resource, d time.Duration, now time.Time) time.Duration {
 	if r == quota.Requests {
-		d = min(d, time.Second) // KIP-124
+		d = min(d, time.Second) // cap the pause, as KIP-124 does
 	}
 	if d <= 0 {
 		return 0

@@ -24,7 +24,7 @@ func (c *connection) respond(it *inflight) (last bool) {
 	if it.reply != nil {
 		response = it.reply(c.ctx)
 	}
-	if it.key != alterCredentialsKey { // users that remove their own credential learn the result
+	if it.key != alterCredentialsKey { // a user who removes their own credential still gets the response
 		c.endIfRevoked()
 	}
 	c.throttle(it, &response)

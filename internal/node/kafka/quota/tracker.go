@@ -34,12 +34,12 @@ type Tracker struct {
 		sync.Mutex
 		usages map[identity]*usage
 		quotas *metadata.Quotas // passed to the last call of Update
-		limit  int              // number of usages at which unused usages are removed
+		limit  int              // when there are this many usages, the unused ones are removed
 	}
 }
 
-// identity is a client whose use is measured. A quota for a user applies to all its client IDs
-// together, and a quota for a client ID to all its users together.
+// identity identifies a client whose usage is measured. A quota for a user applies to all its
+// client IDs together, and a quota for a client ID to all its users together.
 type identity struct {
 	resource       Resource
 	user, clientID string
@@ -153,7 +153,7 @@ func (t *Tracker) pause(l *limit, amount float64, now time.Time) time.Duration {
 	return l.over(t.add(l, amount, now))
 }
 
-// over returns the time until a usage level has fallen to the allowed burst.
+// over returns the time until a usage level falls back to the allowed burst.
 func (l *limit) over(level float64) time.Duration {
 	return time.Duration(min(max(level/l.rate-burst.Seconds(), 0), pauseMax.Seconds()) * float64(time.Second))
 }
@@ -173,7 +173,7 @@ func (t *Tracker) add(l *limit, amount float64, now time.Time) float64 {
 		if level, ok := u.add(amount, l.rate, now); ok {
 			return level
 		}
-		l.usage.CompareAndSwap(u, nil) // removed meanwhile
+		l.usage.CompareAndSwap(u, nil) // the usage was removed meanwhile
 	}
 }
 
@@ -209,7 +209,7 @@ const burst = 10 * time.Second
 type usage struct {
 	mu      sync.Mutex
 	level   pace.Limiter
-	rate    float64 // of the last call
+	rate    float64 // the quota that was passed to the last call of add
 	removed bool
 }
 
@@ -221,7 +221,7 @@ func (u *usage) add(amount, rate float64, now time.Time) (level float64, ok bool
 	if u.removed {
 		return 0, false
 	}
-	if rate != u.rate { // use that the previous quota allowed does not cause a pause
+	if rate != u.rate { // usage that the previous quota allowed must not cause a pause
 		u.level.Forgive(rate * burst.Seconds())
 		u.rate = rate
 	}
@@ -237,8 +237,8 @@ func (u *usage) remove(now time.Time) bool {
 	return u.removed
 }
 
-// connections is the resource of new connections. Its identity has the IP address as the user, or
-// nothing for all addresses.
+// connections is the Resource that limits the rate of new connections. Its identity has the IP
+// address in place of a user name, or no name for the limit on all addresses together.
 const connections = resources
 
 // Admit reports whether a new connection from an IP address is within the quota of that address,

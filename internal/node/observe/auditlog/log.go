@@ -30,13 +30,13 @@ type Event struct {
 	Remote    string    `json:"remote,omitempty"`    // IP address of the client
 	ClientID  string    `json:"client_id,omitempty"`
 	API       string    `json:"api,omitempty"`      // Kafka's name of the request
-	Request   string    `json:"request,omitempty"`  // Refusal over HTTP: method and path
-	Right     string    `json:"right,omitempty"`    // Refusal: the missing permission, such as WRITE
-	Resource  string    `json:"resource,omitempty"` // Refusal: such as "topic orders"
+	Request   string    `json:"request,omitempty"`  // for a Refusal over HTTP: the method and path
+	Right     string    `json:"right,omitempty"`    // for a Refusal: the missing permission, such as WRITE
+	Resource  string    `json:"resource,omitempty"` // for a Refusal: the resource, such as "topic orders"
 	Changes   []string  `json:"changes,omitempty"`
 	Errors    []string  `json:"errors,omitempty"`    // names of the errors in the response
-	Listener  string    `json:"listener,omitempty"`  // FailedLogin over Kafka
-	Mechanism string    `json:"mechanism,omitempty"` // FailedLogin
+	Listener  string    `json:"listener,omitempty"`  // set for a FailedLogin on a Kafka listener
+	Mechanism string    `json:"mechanism,omitempty"` // set for a FailedLogin
 	Left      int       `json:"left_out,omitempty"`
 }
 
@@ -60,7 +60,7 @@ type Log struct {
 	done   chan struct{}
 	closed sync.Once
 
-	written, dropped atomic.Int64 // events
+	written, dropped atomic.Int64 // numbers of events
 
 	// Used only by the goroutine.
 	file    *os.File
@@ -112,7 +112,7 @@ func (l *Log) Add(e Event) {
 // event.
 type Stats struct {
 	Written int64
-	Dropped int64 // because the disk was too slow or failed
+	Dropped int64 // events lost because the disk was too slow or failed
 }
 
 // Stats returns the current numbers; zero for a nil Log.
@@ -147,7 +147,7 @@ func (l *Log) run() {
 			batch.Write(append(line, '\n'))
 		}
 		l.write(batch.Bytes())
-		if line == nil { // from Close
+		if line == nil { // Close sends nil
 			return
 		}
 	}
@@ -179,7 +179,7 @@ func (l *Log) same(at os.FileInfo) bool {
 	return err == nil && os.SameFile(open, at)
 }
 
-// report logs only the first of consecutive errors.
+// report logs a write error. Of several consecutive errors, it logs only the first.
 func (l *Log) report(err error) {
 	if err != nil && !l.failing {
 		l.logger.Error("audit log is incomplete: cannot write to its file", "error", err)

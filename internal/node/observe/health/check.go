@@ -86,7 +86,7 @@ func (c *Checker) Check(f Facts) api.HealthView {
 	return v
 }
 
-// explain turns a fault into the problems that the client may see.
+// explain converts a fault into health problems, limited to what the client may see.
 func (f *Facts) explain(fault Fault) []api.HealthProblem {
 	p := api.HealthProblem{Kind: fault.kind, Severity: api.HealthWarning}
 	switch fault.kind {
@@ -182,14 +182,14 @@ func (f *Facts) differentFiles() []api.HealthProblem {
 	}}
 }
 
-// date fills in missing start times, with the first of the consecutive checks that have seen the
-// problem. Checks limited to a client's own topics are not remembered, because their results differ
-// between clients.
+// date fills in the problems' missing start times. It uses the time of the first check since which
+// the problem has been seen without interruption. Checks limited to a client's own topics are not
+// remembered, because their results differ between clients.
 func (c *Checker) date(problems []api.HealthProblem, now time.Time, ownTopics bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	seen := map[problemKey]sighting{}
-	if ownTopics { // such a check does not show that other problems have ended
+	if ownTopics { // a check of only some topics does not show that the other problems have ended
 		maps.Copy(seen, c.mu.seen)
 		maps.DeleteFunc(seen, func(_ problemKey, s sighting) bool { return now.Sub(s.last) > checkPause })
 	}
@@ -263,11 +263,11 @@ func Faults(v *api.ClusterView, responds func(*api.BrokerView) bool) (all []Faul
 // JSON.
 type Settings map[string]string
 
-// ApplyFileKey stands for the content of the file in Settings.
+// ApplyFileKey is the key in Settings that has the digest of apply.file's content.
 const ApplyFileKey = "apply.file"
 
-// Differences returns the keys in which nodes differ, sorted. A node without a digest of a key, as
-// one of another release, does not count for that key.
+// Differences returns the keys in which nodes differ, sorted. A node that sends no digest for a
+// key, perhaps because it runs another release, is ignored for that key.
 func Differences(nodes map[kafka.BrokerID]Settings) []api.Difference {
 	byKey, groupOf := map[string][][]kafka.BrokerID{}, map[[2]string]int{}
 	for _, id := range slices.Sorted(maps.Keys(nodes)) {

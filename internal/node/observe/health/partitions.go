@@ -12,8 +12,8 @@ import (
 	"chronik/internal/node/http/api"
 )
 
-// The kinds of problems that the metadata of partitions show. A partition has only the first that
-// applies.
+// The kinds of problems that the metadata of partitions show. A partition counts only for the first
+// kind that applies.
 var (
 	offline = Kind{"partitions_offline", api.HealthCritical, "{partitions} {is} offline", true,
 		"Start a node that has all records of the partitions. Until then, clients cannot read or write them.", explainCommand}
@@ -70,8 +70,8 @@ func lacks(c *metadata.Change, replicas []kafka.BrokerID) bool {
 	return slices.ContainsFunc(replicas, func(id kafka.BrokerID) bool { return !slices.Contains(c.ISR, id) })
 }
 
-// streak returns the first change of the latest run of changes that satisfy holds, and the change
-// before that run. Each is nil if it is not in the partition's history.
+// streak finds the latest run of consecutive changes for which holds is true. It returns the run's
+// first change and the change before the run. Each is nil if it is not in the partition's history.
 func streak(p *metadata.Partition, holds func(*metadata.Change) bool) (first, before *metadata.Change) {
 	for i := len(p.History) - 1; i >= 0; i-- {
 		if !holds(&p.History[i]) {

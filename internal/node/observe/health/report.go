@@ -14,7 +14,7 @@ import (
 // Report has the problems that a node has detected in itself. Nodes send it to each other as JSON.
 type Report struct {
 	api.NodeHealth
-	OwnTopics      bool                `json:"own_topics"` // as in api.HealthView
+	OwnTopics      bool                `json:"own_topics"` // has the same meaning as in api.HealthView
 	Problems       []api.HealthProblem `json:"problems"`   // Since is zero if unknown
 	BucketProblems []string            `json:"bucket_problems"`
 	// ApplyDigest identifies the content of apply.file; "" without a valid file.
@@ -24,7 +24,7 @@ type Report struct {
 // Kind is a kind of problems, with its texts.
 type Kind struct {
 	name, severity string
-	summary        string // with placeholders; see Builder.Problems
+	summary        string // a template that Builder.Problems fills in
 	ofPartitions   bool
 	next, command  string
 }
@@ -34,7 +34,7 @@ const (
 	examplesMax    = 5
 )
 
-// The kinds of problems that only a node itself knows.
+// The kinds of problems that a node can only detect in itself.
 var (
 	NoLease = Kind{"node_cut_off", api.HealthCritical, "Node {node} has lost contact with the controller", false,
 		"Check the network between the nodes, and whether the machine pauses.", "chronik cluster status"}
@@ -100,12 +100,12 @@ type Finding struct {
 	Why       string
 }
 
-// Builder folds findings into one problem for each kind.
+// Builder merges findings into one problem for each kind.
 type Builder struct {
 	node     kafka.BrokerID
 	visible  func(topic string) bool
 	kinds    []*Kind
-	problems []api.HealthProblem // by the index in kinds
+	problems []api.HealthProblem // in the same order as kinds
 }
 
 // NewBuilder returns a builder for the problems of a node. If visible is not nil, the builder keeps

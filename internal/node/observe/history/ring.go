@@ -39,7 +39,7 @@ func (r *Ring[T]) Add(at time.Time, value T) {
 	for kept > 0 && r.at(kept-1).millis/r.stepMillis >= step {
 		kept--
 	}
-	most := int(Span.Milliseconds()/r.stepMillis) + 1 // both ends of the span
+	most := int(Span.Milliseconds()/r.stepMillis) + 1 // add 1 for a sample at each end of the span
 	switch {
 	case kept == most:
 		*r.at(0) = s

@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	step = 10 * time.Second // between samples
+	step = 10 * time.Second // time between samples
 	// idleMax is how long a group is sampled after the last request for it.
 	idleMax = 2 * time.Hour
 	// groupsMax limits the groups that are sampled, each with up to 12 KB, or 32 KB for a share
@@ -47,7 +47,7 @@ type series struct {
 
 type sample struct {
 	records int64
-	seconds float64 // negative if unknown
+	seconds float64 // the lag in seconds; negative if unknown
 	queue   *api.QueueCounts
 }
 
@@ -100,8 +100,8 @@ func (s *series) add(now time.Time, g *api.GroupSummary) {
 	s.samples.Add(now, one)
 }
 
-// Of returns the samples of a group and prolongs its sampling; ok is false if the group is not
-// sampled. The caller sets the node.
+// Of returns the samples of a group and extends its sampling; ok is false if the group is not
+// sampled. The caller fills in the result's node ID.
 func (h *History) Of(group string) (v api.LagHistory, ok bool) {
 	now := h.o.Clock.Now()
 	h.mu.Lock()
@@ -140,7 +140,8 @@ func (h *History) run(ctx context.Context) {
 	}
 }
 
-// wanted forgets idle groups and returns the others. If there are none, the caller must end.
+// wanted forgets idle groups and returns the others. If none is left, the sampling goroutine must
+// exit.
 func (h *History) wanted() map[string]bool {
 	now, wanted := h.o.Clock.Now(), map[string]bool{}
 	h.mu.Lock()

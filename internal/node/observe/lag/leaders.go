@@ -19,12 +19,12 @@ const (
 	callTime = time.Second
 	// callBytes limits a request, because connections between nodes also carry heartbeats.
 	callBytes = 64 << 10
-	keyBytes  = 22 // of a key without its group
+	keyBytes  = 22 // encoded size of a key, not counting its group name
 )
 
 // Led is a leader's response about a share partition.
 type Led struct {
-	Start  kafka.Offset `json:"start"`            // of the log
+	Start  kafka.Offset `json:"start"`            // the log start offset
 	End    kafka.Offset `json:"end"`              // the high watermark
 	Window *Window      `json:"window,omitempty"` // nil unless the share partition is in use
 }
@@ -57,7 +57,7 @@ func decodeKeys(b []byte) (keys []share.Key, err error) {
 type LeadersOptions struct {
 	Node  kafka.BrokerID
 	Image func() *metadata.Image
-	// Local and Led are as in [bounds.Options].
+	// Local and Led return the bounds of this node's replicas; see [bounds.Options].
 	Local, Led func(kafka.TopicPartition) (bounds.Bounds, bool)
 	Status     func(share.Key) (share.Status, bool)
 	Peers      peer.Endpoint // nil on a node without peers
@@ -82,7 +82,7 @@ func NewLeaders(o LeadersOptions) *Leaders {
 func (l *Leaders) here(keys []share.Key) []*Led {
 	all := make([]*Led, len(keys))
 	for i, key := range keys {
-		status, used := l.o.Status(key) // before the bounds, so that the window is within them
+		status, used := l.o.Status(key) // read the status before the log's bounds, so that the window lies within them
 		b, known := l.o.Local(key.Partition)
 		if _, leads := l.o.Led(key.Partition); !leads || !known {
 			continue

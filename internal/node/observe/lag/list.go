@@ -29,7 +29,7 @@ type Query struct {
 	Limit     int
 }
 
-// Key returns the place of a group in the list.
+// Key returns the sort key of a group in the list.
 func (q *Query) Key(name string, lag int64) api.PageKey {
 	if q.ByLag {
 		return api.PageKey{Rank: lag, Name: name}
@@ -62,7 +62,7 @@ func (q *Query) filter(views []group.View) []group.View {
 type entry struct {
 	view *group.View
 	backlog
-	uncommitted int64 // only in the list of a topic
+	uncommitted int64 // set only when the groups of one topic are listed
 	key         api.PageKey
 }
 
@@ -74,7 +74,7 @@ type list struct {
 	topics  map[string][]entry
 }
 
-// List returns a page out of the groups of one coordinator. It overwrites the slice views.
+// List returns one page of a coordinator's groups. It overwrites the slice views.
 func List(
 	ctx context.Context, img *metadata.Image, finder Finder, views []group.View, q *Query, now time.Time,
 ) api.GroupPage {

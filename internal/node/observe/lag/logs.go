@@ -30,7 +30,7 @@ type Logs struct {
 	img     *metadata.Image
 	finder  Finder
 	bounds  map[kafka.TopicPartition]bounds.Bounds
-	skipped map[bounds.Span]int64 // has each span that Count has tried
+	skipped map[bounds.Span]int64 // has an entry for each span that Count has tried
 	times   map[bounds.Span]int64
 	queues  map[queueName]*queue
 }
@@ -49,7 +49,7 @@ func Find(ctx context.Context, img *metadata.Image, finder Finder, now time.Time
 		}
 	}
 	l := &Logs{img: img, finder: finder, skipped: map[bounds.Span]int64{}}
-	var queues sync.WaitGroup // a silent leader delays the request only once
+	var queues sync.WaitGroup // ask concurrently, so that a leader that is down delays the request only once
 	if slices.ContainsFunc(views, func(v group.View) bool { return len(v.Shares) > 0 }) {
 		queues.Go(func() { l.queues = findQueues(ctx, finder.Shares, views, now) })
 	}
@@ -58,8 +58,8 @@ func Find(ctx context.Context, img *metadata.Image, finder Finder, now time.Time
 	return l
 }
 
-// withoutCommit yields the partitions that a group reads and for which it has no offset, with the
-// names of their topics.
+// withoutCommit yields the partitions that a group reads but has no committed offset for, each with
+// its topic's name.
 func withoutCommit(img *metadata.Image, v *group.View) iter.Seq2[string, kafka.TopicPartition] {
 	return func(yield func(string, kafka.TopicPartition) bool) {
 		for name, p := range reading(img, v) {
@@ -122,7 +122,7 @@ func (l *Logs) WithoutCommit(v *group.View) (all []api.LogRange) {
 	return slices.Compact(all)
 }
 
-// Uncommitted returns the number of offsets in the logs of WithoutCommit.
+// Uncommitted returns the total number of offsets in the partitions that WithoutCommit returns.
 func (l *Logs) Uncommitted(v *group.View) (n int64) {
 	for _, r := range l.WithoutCommit(v) {
 		n += int64(r.End - r.Start)
@@ -147,12 +147,12 @@ func (l *Logs) unread(o *group.OffsetView) (s bounds.Span, known bool) {
 
 // backlog describes the records that a group has not committed.
 type backlog struct {
-	spans   []bounds.Span // none is empty
+	spans   []bounds.Span // contains no empty span
 	partial bool          // the end of a partition is unknown
 
 	// These fields are for share groups, whose spans begin after their windows.
 	unfinished int64         // records in the windows
-	oldest     []bounds.Span // from the first of them that is not delayed
+	oldest     []bounds.Span // each starts at the first unfinished record that is not delayed
 }
 
 func (l *Logs) backlogOf(v *group.View, offsets []group.OffsetView) (b backlog) {
@@ -211,7 +211,7 @@ func (l *Logs) age(now time.Time, b backlog) *float64 {
 	return l.seconds(now, slices.Concat(b.oldest, b.spans)...)
 }
 
-// records returns the lag in spans.
+// records returns the lag in the given spans, as a number of records.
 func (l *Logs) records(spans ...bounds.Span) (n int64) {
 	for _, s := range spans {
 		n += int64(s.To-s.From) - l.skipped[s]
@@ -219,7 +219,8 @@ func (l *Logs) records(spans ...bounds.Span) (n int64) {
 	return n
 }
 
-// seconds returns the age of the oldest record in spans; nil if it is unknown, or before Time.
+// seconds returns the age of the oldest record in spans; nil if it is unknown, or if Time has not
+// been called.
 func (l *Logs) seconds(now time.Time, spans ...bounds.Span) *float64 {
 	if l.times == nil {
 		return nil
@@ -259,7 +260,7 @@ func (l *Logs) Offsets(v *group.View, now time.Time) []api.GroupOffset {
 	return rows
 }
 
-// Summary returns a group with its total lag. The caller sets the coordinator.
+// Summary returns a group with its total lag. The caller fills in the result's coordinator.
 func (l *Logs) Summary(v *group.View, now time.Time) api.GroupSummary {
 	b := l.backlogOf(v, v.Offsets)
 	s := api.GroupSummary{LagPartial: b.partial, Topics: []string{}, GroupRow: api.GroupRow{

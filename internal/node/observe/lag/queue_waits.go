@@ -18,13 +18,14 @@ import (
 // are reported only above the following limits, or if the window is full.
 const (
 	lockOld   = 5 * time.Second
-	hotKeyMin = 10 // records behind their key, for each locked record
+	hotKeyMin = 10 // records that wait for their key, per locked record
 )
 
 // waitsMax limits the sentences about a share group.
 const waitsMax = 10
 
-// urgency orders sentences: the console shows only the first one on a group's page.
+// urgency ranks the reasons why a share group waits. The console shows only the most urgent one on
+// a group's page.
 type urgency int
 
 const (
@@ -65,7 +66,7 @@ func (l *Logs) QueueWaits(v *group.View, now time.Time, causes bool) (sentences 
 				continue
 			}
 			waiting := l.waiting(q)
-			if unserved += waiting; waiting > 0 && q.idle() && !o.Committed.IsZero() { // otherwise see unfetched
+			if unserved += waiting; waiting > 0 && q.idle() && !o.Committed.IsZero() { // unfetched handles partitions without a commit time
 				idle = append(idle, name)
 			}
 		}
@@ -97,7 +98,8 @@ func (l *Logs) QueueWaits(v *group.View, now time.Time, causes bool) (sentences 
 	return sentences
 }
 
-// unfetched names the assigned partitions that have no state from a fetch or a reset.
+// unfetched reports the assigned partitions that have no share state yet, because no fetch or reset
+// has created it.
 func (e *explanation) unfetched() {
 	type place struct {
 		topic     string
@@ -176,7 +178,8 @@ func (e *explanation) writes(name string, q *queue) {
 	}
 }
 
-// window explains locks and the order of keys.
+// window explains why the records in a partition's window wait: for locks, or for earlier records
+// with the same key.
 func (e *explanation) window(name string, q *queue) {
 	u, effect := slow, ""
 	if q.Full == share.LocksLimit {

@@ -31,7 +31,7 @@ type queue struct {
 	Window // from the leader if it has one, otherwise from the coordinator
 	id     kafka.TopicPartition
 	led    *Led  // nil if the leader does not respond
-	dead   int64 // from the coordinator, so that it does not fall after a failover
+	dead   int64 // number of dead letters; from the coordinator, so that a failover does not lower it
 }
 
 type queueName struct {
@@ -70,7 +70,7 @@ func findQueues(
 	return queues
 }
 
-// queueOf returns nil unless the group is a share group.
+// queueOf returns a group's share partition; nil unless the group is a share group.
 func (l *Logs) queueOf(v *group.View, o *group.OffsetView) *queue {
 	return l.queues[queueName{v.Group, o.Topic, o.Partition}]
 }

@@ -12,7 +12,7 @@ import (
 	"chronik/internal/node/http/api"
 )
 
-// Place is the offset of a record, in a log that begins at Start.
+// Place identifies a record by its partition and offset. Start is the start offset of that log.
 type Place struct {
 	Topic         string
 	ID            kafka.TopicPartition
@@ -63,7 +63,8 @@ func (p Place) Reader(v *group.View, now time.Time) api.RecordReader {
 	return r
 }
 
-// stateOf returns nil unless v is a share group with a state in the partition.
+// stateOf returns a share group's state in the partition; nil if v is not a share group or has no
+// state there.
 func (p Place) stateOf(v *group.View) *share.State {
 	for i := range v.Shares {
 		if s := &v.Shares[i]; s.Topic == p.Topic && s.Partition == p.ID.Partition {
@@ -107,7 +108,7 @@ func (p Place) Refine(ctx context.Context, finder Finder, rows []api.RecordReade
 		from := r.Committed
 		if r.Type == group.ShareType && (r.Ahead > 0 || r.State == api.ReaderUnfinished) {
 			views[i], from = viewOf(r.ExactName()), p.Offset
-			if s := p.stateOf(views[i]); s != nil { // the runs have no markers
+			if s := p.stateOf(views[i]); s != nil { // the stored ranges omit transaction markers
 				from, keys = s.End, append(keys, share.Key{Group: r.ExactName(), Partition: p.ID})
 			}
 		}
@@ -133,7 +134,7 @@ func (p Place) live(r *api.RecordReader, w *Window, v *group.View) {
 		r.State = api.ReaderWaiting
 		return
 	}
-	if p.Offset < w.Start { // finished, but a new leader would deliver it again until that is stored
+	if p.Offset < w.Start { // the record is finished, but until that is stored a new leader would deliver it again
 		return
 	}
 	listed := int64(0)

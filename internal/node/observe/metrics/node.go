@@ -13,7 +13,7 @@ import (
 	"chronik/internal/storage/wal"
 )
 
-// Node has the parts of a node that have metrics, but no routes.
+// Node has the components of a node that export metrics but have no HTTP routes.
 type Node struct {
 	Listener     *listener.Server
 	Store        *store.Store

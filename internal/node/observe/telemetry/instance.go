@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// evictionTries is the number of instances among which a full node looks for one to replace.
+// evictionTries is how many instances a node at its limit examines to find one to evict.
 const evictionTries = 64
 
 type instanceKey struct {
@@ -15,13 +15,13 @@ type instanceKey struct {
 
 type instance struct {
 	subscription int32
-	last         time.Time // of the last request that was not too early
-	asked        bool      // that request was Subscribe, so a push may be early: clients add jitter
+	last         time.Time // time of the last request that was not too early
+	asked        bool      // the last request was Subscribe, so the next push may be early: clients add jitter
 	mustAsk      bool      // an error has told the client to subscribe again
 	closed       bool
 	expires      time.Time
 	report       Report // zero before the first push
-	weight       int    // of the report
+	weight       int    // how many series the report counts as
 }
 
 // usage is one principal's share of the node's limits.
@@ -54,7 +54,7 @@ type Report struct {
 	Closed   bool
 	Resource Labels   // what the client says about itself, such as group_id
 	Series   []Series // sorted by name and labels
-	Dropped  int64    // values of the last push
+	Dropped  int64    // number of values dropped from the last push
 }
 
 // Labels returns the names and values of the labels that identify the instance, followed by more.
@@ -143,7 +143,7 @@ func (r *Receiver) sweepLocked(now time.Time) {
 		switch {
 		case now.After(in.expires):
 			r.removeLocked(key)
-		case now.Sub(in.report.Pushed) > max(lingerMin, 3*in.report.Interval): // its pushes are refused
+		case now.Sub(in.report.Pushed) > max(lingerMin, 3*in.report.Interval): // the client is still there, but its pushes are being refused
 			r.countLocked(key.principal, usage{series: -in.weight})
 			in.report, in.weight = Report{}, 0
 		}

@@ -58,7 +58,7 @@ const (
 // decoder reads the gauges and sums of one push.
 type decoder struct {
 	terms    Terms
-	resource Labels   // of the first resource that has any: Java repeats it for each metric
+	resource Labels   // labels of the first resource that has any; Java repeats them for each metric
 	series   []Series // sorted and distinct after decode
 	dropped  [drops]int64
 	err      error
@@ -69,7 +69,8 @@ type field struct {
 	bytes       []byte
 }
 
-// fields yields the fields of a message, until any message has turned out to be malformed.
+// fields yields the fields of a message. It stops once any message of the push has turned out to be
+// malformed.
 func (d *decoder) fields(message []byte) iter.Seq[field] {
 	return func(yield func(field) bool) {
 		for rest := message; len(rest) > 0 && d.err == nil; {
@@ -97,7 +98,7 @@ func (d *decoder) fields(message []byte) iter.Seq[field] {
 	}
 }
 
-// each yields the contents of the fields with a tag.
+// each yields the contents of the fields that have the given tag.
 func (d *decoder) each(message []byte, tag uint64) iter.Seq[[]byte] {
 	return func(yield func([]byte) bool) {
 		for f := range d.fields(message) {
@@ -113,7 +114,7 @@ func (d *decoder) decode(data []byte) error {
 		for f := range d.fields(metrics) {
 			switch {
 			case f.tag == resourceMetricsResource && d.resource == "":
-				d.resource, _ = d.labels(f.bytes, resourceAttributes) // no series depends on them
+				d.resource, _ = d.labels(f.bytes, resourceAttributes) // no series depends on these labels
 			case f.tag == resourceMetricsScopes:
 				for metric := range d.each(f.bytes, scopeMetrics) {
 					d.metric(metric)
@@ -179,7 +180,7 @@ func (d *decoder) point(s Series, message []byte) {
 			return
 		}
 	}
-	if math.IsNaN(s.Value) { // Java's average of no samples
+	if math.IsNaN(s.Value) { // Java sends NaN as the average of no samples
 		return
 	}
 	var ok bool

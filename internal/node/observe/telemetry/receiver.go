@@ -17,24 +17,24 @@ import (
 )
 
 const (
-	instancesMax      = 16_384  // of a node, as in Kafka
-	seriesMax         = 100_000 // of a node
+	instancesMax      = 16_384  // maximum client instances per node, as in Kafka
+	seriesMax         = 100_000 // maximum series per node
 	instanceSeriesMax = 10_000
-	// Each memoryPerSeries bytes of a node's memory limit allow one series. Most of a series' cost
-	// arises during a scrape.
+	// A node keeps at most one series per memoryPerSeries bytes of its memory limit. Most of a
+	// series' memory is needed during a scrape.
 	memoryPerSeries = 32 << 10
-	decodersMax     = 2 // pushes that are decoded at a time
+	decodersMax     = 2 // maximum pushes decoded at a time
 	// lingerMin is the shortest time for which values are kept, so that a scrape sees them.
 	lingerMin = time.Minute
 )
 
-// InstanceID identifies one run of a client. It is a UUID of Kafka, like the ID of a topic.
+// InstanceID identifies one run of a client. It has the same UUID format as a topic ID.
 type InstanceID = kafka.TopicID
 
 // Options configure a Receiver.
 type Options struct {
 	Configs  func() Configs // the current subscriptions
-	MaxBytes int32          // of a push, before and after decompression
+	MaxBytes int32          // maximum size of a push, before and after decompression
 	Memory   memory.Limit
 	Codecs   *record.Codecs
 	Clock    clock.Clock
@@ -99,7 +99,7 @@ func (r *Receiver) Subscribe(c Client, id InstanceID) (Terms, error) {
 // Push is one report of a client.
 type Push struct {
 	Instance     InstanceID
-	Subscription int32 // Terms.ID
+	Subscription int32 // the Terms.ID that the client was given
 	Terminating  bool  // the client is closing
 	Codec        record.Codec
 	Metrics      []byte // OpenTelemetry's MetricsData; not retained
@@ -131,7 +131,7 @@ func (r *Receiver) Push(ctx context.Context, c Client, p Push) error {
 		return r.refuseLocked(TooLarge, kafka.ErrTelemetryTooLarge)
 	case err != nil:
 		return r.refuseLocked(Malformed, kafka.ErrInvalidRecord)
-	case r.mu.instances[instanceKey{c.Principal, p.Instance}] != in: // removed meanwhile
+	case r.mu.instances[instanceKey{c.Principal, p.Instance}] != in: // the instance was removed meanwhile
 		return r.refuseLocked(TooManyClients, kafka.ErrThrottlingQuotaExceeded)
 	}
 	r.storeLocked(in, c, &d)
@@ -143,7 +143,7 @@ func (r *Receiver) admit(c Client, t Terms, p Push) (*instance, error) {
 	now := r.opts.Clock.Now()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if p.Instance.IsZero() || p.Instance == (InstanceID{15: 1}) { // reserved in Kafka
+	if p.Instance.IsZero() || p.Instance == (InstanceID{15: 1}) { // Kafka reserves these IDs
 		return nil, r.refuseLocked(Malformed, kafka.ErrInvalidRequest)
 	}
 	in := r.instanceLocked(c, t, now)

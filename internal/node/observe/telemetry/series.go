@@ -12,21 +12,21 @@ const (
 	// InfoName is the series that describes an instance. No metric of a client gets this name.
 	InfoName = namePrefix + "info"
 
-	nameMaxBytes  = 256 // of a metric or a label
-	valueMaxBytes = 512 // of a label
-	labelsMax     = 16  // of a series
+	nameMaxBytes  = 256 // maximum length of a metric's or a label's name
+	valueMaxBytes = 512 // maximum length of a label's value
+	labelsMax     = 16  // maximum labels per series
 	// A series counts against the limits once for every weightBytes of its name and labels.
 	weightBytes = 512
 )
 
 // Series is one value of an instance.
 type Series struct {
-	Name   string // for Prometheus
-	Metric string // as the client names it
+	Name   string // the name in Prometheus
+	Metric string // the name that the client uses
 	Labels Labels
 	Value  float64
 	sum    bool
-	delta  bool // the client sends changes
+	delta  bool // the client sends increments, not totals
 }
 
 // Counter reports whether the series is a counter, and not a gauge.
@@ -39,7 +39,7 @@ func compareSeries(a, b Series) int {
 // Labels are names and values in one string, sorted by name.
 type Labels string
 
-const separator = "\xff" // not in UTF-8
+const separator = "\xff" // this byte never occurs in UTF-8
 
 // Pairs returns name, value, name, value, and so on.
 func (l Labels) Pairs() []string {
@@ -66,7 +66,7 @@ type labelSet struct {
 
 func (l *labelSet) add(name, value string) {
 	switch {
-	case value == "": // to Prometheus, the same as no label
+	case value == "": // Prometheus treats an empty label as absent
 	case name == "" || len(name) > nameMaxBytes || len(value) > valueMaxBytes || len(l.pairs) == labelsMax:
 		l.invalid = true
 	default:
@@ -91,7 +91,8 @@ func (l *labelSet) labels() (_ Labels, ok bool) {
 
 func validText(s string) string { return strings.ToValidUTF8(s, "?") }
 
-// reservedLabels are set by the node or by Prometheus.
+// reservedLabels are the label names that the node or Prometheus sets, and that clients therefore
+// cannot use.
 var reservedLabels = []string{
 	"client_id", "client_instance_id", "principal", "client_software_name", "client_software_version", "client_source_address",
 	"job", "instance", "namespace", "le", "quantile",
@@ -130,7 +131,7 @@ func identifier(s string) string {
 // budget is the room for the series of one instance.
 type budget struct {
 	left, used  int
-	sharedBytes int // of the labels that a scrape adds to each series
+	sharedBytes int // size of the labels that a scrape adds to each series
 }
 
 func (b *budget) take(s Series) bool {

@@ -21,7 +21,8 @@ import (
 const (
 	// intervalMax is the default interval. As in Kafka, a subscription can only shorten it.
 	intervalMax = 5 * time.Minute
-	// backtrackMax limits a match with a pattern that Go's regexp does not support.
+	// backtrackMax is the time limit for matching a pattern that needs backtracking, which Go's
+	// regexp does not support.
 	backtrackMax = 100 * time.Millisecond
 	allMetrics   = "*"
 )
@@ -50,14 +51,14 @@ type Client struct {
 	Principal                     string
 	ID                            string // client.id
 	SoftwareName, SoftwareVersion string
-	Host                          string // as in ACLs
+	Host                          string // the client's address, in the form that ACLs use
 	Port                          uint16
 }
 
 type subscription struct {
 	prefixes []string
 	interval time.Duration
-	match    map[string]func(string) bool // by property of the client
+	match    map[string]func(string) bool // a matcher for each client property, by the property's name
 }
 
 // subscriptions are compiled Configs. They do not change.
@@ -142,7 +143,7 @@ type Terms struct {
 	// ID is the protocol's subscription ID. It is derived from the other fields, so a client can
 	// get it from one node and push to another.
 	ID       int32
-	Prefixes []string // of the names of metrics; only "*" for all
+	Prefixes []string // prefixes of metric names; a single "*" selects all metrics
 	Interval time.Duration
 }
 
@@ -158,7 +159,7 @@ func (s *subscriptions) terms(c Client, id InstanceID) Terms {
 		t.Prefixes = []string{allMetrics}
 	}
 	t.ID = int32(crc32c.Sum(fmt.Appendf(nil, "[%s]%d", strings.Join(t.Prefixes, ", "), t.Interval.Milliseconds())))
-	for word := range slices.Chunk(id[:], 4) { // Kafka's ID, except for the order of the prefixes
+	for word := range slices.Chunk(id[:], 4) { // computes the ID as Kafka does, except for the order of the prefixes
 		t.ID ^= int32(binary.BigEndian.Uint32(word))
 	}
 	return t

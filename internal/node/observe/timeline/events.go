@@ -16,8 +16,8 @@ import (
 // kind is a kind of events.
 type kind struct {
 	name, category, severity string
-	noun                     string // of the subjects
-	sentence                 string // with placeholders; see entry.view
+	noun                     string // what the event's subjects are called
+	sentence                 string // a template that entry.view fills in
 }
 
 const (
@@ -190,7 +190,7 @@ func (e *event) configChanged(before, after *metadata.Image, r metadata.Resource
 	}
 }
 
-// ownerOf names a resource that is not a topic.
+// ownerOf returns the name, for an event's text, of a configured resource other than a topic.
 func ownerOf(r metadata.Resource) string {
 	switch {
 	case r.Type == metadata.GroupResource:

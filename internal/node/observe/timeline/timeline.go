@@ -20,7 +20,7 @@ import (
 const (
 	entriesMax  = 2000
 	examplesMax = 5
-	textMax     = 300 // bytes of a cause or a change of configuration, which clients can choose
+	textMax     = 300 // maximum bytes kept of a cause or a configuration change; clients control these texts
 
 	// configuredMax limits the topics in one entry about configuration. Such an entry keeps all
 	// their names, because a reader needs a permission on each.
@@ -50,13 +50,13 @@ type Timeline struct {
 	clock    clock.Clock
 	started  time.Time
 	cursor   *metadata.Cursor
-	image    *metadata.Image // before the cursor's next batch; owned by Run
+	image    *metadata.Image // the metadata before the cursor's next batch; owned by Run
 	mu       struct {
 		sync.Mutex
-		entries    []*entry  // by the time of their first event
-		since      time.Time // from when no event is missing
+		entries    []*entry  // sorted by the time of their first event
+		since      time.Time // the timeline is complete from this time on
 		dropped    bool
-		controller controller.Status // as last seen
+		controller controller.Status // the controller's status when it was last checked
 	}
 }
 
@@ -67,9 +67,9 @@ type event struct {
 	node    kafka.BrokerID // kafka.NoLeader for none
 	detail  string         // completes the kind's sentence
 	cause   string
-	subject string // a topic or a partition; empty for events that do not fold
+	subject string // a topic or a partition; empty for events that are never merged into one entry
 
-	resource metadata.Resource // whose configuration has changed
+	resource metadata.Resource // the resource whose configuration has changed
 }
 
 // entry is an event, together with the similar events that were folded into it.
@@ -212,8 +212,8 @@ func clip(text string) string {
 type Query struct {
 	Category string         // empty for all
 	Node     kafka.BrokerID // kafka.NoLeader for all
-	Until    int64          // only entries that began before, in milliseconds since 1970
-	Limit    int            // exceeded by entries of the same millisecond, which share a page
+	Until    int64          // only entries that began before this time, in milliseconds since 1970
+	Limit    int            // maximum entries; exceeded to keep entries of the same millisecond on one page
 	// HidesConfig reports whether to leave out a resource's keys and values; nil hides none.
 	HidesConfig func(metadata.Resource) bool
 }
@@ -244,7 +244,8 @@ func (t *Timeline) View(q Query) api.TimelineView {
 	return v
 }
 
-// hideConfig removes the keys and values from an entry if hides reports any of its resources.
+// hideConfig removes the keys and values from an entry if hides returns true for any of the entry's
+// resources.
 func (e *entry) hideConfig(hides func(metadata.Resource) bool) {
 	const hidden = "seeing the keys needs the permission DESCRIBE_CONFIGS"
 	hidesTopic := func(name string) bool { return hides(metadata.Resource{Type: metadata.TopicResource, Name: name}) }

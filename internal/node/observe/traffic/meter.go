@@ -35,7 +35,7 @@ type Meter struct {
 
 	seed    maphash.Seed
 	writers atomic.Pointer[writerTable] // nil before the first write
-	lost    atomic.Int64                // Unix time of the last write of a writer that the table lacks
+	lost    atomic.Int64                // Unix time of the last write by a writer that is missing from the table
 }
 
 // writerTable is a hash table with open addressing. Slots are replaced but never emptied, so a
@@ -134,7 +134,7 @@ func newEntry(w Writer, now int64) *writerEntry {
 	return e
 }
 
-// raise sets a time, unless it is later already. A race may lose a second.
+// raise sets a stored time to a new value, unless it is already later. A race may lose a second.
 func raise(at *atomic.Int64, to int64) {
 	if at.Load() < to {
 		at.Store(to)

@@ -18,7 +18,7 @@ import (
 const (
 	// Step is the interval of samples.
 	Step = 10 * time.Second
-	// openStepMin is the age from which the step in progress has a meaningful rate.
+	// openStepMin is how long the current step must have run before its rate is meaningful.
 	openStepMin = Step / 2
 )
 
@@ -76,13 +76,13 @@ func (r *Rates) sample() {
 
 // Interval is the traffic of one node in one step. Nodes send it to each other as JSON.
 type Interval struct {
-	Start      int64   `json:"start"`  // of the step, in Unix seconds
+	Start      int64   `json:"start"`  // start of the step, in Unix seconds
 	Millis     int64   `json:"millis"` // the measured time
 	BytesIn    int64   `json:"bytes_in,omitempty"`
 	RecordsIn  int64   `json:"records_in,omitempty"`
 	BytesOut   int64   `json:"bytes_out,omitempty"`
 	RecordsOut int64   `json:"records_out,omitempty"`
-	Latency    []int64 `json:"latency,omitempty"` // Produce requests by bucket
+	Latency    []int64 `json:"latency,omitempty"` // number of Produce requests in each latency bucket
 }
 
 // Intervals returns the steps of the last hour, oldest first. The step in progress is included in
@@ -124,7 +124,8 @@ func between(began, ended time.Time, a, b *totals) Interval {
 // buckets in seconds, without that of the last bucket.
 func Sum(nodes map[kafka.BrokerID][]Interval, bounds []float64) api.RatesView {
 	v := api.RatesView{StepSeconds: int(Step.Seconds()), Points: []api.RatePoint{}, Nodes: []api.NodeRates{}}
-	// The nodes respond at different moments. A step that only some have yet would show as a dip.
+	// The nodes respond at different moments, so some may not have the latest step yet. Including
+	// that step would show a dip.
 	last := int64(math.MaxInt64)
 	for _, intervals := range nodes {
 		if len(intervals) > 0 {
@@ -156,7 +157,7 @@ func point(start int64, intervals []Interval, bounds []float64) api.RatePoint {
 	p := api.RatePoint{Time: time.Unix(start, 0).UTC()}
 	latency := make([]int64, len(bounds)+1)
 	for _, in := range intervals {
-		seconds := float64(max(in.Millis, 1000)) / 1000 // a node's first step may last a moment
+		seconds := float64(max(in.Millis, 1000)) / 1000 // a node's first step may be very short
 		p.BytesIn += float64(in.BytesIn) / seconds
 		p.BytesOut += float64(in.BytesOut) / seconds
 		p.RecordsIn += float64(in.RecordsIn) / seconds
@@ -233,8 +234,8 @@ func MergeClients(lists []api.ClientsView, topicsMax, clientsMax int) api.Client
 	return v
 }
 
-// first sorts clients by name, keeps the newest report of each, and returns the first n. It sets
-// more if there are others.
+// first sorts clients by name, keeps the newest report of each, and returns the first n clients. It
+// sets more if there are more than n.
 func first[T any](clients []T, n int, more *bool, compare func(a, b T) (byName, byAge int)) []T {
 	slices.SortFunc(clients, func(a, b T) int {
 		byName, byAge := compare(a, b)

@@ -146,7 +146,7 @@ func (q quotaRow) Limit() string {
 	return q.Exact() + "/s"
 }
 
-// Whom returns whom the quota limits, such as "user alice with each client ID".
+// Whom describes the clients that the quota limits, such as "user alice with each client ID".
 func (q quotaRow) Whom() string {
 	var parts []string
 	for _, part := range [][2]string{{"user", q.User}, {"client ID", q.Client}, {"address", q.IP}} {
@@ -159,7 +159,7 @@ func (q quotaRow) Whom() string {
 	return strings.Join(parts, " with ")
 }
 
-// Exact returns the value as a form takes it.
+// Exact returns the value unrounded and without a unit, as a form field needs it.
 func (q quotaRow) Exact() string { return strconv.FormatFloat(q.Value, 'f', -1, 64) }
 
 // Link returns the URL of an action on the quota.
@@ -249,10 +249,10 @@ func deleteQuota(r *request) (*form, error) {
 	}, nil
 }
 
-// ruleRow is a rule in a table.
+// ruleRow is an ACL in a table.
 type ruleRow struct{ api.RuleView }
 
-// User returns the principal without the type that nearly all principals have.
+// User returns the principal without the prefix "User:".
 func (r ruleRow) User() string { return strings.TrimPrefix(r.Principal, "User:") }
 
 // Remove returns the URL of the form that removes the ACL; "" for the few ACLs that the form cannot
@@ -309,7 +309,7 @@ func rulesPage(r *request) (*page, error) {
 		Filter filter
 		Pager  pager
 	}{User: user, Filter: r.filter("Filter by user or resource")}
-	skip, _ := strconv.Atoi(r.param("after")) // anything else is the first page
+	skip, _ := strconv.Atoi(r.param("after")) // an invalid value selects the first page
 	path := link(v1("acls"), "user", user, "contains", r.param("q"), "skip", max(skip, 0), "limit", pageRows)
 	if err := r.get(path, &view.RulesView); err != nil {
 		return nil, err
@@ -424,7 +424,7 @@ func removeRules(r *request) (*form, error) {
 		Title: "Remove ACLs", Verb: "Remove the ACLs", Danger: true, Crumbs: []anchor{{Label: "ACLs", URL: "acls"}},
 		Change: func() (change, error) {
 			s := selectedRules(r)
-			if len(s.Operations) == 0 && len(s.Topics) > 0 { // the command cannot say this
+			if len(s.Operations) == 0 && len(s.Topics) > 0 { // the command line cannot express this selection
 				return change{}, badField("operations", "required with topics")
 			}
 			var flags []string

@@ -21,17 +21,17 @@ type form struct {
 	Title  string
 	Intro  string
 	Crumbs []anchor
-	Back   string // the URL of "Cancel", and of the way on from the result
+	Back   string // the URL that "Cancel" leads to, and by default the link on the result page
 	Verb   string // the label of the button that makes the change
 	Danger bool   // the change destroys something
-	Harms  bool   // the dry run warns if the topic is internal
+	Harms  bool   // if set, the dry run warns when the topic is internal
 	Retype string // a name that the visitor must type to confirm
 	// Direct skips the dry run. A form with a password is always direct, because the confirmation
 	// would have to contain the password.
 	Direct bool
 	// Fields may be empty; the action then starts with its dry run.
 	Fields []field
-	// Change translates the values of the fields, which request.param returns.
+	// Change builds the change from the values of the fields, which it reads with request.param.
 	Change func() (change, error)
 }
 
@@ -61,10 +61,10 @@ type change struct {
 	// Previewed holds values from the dry run. Run sets them, and the confirmation posts them back.
 	Previewed map[string]string
 
-	Command   string // the equal command; see command
+	Command   string // the equivalent command line; see command
 	Will, Did string // one sentence each, for the dry run and for the result
 	Details   string // a template that shows more after the dry run and the change; it gets Result
-	Next      anchor // the way on from the result; by default form.Back
+	Next      anchor // the link on the result page; by default form.Back
 }
 
 // The steps of an action. The button that the visitor presses names the next step.
@@ -81,7 +81,7 @@ type actionView struct {
 	ReadOnly string
 	Err      error
 	Planned  change
-	Topic    api.TopicView // that the action applies to, if any
+	Topic    api.TopicView // the topic that the action applies to, if any
 	// Basis and Once are hidden fields of the confirmation; see checkConfirmation.
 	Basis, Once string
 }
@@ -107,7 +107,7 @@ func runAction(r *request, describe func(*request) (*form, error)) (*page, error
 		if step == stepApply {
 			p.Status = http.StatusForbidden
 		}
-		return p, nil // with the command, which the visitor may be able to run
+		return p, nil // the page still shows the command, which the visitor may be able to run
 	}
 	var unconfirmed error
 	if view.Err == nil {
@@ -141,7 +141,7 @@ func runAction(r *request, describe func(*request) (*form, error)) (*page, error
 	return p, nil
 }
 
-// fill gives the fields the values of the request.
+// fill sets the form's fields to the values in the request.
 func (f *form) fill(r *request) {
 	for i := range f.Fields {
 		field := &f.Fields[i]
@@ -233,7 +233,7 @@ func subjectOf(r *request, f *form) api.TopicView {
 	if f.Direct || r.param("topic") == "" {
 		return api.TopicView{}
 	}
-	return load[api.TopicView](r, v1("topics", r.param("topic"))).Value // the action reports an error
+	return load[api.TopicView](r, v1("topics", r.param("topic"))).Value // ignore errors: the action itself reports them
 }
 
 // basisOf returns a digest of a dry run's text, and of the identity of its topic.

@@ -21,7 +21,7 @@ func backupsPage(r *request) (*page, error) {
 		Protection api.ProtectionView
 		Rows       []api.TopicProtectionView
 		Pager      pager
-		Failure    string // why the bucket cannot be listed
+		Failure    string // the error from listing the bucket
 	}
 	err := r.get(v1("backups", "topics"), &view.Protection)
 	if switchedOff(err) {
@@ -31,7 +31,7 @@ func backupsPage(r *request) (*page, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := r.get(v1("backups"), &view.BackupsView); err != nil { // the topics matter most while the bucket fails
+	if err := r.get(v1("backups"), &view.BackupsView); err != nil { // show the rest anyway: the list of topics matters most while the bucket fails
 		view.Failure = err.Error()
 	}
 	var exposed, protected []api.TopicProtectionView

@@ -20,7 +20,7 @@ type series struct {
 // stretches; the axes are placed in percent, so that their text keeps its size.
 type chart struct {
 	Title   string
-	Summary string // for those who cannot see the chart
+	Summary string // a text alternative for screen readers
 	Lines   []line
 	X, Y    []tick
 }
@@ -101,7 +101,7 @@ func linePaths(values []float64, top float64) (path, area string, last float64) 
 			points = append(points, fmt.Sprintf("%d %.3g", x(i), math.Round(1000-1000*max(0, last)/top)/10))
 		}
 		run := strings.Join(points, " ")
-		fmt.Fprintf(&lines, "M%sh0", run) // h0 makes a single point visible
+		fmt.Fprintf(&lines, "M%sh0", run) // a segment of length 0 (h0) makes a single point visible
 		fmt.Fprintf(&areas, "M%sV100H%dz", run, x(first))
 	}
 	return lines.String(), areas.String(), last
@@ -110,7 +110,7 @@ func linePaths(values []float64, top float64) (path, area string, last float64) 
 // bar is the data of the template "bar": a share of a total.
 type bar struct {
 	Percent string
-	Tone    string // as for a badge
+	Tone    string // the same values as badge.Tone
 }
 
 func newBar(value, total any, tone string) bar {

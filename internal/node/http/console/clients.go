@@ -15,13 +15,13 @@ import (
 
 // The map is drawn in three columns: writers, topics and groups. Sizes are in the units of its SVG.
 const (
-	mapTopics  = 12 // on a page
+	mapTopics  = 12 // topics per page
 	mapClients = 10 // writers, and groups, that are drawn for one topic
 	mapWidth   = 1080
 	mapBox     = 250 // the width of a box
-	mapRow     = 50  // a box and the space below it
-	mapTop     = 30  // for the headings
-	mapLetters = 26  // that fit in a box
+	mapRow     = 50  // the height of a box, plus the space below it
+	mapTop     = 30  // the height reserved for the headings
+	mapLetters = 26  // characters that fit in a box
 
 	// A writer that has paused for longer is drawn as idle.
 	writerIdle = time.Minute
@@ -72,11 +72,11 @@ func clientsPage(r *request) (*page, error) {
 // drawClients gives each topic a band. A writer or a group is drawn once, in the band of its first
 // topic, so that an application with several topics shows as one.
 func drawClients(topics []api.TopicClients) (m clientMap) {
-	type placed map[[2]string]int // the Y of boxes, by identity
+	type placed map[[2]string]int // the Y coordinate of each box, by the client's identity
 	writers, groups := placed{}, placed{}
 	top := mapTop
 	for _, t := range topics {
-		var left, right []clientBox // new in this band
+		var left, right []clientBox // the boxes that first appear in this topic's band
 		var leftKeys, rightKeys [][2]string
 		t.Writers, t.Groups = t.Writers[:min(len(t.Writers), mapClients)], t.Groups[:min(len(t.Groups), mapClients)]
 		for _, w := range t.Writers {
@@ -152,7 +152,7 @@ func clientMetricsPage(r *request) (*page, error) {
 
 // clientInstance is the data of the template "client-instance".
 type clientInstance struct {
-	Client  *api.ClientInstanceView // nil once it has expired
+	Client  *api.ClientInstanceView // nil once the instance has expired
 	Metrics []api.ClientMetricView
 	Missing []string
 	Filter  filter

@@ -24,7 +24,7 @@ var ErrLoginNeeded = errors.New("log in to use the console")
 // Ending is why a session has ended without a logout. As an error, it leads to the login page.
 type Ending string
 
-// The endings are a fixed set because they travel in the URL of the login page.
+// The reasons are a fixed set, because they are passed in the URL of the login page.
 const (
 	SessionExpired Ending = "expired"
 	UserGone       Ending = "user"
@@ -39,7 +39,7 @@ var endings = map[Ending]string{
 
 func (e Ending) Error() string { return endings[e] }
 
-// Is makes an ending an [ErrLoginNeeded].
+// Is makes errors.Is match an Ending with [ErrLoginNeeded].
 func (e Ending) Is(target error) bool { return target == ErrLoginNeeded }
 
 // Node identifies visitors. An error of a method is shown to the visitor, with the status of
@@ -50,11 +50,12 @@ type Node interface {
 	// Login checks a user's password, or a token (user is empty), and returns the value of a
 	// session cookie.
 	Login(r *http.Request, user, secret string) (session string, err error)
-	// Logout ends the sessions of the request's cookies, also for their copies.
+	// Logout ends the sessions in the request's cookies, so that copies of those cookies stop
+	// working too.
 	Logout(r *http.Request) error
 }
 
-// Visitor is who uses the console.
+// Visitor is a user of the console.
 type Visitor interface {
 	// Name is empty for an anonymous visitor.
 	Name() string
@@ -71,7 +72,7 @@ type Visitor interface {
 const (
 	policy        = "default-src 'self'; frame-ancestors 'none'; form-action 'self'; base-uri 'none'"
 	formMaxBytes  = 8 << 20
-	loginMaxBytes = 64 << 10 // of the form that everyone may send
+	loginMaxBytes = 64 << 10 // maximum size of the login form, which anyone may send
 )
 
 type console struct {
@@ -181,8 +182,8 @@ func (c *console) serve(w http.ResponseWriter, r *request) error {
 	return nil
 }
 
-// redirect leaves the location relative. http.Redirect would make it absolute, without the prefix
-// of a proxy.
+// redirect sends a redirect with a relative location. http.Redirect would make the location
+// absolute, without the path prefix of a proxy.
 func redirect(w http.ResponseWriter, location string) {
 	w.Header().Set("Location", location)
 	w.WriteHeader(http.StatusSeeOther)
@@ -204,16 +205,17 @@ func orStatus(err error, status int) error {
 // route is one URL of the console. Exactly one of page, action and raw is set.
 type route struct {
 	path    string // without a slash; "" is the first page
-	section string // the path of the entry of the navigation that the route belongs to
+	section string // the path of the navigation entry that the route belongs to
 	page    func(*request) (*page, error)
 	action  func(*request) (*form, error)
-	// raw serves a stream, a download or a redirect. An error leads to the error page, so raw
-	// returns none once it has written.
+	// raw serves a stream, a download or a redirect. An error leads to the error page, so raw must
+	// not return one after it has begun to write.
 	raw func(http.ResponseWriter, *request) error
-	// needs hides the links to the route from visitors whom it would refuse; see the package's
-	// comment.
+	// needs lists the /v1 requests that the route depends on. Links to the route are hidden from
+	// visitors who may not make them; see the package comment.
 	needs needs
-	// instead is the route to which those visitors' links lead, if their only parameter is a name.
+	// instead is the route that links lead to for visitors who fail needs, if the link's only
+	// parameter is a name.
 	instead string
 }
 
@@ -230,8 +232,8 @@ type section struct {
 	Heading string // starts a new group of entries
 	Path    string
 	Label   string
-	Key     string // "g" and this key open the section
-	Icon    string // an SVG path in a square of 16
+	Key     string // keyboard shortcut: "g" followed by this key opens the section
+	Icon    string // an SVG path in a 16 by 16 square
 }
 
 var sections = []section{
@@ -310,8 +312,8 @@ func (c *console) logout(w http.ResponseWriter, r *request) error {
 	return nil
 }
 
-// sessionCookie has no path. The browser then chooses the console's directory, with the prefix of
-// any proxy.
+// sessionCookie returns the session cookie. It sets no path, so the browser uses the console's
+// directory, with the prefix of any proxy.
 func sessionCookie(r *request, value string) *http.Cookie {
 	return &http.Cookie{
 		Name: SessionCookie, Value: value, HttpOnly: true, SameSite: http.SameSiteStrictMode,

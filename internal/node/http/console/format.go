@@ -27,9 +27,9 @@ func functions() template.FuncMap {
 		"compact":   compact,   // 1.2M
 		"counted":   counted,   // counted 2 "topic": 2 topics
 		"lag":       lag,       // lag .Lag .Uncommitted: 5, or 5 to 782
-		"duration":  duration,  // of a time.Duration: 2 h 5 min
-		"seconds":   seconds,   // the same of seconds
-		"millis":    millis,    // the same of milliseconds
+		"duration":  duration,  // formats a time.Duration: 2 h 5 min
+		"seconds":   seconds,   // like duration, for a number of seconds
+		"millis":    millis,    // like duration, for a number of milliseconds
 		"utc":       utc,       // 2026-12-24 08:00:00 UTC
 		"ago":       ago,       // 5 min ago
 		"join":      join,      // the elements of any slice, with commas
@@ -183,7 +183,7 @@ func refused(err error) bool {
 	return api.Status(err) == http.StatusForbidden || api.Status(err) == http.StatusUnauthorized
 }
 
-// empty says why a list is empty, and what to do.
+// empty is the data of the template for an empty list: why it is empty, and what to do.
 type empty struct {
 	Title, Text string
 	Commands    []string

@@ -45,7 +45,7 @@ func newListFilter(r *request, label string, states, orders []option) listFilter
 // Set reports whether the filter may hide rows.
 func (f listFilter) Set() bool { return f.Name != "" || f.State.Value != "" }
 
-// path returns the path of /v1 with the page's rows.
+// path returns the /v1 path from which the page gets its rows.
 func (f listFilter) path(r *request, list string) string {
 	return link(v1(list), "name", f.Name, "state", f.State.Value, "sort", f.Sort.Value, "topic", f.Topic,
 		"after", r.param("after"), "limit", pageRows)
@@ -54,10 +54,10 @@ func (f listFilter) path(r *request, list string) string {
 // groupList is the data of the template "groups".
 type groupList struct {
 	Filter  listFilter
-	Err     error // only on the tab of a topic
+	Err     error // set only on a topic's Groups tab
 	Missing []string
 	Rows    []groupListRow
-	Largest int64 // lag on this page
+	Largest int64 // the largest lag on this page
 	Pager   pager
 }
 
@@ -107,7 +107,7 @@ func topicGroupsPage(r *request) (*page, error) {
 		return nil, err
 	}
 	list := loadGroups(r)
-	if len(list.Rows) == 0 { // perhaps because there is no such topic
+	if len(list.Rows) == 0 { // the list may be empty because the topic does not exist
 		if err := r.get(v1("topics", topic), nil); err != nil && !refused(err) {
 			return nil, err
 		}
@@ -150,9 +150,9 @@ type groupDetail struct {
 	History    part[api.LagHistory]
 	Charts     []chart
 	Partitions []groupPartition
-	Largest    int64  // lag of a partition
-	ByLag      bool   // the order of Partitions
-	OtherOrder string // a URL
+	Largest    int64  // the largest lag of any partition
+	ByLag      bool   // Partitions is sorted by lag
+	OtherOrder string // the URL of this page with the other sort order
 
 	Assignments []memberAssignment  // only on the tab Members
 	Rebalances  []api.RebalanceView // only on the tab Explain; the newest first
@@ -161,8 +161,8 @@ type groupDetail struct {
 // groupPartition is a partition that is committed or assigned.
 type groupPartition struct {
 	api.GroupOffset
-	Member      *api.GroupMember // nil for none
-	Uncommitted int64            // see api.GroupRow
+	Member      *api.GroupMember // nil if the partition is not assigned
+	Uncommitted int64            // offsets in the partition if it has no committed offset; see api.GroupRow
 }
 
 func groupPage(r *request) (*page, error) {
@@ -379,8 +379,8 @@ func resetPosition(r *request) (string, error) {
 // resetDetails is the data of the template "group-reset".
 type resetDetails struct {
 	*api.ResetView
-	Rows      []api.PartitionReset // some of the partitions
-	More      int                  // the number of the other partitions
+	Rows      []api.PartitionReset // the partitions that are shown
+	More      int                  // the number of partitions that are not shown
 	Unchanged int                  // the number of partitions whose offset stays
 }
 
@@ -408,7 +408,8 @@ func resetTo(r *request, group string, body api.OffsetsChange, details *resetDet
 		if dryRun {
 			path = link(path, "dry_run", true)
 		} else {
-			// "The end" and "2h" have moved since the dry run, so the change has its offsets.
+			// Positions such as "the end" or "2h" have moved since the dry run, so use the exact
+			// offsets that the dry run showed.
 			body = api.OffsetsChange{}
 			if json.Unmarshal([]byte(r.PostForm.Get("previewed")), &body) != nil {
 				return statusError(http.StatusBadRequest, "nothing was changed: preview the change first")

@@ -16,19 +16,19 @@ const indentMax = 40
 // jsonLine is a line of indented JSON. The template "json" shows a list of them.
 type jsonLine struct {
 	Depth  int
-	Name   string // with its quotes; "" for an element of an array
+	Name   string // the field's name, with its quotes; "" for an element of an array
 	Text   string // a value as it was written, or a bracket
 	Comma  bool
 	Opens  bool // Text begins an object or an array that is not empty
 	Closes bool
-	Cut    bool // the JSON ends within Text
+	Cut    bool // the JSON is truncated within Text
 	// Filter and Column are the values of the buttons beside a field of a record; "" for none.
 	Filter, Column string
 
 	// path has the names that lead to the value; an element has the path of its array. It is valid
 	// until the next line.
 	path  []string
-	whole string // the object or array that the line closes
+	whole string // the full text of the object or array that this line closes
 }
 
 // Indent returns the spaces before the line.
@@ -50,7 +50,8 @@ func (l jsonLine) Class() string {
 	return "t-number"
 }
 
-// jsonLines returns the lines of valid JSON, or of its start. Other text gives some lines, too.
+// jsonLines splits valid JSON, which may be truncated, into indented lines. Invalid JSON yields
+// some lines too, not an error.
 func jsonLines(text string) iter.Seq[jsonLine] {
 	return func(yield func(jsonLine) bool) {
 		type level struct{ start, names int }
@@ -116,17 +117,17 @@ func unquoteJSON(token string) string {
 	}
 	var text string
 	if json.Unmarshal([]byte(token), &text) != nil {
-		return token[1:] // it is cut
+		return token[1:] // a truncated string has no closing quote
 	}
 	return text
 }
 
-// The bytes of markup, at most, that the template "json" adds to a line and to a button.
+// The most bytes of markup that the template "json" adds to a line, and to a button.
 const lineMarkup, buttonMarkup = 80, 70
 
 // jsonTree returns the data of the template "json"; nil if the JSON is nested too deeply, or would
-// take more than room bytes of a page. buttons may be nil, or set the buttons of a line; the first
-// lines keep theirs as far as the room suffices.
+// take more than room bytes of a page. If buttons is not nil, it sets the buttons of each line;
+// later lines lose their buttons once the room is used up.
 func jsonTree(text string, room int, buttons func(*jsonLine)) (lines []jsonLine) {
 	depth := 0
 	for l := range jsonLines(text) {
@@ -147,7 +148,7 @@ func jsonTree(text string, room int, buttons func(*jsonLine)) (lines []jsonLine)
 			}
 		}
 	}
-	for ; depth > 0; depth-- { // the elements of JSON that is cut must be closed, too
+	for ; depth > 0; depth-- { // truncated JSON leaves elements open, which must be closed too
 		lines = append(lines, jsonLine{Closes: true})
 	}
 	return lines

@@ -28,7 +28,8 @@ func linksPage(r *request) (*page, error) {
 	}, err
 }
 
-// linkParam returns the name of the page's link, and the way to its page.
+// linkParam returns the name of the link in the page's parameters, and the breadcrumbs that lead to
+// the link's page.
 func linkParam(r *request) (name string, crumbs []anchor, err error) {
 	if name = r.param("link"); name == "" {
 		return "", nil, badField("link", "required; choose one in the list of links")

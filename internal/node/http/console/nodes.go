@@ -33,7 +33,7 @@ type nodeRow struct {
 	Status badge
 	Roles  []badge
 	Health *api.NodeHealth // nil if the node has not responded
-	Rate   *api.RatePoint  // likewise
+	Rate   *api.RatePoint  // nil if the node has not responded
 }
 
 func nodeRows(c *api.ClusterView, h *api.HealthView, rates *api.RatesView) (rows []nodeRow) {
@@ -223,7 +223,7 @@ func removeNode(r *request) (*form, error) {
 // movesListed is the number of rows in the lists of moves that have no pages.
 const movesListed = 20
 
-// head is the start of a list.
+// head holds the first rows of a list, and the number of rows left out.
 type head[T any] struct {
 	Rows []T
 	More int
@@ -236,9 +236,9 @@ func headOf[T any](rows []T) head[T] {
 
 type movesView struct {
 	part[api.BalanceView]
-	Moving        []api.MovingView // of this page
+	Moving        []api.MovingView // the moves on this page
 	Pager         pager
-	Bytes, Copied int64 // of all moves in progress
+	Bytes, Copied int64 // totals over all moves in progress
 	Rate          int64
 	PlannedBytes  int64
 	Planned       head[api.MoveView]

@@ -13,12 +13,12 @@ import (
 	"chronik/internal/node/http/api"
 )
 
-// needs lists the requests of /v1 without which a route would only refuse its visitor, in the form
-// of GET /v1/permissions: a method, a path, and the fields of the body that decide on the
-// permission. {name} stands for a parameter of the route's URL.
+// needs lists the /v1 requests that a visitor must be allowed to make for a route to be of any use.
+// They have the form of GET /v1/permissions: a method, a path, and the fields of the body that
+// decide on the permission. {name} stands for a parameter of the route's URL.
 type needs []string
 
-// verdicts remembers for one request of a browser which requests of /v1 would be refused.
+// verdicts caches which /v1 requests would be refused, for the duration of one browser request.
 type verdicts struct {
 	mu struct {
 		sync.Mutex
@@ -67,7 +67,7 @@ func (r *request) refusedAmong(targets []string) map[string]bool {
 	return refused
 }
 
-// unknown removes the requests that have a verdict from a list.
+// unknown filters a list down to the requests that have no cached verdict yet.
 func (v *verdicts) unknown(requests []string) []string {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -80,7 +80,7 @@ func (v *verdicts) unknown(requests []string) []string {
 func (v *verdicts) add(view api.PermissionsView) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if v.mu.refused == nil || len(v.mu.refused) > 10*api.PermissionsMax { // a stream has no end
+	if v.mu.refused == nil || len(v.mu.refused) > 10*api.PermissionsMax { // start over, or the map would grow for as long as a stream runs
 		v.mu.refused = map[string]bool{}
 	}
 	for _, p := range view.Requests {
@@ -94,8 +94,8 @@ func (v *verdicts) refuses(request string) bool {
 	return v.mu.refused[request]
 }
 
-// offerFrame returns the menu, and removes the buttons, tabs and breadcrumbs of a page, without
-// those that would refuse the visitor.
+// offerFrame removes from a page the buttons, tabs and breadcrumbs whose targets would refuse the
+// visitor. It returns the menu, filtered in the same way.
 func (r *request) offerFrame(p *page) (menu []section) {
 	var targets []string
 	for _, s := range sections {
@@ -129,7 +129,7 @@ var (
 
 // element is an <a> in rendered HTML.
 type element struct {
-	start, content, end int // the offsets of its start tag, of what follows it, and of what follows </a>
+	start, content, end int // byte offsets: of the start tag, after the start tag, and after </a>
 	target              string
 }
 
@@ -154,7 +154,7 @@ func linksIn(text []byte) (links []element) {
 }
 
 // offerLinks returns the output of templates without the links that would refuse the visitor. A
-// link with the class button or offer is removed, and another one leaves its text.
+// link with the class button or offer is removed, and any other link is replaced by its text.
 func (r *request) offerLinks(text []byte) []byte {
 	links := linksIn(text)
 	var targets []string

@@ -120,7 +120,7 @@ type healthProblem struct {
 	api.HealthProblem
 	Tone  string
 	Links []anchor
-	More  int // partitions without a link
+	More  int // number of further partitions, which get no link
 }
 
 func healthProblems(problems []api.HealthProblem) (all []healthProblem) {
@@ -153,7 +153,7 @@ func (v *overviewView) Charts() []chart { return rateCharts(&v.Rates.Value) }
 
 func (v *overviewView) Events() []timelineRow { return timelineRows(v.Timeline.Value.Entries) }
 
-// LargestLag scales the bars of the lags.
+// LargestLag returns the largest lag, to which the lag bars are scaled.
 func (v *overviewView) LargestLag() (most int64) {
 	for _, g := range v.Lags.Value.Groups {
 		most = max(most, g.Lag)
@@ -180,7 +180,7 @@ func rateCharts(v *api.RatesView) []chart {
 		return s
 	}
 	measured := func(latency float64) float64 {
-		if latency == 0 { // no requests
+		if latency == 0 { // there were no requests
 			return math.NaN()
 		}
 		return latency
@@ -205,7 +205,7 @@ type timelineRow struct {
 	Day   string // set in the first row of each day
 	Took  time.Duration
 	Links []anchor
-	More  int // subjects without a link
+	More  int // number of further subjects, which get no link
 }
 
 func timelineRows(entries []api.TimelineEntry) (rows []timelineRow) {
@@ -264,7 +264,7 @@ func timelinePage(r *request) (*page, error) {
 }
 
 // operatorsOnly replaces a page of the navigation for a visitor who may not describe the cluster.
-// Following such a link is no mistake, so the page is no error page.
+// It is not an error page, because following a link in the navigation is no mistake.
 func operatorsOnly(p *page) *page {
 	return &page{Title: p.Title, Template: "empty", Data: newEmpty("This page is about the whole cluster",
 		"It needs the permission DESCRIBE on the cluster, which you do not have. The overview shows the health of your topics.")}

@@ -33,16 +33,16 @@ func parseTemplates() *templates {
 type page struct {
 	Title    string
 	Subtitle string
-	Badges   []badge  // beside the title
-	Crumbs   []anchor // the pages above this one
+	Badges   []badge  // shown beside the title
+	Crumbs   []anchor // breadcrumbs: the pages above this one
 	Buttons  []anchor // links to actions
 	Tabs     []anchor
-	Command  string // the command that shows the same, below the page
+	Command  string // the equivalent command line, shown below the page
 	Template string
 	Data     any
 	Status   int // 0 means 200
 
-	more []fragment // after Template
+	more []fragment // further fragments, rendered after Template
 }
 
 // fragment is a template with its data. A template cannot call another whose name is a value, so a
@@ -56,10 +56,10 @@ type fragment struct {
 type anchor struct {
 	Label, URL string
 	Current    bool
-	Tone       string // of a button: "primary", "danger" or ""
+	Tone       string // a button's style: "primary", "danger" or ""
 }
 
-// badge is a short state.
+// badge is a small label that shows a state.
 type badge struct {
 	Tone string // "ok", "warn", "bad", "info" or ""
 	Text string
@@ -184,7 +184,7 @@ func paginate[T any](r *request, rows []T) ([]T, pager) {
 		return rows, pager{}
 	}
 	last := (len(rows) + pageRows - 1) / pageRows
-	n, _ := strconv.Atoi(r.param("page")) // anything else is the first page
+	n, _ := strconv.Atoi(r.param("page")) // an invalid value selects the first page
 	n = min(max(n, 1), last)
 	from, to := (n-1)*pageRows, min(n*pageRows, len(rows))
 	p := pager{Summary: fmt.Sprintf("%s to %s of %s", count(from+1), count(to), count(len(rows)))}

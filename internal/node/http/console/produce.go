@@ -113,7 +113,7 @@ func planProduce(r *request, topic string) (c change, err error) {
 
 // formPart returns the key or the value of the form as a JSON string or null, or else in base64.
 func formPart(r *request, name string) (text json.RawMessage, encoded string, err error) {
-	given := strings.ReplaceAll(r.param(name), "\r\n", "\n") // as a browser sends every line end
+	given := strings.ReplaceAll(r.param(name), "\r\n", "\n") // browsers send every line end as \r\n
 	digits := strings.Join(strings.Fields(given), "")
 	var data []byte
 	switch format := r.param(name + "_format"); format {
@@ -177,6 +177,6 @@ func plainJSON(v any) []byte {
 	var text bytes.Buffer
 	e := json.NewEncoder(&text)
 	e.SetEscapeHTML(false)
-	_ = e.Encode(v) // strings and plain structs
+	_ = e.Encode(v) // strings and plain structs always encode
 	return bytes.TrimSpace(text.Bytes())
 }

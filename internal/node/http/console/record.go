@@ -12,14 +12,14 @@ import (
 	"chronik/internal/node/http/api"
 )
 
-// The bytes of a page that the texts of records may take, after escaping. With the markup, a page
-// stays below 200 KB whatever the records hold.
+// The most bytes that the escaped texts of records may take in a page. They keep a page, with its
+// markup, below 200 KB whatever the records hold.
 const (
-	rowRoom      = 1300    // a row of 50
-	traceRowRoom = 400     // a row of 100
-	inListRoom   = 40_000  // an opened record beside those rows
-	inTraceRoom  = 15_000  // the same in a trace
-	aloneRoom    = 150_000 // an opened record without them
+	rowRoom      = 1300    // one row in a list of 50
+	traceRowRoom = 400     // one row in a trace of 100
+	inListRoom   = 40_000  // an opened record in a list
+	inTraceRoom  = 15_000  // an opened record in a trace
+	aloneRoom    = 150_000 // an opened record without a list
 )
 
 // recordRow is a record in a list.
@@ -32,10 +32,10 @@ type recordRow struct {
 	URL        string
 	Key, Value shown
 	Cells      []cell
-	Opened     *openRecord // below the row
+	Opened     *openRecord // the record's details, shown below the row; nil if it is not opened
 }
 
-// Time has milliseconds, which tell records apart.
+// Time returns the record's timestamp with milliseconds, which help to tell records apart.
 func (r recordRow) Time() string {
 	if r.Timestamp < 0 {
 		return unknown
@@ -43,7 +43,7 @@ func (r recordRow) Time() string {
 	return time.UnixMilli(r.Timestamp).UTC().Format("2006-01-02 15:04:05.000")
 }
 
-// TopicStart returns as much of the topic as a cell can show.
+// TopicStart returns as much of the topic's name as fits in a cell.
 func (r recordRow) TopicStart() string { return abridged(r.Topic, 60) }
 
 // Place names the record within its list; see parsePlace.
@@ -62,7 +62,7 @@ func recordURL(topic string, partition int32, offset kafka.Offset, uncommitted b
 	return url
 }
 
-// rowOf returns the row of a record in the default look.
+// rowOf returns the row of a record, with the default decoders and columns.
 func rowOf(r *api.Record, uncommitted bool) recordRow { return look{}.row(r, uncommitted, rowRoom) }
 
 // row returns the row of a record, whose texts take at most room bytes of the page.
@@ -109,13 +109,13 @@ func (p place) path(r *request, part ...any) string {
 
 // openRecord is the data of the template "record-open": all of a record, with its buttons.
 type openRecord struct {
-	Err        error // instead of the rest
+	Err        error // if set, it is shown instead of the other fields
 	Row        recordRow
 	Parts      [2]openPart
 	Headers    []openHeader
 	HeadersCut bool
 	Links      []anchor
-	List       url.Values // the list that the buttons of fields refine
+	List       url.Values // the parameters of the list that the buttons beside the fields refine
 	OwnPage    bool
 	Pager      pager
 }
@@ -228,19 +228,20 @@ func openInList(r *request, room int) *openRecord {
 		return &openRecord{Err: err}
 	}
 	list := link("records", "topic", at.topic)
-	if f := filterOf(r); f.Topic != "" { // not a trace
+	if f := filterOf(r); f.Topic != "" { // a trace has no topic
 		list = link(list, "q", f.Query, "partition", f.Partition, "from", f.From, "before", f.Before,
 			"uncommitted", r.param("uncommitted"), "live", r.param("live"), "cursor", r.param("cursor"))
 	}
 	return loadRecord(r, at, list, room)
 }
 
-// openedRowPage has only the opened row of a list. static/records.js puts it into the list.
+// openedRowPage renders only the opened row of a list. static/records.js inserts it into the list.
 func openedRowPage(r *request) (*page, error) {
 	return &page{Title: "Record", Template: "record-alone", Data: openInList(r, aloneRoom)}, nil
 }
 
-// refineList leads from a button of a field to the list with that condition, or with that column.
+// refineList handles the buttons beside a record's field. It redirects to the list with a condition
+// on that field added, or with a column for it.
 func refineList(w http.ResponseWriter, r *request) error {
 	f, columns := filterOf(r), strings.Trim(r.param("columns")+","+r.param("add"), ",")
 	list := link("records?"+r.URL.Query().Encode(), "and", "", "add", "", "columns", columns)

@@ -15,10 +15,10 @@ import (
 
 // A record is produced again through the form of produce.go, filled with the original. A form
 // cannot carry every byte: browsers change line ends, and JSON that is encoded again may give other
-// bytes. So the original is read again when the form is sent, and each key or value whose fields
-// are as they were filled in is taken from there.
+// bytes. So the original is read again when the form is sent, and each key or value that the
+// visitor has not edited is taken from the original.
 
-// editRoom is the bytes of the page that the key, the value or the headers may take in the form.
+// editRoom is the most bytes that the key, the value or the headers may each take in the form.
 const editRoom = 48 << 10
 
 // asOriginal is the format of a key or value that is too large to edit.
@@ -74,14 +74,15 @@ func againValues(r *api.Record, l look) map[string]string {
 	values := map[string]string{}
 	values["key"], values["key_format"] = key.editable()
 	values["value"], values["value_format"] = value.editable()
-	// As a text without characters, a key is null and a value is empty.
+	// An empty text field means a null key, but an empty value. The opposite cases need an explicit
+	// format.
 	if key.Type == api.TypeEmpty {
 		values["key_format"] = api.TypeEmpty
 	}
 	if value.Type == api.TypeNull {
 		values["value_format"] = api.TypeNull
 	}
-	if values["value_format"] == "schema" && isOffset(value.SchemaID) { // not a GUID
+	if values["value_format"] == "schema" && isOffset(value.SchemaID) { // the schema ID is a number, not a GUID
 		values["schema"] = value.SchemaID
 	}
 	if lines := headerLines(r.Headers); !r.HeadersCut && escapedSize(lines) <= editRoom {
@@ -128,11 +129,11 @@ func headerLines(headers []api.FoundHeader) string {
 	return lines.String()
 }
 
-// withLF returns a text with the line ends that remain of it after a form has been sent.
+// withLF replaces all line ends by \n, as happens to a text that is sent through a form.
 func withLF(text string) string { return strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(text) }
 
-// planAgain plans the form with the original's bytes in place of the fields that still have the
-// values in filled.
+// planAgain plans producing the record again. For each field that still has its initial value in
+// filled, it uses the original record's bytes.
 func planAgain(r *request, at place, filled map[string]string) (change, error) {
 	var original api.Record
 	if err := r.get(at.path(r), &original); err != nil {

@@ -14,9 +14,9 @@ import (
 // Limits of the columns that a visitor adds.
 const columnsMax, columnNameMax = 8, 100
 
-// look is how a visitor wants records to be shown. It is kept in the URL.
+// look holds a visitor's display settings for records: decoders and columns. It is kept in the URL.
 type look struct {
-	Key, Value decoder.Name // "" guesses
+	Key, Value decoder.Name // the decoders to use; "" means guess
 	Columns    []string     // named as in queries: customer.id, key.id, header.trace-id
 }
 
@@ -59,7 +59,7 @@ func (l look) ColumnList() string { return strings.Join(l.Columns, ",") }
 // Params returns the parameters of a look.
 func (l look) Params() url.Values { return paramsOf(l.on("")) }
 
-// on adds a look to a URL.
+// on adds the display settings to a URL.
 func (l look) on(page string) string {
 	return link(page, "key_decoder", l.Key, "value_decoder", l.Value, "columns", l.ColumnList())
 }
@@ -84,7 +84,7 @@ func (l look) Fields() []field {
 	}
 }
 
-// cut returns the bytes of each record that a list needs.
+// cut returns how many bytes of each record a list needs.
 func (l look) cut() int {
 	if len(l.Columns) > 0 {
 		return pageBytes
@@ -92,7 +92,7 @@ func (l look) cut() int {
 	return rowBytes
 }
 
-// flags returns the flags with which a command prints keys and values as some rows show them.
+// flags returns the command-line flags that print keys and values as the given rows show them.
 func (l look) flags(rows ...recordRow) (flags []string) {
 	for _, row := range rows {
 		if row.Key.Guessed {
@@ -114,7 +114,7 @@ func (l look) flags(rows ...recordRow) (flags []string) {
 // cell is a field or a header in a column. Text is empty if the record lacks it.
 type cell struct {
 	Text    string
-	Partial bool // Text is cut, or the part of the record that was not read may have more
+	Partial bool // Text is truncated, or the unread rest of the record may have more values
 }
 
 // cells returns the columns of a record, which together take at most room bytes of the page.
@@ -161,16 +161,16 @@ func headerTexts(r *api.Record, wanted string) (texts []string) {
 type fieldValues struct {
 	name    string
 	texts   []string
-	partial bool // the JSON is cut, and its rest may have more
+	partial bool // the JSON is truncated, and its rest may have more values
 	within  int  // 1 + the depth of the object or array that is being read as a value; 0 for none
 }
 
-// findFields reads the JSON of a key or value once for some fields.
+// findFields collects the values of several fields in one pass over the JSON of a key or value.
 func (s shown) findFields(fields []*fieldValues) {
 	if !s.isJSON() {
 		return
 	}
-	text, arrays := s.Text[:min(len(s.Text), pageBytes)], 0 // a search returns more
+	text, arrays := s.Text[:min(len(s.Text), pageBytes)], 0 // records from a search can be longer than pageBytes
 	for l := range jsonLines(text) {
 		if l.Opens && l.Text == "[" {
 			arrays++
@@ -187,7 +187,8 @@ func (s shown) findFields(fields []*fieldValues) {
 	}
 }
 
-// take reports whether a line has ended a value of the field.
+// take adds a line of JSON to the field's values if it belongs to the field, and reports whether
+// the line completes a value.
 func (f *fieldValues) take(l *jsonLine) bool {
 	switch {
 	case f.within == l.Depth+1:
@@ -203,7 +204,7 @@ func (f *fieldValues) take(l *jsonLine) bool {
 	return !l.Cut
 }
 
-// spells reports whether the names of a path, joined with dots, are a text.
+// spells reports whether the names of a path, joined with dots, equal text.
 func spells(path []string, text string) bool {
 	for i, name := range path {
 		var ok bool

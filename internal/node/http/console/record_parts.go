@@ -24,11 +24,11 @@ const (
 type shown struct {
 	api.PartInfo
 	Text    string
-	Partial bool         // Text is only the start
-	Decoder decoder.Name // one of decoder.Fixed, if it has given Text
-	Guessed bool         // the visitor has not chosen Decoder
+	Partial bool         // Text is truncated
+	Decoder decoder.Name // the decoder that produced Text, if any; one of decoder.Fixed
+	Guessed bool         // Decoder was guessed, not chosen by the visitor
 
-	data []byte // as /v1 has returned them
+	data []byte // the bytes as /v1 has returned them
 }
 
 // Label names the type for people.
@@ -39,11 +39,11 @@ func (s shown) Label() string {
 
 func (s shown) isJSON() bool { return s.Type == api.TypeJSON || s.Type == api.TypeSchema }
 
-// isDump reports whether only the bytes can be shown.
+// isDump reports whether the data can be shown only as raw bytes.
 func (s shown) isDump() bool { return s.Type == api.TypeBinary && s.Decoder == "" }
 
-// decode reads a key or value with a decoder; "" guesses. decoded is its JSON, if it has a schema.
-// What the decoder cannot read is shown by its type, with an error.
+// decode reads a key or value with a decoder; with "", it guesses the decoder. decoded is its JSON,
+// if it has a schema. What the decoder cannot read is shown by its type, with an error.
 func decode(info api.PartInfo, data, decoded []byte, with decoder.Name) shown {
 	s := shown{PartInfo: info, Text: string(data), Partial: info.Cut, data: data}
 	with = cmp.Or(with, decoder.Auto)
@@ -125,16 +125,16 @@ func (s shown) brief(room int) shown {
 type openPart struct {
 	shown
 	Title    string
-	Lines    []jsonLine // instead of Text
-	Dump     bool       // Text has lines of a fixed width
-	Bytes    string     // in hexadecimal, beside the result of Decoder
-	Buttons  jsonLine   // for the whole key
+	Lines    []jsonLine // if set, shown instead of Text
+	Dump     bool       // Text is a dump with lines of a fixed width
+	Bytes    string     // the bytes in hexadecimal, shown beside the result of Decoder
+	Buttons  jsonLine   // the buttons that apply to the key as a whole
 	Schema   anchor
-	Download string // the URL of the bytes
+	Download string // the URL that downloads the raw bytes
 }
 
-// open returns s for an opened record, in which it takes at most room bytes. part is "key" or
-// "value". JSON that is too large or too deep for colors is shown as it was written.
+// open formats s for the view of an opened record, in at most room bytes. part is "key" or "value".
+// JSON that is too large or too deep for syntax highlighting is shown as it was written.
 func (s shown) open(part string, room int) openPart {
 	p := openPart{shown: s, Title: strings.ToUpper(part[:1]) + part[1:]}
 	switch {
@@ -202,7 +202,7 @@ func fieldName(part string, path []string) string {
 	return name
 }
 
-// isReserved reports whether a query takes a name for a part of the record.
+// isReserved reports whether queries read a name as a part of the record itself, not as a field.
 func isReserved(name string) bool {
 	return slices.Contains([]string{"key", "value", "header", "partition"}, strings.ToLower(name))
 }
@@ -216,8 +216,8 @@ func quoteQuery(text string) string {
 	return `"` + strings.NewReplacer(`\`, `\\`, `"`, `\"`).Replace(text) + `"`
 }
 
-// equalQuery returns the query for a field with exactly a text; "" if that is long, or would not
-// pass unchanged through the search box.
+// equalQuery returns the query that matches a field with exactly the given text; "" if the text is
+// long, or would not pass unchanged through the search box.
 func equalQuery(name, text string) string {
 	if len(name)+len(text) > rowBytes || strings.ContainsFunc(name+text, func(r rune) bool { return r < ' ' || r == unicode.ReplacementChar }) {
 		return ""

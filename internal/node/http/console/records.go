@@ -34,7 +34,8 @@ func recordRoutes() []route {
 }
 
 const (
-	// liveRate is the number of records per second that a live list gets; more cannot be read.
+	// liveRate is the number of records per second that a live list gets; a person could not read
+	// more.
 	liveRate = 100
 	// coveredMax is the number of partitions whose offsets or problems a page lists.
 	coveredMax = 50
@@ -59,7 +60,7 @@ func filterOf(r *request) recordFilter {
 	}
 }
 
-// toolbarNames are the labels of the toolbar's fields, by the parameters of /v1 that they become.
+// toolbarNames maps the parameters of /v1 to the labels of the corresponding toolbar fields.
 var toolbarNames = map[string]string{
 	"offset": "From", "since": "From", "end_offset": "Before", "until": "Before", "query": "Search",
 }
@@ -69,7 +70,8 @@ func isOffset(text string) bool {
 	return err == nil && p.Kind == api.AtOffset
 }
 
-// commandTime returns a time of a form for a command, which would read it in its local zone.
+// commandTime adds the zone UTC to a time from a form, because a command would read it in its local
+// zone.
 func commandTime(text string) string {
 	text, _ = api.WithZone(strings.TrimPrefix(text, "@"), time.UTC) // its clocks never change
 	return text
@@ -120,21 +122,21 @@ type recordList struct {
 	Filter    recordFilter
 	Modes     []anchor
 	Exports   []anchor
-	Copy      string // the URL of the action
+	Copy      string // the URL of the action that copies records
 	Stream    string // the URL of the live rows
-	Err       error  // why there is no list
+	Err       error  // why the records cannot be listed
 	Rows      []recordRow
 	ShowTopic bool
 	Notices   []string
 	Covered   []api.PartitionRead
-	Unlisted  int // partitions that Covered leaves out
+	Unlisted  int // number of partitions that Covered leaves out
 	Empty     empty
 	Pager     pager
 
 	Look    look
-	Columns []anchor    // with the URLs that remove them
-	Keep    url.Values  // the parameters of the page, without its look
-	Opened  *openRecord // if its row has left the page
+	Columns []anchor    // the added columns, each with the URL that removes it
+	Keep    url.Values  // the page's parameters, except those in Look
+	Opened  *openRecord // the opened record, if its row is no longer on the page
 }
 
 // newRecordList returns an empty list with the look of a request.
@@ -185,7 +187,8 @@ func recordsPage(r *request) (*page, error) {
 		p.Command = f.command(view.Look.flags(view.Rows...)...)
 	}
 	view.open(r, inListRoom)
-	// A mistake in the toolbar, such as a partition that does not exist, must leave the toolbar.
+	// After a mistake in the toolbar, such as a partition that does not exist, keep showing the
+	// toolbar instead of the error page.
 	if api.Status(view.Err) == http.StatusNotFound && f.Partition == "" {
 		return nil, view.Err
 	}
@@ -251,7 +254,7 @@ func (l *recordList) describe(got *api.RecordsView, later bool) {
 	if got.Limit == "time" {
 		l.note("Reading took too long, so this page may be incomplete. The next page continues it")
 	}
-	// /v1 takes any end_offset, as programs use a large one for no end.
+	// Warn here: /v1 accepts any end_offset, because programs use a large one to mean no end.
 	if p, _ := api.ParsePosition(f.Before, time.Now()); p.Kind == api.AtOffset && p.CheckReach(end, false, time.Now()) != nil {
 		l.note("The offset %s is far beyond the end; for milliseconds since 1970, write @%[1]s", f.Before)
 	}
@@ -358,7 +361,7 @@ func planCopy(r *request, topic string) (change, error) {
 			}
 			return err
 		}
-		// The range may have got more records since the dry run.
+		// Use the end offset of the dry run, because the range may have grown since.
 		end, err := number[int64](r, "previewed_end")
 		if err != nil {
 			return err

@@ -24,7 +24,7 @@ const searchPagesMax = 20
 func (l *recordList) search(r *request) (string, error) {
 	f := l.Filter
 	// A search has no cursor, so a page repeats the search and leaves out the pages before it.
-	number, _ := strconv.Atoi(r.param("page")) // anything else is the first page
+	number, _ := strconv.Atoi(r.param("page")) // an invalid value selects the first page
 	number = min(max(number, 1), searchPagesMax)
 	path, command, err := f.search(number * pageRows)
 	if err != nil {
@@ -41,7 +41,7 @@ func (l *recordList) search(r *request) (string, error) {
 }
 
 // search returns the path of /v1 and the command that find the filter's first records. The command
-// takes more flags.
+// is returned as a function that takes additional flags.
 func (f recordFilter) search(limit int) (path string, command func([]string) string, err error) {
 	since, order, flags := f.From, "newest", []string{"--limit", fmt.Sprint(limit)}
 	if f.From != "" {
@@ -206,8 +206,8 @@ func exportRecords(w http.ResponseWriter, r *request) error {
 	return r.pass(w, link(f.path("export"), "format", r.param("format")))
 }
 
-// exportFound sends the result of a search in the formats of /v1's export. As there, the last line
-// of an incomplete file says so.
+// exportFound sends the result of a search in the formats of /v1's export. As in that export, the
+// last line of an incomplete file says so.
 func exportFound(w http.ResponseWriter, r *request, f recordFilter) error {
 	format := cmp.Or(r.param("format"), "jsonl")
 	if format != "jsonl" && format != "csv" {

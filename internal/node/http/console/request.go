@@ -19,8 +19,8 @@ import (
 type request struct {
 	*http.Request
 	console  *console
-	path     string  // of the route
-	section  string  // of the route
+	path     string  // the path of the route
+	section  string  // the navigation section of the route
 	visitor  Visitor // nil until the visitor is known
 	verdicts *verdicts
 }
@@ -255,7 +255,8 @@ func (r *request) pipe(w http.ResponseWriter, path string, write func([]byte) er
 	if err != nil {
 		return err
 	}
-	// After a pause the script opens a new stream, for which it cannot set the header.
+	// After a pause, the script opens a new stream. It cannot set the header Last-Event-ID for
+	// that, so it sends a parameter.
 	if id := cmp.Or(r.Header.Get("Last-Event-ID"), r.param("last_event_id")); id != "" {
 		call.Header.Set("Last-Event-ID", id)
 	}

@@ -41,7 +41,7 @@ func topicRoutes() []route {
 // topicRow is a row of the list of topics.
 type topicRow struct {
 	api.TopicSummary
-	Lag *api.TopicLag // nil without groups
+	Lag *api.TopicLag // nil if no group reads the topic
 }
 
 func (t topicRow) State() badge { return topicState(t.Health) }
@@ -143,7 +143,7 @@ func topicFrame(r *request, topic, template string, data any) *page {
 	var features []string
 	for _, t := range summary.Value.Topics {
 		p.Badges, features = []badge{topicState(t.Health)}, t.Features
-		if t.Internal { // the cluster writes it
+		if t.Internal { // only the cluster itself writes to it
 			p.Badges, p.Buttons = append(p.Badges, badge{Text: "internal"}), nil
 		}
 	}
@@ -162,7 +162,8 @@ func topicFrame(r *request, topic, template string, data any) *page {
 	return p
 }
 
-// mayHaveSchemas reports whether a topic has subjects, or the registry does not say in time.
+// mayHaveSchemas reports whether a topic has subjects. It also returns true if the registry does
+// not respond in time.
 func mayHaveSchemas(r *request, topic string) bool {
 	ctx, cancel := context.WithTimeout(r.Context(), subjectsPatience)
 	defer cancel()
@@ -172,7 +173,8 @@ func mayHaveSchemas(r *request, topic string) bool {
 	return subjects.Value.Total > 0 || subjects.Err != nil && ctx.Err() != nil
 }
 
-// topicParam returns the parameter topic, which a path of /v1 cannot do without.
+// topicParam returns the parameter topic. It must not be empty, because it becomes a segment of a
+// /v1 path.
 func topicParam(r *request) (string, error) {
 	if r.param("topic") == "" {
 		return "", badField("topic", "required; choose one in the list of topics")
@@ -263,7 +265,7 @@ func keyMeaning(key, value string) string {
 		return ""
 	case n == 1<<63-1 || n == -1 && strings.Contains(key, "retention"):
 		return "no limit"
-	case n < 0, n < 1000 && !strings.HasSuffix(key, "retention.ms"): // 7 is easily taken for days
+	case n < 0, n < 1000 && !strings.HasSuffix(key, "retention.ms"): // explain even a small retention.ms: 7 is easily taken for days
 		return ""
 	case strings.HasSuffix(key, ".ms"):
 		return millis(n)
@@ -333,8 +335,8 @@ func deletesRecords(key string) bool {
 	return slices.Contains(retention.Keys, key) || key == "remote.log.delete.on.disable"
 }
 
-// plannedKey is the result of a change of a key. Its numbers are not in change.Will, because a dry
-// run would be out of date with the next record.
+// plannedKey is the result of a change of a key. Its numbers are kept out of change.Will, because
+// otherwise each new record would make the dry run count as out of date.
 type plannedKey struct{ api.ResultView }
 
 func (p *plannedKey) Amount() string {

@@ -40,7 +40,7 @@ func (a *API) adminOf(r *web.Request, name string) admin.Client {
 		case *kmsg.FindCoordinatorRequest: // the handler would need an address on the client's listener
 			node, err = a.coordinatorOf(groupNames(), name)
 			return &kmsg.FindCoordinatorResponse{Coordinators: []kmsg.FindCoordinatorResponseCoordinator{{NodeID: int32(node)}}}, err
-		case *kmsg.OffsetCommitRequest, *kmsg.AlterShareGroupOffsetsRequest: // the first group creates the offsets topic
+		case *kmsg.OffsetCommitRequest, *kmsg.AlterShareGroupOffsetsRequest: // committing for the cluster's first group creates the offsets topic
 			if node, err = a.Groups.Coordinator(ctx, name); errors.Is(err, kafka.ErrCoordinatorNotAvailable) {
 				err = groupNames().unavailable(name)
 			}
@@ -186,7 +186,7 @@ const loadWait = 5 * time.Second
 
 // commitWhenLoaded commits the new offsets, and tries again while the group has no coordinator.
 func commitWhenLoaded(ctx context.Context, c admin.Client, plan *admin.ResetPlan) error {
-	var unconfirmed error // of an attempt that may still succeed
+	var unconfirmed error // the error of an earlier attempt that may still take effect
 	for began := time.Now(); ; {
 		changed, err := c.Commit(ctx, plan)
 		if err == nil {
@@ -211,7 +211,7 @@ func commitWhenLoaded(ctx context.Context, c admin.Client, plan *admin.ResetPlan
 // resetPlan is a change of committed offsets.
 type resetPlan struct {
 	*admin.ResetPlan
-	queue map[admin.Partition]*api.QueuePartition // see idleGroup
+	queue map[admin.Partition]*api.QueuePartition // a share group's state in each partition; see idleGroup.queue
 }
 
 type resetRow struct {

@@ -40,7 +40,7 @@ const (
 // deleted.
 type coordinated struct {
 	noun     string
-	topic    string // whose leaders are the coordinators
+	topic    string // the internal topic whose leaders are the coordinators
 	resource acl.Resource
 	unknown  *kafka.Error
 }
@@ -90,7 +90,7 @@ func atCoordinator[V any](
 		ctx, cancel := context.WithTimeout(r.Context(), groupsWait)
 		defer cancel()
 		return here(ctx)
-	case r.Forwarded(): // the nodes' metadata differ
+	case r.Forwarded(): // the two nodes disagree about the coordinator; do not forward again
 		return v, k.unavailable(name)
 	default:
 		ctx, cancel := context.WithTimeout(r.Context(), groupsWait+time.Second)
@@ -101,8 +101,8 @@ func atCoordinator[V any](
 }
 
 // fromCoordinators returns the page of each node that coordinates names of a kind, and sentences
-// about the nodes without a page. there gets the page of another node; if it is nil, the request is
-// forwarded.
+// about the nodes without a page. The function there fetches another node's page; if it is nil, the
+// request is forwarded.
 func fromCoordinators[P any](
 	a *API, r *web.Request, k coordinated, here func(context.Context) P, there func(context.Context, kafka.BrokerID, *P) error,
 ) (pages []P, missing []string) {
@@ -160,7 +160,7 @@ func (a *API) loading(k coordinated, responded int) []string {
 type listQuery struct {
 	name   string
 	states []string // in lower case
-	ranked bool     // not sorted by name
+	ranked bool     // sort by rank instead of by name
 	after  *api.PageKey
 	limit  int
 }
@@ -194,7 +194,7 @@ func parseListQuery(values url.Values, rank string, states []string) (q listQuer
 // the list has rows beyond the given ones.
 func firstRows[R any](rows []R, more bool, limit int, key func(R) api.PageKey) (page []R, next string) {
 	slices.SortFunc(rows, func(a, b R) int { return key(a).Compare(key(b)) })
-	rows = slices.CompactFunc(rows, func(a, b R) bool { return key(a) == key(b) }) // a coordinator has moved
+	rows = slices.CompactFunc(rows, func(a, b R) bool { return key(a) == key(b) }) // two nodes may report the same row after a coordinator has moved
 	page = rows[:min(limit, len(rows))]
 	if len(page) > 0 && (more || len(rows) > limit) {
 		next = key(page[len(page)-1]).String()

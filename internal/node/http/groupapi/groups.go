@@ -218,7 +218,7 @@ func (a *API) groupsHere(ctx context.Context, r *web.Request, q *lag.Query) api.
 	}
 	all := offsets()
 	views = a.visibleViews(r, views)
-	whole := offsets() == all && len(q.Topics) == 0 // otherwise the lags lack topics
+	whole := offsets() == all && len(q.Topics) == 0 // the lags are complete only if no topic was filtered out
 	page := lag.List(ctx, a.Metadata.Image(), a.lagFinder(), views, q, a.Now())
 	page.Missing = a.loading(groupNames(), len(responded))
 	for i := range page.Groups {

@@ -129,7 +129,8 @@ func queueSamples(out metrics.Samples, name string, o *api.GroupOffset) {
 	}
 }
 
-// deadLetterSamples reports a failure even for a group whose partitions are omitted.
+// deadLetterSamples collects the number of a group's partitions whose dead letters fail. It reports
+// a failure even if the group's partitions are omitted from the scrape.
 func deadLetterSamples(out metrics.Samples, v *group.View, logs *lag.Logs, omitted bool) {
 	if n, known := logs.FailingDeadLetters(v); n > 0 || known && !omitted {
 		out.Gauge("chronik_queue_dead_letters_failing", "Partitions whose dead letters cannot be written.", n, "group", v.Group)

@@ -63,8 +63,8 @@ func shownCause(r *web.Request, group, topic, cause string) string {
 	return "the cause is shown with the permissions DESCRIBE_CONFIGS on the group and DESCRIBE on its dead-letter topic"
 }
 
-// queueRisks returns sentences about settings that will stop a share group or lose its records.
-// named allows sentences about the dead-letter topic.
+// queueRisks returns sentences about settings that will stop a share group or lose its records. The
+// sentences mention the dead-letter topic only if named is set.
 func (a *API) queueRisks(v *group.View, keys *config.ShareGroups, offsets []api.GroupOffset, named bool) (waits []string) {
 	img, cfg := a.Metadata.Image(), a.Kafka.Config.Load()
 	failing := slices.ContainsFunc(offsets, func(o api.GroupOffset) bool { return o.Queue != nil && o.Queue.DeadLettersFail })

@@ -22,7 +22,8 @@ import (
 	"chronik/internal/node/observe/lag"
 )
 
-// readersLevel is the highest level of the first release with GET /v1/readers.
+// readersLevel is the highest cluster level supported by the first release that has GET
+// /v1/readers.
 const readersLevel compat.Level = 12
 
 // readersQuery is a request for the groups that read the topic of a record.
@@ -62,7 +63,8 @@ func (a *API) getReaders(r *web.Request) (any, error) {
 	return all, nil
 }
 
-// parseReaders also fills in the place of the record in a response.
+// parseReaders parses a request for the readers of a record. It also stores the record's position
+// in into.
 func (a *API) parseReaders(r *web.Request, into *api.Readers) (*readersQuery, error) {
 	topic, err := r.Topic(a.Metadata.Image(), acl.Describe)
 	if err != nil {
@@ -133,7 +135,8 @@ func (a *API) readersHere(ctx context.Context, r *web.Request, q *readersQuery) 
 	}
 	page := q.page(rows)
 	q.Refine(ctx, a.lagFinder(), page.Groups, func(name string) *group.View {
-		// A list has no names of members. If they cannot be found, a lock has only the member's ID.
+		// The list of groups lacks the members' names, so look them up. If that fails, a lock has
+		// only the member's ID.
 		if whole, err := a.ownGroup(ctx, name); err == nil {
 			queues[name].Members = whole.Members
 		}

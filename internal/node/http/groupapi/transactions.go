@@ -44,7 +44,8 @@ func (a *API) getTransactions(r *web.Request) (any, error) {
 	return all, nil
 }
 
-// transactionKey returns the place of an ID in the list. By age, open transactions come first.
+// transactionKey returns the sort key of a transactional ID in the list. When sorting by age, open
+// transactions come first.
 func (q *listQuery) transactionKey(t api.TransactionRow) api.PageKey {
 	key := api.PageKey{Name: t.ExactName()}
 	if q.ranked && t.Started != nil {

@@ -30,13 +30,13 @@ import (
 // produceOptions are the parameters of POST /v1/topics/{topic}/records. They mean the same as the
 // flags of `chronik produce`.
 type produceOptions struct {
-	size      producer.Size // of the records so far
+	size      producer.Size // the memory of the records read so far
 	raw       bool
 	key       []byte
 	headers   []record.Header
 	partition *int32
 	dryRun    bool
-	schemas   [2]producer.SchemaRef // by the parts of a record
+	schemas   [2]producer.SchemaRef // the schemas of the key and of the value
 	encoders  [2]*producer.Encoder
 }
 
@@ -252,7 +252,7 @@ func (o *produceOptions) records(body []byte, now int64) (records []producer.Rec
 	d.DisallowUnknownFields()
 	inArray := bytes.HasPrefix(bytes.TrimSpace(body), []byte("["))
 	if inArray {
-		_, _ = d.Token() // the bracket
+		_, _ = d.Token() // consume the opening bracket
 	}
 	for d.More() {
 		if len(records) == producer.RecordsMax {
@@ -311,7 +311,7 @@ func (o *produceOptions) decode(d *json.Decoder, now int64) (r producer.Record, 
 	return r, err
 }
 
-// printed has the parts of an input that come with key_json or value_json.
+// printed has the original bytes of a key and a value whose input also has key_json or value_json.
 type printed [2]struct {
 	json  bool
 	bytes []byte
@@ -331,7 +331,7 @@ func (o *produceOptions) complete(r *producer.Record, was printed) error {
 			continue
 		}
 		err := e.Encode(&r.Record, text)
-		if err != nil && !was[part].json && !errors.Is(err, schema.ErrAmbiguous) && utf8.Valid(text) { // a string has lost its quotes
+		if err != nil && !was[part].json && !errors.Is(err, schema.ErrAmbiguous) && utf8.Valid(text) { // the text may be a string without its quotes
 			if quoted, _ := json.Marshal(string(text)); e.Encode(&r.Record, quoted) == nil {
 				continue
 			}

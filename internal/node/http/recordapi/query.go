@@ -132,7 +132,8 @@ func (q *recordsQuery) check() error {
 
 func (q *recordsQuery) hasStart() bool { return q.offset != records.Open || q.since != records.NoTime }
 
-// rangeOf returns the range of the cursor, or else that of the other parameters.
+// rangeOf returns the range to read: the one in the cursor, or else the one that the other
+// parameters describe.
 func (q *recordsQuery) rangeOf(t *metadata.Topic, newest bool) (*records.Range, error) {
 	count := int32(t.Partitions.Len())
 	if q.cursor != "" {
@@ -150,7 +151,7 @@ func (q *recordsQuery) rangeOf(t *metadata.Topic, newest bool) (*records.Range, 
 	for _, p := range partitions {
 		g.Spans = append(g.Spans, records.Span{Partition: p, From: q.offset, To: q.endOffset})
 	}
-	g.All = g.All && q.endOffset == records.Open // a new partition would not get that end
+	g.All = g.All && q.endOffset == records.Open // exclude new partitions if there is an end offset, which they would not get
 	return g, nil
 }
 

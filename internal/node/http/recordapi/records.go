@@ -71,8 +71,8 @@ func (a *API) Feature() web.Feature {
 }
 
 const (
-	pagesMax   = 16 // reads of records in progress, without streams and exports
-	exportsMax = 4  // exports in progress
+	pagesMax   = 16 // maximum concurrent reads of records, not counting streams and exports
+	exportsMax = 4  // maximum concurrent exports
 )
 
 // recordsRequest is an accepted request to read the records of a topic.
@@ -127,7 +127,7 @@ func (a *API) accept(r *web.Request, parameters string) (*recordsRequest, error)
 // checkReach refuses an offset far beyond all partitions of a topic, if their ends are known.
 func (a *API) checkReach(ctx context.Context, t *metadata.Topic, offset kafka.Offset) error {
 	position, end := api.Position{Kind: api.AtOffset, N: int64(offset)}, kafka.Offset(0)
-	if position.CheckReach(0, false, a.Now()) == nil { // not even beyond empty logs
+	if position.CheckReach(0, false, a.Now()) == nil { // the offset is within reach even if the logs are empty
 		return nil
 	}
 	var ids []kafka.TopicPartition
@@ -207,7 +207,7 @@ func readFailure(err error) error {
 	case errors.Is(err, records.ErrDeleted):
 		status, code = http.StatusNotFound, kafka.ErrUnknownTopicOrPartition
 	case errors.Is(err, kafka.ErrTopicAuthorizationFailed):
-		return kafka.ErrTopicAuthorizationFailed.With("%v", err) // the leader has audited it
+		return kafka.ErrTopicAuthorizationFailed.With("%v", err) // the leader has already audited the refusal
 	case errors.Is(err, kafka.ErrThrottlingQuotaExceeded):
 		status = http.StatusTooManyRequests
 	case errors.Is(err, kafka.ErrCorruptMessage), errors.Is(err, kafka.ErrInvalidRecord):
@@ -285,7 +285,7 @@ func (q *recordsRequest) raw(ctx context.Context) error {
 	})
 }
 
-// replyJSON does not indent: that would multiply the size of deeply nested values.
+// replyJSON responds with compact JSON. Indenting would multiply the size of deeply nested values.
 func (q *recordsRequest) replyJSON(v any) error {
 	var body bytes.Buffer
 	if err := jsonLines(&body).Encode(v); err != nil {

@@ -164,7 +164,7 @@ func (a *API) hideSchemas(ctx context.Context, who web.Client, found *search.Res
 		id      serde.ID
 	}
 	visible, hint := map[use]bool{}, ""
-	var failure error // after one, no further ID waits for the registry
+	var failure error // after the first failure, do not wait for the registry again
 	for i := range found.Records {
 		r := &found.Records[i]
 		for part, text := range [...]*[]byte{serde.Key: &r.KeyJSON, serde.Value: &r.ValueJSON} {

@@ -69,7 +69,7 @@ func (q *recordsRequest) follow(ctx context.Context, g *records.Range, format st
 	switch {
 	case !begun:
 		return err
-	case format == "jsonl" || !errors.Is(err, errStopping): // clients of events reconnect by themselves
+	case format == "jsonl" || !errors.Is(err, errStopping): // clients of server-sent events reconnect by themselves
 		_ = send(&api.RecordsEvent{Error: err.Error()}, "") // the client may be gone
 	}
 	return nil
@@ -80,8 +80,8 @@ var (
 	errNoAccess = errors.New("the client's login or its permission to read the topic has ended")
 )
 
-// cause replaces an error by the reason why ctx has ended, if it has. The third possible reason is
-// a disconnected client, which does not see the result.
+// cause replaces an error by the reason why ctx has ended, if it has. ctx also ends if the client
+// disconnects, but then nobody sees the result.
 func (q *recordsRequest) cause(ctx context.Context, err error) error {
 	switch {
 	case err == nil || ctx.Err() == nil:
@@ -125,7 +125,7 @@ func appendLines(dst []byte, e *api.RecordsEvent) []byte {
 
 func mustEncode(b *bytes.Buffer, v any) {
 	if err := jsonLines(b).Encode(v); err != nil {
-		panic(err) // plain structs, and JSON that package records has validated
+		panic(err) // cannot happen: plain structs, and JSON that package records has validated
 	}
 }
 
@@ -172,7 +172,7 @@ type exportFile struct {
 	q      *recordsRequest
 	buffer bytes.Buffer
 	table  *csv.Writer // nil for JSON Lines; writing to the buffer cannot fail
-	begun  bool        // the client has the headers
+	begun  bool        // the response headers have been sent
 }
 
 func newExportFile(q *recordsRequest, format string) *exportFile {

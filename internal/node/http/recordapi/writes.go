@@ -27,16 +27,16 @@ import (
 )
 
 const (
-	writesMax       = 128      // requests in progress
-	writeBytesMax   = 16 << 20 // of a body, or of one record of a stream
-	writingBytesMax = 64 << 20 // of all bodies in progress
+	writesMax       = 128      // maximum concurrent requests
+	writeBytesMax   = 16 << 20 // maximum size of a body, or of one record of a stream
+	writingBytesMax = 64 << 20 // maximum size of all bodies in progress
 )
 
 // writes is the state of the routes that produce records.
 type writes struct {
-	bytes    atomic.Int64 // that were read from the bodies of requests in progress
-	bytesMax int64        // writingBytesMax under the memory limit
-	bodyMax  int64        // writeBytesMax under the memory limit
+	bytes    atomic.Int64 // bytes read so far from the bodies of requests in progress
+	bytesMax int64        // writingBytesMax, scaled to the node's memory limit
+	bodyMax  int64        // writeBytesMax, scaled to the node's memory limit
 	producer producer.Producer
 
 	once     sync.Once
@@ -150,7 +150,8 @@ func (a *API) proxyWrite(pattern string, serve func(http.ResponseWriter, *http.R
 	})
 }
 
-// proxyClusters reveals only the cluster's ID, so a permission on any topic is enough.
+// proxyClusters serves the REST Proxy's description of the cluster. It reveals only the cluster's
+// ID, so a permission on any topic is enough.
 func (a *API) proxyClusters(r *web.Request) (any, error) {
 	restproxy.Clusters(r.W, r.Request, a.Metadata.Image().ClusterID())
 	return nil, nil
@@ -172,7 +173,7 @@ func (a *API) copyRecords(r *web.Request) (any, error) {
 	var view api.CopyView
 	err := r.Accept(&body)
 	if err == nil && r.Client.Principal == auth.Anonymous {
-		err = r.CheckKafkaLogin(web.ReadingRecords) // may anonymous clients read?
+		err = r.CheckKafkaLogin(web.ReadingRecords) // a copy reads records, which anonymous clients may not be allowed to do
 	}
 	if err != nil {
 		return nil, err

@@ -192,7 +192,7 @@ func (a *API) topicSummary(img *metadata.Image, t *metadata.Topic, may func(acl.
 	if !may(acl.DescribeConfigs, t.Name) {
 		return s
 	}
-	keys, _ := a.Kafka.Config.Load().ResolveTopic(t.Config) // valid when it was set
+	keys, _ := a.Kafka.Config.Load().ResolveTopic(t.Config) // the configuration was validated when it was set
 	add := func(feature string, on bool) {
 		if on {
 			s.Features = append(s.Features, feature)
@@ -303,7 +303,7 @@ func (a *API) replicaSizes(topics []*metadata.Topic, after, limit int) api.Repli
 				continue
 			}
 			local, err := a.Replicas.Partition(t.TopicPartition(p.Index))
-			if err != nil { // not opened yet
+			if err != nil { // the replica is not open yet
 				continue
 			}
 			size := api.ReplicaSize{Partition: p.Index, DiskBytes: local.Size(), Start: kafka.NoOffset, End: kafka.NoOffset}

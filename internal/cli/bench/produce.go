@@ -206,7 +206,7 @@ func ProduceRaw(ctx context.Context, o *Options, t *Target) (*Report, []Ack, err
 // OrdersPerConnection is an upper bound on the number of orders that one connection sends.
 const OrdersPerConnection = 1_000_000_000
 
-// MakeBatch returns the batch that one connection sends.
+// makeBatch returns the batch that one connection sends.
 func (w *rawProducer) makeBatch(codecs *record.Codecs, connection int) (batch []byte, err error) {
 	if !w.o.Orders {
 		return MakeBatch(w.o, codecs, uint64(connection)+uint64(time.Now().UnixNano()))

@@ -1,5 +1,5 @@
-// Package apply is `chronik apply` and `chronik export`, and applies the file of the key apply.file
-// inside a node.
+// Package apply is `chronik apply` and `chronik export`, and applies the file that the key
+// apply.file names inside a node.
 //
 // A run reads the cluster, makes a plan, has the cluster check the plan, and then runs the steps
 // until one fails. Nothing is remembered between runs: each step leaves a state from which a new

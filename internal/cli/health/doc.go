@@ -1,2 +1,3 @@
-// Package health implements `chronik health`, the probe of a container that has no other program.
+// Package health implements `chronik health`, a health probe for containers that have no other
+// tool, such as curl.
 package health

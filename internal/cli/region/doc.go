@@ -1,3 +1,3 @@
 // Package region implements `chronik region`: a cluster follows another one through the bucket, and
-// replaces it. Start reading at region.go.
+// can take over from it. Start reading at region.go.
 package region

@@ -5,7 +5,7 @@
 // A [Range] has the offsets that remain to be read, and is what a cursor encodes: the node keeps
 // nothing between requests. Reading ends by position, never by waiting for a record, because the
 // last offset may be a marker or compacted. Memory does not grow with the number of partitions: a
-// page keeps only its best candidates.
+// page keeps only the records that may still end up on it.
 //
 // Start reading at page.go; scan.go walks over one partition in both directions.
 package records

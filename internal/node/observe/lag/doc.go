@@ -2,14 +2,14 @@
 // metrics: of single groups (logs.go), of a page out of many groups (list.go), and over the last
 // hour (history.go).
 //
-// Lag has three steps of rising cost. The bounds of the partitions give an upper limit. Subtracting
-// markers and aborted records needs the headers of batches, and the lag in seconds needs a record.
-// A list takes the first step for all groups, and the others only for its page.
+// Lag is computed in three steps of rising cost. The bounds of the partitions give an upper limit.
+// Subtracting markers and aborted records needs the headers of batches, and the lag in seconds
+// needs a record. A list takes the first step for all groups, and the others only for its page.
 //
 // The lag of a share group has two parts (queues.go): the unfinished records of its window, and the
 // log after the window, which is counted like any lag. A window comes from the partition's leader
 // while it is in use (leaders.go), otherwise from the coordinator. queue_waits.go says what holds
-// such a group up, and readers.go where groups are relative to one record.
+// such a group up, and readers.go how far each group is from a given record.
 //
 // State: [History] has the samples of the groups that clients have asked for.
 package lag

@@ -2,7 +2,8 @@
 //
 // Subscriptions are configuration in the cluster's metadata. A client asks any node what to send,
 // and then pushes it to one node at an interval. Each node's [Receiver] keeps the latest values of
-// its clients in memory. It has no goroutine, and no state for a client that is asked for nothing.
+// its clients in memory. It has no goroutine, and no state for a client that no subscription
+// matches.
 //
 // Clients choose all that they send, so the receiver keeps these invariants for a scrape:
 //

@@ -120,7 +120,7 @@ func alterConfig(
 			return err
 		}
 	}
-	return c.Administer(cmd, func(ctx context.Context, a admin.Client) error { // with a new --timeout, after the answer
+	return c.Administer(cmd, func(ctx context.Context, a admin.Client) error { // start a new --timeout, since the user may have taken long to confirm
 		client, name := a.Node(node)
 		if err := client.SetConfig(ctx, admin.Broker, name, values); err != nil {
 			return err

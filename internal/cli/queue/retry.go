@@ -49,7 +49,7 @@ in the consumer group GROUP.chronik-retry, which is also the transactional ID.`,
 			}
 			if s.Only, err = retry.ParsePlaces(only); err != nil {
 				return exit.Usagef("--only %v, %s", err, column)
-			} else if cmd.Flags().Changed("only") && s.Only == nil { // an empty variable must not send everything
+			} else if cmd.Flags().Changed("only") && s.Only == nil { // an empty --only, as from an unset shell variable, must not send everything
 				return exit.Usagef("--only: want at least one letter, %s", column)
 			}
 			return f.withLetters(cmd, names[0], func(ctx context.Context, q *retry.Letters) error { return runRetry(ctx, cmd, q, s) })

@@ -30,7 +30,7 @@ all earlier versions. With INHERIT, the subject has the registry's level again.`
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "check the change, and change nothing")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		switch {
-		case args[0] == "": // the path would be that of the whole registry
+		case args[0] == "": // with an empty subject, the path would address the whole registry
 			return exit.Usagef("want a subject, such as orders-value")
 		case dryRun && len(args) == 1:
 			return exit.Usagef("--dry-run needs a LEVEL")

@@ -50,7 +50,7 @@ offsets. On a terminal, the command asks first.`,
 				return err
 			}
 		}
-		return c.Administer(cmd, func(ctx context.Context, a admin.Client) error { // with a new --timeout, after the answer
+		return c.Administer(cmd, func(ctx context.Context, a admin.Client) error { // start a new --timeout, since the user may have taken long to confirm
 			a.Timeout = brokerTimeout(c)
 			if err := a.EmptyTopic(ctx, name); err != nil {
 				return fmt.Errorf("empty %s: %w", name, err)

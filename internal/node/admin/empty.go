@@ -56,7 +56,8 @@ func (c Client) planEmptying(ctx context.Context, name string) (map[kafka.Broker
 	case topic.IsInternal:
 		return nil, &Error{kafka.ErrInvalidTopic.Code, "an internal topic cannot be emptied"}
 	}
-	// If the user may not read the key, the leaders refuse the deletion itself.
+	// If the user may not read cleanup.policy, skip this check: the leaders will refuse the real
+	// deletion.
 	if keys, err := c.Config(ctx, Topic, name, "cleanup.policy"); err == nil &&
 		slices.Equal(config.SplitList(keys.Value("cleanup.policy")), []string{"compact"}) {
 		return nil, &Error{kafka.ErrPolicyViolation.Code, "a compacted topic can be emptied only with cleanup.policy=compact,delete"}

@@ -52,7 +52,7 @@ func (c Client) GroupConfigNotes(ctx context.Context, change ConfigChange, befor
 	return notes
 }
 
-// typeWith returns the type of the groups on which a key acts.
+// typeWith returns the type of group that a configuration key applies to.
 func typeWith(key string) string {
 	if kind, _, _ := strings.Cut(key, "."); kind == "consumer" || kind == "streams" {
 		return kind
@@ -60,9 +60,9 @@ func typeWith(key string) string {
 	return "share"
 }
 
-// typeOf returns "" for an unknown group.
+// typeOf returns a group's type; "" for an unknown group.
 func typeOf(ctx context.Context, client kmsg.Requestor, group string) string {
-	resp, _ := kmsg.NewPtrListGroupsRequest().RequestWith(ctx, client) // has the groups of the nodes that respond
+	resp, _ := kmsg.NewPtrListGroupsRequest().RequestWith(ctx, client) // even after an error, resp has the groups of the nodes that responded
 	if resp == nil {
 		return ""
 	}
@@ -109,7 +109,8 @@ func resetTarget(keys config.ShareGroups) string {
 // change from before to after, or "" if there are none.
 func (c Client) HoldLoss(ctx context.Context, group string, before, after map[string]string) string {
 	was, now := config.Default().ResolveShareGroup(before).Hold, config.Default().ResolveShareGroup(after).Hold
-	// Treat auto as either value, because only the coordinator knows which one it stands for.
+	// A hold of "auto" may mean either value, because only the coordinator knows which one it
+	// stands for.
 	if was == now || was == config.HoldNever || now == config.HoldAlways {
 		return ""
 	}

@@ -50,8 +50,8 @@ func (c Client) Keys(ctx context.Context, kind kmsg.ConfigResourceType, name str
 	return view, all[0].Err
 }
 
-// Node returns the Client and the name for the Broker resource of a node, which only that node
-// serves. For Routed, the resource is that of all nodes.
+// Node returns the Client and the resource name with which to reach a node's Broker configuration,
+// which only that node serves. With the ID Routed, they reach the defaults of all nodes.
 func (c Client) Node(id kafka.BrokerID) (Client, string) {
 	if id == Routed {
 		return c, ""

@@ -13,7 +13,7 @@ import (
 // NeedError is an authorization error, with the permission that the failed step needs.
 type NeedError struct {
 	error
-	Permission string // as `chronik acl` takes it
+	Permission string // the missing permission, in the form that `chronik acl` accepts
 	Resource   acl.Resource
 	Name       string
 }

@@ -18,7 +18,7 @@ import (
 // PreviewEmptying returns the records that emptying a topic would delete.
 func PreviewEmptying(ctx context.Context, c admin.Client, topic string, now time.Time) *api.Loss {
 	var change Change
-	if described, err := c.Config(ctx, admin.Topic, topic, Keys...); err == nil { // to count the bucket, too
+	if described, err := c.Config(ctx, admin.Topic, topic, Keys...); err == nil { // with the configuration, the count includes the bucket
 		change.Before = Of(described.Synonyms(Keys...), described.From(config.FromTopic), nil)
 	}
 	return new(Count(ctx, c, map[string]Change{topic: change}, now)[topic])

@@ -27,7 +27,7 @@ const (
 const (
 	notBefore   = "not-before" // the header with the time at which an email is due
 	reviewAfter = 2 * time.Minute
-	emailTime   = 300 * time.Millisecond // that a delivery of several emails takes
+	emailTime   = 300 * time.Millisecond // how long delivering a batch of emails takes
 )
 
 type email struct {

@@ -23,11 +23,11 @@ import (
 // cluster sends requests, and repeats them during elections. It is safe for concurrent use.
 type cluster struct {
 	admin.Client
-	timeout time.Duration // of one step, with its repetitions
-	leaders sync.Map      // admin.Partition to kafka.BrokerID
+	timeout time.Duration // time limit of one step, including its retries
+	leaders sync.Map      // caches the kafka.BrokerID of the leader, by admin.Partition
 }
 
-// passing marks an error that may end by itself although it has no retriable code.
+// passing marks an error as temporary, although it has no retriable code.
 type passing struct{ error }
 
 func (p passing) Unwrap() error { return p.error }
@@ -59,7 +59,7 @@ func (c *cluster) repeat(ctx context.Context, try func(context.Context) error) e
 	}
 }
 
-// atLeader is repeat for a request to the leader of a partition.
+// atLeader is like repeat, for a request to the leader of a partition.
 func (c *cluster) atLeader(ctx context.Context, p admin.Partition, try func(context.Context, admin.Client) error) error {
 	return c.repeat(ctx, func(ctx context.Context) error {
 		leader, err := c.leaderOf(ctx, p)
@@ -99,11 +99,10 @@ func (c *cluster) describe(ctx context.Context, topic string) (t kmsg.MetadataRe
 	return resp.Topics[0], admin.Err(resp.Topics[0].ErrorCode, nil)
 }
 
-// earliestLocal is the time that stands for the first offset on the leader's disk.
+// earliestLocal is the special timestamp that selects the first offset on the leader's disk.
 const earliestLocal = -4
 
-// read returns the records of one fetch, and the offset after those that it has passed, which is
-// above from.
+// read returns the records of one fetch, and the offset at which to continue, which is above from.
 func (c *cluster) read(ctx context.Context, l *admin.Log, from int64, size int32, uncommitted bool) (records []*kgo.Record, next int64, _ error) {
 	at := rangeread.Position{Topic: l.Topic, ID: l.ID.Topic, Partition: l.Index, Offset: kafka.Offset(from), MaxBytes: size}
 	opts := kgo.ProcessFetchPartitionOpts{Offset: from, IsolationLevel: kgo.ReadCommitted(), Topic: l.Topic, Partition: l.Index}

@@ -27,7 +27,7 @@ type Options struct {
 	Client  admin.Client
 	Group   string
 	Topic   string        // by default the group's dead-letter topic
-	Timeout time.Duration // of each step, not of the whole run
+	Timeout time.Duration // time limit of each step, not of the whole run
 	// Note gets remarks for the user, such as about letters that are left out.
 	Note func(format string, args ...any)
 }
@@ -38,7 +38,7 @@ type Letters struct {
 	Group, Topic string
 
 	note func(format string, args ...any)
-	logs []*admin.Log // of the dead-letter topic
+	logs []*admin.Log // the partitions of the dead-letter topic
 }
 
 // ErrNoTopic is wrapped by the error of [Open] for a group without a dead-letter topic.
@@ -74,7 +74,7 @@ func Open(ctx context.Context, o Options) (q *Letters, err error) {
 	return q, nil
 }
 
-// Ends returns the offset in each partition before which q reads.
+// Ends returns, for each partition, the offset at which q stops reading.
 func (q *Letters) Ends() (ends []int64) {
 	for _, l := range q.logs {
 		ends = append(ends, l.End)
@@ -116,7 +116,7 @@ func ParsePlaces(texts []string) (places []Place, _ error) {
 // Letter is a dead letter.
 type Letter struct {
 	deadletter.Letter
-	Record *kgo.Record // of the dead-letter topic, without the letter's own headers
+	Record *kgo.Record // the record in the dead-letter topic, without the headers that dead-lettering added
 }
 
 // Place returns where the letter is.
@@ -131,8 +131,8 @@ func (l *Letter) Source() string {
 	return fmt.Sprintf("%s/%d@%d", l.Topic, l.Partition, l.Offset)
 }
 
-// Each visits the pending letters, by partition and offset, until visit returns an error. With all,
-// it also visits those that a retry has sent or skipped.
+// Each visits the pending letters, by partition and offset, until visit returns an error. If all is
+// set, it also visits those that a retry has sent or skipped.
 func (q *Letters) Each(ctx context.Context, all bool, visit func(*Letter) error) (err error) {
 	from := make(position, len(q.logs))
 	if !all {
@@ -143,8 +143,9 @@ func (q *Letters) Each(ctx context.Context, all bool, visit func(*Letter) error)
 	return q.each(ctx, from, visit)
 }
 
-// each visits the letters that a position does not have, but only the first letter of each record.
-// To recognize repeated letters, it first reads the other letters.
+// each visits the letters that are still pending at the position from, but only the first letter of
+// each record. To recognize repeated letters, it first reads the letters that are no longer
+// pending.
 func (q *Letters) each(ctx context.Context, from position, visit func(*Letter) error) error {
 	waiting := false
 	for p, l := range q.logs {
@@ -230,7 +231,8 @@ type seen map[digest]digest
 
 // add reports whether the letter is new.
 func (s seen) add(l *Letter) bool {
-	// Deliveries and cause are stored before a letter is written, so a repetition has the same.
+	// The delivery count and the cause are stored before a letter is written, so a letter that is
+	// written twice has the same values.
 	key := digestOf(fmt.Appendf(nil, "%q %d %d %q %d %q",
 		cmp.Or(l.TopicID, l.Topic), l.Partition, l.Offset, l.Timestamp, l.Deliveries, l.Cause))
 	var content digest

@@ -70,7 +70,8 @@ func (m *mark) metadata() string {
 	return donePrefix + strings.Join(distances, ",")
 }
 
-// parseMark ignores the metadata of other programs, such as a tool that has reset the offset.
+// parseMark builds a mark from a committed offset and its metadata. It ignores metadata that other
+// programs wrote, such as a tool that has reset the offset.
 func parseMark(offset int64, metadata *string) (m mark, _ error) {
 	m.next = max(0, offset)
 	if metadata == nil || !strings.HasPrefix(*metadata, donePrefix) {
@@ -88,7 +89,7 @@ func parseMark(offset int64, metadata *string) (m mark, _ error) {
 	return m, nil
 }
 
-// committed returns the committed position. With stable, it waits for open transactions.
+// committed returns the committed position. If stable is set, it waits for open transactions.
 func (q *Letters) committed(ctx context.Context, stable bool) (position, error) {
 	req, asked := kmsg.NewPtrOffsetFetchRequest(), kmsg.NewOffsetFetchRequestGroup()
 	asked.Group = ID(q.Group)
@@ -119,7 +120,8 @@ func (q *Letters) committed(ctx context.Context, stable bool) (position, error) 
 	return at, nil
 }
 
-// position is committed, with a note about the letters that were deleted after the position.
+// position is like committed, but also tells the user about letters that were deleted before a
+// retry read them.
 func (q *Letters) position(ctx context.Context, stable bool) (position, error) {
 	at, err := q.committed(ctx, stable)
 	for p, m := range at {

@@ -16,9 +16,10 @@ const transactionRecords, transactionBytes = 1000, 8 << 20
 
 // Selection says which pending letters a retry sends.
 type Selection struct {
-	// Only, unless it is empty, leaves all other letters pending.
+	// If Only is not empty, the retry sends just these letters, and leaves all others pending.
 	Only []Place
-	// Skip passes over these letters for good, and SkipMissing over all with [ErrMissing].
+	// Skip lists letters to skip permanently. SkipMissing also skips every letter that fails with
+	// [ErrMissing].
 	Skip        []Place
 	SkipMissing bool
 	// DryRun asks the leaders whether they would accept the records, and sends nothing. It calls
@@ -154,12 +155,12 @@ type transfer struct {
 	sender *sender
 
 	at      position
-	changed map[int32]*mark // the marks of at that are not committed
+	changed map[int32]*mark // the marks in t.at that have changed since the last commit
 	left    map[int32]bool  // the partitions in which a letter stays pending
 
 	records         []outgoing
 	bytes, omitted  int
-	positionChecked bool // by a dry run
+	positionChecked bool // a dry run has already checked the group's position
 }
 
 func (t *transfer) add(ctx context.Context, l *Letter) error {
@@ -216,7 +217,7 @@ func refusalOf(l *Letter, name string, err error) error {
 	return &LetterError{l.Place(), fmt.Errorf("%w %s: %w", ErrRefused, name, err)}
 }
 
-// pass moves the position over a letter.
+// pass advances the position past a letter.
 func (t *transfer) pass(l *Letter) {
 	p := l.Record.Partition
 	if t.changed[p] = &t.at[p]; t.left[p] {

@@ -90,7 +90,7 @@ func (s *sender) commit(ctx context.Context, records []outgoing, at map[int32]*m
 		err = s.produce(ctx, records)
 	}
 	if err != nil {
-		_ = s.end(ctx, false) // otherwise the next retry or the timeout aborts it
+		_ = s.end(ctx, false) // if this fails, the next retry or the timeout aborts the transaction
 		return err
 	}
 	return s.end(ctx, true)
@@ -181,8 +181,9 @@ func (s *sender) produce(ctx context.Context, records []outgoing) error {
 	return running.Wait()
 }
 
-// fill adds at least the first record to a batch, and returns the batch. smallest is for a record
-// that may exceed its topic's limit: it uses zstd, which some old consumers cannot read.
+// fill adds at least the first record to a batch, and returns the batch. Set smallest for a record
+// that may exceed its topic's size limit: the batch then uses zstd, which some old consumers cannot
+// read.
 func (s *sender) fill(b *record.Builder, records []outgoing, smallest bool) ([]byte, error) {
 	for _, r := range records {
 		size := len(r.Key) + len(r.Value)
@@ -224,8 +225,8 @@ func (s *sender) append(ctx context.Context, l *admin.Log, req *kmsg.ProduceRequ
 	}), "write", acl.Topic, l.Topic)
 }
 
-// checkRecord asks the partition's leader whether it would accept a record, in the form in which a
-// real retry sends it last.
+// checkRecord asks the partition's leader whether it would accept a record, in the form that a real
+// retry would use for its last attempt.
 func (s *sender) checkRecord(ctx context.Context, r outgoing) error {
 	batch, err := s.fill(record.NewBuilder(), []outgoing{r}, true)
 	if err == nil {

@@ -20,13 +20,13 @@ import (
 	"chronik/internal/node/deadletter"
 )
 
-// sources finds the records of letters.
+// sources finds the original records of dead letters.
 type sources struct {
 	*Letters
 	// topics are those that the group reads. Whoever may write to the dead-letter topic can forge a
 	// letter, which must not reach other topics with the permissions of the retry's user.
 	topics admin.Topics
-	last   []*kgo.Record // of the last fetch
+	last   []*kgo.Record // the records of the last fetch
 
 	deleted   map[string]bool // topics that do not exist
 	notBefore *string         // the name of the group's header, once a letter has needed it
@@ -61,7 +61,7 @@ func findSources(ctx context.Context, q *Letters) (*sources, error) {
 	return s, nil
 }
 
-// recordOf returns the record to send for a letter, as a copy, and its size.
+// recordOf returns a copy of the record to send for a dead letter, and its size.
 func (s *sources) recordOf(ctx context.Context, l *Letter) (r outgoing, size int, err error) {
 	from := l.Record
 	switch logs := s.topics[l.Topic]; {

@@ -23,10 +23,10 @@ func configRoutes() []route {
 	}
 }
 
-// configured is a group or a node.
+// configured is a resource with configuration keys: a group or a node.
 type configured struct {
-	kind, name string // kind is also the name of its parameter
-	path       string // of its keys in /v1
+	kind, name string // kind is also the name of the URL parameter that has the name
+	path       string // the /v1 path of the resource's keys
 	crumbs     []anchor
 }
 
@@ -58,7 +58,7 @@ func (k configRow) Short() string   { return abridged(k.Value, 200) }
 func (k configRow) Meaning() string { return keyMeaning(k.Name, k.Value) }
 func (k configRow) Summary() string { return abridged(k.Doc, 300) }
 
-// removable reports whether a key was set while the cluster ran.
+// removable reports whether a key can be removed here, because it was set at run time.
 func (c configured) removable(k api.ConfigKey) bool {
 	return !k.ReadOnly && (k.Source == c.kind || c.kind == "node" && k.Source == api.SourceCluster)
 }
@@ -68,7 +68,7 @@ func (c configured) row(k api.ConfigKey) configRow {
 		api.SourceGroup: {"info", "set on the group"}, api.SourceNode: {"info", "set on the node"},
 		api.SourceCluster: {"info", "set on all nodes"}, api.SourceStart: {"", "given at the start"},
 	}[k.Source]}
-	if k.Name == "super.users" { // its value joins two lists; `chronik acl super` changes one
+	if k.Name == "super.users" { // the value merges two lists, and `chronik acl super` changes one of them
 		return row
 	}
 	if !k.ReadOnly && !k.Secret {
@@ -88,7 +88,8 @@ type configList struct {
 	Pager  pager
 }
 
-// list returns the keys that match the filter: first those that are set, then those that can be.
+// list returns the keys that match the filter: first those that are set, then those that can be
+// set.
 func (c configured) list(r *request) configList {
 	view := load[api.ConfigView](r, c.path)
 	list := configList{Err: view.Err, Filter: r.filter("Filter by key")}
@@ -210,7 +211,7 @@ func setKey(find func(*request) (configured, error)) func(*request) (*form, erro
 		}
 		f.Change = func() (change, error) {
 			value, err := valueOf(r, key.Name)
-			if key.Secret || config.IsSecret(key.Name, value) { // the confirmation would contain it
+			if key.Secret || config.IsSecret(key.Name, value) { // the confirmation page would contain the secret
 				return change{}, badField("value", "the console does not set secrets; use `chronik cluster config`")
 			}
 			return c.change(key, &value, cmp.Or(r.param("scope"), "one") == "all"), err

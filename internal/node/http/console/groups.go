@@ -224,12 +224,12 @@ type memberAssignment struct {
 	api.GroupMember
 	Topics      []topicRanges
 	MoreTopics  int
-	Count       int   // of partitions
-	Lag         int64 // in its partitions
-	Uncommitted int64 // see api.GroupRow
+	Count       int   // number of assigned partitions
+	Lag         int64 // total lag of the member's partitions
+	Uncommitted int64 // offsets in the member's partitions that have no committed offset
 
-	// Only in a queue:
-	Holds    int64 // locked records
+	// Set only for a share group:
+	Holds    int64 // number of records that the member has locked
 	Held     []heldRange
 	MoreHeld int
 }

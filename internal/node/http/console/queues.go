@@ -17,7 +17,7 @@ func queueRoutes() []route {
 	}
 }
 
-// heldRange is records of a queue that a member holds.
+// heldRange is a range of a queue's records that one member has locked.
 type heldRange struct {
 	api.QueueRange
 	Topic     string
@@ -51,7 +51,7 @@ type letterList struct {
 	Group    string
 	Dead     int64
 	All      bool   // includes the letters that were sent or skipped
-	MayRetry bool   // the rows can be selected
+	MayRetry bool   // the visitor can select rows to retry
 	SetUp    string // the command that sets a dead-letter topic
 	Rows     []letterRow
 	Pager    pager
@@ -87,7 +87,8 @@ func deadLettersPage(r *request) (*page, error) {
 	return p, nil
 }
 
-// retryLetters takes the parameter do: "all", or "retry" or "skip" with the parameters letter.
+// retryLetters is the action that retries or skips dead letters. The parameter "do" is "all", or
+// else "retry" or "skip" for the letters that the parameters "letter" name.
 func retryLetters(r *request) (*form, error) {
 	name, do, chosen := r.param("group"), r.param("do"), r.URL.Query()["letter"]
 	if do != "all" && (len(chosen) == 0 || do != "retry" && do != "skip") {

@@ -173,8 +173,8 @@ func registerCommand(subject, text string, flags []string) string {
 	return pipe + command(append([]string{"schema", "register", subject, file}, flags...)...)
 }
 
-// withExamples returns the form for producing with an example of each part that has a schema,
-// unless the URL says how to fill the form.
+// withExamples wraps the form for producing. It fills in an example for a key or value that has a
+// schema, unless the URL says how to fill the form.
 func withExamples(describe func(*request) (*form, error)) func(*request) (*form, error) {
 	return func(r *request) (*form, error) {
 		f, err := describe(r)

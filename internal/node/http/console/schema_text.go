@@ -5,11 +5,11 @@ import (
 	"strings"
 )
 
-// Limits that keep the page of a large schema light.
+// Limits that keep the page of a large schema small.
 const (
 	schemaShownBytes = 48 << 10
 	diffShownLines   = 1000
-	colorsMax        = 1200 // colored pieces of a text; the rest is plain
+	colorsMax        = 1200 // maximum colored pieces in a text; the rest is plain
 )
 
 // piece is a part of a text, with its class in json.css or console.css; "" for none.
@@ -56,7 +56,7 @@ func diffLines(diff string) (lines []piece, cut bool) {
 		if i++; i > diffShownLines {
 			return lines, true
 		}
-		if i > 2 { // after the names of the two sides
+		if i > 2 { // skip the diff's header
 			lines = append(lines, piece{map[byte]string{'+': "added", '-': "removed", '@': "muted"}[line[0]], line})
 		}
 	}

@@ -16,7 +16,7 @@ func topicTabs(r *request) []anchor {
 	}
 }
 
-// sorting makes the headings of a list that has the parameters sort and reverse.
+// sorting builds the column headings of a list that takes the parameters sort and reverse.
 type sorting struct{ r *request }
 
 // sortedColumn is the data of the template "sorted-column".
@@ -26,7 +26,8 @@ type sortedColumn struct {
 	Order               string // the value of aria-sort; "" unless the list is sorted by the column
 }
 
-// Column returns a heading. Names begin with A, and numbers with the largest.
+// Column returns the heading of a column. By default, names sort from A to Z, and numbers from the
+// largest down.
 func (s sorting) Column(by, label, class, title string) sortedColumn {
 	c, reverse := sortedColumn{Label: label, Class: class, Title: title}, ""
 	if reversed := s.r.param("reverse") == "true"; cmp.Or(s.r.param("sort"), "name") == by {

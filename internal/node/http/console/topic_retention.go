@@ -87,7 +87,7 @@ func retentionChange(r *request, topic string, config api.TopicConfig) (change, 
 			if name = "other_" + name; given != "" {
 				return change{}, badField(name, `choose "As now" in the list above, or leave this field empty`)
 			}
-			if given = other; strings.Trim(given, "0123456789") == "" { // 7 would be milliseconds
+			if given = other; strings.Trim(given, "0123456789") == "" { // a number without a unit, such as 7, would mean milliseconds
 				return change{}, badField(name, "add a unit. %s", l.help)
 			}
 		}

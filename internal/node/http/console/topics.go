@@ -150,7 +150,7 @@ func topicFrame(r *request, topic, template string, data any) *page {
 	for _, feature := range features {
 		p.Badges = append(p.Badges, badge{Text: feature})
 	}
-	if slices.Contains(features, api.FeatureCompacted) { // usually without deletion
+	if slices.Contains(features, api.FeatureCompacted) { // a compacted topic usually does not allow deleting records
 		p.Buttons = slices.DeleteFunc(p.Buttons, func(a anchor) bool { return a.Label == "Empty" })
 	}
 	if slices.Contains(features, api.FeatureLinked) { // records come from the link's source
@@ -389,7 +389,7 @@ func valueField(key, current, valid string) field {
 	return value
 }
 
-// valueOf returns the content of a valueField without its unit.
+// valueOf returns the content of a valueField, with any unit converted to a plain number.
 func valueOf(r *request, key string) (string, error) {
 	value, err := units.Plain(key, strings.ReplaceAll(r.param("value"), "\r\n", "\n"))
 	if err != nil {

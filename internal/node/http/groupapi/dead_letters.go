@@ -26,7 +26,7 @@ const (
 	// that has begun gets one more step, which still ends within web.ChangeMax.
 	letterStep, lettersWait = 5 * time.Second, web.ChangeMax - 6*time.Second
 
-	letterBytes = 200 // of a key or value in a list
+	letterBytes = 200 // maximum bytes of a key or value that a list shows
 	notesMax    = 20
 )
 
@@ -34,7 +34,8 @@ func (a *API) deadLetterRoutes() []web.Route {
 	position := func(resource acl.Resource) func(*http.Request) (acl.Resource, string) {
 		return func(r *http.Request) (acl.Resource, string) { return resource, retry.ID(r.PathValue("group")) }
 	}
-	// The name of the topic is a key of the group, so the permission for those comes first.
+	// The dead-letter topic's name is part of the group's configuration, so check the permission to
+	// read that configuration first.
 	listing := []web.Need{
 		web.OnGroup(acl.DescribeConfigs), web.On(acl.Describe, position(acl.Group)),
 		web.On(acl.Read, func(r *http.Request) (acl.Resource, string) {
@@ -81,7 +82,7 @@ func (a *API) openLetters(ctx context.Context, r *web.Request, notes *[]string) 
 	if err != nil {
 		return nil, err
 	}
-	if a.Metadata.Image().Topic(kafka.OffsetsTopic) == nil { // the position would wait for a coordinator
+	if a.Metadata.Image().Topic(kafka.OffsetsTopic) == nil { // no group exists yet, and reading the position would wait for a coordinator
 		return nil, groupNames().notFound(name)
 	}
 	return q, r.Client.Require(acl.Read, acl.Topic, q.Topic)

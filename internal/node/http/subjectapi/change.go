@@ -63,13 +63,13 @@ func (a *API) register(ctx context.Context, r *web.Request, body *api.NewSchema)
 	if err := require(r, acl.Write, named); err != nil {
 		return v, err
 	}
-	if strings.TrimSpace(body.Schema) == "" { // the registry would take the latest text
+	if strings.TrimSpace(body.Schema) == "" { // without a text, the registry would reuse the latest version's
 		return v, web.RefuseField("schema", "required")
 	}
 	var earlier []schemas.Version
 	result := new(api.RegisteredView)
 	err = a.readRegistry(ctx, func(view schemas.View) error {
-		result.Subject = view.Resolve(named)         // it may be an alias
+		result.Subject = view.Resolve(named)         // the given name may be an alias
 		keys, _ := view.Config(result.Subject, true) // inherited values always exist
 		result.Compatibility = string(keys.Level)
 		earlier, _ = view.Versions(result.Subject, false) // none for a new subject
@@ -77,7 +77,7 @@ func (a *API) register(ctx context.Context, r *web.Request, body *api.NewSchema)
 	})
 	request := schemas.Request{Text: body.Schema, Type: schema.Type(strings.ToUpper(body.Type))}
 	within, _ := schemas.Split(result.Subject)
-	for _, ref := range body.References { // errors quote their content
+	for _, ref := range body.References { // check the permissions: errors quote the content of referenced schemas
 		err = cmp.Or(err, require(r, acl.Describe, schemas.Qualify(within, ref.Subject)))
 		request.References = append(request.References, schemas.Reference(ref))
 	}

@@ -12,13 +12,14 @@ import (
 	"chronik/internal/node/observe/lag"
 )
 
-// figures has what an order may depend on. Only the part that the order reads is filled in.
+// figures has the numbers by which topics can be sorted. Only those that the chosen order needs are
+// filled in.
 type figures struct {
 	api.TopicSummary
 	lag api.TopicLag
 }
 
-// The places that a figure comes from.
+// The sources that a sort figure can come from.
 const (
 	fromMetadata = iota
 	fromReplicas
@@ -77,8 +78,8 @@ func (o topicOrder) compare(a, b api.PageKey) int {
 
 // page returns the first topics after o.after, and the parameter after of the next page.
 func (o topicOrder) page(keys []api.PageKey, limit int) (page []api.PageKey, next string) {
-	// Most figures grow together, so the last topic's present figure marks the place better than
-	// the one that it had on the previous page.
+	// Most figures grow for all topics together. So to find where the page begins, use the current
+	// figure of the previous page's last topic, not the figure that it had then.
 	if i := slices.IndexFunc(keys, func(k api.PageKey) bool { return o.after != nil && k.Name == o.after.Name }); i >= 0 {
 		o.after = new(keys[i])
 	}
@@ -93,10 +94,10 @@ func (o topicOrder) page(keys []api.PageKey, limit int) (page []api.PageKey, nex
 	return keys[:limit], keys[limit-1].Name
 }
 
-// ranked has the places of topics in an order.
+// ranked has the sort keys of topics in one order.
 type ranked struct {
 	keys    []api.PageKey
-	sizes   *gatheredSizes // if the order needed them; the page then shows the same numbers
+	sizes   *gatheredSizes // set if sorting needed the sizes, so that the page shows the same numbers
 	missing []string
 }
 

@@ -142,7 +142,7 @@ const offsetsBodyMax = 4 << 20
 func decodeBody(w http.ResponseWriter, r *http.Request, into any) error {
 	limit := int64(bodyMax)
 	switch into.(type) {
-	case *api.OffsetsChange, *api.NewLink, *api.LinkChange, *api.NewSchema: // a login may have a bundle of authorities
+	case *api.OffsetsChange, *api.NewLink, *api.LinkChange, *api.NewSchema: // a link's login may include a large bundle of CA certificates
 		limit = offsetsBodyMax
 	}
 	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, limit))

@@ -20,9 +20,9 @@ const stepTime = 80 * time.Millisecond
 
 // Query selects a page of groups.
 type Query struct {
-	Name      string   // a part of the name, in any case
-	States    []string // in lower case; none for all
-	Topics    []string // only groups with offsets of these topics, and only their lag in them; none for all
+	Name      string   // a substring of the group's name; case is ignored
+	States    []string // in lower case; empty for all states
+	Topics    []string // limits the groups, and their lag, to these topics; empty for all
 	AllTopics bool     // the page has the lags of all topics, although Topics is empty
 	ByLag     bool     // the largest lag first; otherwise by name
 	After     *api.PageKey

@@ -25,8 +25,8 @@ func Reads(v *group.View, topic string) bool {
 		slices.ContainsFunc(v.Members, func(m group.MemberView) bool { return len(m.Partitions[topic]) > 0 })
 }
 
-// Committed returns the row of a group from its committed offset alone, which is negative if the
-// group has none. Ahead includes markers and aborted records.
+// Committed returns a group's row, based only on its committed offset, which is negative if the
+// group has none. The row's field Ahead still counts markers and aborted records.
 func (p Place) Committed(name, kind string, members int, committed kafka.Offset) api.RecordReader {
 	r := api.RecordReader{Group: name, Type: kind, Members: members, State: api.ReaderUnread, Committed: committed}
 	_, r.GroupBase64 = api.Text([]byte(name))
@@ -127,8 +127,9 @@ func (p Place) Refine(ctx context.Context, finder Finder, rows []api.RecordReade
 	}
 }
 
-// live tells a locked record from a waiting one. The record stays unfinished if the window does not
-// list all of its locks: the list has a limit, and a leader of an earlier release sends none.
+// live uses the leader's window to find out whether the record is locked or waiting. Its state
+// stays "unfinished" if the window does not list all of its locks: the list has a limit, and a
+// leader of an earlier release sends none.
 func (p Place) live(r *api.RecordReader, w *Window, v *group.View) {
 	if w == nil {
 		r.State = api.ReaderWaiting

@@ -31,7 +31,7 @@ const (
 type Meter struct {
 	bytesIn, recordsIn, bytesOut, recordsOut atomic.Int64
 
-	step atomic.Pointer[topicStep] // replaced by each sample of a Rates
+	step atomic.Pointer[topicStep] // the current step; replaced each time Rates takes a sample
 
 	seed    maphash.Seed
 	writers atomic.Pointer[writerTable] // nil before the first write

@@ -45,7 +45,11 @@ Public Suffix List, as compiled into golang.org/x/net/publicsuffix
 	// one by one, so that a new one is noticed.
 	{prefix: "chronik/internal/node/http/console/static/console.css"},
 	{prefix: "chronik/internal/node/http/console/static/console.js"},
+	{prefix: "chronik/internal/node/http/console/static/forms.css"},
+	{prefix: "chronik/internal/node/http/console/static/json.css"},
 	{prefix: "chronik/internal/node/http/console/static/logo.svg"},
+	{prefix: "chronik/internal/node/http/console/static/records.css"},
+	{prefix: "chronik/internal/node/http/console/static/records.js"},
 	{prefix: "chronik/internal/node/http/console/templates/"},
 	{prefix: "chronik/internal/node/http/openapi/openapi.json.gz"},
 }

@@ -231,7 +231,8 @@ func (p *principal) put(who subject, g *group) {
 	}
 }
 
-// group returns a group, nil if it has no ACLs.
+// group returns the ACLs of one principal and host on one resource type; nil if there are none.
+// Without a principal, it returns the ACLs of all principals on that type.
 func (s *Set) group(who subject) *group {
 	if who.principal == "" {
 		return s.covered[who.resource]

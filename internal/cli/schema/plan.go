@@ -42,7 +42,7 @@ func targetOf(v subject.Version, r schemas.Reference) versionKey {
 	return versionKey{schemas.Qualify(contextOf(v.Subject), r.Subject), r.Version}
 }
 
-// content is a snapshot, indexed by version and by ID.
+// content is the content of a schema registry, indexed by subject and version, and by schema ID.
 type content struct {
 	*snapshot
 	versions map[versionKey]subject.Version

@@ -262,7 +262,8 @@ func (c *Controller) checkTierLevel(ctx context.Context) error {
 	return nil
 }
 
-// MirrorPartitions changes partitions while this cluster follows another one.
+// MirrorPartitions updates a standby's partitions from the cluster that it follows: their offset
+// ranges in the bucket (tiers) and their minimum leader epochs.
 func (c *Controller) MirrorPartitions(ctx context.Context, cmd metadata.MirrorPartitions) error {
 	return c.do(ctx, cmd, false)
 }

@@ -8,7 +8,7 @@ import (
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
 
-// ClaimLevel is the lowest cluster level at which the metadata record claims on the bucket.
+// ClaimLevel is the lowest cluster level at which a [Claim] can be stored in the metadata.
 const ClaimLevel compat.Level = 8
 
 // claimsMax is the maximum number of claims that an image keeps.

@@ -80,7 +80,9 @@ func fragile(c Cluster) string {
 			if back := slices.DeleteFunc(complete(p), c.leaves); len(back) > 0 {
 				return fmt.Sprintf("%s/%d has no leader: broker %d must return first", topic.Name, p.Index, back[0])
 			}
-			continue // the partition's records are given up, and must not block other moves forever
+			// No broker that stays in the cluster has all committed records. Waiting for this
+			// partition would block other moves forever.
+			continue
 		}
 		if len(isr) == len(replicas) || len(isr) > img.MinInsyncReplicas(topic, len(replicas)) {
 			continue

@@ -51,7 +51,9 @@ func (p *Partition) deleteBelow(ctx context.Context, offset kafka.Offset) error 
 	if err := p.raiseLocalStart(ctx, offset); err != nil {
 		return err
 	}
-	return p.deleteRemote(ctx, offset) // the first upload may have been committed meanwhile
+	// If the tier was empty, the first call did nothing. An upload may have been committed since
+	// then, with records below offset.
+	return p.deleteRemote(ctx, offset)
 }
 
 // deleteRemote raises the start of the tier. Records above the end of the tier are only in the

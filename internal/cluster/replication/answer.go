@@ -62,7 +62,8 @@ func (o *outbound) stream(f *feed, d replica.FollowDecision) {
 		}
 		o.mu.Lock()
 	}
-	if f.state == feedEnded { // the feed ended before it had a session
+	// If end ran before f.session was set above, it could not close the session.
+	if f.state == feedEnded {
 		o.mu.Unlock()
 		o.s.unlist(f)
 		d.Session.Close()

@@ -202,7 +202,9 @@ func (f *fetch) prepare(e *entry) (ready bool, err error) {
 		}
 		f.watch(p)
 		e.partition, e.confirmation = p, 0
-		_ = p.change(func(w *window) { // a load in flight needs no confirmation
+		// Request the write that the member waits for. change fails if the window is still loading,
+		// but then it cannot be outdated. If the partition was dropped, check reports that below.
+		_ = p.change(func(w *window) {
 			w.version++
 			e.confirmation, p.mu.confirming = w.version, w.version
 		})

@@ -199,8 +199,9 @@ func (s *Store) OnReminder(resume func(share.Key)) {
 	}
 }
 
-// Remind tells the leaders of partitions that records wait for their dead letters. A new leader
-// otherwise loads a state only at a member's first fetch, and the group may have no members.
+// Remind notifies the leader of each share partition in keys that it has dead letters to write.
+// Otherwise a new leader would load the partition's state only at a member's first fetch, and the
+// group may have no members.
 func (s *Store) Remind(ctx context.Context, keys []share.Key) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

@@ -45,9 +45,11 @@ type running struct {
 	copier  *settings.Copier // used only by Service.lead
 
 	mu       sync.Mutex
-	failed   map[string]string       // why each failing activity fails
-	problems []string                // the problems that the last discovery on this node found
-	found    map[string]finding.List // for each part, the findings of its last copy on this node
+	failed   map[string]string // why each failing activity fails
+	problems []string          // the problems that the last discovery on this node found
+	// found has the findings of this node's last copy of each kind of data, such as ACLs or quotas.
+	// Its keys are in shownParts.
+	found map[string]finding.List
 }
 
 // New returns a Service; Run starts it.

@@ -174,7 +174,8 @@ func (l *listing) add(s segment) kafka.Offset {
 	return to
 }
 
-// findMissing notes the offsets of the saved tier that no listed object has.
+// findMissing adds to l.found.Missing the offset ranges that are in the bucket according to the
+// backup, but in none of the listed objects.
 func (l *listing) findMissing() {
 	if l.tier.Empty() {
 		return

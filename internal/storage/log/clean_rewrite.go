@@ -197,8 +197,8 @@ func (c *cleaner) replace() error {
 	return nil
 }
 
-// cleanReader reads sealed segments for a compaction. It verifies the checksum of each interval,
-// which covers all of its bytes, before it uses the content.
+// cleanReader reads sealed segments for a compaction. It reads whole intervals (the batches of one
+// index entry), and verifies an interval's checksum before it uses any of its bytes.
 type cleanReader struct {
 	l   *Log
 	o   *CleanOptions

@@ -53,8 +53,8 @@ func (l *Log) stateAtLocked(offset kafka.Offset, aborted []AbortedTransaction) R
 	return b
 }
 
-// producersBeforeLocked is like producers.before, but also restores the epoch range that was
-// current at the offset.
+// producersBeforeLocked returns the state of the producers before offset, like producers.before. It
+// also sets the state's epochRange to that of the leader epoch at offset; see kafka.EpochRangeSize.
 func (l *Log) producersBeforeLocked(offset kafka.Offset, aborted []AbortedTransaction) producers {
 	state := l.mu.producers.before(offset, aborted)
 	for _, e := range l.mu.epochs {

@@ -27,7 +27,7 @@ type Partition struct {
 	appending chan struct{}     // one-slot semaphore that orders appends; held during the write
 	head      []byte            // guarded by appending: buffer for the head of a WAL record
 	fence     kafka.LeaderEpoch // guarded by appending: a leader's appends of older epochs are rejected
-	unlogged  *unloggedSlot     // guarded by appending: nil before the first append with sync=interval
+	unlogged  *unloggedSlot     // guarded by appending: its slot in the file "unlogged"; nil until sync=interval needs one
 	uncut     kafka.LeaderEpoch // guarded by appending: no batch of this epoch or a later one was truncated
 	changing  clock.Slot        // held during a truncation, reset, change of log start or deletion; taken before appending
 	opening   clock.Slot

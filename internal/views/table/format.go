@@ -66,8 +66,8 @@ func (v values) format(decoders *registry.Decoders) (f datafile.Format, err erro
 	return f, nil
 }
 
-// format returns the format that a coordinator asks the leaders to write. Below cluster level 5
-// there are only two formats.
+// format returns the format that a coordinator asks the leaders to write. Below cluster level 5 a
+// request has no Values, and only says whether the fields of JSON objects become columns.
 func (q *request) format(decoders *registry.Decoders) (datafile.Format, error) {
 	if q.Values == nil {
 		return datafile.Format{Objects: q.Objects}, nil

@@ -249,7 +249,8 @@ func (f *failover) startProbes(ctx context.Context, n int, setUp func(*probe, *k
 	return nil
 }
 
-// verify stops the probes and checks that each acknowledged record is at its offset.
+// verify stops the probes and checks that each acknowledged record is at its offset. If the probes
+// commit offsets instead, it checks those.
 func (f *failover) verify(ctx context.Context) error {
 	if f.o.Commits {
 		return f.verifyCommits(ctx)

@@ -386,7 +386,7 @@ func (s *subject) perSync(o bench.Options) trial {
 		if err != nil {
 			return nil, err
 		}
-		// The syncs include those of the warm-up.
+		// The syncs were counted during the warm-up too, so estimate the records of the same time.
 		r.RecordsPerSecond *= (o.Warmup + o.Duration).Seconds() / (after - before)
 		return r, nil
 	}

@@ -259,7 +259,8 @@ func clusterChanges(body kmsg.Request, add func(string, ...any)) {
 	}
 }
 
-// forkText describes the source of a new topic that is a fork; the text is empty for other topics.
+// forkText describes the source of a new topic that is forked or restored from another one. The
+// text is empty for other topics.
 func forkText(configs []kmsg.CreateTopicsRequestTopicConfig) string {
 	var of, at string
 	for _, c := range configs {

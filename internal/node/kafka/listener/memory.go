@@ -120,7 +120,7 @@ func (c *connection) reservePayload(key int16, p *wire.Payload) (release func())
 // that, a few large requests could use up the budget, and heartbeats would wait behind them until
 // their sessions expired.
 type decodedMemory struct {
-	large *wire.Budget // for all requests
+	large *wire.Budget // the three quarters that requests of any size may use
 	small *wire.Budget
 }
 

@@ -27,7 +27,7 @@ type Copier struct {
 	*target.Cluster
 	Link   *metadata.Link
 	Source *source.Client
-	due    map[string]time.Time // when each part is to be copied next
+	due    map[string]time.Time // the time of the next copy, by name in copiedParts
 	// groups has a hash of each group's offsets, for the groups whose offsets are copied
 	// completely.
 	groups      map[string]uint64

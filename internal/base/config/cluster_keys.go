@@ -298,7 +298,8 @@ func (c *Config) checkCluster() error {
 	return nil
 }
 
-// AuditKey is the key with which clients request an audit of a broker's replicas.
+// AuditKey is the key with which clients request an audit: a broker verifies its replicas'
+// checksums and compares the replicas with those of other brokers.
 const AuditKey = "broker.audit"
 
 // AuditRequest returns the value of AuditKey for an audit of one topic, or of all if topic is "".

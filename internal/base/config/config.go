@@ -256,7 +256,7 @@ type Synonym struct {
 func (l *Layers) Broker(k *Key) Entry {
 	synonyms := l.find(append(k.Before[:len(k.Before):len(k.Before)], k.Name))
 	for len(synonyms) > 0 && synonyms[0].Name != k.Name {
-		synonyms = synonyms[1:] // the entry of the stronger key reports that value
+		synonyms = synonyms[1:] // skip the values of keys that override k; their own entries report them
 	}
 	e := Entry{Key: k, Source: FromDefault, Synonyms: synonyms, Set: k.Type == List}
 	if len(synonyms) > 0 {

@@ -174,10 +174,12 @@ type HTTPChanges int
 
 // The values of [ChangesKey].
 const (
-	ChangesAuto   HTTPChanges = iota // users on encrypted or local connections; on a node without security, local clients
-	ChangesOn                        // everyone who may make the same change over Kafka's protocol
-	ChangesTokens                    // only clients with a token or a client certificate
-	ChangesOff                       // nobody may make changes over HTTP
+	// ChangesAuto allows users on encrypted or local connections. On a node without security, it
+	// allows local clients.
+	ChangesAuto   HTTPChanges = iota
+	ChangesOn                 // everyone who may make the same change over Kafka's protocol
+	ChangesTokens             // only clients with a token or a client certificate
+	ChangesOff                // nobody may make changes over HTTP
 )
 
 // LoginFailuresKey is the key that limits failed logins.

@@ -127,7 +127,7 @@ func collect(src Sources, given forImages) *loading {
 			l.errs = append(l.errs, err)
 		}
 	}
-	for name, value := range src.Base { // after the file, which must not set a key twice
+	for name, value := range src.Base { // last, so that a key in the file is not reported as set twice
 		if _, ok := l.settings[name]; !ok {
 			l.add(name, value, "--secure")
 		}

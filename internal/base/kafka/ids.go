@@ -109,7 +109,7 @@ type TimestampOffset struct {
 }
 
 // EpochRangeSize is the number of leader epochs in a range. Elections never use up a range; only
-// the cutover of a link moves a partition to the next one.
+// the cutover of a topic that a link copies from another cluster moves a partition to the next one.
 //
 // A linked topic has batches with the source cluster's producer IDs, and this cluster may have
 // issued the same IDs. If the source's producer 7 ended at sequence 900, the first batch of the

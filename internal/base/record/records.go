@@ -300,8 +300,9 @@ func (c *Cursor) View(v *View) bool {
 	return true
 }
 
-// Plain returns the decompressed records of a batch. The result is a part of the batch or, for a
-// compressed batch, dst, which Plain overwrites and grows.
+// Plain returns the decompressed records of a batch. data is a part of the batch or, for a
+// compressed batch, is in dst, which Plain overwrites and grows. memory is the buffer to pass as
+// dst next time.
 func (c *Codecs) Plain(dst []byte, b Batch) (data, memory []byte, err error) {
 	return c.PlainWithin(dst, b, DefaultMaxUncompressed)
 }

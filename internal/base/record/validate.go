@@ -103,7 +103,7 @@ func (c *Codecs) Validate(buf []byte, l *Limits) (Valid, error) {
 	w.inspector = l.Inspector
 	if b.TimestampType() == LogAppendTime && (l.TimestampType == LogAppendTime || b.MaxTimestamp() == NoTimestamp) {
 		w.fixed, w.base, w.refuseAll = true, b.MaxTimestamp(), true
-	} // a batch that no branch changed is stored as CreateTime, with its records' timestamps
+	} // otherwise the records' own timestamps are checked
 	if l.TimestampType == CreateTime {
 		w.low, w.high = clock.AddMillis(l.Now, -l.BeforeMax), clock.AddMillis(l.Now, l.AfterMax)
 	}
@@ -259,7 +259,8 @@ func LikelyUnit(timestamp, now int64) string {
 // for each would take a fifth of the time of a produce request.
 type Exempt struct{ Key, Value Marks }
 
-// Marks describe which keys, or which values, are exempt. Null is always exempt.
+// Marks describe which keys, or which values, need no call of the [Inspector]. Null is always
+// exempt.
 type Marks struct {
 	Any bool // every key, or every value, is exempt
 	// Header is the name of a record header. A record with such headers is exempt if each of them

@@ -85,7 +85,7 @@ type Frame struct {
 	frames   *Frames
 	buffer   *Buffer
 	from     *Budget
-	reserved int64 // bytes reserved in the budget from
+	reserved int64 // bytes reserved in the Budget that from points to
 	oversize bool  // the frame uses the shared buffer Frames.oversize
 }
 
@@ -209,7 +209,9 @@ func ParseHeader(frame []byte) (Header, error) {
 
 const (
 	chunkBytes = 16 << 10 // size of one read, so that small frames need few system calls
-	maxProven  = 4 << 20  // largest buffer to allocate on a length prefix alone, once a frame of that size has arrived
+	// maxProven is the largest buffer that is allocated before a frame's bytes arrive. The
+	// connection must have sent a frame of that size before.
+	maxProven = 4 << 20
 )
 
 // FrameReader reads frames from a connection. While it waits for a frame on a plain socket, it uses
@@ -361,7 +363,7 @@ func (r *FrameReader) readBody(f *Frame, size int, done <-chan struct{}) error {
 	return nil
 }
 
-// readRest reads the bytes of a frame after the first n.
+// readRest reads the bytes of a frame after the first n. room is the size of the buffer so far.
 func (r *FrameReader) readRest(f *Frame, n, room, size int, done <-chan struct{}) error {
 	defer r.progress.size.Store(0)
 	r.progress.arrived.Store(int64(n))

@@ -35,7 +35,7 @@ type Options struct {
 	// Peers is nil on a node without peers.
 	Peers peer.Endpoint
 	// SkippedOnOlder is the fallback for a leader of an older release, which does not support the
-	// call SkippedOffsets. It returns the counts for a prefix of spans.
+	// call SkippedOffsets. It returns the counts for the first spans, or for all.
 	SkippedOnOlder func(ctx context.Context, leader kafka.BrokerID, spans []Span) []int64
 	// MaxAge returns how long HasRecord may use a cached response of another node.
 	MaxAge func() time.Duration
@@ -51,7 +51,7 @@ type Finder struct {
 		sync.Mutex
 		wanted  map[kafka.TopicPartition]bool
 		known   map[kafka.TopicPartition]known
-		tallies map[Span]Tally // cached, because a group that has read everything asks for the same span again
+		tallies map[Span]Tally // cached results, because a group that has read everything asks for the same span again
 		times   map[Span]int64 // cached timestamp of the first record in the bucket from Span.From on; Span.To is 0
 	}
 }

@@ -78,7 +78,7 @@ type confirmations struct {
 type waitingHeartbeat struct {
 	call  *call
 	hb    metadata.Heartbeat
-	round uint64 // the confirming round; 0 until that round begins
+	round uint64 // the round of ReadIndex that confirms the leadership for it; 0 until that round begins
 	// counts is true if the heartbeat came directly from the broker, and was not relayed. Only then
 	// may the answer grant a lease.
 	counts bool
@@ -89,7 +89,7 @@ type waitingHeartbeat struct {
 type waitingAnswer struct {
 	call   *call
 	result result
-	round  uint64 // the confirming round; 0 until that round begins
+	round  uint64 // the round of ReadIndex that confirms the leadership for it; 0 until that round begins
 }
 
 // newest returns the image that includes all pending proposals.

@@ -70,7 +70,8 @@ func (p *planner) votes() {
 			return
 		}
 		p.plan = membershipPlan{waits: true}
-		if i == 0 { // the first step replaces lost disks; if that must wait, so must the others
+		// If the replacement of a voter whose disk is lost must wait, so must all other changes.
+		if i == 0 {
 			return
 		}
 	}

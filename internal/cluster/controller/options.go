@@ -89,5 +89,5 @@ func (o *Options) setDefaults() {
 	if o.Fatal == nil {
 		o.Fatal = func(error) {}
 	}
-	o.Liveness.ElectionTimeout = (electionTicks - 1) * o.tick // the first tick may follow a message at once
+	o.Liveness.ElectionTimeout = (electionTicks - 1) * o.tick // one tick less, because a tick may come right after a message
 }

@@ -226,7 +226,8 @@ func (c *Controller) ResetFirstUser(ctx context.Context, u *formation.FirstUser,
 	return nil
 }
 
-// ChangeTier commits an upload or a new start of a partition's tier.
+// ChangeTier changes the range of a partition's offsets in the bucket, after an upload or a
+// deletion.
 func (c *Controller) ChangeTier(ctx context.Context, cmd metadata.ChangeTier) error {
 	if err := c.checkTierLevel(ctx); err != nil {
 		return err
@@ -253,8 +254,8 @@ func (c *Controller) ClaimBucket(ctx context.Context, cmd metadata.ClaimBucket) 
 	return c.do(ctx, cmd, false)
 }
 
-// checkTierLevel checks the cluster level before a command with tiers is sent, because a controller
-// of an older release would silently ignore these fields.
+// checkTierLevel checks the cluster level before a command about records in the bucket is sent,
+// because a controller of an older release would silently ignore its new fields.
 func (c *Controller) checkTierLevel(ctx context.Context) error {
 	if c.Image().Level() < metadata.TierLevel && c.Barrier(ctx) == nil && c.Image().Level() < metadata.TierLevel {
 		return decide.TierUnsupported(c.Image().Level())

@@ -79,7 +79,7 @@ const SuperUsersKey = "super.users"
 
 var allBrokers = Resource{Type: BrokerResource}
 
-// FormedWithUsers reports whether the first record of the cluster had users.
+// FormedWithUsers reports whether the record that formed the cluster included users.
 func (img *Image) FormedWithUsers() bool { return img.formedWithUsers }
 
 // HasPassword reports whether the cluster has a credential of the principal.

@@ -134,7 +134,8 @@ func (t *Topic) Epochs() (sum int64) {
 	return sum
 }
 
-// Dropped returns the dropped tier of a deleted topic; the zero value if there is none.
+// Dropped returns the entry of a deleted topic whose objects are still in the bucket; the zero
+// value if there is none.
 func (img *Image) Dropped(id kafka.TopicID) DroppedTier {
 	d, _ := img.dropped.get(id)
 	return d

@@ -11,7 +11,7 @@ import (
 // ClaimLevel is the lowest cluster level at which a [Claim] can be stored in the metadata.
 const ClaimLevel compat.Level = 8
 
-// claimsMax is the maximum number of claims that an image keeps.
+// claimsMax is the maximum number of [Claim] records that an image keeps.
 const claimsMax = 64
 
 // Claim is the metadata record that precedes a claim object. By writing that object, a node takes
@@ -35,7 +35,8 @@ type ClaimBucket struct {
 	Forced bool
 }
 
-// Claims returns the last claims, oldest first; the slice must not be changed.
+// Claims returns the latest claims on the cluster's directory in the bucket, oldest first; the
+// slice must not be changed.
 func (img *Image) Claims() []Claim { return img.claims }
 
 // Claim returns the claim with the given ID from Claims.

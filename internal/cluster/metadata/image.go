@@ -28,7 +28,7 @@ type Image struct {
 
 	voters    []Voter // sorted by ID; replaced by each change
 	formation []Voter
-	// formedWithUsers means that the first record had users.
+	// formedWithUsers means that the record that formed the cluster included users.
 	formedWithUsers bool
 
 	level          compat.Level
@@ -42,14 +42,14 @@ type Image struct {
 
 	acls        *acl.Set
 	credentials tree[ScramUser, ScramCredential]
-	userForms   tree[UserForm, int] // the number of users whose credentials have each form
+	userForms   tree[UserForm, int] // the number of users by the iterations and salt format of their credentials
 	quotas      *Quotas
 	tokens      tokens
 
 	dropped tree[kafka.TopicID, DroppedTier]
-	forks   tree[kafka.TopicID, []kafka.TopicID] // for each topic, the forks that have records in its objects
+	forks   tree[kafka.TopicID, []kafka.TopicID] // for each topic, the forks that share its objects in the bucket
 	secret  []byte
-	claims  []Claim // oldest first; replaced by each change
+	claims  []Claim // the latest claims on the bucket directory, oldest first; replaced by each change
 
 	links links
 }
@@ -142,7 +142,8 @@ func (img *Image) Partition(tp kafka.TopicPartition) *Partition {
 	return topic.Partitions.At(tp.Partition)
 }
 
-// TierOf returns the tier of a partition; the zero value if there is none.
+// TierOf returns the part of a partition's log that is in the bucket; the zero value if there is
+// none.
 func (img *Image) TierOf(tp kafka.TopicPartition) Tier {
 	if p := img.Partition(tp); p != nil && p.Tier != nil {
 		return *p.Tier

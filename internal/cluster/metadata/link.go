@@ -121,7 +121,8 @@ type LinkedTopic struct {
 	State    LinkState     `json:"state"`
 	Created  time.Time     `json:"created"`
 	Since    time.Time     `json:"since"` // when the topic entered its State
-	// Notes record the progress of a cutover or return, so that any node can continue it.
+	// Notes record the progress of a cutover, or of a return of the topic to the source, so that
+	// any node can continue it.
 	Notes map[string]string `json:"notes"`
 }
 
@@ -137,7 +138,8 @@ const (
 	StopCompacted StopCause = "compacted" // the source may have removed tombstones in [From, To)
 )
 
-// LinkStop describes a stop. The zero value means that the partition has not stopped.
+// LinkStop says why a partition has stopped copying from its source. The zero value means that it
+// has not stopped.
 type LinkStop struct {
 	Cause StopCause    `json:"cause"`
 	From  kafka.Offset `json:"from"`
@@ -162,15 +164,16 @@ type LinkedPartition struct {
 	Start kafka.Offset `json:"start"`
 	Stop  LinkStop     `json:"stop"`
 	Order LinkOrder    `json:"order"` // an operator's order that the leader has yet to carry out
-	// Skipped is the number of lost offsets that an operator has accepted.
+	// Skipped is the number of offsets that the source deleted before they were copied, and that an
+	// operator has agreed to skip.
 	Skipped int64 `json:"skipped"`
 	// AcceptedTo is the offset below which StopCompacted no longer stops the partition, because an
 	// operator has accepted it.
 	AcceptedTo kafka.Offset `json:"accepted_to"`
-	// Cutover is the first offset that did not come from the source. It is set when the topic stops
-	// being fed.
+	// Cutover is the first offset that did not come from the source. It is set when the topic is
+	// opened for clients.
 	Cutover kafka.Offset `json:"cutover"`
-	Since   time.Time    `json:"since"` // time of the last stop or order
+	Since   time.Time    `json:"since"` // when the partition last stopped, or an operator last gave an Order
 }
 
 // Stopped reports whether the partition has stopped following its source.
@@ -284,9 +287,9 @@ type ChangeLink struct {
 	Delete *DeleteLink `json:"delete,omitempty"`
 	// Follow creates a linked topic, or adds the partitions that the topic lacks.
 	Follow *FollowTopic `json:"follow,omitempty"`
-	// Claim replaces the list of topics that the link has claimed, from TakeoverLevel on. Each
-	// topic that is added or removed begins new leader epochs, so that a leader in the new epoch is
-	// known to have applied the change.
+	// Claim replaces the list of topics that the link has claimed (see Link.Claims), from
+	// TakeoverLevel on. Each topic that is added or removed begins new leader epochs, so that a
+	// leader in the new epoch is known to have applied the change.
 	Claim *[]kafka.TopicID `json:"claim,omitempty"`
 	// Topics changes the states or notes of topics.
 	Topics []ChangeLinkedTopic `json:"topics,omitempty"`
@@ -296,7 +299,8 @@ type ChangeLink struct {
 	Reports []LinkReport `json:"reports,omitempty"`
 	// Orders come from an operator.
 	Orders []OrderPartition `json:"orders,omitempty"`
-	// Recopy deletes topics that the link feeds, so that it copies them again from the start.
+	// Recopy deletes topics that still get their records from the source, so that it copies them
+	// again from the start.
 	Recopy []kafka.TopicID `json:"recopy,omitempty"`
 	// Access copies changes of the source's ACLs or quotas.
 	Access *CopyAccess `json:"access,omitempty"`
@@ -313,7 +317,7 @@ func (c ChangeLink) Repeatable() bool {
 // DeleteLink removes a link. Topics that were cut over stay as ordinary topics. Any other topic of
 // the link prevents the removal, unless Topics has it deleted.
 type DeleteLink struct {
-	Topics bool `json:"topics"` // also delete the topics that are still fed from the source, or were returned to it
+	Topics bool `json:"topics"` // also delete the topics that still get their records from the source, or were returned to it
 }
 
 // CopyAccess changes ACLs or quotas on behalf of a link, and stores Copied in the link's option
@@ -335,8 +339,8 @@ type FollowTopic struct {
 	Config   map[string]string `json:"config"` // the configuration of a new topic; the caller has validated it
 	Starts   []kafka.Offset    `json:"starts"` // each partition's log start at the source
 	Notes    map[string]string `json:"notes"`  // the first notes of a new topic; see LinkedTopic.Notes
-	// Replaces names an empty local topic with the same name, which the link has claimed. It is
-	// deleted in the same entry.
+	// Replaces names an empty local topic with the same name, which the link has claimed (see
+	// Link.Claims). It is deleted in the same entry.
 	Replaces *EmptyTopic `json:"replaces,omitempty"`
 }
 
@@ -384,7 +388,7 @@ type LinkReport struct {
 	Discard bool `json:"discard,omitempty"`
 }
 
-// OrderPartition gives an order for a stopped partition.
+// OrderPartition is an operator's decision about a partition that has stopped copying.
 type OrderPartition struct {
 	Partition kafka.TopicPartition `json:"partition"`
 	Order     LinkOrder            `json:"order"`

@@ -124,7 +124,8 @@ func (p *Partition) Vacated() []kafka.BrokerID { return lists.Without(p.PlacedFr
 type Placement int8
 
 const (
-	// KeepPlacement is for replicas that the cluster has chosen. A placed partition stays placed.
+	// KeepPlacement is for replicas that the cluster has chosen. It does not change
+	// Partition.Placed.
 	KeepPlacement Placement = iota
 	// Place is for replicas that an operator has chosen. It has no effect below PlacedLevel.
 	Place

@@ -61,11 +61,11 @@ type MirrorPartitions struct {
 // MirrorPartition is a change of one partition.
 type MirrorPartition struct {
 	Index int32
-	// Tier is the partition's tier in the followed cluster; nil for no change.
+	// Tier is the part of the followed cluster's partition that is in the bucket; nil for no
+	// change.
 	Tier *Tier
 	// LeaderEpoch is the minimum leader epoch for the partition; the epochs of its records must be
-	// lower. When the epoch rises, replicas that end before the tier continue at the end of the
-	// tier.
+	// lower. When the epoch rises, replicas that end below Tier.End are reset to that offset.
 	LeaderEpoch kafka.LeaderEpoch
 }
 
@@ -86,8 +86,9 @@ const RestoreLevel compat.Level = 6
 // bucket has cuts: objects that say which transactions are completely uploaded.
 const CutLevel compat.Level = 12
 
-// Cuts reports whether the cluster publishes cuts, which let a standby keep transactions whole.
-// interval is the node's region.publish.interval.ms.
+// Cuts reports whether the cluster uploads cuts: objects that say which transactions are completely
+// in the bucket, so that a standby can keep transactions whole. interval is the node's
+// region.publish.interval.ms.
 func (img *Image) Cuts(interval time.Duration) bool {
 	return img.PublishInterval(interval) > 0 && img.Level() >= CutLevel && img.Follows() == "" &&
 		img.Topic(kafka.TransactionStateTopic) != nil && img.Tiers()

@@ -57,9 +57,10 @@ type Store interface {
 	ChangeScramCredentials(ctx context.Context, cmd ChangeScramCredentials) (errs []error, err error)
 	ChangeQuotas(ctx context.Context, cmd ChangeQuotas, validateOnly bool) (errs []error, err error)
 	UpdateISR(ctx context.Context, cmd UpdateISR) (kafka.PartitionEpoch, error)
-	// ChangeTier commits an upload or a new start of a partition's tier.
+	// ChangeTier changes the range of a partition's offsets in the bucket, after an upload or a
+	// deletion.
 	ChangeTier(ctx context.Context, cmd ChangeTier) error
-	// MirrorPartitions changes partitions while this cluster follows another one.
+	// MirrorPartitions updates a standby's partitions from the cluster that it follows.
 	MirrorPartitions(ctx context.Context, cmd MirrorPartitions) error
 	// Promote turns this standby into the primary, which takes over the followed directory in the
 	// bucket. All leader epochs rise by PromotedEpochs.
@@ -90,9 +91,9 @@ type CreateTopic struct {
 	Assignment        [][]kafka.BrokerID
 	Config            map[string]string
 	Internal          bool
-	// Tiers holds, by partition, the tier with which the log of a fork or restored topic starts:
-	// the first new record follows the tier's End. The zero Tier stands for an empty log. There
-	// must be one tier per partition.
+	// Tiers holds, by partition, the records in the bucket with which the log of a fork or restored
+	// topic starts: the first new record follows the tier's End. The zero Tier stands for an empty
+	// log. There must be one tier per partition.
 	Tiers []Tier
 	// ForkOf is the topic whose objects the fork shares; zero if there is none. Each of Tiers must
 	// lie within the source's tier, and have the same generation. For a restore (Tier.Loading), it

@@ -51,7 +51,9 @@ type Pin struct {
 // PublishedTier is like TierOf, but returns the tier that a restore or a standby uses; see Pin.
 func (img *Image) PublishedTier(tp kafka.TopicPartition) Tier {
 	t := img.TierOf(tp)
-	if t.Pin.Set && img.Uploads(img.TopicByID(tp.Topic)) { // a pin depends on packs, which are kept only while the topic uploads
+	// The records after Pin.End must come from the uploads of recent records (packs). Those are
+	// kept only while the topic uploads.
+	if t.Pin.Set && img.Uploads(img.TopicByID(tp.Topic)) {
 		t.End, t.Manifest, t.Objects, t.Bytes = max(t.Pin.End, t.Start), t.Pin.Manifest, t.Pin.Objects, t.Pin.Bytes
 	}
 	t.Pin = Pin{}
@@ -103,10 +105,10 @@ type DroppedTier struct {
 	Kept  *Topic    // the topic at its deletion; nil unless it can be restored
 }
 
-// ChangeTier commits an upload, a new start, or both. It is a compare-and-set on the leader epoch
-// and the manifest. Base is the manifest on which the change was computed, zero if there was none.
-// So if a deposed leader and its successor both upload offsets 100 to 199, only one manifest is
-// committed.
+// ChangeTier changes a partition's [Tier] after an upload, a rise of its start, or both. It is a
+// compare-and-set on the leader epoch and the manifest. Base is the manifest on which the change
+// was computed, zero if there was none. So if a deposed leader and its successor both upload
+// offsets 100 to 199, only one manifest is committed.
 //
 // After FENCED_LEADER_EPOCH or INVALID_UPDATE_VERSION the change never takes effect. After
 // REQUEST_TIMED_OUT it may have been committed: the uploaded objects must stay, and the command can
@@ -123,9 +125,10 @@ type ChangeTier struct {
 	Base        [16]byte
 	Tier        Tier
 	Release     kafka.Offset // deleted records below this offset are not kept any more
-	Pin         bool         // pin the tier in its state before the change, unless it is pinned already
-	Unpin       bool
-	Reason      string
+	// Pin saves the tier's state before the change in Tier.Pin, unless that is set already.
+	Pin    bool
+	Unpin  bool
+	Reason string
 }
 
 // RemoteStorageKey is the configuration key of a topic whose sealed segments go to the bucket.
@@ -136,7 +139,7 @@ func (t *Topic) Tiered() bool { return isTrue(t.Config[RemoteStorageKey]) }
 
 func isTrue(value string) bool { return strings.EqualFold(strings.TrimSpace(value), "true") }
 
-// Uploads reports whether more records of a topic go to the bucket.
+// Uploads reports whether a topic's new records go to the bucket.
 func (img *Image) Uploads(t *Topic) bool {
 	return t.Tiered() && !isTrue(t.Config["remote.log.copy.disable"]) || img.Copies(t)
 }
@@ -155,7 +158,8 @@ func (img *Image) HasTier(t *Topic) bool {
 	return false
 }
 
-// DroppedTiers yields the tiers of deleted topics until Store.ForgetTier, sorted by topic ID.
+// DroppedTiers yields the deleted topics whose objects are still in the bucket, sorted by topic ID.
+// Store.ForgetTier removes a topic from the list.
 func (img *Image) DroppedTiers() iter.Seq[DroppedTier] {
 	return func(yield func(DroppedTier) bool) {
 		for _, d := range img.dropped.all() {
@@ -209,7 +213,7 @@ func (img *Image) ForksOf(id kafka.TopicID) []*Topic {
 // topic's partition. A fork's partitions have the same indexes as its source's.
 func (t *Topic) shared(tp kafka.TopicPartition) OffsetRange {
 	p := t.Partitions.At(tp.Partition)
-	if p == nil || p.Tier == nil || p.Tier.KeptStart() == p.Tier.End || p.Tier.Generation > 0 { // a fork shares nothing once it has emptied its tier
+	if p == nil || p.Tier == nil || p.Tier.KeptStart() == p.Tier.End || p.Tier.Generation > 0 { // a fork shares nothing once all its records in the bucket were deleted or replaced
 		return OffsetRange{}
 	}
 	start := p.Tier.KeptStart()
@@ -237,8 +241,7 @@ func (t *Topic) SharedEnd(partition int32) (end kafka.Offset) {
 	return end
 }
 
-// InheritedShares returns the shares of a new fork of the topic whose partitions end at these
-// offsets.
+// InheritedShares returns Topic.Shares for a new fork of t whose partitions end at these offsets.
 func (t *Topic) InheritedShares(ends []kafka.Offset) []Share {
 	var shares []Share
 	before := make([]kafka.Offset, len(ends)) // for each partition, the end of the earlier shares
@@ -286,7 +289,7 @@ const BucketDirectoryKey = "bucket.directory"
 
 // BucketDirectory returns the directory of this cluster's objects in the bucket: the cluster's ID
 // or, in a restored or following cluster, the ID of the original cluster. The directory does not
-// change while there are tiers.
+// change while topics have records in the bucket.
 func (img *Image) BucketDirectory() string {
 	config := img.Config(allBrokers)
 	return cmp.Or(config[FollowsKey], config[BucketDirectoryKey], img.clusterID)

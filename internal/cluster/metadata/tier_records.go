@@ -10,7 +10,8 @@ import (
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
 
-// TierLevel is the lowest cluster level at which the metadata can contain tiers.
+// TierLevel is the lowest cluster level at which the metadata can contain the offset ranges that
+// are in the bucket (tiers).
 const TierLevel compat.Level = 4
 
 func (f *fold) tierChanged(meta EventMeta, m *pb.TierChanged) {
@@ -96,7 +97,7 @@ func checkTiers(partitions []*pb.Partition) error {
 	return nil
 }
 
-// ShareMessages converts the shares of a fork.
+// ShareMessages converts Topic.Shares, the topics whose objects hold a fork's records.
 func ShareMessages(shares []Share) []*pb.Share {
 	return lists.Map(shares, func(s Share) *pb.Share {
 		return &pb.Share{TopicId: slices.Clone(s.Topic[:]), Ends: converted[int64](s.Ends)}
@@ -151,7 +152,7 @@ func forkOf(id []byte) kafka.TopicID {
 	return kafka.TopicID(id)
 }
 
-// DroppedMessage converts a dropped tier.
+// DroppedMessage converts the entry of a deleted topic whose objects are still in the bucket.
 func DroppedMessage(d DroppedTier) *pb.DroppedTier {
 	m := &pb.DroppedTier{TopicId: slices.Clone(d.Topic[:]), Name: d.Name, SinceMs: d.Since.UnixMilli()}
 	if d.Kept != nil {
@@ -198,8 +199,8 @@ func (r *SnapshotReader) droppedTier(m *pb.DroppedTier) error {
 	return err
 }
 
-// setDropped adds or replaces a dropped tier. A deleted fork that can still be restored keeps its
-// sources' objects alive.
+// setDropped adds or replaces the entry of a deleted topic whose objects are still in the bucket. A
+// deleted fork that can still be restored keeps its sources' objects alive.
 func (img *Image) setDropped(d DroppedTier) {
 	img.forgetDropped(d.Topic)
 	if img.dropped = img.dropped.with(d.Topic, d); d.Kept != nil {

@@ -19,7 +19,7 @@ type Topic struct {
 	Config       map[string]string // the topic's configuration overrides, by key
 	ConfigOffset Offset            // the metadata offset of the last change of Config
 	Partitions   Partitions
-	ForkOf       kafka.TopicID // the source of this fork; zero if this topic is not a fork
+	ForkOf       kafka.TopicID // the topic from which this one was forked; zero if it is not a fork
 	Shares       []Share       // topics whose objects hold this fork's records, in record order
 }
 
@@ -59,7 +59,7 @@ type Partition struct {
 	LeaderEpoch    kafka.LeaderEpoch
 	PartitionEpoch kafka.PartitionEpoch
 	Reassignment   *Reassignment // nil while the replicas do not move
-	Tier           *Tier         // nil if nothing was uploaded
+	Tier           *Tier         // the part of the log in the bucket; nil if nothing was uploaded
 	History        []Change      // the last changes, oldest first
 	// PlacedFrom is nil unless an operator has placed the replicas. It lists the replicas that the
 	// partition would have without the operator's moves.

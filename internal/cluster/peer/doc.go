@@ -11,8 +11,8 @@
 // A node of another cluster, or another node than the intended one, is refused with the reason.
 // Every frame has a CRC, and a mismatch ends the connection. Silence for longer than Limits.Silence
 // ends the connections with a peer but does not prove that it died; a refused redial or another
-// incarnation does prove it ([Event]). Memory and queues are bounded. After [Node.Close] no
-// goroutine is left.
+// incarnation does prove it ([Event]). Memory and queues are bounded. After [Node.Run] has
+// returned, no goroutine is left.
 //
 // State: [Node] owns the set of connections, and one goroutine per peer owns the peer's control
 // connection. The wire format is in docs/internals/format/peer.md. Start reading at node.go, then

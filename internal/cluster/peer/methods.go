@@ -13,7 +13,7 @@ const (
 	Register      Method = 3  // call: registration of a broker that is not yet a member of the Raft group
 	Heartbeat     Method = 4  // call: a broker's heartbeat
 	Hello         Method = 5  // call: what a node knows of its cluster, before one is formed
-	Form          Method = 6  // call: the lowest voter has formed the cluster
+	Form          Method = 6  // call: the voter with the lowest ID has formed the cluster
 	Join          Method = 7  // call: an empty node requests the cluster's metadata
 	ReadIndex     Method = 8  // call: the committed metadata offset, for a barrier
 	Campaign      Method = 9  // notification: request to a voter to campaign for Raft leadership
@@ -52,7 +52,7 @@ const (
 	LinkLogin   Method = 61 // call: for the credentials for a link's source, encrypted for the caller; from level 10 on
 	LinkOffsets Method = 62 // call: to a group coordinator, to copy offsets from a link's source; from level 10 on
 	LinkSurvey  Method = 63 // call: a node's disk, groups and access control, for a link; from level 10 on
-	LinkAbort   Method = 64 // call: abort the transactions of a sealed partition; from level 10 on
+	LinkAbort   Method = 64 // call: abort the transactions of a linked partition during its cutover; from level 10 on
 
 	LoadShare   Method = 70 // call: a partition leader takes over a share group's state; from level 11 on
 	WriteShares Method = 71 // call: a partition leader stores states of a share group; from level 11 on
@@ -62,7 +62,7 @@ const (
 	ResumeShare Method = 75 // call: to a partition leader, to write waiting dead letters; from level 11 on
 	ShareStarts Method = 76 // call: to a group coordinator, for the start offsets of share groups in a partition; from level 12 on
 
-	CutStep     Method = 80 // call: the controller asks a node for one step of a cut (see metadata.CutLevel); from level 12 on
+	CutStep     Method = 80 // call: the controller asks a node for one step in listing the completely uploaded transactions; from level 12 on
 	CloseTier   Method = 81 // call: to a partition leader, to upload its log before the topic is deleted; from level 12 on
 	TopicGroups Method = 82 // call: for the offsets of a node's groups in a topic that is being deleted; from level 12 on
 	UndoGroup   Method = 83 // call: to a group coordinator, to set a group's offsets in a restored topic; from level 12 on

@@ -29,9 +29,9 @@ func (p *planner) countPlaced(m *metadata.Partition) {
 // several steps.
 func (b *broker) fills() bool { return b.takes && b.vacated <= 0 }
 
-// reserve returns an emptied broker to take over the partition's replica from the leaving broker
-// from; nil if none should. An emptied broker is used only if from drains to it, or if from is gone
-// and best, the best other candidate, is nil.
+// reserve returns a broker that an operator has emptied, to take over the partition's replica from
+// the leaving broker from; nil if none should. Such a broker is used only if from drains to it, or
+// if from is lost or unregistered and best, the best other candidate, is nil.
 func (p *planner) reserve(part *partition, from, best *broker) *broker {
 	if successor := p.byID[from.successor]; successor != nil && fitsEmptied(part, successor) {
 		return successor
@@ -42,7 +42,8 @@ func (p *planner) reserve(part *partition, from, best *broker) *broker {
 	return nil
 }
 
-// emptiedFor returns an emptied broker that can take a replica of the partition, or nil.
+// emptiedFor returns a broker that an operator has emptied and that can take a replica of the
+// partition, or nil.
 func (p *planner) emptiedFor(part *partition) *broker {
 	for _, b := range p.brokers {
 		if fitsEmptied(part, b) {

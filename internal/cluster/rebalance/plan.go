@@ -89,7 +89,7 @@ type Disk struct{ Capacity, Used int64 }
 
 // Plan is a list of moves, in the order in which they should start.
 type Plan struct {
-	// Offset is the offset of the image that the plan was computed from.
+	// Offset is the offset of the metadata image that the plan was computed from.
 	Offset  metadata.Offset
 	Moves   []Move
 	Unmet   []Unmet
@@ -202,7 +202,7 @@ func (p *planner) grow(part *partition) bool {
 	best := p.bestBy(part, func(b *broker) int {
 		return p.racksOf(&partition{to: append(slices.Clone(part.to), b.id)}, nil, nil)
 	})
-	if best == nil { // fall back to an emptied broker, as for a new topic
+	if best == nil { // as for a new topic, fall back to a broker that an operator has emptied
 		best = p.emptiedFor(part)
 	}
 	if best == nil {

@@ -28,7 +28,7 @@ type broker struct {
 	leaves bool // no replica may stay on the broker
 	gone   bool // the broker is lost or not registered; this implies leaves
 	serves bool // the broker is not leaving, fenced, slow or shutting down
-	takes  bool // the broker accepts new replicas: it serves, and is neither cordoned nor emptied
+	takes  bool // the broker accepts new replicas: it serves, and is neither cordoned nor emptied by an operator
 
 	cordoned bool
 	emptied  bool // an operator has moved all replicas off the broker
@@ -318,7 +318,7 @@ func complete(m *metadata.Partition) []kafka.BrokerID {
 // slow or shutting down.
 func (p *planner) later(part *partition, from *broker) []kafka.BrokerID {
 	return p.staying(part.to, func(b *broker) bool {
-		wanted := !b.emptied || from.gone || from.successor == b.id // see reserve
+		wanted := !b.emptied || from.gone || from.successor == b.id // a broker that an operator has emptied qualifies only in the cases of planner.reserve
 		return !b.serves && !b.cordoned && wanted
 	})
 }
@@ -394,7 +394,7 @@ func (p *planner) rackMove(part *partition, have int) (from, to *broker) {
 	return nil, nil
 }
 
-// relieveDisks moves the smallest partitions off disks that would be above their target.
+// relieveDisks moves the smallest partitions off disks that would be above diskTargetPercent.
 func (p *planner) relieveDisks() {
 	for _, from := range p.brokers {
 		if from.leaves || !from.above(diskTargetPercent, 0) {

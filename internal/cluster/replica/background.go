@@ -38,7 +38,7 @@ const (
 	jobRepair                   // repair a damaged replica
 	jobScrub                    // scrub after a damaged read
 	jobDropAside                // delete the damaged files that were set aside
-	jobProducers                // read the state of the producers at the end of the tier
+	jobProducers                // read the state of the producers at the end of the records in the bucket
 )
 
 func (k jobKind) urgent() bool { return k == jobPropose || k == jobResign }

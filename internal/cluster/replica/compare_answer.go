@@ -168,11 +168,12 @@ func (m *Manager) serveComparison(_ context.Context, _ peer.Identity, q *compare
 	return own.encode(q.action == askBatches), nil
 }
 
-// auditMax is how long a request for an audit stays valid. Without a limit, a request that nobody
-// has removed would start an audit after each restart.
+// auditMax is how long a request for an audit (config.AuditKey) stays valid. Without a limit, a
+// request that nobody has removed would start an audit after each restart.
 const auditMax = 24 * time.Hour
 
-// auditNow starts a requested audit, unless it was started before.
+// auditNow starts the verification of replicas that config.AuditKey requests, unless it was started
+// before.
 func (m *Manager) auditNow(image *metadata.Image, request string) {
 	if request == m.audited {
 		return
@@ -230,7 +231,7 @@ type Audit struct {
 	Alone     bool      // there is no other replica to repair it from
 	Repaired  time.Time // time of the last repair; zero if there was none
 	Repairs   int
-	SetAside  bool // damaged files are kept until the replica is in sync
+	SetAside  bool // damaged files were moved to damaged/, and stay there until the replica is in sync
 	// Compared has the results of the last comparison with the other replicas, sorted by broker. It
 	// is empty unless this node led the partition at its last scrub.
 	Compared []Comparison

@@ -97,7 +97,9 @@ func (p *Partition) tryRepair(ctx context.Context) error {
 	p.mu.Lock()
 	expendable, epoch, leader, refills := p.expendableLocked(), p.mu.leaderEpoch, p.mu.leaderID, p.mu.refill.active
 	var others []kafka.BrokerID
-	if expendable || p.mu.meta != nil && !p.mu.follower && len(p.mu.meta.ISR) <= 1 { // in other cases the controller is about to remove this replica from the ISR
+	// Ask other replicas only if this one is out of the ISR and the ELR, or is the ISR's last
+	// member. Otherwise the controller is about to remove it from these sets.
+	if expendable || p.mu.meta != nil && !p.mu.follower && len(p.mu.meta.ISR) <= 1 {
 		others = slices.Concat(p.mu.meta.ISR, p.mu.meta.Replicas)
 	}
 	p.mu.Unlock()
@@ -246,8 +248,8 @@ func (p *Partition) repairIfDamaged() {
 	}
 }
 
-// checkAside deletes the damaged files that the store set aside, once the leader has confirmed that
-// the replica is complete again.
+// checkAside deletes the damaged files that the store moved to damaged/, once the leader has
+// confirmed that the replica is complete again.
 func (p *Partition) checkAside() {
 	if !p.disk.Aside() || p.damaged.Load() {
 		return

@@ -9,11 +9,11 @@ import (
 // DeleteBelowHighWatermark is the offset of DeleteRecords that stands for the high watermark.
 const DeleteBelowHighWatermark kafka.Offset = -1
 
-// DeleteRecords durably raises the log start to the offset, both in the tier's metadata and in the
-// files. Unless the tier determines the log start, DeleteRecords waits until the files of all
-// in-sync replicas start at the offset, because the records would otherwise reappear under another
-// leader. It returns the low watermark: the lowest log start of the in-sync replicas. The errors
-// are OFFSET_OUT_OF_RANGE above the high watermark, POLICY_VIOLATION if the topic is only
+// DeleteRecords durably raises the log start to the offset, both in the bucket and in the files.
+// Unless the range in the bucket determines the log start, DeleteRecords waits until the files of
+// all in-sync replicas start at the offset, because the records would otherwise reappear under
+// another leader. It returns the low watermark: the lowest log start of the in-sync replicas. The
+// errors are OFFSET_OUT_OF_RANGE above the high watermark, POLICY_VIOLATION if the topic is only
 // compacted, and REQUEST_TIMED_OUT if the context ends first; the followers will still delete the
 // records.
 func (p *Partition) DeleteRecords(ctx context.Context, offset kafka.Offset) (kafka.Offset, error) {
@@ -43,7 +43,7 @@ func (p *Partition) DeleteRecords(ctx context.Context, offset kafka.Offset) (kaf
 	return p.awaitLowWatermark(ctx, offset)
 }
 
-// deleteBelow raises the start of the tier and of this leader's files.
+// deleteBelow raises the start of the log in the bucket and in this leader's files.
 func (p *Partition) deleteBelow(ctx context.Context, offset kafka.Offset) error {
 	if err := p.deleteRemote(ctx, offset); err != nil || offset <= p.disk.LogStart() {
 		return err
@@ -51,13 +51,13 @@ func (p *Partition) deleteBelow(ctx context.Context, offset kafka.Offset) error 
 	if err := p.raiseLocalStart(ctx, offset); err != nil {
 		return err
 	}
-	// If the tier was empty, the first call did nothing. An upload may have been committed since
-	// then, with records below offset.
+	// If the bucket had no records, the first call did nothing. An upload may have been committed
+	// since then, with records below offset.
 	return p.deleteRemote(ctx, offset)
 }
 
-// deleteRemote raises the start of the tier. Records above the end of the tier are only in the
-// files.
+// deleteRemote raises the start of the log in the bucket, at most to the end of the uploaded
+// records.
 func (p *Partition) deleteRemote(ctx context.Context, offset kafka.Offset) error {
 	moved := make(chan struct{}, 1)
 	p.Watch(moved)

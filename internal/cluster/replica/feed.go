@@ -24,7 +24,8 @@ type Source interface {
 	// Feeds reports whether the source feeds the partitions of a topic. A new result applies to a
 	// partition from its next leader epoch on.
 	Feeds(img *metadata.Image, topic *metadata.Topic) bool
-	// Refusal returns the error, never nil, for clients that try to change a fed partition.
+	// Refusal returns the error, never nil, for clients that try to change a partition that the
+	// source feeds.
 	Refusal(img *metadata.Image, topic string) error
 }
 
@@ -145,8 +146,8 @@ func (f Feed) append(r log.CompactedRange) error {
 }
 
 // Load announces that this empty log is about to be filled from a compacted log, which may lack the
-// tombstones below the offset in the argument deletes. Followers that still have records from an
-// earlier leader epoch must then start again from an empty log.
+// tombstones below the given offset. Followers that still have records from an earlier leader epoch
+// must then start again from an empty log.
 func (f Feed) Load(deletes kafka.Offset) { f.p.loading.Store(&emptyStart{f.epoch, deletes}) }
 
 // scan checks the order of r's batches and of their leader epochs. It returns the part of r up to
@@ -203,8 +204,8 @@ func (f Feed) Delete(ctx context.Context, to kafka.Offset) error {
 	return f.p.raiseLocalStart(ctx, to)
 }
 
-// DeleteTiered is like Delete, but also raises the start of the tier, which must belong to this
-// cluster.
+// DeleteTiered is like Delete, but also raises the start of the records in the bucket, which must
+// be this cluster's own.
 func (f Feed) DeleteTiered(ctx context.Context, to kafka.Offset) error {
 	if err := f.check(); err != nil {
 		return err
@@ -225,9 +226,8 @@ func (f Feed) Discard(from kafka.Offset) error {
 	return nil
 }
 
-// discard removes the records that Feed.Discard named, unless the epoch began for another
-// reason: other brokers may have led and continued the log since. The caller holds the ordered
-// slot.
+// discard removes the records that Feed.Discard named, unless the epoch began for another reason:
+// other brokers may have led and continued the log since. The caller holds p.ordered.
 func (p *Partition) discard(ctx context.Context, m *metadata.Partition) error {
 	p.mu.Lock()
 	from := p.mu.discards

@@ -24,8 +24,7 @@ type followed struct {
 	logStart      kafka.Offset
 }
 
-// startFollowing ends leadership in the store and starts replication. The caller holds the ordered
-// slot.
+// startFollowing ends leadership in the store and starts replication. The caller holds p.ordered.
 func (p *Partition) startFollowing(m *metadata.Partition) {
 	p.disk.Follow(m.LeaderEpoch)
 	p.mu.Lock()
@@ -60,8 +59,8 @@ func (p *Partition) checkFollowerLocked(epoch kafka.LeaderEpoch) error {
 	return nil
 }
 
-// order takes the slot Partition.ordered, for a change of the log that the leader of the epoch
-// requests.
+// order acquires p.ordered for a change of the log that the leader of the epoch requests. It fails
+// if the partition does not follow in that epoch.
 func (p *Partition) order(epoch kafka.LeaderEpoch) error {
 	if err := p.checkFollower(epoch); err != nil {
 		return err // fail early, without waiting for a change of leadership to finish
@@ -210,7 +209,7 @@ func (p *Partition) followLogStart(ctx context.Context) {
 }
 
 // awaitTier waits until this node's metadata have caught up with the leader's, so that they show
-// which records below offset to are in the tier. If the local files were deleted earlier, a
+// which records below offset to are in the bucket. If the local files were deleted earlier, a
 // consumer that reads those records here would get OFFSET_OUT_OF_RANGE.
 func (p *Partition) awaitTier(ctx context.Context, to kafka.Offset) error {
 	if t := p.tier.Load(); t == nil && !p.Config().RemoteStorage || t != nil && to <= t.End {
@@ -358,7 +357,7 @@ func (p *Partition) straddles(first record.Batch) bool {
 	return first != nil && first.BaseOffset() < end && end < first.NextOffset() && p.disk.LogStart() == end
 }
 
-// appendStraddling calls write while the log ends at base. The caller holds the ordered slot.
+// appendStraddling calls write while the log ends at base. The caller holds p.ordered.
 func (p *Partition) appendStraddling(base kafka.Offset, write func() error) error {
 	ctx, start := context.Background(), p.disk.LogStart()
 	l, err := p.disk.Log()

@@ -44,7 +44,8 @@ func (p *Partition) proveGaps(l store.Reader, r *FollowerRead, from kafka.Offset
 }
 
 // deletesBelow returns the offset below which tombstones and markers may have been removed from the
-// leader's log. During a Feed.Load, that offset may be above the log's end.
+// leader's log. While the log is refilled from another cluster (Feed.Load), that offset may be
+// above the log's end.
 func (p *Partition) deletesBelow(l store.Reader, epoch kafka.LeaderEpoch) kafka.Offset {
 	return max(l.DeletesRemovedBelow(), p.loadedDeletes(epoch))
 }

@@ -48,12 +48,13 @@ type Options struct {
 	// Peers carries the comparisons of replicas; see ServeComparisons. nil: replicas are not
 	// compared.
 	Peers peer.Endpoint
-	// Sources feed partitions in place of clients.
+	// Sources write the records of other clusters to partitions, in place of clients.
 	Sources []Source
-	// Barred returns why clients must not add records to a topic without a source, or nil. It is
-	// called when the metadata of a partition change. Transactions can still end. It may be nil.
+	// Barred returns why clients must not add records to a topic that no Source feeds, or nil. It
+	// is called when the metadata of a partition change. Transactions can still end. It may be nil.
 	Barred func(img *metadata.Image, topic *metadata.Topic) error
-	// Keeper is needed if partitions have older records elsewhere.
+	// Keeper decides when uploaded records may be deleted. It is required if partitions have
+	// records in the bucket.
 	Keeper Keeper
 	// Refusal returns why clients cannot append to a topic at present; nil if they can. It must not
 	// block. May be nil.
@@ -139,7 +140,7 @@ func (m *Manager) SetStreams(s Streams) {
 	}
 }
 
-// SetRemote sets the reader of tiers. Call it before Run.
+// SetRemote sets the reader of the records in the bucket. Call it before Run.
 func (m *Manager) SetRemote(r Remote) { m.node.remote = r }
 
 // Run follows the metadata, beginning with the current image; WaitApplied returns when an image was

@@ -24,7 +24,9 @@ type Partition struct {
 	disk   disk
 	node   *node
 	config atomic.Pointer[config.Topic]
-	tier   atomic.Pointer[metadata.Tier] // the tier as last applied; nil if there is none, or only a backup copy
+	// tier is the part of the log in the bucket, as last applied; nil if there is none, or only a
+	// backup copy.
+	tier atomic.Pointer[metadata.Tier]
 
 	// ordered is held over I/O. It orders changes of leadership and the changes that a leader
 	// requests of this replica's log. A leader's own appends do not take the slot: the store
@@ -83,7 +85,7 @@ type guarded struct {
 	sentStart   kafka.Offset // the log start that was last reported to the streams
 	followed    followed
 	refill      refill
-	tierEnd     *tierEnd // the state that continueTier waits for; nil if it is not waiting
+	tierEnd     *tierEnd // the producer state that continueTier waits for; nil if it is not waiting
 	// discards is the offset from which this leader removes its records when its next epoch begins;
 	// NoOffset for none.
 	discards kafka.Offset
@@ -230,7 +232,7 @@ func (p *Partition) Bounds(epoch kafka.LeaderEpoch) (Snapshot, error) {
 
 // offsetsLocked does not set LastStable, which may need the disk.
 func (p *Partition) offsetsLocked() Snapshot {
-	local := p.disk.LogStart() // read this before the tier; LogStart explains why
+	local := p.disk.LogStart() // read this before the range in the bucket; LogStart explains why
 	return Snapshot{
 		LogStart:      logStart(p.tier.Load(), local),
 		LocalStart:    local,
@@ -349,7 +351,9 @@ func (p *Partition) describeLocked(m *metadata.Partition) {
 	p.mu.leaderID = m.Leader
 	p.mu.progress.follows = m.Leader != p.node.broker
 	p.settled.Store(unsettled)
-	p.tier.Store(m.Tier.Served()) // store the tier first: readers must know it before local files are deleted
+	// Store this before SetTier: readers must know what the bucket has before local files are
+	// deleted.
+	p.tier.Store(m.Tier.Served())
 	p.disk.SetTier(m.Tier.Served().Range())
 	start, uploaded := m.Tier.Range()
 	if m.Tier != nil && m.Tier.Copy && p.node.metadata.Image().Borrows(p.id) {
@@ -429,7 +433,7 @@ type FetchRequest struct {
 	LeaderEpoch      kafka.LeaderEpoch // the client's current leader epoch (KIP-320), or NoLeaderEpoch
 	LastFetchedEpoch kafka.LeaderEpoch // the epoch of the record before From (KIP-595), or NoLeaderEpoch
 	AnyReplica       bool              // a follower may answer, up to its high watermark (KIP-392)
-	Wake             chan<- struct{}   // signalled when a pending read of the tier may have a result; see RemoteRead
+	Wake             chan<- struct{}   // signalled when a pending download from the bucket may have a result; see RemoteRead
 }
 
 // Snapshot holds a partition's offsets at one moment.

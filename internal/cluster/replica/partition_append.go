@@ -423,7 +423,7 @@ func (p *Partition) BeginTransactionCheck(producer kafka.Producer, v2 bool) (*lo
 	if _, err := p.Bounds(kafka.NoLeaderEpoch); err != nil {
 		return nil, err
 	}
-	if err := p.clientRefusal(); err != nil { // a partition that a Source feeds would refuse the transaction's marker
+	if err := p.clientRefusal(); err != nil { // a partition that is copied from another cluster would refuse the transaction's marker
 		return nil, err
 	}
 	return p.disk.BeginTransactionCheck(producer, v2)

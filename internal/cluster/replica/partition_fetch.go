@@ -22,12 +22,12 @@ import (
 //
 // Errors are NOT_LEADER_OR_FOLLOWER, FENCED_LEADER_EPOCH, UNKNOWN_LEADER_EPOCH, KAFKA_STORAGE_ERROR
 // and OFFSET_OUT_OF_RANGE. OFFSET_NOT_AVAILABLE means that another replica may have the offset: it
-// is above a follower's log end (KIP-392), or this node does not know yet that it is in the tier.
+// is above a follower's log end (KIP-392), or this node does not know yet that it is in the bucket.
 func (p *Partition) Fetch(r FetchRequest) (FetchResult, error) {
 	for {
 		res, err := p.fetch(r)
 		if errors.Is(err, kafka.ErrOffsetOutOfRange) && r.From >= p.LogStart() && r.From < p.disk.LogStart() {
-			continue // the files were deleted meanwhile: the records are in the tier
+			continue // the files were deleted meanwhile: the records are in the bucket
 		}
 		return res, err
 	}
@@ -67,7 +67,7 @@ func (p *Partition) fetch(r FetchRequest) (FetchResult, error) {
 		return p.fetchRemote(r, res, limit)
 	}
 	local, err := p.fetchSlice(r, res, limit)
-	if errors.Is(err, kafka.ErrCorruptMessage) { // the tier may have an intact copy
+	if errors.Is(err, kafka.ErrCorruptMessage) { // the bucket may have an intact copy
 		if remote, failed := p.fetchRemote(r, res, limit); failed == nil {
 			return remote, nil
 		}
@@ -157,8 +157,8 @@ func (p *Partition) fetchCopy(r FetchRequest, res FetchResult) (FetchResult, err
 }
 
 // diverging returns where the client's log and this one diverge, or nil if this log has the record
-// before r.From (KIP-320, KIP-595). Below the local start, where the check would have to wait for
-// the Remote, records are committed and cannot diverge.
+// before r.From (KIP-320, KIP-595). Below the start of the local files, where the check would have
+// to wait for a download, records are committed and cannot diverge.
 func (p *Partition) diverging(r FetchRequest, s Snapshot) (*kafka.EpochOffset, error) {
 	l, err := p.disk.Log()
 	if err != nil {
@@ -186,10 +186,10 @@ type FetchResult struct {
 	Records   Records
 	Full      bool                     // the read stopped at MaxBytes, although more records are readable
 	More      bool                     // the next fetch will return more records, from another segment
-	Behind    int64                    // bytes of the local log after Records; 0 if no more are readable, or Records are from the tier
+	Behind    int64                    // bytes of the local log after Records; 0 if no more are readable, or Records are from the bucket
 	Next      kafka.Offset             // the offset to continue from; it passes over records that compaction removed
 	Aborted   []log.AbortedTransaction // with ReadCommitted: transactions overlapping Records, by first offset
-	Pending   bool                     // the records are being downloaded from the tier
+	Pending   bool                     // the records are being downloaded from the bucket
 	Diverging *kafka.EpochOffset       // if set, the client must truncate its log here, and there are no Records
 }
 
@@ -302,12 +302,12 @@ type Committed struct {
 	codecs  *record.Codecs
 }
 
-// remotePoll is the interval at which a read that waits for the Remote checks again. A failed
-// download sends no signal.
+// remotePoll is the interval at which a read that waits for a download from the bucket checks
+// again. A failed download sends no signal.
 const remotePoll = time.Second
 
 // ReadCommitted returns record batches from an offset on, below the last stable offset. It reads
-// this node's files or the tier, on any replica. It returns at most maxBytes, but at least one
+// this node's files or the bucket, on any replica. It returns at most maxBytes, but at least one
 // batch.
 //
 // It waits for downloads, but not for new records: at the end it returns no batches, with Next

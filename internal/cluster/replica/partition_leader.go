@@ -85,7 +85,7 @@ func (p *Partition) redescribe(m *metadata.Partition) {
 	}
 }
 
-// lead starts a leader epoch. The caller holds the ordered slot.
+// lead starts a leader epoch. The caller holds p.ordered.
 func (p *Partition) lead(ctx context.Context, m *metadata.Partition) error {
 	if p.Source() != nil {
 		if err := p.discard(ctx, m); err != nil {

@@ -16,7 +16,7 @@ const (
 	TimestampEarliest              int64 = -2
 	TimestampMax                   int64 = -3 // the record with the largest timestamp (KIP-734)
 	TimestampEarliestLocal         int64 = -4 // the first offset in the local files (KIP-405)
-	TimestampLatestTiered          int64 = -5 // the last offset in the tier (KIP-1005)
+	TimestampLatestTiered          int64 = -5 // the last offset in the bucket (KIP-1005)
 	TimestampEarliestPendingUpload int64 = -6 // the first offset that is not uploaded yet (KIP-1023)
 )
 
@@ -27,7 +27,7 @@ var nothingFound = kafka.TimestampOffset{Timestamp: -1, Offset: kafka.NoOffset, 
 // timestamp, or the offset that a special timestamp stands for. It finds only records that are
 // visible at the isolation level. After an election it returns OFFSET_NOT_AVAILABLE until the high
 // watermark has reached the start of the epoch (KIP-207), except with ReadToEnd. A search by time
-// may wait for the Remote.
+// may wait for a download from the bucket.
 func (p *Partition) OffsetForTimestamp(ctx context.Context, timestamp int64, isolation Isolation, epoch kafka.LeaderEpoch) (kafka.TimestampOffset, error) {
 	s, epochStart, err := p.snapshot(epoch)
 	if err != nil {
@@ -72,7 +72,7 @@ func (p *Partition) OffsetForTimestamp(ctx context.Context, timestamp int64, iso
 	return p.searchTimestamp(ctx, s, timestamp, limit, lagging)
 }
 
-// describeOffset returns an offset with its leader epoch, or with NoLeaderEpoch if the Remote has
+// describeOffset returns an offset with its leader epoch, or with NoLeaderEpoch if the bucket has
 // to be asked and does not answer soon.
 func (p *Partition) describeOffset(ctx context.Context, s Snapshot, offset kafka.Offset) (kafka.TimestampOffset, error) {
 	l, err := p.disk.Log()
@@ -96,7 +96,7 @@ func (p *Partition) describeOffset(ctx context.Context, s Snapshot, offset kafka
 // epochWait limits the wait for a leader epoch that is optional in the answer.
 const epochWait = 500 * time.Millisecond
 
-// tiered reports whether the partition has records in the tier, or will have.
+// tiered reports whether the partition has records in the bucket, or will have.
 func (p *Partition) tiered() bool { return p.Config().RemoteStorage || !p.tier.Load().Empty() }
 
 // searchLatest finds the record with the largest timestamp. Like Kafka, it looks only in the files,
@@ -128,7 +128,7 @@ func choose(found kafka.TimestampOffset, ok bool, err error, limit kafka.Offset,
 	return found, nil
 }
 
-// searchTimestamp searches the tier, then the files.
+// searchTimestamp searches the records in the bucket, then the files.
 func (p *Partition) searchTimestamp(ctx context.Context, s Snapshot, timestamp int64, limit kafka.Offset, lagging error) (kafka.TimestampOffset, error) {
 	for from, to := s.LogStart, s.LocalStart; from < to; {
 		remote, err := p.remote()
@@ -139,7 +139,7 @@ func (p *Partition) searchTimestamp(ctx context.Context, s Snapshot, timestamp i
 		if err != nil || ok {
 			return found, err
 		}
-		from, to = max(to, p.LogStart()), p.disk.LogStart() // files may have been deleted meanwhile: their records are in the tier
+		from, to = max(to, p.LogStart()), p.disk.LogStart() // files may have been deleted meanwhile: their records are in the bucket
 	}
 	l, err := p.disk.Log()
 	if err != nil {
@@ -150,7 +150,8 @@ func (p *Partition) searchTimestamp(ctx context.Context, s Snapshot, timestamp i
 }
 
 // EndOffsetForEpoch returns the end of the largest leader epoch that is not above asked (KIP-101,
-// KIP-279), or NoLeaderEpoch and NoOffset if there is none. It may wait for the Remote.
+// KIP-279), or NoLeaderEpoch and NoOffset if there is none. It may wait for a download from the
+// bucket.
 func (p *Partition) EndOffsetForEpoch(ctx context.Context, asked, current kafka.LeaderEpoch) (kafka.EpochOffset, error) {
 	s, err := p.Snapshot(current)
 	if err != nil {
@@ -177,7 +178,7 @@ func endOffsetForEpoch(l store.Reader, s Snapshot, asked kafka.LeaderEpoch) kafk
 	return l.EndOffsetForEpoch(asked)
 }
 
-// remoteEpoch reports whether only the Remote can say where an epoch ends.
+// remoteEpoch reports whether only the records in the bucket show where an epoch ends.
 func (p *Partition) remoteEpoch(l store.Reader, s Snapshot, epoch kafka.LeaderEpoch) bool {
 	if s.LogStart >= s.LocalStart || epoch == kafka.NoLeaderEpoch || epoch == s.LeaderEpoch {
 		return false

@@ -161,7 +161,7 @@ func (p *Partition) Follow(r FollowRequest) FollowDecision {
 	switch missed := d.Action == FollowStream && p.missedDeletes(r, deletes); {
 	case missed && !member:
 		d.Action = FollowReset
-	case missed && p.loadedDeletes(r.LeaderEpoch) > 0: // the leader has discarded the same records for a Feed.Load
+	case missed && p.loadedDeletes(r.LeaderEpoch) > 0: // the leader was emptied and is being refilled from a compacted log (Feed.Load)
 		d.Action, found = FollowTruncate, kafka.EpochOffset{Epoch: r.LastEpoch, Offset: p.disk.LogStart()}
 	}
 	switch d.Action {

@@ -191,8 +191,8 @@ type endMark struct {
 	end kafka.Offset
 }
 
-// begin resets the marks for a new leader epoch. Members of the in-sync set have lagMax from now to
-// start following.
+// begin forgets the past log ends for a new leader epoch. Members of the in-sync set have lagMax
+// from now to start following.
 func (p *progress) begin(now time.Time, end kafka.Offset) {
 	p.epochStart = end
 	p.marks = append(p.marks[:0], endMark{now, end})
@@ -202,7 +202,7 @@ func (p *progress) begin(now time.Time, end kafka.Offset) {
 	}
 }
 
-// checkLag records the current log end, and drops marks that are no longer needed.
+// checkLag records the current log end, and drops past log ends that are no longer needed.
 func (p *progress) checkLag(now time.Time, end kafka.Offset) {
 	if n := len(p.marks); n == 0 || p.marks[n-1].end != end {
 		p.marks = append(p.marks, endMark{now, end})
@@ -227,7 +227,7 @@ func (p *progress) completeAt(end kafka.Offset) bool {
 	return true
 }
 
-// markBefore returns the index of the last mark that is at least lagMax old, or -1.
+// markBefore returns the index of the last recorded log end that is at least lagMax old, or -1.
 func (p *progress) markBefore(now time.Time) int {
 	for i, m := range slices.Backward(p.marks) {
 		if now.Sub(m.at) >= p.lagMax {

@@ -18,7 +18,7 @@ import (
 // tier's offsets; only the Remote knows where its records are stored. Replication, compaction and
 // repairs work only on the local files.
 
-// Remote reads the records of tiers.
+// Remote reads the records that are in the bucket.
 type Remote interface {
 	// Read returns whole batches from an offset on. It does not wait: records that are not on this
 	// node are downloaded in the background, even if nobody asks again, and the result is pending
@@ -38,11 +38,11 @@ type Remote interface {
 	Producers(img *metadata.Image, l RemoteLog) ReadProducers
 }
 
-// Keeper decides when records in a tier may be deleted, both locally and in the tier. Every node
+// Keeper decides when uploaded records may be deleted, both locally and in the bucket. Every node
 // has a Keeper, even one without a Remote.
 type Keeper interface {
-	// Holds reports whether followers must keep their local copies of tiered records. It does not
-	// block.
+	// Holds reports whether followers must keep their local copies of records that are in the
+	// bucket. It does not block.
 	Holds() bool
 	// OnRelease sets a function that is called whenever the result of Holds changes to false.
 	OnRelease(func())
@@ -57,14 +57,14 @@ type Keeper interface {
 // After an error, the partition calls it again.
 type ReadProducers func(context.Context) ([]byte, error)
 
-// RemoteLog is the tier of a partition.
+// RemoteLog is the part of a partition's log that is in the bucket.
 type RemoteLog struct {
 	Partition kafka.TopicPartition
 	Topic     string
 	Tier      *metadata.Tier
 }
 
-// RemoteRead is a read from a tier.
+// RemoteRead is a read from the bucket.
 type RemoteRead struct {
 	RemoteLog
 	From        kafka.Offset
@@ -76,9 +76,9 @@ type RemoteRead struct {
 	Wake        chan<- struct{} // signalled, without blocking, when a pending read may have a result; may be nil
 }
 
-// LogStart returns the first offset that can be read, here or in the tier.
+// LogStart returns the first offset that can be read, here or in the bucket.
 func (p *Partition) LogStart() kafka.Offset {
-	local := p.disk.LogStart() // read this before the tier: files are deleted only after the tier has their records
+	local := p.disk.LogStart() // read this first: files are deleted only after p.tier includes their records
 	return logStart(p.tier.Load(), local)
 }
 
@@ -92,8 +92,8 @@ func (p *Partition) DeferCompaction(d time.Duration) { p.disk.DeferCompaction(d)
 // RemoteLog returns the current tier in the form that the methods of Remote take.
 func (p *Partition) RemoteLog() RemoteLog { return RemoteLog{p.id, p.topic, p.tier.Load()} }
 
-// logStart returns the start of a log. The files may still have records below the start of the
-// tier; those records count as deleted.
+// logStart returns the start of a log. The files may still have records below the start of t, the
+// part in the bucket; those records count as deleted.
 func logStart(t *metadata.Tier, local kafka.Offset) kafka.Offset {
 	switch {
 	case t == nil:
@@ -123,7 +123,7 @@ func (p *Partition) fetchRemote(r FetchRequest, res FetchResult, limit kafka.Off
 	if err != nil {
 		return FetchResult{}, err
 	}
-	// Compaction has left a gap in the tier, and the next records are in the files.
+	// Compaction has left a gap in the bucket, and the next records are in the files.
 	if got.Records.Len() == 0 && !got.Pending && !got.Full && got.Next > r.From {
 		r.From, r.LastFetchedEpoch = got.Next, kafka.NoLeaderEpoch
 		return p.fetch(r)
@@ -140,7 +140,7 @@ func (p *Partition) remote() (Remote, error) {
 	return p.node.remote, nil
 }
 
-// remoteEpochs returns the leader epochs of the whole log: those of the tier, then those of the
+// remoteEpochs returns the leader epochs of the whole log: those in the bucket, then those in the
 // files.
 func (p *Partition) remoteEpochs(ctx context.Context, s Snapshot, local []kafka.EpochOffset) ([]kafka.EpochOffset, error) {
 	remote, err := p.remote()
@@ -160,7 +160,7 @@ func (p *Partition) remoteEpochs(ctx context.Context, s Snapshot, local []kafka.
 }
 
 // released is called when Keeper.Holds has become false. It lets followers delete their local
-// copies of tiered records.
+// copies of records that are in the bucket.
 func (m *Manager) released() {
 	for _, p := range m.all() {
 		if !p.tier.Load().Empty() {
@@ -178,8 +178,8 @@ func (p *Partition) releasable() kafka.Offset {
 	return math.MaxInt64
 }
 
-// tierEnd holds the producer state that a log needs to continue at the end of a tier. Without that
-// state, a retried batch would be stored twice.
+// tierEnd holds the producer state that a log needs to continue after its records in the bucket.
+// Without that state, a retried batch would be stored twice.
 type tierEnd struct {
 	tier      metadata.Tier
 	read      ReadProducers
@@ -192,10 +192,10 @@ type tierEnd struct {
 // that is done, readProducers applies the metadata again.
 var errReadingProducers = errors.New("the producer state at the end of the tier is still being read")
 
-// continueTier resets the log to the end of the tier if the log ends before that offset. That is
-// the case for a forked or restored topic, whose older records are only in the tier, and for a log
-// that has lost its end, for example after an unclean election. A follower outside the in-sync set
-// is not reset here: it gets its state from the leader.
+// continueTier resets the log to the end of its tier, the part in the bucket, if the log ends
+// before that offset. That is the case for a forked or restored topic, whose older records are only
+// in the tier, and for a log that has lost its end, for example after an unclean election. A
+// follower outside the in-sync set is not reset here: it gets its state from the leader.
 func (p *Partition) continueTier(ctx context.Context, m *metadata.Partition) error {
 	end := p.disk.LogEnd()
 	follows := m.Tier.Served() == nil || m.Leader != p.node.broker && !slices.Contains(m.ISR, p.node.broker)
@@ -229,9 +229,9 @@ func (p *Partition) continueTier(ctx context.Context, m *metadata.Partition) err
 	return nil
 }
 
-// preferTier deletes the local records below the end of the tier if this leader was elected from
-// outside the in-sync set: the local records may differ from the committed records, which are in
-// the tier.
+// preferTier deletes the local records below the end of the range in the bucket, if this leader was
+// elected from outside the in-sync set: the local records may differ from the committed records,
+// which are in the bucket.
 func (p *Partition) preferTier(ctx context.Context, m *metadata.Partition) error {
 	elected := slices.IndexFunc(m.History, func(c metadata.Change) bool { return c.LeaderEpoch == m.LeaderEpoch })
 	if m.Leader != p.node.broker || m.Tier.Empty() || p.disk.LogStart() >= m.Tier.End || elected <= 0 || slices.Contains(m.History[elected-1].ISR, m.Leader) {
@@ -243,8 +243,8 @@ func (p *Partition) preferTier(ctx context.Context, m *metadata.Partition) error
 	return diskError(p.disk.SetLogStart(ctx, m.Tier.End))
 }
 
-// commitTierLocked raises the high watermark to the end of the tier, which has only committed
-// records.
+// commitTierLocked raises the high watermark to the end of the range in the bucket, which has only
+// committed records.
 func (p *Partition) commitTierLocked(end kafka.Offset) {
 	if p.mu.progress.highWatermark < end {
 		p.mu.progress.highWatermark, p.mu.followed.highWatermark = end, end
@@ -253,8 +253,9 @@ func (p *Partition) commitTierLocked(end kafka.Offset) {
 	p.signalLocked()
 }
 
-// producersOf returns the state of the producers at the end of a tier. The first call only begins
-// to read it, because the metadata of other partitions must not wait for the Remote.
+// producersOf returns the state of the producers at the end of t, the part of the log in the
+// bucket. The first call only begins to read it, because the metadata of other partitions must not
+// wait for the download.
 func (p *Partition) producersOf(t *metadata.Tier) ([]byte, error) {
 	if t.Empty() || p.node.remote == nil {
 		return nil, nil

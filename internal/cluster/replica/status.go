@@ -29,11 +29,11 @@ type Status struct {
 	// deleted or compacted.
 	KeepsAll bool
 	Expired  Expired
-	// Continues describes what the partition is waiting for before its log can continue at the end
-	// of its tier and accept records; "" if it is not waiting.
+	// Continues describes what the partition is waiting for before its log can continue after its
+	// records in the bucket, and accept new ones; "" if it is not waiting.
 	Continues string
-	// ContinueFailure is why the last attempt to continue at the end of the tier failed. The text
-	// may name the bucket.
+	// ContinueFailure is why the last attempt to continue after the records in the bucket failed.
+	// The text may name the bucket.
 	ContinueFailure string
 
 	// The remaining fields are set only on the leader.

@@ -41,7 +41,7 @@ func (p *Partition) closedLocked() bool {
 	return len(p.mu.writeBlocks) > 0
 }
 
-// refusesLocked reports whether a closed partition refuses a request.
+// refusesLocked reports whether the partition refuses a request because of CloseFor.
 func (p *Partition) refusesLocked(r *AppendRequest) bool {
 	producer, b := kafka.ProducerID(-1), record.Batch(r.Batches)
 	if len(b) >= record.HeaderSize && b.Magic() == 2 && b.Transactional() {

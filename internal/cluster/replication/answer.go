@@ -15,7 +15,7 @@ import (
 // that case the Follow is parked (deferred) until this node leads, or Limits.ParkedFor has passed.
 
 // answer asks the partition how to answer a Follow, and acts on the decision. It runs on the
-// goroutine of the partition's admitter.
+// goroutine that answers the partition's Follows in order; see admitter.
 func (o *outbound) answer(f *feed) {
 	for {
 		o.mu.Lock()
@@ -113,7 +113,7 @@ func (o *outbound) park(f *feed) bool {
 	return true
 }
 
-// tryAgain answers a parked Follow again, because this node has started to lead the partition.
+// tryAgain answers a deferred Follow again, because this node has started to lead the partition.
 func (o *outbound) tryAgain(f *feed) {
 	o.mu.Lock()
 	parked := f.state == feedParked
@@ -133,7 +133,7 @@ func (o *outbound) armParkedLocked() {
 	}
 }
 
-// expireParked rejects Follows that were parked for too long. The follower retries.
+// expireParked rejects Follows that were deferred for too long. The follower retries.
 func (o *outbound) expireParked() {
 	o.mu.Lock()
 	defer o.mu.Unlock()

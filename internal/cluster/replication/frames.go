@@ -248,7 +248,7 @@ func decodeRefuse(b []byte) (m refuse, err error) {
 	return m, nil
 }
 
-// move tells the follower to follow on the other connection.
+// move tells the follower to follow on the other of its two connections (hot and catch-up).
 type move struct {
 	session sessionID
 	to      peer.Kind

@@ -33,7 +33,7 @@ type outbound struct {
 		deferred int     // appended bytes that wait for an ack or for more bytes
 		small    int     // number of small writes since the last Ack frame
 		spare    []*feed // a slice to reuse as the next value of dirty
-		waiting  []*feed // feeds that wait for room in the stream's window
+		waiting  []*feed // feeds that wait for room under Limits.StreamWindow
 		parked   []*feed // feeds whose Follow is deferred, in the order in which they time out
 		lagging  []*feed // feeds with a new high watermark that waits to be sent along with a batch
 		held     []*feed // feeds that wait for their rate limits
@@ -239,7 +239,7 @@ func (o *outbound) acks(body []byte) error {
 	return nil
 }
 
-// freeLocked releases bytes of the stream's window.
+// freeLocked releases acknowledged bytes, which count against Limits.StreamWindow.
 func (o *outbound) freeLocked(bytes int64) {
 	if bytes == 0 {
 		return
@@ -270,7 +270,7 @@ func (o *outbound) queueLocked(f *feed) {
 	o.wakeLocked() // wake it even if the feed was queued already: the sender may be waiting for more bytes
 }
 
-// wakeLocked makes the sender look at the dirty feeds immediately.
+// wakeLocked makes the sender look at the queued feeds immediately.
 func (o *outbound) wakeLocked() {
 	if len(o.mu.dirty) == 0 || o.mu.wanted {
 		return
@@ -298,10 +298,10 @@ type feed struct {
 
 	// Guarded by o.mu.
 	state   feedState
-	again   bool // leadership started during the answer: answer again before parking
+	again   bool // this node became the leader while the Follow was being answered: answer again, do not defer it
 	until   time.Time
 	queued  bool // the feed is in o.mu.dirty
-	starved bool // the window is full or a limit is reached; an ack queues the feed
+	starved bool // too many bytes are unacknowledged, or a rate limit is reached; an ack queues the feed
 	held    bool // the feed is in o.mu.held
 	lagging bool // the high watermark moved since the last read
 	listed  bool // the feed is in o.mu.lagging

@@ -21,13 +21,13 @@ import (
 
 const (
 	paceInterval = time.Second
-	paceStep     = 1.0 / 16 // the largest increase of the pace in one step
+	paceStep     = 1.0 / 16 // the largest increase of the pace (the factor on copy rates) in one step
 	// delayMin is the smallest increase in the duration of syncs that halves the pace. Less would
 	// not be noticed, because requests take longer than that anyway.
 	delayMin = 500 * time.Microsecond
 
-	// A reading is evaluated only once it covers readingSyncs syncs, or readingBusy of time spent
-	// in syncs.
+	// The counters of syncs are read once per paceInterval. A reading is evaluated only once it
+	// covers readingSyncs syncs, or readingBusy of time spent in syncs.
 	readingSyncs = 32
 	readingBusy  = time.Second / 2
 	// recentReadings is the number of readings that determine the present duration of syncs, and
@@ -86,7 +86,8 @@ type reading struct {
 	hot    int64 // bytes that producers wait for
 }
 
-// pacer sets the pace of copies. Except for pause, its fields belong to one goroutine.
+// pacer sets the pace, the factor on the automatic rates at which replicas are copied. Except for
+// pause, its fields belong to one goroutine.
 type pacer struct {
 	pause atomic.Int32 // number of readings until paused copies continue
 
@@ -172,7 +173,7 @@ func (p *pacer) adjust(took float64) {
 		case strain >= 1:
 			c.setPace(c.pace() / 2)
 			p.forget()
-		case waited || strain > c.target: // with strain below the target, speed up only if the rate has delayed a copy
+		case waited || strain > c.target: // if syncs are slowed less than the target allows, speed up only if the rate has delayed a copy
 			c.setPace(c.pace() + paceStep*(1-max(strain, 0)/c.target))
 		}
 	}
@@ -204,7 +205,7 @@ func typical(s wal.Syncs) float64 {
 	return s.Squares / s.Seconds
 }
 
-// keepPace adapts the pace of copies until the streams are closed.
+// keepPace adapts the rates at which replicas are copied, until the streams are closed.
 func (s *Streams) keepPace() {
 	tick := s.clock.NewTicker(paceInterval)
 	defer tick.Stop()

@@ -118,8 +118,8 @@ func (in *inbound) handle(frame peer.Frame) error {
 	return nil
 }
 
-// find returns the partition of a current session in its epoch, or nil. retried means that the
-// partition had failed before.
+// find returns the partition that has this session and leader epoch, or nil. retried means that an
+// earlier session of the partition had failed.
 func (in *inbound) find(id sessionID, epoch kafka.LeaderEpoch) (f *following, retried bool) {
 	in.src.mu.Lock()
 	defer in.src.mu.Unlock()
@@ -163,7 +163,8 @@ func (in *inbound) appendCompacted(body []byte) error {
 	return nil
 }
 
-// received applies a frame to the session's partition.
+// received calls do to apply a frame of batches to the session's partition. It ends the session if
+// do fails.
 func (in *inbound) received(id sessionID, epoch kafka.LeaderEpoch, r arrival, do func(*following) error) {
 	f, retried := in.find(id, epoch)
 	if f == nil {
@@ -247,7 +248,8 @@ func (in *inbound) refused(m refuse) {
 	in.src.retryLaterLocked(f)
 }
 
-// moved handles a Move frame: the partition continues on the other connection.
+// moved handles a Move frame: the partition continues on the other of the two connections (hot and
+// catch-up).
 func (in *inbound) moved(m move) {
 	in.src.mu.Lock()
 	defer in.src.mu.Unlock()

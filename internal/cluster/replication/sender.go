@@ -22,8 +22,8 @@ const firstBytes = 32 << 10
 
 var appendHead [appendSize]byte
 
-// send is the sender's goroutine: it reads new batches of dirty feeds from the page cache and
-// writes them.
+// send is the sender's goroutine: it reads new batches of the queued feeds (partitions) from the
+// page cache and writes them.
 func (o *outbound) send() {
 	defer func() { _ = o.conn.Close() }() // closing the connection also ends the reader
 	for feeds := o.take(false); feeds != nil; feeds = o.take(true) {
@@ -49,8 +49,8 @@ func (o *outbound) pass(feeds []*feed) bool {
 	return o.flush()
 }
 
-// take waits for dirty feeds. again means that the sender has sent the previous feeds. It returns
-// nil once the connection is closed.
+// take waits for feeds with something to send. again means that the sender has sent the previous
+// feeds. It returns nil once the connection is closed.
 func (o *outbound) take(again bool) []*feed {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -130,7 +130,7 @@ func (o *outbound) deferLocked(f *feed, bytes int) bool {
 	return true
 }
 
-// sendAndUnlock gets the dirty feeds sent. If they are small, the sender is idle and nothing is in
+// sendAndUnlock gets the queued feeds sent. If they are small, the sender is idle and nothing is in
 // flight, the write cannot block, so the caller's goroutine writes, which is faster than waking the
 // sender. Otherwise it wakes the sender, unless it is better to wait for more bytes; see
 // smallWrites.
@@ -180,7 +180,8 @@ func (o *outbound) flush() bool {
 	return true
 }
 
-// look sends one frame of a feed, if the feed has new records and its windows have room.
+// look sends one frame of a feed, if the feed has new records and the limits on unacknowledged
+// bytes allow it.
 func (o *outbound) look(f *feed) {
 	room, due, ok := o.prepare(f)
 	if !ok {
@@ -249,7 +250,8 @@ func (o *outbound) sendCompacted(f *feed, got *replica.FollowerRead, batches []b
 	}.appendTo(o.conn.BeginFrame(frameAppendCompacted)))
 }
 
-// prepare returns how many bytes a feed may send, and false if there is nothing to do.
+// prepare returns how many bytes a feed may send, and false if there is nothing to do. due means
+// that the high watermark must be sent even without a batch.
 func (o *outbound) prepare(f *feed) (room int, due, ok bool) {
 	o.mu.Lock()
 	f.queued = false
@@ -289,7 +291,7 @@ func (o *outbound) prepare(f *feed) (room int, due, ok bool) {
 }
 
 // sent accounts for a frame and decides whether there is more to send, and whether the partition
-// moves to the other connection.
+// moves between the hot and the catch-up connection.
 func (o *outbound) sent(f *feed, bytes int64, logEnd kafka.Offset, first bool) {
 	backlog := f.backlog(logEnd)
 	o.mu.Lock()
@@ -350,14 +352,15 @@ func (o *outbound) writeWatermarks() {
 }
 
 // movedLocked ends sending on this connection. The follower sends no more acks for this session, so
-// the windows must not wait for them.
+// its unacknowledged bytes must stop counting against the limits.
 func (o *outbound) movedLocked(f *feed) {
 	f.state = feedMoved
 	o.freeLocked(f.window.bytes)
 	f.window = window{}
 }
 
-// move tells the follower to follow on the other connection, from its log end.
+// move tells the follower to follow on the other of its two connections (hot and catch-up), from
+// its log end.
 func (o *outbound) move(f *feed) {
 	to := peer.CatchUp
 	if o.kind == peer.CatchUp {

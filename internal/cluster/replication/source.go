@@ -167,8 +167,8 @@ func (src *source) add(f *following) {
 	}
 }
 
-// placeLocked moves a partition to the hot or the catch-up connection, and sends a new Follow
-// there.
+// placeLocked moves a partition to the connection of the given kind, hot or catch-up, and sends a
+// new Follow there.
 func (src *source) placeLocked(f *following, kind peer.Kind) {
 	if f.inbound != nil {
 		f.inbound.leaveLocked(f)

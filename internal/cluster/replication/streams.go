@@ -33,11 +33,11 @@ type Streams struct {
 
 	sent, received budgets
 	lagging, added copies
-	pacer          *pacer                    // sets the pace of both kinds of copies; used by keepPace
+	pacer          *pacer                    // adapts the rates of the fields lagging and added; used by keepPace
 	hurryUntil     atomic.Pointer[time.Time] // when the effect of the last Hurry ends
 	session        atomic.Uint64
 
-	started chan struct{} // closed by Start or Close
+	started chan struct{} // closed by Serve, or when Run ends
 	find    finder        // set before started is closed
 
 	led struct { // the followers of the partitions that this node leads; the slices are never modified
@@ -179,7 +179,8 @@ func (s *Streams) Follow(p *replica.Partition, leader kafka.BrokerID, epoch kafk
 // Stop ends following. It never blocks and does not call p.
 func (s *Streams) Stop(p *replica.Partition) { s.unfollow(p.ID()) }
 
-// Lead retries the parked Follows of p. It never blocks and does not call p.
+// Lead retries the Follow requests for p that arrived before this node was its leader. It never
+// blocks and does not call p.
 func (s *Streams) Lead(p *replica.Partition, _ kafka.LeaderEpoch) { s.leads(p.ID()) }
 
 // Appended sends new batches of a led partition. If nothing is in flight to a follower, it sends on
@@ -305,10 +306,10 @@ type counters struct {
 // Stats are counters since the start, of leaders and followers together unless noted.
 type Stats struct {
 	Inbound, Outbound       int     // connections from followers, connections to leaders
-	HotFeeds, CatchUpFeeds  int     // followers of partitions that this node leads, by kind of connection
-	ThrottledFeeds          int     // feeds that wait for a rate limit
+	HotFeeds, CatchUpFeeds  int     // followers of partitions that this node leads, on hot and on catch-up connections
+	ThrottledFeeds          int     // followers of partitions that wait for a rate limit
 	LimitedBytes            int64   // the part of BytesSent for followers that are not in sync
-	LaggingPace, AddedPace  float64 // pace of copies, as a share of their normal rate
+	LaggingPace, AddedPace  float64 // factors on the automatic rates for lagging replicas, and for replicas being added
 	InFlightBytes           int64   // bytes sent to followers and not acknowledged yet
 	FramesSent, BytesSent   int64   // Append and Watermark frames to followers, and bytes of their batches
 	Writes                  int64   // writes to connections that carried the frames in FramesSent
@@ -375,7 +376,7 @@ func (s *Streams) outbounds() []*outbound {
 // Options configure [Streams].
 type Options struct {
 	// Peers dials and accepts the connections. New registers a handler for data connections, so
-	// call it before peer.Node.Start.
+	// call it before peer.Node.Run.
 	Peers *peer.Node
 	// BrokerEpoch returns this broker's current epoch, which every Follow includes (KIP-903).
 	BrokerEpoch func() kafka.BrokerEpoch
@@ -423,7 +424,8 @@ type Limits struct {
 	// Parked is the number of Follows per connection that can wait for the leader's metadata;
 	// default 16,384.
 	Parked int
-	// ParkedFor is the time after which a parked Follow is rejected; default 2 s.
+	// ParkedFor is the time after which a Follow that waits for the leader's metadata is rejected;
+	// default 2 s.
 	ParkedFor time.Duration
 	// WatermarkDelay is how long a new high watermark waits for a batch to carry it; default 5 ms.
 	WatermarkDelay time.Duration

@@ -38,7 +38,8 @@ type growth struct {
 // After a pause, one owed byte is released for every owedShare newly written bytes.
 const owedShare = 4
 
-// charge returns how many of a frame's bytes count against automatic limits.
+// charge returns how many of a frame's bytes count against the automatic rate limits; the rest is
+// exempt as new writes.
 func (g *growth) charge(bytes int64, end kafka.Offset, perOffset float64) int64 {
 	if g.end > 0 && end > g.end {
 		if written := int64(float64(end-g.end) * perOffset); g.paused {
@@ -262,7 +263,7 @@ func (o *outbound) hold(f *feed, wait time.Duration) {
 	if f.state != feedStreaming || o.mu.closed {
 		return
 	}
-	f.starved = true // an ack ends the hold early, because the replica may be in sync by then
+	f.starved = true // an ack ends the wait early, because the replica may be in sync by then
 	if !f.held {
 		f.held = true
 		o.mu.held = append(o.mu.held, f)

@@ -14,7 +14,7 @@ import (
 
 // Append appends validated batches as the leader in epoch. It assigns their offsets in place,
 // checks the sequence numbers of their producers, rolls the segment if necessary, and writes once,
-// to the page cache or the segment's tail (tail.go). The caller may reuse batches.
+// to the page cache or the segment's write buffer (tail.go). The caller may reuse batches.
 //
 // Errors: OUT_OF_ORDER_SEQUENCE_NUMBER, INVALID_PRODUCER_EPOCH, INVALID_TXN_STATE,
 // TRANSACTION_COORDINATOR_FENCED, RECORD_LIST_TOO_LARGE (larger than a segment), CORRUPT_MESSAGE;
@@ -30,7 +30,7 @@ func (l *Log) Append(batches []byte, epoch kafka.LeaderEpoch, origin record.Orig
 	err := l.usableLocked(false)
 	next, last, segmentBytes := l.mu.end, l.mu.epochs.last().Epoch, l.mu.config.SegmentBytes
 	if err == nil {
-		l.mu.producers.enter(epoch) // a new range of epochs must drop old producers before the batches are checked
+		l.mu.producers.enter(epoch) // drop outdated producers before the batches are checked; see kafka.EpochRangeSize
 	}
 	l.mu.Unlock()
 	if err != nil {
@@ -167,7 +167,8 @@ func (l *Log) write(buf []byte, mode writeMode) (Placement, error) {
 	return p, nil
 }
 
-// writeBytes makes the only write of an append, unless the segment's tail takes the bytes.
+// writeBytes makes the only write of an append, unless the segment's write buffer (tail.go) takes
+// the bytes.
 func (l *Log) writeBytes(s *segment, buf []byte, p *Placement, c *Config) error {
 	file, err := s.data.acquire()
 	if err == nil {
@@ -386,7 +387,7 @@ func (l *Log) syncUpTo(base kafka.Offset) error {
 // seal completes a segment: it writes the index, and during recovery truncates the files to the
 // segment's end.
 func (l *Log) seal(s *segment, recovering bool) error {
-	err := s.data.flushTail() // write the tail now, so that a kill leaves no gap before the next segment
+	err := s.data.flushTail() // write the buffered appends now, so that a kill leaves no gap before the next segment
 	if err != nil {
 		return err
 	}

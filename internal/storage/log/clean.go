@@ -124,7 +124,8 @@ func (c *cleaner) run() error {
 	if err != nil {
 		return err
 	}
-	for _, s := range c.plan.segments { // readers of a replaced segment must not need its file
+	// Load each transaction index now: a reader may still need it after its file was replaced.
+	for _, s := range c.plan.segments {
 		if err := c.l.loadAborted(s); err != nil {
 			return err
 		}

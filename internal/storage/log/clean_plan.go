@@ -46,7 +46,7 @@ type Cleanable struct {
 // min.cleanable.dirty.ratio.
 func (c *Cleanable) Ratio() float64 { return ratio(c.DirtyBytes, c.TotalBytes) }
 
-// RatioAhead returns Ratio including the waiting segments.
+// RatioAhead returns Ratio including the segments that wait for a checkpoint (Waiting).
 func (c *Cleanable) RatioAhead() float64 {
 	return ratio(c.DirtyBytes+c.Waiting, c.TotalBytes+c.Waiting)
 }
@@ -124,7 +124,7 @@ func (l *Log) within(s *segment, limits *CleanLimits) (bool, error) {
 	return l.lastTime(s) > limits.Now-limits.MinLag, nil
 }
 
-// age updates Overdue for a segment.
+// age raises c.Overdue to the time by which the segment's first batch exceeds limits.MaxLag.
 func (l *Log) age(s *segment, limits *CleanLimits, c *Cleanable) error {
 	if limits.MaxLag > limits.Now { // no record can be that old
 		return nil
@@ -233,7 +233,7 @@ func (c *cleanerState) cut(end kafka.Offset) {
 	c.firstDirty, c.deletesBelow, c.begunBelow = min(c.firstDirty, end), min(c.deletesBelow, end), min(c.begunBelow, end)
 }
 
-// writeCleaner makes the state durable if it changed. The caller holds the maintenance slot.
+// writeCleaner makes the state durable if it changed. The caller holds l.maintenance.
 func (l *Log) writeCleaner() error {
 	return l.replaceIfDirty(l.cleanerPath(), &l.mu.cleaner.dirty, func() []byte { return l.mu.cleaner.encode(l.mu.generation) })
 }

@@ -50,8 +50,8 @@ func (c *cleaner) rewrite() error {
 	return c.replace()
 }
 
-// fits reports whether a segment can be merged into the current output within the limits of
-// rollIfNeeded.
+// fits reports whether a segment can be merged into the current output within the limits on a
+// segment's size and offsets.
 func (c *cleaner) fits(s *segment, size int64, end kafka.Offset) (bool, error) {
 	l, out := c.l, c.out.seg
 	if err := l.load(s); err != nil {
@@ -121,7 +121,9 @@ func (c *cleaner) judge(b record.Batch) error {
 	}
 	c.keep.Marker = b.Control() && done
 	c.keep.Horizon = record.NoTimestamp
-	if b.LastOffset() <= c.keys.latest { // beyond the key map, the records that a tombstone deletes may still exist
+	// Set a delete horizon only within the key map's range. Beyond it, the records that a tombstone
+	// deletes may still exist.
+	if b.LastOffset() <= c.keys.latest {
 		c.keep.Horizon = clock.AddMillis(c.now, c.o.DeleteRetention)
 	}
 	c.keep.Empty = b.NextOffset() == c.plan.To || c.lastOfProducer(b)
@@ -207,8 +209,8 @@ type cleanReader struct {
 	n int64
 }
 
-// each calls visit for the batches in the intervals that end above offset from. A batch is valid
-// during the call. The error is a *Corruption if the bytes are damaged.
+// each calls visit for the batches in the index intervals that end above offset from. A batch is
+// valid during the call. The error is a *Corruption if the bytes are damaged.
 func (r *cleanReader) each(s *segment, generation uint64, from kafka.Offset, visit func(record.Batch) error) error {
 	file, err := s.data.acquire()
 	if err != nil {
@@ -242,7 +244,8 @@ func (r *cleanReader) each(s *segment, generation uint64, from kafka.Offset, vis
 	}
 }
 
-// intervals reads the intervals of the entries, as many at once as fit in the buffer.
+// intervals reads the bytes that the index entries in c describe, as many intervals at once as fit
+// in the buffer.
 func (r *cleanReader) intervals(c *scrub, from kafka.Offset, visit func(record.Batch) error) error {
 	chunk := int64(max(r.o.IOBytes/2, 4<<10))
 	for i := 0; i < len(c.entries); {
@@ -290,8 +293,8 @@ func (r *cleanReader) interval(c *scrub, i int, b []byte, visit func(record.Batc
 	return nil
 }
 
-// damaged verifies an interval again and reports it if it is damaged. It always returns an error;
-// the next compaction reads the interval again.
+// damaged verifies the bytes of index entry i again, and reports them if they are damaged. It
+// always returns an error; the next compaction reads them again.
 func (r *cleanReader) damaged(c *scrub, i int, err error) error {
 	if !c.valid() {
 		return ErrOvertaken

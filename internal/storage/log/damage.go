@@ -60,8 +60,8 @@ func (l *Log) addDamage(s *segment, generation uint64, d Damage) bool {
 	})
 	i, _ := slices.BinarySearchFunc(s.damaged, d.Position, func(k Damage, at int64) int { return int(k.Position - at) })
 	s.damaged = slices.Insert(s.damaged, i, d)
-	// The whole segment is damaged. Treat it like a lost one, which is truncated or deleted without
-	// reading its index.
+	// The whole segment is damaged. Treat it like one whose file is missing, which is truncated or
+	// deleted without reading its index.
 	if d.First <= s.base && d.End >= s.end {
 		s.loaded = true
 	}
@@ -152,7 +152,7 @@ func (s *segment) cutDamageLocked(position int64, end kafka.Offset) {
 			break
 		}
 		d.Length, d.End = min(d.Length, position-d.Position), min(d.End, end)
-		d.Mendable = false // the truncation may compute a checksum from the damaged bytes
+		d.Mendable = false // the last interval's new checksum may be computed from the damaged bytes
 		kept = append(kept, d)
 	}
 	s.damaged = kept
@@ -163,8 +163,8 @@ func (s *segment) cutDamageLocked(position int64, end kafka.Offset) {
 // transactions and epochs that came from the damaged batches is lost, unless a snapshot includes
 // it.
 
-// openDamaged opens the active segment although its last interval is damaged. err describes the
-// damage.
+// openDamaged opens the active segment although its last index interval is damaged. err describes
+// the damage.
 func (l *Log) openDamaged(s *segment, e *entry, position int64, err error) error {
 	broken := corruptionOf(err)
 	if l.o.Checkpoint == nil || broken == nil {
@@ -382,8 +382,8 @@ func (l *Log) openDamage(names []string) error {
 	return nil
 }
 
-// writeDamage makes the known damage durable if it differs from the file. The caller holds the
-// maintenance slot.
+// writeDamage makes the known damage durable if it differs from the file. The caller holds
+// l.maintenance.
 func (l *Log) writeDamage() error {
 	l.mu.Lock()
 	var all []damageIn
@@ -433,7 +433,7 @@ func (l *Log) saveDamageIfIdle() {
 	case l.maintenance <- struct{}{}:
 		defer func() { <-l.maintenance }()
 		l.writeDamageOrWarn()
-	default: // the maintenance slot is taken; the next sync saves the damage
+	default: // another operation holds l.maintenance; the next sync saves the damage
 	}
 }
 

@@ -138,7 +138,7 @@ func (l *Log) makeDir() error {
 	return nil
 }
 
-// changesOf returns the segment's change count, for syncNames.
+// changesOf returns how often the segment's files were created or truncated, for syncNames.
 func (l *Log) changesOf(s *segment) uint32 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -146,7 +146,7 @@ func (l *Log) changesOf(s *segment) uint32 {
 }
 
 // syncNames makes the names of a segment's files and of the partition's directory durable. changes
-// is the segment's change count from before the sync of its data.
+// is the result of changesOf from before the sync of its data.
 func (l *Log) syncNames(s *segment, changes uint32) error {
 	l.mu.Lock()
 	synced := s.changesSynced >= changes

@@ -158,8 +158,7 @@ func ReadEpochs(c *cursor.Cursor, limit uint32) (epochs []kafka.EpochOffset) {
 func (l *Log) epochsPath() string { return path.Join(l.o.Dir, epochsName) }
 
 // syncEpochs writes the history if it changed. A log without a directory has at most one entry,
-// which the store keeps, so that empty partitions have no files. The caller holds the maintenance
-// slot.
+// which the store keeps, so that empty partitions have no files. The caller holds l.maintenance.
 func (l *Log) syncEpochs() error {
 	return l.replaceIfDirty(l.epochsPath(), &l.mu.epochsDirty, func() []byte { return l.mu.epochs.encode(l.mu.generation) })
 }

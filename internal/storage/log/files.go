@@ -23,7 +23,7 @@ type Files struct {
 	fs     vfs.FS
 	limit  int
 	failed func(error)
-	tails  atomic.Int64  // memory of all tails, in bytes
+	tails  atomic.Int64  // memory of all segments' write buffers (tail.go), in bytes
 	done   chan struct{} // closed by Close, which ends the pause between two steps of shrink
 
 	mu struct {
@@ -107,7 +107,8 @@ func (h *handle) sync() (opened bool, err error) {
 		return false, err
 	}
 	h.clean()
-	if err = file.Datasync(); errors.As(err, new(tailError)) { // only the tail's write failed; no page is lost, so the sync can be repeated
+	// If only writing the buffered appends failed, no page is lost, so the sync can be repeated.
+	if err = file.Datasync(); errors.As(err, new(tailError)) {
 		h.releaseDirty()
 		return true, fmt.Errorf("sync %s: %w", h.path, err)
 	} else if err != nil {

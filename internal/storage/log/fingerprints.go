@@ -114,7 +114,7 @@ func (l *Log) MarkDamaged(first, end kafka.Offset, reason string) (Damage, bool,
 		return Damage{}, false, l.readError(err)
 	}
 	l.mu.Lock()
-	if s := l.mu.segments[max(l.segmentIndexLocked(first), 0)]; at.s != s { // a gap up to the end of the segment
+	if s := l.mu.segments[max(l.segmentIndexLocked(first), 0)]; at.s != s { // first is in a gap that reaches to the end of its segment
 		at = place{s, s.size, first}
 	}
 	if stop.s != at.s { // stop at the segment's end; a later pass covers the next segments

@@ -288,7 +288,7 @@ func (l *Log) checkRange(from, to kafka.Offset) error {
 	return nil
 }
 
-// checkIn checks the intervals of one segment, from the interval that contains offset from or
+// checkIn checks the index intervals of one segment, from the interval that contains offset from or
 // precedes the gap there.
 func (l *Log) checkIn(s *segment, from, to kafka.Offset) error {
 	if err := l.load(s); err != nil {

@@ -108,7 +108,7 @@ type indexState struct {
 	open    interval // the bytes after the last entry, which have no entry yet
 }
 
-// closeIntervalLocked turns the open interval into an entry.
+// closeIntervalLocked adds an index entry for the bytes at the segment's end that have none yet.
 func (s *segment) closeIntervalLocked() {
 	x := &s.index
 	if x.open.length == 0 {
@@ -161,7 +161,7 @@ func (l *Log) flushIndex(s *segment, buf []byte) ([]byte, error) {
 	if _, err := file.WriteAt(buf, at); err != nil {
 		return buf, fmt.Errorf("write index %s: %w", s.indexFile.path, err)
 	}
-	if first == 0 { // remove the rest of an index from before a truncation
+	if first == 0 { // remove entries that may be left from before a truncation
 		if err := file.Truncate(int64(len(buf))); err != nil {
 			return buf, fmt.Errorf("write index %s: %w", s.indexFile.path, err)
 		}

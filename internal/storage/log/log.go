@@ -78,7 +78,7 @@ type writer struct {
 	crcs     []uint32
 	staged   []staged
 	epochs   []kafka.EpochOffset // epochs of the compacted range that are not in the history yet
-	deletes  kafka.Offset        // CompactedRange.Deletes
+	deletes  kafka.Offset        // the value of CompactedRange.Deletes in the current append
 	indexBuf []byte
 	window   referenceWindow // read-ahead buffer for replaying appends by reference
 }
@@ -263,8 +263,8 @@ func (l *Log) fail(err error) error {
 	return err
 }
 
-// close marks the log as closed and waits for a running compaction to stop. It holds the
-// maintenance slot until the caller calls done.
+// close marks the log as closed and waits for a running compaction to stop. It holds l.maintenance
+// until the caller calls done.
 func (l *Log) close() (segments []*segment, done func()) {
 	l.mu.Lock()
 	l.mu.closed = true

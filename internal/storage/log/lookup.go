@@ -338,10 +338,10 @@ const recentMax = 64
 
 type batchPlace struct {
 	offset      kafka.Offset // offset of the batch's first record
-	next        kafka.Offset // offset after the batch; 0 for hints
+	next        kafka.Offset // offset after the batch; 0 in readHints
 	base        kafka.Offset // base offset of the batch's segment
 	position    int64
-	length, crc uint32 // size and CRC of the whole batch; 0 for hints
+	length, crc uint32 // size and CRC of the whole batch; 0 in readHints
 }
 
 func (r *recentBatches) add(p batchPlace) {

@@ -60,12 +60,12 @@ func (l *Log) notMended(first, end kafka.Offset) error {
 	return fmt.Errorf("offsets %d to %d of %s: %w", first, end-1, l.o.Name, ErrNotMended)
 }
 
-// overwrite writes the batches if they restore the checksum of their interval, which may have grown
-// since the damage was found.
+// overwrite writes the batches if they restore the checksum of their index interval, which may have
+// grown since the damage was found.
 func (l *Log) overwrite(s *segment, d Damage, batches []byte) error {
 	e, err := l.searchIndex(s, func(e entry) bool { return int64(e.position) <= d.Position })
 	if err == nil {
-		e, err = l.entryFrom(s, int64(e.position)) // with the checksum of the open interval
+		e, err = l.entryFrom(s, int64(e.position)) // look again: searchIndex lacks the checksum of the last, unindexed bytes
 	}
 	if err != nil {
 		return err
@@ -132,8 +132,8 @@ func (s *span) add(from, to int64) {
 	s.to = max(s.to, to)
 }
 
-// entryFrom returns the first interval of a segment that begins at or after a position, or else the
-// open interval.
+// entryFrom returns the first index entry of a segment that begins at or after a position, or else
+// an entry for the last, unindexed bytes.
 func (l *Log) entryFrom(s *segment, position int64) (found entry, err error) {
 	l.mu.Lock()
 	n, open := s.index.written+len(s.index.tail), s.index.open

@@ -120,7 +120,7 @@ func (l *Log) ensureFile(s *segment) error {
 }
 
 // pass handles the error of a scan. If err reports damage in the segment's data file, pass marks
-// the interval as damaged, and returns its start and true, so that the scan can skip it.
+// the index interval as damaged, and returns its start and true, so that the scan can skip it.
 func (l *Log) pass(s *segment, err error) (place, bool) {
 	broken := corruptionOf(err)
 	if broken == nil || broken.File != s.data.path {
@@ -132,8 +132,8 @@ func (l *Log) pass(s *segment, err error) (place, bool) {
 	return place{s, d.Position, s.base}, l.addDamage(s, generation, d)
 }
 
-// intervalAt returns the interval that contains a position; the whole segment if the index has no
-// such interval.
+// intervalAt returns the index interval that contains a position; the whole segment if the index
+// has no such interval.
 func (l *Log) intervalAt(s *segment, position int64) Damage {
 	l.mu.Lock()
 	open, size, end, n := s.index.open, s.size, s.end, s.index.written+len(s.index.tail)

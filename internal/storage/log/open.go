@@ -160,8 +160,8 @@ func (l *Log) syncAndDrop(bases []kafka.Offset) error {
 	return nil
 }
 
-// openActive reads the active segment up to position: its index, the last interval, whose checksum
-// must match, and the batches after it. position -1 accepts every valid batch.
+// openActive reads the active segment up to position: its index, the bytes of the last index entry,
+// whose checksum must match, and the batches after it. position -1 accepts every valid batch.
 func (l *Log) openActive(s *segment, position int64) error {
 	file, err := s.data.acquire()
 	if err != nil {
@@ -204,7 +204,7 @@ func (l *Log) openActive(s *segment, position int64) error {
 	if !discover && err == nil && s.size < position {
 		level := slog.LevelWarn
 		if l.o.Unclean {
-			level = slog.LevelInfo // expected after a truncation, which may have shortened an interval
+			level = slog.LevelInfo // expected after a truncation, which may have shortened the last index interval
 		}
 		l.o.Logger.Log(context.Background(), level, "index ends before the synced end of its segment; rebuilding the rest",
 			"partition", l.o.Name, "index", s.indexFile.path, "position", s.size)
@@ -267,8 +267,8 @@ func (l *Log) readIndexEnd(s *segment, size int64) (written int, last entry, err
 	return n + 1, last, nil
 }
 
-// verifyInterval compares an interval of a segment with its entry, checks each batch, and returns
-// the offset after it.
+// verifyInterval compares the bytes of an index entry with its checksum, checks each batch, and
+// returns the offset after it.
 func (l *Log) verifyInterval(s *segment, file vfs.File, e *entry, buf []byte) (kafka.Offset, error) {
 	expect := s.base + kafka.Offset(e.base)
 	if err := beginsWithBatch(s, file, e); err != nil {
@@ -301,8 +301,8 @@ func (l *Log) verifyInterval(s *segment, file vfs.File, e *entry, buf []byte) (k
 	return expect, nil
 }
 
-// beginsWithBatch checks the header at the start of a large interval before the whole interval is
-// read into memory, because a damaged range can be an interval of any size.
+// beginsWithBatch checks the header at the start of a large index interval before the whole
+// interval is read into memory, because a damaged range can be an interval of any size.
 func beginsWithBatch(s *segment, file vfs.File, e *entry) error {
 	if e.length <= scrubChunk {
 		return nil

@@ -104,7 +104,7 @@ type producers struct {
 	ongoing      []transaction // the open transactions, sorted by first offset
 	unreplicated []transaction // ended transactions whose marker is not below the high watermark, sorted by first offset
 	end          kafka.Offset
-	epochRange   uint8         // the range that the log's leader epochs are in; see kafka.EpochRangeSize
+	epochRange   uint8         // the number of the current range of leader epochs; see kafka.EpochRangeSize
 	epochs       *epochHistory // if set, a scan of the segments adds the leader epochs
 }
 
@@ -134,10 +134,11 @@ func (s *producers) put(id kafka.ProducerID, p *producer) {
 	s.byID[id] = &q
 }
 
-// enter drops the state of all producers if a leader epoch begins a new range of epochs. That
-// happens at a link's cutover: the producer IDs in the log so far are the source cluster's, and
-// this cluster may have given the same IDs to other producers. A producer with an open transaction
-// is kept, so that the transaction can end.
+// enter drops the state of all producers if a leader epoch begins a new range (see
+// kafka.EpochRangeSize). That happens when a topic that was copied from another cluster becomes
+// writable: the producer IDs in the log so far are the source cluster's, and this cluster may have
+// given the same IDs to other producers. A producer with an open transaction is kept, so that the
+// transaction can end.
 func (s *producers) enter(epoch kafka.LeaderEpoch) {
 	if epochRange := epoch.Range(); epochRange > s.epochRange {
 		s.epochRange = epochRange

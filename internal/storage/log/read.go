@@ -211,7 +211,7 @@ func (l *Log) find(from kafka.Offset, maxBytes int, limit kafka.Offset, atLeastO
 
 // before returns the offset from which to continue after a read that returned no batch. If the next
 // batch begins at or above limit, only a gap is left, and the result is limit. It reads the batch's
-// header, because at.offset may come from a hint and be too low.
+// header, because at.offset may come from readHints and be too low.
 func (l *Log) before(at place, from, limit kafka.Offset) (place, error) {
 	generation := l.Generation()
 	var head [record.HeaderSize]byte

@@ -20,7 +20,7 @@ func (l *Log) Replay(batches []byte, base kafka.Offset, position int64) (Placeme
 	return l.replay(batches, nil, base, position, replayBytes)
 }
 
-// replay repeats the append of batches, which may belong to a compacted range.
+// replay repeats the append of batches, which belong to the compacted range s unless s is nil.
 func (l *Log) replay(batches []byte, s *CompactedRange, base kafka.Offset, position int64, mode writeMode) (Placement, error) {
 	if err := l.split(batches); err != nil {
 		return Placement{}, err
@@ -163,7 +163,8 @@ func (l *Log) removeStrays(keep map[string]bool) error {
 	}
 	segments := false
 	for _, name := range names {
-		// Open has already completed a valid swap.
+		// A remaining swap file is stale: Open has already completed any valid replacement of
+		// compacted segments.
 		temporary := path.Ext(name) == vfs.TempSuffix || path.Ext(name) == cleanedSuffix || name == swapName
 		_, numbered := parseName(name, path.Ext(name))
 		ofSegment := numbered && slices.Contains(segmentSuffixes, path.Ext(name))

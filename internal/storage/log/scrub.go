@@ -11,7 +11,8 @@ import (
 	"chronik/internal/base/vfs"
 )
 
-// scrubChunk is the number of bytes that a scrub reads at once. It reads larger intervals whole.
+// scrubChunk is the number of bytes that a scrub reads at once. It reads larger index intervals
+// whole.
 const scrubChunk = 1 << 20
 
 // cachePiece is the unit in which a scrub drops cached pages, in bytes. The kernel may cache pages
@@ -31,9 +32,9 @@ type ScrubOptions struct {
 	Buf   []byte // reusable buffer; may be nil
 }
 
-// Scrub compares every interval of the segments with its checksum. It may run concurrently with
-// everything else: it holds no lock during reads, and ignores data that was truncated or deleted
-// meanwhile.
+// Scrub compares every index interval of the segments with its checksum. It may run concurrently
+// with everything else: it holds no lock during reads, and ignores data that was truncated or
+// deleted meanwhile.
 //
 // Scrub drops sealed segments from the page cache piece by piece just before it reads them, so that
 // it checks the disk and not the memory. The read brings the pages back into the cache, where those
@@ -141,8 +142,8 @@ func (c *scrub) report(d Damage) {
 	}
 }
 
-// gather collects the next entries, including those in memory and the open interval; none at the
-// end.
+// gather collects the next index entries, including those in memory and one for the bytes that have
+// no entry yet; none at the end.
 func (c *scrub) gather() error {
 	l, s, x := c.l, c.s, &c.s.index
 	c.entries, c.ends = c.entries[:0], c.ends[:0]
@@ -154,7 +155,7 @@ func (c *scrub) gather() error {
 	written, first := x.written, c.next
 	if first >= written {
 		c.entries = append(c.entries, x.tail[min(first-written, len(x.tail)):]...)
-		// Treat the open interval, which has a checksum, as another entry.
+		// Treat the bytes after the last entry, which have a checksum too, as another entry.
 		if x.open.length > 0 && first <= written+len(x.tail) {
 			c.entries = append(c.entries, x.open.entry(s.base))
 		}
@@ -211,8 +212,8 @@ func (c *scrub) read(first, n, written int, end kafka.Offset) error {
 	return nil
 }
 
-// fitting returns the end and the size of the intervals that fit in limit bytes, from an entry on.
-// The first interval always fits.
+// fitting returns the end and the size of the index intervals that fit in limit bytes, from an
+// entry on. The first interval always fits.
 func (c *scrub) fitting(from int, limit int64) (to int, length int64) {
 	for to = from; to < len(c.entries) && (to == from || length+int64(c.entries[to].length) <= limit); to++ {
 		length += int64(c.entries[to].length)
@@ -220,7 +221,8 @@ func (c *scrub) fitting(from int, limit int64) (to int, length int64) {
 	return to, length
 }
 
-// check reads the intervals of the entries, as many at once as fit in a chunk.
+// check reads the bytes that the gathered index entries describe, as many intervals at once as fit
+// in a chunk.
 func (c *scrub) check() error {
 	for from := 0; from < len(c.entries); {
 		to, length := c.fitting(from, scrubChunk)
@@ -262,8 +264,8 @@ func (c *scrub) check() error {
 
 func pieceEnd(at int64) int64 { return (at + cachePiece - 1) / cachePiece * cachePiece }
 
-// again rereads an interval that did not match its checksum, this time from the disk, because the
-// memory may be at fault. If it still does not match, again reports the damage. It returns only
+// again rereads an index interval that did not match its checksum, this time from the disk, because
+// the memory may be at fault. If it still does not match, again reports the damage. It returns only
 // errors other than damage.
 func (c *scrub) again(e *entry, end kafka.Offset) error {
 	from := int64(e.position) / cachePiece * cachePiece

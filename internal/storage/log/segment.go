@@ -67,7 +67,7 @@ type segment struct {
 	rollKnown     bool
 	createdMillis int64    // when this process created or opened it
 	damaged       []Damage // ranges that are not served, ascending; copied on write
-	unverified    span     // the batches whose headers were used without their checksums; see Mend
+	unverified    span     // the bytes from which producer state was rebuilt without checking them; see Mend
 	changes       uint32   // number of times that files were created or truncated
 	changesSynced uint32   // value of changes at the last sync of files and directory
 	uncached      int64    // position below which cached pages were dropped; see DropBehind
@@ -144,7 +144,7 @@ func (s *segment) addLocked(b record.Batch, crc uint32, intervalBytes int64) {
 	size := int64(b.Size())
 	x := &s.index
 	if size >= intervalBytes {
-		s.closeIntervalLocked() // a large batch is an interval of its own
+		s.closeIntervalLocked() // a large batch gets an index entry of its own
 	}
 	if x.open.length == 0 {
 		x.open.base, x.open.crc = b.BaseOffset(), crc
@@ -189,7 +189,7 @@ type Sealed struct {
 // is in the active segment or outside of the log.
 func (l *Log) SealedFrom(from kafka.Offset) (s Sealed, ok bool, err error) {
 	l.mu.Lock()
-	i := max(l.segmentIndexLocked(from), 0) // the copy of a compacted log may begin with a gap
+	i := max(l.segmentIndexLocked(from), 0) // a replica of a compacted log may have a gap before its first segment
 	if i+1 >= len(l.mu.segments) || from < l.mu.logStart {
 		l.mu.Unlock()
 		return Sealed{}, false, nil

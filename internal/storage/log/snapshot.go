@@ -140,7 +140,7 @@ func pendingUpTo(all []pendingSnapshot, offset kafka.Offset) []pendingSnapshot {
 	return slices.DeleteFunc(all, func(p pendingSnapshot) bool { return p.offset > offset })
 }
 
-// writeSnapshots writes the pending snapshots. The caller holds the maintenance slot.
+// writeSnapshots writes the pending snapshots. The caller holds l.maintenance.
 func (l *Log) writeSnapshots() error {
 	for wrote := false; ; wrote = true {
 		l.mu.Lock()
@@ -165,9 +165,8 @@ func (l *Log) writeSnapshots() error {
 	}
 }
 
-// pruneSnapshots removes the unneeded snapshots. The caller holds the maintenance slot. After an
-// error the snapshots stay listed, because a truncation must remove all snapshots above the new
-// end.
+// pruneSnapshots removes the unneeded snapshots. The caller holds l.maintenance. After an error the
+// snapshots stay listed, because a truncation must remove all snapshots above the new end.
 func (l *Log) pruneSnapshots() error {
 	l.mu.Lock()
 	gone := l.unneededSnapshotsLocked()
@@ -276,7 +275,7 @@ func (l *Log) newestSnapshot(opening bool) (newest producers, err error) {
 		switch {
 		case err != nil:
 			return producers{}, err
-		case empty && at < generation: // a snapshot of a later generation is from the next truncation
+		case empty && at < generation: // from before the reset; a later generation would be from a truncation since, and is kept
 			l.dropSnapshot(o)
 		// Skip a snapshot below the first segment. The batches after it were deleted, perhaps with
 		// the marker of a transaction that is open in the snapshot.

@@ -145,7 +145,7 @@ func (l *Log) oldestUnsyncedLocked() *segment {
 	return nil
 }
 
-// syncSegment syncs a segment's files. The caller holds the maintenance slot.
+// syncSegment syncs a segment's files. The caller holds l.maintenance.
 func (l *Log) syncSegment(s *segment) error {
 	if _, err := l.flushIndex(s, nil); err != nil {
 		return err

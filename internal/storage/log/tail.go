@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	// tailAppendMax is the largest append that is buffered in a tail, in bytes. Copying a larger
-	// one costs as much as the system call that it saves.
+	// tailAppendMax is the largest append that is buffered in a tail (see tailFile), in bytes.
+	// Copying a larger one costs as much as the system call that it saves.
 	tailAppendMax = 16 << 10
 	// A tail doubles from tailAppendMax up to tailMax bytes. tailsMax limits all tails of a node.
 	tailMax  = 128 << 10
@@ -21,7 +21,8 @@ const (
 	// tailDelay is the longest time that bytes stay in a tail, and the longest pause between
 	// appends that count as frequent.
 	tailDelay = 100 * time.Millisecond
-	// reserveTails is the disk space that is reserved at a time, in multiples of the tail.
+	// reserveTails is the disk space that is reserved at a time, in multiples of the write buffer's
+	// size.
 	reserveTails = 8
 )
 
@@ -134,7 +135,7 @@ func (f *tailFile) take(b []byte, p *Placement) bool {
 func (f *tailFile) reserve(p *Placement, c *Config) bool {
 	f.mu.Lock()
 	reserved, step := f.mu.reserved, reserveTails*int64(cap(f.mu.bytes))
-	if f.mu.frequent == 0 { // the last attempt failed
+	if f.mu.frequent == 0 { // the last reservation failed
 		step = 0
 	}
 	f.mu.Unlock()
@@ -229,7 +230,7 @@ func (f *tailFile) free() {
 	}
 }
 
-// flushTail writes the tail of a segment, if it has one.
+// flushTail writes a segment's buffered appends, if it has any.
 func (s *SegmentFile) flushTail() error {
 	s.files.mu.Lock()
 	file, open := s.file.(*watchedFile)

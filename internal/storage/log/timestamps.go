@@ -14,8 +14,8 @@ func (l *Log) OffsetForTimestamp(millis int64, limit kafka.Offset) (kafka.Timest
 	return l.repeatSearch(func() (kafka.TimestampOffset, bool, error) { return l.offsetForTimestamp(millis, limit) })
 }
 
-// repeatSearch repeats a search while segments are deleted or replaced during it, or its bytes are
-// suspect.
+// repeatSearch repeats a search while segments are deleted or replaced during it, or it has read
+// bytes that could not be verified (errSuspect).
 func (l *Log) repeatSearch(search func() (kafka.TimestampOffset, bool, error)) (kafka.TimestampOffset, bool, error) {
 	for suspect := 0; ; {
 		start, swaps, generation := l.LogStart(), l.Swaps(), l.Generation()
@@ -64,7 +64,8 @@ func (l *Log) searchTimestamp(s *segment, millis int64, from kafka.Offset) (kafk
 	l.mu.Lock()
 	size, generation := s.size, l.mu.generation
 	l.mu.Unlock()
-	// The open interval may contain the current maximum, so it is never skipped.
+	// The last interval, which has no index entry yet, may contain the current maximum, so it is
+	// never skipped.
 	e, err := l.searchIndex(s, func(e entry) bool { return e.length > 0 && e.maxTimestamp < millis })
 	if err != nil {
 		return kafka.TimestampOffset{}, false, err

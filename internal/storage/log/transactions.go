@@ -140,8 +140,7 @@ func (l *Log) rebuildAborted(s *segment) ([]AbortedTransaction, error) {
 	return slices.DeleteFunc(all, func(a AbortedTransaction) bool { return a.LastOffset < s.base }), err
 }
 
-// syncAborted writes a segment's transaction index if it changed. The caller holds the maintenance
-// slot.
+// syncAborted writes a segment's transaction index if it changed. The caller holds l.maintenance.
 func (l *Log) syncAborted(s *segment) error {
 	return l.replaceIfDirty(s.abortedPath(), &s.abortedDirty, func() []byte { return encodeAborted(s.aborted, s.base) })
 }

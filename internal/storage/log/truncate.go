@@ -136,10 +136,10 @@ func (l *Log) TruncateTo(offset kafka.Offset) (kafka.Offset, error) {
 	return at.offset, nil
 }
 
-// cutAt returns the place at which a truncation to offset cuts the log: the start of the batch that
-// contains the offset. If the offset is in a gap, the cut is after the last batch below it, but the
-// log still ends at offset, because the offsets in the gap must not be reused. The place has no
-// segment if no batch is left.
+// cutAt returns the batch boundary at which a truncation to offset cuts the log: the start of the
+// batch that contains the offset. If the offset is in a gap, the cut is after the last batch below
+// it, but the log still ends at offset, because the offsets in the gap must not be reused. The
+// result has no segment if no batch is left.
 func (l *Log) cutAt(offset kafka.Offset) (place, error) {
 	l.mu.Lock()
 	i := l.segmentIndexLocked(offset)
@@ -235,12 +235,12 @@ func (l *Log) indexBelow(at place) (*segment, error) {
 			}
 			return cut, err
 		}
-		cut.addLocked(b, checksum(b), at.position+1) // the large interval size keeps the interval open, as it was here
+		cut.addLocked(b, checksum(b), at.position+1) // pass an interval size that is never reached, so that no index entry is added
 	}
 }
 
-// truncate ends the log at a batch boundary. The caller holds the maintenance slot, and serializes
-// the call with appends.
+// truncate ends the log at a batch boundary. The caller holds l.maintenance, and serializes the
+// call with appends.
 func (l *Log) truncate(at place, cut *segment) error {
 	l.mu.Lock()
 	i := slices.Index(l.mu.segments, at.s)

@@ -40,9 +40,9 @@ const (
 //
 // Times are the file system's, in nanoseconds since 1970. Guarded by Log.mu.
 type trust struct {
-	// This process wrote all bytes from a mark's position on, no earlier than the mark's time.
-	// There are two marks, half of trustFor apart, so that recent bytes stay trusted when the older
-	// mark expires.
+	// This process wrote all bytes from older.position on, no earlier than older.at; the same holds
+	// for newer. The two are half of trustFor apart, so that recent bytes stay trusted when older
+	// expires.
 	older, newer mark
 	wrote        int64 // when the last append began
 	appending    bool
@@ -83,7 +83,7 @@ func (t *trust) quiet(now int64) bool {
 // because reading it makes the kernel read the following pages from the disk, too.
 func (t *trust) revoke() { t.older, t.newer, t.verified = mark{}, mark{}, nil }
 
-// changed revokes the trust and invalidates the verifications in progress.
+// changed is like revoke, but also invalidates the verifications in progress.
 func (t *trust) changed() {
 	t.revoke()
 	t.changes++
@@ -154,9 +154,9 @@ func (l *Log) checkModified(s *segment, file vfs.File) {
 	}
 }
 
-// beginAppend is called before a write at the end of a segment. It checks the trust first, because
-// the write destroys the evidence: it sets the modification time, and brings an evicted last page
-// back from the disk.
+// beginAppend is called before a write at the end of a segment. It first checks whether the
+// segment's bytes still need no verification, because the write destroys the evidence: it sets the
+// modification time, and brings an evicted last page back from the disk.
 func (l *Log) beginAppend(s *segment, file vfs.File, position int64) {
 	now, t := l.nowNanos(), &s.trust
 	l.mu.Lock()
@@ -171,8 +171,8 @@ func (l *Log) beginAppend(s *segment, file vfs.File, position int64) {
 	l.mu.Unlock()
 }
 
-// endAppend is called after the write. Writes during recovery gain no trust, because they lie
-// between bytes that come from the disk.
+// endAppend is called after the write. Writes during recovery still need verification, because they
+// lie between bytes that come from the disk.
 func (l *Log) endAppend(s *segment, position int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -184,8 +184,8 @@ func (l *Log) endAppend(s *segment, position int64) {
 	}
 }
 
-// watchedFile is an open segment. Any read from the disk revokes the trust, whatever its purpose,
-// because afterwards the pages look as if they had never left the cache.
+// watchedFile is an open segment. Any read from the disk makes its bytes need verification again,
+// whatever its purpose, because afterwards the pages look as if they had never left the cache.
 type watchedFile struct {
 	*tailFile
 }
@@ -319,12 +319,12 @@ func (l *Log) unverified(err error) error {
 	return l.readError(err)
 }
 
-// verification compares the intervals that overlap a range with their checksums, which also cover
-// the base offsets and leader epochs. It handles a mismatch as the scrub does.
+// verification compares the index intervals that overlap a range with their checksums, which also
+// cover the base offsets and leader epochs. It handles a mismatch as the scrub does.
 type verification struct {
 	scrub
 	wanted span
-	copied []byte // the bytes of wanted, if they were read already
+	copied []byte // the bytes of the range wanted, if they were read already
 	once   bool   // read without adding to the page cache
 
 	back *[verifyChunk]byte
@@ -332,8 +332,8 @@ type verification struct {
 	at   int64  // position of buf in the file
 }
 
-// run returns the range of the verified intervals, or errSuspect at the first interval that does
-// not match its checksum.
+// run returns the range of the verified index intervals, or errSuspect at the first interval that
+// does not match its checksum.
 func (v *verification) run() (done span, err error) {
 	l, s := v.l, v.s
 	first, ordinal, err := l.searchOrdinal(s, func(e entry) bool { return int64(e.position) <= v.wanted.from })
@@ -383,8 +383,8 @@ func (v *verification) failed(err error) error {
 	return errSuspect
 }
 
-// matches reports whether an interval can be read and matches its checksum. It reads up to end at
-// most.
+// matches reports whether an index interval can be read and matches its checksum. It reads up to
+// end at most.
 func (v *verification) matches(e *entry, end int64) bool {
 	crc := uint32(0)
 	for at := int64(e.position); at < e.end(); {
@@ -420,7 +420,7 @@ func (v *verification) bytesAt(at, end int64) []byte {
 	return v.buf[at-v.at:]
 }
 
-// mismatch reads an interval again, and reports it if it is damaged.
+// mismatch reads an index interval again, and reports it if it is damaged.
 func (v *verification) mismatch(e *entry, end kafka.Offset) error {
 	l := v.l
 	if !v.valid() {

@@ -178,9 +178,9 @@ func (l *Log) entryAt(s *segment, i int) (entry, bool, error) {
 	return e, true, err
 }
 
-// The checksum of an interval does not say which of its batches has changed. The batches before the
-// damage can be proven intact one by one: a valid CRC, the expected offset and the leader epoch
-// from the history together cover all bytes of a batch.
+// The checksum of an index interval does not say which of its batches has changed. The batches
+// before the damage can be proven intact one by one: a valid CRC, the expected offset and the
+// leader epoch from the history together cover all bytes of a batch.
 
 // prove returns the size of the provably intact batches at the start of b, and the offset after
 // them. bad reports that the next batch is damaged. At a gap in the offsets, prove stops with bad
@@ -202,7 +202,8 @@ func (l *Log) prove(b []byte, expect kafka.Offset) (size int64, next kafka.Offse
 	return size, expect, false
 }
 
-// damageStart returns where the damage begins in an interval that does not match its checksum.
+// damageStart returns where the damage begins in an index interval that does not match its
+// checksum.
 func (l *Log) damageStart(s *segment, file vfs.File, e *entry) place {
 	start := place{s, int64(e.position), s.base + kafka.Offset(e.base)}
 	// A checksum of 0 means that recovery has marked the whole interval as damaged.
@@ -219,7 +220,7 @@ func (l *Log) damageStart(s *segment, file vfs.File, e *entry) place {
 	return start
 }
 
-// intactBelow reports whether the bytes from the start of an interval up to a batch in it are
+// intactBelow reports whether the bytes from the start of an index interval up to a batch in it are
 // intact.
 func (l *Log) intactBelow(s *segment, file vfs.File, start, end int64) (bool, error) {
 	e, err := l.entryFrom(s, start)
@@ -232,8 +233,8 @@ func (l *Log) intactBelow(s *segment, file vfs.File, start, end int64) (bool, er
 	return err == nil, err
 }
 
-// endsBeforeDamage reports whether the wanted bytes end in an interval before its known damage, and
-// the batches up to there are proven intact.
+// endsBeforeDamage reports whether the wanted bytes end in an index interval before its known
+// damage, and the batches up to there are proven intact.
 func (v *verification) endsBeforeDamage(e *entry) bool {
 	v.l.mu.Lock()
 	i := slices.IndexFunc(v.s.damaged, func(d Damage) bool { return v.wanted.to <= d.Position && d.Position < e.end() })

@@ -29,9 +29,9 @@ func (r Result) EndOffset() kafka.Offset { return r.LastOffset + 1 }
 
 // Append appends validated batches as the leader of epoch, in the order of the calls: it assigns
 // offsets in place, writes the batches to the page cache and submits them to the WAL. It does not
-// wait for the disk; see OnDurable. The caller may reuse batches. Errors are those of log.Append
-// and KAFKA_STORAGE_ERROR. After an error nothing was appended; the error matches ErrAppendFailed
-// if the append was attempted.
+// wait for the disk; see OnDurable. The caller may reuse batches. Errors are those of
+// log.Log.Append and KAFKA_STORAGE_ERROR. After an error nothing was appended; the error matches
+// ErrAppendFailed if the append was attempted.
 func (p *Partition) Append(batches []byte, epoch kafka.LeaderEpoch, origin record.Origin) (Result, error) {
 	return p.appendLed(batches, epoch, origin, byLeader)
 }
@@ -82,7 +82,7 @@ func (p *Partition) AppendReplicated(batches []byte, hold bool) (Result, error) 
 	if len(rest) == 0 {
 		return p.appendReplicated(batches, hold)
 	}
-	first, err := p.appendReplicated(head, false) // do not hold this part: after an error, the caller would not commit it
+	first, err := p.appendReplicated(head, false) // commit this part now: after an error in the rest, the caller would not call Commit
 	if err != nil {
 		return first, err
 	}
@@ -116,10 +116,10 @@ func (p *Partition) AppendCompacted(s *log.CompactedRange) (Result, error) {
 }
 
 // Commit syncs the entries submitted to the WAL for all partitions, if possible on the caller's
-// goroutine; see wal.Commit.
+// goroutine; see wal.Log.Commit.
 func (p *Partition) Commit() { p.s.wal.Commit() }
 
-// RequestCommit is like Commit, but does not wait; see wal.Request.
+// RequestCommit is like Commit, but does not wait; see wal.Log.Request.
 func (p *Partition) RequestCommit() { p.s.wal.Request() }
 
 // appender is the role of the caller of an append.
@@ -171,7 +171,7 @@ func (p *Partition) append(op operation, batches []byte, by appender, write func
 	lazy := p.lazy.Load() && (!by.leads() || !at.InMemory && p.noteUnlogged(at.Generation, record.Batch(batches).LeaderEpoch()))
 	p.head = op.encode(p.head[:0])
 	e := wal.Entry{Head: p.head, Body: batches, Stream: &p.stream, End: int64(op.end), Lazy: lazy, AwaitCommit: by.holds()}
-	if at.Length > 0 && !at.InMemory { // a reference is possible only if the bytes are in the file
+	if at.Length > 0 && !at.InMemory { // the WAL can refer to the bytes only if they are in the file
 		e.Reference = at.Segment
 	}
 	if _, err := p.s.submitEntry(&e); err != nil {

@@ -168,7 +168,7 @@ func (p *Partition) SetLogStart(ctx context.Context, offset kafka.Offset) error 
 	if err != nil {
 		return err
 	}
-	if rolled && base.EndOffset == offset { // no synced record remains
+	if rolled && base.EndOffset == offset { // all synced records are deleted, so the synced state starts in the new segment
 		base.Segment, base.Position = offset, 0
 	}
 	base.LogStart = offset
@@ -233,8 +233,8 @@ func (p *Partition) logged(ctx context.Context, op *operation, apply func() erro
 		p.s.fail(fmt.Errorf("apply logged %s of partition %s: %w", opNames[op.kind], p.name(), err))
 		return storageError(err)
 	}
-	// This step is skipped after an error, so that no checkpoint can skip the change, which then
-	// only recovery can apply.
+	// After an error, endChange is not called. So later checkpoints start their replay before the
+	// change, and recovery applies it.
 	p.endChange()
 	return nil
 }

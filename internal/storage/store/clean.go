@@ -368,8 +368,9 @@ func (s *Store) noteCheckpoints(c *checkpoint) {
 // ahead anyway, and the copy must then be uploaded again from the start; see Compacted.
 //
 // Even then, tombstones and transaction markers stay until the copy has them, however short
-// delete.retention.ms is. The compacted records can then still be appended to the older ones in
-// the bucket, which the packs of a log with transactions rely on (package publish).
+// delete.retention.ms is. The compacted records can then still be appended to the older ones in the
+// bucket, which the uploads of recent records rely on if the log has transactions (package
+// publish).
 
 // copyWait, plus three intervals between uploads of recent records, is how long compaction and
 // retention wait for a copy in the bucket that has stopped growing.

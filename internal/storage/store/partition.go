@@ -25,7 +25,7 @@ type Partition struct {
 	stream wal.Stream
 
 	appending chan struct{}     // one-slot semaphore that orders appends; held during the write
-	head      []byte            // guarded by appending: buffer for the head of a WAL record
+	head      []byte            // guarded by appending: buffer for a WAL record's fields before the batches
 	fence     kafka.LeaderEpoch // guarded by appending: a leader's appends of older epochs are rejected
 	unlogged  *unloggedSlot     // guarded by appending: its slot in the file "unlogged"; nil until sync=interval needs one
 	uncut     kafka.LeaderEpoch // guarded by appending: no batch of this epoch or a later one was truncated
@@ -57,12 +57,12 @@ type Partition struct {
 	onScrubbed     atomic.Pointer[func(pace func(bytes int64) error)]
 	scrubbed       atomic.Int64                   // time of the last complete scrub, nanoseconds since 1970; 0 if there was none
 	checkpointed   atomic.Pointer[log.Checkpoint] // the log's state in the last durable checkpoint
-	aside          atomic.Bool                    // files of the partition were set aside; see setAside
+	aside          atomic.Bool                    // damaged files of the partition were moved to damaged/; see setAside
 	checked        atomic.Bool                    // checkFiles has run
 	retained       atomic.Pointer[retained]       // caches when retention next has work in a closed log; see mayExpire
 	copyEnd        atomic.Int64                   // where the log's copy in the bucket ends; see SetCopyEnd
 	copyAwaited    atomic.Pointer[copyAwaited]    // nil unless compaction or retention waits for the copy in the bucket
-	deferred       atomic.Pointer[time.Time]      // the end of DeferCompaction; nil if it was never called
+	deferred       atomic.Pointer[time.Time]      // until when compaction is deferred; nil if DeferCompaction was never called
 	uncleanable    atomic.Int64                   // time of the next attempt after a failed compaction, nanoseconds since 1970; 0 if none failed
 
 	late   *plan // guarded by opening: WAL records that recovery postponed; nil if there are none
@@ -84,10 +84,10 @@ type partitionState struct {
 	epoch   kafka.EpochOffset // the last leader epoch
 }
 
-// newState returns the state of a new partition. The LSN of the creation serves as its first
-// generation. That exceeds every generation of an earlier partition with the same ID, because each
-// increment took a WAL record. So if a power loss brings back the earlier partition's files, the
-// log recognizes them as stale.
+// newState returns the state of a new partition. The LSN of the creation serves as the first value
+// of its generation, which counts truncations and resets. That exceeds every generation of an
+// earlier partition with the same ID, because each increment took a WAL record. So if a power loss
+// brings back the earlier partition's files, the log recognizes them as stale.
 func newState(created wal.LSN) partitionState {
 	return partitionState{
 		created: created, synced: log.Checkpoint{Generation: uint64(created)},
@@ -156,8 +156,8 @@ func (p *Partition) Scrubbed() time.Time {
 	return time.Time{}
 }
 
-// MarkDamaged makes records a damaged range although their checksums are valid, because other
-// replicas have other records.
+// MarkDamaged marks the offsets in [first, end) as damaged although their checksums are valid,
+// because other replicas have different records there.
 func (p *Partition) MarkDamaged(first, end kafka.Offset, reason string) error {
 	l, err := p.opened()
 	if err != nil {
@@ -233,7 +233,9 @@ func (s *Store) logConfig(c *config.Topic) log.Config {
 		SegmentBytes: int64(c.SegmentBytes), SegmentMillis: segmentMillis,
 		IndexIntervalBytes: int64(c.IndexIntervalBytes), VerifyTransactions: s.o.Config.Transactions.Verify,
 	}
-	if c.Sync != config.SyncInterval { // no tail with sync=interval, where acknowledged records must be in the page cache
+	// With sync=interval, acknowledged records must be in the page cache, so appends must not be
+	// buffered in memory.
+	if c.Sync != config.SyncInterval {
 		l.TailAfter = max(s.o.TailAfter, 0)
 	}
 	millis, bytes := c.RetentionMillis, c.RetentionBytes
@@ -354,8 +356,8 @@ func (p *Partition) addEpoch(l *log.Log, e kafka.EpochOffset) error {
 	return nil
 }
 
-// openFiles opens the log. If damage prevents that, openFiles sets the files aside, and all records
-// count as missing.
+// openFiles opens the log. If damage prevents that, openFiles moves the files to damaged/, and all
+// records count as missing.
 func (p *Partition) openFiles(st *partitionState, rewrites bool) (*log.Log, error) {
 	o := log.Options{
 		FS: p.s.o.FS, Dir: p.s.partitionDir(p.id), Partition: p.id, Name: p.name(), Config: p.s.logConfig(p.topic()),

@@ -32,10 +32,11 @@ const (
 	relaxedAt = 3 // from this multiple on, the disk no longer counts as full
 
 	spaceInterval = time.Second
-	// shortenInterval is the pause between deletions, because readers may keep deleted files open
-	// for a while.
+	// shortenInterval is the pause between two early deletions of records to free space, because
+	// readers may keep deleted files open for a while.
 	shortenInterval = 10 * time.Second
-	// reserveDelay is the time after which a new node writes its reserve file.
+	// reserveDelay is the time after which a new node writes its reserve file, whose space it can
+	// free if the disk fills up.
 	reserveDelay = time.Minute
 	// reserveShare is the ratio of disk.free.min.bytes to the size of the reserve file.
 	reserveShare = 8
@@ -51,7 +52,7 @@ type pressure struct {
 	full     atomic.Bool
 	reserved atomic.Bool // there is a reserve file
 	freed    atomic.Int64
-	shorten  time.Time // the earliest time of the next deletion
+	shorten  time.Time // the earliest time of the next call of shortenRetention
 }
 
 // DiskFull reports whether the disk is nearly full.
@@ -71,7 +72,8 @@ func (s *Store) spaceLoop() {
 	}
 }
 
-// checkSpace takes the steps that the free space requires.
+// checkSpace takes the steps that the free space requires. It writes the reserve file only if
+// settled is set, which means that reserveDelay has passed.
 func (s *Store) checkSpace(settled bool) {
 	least := s.o.Config.FreeSpaceReserveBytes
 	free, err := s.o.FS.Free(s.o.Dir)
@@ -162,14 +164,14 @@ func (s *Store) shortenRetention(wanted int64) {
 	}
 }
 
-// shortenAll shortens either the partitions that have records in the bucket (tiered) or the others.
-// It returns how many bytes remain to be freed.
+// shortenAll deletes old records of either the partitions that have records in the bucket (tiered)
+// or the others. It returns how many bytes remain to be freed.
 func (s *Store) shortenAll(list []*Partition, wanted int64, tiered bool, floor int64) int64 {
 	for _, p := range list {
 		if wanted <= 0 || s.stopping() {
 			return wanted
 		}
-		tier := p.tier.Load() // load it once: the tier may become empty while the log is shortened
+		tier := p.tier.Load() // load it once: the range in the bucket may become empty meanwhile
 		if tier.Empty() == tiered {
 			continue
 		}
@@ -217,15 +219,15 @@ func (p *Partition) mayShorten() bool {
 }
 
 // shorten deletes old segments to free about wanted bytes, but at least one segment. It keeps
-// records that are younger than floor milliseconds. If the partition has a tier, it also keeps the
-// records that are not in the bucket yet.
+// records that are younger than floor milliseconds. If the partition has records in the bucket, it
+// also keeps the records that are not in the bucket yet.
 func (p *Partition) shorten(wanted, floor int64, tier *tierRange) (freed int64, err error) {
 	l, err := p.opened()
 	if err != nil {
 		return 0, err
 	}
 	before, now := l.Size(), p.s.o.Clock.Now()
-	limit := min(kafka.Offset(p.highWatermark.Load()), l.LogEnd()-1) // keeps the active segment
+	limit := min(kafka.Offset(p.highWatermark.Load()), l.LogEnd()-1) // below the log's end, so that the active segment stays
 	if !tier.Empty() {
 		limit = min(limit, p.s.releasable(tier))
 	}

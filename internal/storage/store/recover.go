@@ -170,7 +170,7 @@ func (r *recovery) finish(ctx context.Context) error {
 	if err := each(ctx, now, r.applyUnlogged); err != nil {
 		return err
 	}
-	if r.diverged.Load() { // a diverged log needs a checkpoint now
+	if r.diverged.Load() { // if a log and the WAL disagree, the checkpoint cannot be deferred
 		if err := each(ctx, late, r.apply); err != nil {
 			return err
 		}
@@ -238,7 +238,7 @@ func (pl *plan) settle(deferred bool) error {
 	return nil
 }
 
-// ends sets the partition's offsets from the recovered log.
+// ends sets the partition's start, end and durable end from the recovered log.
 func (pl *plan) ends() {
 	pl.p.logEnd.Store(int64(pl.log.LogEnd()))
 	pl.p.durable.Store(int64(pl.log.LogEnd()))

@@ -109,7 +109,7 @@ func (pl *plan) replay(r *recovery) error {
 	})
 }
 
-// each calls do for all plans, several at a time. It ends early after an error.
+// each calls do for all plans, several at a time. After an error, it may skip some plans.
 func each(ctx context.Context, list []*plan, do func(*plan) error) error {
 	slices.SortFunc(list, func(a, b *plan) int { return a.p.id.Compare(b.p.id) })
 	work := make(chan *plan)
@@ -203,7 +203,7 @@ func (r *recovery) applyEpoch(pl *plan, op *operation) error {
 		return err
 	}
 	if op.epoch <= l.Epoch().Epoch || pl.ended || op.offset < l.LogEnd() {
-		return nil // the state is newer than the operation
+		return nil // the log is already past the start of this epoch, or ended early
 	}
 	if err := l.StartEpoch(op.epoch, op.offset); !errors.Is(err, log.ErrNotAtEnd) {
 		return err
@@ -284,9 +284,11 @@ type plan struct {
 	// not replayed: they were truncated, or are part of the synced state.
 	generation uint64
 	deleted    bool
-	appends    bool           // there are appends to replay
-	referenced bool           // some appends are by reference: only the segments have their bytes
-	rebased    bool           // replay starts from a state that an operation logged; only the log's files know its epoch
+	appends    bool // there are appends to replay
+	referenced bool // some appends are stored by reference: only the segments have their bytes
+	// rebased means that replay starts from a state in a WAL record, not in the checkpoint. Only
+	// the log's files know the leader epoch of that state.
+	rebased    bool
 	changed    bool           // there are operations other than appends and epochs
 	last       log.Checkpoint // the end of the last append
 	unlogged   *unloggedEntry // set if the log's files continue beyond the WAL's records
@@ -295,7 +297,7 @@ type plan struct {
 	bytes      int64             // total size of the appends in records; set by postpone
 	p          *Partition
 	log        *log.Log
-	ended      bool // the log ends before a reference that did not reach the disk
+	ended      bool // the log ends before an append stored by reference whose bytes did not reach the disk
 }
 
 func newSurvey(c *checkpoint) survey {

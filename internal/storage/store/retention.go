@@ -87,9 +87,9 @@ func (p *Partition) expireProducers() int {
 		return 0
 	}
 	now := p.s.o.Clock.Now()
-	// Uploads use the producer state to see whether the log has transactions, and so must wait for
-	// a cut (see HasMarkers and metadata.CutLevel). So do not expire producers while no cuts are
-	// written, as in an outage of the bucket.
+	// Uploads use the producer state to see whether the log has transactions (HasMarkers). If it
+	// has, they must wait for a cut, the object that lists the completely uploaded transactions. So
+	// do not expire producers while no cuts are written, as in an outage of the bucket.
 	if c := p.topic(); p.s.o.LastCut != nil && (c.Copied || c.RemoteStorage) && HasMarkers(l) {
 		now = p.s.o.LastCut()
 	}
@@ -117,13 +117,15 @@ func (p *Partition) applyRetention() error {
 	tier := p.tier.Load()
 	millis, bytes, limit := p.retentionLimits(c, tier)
 	start, err := l.RetentionStart(p.s.o.Clock.Now(), millis, bytes, limit)
-	if err == nil && start > p.LogStart() && tier.Empty() { // with a tier, holds do not matter: the bucket keeps the records
+	// Consult Options.Held only if the bucket has no records of the partition. Otherwise the
+	// records that leave the disk stay readable there.
+	if err == nil && start > p.LogStart() && tier.Empty() {
 		start, err = p.withinHold(l, start, millis, bytes)
 	}
 	if err != nil || start <= p.LogStart() {
 		return err
 	}
-	if p.topic() != c || p.tier.Load() != tier { // the configuration or the tier changed while the log was opened or read
+	if p.topic() != c || p.tier.Load() != tier { // the configuration or the range in the bucket changed while the log was opened or read
 		p.retainSoon()
 		return nil
 	}
@@ -198,7 +200,7 @@ func (s *Store) releasable(tier *tierRange) kafka.Offset {
 }
 
 // retained caches the time until which retention deletes nothing from a closed log. It is valid for
-// the given configuration and tier range.
+// the given configuration and range of offsets in the bucket.
 type retained struct {
 	config *config.Topic
 	tier   *tierRange
@@ -262,7 +264,7 @@ func (p *Partition) SetTier(start, end kafka.Offset) {
 		return // keep the old pointer, because retention detects changes by comparing pointers
 	}
 	if old := p.tier.Swap(t); !t.Empty() && (old.Empty() || old.End < t.End) {
-		p.retainSoon() // the disk no longer needs the uploaded records
+		p.retainSoon() // the uploaded records may now leave the disk
 	}
 }
 
@@ -283,7 +285,7 @@ func (p *Partition) roll(l *log.Log) error {
 	return p.rollLocked(l)
 }
 
-// rollLocked is called with the append slot taken.
+// rollLocked starts a new segment. The caller holds p.appending.
 func (p *Partition) rollLocked(l *log.Log) error {
 	if err := p.usable(); err != nil {
 		return err

@@ -117,12 +117,13 @@ func (s *Store) checkpoint() error {
 }
 
 // syncLogs syncs all dirty logs and returns the LSN below which everything is applied and synced.
-// The order matters: first the LSN, then the running changes, then the dirty list; see the
-// package's invariants.
+// The order of its reads matters: first the WAL's durable end, then the LSNs of truncations and
+// other changes in progress, then the dirty list; see the invariants in doc.go.
 func (s *Store) syncLogs() (wal.LSN, error) {
 	from := s.wal.Durable()
 	for _, p := range s.Partitions() {
-		from = p.applied(from) // a change that ends during the syncs leaves unsynced state
+		// Replay must repeat a change in progress, because the syncs below may miss its effect.
+		from = p.applied(from)
 		if p.snapshotDue() {
 			p.markDirty()
 		}
@@ -362,7 +363,7 @@ func (p *Partition) checkpointInto(c *checkpoint, start wal.LSN) {
 const (
 	// writeBackUnit is the default of Options.WriteBackBytes.
 	writeBackUnit = 64 << 10
-	// writeBackMost limits how much one write subtracts from writeBack.due, in multiples of
+	// writeBackMost limits how many bytes of one write count against writeBack.due, in multiples of
 	// writeBack.unit.
 	writeBackMost = 4
 	// writeBackQueue is the number of partitions that can wait. A partition that does not fit is
@@ -370,9 +371,9 @@ const (
 	writeBackQueue = 1024
 )
 
-// writeBack queues the partitions that have at least a unit of unwritten bytes. Partitions that
-// grow at the same rate become due at the same time. To avoid a burst, the queue is worked off only
-// as fast as new bytes are appended.
+// writeBack queues the partitions that have at least Options.WriteBackBytes of unwritten bytes.
+// Partitions that grow at the same rate become due at the same time. To avoid a burst, the queue is
+// worked off only as fast as new bytes are appended.
 type writeBack struct {
 	unit  int64 // see Options.WriteBackBytes
 	queue chan *Partition

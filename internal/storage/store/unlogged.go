@@ -29,8 +29,9 @@ const (
 	unloggedEntrySize = 16 + 4 + 8 + 4
 )
 
-// unloggedEntry names a leader epoch and a generation of a log. Recovery keeps the segment's
-// batches of that epoch and generation even if the WAL does not have them.
+// unloggedEntry names a leader epoch and a generation of a log (its count of truncations and
+// resets). Recovery keeps the segment's batches of that epoch and generation even if the WAL does
+// not have them.
 type unloggedEntry struct {
 	id         kafka.TopicPartition
 	generation uint64
@@ -85,8 +86,9 @@ func (u *unloggedSlots) release(slot *unloggedSlot) {
 	}
 }
 
-// noteUnlogged writes the partition's entry, once for each generation and leader epoch. If it
-// returns false, the append has to wait for the WAL. The caller holds the slot p.appending.
+// noteUnlogged writes the partition's entry in the file "unlogged", once for each generation and
+// leader epoch. If it returns false, the append has to wait for the WAL. The caller holds the slot
+// p.appending.
 func (p *Partition) noteUnlogged(generation uint64, epoch kafka.LeaderEpoch) bool {
 	if p.s.boot == "" {
 		return true
@@ -130,7 +132,7 @@ func (s *Store) writeUnlogged(index int, e unloggedEntry) error {
 	return errors.Join(err, file.Close())
 }
 
-// removeUnlogged removes the file of the last process, after the recovery.
+// removeUnlogged removes the file "unlogged" of the last process, after the recovery.
 func (s *Store) removeUnlogged() error {
 	name, err := anyOf(s.o.FS, s.o.Dir, unloggedName)
 	if name == "" {
@@ -139,8 +141,8 @@ func (s *Store) removeUnlogged() error {
 	return s.o.FS.Remove(name)
 }
 
-// findUnlogged marks the plans of logs that have both an entry in the file and bytes after their
-// last record in the WAL.
+// findUnlogged sets plan.unlogged for the logs that have both an entry in the file "unlogged" and
+// bytes after their last record in the WAL.
 func (r *recovery) findUnlogged() error {
 	fsys := r.s.o.FS
 	b, err := vfs.ReadFile(fsys, path.Join(r.s.o.Dir, unloggedName))
@@ -165,7 +167,7 @@ func (r *recovery) findUnlogged() error {
 	return nil
 }
 
-// applyUnlogged continues a log after the records in the WAL.
+// applyUnlogged recovers the batches that reached a log's segments but not the WAL.
 func (r *recovery) applyUnlogged(pl *plan) error {
 	if pl.unlogged == nil || pl.ended {
 		return nil

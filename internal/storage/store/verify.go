@@ -145,7 +145,7 @@ func (in *inspection) wal(name string, from wal.LSN, fn func(wal.Record) error) 
 	return err
 }
 
-// checkReference checks the bytes to which a record refers.
+// checkReference checks the bytes to which a WAL record refers, in their segment.
 func (in *inspection) checkReference(rec wal.Record) error {
 	op, _, err := decodeOperation(rec)
 	if err != nil || !rec.ByReference || rec.LSN >= in.survey.referencesUntil {

@@ -92,7 +92,7 @@ type groupHead struct {
 	count           uint32 // number of records
 	salt            uint64 // the salt of the file's header
 	first           LSN
-	referencesUntil LSN // referenced bodies below this LSN were synced when the group was written
+	referencesUntil LSN // bodies stored by reference below this LSN were synced when the group was written
 }
 
 func decodeGroupHead(b []byte) (g groupHead, ok bool) {

@@ -19,17 +19,19 @@ type group struct {
 	wanted   bool          // the group needs a sync, because it has an entry that is not lazy
 	urgent   bool          // the writer has been asked to write the group
 	walDone  chan struct{} // tells the completer that the group itself is synced
-	direct   bool          // the completer also runs the callbacks of streams without references
+	direct   bool          // the completer, not the writer, calls OnDurable for the streams without referenced files
 }
 
 // member is a stream with entries in a group.
 type member struct {
 	stream *Stream
 	end    int64
-	// lastRef is the last file that this stream added to the group's references; nil if the group
-	// itself contains all of the stream's bodies.
-	lastRef  Reference
-	behind   bool // the stream's member in an earlier group will report this end, once its references are synced
+	// lastRef is the last file that this stream added to group.refs; nil if the group itself
+	// contains all of the stream's bodies.
+	lastRef Reference
+	// behind means that the stream still waits for referenced files of an earlier group. This end
+	// is reported when those are synced.
+	behind   bool
 	extended bool // a later group has raised end since the last callback
 }
 

@@ -32,10 +32,10 @@ type Stream struct {
 
 	// Guarded by Log.mu.
 	group      uint64  // the last group with an entry of the stream
-	slot       int     // the stream's index among that group's members
+	slot       int     // the stream's index in that group's members
 	bytes      int64   // size of the stream's bodies in that group
 	referenced LSN     // LSN of the stream's last record that is stored by reference
-	unsynced   *member // the stream's last member in a written group whose references are not synced yet
+	unsynced   *member // the stream's state in the last written group whose referenced files are not synced yet
 }
 
 // Reference is a file with the bodies of entries that the log stores by reference. Sync makes its
@@ -96,11 +96,13 @@ type Log struct {
 	lazyTimer clock.Timer
 	yieldAt   time.Time // the writer does not yield before this time
 
-	references      chan *group // passes groups to the completer, in order
-	inCompleter     atomic.Int64
-	uncalled        atomic.Int64          // number of groups in the completer with pending callbacks for streams without references
+	references  chan *group // passes groups to the completer, in order
+	inCompleter atomic.Int64
+	// uncalled counts the groups in the completer goroutine that have yet to call OnDurable for
+	// their streams without referenced files.
+	uncalled        atomic.Int64
 	called          chan struct{}         // signals that uncalled is 0
-	referencesUntil atomic.Uint64         // references below this LSN are synced
+	referencesUntil atomic.Uint64         // bodies stored by reference below this LSN are synced
 	waits           atomic.Pointer[error] // why nothing can be written, or nil
 	stop            chan struct{}         // closed by Close and by fail
 	done            sync.WaitGroup
@@ -162,7 +164,7 @@ func (l *Log) Append(ctx context.Context, record []byte) (LSN, error) {
 func (l *Log) WaitDurable(ctx context.Context, lsn LSN) error { return l.wait(ctx, lsn, nil) }
 
 // WaitAfter returns once the record with that LSN, and all entries of the stream before it, are
-// durable. It does not wait for the references of other streams.
+// durable. It does not wait for the referenced files of other streams.
 func (l *Log) WaitAfter(ctx context.Context, s *Stream, lsn LSN) error { return l.wait(ctx, lsn, s) }
 
 func (l *Log) wait(ctx context.Context, lsn LSN, s *Stream) error {

@@ -261,7 +261,7 @@ const (
 	growingEnough = 256 << 10 // size of a growing file that triggers the preallocation of a spare
 	spareFilesMin = 2         // files kept for reuse, if that many were used
 	buffersMax    = 8         // limit on groups that hold a buffer, from submission until the log is synced
-	behindMax     = 4096      // limit on written groups that wait for the sync of a reference
+	behindMax     = 4096      // limit on written groups that wait for the sync of a referenced file
 	freeGroupsMax = 64        // groups kept for reuse
 	spaceRetry    = 50 * time.Millisecond
 	fullRetry     = 100 * time.Millisecond

@@ -107,7 +107,7 @@ func (s *scan) cut(from LSN) error {
 		if s.run[i].first <= from {
 			start = i
 		} else if s.run[i].number != s.run[i-1].number+1 {
-			if from == 0 { // without a known start, the content decides
+			if from == 0 { // the caller named no first LSN, so the log begins after the missing file
 				start = i
 				continue
 			}

@@ -30,9 +30,9 @@ func (l *Log) write() {
 
 // Commit makes the pending group durable, including entries of other submitters. If no group is
 // being written, Commit writes the group on the caller's goroutine, which avoids a switch to the
-// writer. If a group is being written, or if the pending group is already requested or has
-// references, Commit requests it from the writer and returns at once. It does nothing if all
-// entries are lazy.
+// writer. If a group is being written, or if the pending group is already requested or has entries
+// stored by reference, Commit requests it from the writer and returns at once. It does nothing if
+// all entries are lazy (Entry.Lazy).
 func (l *Log) Commit() {
 	l.mu.Lock()
 	g := l.mu.filling
@@ -51,8 +51,8 @@ func (l *Log) Commit() {
 	l.endWriting()
 }
 
-// Request makes the writer sync the pending group, unless all its entries are lazy. It returns at
-// once.
+// Request makes the writer sync the pending group, unless all its entries are lazy (Entry.Lazy). It
+// returns at once.
 func (l *Log) Request() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -80,7 +80,7 @@ func (l *Log) endWriting() {
 
 // writeAndComplete writes a group and starts its completion. It returns false if the log failed.
 func (l *Log) writeAndComplete(g *group) bool {
-	if len(g.refs) > 0 { // the completer syncs the references in parallel
+	if len(g.refs) > 0 { // the completer goroutine syncs the referenced files in parallel
 		l.inCompleter.Add(1)
 		l.references <- g
 	}
@@ -230,9 +230,9 @@ func (l *Log) whileFull(what, name string, do func() error) error {
 	}
 }
 
-// completeDirect runs the callbacks of the group's streams that wait for no referenced file. If a
-// stream still waits for a file of an earlier group, its new end is handed to that group's member,
-// which reports it as soon as the file is synced.
+// completeDirect calls OnDurable for the group's streams that wait for no referenced file. If a
+// stream still waits for a file of an earlier group, its new end is added to its state in that
+// group, and is reported as soon as the file is synced.
 func (l *Log) completeDirect(g *group) {
 	l.mu.Lock()
 	for i := range g.members {
@@ -255,8 +255,8 @@ func (l *Log) completeDirect(g *group) {
 	l.wakeLocked()
 }
 
-// completeReferenced runs the callback of a member whose referenced files are synced. It repeats
-// the call while later groups raise the member's end, which keeps the stream's callbacks in order.
+// completeReferenced calls a stream's OnDurable once its referenced files in a group are synced. It
+// repeats the call while later groups raise m.end, which keeps the stream's callbacks in order.
 func (l *Log) completeReferenced(m *member) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -305,7 +305,7 @@ func (l *Log) complete() {
 }
 
 // completed finishes a group in the completer once the writer has synced it. err is the result of
-// syncing its references.
+// syncing the files that it refers to.
 func (l *Log) completed(g *group, err error) {
 	<-g.walDone
 	if err != nil {

@@ -194,7 +194,7 @@ func (s State) unregisterBroker(c UnregisterBroker) (Decision, error) {
 }
 
 // forgetMembership returns the record that removes the settings that operators made for a broker:
-// drain, vote, cordon, the emptied mark and advertised addresses.
+// whether it drains, votes, is cordoned or was emptied of replicas, and its advertised addresses.
 func (s State) forgetMembership(id kafka.BrokerID, reason string) []*pb.Record {
 	r := metadata.BrokerConfig(id)
 	m := &pb.ConfigChanged{}

@@ -66,7 +66,8 @@ func (s State) setConfig(c metadata.SetConfig) (Decision, error) {
 		Reason: reasonOr(c.Reason, "configuration changed"),
 		Kind:   &pb.Record_ConfigChanged{ConfigChanged: m},
 	}}}
-	// A change of RestoresKey must reach existing topics too, so begin new leader epochs.
+	// Replicas decide at the start of a leader epoch whether they accept clients' records. So begin
+	// new epochs when RestoresKey is set, to make it apply to existing topics too.
 	if slices.ContainsFunc(m.Set, func(e *pb.ConfigEntry) bool { return e.GetKey() == metadata.RestoresKey }) {
 		d.Records = append(d.Records, &pb.Record{
 			Reason: c.Reason, Kind: &pb.Record_LeaderEpochsRaised{LeaderEpochsRaised: &pb.LeaderEpochsRaised{Promoted: 1}},
@@ -135,8 +136,8 @@ func (s State) checkResource(r metadata.Resource) error {
 	return nil
 }
 
-// checkDirectory refuses to change the cluster's directory in the bucket while tiers depend on that
-// directory.
+// checkDirectory refuses to change the cluster's directory in the bucket while topics have records
+// in that directory.
 func (s State) checkDirectory(c metadata.SetConfig, before string) error {
 	value, named := c.Values[metadata.BucketDirectoryKey]
 	after := kafka.OrEmpty(value)

@@ -79,8 +79,8 @@ func (c *linkChange) decide() error {
 	return kafka.ErrInvalidRequest.With("the change of link %s is empty", c.cmd.Link)
 }
 
-// eachOnce calls decide for each part of a command. It rejects two parts with the same key, because
-// the second would be decided without the effect of the first.
+// eachOnce calls decide for each item of a command, such as a topic or a partition. It rejects two
+// items with the same key, because the second would be decided without the effect of the first.
 func eachOnce[T any, K comparable](parts []T, key func(T) K, decide func(T) error) error {
 	seen := map[K]bool{}
 	for _, part := range parts {
@@ -177,7 +177,9 @@ func (c *linkChange) replace(l metadata.Link) error {
 	case l.ClusterID != old.ClusterID:
 		return kafka.ErrInvalidRequest.With("link %s copies cluster %s, not %s; create another link", l.Name, old.ClusterID, l.ClusterID)
 	}
-	next := withClaims(l, nil) // drop the claims on topics: a paused link would never release them
+	// Release the local topics that the link has blocked in order to replace them. If the change
+	// pauses the link, they would otherwise stay blocked.
+	next := withClaims(l, nil)
 	c.putLink(next)
 	c.changeClaims(next)
 	return nil
@@ -226,8 +228,8 @@ func (s State) leaveLink(topic *metadata.Topic) ([]*pb.Record, error) {
 	return c.records, nil
 }
 
-// inherit copies the state of a link from the followed cluster to this standby. It writes only what
-// differs, because the standby repeats the command.
+// inherit copies the state of a link from the cluster that this standby follows. It writes only
+// what differs, because the standby repeats the command.
 func (c *linkChange) inherit(in *metadata.InheritLink) error {
 	switch {
 	case c.Image.Follows() == "":
@@ -278,8 +280,8 @@ func (c *linkChange) copyAccess(a *metadata.CopyAccess) error {
 	return nil
 }
 
-// claim replaces the list of local topics that the link has claimed; see metadata.Link.Claims. It
-// ignores topics that are deleted or already linked.
+// claim replaces the list of local topics that the link blocks in order to replace them; see
+// metadata.Link.Claims. It ignores topics that are deleted or already linked.
 func (c *linkChange) claim(ids []kafka.TopicID) error {
 	if c.Image.Level() < metadata.TakeoverLevel {
 		return kafka.ErrUnsupportedVersion.With("a link takes over empty topics from cluster level %d on", metadata.TakeoverLevel)
@@ -308,8 +310,8 @@ func withClaims(l metadata.Link, ids []string) *metadata.Link {
 	return &l
 }
 
-// changeClaims begins new leader epochs in the topics that next claims or releases, compared with
-// the current link.
+// changeClaims begins new leader epochs in the topics for which metadata.Link.Claims differs
+// between the current link and next.
 func (c *linkChange) changeClaims(next *metadata.Link) {
 	for topic := range c.Image.Topics() {
 		if c.link.Claims(topic.ID) == next.Claims(topic.ID) {

@@ -11,7 +11,7 @@ import (
 )
 
 // linkedEpochMax is the highest leader epoch that a source may have. It leaves room for the jump to
-// the next range of epochs at the cutover.
+// the next range of epochs (see kafka.EpochRangeSize) when the topic becomes writable.
 const linkedEpochMax = math.MaxInt32 - 2*kafka.EpochRangeSize
 
 // linked returns one of the link's topics, with its link state.
@@ -81,7 +81,7 @@ func (c *linkChange) createLinked(f *metadata.FollowTopic) (err error) {
 }
 
 // nextLinkStates returns the states to which changeTopic may move a topic. It omits the step from
-// sealed to open, which only the method open may take.
+// LinkSealed to LinkOpen, which only the method open may take.
 func nextLinkStates(from metadata.LinkState) []metadata.LinkState {
 	switch from {
 	case metadata.LinkFollowing:
@@ -131,9 +131,9 @@ func (c *linkChange) changeTopic(change metadata.ChangeLinkedTopic) error {
 	return nil
 }
 
-// open is the cutover: it makes sealed topics writable. The same entry raises their leader epochs
-// and the next producer ID above those of the source, because the first write already depends on
-// both.
+// open is the cutover: it makes topics in the state LinkSealed writable. The same entry raises
+// their leader epochs and the next producer ID above those of the source, because the first write
+// already depends on both.
 func (c *linkChange) open(partitions []metadata.OpenPartition) error {
 	named, highest := map[kafka.TopicID]int{}, kafka.NoProducerID
 	err := eachOnce(partitions, func(o metadata.OpenPartition) kafka.TopicPartition { return o.Partition }, func(o metadata.OpenPartition) error {
@@ -240,7 +240,7 @@ func (c *linkChange) order(o metadata.OrderPartition) error {
 		state.Stop, state.Order = metadata.LinkStop{}, ""
 	case o.Order == metadata.OrderSkip && stop.Cause == metadata.StopLost:
 		state.Stop, state.Order = metadata.LinkStop{}, o.Order
-	case o.Order == metadata.OrderSkip && stop.Cause == metadata.StopCompacted && stop.To > stop.From: // allowed only if the stop names a range to skip
+	case o.Order == metadata.OrderSkip && stop.Cause == metadata.StopCompacted && stop.To > stop.From: // only if the stop names the offsets that may lack tombstones
 		state.Stop, state.AcceptedTo = metadata.LinkStop{}, stop.To
 	case o.Order == metadata.OrderDiscard && stop.Cause == metadata.StopTruncated:
 		if err := c.checkDiscard(topic, c.Image.Partition(o.Partition), stop); err != nil {

@@ -32,8 +32,8 @@ func (s State) placedFrom(p *metadata.Partition, r metadata.Reassign) []kafka.Br
 	case !p.Placed():
 		return nil
 	}
-	// The cluster itself moves a replica of a placed partition, for example off a lost broker.
-	// Apply the same move to PlacedFrom.
+	// The cluster itself moves a replica of a partition that an operator has placed, for example
+	// off a lost broker. Apply the same move to PlacedFrom.
 	move := metadata.Reassignment{Original: p.Target(), Target: r.Replicas}
 	from := slices.DeleteFunc(slices.Clone(p.PlacedFrom), func(id kafka.BrokerID) bool {
 		return slices.Contains(move.Removing(), id) || slices.Contains(move.Adding(), id)
@@ -85,9 +85,10 @@ func (s State) checkEmptied(p *metadata.Partition, r metadata.Reassign) error {
 	return nil
 }
 
-// emptiedBy returns the records that update the emptied marks after a command's accepted moves. A
-// broker is marked if an operator's moves leave it without replicas, and unmarked if it gets one.
-// It is marked as soon as the moves start, because from then on the rebalancer counts it as empty.
+// emptiedBy returns the records that update metadata.EmptiedKey after a command's accepted moves.
+// The key marks a broker if an operator's moves leave it without replicas, and is removed if the
+// broker gets one. It is set as soon as the moves start, because from then on the rebalancer counts
+// the broker as empty.
 func (s State) emptiedBy(accepted []metadata.Reassign, records []*pb.Record) []*pb.Record {
 	if !s.marksPlaced() || len(records) == 0 {
 		return nil
@@ -126,8 +127,8 @@ func (s State) emptiedBy(accepted []metadata.Reassign, records []*pb.Record) []*
 	return marks
 }
 
-// endEmptied returns the records that remove the emptied mark from the listed brokers, which get a
-// replica.
+// endEmptied returns the records that remove metadata.EmptiedKey from the listed brokers, which get
+// a replica.
 func (s State) endEmptied(replicas ...[]kafka.BrokerID) (records []*pb.Record) {
 	for _, id := range lists.Set(replicas...) {
 		if s.Image.Emptied(id) {

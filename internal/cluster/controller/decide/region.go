@@ -68,7 +68,8 @@ func (s State) checkRegion(c metadata.SetConfig) error {
 	return nil
 }
 
-// mirrorPartitions writes only the tiers and leader epochs that actually change.
+// mirrorPartitions updates a standby's partitions from the cluster that it follows. It writes only
+// the offset ranges in the bucket and the leader epochs that actually change.
 func (s State) mirrorPartitions(c metadata.MirrorPartitions) (Decision, error) {
 	topic := s.Image.TopicByID(c.Topic)
 	switch {

@@ -129,8 +129,8 @@ func (s State) leaves(ch *partitionChange, b *metadata.Broker) {
 }
 
 // dropDamaged removes damaged replicas from ISR and ELR. The last member of an ISR stays, and
-// remains leader: its intact records can still be read, and no other replica has them. Partitions
-// that the records in the argument before already change are left to the next heartbeat, because a
+// remains leader: its intact records can still be read, and no other replica has them. If the
+// earlier records (before) already change a partition, it is left to the next heartbeat, because a
 // second change would be computed on the same state.
 func (s State) dropDamaged(id kafka.BrokerID, damaged []kafka.TopicPartition, before []*pb.Record) []*pb.Record {
 	if len(damaged) == 0 {

@@ -7,13 +7,15 @@ import (
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
 
-// TierUnsupported returns the error of a cluster at a level below metadata.TierLevel.
+// TierUnsupported returns the error for a cluster whose level is too low for records in the bucket;
+// see metadata.TierLevel.
 func TierUnsupported(at compat.Level) error {
 	return kafka.ErrUnsupportedVersion.With("tiered storage exists from cluster level %d on, and the cluster is at level %d; "+
 		"run `chronik cluster upgrade` once all nodes run this release", metadata.TierLevel, at)
 }
 
-// changeTier is a compare-and-set on the leader epoch and the manifest. If the partition already
+// changeTier changes a partition's tier, the part of its log in the bucket. It is a compare-and-set
+// on the leader epoch and the ID of the manifest that lists the objects. If the partition already
 // has the requested tier, an earlier attempt has succeeded. NOT_CONTROLLER means that the leader
 // has newer metadata than this controller.
 func (s State) changeTier(c metadata.ChangeTier) (Decision, error) {
@@ -77,8 +79,8 @@ func (s State) changeTier(c metadata.ChangeTier) (Decision, error) {
 	return Decision{Records: records}, nil
 }
 
-// pinAfter returns the metadata.Pin that the tier old has after a change. The pin is removed if all
-// of the tier's objects are replaced or deleted.
+// pinAfter returns the value of old.Pin after a change: the earlier state of the tier that restores
+// and standbys use. It is cleared on request, for a backup copy, and if all objects are deleted.
 func pinAfter(old metadata.Tier, c metadata.ChangeTier) metadata.Pin {
 	switch {
 	case c.Unpin, c.Tier.Copy, c.Tier.End < old.End:
@@ -89,8 +91,8 @@ func pinAfter(old metadata.Tier, c metadata.ChangeTier) metadata.Pin {
 	return old.Pin
 }
 
-// checkCopy rejects a backup copy or a pin below the cluster level for backups. A node of an older
-// release would mistake the copy for a tier that clients read.
+// checkCopy rejects a tier with Copy, Loading or Pin set below the cluster level for backups. A
+// node of an older release would mistake a backup copy for a tier that clients read.
 func (s State) checkCopy(t metadata.Tier) error {
 	if at := s.Image.Level(); (t.Copy || t.Loading || t.Pin.Set) && at < metadata.BackupLevel {
 		return kafka.ErrUnsupportedVersion.With("backups of topics without tiered storage exist from cluster level %d on, and the cluster is at "+
@@ -103,8 +105,8 @@ func validTier(t metadata.Tier) bool {
 	return t.Kept >= 0 && t.Kept <= t.Start && t.Start <= t.End && t.Objects >= 0 && t.Bytes >= 0 && (t.Start == t.End || t.Manifest != [16]byte{})
 }
 
-// forgetTier removes a deleted topic's tier from the image. If it is not there, an earlier attempt
-// succeeded.
+// forgetTier removes a deleted topic from the list of those whose objects await deletion. If it is
+// not there, an earlier attempt succeeded.
 func (s State) forgetTier(c ForgetTier) (Decision, error) {
 	if s.Image.TopicByID(c.ID) != nil {
 		return Decision{}, kafka.ErrInvalidRequest.With("topic %q exists; its objects are in use", s.Image.TopicByID(c.ID).Name)
@@ -124,9 +126,9 @@ func (s State) forgetTier(c ForgetTier) (Decision, error) {
 	}}}, nil
 }
 
-// startWithTiers adds the tiers of a forked or restored topic to the record that creates the topic.
-// Each partition begins in a leader epoch above those of its existing records, so that epochs never
-// decrease along the log.
+// startWithTiers adds the offset ranges that a forked or restored topic has in the bucket to the
+// record that creates the topic. Each partition begins in a leader epoch above those of its
+// existing records, so that epochs never decrease along the log.
 func (s State) startWithTiers(t metadata.CreateTopic, record *pb.TopicCreated) error {
 	switch {
 	case len(t.Tiers) == 0 && t.ForkOf.IsZero():

@@ -211,8 +211,8 @@ func (s State) deleteTopic(c DeleteTopic) (Decision, error) {
 	if s.Image.TopicByID(c.ID).HoldsSchemas() {
 		return Decision{}, refuseForSchemas("be deleted")
 	}
-	// Commit markers and the cuts in the bucket identify transactions by their offsets in this
-	// topic. A recreated topic would reuse these offsets.
+	// Commit markers, and the bucket's lists of completely uploaded transactions, identify
+	// transactions by their offsets in this topic. A recreated topic would reuse these offsets.
 	if img := s.Image; img.TopicByID(c.ID).Name == kafka.TransactionStateTopic && img.Level() >= metadata.CutLevel && img.Tiers() {
 		return Decision{}, kafka.ErrPolicyViolation.With("topic %s cannot be deleted while topics use the bucket, because a restore "+
 			"would abort committed transactions; to end a transaction that hangs, use 'chronik txn abort'", kafka.TransactionStateTopic)

@@ -20,7 +20,7 @@ type FirstUser struct {
 	Credentials func() ([]metadata.ScramChange, error)
 }
 
-// addTo adds the user to a formation. A nil user changes nothing.
+// addTo adds the user to the record that forms a cluster. A nil user changes nothing.
 func (u *FirstUser) addTo(formation *pb.ClusterFormed) error {
 	if u == nil {
 		return nil

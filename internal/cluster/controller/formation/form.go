@@ -139,7 +139,8 @@ func (b *bootstrap) welcome(ctx context.Context, from peer.Identity, m *pb.Hello
 	return answer
 }
 
-// accept writes the cluster formed by the lowest voter, if the challenge is still valid.
+// accept stores the cluster that the voter with the lowest ID has formed, if the request carries
+// the random challenge that this node last sent to that voter.
 func (b *bootstrap) accept(from peer.Identity, m *pb.Form) error {
 	formation := m.GetFormation()
 	voters, err := metadata.VotersOf(formation.GetVoters())

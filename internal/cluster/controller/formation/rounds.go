@@ -25,7 +25,7 @@ import (
 type bootstrap struct {
 	o       Options
 	self    metadata.Voter
-	list    string // the configured voters, in the form of voterList
+	list    string // the configured voters, as voterList formats them
 	voter   bool   // this node is a configured voter
 	lowest  bool   // this node is the voter with the lowest ID
 	targets []target
@@ -36,15 +36,15 @@ type bootstrap struct {
 
 	mustJoin bool                        // an earlier process of this node was joining
 	asked    map[kafka.BrokerID][16]byte // the incarnation that each broker's last Hello came from
-	lowestAt [16]byte                    // data directory of the node at the lowest voter's address
-	// challenge is the random value last sent to the lowest voter, and bound is that voter's data
-	// directory. A Form is accepted only from that directory and with that challenge, so a delayed
-	// Form of an earlier attempt has no effect.
+	lowestAt [16]byte                    // data directory of the node at the address of the voter with the lowest ID
+	// challenge is the random value last sent to the voter with the lowest ID, and bound is that
+	// voter's data directory. A Form request is accepted only from that directory and with that
+	// challenge, so a delayed Form of an earlier attempt has no effect.
 	challenge []byte
 	bound     [16]byte
-	formation *pb.ClusterFormed // set once the formation is durable here
+	formation *pb.ClusterFormed // the cluster's first record; set once it is durable here
 
-	forming bool // this node is the lowest voter and waits for confirmations
+	forming bool // this node has sent Form requests, and waits for the other voters to confirm
 
 	round    round
 	timeouts int // number of rounds in which an answer timed out
@@ -259,8 +259,8 @@ func (b *bootstrap) listed(voters []metadata.Voter) bool {
 	return slices.ContainsFunc(voters, func(v metadata.Voter) bool { return v.ID == b.self.ID && v.Directory == b.self.Directory })
 }
 
-// write stores the formation and then the cluster ID, both durably. From then on this node belongs
-// to the cluster.
+// write stores the cluster's first record and then the cluster ID, both durably. From then on this
+// node belongs to the cluster.
 func (b *bootstrap) write(formation *pb.ClusterFormed) {
 	err := metadata.CheckFormation(formation)
 	if err == nil {
@@ -288,7 +288,7 @@ func (b *bootstrap) belong(clusterID string) error {
 	return nil
 }
 
-// wait logs which nodes are missing, when the list changes and every waitingLog.
+// wait logs which nodes are missing, whenever that changes, and again at intervals of waitingLog.
 func (b *bootstrap) wait() {
 	text := b.waitingFor()
 	now := b.o.Clock.Now()
@@ -319,7 +319,7 @@ func (b *bootstrap) waitingFor() string {
 	return fmt.Sprintf("waiting for broker %d to form it", b.o.Voters[0].ID)
 }
 
-// obstacle returns why the lowest voter cannot form the cluster; "" if it can.
+// obstacle returns why the voter with the lowest ID cannot form the cluster; "" if it can.
 func (b *bootstrap) obstacle() string {
 	var missing []string
 	for i, s := range b.round.answers {

@@ -69,7 +69,7 @@ func (d *decoder) partition(m partitionMessage) kafka.TopicPartition {
 	return kafka.TopicPartition{Topic: d.topicID(m.GetTopicId()), Partition: m.GetIndex()}
 }
 
-// tier converts a tier that must be present.
+// tier converts a partition's range in the bucket, and fails if m is nil.
 func (d *decoder) tier(m *pb.Tier) metadata.Tier {
 	if t := checked(d, metadata.TierOf, m); t != nil {
 		return *t

@@ -16,7 +16,7 @@ type Greeter interface {
 	// Hello says whether this node is starting, empty or a member. img is the image of the attached
 	// controller; nil if there is none.
 	Hello(ctx context.Context, from peer.Identity, m *pb.Hello, img *metadata.Image) *pb.HelloAnswer
-	// Form stores the new cluster that the lowest voter proposes, or refuses it.
+	// Form stores the new cluster that the voter with the lowest ID proposes, or refuses it.
 	Form(ctx context.Context, from peer.Identity, m *pb.Form) error
 }
 
